@@ -22,7 +22,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet fleet-mqtt members chaos chaos-smoke chaos-power chaos-kafka chaos-transactions chaos-mqtt chaos-peers bench bench-keys bench-overload bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
+.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet fleet-mqtt members chaos chaos-smoke chaos-power chaos-kafka chaos-transactions chaos-mqtt chaos-peers bench bench-speed bench-chart bench-keys bench-overload bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -129,6 +129,20 @@ members: build ## grow, shrink, roll and repair a cluster at half load, and comp
 
 bench: build peer-nats ## compare Trunkline with JetStream, print a table, and write results.json and report.html; at most 6 minutes (BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers trunkline,jetstream --workload $(BENCH_SHORT) --rounds 2 --duration 8s --out $(OUT) $(BENCH_FLAGS)
+
+SPEED_WARMUP  := 60s
+SPEED_PUBLISH := trunkline,kafka:default
+SPEED_CATCHUP := trunkline,kafka:tls,kafka:default
+SPEED_SYNC    := trunkline,jetstream:fsync-always
+CHART         := docs/speed.svg
+
+bench-speed: build peer-nats peer-kafka ## compare sustained publishing and catch-up reads with Kafka, and synchronous publishing with JetStream; about an hour (SPEED_WARMUP, BENCH_FLAGS)
+	$(BIN)/trunkbench compare --drivers $(SPEED_PUBLISH) --workload publish-256b-4p,publish-1k-random --warmup $(SPEED_WARMUP) --out $(OUT)/speed-publish $(BENCH_FLAGS)
+	$(BIN)/trunkbench compare --drivers $(SPEED_CATCHUP) --workload catchup-1g --out $(OUT)/speed-catchup $(BENCH_FLAGS)
+	$(BIN)/trunkbench compare --drivers $(SPEED_SYNC) --workload sync-1p,sync-16p --warmup 10s --out $(OUT)/speed-sync $(BENCH_FLAGS)
+
+bench-chart: build ## draw the README's chart from the results of `make bench-speed` (RESULTS, CHART)
+	$(BIN)/trunkbench report $(or $(RESULTS),$(foreach part,publish catchup sync,$(OUT)/speed-$(part)/results.json)) --chart $(CHART)
 
 bench-keys: build peer-nats peer-etcd ## compare puts, gets and filtered subscribers with NATS and etcd (BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers trunkline,jetstream,etcd --workload kv-put,kv-get,fanout-keys --duration 5s --out $(OUT) $(BENCH_FLAGS)

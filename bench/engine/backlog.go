@@ -5,6 +5,8 @@ import (
 	"errors"
 	"math"
 	"time"
+
+	"github.com/trunkline/trunkline/bench/results"
 )
 
 // backlogMax bounds the building of a backlog and, again, its drain.
@@ -69,6 +71,12 @@ func (r *run) catchUp(ctx context.Context, begin time.Duration) error {
 	}
 	opening, cancel := context.WithTimeout(ctx, setupMax)
 	defer cancel()
+	used := newCosts(r.sys)
+	used.begin()
+	defer func() {
+		used.end()
+		r.drainCPU = results.CPUTime{Records: r.drained.messages, BrokerSeconds: results.CPUSeconds(used.list()), LoaderSeconds: used.loader.Seconds()}
+	}()
 	began := r.now()
 	if err := r.openConsumers(opening); err != nil {
 		return err

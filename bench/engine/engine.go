@@ -109,6 +109,7 @@ type run struct {
 	offered  float64 // messages a second
 	maximum  float64
 	drained  rates
+	drainCPU results.CPUTime
 	faults   []strike
 	timeline []results.Point // by the observer while there is one
 	closed   bool

@@ -205,6 +205,7 @@ func TestBacklog(t *testing.T) {
 		require.Equal(t, r.Checked.Acked, r.Checked.Delivered)
 		require.Positive(t, r.DrainRate)
 		require.InDelta(t, r.DrainRate/1000, r.DrainMBps, 0.01)
+		require.Equal(t, r.Checked.Delivered, r.DrainCPU.Records)
 	})
 }
 

@@ -17,7 +17,7 @@ func (r *run) results() *results.Run {
 	out := &results.Run{
 		System: r.opts.System, Workload: r.w.Name, Round: r.opts.Round, About: r.sys.About(), Spec: r.w,
 		Operation: r.operation(), Start: r.start, Seconds: seconds, Offered: r.offered, Maximum: r.maximum, Failures: published.failed,
-		DrainRate: r.drained.perSecond(), Timeline: r.timeline, Cost: r.costs.list(),
+		DrainRate: r.drained.perSecond(), DrainCPU: r.drainCPU, Timeline: r.timeline, Cost: r.costs.list(),
 	}
 	if seconds > 0 {
 		out.PublishRate = float64(published.inside) / seconds

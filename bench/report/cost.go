@@ -13,11 +13,12 @@ const rowHeight = vg.Length(19)
 // cost draws what the nodes used as bars from zero: CPU, memory and writing side by side, a line per system.
 func cost(b results.Block, looks map[string]drawing.Look) (drawing.Drawing, bool) {
 	d := drawing.Drawing{Slug: "cost", Title: b.Workload + ": cost", Width: drawing.Width}
-	d.Note = "Of the nodes, per acked message and byte; median of rounds. Lower is better. Whiskers: lowest, highest round."
+	d.Note = "Of the nodes, per record and byte; median of rounds. Lower is better. Whiskers: lowest, highest round."
 	var columns []results.Column
 	labels := vg.Length(0)
+	brokers, _ := b.CPU()
 	for _, c := range b.Columns {
-		_, cpu := c.Cells["cpu"]
+		_, cpu := c.Cells[brokers.Key]
 		_, rss := c.Cells["rss"]
 		if cpu || rss {
 			columns = append(columns, c)
@@ -33,7 +34,7 @@ func cost(b results.Block, looks map[string]drawing.Look) (drawing.Drawing, bool
 		}
 		left := c.Min.X + labels + 8
 		width := (c.Max.X - left) / 3
-		for i, f := range costFigures() {
+		for i, f := range []barPanel{{brokers.Key, "CPU per record"}, {"rss", "RSS, largest node"}, {"written", "written per byte"}} {
 			part := c
 			part.Min.X, part.Max.X = left+vg.Length(i)*width, left+vg.Length(i+1)*width-12
 			f.bars(part, columns, looks)
@@ -43,18 +44,13 @@ func cost(b results.Block, looks map[string]drawing.Look) (drawing.Drawing, bool
 	return d, len(columns) > 0
 }
 
-type costFigure struct{ key, title string }
-
-func costFigures() []costFigure {
-	return []costFigure{
-		{"cpu", "CPU s per million"}, {"rss", "RSS, largest node"}, {"written", "written per byte"},
-	}
-}
+// barPanel shows one figure as a bar for each system.
+type barPanel struct{ key, title string }
 
 // rowY is the middle of a row below the panels' titles.
 func rowY(c draw.Canvas, i int) vg.Length { return c.Max.Y - 20 - (vg.Length(i)+0.5)*rowHeight }
 
-func (f costFigure) bars(c draw.Canvas, columns []results.Column, looks map[string]drawing.Look) {
+func (f barPanel) bars(c draw.Canvas, columns []results.Column, looks map[string]drawing.Look) {
 	c.FillText(drawing.Letters(9, drawing.Ink, true), vg.Point{X: c.Min.X, Y: c.Max.Y - 12}, f.title)
 	figure, _ := results.FigureOf(f.key)
 	label := drawing.Letters(8.5, drawing.Ink, false)

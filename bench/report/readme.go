@@ -52,10 +52,15 @@ func Readme(file *results.File) string {
 }
 
 // headlines is what a workload is about. Where that is the latency end to end, how much of it is the publishing is shown too.
+// A rate is followed by its processor time per record.
 func headlines(b results.Block) []results.Figure {
 	head := b.Headline()
 	if head.Key == "end_to_end_p99" {
 		return append(figuresOf("publish_p50", "publish_p99"), head)
+	}
+	if head.Better == results.Higher {
+		brokers, total := b.CPU()
+		return []results.Figure{head, brokers, total}
 	}
 	return []results.Figure{head}
 }

@@ -273,6 +273,17 @@ func (f Figure) advantage(a, b float64) (float64, bool) {
 	return a / b, true
 }
 
+// CPU returns the figures of processor time per record that belong to the workload: of the brokers, and with the clients.
+func (b Block) CPU() (brokers, total Figure) {
+	key := "cpu"
+	if b.Headline().Key == "drain_rate" {
+		key = "drain_cpu"
+	}
+	brokers, _ = FigureOf(key)
+	total, _ = FigureOf(key + "_total")
+	return brokers, total
+}
+
 // Headline is the figure that a workload is about: the latency of the most urgent class under overload; the drain rate of a
 // backlog; the latency where the rate was given or well below the maximum found; the publish rate otherwise.
 func (b Block) Headline() Figure {

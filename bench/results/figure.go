@@ -37,7 +37,6 @@ const (
 	PerSecond Unit = iota
 	MBPerSecond
 	Microseconds
-	CPUSecondsPerMillion
 	MiB
 	BytesPerByte
 	Share
@@ -63,9 +62,13 @@ func (f Figure) Of(r *Run) (float64, bool) { return f.of([]*Run{r}) }
 func Figures() []Figure {
 	return append(overloadFigures(),
 		rate("publish_rate", "publish rate", PerSecond, func(r *Run) float64 { return r.PublishRate }),
+		cpu("cpu", "CPU per record, brokers", publishCPU, false),
+		cpu("cpu_total", "CPU per record, total", publishCPU, true),
 		rate("publish_mbps", "publish bytes", MBPerSecond, func(r *Run) float64 { return r.PublishMBps }),
 		rate("consume_rate", "consume rate", PerSecond, func(r *Run) float64 { return r.ConsumeRate }),
 		rate("drain_rate", "drain rate", PerSecond, func(r *Run) float64 { return r.DrainRate }),
+		cpu("drain_cpu", "CPU per read, brokers", drainCPU, false),
+		cpu("drain_cpu_total", "CPU per read, total", drainCPU, true),
 		latency("publish_p50", "publish p50", publish, func(l *Latency) int64 { return l.P50 }),
 		latency("publish_p99", "publish p99", publish, func(l *Latency) int64 { return l.P99 }),
 		latency("publish_p99_9", "publish p99.9", publish, func(l *Latency) int64 { return l.P999 }),
@@ -82,7 +85,6 @@ func Figures() []Figure {
 		pause("delivery_pause_p50", "delivery pause p50", DeliveryPauses, 0.5),
 		pause("delivery_pause_p99", "delivery pause p99", DeliveryPauses, 0.99),
 		pause("delivery_pause_max", "delivery pause max", DeliveryPauses, 1),
-		one(Figure{Key: "cpu", Name: "CPU per million acked", Unit: CPUSecondsPerMillion, Better: Lower}, cpuPerMillion),
 		one(Figure{Key: "rss", Name: "memory, largest node", Unit: MiB, Better: Lower}, rssMax),
 		one(Figure{Key: "written", Name: "bytes written per byte", Unit: BytesPerByte, Better: Lower}, writtenPerByte),
 		one(Figure{Key: "loader_lag", Name: "loader lag p99", Unit: Microseconds, Better: Neither}, loaderLag),
@@ -158,13 +160,35 @@ func pauses(r *Run, of func(*Fault) float64) []float64 {
 	return all
 }
 
-func cpuPerMillion(r *Run) (float64, bool) {
+// cpu is the processor time per record of all brokers, with or without that of the process that runs the clients.
+func cpu(key, name string, of func(*Run) CPUTime, withClients bool) Figure {
+	return one(Figure{Key: key, Name: name, Unit: Microseconds, Better: Lower}, func(r *Run) (float64, bool) {
+		used := of(r)
+		seconds := used.BrokerSeconds
+		if withClients {
+			seconds += used.LoaderSeconds
+		}
+		return 1e6 * seconds / float64(max(used.Records, 1)), used.BrokerSeconds > 0 && used.Records > 0
+	})
+}
+
+// publishCPU is zero for a run that drains a backlog, because the costs of such a run include the reading.
+func publishCPU(r *Run) CPUTime {
+	if r.DrainRate > 0 {
+		return CPUTime{}
+	}
+	return CPUTime{Records: int64(math.Round(r.PublishRate * r.Seconds)), BrokerSeconds: CPUSeconds(r.Cost), LoaderSeconds: r.Loader.CPUSeconds}
+}
+
+func drainCPU(r *Run) CPUTime { return r.DrainCPU }
+
+// CPUSeconds returns the processor time of all nodes together.
+func CPUSeconds(costs []Cost) float64 {
 	var sum float64
-	for _, c := range r.Cost {
+	for _, c := range costs {
 		sum += c.CPUSeconds
 	}
-	acked := r.PublishRate * r.Seconds
-	return 1e6 * sum / max(acked, 1), len(r.Cost) > 0 && acked >= 1
+	return sum
 }
 
 func rssMax(r *Run) (float64, bool) {
@@ -223,8 +247,6 @@ func (u Unit) scales() []scale {
 		return []scale{{0, 1, " MB/s"}}
 	case Microseconds:
 		return []scale{{1e6, 1e6, " s"}, {1e3, 1e3, " ms"}, {0, 1, " us"}}
-	case CPUSecondsPerMillion:
-		return []scale{{0, 1, " s"}}
 	case MiB:
 		return []scale{{0, 1, " MiB"}}
 	case Messages:

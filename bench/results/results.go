@@ -90,7 +90,8 @@ type Run struct {
 
 	Timeline []Point `json:"timeline"` // one a second
 	Faults   []Fault `json:"faults,omitempty"`
-	Cost     []Cost  `json:"cost"` // one a node
+	Cost     []Cost  `json:"cost"`               // one a node
+	DrainCPU CPUTime `json:"drain_cpu,omitzero"` // while a backlog was drained; Cost and Loader include it
 	Loader   Loader  `json:"loader"`
 	Machine  Machine `json:"machine"`
 	Checked  Checked `json:"checked"`
@@ -148,6 +149,13 @@ type Cost struct {
 	CPUSeconds   float64 `json:"cpu_seconds"`
 	RSSMaxMiB    float64 `json:"rss_max_mib"`
 	BytesWritten int64   `json:"bytes_written"` // handed to the block layer, /proc/PID/io write_bytes
+}
+
+// CPUTime is the processor time that was used while a number of records was handled.
+type CPUTime struct {
+	Records       int64   `json:"records"`
+	BrokerSeconds float64 `json:"broker_seconds"` // of all nodes
+	LoaderSeconds float64 `json:"loader_seconds"` // of the clients, the load generator and the checks
 }
 
 // Loader is the bench's own part.

@@ -1,4 +1,4 @@
-doc: "The same with random messages, which nothing makes smaller"
+doc: "Publish throughput, 1 KiB of random bytes, 4 producers with the client's own pipelining"
 
 topics: 1
 partitionsPerTopic: 8

@@ -15,7 +15,7 @@ import (
 )
 
 func reportCommand() *cobra.Command {
-	var page, plots, readme string
+	var page, plots, readme, chart string
 	cmd := &cobra.Command{
 		Use:   "report RESULTS.json...",
 		Short: "Print stored results as a table, or generate the HTML report, the plots or the figures in docs/benchmarks.md",
@@ -25,7 +25,8 @@ Ratios are valid only within one file, whose systems ran interleaved. Figures fr
 because they were measured at different times.`,
 		Example: `  trunkbench report trunkbench-out/results.json --html report.html --plots plots
   trunkbench report before.json after.json
-  trunkbench report trunkbench-out/results.json --readme docs/benchmarks.md`,
+  trunkbench report trunkbench-out/results.json --readme docs/benchmarks.md
+  trunkbench report publish/results.json sync/results.json --chart speed.svg`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, paths []string) error {
 			var files []*results.File
@@ -39,6 +40,9 @@ because they were measured at different times.`,
 			if readme != "" {
 				return spliceReadme(readme, files)
 			}
+			if chart != "" {
+				return writeChart(chart, files)
+			}
 			if err := results.Compare(files...).Print(cmd.OutOrStdout()); err != nil {
 				return err
 			}
@@ -48,7 +52,17 @@ because they were measured at different times.`,
 	cmd.Flags().StringVar(&page, "html", "", "write the report to this file")
 	cmd.Flags().StringVar(&plots, "plots", "", "write each plot as PNG into this directory")
 	cmd.Flags().StringVar(&readme, "readme", "", "replace the figures between the how-fast markers in this file")
+	cmd.Flags().StringVar(&chart, "chart", "", "write one SVG chart of all rates and their processor time per record to this file")
+	cmd.MarkFlagsMutuallyExclusive("chart", "readme")
 	return cmd
+}
+
+func writeChart(path string, files []*results.File) error {
+	svg, err := report.Chart(files)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, []byte(svg), 0o644)
 }
 
 func spliceReadme(path string, files []*results.File) error {

@@ -126,6 +126,24 @@ func (d *Drawing) SVG() (string, error) {
 	return themed.Replace("<svg" + svg), nil
 }
 
+// standalone precedes an SVG's content. The drawing has a background of its own, so it stays readable on a page
+// whose theme differs from the browser's preference.
+const standalone = `
+<style>
+svg { --paper: #ffffff; --ink: #1f2933; --muted: #5f6c7b; --grid: #dde2e8; --minor: #eef1f4; }
+@media (prefers-color-scheme: dark) {
+  svg { --paper: #12161b; --ink: #e6eaef; --muted: #9fabb9; --grid: #343d48; --minor: #262e37; }
+}
+text { font-family: "Liberation Sans", Arimo, Arial, Helvetica, sans-serif; }
+</style>
+<rect width="100%" height="100%" rx="6" style="fill:var(--paper)"/>`
+
+// StandaloneSVG is the drawing as a file of its own, with a light and a dark theme.
+func (d *Drawing) StandaloneSVG() (string, error) {
+	svg, err := d.SVG()
+	return strings.Replace(svg, ">", ">"+standalone, 1), err
+}
+
 // themed takes an SVG into the page: its inks, a font that is everywhere, and no size of its own but the shape.
 var themed = strings.NewReplacer(
 	Hex(Ink), "var(--ink)", Hex(Muted), "var(--muted)", Hex(grid), "var(--grid)", Hex(minor), "var(--minor)",

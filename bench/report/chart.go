@@ -1,0 +1,72 @@
+package report
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"gonum.org/v1/plot/vg"
+	"gonum.org/v1/plot/vg/draw"
+
+	"github.com/trunkline/trunkline/bench/report/drawing"
+	"github.com/trunkline/trunkline/bench/results"
+)
+
+const (
+	chartWidth  = 8.4 * vg.Inch
+	chartHead   = vg.Length(52) // title, note and margins
+	chartLabels = vg.Length(250)
+	sectionHead = vg.Length(28) // a workload's titles and the gap below its bars
+)
+
+// Chart draws one SVG file with the rate and the processor time per record of every workload that measures a rate. Each workload of
+// each file has its own section and scale, so only systems that ran in interleaved rounds stand side by side.
+func Chart(files []*results.File) (string, error) {
+	var all results.Comparison
+	d := drawing.Drawing{Title: "Records per second, and processor time per record", Width: chartWidth, Height: chartHead}
+	for _, f := range files {
+		for _, b := range results.Compare(f).Blocks {
+			b.Columns = slices.DeleteFunc(b.Columns, func(c results.Column) bool { return c.OK == 0 })
+			if len(b.Columns) > 0 && b.Headline().Better == results.Higher {
+				all.Blocks = append(all.Blocks, b)
+				d.Height += sectionHeight(b)
+			}
+		}
+	}
+	if len(all.Blocks) == 0 {
+		return "", errors.New("chart: the results hold no valid run that measures a rate")
+	}
+	d.Note = fmt.Sprintf("All brokers and clients share %d cores. Bars show the median of the rounds, and whiskers the lowest and highest.",
+		files[0].Environment.Cores)
+	d.Body = func(c draw.Canvas) error {
+		for _, b := range all.Blocks {
+			drawSection(c, b, looks(all))
+			c.Max.Y -= sectionHeight(b)
+		}
+		return nil
+	}
+	return d.StandaloneSVG()
+}
+
+func sectionHeight(b results.Block) vg.Length {
+	return sectionHead + vg.Length(len(b.Columns))*rowHeight
+}
+
+// drawSection draws one workload at the top of c. Each system's label says whether it fsyncs and encrypts.
+func drawSection(c draw.Canvas, b results.Block, looks map[string]drawing.Look) {
+	c.FillText(drawing.Letters(9, drawing.Ink, true), vg.Point{X: c.Min.X, Y: c.Max.Y - 12}, b.Workload)
+	name, work := drawing.Letters(9, drawing.Ink, false), drawing.Letters(8, drawing.Muted, false)
+	name.YAlign, work.YAlign, work.XAlign = draw.YCenter, draw.YCenter, draw.XRight
+	left := c.Min.X + chartLabels
+	for i, col := range b.Columns {
+		c.FillText(name, vg.Point{X: c.Min.X, Y: rowY(c, i)}, col.Label)
+		c.FillText(work, vg.Point{X: left - 8, Y: rowY(c, i)}, col.Runs[0].About.Work())
+	}
+	rate := b.Headline()
+	_, cpu := b.CPU()
+	width := (c.Max.X - left) / 2
+	for i, panel := range []barPanel{{rate.Key, b.NameOf(rate)}, {cpu.Key, "CPU per record, with clients"}} {
+		c.Min.X, c.Max.X = left+vg.Length(i)*width, left+vg.Length(i+1)*width-12
+		panel.bars(c, b.Columns, looks)
+	}
+}
