@@ -103,7 +103,10 @@ func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, erro
 	}
 	c.cluster, err = cluster.Open(ctx, cluster.Config{
 		Seeds: addrs, Warm: cfg.warm, Zone: cfg.zone, Hooks: hooks, Log: cfg.log, RequestTimeout: cfg.requestTimeout,
-		Conn: conn.Config{Credentials: creds.current, Replaced: creds.replaced, Name: cfg.name, Version: version, Known: new(conn.Known)},
+		Conn: conn.Config{
+			Credentials: creds.current, Replaced: creds.replaced, Name: cfg.name, Version: version, Known: new(conn.Known),
+			Transport: conn.Transport(cfg.transport),
+		},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: connect: %w", err)
@@ -129,6 +132,9 @@ func validate(addrs []string, cfg *config) error {
 	}
 	if cfg.overloadPolicy > OverloadFail {
 		return fmt.Errorf("unknown overload policy %d", cfg.overloadPolicy)
+	}
+	if _, err := cfg.transport.MarshalText(); err != nil {
+		return err
 	}
 	if cfg.requestTimeout < 0 {
 		return fmt.Errorf("request timeout %v is negative", cfg.requestTimeout)

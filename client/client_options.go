@@ -24,6 +24,7 @@ type config struct {
 	warmSet    bool
 	serverName string
 	zone       string
+	transport  Transport
 
 	requestTimeout time.Duration
 	replyTopic     string

@@ -22,19 +22,18 @@ import (
 type Conn struct {
 	Took time.Duration // to make it, from the question for its name on; set by who did, before Start
 
-	cfg     *Config
-	token   []byte         // that was shown
-	addr    string         // as it was given
-	at      netip.AddrPort // the one of its addresses that was dialled
-	tickets tickets        // for that address; zero if none are kept
-	events  Events
-	sock    *socket
-	tr      *quic.Transport
-	qc      *quic.Conn
-	control *Stream
-	ok      wire.HelloOK
-	greeted time.Time // just before Hello was sent
-	done    <-chan struct{}
+	cfg       *Config
+	token     []byte         // that was shown
+	addr      string         // as it was given
+	at        netip.AddrPort // the one of its addresses that was dialled
+	tickets   tickets        // for that address; zero if none are kept
+	events    Events
+	link      link
+	transport Transport // of link
+	control   *Stream
+	ok        wire.HelloOK
+	greeted   time.Time // just before Hello was sent
+	done      <-chan struct{}
 
 	heard              atomic.Uint64                          // bytes read from the control stream
 	heartbeat          atomic.Uint32                          // milliseconds, if the broker has asked for others than in its hello
@@ -67,7 +66,7 @@ func (c *Conn) Clock() Clock { return Clock{local: c.greeted, brokerMillis: int6
 func (c *Conn) Speaks(feature string) bool { return slices.Contains(c.ok.Features, feature) }
 
 // RoundTrip returns the lowest round-trip time that was measured, which load on either side does not change.
-func (c *Conn) RoundTrip() time.Duration { return c.qc.ConnectionStats().MinRTT }
+func (c *Conn) RoundTrip() time.Duration { return c.link.stats().MinRTT }
 
 // Addr returns the host and port that were dialled.
 func (c *Conn) Addr() string { return c.addr }
@@ -90,7 +89,7 @@ func (c *Conn) Err() error {
 	if c.cause != nil {
 		return c.cause
 	}
-	return translate(context.Cause(c.qc.Context()))
+	return translate(context.Cause(c.link.Context()))
 }
 
 // Close ends the connection and waits for its goroutines. Data the broker has not read may be lost.
@@ -116,24 +115,15 @@ func (c *Conn) Renew(ctx context.Context) bool {
 // fail ends the connection from this side.
 func (c *Conn) fail(code protocol.Code, cause error) {
 	c.mu.Lock()
-	if c.cause == nil && c.qc.Context().Err() == nil {
+	if c.cause == nil && c.link.Context().Err() == nil {
 		c.cause = cause
 	}
 	c.mu.Unlock()
-	_ = c.qc.CloseWithError(quic.ApplicationErrorCode(code), cause.Error())
+	c.link.close(code, cause.Error())
 }
 
 // release frees the transport and the socket.
-func (c *Conn) release() {
-	c.closeOnce.Do(func() {
-		if c.tr != nil {
-			_ = c.tr.Close()
-		}
-		if c.sock != nil {
-			_ = c.sock.Close()
-		}
-	})
-}
+func (c *Conn) release() { c.closeOnce.Do(c.link.release) }
 
 // readControl reads the control stream until it ends.
 func (c *Conn) readControl() {
@@ -217,9 +207,9 @@ func (c *Conn) OpenStream(ctx context.Context) (*Stream, error) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	qs, err := c.qc.OpenStreamSync(ctx)
+	qs, err := c.link.open(ctx)
 	if err != nil {
-		if c.qc.Context().Err() == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		if c.link.Context().Err() == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return nil, protocol.Errorf(protocol.CodeOverloaded, "no stream granted by broker %d within %v: limits.max_streams are open on this connection",
 				c.Broker(), time.Since(began).Round(time.Millisecond))
 		}
@@ -282,7 +272,7 @@ func (c *Conn) streamErr(err error) error {
 	if isEnd(err) {
 		<-c.done
 	}
-	if c.qc.Context().Err() != nil {
+	if c.link.Context().Err() != nil {
 		c.mu.Lock()
 		cause := c.cause
 		c.mu.Unlock()

@@ -6,8 +6,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/quic-go/quic-go"
-
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -104,7 +102,7 @@ func (w *writer) heed(nudges uint32) error {
 			return err
 		}
 	}
-	if nudges&nowDoubted != 0 && w.late && signs(w.heard.Load(), w.qc.ConnectionStats()) == w.beat.signs {
+	if nudges&nowDoubted != 0 && w.late && signs(w.heard.Load(), w.link.stats()) == w.beat.signs {
 		w.accuse()
 	}
 	if nudges&portRefused != 0 && w.closed == nil {
@@ -119,20 +117,20 @@ func (w *writer) heed(nudges uint32) error {
 }
 
 // signs is a number that changes with each sign of life.
-func signs(heard uint64, net quic.ConnectionStats) uint64 { return heard + uint64(net.LatestRTT) }
+func signs(heard uint64, net pathStats) uint64 { return heard + net.Acks }
 
 // look is taken after each pause.
 func (w *writer) look() error {
 	w.awake.Store(false) // before those who wait are counted
-	if !w.see(time.Since(w.due) > heldUp, w.heard.Load(), w.qc.ConnectionStats()) {
+	if !w.see(time.Since(w.due) > heldUp, w.heard.Load(), w.link.stats()) {
 		return nil
 	}
 	return w.ping()
 }
 
 // see takes in what a look has found, and reports whether the broker is to be pinged.
-func (w *writer) see(held bool, heard uint64, net quic.ConnectionStats) (ping bool) {
-	w.late = !held && signs(heard, net) == w.beat.signs && net.PacketsSent >= w.sent+probes
+func (w *writer) see(held bool, heard uint64, net pathStats) (ping bool) {
+	w.late = !held && signs(heard, net) == w.beat.signs && (net.Overdue || net.PacketsSent >= w.sent+probes)
 	w.sent = net.PacketsSent
 	consumes := w.consuming.Load() > 0
 	silent := !w.quiet.since.IsZero() // then it is pinged, to know when it speaks again
@@ -164,7 +162,7 @@ func (w *writer) accuse() {
 	if !w.Speaks(protocol.FeatureRelay) || !w.quiet.since.IsZero() {
 		return
 	}
-	w.quiet.hear(w.heard.Load(), w.qc.ConnectionStats())
+	w.quiet.hear(w.heard.Load(), w.link.stats())
 	w.quiet.known, w.quiet.since = true, time.Now()
 	w.beat.rouse()
 	w.after(w.every)
@@ -191,10 +189,10 @@ func (c *Conn) write(b []byte, every time.Duration) error {
 		return nil
 	}
 	for {
-		before := c.qc.ConnectionStats().LatestRTT
+		before := c.link.stats().Acks
 		_ = c.control.qs.SetWriteDeadline(time.Now().Add(silentPings * every))
 		n, err := c.control.qs.Write(b)
-		if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) || c.qc.ConnectionStats().LatestRTT == before {
+		if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) || c.link.stats().Acks == before {
 			return c.streamErr(err)
 		}
 		b = b[n:]

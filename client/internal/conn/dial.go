@@ -54,11 +54,12 @@ type Events interface {
 
 // Config says who the client is.
 type Config struct {
-	TLS     *tls.Config // NextProtos is set by Dial, ServerName too if it is empty
-	Name    string
-	Version string
-	Token   []byte
-	Known   *Known // nil: a stranger at every dial
+	TLS       *tls.Config // NextProtos is set by Dial, ServerName too if it is empty
+	Name      string
+	Version   string
+	Token     []byte
+	Transport Transport
+	Known     *Known // nil: a stranger at every dial
 	// Credentials, if set, is asked before each dial for what counts in place of TLS and Token.
 	Credentials func(context.Context) (*tls.Config, []byte)
 	// Replaced counts how often Credentials has had something new to return. It is called only after a refusal, and may be nil.
@@ -112,11 +113,12 @@ func withAlert(err error) error {
 
 // Target is where to connect.
 type Target struct {
-	Addr     string                  // host and port, as they were given
-	At       netip.AddrPort          // one of their addresses
-	Patience time.Duration           // how long to wait for the first packet; 0: turnPatience
-	Topics   *wire.MetadataSubscribe // what the broker is to tell of at first; nil: everything
-	Heard    func()                  // called whenever packets have come, until connected; it must not block, and may be nil
+	Addr      string                  // host and port, as they were given
+	At        netip.AddrPort          // one of their addresses
+	Patience  time.Duration           // how long to wait for the first packet; 0: turnPatience
+	Topics    *wire.MetadataSubscribe // what the broker is to tell of at first; nil: everything
+	Transport Transport               // overrides Config.Transport unless it is Auto
+	Heard     func()                  // called whenever packets have come, until connected; it must not block, and may be nil
 }
 
 // turnPatience is how long a broker may leave an attempt without another packet: while it has a client wait for its turn it says so every two
@@ -135,18 +137,20 @@ func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 	c := &Conn{cfg: cfg, addr: to.Addr, at: to.At, pongs: make(chan []byte, 4), nudged: make(chan struct{}, 1)}
 	c.topics.Store(cmp.Or(to.Topics, new(wire.MetadataSubscribe)))
 	c.onRefused = func() { cancel(ErrRefused) }
+	l := new(quicLink)
+	c.link, c.transport = l, QUIC
 	var err error
-	if c.sock, err = openSocket(ctx, c.at, c.refused, to.Heard); err != nil {
+	if l.sock, err = openSocket(ctx, c.at, c.refused, to.Heard); err != nil {
 		return nil, fmt.Errorf("dial %s: %w", where, err)
 	}
-	if cfg.Known.wasClosed(c.at) && c.sock.knock() {
+	if cfg.Known.wasClosed(c.at) && l.sock.knock() {
 		c.release()
 		return nil, fmt.Errorf("dial %s: %w", where, ErrRefused)
 	}
 	now := cfg.current(ctx)
 	c.token = now.Token
-	go c.sock.watchSilence(ctx, cancel, cmp.Or(to.Patience, turnPatience)) // ends with the attempt
-	err = c.dial(ctx, now)
+	go l.sock.watchSilence(ctx, cancel, cmp.Or(to.Patience, turnPatience)) // ends with the attempt
+	err = c.dial(ctx, l, now)
 	cfg.Known.note(c.at, err)
 	if err != nil {
 		c.release()
@@ -154,12 +158,12 @@ func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 		return nil, fmt.Errorf("dial %s: %w", where, withAlert(err))
 	}
 	if err := c.hello(ctx, now); err != nil {
-		_ = c.qc.CloseWithError(quic.ApplicationErrorCode(protocol.CodeClosing), "hello failed")
+		c.link.close(protocol.CodeClosing, "hello failed")
 		c.release()
 		c.tickets.after(err)
 		return nil, fmt.Errorf("hello to %s: %w", where, withAlert(err))
 	}
-	c.sock.connected.Store(true)
+	l.sock.connected.Store(true)
 	c.mu.Lock()
 	c.onRefused = func() { c.nudge(portRefused) }
 	c.mu.Unlock()
@@ -182,7 +186,7 @@ func (c *Conn) Start(ev Events) {
 }
 
 // dial makes the QUIC connection.
-func (c *Conn) dial(ctx context.Context, cfg *Config) error {
+func (c *Conn) dial(ctx context.Context, l *quicLink, cfg *Config) error {
 	t := cfg.TLS.Clone()
 	t.NextProtos = []string{protocol.ALPN}
 	if t.ServerName == "" {
@@ -196,13 +200,13 @@ func (c *Conn) dial(ctx context.Context, cfg *Config) error {
 		c.tickets = tickets{t.ClientSessionCache, t.ServerName + " " + c.at.String()}
 		t.ClientSessionCache = c.tickets
 	}
-	c.tr = &quic.Transport{Conn: c.sock.packetConn()}
+	l.tr = &quic.Transport{Conn: l.sock.packetConn()}
 	q := quicConfig()
 	if cfg.Known != nil {
 		q.TokenStore = cfg.Known.at(c.at.String())
 	}
 	var err error
-	c.qc, err = c.tr.Dial(ctx, c.sock.RemoteAddr(), t, q)
+	l.Conn, err = l.tr.Dial(ctx, l.sock.RemoteAddr(), t, q)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -212,7 +216,7 @@ func (c *Conn) dial(ctx context.Context, cfg *Config) error {
 	if err != nil {
 		return err
 	}
-	c.done = c.qc.Context().Done()
+	c.done = c.link.Context().Done()
 	return nil
 }
 
@@ -232,11 +236,11 @@ func quicConfig() *quic.Config {
 
 // hello opens the control stream and introduces the client. The subscription goes with that, which saves a round trip.
 func (c *Conn) hello(ctx context.Context, cfg *Config) error {
-	qs, err := c.qc.OpenStreamSync(ctx)
+	qs, err := c.link.open(ctx)
 	if err != nil {
 		return err
 	}
-	qs.SetPriority(0, false)
+	qs.Prefer()
 	c.control = &Stream{qs: qs, conn: c, Reader: frame.NewReader(heard{qs, &c.heard})}
 	defer context.AfterFunc(ctx, c.control.Abort)()
 	hello := &wire.Hello{
@@ -262,7 +266,7 @@ func (c *Conn) hello(ctx context.Context, cfg *Config) error {
 // reason prefers the context's end over what it caused, and what the broker said on closing over both.
 func (c *Conn) reason(ctx context.Context, err error) error {
 	var ae *quic.ApplicationError
-	if cause := context.Cause(c.qc.Context()); errors.As(cause, &ae) && ae.Remote {
+	if cause := context.Cause(c.link.Context()); errors.As(cause, &ae) && ae.Remote {
 		return translate(cause)
 	}
 	if ctx.Err() != nil {

@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quic-go/quic-go"
-
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -78,14 +76,14 @@ const heldUp = 100 * time.Millisecond
 
 // silence is how long nothing was heard of a broker, in pauses between pings.
 type silence struct {
-	heard uint64        // bytes of the control stream
-	trip  time.Duration // of the newest packet that the broker acknowledged, in nanoseconds: each has its own
-	words int           // pauses since the former changed
-	signs int           // since the latter did, or since it was pinged if that was later
-	calm  bool          // it has acknowledged a packet since it was pinged last
-	owes  bool          // it was pinged since the last word
-	known bool          // it is silent by other evidence, until its next sign of life
-	since time.Time     // when the broker was found to be silent; zero while it is not
+	heard uint64    // bytes of the control stream
+	acks  uint64    // pathStats.Acks
+	words int       // pauses since the former changed
+	signs int       // since the latter did, or since it was pinged if that was later
+	calm  bool      // it has acknowledged a packet since it was pinged last
+	owes  bool      // it was pinged since the last word
+	known bool      // it is silent by other evidence, until its next sign of life
+	since time.Time // when the broker was found to be silent; zero while it is not
 }
 
 // pinged is called when a ping was sent: until then the broker may have had nothing to acknowledge.
@@ -110,7 +108,7 @@ const (
 )
 
 // judge takes what is known at the time of another ping. A look that was held up proves no silence.
-func (s *silence) judge(now time.Time, late bool, heard uint64, net quic.ConnectionStats, every time.Duration) verdict {
+func (s *silence) judge(now time.Time, late bool, heard uint64, net pathStats, every time.Duration) verdict {
 	if late && s.signs > 0 {
 		s.signs--
 	}
@@ -131,17 +129,17 @@ func (s *silence) judge(now time.Time, late bool, heard uint64, net quic.Connect
 }
 
 // hear takes in signs of life.
-func (s *silence) hear(heard uint64, net quic.ConnectionStats) {
+func (s *silence) hear(heard uint64, net pathStats) {
 	if heard != s.heard {
 		s.heard, s.words, s.owes, s.known = heard, 0, false, false
 	}
-	if net.LatestRTT != s.trip {
-		s.trip, s.calm, s.known = net.LatestRTT, true, false
+	if net.Acks != s.acks {
+		s.acks, s.calm, s.known = net.Acks, true, false
 	}
 }
 
 // over reports whether the broker is silent.
-func (s *silence) over(heard uint64, net quic.ConnectionStats, every time.Duration) bool {
+func (s *silence) over(heard uint64, net pathStats, every time.Duration) bool {
 	s.words++
 	s.signs++
 	s.hear(heard, net)

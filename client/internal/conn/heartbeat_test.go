@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quic-go/quic-go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -26,13 +25,13 @@ func TestSlowIsNotSilent(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var s silence
-			net := quic.ConnectionStats{SmoothedRTT: is.trip}
+			net := pathStats{SmoothedRTT: is.trip}
 			now := every
 			for ; !s.over(0, net, every); now += every {
 				require.Less(t, now, time.Minute)
 				s.pinged()
 				if now < is.acks {
-					net.LatestRTT++
+					net.Acks++
 				}
 			}
 			require.InDelta(t, is.after, now, float64(every))
@@ -40,7 +39,7 @@ func TestSlowIsNotSilent(t *testing.T) {
 	}
 	var s silence
 	for heard := range uint64(1000) {
-		require.False(t, s.over(heard, quic.ConnectionStats{}, every), "it answers")
+		require.False(t, s.over(heard, pathStats{}, every), "it answers")
 	}
 }
 
@@ -49,7 +48,7 @@ func TestPingsOfPatientClients(t *testing.T) {
 	const every = maxPingEvery * 3 / 4
 	var c Conn
 	var s silence
-	var net quic.ConnectionStats
+	var net pathStats
 	now, pings := time.Now(), 0
 	look := func(heard uint64) {
 		now = now.Add(every)
@@ -58,7 +57,7 @@ func TestPingsOfPatientClients(t *testing.T) {
 		if c.listen(&s, v, true) {
 			pings++
 			s.pinged()
-			net.LatestRTT++ // it arrives
+			net.Acks++ // it arrives
 		}
 	}
 	for range 4 * patientPings {
@@ -78,7 +77,7 @@ func TestSilenceIsForgiven(t *testing.T) {
 	now := time.Now()
 	next := func(heard uint64) verdict {
 		now = now.Add(every)
-		return s.judge(now, false, heard, quic.ConnectionStats{}, every)
+		return s.judge(now, false, heard, pathStats{}, every)
 	}
 	for round := range uint64(2) {
 		require.Contains(t, []verdict{lives, speaksAgain}, next(round+1))
@@ -186,10 +185,10 @@ func TestFewerPingsGiveABrokerNoMoreTime(t *testing.T) {
 		c.consuming.Store(1)
 		w := writer{Conn: c, every: c.pingEvery(), beat: pace{free: true}, timer: time.NewTimer(time.Hour)}
 		var heard uint64
-		var net quic.ConnectionStats
+		var net pathStats
 		for range 300 {
 			if w.see(false, heard, net) {
-				net.LatestRTT++
+				net.Acks++
 				heard++
 			}
 			require.False(t, thinks.silent, "it answers")
@@ -200,7 +199,7 @@ func TestFewerPingsGiveABrokerNoMoreTime(t *testing.T) {
 		var waited time.Duration
 		for pinged := true; !thinks.silent && waited < time.Hour; waited += w.every {
 			if pinged {
-				net.LatestRTT++
+				net.Acks++
 			}
 			pinged = w.see(false, heard, net)
 		}
@@ -269,7 +268,7 @@ func silentAfter(t *testing.T, every, hangs, from time.Duration, flows, consumes
 		asks := p.next(sight{signs: heard + uint64(trip), watched: true, consumes: consumes})
 		pinged = false
 		if asks {
-			v := s.judge(time.Unix(0, int64(now)), false, heard, quic.ConnectionStats{LatestRTT: trip}, every)
+			v := s.judge(time.Unix(0, int64(now)), false, heard, pathStats{Acks: uint64(trip)}, every)
 			if v == fellSilent {
 				return now - hangs
 			}

@@ -1,8 +1,6 @@
 package conn
 
 import (
-	"github.com/quic-go/quic-go"
-
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -11,7 +9,7 @@ import (
 // Stream is one bidirectional stream. Its Reader belongs to one goroutine, Write to one other.
 type Stream struct {
 	*frame.Reader
-	qs   *quic.Stream
+	qs   linkStream
 	conn *Conn
 }
 
@@ -22,7 +20,7 @@ func (s *Stream) Write(b []byte) error {
 }
 
 // TryWrite is Write if that needs no wait, and reports whether it was. Otherwise nothing is sent, and Write will tell of an error.
-func (s *Stream) TryWrite(b []byte) bool { return s.qs.TryWriteAll(b) == nil }
+func (s *Stream) TryWrite(b []byte) bool { return s.qs.TryWrite(b) }
 
 // WriteFrame sends one message.
 func (s *Stream) WriteFrame(kind protocol.Kind, m interface{ Append([]byte) []byte }) error {
@@ -74,7 +72,4 @@ func Unexpected(got protocol.Kind, body []byte, want protocol.Kind) error {
 func (s *Stream) CloseWrite() { _ = s.qs.Close() }
 
 // Abort ends both directions at once; blocked calls return.
-func (s *Stream) Abort() {
-	s.qs.CancelRead(0)
-	s.qs.CancelWrite(0)
-}
+func (s *Stream) Abort() { s.qs.Abort() }

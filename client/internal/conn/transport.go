@@ -1,0 +1,14 @@
+package conn
+
+// Transport selects the transport of a connection.
+type Transport uint8
+
+// The transports.
+const (
+	Auto Transport = iota // QUIC, or TCP if QUIC does not get through
+	QUIC
+	TCP
+)
+
+// Transport returns QUIC or TCP.
+func (c *Conn) Transport() Transport { return c.transport }
