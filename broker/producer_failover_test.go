@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/broker/internal/pki"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -32,8 +34,12 @@ type producerGroup struct {
 func newProducerGroup(ctx context.Context, t *testing.T, b *Broker, topic string) *producerGroup {
 	c := &producerGroup{t: t, topic: topic, sent: map[protocol.Partition]int{}}
 	t.Cleanup(func() { c.close(ctx) })
+	// The clients trust only this broker, or they would move their streams to standby connections.
+	only := client.WithTLSConfig(&tls.Config{VerifyConnection: func(s tls.ConnectionState) error {
+		return pki.CheckBroker(s.PeerCertificates[0], b.self.ID, true)
+	}})
 	c.each(func(i int) (err error) {
-		if c.clients[i], err = client.Connect(ctx, []string{b.Addr()}, client.WithCA(b.CAFile())); err == nil {
+		if c.clients[i], err = client.Connect(ctx, []string{b.Addr()}, only, client.WithCA(b.CAFile())); err == nil {
 			c.producers[i], err = c.clients[i].Producer(ctx, topic)
 		}
 		return err

@@ -165,6 +165,7 @@ func (p *Producer) openAll(ctx context.Context) error {
 // watchTopic follows the number of partitions. Each partition producer detects a deleted topic itself, once it has
 // started.
 func (p *Producer) watchTopic() {
+	defer p.c.cluster.KeepStandby()() // a producer is protected before its first record opens a stream
 	for {
 		_, changed := p.c.cluster.Image()
 		p.refreshPartitions()

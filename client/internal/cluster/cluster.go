@@ -98,7 +98,8 @@ type Cluster struct {
 	peers        map[protocol.BrokerID]*peer
 	meters       map[protocol.BrokerID]meter
 	relays       bool          // brokers relay: one was met that does
-	sessions     int           // that run or wait
+	standbyUsers int           // callers of KeepStandby: producers, and sessions that run or wait
+	lostAt       time.Time     // when a connection last ended
 	liveChanged  chan struct{} // closed and replaced when a connection comes, goes, or falls silent
 	limits       Limits
 	clock        conn.Clock

@@ -33,6 +33,9 @@ const (
 	relayAttempts = 3
 )
 
+// maxMoveDelay is the period over which a fleet moves its quiet relayed sessions to direct connections.
+const maxMoveDelay = time.Minute
+
 // Session is one stream's life on the leader of a partition. It ends when ctx does, which also happens
 // when the leader changes. progress tells that something was achieved, so that the next attempt comes
 // at once.
@@ -118,7 +121,7 @@ func terminal(err error) bool {
 
 // Run keeps a session on the partition's leader until ctx ends or a session ends for good.
 func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
-	defer c.busy()()
+	defer c.KeepStandby()()
 	var b backoff
 	denied, defects := 0, 0
 	var broken *conn.Conn // met the last defect
@@ -279,7 +282,7 @@ func (c *Cluster) watch(ctx context.Context, cancel context.CancelCauseFunc, f *
 		if better == stay {
 			leisure = nil
 		} else if leisure == nil {
-			leisure = time.After(rand.N(maxLeisure))
+			leisure = time.After(rand.N(maxMoveDelay))
 		}
 		select {
 		case <-leisure:

@@ -22,7 +22,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// unaided is less than what passes until a silent connection or attempt is given up, or a connection is made that nobody needs.
+// unaided is less than what passes until a silent connection or attempt is given up.
 const unaided = 12 * time.Second
 
 func relays(t *testing.T, nodes int) *fakebroker.Cluster {

@@ -28,7 +28,7 @@ func (c *Cluster) LeaderUnknown() (free func()) {
 }
 
 // dialPastMinority has one more broker dialled if none of those that answered hears a majority. They may be cut off from the others: then they neither
-// learn who leads now nor relay to it, and the connection that stands by may be a minute away.
+// learn who leads now nor relay to it, and the standby connection is postponed meanwhile.
 func (c *Cluster) dialPastMinority(answers []*wire.Metadata) {
 	var unheard []protocol.BrokerID
 	for _, m := range answers {

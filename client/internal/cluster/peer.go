@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -173,60 +172,6 @@ func (c *Cluster) reconcilePeers() {
 	c.warm()
 }
 
-// standby is how many connections there are to be, needed or not. A client of brokers that relay gets on with one; while it has something to do
-// another one stands by, over which it goes on when the first broker dies.
-func (c *Cluster) standby() int {
-	switch {
-	case c.cfg.Warm > 0:
-		return c.cfg.Warm
-	case !c.relays:
-		return legacyStandby
-	case c.sessions > 0:
-		return 2
-	}
-	return 1
-}
-
-// legacyStandby is for brokers that do not relay.
-const legacyStandby = 3
-
-// warm sees to it that there are as many connections as standby says, or will be. Chance says to which brokers: a fleet of clients spreads over all,
-// the dead ones last. Those that cannot be reached do not count. Called with mu held.
-func (c *Cluster) warm() {
-	n := 0
-	for _, p := range c.peers {
-		if p.conn != nil || p.lastErr == nil {
-			n++
-		}
-	}
-	brokers := c.image.Brokers
-	order := rand.Perm(len(brokers))
-	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(last(!brokers[a].Alive), last(!brokers[b].Alive)) })
-	for _, i := range order {
-		if n >= c.standby() {
-			return
-		}
-		if id := brokers[i].ID; c.peers[id] == nil {
-			_, _ = c.want(id) // it is in the image
-			n++
-		}
-	}
-}
-
-// busy notes that a session needs the cluster, until the returned function is called.
-func (c *Cluster) busy() (free func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.sessions++; c.sessions == 1 && c.image.formed() {
-		c.warm()
-	}
-	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.sessions--
-	}
-}
-
 // minConnLifetime is how long a connection must have lasted to be dialled again without a pause. A broker that ends each at once, or of which this
 // client understands nothing, is as good as one that cannot be reached.
 const minConnLifetime = time.Second
@@ -278,28 +223,24 @@ func (p *peer) pause(ctx context.Context, d time.Duration) *conn.Conn {
 // has ended.
 func (c *Cluster) reach(ctx context.Context, p *peer, b *backoff) *conn.Conn {
 	var failed error
-	for ctx.Err() == nil {
-		pause := c.standbyDelay(b.attempts)
-		if c.enough() {
-			pause = maxLeisure
-		}
-		leisure := time.NewTimer(pause)
+	for since := time.Now(); ctx.Err() == nil; {
+		due, changed := c.standbyTimer(b.attempts)
 		select {
 		case cn := <-p.found:
-			leisure.Stop()
 			return cn
 		case <-p.needed:
-			leisure.Stop()
 			if cn := p.pause(ctx, b.after(failed)); cn != nil {
 				return cn
 			}
-		case <-leisure.C:
-			if c.enough() {
+		case <-changed:
+			since = time.Now()
+			continue
+		case <-due:
+			if !c.standbyDue(time.Since(since)) {
 				continue
 			}
 			b.attempts++
 		case <-ctx.Done():
-			leisure.Stop()
 			return nil
 		}
 		cn, err := c.dialPeer(ctx, p)
@@ -316,37 +257,6 @@ func (c *Cluster) reach(ctx context.Context, p *peer, b *backoff) *conn.Conn {
 		}
 	}
 	return nil
-}
-
-// enough reports whether other connections stand by, so that one that nobody needs is not made. Silent ones may speak again.
-func (c *Cluster) enough() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.count(func(p *peer) bool { return p.conn != nil && !p.leaving }) >= c.standby()
-}
-
-const (
-	// leisureFactor is how many times as long as the last connection took a client may wait before it makes one more, to stand by: those of
-	// a fleet that has just connected do not come all at once.
-	leisureFactor = 20
-	minLeisure    = 50 * time.Millisecond
-	maxLeisure    = time.Minute
-	// relayLeisure is minLeisure where brokers relay: nothing is a detour for want of that connection, and thousands of clients that began
-	// together are to be served first.
-	relayLeisure = time.Minute
-)
-
-// standbyDelay is a random pause before a connection that nobody needs yet. It grows with the attempts that failed.
-func (c *Cluster) standbyDelay(attempts int) time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	least := minLeisure
-	if c.relays && c.cfg.Warm == 0 {
-		least = relayLeisure
-	}
-	most := max(least, leisureFactor*time.Duration(c.took.Load()))
-	most = min(maxLeisure, most<<min(attempts, 10))
-	return most/2 + rand.N(most/2)
 }
 
 // dialPeer dials a peer once, at all addresses where it may be: its own, where a seed found it, and at seeds of which nobody knows yet where they
@@ -424,6 +334,8 @@ func (c *Cluster) setConn(p *peer, cn *conn.Conn, why error) {
 		c.relays = c.relays || cn.Speaks(protocol.FeatureRelay)
 		cn.Subscribe(c.subscribed)
 		c.spare(p)
+	} else {
+		c.lostAt = time.Now()
 	}
 	p.conn, p.leaving, p.silent, p.calming, p.lastErr = cn, false, false, false, why
 	c.wakePeer(p)
