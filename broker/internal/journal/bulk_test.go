@@ -77,6 +77,44 @@ func TestBulkFilesGoWithTheirEntries(t *testing.T) {
 	awaitBulkFiles(t, fs, 2)
 }
 
+// evictionFS records which files are dropped from the page cache.
+type evictionFS struct {
+	storefs.FS
+	evicted chan string
+}
+
+func (e evictionFS) Open(name string) (storefs.File, error) {
+	f, err := e.FS.Open(name)
+	return evictionFile{f, name, e.evicted}, err
+}
+
+type evictionFile struct {
+	storefs.File
+	name    string
+	evicted chan string
+}
+
+func (f evictionFile) DropCache(int64, int64) error {
+	f.evicted <- f.name
+	return nil
+}
+
+func TestOnlyAFollowersFinishedBulkFilesLeaveThePageCache(t *testing.T) {
+	const leader, follower = 1, 2
+	fs := evictionFS{newMem(t), make(chan string, 8)}
+	j := openWith(t, withBulk(fs))
+	log := entries(1, 4, 1, 8000) // two fill a file
+	for i := range log {
+		u := update(follower, log[i:i+1])
+		u.State.Vote = u.ReplicaID + 1
+		save(t, j, update(leader, log[i:i+1]), u)
+	}
+	finished, _ := j.Locate(follower, 1, 1)
+	require.Len(t, fs.evicted, 1)
+	require.Equal(t, finished.Name, <-fs.evicted)
+	wantLog(t, j, follower, log)
+}
+
 func TestACompactionEndsTheBulkFile(t *testing.T) {
 	j := openWith(t, withBulk(newMem(t)))
 	save(t, j, update(1, entries(1, 2, 1, 1000)))

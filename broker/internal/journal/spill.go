@@ -22,6 +22,7 @@ type spill struct {
 	file     *bulkFile
 	offset   int64
 	commands [][]byte // one behind the other
+	evict    string   // the file that the page cache no longer needs to hold after this save, if any
 }
 
 // addSpilled adds entries so that their large commands go to the replica's bulk file. It reports false, and adds nothing, if those
@@ -41,8 +42,12 @@ func (b *batch) addSpilled(w *wal, node nodeID, entries []pb.Entry) bool {
 	if size == 0 || size < opts.BulkBytes {
 		return false
 	}
+	previous := w.filling[node]
 	f := w.bulkFor(node)
 	s, next := spill{file: f, offset: f.end}, 0
+	if previous != nil && previous != f && w.follows(node) {
+		s.evict = previous.path
+	}
 	for _, i := range bulky {
 		b.addRun(node, entries[next:i])
 		b.addReference(node, entries[i], f)
@@ -52,6 +57,12 @@ func (b *batch) addSpilled(w *wal, node nodeID, entries []pb.Entry) bool {
 	f.end = padded(f.end) // a sector that was acknowledged is never written again
 	b.spills = append(b.spills, s)
 	return true
+}
+
+// follows reports whether a replica cannot be the leader of its term, because it has not voted for itself. The index is locked.
+func (w *wal) follows(node nodeID) bool {
+	r := w.index.replicas[node]
+	return r != nil && r.state.Vote != node.replica
 }
 
 // addReference adds the record of an entry whose command goes to the end of f.
@@ -134,5 +145,21 @@ func (w *wal) writeBulk(s *spill) error {
 		at += int64(len(cmd))
 	}
 	w.j.metrics.wrote(padded(at) - s.offset)
-	return s.file.f.Datasync()
+	if err := s.file.f.Datasync(); err != nil {
+		return err
+	}
+	if s.evict != "" {
+		w.evict(s.evict)
+	}
+	return nil
+}
+
+// evict drops a follower's finished bulk file from the page cache. Consumers read from the leader, so those pages would only
+// displace the backlogs of the partitions that this broker leads. The next file can also reuse them, which costs less than
+// reclaiming other pages or, in a virtual machine, touching new ones. It is a hint, and the file may be gone already.
+func (w *wal) evict(path string) {
+	if f, err := w.fs.Open(path); err == nil {
+		_ = f.DropCache(0, 0)
+		_ = f.Close()
+	}
 }

@@ -56,7 +56,7 @@ type File interface {
 	// them and without any promise. It keeps dirty pages few, so that a later Sync is short.
 	StartWriteback(off, n int64) error
 	// DropCache asks the kernel to forget what it holds of n bytes from off on and has written back, so that the next
-	// read of them comes from the disk. It promises nothing.
+	// read of them comes from the disk. If n is 0, the range extends to the end of the file. It promises nothing.
 	DropCache(off, n int64) error
 }
 
