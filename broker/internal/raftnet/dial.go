@@ -34,6 +34,12 @@ const (
 // megabytes if it may.
 const maxUnsent = pieceBytes
 
+const (
+	tlsRecordBytes = 16 << 10
+	// coalesceBytes is how much is encrypted for one system call. It is small enough to stay in the processor's cache.
+	coalesceBytes = 128 << 10
+)
+
 // limits returns how long nothing may move on a connection after its handshake, for each direction of the end that dialled or
 // accepted it.
 func limits(k kind, dialled bool) (read, write time.Duration) {
@@ -94,7 +100,11 @@ func (n *Network) dial(ctx context.Context, addr string, meant protocol.BrokerID
 		n.drop(raw)
 		return dialled{hello: h}, errors.Join(err, ctx.Err()) // which may have closed it
 	}
-	return dialled{conn: &trackedConn{Conn: conn, n: n, raw: raw}, hello: h, cert: conn.ConnectionState().PeerCertificates[0]}, nil
+	tracked := &trackedConn{Conn: conn, n: n, raw: raw}
+	if k != kindRelay {
+		tracked.steady = steady
+	}
+	return dialled{conn: tracked, hello: h, cert: conn.ConnectionState().PeerCertificates[0]}, nil
 }
 
 func (n *Network) handshake(
@@ -223,8 +233,27 @@ func tune(c net.Conn, k kind) {
 // trackedConn is a connection that Close of the Network closes too.
 type trackedConn struct {
 	net.Conn
-	n   *Network
-	raw net.Conn
+	n      *Network
+	raw    net.Conn
+	steady *stallConn // below TLS; nil for a relay connection, whose writes are not coalesced
+}
+
+// Write implements net.Conn. TLS would make a system call, and wake the peer, for each of its records.
+func (c *trackedConn) Write(b []byte) (n int, err error) {
+	if len(b) <= tlsRecordBytes || c.steady == nil {
+		return c.Conn.Write(b)
+	}
+	buf := getBuffer(2 * coalesceBytes)
+	defer putBuffer(buf)
+	for n < len(b) {
+		c.steady.cork(buf)
+		k, err := c.Conn.Write(b[n:min(n+coalesceBytes, len(b))])
+		if err = errors.Join(err, c.steady.uncork()); err != nil {
+			return n, err
+		}
+		n += k
+	}
+	return n, nil
 }
 
 // Close closes the socket without TLS's farewell, which could block.

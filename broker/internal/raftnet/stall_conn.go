@@ -2,6 +2,7 @@ package raftnet
 
 import (
 	"net"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -10,7 +11,7 @@ import (
 // sign of trouble: one of many megabytes takes minutes over a slow link, and would be sent again, and again in vain, if it
 // had a deadline. Until its limits are set it does nothing, and deadlines are the caller's.
 //
-// TLS has one reader and one writer at a time, so each direction has its own fields and needs no lock.
+// TLS has one reader and one writer at a time, so each direction has its own fields. Only uncork writes from outside TLS.
 type stallConn struct {
 	net.Conn
 	raw syscall.RawConn // nil if the kernel cannot be asked
@@ -19,6 +20,9 @@ type stallConn struct {
 
 	readLimit, writeLimit time.Duration // 0: none
 	readMark, writeMark   uint64        // what the peer's kernel had acknowledged at the last look
+
+	writing sync.Mutex // guards corked and writeMark; the reader of TLS writes too, for example to answer a key update
+	corked  []byte     // what waits for uncork; nil while writes go straight to the socket
 }
 
 func newStallConn(c net.Conn) *stallConn {
@@ -55,8 +59,34 @@ func (s *stallConn) Read(b []byte) (int, error) {
 	return s.Conn.Read(b)
 }
 
+// cork collects all writes in buf until uncork.
+func (s *stallConn) cork(buf []byte) {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	s.corked = buf[:0]
+}
+
+// uncork sends what was collected.
+func (s *stallConn) uncork() error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	_, err := s.write(s.corked)
+	s.corked = nil
+	return err
+}
+
 // Write implements net.Conn.
-func (s *stallConn) Write(b []byte) (n int, err error) {
+func (s *stallConn) Write(b []byte) (int, error) {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	if s.corked == nil {
+		return s.write(b)
+	}
+	s.corked = append(s.corked, b...)
+	return len(b), nil
+}
+
+func (s *stallConn) write(b []byte) (n int, err error) {
 	for still := 0; s.writeLimit > 0; {
 		if err := s.SetWriteDeadline(time.Now().Add(s.writeLimit / 2)); err != nil {
 			return n, err
