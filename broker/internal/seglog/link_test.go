@@ -371,3 +371,24 @@ func TestOpenDeletesNoLinkBecauseAnotherFileIsMissing(t *testing.T) {
 		}
 	}
 }
+
+func TestSequentialReadsFetchEachLinkedBatchOnce(t *testing.T) {
+	for _, maxBytes := range []int{500, 1500, 2500} {
+		mem, reads := newDir(t), 0
+		l := create(t, storefs.Faulty(mem, func(op storefs.Op, name string) error {
+			if op == storefs.OpRead && strings.HasSuffix(name, linkSuffix) {
+				reads++
+			}
+			return nil
+		}), 0, Options{TailCacheBytes: -1})
+		all := mixed(t, l, mem)
+		got, err := l.Read(0, 1, nil) // the first read has to search for its position
+		require.NoError(t, err)
+		for reads = 0; len(got) < len(all); {
+			got, err = l.Read(protocol.Offset(60*len(got)/len(all)), maxBytes, got)
+			require.NoError(t, err)
+		}
+		require.Equal(t, all, got)
+		require.Equal(t, 24, reads, "at most %d bytes", maxBytes)
+	}
+}

@@ -79,7 +79,11 @@ func (s *scanner) read(
 	pos int64, offset, limit protocol.Offset, maxBytes int, dst []byte,
 ) ([]byte, protocol.Offset, error) {
 	keep := len(dst)
-	dst, err := s.fill(pos, int(min(int64(max(maxBytes, batch.HeaderSize)), s.end-pos)), keep, dst)
+	until := pos + int64(max(maxBytes, batch.HeaderSize))
+	if f, ok := s.f.(*segmentFile); ok {
+		until = f.batchBoundary(pos, min(until, s.end))
+	}
+	dst, err := s.fill(pos, int(min(until, s.end)-pos), keep, dst)
 	if err != nil {
 		return dst, 0, err
 	}

@@ -77,6 +77,19 @@ func firstPart(b []byte, pos int64, refs []ref) fileRange {
 	return fileRange{b: b[:min(int64(len(b)), refs[0].end()-pos)], pos: pos, ref: &refs[0]}
 }
 
+// batchBoundary moves the end of a read from pos out of a linked batch: to its end if it is the first, and otherwise to its
+// start. A part of a batch would be read in vain, and again by the next read.
+func (f *segmentFile) batchBoundary(pos, end int64) int64 {
+	switch refs := refsFrom(*f.refs.Load(), end); {
+	case len(refs) == 0 || int64(refs[0].pos) >= end:
+		return end
+	case int64(refs[0].pos) <= pos:
+		return refs[0].end()
+	default:
+		return int64(refs[0].pos)
+	}
+}
+
 // ReadAt implements io.ReaderAt.
 func (f *segmentFile) ReadAt(b []byte, pos int64) (n int, err error) {
 	var linked linkedFile
