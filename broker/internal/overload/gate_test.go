@@ -43,19 +43,25 @@ func TestFourTimesTheCapacity(t *testing.T) {
 	for name, obeys := range map[string]bool{"clients that obey notices": true, "clients that ignore them": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := newModel(t, 2*time.Millisecond)
-				loads := []map[int]float64{{1: .2}, {8: .5}, {16: 1.3}, {24: 2}}
-				for _, load := range loads {
+				const fsync = 2 * time.Millisecond
+				m := newModel(t, fsync)
+				// The target latency is a multiple of the unloaded one. A gate that starts under overload can only guess that from
+				// its first commit, whose size depends on the order of the goroutines, so the urgent class runs alone at first.
+				m.produce(obeys, map[int]float64{1: .2})
+				m.run(200 * time.Millisecond)
+				for _, load := range []map[int]float64{{8: .5}, {16: 1.3}, {24: 2}} {
 					m.produce(obeys, load)
 				}
 				onset, _ := m.run(time.Second) // until the gate knows the capacity, its queue depends on the order of the first batches
 				results, goodput := m.run(3 * time.Second)
 				require.Greater(t, goodput, 0.85)
 				require.Zero(t, onset[1].shed+results[1].shed)
-				// An urgent record waits for the commit in progress and for its own. Each holds the limit plus one batch for each of
-				// the gate's two shares and for the one that fills it.
+				// An urgent record waits for the commit in progress and for its own. Each takes an fsync, and holds the limit plus one
+				// batch for each of the gate's two shares and for the one that fills it. The limit is the target latency times
+				// the estimated capacity, which bursts of answers raise by up to a fifth.
+				const limitTime = (minQueue + 2*fsync) * 6 / 5
 				const batchTime = 256 * modelRecord * time.Second / modelRate
-				require.Less(t, results[1].p99(), 2*(minQueue+3*batchTime))
+				require.Less(t, results[1].p99(), 2*(fsync+limitTime+3*batchTime))
 				require.NotEmpty(t, results[24].latencies, "the trickle")
 				require.Greater(t, len(results[8].latencies), 2*len(results[16].latencies))
 				require.Equal(t, wire.CauseQueue, m.gate.Status().Cause)
