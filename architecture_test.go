@@ -67,7 +67,7 @@ var keepers = map[string][]string{
 	"go.etcd.io":                 {"bench/driver/etcd"},
 	"go.uber.org/zap":            {"bench/driver/etcd"},
 	"github.com/rabbitmq":        {"bench/driver/rabbitmq"},
-	"github.com/libp2p/go-yamux": {"broker/internal/relay"},
+	"github.com/libp2p/go-yamux": {"protocol/mux"},
 	"gonum.org":                  {"bench/report", "bench/chaos/report", "bench/fleet/report"},
 	"github.com/anishathalye":    {"bench/verify/linear"},
 	// Whoever does not ask for traces does not get OpenTelemetry.

@@ -149,8 +149,8 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	for _, step := range []func(context.Context) error{
 		// What can refuse the start comes before openRaft, which is the first step to change stored data.
 		b.openDir, b.checkDisk, b.loadStorage, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.readCredentials,
-		b.bindAdmin, b.bindKafka, b.replaceDamaged, b.openListener, b.bindMQTT, b.openRaft, b.openMeta, b.openController, b.openBackend,
-		b.openNative, b.openKafka, b.openMQTT, b.openAdmin,
+		b.bindAdmin, b.bindKafka, b.replaceDamaged, b.openAudit, b.bindMQTT, b.openListener, b.openRaft, b.openMeta, b.openController,
+		b.openBackend, b.openNative, b.openKafka, b.openMQTT, b.openAdmin,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, b.Close())

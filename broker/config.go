@@ -47,7 +47,8 @@ type Config struct {
 	Join []string `yaml:"join" doc:"Raft addresses of a running cluster to join at first start; members then lists only this broker"`
 	Zone string   `yaml:"zone" doc:"rack or zone of this broker; replicas of a partition are spread over zones"`
 
-	Listen      string `yaml:"listen" doc:"UDP address to bind for clients; default: this member's listen"`
+	Listen      string `yaml:"listen" doc:"UDP and TCP address to bind for clients; default: this member's listen"`
+	ListenTCP   string `yaml:"listen_tcp" doc:"also accept clients on the TCP port with the number of listen: auto (if it is free), on or off"`
 	RaftListen  string `yaml:"raft_listen" doc:"TCP address to bind for brokers; default: this member's raft"`
 	AdminListen string `yaml:"admin_listen" doc:"TCP address to bind for admin HTTP; default: this member's admin"`
 
@@ -195,6 +196,7 @@ func (c Config) WithDefaults() Config {
 	}
 	c.MQTT.Topic = cmp.Or(c.MQTT.Topic, "mqtt")
 	c.Cluster = cmp.Or(c.Cluster, "trunkline")
+	c.ListenTCP = cmp.Or(c.ListenTCP, tcpAuto)
 	c.levels = cmp.Or(c.levels, meta.Understood())
 	c.DataDir = cmp.Or(c.DataDir, "trunkline-data")
 	if len(c.Members) == 0 {

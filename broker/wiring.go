@@ -15,7 +15,6 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/admin"
-	"github.com/trunkline/trunkline/broker/internal/audit"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/consistency"
 	"github.com/trunkline/trunkline/broker/internal/controller"
@@ -344,30 +343,6 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 			}
 		})
 	}
-	return nil
-}
-
-// openListener binds the socket for clients. It comes before the sessions because it must be closed after them.
-func (b *Broker) openListener(context.Context) error {
-	secret, err := b.dir.QUICSecret()
-	if err != nil {
-		return err
-	}
-	b.audit = audit.New(audit.Config{Broker: b.cfg.Broker, Topic: b.cfg.Auth.AuditTopic, Now: b.detector.Now, Log: b.log, Registerer: b.reg})
-	reset, token := transport.Key(secret[:32]), transport.Key(secret[32:])
-	b.listener, err = transport.Listen(transport.Config{
-		Listen: b.cfg.Listen, TLS: b.certs.QUIC, ResetKey: &reset, TokenKey: &token,
-		MaxConnections: b.cfg.Limits.MaxConnections, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors, MaxStreams: b.cfg.Limits.MaxStreams,
-		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
-		Log: b.log, Registerer: b.reg,
-	})
-	if err != nil {
-		return fmt.Errorf("listen: %w", err)
-	}
-	if portZero(b.self.Listen) {
-		b.self.Listen = b.listener.Addr().String()
-	}
-	b.onClose("client listener", b.listener.Close)
 	return nil
 }
 

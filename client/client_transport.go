@@ -50,3 +50,7 @@ func (t *Transport) UnmarshalText(text []byte) error {
 	*t = Transport(i)
 	return nil
 }
+
+func (c *Client) logFallback(addr string, why error) {
+	c.log.Warn("QUIC does not reach the broker; falling back to TCP", "addr", addr, "error", why)
+}

@@ -1,4 +1,4 @@
-// Package simnet is an in-memory UDP network for tests that run in simulated time (see [testing/synctest]). A goroutine
+// Package simnet is an in-memory UDP and TCP network for tests that run in simulated time (see [testing/synctest]). A goroutine
 // that waits on a real socket stops the simulated clock; one that waits on a [Conn] does not.
 //
 // The network behaves like a loopback interface: packets arrive in order, a full receive queue drops them, and a
@@ -35,9 +35,11 @@ func latency(now time.Time) time.Duration {
 
 // Network connects the sockets of one synctest bubble. The zero value is ready for use.
 type Network struct {
-	mu       sync.Mutex // guards the following, and the mutable fields of all sockets
-	sockets  map[netip.AddrPort]*Conn
-	assigned int // how many ports have been assigned; a port is reused as late as possible
+	mu        sync.Mutex // guards the following, and the mutable fields of all sockets
+	sockets   map[netip.AddrPort]*Conn
+	listeners map[netip.AddrPort]*listener
+	streams   int // how many stream connections have been made
+	assigned  int // how many ports have been assigned; a port is reused as late as possible
 }
 
 // ListenPacket opens a socket at addr, which must be an IP address with a port. Port 0 stands for a free port of
@@ -52,10 +54,13 @@ func (n *Network) ListenPacket(_, addr string) (net.PacketConn, error) {
 
 // DialContext opens a socket at a free port and connects it to addr, which must be an IP address with a port. It has
 // the signature of [net.Dialer.DialContext].
-func (n *Network) DialContext(ctx context.Context, _, addr string) (net.Conn, error) {
+func (n *Network) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	remote, err := netip.ParseAddrPort(addr)
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return nil, err
+	}
+	if network == "tcp" {
+		return n.dialStream(remote)
 	}
 	return n.open(netip.AddrPort{}, remote)
 }
@@ -129,20 +134,20 @@ func (c *Conn) ReadFrom(b []byte) (int, net.Addr, error) {
 		case wake.IsZero() || c.queue[0].arrival.Before(wake):
 			wake = c.queue[0].arrival
 		}
-		c.wait(wake)
+		waitUntil(c.changed, wake)
 	}
 }
 
-// wait releases the network's lock until the socket changes, or until limit unless that is zero.
-func (c *Conn) wait(limit time.Time) {
+// waitUntil releases the network's lock until the socket changes, or until limit unless that is zero.
+func waitUntil(changed *sync.Cond, limit time.Time) {
 	if !limit.IsZero() {
 		defer time.AfterFunc(time.Until(limit), func() {
-			c.network.mu.Lock()
-			defer c.network.mu.Unlock()
-			c.changed.Broadcast()
+			changed.L.Lock()
+			defer changed.L.Unlock()
+			changed.Broadcast()
 		}).Stop()
 	}
-	c.changed.Wait()
+	changed.Wait()
 }
 
 // WriteTo sends a packet to addr, which must be a [*net.UDPAddr].

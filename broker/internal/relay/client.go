@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -123,45 +124,20 @@ func (r *Relay) cancelWhenDead(ctx context.Context, id protocol.BrokerID, dead i
 	})
 }
 
-// openStream opens a stream between brokers and writes its prefix. The multiplexer has no deadline for that, and a hung
-// broker can block it until the connection is given up, so a separate goroutine does the waiting.
+// openStream opens a stream between brokers and writes its prefix.
 func (r *Relay) openStream(ctx context.Context, l *link, typ byte, id uint64, rest []byte) (*Stream, error) {
 	b := make([]byte, 0, prefixSize+len(rest))
 	b = append(binary.BigEndian.AppendUint64(append(b, typ), id), rest...)
-	begun := make(chan *Stream) // nil if the connection is lost
-	go func() {
-		st := r.write(l, b)
-		select {
-		case begun <- st:
-		case <-ctx.Done():
-			if st != nil {
-				st.Release()
-			}
-		}
-	}()
-	select {
-	case st := <-begun:
-		if st == nil {
-			return nil, ErrLost
-		}
-		return st, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
-// write opens a stream with b, or returns nil.
-func (r *Relay) write(l *link, b []byte) *Stream {
-	s, err := l.mux.OpenStream(context.Background())
+	s, err := l.mux.Open(ctx)
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	st := newStream(r.ctx, s)
-	if _, err := st.Write(b); err != nil {
-		st.Release()
-		return nil
+	defer context.AfterFunc(ctx, s.Release)()
+	if _, err := s.Write(b); err != nil {
+		s.Release()
+		return nil, cmp.Or(ctx.Err(), err)
 	}
-	return st
+	return &Stream{Stream: s}, nil
 }
 
 // readReply reads the first frame of the other broker. An Error frame comes back as an error.
@@ -228,7 +204,7 @@ func (c *Client) acquireSession(ctx context.Context, to protocol.BrokerID) (*rem
 
 // expired reports whether the client needs a new handshake.
 func (at *remoteSession) expired() bool {
-	return wait.IsClosed(at.ready) && (at.err != nil || at.link.mux.IsClosed())
+	return wait.IsClosed(at.ready) && (at.err != nil || at.link.mux.Context().Err() != nil)
 }
 
 // handshake opens the client's session on a broker.

@@ -5,8 +5,8 @@
 // connections.
 //
 // A broker has at most one relay connection to each peer and one from it. The first stream dials it, and it closes
-// after linkIdle without use. Flow control is per stream (go-yamux): windowBytes of unread data block only that
-// stream's writer.
+// after linkIdle without use. Flow control is per stream (package mux): mux.InitialWindow bytes of unread data
+// block only that stream's writer.
 //
 //	stream:   u8 type | u64 client | rest        always opened by the relaying broker
 //	greeting: u8 n, n bytes client address | Hello frame; answered by a HelloOK or Error frame

@@ -10,10 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/libp2p/go-yamux/v5"
-
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/mux"
 )
 
 // Conn is a client of another broker, which relays its streams to this one.
@@ -53,6 +52,9 @@ func (c *Conn) Received() uint64 { return 0 }
 // Certificates implements transport.Conn. The other broker has looked at them.
 func (c *Conn) Certificates() []*x509.Certificate { return nil }
 
+// Authenticated implements transport.Conn.
+func (c *Conn) Authenticated() {}
+
 // Identity returns who the client is, as the other broker has found; "": it did not say, and the client's Hello does.
 func (c *Conn) Identity() string { return c.identity }
 
@@ -74,23 +76,18 @@ type inbound struct {
 
 // Serve takes in what the broker from relays over conn until that ends.
 func (r *Relay) Serve(from protocol.BrokerID, conn net.Conn) {
-	mux, err := yamux.Server(conn, r.muxConfig(), nil)
-	if err != nil {
-		_ = conn.Close()
-		r.cfg.Log.Error("relay connection refused", "peer", uint64(from), "err", err)
-		return
-	}
+	session := mux.Server(conn, muxConfig)
 	ctx, cancel := context.WithCancel(r.ctx)
 	in := &inbound{r: r, from: from, ctx: ctx, clients: map[uint64]*Conn{}}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel() // ends the clients, too
-	defer func() { _ = mux.Close() }()
-	if !r.spawn(func() { r.monitor(mux, from) }) {
+	defer session.Abort()
+	if !r.spawn(func() { r.monitor(session, from) }) {
 		return
 	}
 	for {
-		s, err := mux.AcceptStream()
+		s, err := session.Accept(ctx)
 		if err != nil {
 			return
 		}
@@ -99,7 +96,7 @@ func (r *Relay) Serve(from protocol.BrokerID, conn net.Conn) {
 }
 
 // handleStream reads the prefix of a stream and passes the stream to its client.
-func (in *inbound) handleStream(s *yamux.Stream) {
+func (in *inbound) handleStream(s *mux.Stream) {
 	_ = s.SetReadDeadline(time.Now().Add(handshakeTimeout)) // fails never
 	var head [prefixSize]byte
 	_, err := io.ReadFull(s, head[:])
@@ -111,11 +108,11 @@ func (in *inbound) handleStream(s *yamux.Stream) {
 		if err != nil {
 			in.r.cfg.Log.Debug("relayed stream refused", "peer", uint64(in.from), "err", err)
 		}
-		_ = s.ResetWithError(uint32(protocol.CodeClosing))
+		s.Release()
 		return
 	}
 	_ = s.SetReadDeadline(time.Time{})
-	st := newStream(c.ctx, s)
+	st := clientStream(c.ctx, s)
 	select {
 	case c.streams <- st:
 	case <-c.ctx.Done():
@@ -124,7 +121,7 @@ func (in *inbound) handleStream(s *yamux.Stream) {
 }
 
 // client returns whose stream begins so, nil if nobody is to serve it.
-func (in *inbound) client(s *yamux.Stream, typ byte, id uint64) (*Conn, error) {
+func (in *inbound) client(s *mux.Stream, typ byte, id uint64) (*Conn, error) {
 	in.mu.Lock()
 	c := in.clients[id]
 	in.mu.Unlock()
@@ -143,7 +140,7 @@ func (in *inbound) client(s *yamux.Stream, typ byte, id uint64) (*Conn, error) {
 }
 
 // acceptClient creates the Conn of a new client.
-func (in *inbound) acceptClient(s *yamux.Stream, id uint64, typ byte) (*Conn, error) {
+func (in *inbound) acceptClient(s *mux.Stream, id uint64, typ byte) (*Conn, error) {
 	remote, err := readText(s, 1)
 	if err != nil {
 		return nil, err

@@ -6,16 +6,15 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/libp2p/go-yamux/v5"
-
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/mux"
 )
 
 // link is one connection to another broker, or the failure of making it.
 type link struct {
 	to    protocol.BrokerID
 	done  chan struct{} // closed once the fields below are set
-	mux   *yamux.Session
+	mux   *mux.Session
 	err   error
 	until time.Time // err is the answer to who asks before
 
@@ -33,7 +32,7 @@ func (l *link) expired() bool {
 	if l.err != nil {
 		return time.Now().After(l.until)
 	}
-	return l.mux.IsClosed()
+	return l.mux.Context().Err() != nil
 }
 
 // Started takes in that a broker has started, perhaps as another release: what was found out before counts no more. It does not block.
@@ -105,7 +104,7 @@ func (r *Relay) closeIdle(l *link) {
 	}
 	<-l.done // long ago
 	if l.mux != nil {
-		_ = l.mux.Close()
+		l.mux.Abort()
 	}
 }
 
@@ -115,11 +114,8 @@ func (r *Relay) run(l *link) {
 	conn, err := r.cfg.Dial(ctx, l.to)
 	cancel()
 	if err == nil {
-		if l.mux, err = yamux.Client(conn, r.muxConfig(), nil); err != nil {
-			_ = conn.Close()
-		}
-	}
-	if err != nil {
+		l.mux = mux.Client(conn, muxConfig)
+	} else {
 		l.err, l.until = fmt.Errorf("relay: connect to broker %d: %w", l.to, err), time.Now().Add(redialAfter)
 		if errors.Is(err, ErrUnsupported) {
 			l.until = time.Now().Add(unsupportedFor)

@@ -10,23 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/libp2p/go-yamux/v5"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/protocol"
-)
-
-// Bounds.
-const (
-	// windowBytes may be unread on one stream, at each end of it; more waits at whoever writes.
-	windowBytes = 256 << 10
-	// messageBytes of one stream go out before it is another stream's turn: one TLS record.
-	messageBytes = 16 << 10
-	// maxStreams bounds the streams of one connection between brokers; more are reset.
-	maxStreams = 1 << 17
-	// acceptBacklog bounds those that the other broker has not taken yet; more wait.
-	acceptBacklog = 1 << 10
+	"github.com/trunkline/trunkline/protocol/mux"
 )
 
 // Times.
@@ -40,9 +28,9 @@ const (
 	// A broker that could not be reached is dialled again after redialAfter, one that knows no relays after unsupportedFor.
 	redialAfter    = 50 * time.Millisecond
 	unsupportedFor = time.Minute
-	// keepAlive is how often both ends of an idle connection say something, writeTimeout how long one write may take.
-	keepAlive    = 2 * time.Second
-	writeTimeout = 5 * time.Second
+	// keepAlive is how often both ends of an idle connection say something, linkTimeout how long the peer may be silent or take nothing.
+	keepAlive   = 2 * time.Second
+	linkTimeout = 5 * time.Second
 	// lostAfter is how long a broker must be believed dead until its connections are closed. Looks are counted, as with the silence of
 	// clients: a pause of this process is not the other's.
 	lostAfter        = 3 * livenessInterval
@@ -132,12 +120,13 @@ func (r *Relay) spawn(f func()) bool {
 }
 
 // monitor closes a connection when the relay ends or the other broker is lost. It returns when the connection has ended.
-func (r *Relay) monitor(mux *yamux.Session, other protocol.BrokerID) {
-	defer func() { _ = mux.Close() }()
+func (r *Relay) monitor(session *mux.Session, other protocol.BrokerID) {
+	defer session.Wait()
+	defer session.Abort()
 	look := time.Tick(livenessInterval)
 	for dead := time.Duration(0); dead < lostAfter; dead += livenessInterval {
 		select {
-		case <-mux.CloseChan():
+		case <-session.Context().Done():
 			return
 		case <-r.ctx.Done():
 			return
@@ -150,22 +139,8 @@ func (r *Relay) monitor(mux *yamux.Session, other protocol.BrokerID) {
 	r.cfg.Log.Info("relay connection closed: the broker is not alive", "peer", uint64(other))
 }
 
-func (r *Relay) muxConfig() *yamux.Config {
-	return &yamux.Config{
-		AcceptBacklog: acceptBacklog, PingBacklog: 8, EnableKeepAlive: true, KeepAliveInterval: keepAlive, MeasureRTTInterval: time.Hour,
-		ConnectionWriteTimeout: writeTimeout, MaxIncomingStreams: maxStreams,
-		InitialStreamWindowSize: windowBytes, MaxStreamWindowSize: windowBytes, // the windows never grow
-		LogOutput: logWriter{r.cfg.Log}, ReadBufSize: 64 << 10, MaxMessageSize: messageBytes,
-	}
-}
-
-// logWriter takes the lines of the multiplexer, which tell of connections that broke.
-type logWriter struct{ log *slog.Logger }
-
-func (w logWriter) Write(b []byte) (int, error) {
-	w.log.Debug("relay connection", "says", string(b))
-	return len(b), nil
-}
+// muxConfig uses none of the additions to yamux, which older brokers do not know. The windows never grow.
+var muxConfig = mux.Config{KeepAlive: keepAlive, Timeout: linkTimeout}
 
 type addr string
 

@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
+	"github.com/trunkline/trunkline/protocol/mux"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -117,7 +118,7 @@ func TestClientsComeAndGo(t *testing.T) {
 		require.EqualValues(t, 1, b.greeted.Load())
 		require.Equal(t, "somewhere by broker 1", b.conn.RemoteAddr().String())
 
-		large := bytes.Repeat([]byte("x"), 3*windowBytes)
+		large := bytes.Repeat([]byte("x"), 3*mux.InitialWindow)
 		go func() {
 			_, _ = two.Write(large)
 			_ = two.Close()
@@ -228,7 +229,7 @@ func TestEndsOfStreams(t *testing.T) {
 		s = b.open(c)
 		require.NoError(t, b.conn.Close(protocol.CodeClosing, ""))
 		_, err = s.Read(make([]byte, 1))
-		var reset *ResetError
+		var reset *mux.ResetError
 		require.ErrorAs(t, err, &reset)
 		require.Equal(t, protocol.CodeClosing, reset.Code)
 		require.Error(t, s.Context().Err())

@@ -59,6 +59,7 @@ type admission struct {
 	often      rate.Sometimes // bounds what is logged of refusals
 	mistrust   rate.Sometimes // likewise of certificates
 	open       prometheus.Gauge
+	tcp        prometheus.Gauge // nil without Config.TCP
 
 	mu    sync.Mutex
 	total int                // guarded by mu
@@ -82,7 +83,10 @@ func newAdmission(cfg Config) *admission {
 		onMistrust: cfg.OnMistrust, onRefused: cfg.OnRefused,
 		retries: set.Counter("retries_total", "Handshakes that had to prove their address first."),
 		resumed: set.Counter("resumed_handshakes_total", "Handshakes that resumed a TLS session."),
-		open:    set.Gauge("connections", "QUIC connections, handshakes included."),
+		open:    set.Gauge("connections", "Connections of clients, handshakes included."),
+	}
+	if cfg.TCP {
+		g.tcp = set.Gauge("tcp_connections", "Connections of clients over TCP, without handshakes.")
 	}
 	set.Register(cfg.Registerer)
 	return g
@@ -107,23 +111,28 @@ type lineKey struct{}
 // admit counts a new connection until ctx, which quic-go ends with the connection, is done.
 func (g *admission) admit(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
 	l := g.lineOf(info)
-	if g.queue.long(l) {
-		g.refuse(info.RemoteAddr, "fast", errFast)
-		return nil, errFast
+	if err := g.take(info.RemoteAddr, l); err != nil {
+		return nil, err
 	}
 	ip := portOf(info.RemoteAddr).Addr()
-	switch reason, err := g.enter(portOf(info.RemoteAddr)); {
-	case errors.Is(err, errRest):
-		return nil, err
-	case err != nil:
-		g.refuse(info.RemoteAddr, reason, err)
-		return nil, err
-	}
 	context.AfterFunc(ctx, func() { g.leave(ip) })
 	if g.queue.busy() { // QUIC answers when the client's turn has come: until then this tells it that somebody is here
 		g.tell(info.RemoteAddr)
 	}
 	return context.WithValue(ctx, lineKey{}, l), nil
+}
+
+// take counts a new connection, or refuses it. The caller must call leave when the connection has ended.
+func (g *admission) take(from net.Addr, l line) error {
+	if g.queue.long(l) {
+		g.refuse(from, "fast", errFast)
+		return errFast
+	}
+	reason, err := g.enter(portOf(from))
+	if err != nil && !errors.Is(err, errRest) {
+		g.refuse(from, reason, err)
+	}
+	return err
 }
 
 // lineOf tells strangers from known clients. A token does not say whether it came with a Retry: that follows from whom one was sent to.
@@ -169,13 +178,14 @@ const (
 	certificateRequired   = 116
 )
 
+func aboutCertificate(alert uint64) bool {
+	return alert >= firstCertificateAlert && alert <= lastCertificateAlert || alert == certificateRequired
+}
+
 // broken takes in why a handshake ended, and tells of certificates that are not trusted: such a client comes again and again, and stands still.
 func (g *admission) broken(from net.Addr, why error) {
 	var te *quic.TransportError
-	if !errors.As(why, &te) || !te.ErrorCode.IsCryptoError() {
-		return
-	}
-	if alert := te.ErrorCode & 0xff; (alert < firstCertificateAlert || alert > lastCertificateAlert) && alert != certificateRequired {
+	if !errors.As(why, &te) || !te.ErrorCode.IsCryptoError() || !aboutCertificate(uint64(te.ErrorCode&0xff)) {
 		return
 	}
 	whose := "client"
@@ -235,7 +245,7 @@ func (g *admission) leave(ip netip.Addr) {
 }
 
 func portOf(a net.Addr) netip.AddrPort {
-	u, ok := a.(*net.UDPAddr)
+	u, ok := a.(interface{ AddrPort() netip.AddrPort })
 	if !ok {
 		return netip.AddrPort{}
 	}

@@ -6,8 +6,6 @@ import (
 	"maps"
 	"sync"
 
-	"github.com/quic-go/quic-go"
-
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -17,12 +15,12 @@ type certifiedConns struct {
 	gate  *admission
 
 	mu    sync.Mutex
-	conns map[*quic.Conn][]*x509.Certificate // guarded by mu
+	conns map[Conn][]*x509.Certificate // guarded by mu
 }
 
 // admit reports whether a client may stay. It is remembered before it is checked: a certificate that is refused from now on is found here or
 // by recheck.
-func (o *certifiedConns) admit(c *quic.Conn, chains [][]*x509.Certificate) bool {
+func (o *certifiedConns) admit(c Conn, chains [][]*x509.Certificate) bool {
 	if len(chains) == 0 {
 		return true
 	}
@@ -39,7 +37,7 @@ func (o *certifiedConns) admit(c *quic.Conn, chains [][]*x509.Certificate) bool 
 }
 
 // recheck closes the connection if its certificates are refused. The client is told why.
-func (o *certifiedConns) recheck(c *quic.Conn, chain []*x509.Certificate) bool {
+func (o *certifiedConns) recheck(c Conn, chain []*x509.Certificate) bool {
 	if o.check == nil {
 		return true
 	}
@@ -48,11 +46,11 @@ func (o *certifiedConns) recheck(c *quic.Conn, chain []*x509.Certificate) bool {
 		return true
 	}
 	o.gate.mistrusted(c.RemoteAddr(), "client", err)
-	_ = c.CloseWithError(quic.ApplicationErrorCode(protocol.CodeUnauthorized), err.Error())
+	_ = c.Close(protocol.CodeUnauthorized, err.Error())
 	return false
 }
 
-func (o *certifiedConns) open() map[*quic.Conn][]*x509.Certificate {
+func (o *certifiedConns) open() map[Conn][]*x509.Certificate {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return maps.Clone(o.conns)

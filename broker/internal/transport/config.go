@@ -25,6 +25,10 @@ type Config struct {
 	Listen string
 	// Socket, if set, is used instead of binding Listen, and is closed with the listener. Tests pass a simulated one.
 	Socket net.PacketConn
+	// TCP also accepts connections on the TCP port with the number of the UDP port; see [Listener.TCPError].
+	TCP bool
+	// TCPSocket is like Socket, for TCP.
+	TCPSocket net.Listener
 	// TLS has the certificates. The application protocol and TLS 1.3 are set here.
 	TLS *tls.Config
 	// ALPN is the application protocol; default protocol.ALPN.

@@ -20,11 +20,13 @@ type Conn interface {
 	// Context is done when the connection has ended.
 	Context() context.Context
 	RemoteAddr() net.Addr
-	// Received counts the peer's packets.
+	// Received grows whenever the peer sends something.
 	Received() uint64
 	// Certificates returns what the peer showed at the handshake, its own first; none if it was not asked for any, or showed a broker's: that
 	// is no client's identity.
 	Certificates() []*x509.Certificate
+	// Authenticated lifts the limits that apply to a peer that is not known yet.
+	Authenticated()
 	// Close ends the connection with a code for the peer. What is still on the way in either
 	// direction is lost, so it is not the way to say a last word.
 	Close(code protocol.Code, reason string) error
@@ -38,7 +40,7 @@ type Stream interface {
 	Close() error
 	// StopReading tells the peer that nothing more will be read.
 	StopReading(code protocol.Code)
-	// Reset gives up writing; what was written may be lost.
+	// Reset gives up writing; what was written may be lost. Except over QUIC, it ends reading too.
 	Reset(code protocol.Code)
 	// Release lets the peer open another stream in place of this one, once both directions are over.
 	Release()
@@ -79,8 +81,13 @@ func (c *conn) Context() context.Context { return c.quic.Context() }
 func (c *conn) RemoteAddr() net.Addr     { return c.quic.RemoteAddr() }
 func (c *conn) Received() uint64         { return c.quic.ConnectionStats().PacketsReceived }
 
+func (c *conn) Authenticated() {}
+
 func (c *conn) Certificates() []*x509.Certificate {
-	shown := c.quic.ConnectionState().TLS.PeerCertificates
+	return clientCertificates(c.quic.ConnectionState().TLS.PeerCertificates)
+}
+
+func clientCertificates(shown []*x509.Certificate) []*x509.Certificate {
 	if len(shown) > 0 && pki.NamesBroker(shown[0]) {
 		return nil
 	}

@@ -30,7 +30,7 @@ func (l *Listener) Refuse() {
 	_ = l.early.Close()
 	go func() { // until the handshakes are over, which Close ends at the latest
 		for c := range l.ready {
-			_ = c.CloseWithError(0, "")
+			_ = c.Close(0, "")
 		}
 	}()
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -59,6 +60,11 @@ func newHandshakeQueue(atOnce, ration int) *handshakeQueue {
 
 // wait returns when it is the caller's turn, or when the queue was closed. Meanwhile it calls remind now and then.
 func (q *handshakeQueue) wait(l line, remind func()) {
+	q.waitWhile(l, func() bool { remind(); return true })
+}
+
+// waitWhile is like wait, but leaves the queue when patient returns false. It reports whether the turn has come.
+func (q *handshakeQueue) waitWhile(l line, patient func() bool) bool {
 	turn := make(chan struct{})
 	q.mu.Lock()
 	q.waiting[l] = append(q.waiting[l], turn)
@@ -71,13 +77,26 @@ func (q *handshakeQueue) wait(l line, remind func()) {
 	for {
 		select {
 		case <-turn:
-			return
+			return true
 		case <-q.closed:
-			return
+			return false
 		case <-again:
-			remind()
+			if !patient() && q.leave(l, turn) {
+				return false
+			}
 		}
 	}
+}
+
+// leave removes a client from its line, unless its turn has just come.
+func (q *handshakeQueue) leave(l line, turn chan struct{}) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	i := slices.Index(q.waiting[l], turn)
+	if i >= 0 {
+		q.waiting[l] = slices.Delete(q.waiting[l], i, i+1)
+	}
+	return i >= 0
 }
 
 func (q *handshakeQueue) run() {

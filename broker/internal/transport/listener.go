@@ -25,14 +25,20 @@ type received struct {
 	*udp.Receiver
 }
 
-// Listener accepts client connections on one UDP socket.
+// Listener accepts client connections on one UDP socket, and on the TCP port of the same number.
 type Listener struct {
 	socket net.PacketConn
 	quic   *quic.Transport
 	early  *quic.EarlyListener // gives a connection when its turn has come
-	ready  chan *quic.Conn     // those that are connected; closed when there will be no more
+	ready  chan Conn           // those that are connected; closed when there will be no more
 	gate   *admission
 	growth atomic.Int64 // bytes that may still be given to growing windows
+
+	tcp     net.Listener // nil: only QUIC is served
+	tcpErr  error
+	serving sync.WaitGroup  // the TCP listener and its connections
+	ctx     context.Context // ends them
+	cancel  context.CancelFunc
 
 	certified certifiedConns
 	close     func() error // once
@@ -44,12 +50,14 @@ func Listen(cfg Config) (*Listener, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	socket, err := openSocket(cfg)
+	l := &Listener{ready: make(chan Conn)}
+	err := l.openSockets(cfg)
 	if err != nil {
 		return nil, err
 	}
-	l := &Listener{socket: socket, gate: newAdmission(cfg), ready: make(chan *quic.Conn)}
-	l.certified = certifiedConns{check: cfg.CheckClient, gate: l.gate, conns: map[*quic.Conn][]*x509.Certificate{}}
+	socket := l.socket
+	l.gate = newAdmission(cfg)
+	l.certified = certifiedConns{check: cfg.CheckClient, gate: l.gate, conns: map[Conn][]*x509.Certificate{}}
 	l.gate.tell = func(to net.Addr) { _, _ = socket.WriteTo(nil, to) }
 	l.growth.Store(int64(cfg.GrowBudget))
 	l.quic = &quic.Transport{
@@ -65,9 +73,13 @@ func Listen(cfg Config) (*Listener, error) {
 	}
 	l.early, err = l.quic.ListenEarly(l.gate.queued(serverTLS(cfg.TLS, cfg.ALPN)), l.quicConfig(cfg))
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("transport: listen: %w", err), socket.Close())
+		return nil, errors.Join(fmt.Errorf("transport: listen: %w", err), socket.Close(), l.closeTCP())
 	}
 	l.close = sync.OnceValue(l.shut)
+	l.ctx, l.cancel = context.WithCancel(context.Background())
+	if l.tcp != nil {
+		l.serving.Go(func() { l.acceptTCP(cfg) })
+	}
 	go l.run(cfg.HandshakeTimeout)
 	return l, nil
 }
@@ -90,6 +102,7 @@ func openSocket(cfg Config) (net.PacketConn, error) {
 // run waits for the rest of each handshake whose turn has come, until Close.
 func (l *Listener) run(silence time.Duration) {
 	defer close(l.ready)
+	defer l.serving.Wait()
 	var handshakes sync.WaitGroup
 	defer handshakes.Wait()
 	for {
@@ -123,6 +136,11 @@ func (l *Listener) finish(c *quic.Conn, silence time.Duration) {
 		}
 	}
 	state := c.ConnectionState().TLS
+	l.deliver(&conn{quic: c}, &state)
+}
+
+// deliver hands a connection whose handshake is complete to Accept, unless its certificate is refused.
+func (l *Listener) deliver(c Conn, state *tls.ConnectionState) {
 	if state.DidResume {
 		l.gate.resumed.Inc()
 	}
@@ -155,11 +173,18 @@ func (l *Listener) quicConfig(cfg Config) *quic.Config {
 // grow grants a connection window more bytes out of the listener's budget and takes them back when
 // the connection ends. It is called inside quic-go and must not call any method of conn that locks.
 func (l *Listener) grow(conn *quic.Conn, delta uint64) bool {
-	if l.growth.Add(-int64(delta)) < 0 {
-		l.growth.Add(int64(delta))
+	if !l.takeGrowth(int64(delta)) {
 		return false
 	}
 	context.AfterFunc(conn.Context(), func() { l.growth.Add(int64(delta)) })
+	return true
+}
+
+func (l *Listener) takeGrowth(n int64) bool {
+	if l.growth.Add(-n) < 0 {
+		l.growth.Add(n)
+		return false
+	}
 	return true
 }
 
@@ -168,6 +193,7 @@ func serverTLS(c *tls.Config, alpn string) *tls.Config {
 	c = c.Clone()
 	c.NextProtos = []string{alpn}
 	c.MinVersion = tls.VersionTLS13
+	c.DynamicRecordSizingDisabled = true
 	if perClient := c.GetConfigForClient; perClient != nil {
 		c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			cc, err := perClient(hello)
@@ -190,7 +216,7 @@ func (l *Listener) Accept(ctx context.Context) (Conn, error) {
 		if !ok {
 			return nil, ErrClosed
 		}
-		return &conn{quic: c}, nil
+		return c, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("transport: accept: %w", ctx.Err())
 	}
@@ -202,5 +228,14 @@ func (l *Listener) Close() error { return l.close() }
 
 func (l *Listener) shut() error {
 	close(l.gate.queue.closed)
-	return errors.Join(l.early.Close(), l.quic.Close(), l.socket.Close())
+	defer l.serving.Wait()
+	defer l.cancel()
+	return errors.Join(l.closeTCP(), l.early.Close(), l.quic.Close(), l.socket.Close())
+}
+
+func (l *Listener) closeTCP() error {
+	if l.tcp == nil {
+		return nil
+	}
+	return l.tcp.Close()
 }

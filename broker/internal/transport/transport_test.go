@@ -165,7 +165,7 @@ func TestAClientThatLeavesIsForgotten(t *testing.T) {
 	for range 8 { // the last ones wait for their turns
 		transporttest.Knock(t, l.Addr(), client)
 	}
-	none := "# HELP trunkline_transport_connections QUIC connections, handshakes included.\n" +
+	none := "# HELP trunkline_transport_connections Connections of clients, handshakes included.\n" +
 		"# TYPE trunkline_transport_connections gauge\ntrunkline_transport_connections 0\n"
 	require.Eventually(t, func() bool {
 		return testutil.GatherAndCompare(metrics, strings.NewReader(none), "trunkline_transport_connections") == nil

@@ -360,7 +360,7 @@ func (e *closedByBroker) Unwrap() error { return e.error }
 
 // start puts a connection to use. Only such a one is told of: ended tells of no other.
 func (c *Cluster) start(p *peer, cn *conn.Conn) {
-	c.cfg.Log.Info("connected", "broker", p.id, "addr", cn.Addr())
+	c.cfg.Log.Info("connected", "broker", p.id, "addr", cn.Addr(), "transport", cn.Transport())
 	if c.cfg.Hooks.Connected != nil {
 		c.cfg.Hooks.Connected(p.id, cn.Addr(), cn.Took)
 	}

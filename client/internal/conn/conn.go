@@ -15,6 +15,7 @@ import (
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
+	"github.com/trunkline/trunkline/protocol/mux"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -26,7 +27,6 @@ type Conn struct {
 	token     []byte         // that was shown
 	addr      string         // as it was given
 	at        netip.AddrPort // the one of its addresses that was dialled
-	tickets   tickets        // for that address; zero if none are kept
 	events    Events
 	link      link
 	transport Transport // of link
@@ -45,9 +45,8 @@ type Conn struct {
 	nudges             atomic.Uint32                          // that writeControl has not seen
 	nudged             chan struct{}                          // holds one: there are some
 
-	mu        sync.Mutex // guards the following
-	onRefused func()     // ends the attempt while dialling, then it nudges
-	cause     error      // why this side closed it; first one wins
+	mu    sync.Mutex // guards the following
+	cause error      // why this side closed it; first one wins
 
 	closeOnce sync.Once
 	wg        sync.WaitGroup
@@ -286,13 +285,24 @@ func (c *Conn) streamErr(err error) error {
 // isEnd reports whether an error is how a connection ended.
 func isEnd(err error) bool {
 	return errors.As(err, new(*quic.ApplicationError)) || errors.As(err, new(*quic.TransportError)) || errors.As(err, new(*quic.IdleTimeoutError)) ||
-		errors.As(err, new(*quic.StatelessResetError)) || errors.As(err, new(*quic.HandshakeTimeoutError))
+		errors.As(err, new(*quic.StatelessResetError)) || errors.As(err, new(*quic.HandshakeTimeoutError)) || errors.Is(err, mux.ErrLost)
 }
 
 // translate turns a close with one of our codes into a *protocol.Error.
 func translate(err error) error {
-	if ae, ok := errors.AsType[*quic.ApplicationError](err); ok && ae.Remote && ae.ErrorCode > 0 && ae.ErrorCode < 1<<16 {
-		return &protocol.Error{Code: protocol.Code(ae.ErrorCode), Message: ae.ErrorMessage}
+	if code, reason, ok := closedByPeer(err); ok && code > 0 && code < 1<<16 {
+		return &protocol.Error{Code: protocol.Code(code), Message: reason}
 	}
 	return err
+}
+
+// closedByPeer returns the code and reason with which the broker closed a connection.
+func closedByPeer(err error) (code uint64, reason string, ok bool) {
+	if e, ok := errors.AsType[*quic.ApplicationError](err); ok {
+		return uint64(e.ErrorCode), e.ErrorMessage, e.Remote
+	}
+	if e, ok := errors.AsType[*mux.CloseError](err); ok {
+		return uint64(e.Code), e.Reason, e.Remote
+	}
+	return 0, "", false
 }

@@ -8,12 +8,15 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"sync"
 	"time"
 
 	"github.com/quic-go/quic-go"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
+	"github.com/trunkline/trunkline/protocol/mux"
 	"github.com/trunkline/trunkline/protocol/udp"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -64,6 +67,8 @@ type Config struct {
 	Credentials func(context.Context) (*tls.Config, []byte)
 	// Replaced counts how often Credentials has had something new to return. It is called only after a refusal, and may be nil.
 	Replaced func() uint64
+	// FellBack is called when a client that used QUIC, or nothing yet, has had to use TCP. It may be nil.
+	FellBack func(addr string, why error)
 }
 
 // Shown returns a number that changes whenever the client has something else to show to brokers.
@@ -87,7 +92,7 @@ func (c *Config) current(ctx context.Context) *Config {
 // Crowded reports whether a broker refused an attempt because too many clients wait already.
 func Crowded(err error) bool {
 	var te *quic.TransportError
-	return errors.As(err, &te) && te.ErrorCode == quic.ConnectionRefused
+	return errors.Is(err, errFull) || errors.As(err, &te) && te.ErrorCode == quic.ConnectionRefused
 }
 
 // Permanent reports whether a failed dial would fail again: certificates, versions, credentials.
@@ -96,6 +101,9 @@ func Permanent(err error) bool {
 		return true
 	}
 	if _, ok := errors.AsType[*quic.VersionNegotiationError](err); ok {
+		return true
+	}
+	if errors.As(err, new(handshakeError)) || errors.Is(err, mux.ErrLost) && errors.As(err, new(tls.AlertError)) {
 		return true
 	}
 	var pe *protocol.Error
@@ -136,46 +144,101 @@ func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 	}
 	c := &Conn{cfg: cfg, addr: to.Addr, at: to.At, pongs: make(chan []byte, 4), nudged: make(chan struct{}, 1)}
 	c.topics.Store(cmp.Or(to.Topics, new(wire.MetadataSubscribe)))
-	c.onRefused = func() { cancel(ErrRefused) }
-	l := new(quicLink)
-	c.link, c.transport = l, QUIC
-	var err error
-	if l.sock, err = openSocket(ctx, c.at, c.refused, to.Heard); err != nil {
-		return nil, fmt.Errorf("dial %s: %w", where, err)
-	}
-	if cfg.Known.wasClosed(c.at) && l.sock.knock() {
-		c.release()
-		return nil, fmt.Errorf("dial %s: %w", where, ErrRefused)
-	}
-	now := cfg.current(ctx)
-	c.token = now.Token
-	go l.sock.watchSilence(ctx, cancel, cmp.Or(to.Patience, turnPatience)) // ends with the attempt
-	err = c.dial(ctx, l, now)
-	cfg.Known.note(c.at, err)
+	d := &dialer{to: to, cfg: cfg, patience: cmp.Or(to.Patience, turnPatience), portRefused: func() { c.nudge(portRefused) }}
+	d.current = sync.OnceValue(func() *Config { return cfg.current(ctx) })
+	a, err := d.connect(ctx)
 	if err != nil {
-		c.release()
-		c.tickets.after(err)
 		return nil, fmt.Errorf("dial %s: %w", where, withAlert(err))
 	}
-	if err := c.hello(ctx, now); err != nil {
+	c.link, c.transport, c.done, c.token = a.link, a.transport, a.link.Context().Done(), d.current().Token
+	if err := c.hello(a.ctx, d.current()); err != nil {
 		c.link.close(protocol.CodeClosing, "hello failed")
 		c.release()
-		c.tickets.after(err)
+		a.tickets.after(err)
 		return nil, fmt.Errorf("hello to %s: %w", where, withAlert(err))
 	}
-	l.sock.connected.Store(true)
-	c.mu.Lock()
-	c.onRefused = func() { c.nudge(portRefused) }
-	c.mu.Unlock()
+	if l, ok := c.link.(*quicLink); ok {
+		l.sock.connected.Store(true)
+	}
 	return c, nil
 }
 
-// refused is called by the socket.
-func (c *Conn) refused() {
-	c.mu.Lock()
-	f := c.onRefused
-	c.mu.Unlock()
-	f()
+// dialer makes the transport connection of one call of Dial.
+type dialer struct {
+	to          Target
+	cfg         *Config
+	current     func() *Config // with the credentials, which are fetched only when a handshake needs them
+	patience    time.Duration
+	portRefused func() // is told of ICMP refusals once the connection is made
+}
+
+// connect returns an attempt that has succeeded.
+func (d *dialer) connect(ctx context.Context) (*attempt, error) {
+	t := cmp.Or(d.to.Transport, d.cfg.Transport)
+	if t == Auto {
+		return d.either(ctx)
+	}
+	a := d.newAttempt(ctx, t)
+	d.run(a)
+	return a, a.err
+}
+
+func (d *dialer) newAttempt(ctx context.Context, t Transport) *attempt {
+	a := &attempt{transport: t, onHeard: d.to.Heard}
+	a.ctx, a.cancel = context.WithCancelCause(ctx)
+	return a
+}
+
+// run makes an attempt.
+func (d *dialer) run(a *attempt) {
+	dial := d.dialQUIC
+	if a.transport == TCP {
+		dial = d.dialTCP
+	}
+	if a.link, a.err = dial(a); a.err == nil {
+		return
+	}
+	a.err = cmp.Or(context.Cause(a.ctx), a.err)
+	a.cancel(a.err)
+	a.tickets.after(a.err)
+}
+
+// tlsConfig returns the TLS configuration of an attempt.
+func (d *dialer) tlsConfig(a *attempt) (*tls.Config, error) {
+	t := d.current().TLS.Clone()
+	t.NextProtos = []string{protocol.ALPN}
+	if t.ServerName == "" {
+		host, _, err := net.SplitHostPort(d.to.Addr)
+		if err != nil {
+			return nil, err
+		}
+		t.ServerName = host
+	}
+	if t.ClientSessionCache != nil {
+		a.tickets = tickets{t.ClientSessionCache, t.ServerName + " " + d.to.At.String()}
+		t.ClientSessionCache = a.tickets
+	}
+	return t, nil
+}
+
+// noAnswer ends an attempt that hears nothing.
+type noAnswer struct {
+	within time.Duration
+	over   string
+}
+
+func (e noAnswer) Error() string { return fmt.Sprintf("no answer within %v over %s", e.within, e.over) }
+
+// watchReads ends an attempt to connect when nothing is read: for first at the beginning, and for turnPatience later.
+func watchReads(ctx context.Context, end context.CancelCauseFunc, first time.Duration, reads func() uint64, over string) {
+	for patience, before := first, uint64(0); wait.For(ctx, patience); patience = turnPatience {
+		now := reads()
+		if now == before {
+			end(noAnswer{patience, over})
+			return
+		}
+		before = now
+	}
 }
 
 // Start begins heartbeats and the delivery of events. It is called once, before Close.
@@ -183,41 +246,6 @@ func (c *Conn) Start(ev Events) {
 	c.events = ev
 	c.wg.Go(c.readControl)
 	c.wg.Go(c.writeControl)
-}
-
-// dial makes the QUIC connection.
-func (c *Conn) dial(ctx context.Context, l *quicLink, cfg *Config) error {
-	t := cfg.TLS.Clone()
-	t.NextProtos = []string{protocol.ALPN}
-	if t.ServerName == "" {
-		host, _, err := net.SplitHostPort(c.addr)
-		if err != nil {
-			return err
-		}
-		t.ServerName = host
-	}
-	if t.ClientSessionCache != nil {
-		c.tickets = tickets{t.ClientSessionCache, t.ServerName + " " + c.at.String()}
-		t.ClientSessionCache = c.tickets
-	}
-	l.tr = &quic.Transport{Conn: l.sock.packetConn()}
-	q := quicConfig()
-	if cfg.Known != nil {
-		q.TokenStore = cfg.Known.at(c.at.String())
-	}
-	var err error
-	l.Conn, err = l.tr.Dial(ctx, l.sock.RemoteAddr(), t, q)
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	if te, ok := errors.AsType[*quic.TransportError](err); ok && te.Remote && te.ErrorCode == quic.ConnectionRefused {
-		return fmt.Errorf("%w: %w", errFull, err)
-	}
-	if err != nil {
-		return err
-	}
-	c.done = c.link.Context().Done()
-	return nil
 }
 
 func quicConfig() *quic.Config {
@@ -238,7 +266,7 @@ func quicConfig() *quic.Config {
 func (c *Conn) hello(ctx context.Context, cfg *Config) error {
 	qs, err := c.link.open(ctx)
 	if err != nil {
-		return err
+		return c.reason(ctx, err)
 	}
 	qs.Prefer()
 	c.control = &Stream{qs: qs, conn: c, Reader: frame.NewReader(heard{qs, &c.heard})}
@@ -265,8 +293,8 @@ func (c *Conn) hello(ctx context.Context, cfg *Config) error {
 
 // reason prefers the context's end over what it caused, and what the broker said on closing over both.
 func (c *Conn) reason(ctx context.Context, err error) error {
-	var ae *quic.ApplicationError
-	if cause := context.Cause(c.link.Context()); errors.As(cause, &ae) && ae.Remote {
+	cause := context.Cause(c.link.Context())
+	if _, _, ok := closedByPeer(cause); ok {
 		return translate(cause)
 	}
 	if ctx.Err() != nil {

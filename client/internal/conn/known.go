@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/netip"
 	"sync"
+	"time"
 
 	"github.com/quic-go/quic-go"
 )
@@ -20,6 +21,62 @@ type Known struct {
 	mu     sync.Mutex
 	tokens map[string]*quic.ClientToken // guarded by mu; by address
 	closed map[netip.AddrPort]struct{}  // guarded by mu
+
+	paths    map[netip.AddrPort]path // guarded by mu; of the last connection that Auto made to each address
+	fellBack time.Time               // guarded by mu; when TCP last won against QUIC's head start; zero once QUIC has won
+}
+
+// path is how an address was reached.
+type path struct {
+	transport Transport
+	rtt       time.Duration
+}
+
+// preferTCPFor is how long after a fallback TCP is tried first, at all brokers.
+const preferTCPFor = 5 * time.Minute
+
+// preferred returns the transport to try first.
+func (k *Known) preferred() Transport {
+	if k == nil {
+		return QUIC
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !k.fellBack.IsZero() && time.Since(k.fellBack) < preferTCPFor {
+		return TCP
+	}
+	return QUIC
+}
+
+// won notes which transport has reached an address, and which was tried first. It reports whether that is a new fallback.
+func (k *Known) won(at netip.AddrPort, t, first Transport, rtt time.Duration) (news bool) {
+	if k == nil {
+		return t == TCP
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.paths == nil {
+		k.paths = make(map[netip.AddrPort]path)
+	}
+	k.paths[at] = path{t, rtt}
+	switch {
+	case t == QUIC:
+		k.fellBack = time.Time{}
+	case first == QUIC:
+		news, k.fellBack = k.fellBack.IsZero(), time.Now()
+	}
+	return news
+}
+
+// lastPath reports whether the last connection to an address used a transport, and returns its round-trip time.
+func (k *Known) lastPath(at netip.AddrPort, t Transport) (rtt time.Duration, ok bool) {
+	if k == nil {
+		return 0, false
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	p := k.paths[at]
+	return p.rtt, p.transport == t
 }
 
 // note notes how an attempt ended.

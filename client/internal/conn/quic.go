@@ -2,6 +2,8 @@ package conn
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/quic-go/quic-go"
 
@@ -13,6 +15,54 @@ type quicLink struct {
 	*quic.Conn
 	sock *socket
 	tr   *quic.Transport
+}
+
+// dialQUIC opens a socket and completes the QUIC handshake.
+func (d *dialer) dialQUIC(a *attempt) (link, error) {
+	l, known := new(quicLink), d.cfg.Known
+	refused := func() {
+		if l.sock.connected.Load() {
+			d.portRefused()
+		} else {
+			a.cancel(ErrRefused)
+		}
+	}
+	var err error
+	if l.sock, err = openSocket(a.ctx, d.to.At, refused, a.hear); err != nil {
+		return nil, err
+	}
+	if known.wasClosed(d.to.At) && l.sock.knock() {
+		l.release()
+		return nil, ErrRefused
+	}
+	go l.sock.watchSilence(a.ctx, a.cancel, d.patience) // ends with the attempt
+	err = d.handshake(a, l)
+	known.note(d.to.At, err)
+	if err != nil {
+		l.release()
+		return nil, err
+	}
+	return l, nil
+}
+
+func (d *dialer) handshake(a *attempt, l *quicLink) error {
+	secure, err := d.tlsConfig(a)
+	if err != nil {
+		return err
+	}
+	l.tr = &quic.Transport{Conn: l.sock.packetConn()}
+	q := quicConfig()
+	if d.cfg.Known != nil {
+		q.TokenStore = d.cfg.Known.at(d.to.At.String())
+	}
+	l.Conn, err = l.tr.Dial(a.ctx, l.sock.RemoteAddr(), secure, q)
+	if err != nil && a.ctx.Err() != nil {
+		return context.Cause(a.ctx)
+	}
+	if te, ok := errors.AsType[*quic.TransportError](err); ok && te.Remote && te.ErrorCode == quic.ConnectionRefused {
+		return fmt.Errorf("%w: %w", errFull, err)
+	}
+	return err
 }
 
 func (l *quicLink) open(ctx context.Context) (linkStream, error) {

@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/net/ipv4"
 
-	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol/udp"
 )
 
@@ -86,19 +85,8 @@ func (s *socket) knock() (refused bool) {
 func (s *socket) watchSilence(ctx context.Context, end context.CancelCauseFunc, first time.Duration) {
 	select {
 	case <-ctx.Done():
-		return
 	case <-s.sent:
-	}
-	for patience, before := first, uint64(0); ; patience = turnPatience {
-		if !wait.For(ctx, patience) {
-			return
-		}
-		now := s.reads.Load()
-		if now == before {
-			end(fmt.Errorf("no answer within %v over UDP", patience))
-			return
-		}
-		before = now
+		watchReads(ctx, end, first, s.reads.Load, "UDP")
 	}
 }
 

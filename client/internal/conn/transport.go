@@ -12,3 +12,6 @@ const (
 
 // Transport returns QUIC or TCP.
 func (c *Conn) Transport() Transport { return c.transport }
+
+// String returns the name of a valid transport.
+func (t Transport) String() string { return [...]string{"auto", "quic", "tcp"}[t] }

@@ -74,6 +74,7 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 	if err := c.authenticate(&h); err != nil {
 		return backend.AsError(err)
 	}
+	c.tc.Authenticated()
 	limits := &c.srv.cfg.Limits
 	c.features = protocol.SharedFeatures(h.Features)
 	c.useRelay(&h, version)

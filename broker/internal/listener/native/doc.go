@@ -2,7 +2,8 @@
 //
 // It handles what follows a connection's handshake: the hello, heartbeats, metadata pushes, the frames of produce,
 // consume, work, key and request streams, and relaying to other brokers. It translates all of them into calls of a
-// [backend.Principal], which makes every decision. It knows QUIC only as transport.Conn and transport.Stream.
+// [backend.Principal], which makes every decision. It knows QUIC and TCP only as transport.Conn and
+// transport.Stream.
 //
 // A connection has one goroutine that accepts streams, and one per stream. Produce, consume and key streams also have
 // a writer goroutine, as does the control stream while it has output. All end with the connection, and Close waits for

@@ -126,6 +126,7 @@ func (c *memConn) AcceptStream(ctx context.Context) (transport.Stream, error) {
 
 func (c *memConn) Context() context.Context          { return c.ctx }
 func (c *memConn) RemoteAddr() net.Addr              { return &net.UDPAddr{} }
+func (c *memConn) Authenticated()                    {}
 func (c *memConn) Received() uint64                  { return 0 }
 func (c *memConn) Certificates() []*x509.Certificate { return nil }
 func (c *memConn) Close(protocol.Code, string) error { c.end(); return nil }

@@ -1,0 +1,178 @@
+package transport
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/mux"
+)
+
+const (
+	// tcpPatience is how long a TCP client may wait in the handshake queue. Nothing can tell it that it is waiting, so
+	// it is refused before it takes the broker for hung.
+	tcpPatience = 2 * remindEvery
+	// linger is how long a closed connection waits for the client to read the reason.
+	linger = 250 * time.Millisecond
+	// acceptPause follows a failed accept, which usually means that the process has no file descriptor left.
+	acceptPause = 100 * time.Millisecond
+	// portAttempts bounds the search for a port number that is free for UDP and TCP.
+	portAttempts = 32
+)
+
+// busyAlert is the TLS record of a fatal internal_error alert, which refuses a client without any cryptography.
+var busyAlert = []byte{21, 3, 3, 0, 2, 2, 80}
+
+// openSockets binds the UDP socket, and the TCP port of the same number if the configuration asks for it.
+func (l *Listener) openSockets(cfg Config) (err error) {
+	_, port, _ := net.SplitHostPort(cfg.Listen) // openSocket reports a bad address
+	for attempt := 1; ; attempt++ {
+		if l.socket, err = openSocket(cfg); err != nil || !cfg.TCP {
+			return err
+		}
+		if l.tcp = cfg.TCPSocket; l.tcp != nil {
+			return nil
+		}
+		// Heartbeats find dead clients, and TCP's own probes would only wake resting ones.
+		l.tcp, err = (&net.ListenConfig{KeepAlive: -1}).Listen(context.Background(), "tcp", l.socket.LocalAddr().String())
+		if err == nil {
+			return nil
+		}
+		if port != "0" || attempt == portAttempts {
+			l.tcpErr = fmt.Errorf("transport: %w", err)
+			return nil
+		}
+		_ = l.socket.Close()
+	}
+}
+
+// TCPError returns why the TCP port could not be bound, or nil. The listener then serves only QUIC.
+func (l *Listener) TCPError() error { return l.tcpErr }
+
+// acceptTCP accepts connections until the listener is closed.
+func (l *Listener) acceptTCP(cfg Config) {
+	secure := serverTLS(cfg.TLS, cfg.ALPN)
+	for {
+		c, err := l.tcp.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil {
+			l.gate.often.Do(func() { cfg.Log.Warn("cannot accept TCP connections of clients", "err", err) })
+			time.Sleep(acceptPause)
+			continue
+		}
+		l.serving.Go(func() { l.serveTCP(c, secure, &cfg) })
+	}
+}
+
+// serveTCP holds a connection's place among those of the listener until it has ended.
+func (l *Listener) serveTCP(c net.Conn, secure *tls.Config, cfg *Config) {
+	defer func() { _ = c.Close() }()
+	interrupt := context.AfterFunc(l.ctx, func() { _ = c.Close() })
+	defer interrupt()
+	_ = c.SetDeadline(time.Now().Add(2 * cfg.HandshakeTimeout)) // fails only if the handshake fails too
+	if l.gate.take(c.RemoteAddr(), strangers) != nil {
+		_, _ = c.Write(busyAlert)
+		return
+	}
+	defer l.gate.leave(portOf(c.RemoteAddr()).Addr())
+	tc := tls.Server(mux.NewSocket(c), l.gate.queuedTCP(secure, 2*cfg.HandshakeTimeout))
+	if err := tc.HandshakeContext(context.Background()); err != nil {
+		l.gate.brokenTCP(c.RemoteAddr(), err)
+		return
+	}
+	state := tc.ConnectionState()
+	if state.NegotiatedProtocol != cfg.ALPN || !interrupt() {
+		return
+	}
+	_ = c.SetDeadline(time.Time{})
+	l.gate.tcp.Inc()
+	defer l.gate.tcp.Dec()
+	conn := &tcpConn{listener: l, cfg: cfg, shown: state.PeerCertificates}
+	conn.Session = mux.Server(tc, mux.Config{
+		Window: cfg.StreamWindow, MaxStreams: cfg.MaxStreams, MaxUnread: mux.InitialWindow, Timeout: cfg.IdleTimeout, Linger: linger,
+	})
+	defer context.AfterFunc(l.ctx, conn.Abort)()
+	l.deliver(conn, &state)
+	conn.Wait()
+	l.growth.Add(conn.grown.Load())
+}
+
+// queuedTCP returns the configuration for one handshake, which waits for the queue after the ClientHello and then has
+// timeout for the rest.
+func (g *admission) queuedTCP(c *tls.Config, timeout time.Duration) *tls.Config {
+	return &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		began := time.Now()
+		served := g.queue.waitWhile(strangers, func() bool { return time.Since(began) < tcpPatience })
+		_ = hello.Conn.SetDeadline(time.Now().Add(timeout))
+		if !served {
+			g.refuse(hello.Conn.RemoteAddr(), "fast", errFast)
+			return nil, errFast // TLS sends busyAlert
+		}
+		if c.GetConfigForClient != nil {
+			if own, err := c.GetConfigForClient(hello); own != nil || err != nil {
+				return own, err
+			}
+		}
+		return c, nil
+	}}
+}
+
+// brokenTCP is like broken. TLS does not tell which alert it has sent, so this side's refusals are known by their errors.
+func (g *admission) brokenTCP(from net.Addr, why error) {
+	if alert, ok := mux.RemoteAlert(why); ok {
+		if aboutCertificate(uint64(alert)) {
+			g.mistrusted(from, "broker", why)
+		}
+		return
+	}
+	if errors.As(why, new(*tls.CertificateVerificationError)) || strings.Contains(why.Error(), "certificate") {
+		g.mistrusted(from, "client", why)
+	}
+}
+
+// tcpConn is a client's connection over TCP.
+type tcpConn struct {
+	*mux.Session
+	listener *Listener
+	cfg      *Config
+	shown    []*x509.Certificate
+	grown    atomic.Int64 // bytes taken from the listener's budget
+}
+
+var _ Stream = (*mux.Stream)(nil)
+
+func (c *tcpConn) AcceptStream(ctx context.Context) (Stream, error) {
+	s, err := c.Accept(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func (c *tcpConn) Certificates() []*x509.Certificate { return clientCertificates(c.shown) }
+
+func (c *tcpConn) Authenticated() { c.SetLimit(c.cfg.ConnWindowNow, c.grow) }
+
+// grow raises the limit of unread bytes by a stream window, out of the listener's budget.
+func (c *tcpConn) grow() int {
+	n := int64(min(c.cfg.StreamWindow, c.cfg.ConnWindow-c.cfg.ConnWindowNow-int(c.grown.Load())))
+	if !c.listener.takeGrowth(n) {
+		return 0
+	}
+	c.grown.Add(n)
+	return int(n)
+}
+
+func (c *tcpConn) Close(code protocol.Code, reason string) error {
+	c.Session.Close(code, reason)
+	return nil
+}

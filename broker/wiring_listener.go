@@ -1,0 +1,73 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"net"
+
+	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/transport"
+)
+
+// The values of [Config.ListenTCP].
+const (
+	tcpAuto = "auto"
+	tcpOn   = "on"
+	tcpOff  = "off"
+)
+
+// openAudit comes before the listeners, which report refused handshakes.
+func (b *Broker) openAudit(context.Context) error {
+	b.audit = audit.New(audit.Config{Broker: b.cfg.Broker, Topic: b.cfg.Auth.AuditTopic, Now: b.detector.Now, Log: b.log, Registerer: b.reg})
+	return nil
+}
+
+// openListener binds the sockets for clients. It comes before the sessions because it must be closed after them, and
+// after all other listeners because an older configuration may give its TCP port to one of them.
+func (b *Broker) openListener(context.Context) error {
+	secret, err := b.dir.QUICSecret()
+	if err != nil {
+		return err
+	}
+	reset, token := transport.Key(secret[:32]), transport.Key(secret[32:])
+	taken := b.cfg.tcpPortOfMember()
+	b.listener, err = transport.Listen(transport.Config{
+		Listen: b.cfg.Listen, TCP: b.cfg.ListenTCP != tcpOff && taken == nil, TLS: b.certs.QUIC, ResetKey: &reset, TokenKey: &token,
+		MaxConnections: b.cfg.Limits.MaxConnections, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors, MaxStreams: b.cfg.Limits.MaxStreams,
+		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
+		Log: b.log, Registerer: b.reg,
+	})
+	if err != nil {
+		return fmt.Errorf("listen: %w", err)
+	}
+	if portZero(b.self.Listen) {
+		b.self.Listen = b.listener.Addr().String()
+	}
+	b.onClose("client listener", b.listener.Close)
+	if taken == nil {
+		taken = b.listener.TCPError()
+	}
+	switch {
+	case taken == nil || b.cfg.ListenTCP == tcpOff:
+	case b.cfg.ListenTCP == tcpOn:
+		return fmt.Errorf("listen_tcp: %w", taken)
+	default:
+		b.log.Warn("clients cannot connect over TCP, only over QUIC; free the port, or set listen_tcp: off", "err", taken)
+	}
+	return nil
+}
+
+// tcpPortOfMember returns an error if another member on this host needs the TCP port of the client address. That member
+// could not start if this one were first.
+func (c *Config) tcpPortOfMember() error {
+	self, _ := c.Self()
+	host, _, _ := net.SplitHostPort(self.Listen) // Validate checked the addresses
+	_, port, _ := net.SplitHostPort(c.Listen)
+	addr := net.JoinHostPort(host, port)
+	for _, m := range c.Members {
+		if m.ID != c.Broker && port != "0" && (m.Raft == addr || m.Admin == addr) {
+			return fmt.Errorf("the TCP address %s belongs to broker %d", addr, m.ID)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,114 @@
+package conn
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"syscall"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/mux"
+)
+
+const (
+	// tcpStreamWindow is large from the start, because yamux grows a window only by the round-trip time of the network,
+	// which is not what limits a nearby broker.
+	tcpStreamWindow = 4 << 20
+	// alertBusy is TLS's internal_error, with which a broker refuses a handshake that it has no room for.
+	alertBusy tls.AlertError = 80
+	// wsaConnRefused is ECONNREFUSED on Windows.
+	wsaConnRefused syscall.Errno = 10061
+)
+
+var errForeign = errors.New("the TCP port does not speak this protocol")
+
+// handshakeError is a TLS failure with a peer that is known to be a broker.
+type handshakeError struct{ error }
+
+func (e handshakeError) Unwrap() error { return e.error }
+
+// dialTCP connects and completes the TLS handshake.
+func (d *dialer) dialTCP(a *attempt) (link, error) {
+	silent := time.AfterFunc(d.patience, func() { a.cancel(noAnswer{d.patience, "TCP"}) })
+	raw, err := DialUDP(a.ctx, "tcp", d.to.At.String())
+	silent.Stop()
+	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, wsaConnRefused) {
+		return nil, ErrRefused
+	}
+	if err != nil {
+		return nil, err
+	}
+	if tcp, ok := raw.(*net.TCPConn); ok {
+		_ = tcp.SetKeepAlive(false) // heartbeats do that
+	}
+	a.notify(&a.accepted)
+	secure, err := d.tlsConfig(a)
+	if err != nil {
+		_ = raw.Close()
+		return nil, err
+	}
+	secure.MinVersion, secure.DynamicRecordSizingDisabled = tls.VersionTLS13, true
+	socket := mux.NewSocket(raw)
+	socket.OnHandshakeRead = a.hear
+	go watchReads(a.ctx, a.cancel, turnPatience, socket.Reads, "TCP") // ends with the attempt
+	c := tls.Client(socket, secure)
+	err = c.HandshakeContext(a.ctx)
+	if err = classifyHandshake(err, c.ConnectionState().NegotiatedProtocol == protocol.ALPN); err != nil {
+		_ = raw.Close()
+		return nil, err
+	}
+	return tcpLink{mux.Client(c, mux.Config{Window: tcpStreamWindow, MaxWindow: maxStreamWindow, MaxStreams: 1, Timeout: idleTimeout})}, nil
+}
+
+// classifyHandshake makes a failure permanent only if the peer has named our protocol. Any other program may have the
+// TCP port, and its certificate says nothing about the broker.
+func classifyHandshake(err error, ours bool) error {
+	alert, _ := mux.RemoteAlert(err)
+	switch {
+	case err == nil && ours:
+		return nil
+	case err == nil:
+		return errForeign
+	case alert == alertBusy:
+		return errFull
+	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || alert == 0 && errors.As(err, new(net.Error)):
+		return fmt.Errorf("TLS handshake: %s", err.Error())
+	case ours:
+		return handshakeError{err}
+	}
+	return fmt.Errorf("%w: %s", errForeign, err.Error())
+}
+
+// tcpLink is a connection over TCP.
+type tcpLink struct{ *mux.Session }
+
+func (l tcpLink) open(ctx context.Context) (linkStream, error) {
+	s, err := l.Open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return tcpStream{s}, nil
+}
+
+// stats takes anything that arrives for an acknowledgement, because a broker sends something within mux.AckDelay of
+// receiving data.
+func (l tcpLink) stats() pathStats {
+	rtt := l.RTT()
+	return pathStats{
+		Acks: l.Received(), Overdue: l.Unanswered() > 2*mux.AckDelay+rtt.Smoothed+4*rtt.Deviation,
+		MinRTT: rtt.Min, SmoothedRTT: rtt.Smoothed, MeanDeviation: rtt.Deviation,
+	}
+}
+
+func (l tcpLink) close(code protocol.Code, reason string) { l.Close(code, reason) }
+
+func (l tcpLink) release() { l.Wait() }
+
+type tcpStream struct{ *mux.Stream }
+
+// Abort implements linkStream.
+func (s tcpStream) Abort() { s.Reset(0) }

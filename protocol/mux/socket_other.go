@@ -1,0 +1,9 @@
+//go:build !linux && !darwin
+
+package mux
+
+import "syscall"
+
+func limitUnsent(syscall.RawConn) {}
+
+func tryWrite(syscall.RawConn, []byte) int { return 0 }

@@ -1,0 +1,387 @@
+package mux
+
+import (
+	"context"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/libp2p/go-yamux/v5"
+
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// Stream is a bidirectional stream. Unlike a QUIC stream, it is reset in both directions at once.
+type Stream struct {
+	s      *Session
+	id     uint32
+	mux    *yamux.Stream
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	readable, writable chan struct{} // signal a change to the reader and the writer
+	writing            sync.Mutex    // held during a write, so that writes are not interleaved
+
+	// The following fields are guarded by Session.mu.
+	unread            int   // bytes that yamux has buffered
+	charge            int   // the memory that they take
+	window            int64 // bytes that may be sent
+	readErr, writeErr error
+	readBy, writeBy   time.Time
+	finReceived       bool
+	stopped           *ResetError // to be sent after Close
+	preferred         bool
+	unacked           bool // counted in Session.unacked
+	released          bool
+}
+
+// newStream is called with mu held.
+func (s *Session) newStream(id uint32) *Stream {
+	st := &Stream{s: s, id: id, window: InitialWindow, readable: make(chan struct{}, 1), writable: make(chan struct{}, 1)}
+	st.ctx, st.cancel = context.WithCancel(s.ctx)
+	s.streams[id] = st
+	return st
+}
+
+// Read implements [io.Reader].
+func (st *Stream) Read(b []byte) (int, error) {
+	s := st.s
+	for {
+		s.mu.Lock()
+		unread, fin, deadline, err := st.unread, st.finReceived, st.readBy, st.readErr
+		s.mu.Unlock()
+		switch {
+		case err != nil:
+			return 0, err
+		case fin && unread == 0:
+			return 0, io.EOF
+		case !fin && s.ctx.Err() != nil:
+			return 0, context.Cause(s.ctx)
+		case expired(deadline):
+			return 0, os.ErrDeadlineExceeded
+		case unread > 0:
+			if n := st.take(b[:min(len(b), unread)]); n > 0 || len(b) == 0 {
+				return n, nil
+			}
+			deadline = time.Time{} // yamux has seen a reset or the end of the session, which is about to be published
+		}
+		st.wait(st.readable, nil, deadline)
+	}
+}
+
+// take moves buffered data into b. yamux returns one frame at a time.
+func (st *Stream) take(b []byte) (n int) {
+	for n < len(b) {
+		m, err := st.mux.Read(b[n:])
+		if n += m; err != nil {
+			break
+		}
+	}
+	st.s.mu.Lock()
+	defer st.s.mu.Unlock()
+	if st.readErr == nil && n > 0 {
+		st.discharge(int(int64(st.charge) * int64(n) / int64(st.unread)))
+		st.unread -= n
+	}
+	return n
+}
+
+// Write implements [io.Writer]. It waits while the peer does not read the stream, or the socket is full.
+func (st *Stream) Write(b []byte) (n int, err error) {
+	st.writing.Lock()
+	defer st.writing.Unlock()
+	for n < len(b) && err == nil {
+		var size int
+		if size, err = st.reserve(len(b) - n); err == nil {
+			size, err = st.put(b[n : n+size])
+			n += size
+		}
+	}
+	return n, err
+}
+
+// TryWrite writes all of b if that needs no wait, and otherwise nothing.
+func (st *Stream) TryWrite(b []byte) bool {
+	s := st.s
+	if !st.writing.TryLock() {
+		return false
+	}
+	defer st.writing.Unlock()
+	s.mu.Lock()
+	ok := st.writeErr == nil && int64(len(b)) <= min(st.window, s.socket.quantum.Load()) && st.hasRoom(false)
+	if ok {
+		st.window -= int64(len(b))
+		s.queued.Add(int64(len(b)))
+	}
+	s.mu.Unlock()
+	if !ok {
+		return false
+	}
+	_, err := st.put(b)
+	return err == nil
+}
+
+// reserve waits until some of size bytes may be sent, and returns how many. Streams that wait for the socket take turns.
+func (st *Stream) reserve(size int) (int, error) {
+	s := st.s
+	var myTurn bool
+	defer func() {
+		if myTurn {
+			<-s.turn
+		}
+	}()
+	for {
+		s.mu.Lock()
+		window, deadline, err := st.window, st.writeBy, st.writeErr
+		switch {
+		case err != nil:
+		case s.ctx.Err() != nil:
+			err = context.Cause(s.ctx)
+		case expired(deadline):
+			err = os.ErrDeadlineExceeded
+		case window > 0 && st.hasRoom(myTurn):
+			n := min(int64(size), window, s.socket.quantum.Load())
+			if n > maxFrame && n < int64(size) {
+				n -= n % (maxFrame - headerSize) // avoids a tiny last frame
+			}
+			st.window -= n
+			s.queued.Add(n)
+			s.mu.Unlock()
+			return int(n), nil
+		}
+		s.mu.Unlock()
+		switch {
+		case err != nil:
+			return 0, err
+		case window == 0:
+			st.wait(st.writable, nil, deadline)
+		case myTurn:
+			st.wait(st.writable, s.room, deadline)
+		default:
+			myTurn = st.awaitTurn(deadline)
+		}
+	}
+}
+
+// hasRoom reports whether the socket can take more data of this stream. It is called with Session.mu held.
+func (st *Stream) hasRoom(myTurn bool) bool {
+	s := st.s
+	waiting := s.queued.Load() + s.socket.unsent.Load()
+	if st.preferred {
+		return waiting < maxUnsent/2
+	}
+	return waiting < s.socket.quantum.Load() && (myTurn || len(s.turn) == 0)
+}
+
+// put passes reserved data to yamux.
+func (st *Stream) put(b []byte) (int, error) {
+	n, err := st.mux.Write(b)
+	if err == nil {
+		return n, nil
+	}
+	st.s.queued.Add(int64(n - len(b)))
+	st.s.conn.send(nil) // other frames may have been held back for this data
+	<-st.ctx.Done()     // yamux has seen a reset or the end of the session, which is about to be published
+	st.s.mu.Lock()
+	defer st.s.mu.Unlock()
+	if st.writeErr != nil {
+		return n, st.writeErr
+	}
+	return n, context.Cause(st.s.ctx)
+}
+
+// wait returns after a signal, at the deadline, or at the end of the session.
+func (st *Stream) wait(changed, room <-chan struct{}, deadline time.Time) {
+	select {
+	case <-changed:
+	case <-room:
+	case <-at(deadline):
+	case <-st.s.ctx.Done():
+	}
+}
+
+// awaitTurn is like wait, and reports whether the stream now holds Session.turn.
+func (st *Stream) awaitTurn(deadline time.Time) bool {
+	select {
+	case st.s.turn <- struct{}{}:
+		return true
+	case <-st.writable:
+	case <-at(deadline):
+	case <-st.s.ctx.Done():
+	}
+	return false
+}
+
+func at(deadline time.Time) <-chan time.Time {
+	if deadline.IsZero() {
+		return nil
+	}
+	return time.After(time.Until(deadline))
+}
+
+func expired(deadline time.Time) bool { return !deadline.IsZero() && time.Until(deadline) <= 0 }
+
+// Close sends what was written and then the end of the stream. Reading goes on.
+func (st *Stream) Close() error {
+	st.s.mu.Lock()
+	open, stopped := st.writeErr == nil, st.stopped
+	st.endWriting(errWriteClosed)
+	st.s.mu.Unlock()
+	if !open {
+		return nil
+	}
+	err := st.mux.CloseWrite()
+	if stopped != nil {
+		st.Reset(stopped.Code)
+	}
+	st.s.mu.Lock()
+	defer st.s.mu.Unlock()
+	st.forgetIfDone()
+	if err != nil {
+		return context.Cause(st.s.ctx) // nil if the peer has just reset the stream
+	}
+	return nil
+}
+
+// StopReading ends reading. The peer learns of it when writing is over too, because yamux has only one kind of reset.
+func (st *Stream) StopReading(code protocol.Code) {
+	st.s.mu.Lock()
+	written := st.writeErr != nil
+	if st.stopped == nil {
+		st.stopped = &ResetError{code}
+	}
+	if st.readErr == nil {
+		st.readErr = st.stopped // yamux keeps the data until the reset, so it stays charged
+		signal(st.readable)
+	}
+	st.s.mu.Unlock()
+	if written {
+		st.Reset(code)
+	}
+}
+
+// Reset ends both directions. Unless Close came first, what was written may be lost.
+func (st *Stream) Reset(code protocol.Code) {
+	err := &ResetError{code}
+	st.s.mu.Lock()
+	st.endWriting(err)
+	st.endReading(err)
+	st.s.mu.Unlock()
+	_ = st.mux.ResetWithError(uint32(code)) // always nil
+	st.s.mu.Lock()
+	defer st.s.mu.Unlock()
+	st.discharge(st.charge)
+	st.forget()
+}
+
+// Release resets what is left of the stream, and lets the client open another one. It is idempotent.
+func (st *Stream) Release() {
+	st.Reset(protocol.CodeClosing)
+	s := st.s
+	s.mu.Lock()
+	if s.server && !st.released {
+		st.released = true
+		s.released++
+	}
+	grant := s.grant()
+	s.mu.Unlock()
+	if grant != nil {
+		s.conn.send(grant)
+	}
+}
+
+// Prefer lets this stream's data pass that of other streams which waits for the socket.
+func (st *Stream) Prefer() {
+	st.s.mu.Lock()
+	defer st.s.mu.Unlock()
+	st.preferred = true
+}
+
+// SetReadDeadline sets the deadline of blocked and future reads. It never fails.
+func (st *Stream) SetReadDeadline(t time.Time) error {
+	return st.setDeadline(&st.readBy, t, st.readable)
+}
+
+// SetWriteDeadline sets the deadline of blocked and future writes. It never fails.
+func (st *Stream) SetWriteDeadline(t time.Time) error {
+	return st.setDeadline(&st.writeBy, t, st.writable)
+}
+
+func (st *Stream) setDeadline(deadline *time.Time, t time.Time, changed chan<- struct{}) error {
+	st.s.mu.Lock()
+	defer st.s.mu.Unlock()
+	*deadline = t
+	signal(changed)
+	return nil
+}
+
+// Context is done when writing is over: after Close, after a reset by either side, or at the end of the session.
+func (st *Stream) Context() context.Context { return st.ctx }
+
+// The methods below are called with Session.mu held.
+
+func (st *Stream) arrived(n int) {
+	st.unread += n
+	st.charge += n + frameOverhead
+	st.s.unread += n + frameOverhead
+	signal(st.readable)
+}
+
+func (st *Stream) discharge(n int) {
+	if st.s.unread >= st.s.limit {
+		signal(st.s.resume)
+	}
+	st.charge -= n
+	st.s.unread -= n
+}
+
+func (st *Stream) acknowledged() {
+	if st.unacked {
+		st.unacked = false
+		st.s.unacked--
+		signal(st.s.changed)
+	}
+}
+
+// resetByPeer keeps the data of a stream that the peer has closed first. The memory of other data is freed, and so
+// discharged, only when the owner releases the stream.
+func (st *Stream) resetByPeer(h header) {
+	err := new(ResetError)
+	if h.typ == typeWindowUpdate {
+		err.Code = protocol.Code(h.length)
+	}
+	st.endWriting(err)
+	if !st.finReceived {
+		st.endReading(err)
+	}
+	st.forget()
+}
+
+func (st *Stream) endWriting(err error) {
+	if st.writeErr == nil {
+		st.writeErr = err
+		st.cancel()
+		signal(st.writable)
+	}
+}
+
+func (st *Stream) endReading(err error) {
+	if st.readErr == nil {
+		st.readErr = err
+		signal(st.readable)
+	}
+}
+
+func (st *Stream) forgetIfDone() {
+	if st.finReceived && st.writeErr != nil {
+		st.forget()
+	}
+}
+
+func (st *Stream) forget() {
+	st.acknowledged()
+	if st.s.streams[st.id] == st {
+		delete(st.s.streams, st.id)
+	}
+}
