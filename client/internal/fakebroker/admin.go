@@ -6,14 +6,12 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/quic-go/quic-go"
-
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // request answers a request stream.
-func (s *session) request(ctx context.Context, st *quic.Stream, body []byte) error {
+func (s *session) request(ctx context.Context, st netStream, body []byte) error {
 	var req wire.Request
 	if err := req.Decode(body); err != nil {
 		return err

@@ -17,6 +17,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/ports"
@@ -55,6 +56,8 @@ type Config struct {
 	Nodes int
 	// Network is the simulated network on which the nodes listen. If it is nil, they use the loopback interface.
 	Network *simnet.Network
+	// TCP makes the nodes serve TCP too.
+	TCP bool
 	// Produce is asked about every batch that a leader reads. Called without locks. May be nil.
 	Produce func(tp protocol.TopicPartition, h batch.Header) Fault
 	// Transaction is asked about every attempt to commit a transaction, and may return Append, Refuse, Swallow, LoseAck or
@@ -121,6 +124,8 @@ type Config struct {
 
 // Cluster is a set of nodes and what they share.
 type Cluster struct {
+	udpBlocked atomic.Bool
+
 	cfg    Config
 	ca     []byte
 	server *tls.Config

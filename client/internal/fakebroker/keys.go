@@ -3,8 +3,6 @@ package fakebroker
 import (
 	"context"
 
-	"github.com/quic-go/quic-go"
-
 	"github.com/trunkline/trunkline/internal/framesink"
 	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/internal/keyserver"
@@ -14,7 +12,7 @@ import (
 )
 
 // keys serves a key stream.
-func (s *session) keys(ctx context.Context, st *quic.Stream, r *frame.Reader, body []byte) error {
+func (s *session) keys(ctx context.Context, st netStream, r *frame.Reader, body []byte) error {
 	if s.n.older() {
 		return protocol.Errorf(protocol.CodeUnexpectedFrame, "%s opens no stream", protocol.KindKeyOpen)
 	}

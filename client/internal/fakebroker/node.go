@@ -43,23 +43,23 @@ type node struct {
 	wg    *sync.WaitGroup
 }
 
-// gate is a socket that loses everything while the node is stopped.
+// gate is a socket that loses everything while the node is stopped or UDP is blocked.
 type gate struct {
 	net.PacketConn
-	stopped *atomic.Bool
+	stopped, blocked *atomic.Bool
 }
 
 func (g gate) ReadFrom(b []byte) (int, net.Addr, error) {
 	for {
 		n, addr, err := g.PacketConn.ReadFrom(b)
-		if err != nil || !g.stopped.Load() {
+		if err != nil || !g.stopped.Load() && !g.blocked.Load() {
 			return n, addr, err
 		}
 	}
 }
 
 func (g gate) WriteTo(b []byte, addr net.Addr) (int, error) {
-	if g.stopped.Load() {
+	if g.stopped.Load() || g.blocked.Load() {
 		return len(b), nil
 	}
 	return g.PacketConn.WriteTo(b, addr)
@@ -82,7 +82,7 @@ func (n *node) listen(addr string) error {
 	}
 	n.resets[0] = byte(n.id)
 	n.stopped.Store(false)
-	n.tr = &quic.Transport{Conn: gate{n.sock, &n.stopped}, StatelessResetKey: &n.resets, ConnContext: n.dialled}
+	n.tr = &quic.Transport{Conn: gate{n.sock, &n.stopped, &n.c.udpBlocked}, StatelessResetKey: &n.resets, ConnContext: n.dialled}
 	ln, err := n.tr.Listen(n.c.server, &quic.Config{MaxIdleTimeout: 10 * time.Second, MaxIncomingStreams: n.c.cfg.MaxStreams})
 	if err != nil {
 		_ = n.sock.Close()
@@ -97,9 +97,12 @@ func (n *node) listen(addr string) error {
 			if err != nil {
 				return
 			}
-			wg.Go(func() { n.serve(ctx, qc) })
+			wg.Go(func() { n.serve(ctx, quicConn{qc}) })
 		}
 	})
+	if n.c.cfg.TCP {
+		return n.listenTCP(ctx, wg)
+	}
 	return nil
 }
 
@@ -200,7 +203,7 @@ func push(to map[*session]struct{}, frame func(*session) []byte) {
 // session is one client's connection.
 type session struct {
 	n   *node
-	qc  *quic.Conn
+	qc  netConn
 	out chan []byte            // control frames
 	sub wire.MetadataSubscribe // guarded by Cluster.mu
 
@@ -212,7 +215,7 @@ type session struct {
 	pings  atomic.Int64
 }
 
-func (n *node) serve(ctx context.Context, qc *quic.Conn) {
+func (n *node) serve(ctx context.Context, qc netConn) {
 	s := &session{n: n, qc: qc, out: make(chan []byte, 4096), pongs: make(chan struct{}, 1)}
 	n.mu.Lock()
 	n.open[s] = struct{}{}
@@ -227,7 +230,7 @@ func (n *node) serve(ctx context.Context, qc *quic.Conn) {
 		_ = qc.CloseWithError(quic.ApplicationErrorCode(protocol.CodeClosing), "bye")
 	}()
 	for {
-		st, err := qc.AcceptStream(ctx)
+		st, err := qc.accept(ctx)
 		if err != nil {
 			return
 		}
@@ -236,7 +239,10 @@ func (n *node) serve(ctx context.Context, qc *quic.Conn) {
 }
 
 // stream serves one stream by its first frame.
-func (s *session) stream(ctx context.Context, st *quic.Stream) {
+func (s *session) stream(ctx context.Context, st netStream) {
+	if tcp, ok := st.(tcpStream); ok {
+		defer tcp.Release()
+	}
 	defer st.CancelRead(0)
 	r := frame.NewReader(st)
 	kind, body, err := r.Next()
@@ -302,7 +308,7 @@ func (s *session) pong(ping []byte) {
 var errBreak = errors.New("break the stream")
 
 // control serves the control stream.
-func (s *session) control(ctx context.Context, st *quic.Stream, r *frame.Reader, body []byte) error {
+func (s *session) control(ctx context.Context, st netStream, r *frame.Reader, body []byte) error {
 	var hello wire.Hello
 	if err := hello.Decode(body); err != nil {
 		return err

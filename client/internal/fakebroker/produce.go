@@ -34,7 +34,7 @@ func (s *session) reaches(id protocol.BrokerID) bool {
 }
 
 // produce serves a produce stream.
-func (s *session) produce(ctx context.Context, st *quic.Stream, r *frame.Reader, body []byte) error {
+func (s *session) produce(ctx context.Context, st netStream, r *frame.Reader, body []byte) error {
 	var open wire.ProduceOpen
 	if err := open.Decode(body); err != nil {
 		return err
@@ -94,7 +94,7 @@ func (s *session) produce(ctx context.Context, st *quic.Stream, r *frame.Reader,
 }
 
 // batches appends batches until the stream ends.
-func (s *session) batches(st *quic.Stream, r *frame.Reader, tp protocol.TopicPartition, conditional bool) error {
+func (s *session) batches(st netStream, r *frame.Reader, tp protocol.TopicPartition, conditional bool) error {
 	for {
 		kind, body, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -122,7 +122,7 @@ func (s *session) batches(st *quic.Stream, r *frame.Reader, tp protocol.TopicPar
 
 // apply appends one batch, or not, and answers, or not. It reports whether the stream is over.
 func (s *session) apply(
-	st *quic.Stream, tp protocol.TopicPartition, b []byte, h batch.Header, conditional bool, fault Fault,
+	st netStream, tp protocol.TopicPartition, b []byte, h batch.Header, conditional bool, fault Fault,
 ) (bool, error) {
 	ack := &wire.ProduceAck{BaseSequence: h.BaseSequence, Count: h.Count}
 	switch fault.Action {

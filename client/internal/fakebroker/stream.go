@@ -5,8 +5,6 @@ import (
 	"errors"
 	"io"
 
-	"github.com/quic-go/quic-go"
-
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 )
@@ -49,7 +47,7 @@ func (s *session) managersFor(broker protocol.BrokerID, topic protocol.TopicID) 
 }
 
 // run writes the answer that accepts a stream, and then moves frames in both directions until the stream ends.
-func (s *session) run(ctx context.Context, st *quic.Stream, r *frame.Reader, x *stream, answer []byte) error {
+func (s *session) run(ctx context.Context, st netStream, r *frame.Reader, x *stream, answer []byte) error {
 	c := s.n.c
 	c.mu.Lock()
 	c.streams[x] = s
@@ -96,7 +94,7 @@ func (x *stream) read(ctx context.Context, r *frame.Reader) error {
 	}
 }
 
-func (x *stream) write(ctx context.Context, st *quic.Stream, out []byte) (err error) {
+func (x *stream) write(ctx context.Context, st netStream, out []byte) (err error) {
 	for {
 		switch _, failed := st.Write(out); {
 		case failed != nil:

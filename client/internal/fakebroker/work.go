@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quic-go/quic-go"
-
 	"github.com/trunkline/trunkline/internal/framesink"
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
@@ -15,7 +13,7 @@ import (
 )
 
 // work serves a work stream.
-func (s *session) work(ctx context.Context, st *quic.Stream, r *frame.Reader, body []byte) error {
+func (s *session) work(ctx context.Context, st netStream, r *frame.Reader, body []byte) error {
 	var open wire.WorkOpen
 	if err := open.Decode(body); err != nil {
 		return err
