@@ -35,17 +35,17 @@ services:
   b1:
     <<: *broker
     environment: {<<: *environment, TRUNKLINE_BROKER: "1"}
-    ports: ["127.0.0.1:7400:7400/udp"]
+    ports: ["127.0.0.1:7400:7400/udp", "127.0.0.1:7400:7400/tcp"]
     volumes: ["b1:/var/lib/trunkline", "tls:/etc/trunkline/tls"]
   b2:
     <<: *broker
     environment: {<<: *environment, TRUNKLINE_BROKER: "2"}
-    ports: ["127.0.0.1:7410:7400/udp"]
+    ports: ["127.0.0.1:7410:7400/udp", "127.0.0.1:7410:7400/tcp"]
     volumes: ["b2:/var/lib/trunkline", "tls:/etc/trunkline/tls"]
   b3:
     <<: *broker
     environment: {<<: *environment, TRUNKLINE_BROKER: "3"}
-    ports: ["127.0.0.1:7420:7400/udp"]
+    ports: ["127.0.0.1:7420:7400/udp", "127.0.0.1:7420:7400/tcp"]
     volumes: ["b3:/var/lib/trunkline", "tls:/etc/trunkline/tls"]
 
 volumes: {b1: {}, b2: {}, b3: {}, tls: {}}

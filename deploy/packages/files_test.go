@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -169,7 +168,7 @@ func TestTheComposedBrokersFormACluster(t *testing.T) {
 		require.Equal(t, members, cfg.Members, "all know the same brokers")
 		self, _ := cfg.Self()
 		require.Equal(t, name+":7401", self.Raft, "others find the broker by the name of its service")
-		require.True(t, slices.Contains(s.Ports, self.Listen+":7400/udp"), "%v: clients find it at %s", s.Ports, self.Listen)
+		require.Subset(t, s.Ports, []string{self.Listen + ":7400/udp", self.Listen + ":7400/tcp"}, "clients reach it over both transports")
 		stop, err := time.ParseDuration(s.Stop)
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, stop, 2*broker.DrainLimit)

@@ -118,6 +118,16 @@ resource "aws_vpc_security_group_ingress_rule" "clients" {
   to_port           = 7400
 }
 
+resource "aws_vpc_security_group_ingress_rule" "clients_tcp" {
+  for_each          = toset(var.client_cidrs)
+  security_group_id = aws_security_group.brokers.id
+  description       = "clients, TLS over TCP"
+  cidr_ipv4         = each.value
+  ip_protocol       = "tcp"
+  from_port         = 7400
+  to_port           = 7400
+}
+
 resource "aws_vpc_security_group_ingress_rule" "kafka" {
   for_each          = toset(var.kafka == null ? [] : var.client_cidrs)
   security_group_id = aws_security_group.brokers.id

@@ -109,7 +109,7 @@ variable "new_vpc" {
 }
 
 variable "client_cidrs" {
-  description = "IPv4 blocks of the clients, which reach 7400/udp; Terraform's machine is one of them if membership is set."
+  description = "IPv4 blocks of the clients, which reach 7400/udp and 7400/tcp; Terraform's machine is one of them if membership is set."
   type        = list(string)
   nullable    = false
 

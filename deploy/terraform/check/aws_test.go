@@ -203,8 +203,10 @@ func awsInAnExistingVPC(t *testing.T, a *account) {
 			t.Errorf("%s is in no broker's configuration", key)
 		}
 	}
-	if !strings.Contains(out, "aws_vpc_security_group_ingress_rule.kafka") {
-		t.Error("Kafka clients cannot reach the brokers")
+	for _, rule := range []string{"clients", "clients_tcp", "kafka"} {
+		if !strings.Contains(out, "aws_vpc_security_group_ingress_rule."+rule+"[") {
+			t.Errorf("the security group has no rule %s", rule)
+		}
 	}
 	for port, open := range map[string]bool{"8883/tcp": true, "14567/udp": true, "1883/tcp": false, "8083/tcp": false} {
 		if strings.Contains(out, `aws_vpc_security_group_ingress_rule.mqtt["`+port) != open {

@@ -52,7 +52,7 @@ func taken() (busy []string) {
 		} else {
 			_ = c.Close()
 		}
-		for _, p := range []int{port + 1, port + 2} {
+		for _, p := range []int{port, port + 1, port + 2} {
 			if l, err := net.Listen("tcp", fmt.Sprintf("%s:%d", host, p)); err != nil {
 				busy = append(busy, err.Error())
 			} else {

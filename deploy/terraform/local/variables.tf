@@ -71,7 +71,7 @@ variable "host" {
 }
 
 variable "base_port" {
-  description = "First port: broker N has base_port + 10 (N - 1) for clients (UDP), the next for brokers and the one after for operators (TCP)."
+  description = "First port: broker N has base_port + 10 (N - 1) for clients (UDP and TCP), the next for brokers and the one after for operators (TCP)."
   type        = number
   default     = 7400
   nullable    = false

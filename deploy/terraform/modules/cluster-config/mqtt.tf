@@ -44,7 +44,7 @@ variable "mqtt" {
   }
   validation {
     condition = var.mqtt == null || alltrue([for ports in [flatten([for b in var.brokers : [for p in concat(
-      ["udp/${b.client_port}", "tcp/${b.raft_port}", "tcp/${b.admin_port}"],
+      ["udp/${b.client_port}", "tcp/${b.client_port}", "tcp/${b.raft_port}", "tcp/${b.admin_port}"],
       var.kafka == null ? [] : ["tcp/${b.kafka_port}"],
       ["tcp/${coalesce(b.mqtt_port, try(var.mqtt.tls, true) ? 8883 : 1883)}"],
       try(var.mqtt.websocket, false) ? ["tcp/${b.mqtt_websocket_port}"] : [],

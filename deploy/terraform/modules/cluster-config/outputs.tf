@@ -71,7 +71,7 @@ output "certificates" {
 }
 
 output "members" {
-  description = "Addresses (host:port) of every broker that is not retired, by ID: listen for clients (UDP), raft for brokers and admin for operators (TCP)."
+  description = "Addresses (host:port) of every broker that is not retired, by ID: listen for clients (UDP and TCP), raft for brokers and admin for operators (TCP)."
   value       = { for id in keys(local.active) : id => local.members[id] }
 }
 

@@ -21,7 +21,7 @@ variable "brokers" {
     zone        = optional(string, "")
     founder     = optional(bool, true)
     retired     = optional(bool, false)
-    client_port = optional(number, 7400)
+    client_port = optional(number, 7400) # UDP and TCP
     raft_port   = optional(number, 7401)
     admin_port  = optional(number, 7402)
     kafka_port  = optional(number, 9092) # used only with the variable kafka
@@ -75,8 +75,8 @@ variable "brokers" {
     error_message = "brokers: two brokers have the same host and client_port."
   }
   validation {
-    condition     = length(distinct(flatten([for b in var.brokers : ["${b.host}/${b.raft_port}", "${b.host}/${b.admin_port}"]]))) == 2 * length(var.brokers)
-    error_message = "brokers: a raft_port and an admin_port, or those of two brokers, are the same TCP port of one host."
+    condition     = length(distinct(flatten([for b in var.brokers : [for p in [b.client_port, b.raft_port, b.admin_port] : "${b.host}/${p}"]]))) == 3 * length(var.brokers)
+    error_message = "brokers: client_port, raft_port and admin_port are all TCP ports, and one of them is used twice on one host."
   }
   validation {
     condition     = alltrue([for b in var.brokers : length(b.zone) <= 255])
@@ -230,7 +230,7 @@ variable "kafka" {
     error_message = "brokers: kafka_port is a whole number from 1 to 65535."
   }
   validation {
-    condition     = var.kafka == null || length(distinct(flatten([for b in var.brokers : [for p in [b.raft_port, b.admin_port, b.kafka_port] : "${b.host}/${p}"]]))) == 3 * length(var.brokers)
+    condition     = var.kafka == null || length(distinct(flatten([for b in var.brokers : [for p in [b.client_port, b.raft_port, b.admin_port, b.kafka_port] : "${b.host}/${p}"]]))) == 4 * length(var.brokers)
     error_message = "brokers: a kafka_port is the same as another TCP port of its host."
   }
 }

@@ -110,6 +110,14 @@ run "one_tcp_port_twice" {
   expect_failures = [var.brokers]
 }
 
+run "the_client_port_for_raft" {
+  command = plan
+  variables {
+    brokers = { "1" = { host = "b1.example" }, "2" = { host = "b2.example" }, "3" = { host = "b3.example", raft_port = 7400 } }
+  }
+  expect_failures = [var.brokers]
+}
+
 run "a_zone_for_some" {
   command = plan
   variables {
