@@ -14,7 +14,8 @@ import (
 
 const (
 	chartWidth  = 8.4 * vg.Inch
-	chartHead   = vg.Length(52) // title, note and margins
+	chartHead   = vg.Length(52)  // title, note and margins
+	chartNames  = vg.Length(125) // the width of a system's name, within chartLabels
 	chartLabels = vg.Length(250)
 	sectionHead = vg.Length(28) // a workload's titles and the gap below its bars
 )
@@ -56,11 +57,11 @@ func sectionHeight(b results.Block) vg.Length {
 func drawSection(c draw.Canvas, b results.Block, looks map[string]drawing.Look) {
 	c.FillText(drawing.Letters(9, drawing.Ink, true), vg.Point{X: c.Min.X, Y: c.Max.Y - 12}, b.Workload)
 	name, work := drawing.Letters(9, drawing.Ink, false), drawing.Letters(8, drawing.Muted, false)
-	name.YAlign, work.YAlign, work.XAlign = draw.YCenter, draw.YCenter, draw.XRight
+	name.YAlign, work.YAlign = draw.YCenter, draw.YCenter
 	left := c.Min.X + chartLabels
 	for i, col := range b.Columns {
 		c.FillText(name, vg.Point{X: c.Min.X, Y: rowY(c, i)}, col.Label)
-		c.FillText(work, vg.Point{X: left - 8, Y: rowY(c, i)}, col.Runs[0].About.Work())
+		c.FillText(work, vg.Point{X: c.Min.X + chartNames, Y: rowY(c, i)}, col.Runs[0].About.Work())
 	}
 	rate := b.Headline()
 	_, cpu := b.CPU()

@@ -134,7 +134,7 @@ svg { --paper: #ffffff; --ink: #1f2933; --muted: #5f6c7b; --grid: #dde2e8; --min
 @media (prefers-color-scheme: dark) {
   svg { --paper: #12161b; --ink: #e6eaef; --muted: #9fabb9; --grid: #343d48; --minor: #262e37; }
 }
-text { font-family: "Liberation Sans", Arimo, Arial, Helvetica, sans-serif; }
+text { font-family: "Liberation Sans", Arimo, Arial, Helvetica, sans-serif; font-size-adjust: ch-width 0.556; }
 </style>
 <rect width="100%" height="100%" rx="6" style="fill:var(--paper)"/>`
 
