@@ -7,7 +7,7 @@ GOLANGCI := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 TIME     ?=
 SEED     ?= 1
 ROW      ?= sigkill
-CHAOS_SMOKE := leader,sigkill-rush,sigkill-all,powercut-all,partkill,stop-leader,stop-short,partition-leader,raft-delay,client-loss-5,clients-cut,nat-port,diskfull-leader,failed-fsync,diskfreeze,segmentflip-leader,journalflip,checkpointflip,bulkflip,restore-one,restore-two,lag,panic-leader,oom,group-storm,work-storm,work-partitions,work-seek,work-throttle,work-resend,named-producer,churn,clock-retention,decommission-kill,sole-voter-kill,drain,keys-partition-leader,keys-indexflip,transactions-coordinator
+CHAOS_SMOKE := leader,sigkill-rush,sigkill-all,powercut-all,partkill,stop-leader,stop-short,partition-leader,raft-delay,client-loss-5,clients-cut,nat-port,udp-blocked,udp-blocked-leader,diskfull-leader,failed-fsync,diskfreeze,segmentflip-leader,journalflip,checkpointflip,bulkflip,restore-one,restore-two,lag,panic-leader,oom,group-storm,work-storm,work-partitions,work-seek,work-throttle,work-resend,named-producer,churn,clock-retention,decommission-kill,sole-voter-kill,drain,keys-partition-leader,keys-indexflip,transactions-coordinator
 CHAOS_KAFKA := kafka-leader,kafka-coordinator,kafka-partition-leader,kafka-stop-leader,kafka-powercut-all,kafka-roll,kafka-grow-shrink-kill
 BENCH_SHORT := publish-256b-4p,publish-1k-4p,sync-1p,rate-300
 BENCH_ALL   := publish-256b-1p,publish-256b-4p,publish-1k-1p,publish-1k-4p,sync-1p,sync-16p,e2e-half,e2e-half-1k,rate-300,rate-1k,rate-10k,fanout-1,fanout-2,fanout-4,catchup-1g,partitions-1,partitions-8,partitions-64,partitions-256,jobs,jobs-spread,jobs-300,kv-put,kv-get,fanout-keys,overload,failover
@@ -131,7 +131,7 @@ bench: build peer-nats ## compare Trunkline with JetStream, print a table, and w
 	$(BIN)/trunkbench compare --drivers trunkline,jetstream --workload $(BENCH_SHORT) --rounds 2 --duration 8s --out $(OUT) $(BENCH_FLAGS)
 
 SPEED_WARMUP  := 60s
-SPEED_PUBLISH := trunkline,kafka:default
+SPEED_PUBLISH := trunkline,trunkline:tcp,kafka:default
 SPEED_CATCHUP := trunkline,kafka:tls,kafka:default
 SPEED_SYNC    := trunkline,jetstream:fsync-always
 CHART         := docs/speed.svg

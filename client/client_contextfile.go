@@ -21,14 +21,16 @@ import (
 //	}
 //
 // Relative paths are resolved against the file's directory. The cert and key fields are for clusters that require a
-// client certificate, and token_file is for those that require a token.
+// client certificate, and token_file is for those that require a token. The optional transport field is "auto", "quic"
+// or "tcp"; see [Transport].
 type ContextFile struct {
-	Brokers    []string `json:"brokers"`
-	CA         string   `json:"ca,omitempty"`
-	Cert       string   `json:"cert,omitempty"`
-	Key        string   `json:"key,omitempty"`
-	ServerName string   `json:"server_name,omitempty"`
-	TokenFile  string   `json:"token_file,omitempty"`
+	Brokers    []string  `json:"brokers"`
+	CA         string    `json:"ca,omitempty"`
+	Cert       string    `json:"cert,omitempty"`
+	Key        string    `json:"key,omitempty"`
+	ServerName string    `json:"server_name,omitempty"`
+	TokenFile  string    `json:"token_file,omitempty"`
+	Transport  Transport `json:"transport,omitempty"`
 }
 
 // ConnectFromEnv connects using the [ContextFile] named by the environment variable TRUNKLINE_CONTEXT. The file's
@@ -73,7 +75,7 @@ func LoadContext(path string) (*ContextFile, error) {
 }
 
 // contextSyntax is said to whoever gives something else.
-const contextSyntax = `a context is JSON like {"brokers": ["host:7400"], "ca": "FILE", "token_file": "FILE"}, and may have cert, key and server_name`
+const contextSyntax = `a context is JSON like {"brokers": ["host:7400"], "ca": "FILE", "token_file": "FILE"}, and may have cert, key, server_name and transport`
 
 // lineOf names the line of text in which JSON's decoder found an error, "" if it does not tell.
 func lineOf(text []byte, err error) string {
@@ -96,6 +98,9 @@ func (c *ContextFile) Options() ([]Option, error) {
 	}
 	if c.ServerName != "" {
 		opts = append(opts, WithServerName(c.ServerName))
+	}
+	if c.Transport != TransportAuto {
+		opts = append(opts, WithTransport(c.Transport))
 	}
 	if c.TokenFile != "" {
 		token, err := textfile.Read(c.TokenFile)

@@ -15,18 +15,24 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos"
 	"github.com/trunkline/trunkline/bench/chaos/fault"
+	"github.com/trunkline/trunkline/client"
 )
 
 // TestChaos is the short form of `make chaos`.
 func TestChaos(t *testing.T) {
 	skipIfShort(t)
 	for _, c := range []struct {
-		rows  []string
-		count int
-	}{{[]string{"sigkill"}, 2}, {[]string{"powercut", "powercut-all"}, 3}} {
+		rows      []string
+		count     int
+		transport client.Transport
+	}{
+		{[]string{"sigkill"}, 2, client.TransportAuto},
+		{[]string{"powercut", "powercut-all"}, 3, client.TransportAuto},
+		{[]string{"leader"}, 1, client.TransportTCP},
+	} {
 		t.Run(c.rows[0], func(t *testing.T) {
 			res, err := chaos.Run(deadline(t, 3*time.Minute), chaos.Options{
-				Binary: filepath.Join(binaries, "trunklined"), Rows: c.rows, Count: c.count, Seed: 2,
+				Binary: filepath.Join(binaries, "trunklined"), Rows: c.rows, Count: c.count, Seed: 2, Transport: c.transport,
 				Producers: 2, InFlight: 2, Slack: 4, // how long things take under full load is for `make chaos` to judge
 				Dir: t.TempDir(), Progress: t.Output(),
 			})

@@ -52,6 +52,7 @@ func TestEverythingIsWhatCanBeMixed(t *testing.T) {
 	require.NotContains(t, o.Rows, "sigkill-rush")
 	require.NotContains(t, o.Rows, "never-read")
 	require.NotContains(t, o.Rows, "restore-two")
+	require.NotContains(t, o.Rows, "udp-blocked-leader")
 	require.ErrorContains(t, conflict([]string{"leader", "restore-two"}), "use --each")
 	pairs := map[string]bool{}
 	for _, e := range Plan(o.Rows, 2000, 3, 8, true, 7) {

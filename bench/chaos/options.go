@@ -15,6 +15,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/client"
 )
 
 // Options say what to do. Zero fields take the defaults of WithDefaults.
@@ -31,6 +32,8 @@ type Options struct {
 	Seed   uint64        // the schedule follows from it
 	Alarms bool          // the brokers raise alarms, which are judged in the end
 	Keys   bool          // the key/value workload runs too, and faults aim at the leaders of its bucket; some rows imply it
+
+	Transport client.Transport // of all clients of the native protocol
 
 	Brokers       int
 	Replicas      int // of each partition; fewer than Brokers only with rows that hit no broker
@@ -125,6 +128,9 @@ func (o *Options) Validate() error {
 	if err := conflict(o.Rows); err != nil {
 		return err
 	}
+	if blocking := having(o.Rows, fault.Fallback); o.Keys && len(blocking) > 0 {
+		return fmt.Errorf("row %s blocks UDP, which the key/value workload needs for its gets from chosen brokers", blocking[0])
+	}
 	if o.Load < 0 || o.Load > 1 {
 		return fmt.Errorf("--load %g is outside 0 to 1", o.Load)
 	}
@@ -190,6 +196,9 @@ func (o *Options) Replay() string {
 		"--time", o.Time.String(), "--every", o.Every.String(), "--slack", fmt.Sprint(o.Slack),
 		"--brokers", fmt.Sprint(o.Brokers), "--replicas", fmt.Sprint(o.Replicas), "--partitions", fmt.Sprint(o.Partitions), "--producers", fmt.Sprint(o.Producers),
 		"--subscriptions", fmt.Sprint(o.Subscriptions), "--in-flight", fmt.Sprint(o.InFlight), "--cargo-mb", fmt.Sprint(o.CargoMB), "--images", o.Images, "--image-mb", fmt.Sprint(o.ImageMB),
+	}
+	if o.Transport != client.TransportAuto {
+		words = append(words, "--transport", o.Transport.String())
 	}
 	if o.Pairs {
 		words = append(words, "--pairs")

@@ -118,7 +118,7 @@ func newRun(o Options) (*run, error) {
 	r.health = newHealth(&r.opts, r.start)
 	r.stage = fault.Stage{
 		Binary: o.Binary, Images: o.Images, Seed: o.Seed, Slack: o.Slack, Brokers: o.Brokers, Replicas: o.Replicas, CargoMB: o.CargoMB, ImageMB: o.ImageMB,
-		Idle: &r.idle, Rest: r.rest, Say: r.say,
+		Transport: o.Transport, Idle: &r.idle, Rest: r.rest, Say: r.say,
 	}
 	for _, name := range o.Rows {
 		if kind := ScenarioOf(name).Fault; r.faults[kind.Name] == nil {

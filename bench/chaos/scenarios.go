@@ -108,7 +108,7 @@ func expand(rows []string) (names []string, pairs bool) {
 // mixable returns the rows that can follow each other in any order at full load on three brokers, of those that are wanted.
 func mixable(wanted func(*fault.Scenario) bool) []string {
 	return those(scenarioNames(), func(r *fault.Scenario) bool {
-		return !r.Rush && !r.Kafka && r.Pace == 0 && r.Brokers == 0 && !r.Has(fault.LosesRecords) && wanted(r)
+		return !r.Rush && !r.Kafka && r.Pace == 0 && r.Brokers == 0 && !r.Has(fault.LosesRecords|fault.Fallback) && wanted(r)
 	})
 }
 

@@ -18,6 +18,7 @@ func (r *run) bringUp(ctx context.Context) error {
 	spec := cluster.Spec{Dir: dir, Brokers: r.opts.Brokers, Binary: r.opts.Binary, Config: r.opts.brokerConfig(), Tied: true}
 	spec.Kafka = r.opts.usesKafka() || r.opts.usesTransactions()
 	spec.MQTT = r.opts.usesMQTT()
+	spec.Transport = r.opts.Transport.String()
 	if err := r.stage.Setup(ctx, &spec); err != nil {
 		return err
 	}

@@ -52,11 +52,13 @@ type Spec struct {
 	MQTT bool
 	// MQTTSecure implies MQTT, and adds listeners for TLS and for QUIC. The context file names their certificate authority.
 	MQTTSecure bool
+	// Transport is written into the context file: "quic" or "tcp". Empty and "auto" leave the choice to the clients.
+	Transport string
 	// Tied: brokers that this process starts die with it, however it ends. Otherwise they outlive it.
 	Tied bool
 	// Places say where brokers run, Places[i] for broker i+1; those beyond its end run as Place{} says.
 	Places []Place
-	// Front returns the addresses that clients (UDP) and brokers (TCP) use instead of a broker's own, so that something can
+	// Front returns the addresses that clients (UDP and TCP) and brokers (TCP) use instead of a broker's own, so that something can
 	// stand between; empty ones change nothing. It is called once a broker, before any of them starts; nil: nobody stands between.
 	Front func(Broker) (listen, raft string, err error)
 }
@@ -87,6 +89,8 @@ type state struct {
 	Places  []Place           `json:"places,omitempty"`  // by broker, or nil
 	LastID  int               `json:"last_id,omitempty"` // the highest that was ever used, once brokers joined or were removed
 	Untried bool              `json:"untried,omitempty"` // no broker was ever ready, so nothing of value is there
+
+	Transport string `json:"transport,omitempty"`
 }
 
 // place returns where broker id runs.
@@ -139,7 +143,7 @@ func prepare(spec Spec) (*Cluster, error) {
 		return nil, fmt.Errorf("binary %s: %w", spec.Binary, err)
 	}
 	c := &Cluster{dir: dir, tied: spec.Tied, state: state{
-		Context: filepath.Join(dir, "context.json"), Binary: binary, Config: spec.Config, Places: spec.Places,
+		Context: filepath.Join(dir, "context.json"), Binary: binary, Config: spec.Config, Places: spec.Places, Transport: spec.Transport,
 	}}
 	if err := c.vacant(); err != nil {
 		return nil, err

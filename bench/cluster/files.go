@@ -109,7 +109,11 @@ func (c *Cluster) writeFiles() error {
 func (c *Cluster) writeContext() error {
 	addrs := xslices.Map(c.state.Brokers, func(b Broker) string { return cmp.Or(b.FrontListen, b.Listen) })
 	ca := cmp.Or(c.state.Config["tls.ca"], filepath.Join(c.pki(), "ca.pem"))
-	text, err := json.MarshalIndent(map[string]any{"brokers": addrs, "ca": ca, "token_file": tokenFile}, "", "  ")
+	fields := map[string]any{"brokers": addrs, "ca": ca, "token_file": tokenFile}
+	if t := c.state.Transport; t != "" && t != "auto" { // older clients refuse a context file with this field
+		fields["transport"] = t
+	}
+	text, err := json.MarshalIndent(fields, "", "  ")
 	if err != nil {
 		return fmt.Errorf("context: %w", err)
 	}

@@ -18,7 +18,7 @@ type counters struct {
 	handshakes  atomic.Int64 // that could not succeed
 	accepted    atomic.Int64 // of handshakes: did succeed
 	datagrams   atomic.Int64
-	tcp         atomic.Int64 // connections with garbage to the Raft and admin ports
+	tcp         atomic.Int64 // connections with garbage to the TCP ports
 	failedDials atomic.Int64
 
 	mu      sync.Mutex

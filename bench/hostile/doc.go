@@ -3,7 +3,7 @@
 // An attacker with QUIC connections of its own (no SDK: it must be able to break every rule) sends random bytes, valid
 // messages with flipped bits, cut short or with lengths that lie, frames that do not belong on their stream, frames before the
 // hello, bad batches, sequences out of order, streams that are abandoned; wrong handshakes and random datagrams to the
-// QUIC port, random bytes to the Raft and admin ports. Meanwhile a well-behaved producer and subscriber go on (package
+// QUIC port, random bytes to the TCP ports. Meanwhile a well-behaved producer and subscriber go on (package
 // bench/trial). Nothing of theirs may be lost, no broker may end or panic, and memory stays bounded.
 //
 // The attack is a sequence of shots, most of them one connection each. What shot i sends is made of the seed and i alone; when it

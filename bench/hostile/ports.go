@@ -50,13 +50,14 @@ func (a *attack) handshakes(ctx context.Context, f *forge, addr string) {
 	}
 }
 
-// ports sends garbage to the Raft and admin ports.
+// ports sends garbage to the TCP ports.
 func (a *attack) ports(ctx context.Context, f *forge, b cluster.Broker) {
 	for range 4 {
 		garbage := f.noise(4000)
 		if f.chance(40) {
 			garbage = append([]byte{0x16, 3, 1, byte(len(garbage) >> 8), byte(len(garbage))}, garbage...) // like TLS
 		}
+		a.spit(ctx, b.Listen, garbage)
 		a.spit(ctx, b.Raft, garbage)
 		if f.chance(50) {
 			garbage = append([]byte("GET /metrics HTTP/1.1\r\nX: "), garbage...)

@@ -12,7 +12,7 @@
 //
 // # Losing packets
 //
-// Impair drops packets by source, destination and protocol where the bridge takes them: both ends see silence, as behind a
+// Impair drops packets by source, destination, protocol and port where the bridge takes them: both ends see silence, as behind a
 // broken switch, and not the error that a rule in the sender's own namespace would give it. Each impairment is one nft table of
 // its own, made and removed in one transaction. Rules count what they drop; that is the proof that an impairment was one.
 // ARP always passes. Links carry no super-packets (gso_max_segs 1), so that a rule judges each packet as a wire would.

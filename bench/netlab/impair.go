@@ -10,9 +10,10 @@ import (
 
 // Way is the packets that go from some hosts to some others.
 type Way struct {
-	From, To []int  // hosts; Hub is one of them
-	Proto    string // "tcp" or "udp"; "" is both and all others
-	Percent  int    // how many of 100 are lost; 0 and 100 are all
+	From, To         []int  // hosts; Hub is one of them
+	Proto            string // "tcp" or "udp"; "" is both and all others
+	FromPort, ToPort uint16 // only TCP and UDP packets with these ports; 0 is any
+	Percent          int    // how many of 100 are lost; 0 and 100 are all
 }
 
 func (w Way) String() string {
@@ -94,6 +95,12 @@ func (l *Lab) rule(w Way) (string, error) {
 		rule += " ip protocol " + w.Proto
 	default:
 		return "", fmt.Errorf("impair %v: the protocol is tcp, udp or empty", w)
+	}
+	if w.FromPort != 0 {
+		rule += fmt.Sprintf(" meta l4proto { tcp, udp } th sport %d", w.FromPort)
+	}
+	if w.ToPort != 0 {
+		rule += fmt.Sprintf(" meta l4proto { tcp, udp } th dport %d", w.ToPort)
 	}
 	switch {
 	case w.Percent < 0 || w.Percent > 100:

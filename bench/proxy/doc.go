@@ -1,4 +1,4 @@
-// Package proxy stands between clients and brokers (UDP, QUIC inside) and between brokers (TCP, TLS inside), and does to what
+// Package proxy stands between clients and brokers (UDP or TCP) and between brokers (TCP), and does to what
 // passes what a bad network does. It looks into nothing: what is inside is encrypted.
 //
 // A UDP and a TCP have one front, where others connect, and one target. What they do is one value of settings, which may be
@@ -18,7 +18,7 @@
 //
 //	dialler --front--> read --chunks--> held until due, while stalled, for the rate --> write --> target, and back
 //
-// Nothing is lost here, since a stream has no gaps: bytes come later (delay, rate), not at all (stall), or the connection ends
+// Nothing is lost here, since a stream has no gaps: bytes come later (delay, rate, a retransmission), not at all (stall), or the connection ends
 // by RST (Cut). A delayed or stalled connection also delays or withholds its end. Refuse closes the front. While the target refuses
 // connections the front is closed too, so that who dials through it sees a dead process as one that dials directly does. A
 // front cannot see who dials it; TCPConfig.Who may say so (DialledBy finds it out on one machine), and

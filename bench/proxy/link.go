@@ -120,6 +120,10 @@ func (p *pipe) read() {
 		n, err := p.from.Read(buf)
 		w := p.t.current.Load().way(int(p.who.Load()), p.way)
 		due := time.Now().Add(w.Delay + time.Duration((2*rand.Float64()-1)*float64(w.Jitter)))
+		if rand.Float64() < w.Loss {
+			due = due.Add(Retransmission)
+			p.t.ways[p.way].add("lost", 1)
+		}
 		if due.Before(last) {
 			due = last
 		}

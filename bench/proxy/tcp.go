@@ -30,7 +30,11 @@ type Way struct {
 	Delay  time.Duration
 	Jitter time.Duration // the delay is drawn evenly from Delay-Jitter to Delay+Jitter; the order stays
 	Stall  bool          // nothing passes, the connection stays
+	Loss   float64       // the share of chunks, from 0 to 1, that arrive only after Retransmission and hold up those behind them
 }
+
+// Retransmission is how much later a lost chunk arrives. It is the minimum retransmission timeout of Linux.
+const Retransmission = 200 * time.Millisecond
 
 // Ways are both directions.
 type Ways struct{ ToTarget, ToClient Way }
@@ -95,7 +99,7 @@ func NewTCP(cfg TCPConfig) (*TCP, error) {
 		own: newCounts("connections", "cut", "reset", "refused", "surplus", "closed_fronts"),
 	}
 	for d := range t.ways {
-		t.ways[d] = newCounts("bytes", "delayed", "stalled", "paced")
+		t.ways[d] = newCounts("bytes", "delayed", "lost", "stalled", "paced")
 	}
 	t.current.Store(&current{replaced: make(chan struct{})})
 	t.ctx, t.end = context.WithCancel(context.Background())
@@ -141,7 +145,7 @@ func (t *TCP) cut(l *link) {
 	l.reset()
 }
 
-// Counts returns what was done: by direction the bytes and how many pieces of them were delayed, stalled and paced, and of
+// Counts returns what was done: by direction the bytes and how many pieces of them were delayed, lost, stalled and paced, and of
 // connections: how many came, were cut, ended by a reset of an end, were refused by the target, were too many, and
 // how often the front was closed.
 func (t *TCP) Counts() map[string]int64 { return snapshot(t.own, t.ways) }

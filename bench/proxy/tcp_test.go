@@ -234,3 +234,11 @@ func TestDialledBy(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, pid)
 }
+
+func TestLostChunksArriveAfterARetransmission(t *testing.T) {
+	p := newTCP(t, TCPConfig{Target: echoTCP(t, "127.0.0.1:0").Addr().String()})
+	require.NoError(t, p.Set(TCPSettings{Ways: Ways{ToTarget: Way{Loss: 1}}}))
+	require.GreaterOrEqual(t, echoed(t, dialTCP(t, p.Addr()), 5), Retransmission)
+	require.Positive(t, p.Counts()["to_target_lost"])
+	require.Zero(t, p.Counts()["to_client_lost"])
+}

@@ -35,6 +35,7 @@ type Options struct {
 	MaxRestart time.Duration     // limit from the start of all brokers, after they were killed, until every partition serves
 	Keep       bool              // keep the cluster's directory
 	Config     map[string]string // more keys of every broker's configuration, like "raft.tick"
+	Transport  client.Transport  // of the clients
 
 	Progress io.Writer // lines for people
 }
@@ -123,7 +124,7 @@ func start(ctx context.Context, opts Options) (*run, error) {
 		Bed: testbed.New("scale", opts.Progress), opts: opts,
 		numbers: payload.Topic{Name: topic, Partitions: opts.Partitions, Replicas: opts.Replicas},
 	}
-	return r, r.Up(ctx, cluster.Spec{Brokers: opts.Brokers, Binary: opts.Binary, Config: opts.Config})
+	return r, r.Up(ctx, cluster.Spec{Brokers: opts.Brokers, Binary: opts.Binary, Config: opts.Config, Transport: opts.Transport.String()})
 }
 
 // miss notes a limit that was not kept.

@@ -79,6 +79,7 @@ func chaosFlags(cmd *cobra.Command, o *chaos.Options) {
 	f := cmd.Flags()
 	f.StringVar(&o.Binary, "trunklined", "", "path to trunklined (default: in this program's directory)")
 	f.StringSliceVar(&o.Rows, "row", o.Rows, "fault scenarios to run; the seed determines how several are mixed")
+	f.TextVar(&o.Transport, "transport", o.Transport, "the transport of the native clients: auto, quic or tcp")
 	f.BoolVar(&o.Pairs, "pairs", false, "inject some broker faults during network faults")
 	f.BoolVar(&o.Alarms, "alarms", false, "enable the brokers' alarms and check that none is missed, duplicated or still active at the end")
 	f.BoolVar(&o.Keys, "keys", false, "also run and check gets, writes, locks, sessions and watches on a bucket that is compacted continuously")

@@ -66,8 +66,10 @@ func scaleCommand() *cobra.Command {
 	f.DurationVar(&day.Every, "every", day.Every, "with --day: simulated time between two records on a partition")
 	f.Float64Var(&sizes.MaxGrowth, "max-growth", sizes.MaxGrowth, "with --topics or --day: fail if a figure grows by more than this factor")
 	f.StringToStringVar(&o.Config, "set", nil, "additional broker configuration keys, such as raft.tick=200ms")
+	f.TextVar(&o.Transport, "transport", o.Transport, "the clients' transport: auto, quic or tcp")
 	f.BoolVar(&o.Keep, "keep", false, "keep the brokers' logs and data")
 	cmd.MarkFlagsMutuallyExclusive("topics", "day", "keys")
+	cmd.MarkFlagsMutuallyExclusive("topics", "day", "transport")
 	return cmd
 }
 

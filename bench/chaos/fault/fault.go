@@ -43,6 +43,7 @@ const (
 	LosesDisk                      // for good, and with it each partition that has no replica elsewhere
 	NeedsCopies                    // it hits all replicas of a broker, which can heal only if each has a copy elsewhere
 	LosesRecords                   // it loses acknowledged records by design, so it runs alone, once, and judges the outcome itself
+	Fallback                       // it moves the clients to TCP, which would keep the other faults of a mix from testing QUIC
 
 	Prepared = Disks | Namespaces | Proxies
 )

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/verify/history"
+	"github.com/trunkline/trunkline/client"
 )
 
 const (
@@ -29,6 +30,7 @@ type Stage struct {
 	Seed                                uint64
 	Slack                               float64
 	Brokers, Replicas, CargoMB, ImageMB int
+	Transport                           client.Transport
 
 	Idle Idle
 	// Rest is called by a fault when as many brokers as it ever has are there and nothing changes: the run measures that, if it is asked to.

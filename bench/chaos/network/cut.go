@@ -17,11 +17,11 @@ const (
 	lossLimit  = 5 * time.Second
 	closeLimit = 30 * time.Second
 
-	clientLink = "udp" // the protocol between clients and brokers
+	clientPort = 7400 // of both transports, on a broker that has a host of its own
 )
 
-// hosts are the laboratory that all cuts of a run share: broker N is host N, the clients are on the Hub. The Hub's TCP,
-// by which brokers are asked how they are, is never touched. It is used by the run's goroutine.
+// hosts are the laboratory that all cuts of a run share: broker N is host N, the clients are on the Hub. The admin port,
+// on which brokers are asked how they are, is never touched. It is used by the run's goroutine.
 type hosts struct {
 	lab *netlab.Lab // nil before setup
 }

@@ -55,7 +55,8 @@ func TestTopologies(t *testing.T) {
 		require.Equal(t, c.want, hearing(ways, c.n), "%s of %v", c.name, c.victims)
 		for _, w := range ways {
 			client := slices.Contains(w.From, netlab.Hub) || slices.Contains(w.To, netlab.Hub)
-			require.Equal(t, client, w.Proto == clientLink, "%s: brokers must be asked how they are", c.name)
+			require.Equal(t, client, w.FromPort == clientPort || w.ToPort == clientPort, "%s: brokers must be asked how they are", c.name)
+			require.Empty(t, w.Proto, "%s: no transport may escape", c.name)
 		}
 	}
 	require.Empty(t, ring(nil, 3), "there are no two brokers that are not neighbours")

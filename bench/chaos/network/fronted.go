@@ -45,9 +45,9 @@ var (
 	raftCut       = frontedKind("raft-cut", "tcp_cut", cutRaft)
 	raftLinkDelay = frontedKind("raft-link-delay", "tcp_to_target_delayed", onLink(proxy.Way{Delay: 100 * time.Millisecond}, proxy.Way{Delay: 100 * time.Millisecond}))
 	raftLinkStall = frontedKind("raft-link-stall", "tcp_to_target_stalled", onLink(proxy.Way{Stall: true}, proxy.Way{}))
-	natPort       = frontedKind("nat-port", "udp_rebound", func(n *fronted, _ []int) error { return n.rebind(0) })
-	natAddress    = frontedKind("nat-address", "udp_rebound", func(n *fronted, _ []int) error { return n.rebind(2 + n.times%100) })
-	silent        = frontedKind("silent", "udp_to_target_blackholed", silence)
+	natPort       = frontedKind("nat-port", "clients_rebound", func(n *fronted, _ []int) error { return n.rebind(0) })
+	natAddress    = frontedKind("nat-address", "clients_rebound", func(n *fronted, _ []int) error { return n.rebind(2 + n.times%100) })
+	silent        = frontedKind("silent", "clients_blocked", silence)
 )
 
 // Far returns a fault by which each direction between two brokers takes longer. Its counters are behind name.
@@ -95,13 +95,16 @@ func onLink(there, back proxy.Way) injection {
 }
 
 // clientLoss loses some percent of the datagrams of all clients, doubles 5 %, reorders 10 % and damages 1 %, in both directions.
+// TCP hides duplicates and reordering, and turns loss and damage into retransmissions.
 func clientLoss(percent int) fault.Kind {
 	road := proxy.Road{Loss: float64(percent) / 100, Duplicate: 0.05, Reorder: 0.1, Corrupt: 0.01}
-	return frontedKind(fmt.Sprint("client-loss-", percent), "udp_to_target_lost", func(f *fronted, _ []int) error {
-		for _, u := range f.udp {
+	return frontedKind(fmt.Sprint("client-loss-", percent), "clients_lost", func(f *fronted, _ []int) error {
+		var errs []error
+		for id, u := range f.udp {
 			u.Set(proxy.UDPSettings{ToTarget: road, ToClient: road})
+			errs = append(errs, f.clientTCP[id].Set(proxy.TCPSettings{Ways: bothWays(proxy.Way{Loss: road.Loss + road.Corrupt})}))
 		}
-		return nil
+		return errors.Join(errs...)
 	})
 }
 

@@ -15,19 +15,22 @@ import (
 	"github.com/trunkline/trunkline/internal/ports"
 )
 
-// Fronts are proxies before every broker, one for its clients and one for the other brokers. Faults of the network of one run
+// Fronts are proxies before every broker, one for each transport of its clients and one for the other brokers. Faults of the network of one run
 // share them. They belong to the goroutine of the run.
 type Fronts struct {
-	seed uint64
-	dir  string // of the cluster
-	udp  map[int]*proxy.UDP
-	tcp  map[int]*proxy.TCP
+	seed      uint64
+	dir       string             // of the cluster
+	udp       map[int]*proxy.UDP // for clients
+	clientTCP map[int]*proxy.TCP // for clients, on the same port number
+	tcp       map[int]*proxy.TCP // for brokers
+
+	udpAtRest proxy.UDPSettings // what the UDP proxies do between faults
 }
 
 // FrontsOf returns those of a run, which stand before its brokers when the cluster is made.
 func FrontsOf(s *fault.Stage) *Fronts {
 	return fault.Shared(s, func(s *fault.Stage) *Fronts {
-		f := &Fronts{seed: s.Seed, udp: map[int]*proxy.UDP{}, tcp: map[int]*proxy.TCP{}}
+		f := &Fronts{seed: s.Seed, udp: map[int]*proxy.UDP{}, clientTCP: map[int]*proxy.TCP{}, tcp: map[int]*proxy.TCP{}}
 		s.Prepare(func(_ context.Context, spec *cluster.Spec) error {
 			f.dir, spec.Front = spec.Dir, f.open
 			return nil
@@ -47,6 +50,10 @@ func (f *Fronts) open(b cluster.Broker) (listen, raft string, err error) {
 		return "", "", err
 	}
 	f.udp[b.ID] = u
+	u.Set(f.udpAtRest)
+	if f.clientTCP[b.ID], err = proxy.NewTCP(proxy.TCPConfig{Listen: u.Addr(), Target: b.Listen}); err != nil {
+		return "", "", err
+	}
 	var t *proxy.TCP
 	t, err = proxy.NewTCP(proxy.TCPConfig{
 		Listen: addrs[1].String(), Target: b.Raft,
@@ -84,27 +91,34 @@ func (f *Fronts) dialler(from netip.AddrPort, front string) int {
 	return ids[pid]
 }
 
-// Heal lets everything pass.
+// Heal ends all faults of the proxies.
 func (f *Fronts) Heal() error {
 	var errs []error
 	for id := range f.udp {
-		f.udp[id].Set(proxy.UDPSettings{})
-		errs = append(errs, f.tcp[id].Set(proxy.TCPSettings{}))
+		f.udp[id].Set(f.udpAtRest)
+		errs = append(errs, f.clientTCP[id].Set(proxy.TCPSettings{}), f.tcp[id].Set(proxy.TCPSettings{}))
 	}
 	return errors.Join(errs...)
 }
 
-// counts returns the counters of all fronts, summed, those for clients with "udp_" before the name and the others with "tcp_".
+// counts returns the counters of all fronts, summed. Those for clients have "udp_" or "client_tcp_" before the name, and the
+// others "tcp_". The counters "clients_..." show that a fault has hit clients, whichever transport they use.
 func (f *Fronts) counts() map[string]int64 {
 	all := map[string]int64{}
 	for id := range f.udp {
 		for name, n := range f.udp[id].Counts() {
 			all["udp_"+name] += n
 		}
+		for name, n := range f.clientTCP[id].Counts() {
+			all["client_tcp_"+name] += n
+		}
 		for name, n := range f.tcp[id].Counts() {
 			all["tcp_"+name] += n
 		}
 	}
+	all["clients_blocked"] = all["udp_to_target_blackholed"] + all["client_tcp_to_target_stalled"]
+	all["clients_lost"] = all["udp_to_target_lost"] + all["client_tcp_to_target_lost"]
+	all["clients_rebound"] = all["udp_rebound"] + all["client_tcp_cut"]
 	return all
 }
 
@@ -112,8 +126,10 @@ func (f *Fronts) close(bool) error {
 	var errs []error
 	for id := range f.udp {
 		errs = append(errs, f.udp[id].Close())
-		if t := f.tcp[id]; t != nil {
-			errs = append(errs, t.Close())
+		for _, t := range []*proxy.TCP{f.clientTCP[id], f.tcp[id]} {
+			if t != nil {
+				errs = append(errs, t.Close())
+			}
 		}
 	}
 	return errors.Join(errs...)
@@ -127,12 +143,14 @@ func (f *Fronts) between(a, b int, there, back proxy.Way) error {
 	)
 }
 
+// blackhole drops every datagram.
+var blackhole = proxy.UDPSettings{ToTarget: proxy.Road{Blackhole: true}, ToClient: proxy.Road{Blackhole: true}}
+
 // Silence lets nothing pass from and to one broker.
 func (f *Fronts) Silence(victim int) error {
-	hole, stall := proxy.Road{Blackhole: true}, proxy.Way{Stall: true}
-	f.udp[victim].Set(proxy.UDPSettings{ToTarget: hole, ToClient: hole})
-	both := bothWays(stall)
-	var errs []error
+	f.udp[victim].Set(blackhole)
+	both := bothWays(proxy.Way{Stall: true})
+	errs := []error{f.clientTCP[victim].Set(proxy.TCPSettings{Ways: both})}
 	for id, t := range f.tcp {
 		s := proxy.TCPSettings{From: map[int]proxy.Ways{victim: both}}
 		if id == victim {
@@ -143,13 +161,15 @@ func (f *Fronts) Silence(victim int) error {
 	return errors.Join(errs...)
 }
 
-// rebind gives all clients another source port, and another address if host is not 0: 127.0.0.host.
+// rebind gives all clients another source port, and another address if host is not 0: 127.0.0.host. A TCP connection does not
+// survive that, because the broker answers the unknown source with a reset.
 func (f *Fronts) rebind(host int) error {
 	addr := ""
 	if host != 0 {
 		addr = net.IPv4(127, 0, 0, byte(host)).String()
 	}
 	for id, u := range f.udp {
+		f.clientTCP[id].Cut()
 		if err := u.Rebind(addr); err != nil {
 			return fmt.Errorf("clients of broker %d: %w", id, err)
 		}

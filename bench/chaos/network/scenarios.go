@@ -18,7 +18,7 @@ var cutFor = fault.Seconds(4, 8)
 var Scenarios = []fault.Scenario{
 	{
 		Name: "silent", Matrix: "10", Fault: silent, Target: fault.Leader, Steady: true, Hold: fault.AWhile,
-		Limit: fault.SilentLimit, Must: []fault.Evidence{fault.Some("silent_udp_to_target_blackholed"), fault.Some("takeovers")},
+		Limit: fault.SilentLimit, Must: []fault.Evidence{fault.Some("silent_clients_blocked"), fault.Some("takeovers")},
 		Doc: "all traffic to and from a leader is dropped, for clients and brokers alike, but no connection closes",
 	},
 	{
@@ -48,7 +48,7 @@ var Scenarios = []fault.Scenario{
 	},
 	{
 		Name: "client-loss-1", Matrix: "14", Fault: clientLoss(1), Target: fault.Nobody, Steady: true, Backdrop: true, Hold: fault.AWhile,
-		Must: []fault.Evidence{fault.Never("client_loss_1_claims")}, Doc: "1% of client datagrams are lost, 5% duplicated, 10% delayed and 1% corrupted",
+		Must: []fault.Evidence{fault.Never("client_loss_1_claims")}, Doc: "1% of client datagrams are lost, 5% duplicated, 10% delayed and 1% corrupted; over TCP, lost data comes 200 ms late",
 	},
 	{
 		Name: "client-loss-5", Matrix: "14", Fault: clientLoss(5), Target: fault.Nobody, Steady: true, Backdrop: true, Hold: fault.AWhile,
@@ -60,11 +60,21 @@ var Scenarios = []fault.Scenario{
 	},
 	{
 		Name: "nat-port", Matrix: "16", Fault: natPort, Target: fault.Nobody, Steady: true, Backdrop: true, Limit: fault.Limit{Max: time.Second},
-		Must: []fault.Evidence{fault.Never("nat_port_claims")}, Doc: "the clients' source ports change, as they can behind a NAT",
+		Must: []fault.Evidence{fault.Never("nat_port_claims")}, Doc: "the clients' source ports change, as they can behind a NAT, which resets TCP connections",
 	},
 	{
 		Name: "nat-address", Matrix: "16", Fault: natAddress, Target: fault.Nobody, Steady: true, Backdrop: true, Limit: fault.Limit{Max: time.Second},
 		Must: []fault.Evidence{fault.Never("nat_address_claims")}, Doc: "the clients' source addresses change",
+	},
+	{
+		Name: "udp-blocked", Matrix: "15", Fault: udpBlockedKind, Target: fault.Nobody, Steady: true, Hold: cutFor, Limit: fallbackLimit,
+		Must: []fault.Evidence{fault.Some("udp_blocked_client_tcp_to_target_bytes"), fault.Never("udp_blocked_claims")},
+		Doc:  "UDP is blocked while clients are connected: they must continue over TCP",
+	},
+	{
+		Name: "udp-blocked-leader", Matrix: "15", Fault: killWithoutUDPKind, Target: fault.Leader, Steady: true, Limit: fault.LeaderLimit,
+		Must: []fault.Evidence{fault.Some("takeovers")},
+		Doc:  "UDP is blocked from the start, so clients must fall back to TCP, and a partition leader is killed",
 	},
 	{
 		Name: "slow-link", Matrix: "13", Fault: slowLinkKind, Target: fault.Anyone, Steady: true, Stalls: true, Pace: slowLinkPace, Patience: slowLinkPatience,
@@ -105,6 +115,11 @@ var Scenarios = []fault.Scenario{
 		Name: "clients-cut", Matrix: "15", Fault: cutKind("clients-cut", clientsCut), Target: fault.Leader, Steady: true, Hold: cutFor, Stalls: true,
 		Must: []fault.Evidence{fault.Some("packets_lost"), fault.Never("epochs_begun")},
 		Doc:  "a partition leader is cut off from clients, but not from other brokers",
+	},
+	{
+		Name: "clients-lossy", Matrix: "14", Fault: cutKind("clients-lossy", clientsLossy), Target: fault.Nobody, Steady: true, Hold: cutFor,
+		Must: []fault.Evidence{fault.Some("packets_lost"), fault.Never("epochs_begun")},
+		Doc:  "the kernel drops 5% of the packets between clients and brokers, so TCP has to retransmit too",
 	},
 	{
 		Name: "partkill", Matrix: "7", Fault: partKillKind, Target: fault.Anyone, Steady: true, Stalls: true,

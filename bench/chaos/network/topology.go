@@ -56,10 +56,16 @@ func ring(_ []int, n int) []netlab.Way {
 }
 
 // clientsCut loses everything between clients and victims, each way.
-func clientsCut(victims []int, _ int) []netlab.Way {
-	ways := netlab.Both([]int{netlab.Hub}, victims)
-	for i := range ways {
-		ways[i].Proto, ways[i].Percent = clientLink, 100
+func clientsCut(victims []int, _ int) []netlab.Way { return clientWays(victims, 100) }
+
+// clientsLossy loses 5 % of the packets between clients and all brokers, each way.
+func clientsLossy(_ []int, n int) []netlab.Way { return clientWays(fault.FirstIDs(n), 5) }
+
+// clientWays covers both transports between the clients and some brokers.
+func clientWays(brokers []int, percent int) []netlab.Way {
+	hub := []int{netlab.Hub}
+	return []netlab.Way{
+		{From: hub, To: brokers, ToPort: clientPort, Percent: percent},
+		{From: brokers, To: hub, FromPort: clientPort, Percent: percent},
 	}
-	return ways
 }

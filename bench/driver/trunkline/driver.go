@@ -9,23 +9,31 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/kafka"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // The profiles. There is no mode that acknowledges before the disk.
 const (
-	plain  = "default"
-	packed = "compressed"
+	plain    = "default"
+	packed   = "compressed"
+	overQUIC = "quic"
+	overTCP  = "tcp"
 
 	viaKafka    = "kafka"
 	viaKafkaLZ4 = "kafka-lz4"
 )
+
+// transports holds the profiles that force a transport.
+var transports = map[string]client.Transport{overQUIC: client.TransportQUIC, overTCP: client.TransportTCP}
 
 // Driver is the driver of Trunkline.
 type Driver struct{}
@@ -41,6 +49,8 @@ func (Driver) Profiles() []driver.Profile {
 	return []driver.Profile{
 		{Name: plain, Doc: "an ack means fsynced by a majority of the replicas; no compression, like the other systems"},
 		{Name: packed, Doc: "the same with the client's own compression, which decides by itself"},
+		{Name: overQUIC, Doc: "as default, but clients use only QUIC, also to catch up"},
+		{Name: overTCP, Doc: "as default, but clients use only TLS over TCP"},
 		{Name: viaKafka, Doc: "as default, through the Kafka listener, with the client and settings of kafka:tls-flush", Features: ofKafka},
 		{Name: viaKafkaLZ4, Doc: "the same with those of kafka:tls-flush-lz4", Features: ofKafka},
 	}
@@ -72,10 +82,10 @@ func (Driver) Workers() bool { return true }
 
 // Open starts a cluster in opts.Dir, or connects to the brokers at opts.Addrs: host:port of some of them, or the path of one
 // context file.
-func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, error) {
+func (d Driver) Open(ctx context.Context, opts driver.Options) (driver.System, error) {
 	opts.Profile = cmp.Or(opts.Profile, plain)
-	if opts.Profile != plain && opts.Profile != packed && kafkaProfiles[opts.Profile] == "" {
-		return nil, fmt.Errorf("trunkline has no profile %q: there are %s, %s, %s and %s", opts.Profile, plain, packed, viaKafka, viaKafkaLZ4)
+	if names := xslices.Map(d.Profiles(), func(p driver.Profile) string { return p.Name }); !slices.Contains(names, opts.Profile) {
+		return nil, fmt.Errorf("trunkline has no profile %q: there are %s", opts.Profile, strings.Join(names, ", "))
 	}
 	s := &system{addrs: opts.Addrs, profile: opts.Profile}
 	if len(opts.Addrs) == 0 {
@@ -110,6 +120,7 @@ func (s *system) boot(ctx context.Context, opts driver.Options) error {
 		return err
 	}
 	spec := cluster.Spec{Dir: opts.Dir, Brokers: opts.Nodes, Binary: binary, Config: opts.Config, MQTT: opts.MQTT, Tied: true}
+	spec.Transport = transports[s.profile].String() // for the processes of a fleet, which get only the context file
 	if kafkaProfiles[s.profile] != "" {
 		spec.Kafka, spec.Config = true, map[string]string{"kafka.tls": "true"}
 		maps.Copy(spec.Config, opts.Config)
@@ -136,6 +147,9 @@ func (s *system) greet(ctx context.Context) error {
 			return fmt.Errorf("trunkline: %w", err)
 		}
 		s.addrs, s.ca = file.Brokers, file.CA
+	}
+	if t, ok := transports[s.profile]; ok {
+		s.dial = append(s.dial, client.WithTransport(t))
 	}
 	var err error
 	if s.admin, err = s.connect(ctx, "trunkbench admin"); err != nil {
@@ -183,7 +197,10 @@ func (s *system) About() driver.About {
 		NoDuplicates: true,
 		Ordered:      true,
 	}
-	if s.profile == plain {
+	if t, ok := transports[s.profile]; ok {
+		a.Config = append(a.Config, driver.Setting{Key: "client.WithTransport", Value: t.String(), Why: "the profile measures one transport"})
+	}
+	if s.profile != packed && kafkaProfiles[s.profile] == "" {
 		a.Config = append(a.Config, driver.Setting{
 			Key: "client.WithCompression", Value: "NoCompression", Why: "the same message is sent again and again: that packs as real ones never do",
 		})
