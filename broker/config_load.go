@@ -22,7 +22,7 @@ import (
 const EnvPrefix = "TRUNKLINE_"
 
 // foreignEnv are variables with the prefix that belong to other programs of Trunkline.
-var foreignEnv = []string{"TRUNKLINE_CONTEXT"}
+var foreignEnv = []string{"TRUNKLINE_CONTEXT", "TRUNKLINE_TRANSPORT"}
 
 // serviceEnv are the variables that Kubernetes gives to containers for each service of their namespace, here one whose name begins with
 // "trunkline".

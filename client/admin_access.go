@@ -149,6 +149,8 @@ type ConnectedClient struct {
 	// disabled, and is empty if the client would be unaffected.
 	CutOff string
 	MQTT   bool // the client has opened an MQTT session
+	// Transport is "quic" or "tcp", also for Kafka and MQTT clients. It is empty if the broker is too old to report it.
+	Transport string
 }
 
 // Access lists the identities visible to the client. A client that administers or observes the cluster sees all of
@@ -430,7 +432,7 @@ func (a *Admin) clientsOf(ctx context.Context, broker protocol.BrokerID) ([]Conn
 			out, after = append(out, ConnectedClient{
 				Name: c.Name, Identity: c.Identity, Credential: c.Credential, Address: c.Address,
 				Connected: time.Duration(c.SinceMillis) * time.Millisecond, Producing: int(c.Producing), Consuming: int(c.Consuming),
-				CutOff: c.CutOff, MQTT: c.MQTT,
+				CutOff: c.CutOff, MQTT: c.MQTT, Transport: c.Transport,
 			}), c.Number
 		}
 		if !ans.resp.ListClients.More || len(ans.resp.ListClients.Clients) == 0 {

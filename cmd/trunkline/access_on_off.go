@@ -195,6 +195,7 @@ type clientRow struct {
 	Identity    string `json:"identity"` // "": none
 	Credential  string `json:"credential"`
 	Address     string `json:"address"`
+	Transport   string `json:"transport"` // empty if the broker is too old to report it
 	ConnectedMS int64  `json:"connected_ms"`
 	Producing   int    `json:"producing"`
 	Consuming   int    `json:"consuming"`
@@ -217,11 +218,11 @@ func accessClients(contextFile *string) *cobra.Command {
 				}
 				for _, c := range b.Clients {
 					if !unknown || c.Identity == "" || c.Identity == protocol.Anonymous {
-						rows = append(rows, clientRow{uint64(b.Broker), c.Name, c.Identity, c.Credential, c.Address, c.Connected.Milliseconds(), c.Producing, c.Consuming, c.MQTT})
+						rows = append(rows, clientRow{uint64(b.Broker), c.Name, c.Identity, c.Credential, c.Address, c.Transport, c.Connected.Milliseconds(), c.Producing, c.Consuming, c.MQTT})
 					}
 				}
 			}
-			return errors.Join(list(cmd, "CLIENT\tIDENTITY\tCREDENTIAL\tADDRESS\tBROKER\tSINCE\tPUBLISHES\tCONSUMES", rows, clientRow.line), err)
+			return errors.Join(list(cmd, "CLIENT\tIDENTITY\tCREDENTIAL\tADDRESS\tBROKER\tSINCE\tPUBLISHES\tCONSUMES\tTRANSPORT", rows, clientRow.line), err)
 		}),
 	}
 	cmd.Flags().BoolVar(&unknown, "unknown", false, "list only clients without a known credential, including anonymous ones")
@@ -233,6 +234,6 @@ func (r clientRow) line() string {
 	if r.MQTT {
 		name += " (MQTT)"
 	}
-	return fmt.Sprintf("%s\t%s\t%s\t%s\t%d\t%s\t%d\t%d", name, cmp.Or(r.Identity, "-"), cmp.Or(r.Credential, "-"), r.Address, r.Broker,
-		(time.Duration(r.ConnectedMS) * time.Millisecond).Round(time.Second), r.Producing, r.Consuming)
+	return fmt.Sprintf("%s\t%s\t%s\t%s\t%d\t%s\t%d\t%d\t%s", name, cmp.Or(r.Identity, "-"), cmp.Or(r.Credential, "-"), r.Address, r.Broker,
+		(time.Duration(r.ConnectedMS) * time.Millisecond).Round(time.Second), r.Producing, r.Consuming, cmp.Or(r.Transport, "-"))
 }

@@ -57,7 +57,8 @@ func completeFlags(cmd *cobra.Command, contextFile *string) {
 	by := map[string]completion{
 		"context": nil, "dir": nil, "out": nil, "local": nil, "cursors": nil, // files
 		"format": fixed("value", "json"), "from": fixed("earliest", "latest", "latest-per-key"), "compression": fixed("auto", "none", "zstd", "s2"),
-		"topic": topics, "receipt-to": topics, "replica": brokers, "with": brokers, "skip": brokers,
+		"transport": fixed("auto", "quic", "tcp"),
+		"topic":     topics, "receipt-to": topics, "replica": brokers, "with": brokers, "skip": brokers,
 		"subscription": func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(args) == 0 || cmd.Name() != "sub" && cmd.Parent().Name() != "message" { // that of a dead letter is of another topic
 				return nil, cobra.ShellCompDirectiveNoFileComp

@@ -22,27 +22,50 @@ import (
 // callTimeout bounds one administrative call.
 const callTimeout = 15 * time.Second
 
-// connect opens a client for a context file.
-func connect(ctx context.Context, file string, more ...client.Option) (*client.Client, error) {
+// transportKey is the context key of a *string with the value of --transport.
+type transportKey struct{}
+
+// addTransportFlag adds --transport, which reaches connect in the command's context.
+func addTransportFlag(root *cobra.Command) {
+	name := root.PersistentFlags().String("transport", os.Getenv("TRUNKLINE_TRANSPORT"),
+		"auto, quic or tcp (default $TRUNKLINE_TRANSPORT, or else the context file's transport, or else auto)")
+	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
+		cmd.SetContext(context.WithValue(cmd.Context(), transportKey{}, name))
+	}
+}
+
+// loadContext returns the addresses and the client options of a context file, with --transport applied.
+func loadContext(ctx context.Context, file string) ([]string, []client.Option, error) {
 	if file == "" {
-		return nil, errors.New("no cluster: give --context FILE or set TRUNKLINE_CONTEXT (`trunkline local up` prints one)")
+		return nil, nil, errors.New("no cluster: give --context FILE or set TRUNKLINE_CONTEXT (`trunkline local up` prints one)")
 	}
 	cf, err := client.LoadContext(file)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
+	}
+	if name, ok := ctx.Value(transportKey{}).(*string); ok && *name != "" {
+		if err := cf.Transport.UnmarshalText([]byte(*name)); err != nil {
+			return nil, nil, fmt.Errorf("--transport or TRUNKLINE_TRANSPORT: %w", err)
+		}
 	}
 	opts, err := cf.Options()
+	return cf.Brokers, append(opts, client.WithName("trunkline-cli")), err
+}
+
+// connect opens a client for a context file.
+func connect(ctx context.Context, file string, more ...client.Option) (*client.Client, error) {
+	addrs, opts, err := loadContext(ctx, file)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	opts = append(opts, client.WithName("trunkline-cli"), client.WithLogger(slog.New(warningHandler())))
+	opts = append(opts, client.WithLogger(slog.New(warningHandler())))
 	tries := &dialReporter{to: escapeIfTerminal(os.Stderr), since: time.Now()}
-	c, err := client.Connect(ctx, cf.Brokers, append(append(opts, client.WithHooks(tries)), more...)...)
+	c, err := client.Connect(ctx, addrs, append(append(opts, client.WithHooks(tries)), more...)...)
 	tries.done.Store(true)
 	if err != nil {
-		return nil, fmt.Errorf("connect to %v: %w", cf.Brokers, unwrapUnauthorized(err))
+		return nil, fmt.Errorf("connect to %v: %w", addrs, unwrapUnauthorized(err))
 	}
 	return c, nil
 }

@@ -58,11 +58,12 @@ console on its admin port, where users log in with their own tokens.`,
 
 // serveConsole serves until ctx ends. The holder of the secret has the rights of the context file, and nobody else has any.
 func serveConsole(ctx context.Context, ln net.Listener, contextFile, alarms, secret string) error {
+	transport := ctx.Value(transportKey{}) // the contexts of requests do not derive from ctx
 	pages := console.New(console.Config{Trusted: true, AlarmsTopic: alarms, Connect: func(ctx context.Context, token string, more ...client.Option) (*client.Client, error) {
 		if subtle.ConstantTimeCompare([]byte(token), []byte(secret)) != 1 {
 			return nil, protocol.Errorf(protocol.CodeUnauthorized, "use the address that `trunkline console` printed")
 		}
-		return connect(ctx, contextFile, more...)
+		return connect(context.WithValue(ctx, transportKey{}, transport), contextFile, more...)
 	}})
 	server := &http.Server{Handler: pages, ReadHeaderTimeout: 5 * time.Second}
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })

@@ -59,6 +59,7 @@ func root() *cobra.Command {
 	var contextFile string
 	cmd.PersistentFlags().StringVar(&contextFile, "context", os.Getenv("TRUNKLINE_CONTEXT"),
 		"context file with the cluster's addresses and credentials (default $TRUNKLINE_CONTEXT)")
+	addTransportFlag(cmd)
 	cmd.AddCommand(localCommand(), topicCommand(&contextFile), subscriptionCommand(&contextFile), producerCommand(&contextFile), transactionCommand(&contextFile), sessionCommand(&contextFile), deadLetterCommand(&contextFile), accessCommand(&contextFile), clusterCommand(&contextFile), alarmsCommand(&contextFile), consoleCommand(&contextFile), brokerCommand(&contextFile), pubCommand(&contextFile),
 		subCommand(&contextFile), messageCommand(&contextFile), readCommand(&contextFile), kvCommand(&contextFile), objectCommand(&contextFile), program.ManualCommand("1"))
 	completeFlags(cmd, &contextFile)

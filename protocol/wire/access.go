@@ -223,6 +223,7 @@ type ConnectedClient struct {
 	Consuming   uint32 // open streams
 	CutOff      string // why enabling access control would end the connection or one of its streams, if it would
 	MQTT        bool   // the client has opened an MQTT session
+	Transport   string // "quic" or "tcp"
 }
 
 func (m *Identity) fields(c *mpack.Codec) {
@@ -395,4 +396,5 @@ func (m *ConnectedClient) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Consuming)
 	c.String(&m.CutOff)
 	c.Bool(&m.MQTT)
+	c.String(&m.Transport)
 }

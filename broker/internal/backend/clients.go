@@ -75,7 +75,10 @@ func (b *Backend) listClients(r *wire.ListClients) *wire.Clients {
 		who := p.who.Load()
 		client := wire.ConnectedClient{
 			Number: p.number, Name: p.client, Credential: who.Credential, Address: p.conn.RemoteAddr().String(),
-			SinceMillis: uint64(max(1, time.Since(p.since).Milliseconds())), MQTT: p.mqtt.Load(),
+			SinceMillis: uint64(max(1, time.Since(p.since).Milliseconds())), MQTT: p.mqtt.Load(), Transport: "tcp",
+		}
+		if p.conn.RemoteAddr().Network() == "udp" {
+			client.Transport = "quic"
 		}
 		if who.Identity != access.Anybody {
 			client.Identity = who.Name()

@@ -125,7 +125,7 @@ func connectionAdvice(err error) string {
 	case errors.Is(err, protocol.ErrUnauthorized):
 		return "It does not accept this client's token or certificate. The auth.* and tls.* settings must be the same on all brokers."
 	}
-	return "Check the network between this machine and its listen address."
+	return "Check the network between this machine and its listen address with `trunkline cluster connectivity`."
 }
 
 // deadBrokerAdvice says what is done about a broker that is dead.
