@@ -207,6 +207,9 @@ func (f *subscriptionPartition) committed(m *wire.AckOK) {
 			t.committed = max(t.committed, m.Offset)
 		}
 	}
+	if f.moving {
+		f.wakeWriter()
+	}
 	f.s.notifyChanged()
 }
 

@@ -31,6 +31,8 @@ type consumeMode interface {
 	delivered(wire.DeliverHeader, []fetched) error
 	// handle acts on frames that not all ways know.
 	handle(protocol.Kind, []byte) error
+	// prepareMove reports whether delivery is to pause for a change of transport, and whether the stream may end now.
+	prepareMove() (pause, settled bool)
 	// compose appends the frames that are due and says when to look again. fin: these are the last ones.
 	compose(out []byte, now time.Time) (_ []byte, again time.Duration, fin bool)
 }
@@ -74,6 +76,12 @@ type partitionConsumer struct {
 	selects     bool // it was opened with a key selection
 	outdated    bool // it is being replaced (see reopen), so nothing that it brings counts
 	keysRefused bool // an optional selection was refused, so the next stream has none
+
+	// These choose the transport; see consumer_bulk.go.
+	bulk   *cluster.Bulk // of the latest stream
+	behind bool          // the latest batch was backlog
+	onBulk bool          // the stream is on the TCP connection of bulk
+	moving bool          // nothing is delivered, because the stream is about to end
 
 	pos      protocol.Offset // next to hand out
 	received protocol.Offset // next the broker will deliver
@@ -154,7 +162,7 @@ func (f *partitionConsumer) wakeWriter() { wait.Signal(f.kick) }
 
 // hasRecords reports whether pop may return something.
 func (f *partitionConsumer) hasRecords() bool {
-	return !f.decoding && (f.it != nil || len(f.buf) > 0) && f.mode.open() && !f.full()
+	return !f.decoding && !f.moving && (f.it != nil || len(f.buf) > 0) && f.mode.open() && !f.full()
 }
 
 // full reports whether the application must acknowledge something before it is handed more.

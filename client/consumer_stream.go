@@ -18,8 +18,8 @@ import (
 // errLeft ends the stream of a consumer that leaves.
 var errLeft = errors.New("left")
 
-// session is one consume stream.
-func (f *partitionConsumer) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader) (bool, error) {
+// stream runs one consume stream.
+func (f *partitionConsumer) stream(ctx context.Context, cn *conn.Conn, leader cluster.Leader) (bool, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	st, err := cn.OpenStream(ctx)
@@ -165,7 +165,7 @@ func (f *partitionConsumer) accepted(ok *wire.ConsumeOpenOK) error {
 func (f *partitionConsumer) interrupted() {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
-	f.streaming = false
+	f.streaming, f.moving = false, false
 	f.mode.detach()
 	f.s.notifyChanged()
 }
@@ -216,6 +216,10 @@ func (f *partitionConsumer) deliver(body []byte) error {
 	}
 	if err := f.mode.delivered(h, list); err != nil {
 		return err
+	}
+	if n := len(list); n > 0 && !list[n-1].empty() {
+		// A stream with a key selection stays where it is: resuming it may need a majority, or restart a watch.
+		f.behind = !f.selects && f.bulk.IsBacklog(list[n-1].header.AppendTime)
 	}
 	f.s.offer(f)
 	f.returnCredit()
@@ -298,7 +302,12 @@ func writeFrames(ctx context.Context, st *conn.Stream, kick <-chan struct{}, nex
 func (f *partitionConsumer) toSend(out []byte) (_ []byte, again time.Duration, fin bool) {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
-	return f.mode.compose(out, time.Now())
+	f.changeTransport()
+	out, again, fin = f.mode.compose(out, time.Now())
+	if f.onBulk {
+		again = min(again, bulkRecheck)
+	}
+	return out, again, fin
 }
 
 // credit appends what the broker may send more, if it is worth a frame.
@@ -307,6 +316,9 @@ func (f *partitionConsumer) credit(out []byte) []byte {
 		return out
 	}
 	out = wire.AppendFrame(out, protocol.KindCredit, &wire.Credit{Bytes: uint32(f.freed)})
+	if f.behind {
+		f.bulk.Consumed(f.freed)
+	}
 	f.freed = 0
 	return out
 }

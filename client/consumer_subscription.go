@@ -28,9 +28,9 @@ const (
 	// Lost means that the partition was taken away. Later acknowledgements are dropped, and uncommitted ones may be
 	// lost, in which case another consumer receives those records again.
 	Lost RebalanceKind = 4
-	// Resumed means that this consumer continues after losing its stream or the partition's leader. Records already
-	// delivered may still be acknowledged. If Activation has increased by more than one, another consumer may have had
-	// the partition in between and received some of the same records.
+	// Resumed means that this consumer continues after losing its stream or the partition's leader, or after a change of
+	// transport. Records already delivered may still be acknowledged. If Activation has increased by more than one,
+	// another consumer may have had the partition in between and received some of the same records.
 	Resumed RebalanceKind = 5
 )
 

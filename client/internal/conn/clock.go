@@ -14,6 +14,11 @@ type Clock struct {
 // Known reports whether the broker told its time. Older brokers do not.
 func (c Clock) Known() bool { return c.brokerMillis != 0 }
 
+// At estimates the broker's clock at a local time. The Clock must be Known.
+func (c Clock) At(local time.Time) time.Time {
+	return time.UnixMilli(c.brokerMillis).Add(local.Sub(c.local))
+}
+
 // Latest returns the latest time that the broker's clock may show at a local time. The Clock must be Known.
 func (c Clock) Latest(local time.Time) time.Time {
 	elapsed := local.Sub(c.local)
