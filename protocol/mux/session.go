@@ -184,7 +184,7 @@ func (s *Session) Open(ctx context.Context) (*Stream, error) {
 		return nil, err
 	}
 	defer func() { <-s.opening }()
-	if st.mux, err = s.mux.OpenStream(context.Background()); err != nil { //nolint:contextcheck // a cancelled call would skip an ID
+	if st.mux, err = s.mux.OpenStream(context.Background()); err != nil { // a cancelled call would skip an ID
 		return nil, s.fail(err)
 	}
 	return st, nil

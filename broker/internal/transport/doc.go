@@ -1,6 +1,6 @@
-// Package transport accepts QUIC connections from clients.
+// Package transport accepts connections from clients, over QUIC and over TLS on TCP (package mux).
 //
-// It owns the UDP socket, the TLS handshake and the limits that apply before authentication. It decides who may
+// It owns the sockets, the TLS handshake and the limits that apply before authentication. It decides who may
 // connect, but not what a client may do. No other broker package imports quic-go; they use [Conn] and [Stream].
 //
 // All types are safe for concurrent use, except that only one goroutine at a time may read a Stream, and only one may
@@ -20,4 +20,7 @@
 // by at most GrowBudget. Handshakes are paced (handshakeQueue), and a client that would wait longer than patience is
 // refused. Once half of the connections are in use, unknown clients must prove their address with a QUIC Retry. Up to 2
 // x maxRecent addresses are remembered.
+//
+// TCP connections share all these limits and the handshake queue. They are refused with a TLS alert, wait in the queue
+// for at most tcpPatience, and may have only mux.InitialWindow unread bytes until [Conn.Authenticated].
 package transport

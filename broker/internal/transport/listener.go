@@ -34,11 +34,12 @@ type Listener struct {
 	gate   *admission
 	growth atomic.Int64 // bytes that may still be given to growing windows
 
-	tcp     net.Listener // nil: only QUIC is served
-	tcpErr  error
-	serving sync.WaitGroup  // the TCP listener and its connections
-	ctx     context.Context // ends them
-	cancel  context.CancelFunc
+	tcp      net.Listener // nil: only QUIC is served
+	refusing atomic.Int32 // see refuseTCP
+	tcpErr   error
+	serving  sync.WaitGroup  // the TCP listener and its connections
+	ctx      context.Context // ends them
+	cancel   context.CancelFunc
 
 	certified certifiedConns
 	close     func() error // once

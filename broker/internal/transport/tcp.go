@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -23,6 +24,8 @@ const (
 	linger = 250 * time.Millisecond
 	// acceptPause follows a failed accept, which usually means that the process has no file descriptor left.
 	acceptPause = 100 * time.Millisecond
+	// maxRefusing bounds the refused connections that stay open for that long.
+	maxRefusing = 256
 	// portAttempts bounds the search for a port number that is free for UDP and TCP.
 	portAttempts = 32
 )
@@ -80,7 +83,7 @@ func (l *Listener) serveTCP(c net.Conn, secure *tls.Config, cfg *Config) {
 	defer interrupt()
 	_ = c.SetDeadline(time.Now().Add(2 * cfg.HandshakeTimeout)) // fails only if the handshake fails too
 	if l.gate.take(c.RemoteAddr(), strangers) != nil {
-		_, _ = c.Write(busyAlert)
+		l.refuseTCP(c)
 		return
 	}
 	defer l.gate.leave(portOf(c.RemoteAddr()).Addr())
@@ -104,6 +107,17 @@ func (l *Listener) serveTCP(c net.Conn, secure *tls.Config, cfg *Config) {
 	l.deliver(conn, &state)
 	conn.Wait()
 	l.growth.Add(conn.grown.Load())
+}
+
+// refuseTCP sends busyAlert. It waits for the client to hang up, because a close before the ClientHello has been read
+// resets the connection, which may destroy the alert.
+func (l *Listener) refuseTCP(c net.Conn) {
+	_, _ = c.Write(busyAlert)
+	defer l.refusing.Add(-1)
+	if l.refusing.Add(1) <= maxRefusing {
+		_ = c.SetDeadline(time.Now().Add(linger))
+		_, _ = io.Copy(io.Discard, c)
+	}
 }
 
 // queuedTCP returns the configuration for one handshake, which waits for the queue after the ClientHello and then has

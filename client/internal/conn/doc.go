@@ -1,5 +1,5 @@
-// Package conn implements one QUIC connection to a broker: dialling, the hello, heartbeats, metadata pushes and
-// streams.
+// Package conn implements one connection to a broker, over QUIC or TCP: dialling, the fallback from one transport to
+// the other, the hello, heartbeats, metadata pushes and streams.
 //
 // Retries, the choice of broker and topic metadata are left to package cluster. A [Conn] is safe for concurrent use. A
 // [Stream] allows one reader and one writer at a time, and any goroutine may call Abort.
@@ -14,11 +14,11 @@
 //     closes as soon as it is silent, because streams cannot take another route until then.
 //  3. Close leaves no goroutine or socket behind.
 //
-// Each connection has its own connected UDP socket, because only then does the kernel report ICMP port unreachable,
+// Each QUIC connection has its own connected UDP socket, because only then does the kernel report ICMP port unreachable,
 // which reveals a dead process immediately. ICMP is unauthenticated, so it closes nothing by itself: the broker counts
 // as silent and is pinged with a short deadline.
 //
-// Bounds: a connection has two goroutines besides those of quic-go, and a control frame has at most
+// Bounds: a connection has two goroutines besides those of its transport, and a control frame has at most
 // protocol.MaxMetadataBytes. At most 4 pongs are queued, and further pings go unanswered. Opening a stream waits at
 // most openTimeout for the broker's stream limit.
 package conn

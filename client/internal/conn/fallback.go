@@ -29,7 +29,7 @@ const (
 // attempt is one handshake over one transport.
 type attempt struct {
 	transport Transport
-	ctx       context.Context //nolint:containedctx // the hello continues under it
+	ctx       context.Context // the hello continues under it
 	cancel    context.CancelCauseFunc
 	changed   chan struct{} // signalled when one of the flags below is set
 	onHeard   func()        // may be nil

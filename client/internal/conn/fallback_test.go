@@ -135,7 +135,9 @@ func TestAForeignTCPServiceHidesNothing(t *testing.T) {
 	for name, serve := range map[string]func(*site, net.Conn){
 		"banner": func(_ *site, c net.Conn) { _, _ = io.WriteString(c, "SSH-2.0-x\r\n") },
 		"silent": func(_ *site, c net.Conn) { _, _ = io.Copy(io.Discard, c) },
-		"TLS":    func(s *site, c net.Conn) { _ = tls.Server(c, &tls.Config{MinVersion: tls.VersionTLS13}).HandshakeContext(s.Context()) },
+		"TLS": func(s *site, c net.Conn) {
+			_ = tls.Server(c, &tls.Config{MinVersion: tls.VersionTLS13}).HandshakeContext(s.Context())
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			atSite(t, fakebroker.Config{}, func(s *site) {

@@ -16,7 +16,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/udp"
 )
 
-// DialUDP opens the socket of each connection. Tests replace it, while no client runs, to use a simulated network.
+// DialUDP opens the socket of each connection, over UDP or TCP. Tests replace it, while no client runs, to use a simulated network.
 var DialUDP = new(net.Dialer).DialContext
 
 // udpConn is the part of [net.UDPConn] that a simulated socket has too.

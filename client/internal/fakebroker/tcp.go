@@ -83,7 +83,8 @@ func (n *node) serveTCP(ctx context.Context, c net.Conn) {
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	await := func() {
-		for n.stopped.Load() && wait.For(ctx, 10*time.Millisecond) { //nolint:revive // the condition does the waiting
+		for n.stopped.Load() && ctx.Err() == nil {
+			wait.For(ctx, 10*time.Millisecond)
 		}
 	}
 	secure := tls.Server(mux.NewSocket(tcpGate{c, await}), n.c.server)
