@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"errors"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -108,13 +109,33 @@ func (s *stored) all() []Stored {
 
 // SaveRaftState is called by worker 1 to execShards, never twice at once by the same.
 func (t *timedLogDB) SaveRaftState(updates []pb.Update, worker uint64) error {
+	bytes, syncs := synced(updates)
+	if syncs && bytes <= yieldBytes && replicates(updates) {
+		runtime.Gosched()
+	}
 	begun := t.saves.begin(worker)
 	err := t.ILogDB.SaveRaftState(updates, worker)
 	took := t.saves.end(worker, begun)
-	if bytes, ok := synced(updates); ok {
+	if syncs {
 		t.metrics.saved(took, bytes)
 	}
 	return err
+}
+
+// yieldBytes is the largest save before which a leader yields. Its Replicate messages then leave on the same thread, and need
+// not wait until the fsync has woken another. With larger saves, yielding costs throughput.
+const yieldBytes = 32 << 10
+
+// replicates reports whether the step has queued Replicate messages.
+func replicates(updates []pb.Update) bool {
+	for i := range updates {
+		for j := range updates[i].Messages {
+			if updates[i].Messages[j].Type == pb.Replicate {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // synced reports whether a save has to reach the disk before it returns, and how many command bytes it carries.

@@ -42,7 +42,7 @@ const (
 // before anything is read for it, and Raft asks again after ten ticks. Each holds a view of its log and some chunks of it.
 const MaxStreams = 4
 
-// queueBytesMax bounds the bytes waiting in each of Dragonboat's send queues (four per peer) and receive queues (one
+// queueBytesMax bounds the bytes waiting in each of Dragonboat's send queues (one per peer) and receive queues (one
 // per replica); at the bound messages are dropped and Raft sends them again.
 const queueBytesMax = 64 << 20
 

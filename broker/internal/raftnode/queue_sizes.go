@@ -11,7 +11,7 @@ import (
 // Dragonboat sizes the queues of each replica for one that serves alone: 1.1 MB of them, idle. Its own way to change
 // that is a JSON file in the working directory of the process, read before main runs, which is no way for a daemon.
 // The variables below are where it keeps what it read; they are used when a replica or a worker is made, those for entries in
-// memory while entries are trimmed, and the last of the table when a snapshot is to be sent.
+// memory while entries are trimmed, and the limit of snapshots when a snapshot is to be sent.
 //
 //	                            default   here     why it is enough
 //	received messages           2 x 1024  2 x 64   312 bytes each; a follower that falls behind by more is told to probe
@@ -23,6 +23,7 @@ import (
 //	free ones before it grows   96        16
 //	snapshots being sent        64        4        MaxStreams: fewer than the workers that could send them
 //	bytes for a follower        64 MiB    2 MiB    partBytes: read by a step worker, see catchUp
+//	send queues per peer        4 x 2048  1 x 8192 one step's messages to a peer leave in one frame, and raftnet never blocks
 //
 // An apply worker fills the same two slices again and again and clears them only after 200 reloads. What does not fit is in memory
 // of its own, which is free after the call. So a backlog of 512 commands, applied once, would be kept for minutes by each worker, with
@@ -63,6 +64,12 @@ var maxEntrySize uint64
 //go:linkname maxConnectionCount github.com/lni/dragonboat/v4/internal/transport.maxConnectionCount
 var maxConnectionCount uint64
 
+//go:linkname streamConnections github.com/lni/dragonboat/v4.streamConnections
+var streamConnections uint64
+
+//go:linkname sendQueueLen github.com/lni/dragonboat/v4/internal/transport.sendQueueLen
+var sendQueueLen uint64
+
 //go:linkname nodeReloadInterval github.com/lni/dragonboat/v4.nodeReloadInterval
 var nodeReloadInterval time.Duration
 
@@ -74,13 +81,14 @@ const reloadInterval = time.Second
 
 func init() {
 	// The packages that own the variables have set them by now, for this one imports them.
+	sendQueueLen *= streamConnections
 	for _, set := range []struct {
 		what *uint64
 		to   uint64
 	}{
 		{&receiveQueueLen, 64}, {&incomingProposalsMaxLen, 64}, {&incomingReadIndexMaxLen, 64},
 		{&pendingProposalShards, 1}, {&taskBatchSize, 1}, {&entrySliceSize, 64}, {&minEntrySliceSize, 16},
-		{&maxEntrySize, partBytes}, {&maxConnectionCount, MaxStreams},
+		{&maxEntrySize, partBytes}, {&maxConnectionCount, MaxStreams}, {&streamConnections, 1}, {&sendQueueLen, 8192},
 	} {
 		if *set.what < set.to {
 			panic(fmt.Errorf("raftnode: Dragonboat's soft setting is %d: this version keeps it elsewhere", *set.what))
