@@ -67,3 +67,27 @@ func TestAClosedPortIsOnlyKnockedAt(t *testing.T) {
 	cn.Start(deaf{})
 	cn.Close(conn.ErrReplaced)
 }
+
+// TestNoKeysAreGeneratedForAPortThatRefusedAConnection uses real sockets, because it tests how the kernel reports a refusal.
+func TestNoKeysAreGeneratedForAPortThatRefusedAConnection(t *testing.T) {
+	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1})
+	require.NoError(t, err)
+	t.Cleanup(fc.Close)
+	var random counting
+	cfg := &conn.Config{TLS: fc.TLS(), Name: "test", Known: new(conn.Known), Transport: conn.QUIC}
+	cfg.TLS.Rand = &random
+	to := conn.Target{Addr: fc.Addrs()[0], At: netip.MustParseAddrPort(fc.Addrs()[0])}
+	cn, err := conn.Dial(t.Context(), to, cfg)
+	require.NoError(t, err)
+	cn.Start(deaf{})
+	defer cn.Close(conn.ErrReplaced)
+	defer cn.Consume()() // it keeps sending pings
+	fc.Kill(1)
+	<-cn.Done()
+	require.ErrorIs(t, cn.Err(), conn.ErrRefused)
+
+	before := random.n.Load()
+	_, err = conn.Dial(t.Context(), to, cfg)
+	require.ErrorIs(t, err, conn.ErrRefused)
+	require.Equal(t, before, random.n.Load())
+}

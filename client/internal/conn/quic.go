@@ -22,6 +22,7 @@ func (d *dialer) dialQUIC(a *attempt) (link, error) {
 	l, known := new(quicLink), d.cfg.Known
 	refused := func() {
 		if l.sock.connected.Load() {
+			known.note(d.to.At, ErrRefused) // the next dial probes the port before it generates keys
 			d.portRefused()
 		} else {
 			a.cancel(ErrRefused)
