@@ -11,8 +11,12 @@ import (
 	"github.com/trunkline/trunkline/client"
 )
 
-// fallbackLimit bounds the pause in which a client notices that its QUIC connections are dead, and replaces them.
-var fallbackLimit = fault.Limit{Max: 3 * time.Second}
+// fallbackLimit bounds the pause in which a client notices that its QUIC connections are dead, and replaces them. The
+// client tries each connection in turn, and then waits for up to 3 s in case the brokers are only slow.
+var fallbackLimit = fault.Limit{Max: 8 * time.Second}
+
+// udpBlockedFor is longer than fallbackLimit, so a client that only waits for UDP to return fails.
+var udpBlockedFor = fault.Seconds(10, 12)
 
 // udpBlockedKind drops all datagrams of clients, as a firewall does that is switched on in the middle of a run.
 var udpBlockedKind = fault.Kind{Name: "udp-blocked", Traits: fault.Proxies | fault.Fallback, New: func(s *fault.Stage) fault.Fault {
