@@ -2,6 +2,7 @@ package udp
 
 import (
 	"net"
+	"runtime"
 
 	"golang.org/x/net/ipv4"
 )
@@ -15,6 +16,10 @@ const (
 	busyReads = 4
 	// controlBytes is room for the control messages of one piece: ECN, packet info, segment size.
 	controlBytes = 128
+	// yieldAfter is how many datagrams are returned before other goroutines get a turn. quic-go queues 256 packets for a
+	// connection and drops the rest, and its reading goroutine would otherwise empty the socket without a pause. The
+	// socket's buffer is the better place for a backlog.
+	yieldAfter = 128
 )
 
 // Receiver reads from one socket.
@@ -26,6 +31,7 @@ type Receiver struct {
 
 	received []ipv4.Message // of read: those with datagrams that were not handed out
 	at       int            // where the next one begins in received[0]
+	returned int            // datagrams since the last yield
 }
 
 // NewReceiver returns a Receiver for c, using receive offload if the system supports it. From then on, only this
@@ -72,6 +78,16 @@ func (r *Receiver) offload() {
 // least one unless there is an error. It blocks only if no datagram is available. The signature is the one that quic-go
 // expects.
 func (r *Receiver) ReadBatch(ms []ipv4.Message, flags int) (int, error) {
+	if r.returned >= yieldAfter {
+		r.returned = 0
+		runtime.Gosched()
+	}
+	n, err := r.readBatch(ms, flags)
+	r.returned += max(n, 0)
+	return n, err
+}
+
+func (r *Receiver) readBatch(ms []ipv4.Message, flags int) (int, error) {
 	if r.read == nil {
 		n, err := r.conn.ReadBatch(ms, flags)
 		r.look(n == len(ms))
