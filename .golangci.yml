@@ -58,9 +58,9 @@ linters:
           deny:
             - {pkg: github.com/lni/dragonboat, desc: "only raftnode, raftnet, fsm, meta and journal know Dragonboat"}
         quic:
-          files: ["!**/broker/internal/transport/**", "!**/client/internal/**", "!**/bench/hostile/**", "!**/bench/chaos/keyvalue/**", "!$test"]
+          files: ["!**/broker/internal/transport/**", "!**/client/internal/**", "!**/internal/pathmtu/**", "!**/bench/hostile/**", "!**/bench/chaos/keyvalue/**", "!$test"]
           deny:
-            - {pkg: github.com/quic-go/quic-go, desc: "only transport and client/internal know QUIC, and the harnesses that must be able to break the rules that the SDK keeps"}
+            - {pkg: github.com/quic-go/quic-go, desc: "only transport, pathmtu and client/internal know QUIC, and the harnesses that must be able to break the rules that the SDK keeps"}
   exclusions:
     rules:
       - path: _test\.go

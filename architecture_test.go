@@ -28,7 +28,7 @@ var allowed = []struct {
 }{
 	{"protocol", []string{"protocol"}},
 	{"client/internal/fakebroker", []string{"protocol", "client", "internal"}}, // tests only
-	{"client", []string{"protocol", "client", "internal/textfile", "internal/wait"}},
+	{"client", []string{"protocol", "client", "internal/pathmtu", "internal/textfile", "internal/wait"}},
 	{"internal/forwarded", nil},
 	{"internal/keyindex", []string{"protocol"}},
 	{"internal/state", []string{"protocol", "internal/keyindex", "internal/offsetset"}},
@@ -74,7 +74,7 @@ var keepers = map[string][]string{
 	"go.opentelemetry.io":     {"client/tracing"},
 	module + "client/tracing": nil,
 	// bench/hostile must be able to break every rule that the SDK keeps, and keyvalue to stay with a deposed leader.
-	"github.com/quic-go/quic-go": {"broker/internal/transport", "client/internal", "bench/hostile", "bench/chaos/keyvalue"},
+	"github.com/quic-go/quic-go": {"broker/internal/transport", "client/internal", "internal/pathmtu", "bench/hostile", "bench/chaos/keyvalue"},
 }
 
 func TestImportGraph(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"os"
@@ -40,6 +41,29 @@ type Network struct {
 	listeners map[netip.AddrPort]*listener
 	streams   int // how many stream connections have been made
 	assigned  int // how many ports have been assigned; a port is reused as late as possible
+	path      Path
+}
+
+// Path decides the fate of a packet with a payload of size bytes. It is called with the network's lock held.
+type Path func(from, to netip.AddrPort, size int) Fate
+
+// Fate is what becomes of a packet.
+type Fate int
+
+// The fates of a packet.
+const (
+	Delivered Fate = iota
+	Dropped
+	// TooBig drops the packet with the ICMP message "fragmentation needed", which only a connected socket reports.
+	TooBig
+)
+
+// SetPath makes p decide about all further packets. quic-go runs path MTU discovery only on sockets that are opened
+// after the first call.
+func (n *Network) SetPath(p Path) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.path = p
 }
 
 // ListenPacket opens a socket at addr, which must be an IP address with a port. Port 0 stands for a free port of
@@ -91,8 +115,24 @@ func (n *Network) open(local, remote netip.AddrPort) (socket, error) {
 	}
 	c := &Conn{network: n, local: local, remote: remote, changed: sync.NewCond(&n.mu)}
 	n.sockets[local] = c
+	if n.path != nil {
+		return optionConn{c}, nil
+	}
 	return c, nil
 }
+
+// optionConn accepts and ignores socket options. quic-go therefore believes that it has set the "don't fragment" bit,
+// which is its condition for path MTU discovery.
+type optionConn struct{ *Conn }
+
+// SyscallConn implements [syscall.Conn].
+func (optionConn) SyscallConn() (syscall.RawConn, error) { return noDescriptor{}, nil }
+
+type noDescriptor struct{}
+
+func (noDescriptor) Control(func(uintptr)) error    { return nil }
+func (noDescriptor) Read(func(uintptr) bool) error  { return errors.ErrUnsupported }
+func (noDescriptor) Write(func(uintptr) bool) error { return errors.ErrUnsupported }
 
 // Conn is a socket. Its methods behave like those of [net.UDPConn].
 type Conn struct {
@@ -109,10 +149,11 @@ type packet struct {
 	data    []byte
 	from    netip.AddrPort
 	arrival time.Time
-	refused bool // stands for the ICMP message "port unreachable"
+	icmp    error // if set, the packet stands for an ICMP message
 }
 
-// ReadFrom waits for the next packet. It returns [syscall.ECONNREFUSED] for each packet that was refused.
+// ReadFrom waits for the next packet. It returns [syscall.ECONNREFUSED] for each packet that was refused, and
+// [syscall.EMSGSIZE] for each that was [TooBig].
 func (c *Conn) ReadFrom(b []byte) (int, net.Addr, error) {
 	c.network.mu.Lock()
 	defer c.network.mu.Unlock()
@@ -127,8 +168,8 @@ func (c *Conn) ReadFrom(b []byte) (int, net.Addr, error) {
 		case !now.Before(c.queue[0].arrival):
 			p := c.queue[0]
 			c.queue[0], c.queue = packet{}, c.queue[1:]
-			if p.refused {
-				return 0, nil, syscall.ECONNREFUSED
+			if p.icmp != nil {
+				return 0, nil, p.icmp
 			}
 			return copy(b, p.data), net.UDPAddrFromAddrPort(p.from), nil
 		case wake.IsZero() || c.queue[0].arrival.Before(wake):
@@ -161,11 +202,17 @@ func (c *Conn) WriteTo(b []byte, addr net.Addr) (int, error) {
 	if c.closed {
 		return 0, net.ErrClosed
 	}
-	to := udp.AddrPort()
-	if peer := c.network.sockets[netip.AddrPortFrom(to.Addr().Unmap(), to.Port())]; peer != nil {
+	to, fate := netip.AddrPortFrom(udp.AddrPort().Addr().Unmap(), udp.AddrPort().Port()), Delivered
+	if c.network.path != nil {
+		fate = c.network.path(c.local, to, len(b))
+	}
+	switch peer := c.network.sockets[to]; {
+	case fate == Delivered && peer != nil:
 		peer.enqueue(packet{data: bytes.Clone(b), from: c.local})
-	} else if c.remote.IsValid() {
-		c.enqueue(packet{refused: true})
+	case fate == Delivered && c.remote.IsValid():
+		c.enqueue(packet{icmp: syscall.ECONNREFUSED})
+	case fate == TooBig && c.remote.IsValid():
+		c.enqueue(packet{icmp: syscall.EMSGSIZE})
 	}
 	return len(b), nil
 }

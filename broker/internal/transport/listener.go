@@ -41,6 +41,8 @@ type Listener struct {
 	ctx      context.Context // ends them
 	cancel   context.CancelFunc
 
+	blackHoles *blackHoleWatcher
+
 	certified certifiedConns
 	close     func() error // once
 }
@@ -81,6 +83,8 @@ func Listen(cfg Config) (*Listener, error) {
 	if l.tcp != nil {
 		l.serving.Go(func() { l.acceptTCP(cfg) })
 	}
+	l.blackHoles = newBlackHoleWatcher(cfg.Log)
+	go l.blackHoles.run(l.gate.queue.closed)
 	go l.run(cfg.HandshakeTimeout)
 	return l, nil
 }
@@ -123,6 +127,7 @@ func (l *Listener) finish(c *quic.Conn, silence time.Duration) {
 	for heard, done := uint64(0), false; !done; {
 		select {
 		case <-c.HandshakeComplete():
+			l.blackHoles.add(c)
 			done = true
 		case <-look.C:
 			now := c.ConnectionStats().PacketsReceived

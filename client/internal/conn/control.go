@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/pathmtu"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -53,6 +54,8 @@ type writer struct {
 	pinged time.Time        // when last
 	closed <-chan time.Time // set while a refused packet waits for proof of life
 	proof  uint64           // what had been heard then
+
+	blackHoles *pathmtu.Detector // nil unless the transport is QUIC
 }
 
 // writeControl sends pings and pongs and ends the connection when the broker is silent.
@@ -60,7 +63,7 @@ func (c *Conn) writeControl() {
 	every := c.pingEvery()
 	w := writer{
 		Conn: c, every: every, beat: pace{free: c.Speaks(protocol.FeatureRest)}, quiet: silence{heard: c.heard.Load()},
-		timer: time.NewTimer(every), due: time.Now().Add(every),
+		timer: time.NewTimer(every), due: time.Now().Add(every), blackHoles: c.newBlackHoleDetector(),
 	}
 	defer w.timer.Stop()
 	for {
@@ -122,7 +125,9 @@ func signs(heard uint64, net pathStats) uint64 { return heard + net.Acks }
 // look is taken after each pause.
 func (w *writer) look() error {
 	w.awake.Store(false) // before those who wait are counted
-	if !w.see(time.Since(w.due) > heldUp, w.heard.Load(), w.link.stats()) {
+	ping := w.see(time.Since(w.due) > heldUp, w.heard.Load(), w.link.stats())
+	w.checkPath()
+	if !ping {
 		return nil
 	}
 	return w.ping()

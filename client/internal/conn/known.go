@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -24,6 +25,8 @@ type Known struct {
 
 	paths    map[netip.AddrPort]path // guarded by mu; of the last connection that Auto made to each address
 	fellBack time.Time               // guarded by mu; when TCP last won against QUIC's head start; zero once QUIC has won
+
+	blackHole atomic.Pointer[time.Time] // when a path last stopped carrying large packets
 }
 
 // path is how an address was reached.

@@ -61,6 +61,12 @@ func (s *socket) packetConn() net.PacketConn {
 	if u, ok := s.udpConn.(*net.UDPConn); ok {
 		return &kernelSocket{socket: s, raw: u, in: udp.NewSparingReceiver(u)}
 	}
+	if options, ok := s.udpConn.(syscall.Conn); ok { // A simulated socket can support path MTU discovery.
+		return struct {
+			*socket
+			syscall.Conn
+		}{s, options}
+	}
 	return s
 }
 
