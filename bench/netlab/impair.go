@@ -14,6 +14,7 @@ type Way struct {
 	Proto            string // "tcp" or "udp"; "" is both and all others
 	FromPort, ToPort uint16 // only TCP and UDP packets with these ports; 0 is any
 	Percent          int    // how many of 100 are lost; 0 and 100 are all
+	MTU              int    // if not 0, only longer IP packets are lost
 }
 
 func (w Way) String() string {
@@ -101,6 +102,9 @@ func (l *Lab) rule(w Way) (string, error) {
 	}
 	if w.ToPort != 0 {
 		rule += fmt.Sprintf(" meta l4proto { tcp, udp } th dport %d", w.ToPort)
+	}
+	if w.MTU > 0 {
+		rule += fmt.Sprintf(" ip length > %d", w.MTU)
 	}
 	switch {
 	case w.Percent < 0 || w.Percent > 100:
