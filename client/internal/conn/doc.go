@@ -18,7 +18,7 @@
 // which reveals a dead process immediately. ICMP is unauthenticated, so it closes nothing by itself: the broker counts
 // as silent and is pinged with a short deadline.
 //
-// Bounds: a connection has two goroutines besides those of its transport, and a control frame has at most
-// protocol.MaxMetadataBytes. At most 4 pongs are queued, and further pings go unanswered. Opening a stream waits at
-// most openTimeout for the broker's stream limit.
+// Bounds: a connection has two goroutines besides those of its transport, and a third while it suspects that the path
+// MTU has shrunk. A control frame has at most protocol.MaxMetadataBytes. At most 4 pongs are queued, and further pings
+// go unanswered. Opening a stream waits at most openTimeout for the broker's stream limit.
 package conn
