@@ -2,11 +2,13 @@ package network
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/netlab"
+	"github.com/trunkline/trunkline/client"
 )
 
 // minMTU is the smallest MTU that the manual allows.
@@ -30,6 +32,9 @@ func shrinkKind(name string, toBrokers bool) fault.Kind {
 		return []netlab.Way{w}
 	}
 	return fault.Kind{Name: name, Traits: fault.Namespaces, New: func(s *fault.Stage) fault.Fault {
+		if s.Transport == client.TransportTCP {
+			s.Require(errors.New("it drops UDP packets, and --transport tcp sends none"))
+		}
 		return shrink{&cut{hosts: fault.Shared(s, newHosts), Tally: s.Tally(""), ways: ways}}
 	}}
 }
