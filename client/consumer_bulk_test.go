@@ -57,8 +57,8 @@ func (c *spiedConn) Close() error {
 
 // startWithBacklog returns a broker whose topic "t" has a backlog of the given age.
 func startWithBacklog(t *testing.T, age time.Duration) (*fakebroker.Cluster, *tcpSpy) {
-	spy, dial := new(tcpSpy), conn.DialUDP
-	conn.DialUDP = func(ctx context.Context, network, addr string) (net.Conn, error) {
+	spy, dial := new(tcpSpy), conn.DialSocket
+	conn.DialSocket = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if network != "tcp" {
 			return dial(ctx, network, addr)
 		}

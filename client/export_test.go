@@ -13,10 +13,10 @@ var Network *simnet.Network
 
 // UseSimnet puts all clients on a new simulated network until the test ends. The test must run in a synctest bubble.
 func UseSimnet(t interface{ Cleanup(func()) }) {
-	dial := conn.DialUDP
+	dial := conn.DialSocket
 	Network = new(simnet.Network)
-	conn.DialUDP = Network.DialContext
-	t.Cleanup(func() { Network, conn.DialUDP = nil, dial })
+	conn.DialSocket = Network.DialContext
+	t.Cleanup(func() { Network, conn.DialSocket = nil, dial })
 	t.Cleanup(cluster.ReplaceDialLimiter())
 }
 

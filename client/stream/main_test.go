@@ -45,9 +45,9 @@ func simulate(t *testing.T, test func(*rig)) {
 	defer runtime.GC() // two collections empty the pools of zstd coders, whose channels belong to the simulation
 	defer runtime.GC()
 	synctest.Test(t, func(t *testing.T) {
-		network, dial := new(simnet.Network), conn.DialUDP
-		conn.DialUDP = network.DialContext
-		t.Cleanup(func() { conn.DialUDP = dial })
+		network, dial := new(simnet.Network), conn.DialSocket
+		conn.DialSocket = network.DialContext
+		t.Cleanup(func() { conn.DialSocket = dial })
 		t.Cleanup(cluster.ReplaceDialLimiter())
 		r := &rig{T: t, cfg: stream.Config{Name: "p", Input: "in", OnSkip: keepSkipped}}
 		var err error

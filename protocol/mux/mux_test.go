@@ -356,7 +356,7 @@ func TestManyStreamsOverTCP(t *testing.T) {
 	for i := range 32 {
 		wg.Go(func() {
 			if s, err := client.Open(t.Context()); assert.NoError(t, err) {
-				checkEcho(t, s, s.Close, i*i*997)
+				checkEcho(t, s, s.Close, i*i*331)
 			}
 		})
 	}

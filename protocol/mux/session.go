@@ -281,11 +281,17 @@ func (s *Session) Unanswered() time.Duration {
 // RTT holds round-trip times.
 type RTT struct{ Min, Smoothed, Deviation time.Duration }
 
-// RTT returns what the kernel has measured, where it tells. The time of yamux's ping counts too, because a proxy may end
-// the TCP connection nearby.
+// RTT returns what the kernel has measured, where it tells, and otherwise the time of yamux's ping.
 func (s *Session) RTT() RTT {
 	rtt, ping := kernelRTT(s.socket.raw), s.mux.RTT()
-	return RTT{Min: cmp.Or(rtt.Min, ping), Smoothed: max(rtt.Smoothed, ping), Deviation: cmp.Or(rtt.Deviation, ping/2)}
+	if rtt.Smoothed == 0 {
+		return RTT{Min: ping, Smoothed: ping, Deviation: ping / 2}
+	}
+	// The kernel measures only the way to a proxy, if there is one. The ping goes all the way, but is rarely repeated and
+	// may have met a busy process.
+	const farthest = 250 * time.Millisecond
+	rtt.Smoothed = max(rtt.Smoothed, min(ping, farthest))
+	return rtt
 }
 
 // Close ends the session and tells the peer why. Data that is still on its way may be lost. Close does not block.

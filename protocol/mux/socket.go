@@ -14,7 +14,7 @@ const (
 	// readAhead is how much one system call reads while bulk data arrives, that is, after a read of bulkRead bytes.
 	readAhead = 256 << 10
 	bulkRead  = 16 << 10
-	// The quantum is how much stream data may wait for the socket, and so how much a heartbeat may wait behind. It
+	// The quantum is how much stream data may wait for the socket, and again in the kernel, ahead of a heartbeat. It
 	// doubles while the socket keeps up, and falls to the minimum when a write takes longer than slowWrite.
 	minQuantum = 16 << 10
 	maxQuantum = 256 << 10
@@ -59,11 +59,10 @@ type Socket struct {
 // NewSocket wraps a connection.
 func NewSocket(c net.Conn) *Socket {
 	s := &Socket{Conn: c}
-	s.quantum.Store(4 * minQuantum)
 	if tcp, ok := c.(*net.TCPConn); ok {
 		s.raw, _ = tcp.SyscallConn() // fails only for a nil connection
-		limitUnsent(s.raw)
 	}
+	s.setQuantum(4 * minQuantum)
 	return s
 }
 
@@ -202,9 +201,15 @@ func (s *Socket) writeAll(b []byte) error {
 func (s *Socket) adapt(size int, took time.Duration) {
 	switch q := s.quantum.Load(); {
 	case took > slowWrite:
-		s.quantum.Store(minQuantum)
+		s.setQuantum(minQuantum)
 	case int64(size) >= q && q < maxQuantum:
-		s.quantum.Store(2 * q)
+		s.setQuantum(2 * q)
+	}
+}
+
+func (s *Socket) setQuantum(bytes int64) {
+	if s.quantum.Swap(bytes) != bytes {
+		limitUnsent(s.raw, int(bytes))
 	}
 }
 

@@ -4,6 +4,6 @@ package mux
 
 import "syscall"
 
-func limitUnsent(syscall.RawConn) {}
+func limitUnsent(syscall.RawConn, int) {}
 
 func tryWrite(syscall.RawConn, []byte) int { return 0 }

@@ -8,13 +8,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernelUnsent bounds the data that waits in the kernel without being in flight. By default that may be megabytes, and
-// a heartbeat would wait behind them.
-const kernelUnsent = 128 << 10
-
-func limitUnsent(raw syscall.RawConn) {
+// limitUnsent bounds the data that waits in the kernel without being in flight. By default that may be megabytes, and a
+// heartbeat would wait behind them.
+func limitUnsent(raw syscall.RawConn, bytes int) {
+	if raw == nil {
+		return
+	}
 	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, kernelUnsent) // the connection works without it
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, bytes) // the connection works without it
 	})
 }
 

@@ -18,10 +18,10 @@ var network *simnet.Network
 // must run in a synctest bubble.
 func startBrokers(t *testing.T, cfg fakebroker.Config) *fakebroker.Cluster {
 	t.Helper()
-	dial := conn.DialUDP
+	dial := conn.DialSocket
 	network = new(simnet.Network)
-	cfg.Network, conn.DialUDP = network, network.DialContext
-	t.Cleanup(func() { network, conn.DialUDP = nil, dial })
+	cfg.Network, conn.DialSocket = network, network.DialContext
+	t.Cleanup(func() { network, conn.DialSocket = nil, dial })
 	t.Cleanup(ReplaceDialLimiter())
 	fc, err := fakebroker.New(cfg)
 	require.NoError(t, err)

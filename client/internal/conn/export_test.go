@@ -11,9 +11,9 @@ import (
 
 // UseSimnet makes Dial use a new simulated network until the test ends. The test must run in a synctest bubble.
 func UseSimnet(t *testing.T) *simnet.Network {
-	network, previous := new(simnet.Network), DialUDP
-	DialUDP = network.DialContext
-	t.Cleanup(func() { DialUDP = previous })
+	network, previous := new(simnet.Network), DialSocket
+	DialSocket = network.DialContext
+	t.Cleanup(func() { DialSocket = previous })
 	return network
 }
 

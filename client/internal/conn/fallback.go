@@ -19,6 +19,9 @@ const (
 	headStart = 250 * time.Millisecond
 	// retryTCP is the pause after a failed TCP attempt while QUIC has no answer.
 	retryTCP = time.Second
+	// stalledAfter is how long QUIC may be silent after it has answered, before TCP starts too. Some firewalls let the
+	// first packets through. A broker sends something every two seconds while a client is in its queue.
+	stalledAfter = 2500 * time.Millisecond
 	// refusedGrace is how long the other transport may take to answer after the preferred one was refused. If the
 	// refused one has worked at that address before, the broker is probably dead, and the other transport gets only two
 	// round trips and deadGrace.
@@ -34,9 +37,10 @@ type attempt struct {
 	changed   chan struct{} // signalled when one of the flags below is set
 	onHeard   func()        // may be nil
 
-	accepted atomic.Bool // the kernel of the peer has accepted the TCP connection
-	heard    atomic.Bool // the peer's process has sent something
-	done     atomic.Bool // the fields below are set
+	accepted atomic.Bool               // the kernel of the peer has accepted the TCP connection
+	heard    atomic.Bool               // the peer's process has sent something
+	heardAt  atomic.Pointer[time.Time] // when last
+	done     atomic.Bool               // the fields below are set
 
 	tickets tickets
 	link    link
@@ -50,6 +54,7 @@ func (a *attempt) notify(flag *atomic.Bool) {
 }
 
 func (a *attempt) hear() {
+	a.heardAt.Store(new(time.Now()))
 	a.notify(&a.heard)
 	if a.onHeard != nil {
 		a.onHeard()
@@ -91,6 +96,7 @@ func (d *dialer) either(ctx context.Context) (won *attempt, err error) {
 		case <-f.changed:
 			won, err = f.step(ctx)
 		case <-f.next.C:
+			f.watchStall()
 			if t := f.idle(); t != Auto && !f.heard() {
 				f.start(ctx, t)
 			}
@@ -111,6 +117,19 @@ func (f *fallback) start(ctx context.Context, t Transport) {
 		f.run(a)
 		a.notify(&a.done)
 	})
+}
+
+// watchStall treats a QUIC attempt that has stalled as if it had had no answer.
+func (f *fallback) watchStall() {
+	q := f.running[QUIC]
+	if q == nil || !q.heard.Load() {
+		return
+	}
+	if left := stalledAfter - time.Since(*q.heardAt.Load()); left > 0 {
+		f.next.Reset(left)
+	} else {
+		q.heard.Store(false)
+	}
 }
 
 // idle returns the transport to start beside the other one, or Auto.
@@ -134,6 +153,7 @@ func (f *fallback) step(ctx context.Context) (*attempt, error) {
 	if q, t := f.running[QUIC], f.running[TCP]; t != nil && q != nil && q.heard.Load() && !q.done.Load() {
 		t.cancel(ErrReplaced) // UDP gets through, and a crowded broker should not do two handshakes
 		f.running[TCP] = nil
+		f.next.Reset(stalledAfter)
 	}
 	if t := f.running[TCP]; t != nil && t.accepted.Load() && f.refused && f.first == QUIC && !f.checked {
 		f.checked = true

@@ -40,7 +40,7 @@ type site struct {
 func atSite(t *testing.T, cfg fakebroker.Config, test func(*site)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &site{T: t, network: conn.UseSimnet(t)}
-		conn.DialUDP = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn.DialSocket = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			switch {
 			case network == "udp" && s.rejectUDP.Load():
 				addr = "127.0.0.1:1" // nobody listens there in the simulated network
@@ -93,6 +93,33 @@ func TestFallbackIsRememberedForAWhile(t *testing.T) {
 		s.brokers.BlockUDP(false)
 		time.Sleep(6 * time.Minute)
 		s.expect(1, conn.QUIC, 0)
+	})
+}
+
+// firstPacketOnly is a socket behind a firewall that blocks a flow once it has recognised QUIC.
+type firstPacketOnly struct {
+	*simnet.Conn
+	passed atomic.Bool
+}
+
+func (c *firstPacketOnly) ReadFrom(b []byte) (int, net.Addr, error) {
+	for {
+		if n, from, err := c.Conn.ReadFrom(b); err != nil || !c.passed.Swap(true) {
+			return n, from, err
+		}
+	}
+}
+
+func TestAStalledQUICHandshakeFallsBack(t *testing.T) {
+	atSite(t, fakebroker.Config{TCP: true}, func(s *site) {
+		conn.DialSocket = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := s.network.DialContext(ctx, network, addr)
+			if udp, ok := c.(*simnet.Conn); ok {
+				return &firstPacketOnly{Conn: udp}, nil
+			}
+			return c, err
+		}
+		s.expect(1, conn.TCP, 2500*time.Millisecond)
 	})
 }
 

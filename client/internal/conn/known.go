@@ -17,6 +17,8 @@ import (
 // It also remembers where nobody listened at the last attempt: there the next one knocks first, for a fiftieth of what a handshake costs. All
 // clients of a cluster that is down try it again and again.
 //
+// Finally, it remembers which transport has reached each address, and whether the client has fallen back to TCP.
+//
 // Its zero value is empty. It holds an entry for each address that was ever connected, and for those where nobody listens.
 type Known struct {
 	mu     sync.Mutex

@@ -16,8 +16,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/udp"
 )
 
-// DialUDP opens the socket of each connection, over UDP or TCP. Tests replace it, while no client runs, to use a simulated network.
-var DialUDP = new(net.Dialer).DialContext
+// DialSocket opens the socket of each connection, over UDP or TCP. Tests replace it, while no client runs, to use a simulated network.
+var DialSocket = new(net.Dialer).DialContext
 
 // udpConn is the part of [net.UDPConn] that a simulated socket has too.
 type udpConn interface {
@@ -44,7 +44,7 @@ type socket struct {
 
 // openSocket connects a socket to an address.
 func openSocket(ctx context.Context, at netip.AddrPort, refused, heard func()) (*socket, error) {
-	c, err := DialUDP(ctx, "udp", at.String())
+	c, err := DialSocket(ctx, "udp", at.String())
 	if err != nil {
 		return nil, fmt.Errorf("open socket: %w", err)
 	}

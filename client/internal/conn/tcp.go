@@ -34,7 +34,7 @@ func (e handshakeError) Unwrap() error { return e.error }
 // dialTCP connects and completes the TLS handshake.
 func (d *dialer) dialTCP(a *attempt) (link, error) {
 	silent := time.AfterFunc(d.patience, func() { a.cancel(noAnswer{d.patience, "TCP"}) })
-	raw, err := DialUDP(a.ctx, "tcp", d.to.At.String())
+	raw, err := DialSocket(a.ctx, "tcp", d.to.At.String())
 	silent.Stop()
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, wsaConnRefused) {
 		return nil, ErrRefused
