@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/bench/vitals"
@@ -81,6 +82,8 @@ type Result struct {
 	RenewSeconds   float64         `json:"renew_seconds"`   // the topic deleted and created again, until all had leaders
 	Idle           []Cost          `json:"idle"`
 	Kills          []float64       `json:"kill_pauses_ms"`
+	BaselineKills  []float64       `json:"baseline_kill_pauses_ms"` // on another cluster with BaselinePartitions
+	PauseRatio     float64         `json:"pause_ratio"`             // the median of Kills over that of BaselineKills
 	Trial          trial.Verdict   `json:"trial"`
 	AfterMiB       map[int]float64 `json:"rss_after_kills_mib"`
 	Missed         []string        `json:"missed"` // limits that were not kept
@@ -92,6 +95,9 @@ func (r *Result) OK() bool { return len(r.Missed) == 0 }
 
 const topic = "scale"
 
+// BaselinePartitions is the size of the topic whose failover pause is reported beside that of the large one.
+const BaselinePartitions = 8
+
 // createLimit bounds creating the topic until all its partitions have leaders.
 const createLimit = 2 * time.Minute
 
@@ -102,15 +108,45 @@ type run struct {
 }
 
 // Run measures. An error means that it could not be carried out; whether the limits were kept is in the Result.
-func Run(ctx context.Context, opts Options) (res *Result, err error) {
-	r, err := start(ctx, opts.WithDefaults())
+func Run(ctx context.Context, opts Options) (*Result, error) {
+	opts = opts.WithDefaults()
+	res, err := runSteps(ctx, opts, (*run).create, (*run).serve, (*run).idle, (*run).restart, (*run).renew, (*run).kill)
+	if err != nil || opts.Partitions <= BaselinePartitions {
+		return res, err
+	}
+	few := opts
+	few.Partitions = BaselinePartitions
+	baseline, err := runSteps(ctx, few, (*run).create, (*run).kill)
+	if err != nil {
+		return nil, fmt.Errorf("with %d partitions: %w", few.Partitions, err)
+	}
+	res.compare(baseline, opts.Progress)
+	return res, nil
+}
+
+// compare adds the pauses of the baseline to r.
+func (r *Result) compare(baseline *Result, progress io.Writer) {
+	r.BaselineKills, r.Seconds = baseline.Kills, r.Seconds+baseline.Seconds
+	for _, text := range baseline.Missed {
+		r.Missed = append(r.Missed, fmt.Sprintf("with %d partitions: %s", baseline.Partitions, text))
+	}
+	many, few := results.Median(r.Kills), results.Median(baseline.Kills)
+	if few > 0 {
+		r.PauseRatio = many / few
+	}
+	fmt.Fprintf(progress, "median publish pause: %.1f ms with %d partitions, %.1f ms with %d\n", many, r.Partitions, few, baseline.Partitions)
+}
+
+// runSteps runs some steps on a new cluster.
+func runSteps(ctx context.Context, opts Options, steps ...func(*run, context.Context, *Result) error) (res *Result, err error) {
+	r, err := start(ctx, opts)
 	defer func() { err = errors.Join(err, r.Close(r.opts.Keep || err != nil)) }()
 	if err != nil {
 		return nil, err
 	}
 	res = &Result{Partitions: r.opts.Partitions, Replicas: r.opts.Replicas, AfterMiB: map[int]float64{}, Missed: []string{}}
-	for _, step := range []func(context.Context, *Result) error{r.create, r.serve, r.idle, r.restart, r.renew, r.kill} {
-		if err := step(ctx, res); err != nil {
+	for _, step := range steps {
+		if err := step(r, ctx, res); err != nil {
 			return nil, err
 		}
 	}

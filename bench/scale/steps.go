@@ -53,7 +53,7 @@ func (r *run) idle(ctx context.Context, res *Result) error {
 	}
 	took := time.Since(began)
 	res.IdleSeconds = took.Seconds()
-	added := 0.0
+	added, total := 0.0, 0.0
 	for i, b := range brokers {
 		cpu, err := vitals.CPU(b) // before Take, whose metrics cost something
 		if err != nil {
@@ -68,11 +68,13 @@ func (r *run) idle(ctx context.Context, res *Result) error {
 		c.RSSMiB, c.Goroutines, c.FDs = mib(signs.RSS), signs.Goroutines, signs.FDs
 		r.Say("broker %d idle: %.1f%% of one core, %.0f MiB (%.0f without the topic), %d goroutines, %d descriptors",
 			b.ID, c.CPUPercent, c.RSSMiB, c.EmptyMiB, c.Goroutines, c.FDs)
+		total += c.CPUPercent
 		added += c.RSSMiB - c.EmptyMiB
 		if c.CPUPercent > r.opts.MaxIdleCPU {
 			r.miss(res, "broker %d takes %.1f%% of one core while idle, more than %.1f%%", b.ID, c.CPUPercent, r.opts.MaxIdleCPU)
 		}
 	}
+	r.Say("all brokers idle: %.1f%% of one core", total)
 	res.ReplicaMiB = added / float64(r.opts.Partitions*r.opts.Replicas)
 	r.Say("%.2f MiB a replica", res.ReplicaMiB)
 	if res.ReplicaMiB > r.opts.MaxMemory {

@@ -20,7 +20,7 @@ func scaleCommand() *cobra.Command {
 		Use:   "scale",
 		Short: "Measure what hundreds of partitions cost while idle, and the pause when a broker is killed",
 		Example: `  trunkbench scale
-  trunkbench scale --partitions 1000 --kills 1 --max-idle-cpu 13.3
+  trunkbench scale --partitions 1000
   trunkbench scale --topics 200,2000
   trunkbench scale --keys 100000,10000000
   trunkbench scale --day 1h`,
