@@ -143,6 +143,8 @@ func (b *Broker) openLiveness(context.Context) error {
 		Busy:        b.cpu.Busy,
 		Overload:    func() uint32 { return b.backend.Admission().PackedNotice() },
 		Stops:       b.draining.Load,
+		Generation:  func() uint64 { return b.node.Generation() },
+		Idle:        func() bool { return b.node.Idle() },
 		Wall:        failpoint.Clock(),
 		OnChange:    func(liveness.View) { b.server.Refresh(); b.updateQuorum() },
 		OnTick:      b.onTick(),
@@ -161,7 +163,7 @@ func (b *Broker) onTick() func(time.Time) {
 	return func(now time.Time) {
 		if now.Sub(last) >= quorumEvery {
 			last = now
-			b.updateQuorum()
+			b.controller.UpdateActiveQuorum(b.detector.HearsMajority)
 		}
 		b.refused.report(now, b.log)
 	}
@@ -238,7 +240,7 @@ func (b *Broker) openController(context.Context) error {
 			Log: b.log, Metrics: partition.NewMetrics(b.reg),
 		},
 		FetchFrom: b.net.Fetch, ScrubEvery: b.cfg.Topics.ScrubEvery, ScrubRate: int(b.cfg.Topics.ScrubRate), MoveRate: int(b.cfg.Moves.Rate),
-		Broadcast: b.detector.Broadcast, Alive: b.detector.Alive, CanLead: b.canLead, CanServe: b.canServe, Steady: steady, Aside: b.steppingDown,
+		Broadcast: b.detector.Broadcast, Settled: b.detector.Settled, Alive: b.detector.Alive, CanLead: b.canLead, CanServe: b.canServe, Steady: steady, Aside: b.steppingDown,
 		ScrubFirst: scrubFirst, Diverged: b.comparer.Diverged, Compare: b.comparer.confirm, OnLeader: b.comparer.Trigger,
 		OnFatal: b.fail, OnFault: b.recovery.Wake, Log: b.log, Registerer: b.reg,
 	})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/liveness"
 	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -28,7 +29,7 @@ func (b *Broker) stepDownWhenUnfit() {
 		case <-b.ctx.Done():
 			return
 		case <-b.diskChanged:
-		case <-time.After(stepDownEvery):
+		case <-time.After(wait.Aligned(stepDownEvery)):
 		}
 	}
 }

@@ -23,7 +23,8 @@ func (b *Broker) overloadConfig() overload.Config {
 // newShares returns the scheduler of the guaranteed shares. It must not run before the backend exists.
 func (b *Broker) newShares() *fairshare.Scheduler {
 	return fairshare.New(fairshare.Config{
-		Logs: b.controller.Logs, Overloaded: func() bool { return b.backend.Admission().Saturated() }, Now: b.detector.Now, Registerer: b.reg,
+		Logs: b.controller.Logs, Log: b.controller.Log,
+		Overloaded: func() bool { return b.backend.Admission().Saturated() }, Now: b.detector.Now, Registerer: b.reg,
 	})
 }
 

@@ -42,8 +42,8 @@ func (b *Broker) checkDisk(context.Context) error {
 // watchDisk refuses publishes and gives up leaderships while the disk is low, and stops the broker when it is full.
 func (b *Broker) watchDisk() {
 	err := b.disk.Run(b.ctx, b.reg, func(low, changed bool) {
-		b.controller.SetDiskReserve(low) // every time, because a replica that starts during a change can miss it
 		if changed {
+			b.controller.SetDiskReserve(low)
 			wait.Signal(b.diskChanged)
 		}
 	})

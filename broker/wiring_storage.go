@@ -132,6 +132,7 @@ func (b *Broker) bulky(cmd []byte) bool {
 func (b *Broker) openRaft(ctx context.Context) error {
 	cfg := b.raftConfig()
 	cfg.Net, cfg.Guard, cfg.Storage = b.net, b.comparer, b.storage
+	cfg.Trusted = b.trusted
 	node, err := raftnode.Open(cfg)
 	if err != nil {
 		return fmt.Errorf("raft: %w", err)
@@ -145,6 +146,14 @@ func (b *Broker) openRaft(ctx context.Context) error {
 		return err
 	}
 	return b.recovery.ResetMetadata(ctx, node, b.dir.ResetVersions)
+}
+
+// trusted is [raftnode.Config.Trusted]. The detector asks the node for its generation, so it is left alone until both exist.
+func (b *Broker) trusted() map[protocol.BrokerID]uint64 {
+	if !b.comparer.started.Load() {
+		return nil
+	}
+	return b.detector.Trusted()
 }
 
 // onOutdated makes the isolation of all replicas durable: the leader that could tell may be gone at the next start.

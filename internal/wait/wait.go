@@ -62,3 +62,13 @@ func Every(ctx context.Context, period time.Duration, f func()) {
 		}
 	}
 }
+
+// Aligned returns the time until the wall clock next shows a multiple of period, skipping one that is only a moment away. Periodic
+// jobs that wait for it run together, and waking an idle process costs far more than most of them do.
+func Aligned(period time.Duration) time.Duration {
+	d := period - time.Duration(time.Now().UnixNano())%period
+	if d < period/16 { // the caller's last wait may have ended early, because the wall clock is being slowed
+		d += period
+	}
+	return d
+}

@@ -35,7 +35,7 @@ func OpenTokenFile(path string) (f TokenFile, err error) {
 // Watch calls set with the new tokens whenever the file changes, until ctx is done. It ignores an unusable file.
 func (f TokenFile) Watch(ctx context.Context, log *slog.Logger, set func([][]byte)) {
 	last, lastErr := f.text, ""
-	for f.path != "" && wait.For(ctx, TokenFilePoll) {
+	for f.path != "" && wait.For(ctx, wait.Aligned(TokenFilePoll)) {
 		text, err := os.ReadFile(f.path)
 		if err == nil && bytes.Equal(text, last) {
 			lastErr = ""

@@ -173,7 +173,7 @@ func (m *Manager) WatchRevocations(ctx context.Context, recheck func()) {
 	if m.revoked == nil && m.clients == nil {
 		return
 	}
-	for seen := 0; wait.For(ctx, revocationPoll); {
+	for seen := 0; wait.For(ctx, wait.Aligned(revocationPoll)); {
 		if version := m.revoked.Version() + m.clients.Version(); version != seen {
 			seen = version
 			recheck()

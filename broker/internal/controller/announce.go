@@ -13,6 +13,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
+const fullRefresh = 60
+
 // announcements are the leaderships that were not broadcast yet, at most one per partition. Adding never blocks.
 type announcements struct {
 	ready chan struct{} // has a token when leaders is not empty
@@ -41,16 +43,22 @@ func (a *announcements) take() []wire.Leader {
 	return out
 }
 
-// announce broadcasts new leaderships at once, what piled up meanwhile together, and all of them from time to time:
-// broadcasts get lost, and brokers come back.
+// announce broadcasts new leaderships at once, what piled up meanwhile together, and repeats them: broadcasts get lost, and
+// brokers come back. In a settled cluster, it repeats those of quiescent partitions only every fullRefresh times.
 func (c *Controller) announce(ctx context.Context) {
-	tick := time.Tick(c.cfg.RefreshEvery)
-	for {
+	tick := time.NewTimer(wait.Aligned(c.cfg.RefreshEvery))
+	defer tick.Stop()
+	for round := 0; ; {
 		select {
 		case <-c.pending.ready:
 			c.broadcast(c.pending.take())
-		case <-tick:
-			c.broadcast(c.refresh())
+		case <-tick.C:
+			replicas := c.active
+			if round++; round%fullRefresh == 0 || !c.cfg.Settled() {
+				replicas = c.running
+			}
+			c.broadcast(c.refresh(replicas()))
+			tick.Reset(wait.Aligned(c.cfg.RefreshEvery))
 		case <-ctx.Done():
 			return
 		}
@@ -63,11 +71,11 @@ func (c *Controller) broadcast(leaders []wire.Leader) {
 	}
 }
 
-// refresh returns the leaderships of this broker. Of the partitions it follows it knows from the log who began the
+// refresh returns the leaderships among some replicas. Of the partitions it follows it knows from the log who began the
 // newest epoch; that goes into the table, in case the leader's own announcement was lost.
-func (c *Controller) refresh() []wire.Leader {
+func (c *Controller) refresh(replicas []*replica) []wire.Leader {
 	var own, followed []wire.Leader
-	for _, r := range c.running() {
+	for _, r := range replicas {
 		l := wire.Leader{Topic: r.spec().tp.Topic, Partition: r.spec().tp.Partition, Leader: c.cfg.Self}
 		if epoch, ok := r.serving(); ok {
 			l.Epoch = epoch

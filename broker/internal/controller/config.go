@@ -48,6 +48,8 @@ type Config struct {
 	// Aside tells which brokers would hand on at once what they lead, because they stop or are drained: they stand for election last, this
 	// one too. nil: none.
 	Aside func(protocol.BrokerID) bool
+	// Settled reports whether no broker is likely to have missed a broadcast lately. nil: one may have.
+	Settled func() bool
 	// Steady tells which brokers may be given the leaderships that they are preferred for: those of CanServe that have been alive for a
 	// while. nil: none, leaderships stay where they are.
 	Steady       func(protocol.BrokerID) bool
@@ -104,6 +106,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Aside == nil {
 		c.Aside = func(protocol.BrokerID) bool { return false }
+	}
+	if c.Settled == nil {
+		c.Settled = func() bool { return false }
 	}
 	if c.Steady == nil {
 		c.Steady = func(protocol.BrokerID) bool { return false }

@@ -38,12 +38,13 @@ type Controller struct {
 	current bool                                 // the metadata has been current since the start; guarded by mu
 	diskLow bool                                 // guarded by mu
 
-	ready    atomic.Bool   // see Ready
-	missing  atomic.Int64  // replicas placed here that do not run
-	metaMark atomic.Uint64 // as replica.mark, of the metadata shard
-	patience atomic.Int64  // of the next ShedLeaderships, nanoseconds; 0: the last one did not fail
-	fatal    sync.Once
-	pending  announcements
+	ready     atomic.Bool   // see Ready
+	missing   atomic.Int64  // replicas placed here that do not run
+	metaMark  atomic.Uint64 // as replica.mark, of the metadata shard
+	patience  atomic.Int64  // of the next ShedLeaderships, nanoseconds; 0: the last one did not fail
+	misplaced atomic.Bool   // a replica here may lead although another is preferred
+	fatal     sync.Once
+	pending   announcements
 
 	requests chan func(*reconciler) // run by the reconcile goroutine
 	stopped  chan struct{}          // closed by Close
@@ -192,12 +193,21 @@ func (c *Controller) Counts() (replicas, leading int) {
 // UpdateQuorum asks hears for the replicas of every partition here and tells the partition the answer. Call it
 // whenever liveness may have changed its mind; partitions with the same brokers are asked about once.
 func (c *Controller) UpdateQuorum(hears func(replicas []protocol.BrokerID) bool) {
+	c.updateQuorum(c.running(), hears)
+}
+
+// UpdateActiveQuorum is UpdateQuorum for the replicas that are not quiescent, which include those that have just started.
+func (c *Controller) UpdateActiveQuorum(hears func(replicas []protocol.BrokerID) bool) {
+	c.updateQuorum(c.active(), hears)
+}
+
+func (c *Controller) updateQuorum(replicas []*replica, hears func([]protocol.BrokerID) bool) {
 	type key [protocol.MaxReplicas]protocol.BrokerID
 	known := make(map[key]bool)
 	c.mu.RLock()
 	current := c.current
 	c.mu.RUnlock()
-	for _, r := range c.running() {
+	for _, r := range replicas {
 		var k key
 		brokers := r.spec().brokers()
 		copy(k[:], brokers)
@@ -215,9 +225,9 @@ func (c *Controller) UpdateQuorum(hears func(replicas []protocol.BrokerID) bool)
 // SetDiskReserve tells all partitions, also those started later, whether the disk is nearly full.
 func (c *Controller) SetDiskReserve(low bool) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.diskLow = low
-	c.mu.Unlock()
-	for _, r := range c.running() {
+	for _, r := range c.byShard {
 		r.setDiskReserve(low)
 	}
 }
@@ -228,15 +238,29 @@ func (c *Controller) running() []*replica {
 	return slices.Collect(maps.Values(c.byShard))
 }
 
+// active returns the running replicas that are not quiescent. Periodic jobs look only at those, so idle partitions cost them nothing.
+func (c *Controller) active() []*replica {
+	shards := c.host.active()
+	replicas := make([]*replica, 0, len(shards))
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, shard := range shards {
+		if r := c.byShard[shard]; r != nil {
+			replicas = append(replicas, r)
+		}
+	}
+	return replicas
+}
+
 func (c *Controller) add(r *replica) {
 	c.mu.Lock()
 	c.byTP[r.spec().tp], c.byShard[r.spec().shard] = r, r
-	low := c.diskLow
 	if !c.current && r.spec().voters == 1 {
 		r.setQuorum(false) // see noteCurrent
 	}
+	r.setDiskReserve(c.diskLow)
+	c.misplaced.Store(true)
 	c.mu.Unlock()
-	r.setDiskReserve(low)
 }
 
 // noteCurrent lets the only voters of partitions take records, now that the metadata confirms their placement. No other replica

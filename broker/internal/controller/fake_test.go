@@ -249,6 +249,12 @@ func (h *fakeHost) leader(shard uint64) (raftnode.Leadership, bool) {
 	return l, ok
 }
 
+func (h *fakeHost) active() []uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Collect(maps.Keys(h.logs))
+}
+
 func (h *fakeHost) match(_ uint64, follower protocol.BrokerID) (uint64, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -13,9 +13,17 @@ const awayAfter = 3 * time.Second
 // Logs is [fairshare.Config.Logs].
 func (c *Controller) Logs(visit func(protocol.TopicPartition, fairshare.Log)) {
 	l := &replicaLog{cfg: &c.cfg}
-	for _, l.replica = range c.running() {
+	for _, l.replica = range c.active() {
 		visit(l.spec().tp, l)
 	}
+}
+
+// Log is [fairshare.Config.Log].
+func (c *Controller) Log(tp protocol.TopicPartition) (fairshare.Log, bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	r, ok := c.byTP[tp]
+	return &replicaLog{r, &c.cfg}, ok
 }
 
 // replicaLog implements [fairshare.Log].

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -107,10 +108,9 @@ func (c *Controller) laggingVoters(shard uint64, voters []raftnode.Replica, mark
 
 // follow marks, each markEvery until ctx ends, how long the logs of the leaders here are and which replicas have no leader.
 func (c *Controller) follow(ctx context.Context) {
-	tick := time.Tick(markEvery)
 	for {
 		now := time.Now()
-		for _, r := range c.running() {
+		for _, r := range c.active() {
 			shard := r.spec().shard
 			l, _ := c.host.leader(shard)
 			r.mark.Store(c.lengthIf(l.Self, shard))
@@ -118,9 +118,7 @@ func (c *Controller) follow(ctx context.Context) {
 		}
 		l, _ := c.host.leader(raftnode.MetaShard)
 		c.metaMark.Store(c.lengthIf(l.Self, raftnode.MetaShard))
-		select {
-		case <-tick:
-		case <-ctx.Done():
+		if !wait.For(ctx, wait.Aligned(markEvery)) {
 			return
 		}
 	}

@@ -87,6 +87,8 @@ type host interface {
 	stored() map[uint64]uint64
 	removeData(ctx context.Context, shard uint64) error
 	leader(shard uint64) (raftnode.Leadership, bool)
+	// active returns the shards whose replicas are not quiescent.
+	active() []uint64
 	campaign(shard uint64)
 	preVote(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID)
 	// match returns how much of the log a follower of a shard led here has.
@@ -248,6 +250,8 @@ func (h *raftHost) removeData(ctx context.Context, shard uint64) error {
 }
 
 func (h *raftHost) leader(shard uint64) (raftnode.Leadership, bool) { return h.node.Leader(shard) }
+
+func (h *raftHost) active() []uint64 { return h.node.Active() }
 
 func (h *raftHost) match(shard uint64, follower protocol.BrokerID) (uint64, bool) {
 	return h.node.Match(shard, follower)

@@ -63,6 +63,7 @@ func (c *Controller) observeLeader(r *replica, l raftnode.Leadership) {
 		}
 	}
 	r.lead.Store(&l)
+	c.misplaced.Store(true)
 	c.cfg.OnLeader()
 }
 
@@ -91,13 +92,21 @@ func (f *backoff) over(now time.Time) bool {
 // prefer hands leaderships to their preferred brokers as soon as these are fit, until ctx ends. A broker that came back is not fit for a
 // while (Config.Steady): it has logs to read and clients to take, and it may go again.
 func (c *Controller) prefer(ctx context.Context) {
-	wait.Every(ctx, preferEvery, func() { c.preferOnce(ctx) })
+	for wait.For(ctx, wait.Aligned(preferEvery)) {
+		c.preferOnce(ctx)
+	}
 }
 
 func (c *Controller) preferOnce(ctx context.Context) {
 	g := errgroup.Group{}
 	g.SetLimit(preferParallel)
+	if !c.misplaced.Swap(false) {
+		return
+	}
 	for _, r := range c.running() {
+		if l := r.lead.Load(); l != nil && l.Self && r.spec().replicas[0].Broker != c.cfg.Self {
+			c.misplaced.Store(true)
+		}
 		to, ok := c.preferred(r)
 		if !ok || ctx.Err() != nil {
 			continue

@@ -224,6 +224,7 @@ func (r *reconciler) configure(s *slot) {
 		s.placed = s.spec
 		s.replica.placed.Store(s.spec)
 		s.replica.place(s.spec)
+		r.c.misplaced.Store(true)
 	}
 	if s.config == s.spec.config {
 		return

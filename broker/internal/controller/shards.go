@@ -20,13 +20,15 @@ func ledBy(l raftnode.Leadership, by protocol.BrokerID) bool {
 // Led implements liveness.Shards.
 func (c *Controller) Led(by protocol.BrokerID) []liveness.Shard {
 	var out []liveness.Shard
-	c.mu.RLock()
-	for id, r := range c.byShard {
+	replicas := c.running
+	if by == 0 { // a replica without a leader is never quiescent
+		replicas = c.active
+	}
+	for _, r := range replicas() {
 		if l := r.lead.Load(); l == nil && by == 0 || l != nil && ledBy(*l, by) {
-			out = append(out, liveness.Shard{ID: id, Replicas: r.spec().brokers()})
+			out = append(out, liveness.Shard{ID: r.spec().shard, Replicas: r.spec().brokers()})
 		}
 	}
-	c.mu.RUnlock()
 	if c.hasMeta() {
 		out = append(out, liveness.Shard{ID: raftnode.MetaShard, Replicas: c.metaVoters()})
 	}

@@ -61,6 +61,7 @@ type partition struct {
 	paced      atomic.Bool  // the limiter has a rate
 	forReplica atomic.Bool  // that rate is what a replica needs
 	tracks     atomic.Bool  // readers is not empty
+	read       atomic.Bool  // something was delivered since the last call of hasReaders
 	old        atomic.Int64 // a reader below this offset is behind
 	seen       int64        // the last tick at which the replica existed; belongs to the scheduler's goroutine
 

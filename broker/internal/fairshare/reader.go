@@ -58,6 +58,7 @@ func (w *readerMemory) age() bool {
 
 // delivered records a reader's position, and reports whether the limit on readers applies to it.
 func (p *partition) delivered(reader *Reader, name Name, position int64) (limited bool) {
+	p.read.Store(true)
 	behind := position < p.old.Load()
 	if !behind && !p.tracks.Load() {
 		return false
@@ -76,6 +77,13 @@ func (p *partition) delivered(reader *Reader, name Name, position int64) (limite
 		w.furthest, w.silent = max(w.furthest, position), 0
 	}
 	return behind && !r.served
+}
+
+// hasReaders reports whether the partition was read since the last call, or remembers a reader that was behind.
+func (p *partition) hasReaders() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.read.Swap(false) || len(p.readers)+len(p.names) > 0
 }
 
 // track begins to measure a reader, and forgets its earlier progress; mu is held.

@@ -36,10 +36,11 @@ type Follower struct {
 	Away     bool // it is new, or does not answer
 }
 
-// Config connects a Scheduler to the broker. Only Registerer is optional.
+// Config connects a Scheduler to the broker. Only Log and Registerer are optional.
 type Config struct {
-	// Logs calls visit for each local replica.
+	// Logs calls visit for each local replica that is not idle. Log looks up any local replica, for the idle ones that have readers.
 	Logs func(visit func(protocol.TopicPartition, Log))
+	Log  func(protocol.TopicPartition) (Log, bool)
 	// Overloaded reports whether the broker has no spare capacity. Waits that this scheduler causes must not count.
 	Overloaded func() bool
 	// Now returns the time that the brokers agree on.
@@ -106,12 +107,7 @@ func (s *Scheduler) adjust(now int64) {
 	s.lastTick = now
 	var published float64
 	var forReaders, forReplicas int64
-	s.cfg.Logs(func(tp protocol.TopicPartition, l Log) {
-		p := s.partition(tp)
-		if p == nil {
-			p = newPartition()
-			s.partitions.Store(tp, p)
-		}
+	s.visit(func(p *partition, l Log) {
 		p.seen = s.passes
 		p.adjust(l, m)
 		if grown := p.bytes.growth(); grown > 0 && l.Leads() {
@@ -127,6 +123,29 @@ func (s *Scheduler) adjust(now int64) {
 	s.forReplicas.Store(forReplicas)
 	s.forget(s.passes)
 	s.reads.adjust(m, overloaded, published)
+}
+
+// visit calls f for the partitions that are not idle, and then for the idle ones that have readers.
+func (s *Scheduler) visit(f func(*partition, Log)) {
+	s.cfg.Logs(func(tp protocol.TopicPartition, l Log) { f(s.ensure(tp), l) })
+	for key, v := range s.partitions.Range {
+		tp, _ := key.(protocol.TopicPartition)
+		if p, _ := v.(*partition); p.seen < s.passes && s.cfg.Log != nil && p.hasReaders() {
+			if l, ok := s.cfg.Log(tp); ok {
+				f(p, l)
+			}
+		}
+	}
+}
+
+// ensure returns the state of a partition, and creates it if there is none.
+func (s *Scheduler) ensure(tp protocol.TopicPartition) *partition {
+	if p := s.partition(tp); p != nil {
+		return p
+	}
+	v, _ := s.partitions.LoadOrStore(tp, newPartition())
+	p, _ := v.(*partition)
+	return p
 }
 
 // forget drops the partitions that a pass has not seen.
@@ -179,7 +198,7 @@ func (s *Scheduler) Delivered(r *Reader, name Name, tp protocol.TopicPartition, 
 	if s == nil {
 		return
 	}
-	if p := s.partition(tp); p == nil || !p.delivered(r, name, int64(position)) {
+	if !s.ensure(tp).delivered(r, name, int64(position)) {
 		return
 	}
 	if s.reads.total.Add(int64(bytes)); s.reads.active.Load() {

@@ -7,7 +7,8 @@ type growthWatch struct {
 }
 
 // NotifyGrowth calls notify once, in a goroutine of its own, after an Update that takes AppliedBytes to appliedBytes or beyond, or that
-// moves the start, either of which may leave files to delete, or that adds a shared subscription. A later call replaces an earlier one.
+// moves the start, either of which may leave files to delete, or that adds a shared subscription.
+// It also does so when a segment is found damaged. A later call replaces an earlier one.
 func (m *Machine) NotifyGrowth(appliedBytes uint64, notify func()) {
 	m.growth.Store(&growthWatch{appliedBytes, notify})
 }

@@ -92,6 +92,7 @@ func (h *repairer) report(log *seglog.Log, found *seglog.CorruptionError) *damag
 	h.damaged[segment] = w
 	h.m.cfg.Metrics.found.Inc()
 	h.m.damages.Add(1)
+	h.m.checkGrowth(true)
 	if !known {
 		h.m.cfg.Metrics.damaged.Inc()
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -60,6 +61,7 @@ type cluster struct {
 	clocks  map[protocol.BrokerID]*clock
 	onChunk func(l *incarnation, c pb.Chunk)
 	spies   map[protocol.BrokerID]*spy // watch a broker from its next start on, which may install a snapshot at once
+	blind   atomic.Bool                // brokers trust each other even if their links for Raft are cut
 
 	mu     sync.Mutex
 	lives  map[protocol.BrokerID]*incarnation // newest of each; guarded by mu
@@ -115,6 +117,7 @@ func (c *cluster) start(id protocol.BrokerID, has diskImage) *incarnation {
 	l.node, err = raftnode.Open(raftnode.Config{
 		ClusterID: 3, Self: id, Dir: has.dir, Net: l.port, Tick: c.opts.tick, ElectionTicks: electionTicks, HeartbeatTicks: heartbeatTicks,
 		ProposalTimeout: 2 * time.Second,
+		Trusted:         func() map[protocol.BrokerID]uint64 { return c.trusted(l) },
 		LogDB:           storage{journal.Factory{Options: journal.Options{FS: disk, FileBytes: 256 << 10, CacheBytes: 64 << 10}}, l},
 	})
 	require.NoError(c.t, err)

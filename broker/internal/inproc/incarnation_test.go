@@ -56,8 +56,9 @@ type incarnation struct {
 	p    *partition.Partition
 	port *port
 
-	spy  atomic.Pointer[spy]
-	held gate // writes of the Raft log wait while it is closed
+	spy      atomic.Pointer[spy]
+	released atomic.Bool // it announces no generation, like an earlier release
+	held     gate        // writes of the Raft log wait while it is closed
 
 	dead  atomic.Bool // nothing that it says or did after this counts
 	once  sync.Once

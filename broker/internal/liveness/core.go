@@ -27,8 +27,10 @@ type core struct {
 	peers map[protocol.BrokerID]*peer
 
 	seq      uint64
-	zero     time.Time // readings of wall clocks count from here
-	lastTick time.Time // zero before start
+	zero     time.Time     // readings of wall clocks count from here
+	lastTick time.Time     // zero before start
+	skipped  time.Duration // by how much more than interval the next tick is planned to follow it
+	doubted  time.Time     // when a tick last found a peer that is late or not trusted
 	// clocks is when the silence clocks were started: at start, and again after this process was paused.
 	clocks time.Time
 	// clockBad is what the log last said of wall clocks, clockSince when that was last so.
@@ -64,7 +66,8 @@ type peer struct {
 	wall   clockReading // of its wall clock
 	told   time.Time    // when it told wall; zero: never
 
-	overload uint32 // of its last ping
+	overload   uint32 // of its last ping
+	generation uint64 // of its last ping
 	condition
 }
 
@@ -98,7 +101,7 @@ type event struct {
 func newCore(cfg *Config, now time.Time) *core {
 	c := &core{
 		self: cfg.Self, boot: cfg.BootID, interval: cfg.PingInterval, silent: cfg.SilentAfter,
-		late: lateness{least: cfg.SilentAfter}, zero: now, clocks: now, clockSince: now,
+		late: lateness{least: cfg.SilentAfter}, zero: now, doubted: now, clocks: now, clockSince: now,
 		peers: make(map[protocol.BrokerID]*peer),
 	}
 	c.setPeers(now, cfg.Peers)
@@ -142,6 +145,9 @@ func (c *core) tick(now time.Time, is condition) []event {
 	missed := c.missedBySome(now)
 	for _, id := range c.ids {
 		p := c.peers[id]
+		if !c.trusts(now, p) || now.Sub(p.heard) >= c.late.least/2 {
+			c.doubted = now
+		}
 		if p.state == Alive && c.silence(now, p) >= c.silent {
 			evs = append(evs, c.set(now, p, Suspect, fmt.Sprintf("not heard for %v", now.Sub(p.heard).Round(time.Millisecond))))
 		}
@@ -200,7 +206,7 @@ func (c *core) noticePause(now time.Time) []event {
 	if !c.overslept(now) {
 		return nil
 	}
-	late := now.Sub(c.lastTick) - c.interval
+	late := now.Sub(c.lastTick) - c.interval - c.skipped
 	c.late.came(now, late)
 	c.lastTick, c.clocks = now, now
 	for _, p := range c.peers {
@@ -211,7 +217,7 @@ func (c *core) noticePause(now time.Time) []event {
 
 // overslept reports whether the last tick is so long ago that this process cannot have run.
 func (c *core) overslept(now time.Time) bool {
-	return !c.lastTick.IsZero() && now.Sub(c.lastTick)-c.interval > c.silent/2
+	return !c.lastTick.IsZero() && now.Sub(c.lastTick)-c.interval-c.skipped > c.silent/2
 }
 
 // silence is how long p was not heard, while this broker was able to hear. A broken connection starts it anew and later, once for
@@ -294,7 +300,7 @@ func (c *core) ping(now time.Time, from protocol.BrokerID, m ping) []event {
 	if p.state == Dead && now.Sub(p.downAt) < 2*c.interval {
 		return evs // sent before it died, read after
 	}
-	p.seq, p.overload = m.seq, m.overload
+	p.seq, p.overload, p.generation = m.seq, m.overload, m.generation
 	if p.state != Dead {
 		c.late.came(now, c.silence(now, p))
 	}
@@ -336,6 +342,7 @@ func (c *core) incarnation(now time.Time, p *peer, boot [16]byte, cause string) 
 			p.gone = slices.Delete(p.gone, 0, 1)
 		}
 	}
+	c.doubted = now
 	p.boot, p.seq, p.report, p.condition = boot, 0, report{}, condition{}
 	p.heard = now
 	return append(evs, c.set(now, p, Alive, cause))

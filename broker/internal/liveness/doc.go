@@ -37,6 +37,11 @@
 //	Inv13 If several brokers are late in turn, the silence threshold rises to three times the longest delay, up to 4
 //	      SilentAfter, so overloaded machines keep their leaders. A delay above 2 SilentAfter counts as a hang and does
 //	      not raise the threshold. Deaths are detected as quickly as before.
+//	Inv14 An idle broker in a settled cluster pings half as often. Silence is counted from the last ping, and the usual
+//	      rate resumes when a peer is half of SilentAfter late, so that delays no detection of a death or of silence.
+//
+// [Detector.Trusted] names the brokers that quiescent Raft groups may rely on instead of heartbeats. Unlike deposing, it
+// needs no agreement: the slightest doubt of one broker ends its trust.
 //
 // Pings also carry each broker's wall-clock time. [Detector.Now] is the time that a majority agrees on, so one wrong
 // clock does no harm; releases that send no time are ignored. Failure detection uses only the monotonic clock.

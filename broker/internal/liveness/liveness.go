@@ -88,9 +88,13 @@ type Config struct {
 	// Overload returns this broker's overload notice as a number, or 0. Each ping carries it to [Detector.Overload] of the
 	// others. It must not block, and may be nil.
 	Overload func() uint32
+	// Generation returns a number that each ping carries to [Detector.Trusted] of the others, or 0 for none. Idle reports whether this
+	// broker has no traffic. They must not block, and may be nil.
+	Generation func() uint64
+	Idle       func() bool
 	// Wall is the wall clock, told to the others with each ping; default time.Now. See Detector.Now.
 	Wall func() time.Time
-	// OnChange is told of every change of a belief, OnTick is called each PingInterval. They are called from
+	// OnChange is told of every change of a belief, OnTick is called after each periodic ping. They are called from
 	// one goroutine that is not the pinging one, so they may take their time. Both may be nil.
 	OnChange func(View)
 	OnTick   func(now time.Time)
@@ -115,6 +119,7 @@ type Detector struct {
 	pinged  atomic.Int64  // when pingLoop last went round, in nanoseconds since made: steps of the wall clock do not count
 	urgent  chan struct{} // a change that the others should hear of now
 	changed chan struct{} // a change that the Takeover should look at now
+	ticked  chan struct{} // OnTick is due
 	events  chan event
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
@@ -152,6 +157,12 @@ func New(cfg Config) *Detector {
 	if cfg.DiskStalled == nil {
 		cfg.DiskStalled = func() bool { return false }
 	}
+	if cfg.Generation == nil {
+		cfg.Generation = func() uint64 { return 0 }
+	}
+	if cfg.Idle == nil {
+		cfg.Idle = func() bool { return false }
+	}
 	if cfg.Wall == nil {
 		cfg.Wall = time.Now
 	}
@@ -161,6 +172,7 @@ func New(cfg Config) *Detector {
 		core:    newCore(&cfg, made),
 		urgent:  make(chan struct{}, 1),
 		changed: make(chan struct{}, 1),
+		ticked:  make(chan struct{}, 1),
 		events:  make(chan event, maxEvents),
 		made:    made,
 	}
@@ -194,22 +206,29 @@ func (d *Detector) Close() {
 
 // pingLoop is the goroutine that must never wait (Inv6).
 func (d *Detector) pingLoop(ctx context.Context) {
-	t := time.Tick(d.cfg.PingInterval)
+	t := time.NewTimer(wait.Aligned(d.cfg.PingInterval))
+	defer t.Stop()
 	var buf []byte
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-d.urgent:
-		case <-t:
+		case <-t.C:
+			idle := d.cfg.Idle()
 			is := condition{stalled: d.cfg.DiskStalled(), short: d.cfg.DiskShort(), starved: d.cfg.Starved(), busy: d.cfg.Busy(), stops: d.cfg.Stops()}
-			d.update(func(now time.Time) []event { return append(d.core.tick(now, is), d.compareClocks(now)...) })
+			d.update(func(now time.Time) []event {
+				evs := append(d.core.tick(now, is), d.compareClocks(now)...)
+				t.Reset(wait.Aligned(d.core.plan(now, idle)))
+				return evs
+			})
 			wait.Signal(d.changed)
+			wait.Signal(d.ticked)
 		}
 		d.mu.Lock()
 		m, ids := d.core.next(time.Now()), d.core.ids
 		d.mu.Unlock()
-		m.wall = d.cfg.Wall().UnixMilli()
+		m.wall, m.generation = d.cfg.Wall().UnixMilli(), d.cfg.Generation()
 		if d.cfg.Overload != nil {
 			m.overload = d.cfg.Overload()
 		}
@@ -241,16 +260,15 @@ func (d *Detector) SincePing() time.Duration {
 
 // notifyLoop calls the hooks and logs, and may wait for whatever they wait for.
 func (d *Detector) notifyLoop(ctx context.Context) {
-	t := time.Tick(d.cfg.PingInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case ev := <-d.events:
 			d.notify(ev)
-		case now := <-t:
+		case <-d.ticked:
 			if d.cfg.OnTick != nil {
-				d.cfg.OnTick(now)
+				d.cfg.OnTick(time.Now())
 			}
 		}
 	}

@@ -26,7 +26,8 @@ const MaxPeers = 256
 //	observation: u64 broker | u32 silence in ms | u32 age in ms | u8 flags (bit 0: ever heard, bit 1: dead)
 //	       | u64 head of its boot ID
 //	then   u64 my wall clock, Unix ms; pings of the first release end before it
-//	then   u32 my overload notice, see Config.Overload; only while there is one
+//	then   u32 my overload notice, see Config.Overload; only while there is one, or a generation follows
+//	then   u64 my generation, see Config.Generation; only if there is one
 const (
 	pingHeader = 1 + 8 + 16 + 1 + 2
 	sightSize  = 8 + 4 + 4 + 1 + 8
@@ -41,7 +42,8 @@ type ping struct {
 	sights []peerObservation // by broker, each once
 	wall   int64             // Unix milliseconds, 0: not told
 
-	overload uint32
+	overload   uint32
+	generation uint64
 }
 
 // peerObservation is how a broker sees another one.
@@ -72,13 +74,16 @@ func (p *ping) append(dst []byte) []byte {
 		dst = append(dst, bit(s.heard, 1)|bit(s.dead, 2))
 		dst = binary.BigEndian.AppendUint64(dst, s.boot)
 	}
-	if dst = binary.BigEndian.AppendUint64(dst, uint64(p.wall)); p.overload != 0 {
+	if dst = binary.BigEndian.AppendUint64(dst, uint64(p.wall)); p.overload != 0 || p.generation != 0 {
 		dst = binary.BigEndian.AppendUint32(dst, p.overload)
+	}
+	if p.generation != 0 {
+		dst = binary.BigEndian.AppendUint64(dst, p.generation)
 	}
 	return dst
 }
 
-// parsePing reads what follows and includes the first byte. Bytes after the notice are a later version's and skipped.
+// parsePing reads what follows and includes the first byte. Bytes after the generation are a later version's and skipped.
 func parsePing(b []byte) (ping, error) {
 	if len(b) < pingHeader || b[0] != framePing {
 		return ping{}, errBadPing
@@ -114,6 +119,9 @@ func parsePing(b []byte) (ping, error) {
 	}
 	if len(b) >= 8+4 {
 		p.overload = binary.BigEndian.Uint32(b[8:])
+	}
+	if len(b) >= 8+4+8 {
+		p.generation = binary.BigEndian.Uint64(b[8+4:])
 	}
 	return p, nil
 }

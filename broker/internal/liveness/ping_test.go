@@ -13,10 +13,10 @@ func TestPingRoundTrip(t *testing.T) {
 	p := ping{seq: 7, boot: [16]byte{1, 2, 3}, condition: condition{stalled: true, short: true, starved: true}, sights: []peerObservation{
 		{broker: 2, silent: 35 * time.Millisecond, age: time.Hour, heard: true, boot: 9},
 		{broker: 3, silent: 400 * time.Millisecond, dead: true},
-	}, wall: 1_800_000_000_000, overload: 0x011032}
+	}, wall: 1_800_000_000_000, overload: 0x011032, generation: 77}
 	b := p.append(nil)
 	first := pingHeader + 2*sightSize // what the first release sends
-	require.Len(t, b, first+8+4)
+	require.Len(t, b, first+8+4+8)
 	got, err := parsePing(append(b, "later versions"...))
 	require.NoError(t, err)
 	require.Equal(t, p, got)
@@ -26,7 +26,7 @@ func TestPingRoundTrip(t *testing.T) {
 	}
 	got, err = parsePing(b[:first])
 	require.NoError(t, err)
-	p.wall, p.overload = 0, 0
+	p.wall, p.overload, p.generation = 0, 0, 0
 	require.Equal(t, p, got)
 	p.sights[1].broker = 2
 	_, err = parsePing(p.append(nil))

@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/internal/failpoint"
+	timing "github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -120,12 +121,9 @@ func New(cfg Config) *Mover {
 
 // Run looks for work until ctx ends, and returns when the jobs have ended.
 func (m *Mover) Run(ctx context.Context) {
-	tick := time.Tick(m.cfg.Every)
 	for {
 		m.startJobs(ctx)
-		select {
-		case <-tick:
-		case <-ctx.Done():
+		if !timing.For(ctx, timing.Aligned(m.cfg.Every)) {
 			m.wg.Wait()
 			return
 		}
@@ -144,7 +142,7 @@ func (m *Mover) startJobs(ctx context.Context) {
 			m.begin(ctx, mv.Shard, func(ctx context.Context) error { return m.move(ctx, mv, self) })
 		}
 	}
-	if _, ok := m.cfg.Shards.Leads(raftnode.MetaShard); ok && !moving[raftnode.MetaShard] {
+	if _, ok := m.cfg.Shards.Leads(raftnode.MetaShard); ok && !moving[raftnode.MetaShard] && m.settled.Load() != im {
 		m.begin(ctx, raftnode.MetaShard, func(ctx context.Context) error { return m.learners(ctx, im) })
 	}
 	m.rounds.keep(func(shard uint64) bool { return moving[shard] })

@@ -41,6 +41,7 @@ func tailLimit(maxKeyBytes uint64) uint64 {
 func (p *Partition) SetCompaction(keys keyindex.Config, lagMs uint64) {
 	p.SetRetention(lagMs, tailLimit(keys.MaxBytes))
 	p.keys.Store(&keys)
+	p.endRest()
 	p.wakeSweeper()
 }
 

@@ -38,8 +38,10 @@ type maintenance struct {
 	maxAgeMs atomic.Uint64 // retention, 0: no limit
 	maxBytes atomic.Uint64
 
-	timer *time.Timer                     // guarded by Partition.mu
-	last  atomic.Pointer[maintenancePass] // the turn that ended last
+	timer   *time.Timer                     // guarded by Partition.mu
+	resting bool                            // the timer is set for a distant turn; guarded by Partition.mu
+	changed bool                            // something that the next turn must see has happened since this one began; guarded by Partition.mu
+	last    atomic.Pointer[maintenancePass] // the turn that ended last
 
 	// Owned by the turn.
 	base     uint64          // what had been applied at the last compaction
@@ -86,6 +88,7 @@ func (p *Partition) maintain() {
 		return
 	}
 	p.wg.Add(1)
+	p.maintenance.resting, p.maintenance.changed = false, false
 	p.mu.Unlock()
 	defer p.wg.Done()
 
@@ -105,16 +108,69 @@ func (p *Partition) maintain() {
 	p.compact(limit)
 	p.passDamage()
 
-	p.mu.Lock()
-	if !p.closed {
-		p.maintenance.timer.Reset(p.maintenance.interval(p))
-	}
-	p.mu.Unlock()
+	resting := p.schedule(p.restTime(begun))
 	close(p.maintenance.last.Swap(&maintenancePass{begun, make(chan struct{})}).superseded)
 	next := begun + max(1, limit/turnsPerLog)
-	p.fsm.NotifyGrowth(next, p.maintainNow)
-	if p.fsm.AppliedBytes() >= next {
-		p.maintainNow()
+	if !resting {
+		p.onGrowth(next, p.maintainNow)
+		return
+	}
+	p.onGrowth(begun+1, func() {
+		p.onGrowth(next, p.maintainNow)
+		if p.endRest(); p.fsm.HasQueues() {
+			p.maintainNow()
+		}
+	})
+}
+
+// onGrowth is fsm.Machine.NotifyGrowth, but also calls notify if the machine has grown that far already.
+func (p *Partition) onGrowth(appliedBytes uint64, notify func()) {
+	p.fsm.NotifyGrowth(appliedBytes, notify)
+	if p.fsm.AppliedBytes() >= appliedBytes {
+		notify()
+	}
+}
+
+// restTime returns how long no turn is needed unless something is applied, given AppliedBytes at the beginning of this turn. It is 0
+// unless the partition has been idle since the turn before. Queues also depend on the metadata, so they never rest.
+func (p *Partition) restTime(begun uint64) time.Duration {
+	u := &p.maintenance
+	if begun != u.last.Load().appliedBytes || !u.dates.open || p.fsm.Damages() != u.damages ||
+		p.queueRetention.on.Load() || p.fsm.HasQueues() || p.fsm.HasRemovedRanges() {
+		return 0
+	}
+	if index := p.fsm.Applied(); index != u.base {
+		if entries, bytes := p.cfg.Node.LogSize(p.cfg.Shard, index); bytes >= min(minAged, p.logLimit()) || entries >= p.cfg.CompactEntries {
+			return 0 // a compaction is to come
+		}
+	}
+	return min(u.retained+p.retentionEvery(), u.due) - p.age()
+}
+
+// schedule sets the timer for the next turn, and reports whether that is only after a rest.
+func (p *Partition) schedule(rest time.Duration) (resting bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	u := &p.maintenance
+	if p.closed {
+		return false
+	}
+	if u.resting = rest > p.cfg.MaintenanceEvery && !u.changed; u.resting {
+		now, moment := time.Now(), p.cfg.MaintenanceEvery/maintenanceMoments
+		u.timer.Reset(now.Add(rest + moment).Truncate(moment).Sub(now))
+	} else {
+		u.timer.Reset(u.interval(p))
+	}
+	return u.resting
+}
+
+// endRest makes sure that a turn sees new entries or settings within the usual interval.
+func (p *Partition) endRest() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	u := &p.maintenance
+	if u.changed = true; u.resting && u.timer.Stop() {
+		u.timer.Reset(u.interval(p))
 	}
 }
 

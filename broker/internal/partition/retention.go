@@ -67,6 +67,7 @@ func (p *Partition) SetRetention(maxAgeMs, maxBytes uint64) {
 	p.maintenance.maxAgeMs.Store(maxAgeMs)
 	p.maintenance.maxBytes.Store(maxBytes)
 	p.queueRetention.on.Store(false)
+	p.endRest()
 }
 
 // retentionEvery returns how often the age of the segments is checked.

@@ -66,7 +66,9 @@ func New(cfg Config) *Planner {
 
 // Run plans until ctx ends.
 func (p *Planner) Run(ctx context.Context) {
-	wait.Every(ctx, p.cfg.Every, func() { p.planOnce(ctx, time.Now()) })
+	for wait.For(ctx, wait.Aligned(p.cfg.Every)) {
+		p.planOnce(ctx, time.Now())
+	}
 }
 
 // planOnce asks for one plan. A plan is made of one image, and what it asks for names what it expects there: of two leaders that plan at the

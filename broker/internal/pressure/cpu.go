@@ -33,6 +33,9 @@ const (
 	// They are in demand for demandMemory after demandSleeps in which it overslept as much, or used demandUse of them.
 	demandSleeps, demandUse = 5, 0.3
 	demandMemory            = 500 * time.Millisecond
+	// A process that uses less than idleUse of one processor, and does not wait for it, takes one long sleep instead of
+	// demandSleeps short ones. The short ones would be most of what it does.
+	idleUse = 0.02
 )
 
 // CPU detects that the process does not run when it could. A leader that gets a tenth of a processor still answers
@@ -40,6 +43,7 @@ const (
 type CPU struct {
 	starved, busy, saturated atomic.Bool
 	demanded                 atomic.Pointer[time.Time] // when the processors were last found in demand
+	idle                     bool                      // belongs to Run
 }
 
 // InDemand reports whether the process has just used much of its processors, or has waited for them. It reacts ten times
@@ -93,16 +97,23 @@ func (c *CPU) measureOversleep(ctx context.Context) float64 {
 	began, requested := time.Now(), time.Duration(0)
 	for time.Since(began) < sampleWindow {
 		from, used := time.Now(), processorTime()
-		for range demandSleeps {
-			if !wait.For(ctx, sampleSleep) {
+		sleeps, each := time.Duration(demandSleeps), sampleSleep
+		if c.idle {
+			sleeps, each = 1, wait.Aligned(demandSleeps*sampleSleep)
+		}
+		for range sleeps {
+			if !wait.For(ctx, each) {
 				return 0
 			}
 		}
-		requested += demandSleeps * sampleSleep
-		took := float64(time.Since(from))
-		if 1-float64(demandSleeps*sampleSleep)/took > saturatedAbove || float64(processorTime()-used)/took > demandUse*available() {
+		requested += sleeps * each
+		took := time.Since(from)
+		span := float64(max(took, demandSleeps*sampleSleep)) // an aligned sleep can be too short to judge by itself
+		overslept, processors := float64(took-sleeps*each)/span, float64(processorTime()-used)/span
+		if overslept > saturatedAbove || processors > demandUse*available() {
 			c.demanded.Store(new(time.Now()))
 		}
+		c.idle = processors < idleUse && !c.InDemand()
 	}
 	return 1 - float64(requested)/float64(time.Since(began))
 }

@@ -239,7 +239,7 @@ func (l *link) write(ctx context.Context, conn net.Conn, ended <-chan struct{}) 
 	if l.lane == laneLiveness {
 		every = echoLiveness
 	}
-	echo := time.NewTicker(every)
+	echo := time.NewTimer(wait.Aligned(every))
 	defer echo.Stop()
 	var frames [][]byte
 	sent := l.p.n.met.sent.WithLabelValues(label(l.p.id), l.lane.String())
@@ -250,6 +250,7 @@ func (l *link) write(ctx context.Context, conn net.Conn, ended <-chan struct{}) 
 		case <-ended:
 			return nil
 		case <-echo.C:
+			echo.Reset(wait.Aligned(every))
 			if err := l.writeEcho(w); err != nil {
 				return err
 			}

@@ -99,12 +99,14 @@ type barrierLogDB struct {
 
 // SaveRaftState implements raftio.ILogDB. After a failed save the messages stay held.
 func (db barrierLogDB) SaveRaftState(updates []pb.Update, worker uint64) error {
+	db.node.ready.pad() // every round of the step worker comes here
 	if err := db.ILogDB.SaveRaftState(updates, worker); err != nil {
 		return err
 	}
 	for i := range updates {
 		if s, ok := db.node.shard(updates[i].ShardID); ok && s.self == updates[i].ReplicaID {
 			s.barrier.saved(&updates[i])
+			db.node.noteSaved(s, &updates[i])
 		}
 	}
 	return nil

@@ -150,6 +150,7 @@ func (n *Node) Compact(ctx context.Context, id, keepFrom uint64) error {
 		return ErrStopped
 	}
 	defer n.gate.leave()
+	defer n.beginRequest(id)()
 	n.restoreSnapshotDir(id)
 	keepFrom = max(keepFrom, 2)
 	// CompactionIndex is the last entry dropped; 0 would mean all of them.

@@ -87,6 +87,11 @@
 // agrees that there is no leader. PreVote asks all other replicas that question (preVotes). A starting replica asks who
 // leads, and the leader answers with an early heartbeat (Node.DiscoverLeader).
 //
+// # Quiescence
+//
+// The node ticks the replicas itself, and only the active ones. Those of an idle partition agree to quiesce, and rely on
+// Config.Trusted instead of heartbeats until something wakes them. quiesce.go has the protocol and its invariants.
+//
 // Invariants:
 //
 //	Inv1  Nothing calls the NodeHost once its Close has begun: every call passes a gate, and Close waits for the gate.
@@ -100,7 +105,7 @@
 //	      a commit index that its sender has not saved (commitBarrier).
 //	Inv9  A replica whose log is unreadable is stopped, and sends and applies nothing after the failed read (failShard).
 //
-// Bounds: the node has two goroutines of its own, and a third while it stops a removed replica. It keeps a small struct
+// Bounds: the node has three goroutines of its own, and a fourth while it stops a removed replica. It keeps a small struct
 // per shard and per replica that has contacted the shard, and Dragonboat takes about 90 KB per idle replica
 // (queue_sizes.go). At most MaxStreams snapshots, and one membership change per shard, are in progress. Callers must
 // limit their proposals; Dragonboat refuses more than 64 per shard and step with ErrBusy.

@@ -21,7 +21,7 @@ type eventQueue struct {
 	news    []uint64                     // shards whose newest was not taken yet, each once; guarded by mu
 	isNews  map[uint64]bool              // the same as a set; guarded by mu
 	removed []raftio.NodeInfo            // replicas that Raft removed from their shard, each once; guarded by mu
-	changed bool                         // the members of some shard are others; guarded by mu
+	changed map[uint64]bool              // shards whose members have changed; guarded by mu
 }
 
 func newEventQueue() *eventQueue {
@@ -67,7 +67,14 @@ func (b *eventQueue) NodeDeleted(r raftio.NodeInfo) {
 }
 
 // MembershipChanged implements raftio.ISystemEventListener.
-func (b *eventQueue) MembershipChanged(raftio.NodeInfo) { b.put(func() { b.changed = true }) }
+func (b *eventQueue) MembershipChanged(r raftio.NodeInfo) {
+	b.put(func() {
+		if b.changed == nil {
+			b.changed = map[uint64]bool{}
+		}
+		b.changed[r.ShardID] = true
+	})
+}
 
 func (b *eventQueue) put(store func()) {
 	b.mu.Lock()
@@ -90,12 +97,12 @@ func (b *eventQueue) take() []raftio.LeaderInfo {
 	return out
 }
 
-// takeMembers returns which replicas were removed, and whether members changed, since it was last called.
-func (b *eventQueue) takeMembers() (removed []raftio.NodeInfo, changed bool) {
+// takeMembers returns which replicas were removed, and whose members changed, since it was last called.
+func (b *eventQueue) takeMembers() (removed []raftio.NodeInfo, changed map[uint64]bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	removed, changed = b.removed, b.changed
-	b.removed, b.changed = nil, false
+	b.removed, b.changed = nil, nil
 	return removed, changed
 }
 
@@ -155,7 +162,10 @@ func (n *Node) dispatch() {
 		for _, e := range n.inbox.take() {
 			n.metrics.leadership(e.LeaderID != raftio.NoLeader)
 			s, ok := n.shard(e.ShardID)
-			if !ok || s.onLeader == nil {
+			if !ok {
+				continue
+			}
+			if n.noteLeadership(s, e.Term, e.LeaderID); s.onLeader == nil {
 				continue
 			}
 			l := Leadership{Shard: e.ShardID, Term: e.Term, Last: s.peers.broker(n.inbox.lastLeader(e.ShardID))}
@@ -177,7 +187,12 @@ func (n *Node) members() {
 			s.onRemoved()
 		}
 	}
-	if !changed || n.learners.Load() == 0 || !n.gate.enter() {
+	for id := range changed {
+		if s, ok := n.shard(id); ok {
+			n.noteMembers(s)
+		}
+	}
+	if len(changed) == 0 || n.learners.Load() == 0 || !n.gate.enter() {
 		return
 	}
 	defer n.gate.leave()
@@ -187,6 +202,18 @@ func (n *Node) members() {
 			n.learners.Add(-1)
 		}
 	}
+}
+
+// retire stops a replica that has applied its own removal, which ends its open proposals. It may wait for the disk, behind a replica that starts.
+func (n *Node) retire(r raftio.NodeInfo) {
+	if !n.gate.enter() {
+		return
+	}
+	defer n.gate.leave()
+	if s, ok := n.shard(r.ShardID); ok && s.self == r.ReplicaID {
+		n.noteStopped(s)
+	}
+	_ = n.nh.StopReplica(r.ShardID, r.ReplicaID) // its owner may have been faster
 }
 
 // shardInfo returns what the local replicas know of their shards, among it their voters. Dragonboat has it only for all of

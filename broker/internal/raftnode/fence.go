@@ -52,7 +52,8 @@ func (f Fence) releases(m *pb.Message) bool {
 // Fences are the fences of a node's replicas. The zero value has none. It is safe for concurrent use, and without a fence it costs one
 // atomic load for each batch of messages.
 type Fences struct {
-	any atomic.Bool
+	any     atomic.Bool
+	version atomic.Uint64 // counts the changes
 
 	mu  sync.RWMutex
 	all bool             // shards without an entry are isolated; guarded by mu
@@ -75,6 +76,7 @@ func (f *Fences) change(do func()) {
 		f.of = map[uint64]Fence{}
 	}
 	do()
+	f.version.Add(1)
 	f.any.Store(f.all || len(f.of) > 0)
 }
 
@@ -201,6 +203,7 @@ func (n *Node) Barrier(ctx context.Context, id uint64) error {
 	if !n.gate.enter() {
 		return ErrStopped
 	}
+	defer n.beginRequest(id)()
 	rs, err := n.nh.ReadIndex(id, n.cfg.ProposalTimeout)
 	n.gate.leave()
 	if err != nil {

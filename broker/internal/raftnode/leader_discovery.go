@@ -1,9 +1,6 @@
 package raftnode
 
 import (
-	"maps"
-	"slices"
-
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -32,10 +29,7 @@ func (n *Node) DiscoverLeader(id uint64) {
 // onBrokerReachable asks a broker for the leaders that are not known here. It is called when the broker can be reached: one that has just started may be
 // refused for a moment, and what was asked then is lost.
 func (n *Node) onBrokerReachable(b protocol.BrokerID) {
-	n.mu.RLock()
-	shards := slices.Collect(maps.Values(n.shards))
-	n.mu.RUnlock()
-	for _, s := range shards {
+	for _, s := range n.allShards() {
 		n.askForLeader(s, func(on protocol.BrokerID) bool { return on == b })
 	}
 }
@@ -49,13 +43,14 @@ func (n *Node) askForLeader(s *shard, whom func(protocol.BrokerID) bool) {
 	for replica, on := range s.peers.all() {
 		if replica != s.self && whom(on) {
 			m := pb.Message{Type: pb.RequestPreVote, ShardID: s.id, From: s.self, To: replica, Term: l.Term + 1}
-			_ = n.send(n.gate.ctx, m, on) // as good as lost
+			_ = n.send(n.gate.ctx, on, m) // as good as lost
 		}
 	}
 }
 
 // answerLeaderQuery sends a heartbeat of the shards led here to whoever asks in a batch who leads. It must not be called inside the gate.
 func (n *Node) answerLeaderQuery(batch *pb.MessageBatch) {
+	out := outbox{}
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
 		if m.Type != pb.RequestPreVote {
@@ -66,11 +61,9 @@ func (n *Node) answerLeaderQuery(batch *pb.MessageBatch) {
 			continue
 		}
 		if l, _ := n.Leader(s.id); l.Self {
-			beat := pb.Message{Type: pb.Heartbeat, ShardID: s.id, From: s.self, To: m.From, Term: l.Term}
-			if on := s.peers.broker(m.From); on != 0 {
-				n.metrics.greeted.Inc()
-				_ = n.send(n.gate.ctx, beat, on) // as good as lost
-			}
+			n.metrics.greeted.Inc()
+			out.add(s, pb.Message{Type: pb.Heartbeat, To: m.From, Term: l.Term})
 		}
 	}
+	n.flush(out)
 }

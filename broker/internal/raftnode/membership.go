@@ -41,6 +41,7 @@ func (n *Node) Membership(ctx context.Context, id uint64) (Membership, error) {
 	defer n.gate.leave()
 	ctx, done := n.changeContext(ctx)
 	defer done()
+	defer n.beginRequest(id)()
 	m, err := n.nh.SyncGetShardMembership(ctx, id)
 	if err != nil {
 		return Membership{}, fmt.Errorf("raftnode: membership of shard %d: %w", id, changeError(ctx, err))
@@ -118,6 +119,7 @@ func (n *Node) change(ctx context.Context, id uint64, what string,
 	defer n.gate.leave()
 	ctx, done := n.changeContext(ctx)
 	defer done()
+	defer n.beginRequest(id)()
 	deadline, _ := ctx.Deadline()
 	rs, err := request(max(time.Until(deadline), 2*n.cfg.Tick)) // it counts in ticks
 	if err == nil {

@@ -16,8 +16,9 @@ import (
 // tap sees the messages that arrive for the NodeHost, and holds the transport to send one. While nothing is watched it
 // costs one atomic load per batch of messages.
 type tap struct {
-	transport raftio.ITransport // set before NewNodeHost returns
-	active    atomic.Int32      // len(watches)
+	transport raftio.ITransport     // set before NewNodeHost returns
+	handler   raftio.MessageHandler // Dragonboat's own; set before NewNodeHost returns
+	active    atomic.Int32          // len(watches)
 
 	mu      sync.Mutex
 	watches map[watched]*watch // guarded by mu
@@ -47,7 +48,9 @@ func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 			return
 		}
 		f.node.dropConflicts(&batch)
-		f.node.hear(&batch)
+		if f.node.hear(&batch); len(batch.Requests) == 0 {
+			return
+		}
 		f.node.voteTracker.received(&batch)
 		if f.node.tap.active.Load() > 0 {
 			f.node.tap.see(batch)
@@ -64,6 +67,7 @@ func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 			}
 		}
 	}
+	f.node.tap.handler = h
 	guarded := breakerTransport{f.TransportFactory.Create(cfg, handler, f.node.fenceChunks(f.node.guardChunks(c))), &f.node.breakers}
 	f.node.tap.transport = tappedTransport{barrierTransport{guarded, f.node}, f.node}
 	return f.node.tap.transport

@@ -45,6 +45,8 @@ func newMetrics() *metrics {
 func (m *metrics) watch(n *Node) {
 	m.GaugeFunc("log_stalled_seconds", "How long the oldest unfinished write to the Raft log has been waiting for the disk.",
 		func() float64 { return n.StalledFor().Seconds() })
+	m.GaugeFunc("active_replicas", "Replicas on this broker that are not quiescent, including that of the metadata.",
+		func() float64 { return float64(len(n.Active())) })
 	m.Register(n.cfg.Registerer)
 }
 

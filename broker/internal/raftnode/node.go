@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -73,11 +75,13 @@ type Config struct {
 	Net       Network
 
 	// Tick is Raft's clock, at least a millisecond. An election times out after ElectionTicks to twice as many; a leader
-	// sends heartbeats every HeartbeatTicks. Defaults: 500 ms, 5, 2. They are only the backstop of package liveness, and every
-	// tick and heartbeat of every shard costs CPU, idle or not.
+	// sends heartbeats every HeartbeatTicks. Defaults: 500 ms, 5, 2. They are only the backstop of package liveness.
 	Tick           time.Duration
 	ElectionTicks  int
 	HeartbeatTicks int
+	// Trusted returns a new map of the brokers, this one included, about whose health and connections to this one there is no doubt,
+	// each with its latest [Node.Generation]. It is called at each tick and must not block. Without it no replica quiesces.
+	Trusted func() map[protocol.BrokerID]uint64
 	// ProposalTimeout ends proposals as Unknown. At least two ticks. Default 5 s.
 	ProposalTimeout time.Duration
 	// CompactWorkers bounds concurrent Compact calls at work. Default 2.
@@ -149,12 +153,14 @@ type Node struct {
 	metrics *metrics
 
 	inbox       *eventQueue
+	ticker      *ticker
 	campaigns   *campaigns
 	tap         *tap
 	voteTracker *voteTracker
 	preVotes    *preVotes
 	parts       *catchUp
 	breakers    breakers
+	ready       readySet
 	compact     chan struct{} // one token per running Compact
 
 	mu     sync.RWMutex
@@ -164,7 +170,7 @@ type Node struct {
 	muted    failedShards
 
 	stop    chan struct{}
-	wg      sync.WaitGroup // dispatch, campaign and retire goroutines
+	wg      sync.WaitGroup // dispatch, campaign, ticker and retire goroutines
 	closing sync.Once
 }
 
@@ -180,6 +186,10 @@ type shard struct {
 
 	log    atomic.Pointer[dragonboat.ReadonlyLogReader] // nil while the replica starts
 	agreed matchPoint
+
+	internals atomic.Pointer[replicaInternals] // nil while the replica starts
+	ticks     uint64                           // belongs to the ticker
+	activity  activity
 
 	barrier   commitBarrier
 	offered   matchPoint // how far this replica has sent its log as the leader of a term
@@ -226,6 +236,7 @@ func openNode(cfg Config, storage *Storage) (*Node, error) {
 		saves:   newSaveTimes(execShards),
 		metrics: newMetrics(),
 		inbox:   newEventQueue(),
+		ticker:  newTicker(),
 		tap:     &tap{watches: map[watched]*watch{}},
 		compact: make(chan struct{}, cfg.CompactWorkers),
 		shards:  map[uint64]*shard{},
@@ -248,13 +259,14 @@ func openNode(cfg Config, storage *Storage) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(n.breakers.watch(nh), disableMonitor(nh)); err != nil {
+	if err := errors.Join(n.breakers.watch(nh), stopHostWorkers(nh), n.ready.find(nh)); err != nil {
 		nh.Close()
 		return nil, err
 	}
 	n.nh = nh
 	n.metrics.watch(n)
-	n.wg.Add(2)
+	n.wg.Add(3)
+	go n.runTicker()
 	go n.dispatch()
 	go n.campaign()
 	return n, nil
@@ -330,6 +342,12 @@ func (n *Node) shard(id uint64) (*shard, bool) {
 	defer n.mu.RUnlock()
 	s, ok := n.shards[id]
 	return s, ok
+}
+
+func (n *Node) allShards() []*shard {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	return slices.Collect(maps.Values(n.shards))
 }
 
 // isLearner reports whether the replica of a shard here is a learner.

@@ -52,6 +52,8 @@ func (n *Node) noteLog(s *shard) {
 	if term, err := reader.Term(end); err == nil { // else a leader has replaced it this moment, or Raft stops at the damage
 		s.agreed.note(term, end)
 	}
+	state, _ := reader.NodeState()
+	n.noteSaved(s, &pb.Update{State: state})
 	s.log.Store(&reader)
 }
 

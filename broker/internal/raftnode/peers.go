@@ -142,11 +142,14 @@ func (p *peers) progress(replica, term uint64) (match uint64, at time.Time, ok b
 	return peer.match, peer.at, true
 }
 
-// hear notes what a batch of incoming messages says of its senders.
+// hear notes what a batch of incoming messages says of its senders, wakes their recipients, and takes the Quiesce messages out of
+// it. It must not be called inside the gate.
 func (n *Node) hear(batch *pb.MessageBatch) {
 	var now time.Time
+	out, quiesce := outbox{}, false
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
+		quiesce = quiesce || m.Type == pb.Quiesce
 		s, ok := n.shard(m.ShardID)
 		if !ok || m.From == 0 {
 			continue
@@ -157,16 +160,25 @@ func (n *Node) hear(batch *pb.MessageBatch) {
 		if s.peers.hear(m, batch.SourceAddress, now) {
 			n.inbox.renew(m.ShardID, m.From)
 		}
+		if term, asked := n.noteMessage(s, m); asked { // as in answerLeaderQuery
+			out.add(s, pb.Message{Type: pb.Heartbeat, To: m.From, Term: term})
+		}
+	}
+	if quiesce {
+		keepMessages(batch, func(m *pb.Message) bool { return m.Type != pb.Quiesce })
+		n.flush(out)
 	}
 }
 
 // Progress returns the index up to which a replica, voter or learner, said in this term that it has the log of a shard led
 // here, and when it last said anything. ok is false if it has not said, or if this replica does not lead. A replica that is
-// alive answers a heartbeat within a few of Raft's ticks.
+// alive answers a heartbeat within a few of Raft's ticks, and counts as answering while the leader is quiescent.
 func (n *Node) Progress(id, replica uint64) (match uint64, at time.Time, ok bool) {
 	s, running := n.shard(id)
 	if l, _ := n.Leader(id); running && l.Self {
-		return s.peers.progress(replica, l.Term)
+		if match, at, ok = s.peers.progress(replica, l.Term); ok {
+			return match, s.activity.lastAnswer(at), true
+		}
 	}
 	return 0, time.Time{}, false
 }

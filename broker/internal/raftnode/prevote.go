@@ -142,7 +142,7 @@ func (n *Node) onPreVote(s *shard, g grantedPreVote, of []uint64, need int) {
 			m.Hint = s.self
 		}
 		if b := s.peers.broker(r); b != 0 {
-			_ = n.send(n.gate.ctx, m, b) // as good as lost
+			_ = n.send(n.gate.ctx, b, m) // as good as lost
 		}
 	}
 }

@@ -92,6 +92,7 @@ func (n *Node) Propose(id uint64, cmd []byte) (*Proposal, error) {
 		return nil, ErrStopped
 	}
 	defer n.gate.leave()
+	n.wakeForProposal(s)
 	rs, err := n.nh.Propose(s.session, cmd, n.cfg.ProposalTimeout)
 	if err != nil {
 		return nil, refusal(err)
@@ -124,6 +125,7 @@ func (n *Node) Read(ctx context.Context, id uint64, query any) (any, error) {
 	defer done()
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.ProposalTimeout) // SyncRead insists on a deadline
 	defer cancel()
+	defer n.beginRequest(id)()
 	v, err := n.nh.SyncRead(ctx, id, query)
 	if err != nil {
 		return nil, fmt.Errorf("raftnode: read shard %d: %w", id, refusal(err))

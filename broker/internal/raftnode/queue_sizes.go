@@ -29,10 +29,8 @@ import (
 // of its own, which is free after the call. So a backlog of 512 commands, applied once, would be kept for minutes by each worker, with
 // the logs in memory that its tasks are parts of, since the few commands of normal load overwrite only the beginning.
 //
-// nodeReloadInterval is no queue: every 200 ms each step and apply worker goes through all of its replicas,
-// asked or not, more often than Raft's clock has them do it. Whatever is to be done is signalled as well, with one hole: a
-// worker that hears that a replica is ready before it hears that there is one drops the signal. So the backstop stays, and
-// reloadInterval bounds how late such a replica starts.
+// nodeReloadInterval is no queue: every 200 ms each step and apply worker goes through all of its replicas, asked or not. Whatever is
+// to be done is signalled as well, and Node.tick repeats the few signals that a worker can miss.
 //
 // Dragonboat's periodic sync of state machines is switched off, and package partition has its own. It means to spread them, but an
 // unsigned difference makes each due at the first tick: all replicas of a broker would sync at the same moment, in the apply workers.
@@ -77,7 +75,7 @@ var nodeReloadInterval time.Duration
 var syncTaskInterval uint64
 
 // reloadInterval is how often workers look at all of their replicas without being asked.
-const reloadInterval = time.Second
+const reloadInterval = time.Minute
 
 func init() {
 	// The packages that own the variables have set them by now, for this one imports them.

@@ -145,6 +145,7 @@ func (n *Node) launch(cfg config.Config, r Start, run runFunc) (err error) {
 	n.muted.shards.Delete(s.id)
 	if err = run(s, members, join, cfg); err == nil {
 		n.noteLog(s)
+		err = n.startTicking(s)
 	}
 	if errors.Is(err, dragonboat.ErrReplicaRemoved) {
 		err = ErrRemoved
@@ -153,6 +154,18 @@ func (n *Node) launch(cfg config.Config, r Start, run runFunc) (err error) {
 		}
 	}
 	return err
+}
+
+// startTicking lets the ticker reach a replica that Dragonboat has just started. It is called inside the gate.
+func (n *Node) startTicking(s *shard) error {
+	r, err := findReplica(n.nh, s.id)
+	switch {
+	case err == nil:
+		s.internals.Store(r)
+	case errors.Is(err, errInternals):
+		return errors.Join(err, n.nh.StopShard(s.id))
+	}
+	return nil // after any other error, the replica has been removed already
 }
 
 // origin returns with what members, if any, the local replica is made, whether it joined or joins, and whether it was started
@@ -193,6 +206,7 @@ func (n *Node) register(s *shard) bool {
 		return false
 	}
 	n.shards[s.id] = s
+	n.ticker.set(s, true)
 	return true
 }
 
@@ -202,8 +216,11 @@ func (n *Node) unregister(id uint64) *shard {
 	s := n.shards[id]
 	delete(n.shards, id)
 	n.mu.Unlock()
-	if s != nil && s.learner.CompareAndSwap(true, false) {
-		n.learners.Add(-1)
+	if s != nil {
+		n.noteStopped(s)
+		if s.learner.CompareAndSwap(true, false) {
+			n.learners.Add(-1)
+		}
 	}
 	n.inbox.forget(id)
 	n.campaigns.end(id)

@@ -91,6 +91,7 @@ func (n *Node) Transfer(ctx context.Context, id uint64, to protocol.BrokerID, h 
 	if h.Barrier == nil {
 		h = n.unsilenced(id)
 	}
+	defer n.beginRequest(id)()
 	waiting, done := n.gate.bound(ctx)
 	defer done()
 	way, err := n.follow(waiting, watched{id, replica}, h)
@@ -179,7 +180,7 @@ func (n *Node) resend(ctx context.Context, m pb.Message, to protocol.BrokerID, w
 	look := time.Tick(transferLook)
 	for i := 0; ; i++ {
 		if i%int(transferEvery/transferLook) == 0 {
-			if err := n.send(ctx, m, to); err != nil {
+			if err := n.send(ctx, to, m); err != nil {
 				return err
 			}
 		}
@@ -194,8 +195,8 @@ func (n *Node) resend(ctx context.Context, m pb.Message, to protocol.BrokerID, w
 	}
 }
 
-// send gives one message to the transport, which does not block.
-func (n *Node) send(ctx context.Context, m pb.Message, to protocol.BrokerID) error {
+// send gives messages to the transport, which does not block.
+func (n *Node) send(ctx context.Context, to protocol.BrokerID, msgs ...pb.Message) error {
 	if !n.gate.enter() {
 		return ErrStopped
 	}
@@ -206,7 +207,7 @@ func (n *Node) send(ctx context.Context, m pb.Message, to protocol.BrokerID) err
 	}
 	defer conn.Close()
 	return conn.SendMessageBatch(pb.MessageBatch{
-		Requests: []pb.Message{m}, DeploymentId: n.cfg.ClusterID, SourceAddress: raftnet.Target(n.cfg.Self),
+		Requests: msgs, DeploymentId: n.cfg.ClusterID, SourceAddress: raftnet.Target(n.cfg.Self),
 		BinVer: raftio.TransportBinVersion,
 	})
 }
