@@ -99,7 +99,7 @@ type Cluster struct {
 	meters       map[protocol.BrokerID]meter
 	relays       bool          // brokers relay: one was met that does
 	standbyUsers int           // callers of KeepStandby: producers, and sessions that run or wait
-	lostAt       time.Time     // when a connection last ended
+	disruptedAt  time.Time     // when a connection last ended, or stuck partitions last postponed the standby connection
 	liveChanged  chan struct{} // closed and replaced when a connection comes, goes, or falls silent
 	limits       Limits
 	clock        conn.Clock

@@ -8,7 +8,7 @@
 //     the source and order of updates do not matter. Liveness is each broker's own view, and applies at any version.
 //  2. A wait for a connection also watches for leader changes, so a dead broker blocks nothing that has moved away.
 //  3. A lost connection is redialled with jittered backoff, slowly unless it is needed, until its broker leaves the
-//     metadata or the Cluster is closed.
+//     metadata or the Cluster is closed. A standby connection is delayed while the cluster is crowded or recovering.
 //  4. The first connection is to a seed. While nothing is connected or no broker is known, brokers that the client has
 //     only heard of are tried too.
 //  5. Sessions leave a stopping or silent broker only if there is another route. There may be no other broker, and

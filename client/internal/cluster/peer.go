@@ -336,7 +336,7 @@ func (c *Cluster) setConn(p *peer, cn *conn.Conn, why error) {
 		cn.Subscribe(c.subscribed)
 		c.spare(p)
 	} else {
-		c.lostAt = time.Now()
+		c.disruptedAt = time.Now()
 	}
 	p.conn, p.leaving, p.silent, p.calming, p.lastErr = cn, false, false, false, why
 	c.wakePeer(p)

@@ -97,7 +97,7 @@ func (c *Cluster) standbyTimer(attempts int) (due <-chan time.Time, changed <-ch
 	switch {
 	case !c.standbyCanWait():
 		least = warmStandbyDelay
-	case attempts > 0 || time.Since(c.lostAt) < replaceStandbyDelay:
+	case attempts > 0 || time.Since(c.disruptedAt) < replaceStandbyDelay:
 		least = replaceStandbyDelay
 	}
 	most := max(least, standbyFactor*time.Duration(c.took.Load()))
@@ -114,6 +114,9 @@ func (c *Cluster) standbyCanWait() bool { return c.relays && c.cfg.Warm == 0 }
 func (c *Cluster) standbyDue(waited time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	recovering := c.standbyCanWait() && c.stuck.Load() > 0 && waited < maxStandbyDelay
-	return !c.enough() && !recovering
+	if c.standbyCanWait() && c.stuck.Load() > 0 && waited < maxStandbyDelay {
+		c.disruptedAt = time.Now()
+		return false
+	}
+	return !c.enough()
 }
