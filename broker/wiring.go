@@ -241,7 +241,7 @@ func (b *Broker) openController(context.Context) error {
 		},
 		FetchFrom: b.net.Fetch, ScrubEvery: b.cfg.Topics.ScrubEvery, ScrubRate: int(b.cfg.Topics.ScrubRate), MoveRate: int(b.cfg.Moves.Rate),
 		Broadcast: b.detector.Broadcast, Settled: b.detector.Settled, Alive: b.detector.Alive, CanLead: b.canLead, CanServe: b.canServe, Steady: steady, Aside: b.steppingDown,
-		ScrubFirst: scrubFirst, Diverged: b.comparer.Diverged, Compare: b.comparer.confirm, OnLeader: b.comparer.Trigger,
+		ScrubFirst: scrubFirst, Diverged: b.comparer.Diverged, Compare: b.comparer.confirm, OnLeader: b.comparer.TriggerLater,
 		OnFatal: b.fail, OnFault: b.recovery.Wake, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
@@ -269,7 +269,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 	l := b.cfg.Limits
 	parts := backend.Cluster{
 		Self: b.cfg.Broker, Meta: backend.FromMeta(b.meta), Leaders: backend.FromLeaders(b.meta.Leaders()),
-		Partitions: backend.FromReplicas(b.controller.Get),
+		Partitions: backend.FromReplicas(b.controller.Get), Expedite: b.expedite,
 	}
 	var verifier access.Verifier
 	if b.provider != nil {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,6 +22,8 @@ const (
 	// to the other, because replicas may still be starting or may differ only after their next command.
 	roundEvery = 15 * time.Second
 	roundGap   = time.Second
+	// electionDelay is how long after a change of leader a round begins.
+	electionDelay = time.Second
 	// requestTimeout bounds one request to a peer.
 	requestTimeout = 5 * time.Second
 	// retryEvery is the first pause before a comparison that somebody waits for is repeated. It doubles up to roundGap.
@@ -48,6 +51,7 @@ type Config struct {
 
 // Checker compares the replicas of one broker with those of its peers. Its methods may be called from any goroutine.
 type Checker struct {
+	delayed     atomic.Bool // TriggerLater has set a timer
 	cfg         Config
 	ledger      *divergenceStore
 	triggered   chan struct{}
@@ -112,6 +116,16 @@ func (c *Checker) persist(ctx context.Context) {
 
 // Trigger asks for a round soon. It never blocks.
 func (c *Checker) Trigger() { wait.Signal(c.triggered) }
+
+// TriggerLater is Trigger after electionDelay. A round during a failover would compete with the elections.
+func (c *Checker) TriggerLater() {
+	if !c.delayed.Swap(true) {
+		time.AfterFunc(electionDelay, func() {
+			c.delayed.Store(false)
+			c.Trigger()
+		})
+	}
+}
 
 // PeerUp has all replicas compared with a peer that has connected: it may have other data or another release now.
 func (c *Checker) PeerUp(peer protocol.BrokerID) {

@@ -22,7 +22,7 @@ const (
 	perClaim = 2 * time.Millisecond
 	// perLook for each claim is the least time between two steps: each looks at all claims, of which there are thousands when a broker
 	// with as many replicas starts, each due at another time.
-	perLook = 20 * time.Microsecond
+	perLook = 5 * time.Microsecond
 	// askAgain is when a campaign is asked again if the term did not move: it was skipped, most likely because the
 	// replica had not applied all it knew to be committed. After quickAsks it is asked less often.
 	askAgain  = 25 * time.Millisecond
@@ -76,6 +76,8 @@ type claim struct {
 	rank  int      // of this broker among the candidates
 	begun time.Time
 	next  time.Time // when to act
+	paced bool      // it is one of many, and no client waits for it
+	first time.Time // when this broker first asked for an election
 	term  uint64    // the highest seen
 	asked int       // since the term moved
 	stood int       // elections that this broker asked for and has not won
@@ -105,7 +107,9 @@ type campaigner struct {
 	claims   map[uint64]*claim // at most one per local shard
 	trouble  map[protocol.BrokerID]*scan
 	newScan  time.Time
+	looked   time.Time                  // when act last looked at all claims
 	lost     map[uint64]time.Time       // since when shards that are not new have been found without a leader
+	wanted   map[uint64]time.Time       // since when a client is known to wait, by shard; kept for wantedFor
 	backoffs map[uint64]takeoverBackoff // what came of takeovers, by shard
 	outcomes []outcome                  // since the last step
 	begun    []*claim                   // since the last step
@@ -123,6 +127,7 @@ func newCampaigner(self protocol.BrokerID, j detectorView, s Shards) *campaigner
 		jitter:   func(max time.Duration) time.Duration { return rand.N(max) },
 		claims:   make(map[uint64]*claim),
 		trouble:  make(map[protocol.BrokerID]*scan),
+		wanted:   make(map[uint64]time.Time),
 		backoffs: make(map[uint64]takeoverBackoff),
 	}
 }
@@ -143,10 +148,12 @@ func (p *campaigner) step(now time.Time, deaths []death) time.Time {
 		p.newScan = now
 		p.scanLeaderless(now)
 		p.pruneBackoffs(now)
+		maps.DeleteFunc(p.wanted, func(_ uint64, at time.Time) bool { return now.Sub(at) > wantedFor })
 	}
 	for _, c := range p.begun {
 		c.next = c.next.Add(time.Duration(c.rank*(len(p.claims)-1)) * perClaim)
 	}
+	p.pace()
 	next := p.act(now)
 	if soonest := now.Add(time.Duration(len(p.claims)) * perLook); !next.IsZero() && next.Before(soonest) {
 		return soonest
@@ -195,7 +202,7 @@ func (p *campaigner) scanTroubled(now time.Time) {
 			sc = &scan{since: now}
 			p.trouble[id] = sc
 		}
-		if now.Sub(sc.since) > scanFast && now.Sub(sc.last) < scanOld {
+		if age := now.Sub(sc.last); now.Sub(sc.since) > scanFast && age < scanOld || len(p.claims) > pacedAbove && age < pacedScan {
 			continue
 		}
 		sc.last = now
@@ -263,20 +270,36 @@ func (p *campaigner) way(c *claim) (most time.Duration) {
 	return min(most, maxWay)
 }
 
-// act goes through the claims in the order of shards.
+// act goes through the claims in the order of their urgency. It looks at a paced claim only if that is due or under way, and otherwise
+// every pacedScan.
 func (p *campaigner) act(now time.Time) (next time.Time) {
-	for _, id := range slices.Sorted(maps.Keys(p.claims)) {
-		c := p.claims[id]
-		leader, term, ok := p.shards.Leader(id)
-		if done, by := p.settled(c, leader, term, ok); done {
-			delete(p.claims, id)
-			p.outcomes = append(p.outcomes, outcome{c, by})
-			p.learn(now, c, by)
-			continue
+	thorough, open := now.Sub(p.looked) >= pacedScan, 0
+	if thorough {
+		p.looked = now
+	}
+	for _, c := range slices.SortedFunc(maps.Values(p.claims), byUrgency) {
+		queued := c.queued(now, open)
+		if !c.paced || thorough || c.underWay(now) || !queued && !now.Before(c.next) {
+			leader, term, ok := p.shards.Leader(c.shard.ID)
+			if done, by := p.settled(c, leader, term, ok); done {
+				delete(p.claims, c.shard.ID)
+				p.outcomes = append(p.outcomes, outcome{c, by})
+				p.learn(now, c, by)
+				continue
+			}
+			if !queued || term > c.term {
+				p.claimOne(now, c, leader, term)
+			}
 		}
-		p.claimOne(now, c, leader, term)
-		if next.IsZero() || c.next.Before(next) {
-			next = c.next
+		if c.underWay(now) {
+			open++
+		}
+		due := c.next
+		if queued && due.Before(now) {
+			due = now.Add(pacedPoll)
+		}
+		if next.IsZero() || due.Before(next) {
+			next = due
 		}
 	}
 	return next
@@ -343,7 +366,9 @@ func (p *campaigner) claimOne(now time.Time, c *claim, leader protocol.BrokerID,
 		c.next = now.Add(askSlowly)
 		return
 	}
-	c.asked++
+	if c.asked++; c.first.IsZero() {
+		c.first = now
+	}
 	if c.cause == causeLost || c.cause == causeStarved && leader != 0 || c.stood > boldElections {
 		p.shards.PreVote(c.shard.ID, c.shard.Replicas, leader)
 		c.next = now.Add(askSlowly)
