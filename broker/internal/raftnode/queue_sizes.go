@@ -19,8 +19,8 @@ import (
 //	reads                       2 x 4096  2 x 64   only starts, moves and health read through Raft
 //	tables of open proposals    16        1        one goroutine proposes; each has a random source of 5 KB
 //	tasks and entries applied   2 x 512   2 x 1    only where an apply worker's slices begin: see below
-//	entries kept in memory      512       64       allocated anew with nearly every step of a quiet shard
-//	free ones before it grows   96        16
+//	entries kept in memory      512       8        allocated anew with nearly every step of a quiet shard
+//	free ones before it grows   96        2
 //	snapshots being sent        64        4        MaxStreams: fewer than the workers that could send them
 //	bytes for a follower        64 MiB    2 MiB    partBytes: read by a step worker, see catchUp
 //	send queues per peer        4 x 2048  1 x 8192 one step's messages to a peer leave in one frame, and raftnet never blocks
@@ -85,7 +85,7 @@ func init() {
 		to   uint64
 	}{
 		{&receiveQueueLen, 64}, {&incomingProposalsMaxLen, 64}, {&incomingReadIndexMaxLen, 64},
-		{&pendingProposalShards, 1}, {&taskBatchSize, 1}, {&entrySliceSize, 64}, {&minEntrySliceSize, 16},
+		{&pendingProposalShards, 1}, {&taskBatchSize, 1}, {&entrySliceSize, 8}, {&minEntrySliceSize, 2},
 		{&maxEntrySize, partBytes}, {&maxConnectionCount, MaxStreams}, {&streamConnections, 1}, {&sendQueueLen, 8192},
 	} {
 		if *set.what < set.to {
