@@ -21,7 +21,7 @@ import (
 // that run goroutines. If a step fails, the broker runs with the kernel's default.
 const (
 	// sysmonSlack delays the moment at which sysmon takes the processor from a thread that is blocked in a system call. The
-	// runtime itself allows 10 ms for that, and an fsync releases its processor beforehand (package storefs).
+	// runtime itself allows 10 ms for that, and a slow fsync releases its processor beforehand (package storefs).
 	sysmonSlack = 2 * time.Millisecond
 	// slackVariable passes the original slack, in nanoseconds, to the second execution.
 	slackVariable = "TRUNKLINED_TIMER_SLACK"

@@ -36,6 +36,7 @@ type wal struct {
 	scratch []byte               // of the last round that did not fit into the arena
 	filling map[nodeID]*bulkFile // to which each replica's next large commands go
 	bulks   uint32               // bulk files of this epoch
+	pace    syncPace
 
 	next  chan *file         // the file after the current one, when it is ready
 	want  chan chan struct{} // asks for it; who closes what was sent waits for it
@@ -73,6 +74,7 @@ func (w *wal) commit() error {
 		}
 	}
 	if b.sync {
+		w.pace.observe(b)
 		if err := w.sync(); err != nil {
 			return err
 		}
@@ -201,7 +203,7 @@ func (w *wal) sync() error {
 		return nil
 	}
 	done := w.j.metrics.syncing()
-	err := w.current().f.Datasync()
+	err := w.pace.datasync(w.current().f)
 	done()
 	if err != nil {
 		return w.j.fail("sync", err)

@@ -65,6 +65,15 @@ func (f osFile) Reserve(size int64) error { return reserve(f.File, size) }
 func (f osFile) StartWriteback(off, n int64) error { return startWriteback(f.File, off, n) }
 func (f osFile) DropCache(off, n int64) error      { return dropCache(f.File, off, n) }
 
+// BriefDatasync is f.Datasync for a caller that expects a short wait, and no other work meanwhile. The goroutine keeps its
+// processor, which saves waking another thread. If the wait is long after all, the runtime takes the processor away.
+func BriefDatasync(f File) error {
+	if plain, ok := f.(osFile); ok {
+		return briefDatasync(plain.File)
+	}
+	return f.Datasync()
+}
+
 // lengthen makes f at least size bytes long.
 func lengthen(f *os.File, size int64) error {
 	st, err := f.Stat()

@@ -42,6 +42,16 @@ func datasync(f *os.File) error {
 	}
 }
 
+// briefDatasync is datasync as an ordinary system call.
+func briefDatasync(f *os.File) error {
+	defer runtime.KeepAlive(f)
+	for {
+		if err := unix.Fdatasync(int(f.Fd())); !errors.Is(err, unix.EINTR) {
+			return os.NewSyscallError("fdatasync", err)
+		}
+	}
+}
+
 // reserve is fallocate. File systems without it only get the length.
 func reserve(f *os.File, size int64) error {
 	for size > 0 {

@@ -20,3 +20,5 @@ func datasync(f *os.File) error { return f.Sync() }
 func reserve(f *os.File, size int64) error { return lengthen(f, size) }
 
 var damageErrors = []error{syscall.EIO}
+
+func briefDatasync(f *os.File) error { return datasync(f) }
