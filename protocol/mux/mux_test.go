@@ -231,6 +231,9 @@ func TestAPreferredStreamPassesBulkData(t *testing.T) {
 		_, err := pinged.Read(make([]byte, 1))
 		require.NoError(p, err)
 		require.Less(p, time.Since(began), 300*time.Millisecond)
+		began = time.Now()
+		p.stream()
+		require.Less(p, time.Since(began), 500*time.Millisecond, "so does the first write of a stream")
 		for i := range got {
 			require.Positive(p, got[i].Load(), "stream %d has had a turn", i)
 		}

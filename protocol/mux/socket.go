@@ -62,7 +62,7 @@ func NewSocket(c net.Conn) *Socket {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		s.raw, _ = tcp.SyscallConn() // fails only for a nil connection
 	}
-	s.setQuantum(4 * minQuantum)
+	s.setQuantum(minQuantum)
 	return s
 }
 

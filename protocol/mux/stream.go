@@ -31,6 +31,7 @@ type Stream struct {
 	readBy, writeBy   time.Time
 	finReceived       bool
 	stopped           *ResetError // to be sent after Close
+	wrote             bool
 	preferred         bool
 	unacked           bool // counted in Session.unacked
 	released          bool
@@ -109,9 +110,9 @@ func (st *Stream) TryWrite(b []byte) bool {
 	}
 	defer st.writing.Unlock()
 	s.mu.Lock()
-	ok := st.writeErr == nil && int64(len(b)) <= min(st.window, s.socket.quantum.Load()) && st.hasRoom(false)
+	ok := st.writeErr == nil && int64(len(b)) <= min(st.window, s.socket.quantum.Load()) && st.hasRoom(len(b), false)
 	if ok {
-		st.window -= int64(len(b))
+		st.window, st.wrote = st.window-int64(len(b)), true
 		s.queued.Add(int64(len(b)))
 	}
 	s.mu.Unlock()
@@ -140,12 +141,12 @@ func (st *Stream) reserve(size int) (int, error) {
 			err = context.Cause(s.ctx)
 		case expired(deadline):
 			err = os.ErrDeadlineExceeded
-		case window > 0 && st.hasRoom(myTurn):
+		case window > 0 && st.hasRoom(size, myTurn):
 			n := min(int64(size), window, s.socket.quantum.Load())
 			if n > maxFrame && n < int64(size) {
 				n -= n % (maxFrame - headerSize) // avoids a tiny last frame
 			}
-			st.window -= n
+			st.window, st.wrote = st.window-n, true
 			s.queued.Add(n)
 			s.mu.Unlock()
 			return int(n), nil
@@ -165,11 +166,14 @@ func (st *Stream) reserve(size int) (int, error) {
 }
 
 // hasRoom reports whether the socket can take more data of this stream. It is called with Session.mu held.
-func (st *Stream) hasRoom(myTurn bool) bool {
+func (st *Stream) hasRoom(size int, myTurn bool) bool {
 	s := st.s
 	waiting := s.queued.Load() + s.socket.unsent.Load()
 	if st.preferred {
 		return waiting < maxUnsent/2
+	}
+	if !st.wrote && size <= minQuantum && waiting < s.socket.quantum.Load()+2*minQuantum { // a request or its answer skips the queue
+		return true
 	}
 	return waiting < s.socket.quantum.Load() && (myTurn || len(s.turn) == 0)
 }
