@@ -1,6 +1,8 @@
 package trunkline
 
 import (
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,4 +34,28 @@ func TestApplicationPublishes(t *testing.T) {
 	require.NoError(t, app.Close(ctx))
 	require.Positive(t, wires.Made.Load())
 	require.Zero(t, wires.Ended.Load(), "it closed them itself")
+}
+
+// TestProfileChoosesTheTransport covers the driver's own clients, and those that have only the context file.
+func TestProfileChoosesTheTransport(t *testing.T) {
+	ctx := drivertest.Within(t, time.Minute)
+	sys, err := Driver{}.Open(ctx, driver.Options{Profile: overTCP, Nodes: 1, Dir: filepath.Join(t.TempDir(), "nodes"), Binary: daemon})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, sys.Close(ctx)) }()
+	require.False(t, sys.About().Compressed)
+	s := sys.(*system)
+	app, err := Driver{}.Application(ctx, s.Access(), new(driver.Wires))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, app.Close(ctx)) }()
+
+	brokers, err := s.admin.Admin().ConnectedClients(ctx)
+	require.NoError(t, err)
+	require.NoError(t, brokers[0].Err)
+	var transports []string
+	for _, c := range brokers[0].Clients {
+		if !strings.HasPrefix(c.Name, "trunkline-") { // the broker's own clients
+			transports = append(transports, c.Transport)
+		}
+	}
+	require.Equal(t, []string{"tcp", "tcp"}, transports)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // errNoAnswer is what is said of a seed that is being dialled when Open has to give up.
-var errNoAnswer = errors.New("no answer yet over UDP")
+var errNoAnswer = errors.New("no answer yet")
 
 // runBootstrap sees to it that the client is connected to a broker that knows the cluster. One is enough, whichever it is: at the beginning one of
 // the seeds, and when no connection is left any broker that the client has heard of.
