@@ -20,7 +20,7 @@ import (
 //	tables of open proposals    16        1        one goroutine proposes; each has a random source of 5 KB
 //	tasks and entries applied   2 x 512   2 x 1    only where an apply worker's slices begin: see below
 //	entries kept in memory      512       8        allocated anew with nearly every step of a quiet shard
-//	free ones before it grows   96        2
+//	free ones before it grows   96        2        applied entries, of up to 1 MiB each, stay reachable until it grows
 //	snapshots being sent        64        4        MaxStreams: fewer than the workers that could send them
 //	bytes for a follower        64 MiB    2 MiB    partBytes: read by a step worker, see catchUp
 //	send queues per peer        4 x 2048  1 x 8192 one step's messages to a peer leave in one frame, and raftnet never blocks
