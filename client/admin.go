@@ -62,13 +62,13 @@ func (a *Admin) requestEach(ctx context.Context, requests map[protocol.BrokerID]
 
 // requestEachWithin is like requestEach but uses limit instead of brokerTimeout.
 func (a *Admin) requestEachWithin(ctx context.Context, limit time.Duration, requests map[protocol.BrokerID]*wire.Request) map[protocol.BrokerID]brokerResponse {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
 	answers := make(map[protocol.BrokerID]brokerResponse, len(requests))
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for b, req := range requests {
 		wg.Go(func() {
+			ctx, stop := a.c.cluster.WithAnswerTimeout(ctx, b, limit)
+			defer stop()
 			ctx, cancel := a.cancelIfDead(ctx, b)
 			defer cancel()
 			resp, err := a.c.cluster.DoOn(ctx, b, req)

@@ -2,15 +2,19 @@ package client_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/internal/conn"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
 )
 
@@ -48,4 +52,50 @@ func TestUDPIsBlockedWhilePublishing(t *testing.T) {
 			require.Equal(t, 1, strings.Count(log.String(), "falling back to TCP"))
 		})
 	}
+}
+
+// narrowConn receives 64 KiB a second while slow is set, so that the buffer of the simulated network holds four seconds.
+type narrowConn struct {
+	net.Conn
+	slow *atomic.Bool
+}
+
+func (c narrowConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b[:min(len(b), 4<<10)])
+	if c.slow.Load() {
+		time.Sleep(time.Duration(n) * time.Second / (64 << 10))
+	}
+	return n, err
+}
+
+func TestAnAnswerBehindRecordsOverTCPIsNoSilence(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, _ := startWithBacklog(t, 0)
+		var slow atomic.Bool
+		dial := conn.DialSocket
+		conn.DialSocket = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := dial(ctx, network, addr)
+			return narrowConn{c, &slow}, err
+		}
+		c := connect(t, fc, client.WithTransport(client.TransportTCP))
+		slow.Store(true)
+		_, err := c.Reader(within(t), "t", client.WithCredit(2<<20))
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		began := time.Now()
+		d, err := c.Admin().DescribeTopic(within(t), "t")
+		require.NoError(t, err)
+		require.NoError(t, d.Partitions[0].States[0].Err)
+		require.Greater(t, time.Since(began), 3*time.Second, "the answer has waited")
+
+		slow.Store(false)
+		time.Sleep(time.Second)
+		fc.Stop(1)
+		defer fc.Continue(1)
+		began = time.Now()
+		d, err = c.Admin().DescribeTopic(within(t), "t")
+		require.NoError(t, err)
+		require.Error(t, d.Partitions[0].States[0].Err)
+		require.LessOrEqual(t, time.Since(began), 2*time.Second, "a hung broker gets no more time")
+	})
 }

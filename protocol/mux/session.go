@@ -278,6 +278,27 @@ func (s *Session) Unanswered() time.Duration {
 	return time.Since(s.socket.sentAt)
 }
 
+// Sync waits until the peer has received what was written so far, and what it had written by then has arrived here. It
+// gives up when ctx or the session ends, or when [Session.Unanswered] reaches silence.
+func (s *Session) Sync(ctx context.Context, silence time.Duration) {
+	synced := make(chan struct{})
+	go func() { // ends with the session at the latest
+		defer close(synced)
+		if _, err := s.mux.Ping(); err == nil { // this call may have joined a ping that was sent earlier
+			_, _ = s.mux.Ping()
+		}
+	}()
+	for left := silence - s.Unanswered(); left > 0; left = silence - s.Unanswered() {
+		select {
+		case <-synced:
+			return
+		case <-ctx.Done():
+			return
+		case <-time.After(left):
+		}
+	}
+}
+
 // RTT holds round-trip times.
 type RTT struct{ Min, Smoothed, Deviation time.Duration }
 

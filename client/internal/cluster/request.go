@@ -229,6 +229,28 @@ func (c *Cluster) DoOn(
 	}
 }
 
+// WithAnswerTimeout is like [context.WithTimeout] for a request to one broker, but does not blame the broker for an answer
+// that waits behind other data of its connection. The context's cause is then [context.DeadlineExceeded].
+func (c *Cluster) WithAnswerTimeout(ctx context.Context, id protocol.BrokerID, limit time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(limit, func() {
+		c.mu.Lock()
+		cn := c.relay(true)
+		if p := c.peers[id]; p != nil && p.conn != nil {
+			cn = p.conn
+		}
+		c.mu.Unlock()
+		if cn != nil {
+			cn.AwaitInTransit(ctx, limit)
+		}
+		cancel(context.DeadlineExceeded)
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
+}
+
 // reachSoon is how long a request waits for a connection to its broker before another one is asked to forward it.
 const reachSoon = 250 * time.Millisecond
 

@@ -208,7 +208,8 @@ func (c *Conn) OpenStream(ctx context.Context) (*Stream, error) {
 	defer cancel()
 	qs, err := c.link.open(ctx)
 	if err != nil {
-		if c.link.Context().Err() == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		expired := errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(context.Cause(ctx), context.DeadlineExceeded)
+		if c.link.Context().Err() == nil && expired {
 			return nil, protocol.Errorf(protocol.CodeOverloaded, "no stream granted by broker %d within %v: limits.max_streams are open on this connection",
 				c.Broker(), time.Since(began).Round(time.Millisecond))
 		}
