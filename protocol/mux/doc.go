@@ -1,7 +1,7 @@
 // Package mux carries streams over one TCP connection. Clients use it instead of QUIC, and brokers use it to relay
 // streams to each other.
 //
-// The wire format is yamux, with two additions on stream 0 that other implementations ignore (protocol/SPEC.md): a
+// The wire format is yamux, with two additions on stream 2 that other implementations ignore (protocol/SPEC.md): a
 // window update grants streams, and a data frame gives the code and reason of a close.
 //
 // go-yamux frames and buffers the data. It has no priorities, no write that never waits, no memory limit for a

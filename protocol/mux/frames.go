@@ -25,6 +25,11 @@ const (
 	flagRST = 8
 )
 
+// sessionStream carries the grants and the reason of a close. Only a server could open it, and none does, so other
+// implementations discard its frames. Stream 0 would not do: js-libp2p ends the session over anything there but pings
+// and go-aways.
+const sessionStream = 2
+
 const (
 	// recordSize is the most that one TLS record holds. Smaller frames are joined before they are encrypted.
 	recordSize = 16 << 10
@@ -180,7 +185,7 @@ func (c *framedConn) next() error {
 			return errProtocol
 		case h.typ == typeGoAway:
 			return io.EOF
-		case h.typ == typeData && h.id == 0:
+		case h.typ == typeData && h.id == sessionStream:
 			return c.readClose(h.length)
 		case stream && h.flags&flagSYN != 0:
 			admitted, err := c.s.admit(h.id)
@@ -252,7 +257,7 @@ func (s *Session) received(h header) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if h.id == 0 && !s.server && s.cfg.MaxStreams > 0 && h.length > 0 {
+	if h.id == sessionStream && !s.server && s.cfg.MaxStreams > 0 && h.length > 0 {
 		s.credit = int(min(int64(s.credit)+int64(h.length), math.MaxInt32))
 		signal(s.changed)
 	}

@@ -304,6 +304,30 @@ func TestPlainYamuxClient(t *testing.T) {
 	})
 }
 
+// js-libp2p ends a session over any other frame on stream 0.
+func TestStreamZeroCarriesOnlyPingsAndGoAways(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		server := closeAtEnd(t, Server(far, Config{MaxStreams: 1}))
+		go func() {
+			_, _ = near.Write(appendHeader(nil, typeWindowUpdate, flagSYN, 1, 0))
+			time.Sleep(2 * AckDelay)
+			if s, err := server.Accept(t.Context()); assert.NoError(t, err) {
+				s.Release()
+			}
+			server.Close(protocol.CodeClosing, "the reason")
+		}()
+		sent, err := io.ReadAll(near)
+		require.NoError(t, err)
+		require.Contains(t, string(sent), "the reason")
+		for len(sent) > 0 {
+			h := parseHeader(sent)
+			require.Equal(t, h.typ != typeData && h.typ != typeWindowUpdate, h.id == 0, "%+v", h)
+			sent = sent[headerSize+h.dataSize():]
+		}
+	})
+}
+
 func TestPlainYamuxServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
@@ -330,7 +354,7 @@ func TestBadFramesEndTheSession(t *testing.T) {
 		"duplicate stream": bytes.Repeat(syn, 2),
 		"beyond window":    appendHeader(bytes.Clone(syn), typeData, 0, 1, InitialWindow+1),
 		"window overflow":  appendHeader(bytes.Clone(syn), typeWindowUpdate, 0, 1, 1<<32-1),
-		"long reason":      appendHeader(nil, typeData, 0, 0, 1<<30),
+		"long reason":      appendHeader(nil, typeData, 0, sessionStream, 1<<30),
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

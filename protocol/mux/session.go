@@ -117,7 +117,7 @@ func start(conn net.Conn, cfg Config, server bool) *Session {
 		if server {
 			s.credit = cfg.MaxStreams
 			s.ack = time.AfterFunc(cfg.Timeout, s.acknowledge)
-			s.conn.held = appendHeader(nil, typeWindowUpdate, 0, 0, uint32(cfg.MaxStreams-1))
+			s.conn.held = appendHeader(nil, typeWindowUpdate, 0, sessionStream, uint32(cfg.MaxStreams-1))
 		}
 	}
 	s.socket.mu.Lock()
@@ -162,7 +162,7 @@ func (s *Session) watchIdle(before uint64) {
 // acknowledge grants no streams, which shows only that this side is alive.
 func (s *Session) acknowledge() {
 	if s.server && s.cfg.MaxStreams > 0 {
-		s.conn.send(appendHeader(nil, typeWindowUpdate, 0, 0, 0))
+		s.conn.send(appendHeader(nil, typeWindowUpdate, 0, sessionStream, 0))
 	}
 }
 
@@ -247,7 +247,7 @@ func (s *Session) grant() []byte {
 	}
 	n := s.released
 	s.credit, s.released = s.credit+n, 0
-	return appendHeader(nil, typeWindowUpdate, 0, 0, uint32(n))
+	return appendHeader(nil, typeWindowUpdate, 0, sessionStream, uint32(n))
 }
 
 // SetLimit replaces Config.MaxUnread. Before that limit stops the session, grow is asked by how much to raise it. It may
@@ -321,7 +321,7 @@ func (s *Session) Close(code protocol.Code, reason string) {
 		return
 	}
 	text := reason[:min(len(reason), maxReason)]
-	b := appendHeader(nil, typeData, 0, 0, uint32(2+len(text)))
+	b := appendHeader(nil, typeData, 0, sessionStream, uint32(2+len(text)))
 	b = append(binary.BigEndian.AppendUint16(b, uint16(code)), text...)
 	s.conn.send(appendHeader(b, typeGoAway, 0, 0, 0))
 	s.cancel(&CloseError{Code: code, Reason: reason})
