@@ -50,9 +50,15 @@ func execWithSlack() {
 	if !ok || original <= 0 || original >= sysmonSlack {
 		return
 	}
+	// syscall.Exec takes back the runtime's increase of the limit on open files, even if it then fails.
+	var files syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
+		return
+	}
 	setTimerSlack(sysmonSlack)
 	_ = syscall.Exec(path, os.Args, append(os.Environ(), slackVariable+"="+strconv.Itoa(int(original)))) //nolint:gosec // the running program
 	setTimerSlack(original)
+	_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // the process had this limit a moment ago
 }
 
 // ownPath returns the path by which the program was started, so that the process keeps its name. It reports false if that path

@@ -2,6 +2,8 @@ package main
 
 import (
 	"os"
+	"os/exec"
+	"strings"
 	"sync"
 	"testing"
 
@@ -13,6 +15,23 @@ import (
 func TestSlackVariableIsNotPassedOn(t *testing.T) {
 	_, set := os.LookupEnv(slackVariable)
 	require.False(t, set, "a child process would not execute itself again")
+}
+
+// A security policy may forbid the exec. Here it fails over the size of a variable.
+func TestFailedExecKeepsTheLimitOnOpenFiles(t *testing.T) {
+	const child = "TEST_FAILED_EXEC"
+	if os.Getenv(child) == "" {
+		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", `ulimit -Sn 64 && exec "$@"`, "sh", os.Args[0], "-test.run=^"+t.Name()+"$")
+		cmd.Env = append(os.Environ(), child+"=1")
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return
+	}
+	t.Setenv(child, strings.Repeat("x", 4<<20))
+	execWithSlack()
+	var files unix.Rlimit
+	require.NoError(t, unix.Getrlimit(unix.RLIMIT_NOFILE, &files))
+	require.Greater(t, files.Cur, uint64(64))
 }
 
 func TestOnThreadsUsesDifferentThreads(t *testing.T) {
