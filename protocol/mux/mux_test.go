@@ -416,3 +416,19 @@ func checkEcho(t *testing.T, s io.ReadWriter, closeWrite func() error, size int)
 	assert.NoError(t, err)
 	assert.True(t, bytes.Equal(sent, got), "sent %d bytes, got %d", len(sent), len(got))
 }
+
+// A reader that is fast in relation to the round trip would make yamux grow its window, which loses credit.
+func TestAFastReaderNeverRunsOutOfWindow(t *testing.T) {
+	const window = 3 * InitialWindow
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		up := &wire{Conn: near}
+		up.perByte.Store(int64(time.Millisecond))
+		p := pair{T: t, client: closeAtEnd(t, Client(up, Config{Window: window})), server: closeAtEnd(t, Server(far, Config{}))}
+		opened, accepted := p.stream()
+		go func() { _, _ = accepted.Write(make([]byte, 32*window)) }()
+		require.NoError(t, opened.SetReadDeadline(time.Now().Add(10*time.Second)))
+		_, err := io.CopyN(io.Discard, opened, 32*window)
+		require.NoError(t, err)
+	})
+}

@@ -37,9 +37,9 @@ const (
 
 // Config configures a session. Zero fields take the default.
 type Config struct {
-	// Window is how many bytes may be unread on one stream; the default and minimum is InitialWindow. It grows up to
-	// MaxWindow if it limits the throughput.
-	Window, MaxWindow int
+	// Window is how many bytes may be unread on one stream; the default and minimum is InitialWindow. It never grows:
+	// each time go-yamux enlarges a window, it fails to announce a part of it, until the stream stalls for ever.
+	Window int
 	// MaxStreams makes a server grant so many streams at a time, and acknowledge data (see AckDelay). A client with any
 	// positive value waits for such grants. By default, streams are not limited.
 	MaxStreams int
@@ -138,7 +138,7 @@ func (s *Session) yamuxConfig() *yamux.Config {
 	return &yamux.Config{
 		AcceptBacklog: acceptBacklog + 1, MaxIncomingStreams: math.MaxUint32, PingBacklog: 8,
 		EnableKeepAlive: s.cfg.KeepAlive > 0, KeepAliveInterval: s.cfg.KeepAlive, ConnectionWriteTimeout: s.cfg.Timeout,
-		InitialStreamWindowSize: uint32(s.cfg.Window), MaxStreamWindowSize: uint32(max(s.cfg.Window, s.cfg.MaxWindow)),
+		InitialStreamWindowSize: uint32(s.cfg.Window), MaxStreamWindowSize: uint32(s.cfg.Window),
 		MeasureRTTInterval: time.Hour, MaxMessageSize: maxFrame, LogOutput: io.Discard,
 	}
 }

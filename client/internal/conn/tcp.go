@@ -15,9 +15,6 @@ import (
 )
 
 const (
-	// tcpStreamWindow is large from the start, because yamux grows a window only by the round-trip time of the network,
-	// which is not what limits a nearby broker.
-	tcpStreamWindow = 4 << 20
 	// alertBusy is TLS's internal_error, with which a broker refuses a handshake that it has no room for.
 	alertBusy tls.AlertError = 80
 	// wsaConnRefused is ECONNREFUSED on Windows.
@@ -61,7 +58,7 @@ func (d *dialer) dialTCP(a *attempt) (link, error) {
 		_ = raw.Close()
 		return nil, err
 	}
-	return tcpLink{mux.Client(c, mux.Config{Window: tcpStreamWindow, MaxWindow: maxStreamWindow, MaxStreams: 1, Timeout: idleTimeout})}, nil
+	return tcpLink{mux.Client(c, mux.Config{Window: maxStreamWindow, MaxStreams: 1, Timeout: idleTimeout})}, nil
 }
 
 // classifyHandshake makes a failure permanent only if the peer has named our protocol. Any other program may have the
