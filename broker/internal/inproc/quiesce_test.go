@@ -143,6 +143,15 @@ func TestQuiescentLeaderIsReplaced(t *testing.T) {
 	replaces("transfer", func(c *cluster, l *incarnation) {
 		require.NoError(c.t, l.p.Transfer(c.t.Context(), c.follower().id, 0))
 	})
+	replaces("its disk stalls", func(c *cluster, l *incarnation) {
+		l.held.close()
+		_, err := l.node.Propose(shard, nil)
+		require.NoError(c.t, err)
+	})
+	replaces("its disk stalls after it has woken", func(c *cluster, l *incarnation) {
+		c.burst()
+		l.held.close()
+	})
 	replaces("it steps down unheard", func(c *cluster, l *incarnation) {
 		c.blind.Store(true)
 		c.net.set(netConditions{cut: true}, c.net.outOf(l.id)...)

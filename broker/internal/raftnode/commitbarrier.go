@@ -103,6 +103,7 @@ func (db barrierLogDB) SaveRaftState(updates []pb.Update, worker uint64) error {
 	if err := db.ILogDB.SaveRaftState(updates, worker); err != nil {
 		return err
 	}
+	db.node.ticker.unstepped.Store(0)
 	for i := range updates {
 		if s, ok := db.node.shard(updates[i].ShardID); ok && s.self == updates[i].ReplicaID {
 			s.barrier.saved(&updates[i])

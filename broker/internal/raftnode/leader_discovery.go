@@ -60,7 +60,7 @@ func (n *Node) answerLeaderQuery(batch *pb.MessageBatch) {
 		if !ok {
 			continue
 		}
-		if l, _ := n.Leader(s.id); l.Self {
+		if l, _ := n.Leader(s.id); l.Self && !n.stalled() {
 			n.metrics.greeted.Inc()
 			out.add(s, pb.Message{Type: pb.Heartbeat, To: m.From, Term: l.Term})
 		}

@@ -33,6 +33,8 @@ import (
 //	Q5  A replica stays active while it knows no leader, has something to apply, or has a request that might have to time out.
 //	Q6  A follower that wakes alone asks its leader for a heartbeat before its election timeout, so waking moves no leader.
 //	Q7  The metadata shard never quiesces.
+//	Q8  A node whose step worker is stuck changes its generation, trusts nobody and sends no heartbeats on Raft's behalf. Its
+//	    followers therefore time out, as they would without quiescence.
 
 // The kinds of Quiesce messages are in their field LogTerm. Hint is the round, and HintHigh the sender's generation.
 const (
@@ -214,7 +216,7 @@ func (n *Node) noteMessage(s *shard, m *pb.Message) (term uint64, asked bool) {
 		}
 	default:
 		n.keepActive(s, n.cfg.ElectionTicks)
-		asked = m.Type == pb.Quiesce && m.LogTerm == quiesceWake && a.leader == s.self
+		asked = m.Type == pb.Quiesce && m.LogTerm == quiesceWake && a.leader == s.self && !n.stalled()
 	}
 	return a.term, asked
 }

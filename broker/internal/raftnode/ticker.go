@@ -16,12 +16,14 @@ import (
 // ticker is Raft's clock. It ticks only the replicas that are active; quiesce.go decides which those are.
 type ticker struct {
 	generation atomic.Uint64 // see Node.Generation
+	unstepped  atomic.Int64  // ticks given to the step worker since it last finished a round
 
 	mu     sync.Mutex
 	active map[*shard]struct{} // guarded by mu, which is taken after activity.mu
 
 	// The following belong to the goroutine that ticks.
 	trusted map[protocol.BrokerID]uint64 // the last result of Config.Trusted
+	stalled bool                         // Node.stalled at the last tick
 	fences  uint64                       // Fences.version at the last tick
 }
 
@@ -115,23 +117,29 @@ func (n *Node) tick() {
 		ticks = append(ticks, pb.Message{Type: pb.LocalTick, ShardID: s.id, From: s.self, To: s.self, Hint: s.ticks})
 	}
 	if len(ticks) > 0 {
+		n.ticker.unstepped.Add(1)
 		n.tap.handler(n.ownBatch(ticks))
 	}
 	n.flush(out)
 }
 
+// stalled reports whether the step worker has been stuck, usually on the disk, for longer than a heartbeat interval.
+func (n *Node) stalled() bool { return n.ticker.unstepped.Load() > int64(n.cfg.HeartbeatTicks) }
+
 // updateTrust wakes the replicas that share a shard with a broker whose generation is no longer the trusted one.
 func (n *Node) updateTrust() {
 	t := n.ticker
-	if version := n.cfg.Fences.version.Load(); version != t.fences {
-		t.fences = version
+	if version, stalled := n.cfg.Fences.version.Load(), n.stalled(); version != t.fences || stalled != t.stalled {
+		t.fences, t.stalled = version, stalled
 		t.generation.Add(1)
 	}
 	if n.cfg.Trusted == nil {
 		return
 	}
 	before := t.trusted
-	t.trusted = n.cfg.Trusted()
+	if t.trusted = nil; !t.stalled {
+		t.trusted = n.cfg.Trusted()
+	}
 	maps.DeleteFunc(before, func(b protocol.BrokerID, generation uint64) bool { return t.trusted[b] == generation })
 	if len(before) == 0 {
 		return
