@@ -180,6 +180,9 @@ func (d *dialer) connect(ctx context.Context) (*attempt, error) {
 	}
 	a := d.newAttempt(ctx, t)
 	d.run(a)
+	if t == TCP && errors.Is(a.err, ErrRefused) {
+		return a, fmt.Errorf("%w over TCP, so it is down or serves only QUIC", a.err)
+	}
 	return a, a.err
 }
 

@@ -158,6 +158,15 @@ func TestADeadBrokerIsFoundQuickly(t *testing.T) {
 	}
 }
 
+func TestForcedTCPNamesTheTransportThatWasRefused(t *testing.T) {
+	atSite(t, fakebroker.Config{}, func(s *site) {
+		s.cfg.Transport = conn.TCP
+		_, _, err := s.dial(1)
+		require.ErrorIs(s, err, conn.ErrRefused)
+		require.ErrorContains(s, err, "serves only QUIC")
+	})
+}
+
 func TestAForeignTCPServiceHidesNothing(t *testing.T) {
 	for name, serve := range map[string]func(*site, net.Conn){
 		"banner": func(_ *site, c net.Conn) { _, _ = io.WriteString(c, "SSH-2.0-x\r\n") },
