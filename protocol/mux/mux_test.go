@@ -231,12 +231,31 @@ func TestAPreferredStreamPassesBulkData(t *testing.T) {
 		_, err := pinged.Read(make([]byte, 1))
 		require.NoError(p, err)
 		require.Less(p, time.Since(began), 300*time.Millisecond)
-		began = time.Now()
-		p.stream()
-		require.Less(p, time.Since(began), 500*time.Millisecond, "so does the first write of a stream")
 		for i := range got {
 			require.Positive(p, got[i].Load(), "stream %d has had a turn", i)
 		}
+	})
+}
+
+// A broker gives up a stream on which nothing has moved for ten seconds.
+func TestEveryStreamMovesOnASlowLink(t *testing.T) {
+	simulate(t, Config{MaxStreams: 256}, func(p pair) {
+		var opened [128]*Stream
+		for i := range opened {
+			opened[i], _ = p.stream()
+		}
+		p.up.perByte.Store(int64(time.Second / (128 << 10)))
+		var wg sync.WaitGroup
+		for i, s := range opened {
+			wg.Go(func() {
+				for range 3 {
+					_ = s.SetWriteDeadline(time.Now().Add(3 * time.Second))
+					n, _ := s.Write(make([]byte, maxFrame))
+					assert.Positive(p, n, "stream %d", i)
+				}
+			})
+		}
+		wg.Wait()
 	})
 }
 

@@ -12,6 +12,13 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
+// A writer that has waited for the socket for longer than slowRound sends only shortTurn bytes. With a whole quantum for
+// each of many streams, a round on a slow link would outlast the timeouts of their readers and writers.
+const (
+	slowRound = 250 * time.Millisecond
+	shortTurn = 1 << 10
+)
+
 // Stream is a bidirectional stream. Unlike a QUIC stream, it is reset in both directions at once.
 type Stream struct {
 	s      *Session
@@ -31,7 +38,6 @@ type Stream struct {
 	readBy, writeBy   time.Time
 	finReceived       bool
 	stopped           *ResetError // to be sent after Close
-	wrote             bool
 	preferred         bool
 	unacked           bool // counted in Session.unacked
 	released          bool
@@ -110,9 +116,9 @@ func (st *Stream) TryWrite(b []byte) bool {
 	}
 	defer st.writing.Unlock()
 	s.mu.Lock()
-	ok := st.writeErr == nil && int64(len(b)) <= min(st.window, s.socket.quantum.Load()) && st.hasRoom(len(b), false)
+	ok := st.writeErr == nil && int64(len(b)) <= min(st.window, s.socket.quantum.Load()) && st.hasRoom(false)
 	if ok {
-		st.window, st.wrote = st.window-int64(len(b)), true
+		st.window -= int64(len(b))
 		s.queued.Add(int64(len(b)))
 	}
 	s.mu.Unlock()
@@ -127,6 +133,7 @@ func (st *Stream) TryWrite(b []byte) bool {
 func (st *Stream) reserve(size int) (int, error) {
 	s := st.s
 	var myTurn bool
+	var queuedAt time.Time
 	defer func() {
 		if myTurn {
 			<-s.turn
@@ -141,12 +148,15 @@ func (st *Stream) reserve(size int) (int, error) {
 			err = context.Cause(s.ctx)
 		case expired(deadline):
 			err = os.ErrDeadlineExceeded
-		case window > 0 && st.hasRoom(size, myTurn):
+		case window > 0 && st.hasRoom(myTurn):
 			n := min(int64(size), window, s.socket.quantum.Load())
+			if myTurn && time.Since(queuedAt) > slowRound {
+				n = min(n, shortTurn)
+			}
 			if n > maxFrame && n < int64(size) {
 				n -= n % (maxFrame - headerSize) // avoids a tiny last frame
 			}
-			st.window, st.wrote = st.window-n, true
+			st.window -= n
 			s.queued.Add(n)
 			s.mu.Unlock()
 			return int(n), nil
@@ -160,20 +170,18 @@ func (st *Stream) reserve(size int) (int, error) {
 		case myTurn:
 			st.wait(st.writable, s.room, deadline)
 		default:
+			queuedAt = time.Now()
 			myTurn = st.awaitTurn(deadline)
 		}
 	}
 }
 
 // hasRoom reports whether the socket can take more data of this stream. It is called with Session.mu held.
-func (st *Stream) hasRoom(size int, myTurn bool) bool {
+func (st *Stream) hasRoom(myTurn bool) bool {
 	s := st.s
 	waiting := s.queued.Load() + s.socket.unsent.Load()
 	if st.preferred {
 		return waiting < maxUnsent/2
-	}
-	if !st.wrote && size <= minQuantum && waiting < s.socket.quantum.Load()+2*minQuantum { // a request or its answer skips the queue
-		return true
 	}
 	return waiting < s.socket.quantum.Load() && (myTurn || len(s.turn) == 0)
 }
