@@ -43,6 +43,7 @@ type Controller struct {
 	metaMark  atomic.Uint64 // as replica.mark, of the metadata shard
 	patience  atomic.Int64  // of the next ShedLeaderships, nanoseconds; 0: the last one did not fail
 	misplaced atomic.Bool   // a replica here may lead although another is preferred
+	noQuorum  atomic.Bool   // a replica here may have been told that no majority is heard
 	fatal     sync.Once
 	pending   announcements
 
@@ -198,8 +199,13 @@ func (c *Controller) UpdateQuorum(hears func(replicas []protocol.BrokerID) bool)
 }
 
 // UpdateActiveQuorum is UpdateQuorum for the replicas that are not quiescent, which include those that have just started.
+// It covers all replicas while any lacks its quorum, because that one refuses the requests that would wake it.
 func (c *Controller) UpdateActiveQuorum(hears func(replicas []protocol.BrokerID) bool) {
-	c.updateQuorum(c.active(), hears)
+	replicas := c.active
+	if c.noQuorum.Swap(false) {
+		replicas = c.running
+	}
+	c.updateQuorum(replicas(), hears)
 }
 
 func (c *Controller) updateQuorum(replicas []*replica, hears func([]protocol.BrokerID) bool) {
@@ -219,6 +225,9 @@ func (c *Controller) updateQuorum(replicas []*replica, hears func([]protocol.Bro
 		}
 		if current || len(brokers) > 1 {
 			r.setQuorum(answer)
+		}
+		if !answer {
+			c.noQuorum.Store(true)
 		}
 	}
 }

@@ -147,6 +147,7 @@ type fakeHost struct {
 	hold     chan struct{}    // starts wait for it when not nil
 	working  int              // starts that wait
 	leaders  map[uint64]raftnode.Leadership
+	idle     bool                         // all replicas are quiescent
 	asked    []uint64                     // campaigns
 	matches  map[protocol.BrokerID]uint64 // of every shard
 	length   uint64                       // of every log
@@ -252,6 +253,9 @@ func (h *fakeHost) leader(shard uint64) (raftnode.Leadership, bool) {
 func (h *fakeHost) active() []uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.idle {
+		return nil
+	}
 	return slices.Collect(maps.Keys(h.logs))
 }
 
