@@ -170,6 +170,7 @@ func (p *Partition) endRest() {
 	defer p.mu.Unlock()
 	u := &p.maintenance
 	if u.changed = true; u.resting && u.timer.Stop() {
+		u.resting = false
 		u.timer.Reset(u.interval(p))
 	}
 }
@@ -179,6 +180,7 @@ func (p *Partition) maintainNow() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.maintenance.timer.Stop() {
+		p.maintenance.resting = false // or endRest would postpone the turn
 		p.maintenance.timer.Reset(0)
 	}
 }

@@ -391,3 +391,21 @@ func TestCheckpoints(t *testing.T) {
 	}
 	require.Greater(t, len(moments), 1)
 }
+
+// Only the first change ends a rest. If later ones set the timer again, they would put off a turn that is due.
+func TestChangesDoNotPostponeTheTurnAfterARest(t *testing.T) {
+	within(t, nil, func(c *Config) { c.MaintenanceEvery, c.RetentionEvery = time.Second, time.Hour }, func(t *testing.T, r *rig, _ *acks) {
+		for resting := false; !resting; {
+			time.Sleep(time.Second)
+			r.mu.Lock()
+			resting = r.maintenance.resting
+			r.mu.Unlock()
+		}
+		last := r.maintenance.last.Load()
+		for range 20 {
+			r.SetRetention(0, 0)
+			time.Sleep(100 * time.Millisecond)
+		}
+		require.NotSame(t, last, r.maintenance.last.Load())
+	})
+}
