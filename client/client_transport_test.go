@@ -54,6 +54,22 @@ func TestUDPIsBlockedWhilePublishing(t *testing.T) {
 	}
 }
 
+func TestConnectNamesTheTransportsThatFailed(t *testing.T) {
+	for transport, want := range map[client.Transport]string{
+		client.TransportAuto: "no answer yet over UDP; over TCP: nothing is listening",
+		client.TransportQUIC: "no answer yet over UDP",
+	} {
+		runSimulated(t, transport.String(), func(t *testing.T) {
+			fc := start(t, fakebroker.Config{})
+			fc.BlockUDP(true)
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			_, err := client.Connect(ctx, fc.Addrs(), client.WithTLSConfig(fc.TLS()), client.WithTransport(transport))
+			require.ErrorContains(t, err, want)
+		})
+	}
+}
+
 // narrowConn receives 64 KiB a second while slow is set, so that the buffer of the simulated network holds four seconds.
 type narrowConn struct {
 	net.Conn

@@ -80,24 +80,31 @@ func (c *Cluster) awaitCredentials(refused uint64, most time.Duration) {
 	}
 }
 
-// allSilent is how long a client may wait, at most, when all brokers that it was connected to are silent.
-const allSilent = 3 * time.Second
+const (
+	// allSilent is how long a client may wait, at most, when all brokers that it was connected to are silent.
+	allSilent = 3 * time.Second
+	// leastSilent is how long it waits at least.
+	leastSilent = 250 * time.Millisecond
+)
 
 // pauseIfAllSilent waits for a moment if more than one broker is silent: it is this client, or a machine or network that they share, that is slow, and thousands
 // of new connections would not make it quicker. It reports whether one speaks again.
+//
+// The fixed half of the pause counts from the first silence, because a standby connection is found silent only after
+// the traffic has moved to it. The random half, which spreads a fleet, is never shortened.
 func (c *Cluster) pauseIfAllSilent(changed <-chan struct{}) bool {
 	c.mu.Lock()
-	silent := 0
+	silent, longest := 0, time.Duration(0)
 	for _, p := range c.peers {
 		if p.conn != nil && p.silent {
-			silent++
+			silent, longest = silent+1, max(longest, time.Since(p.silentAt))
 		}
 	}
 	c.mu.Unlock()
 	if silent < 2 {
 		return false
 	}
-	_ = sleep(c.ctx, allSilent/2+rand.N(allSilent/2), changed)
+	_ = sleep(c.ctx, max(allSilent/2-longest, leastSilent)+rand.N(allSilent/2), changed)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.live() > 0
@@ -248,7 +255,17 @@ func (c *Cluster) seedTried(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.seedErrs[addr] == nil {
-		c.seedErrs[addr] = fmt.Errorf("dial %s: %w", addr, errNoAnswer)
+		c.seedErrs[addr] = fmt.Errorf("dial %s: %w over %s", addr, errNoAnswer, c.cfg.Conn.Transport.Protocols())
+	}
+}
+
+// seedLacksTCP adds to what seedTried has noted why TCP has failed. The caller of Open may give up before QUIC does.
+// Only the text is kept, because the TCP port may belong to another program.
+func (c *Cluster) seedLacksTCP(addr string, why error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if errors.Is(c.seedErrs[addr], errNoAnswer) {
+		c.seedErrs[addr] = fmt.Errorf("dial %s: %w over UDP; over TCP: %s", addr, errNoAnswer, why.Error())
 	}
 }
 

@@ -165,7 +165,8 @@ func (c *Cluster) dial(ctx context.Context, addr string, patience time.Duration,
 		c.mu.Lock()
 		topics := c.subscribed
 		c.mu.Unlock()
-		return conn.Dial(ctx, conn.Target{Addr: addr, At: at, Patience: patience, Topics: topics, Heard: heard}, &c.cfg.Conn)
+		tcpFailed := func(err error) { c.seedLacksTCP(addr, err) }
+		return conn.Dial(ctx, conn.Target{Addr: addr, At: at, Patience: patience, Topics: topics, Heard: heard, TCPFailed: tcpFailed}, &c.cfg.Conn)
 	})
 	if err == nil {
 		if err = c.checkConn(cn); err != nil {

@@ -34,6 +34,7 @@ type peer struct {
 	callOff func()          // ends the attempt that is under way
 	over    bool            // the loop has ended
 
+	silentAt time.Time // when the connection last fell silent
 	reseeds  int       // how often its seed was dialled for another broker
 	reseedAt time.Time // not again before
 }

@@ -265,7 +265,7 @@ func (c *Cluster) Silent(cn *conn.Conn, silent bool) {
 	}
 	news := "broker responds again"
 	if silent {
-		news = "broker is silent"
+		news, p.silentAt = "broker is silent", time.Now()
 	}
 	c.cfg.Log.Info(news, "broker", cn.Broker(), "addr", cn.Addr())
 	p.silent, p.calming = silent, !silent

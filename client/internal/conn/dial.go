@@ -127,6 +127,7 @@ type Target struct {
 	Topics    *wire.MetadataSubscribe // what the broker is to tell of at first; nil: everything
 	Transport Transport               // overrides Config.Transport unless it is Auto
 	Heard     func()                  // called whenever packets have come, until connected; it must not block, and may be nil
+	TCPFailed func(error)             // called when TCP has failed and QUIC has had no answer yet; it may be nil
 }
 
 // turnPatience is how long a broker may leave an attempt without another packet: while it has a client wait for its turn it says so every two

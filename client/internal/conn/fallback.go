@@ -198,6 +198,9 @@ func (f *fallback) failed(ctx context.Context, a *attempt) error {
 	}
 	if t == TCP {
 		f.next.Reset(retryTCP)
+		if f.to.TCPFailed != nil && !f.heard() {
+			f.to.TCPFailed(a.err)
+		}
 	}
 	return nil
 }
