@@ -18,6 +18,7 @@ func (m *Hello) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.MaxVersion)
 	mpack.Slice(c, &m.Features, maxFeatures, (*mpack.Codec).String)
 	c.Bytes(&m.Token)
+	c.Bool(&m.Optional)
 }
 
 // Append appends the encoded message to dst.

@@ -10,6 +10,7 @@ type Hello struct {
 	MaxVersion    uint16
 	Features      []string
 	Token         []byte // credential, empty when the cluster needs none
+	Optional      bool   // the client can do without this connection, so the broker may close it to admit another
 }
 
 // HelloOK accepts a client and announces the limits that it must observe.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -44,8 +45,9 @@ type Meters struct {
 // Meter counts what one account uses on this broker.
 type Meter struct {
 	growing     chan struct{} // holds one while a topic of the account is created or grows
-	connections int           // guarded by Meters.mu
+	connections int           // without the optional ones; guarded by Meters.mu
 	holders     int           // connections, and clients that other brokers relay; guarded by Meters.mu
+	optional    []*func()     // closes each of the connections that make room for others, oldest first; guarded by Meters.mu
 
 	mu        sync.Mutex // guards the following
 	published tokenBucket
@@ -67,14 +69,36 @@ type Usage struct {
 }
 
 // Join counts a connection of an account, until left is called. It reports false, and counts nothing, if there are most already; 0: no bound.
-func (m *Meters) Join(account string, most int) (meter *Meter, left func(), ok bool) {
+//
+// A connection is optional if evict is not nil. At the bound, one that is not optional takes the place of the newest optional one,
+// whose evict must then close it without blocking.
+func (m *Meters) Join(account string, most int, evict func()) (meter *Meter, left func(), ok bool) {
 	m.mu.Lock()
-	defer m.mu.Unlock()
-	if meter = m.by[account]; meter != nil && most > 0 && meter.connections >= most {
-		return nil, nil, false
+	evicted := func() {}
+	defer func() {
+		m.mu.Unlock()
+		evicted()
+	}()
+	if meter = m.by[account]; meter != nil && most > 0 && meter.connections+len(meter.optional) >= most {
+		if evict != nil || meter.connections >= most {
+			return nil, nil, false
+		}
+		last := len(meter.optional) - 1
+		evicted = *meter.optional[last]
+		meter.optional = slices.Delete(meter.optional, last, last+1)
 	}
-	meter, left = m.hold(account, 1)
-	return meter, left, true
+	if evict == nil {
+		meter, left = m.hold(account, 1)
+		return meter, left, true
+	}
+	meter, release := m.hold(account, 0)
+	meter.optional = append(meter.optional, &evict)
+	return meter, func() {
+		m.mu.Lock()
+		meter.optional = slices.DeleteFunc(meter.optional, func(f *func()) bool { return f == &evict })
+		m.mu.Unlock()
+		release()
+	}, true
 }
 
 // JoinRelayed is Join for a client of another broker, where its connection counts.
@@ -121,7 +145,7 @@ func (m *Meters) Each(f func(account string, u Usage)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for account, meter := range m.by {
-		f(account, Usage{meter.connections, meter.traffic()})
+		f(account, Usage{meter.connections + len(meter.optional), meter.traffic()})
 	}
 }
 

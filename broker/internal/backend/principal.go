@@ -41,6 +41,9 @@ type Credentials struct {
 	Relayed   bool
 	RelayedAs string
 
+	// Optional is set if the client can do without this connection, which then gives way to others at its account's quota.
+	Optional bool
+
 	// Opened is when the connection was accepted, which may be long before the login. It orders the connections of a
 	// Kafka producer; see [ErrStaleConnection].
 	Opened time.Time
@@ -93,7 +96,10 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 	proof, err := b.examine(ctx, c)
 	if err == nil {
 		p.proof.Store(&proof)
-		err = p.admit()
+		err = p.admit(c.Optional)
+	}
+	if c.Optional && err != nil && AsError(err).Code == protocol.CodeTooManyConns {
+		return nil, err // nobody is kept out, so there is nothing to audit
 	}
 	if err != nil {
 		return nil, p.refuseLogin(err)
@@ -125,16 +131,20 @@ func (p *Principal) refuseLogin(err error) error {
 }
 
 // admit identifies the client and counts its connection against the quota of its account.
-func (p *Principal) admit() error {
+func (p *Principal) admit(optional bool) error {
 	who, err := p.b.gate.Admit(*p.proof.Load())
 	if err != nil {
 		return err
+	}
+	var evict func()
+	if optional {
+		evict = func() { p.revoke("another client of %s needs this place in the quota of connections", who.Account) }
 	}
 	ok := true
 	if p.relayed {
 		p.meter, p.unmeter = p.b.meters.JoinRelayed(who.Account)
 	} else {
-		p.meter, p.unmeter, ok = p.b.meters.Join(who.Account, int(who.Quota.Connections))
+		p.meter, p.unmeter, ok = p.b.meters.Join(who.Account, int(who.Quota.Connections), evict)
 	}
 	if !ok {
 		return protocol.Errorf(protocol.CodeTooManyConns, "%s has %d connections to this broker, as many as its quota allows",

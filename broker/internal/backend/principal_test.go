@@ -17,6 +17,28 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
+func TestAnOptionalConnectionGivesWayAtTheQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		w.Govern(backendtest.EveryRole())
+		w.editIdentity("publish", func(id *wire.Identity) { id.Quota.Connections = 2 })
+		creds, api := backend.Credentials{Token: []byte("publish"), Optional: true}, w.backend.API()
+		w.connect("publish")
+		w.connectWith(creds).Close()
+		optional := w.connectWith(creds)
+		_, err := api.Authenticate(t.Context(), &client{t: t}, creds)
+		require.Equal(t, protocol.CodeTooManyConns, wire.ErrorFrom(err).Code)
+		require.Empty(t, optional.disconnected)
+
+		w.connect("publish")
+		require.Len(t, optional.disconnected, 1)
+		optional.Close()
+		_, err = w.dial("publish")
+		require.Equal(t, protocol.CodeTooManyConns, wire.ErrorFrom(err).Code)
+		w.audit.RequireOne(t, "connect |  | "+protocol.CodeTooManyConns.String())
+	})
+}
+
 func TestListenersShareQuotasAndTheListOfClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)

@@ -122,7 +122,8 @@ func (b *Bulk) run() {
 // connect dials, and holds the connection until it is idle or fails.
 func (b *Bulk) connect() error {
 	c, primary := b.c, b.primary
-	cn, err := conn.Dial(c.ctx, conn.Target{Addr: primary.Addr(), At: primary.At(), Topics: metadataSubscription(nil), Transport: conn.TCP}, &c.cfg.Conn)
+	to := conn.Target{Addr: primary.Addr(), At: primary.At(), Topics: metadataSubscription(nil), Transport: conn.TCP, Optional: true}
+	cn, err := conn.Dial(c.ctx, to, &c.cfg.Conn)
 	if err != nil {
 		return err
 	}

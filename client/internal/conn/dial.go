@@ -126,6 +126,7 @@ type Target struct {
 	Patience  time.Duration           // how long to wait for the first packet; 0: turnPatience
 	Topics    *wire.MetadataSubscribe // what the broker is to tell of at first; nil: everything
 	Transport Transport               // overrides Config.Transport unless it is Auto
+	Optional  bool                    // see wire.Hello.Optional
 	Heard     func()                  // called whenever packets have come, until connected; it must not block, and may be nil
 	TCPFailed func(error)             // called when TCP has failed and QUIC has had no answer yet; it may be nil
 }
@@ -152,7 +153,7 @@ func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 		return nil, fmt.Errorf("dial %s: %w", where, withAlert(err))
 	}
 	c.link, c.transport, c.done, c.token = a.link, a.transport, a.link.Context().Done(), d.current().Token
-	if err := c.hello(a.ctx, d.current()); err != nil {
+	if err := c.hello(a.ctx, d.current(), to.Optional); err != nil {
 		c.link.close(protocol.CodeClosing, "hello failed")
 		c.release()
 		a.tickets.after(err)
@@ -267,7 +268,7 @@ func quicConfig() *quic.Config {
 }
 
 // hello opens the control stream and introduces the client. The subscription goes with that, which saves a round trip.
-func (c *Conn) hello(ctx context.Context, cfg *Config) error {
+func (c *Conn) hello(ctx context.Context, cfg *Config, optional bool) error {
 	qs, err := c.link.open(ctx)
 	if err != nil {
 		return c.reason(ctx, err)
@@ -276,7 +277,7 @@ func (c *Conn) hello(ctx context.Context, cfg *Config) error {
 	c.control = &Stream{qs: qs, conn: c, Reader: frame.NewReader(heard{qs, &c.heard})}
 	defer context.AfterFunc(ctx, c.control.Abort)()
 	hello := &wire.Hello{
-		ClientName: cfg.Name, ClientVersion: cfg.Version,
+		ClientName: cfg.Name, ClientVersion: cfg.Version, Optional: optional,
 		MinVersion: protocol.MinVersion, MaxVersion: protocol.MaxVersion, Features: protocol.Features(), Token: cfg.Token,
 	}
 	first := wire.AppendFrame(wire.AppendFrame(nil, protocol.KindHello, hello), protocol.KindMetadataSubscribe, c.topics.Load())

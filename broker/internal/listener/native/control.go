@@ -102,7 +102,7 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 
 // authenticate obtains the connection's principal.
 func (c *conn) authenticate(h *wire.Hello) (err error) {
-	creds := backend.Credentials{ClientName: c.client, Token: h.Token, Certificates: c.tc.Certificates()}
+	creds := backend.Credentials{ClientName: c.client, Token: h.Token, Certificates: c.tc.Certificates(), Optional: h.Optional}
 	if r, ok := c.tc.(*relay.Conn); ok {
 		creds.Relayed, creds.RelayedAs = true, r.Identity()
 	}
