@@ -26,7 +26,7 @@ means no limit. Without flags, the command shows the quota.
 A client that publishes or consumes too fast is throttled and loses no records. With a limit on stored bytes, each
 topic needs --retention-bytes, and their sum must fit in the limit, plus one segment and the Raft log for each
 partition (see docs/limits.md). Brokers refuse topics and connections beyond the limit. A client has one connection
-to each broker that it uses.`,
+to each broker that it uses, including the broker of its standby connection.`,
 		Example: "  trunkline access quota acme.admin --bytes 10MiB --records 5000 --connections 200 --partitions 64 --stored 100GiB",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			perSecond, err := bytesize.Parse(bytes)

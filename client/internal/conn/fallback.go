@@ -196,6 +196,9 @@ func (f *fallback) failed(ctx context.Context, a *attempt) error {
 			f.giveUp.Reset(2*rtt + deadGrace)
 		}
 	}
+	if Crowded(a.err) { // another broker may have room
+		f.giveUp.Reset(refusedGrace)
+	}
 	if t == TCP {
 		f.next.Reset(retryTCP)
 		if f.to.TCPFailed != nil && !f.heard() {
@@ -205,9 +208,13 @@ func (f *fallback) failed(ctx context.Context, a *attempt) error {
 	return nil
 }
 
-// failure returns QUIC's error, with only the text of TCP's: the TCP port may belong to another program.
+// failure returns QUIC's error, with only the text of TCP's: the TCP port may belong to another program. Where
+// QUIC has not worked, a refusal for lack of room counts nevertheless, so that the client backs off.
 func (f *fallback) failure() error {
 	q, t := f.errs[QUIC], f.errs[TCP]
+	if _, worked := f.cfg.Known.lastPath(f.to.At, QUIC); Crowded(t) && !worked {
+		return t
+	}
 	if q == nil || t == nil || errors.Is(q, ErrRefused) && errors.Is(t, ErrRefused) {
 		return cmp.Or(q, t)
 	}

@@ -200,6 +200,32 @@ func TestAForeignTCPServiceHidesNothing(t *testing.T) {
 	}
 }
 
+func TestAFullBrokerIsLeftQuicklyWhereUDPIsBlocked(t *testing.T) {
+	for name, block := range map[string]func(*site){
+		"dropped":  func(s *site) { s.brokers.BlockUDP(true) },
+		"rejected": func(s *site) { s.rejectUDP.Store(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			atSite(t, fakebroker.Config{}, func(s *site) {
+				l, err := s.network.Listen("tcp", s.brokers.Addrs()[0])
+				require.NoError(s, err)
+				defer func() { require.NoError(s, l.Close()) }()
+				go func() {
+					for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+						_, _ = c.Write([]byte{21, 3, 3, 0, 2, 2, 80}) // the alert internal_error
+						_, _ = io.Copy(io.Discard, c)
+						_ = c.Close()
+					}
+				}()
+				block(s)
+				_, took, err := s.dial(1)
+				require.Less(s, took, time.Second+moment)
+				require.True(s, conn.Crowded(err), err)
+			})
+		})
+	}
+}
+
 func TestAnUntrustedBrokerIsPermanentOverTCP(t *testing.T) {
 	atSite(t, fakebroker.Config{TCP: true}, func(s *site) {
 		s.brokers.BlockUDP(true)
