@@ -20,7 +20,7 @@ type Conn interface {
 	// Context is done when the connection has ended.
 	Context() context.Context
 	RemoteAddr() net.Addr
-	// Received grows whenever the peer sends something.
+	// Received grows whenever the peer sends something. Calls must not overlap.
 	Received() uint64
 	// Certificates returns what the peer showed at the handshake, its own first; none if it was not asked for any, or showed a broker's: that
 	// is no client's identity.

@@ -28,6 +28,10 @@ const (
 	maxRefusing = 256
 	// portAttempts bounds the search for a port number that is free for UDP and TCP.
 	portAttempts = 32
+	// recoveryTrips is how many round trips, with their usual variation, TCP may need to deliver a segment that is lost
+	// twice. The heartbeat timeout leaves room for quickRecovery of that.
+	recoveryTrips = 4
+	quickRecovery = time.Second
 )
 
 // busyAlert is the TLS record of a fatal internal_error alert, which refuses a client without any cryptography.
@@ -160,6 +164,10 @@ type tcpConn struct {
 	cfg      *Config
 	shown    []*x509.Certificate
 	grown    atomic.Int64 // bytes taken from the listener's budget
+
+	// These belong to the caller of Received.
+	reads, excused uint64
+	readAt         time.Time // when reads last changed
 }
 
 var _ Stream = (*mux.Stream)(nil)
@@ -170,6 +178,17 @@ func (c *tcpConn) AcceptStream(ctx context.Context) (Stream, error) {
 		return nil, err
 	}
 	return s, nil
+}
+
+// Received also grows while a slow path explains the silence. One lost segment holds back all later pings until TCP has
+// retransmitted it, whereas a QUIC client keeps acknowledging packets.
+func (c *tcpConn) Received() uint64 {
+	if n := c.Session.Received(); n != c.reads {
+		c.reads, c.readAt = n, time.Now()
+	} else if rtt := c.RTT(); time.Since(c.readAt) < recoveryTrips*(rtt.Smoothed+4*rtt.Deviation)-quickRecovery {
+		c.excused++
+	}
+	return c.reads + c.excused
 }
 
 func (c *tcpConn) Certificates() []*x509.Certificate { return clientCertificates(c.shown) }

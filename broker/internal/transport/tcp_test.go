@@ -177,3 +177,35 @@ func TestCertificatesOverTCP(t *testing.T) {
 		require.EqualValues(s, 2, refused.Load())
 	})
 }
+
+// lateConn delays every write.
+type lateConn struct {
+	net.Conn
+	by time.Duration
+}
+
+func (c lateConn) Write(b []byte) (int, error) {
+	time.Sleep(c.by)
+	return c.Conn.Write(b)
+}
+
+func TestASlowPathExcusesSilenceOverTCP(t *testing.T) {
+	for roundTrip, excused := range map[time.Duration]bool{10 * time.Millisecond: false, 800 * time.Millisecond: true} {
+		overTCP(t, transport.Config{}, nil, func(s *tcpSite) {
+			secure := tls.Client(lateConn{s.connect(), roundTrip}, s.client)
+			require.NoError(s, secure.HandshakeContext(s.Context()))
+			session := mux.Client(secure, mux.Config{MaxStreams: 1})
+			defer session.Wait()
+			defer session.Abort()
+			c, err := s.listener.Accept(s.Context())
+			require.NoError(s, err)
+			time.Sleep(5 * time.Second)
+			before := c.Received()
+			time.Sleep(2 * time.Second)
+			require.Equal(s, excused, c.Received() != before, "round trip of %v", roundTrip)
+			time.Sleep(30 * time.Second)
+			before = c.Received()
+			require.Equal(s, before, c.Received(), "the excuse ends")
+		})
+	}
+}
