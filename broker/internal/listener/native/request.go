@@ -62,7 +62,16 @@ func (c *conn) respond(st *stream, resp *wire.Response) error {
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the response has %d bytes, at most %d are allowed",
 			size, protocol.MaxMetadataBytes)
 	}
-	if err := st.write(b); err != nil {
+	return writeResponse(st, b)
+}
+
+// writeResponse writes a response frame and the end of the stream. A small one goes before records: taking turns with
+// many partitions on a slow link, it would come so late that the client takes the broker for dead.
+func writeResponse(st *stream, response []byte) error {
+	if len(response) <= maxWriteBytes {
+		st.Prefer()
+	}
+	if err := st.write(response); err != nil {
 		return err
 	}
 	st.end(protocol.CodeClosing)
@@ -111,9 +120,5 @@ func (c *conn) forward(st *stream, body []byte) error {
 		return err
 	}
 	up.Release()
-	if err := st.write(response); err != nil {
-		return err
-	}
-	st.end(protocol.CodeClosing)
-	return nil
+	return writeResponse(st, response)
 }
