@@ -25,7 +25,7 @@ import (
 
 // Default ports of a broker.
 const (
-	DefaultPort      = 7400 // UDP: clients over QUIC
+	DefaultPort      = 7400 // UDP and TCP: clients
 	DefaultRaftPort  = 7401 // TCP: brokers
 	DefaultAdminPort = 7402 // TCP: admin HTTP
 )
@@ -87,7 +87,7 @@ type Config struct {
 // Member is a founder of a cluster, with the addresses at which clients and other brokers reach it.
 type Member struct {
 	ID     protocol.BrokerID `yaml:"id"`
-	Listen string            `yaml:"listen"` // host:port, UDP
+	Listen string            `yaml:"listen"` // host:port, UDP and TCP
 	Raft   string            `yaml:"raft"`   // host:port, TCP
 	Admin  string            `yaml:"admin"`  // host:port, TCP
 }

@@ -137,6 +137,6 @@ func (r connectivityRow) advice() string {
 		return fmt.Sprintf("\n%s: QUIC works but TCP does not: %s\n"+
 			"  Clients cannot fall back where UDP is blocked. Open the TCP port, and check that the broker is upgraded and accepts TCP.\n", r.Address, r.TCP.Error)
 	default:
-		return fmt.Sprintf("\n%s: neither transport works, so the broker is down or unreachable: %s\n", r.Address, r.TCP.Error)
+		return fmt.Sprintf("\n%s: neither transport works, so the broker is down or unreachable.\n  QUIC: %s\n  TCP: %s\n", r.Address, r.QUIC.Error, r.TCP.Error)
 	}
 }
