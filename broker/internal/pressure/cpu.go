@@ -97,7 +97,7 @@ func (c *CPU) measureOversleep(ctx context.Context) float64 {
 	began, requested := time.Now(), time.Duration(0)
 	for time.Since(began) < sampleWindow {
 		from, used := time.Now(), processorTime()
-		sleeps, each := time.Duration(demandSleeps), sampleSleep
+		sleeps, each := demandSleeps, sampleSleep
 		if c.idle {
 			sleeps, each = 1, wait.Aligned(demandSleeps*sampleSleep)
 		}
@@ -106,10 +106,11 @@ func (c *CPU) measureOversleep(ctx context.Context) float64 {
 				return 0
 			}
 		}
-		requested += sleeps * each
+		asked := time.Duration(sleeps) * each
+		requested += asked
 		took := time.Since(from)
 		span := float64(max(took, demandSleeps*sampleSleep)) // an aligned sleep can be too short to judge by itself
-		overslept, processors := float64(took-sleeps*each)/span, float64(processorTime()-used)/span
+		overslept, processors := float64(took-asked)/span, float64(processorTime()-used)/span
 		if overslept > saturatedAbove || processors > demandUse*available() {
 			c.demanded.Store(new(time.Now()))
 		}
