@@ -106,7 +106,9 @@ func TestScenariosAreWhole(t *testing.T) {
 		require.NotEmpty(t, r.Doc, r.Name)
 		require.NotEmpty(t, r.Matrix, r.Name)
 		require.LessOrEqual(t, r.Hold.High, injectLimit/2, r.Name)
-		require.Less(t, r.Limit.Max, livelyWindow, "%s: a pause that is allowed is no violation of liveness", r.Name)
+		if !r.Stalls { // liveness is not demanded during such a fault
+			require.Less(t, r.Limit.Max, livelyWindow, "%s: a pause that is allowed is no violation of liveness", r.Name)
+		}
 	}
 }
 

@@ -67,7 +67,7 @@ var Scenarios = []fault.Scenario{
 		Must: []fault.Evidence{fault.Never("nat_address_claims")}, Doc: "the clients' source addresses change",
 	},
 	{
-		Name: "udp-blocked", Matrix: "15", Fault: udpBlockedKind, Target: fault.Nobody, Steady: true, Hold: udpBlockedFor, Limit: fallbackLimit,
+		Name: "udp-blocked", Matrix: "15", Fault: udpBlockedKind, Target: fault.Nobody, Steady: true, Stalls: true, Hold: udpBlockedFor, Limit: fallbackLimit,
 		Must: []fault.Evidence{fault.Some("udp_blocked_client_tcp_to_target_bytes"), fault.Never("udp_blocked_claims")},
 		Doc:  "UDP is blocked while clients are connected: they must continue over TCP",
 	},

@@ -356,7 +356,7 @@ func (db resultLogDB) SaveRaftState([]pb.Update, uint64) error { return db.err }
 
 func TestCommitBarrier(t *testing.T) {
 	const other, stopped = testShard + 1, testShard + 2
-	node := &Node{shards: map[uint64]*shard{testShard: {self: 1}, other: {self: 1}}}
+	node := &Node{ticker: newTicker(), shards: map[uint64]*shard{testShard: {self: 1}, other: {self: 1}}}
 	wire := &recordingConnection{}
 	conn := &barrierConnection{node: node, conn: wire}
 	replicate := func(label, shard, term, commit uint64) pb.Message {
