@@ -397,9 +397,9 @@ func TestChangesDoNotPostponeTheTurnAfterARest(t *testing.T) {
 	within(t, nil, func(c *Config) { c.MaintenanceEvery, c.RetentionEvery = time.Second, time.Hour }, func(t *testing.T, r *rig, _ *acks) {
 		for resting := false; !resting; {
 			time.Sleep(time.Second)
-			r.mu.Lock()
+			r.Partition.mu.Lock()
 			resting = r.maintenance.resting
-			r.mu.Unlock()
+			r.Partition.mu.Unlock()
 		}
 		last := r.maintenance.last.Load()
 		for range 20 {
