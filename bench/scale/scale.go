@@ -110,9 +110,19 @@ type run struct {
 // Run measures. An error means that it could not be carried out; whether the limits were kept is in the Result.
 func Run(ctx context.Context, opts Options) (*Result, error) {
 	opts = opts.WithDefaults()
-	res, err := runSteps(ctx, opts, (*run).create, (*run).serve, (*run).idle, (*run).restart, (*run).renew, (*run).kill)
-	if err != nil || opts.Partitions <= BaselinePartitions {
-		return res, err
+	res, err := runSteps(ctx, opts, (*run).create, (*run).serve, (*run).idle, (*run).restart, (*run).renew)
+	if err != nil {
+		return nil, err
+	}
+	// The kills get a new cluster, because the first one is still removing the replicas of the deleted topic.
+	kills, err := runSteps(ctx, opts, (*run).create, (*run).kill)
+	if err != nil {
+		return nil, err
+	}
+	res.Kills, res.Trial, res.AfterMiB = kills.Kills, kills.Trial, kills.AfterMiB
+	res.Missed, res.Seconds = append(res.Missed, kills.Missed...), res.Seconds+kills.Seconds
+	if opts.Partitions <= BaselinePartitions {
+		return res, nil
 	}
 	few := opts
 	few.Partitions = BaselinePartitions

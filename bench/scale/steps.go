@@ -123,7 +123,7 @@ func (r *run) restart(ctx context.Context, res *Result) error {
 	return nil
 }
 
-// renew deletes the topic and creates it again, empty as a trial needs it.
+// renew deletes the topic and creates it again.
 func (r *run) renew(ctx context.Context, res *Result) error {
 	ctx, cancel := context.WithTimeout(ctx, createLimit)
 	defer cancel()
