@@ -269,7 +269,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 	l := b.cfg.Limits
 	parts := backend.Cluster{
 		Self: b.cfg.Broker, Meta: backend.FromMeta(b.meta), Leaders: backend.FromLeaders(b.meta.Leaders()),
-		Partitions: backend.FromReplicas(b.controller.Get), Expedite: b.expedite,
+		Partitions: backend.FromReplicas(b.controller.Get),
 	}
 	var verifier access.Verifier
 	if b.provider != nil {

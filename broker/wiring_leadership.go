@@ -41,14 +41,6 @@ func (b *Broker) shedLeaderships(ctx context.Context, why string) {
 	}
 }
 
-// expedite has a partition elect its next leader ahead of others, unless the last known leader is well.
-func (b *Broker) expedite(tp protocol.TopicPartition) {
-	leader, _ := b.meta.Leaders().Leader(tp)
-	if p, ok := b.meta.Image().Partition(tp); ok && leader != 0 && !b.detector.CanServe(leader) {
-		b.detector.Expedite(p.Shard)
-	}
-}
-
 // canLead reports whether a broker may receive leaderships that no better candidate takes.
 func (b *Broker) canLead(id protocol.BrokerID) bool {
 	return b.detector.Alive(id) && !b.detector.Stopping(id)

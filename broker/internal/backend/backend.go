@@ -149,7 +149,7 @@ func New(cfg Config) (*Backend, error) {
 	}
 	b := &Backend{
 		cfg: cfg, inFlight: NewBudget(cfg.MaxInFlight), creating: make(chan struct{}, 1),
-		watcher: NewClusterWatcher(cfg.Cluster), clients: clientSet{all: map[*Principal]struct{}{}},
+		watcher: NewLeaderWatcher(cfg.Leaders), clients: clientSet{all: map[*Principal]struct{}{}},
 	}
 	b.tables = access.NewTableCache(cfg.Meta.Access, func(name string) bool { return cfg.internalTopic(name) != nil })
 	b.published = newPublishMetrics(cfg.Registerer)

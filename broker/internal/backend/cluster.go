@@ -23,8 +23,6 @@ type Cluster struct {
 	Meta       Meta
 	Leaders    Leaders
 	Partitions Partitions
-	// Expedite is told that a request waits for a new leader of a partition. It must not block, and may be nil.
-	Expedite func(protocol.TopicPartition)
 }
 
 // Topic returns a topic, or why there is none.

@@ -14,9 +14,6 @@ import (
 // the result of Next. After a failure it calls Redirect and, if the failure is temporary, Await, and starts over. A
 // LeaderFinder belongs to one goroutine.
 type LeaderFinder struct {
-	// Patient says that the request can wait for the election to begin in its turn.
-	Patient bool
-
 	watcher *LeaderWatcher
 	tp      protocol.TopicPartition
 	tried   wire.Leader // the last result of Next
@@ -54,11 +51,8 @@ func (f *LeaderFinder) Redirect(err error) {
 func (f *LeaderFinder) Outdated() bool { return f.newest().Epoch > f.tried.Epoch }
 
 // WithCancelOnChange returns a context that is cancelled when this broker learns of a leader in a newer epoch than the
-// one that was tried. It expedites the election if the last known leader has failed. The caller must call cancel.
+// one that was tried. The caller must call cancel.
 func (f *LeaderFinder) WithCancelOnChange(ctx context.Context) (_ context.Context, cancel func()) {
-	if !f.Patient {
-		f.watcher.hurry(f.tp)
-	}
 	ctx, changed := context.WithCancel(ctx)
 	stop := f.watcher.After(wire.Leader{Topic: f.tp.Topic, Partition: f.tp.Partition, Epoch: f.tried.Epoch}, changed)
 	return ctx, func() {

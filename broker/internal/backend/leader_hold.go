@@ -79,7 +79,6 @@ func (b *Backend) awaitLeaders(ctx context.Context, limit time.Duration, partiti
 			if !b.outages.electing(tp, epoch) {
 				return true
 			}
-			b.watcher.hurry(tp)
 			if first.Topic == 0 {
 				first = wire.Leader{Topic: tp.Topic, Partition: tp.Partition, Epoch: epoch}
 			}

@@ -10,8 +10,7 @@ import (
 
 // LeaderWatcher notifies callers that wait for a newer leader of a partition. One goroutine serves all of them.
 type LeaderWatcher struct {
-	leaders  Leaders
-	expedite func(protocol.TopicPartition) // see Cluster.Expedite; may be nil
+	leaders Leaders
 
 	mu      sync.Mutex
 	waiting map[protocol.TopicPartition]map[*leaderWatch]struct{} // guarded by mu
@@ -26,20 +25,6 @@ type leaderWatch struct {
 // NewLeaderWatcher returns a watcher that reports changes while Run runs.
 func NewLeaderWatcher(l Leaders) *LeaderWatcher {
 	return &LeaderWatcher{leaders: l, waiting: map[protocol.TopicPartition]map[*leaderWatch]struct{}{}}
-}
-
-// NewClusterWatcher returns a LeaderWatcher whose finders expedite the elections that they wait for.
-func NewClusterWatcher(c Cluster) *LeaderWatcher {
-	m := NewLeaderWatcher(c.Leaders)
-	m.expedite = c.Expedite
-	return m
-}
-
-// hurry asks for the election of a partition's next leader to begin at once, if one is due.
-func (m *LeaderWatcher) hurry(tp protocol.TopicPartition) {
-	if m.expedite != nil {
-		m.expedite(tp)
-	}
 }
 
 // After has moved called once as soon as another leader with a higher epoch than led is known, which may be at once. A leader may begin

@@ -59,13 +59,12 @@ type Controller struct {
 // replica is one running replica.
 type replica struct {
 	running
-	placed          atomic.Pointer[spec]                // as the newest image has it; see spec
-	lead            atomic.Pointer[raftnode.Leadership] // newest news; nil before the first
-	mark            atomic.Uint64                       // last index at the last look of follow while it led, or 0
-	latest, earlier atomic.Uint64                       // applied indexes at the last two looks of follow
-	lost            atomic.Pointer[time.Time]           // since when each look of follow has found no leader; nil: the last one found one
-	backoff         atomic.Pointer[backoff]             // hand-overs to the preferred leader that failed since one succeeded; nil: none
-	given           atomic.Pointer[receivedLeadership]  // the newest; nil: none
+	placed  atomic.Pointer[spec]                // as the newest image has it; see spec
+	lead    atomic.Pointer[raftnode.Leadership] // newest news; nil before the first
+	mark    atomic.Uint64                       // last index at the last look of follow while it led, or 0
+	lost    atomic.Pointer[time.Time]           // since when each look of follow has found no leader; nil: the last one found one
+	backoff atomic.Pointer[backoff]             // hand-overs to the preferred leader that failed since one succeeded; nil: none
+	given   atomic.Pointer[receivedLeadership]  // the newest; nil: none
 }
 
 // spec returns what the metadata says of the replica and of the others of its partition. Only the latter changes in its life.

@@ -115,7 +115,6 @@ func (c *Controller) follow(ctx context.Context) {
 			l, _ := c.host.leader(shard)
 			r.mark.Store(c.lengthIf(l.Self, shard))
 			r.ledBy(l.Leader, now)
-			r.earlier.Store(r.latest.Swap(r.applied()))
 		}
 		l, _ := c.host.leader(raftnode.MetaShard)
 		c.metaMark.Store(c.lengthIf(l.Self, raftnode.MetaShard))

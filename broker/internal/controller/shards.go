@@ -26,11 +26,11 @@ func (c *Controller) Led(by protocol.BrokerID) []liveness.Shard {
 	}
 	for _, r := range replicas() {
 		if l := r.lead.Load(); l == nil && by == 0 || l != nil && ledBy(*l, by) {
-			out = append(out, liveness.Shard{ID: r.spec().shard, Replicas: r.spec().brokers(), Active: r.applied() != r.earlier.Load()})
+			out = append(out, liveness.Shard{ID: r.spec().shard, Replicas: r.spec().brokers()})
 		}
 	}
 	if c.hasMeta() {
-		out = append(out, liveness.Shard{ID: raftnode.MetaShard, Replicas: c.metaVoters(), Active: true})
+		out = append(out, liveness.Shard{ID: raftnode.MetaShard, Replicas: c.metaVoters()})
 	}
 	// The news that chose these may be a moment old; the node knows.
 	kept := out[:0]

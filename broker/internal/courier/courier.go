@@ -57,7 +57,7 @@ var ErrClosed = errors.New("courier: closed")
 func New(cfg Config) *Courier {
 	cfg.MaxBatchBytes = cmp.Or(cfg.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	c := &Courier{cfg: cfg, leaders: backend.NewClusterWatcher(cfg.Cluster), limiter: newLimiter(), streams: newStreamPool(&cfg)}
+	c := &Courier{cfg: cfg, leaders: backend.NewLeaderWatcher(cfg.Leaders), limiter: newLimiter(), streams: newStreamPool(&cfg)}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.wg.Go(func() { c.leaders.Run(c.ctx) })
 	return c

@@ -22,7 +22,7 @@ const (
 	perClaim = 2 * time.Millisecond
 	// perLook for each claim is the least time between two steps: each looks at all claims, of which there are thousands when a broker
 	// with as many replicas starts, each due at another time.
-	perLook = 5 * time.Microsecond
+	perLook = 20 * time.Microsecond
 	// askAgain is when a campaign is asked again if the term did not move: it was skipped, most likely because the
 	// replica had not applied all it knew to be committed. After quickAsks it is asked less often.
 	askAgain  = 25 * time.Millisecond
@@ -76,8 +76,6 @@ type claim struct {
 	rank  int      // of this broker among the candidates
 	begun time.Time
 	next  time.Time // when to act
-	paced bool      // it is one of many, and no client waits for it
-	first time.Time // when this broker first asked for an election
 	term  uint64    // the highest seen
 	asked int       // since the term moved
 	stood int       // elections that this broker asked for and has not won
@@ -107,9 +105,7 @@ type campaigner struct {
 	claims   map[uint64]*claim // at most one per local shard
 	trouble  map[protocol.BrokerID]*scan
 	newScan  time.Time
-	looked   time.Time                  // when act last looked at all claims
 	lost     map[uint64]time.Time       // since when shards that are not new have been found without a leader
-	wanted   map[uint64]time.Time       // since when a client is known to wait, by shard; kept for wantedFor
 	backoffs map[uint64]takeoverBackoff // what came of takeovers, by shard
 	outcomes []outcome                  // since the last step
 	begun    []*claim                   // since the last step
@@ -127,7 +123,6 @@ func newCampaigner(self protocol.BrokerID, j detectorView, s Shards) *campaigner
 		jitter:   func(max time.Duration) time.Duration { return rand.N(max) },
 		claims:   make(map[uint64]*claim),
 		trouble:  make(map[protocol.BrokerID]*scan),
-		wanted:   make(map[uint64]time.Time),
 		backoffs: make(map[uint64]takeoverBackoff),
 	}
 }
@@ -148,12 +143,10 @@ func (p *campaigner) step(now time.Time, deaths []death) time.Time {
 		p.newScan = now
 		p.scanLeaderless(now)
 		p.pruneBackoffs(now)
-		maps.DeleteFunc(p.wanted, func(_ uint64, at time.Time) bool { return now.Sub(at) > wantedFor })
 	}
 	for _, c := range p.begun {
 		c.next = c.next.Add(time.Duration(c.rank*(len(p.claims)-1)) * perClaim)
 	}
-	p.pace()
 	next := p.act(now)
 	if soonest := now.Add(time.Duration(len(p.claims)) * perLook); !next.IsZero() && next.Before(soonest) {
 		return soonest
@@ -202,7 +195,7 @@ func (p *campaigner) scanTroubled(now time.Time) {
 			sc = &scan{since: now}
 			p.trouble[id] = sc
 		}
-		if age := now.Sub(sc.last); now.Sub(sc.since) > scanFast && age < scanOld || len(p.claims) > pacedAbove && age < pacedScan {
+		if now.Sub(sc.since) > scanFast && now.Sub(sc.last) < scanOld {
 			continue
 		}
 		sc.last = now
@@ -270,36 +263,20 @@ func (p *campaigner) way(c *claim) (most time.Duration) {
 	return min(most, maxWay)
 }
 
-// act goes through the claims in the order of their urgency. It looks at a paced claim only if that is due or under way, and otherwise
-// every pacedScan.
+// act goes through the claims in the order of shards.
 func (p *campaigner) act(now time.Time) (next time.Time) {
-	thorough, open := now.Sub(p.looked) >= pacedScan, 0
-	if thorough {
-		p.looked = now
-	}
-	for _, c := range slices.SortedFunc(maps.Values(p.claims), byUrgency) {
-		queued := c.queued(now, open)
-		if !c.paced || thorough || c.underWay(now) || !queued && !now.Before(c.next) {
-			leader, term, ok := p.shards.Leader(c.shard.ID)
-			if done, by := p.settled(c, leader, term, ok); done {
-				delete(p.claims, c.shard.ID)
-				p.outcomes = append(p.outcomes, outcome{c, by})
-				p.learn(now, c, by)
-				continue
-			}
-			if !queued || term > c.term {
-				p.claimOne(now, c, leader, term)
-			}
+	for _, id := range slices.Sorted(maps.Keys(p.claims)) {
+		c := p.claims[id]
+		leader, term, ok := p.shards.Leader(id)
+		if done, by := p.settled(c, leader, term, ok); done {
+			delete(p.claims, id)
+			p.outcomes = append(p.outcomes, outcome{c, by})
+			p.learn(now, c, by)
+			continue
 		}
-		if c.underWay(now) {
-			open++
-		}
-		due := c.next
-		if queued && due.Before(now) {
-			due = now.Add(pacedPoll)
-		}
-		if next.IsZero() || due.Before(next) {
-			next = due
+		p.claimOne(now, c, leader, term)
+		if next.IsZero() || c.next.Before(next) {
+			next = c.next
 		}
 	}
 	return next
@@ -366,9 +343,7 @@ func (p *campaigner) claimOne(now time.Time, c *claim, leader protocol.BrokerID,
 		c.next = now.Add(askSlowly)
 		return
 	}
-	if c.asked++; c.first.IsZero() {
-		c.first = now
-	}
+	c.asked++
 	if c.cause == causeLost || c.cause == causeStarved && leader != 0 || c.stood > boldElections {
 		p.shards.PreVote(c.shard.ID, c.shard.Replicas, leader)
 		c.next = now.Add(askSlowly)

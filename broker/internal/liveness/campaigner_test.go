@@ -54,13 +54,12 @@ type fakeShard struct {
 	term     uint64
 	last     protocol.BrokerID // led before leader was lost
 	yields   bool
-	active   bool
 }
 
 func (f *fakeShards) Led(by protocol.BrokerID) (out []Shard) {
 	for id, s := range f.shards {
 		if s.leader == by || by != 0 && s.leader == 0 && s.last == by {
-			out = append(out, Shard{ID: id, Term: s.term, Replicas: s.replicas, Last: s.last, Yields: s.yields, Active: s.active})
+			out = append(out, Shard{ID: id, Term: s.term, Replicas: s.replicas, Last: s.last, Yields: s.yields})
 		}
 	}
 	return out
@@ -506,7 +505,7 @@ func TestALaterCandidateWaitsLongerWhenManyShardsAreClaimed(t *testing.T) {
 		p := newPlanned(2, all)
 		p.judge.bad[1] = causeDeath
 		p.run(2 * time.Second)
-		return p.shards.asked[100+shards-1][0] // a later candidate begins at the end
+		return p.shards.asked[100][0]
 	}
 	require.Equal(t, turn, first(1))
 	require.InDelta(t, turn+99*perClaim, first(100), float64(5*time.Millisecond))
@@ -533,32 +532,4 @@ func TestManyClaimsAreLookedAtTogether(t *testing.T) {
 		return steps
 	}
 	require.Less(t, steps(5000), 2*steps(2))
-}
-
-func TestManyElectionsArePacedUnlessAClientWaits(t *testing.T) {
-	shards := map[uint64]*fakeShard{}
-	for id := range uint64(200) {
-		shards[id] = &fakeShard{replicas: ids(1, 2, 3), leader: 1, term: 4}
-	}
-	const active, wantedEarly, wantedLate, last = 170, 171, 172, 199
-	shards[active].active = true
-	p := newPlanned(2, shards)
-	p.expedite(p.now, wantedEarly)
-	require.Empty(t, p.shards.asked, "a client alone deposes nobody")
-
-	p.judge.bad[1] = causeSilence
-	p.run(10 * time.Millisecond)
-	require.ElementsMatch(t, []uint64{active, 0, 1, 2, wantedEarly}, slices.Collect(maps.Keys(p.shards.asked)))
-	p.expedite(p.now, wantedLate)
-	require.Equal(t, ms(10), p.shards.asked[wantedLate])
-
-	for id := range p.shards.asked {
-		shards[id].leader, shards[id].term = 2, 5
-	}
-	p.run(5 * time.Millisecond)
-	require.Len(t, p.shards.asked, 6+pacedWindow, "each election that ends makes room for another")
-
-	p.run(pacedFor)
-	require.Equal(t, pacedFor, p.shards.asked[last][0], "elections that do not end hold the others up only so long")
-	require.Len(t, p.shards.asked, len(shards))
 }

@@ -39,8 +39,6 @@
 //	      not raise the threshold. Deaths are detected as quickly as before.
 //	Inv14 An idle broker in a settled cluster pings half as often. Silence is counted from the last ping, and the usual
 //	      rate resumes when a peer is half of SilentAfter late, so that delays no detection of a death or of silence.
-//	Inv15 If a failed broker led many shards, only a few elections are open at a time, those of active shards first. That
-//	      delays none by more than pacedFor, and none for which a client waits ([Detector.Expedite]).
 //
 // [Detector.Trusted] names the brokers that quiescent Raft groups may rely on instead of heartbeats. Unlike deposing, it
 // needs no agreement: the slightest doubt of one broker ends its trust.

@@ -113,7 +113,6 @@ type Detector struct {
 	core   *core   // guarded by mu
 	deaths []death // guarded by mu; not yet taken by the Takeover
 
-	wanted  wantedShards
 	clocks  atomic.Pointer[Clocks]
 	closed  atomic.Bool
 	made    time.Time     // as core.zero
@@ -176,7 +175,6 @@ func New(cfg Config) *Detector {
 		ticked:  make(chan struct{}, 1),
 		events:  make(chan event, maxEvents),
 		made:    made,
-		wanted:  wantedShards{ready: make(chan struct{}, 1), shards: map[uint64]bool{}},
 	}
 	d.compareClocks(made)
 	d.met = newMetrics(cfg.Registerer, d)
@@ -359,10 +357,6 @@ func (d *Detector) receive(from protocol.BrokerID, payload []byte) {
 		if d.cfg.OnPayload != nil {
 			d.cfg.OnPayload(from, payload[1:])
 		}
-		return
-	}
-	if payload[0] == frameWanted {
-		d.wanted.receive(payload[1:])
 		return
 	}
 	m, err := parsePing(payload)

@@ -13,7 +13,6 @@ import (
 const (
 	framePing    = 1
 	framePayload = 2
-	frameWanted  = 3
 )
 
 // MaxPeers bounds the brokers of a cluster, and with it the length of a ping.

@@ -19,7 +19,6 @@ type Shard struct {
 	Term     uint64              // the term the local replica is in; 0 if not yet known
 	Replicas []protocol.BrokerID // voters, the preferred leader first: the order in which they take over
 	Last     protocol.BrokerID   // the newest leader ever known here, also after it was lost; 0: none
-	Active   bool                // it has had traffic lately
 	Yields   bool                // this broker would hand the leadership on: it stands half a turn later, as others may rank it differently
 }
 
@@ -111,9 +110,6 @@ func (t *Takeover) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-t.d.changed: // also each PingInterval
-		case <-t.d.wanted.ready:
-			t.expedite(time.Now())
-			continue
 		case <-timer.C:
 		}
 		next := t.campaigner.step(time.Now(), t.d.takeDeaths())

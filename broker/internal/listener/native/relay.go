@@ -102,8 +102,6 @@ func (c *conn) route(st *stream, kind protocol.Kind, body []byte, here func() er
 		return refused
 	}
 	open, finder := frame.Append(nil, kind, body), c.srv.cfg.Watcher.Finder(tp)
-	// Consumers and workers reopen the streams of all their partitions, whereas a producer reopens only those that have records.
-	finder.Patient = kind == protocol.KindConsumeOpen || kind == protocol.KindWorkOpen
 	ctx, cancel := c.openContext(st, leaderWait)
 	defer cancel()
 	until := time.Now().Add(relayWait)
