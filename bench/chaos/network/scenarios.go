@@ -122,12 +122,12 @@ var Scenarios = []fault.Scenario{
 		Doc:  "the kernel drops 5% of the packets between clients and brokers, so TCP has to retransmit too",
 	},
 	{
-		Name: "mtu-to-brokers", Matrix: "14", Fault: shrinkKind("mtu-to-brokers", true), Target: fault.Nobody, Steady: true, Hold: shrinkFor,
+		Name: "mtu-to-brokers", Matrix: "14", Fault: shrinkKind("mtu-to-brokers", true), Target: fault.Nobody, Steady: true, Stalls: true, Hold: shrinkFor,
 		Limit: shrinkLimit, Must: []fault.Evidence{fault.Some("packets_lost")},
 		Doc: "the path from clients to brokers silently drops UDP packets of more than 1280 bytes",
 	},
 	{
-		Name: "mtu-to-clients", Matrix: "14", Fault: shrinkKind("mtu-to-clients", false), Target: fault.Nobody, Steady: true, Hold: shrinkFor,
+		Name: "mtu-to-clients", Matrix: "14", Fault: shrinkKind("mtu-to-clients", false), Target: fault.Nobody, Steady: true, Stalls: true, Hold: shrinkFor,
 		Limit: shrinkLimit, Must: []fault.Evidence{fault.Some("packets_lost")},
 		Doc: "like mtu-to-brokers, in the other direction",
 	},
