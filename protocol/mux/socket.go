@@ -190,7 +190,7 @@ func (s *Socket) writeAll(b []byte) error {
 	for {
 		_ = s.SetWriteDeadline(time.Now().Add(s.session.cfg.Timeout)) // fails only if writing fails too
 		n, err := s.Conn.Write(b)
-		if n == 0 || s.raw == nil || !errors.Is(err, os.ErrDeadlineExceeded) { // TLS cannot go on after a timeout
+		if n == 0 || s.raw == nil || !errors.Is(err, os.ErrDeadlineExceeded) { // TLS is unusable after a timeout
 			return err
 		}
 		b = b[n:]

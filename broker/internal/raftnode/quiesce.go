@@ -179,7 +179,7 @@ func (n *Node) noteSaved(s *shard, u *pb.Update) {
 	}
 }
 
-// noteStopped ends the ticks of a replica for good.
+// noteStopped permanently stops the ticks of a replica.
 func (n *Node) noteStopped(s *shard) {
 	s.activity.mu.Lock()
 	defer s.activity.mu.Unlock()

@@ -174,10 +174,10 @@ func (f *fallback) step(ctx context.Context) (*attempt, error) {
 			return nil, err
 		}
 	}
-	return nil, nil //nolint:nilnil // the race goes on
+	return nil, nil //nolint:nilnil // no attempt has decided the race yet
 }
 
-// failed takes in a failed attempt, and returns an error if that decides the race.
+// failed records a failed attempt, and returns an error if that decides the race.
 func (f *fallback) failed(ctx context.Context, a *attempt) error {
 	t, other := a.transport, QUIC+TCP-a.transport
 	f.running[t], f.errs[t] = nil, a.err
