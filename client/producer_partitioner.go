@@ -2,6 +2,7 @@ package client
 
 import (
 	"sync"
+	"time"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -10,10 +11,6 @@ import (
 // Partitioner chooses the partition for a record that does not specify one. It must return a number from 0 to
 // partitions-1, and must be safe for concurrent use.
 type Partitioner func(r *Record, partitions int) int
-
-// stickyBytes is how many bytes of unkeyed records go to one partition before switching to the next. It is large enough
-// to fill a packet train and small enough to spread a trickle.
-const stickyBytes = 16 << 10
 
 // HashPartition is the default partitioner for records with a key, unless [TopicConfig.Partitioner] names another. It
 // computes the 64-bit FNV-1a hash of the key, XORs the upper half into the lower, and takes the result modulo the number
@@ -43,18 +40,50 @@ func keyPartitionerOf(t *wire.TopicInfo) (keyPartitioner, error) {
 	return nil, protocol.Errorf(protocol.CodeUnsupported, "topic %q uses %v, which this client does not know: upgrade it", t.Name, t.Config.Partitioner)
 }
 
-// stickyPartitioner chooses partitions for records without a key.
+// Records without a key go to one partition for a run of bytes, and then to the next. Short runs spread light traffic
+// and brief bursts over all consumers. Long runs make large batches, which cost the brokers fewer writes and fsyncs.
+const (
+	minStickyBytes = 16 << 10
+	maxStickyBytes = 128 << 10
+	// stickyTime is how long a run lasts at the producer's recent rate.
+	stickyTime = 10 * time.Millisecond
+	// stickyRateWindow is the shortest time over which that rate is measured.
+	stickyRateWindow = 250 * time.Millisecond
+)
+
+// stickyPartitioner chooses partitions for records without a key. The length of a run does not depend on its
+// partition, so a slow partition gets no more than its share.
 type stickyPartitioner struct {
-	mu   sync.Mutex
-	at   int
-	used int
+	mu       sync.Mutex
+	at       int
+	step     int // bytes since the clock was last read
+	run      int // bytes of the current run, without step
+	runLimit int
+
+	windowStart time.Time
+	windowBytes int64
 }
 
 func (s *stickyPartitioner) next(bytes, partitions int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.used += bytes + 1; s.used > stickyBytes {
-		s.at, s.used = s.at+1, 0
+	if s.step += bytes + 1; s.step > minStickyBytes {
+		s.measure(s.step)
+		if s.run, s.step = s.run+s.step, 0; s.run >= s.runLimit {
+			s.at, s.run = s.at+1, 0
+		}
 	}
 	return s.at % partitions
+}
+
+// measure counts published bytes, and sets runLimit at the end of each window. It is called with mu held.
+func (s *stickyPartitioner) measure(bytes int) {
+	s.windowBytes += int64(bytes)
+	if elapsed := time.Since(s.windowStart); elapsed >= stickyRateWindow {
+		s.runLimit = int(min(s.windowBytes/int64(elapsed/stickyTime), maxStickyBytes))
+		if elapsed > 4*stickyRateWindow { // the producer has paused
+			s.runLimit = 0
+		}
+		s.windowStart, s.windowBytes = time.Now(), 0
+	}
 }
