@@ -253,8 +253,7 @@ func (p *Producer) Send(ctx context.Context, r Record, done func(Receipt, error)
 		if c.hookDone != nil {
 			c.hookDone(Receipt{}, err)
 		}
-		*c = pendingRecord{}
-		pendingRecordPool.Put(c)
+		c.recycle()
 	}
 	return err
 }

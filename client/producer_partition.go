@@ -33,6 +33,7 @@ type partitionProducer struct {
 
 	mu            sync.Mutex // guards the following
 	box           *outbox.Queue
+	slabs         slabAllocator
 	id            protocol.ProducerID
 	epoch         protocol.ProducerEpoch
 	ackEpoch      protocol.Epoch // of the leader that sent the last acknowledgement
@@ -96,19 +97,6 @@ type flushWaiter struct {
 	index uint64
 	done  chan struct{}
 }
-
-// pendingRecord is a queued record with its caller's callbacks. It is the item's Tag.
-type pendingRecord struct {
-	item     outbox.Item
-	record   *Record              // for hooks; nil without
-	done     func(Receipt, error) // of Send, may be nil
-	hookDone func(Receipt, error) // what hooks want to be called with, in Send; nil without
-	ready    chan struct{}        // of Publish: closed with the result
-	class    uint8
-}
-
-// pendingRecordPool are empty ones for Send. Only that of a committed or refused record comes back: a cancelled one may still be in a queue or a batch.
-var pendingRecordPool = sync.Pool{New: func() any { return new(pendingRecord) }}
 
 func newPartitionProducer(p *Producer, partition protocol.Partition) *partitionProducer {
 	l := &partitionProducer{
@@ -229,11 +217,15 @@ func (l *partitionProducer) add(ctx context.Context, it *outbox.Item) error {
 	if l.deliveryTimer != nil {
 		it.Added = time.Now()
 	}
+	c := it.Tag.(*pendingRecord)
+	if c.ready == nil && l.box.Waiting() >= slabRecords {
+		c = l.slabs.move(c)
+		it = &c.item
+	}
 	index := l.box.Add(it)
 	if l.box.Waiting() == 1 {
 		l.armDeliveryTimer()
 	}
-	c := it.Tag.(*pendingRecord)
 	if c.ready != nil || l.p.cfg.linger <= 0 || c.class < l.lastClass && l.p.cfg.linger > defaultLinger {
 		l.urgent = max(l.urgent, index+1)
 	}
@@ -296,6 +288,9 @@ func (l *partitionProducer) settled(it *outbox.Item) {
 	}
 	c := it.Tag.(*pendingRecord)
 	l.buffered[c.class]--
+	if l.box.Waiting() == 0 {
+		l.slabs.reset()
+	}
 	if c.ready != nil {
 		close(c.ready)
 	}
@@ -357,8 +352,9 @@ func (l *partitionProducer) complete(it *outbox.Item) {
 		l.p.failed(l.partition, err)
 	}
 	if c.ready == nil && err == nil {
-		*c = pendingRecord{}
-		pendingRecordPool.Put(c)
+		c.recycle()
+	} else if c.slab != nil { // other records may keep the slab alive
+		c.record, c.done, c.hookDone = nil, nil, nil
 	}
 }
 

@@ -371,6 +371,7 @@ func (b *Queue) Cancel(it *Item, err error) {
 	case pending:
 		b.bytes -= it.Size
 		b.dead++
+		it.Record = batch.Record{} // the item may share its allocation with others that are still pending
 		b.finish(it, Result{Outcome: protocol.NotAppended, Err: err})
 		b.compact()
 	case sealed:

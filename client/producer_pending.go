@@ -1,0 +1,82 @@
+package client
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/trunkline/trunkline/client/internal/outbox"
+)
+
+// pendingRecord is a queued record with its caller's callbacks. It is the item's Tag.
+type pendingRecord struct {
+	item     outbox.Item
+	record   *Record              // for hooks; nil without
+	done     func(Receipt, error) // of Send, may be nil
+	hookDone func(Receipt, error) // what hooks want to be called with, in Send; nil without
+	ready    chan struct{}        // of Publish: closed with the result
+	slab     *recordSlab          // nil unless the record is a part of one
+	class    uint8
+}
+
+// pendingRecordPool holds empty records for Send.
+var pendingRecordPool = sync.Pool{New: func() any { return new(pendingRecord) }}
+
+// recycle frees a record of Send that was committed or never queued. A failed record is left to the garbage collector,
+// because it may still be in a queue or a batch.
+func (c *pendingRecord) recycle() {
+	slab := c.slab
+	if *c = (pendingRecord{}); slab != nil {
+		slab.release(1)
+	} else {
+		pendingRecordPool.Put(c)
+	}
+}
+
+// slabRecords is the size of a slab, and the length from which a queue uses slabs.
+const slabRecords = 32
+
+// recordSlab holds consecutive records of one partition. A long queue does not fit in the processor's cache, and each
+// record is visited four times. Records from a pool end up scattered, so every visit would be a cache miss.
+type recordSlab struct {
+	records  [slabRecords]pendingRecord
+	released atomic.Int32
+}
+
+var recordSlabPool = sync.Pool{New: func() any { return new(recordSlab) }}
+
+// release counts n records as free, and recycles the slab when all are.
+func (s *recordSlab) release(n int) {
+	if s.released.Add(int32(n)) == slabRecords {
+		s.released.Store(0)
+		recordSlabPool.Put(s)
+	}
+}
+
+// slabAllocator fills one slab at a time. It is guarded by partitionProducer.mu.
+type slabAllocator struct {
+	slab *recordSlab // nil, or not full
+	used int
+}
+
+// move copies a record that is not queued yet into a slab, and recycles the original.
+func (a *slabAllocator) move(c *pendingRecord) *pendingRecord {
+	if a.slab == nil {
+		a.slab, a.used = recordSlabPool.Get().(*recordSlab), 0
+	}
+	moved := &a.slab.records[a.used]
+	*moved = *c
+	moved.item.Tag, moved.slab = moved, a.slab
+	if a.used++; a.used == slabRecords {
+		a.slab = nil
+	}
+	c.recycle()
+	return moved
+}
+
+// reset releases the rest of the current slab, so that an idle partition holds none.
+func (a *slabAllocator) reset() {
+	if a.slab != nil {
+		a.slab.release(slabRecords - a.used)
+		a.slab = nil
+	}
+}
