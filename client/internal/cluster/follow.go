@@ -27,7 +27,8 @@ const unknownTopicAttempts = 40
 const internalAttempts = 5
 
 // A broker that does not relay to a leader says so promptly. One that first waited for a leader, as all do after they were restarted, is asked
-// relayAttempts times before a connection of its own is worth its price.
+// relayAttempts times before a connection of its own is worth its price. A connection that has already served
+// the stream shows that its broker has not restarted, so that broker is probably cut off from the leader.
 const (
 	promptly      = time.Second
 	relayAttempts = 3
@@ -124,7 +125,7 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 	defer c.KeepStandby()()
 	var b backoff
 	denied, defects := 0, 0
-	var broken *conn.Conn // met the last defect
+	var broken, served *conn.Conn // of the last defect, and of the last progress
 	if f.Nearest {
 		f.choice = &replicaChoice{c: c, tp: f.Partition}
 	}
@@ -143,7 +144,7 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 		}
 		if progress {
 			b.reset()
-			denied, defects = 0, 0
+			denied, defects, served = 0, 0, cn
 		}
 		if isInternal(err) && (cn != broken || cn.Err() == nil) { // one that a defect has ended gives it to each session that still begins on it
 			defects++
@@ -168,7 +169,7 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 		c.learn(f.Partition, err)
 		var dialled <-chan struct{}
 		if !progress {
-			dialled = c.unrelayed(&f, cn, l, err, time.Since(began) < promptly || b.attempts >= relayAttempts)
+			dialled = c.unrelayed(&f, cn, l, err, cn == served || time.Since(began) < promptly || b.attempts >= relayAttempts)
 		}
 		delay := b.next()
 		if f.OnRetry != nil {

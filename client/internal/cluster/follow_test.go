@@ -153,3 +153,29 @@ func TestWhoMissesABrokerAsksForNews(t *testing.T) {
 		awaitPing(t, pinged)
 	})
 }
+
+// TestLeaderIsDialledWhenItsRelayIsCutOff models a partial network partition, in which relays refuse only after a wait.
+func TestLeaderIsDialledWhenItsRelayIsCutOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fc := relays(t, 3)
+		fc.CreateTopic("t", 1) // led by broker 1
+		c := openAt(t, fc, fc.Addrs()[1])
+		_, err := c.WaitConn(t.Context(), 3) // so that the standby connection does not go to the leader
+		require.NoError(t, err)
+		topic, err := c.Topic(t.Context(), "t")
+		require.NoError(t, err)
+		relayed := 0
+		err = c.Run(t.Context(), Follow{Partition: protocol.TopicPartition{Topic: topic.ID}}, func(_ context.Context, cn *conn.Conn, l Leader) (bool, error) {
+			if cn.Broker() == l.Broker {
+				return true, Stop(io.EOF)
+			}
+			if relayed++; relayed == 1 {
+				return true, protocol.Errorf(protocol.CodeOutcomeUnknown, "the leader is lost")
+			}
+			time.Sleep(2 * promptly)
+			return false, protocol.Errorf(protocol.CodeNotLeader, "the leader is out of reach")
+		})
+		require.ErrorIs(t, err, io.EOF)
+		require.Equal(t, 2, relayed)
+	})
+}
