@@ -25,6 +25,8 @@ const (
 	slowLinkRecord  = 16 << 10
 	slowLinkLimit   = 60 * time.Second
 	slowLinkCompact = "64MiB"
+	// slowLinkDowntime also leaves the broker behind on every other partition, by too little for a large message.
+	slowLinkDowntime = 15 * time.Second
 )
 
 // slowLink lets a broker come back behind a narrow link, and kills the others meanwhile.
@@ -90,6 +92,9 @@ func leaveBehind(ctx context.Context, c *cluster.Cluster, admin *client.Client, 
 		return err
 	}
 	lacks.Records = slowLinkRecords
+	if err := testbed.Sleep(ctx, slowLinkDowntime); err != nil {
+		return err
+	}
 	return fault.Spawn(c, victims)
 }
 

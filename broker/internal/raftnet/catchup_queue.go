@@ -9,27 +9,32 @@ import (
 )
 
 const (
-	// largeMessage is what makes a Replicate message one of a backlog. Under load most are far below it.
+	// largeMessage is the size from which any Replicate message goes through the backlog. Under load most are far below it.
 	largeMessage = 1 << 20
 	// pieceBytes is about what one message of a backlog has: the longest that others wait for it.
 	pieceBytes = 256 << 10
 )
 
-// backlog is what followers that lag still have to get over one link: large Replicate messages, cut into pieces of which each
-// is a message as good as the whole. Dragonboat sends one again with every heartbeat until its first answer comes, which over a
-// slow link never left room for anything else. Here
+// backlog holds the Replicate messages of one link that are large or are for a lagging follower. It cuts them into
+// pieces, each of which is a valid message. Dragonboat repeats such a message with every heartbeat until the first
+// answer arrives. On a slow link, the copies would overflow the queue, and each drop would cause more copies. Here
 //
-//   - the shards take turns, piece by piece, and messages that are not large go before them;
+//   - the shards take turns, piece by piece, and other messages go before them;
 //   - what is under way already is not sent again, and what would come after a gap not at all. Raft allows any message to be
 //     lost: the leader finds out by the next heartbeat, and goes on from what the follower has.
 type backlog struct {
-	max    int          // bytes; one message always fits if there is no other
-	active atomic.Int32 // stretches; spares the lock while nobody lags
+	max int // bytes of each budget; one message always fits if there is no other
+	// Shards below firstShard hold the metadata. Their small messages never wait for a turn.
+	firstShard uint64
+	active     atomic.Int32 // stretches; spares the lock while nobody lags
 
 	mu    sync.Mutex
 	of    map[flow]*logRange
 	turns []*logRange // the first is next
-	bytes int
+
+	// Ranges that begin with a small message have a budget of their own, so that a shard which lacks little
+	// gets its turns beside those that lack much.
+	smallBytes, largeBytes int
 }
 
 // logRange is the part of one shard's log that is under way to one replica.
@@ -38,7 +43,9 @@ type logRange struct {
 	term   uint64 // of the leader
 	from   uint64 // the index before the first entry
 	last   uint64
+	commit uint64  // the highest commit index of its pieces
 	pieces []piece // that wait
+	budget *int    // backlog.smallBytes or backlog.largeBytes
 }
 
 // piece is a part of a message. It is encoded when its turn has come: all of a large one at once would take as long as others wait for in vain.
@@ -50,16 +57,14 @@ type piece struct {
 
 func newBacklog(max int) *backlog { return &backlog{max: max, of: make(map[flow]*logRange)} }
 
-// concerns reports whether m is for add: it is large, or its shard has a backlog.
+// concerns reports whether m is for add: its follower lags, it is large, or its shard has a backlog.
 func (b *backlog) concerns(m *pb.Message) bool {
 	if m.Type != pb.Replicate {
 		return false
 	}
-	size := 0
-	for i := range m.Entries {
-		if size += len(m.Entries[i].Cmd); size >= largeMessage {
-			return true
-		}
+	// A follower that keeps up is sent its entries before they are committed.
+	if lags := len(m.Entries) > 0 && m.LogIndex < m.Commit; lags && m.ShardID >= b.firstShard || isLarge(m) {
+		return true
 	}
 	if b.active.Load() == 0 {
 		return false
@@ -67,6 +72,16 @@ func (b *backlog) concerns(m *pb.Message) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.of[flow{m.ShardID, m.To}] != nil
+}
+
+func isLarge(m *pb.Message) bool {
+	size := 0
+	for i := range m.Entries {
+		if size += len(m.Entries[i].Cmd); size >= largeMessage {
+			return true
+		}
+	}
+	return false
 }
 
 // add takes over what is new in m, to be encoded by frame, or reports that there is no room for it.
@@ -82,15 +97,25 @@ func (b *backlog) add(m pb.Message, frame func(pb.Message) []byte) bool {
 	if s != nil {
 		known := s.last - min(s.last, m.LogIndex)
 		if m.LogIndex > s.last || known >= uint64(len(m.Entries)) {
+			if m.LogIndex == s.last && m.Commit > s.commit { // a commit notice
+				m.Entries = nil
+				s.push(piece{m: m, frame: frame})
+			}
 			return true
 		}
 		m = after(m, int(known))
 	}
-	if b.bytes >= b.max {
+	budget := &b.smallBytes
+	if s != nil {
+		budget = s.budget
+	} else if isLarge(&m) {
+		budget = &b.largeBytes
+	}
+	if *budget >= b.max {
 		return false
 	}
 	if s == nil {
-		s = &logRange{flow: key, term: m.Term, from: m.LogIndex}
+		s = &logRange{flow: key, term: m.Term, from: m.LogIndex, budget: budget}
 		b.of[key] = s
 		b.active.Add(1)
 		b.turns = append(b.turns, s)
@@ -101,11 +126,24 @@ func (b *backlog) add(m pb.Message, frame func(pb.Message) []byte) bool {
 		n, size := cut(m.Entries)
 		p := piece{m: m, size: size, frame: frame}
 		p.m.Entries = m.Entries[:n:n]
-		s.pieces = append(s.pieces, p)
-		b.bytes += size
+		s.push(p)
 		m = after(m, n)
 	}
 	return true
+}
+
+// push appends the piece that follows the range's last one, and merges the two if they are small. A range sends one
+// piece in each rotation, so it could not otherwise keep up with many small proposals.
+func (s *logRange) push(p piece) {
+	*s.budget += p.size
+	s.commit = max(s.commit, p.m.Commit)
+	if n := len(s.pieces); n > 0 && (len(p.m.Entries) == 0 || s.pieces[n-1].size+p.size <= pieceBytes) {
+		last := &s.pieces[n-1]
+		last.m.Entries = append(last.m.Entries, p.m.Entries...)
+		last.m.Commit, last.size = s.commit, last.size+p.size
+		return
+	}
+	s.pieces = append(s.pieces, p)
 }
 
 // after returns m without its first n entries.
@@ -143,6 +181,27 @@ func (b *backlog) next() []byte {
 	}
 }
 
+// appendTurn appends the next frames, until they have half of pieceBytes. With only one small piece in each turn, a
+// follower could fall further behind.
+func (b *backlog) appendTurn(frames [][]byte) [][]byte {
+	for size := 0; size == 0 || size < pieceBytes/2 && b.hasNext(); {
+		f := b.next()
+		if f == nil {
+			break
+		}
+		frames, size = append(frames, f), size+len(f)
+	}
+	return frames
+}
+
+// hasNext reports whether next would end no logRange. If one ended before its last piece is written, a later message
+// could overtake that piece through the link's queue.
+func (b *backlog) hasNext() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.turns) > 0 && len(b.turns[0].pieces) > 0
+}
+
 // take takes out the piece whose turn it is.
 func (b *backlog) take() (p piece, ok bool) {
 	if b.active.Load() == 0 {
@@ -160,7 +219,7 @@ func (b *backlog) take() (p piece, ok bool) {
 		p = s.pieces[0]
 		s.pieces[0] = piece{}
 		s.pieces = s.pieces[1:]
-		b.bytes -= p.size
+		*s.budget -= p.size
 		b.turns = append(b.turns, s)
 		return p, true
 	}
@@ -177,7 +236,7 @@ func (b *backlog) end(s *logRange) {
 func (b *backlog) drop(s *logRange) {
 	b.turns = slices.DeleteFunc(b.turns, func(t *logRange) bool { return t == s })
 	for i := range s.pieces {
-		b.bytes -= s.pieces[i].size
+		*s.budget -= s.pieces[i].size
 	}
 	b.end(s)
 }
@@ -196,5 +255,5 @@ func (b *backlog) purge() (pieces int) {
 func (b *backlog) size() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.bytes
+	return b.smallBytes + b.largeBytes
 }

@@ -59,6 +59,62 @@ func TestABacklogIsSentOnce(t *testing.T) {
 	require.False(t, b.concerns(&small), "the shard has caught up")
 }
 
+// TestSmallCatchUpMessagesAreSentOnce covers a follower that lacks a little of many shards, behind a full backlog.
+func TestSmallCatchUpMessagesAreSentOnce(t *testing.T) {
+	const shards = 10
+	b := newBacklog(1 << 20)
+	require.True(t, b.add(late(100, 1, 2, 1<<20), frameOf))
+	for range 50 { // heartbeats
+		for shard := range uint64(shards) {
+			m := late(shard, 1, 10, 100)
+			m.Commit = 10
+			require.True(t, b.concerns(&m))
+			require.True(t, b.add(m, frameOf))
+		}
+	}
+	require.Len(t, b.appendTurn(nil), 1)
+	require.Len(t, b.appendTurn(nil), shards+1)
+	require.Empty(t, b.appendTurn(nil))
+	require.Zero(t, b.size())
+}
+
+func TestSmallProposalsShareAPiece(t *testing.T) {
+	b := newBacklog(1 << 20)
+	notice := func(commit uint64) {
+		m := late(7, 51, 50, 0)
+		m.Commit = commit
+		require.True(t, b.add(m, frameOf))
+	}
+	for i := uint64(1); i <= 50; i++ {
+		require.True(t, b.add(late(7, i, i, 100), frameOf))
+	}
+	notice(49)
+	m := pieceOf(t, b.next())
+	require.Equal(t, entriesOf(1, 50, 100), m.Entries)
+	require.EqualValues(t, 49, m.Commit)
+	notice(50)
+	require.EqualValues(t, 50, pieceOf(t, b.next()).Commit)
+	notice(50)
+	require.Nil(t, b.next())
+	require.Zero(t, b.size())
+}
+
+func TestLaggingMetadataWaitsForNoTurn(t *testing.T) {
+	b, m := newBacklog(1<<20), late(1, 1, 10, 100)
+	b.firstShard, m.Commit = 2, 10
+	require.False(t, b.concerns(&m))
+}
+
+func TestNewEntriesDoNotOvertakeTheCurrentTurn(t *testing.T) {
+	b, next := newBacklog(1<<20), late(7, 11, 11, 100)
+	next.Commit = 10
+	require.True(t, b.add(late(7, 1, 10, 100), frameOf))
+	require.Len(t, b.appendTurn(nil), 1)
+	require.True(t, b.concerns(&next), "the turn has not been written yet")
+	require.Empty(t, b.appendTurn(nil))
+	require.False(t, b.concerns(&next))
+}
+
 // TestABacklogIsEncodedPieceByPiece: all of a large message at once took a third of a second on a busy machine, in which nobody could send.
 func TestABacklogIsEncodedPieceByPiece(t *testing.T) {
 	b, encoded := newBacklog(32<<20), 0

@@ -51,7 +51,9 @@ type link struct {
 func newLink(p *peer, k kind, l lane, bytes int) *link {
 	q := newQueue(bytes)
 	q.closed = l == laneLiveness
-	return &link{p: p, kind: k, lane: l, queue: q, late: newBacklog(bytes), kick: make(chan struct{}, 1)}
+	late := newBacklog(bytes)
+	late.firstShard = p.n.cfg.HoldFrom
+	return &link{p: p, kind: k, lane: l, queue: q, late: late, kick: make(chan struct{}, 1)}
 }
 
 // run dials, serves and dials again. It is the one goroutine that knows about waiting; nothing waits for it.
@@ -241,7 +243,7 @@ func (l *link) write(ctx context.Context, conn net.Conn, ended <-chan struct{}) 
 	}
 	echo := time.NewTimer(wait.Aligned(every))
 	defer echo.Stop()
-	var frames [][]byte
+	var frames, late [][]byte
 	sent := l.p.n.met.sent.WithLabelValues(label(l.p.id), l.lane.String())
 	for {
 		select {
@@ -255,10 +257,11 @@ func (l *link) write(ctx context.Context, conn net.Conn, ended <-chan struct{}) 
 				return err
 			}
 		case <-l.queue.wake:
-			f := l.late.next() // before take: what was queued before it goes before it
+			late = l.late.appendTurn(late[:0]) // before take: what was queued before it goes before it
 			frames = l.queue.take(frames)
-			if f != nil {
-				frames = append(frames, f)
+			if len(late) > 0 {
+				frames = append(frames, late...)
+				clear(late)
 				wait.Signal(l.queue.wake) // for the one after it
 			}
 			if err := l.writeFrames(w, frames); err != nil {
