@@ -2,7 +2,9 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
@@ -76,6 +78,16 @@ func (r *run) adminAddresses() map[int]string {
 
 // warm lets the load run, takes down what the brokers hold meanwhile, and lets it go slowly then if that is asked for.
 func (r *run) warm(ctx context.Context) error {
+	// On a busy machine, the first samples can time out, and the baseline would lack those brokers.
+	err := fault.Within(ctx, aimLimit, func(context.Context) error {
+		if slices.ContainsFunc(r.watch.Vitals(), func(v observe.Vitals) bool { return v.Goroutines == 0 }) {
+			return errors.New("a broker has not reported its metrics")
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
 	for end := time.Now().Add(warmUp); time.Now().Before(end); {
 		if err := testbed.Sleep(ctx, observe.Interval); err != nil {
 			return err

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
+	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -28,7 +30,7 @@ var replaceKind = fault.Kind{Name: "replace", Traits: fault.Members | fault.Lose
 }}
 
 func (r *replacing) replace(ctx context.Context) error {
-	lost := r.any()
+	lost := r.victim()
 	if err := r.Cluster.Kill(ctx, lost); err != nil {
 		return err
 	}
@@ -58,6 +60,16 @@ func (r *replacing) replace(ctx context.Context) error {
 	}
 	r.Count("replaced", 1)
 	return r.even(ctx)
+}
+
+// victim chooses any broker except the last founder. Without its data, a founder knows only the other founders, so no
+// broker could tell the last one that it was retired.
+func (r *replacing) victim() int {
+	all := r.Cluster.Brokers()
+	if joined := xslices.Filter(all, func(b cluster.Broker) bool { return b.Joined }); len(joined) == len(all)-1 {
+		all = joined
+	}
+	return all[r.random.IntN(len(all))].ID
 }
 
 // refuses starts a broker that must end by itself and say why.
