@@ -22,7 +22,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet fleet-mqtt members chaos chaos-smoke chaos-power chaos-kafka chaos-transactions chaos-mqtt chaos-peers bench bench-speed bench-chart bench-keys bench-overload bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
+.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet fleet-mqtt members chaos chaos-smoke chaos-matrix chaos-power chaos-kafka chaos-transactions chaos-mqtt chaos-peers bench bench-speed bench-chart bench-keys bench-overload bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -94,6 +94,10 @@ chaos: build faults ## inject faults into real brokers under full load, and chec
 chaos-smoke: build faults ## run each kind of fault briefly, one at a time, and write a report to chaos-out/ (SEED, CHAOS_FLAGS)
 	$(BIN)/trunkbench chaos --each --row $(CHAOS_SMOKE) --count 2 --seed $(SEED) --slack 2 --html chaos-out $(CHAOS_FLAGS)
 
+chaos-matrix: build faults ## inject every fault once with the default transport and once over TCP; needs root, loop devices and nft (SEED, CHAOS_FLAGS)
+	$(BIN)/trunkbench chaos --matrix --row all --count 1 --seed $(SEED) --slack 2 $(CHAOS_FLAGS)
+	$(BIN)/trunkbench chaos --matrix --row all --count 1 --seed $(SEED) --slack 2 --transport tcp $(CHAOS_FLAGS)
+
 chaos-power: build ## cut the power 50 times, to one broker or to all; needs root and loop devices (SEED, CHAOS_FLAGS)
 	$(BIN)/trunkbench chaos --row powercut,powercut-all --count 50 --seed $(SEED) $(CHAOS_FLAGS)
 
@@ -137,7 +141,7 @@ SPEED_SYNC    := trunkline,jetstream:fsync-always
 CHART         := docs/speed.svg
 
 bench-speed: build peer-nats peer-kafka ## compare sustained publishing and catch-up reads with Kafka, and synchronous publishing with JetStream; about an hour (SPEED_WARMUP, BENCH_FLAGS)
-	$(BIN)/trunkbench compare --drivers $(SPEED_PUBLISH) --workload publish-256b-4p,publish-1k-random --warmup $(SPEED_WARMUP) --out $(OUT)/speed-publish $(BENCH_FLAGS)
+	$(BIN)/trunkbench compare --drivers $(SPEED_PUBLISH) --workload sustained-256b,sustained-1k --warmup $(SPEED_WARMUP) --out $(OUT)/speed-publish $(BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers $(SPEED_CATCHUP) --workload catchup-1g --out $(OUT)/speed-catchup $(BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers $(SPEED_SYNC) --workload sync-1p,sync-16p --warmup 10s --out $(OUT)/speed-sync $(BENCH_FLAGS)
 

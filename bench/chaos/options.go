@@ -34,6 +34,7 @@ type Options struct {
 	Keys   bool          // the key/value workload runs too, and faults aim at the leaders of its bucket; some rows imply it
 
 	Transport client.Transport // of all clients of the native protocol
+	InOrder   bool             // the faults cycle through Rows instead of being drawn, and Pairs has no effect
 
 	Brokers       int
 	Replicas      int // of each partition; fewer than Brokers only with rows that hit no broker
@@ -199,6 +200,9 @@ func (o *Options) Replay() string {
 	}
 	if o.Transport != client.TransportAuto {
 		words = append(words, "--transport", o.Transport.String())
+	}
+	if o.InOrder {
+		words = append(words, "--in-order")
 	}
 	if o.Pairs {
 		words = append(words, "--pairs")

@@ -114,7 +114,7 @@ func (r *run) say(format string, args ...any) {
 // newRun draws the schedule and makes the faults that it may use.
 func newRun(o Options) (*run, error) {
 	r := &run{opts: o, faults: map[string]fault.Fault{}, start: time.Now(), res: &Result{Seed: o.Seed, Replay: o.Replay()}}
-	r.events = Plan(o.Rows, o.Count, o.Brokers, o.Partitions, o.Pairs, o.Seed)
+	r.events = o.schedule()
 	r.health = newHealth(&r.opts, r.start)
 	r.stage = fault.Stage{
 		Binary: o.Binary, Images: o.Images, Seed: o.Seed, Slack: o.Slack, Brokers: o.Brokers, Replicas: o.Replicas, CargoMB: o.CargoMB, ImageMB: o.ImageMB,
@@ -450,6 +450,11 @@ func (r *run) cleanUp(ctx context.Context, keep bool) error {
 	defer cancel()
 	if r.watch != nil {
 		r.watch.Close()
+	}
+	if !r.keepsRecords() { // producers may be unable to flush to a partition whose replicas differ
+		briefly, cancel := context.WithTimeout(ctx, time.Second)
+		_ = r.closeLoad(briefly)
+		cancel()
 	}
 	errs := []error{r.closeLoad(ctx)}
 	if r.admin != nil {

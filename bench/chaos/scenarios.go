@@ -81,7 +81,7 @@ func scenarioNames() []string {
 
 // Words are names of many rows at once, for --row.
 var Words = []struct{ Name, Doc string }{
-	{"all", "every scenario; use it with --each, because some cannot run together"},
+	{"all", "every scenario; use it with --each or --matrix, because some cannot run together"},
 	{"everything", "a mix of all scenarios that can share brokers, disks, proxies and full load, some two at a time; memory must not grow"},
 	{"members", "a mix of the membership scenarios (except lost-broker) and all scenarios that need no special broker setup"},
 	{"transactions", "a mix of the transactions-* scenarios, except the power cut, which needs root"},

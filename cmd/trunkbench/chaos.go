@@ -19,7 +19,7 @@ func chaosCommand() *cobra.Command {
 	o := chaos.Options{}.WithDefaults()
 	var rows strings.Builder
 	var pages string
-	var each bool
+	var each, matrix bool
 	var others besides
 	for _, r := range chaos.Scenarios {
 		fmt.Fprintf(&rows, "\n  %-18s %s", r.Name, r.Doc)
@@ -61,6 +61,8 @@ need root, nft and ip (Debian: nftables, iproute2): the harness and each broker 
 			runs := []chaos.Options{o}
 			if each {
 				runs = chaos.Each(o)
+			} else if matrix {
+				runs = chaos.Matrix(o)
 			}
 			results, err := runChaos(cmd, runs)
 			return errors.Join(err, leavePages(cmd, pages, results), verdict("a guarantee was violated", results))
@@ -71,6 +73,8 @@ need root, nft and ip (Debian: nftables, iproute2): the harness and each broker 
 	f := cmd.Flags()
 	f.StringVar(&pages, "html", "", "write an HTML report of each run, and an index, to this directory")
 	f.BoolVar(&each, "each", false, "run each scenario separately instead of mixing them")
+	f.BoolVar(&matrix, "matrix", false, "inject each scenario --count times, sharing a cluster where they need the same setup")
+	cmd.MarkFlagsMutuallyExclusive("each", "matrix")
 	return cmd
 }
 
@@ -80,6 +84,7 @@ func chaosFlags(cmd *cobra.Command, o *chaos.Options) {
 	f.StringVar(&o.Binary, "trunklined", "", "path to trunklined (default: in this program's directory)")
 	f.StringSliceVar(&o.Rows, "row", o.Rows, "fault scenarios to run; the seed determines how several are mixed")
 	f.TextVar(&o.Transport, "transport", o.Transport, "the transport of the native clients: auto, quic or tcp")
+	f.BoolVar(&o.InOrder, "in-order", false, "cycle through the scenarios instead of drawing them at random")
 	f.BoolVar(&o.Pairs, "pairs", false, "inject some broker faults during network faults")
 	f.BoolVar(&o.Alarms, "alarms", false, "enable the brokers' alarms and check that none is missed, duplicated or still active at the end")
 	f.BoolVar(&o.Keys, "keys", false, "also run and check gets, writes, locks, sessions and watches on a bucket that is compacted continuously")
@@ -106,13 +111,13 @@ func chaosFlags(cmd *cobra.Command, o *chaos.Options) {
 }
 
 // runChaos runs one after the other and prints each result, also as a line of JSON. What this machine cannot do is said and left out
-// where there are several; a run that cannot be carried out does not stop those after it.
+// where there are several, unless that would skip other scenarios too; a run that cannot be carried out does not stop those after it.
 func runChaos(cmd *cobra.Command, runs []chaos.Options) ([]*chaos.Result, error) {
 	var results []*chaos.Result
 	var failed []error
 	for _, o := range runs {
 		res, err := chaos.Run(cmd.Context(), o)
-		if _, ok := errors.AsType[*fault.UnavailableError](err); ok && len(runs) > 1 {
+		if _, ok := errors.AsType[*fault.UnavailableError](err); ok && len(runs) > 1 && len(o.Rows) == 1 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "NOT RUN: %s: %v\n", strings.Join(o.Rows, ","), err)
 			continue
 		}

@@ -44,6 +44,7 @@ const (
 	NeedsCopies                    // it hits all replicas of a broker, which can heal only if each has a copy elsewhere
 	LosesRecords                   // it loses acknowledged records by design, so it runs alone, once, and judges the outcome itself
 	Fallback                       // it moves the clients to TCP, which would keep the other faults of a mix from testing QUIC
+	QUICOnly                       // it cannot be injected if the clients use TCP
 
 	Prepared = Disks | Namespaces | Proxies
 )

@@ -31,7 +31,7 @@ func shrinkKind(name string, toBrokers bool) fault.Kind {
 		}
 		return []netlab.Way{w}
 	}
-	return fault.Kind{Name: name, Traits: fault.Namespaces, New: func(s *fault.Stage) fault.Fault {
+	return fault.Kind{Name: name, Traits: fault.Namespaces | fault.QUICOnly, New: func(s *fault.Stage) fault.Fault {
 		if s.Transport == client.TransportTCP {
 			s.Require(errors.New("it drops UDP packets, and --transport tcp sends none"))
 		}
