@@ -64,7 +64,10 @@ func (p *Producer) reserve(ctx context.Context, parts []*partitionProducer, n in
 		ticker := time.Tick(repickInterval)
 		again = ticker
 	}
-	c.since, c.exempt = time.Now(), inSendCallback()
+	c.since = time.Now()
+	if p.cfg.maxBlock >= 0 || l.hasFree(c.size) { // a refusal is certain otherwise, and the stack walk would be most of its cost
+		c.exempt = inSendCallback()
+	}
 	err := l.awaitSpace(ctx, &c, blocked, again)
 	for errors.Is(err, errRepick) {
 		if l, ok = reserveAny(parts, n, c); ok {
@@ -111,6 +114,12 @@ func (l *partitionProducer) tryReserve(c claim, stalled bool) (took, moves bool)
 	}
 	l.free -= c.size
 	return true, moves
+}
+
+func (l *partitionProducer) hasFree(bytes int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return bytes <= l.free
 }
 
 // awaitSpace waits until a claim is granted. It returns errRepick when again ticks.
