@@ -163,7 +163,7 @@ bench-transactions: build peer-kafka ## compare read-process-write transactions 
 bench-peers: build ## run every workload on every installed system, which takes long; run `make peers` first (BENCH_FLAGS, BENCH_PEERS, BENCH_ALL)
 	$(BIN)/trunkbench compare --drivers '$(BENCH_PEERS)' --workload $(BENCH_ALL) --out $(OUT) $(BENCH_FLAGS)
 
-costs: build ## measure the overhead of access control, quotas, the console, tracing, open and scheduled messages, relays and many consumers; 20 minutes (COSTS=name)
+costs: build ## measure the overhead of access control, quotas, the console, tracing, open and scheduled messages, relays and many consumers; 20 minutes (COSTS=name, MAX_ROUNDS)
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -run '^$$' -bench '$(or $(COSTS),.)' -benchtime 1x -timeout 30m ./bench/blackbox
 
 floor: ## measure the time and memory that 2000 connections cost in quic-go alone

@@ -20,6 +20,7 @@ const costPartitions = 6
 // confidence interval. A machine's speed drifts by more than what is looked for, so rounds are many and short, and the sides take turns to be first.
 func paired(b *testing.B, unit string, rounds int, without, with func() float64) {
 	b.Helper()
+	rounds = min(rounds, sizeFromEnv(b, "MAX_ROUNDS", rounds))
 	without() // to warm up
 	with()
 	base, other, ratios := make([]float64, rounds), make([]float64, rounds), make([]float64, rounds)
