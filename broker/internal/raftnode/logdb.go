@@ -4,8 +4,6 @@ import (
 	"errors"
 	"runtime"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/raftio"
@@ -147,35 +145,4 @@ func synced(updates []pb.Update) (bytes int, ok bool) {
 		ok = ok || len(updates[i].EntriesToSave) > 0 || !pb.IsEmptySnapshot(updates[i].Snapshot)
 	}
 	return bytes, ok
-}
-
-// saveTimes knows since when each worker is inside a save.
-type saveTimes struct {
-	zero  time.Time
-	since []atomic.Int64 // [worker]: nanoseconds after zero at which its save began, 0 when it is in none
-}
-
-func newSaveTimes(workers int) *saveTimes {
-	return &saveTimes{zero: time.Now().Add(-1), since: make([]atomic.Int64, workers+1)}
-}
-
-func (s *saveTimes) begin(worker uint64) time.Duration {
-	now := time.Since(s.zero)
-	s.since[worker%uint64(len(s.since))].Store(int64(now))
-	return now
-}
-
-func (s *saveTimes) end(worker uint64, begun time.Duration) time.Duration {
-	s.since[worker%uint64(len(s.since))].Store(0)
-	return time.Since(s.zero) - begun
-}
-
-func (s *saveTimes) oldest() time.Duration {
-	now, longest := time.Since(s.zero), time.Duration(0)
-	for i := range s.since {
-		if t := time.Duration(s.since[i].Load()); t != 0 {
-			longest = max(longest, now-t)
-		}
-	}
-	return longest
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/lni/dragonboat/v4/client"
 	"github.com/lni/dragonboat/v4/config"
 	pb "github.com/lni/dragonboat/v4/raftpb"
+	"github.com/lni/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
@@ -150,6 +151,7 @@ type Node struct {
 	logs    *timedLogDB // of nh
 	gate    closeGuard
 	saves   *saveTimes
+	files   *timedFS
 	metrics *metrics
 
 	inbox       *eventQueue
@@ -234,6 +236,7 @@ func openNode(cfg Config, storage *Storage) (*Node, error) {
 	n := &Node{
 		cfg:     cfg,
 		saves:   newSaveTimes(execShards),
+		files:   &timedFS{FS: vfs.Default},
 		metrics: newMetrics(),
 		inbox:   newEventQueue(),
 		ticker:  newTicker(),
@@ -287,6 +290,7 @@ func (n *Node) hostConfig(logs config.LogDBFactory) config.NodeHostConfig {
 			LogDBFactory:     barrierFactory{timedFactory{logs, n}, n},
 			TransportFactory: tapFactory{diskSpaceFactory{n.cfg.Net.Factory(), n.cfg.Room}, n},
 			LogDB:            logdb,
+			FS:               n.files,
 			Engine: config.EngineConfig{
 				ExecShards: execShards, CommitShards: 1, ApplyShards: applyShards,
 				SnapshotShards: snapshotShards, CloseShards: closeShards,
@@ -333,9 +337,6 @@ func (n *Node) Close() error {
 	})
 	return nil
 }
-
-// StalledFor returns how long the oldest write to the Raft log has been waiting for the disk, 0 when none is.
-func (n *Node) StalledFor() time.Duration { return n.saves.oldest() }
 
 func (n *Node) shard(id uint64) (*shard, bool) {
 	n.mu.RLock()
