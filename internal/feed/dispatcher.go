@@ -24,6 +24,7 @@ type dispatcher struct {
 	attached map[*streamQueue]struct{}
 	pos      protocol.Offset // the next to dispatch; meaningless while no queue is attached
 	toWake   []*Consumer
+	joined   uint64 // counts the queues that have ever been attached
 }
 
 // acquireDispatcher returns the dispatcher of a partition for one more stream, and starts it if necessary.
@@ -59,6 +60,7 @@ func (d *dispatcher) release() {
 func (d *dispatcher) run() {
 	defer d.cache.clear()
 	var progress <-chan time.Time // nil while no stream can have fallen behind the position
+	var round progressRound
 	for {
 		var appended <-chan struct{}
 		from, needed := d.position()
@@ -79,8 +81,8 @@ func (d *dispatcher) run() {
 				d.fail(from, err)
 			}
 		case <-progress:
-			if progress = nil; d.reportProgress() {
-				progress = time.After(d.m.cfg.ProgressInterval)
+			if progress = nil; d.reportProgress(&round) {
+				progress = time.After(round.pause)
 			}
 		case <-d.unused:
 			return
@@ -129,23 +131,6 @@ func (d *dispatcher) unlockAndWake() {
 	for _, c := range toWake {
 		wait.Signal(c.wake)
 	}
-}
-
-// reportProgress makes every stream deliver up to the position, if necessary with a batch without records. It detaches
-// those that have not done so since the last call, and reports whether it must look again.
-func (d *dispatcher) reportProgress() (again bool) {
-	d.mu.Lock()
-	defer d.unlockAndWake()
-	for q := range d.attached {
-		switch {
-		case q.stalled:
-			q.evict()
-		case q.records > 0 || q.delivered < d.pos:
-			q.stalled, again = true, true
-			q.signal()
-		}
-	}
-	return again
 }
 
 // fail handles an error of the log. If the records have been removed, each stream finds its own way on.

@@ -64,6 +64,26 @@ func TestStreamsWithoutMatchesMoveOnRarelyAndSeeNoGap(t *testing.T) {
 	})
 }
 
+func TestProgressReportsOfManyStreamsAreSpread(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, p := newKeyBroker(t, feed.Config{}), feedtest.New()
+		var waiting []*keyStream
+		for range 200 {
+			waiting = append(waiting, b.open(p, selecting(openReader(), prefixes("mine/"))).drain())
+		}
+		p.Write(put("other", "v"))
+		for range 20 {
+			time.Sleep(500 * time.Millisecond)
+			before := len(waiting)
+			waiting = slices.DeleteFunc(waiting, func(s *keyStream) bool { return s.drain().next == 1 })
+			require.LessOrEqual(t, before-len(waiting), 30)
+		}
+		require.Empty(t, waiting)
+		time.Sleep(time.Hour)
+		require.Equal(t, 200, b.metric("filter_streams"))
+	})
+}
+
 func TestSlowStreamsLeaveTheDispatcherAndReturn(t *testing.T) {
 	for name, c := range map[string]struct {
 		cfg   feed.Config

@@ -23,6 +23,7 @@
 //     its queue, catches up as above, and is attached again.
 //
 // A stream that matches nothing receives a batch without records every ProgressInterval in which the log has grown.
+// The reports of many streams are spread over that interval, so the first one can take twice as long.
 // Filtered streams skip a batch whose records are malformed, because nobody can tell which filters it would match. A
 // reader that resumes with Latest waits for a Raft read index, on any replica, so it needs a majority.
 //

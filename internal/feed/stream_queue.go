@@ -22,7 +22,8 @@ type streamQueue struct {
 	due     atomic.Bool // the stream must call take; written under d.mu
 
 	// The remaining fields are guarded by d.mu.
-	registered bool // the filters are in the matcher, where they stay while the queue is detached
+	registered bool   // the filters are in the matcher, where they stay while the queue is detached
+	number     uint64 // orders the progress reports
 	attached   bool
 	closed     bool
 	stalled    bool // take has not been called since the last progress report
@@ -50,7 +51,8 @@ func (q *streamQueue) attach(from, end protocol.Offset) (bool, error) {
 		wait.Signal(d.wake)
 	}
 	if !q.registered {
-		q.registered = true
+		d.joined++
+		q.registered, q.number = true, d.joined
 		d.matcher.Add(q, q.filters...)
 	}
 	d.attached[q] = struct{}{}
