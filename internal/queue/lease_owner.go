@@ -6,6 +6,7 @@ import "github.com/trunkline/trunkline/protocol"
 type leaseOwner struct {
 	lease  protocol.Lease
 	worker *Worker
+	end    int64 // see item.leaseEnd
 }
 
 // saveOwners saves which worker holds which message, for use after a reload.
@@ -17,7 +18,7 @@ func (q *queue) saveOwners() {
 	for o, i := range q.items {
 		q.endIsolation(i)
 		if i.state == stateLeased && i.owner != nil {
-			q.owners[o] = leaseOwner{i.lease, i.owner}
+			q.owners[o] = leaseOwner{i.lease, i.owner, i.leaseEnd}
 		}
 	}
 }
@@ -33,10 +34,10 @@ func (q *queue) pruneOwners() {
 }
 
 // takeOwner removes and returns the saved owner of a message.
-func (q *queue) takeOwner(o protocol.Offset) *Worker {
+func (q *queue) takeOwner(o protocol.Offset) leaseOwner {
 	c := q.owners[o]
 	delete(q.owners, o)
-	return c.worker
+	return c
 }
 
 // noteQueue records that q has delivered messages or received verdicts on this stream; w.mu is held.
