@@ -42,7 +42,7 @@ type sessionAction uint8
 
 const (
 	sessionBegin sessionAction = iota
-	sessionRenew               // uses only id and expires
+	sessionRenew               // uses only id, expires and, if it is not empty, data
 	sessionEnd                 // uses only id
 )
 
@@ -62,6 +62,10 @@ func (s *state) setSession(r *setSession) result {
 		all = append(evictSessions(all, sessionBudget-r.weight()), r.session)
 	case r.action == sessionRenew && i >= 0:
 		all[i].expires = max(all[i].expires, r.expires)
+		if len(r.data) > 0 {
+			all[i].data = r.data
+			all = evictSessions(all, sessionBudget)
+		}
 	case r.action == sessionEnd && i >= 0:
 		all = slices.Delete(all, i, i+1)
 	}
@@ -124,6 +128,12 @@ func (s *Service) UseSession(ctx context.Context, id SessionID, idle time.Durati
 		_, _ = s.change(ctx, &command{session: renew}) // the next use tries again
 	}
 	return found.data, ok
+}
+
+// UpdateSession replaces the data of a console session, unless the session has ended.
+func (s *Service) UpdateSession(ctx context.Context, id SessionID, data []byte) error {
+	_, err := s.change(ctx, &command{session: &setSession{action: sessionRenew, now: s.cfg.Now().UnixMilli(), session: session{id: id, data: data}}})
+	return err
 }
 
 // EndSession ends a console session on all brokers. An unknown ID costs no write.
