@@ -58,6 +58,8 @@ type group struct {
 	// cursorAnnounced is set once the members have been told that there is a cursor.
 	cursorAnnounced bool
 	initialGap      wire.Gap // removed records at a new subscription's start, until reported; To 0: none
+	// interrupt is set while no consumer may be active, and is signalled once none is.
+	interrupt chan struct{}
 
 	active          *Consumer // holder of activation, nil between activations
 	activation      protocol.Activation
@@ -185,6 +187,9 @@ func (g *group) rebalanceDue(now time.Time) bool {
 func (g *group) nextWhileInactive(now time.Time) step {
 	to := g.streams[g.owner]
 	switch {
+	case g.interrupt != nil:
+		wait.Signal(g.interrupt)
+		return step{}
 	case g.owner == "":
 		return step{}
 	case !g.rebalanceDue(now):
@@ -211,10 +216,13 @@ func (g *group) nextWhileActive(now time.Time) step {
 		g.deactivate()
 		return step{wakeAt: now}
 	}
+	if g.interrupt != nil {
+		g.revokeForInterrupt(now)
+	}
 	var wakeAt time.Time
 	if g.owner != g.active.name && g.owner != "" && g.releaseDeadline.IsZero() {
 		if g.streams[g.owner] != nil {
-			g.revoke(now)
+			g.revoke(now, g.active.grace)
 		} else {
 			wakeAt = g.requestStream(now)
 		}
@@ -237,10 +245,10 @@ func (g *group) nextAck(now time.Time) step {
 }
 
 // revoke asks the active consumer to let go; g.mu is held.
-func (g *group) revoke(now time.Time) {
-	g.releaseDeadline = now.Add(g.active.grace)
+func (g *group) revoke(now time.Time, grace time.Duration) {
+	g.releaseDeadline = now.Add(grace)
 	g.m.metrics.revoked.Inc()
-	m := &wire.Revoke{Activation: g.activation, GraceMillis: uint32(g.active.grace.Milliseconds())}
+	m := &wire.Revoke{Activation: g.activation, GraceMillis: uint32(grace.Milliseconds())}
 	g.active.send(func(s Sink) { s.Revoke(m) })
 }
 

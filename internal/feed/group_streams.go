@@ -87,7 +87,7 @@ func (g *group) release(c *Consumer, a protocol.Activation) error {
 func (g *group) extend(c *Consumer, e wire.Extend) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.active != c || g.activation != e.Activation || g.releaseDeadline.IsZero() {
+	if g.active != c || g.activation != e.Activation || g.releaseDeadline.IsZero() || g.interrupt != nil {
 		return nil // it came too late, and Deactivated tells
 	}
 	more := min(time.Duration(e.GraceMillis)*time.Millisecond, protocol.MaxExtension)

@@ -238,6 +238,7 @@ func (m *Manager) removeIfIdle(g *group) bool {
 		return false
 	}
 	g.ended = true
+	wait.Signal(g.interrupt)
 	g.members.groups--
 	m.removeMemberList(g.members)
 	if m.groups[g.key] == g {

@@ -1,8 +1,11 @@
 package feed
 
 import (
+	"context"
 	"strings"
+	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -30,12 +33,7 @@ func (m *Manager) Reserve(tp protocol.TopicPartition, subscription string) (rele
 		return nil, errReserved(subscription)
 	}
 	m.reserved[key] = struct{}{}
-	return func() {
-		m.mu.Lock()
-		delete(m.reserved, key)
-		m.mu.Unlock()
-		m.BecameLeader(tp) // for those that joined meanwhile
-	}, nil
+	return func() { m.unreserve(key) }, nil
 }
 
 // isIdle reports whether the last consumer has left and its acknowledgements are proposed.
@@ -56,4 +54,61 @@ func firstNames(names []string) string {
 		return strings.Join(names, ", ")
 	}
 	return strings.Join(names[:most], ", ") + " and others"
+}
+
+// interruptGrace is how long an interrupted consumer may finish its work. It cannot be extended, because the consumer
+// may be stuck.
+const interruptGrace = 500 * time.Millisecond
+
+// Interrupt is Reserve for a subscription that may have consumers. It revokes the partition from the active one and
+// waits until its acknowledgements are proposed. After release, a consumer is activated at the cursor.
+func (m *Manager) Interrupt(ctx context.Context, tp protocol.TopicPartition, subscription string) (release func(), err error) {
+	key := groupKey{tp, subscription}
+	m.mu.Lock()
+	if _, taken := m.reserved[key]; taken {
+		m.mu.Unlock()
+		return nil, errReserved(subscription)
+	}
+	m.reserved[key] = struct{}{}
+	g, inactive := m.groups[key], make(chan struct{}, 1)
+	if g == nil { // a group that begins now gets no stream, so it activates no consumer
+		m.mu.Unlock()
+		return func() { m.unreserve(key) }, nil
+	}
+	g.setInterrupt(inactive)
+	m.mu.Unlock()
+	release = func() {
+		g.setInterrupt(nil)
+		m.unreserve(key)
+	}
+	select {
+	case <-inactive:
+		return release, nil
+	case <-ctx.Done():
+		release()
+		return nil, protocol.Errorf(protocol.CodeUnavailable, "the acknowledgements of subscription %s are still being committed", subscription)
+	}
+}
+
+func (g *group) setInterrupt(inactive chan struct{}) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.interrupt = inactive
+	wait.Signal(g.wake)
+}
+
+// revokeForInterrupt makes the activation end within interruptGrace; g.mu is held.
+func (g *group) revokeForInterrupt(now time.Time) {
+	g.active.pause()
+	if g.releaseDeadline.IsZero() {
+		g.revoke(now, min(g.active.grace, interruptGrace))
+	}
+	g.releaseDeadline = earliest(g.releaseDeadline, now.Add(interruptGrace))
+}
+
+func (m *Manager) unreserve(key groupKey) {
+	m.mu.Lock()
+	delete(m.reserved, key)
+	m.mu.Unlock()
+	m.BecameLeader(key.tp) // for those that joined meanwhile
 }

@@ -75,6 +75,10 @@ func (m *Manager) seekCursor(ctx context.Context, part AtomicPartition, r *wire.
 		}
 		return err
 	}
+	if change.Skip && done.Existed && done.To < done.From { // the consumer has got further by itself
+		done.To = done.From
+		return nil
+	}
 	if shared {
 		done.Again = uint64(max(done.From, done.To)-done.To) + q.FinalCountFrom(done.To)
 	}
