@@ -39,6 +39,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/recovery"
 	"github.com/trunkline/trunkline/broker/internal/relay"
+	"github.com/trunkline/trunkline/broker/internal/topicstats"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/internal/queue"
@@ -91,6 +92,7 @@ type Broker struct {
 	server     *native.Server
 	shares     *fairshare.Scheduler
 	backlog    *backlog.Watcher
+	topicStats *topicstats.Recorder
 	problems   backlog.Problems
 	listener   *transport.Listener
 	audit      *audit.Trail
@@ -201,7 +203,7 @@ func (b *Broker) join(ctx context.Context) error { return b.members.Join(ctx) }
 // background starts the work that runs beside serving. All of it ends with b.ctx.
 func (b *Broker) background() {
 	for _, run := range []func(context.Context){
-		b.members.Run, b.comparer.Run, b.recovery.Run, b.mover.Run, b.planner.Run, b.backlog.Run, b.quarters.Run, b.shares.Run,
+		b.members.Run, b.comparer.Run, b.recovery.Run, b.mover.Run, b.planner.Run, b.backlog.Run, b.quarters.Run, b.shares.Run, b.topicStats.Run,
 	} {
 		b.wg.Go(func() { run(b.ctx) })
 	}

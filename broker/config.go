@@ -111,6 +111,10 @@ type AuthConfig struct {
 	OIDCAudience  string `yaml:"oidc_audience" doc:"required audience of the provider's tokens"`
 	OIDCCA        string `yaml:"oidc_ca" doc:"PEM file of the CA of the provider's certificate; default: the system's CAs"`
 	AuditTopic    string `yaml:"audit_topic" doc:"topic for audit events (changes and denied requests), in addition to the log; created if missing"`
+
+	OIDCClientID         string `yaml:"oidc_client_id" doc:"client ID with which the console logs users in at the provider"`
+	OIDCClientSecretFile string `yaml:"oidc_client_secret_file" doc:"file with that client's secret; default: it is a public client"`
+	OIDCScopes           string `yaml:"oidc_scopes" doc:"scopes that the console requests besides openid, separated by spaces"`
 }
 
 // LimitsConfig limits the resources that clients can use.

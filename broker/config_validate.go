@@ -66,6 +66,8 @@ func (c Config) Validate() error {
 	check(l.TailCache > 0, "limits.tail_cache", "must be above 0")
 	check(l.KeyCache > 0, "limits.key_cache", "must be above 0")
 	check(l.DiskReserve > 0, "limits.disk_reserve", "must be above 0: a full disk stops every partition of the broker")
+	check(c.Auth.OIDCClientID == "" || c.Auth.OIDCIssuer != "", "auth.oidc_client_id", "it requires auth.oidc_issuer")
+	check(c.Auth.OIDCClientID != "" || c.Auth.OIDCClientSecretFile+c.Auth.OIDCScopes == "", "auth.oidc_client_id", "it is required if a client secret or scopes are set")
 	check(c.Auth.AuditTopic == "" || protocol.ValidName(c.Auth.AuditTopic), "auth.audit_topic", "%q is not a valid name (use letters, digits, '.', '_' and '-')", c.Auth.AuditTopic)
 	check(c.Alarms.Topic == "" || protocol.ValidName(c.Alarms.Topic), "alarms.topic", "%q is not a valid name (use letters, digits, '.', '_' and '-')", c.Alarms.Topic)
 	check(c.Alarms.Topic == "" || c.Alarms.Topic != c.Auth.AuditTopic, "alarms.topic", "%q is also auth.audit_topic: alarms and audit events need separate topics", c.Alarms.Topic)

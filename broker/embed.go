@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"slices"
 	"time"
 
@@ -38,6 +39,14 @@ func (b *Broker) CheckLocalToken() error {
 		return fmt.Errorf("the token in data_dir requires level %d, but the cluster is at level %d: see `trunkline cluster finalize`", meta.LevelAccessControl, im.Level)
 	}
 	return errors.New("the cluster does not know the token in data_dir yet")
+}
+
+// ProviderClient returns the HTTP client with which the broker reaches its identity provider, or nil if it has none.
+func (b *Broker) ProviderClient() *http.Client {
+	if b.provider == nil {
+		return nil
+	}
+	return b.provider.Client
 }
 
 // Logger returns the broker's logger.
@@ -76,6 +85,11 @@ func (b *Broker) BeginConsoleSession(ctx context.Context, id [32]byte, identity 
 // UseConsoleSession returns the data of a session and restarts its idle timeout. The caller must not modify the data.
 func (b *Broker) UseConsoleSession(ctx context.Context, id [32]byte, idle time.Duration) ([]byte, bool) {
 	return b.meta.UseSession(ctx, id, idle)
+}
+
+// UpdateConsoleSession replaces the data of a session that [Broker.BeginConsoleSession] has stored, unless it has ended.
+func (b *Broker) UpdateConsoleSession(ctx context.Context, id [32]byte, data []byte) error {
+	return b.meta.UpdateSession(ctx, id, data)
 }
 
 // EndConsoleSession ends a session on all brokers.

@@ -30,7 +30,7 @@ func (b *Broker) status() wire.ClusterStatus {
 	}
 	s.Clients, s.MaxClients = uint32(b.backend.Connections()), uint32(b.maxClients())
 	s.MQTTClients, s.MaxMQTTClients = uint32(b.backend.MQTTConnections()), uint32(b.maxClients()-b.cfg.Limits.MaxConnections)
-	s.Traffic, s.Overload = b.backend.Traffic(), b.backend.Admission().Status()
+	s.Traffic, s.Overload, s.Quotas = b.backend.Traffic(), b.backend.Admission().Status(), b.backend.ReachedQuotas()
 	s.Mistrusted, s.WrongTokens = b.mistrusted.Count(b.age()), b.wrongTokens.Count(b.age())
 	b.certs.FillStatus(&s)
 	b.fillDisk(&s)

@@ -282,13 +282,13 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Cluster: parts, Relay: b.relay, Tokens: b.tokenFile.Tokens, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
 	})
 	b.onClose("courier", func() error { b.courier.Close(); return nil })
-	b.shares = b.newShares()
+	b.shares, b.topicStats = b.newShares(), b.newTopicStats()
 	b.backend, err = backend.New(backend.Config{
 		Cluster: parts, Peers: b.courier, Subscriptions: b.meta, Alive: b.aliveOrSelf, Now: b.detector.Now, Footprint: b.footprint,
 		Tokens: b.tokenFile.Tokens, Verifier: verifier, Ready: b.members.CheckFounded, Unsure: b.members.AccessUnknown,
 		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Audit: b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic,
 		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
-		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica,
+		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica, TopicStats: b.topicStats.List, History: b.topicStats.History,
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(capToMemory(16, serverInFlight), capToMemory(16, l.ConnInFlight))),
 		Feed: feed.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},
 		Queue: queue.Config{

@@ -10,6 +10,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/certs"
 	"github.com/trunkline/trunkline/broker/internal/oidc"
 	"github.com/trunkline/trunkline/broker/internal/pki"
+	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -72,6 +73,11 @@ func (b *Broker) readCredentials(context.Context) (err error) {
 	a := b.cfg.Auth
 	if b.tokenFile, err = access.OpenTokenFile(absPath(a.TokensFile)); err != nil || a.OIDCIssuer == "" {
 		return err
+	}
+	if a.OIDCClientSecretFile != "" {
+		if _, err := textfile.Read(a.OIDCClientSecretFile); err != nil {
+			return keyErrorf("auth.oidc_client_secret_file", "%v", err)
+		}
 	}
 	b.provider, err = oidc.New(oidc.Config{
 		Issuer: a.OIDCIssuer, Audience: a.OIDCAudience, CA: absPath(a.OIDCCA), Cache: b.dir.File("oidc-keys.json"),

@@ -203,12 +203,16 @@ type AccessExplained struct {
 // ListClients requests the clients that are connected to the addressed broker.
 type ListClients struct {
 	After uint64 // list only connections with a higher Number
+	// If Subscription is set, only its connections are listed. Topic is empty for a Kafka group.
+	Topic        string
+	Subscription string
 }
 
 // Clients is the response to [ListClients]. The oldest connection is first.
 type Clients struct {
-	Clients []ConnectedClient
-	More    bool // more clients follow the last one
+	Clients   []ConnectedClient
+	More      bool             // more clients follow the last one
+	Consumers []ClientConsumer // at most 64 for each connection
 }
 
 // ConnectedClient is a client that is connected to the addressed broker.
@@ -378,11 +382,14 @@ func (m *AccessExplained) fields(c *mpack.Codec) {
 
 func (m *ListClients) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.After)
+	c.String(&m.Topic)
+	c.String(&m.Subscription)
 }
 
 func (m *Clients) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Clients, unlimited, nested)
 	c.Bool(&m.More)
+	mpack.Slice(c, &m.Consumers, unlimited, nested)
 }
 
 func (m *ConnectedClient) fields(c *mpack.Codec) {

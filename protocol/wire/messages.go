@@ -353,6 +353,11 @@ type Request struct {
 
 	UpdateSessionGroup *UpdateSessionGroup
 	ManageMessages     *ManageMessages
+	ListTopicStats     *ListTopicStats
+	ReadHistory        *ReadHistory
+	CloseClient        *CloseClient
+	ReadUsage          *ReadUsage
+	ReadPermissions    *ReadPermissions
 }
 
 // InitProducer opens a named producer and fences the previous one with that name.
@@ -473,6 +478,11 @@ type Response struct {
 
 	UpdateSessionGroup *SessionGroupUpdated
 	ManageMessages     *MessageStatuses
+	ListTopicStats     *TopicStatsList
+	ReadHistory        *History
+	CloseClient        *CloseClientOK
+	ReadUsage          *Usage
+	ReadPermissions    *Permissions
 }
 
 // InitProducerOK holds the producer's identity for use in produce streams.

@@ -77,6 +77,7 @@ type ClusterStatus struct {
 	MaxMQTTClients uint32 // the part of MaxClients that is reserved for them
 
 	Overload *OverloadStatus // nil unless the broker is overloaded
+	Quotas   []ReachedQuota  // the 100 that have been reached for longest
 }
 
 // ExpiringCertificate is a certificate that some connections depend on.
@@ -216,6 +217,7 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.MQTTClients)
 	mpack.Uint(c, &m.MaxMQTTClients)
 	mpack.Optional(c, &m.Overload, nested)
+	mpack.Slice(c, &m.Quotas, unlimited, nested)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {

@@ -12,6 +12,8 @@ type AlterSubscription struct {
 	Subscription string
 	Cursors      []AlterCursor
 	DryRun       bool // report the result without applying it
+	// Force moves cursors although consumers or workers are connected. It does not apply to deleting or unsharing.
+	Force bool
 }
 
 // AlterCursor describes the change to the cursor on one partition.
@@ -22,7 +24,7 @@ type AlterCursor struct {
 	// Exclusive makes a shared subscription exclusive at its current position. To then holds that position, for brokers
 	// that do not know this field.
 	Exclusive bool
-	// Skip makes the seek of a shared subscription go only forward, and keeps the state of the messages after To.
+	// Skip makes the seek go only forward. A shared subscription keeps the state of the messages after To.
 	Skip bool
 }
 
@@ -68,6 +70,7 @@ func (m *AlterSubscription) fields(c *mpack.Codec) {
 	c.String(&m.Subscription)
 	mpack.Slice(c, &m.Cursors, protocol.MaxPartitions, nested)
 	c.Bool(&m.DryRun)
+	c.Bool(&m.Force)
 }
 
 func (m *AlterCursor) fields(c *mpack.Codec) {

@@ -54,6 +54,11 @@ const (
 	tagReadSession        = 42
 	tagUpdateSessionGroup = 43
 	tagManageMessages     = 44
+	tagListTopicStats     = 45
+	tagReadHistory        = 46
+	tagCloseClient        = 47
+	tagReadUsage          = 48
+	tagReadPermissions    = 49
 )
 
 // Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
@@ -129,6 +134,11 @@ func (m *Request) variants(u *union) {
 	variant(u, tagReadSession, &m.ReadSession)
 	variant(u, tagUpdateSessionGroup, &m.UpdateSessionGroup)
 	variant(u, tagManageMessages, &m.ManageMessages)
+	variant(u, tagListTopicStats, &m.ListTopicStats)
+	variant(u, tagReadHistory, &m.ReadHistory)
+	variant(u, tagCloseClient, &m.CloseClient)
+	variant(u, tagReadUsage, &m.ReadUsage)
+	variant(u, tagReadPermissions, &m.ReadPermissions)
 }
 
 func (m *Response) variants(u *union) {
@@ -177,6 +187,11 @@ func (m *Response) variants(u *union) {
 	variant(u, tagReadSession, &m.ReadSession)
 	variant(u, tagUpdateSessionGroup, &m.UpdateSessionGroup)
 	variant(u, tagManageMessages, &m.ManageMessages)
+	variant(u, tagListTopicStats, &m.ListTopicStats)
+	variant(u, tagReadHistory, &m.ReadHistory)
+	variant(u, tagCloseClient, &m.CloseClient)
+	variant(u, tagReadUsage, &m.ReadUsage)
+	variant(u, tagReadPermissions, &m.ReadPermissions)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.

@@ -54,6 +54,8 @@ type Meter struct {
 	records   tokenBucket
 	consumed  tokenBucket
 	used      Traffic
+
+	reachedBytes, reachedRecords, reachedConnections reachedLimit
 }
 
 // Traffic is what an account has moved while it had a rate to keep.
@@ -80,7 +82,11 @@ func (m *Meters) Join(account string, most int, evict func()) (meter *Meter, lef
 		evicted()
 	}()
 	if meter = m.by[account]; meter != nil && most > 0 && meter.connections+len(meter.optional) >= most {
-		if evict != nil || meter.connections >= most {
+		if evict != nil {
+			return nil, nil, false
+		}
+		if meter.connections >= most {
+			meter.noteRefusal(most)
 			return nil, nil, false
 		}
 		last := len(meter.optional) - 1
@@ -169,7 +175,8 @@ func (m *Meter) Published(q *wire.Quota, bytes, records int, now time.Time) time
 	defer m.mu.Unlock()
 	m.used.PublishedBytes += uint64(bytes)
 	m.used.PublishedRecords += uint64(records)
-	return max(m.published.use(bytes, q.BytesPerSecond, now), m.records.use(records, q.RecordsPerSecond, now))
+	return max(m.reachedBytes.note(q.BytesPerSecond, now, m.published.use(bytes, q.BytesPerSecond, now)),
+		m.reachedRecords.note(q.RecordsPerSecond, now, m.records.use(records, q.RecordsPerSecond, now)))
 }
 
 // Consumed is the Use of consumers, whose records no quota counts.
@@ -180,7 +187,7 @@ func (m *Meter) Consumed(q *wire.Quota, bytes, _ int, now time.Time) time.Durati
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.used.ConsumedBytes += uint64(bytes)
-	return m.consumed.use(bytes, q.BytesPerSecond, now)
+	return m.reachedBytes.note(q.BytesPerSecond, now, m.consumed.use(bytes, q.BytesPerSecond, now))
 }
 
 // LockTopics waits until no other topic of the account is being created or enlarged on this broker, because its share

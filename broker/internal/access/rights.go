@@ -102,6 +102,19 @@ func (r *Rights) Publishes() bool {
 	return false
 }
 
+// Managed returns the patterns of the topics that may be managed.
+func (r *Rights) Managed() (patterns []string) {
+	if r.all {
+		return []string{"*"}
+	}
+	for _, rule := range r.rules {
+		if rule.Role == protocol.RoleManage {
+			patterns = append(patterns, rule.Topics)
+		}
+	}
+	return patterns
+}
+
 // May reports whether a role is had on a topic and, with RoleConsume, for a subscription; "": reading without one.
 // It ignores the limited rules.
 func (r *Rights) May(role protocol.Role, topic, subscription string) bool {

@@ -113,6 +113,8 @@ func (p *Principal) auditTarget(req *wire.Request) (text string, changes bool) {
 		return describeTransaction(req.AbortTransaction.ID), !p.IsBroker()
 	case req.DeleteSession != nil: // likewise
 		return fmt.Sprintf("%s, DiscardWill=%t", describeSession(req.DeleteSession.ID), req.DeleteSession.DiscardWill), !p.IsBroker()
+	case req.CloseClient != nil:
+		return fmt.Sprintf("connection from %.64q", req.CloseClient.Address), true
 	case req.DescribeSession != nil:
 		return describeSession(req.DescribeSession.ID), false
 	case req.InitProducer != nil:

@@ -15,6 +15,7 @@ type use struct {
 	role         protocol.Role
 	topic        string
 	subscription string
+	consumer     string          // the name of the consumer or worker
 	deadLetters  bool            // brokers publish a worker's dead letters, so this use has no stream of its own
 	scope        *keyscope.Scope // the prefixes that the client had when the stream opened; nil if it had the whole topic
 }
@@ -43,10 +44,11 @@ type Grant[T any] struct {
 	// filterBytes is what the stream's key filters count against the limits.
 	filterBytes int64
 
-	// These fields describe the stream in the audit.
+	// These fields describe the stream in the audit and the list of clients.
 	role         protocol.Role
 	topic        protocol.TopicID
 	subscription string
+	consumer     string
 }
 
 // Open opens the stream on this broker. It may be called again after an error.
@@ -95,7 +97,7 @@ func (g *Grant[T]) authorize() error {
 	if err != nil {
 		return err
 	}
-	u := use{role: g.role, topic: t.Name, subscription: g.subscription}
+	u := use{role: g.role, topic: t.Name, subscription: g.subscription, consumer: g.consumer}
 	if g.checksKeys {
 		g.scope = limitedScope(g.p.who.Load().Rights, keyUse(g.role, &t, g.subscription))
 	}

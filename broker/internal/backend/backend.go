@@ -55,6 +55,8 @@ type Config struct {
 	Status         func() wire.ClusterStatus
 	Plan           func() wire.ClusterPlan
 	Quarters       func() []wire.Quarter
+	TopicStats     func(r *wire.ListTopicStats, visible func(topic string) bool) *wire.TopicStatsList
+	History        func(*wire.ReadHistory) *wire.History
 	VerifyReplicas func(ctx context.Context, topic string) (*wire.ReplicaReports, error)
 	KeepReplica    func(ctx context.Context, tp protocol.TopicPartition, keep protocol.BrokerID) error
 	RaiseLevel     func(context.Context, protocol.Level) (protocol.Level, error)

@@ -14,8 +14,12 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// clientsPage bounds the clients in one response.
-const clientsPage = 10_000
+const (
+	// clientsPage bounds the clients and consumers in one response.
+	clientsPage = 10_000
+	// maxListedConsumers bounds the consumers that are listed for one connection.
+	maxListedConsumers = 64
+)
 
 // clientSet holds the open principals of all listeners.
 type clientSet struct {
@@ -70,8 +74,16 @@ func (b *Backend) listClients(r *wire.ListClients) *wire.Clients {
 	all := slices.DeleteFunc(b.clients.direct(), func(p *Principal) bool { return p.number <= r.After })
 	slices.SortFunc(all, func(p, q *Principal) int { return cmp.Compare(p.number, q.number) })
 	t := b.table()
-	out := &wire.Clients{More: len(all) > clientsPage}
-	for _, p := range all[:min(len(all), clientsPage)] {
+	out := &wire.Clients{}
+	for _, p := range all {
+		if out.More = len(out.Clients)+len(out.Consumers) >= clientsPage; out.More {
+			break
+		}
+		consumers := p.consumers(r)
+		if len(consumers) == 0 && r.Subscription != "" {
+			continue
+		}
+		out.Consumers = append(out.Consumers, consumers...)
 		who := p.who.Load()
 		client := wire.ConnectedClient{
 			Number: p.number, Name: p.client, Credential: who.Credential, Address: p.conn.RemoteAddr().String(),
@@ -128,4 +140,44 @@ func (p *Principal) countStreams() (producing, consuming uint32) {
 		}
 	}
 	return producing, consuming
+}
+
+func (p *Principal) noteGroupMember(group string, id GroupIdentity) {
+	p.groupMember.Store(&wire.ClientConsumer{Connection: p.number, Subscription: group, Name: cmp.Or(id.InstanceID, id.MemberID)})
+}
+
+// consumers returns the consumers on the connection that a request selects.
+func (p *Principal) consumers(r *wire.ListClients) (all []wire.ClientConsumer) {
+	add := func(c wire.ClientConsumer) {
+		if c.Subscription != "" && (r.Subscription == "" || c.Topic == r.Topic && c.Subscription == r.Subscription) {
+			c.Subscription, c.Name = Truncate(c.Subscription, protocol.MaxNameBytes), Truncate(c.Name, protocol.MaxNameBytes)
+			all = append(all, c)
+		}
+	}
+	if member := p.groupMember.Load(); member != nil {
+		add(*member)
+	}
+	p.mu.Lock()
+	for u := range p.uses {
+		add(wire.ClientConsumer{Connection: p.number, Topic: u.topic, Subscription: u.subscription, Name: u.consumer})
+	}
+	p.mu.Unlock()
+	slices.SortFunc(all, func(a, b wire.ClientConsumer) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Subscription, b.Subscription), cmp.Compare(a.Name, b.Name))
+	})
+	all = slices.Compact(all)
+	return all[:min(len(all), maxListedConsumers)]
+}
+
+// ClosedByAdministrator is the message of a [Conn.Disconnect] that has nothing to do with the client's rights.
+const ClosedByAdministrator = "an administrator has closed the connection"
+
+func (b *Backend) closeClient(r *wire.CloseClient) (*wire.CloseClientOK, error) {
+	for _, p := range b.clients.direct() {
+		if p.number == r.Number && p.conn.RemoteAddr().String() == r.Address {
+			p.revoke(ClosedByAdministrator)
+			return &wire.CloseClientOK{}, nil
+		}
+	}
+	return nil, protocol.Errorf(protocol.CodeNotFound, "the connection has already ended")
 }

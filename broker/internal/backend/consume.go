@@ -114,7 +114,7 @@ func (p *Principal) readerName(subscription string) fairshare.Name {
 // Consume authorises the client to consume a partition in a subscription, or to read it without one.
 func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 	b, tp := p.b, protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}
-	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: o.Topic, subscription: o.Subscription, checksKeys: true}
+	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: o.Topic, subscription: o.Subscription, consumer: o.Consumer, checksKeys: true}
 	g.open = func(ctx context.Context) (*Consumer, error) {
 		part, err := b.cfg.Find(tp)
 		if err != nil {
@@ -149,7 +149,7 @@ func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 // Join authorises the client to join a subscription. The resulting consumer delivers no records, only the partitions
 // that are assigned to it.
 func (p *Principal) Join(j wire.Join) (*Grant[*Consumer], error) {
-	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: j.Topic, subscription: j.Subscription, checksKeys: true}
+	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: j.Topic, subscription: j.Subscription, consumer: j.Consumer, checksKeys: true}
 	g.open = func(context.Context) (*Consumer, error) {
 		if _, err := p.b.cfg.Topic(j.Topic); err != nil {
 			return nil, err
@@ -174,7 +174,7 @@ type Worker struct {
 // Work authorises the client to take messages from a shared subscription. If the worker brings a policy with a
 // dead-letter topic, the client needs the right to publish there for as long as it works.
 func (p *Principal) Work(o wire.WorkOpen) (*Grant[*Worker], error) {
-	g := &Grant[*Worker]{p: p, role: protocol.RoleConsume, topic: o.Topic, subscription: o.Subscription}
+	g := &Grant[*Worker]{p: p, role: protocol.RoleConsume, topic: o.Topic, subscription: o.Subscription, consumer: o.Worker}
 	g.open = func(ctx context.Context) (_ *Worker, err error) {
 		if _, err := p.b.cfg.Topic(o.Topic); err != nil {
 			return nil, err

@@ -129,7 +129,11 @@ func (p *Principal) SyncGroup(ctx context.Context, r GroupSync) (_ GroupSynced, 
 	if err != nil {
 		return GroupSynced{}, err
 	}
-	return p.b.groups.Sync(ctx, by, r)
+	synced, err := p.b.groups.Sync(ctx, by, r)
+	if err == nil {
+		p.noteGroupMember(r.Group, r.Identity)
+	}
+	return synced, err
 }
 
 // GroupHeartbeat is [group.Coordinator.Heartbeat].
@@ -139,7 +143,10 @@ func (p *Principal) GroupHeartbeat(ctx context.Context, name string, id GroupIde
 	if err != nil {
 		return err
 	}
-	return p.b.groups.Heartbeat(ctx, by, name, id, generation)
+	if err = p.b.groups.Heartbeat(ctx, by, name, id, generation); err == nil {
+		p.noteGroupMember(name, id)
+	}
+	return err
 }
 
 // LeaveGroup is [group.Coordinator.Leave].
@@ -149,6 +156,7 @@ func (p *Principal) LeaveGroup(ctx context.Context, name string, ids []GroupIden
 	if err != nil {
 		return nil, err
 	}
+	p.groupMember.Store(nil) // the next heartbeat restores a member that has only removed others
 	return p.b.groups.Leave(ctx, by, name, ids)
 }
 

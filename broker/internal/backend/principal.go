@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/overload"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/scram"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // Conn is a listener's side of a client connection. Its methods must not block, and may be called before
@@ -72,8 +73,9 @@ type Principal struct {
 	revoked atomic.Pointer[protocol.Error] // why Disconnect was called
 	checkMu sync.Mutex                     // serialises recheck, or a slow one could restore rights that a later one removed
 
-	filterBytes atomic.Int64 // see reserveFilters
-	mqtt        atomic.Bool  // the client has opened a session
+	filterBytes atomic.Int64                        // see reserveFilters
+	mqtt        atomic.Bool                         // the client has opened a session
+	groupMember atomic.Pointer[wire.ClientConsumer] // the latest member of a Kafka group that has used the connection
 
 	mu     sync.Mutex  // guards the following
 	uses   map[use]int // of the open grants

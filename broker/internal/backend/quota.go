@@ -13,6 +13,9 @@ import (
 // quotaPoll is how often a throttled stream checks whether its quota has changed. At a low rate a pause can last days.
 const quotaPoll = time.Second
 
+// maxReachedQuotas bounds the limits that a status names.
+const maxReachedQuotas = 100
+
 // throttle charges traffic to the client's account, and blocks until the quota allows more or ctx ends. The transport's
 // flow control passes the delay on to the client.
 func (p *Principal) throttle(ctx context.Context, charge access.Use, bytes, records int) {
@@ -75,4 +78,24 @@ func (b *Backend) Quotas(f func(account string, q wire.Quota, used access.Space)
 			f(r.Name, r.Quota, access.Space{})
 		}
 	}
+}
+
+// ReachedQuotas returns the limits that are holding clients back on this broker, those that began first at the front.
+func (b *Backend) ReachedQuotas() []wire.ReachedQuota {
+	all := b.meters.Reached(b.tables.Table(), time.Now())
+	return all[:min(len(all), maxReachedQuotas)]
+}
+
+// readUsage reports on an account that the client belongs to or may see.
+func (p *Principal) readUsage(account string) (*wire.Usage, error) {
+	if who := p.who.Load(); who.Account != account && !who.Is(account) && !who.Rights.Knows(account) {
+		return nil, protocol.Errorf(protocol.CodeForbidden, "%s may not see the usage of other accounts", who.Identity)
+	}
+	record, known := p.b.tables.Table().Find(account)
+	if !known {
+		return nil, protocol.Errorf(protocol.CodeNotFound, "there is no identity %.64q", account)
+	}
+	u, space := p.b.meters.UsageOf(record, time.Now()), p.b.inventory().UsedBy(record)
+	u.Partitions, u.StoredBytes = space.Partitions, uint64(min(space.Bytes, 1<<63))
+	return &u, nil
 }

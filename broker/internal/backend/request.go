@@ -66,7 +66,6 @@ func RequestKind(req *wire.Request) string {
 
 // handle authorises and executes a request.
 func (p *Principal) handle(ctx context.Context, req *wire.Request) (_ *wire.Response, err error) {
-	m, resp := p.b.cfg.Meta, &wire.Response{}
 	if err = p.revokedErr(); err == nil && changesCluster(req) {
 		err = p.confirmRights(ctx)
 	}
@@ -83,6 +82,12 @@ func (p *Principal) handle(ctx context.Context, req *wire.Request) (_ *wire.Resp
 	if err := p.authorizeRequest(req); err != nil {
 		return nil, err
 	}
+	return p.execute(ctx, req)
+}
+
+// execute serves a request that is authorised.
+func (p *Principal) execute(ctx context.Context, req *wire.Request) (_ *wire.Response, err error) {
+	m, resp := p.b.cfg.Meta, &wire.Response{}
 	switch {
 	case req.InitProducer != nil:
 		resp.InitProducer, err = pointerTo(p.initProducer(ctx, req.InitProducer.Name))
@@ -121,6 +126,8 @@ func (p *Principal) handle(ctx context.Context, req *wire.Request) (_ *wire.Resp
 		r := req.KeepReplica
 		resp.KeepReplica = &wire.KeepReplicaOK{}
 		err = p.b.cfg.KeepReplica(ctx, protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.Broker)
+	case req.CloseClient != nil:
+		resp.CloseClient, err = p.b.closeClient(req.CloseClient)
 	case req.Metadata != nil:
 		resp.Metadata = p.metadata(ctx, req.Metadata)
 	case isSessionRequest(req):
@@ -198,6 +205,14 @@ func (p *Principal) handleRead(req *wire.Request, resp *wire.Response) (err erro
 		resp.ExplainAccess, err = p.explainAccess(req.ExplainAccess)
 	case req.ListClients != nil:
 		resp.ListClients = p.b.listClients(req.ListClients)
+	case req.ReadUsage != nil:
+		resp.ReadUsage, err = p.readUsage(req.ReadUsage.Account)
+	case req.ReadPermissions != nil:
+		resp.ReadPermissions = p.permissions(req.ReadPermissions)
+	case req.ListTopicStats != nil && p.b.cfg.TopicStats != nil:
+		resp.ListTopicStats = p.b.cfg.TopicStats(req.ListTopicStats, p.TopicFilter())
+	case req.ReadHistory != nil && p.b.cfg.History != nil:
+		resp.ReadHistory = p.b.cfg.History(req.ReadHistory)
 	case req.ClusterPlan != nil && p.b.cfg.Plan != nil:
 		plan := p.b.cfg.Plan()
 		resp.ClusterPlan = &plan

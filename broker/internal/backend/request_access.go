@@ -148,3 +148,17 @@ func (p *Principal) explainAccess(r *wire.ExplainAccess) (*wire.AccessExplained,
 	}
 	return out, nil
 }
+
+// permissions reports what the client may do with a topic and a subscription.
+func (p *Principal) permissions(r *wire.ReadPermissions) *wire.Permissions {
+	who := p.who.Load()
+	t := cmp.Or(FindTopic(p.b.cfg.Meta.Metadata().Topics, r.Topic), &wire.TopicInfo{Name: r.Topic})
+	someKeys := func(role protocol.Role) bool {
+		return who.Rights.May(role, t.Name, "") || limitedScope(who.Rights, keyUse(role, t, "")) != nil
+	}
+	return &wire.Permissions{
+		Publish: someKeys(protocol.RolePublish) && p.b.checkAuditTopic(who.Identity, t.Name) == nil, Read: someKeys(protocol.RoleConsume),
+		Consume: who.Rights.MayConsumeAs(t.Name, r.Subscription), Manage: who.Rights.May(protocol.RoleManage, t.Name, ""),
+		Managed: who.Rights.Managed(),
+	}
+}

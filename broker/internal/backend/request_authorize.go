@@ -15,6 +15,7 @@ func (p *Principal) authorizeRequest(req *wire.Request) error {
 	}
 	switch {
 	case req.Metadata != nil, req.Access != nil, req.ChangeAccess != nil, req.ExplainAccess != nil,
+		req.ListTopicStats != nil, req.ReadUsage != nil, req.ReadPermissions != nil,
 		req.CommitTransaction != nil, req.ListTransactions != nil, req.ManageMessages != nil: // their handlers check the rights
 		return nil
 	case req.InitProducer != nil:
@@ -47,6 +48,8 @@ func (p *Principal) authorizeRequest(req *wire.Request) error {
 		return p.checkVisible(req, req.Responders.Topic)
 	case req.Subscriptions != nil:
 		return p.checkVisible(req, req.Subscriptions.Topic)
+	case req.ReadHistory != nil && req.ReadHistory.Topic != 0:
+		return p.checkVisible(req, req.ReadHistory.Topic)
 	case req.MeasureLag != nil:
 		return p.checkVisible(req, req.MeasureLag.Topic)
 	case req.ListGroupOffsets != nil && req.ListGroupOffsets.Topic == 0: // the handler omits topics that the client may not see
@@ -56,7 +59,7 @@ func (p *Principal) authorizeRequest(req *wire.Request) error {
 	case req.ImportGroupOffsets != nil:
 		return p.checkSubscription(req.ImportGroupOffsets.Topic, req.ImportGroupOffsets.Group) // the coordinator checks more
 	case req.ClusterStatus != nil, req.ClusterPlan != nil, req.ListMoves != nil, req.ListProducers != nil, req.ListClients != nil, req.ListQuarters != nil,
-		req.ListSessions != nil, req.DescribeSession != nil:
+		req.ListSessions != nil, req.DescribeSession != nil, req.ReadHistory != nil:
 		return p.checkCluster(protocol.RoleObserve)
 	}
 	return p.checkCluster(protocol.RoleAdminister)

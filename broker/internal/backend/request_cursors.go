@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -65,7 +66,14 @@ func (b *Backend) alterCursor(ctx context.Context, r *wire.AlterSubscription, re
 	if err != nil {
 		return err
 	}
-	release, err := b.reserve(tp, r.Subscription)
+	release := func() {}
+	switch {
+	case r.Force && r.DryRun:
+	case r.Force && !change.Delete && !change.Exclusive:
+		release, err = b.interrupt(ctx, tp, part, r.Subscription)
+	default:
+		release, err = b.reserve(tp, r.Subscription)
+	}
 	if err != nil {
 		return err
 	}
@@ -74,12 +82,42 @@ func (b *Backend) alterCursor(ctx context.Context, r *wire.AlterSubscription, re
 	} else {
 		defer release()
 	}
-	epoch, _, leads := part.Leading()
-	switch {
+	if err := checkSettledLeader(part); err != nil {
+		return err
+	}
+	return b.queues.AlterCursor(ctx, part, r, record, change, done)
+}
+
+// checkSettledLeader checks that this broker has led a partition for long enough to know its consumers.
+func checkSettledLeader(part Partition) error {
+	switch epoch, _, leads := part.Leading(); {
 	case !leads:
 		return protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead the partition")
 	case epoch > 1 && part.LedFor() < reconnectGrace:
 		return protocol.Errorf(protocol.CodeUnavailable, "the partition has a new leader, and consumers of the subscription may be on their way to it")
 	}
-	return b.queues.AlterCursor(ctx, part, r, record, change, done)
+	return nil
+}
+
+// interrupt is reserve for a subscription that may be in use. Workers stay connected, and lose their leases on the
+// messages that a seek passes or resets.
+func (b *Backend) interrupt(ctx context.Context, tp protocol.TopicPartition, part Partition, subscription string) (release func(), err error) {
+	if err := checkSettledLeader(part); err != nil { // a seek that will be refused must not disturb the consumers
+		return nil, err
+	}
+	resume, err := b.feed.Interrupt(ctx, tp, subscription)
+	if err != nil {
+		return nil, err
+	}
+	if c, known := part.Cursor(subscription); known && !c.Shared {
+		// This is applied after the last acknowledgements, and is refused while a transaction may still move the cursor.
+		if _, err := part.Do(ctx, state.CursorActivate(subscription)); err != nil {
+			resume()
+			return nil, err
+		}
+	}
+	return func() {
+		resume()
+		b.queues.Reload(tp, subscription)
+	}, nil
 }

@@ -153,6 +153,7 @@ func (a *applier) op(o state.Op, leaderMs int64, disk storefs.Extent) (r state.R
 	if !ok || err != nil {
 		return r, b, err
 	}
+	a.m.countAppended(&h)
 	if header, ok, err := a.link(b, &h, leaderMs, disk); ok || err != nil {
 		return r, header, err
 	}
@@ -175,9 +176,17 @@ func (a *applier) appendStamped(batches []byte, leaderMs int64) error {
 		if err := a.log.AppendAt(batches[:h.Length], h, leaderMs); err != nil {
 			return err
 		}
+		a.m.countAppended(&h)
 		batches = batches[h.Length:]
 	}
 	return nil
+}
+
+func (m *Machine) countAppended(h *batch.Header) {
+	if m.applied.Load() >= m.replaysTo.Load() {
+		m.appendedRecords.Add(uint64(h.Count))
+		m.appendedBytes.Add(uint64(h.Length))
+	}
 }
 
 // codeOf returns the code for a batch that was refused.

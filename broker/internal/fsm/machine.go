@@ -147,6 +147,8 @@ type Machine struct {
 	transactional         atomic.Bool                      // set before the log has the first record of a transaction, and never cleared
 	appended              broadcast
 
+	appendedRecords, appendedBytes atomic.Uint64 // see AppendedTotals
+
 	replaysTo atomic.Uint64          // see ReplaysTo
 	last      atomic.Pointer[extent] // of the log that Close closed
 

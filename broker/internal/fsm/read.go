@@ -106,6 +106,11 @@ func (m *Machine) Applied() uint64 { return m.applied.Load() }
 // AppliedBytes returns the bytes of the commands applied since Open, for compacting the Raft log by size.
 func (m *Machine) AppliedBytes() uint64 { return m.appliedBytes.Load() }
 
+// AppendedTotals counts the records and bytes that this replica has appended since it replayed its log at the start.
+func (m *Machine) AppendedTotals() (records, bytes uint64) {
+	return m.appendedRecords.Load(), m.appendedBytes.Load()
+}
+
 // Appended returns a channel that is closed when Bounds' next has grown after the call, or a transaction has changed.
 // Get it first, then look. After Close it is closed at once.
 func (m *Machine) Appended() <-chan struct{} { return m.appended.wait() }

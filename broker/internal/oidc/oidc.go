@@ -44,6 +44,8 @@ type Config struct {
 
 // Verifier checks tokens. It may be used from any goroutine.
 type Verifier struct {
+	Client *http.Client // trusts the provider's CA
+
 	cfg    Config
 	checks *oidc.Config
 	keys   *keySet
@@ -78,7 +80,8 @@ func New(cfg Config) (*Verifier, error) {
 	for _, a := range algorithms {
 		checks.SupportedSigningAlgs = append(checks.SupportedSigningAlgs, string(a))
 	}
-	return &Verifier{cfg: cfg, checks: checks, keys: newKeySet(&cfg, &http.Client{Transport: transport, Timeout: fetchLimit})}, nil
+	web := &http.Client{Transport: transport, Timeout: fetchLimit}
+	return &Verifier{Client: web, cfg: cfg, checks: checks, keys: newKeySet(&cfg, web)}, nil
 }
 
 // Verify returns a token's claims as NAME=VALUE, when it expires, and which key has signed it. If the provider must be asked and

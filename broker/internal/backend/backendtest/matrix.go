@@ -116,7 +116,20 @@ func Requests() map[string]RequestRow {
 		"ReadSession":                {wire.Request{ReadSession: &wire.ReadSession{ID: "x"}}, nil},
 	}
 	maps.Copy(rows, queueRequests())
+	maps.Copy(rows, monitoringRequests())
 	return rows
+}
+
+// monitoringRequests has the rows for statistics, usage and connections.
+func monitoringRequests() map[string]RequestRow {
+	return map[string]RequestRow{
+		"ListTopicStats":    {wire.Request{ListTopicStats: &wire.ListTopicStats{}}, Everybody},
+		"ReadHistory":       {wire.Request{ReadHistory: &wire.ReadHistory{}}, watchers},
+		"ReadHistory topic": {wire.Request{ReadHistory: &wire.ReadHistory{Topic: 1}}, seeing},
+		"CloseClient":       {wire.Request{CloseClient: &wire.CloseClient{}}, onlyRoot},
+		"ReadUsage":         {wire.Request{ReadUsage: &wire.ReadUsage{Account: "publish"}}, []string{"publish", "observe", "administer"}},
+		"ReadPermissions":   {wire.Request{ReadPermissions: &wire.ReadPermissions{Topic: "t"}}, Everybody},
+	}
 }
 
 // queueRequests has the rows for the messages of shared subscriptions.

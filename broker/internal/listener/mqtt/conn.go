@@ -96,7 +96,11 @@ func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
 // Disconnect implements [backend.Conn].
 func (c *conn) Disconnect(why *protocol.Error) {
-	c.stop(&packet.Error{Code: packet.NotAuthorised, Text: why.Message})
+	code := packet.NotAuthorised
+	if why.Message == backend.ClosedByAdministrator {
+		code = packet.AdministrativeAction
+	}
+	c.stop(&packet.Error{Code: code, Text: why.Message})
 }
 
 // RightsChanged implements [backend.Conn]. The session checks the rights for each message.

@@ -1,0 +1,36 @@
+package broker
+
+import (
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/topicstats"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// newTopicStats returns the recorder of the figures per topic. It uses the backend only once that has started.
+func (b *Broker) newTopicStats() *topicstats.Recorder {
+	r := topicstats.New(topicstats.Config{
+		Replicas: b.measuredReplicas, Now: b.detector.Now,
+		Traffic: func() *wire.Traffic { return b.backend.Traffic() },
+		Consumers: func(tp protocol.TopicPartition, subscription string) (string, []string) {
+			return b.backend.Consumers(tp, subscription)
+		},
+	})
+	b.reg.MustRegister(r)
+	return r
+}
+
+func (b *Broker) measuredReplicas() []topicstats.Replica {
+	im, all := b.meta.Image(), b.controller.All()
+	out := make([]topicstats.Replica, 0, len(all))
+	for _, p := range all {
+		t, known := im.Topic(p.TP().Topic)
+		if !known || int(p.TP().Partition) >= len(t.Partitions) || p.FSM().Ready() != nil {
+			continue
+		}
+		r := topicstats.Replica{TP: p.TP(), Topic: t.Name, Brokers: t.Partitions[p.TP().Partition].Brokers(), Log: backend.FromReplica(p)}
+		r.Records, r.Bytes = p.FSM().AppendedTotals()
+		out = append(out, r)
+	}
+	return out
+}
