@@ -86,7 +86,7 @@ func alertQueries(t *testing.T) (list []query) {
 func dashboardQueries(t *testing.T) (list []query) {
 	files, err := filepath.Glob("*.json")
 	require.NoError(t, err)
-	require.Len(t, files, 3)
+	require.Len(t, files, 4)
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
