@@ -33,11 +33,18 @@ type DeadLetter struct {
 	Partition    protocol.Partition // Topic, Partition and Offset locate the original message
 	Offset       protocol.Offset
 	Subscription string // the subscription in which the message failed
-	Outcome      string // "rejected" or "exhausted"
+	Outcome      string // "rejected", "exhausted", or "expired" if retention was about to remove the message
 	Reason       string // the reason that the worker gave
 	Attempts     int
 	Forwarded    int  // how many times the message has already been resent
 	Truncated    bool // the original was too large or unreadable; it is never resent
+}
+
+// ParseDeadLetter reads a record of a dead-letter topic. It reports false for a receipt. Any other record that is no
+// dead letter has an empty Topic.
+func ParseDeadLetter(m *Message) (*DeadLetter, bool) {
+	d, receipt := deadLetter(m)
+	return d, !receipt
 }
 
 // deadLetter reads a record of a dead-letter topic, and reports whether it is a receipt that shares the topic.
@@ -59,7 +66,8 @@ func deadLetter(m *Message) (d *DeadLetter, receipt bool) {
 		}
 	}
 	d.Truncated = kind == attr.KindTruncated
-	receipt = kind == attr.KindReceipt || d.Outcome == "done" || d.Outcome == "expired" // earlier releases do not set attr.Kind
+	// Earlier releases set neither attr.Kind nor the topic's ID, and write no dead letters for retention.
+	receipt = kind == attr.KindReceipt || d.Outcome == "done" || d.Outcome == "expired" && e.TopicID == 0
 	return d, receipt
 }
 
@@ -75,6 +83,28 @@ func deadLetter(m *Message) (d *DeadLetter, receipt bool) {
 // If some messages could not be examined, the error is [ErrInUse] when another call holds them, or [ErrLimitExceeded]
 // when 100,000 messages in one partition were not chosen.
 func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func(*DeadLetter) (bool, error)) (sent int, err error) {
+	return a.ProcessDeadLetters(ctx, topic, func(d *DeadLetter) (DeadLetterAction, error) {
+		if resend, err := choose(d); err != nil || !resend {
+			return DeadLetterKeep, err
+		}
+		return DeadLetterResend, nil
+	})
+}
+
+// DeadLetterAction says what [Admin.ProcessDeadLetters] does with a dead letter.
+type DeadLetterAction uint8
+
+// The actions on a dead letter.
+const (
+	DeadLetterKeep    DeadLetterAction = iota // a later call offers it again
+	DeadLetterResend                          // it is sent back, unless it is truncated
+	DeadLetterDiscard                         // it is never offered again, but its record stays until retention removes it
+	DeadLetterStop                            // it is kept, and the call ends
+)
+
+// ProcessDeadLetters is [Admin.ResendDeadLetters] with more choices. It returns how many dead letters it has resent or
+// discarded.
+func (a *Admin) ProcessDeadLetters(ctx context.Context, topic string, decide func(*DeadLetter) (DeadLetterAction, error)) (done int, err error) {
 	r := &resendPass{topic: topic, worker: "resend-" + randomID().String()}
 	w, err := a.c.Worker(ctx, topic, resendSubscription, WithWorkerName(r.worker), WithPrefetch(resendPrefetch), WithJobTimeout(resendTimeout))
 	if err != nil {
@@ -95,29 +125,36 @@ func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func
 	for {
 		j, err := a.nextDeadLetter(ctx, w, r)
 		if j == nil || err != nil {
-			return sent, errors.Join(err, r.missed, w.Commit(ctx))
+			return done, errors.Join(err, r.missed, w.Commit(ctx))
 		}
 		d, receipt := deadLetter(&j.Message)
-		if receipt { // acknowledged, so that it counts neither as a dead letter nor against resendMaxHeld
+		j.Record = Record{} // a job that is kept would otherwise hold its whole batch in memory
+		if receipt {        // acknowledged, so that it counts neither as a dead letter nor against resendMaxHeld
 			if err := w.Ack(j); err != nil {
-				return sent, err
+				return done, err
 			}
 			continue
 		}
-		back, err := choose(d)
-		if err != nil {
+		action, err := decide(d)
+		switch {
+		case err != nil || action == DeadLetterStop:
 			r.keep(j)
-			return sent, err
-		}
-		if !back || d.Topic == "" || d.Truncated {
+			return done, err
+		case action == DeadLetterDiscard:
+			err = w.Ack(j)
+		case action == DeadLetterResend && d.Topic != "" && !d.Truncated:
+			if err = w.forward(d.Topic, func(_ *Job, _ keyPartitioner, partitions int) int { return int(d.Partition) % partitions }, j); err != nil {
+				err = fmt.Errorf("send back the message at partition %d offset %d: %w", j.Partition, j.Offset, err)
+			}
+		default:
 			r.keep(j)
 			continue
 		}
-		if err := w.forward(d.Topic, func(_ *Job, _ keyPartitioner, partitions int) int { return int(d.Partition) % partitions }, j); err != nil {
+		if err != nil {
 			r.keep(j)
-			return sent, fmt.Errorf("send back the message at partition %d offset %d: %w", j.Partition, j.Offset, err)
+			return done, err
 		}
-		sent++
+		done++
 	}
 }
 
@@ -243,6 +280,7 @@ func (r *resendPass) take(j *Job) bool {
 }
 
 func (r *resendPass) keep(j *Job) {
+	j.Record = Record{}
 	r.stay = append(r.stay, j)
 	if p := r.partition(j.Partition); p != nil {
 		p.kept[j.Offset] = true

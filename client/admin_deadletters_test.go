@@ -98,3 +98,15 @@ func TestForwardSpreadsMessagesWithoutAKey(t *testing.T) {
 		}
 	})
 }
+
+func TestDeadLetterOfRetentionIsNoReceipt(t *testing.T) {
+	isDeadLetter := func(more ...client.Header) bool {
+		headers := append([]client.Header{{Key: attr.OriginTopic, Value: []byte("jobs")}, {Key: attr.Outcome, Value: []byte("expired")}}, more...)
+		_, ok := client.ParseDeadLetter(&client.Message{Record: client.Record{Headers: headers}})
+		return ok
+	}
+	id := client.Header{Key: attr.OriginTopicID, Value: []byte("7")}
+	require.True(t, isDeadLetter(id))
+	require.False(t, isDeadLetter(id, client.Header{Key: attr.Kind, Value: []byte(attr.KindReceipt)}))
+	require.False(t, isDeadLetter(), "a receipt of an earlier release")
+}
