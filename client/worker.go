@@ -113,6 +113,9 @@ func (c *Client) newWorker(ctx context.Context, topic, subscription string, opts
 		c: c, topic: topic, topicID: t.ID, subscription: subscription, instance: rand.Uint64(), cfg: cfg, first: len(t.Partitions), wake: make(chan struct{}, 1),
 		looked: time.Now(), streams: make(map[protocol.BrokerID]*workStream), leaders: make(map[protocol.Partition]*workStream), leases: make(map[leaseID]*lease),
 	}
+	if cfg.detaches { // after a reconnection, brokers would release the messages of this instance that it has forgotten
+		w.instance = 0
+	}
 	w.unopened = make(map[protocol.Partition]bool, w.first)
 	for p := range protocol.Partition(w.first) {
 		w.unopened[p] = true

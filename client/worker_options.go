@@ -23,6 +23,7 @@ type workerConfig struct {
 	policy      *JobPolicy
 	author      string
 	stale       func(StaleJob)
+	detaches    bool // see Worker.detachJobs
 }
 
 type workerOption func(*workerConfig)

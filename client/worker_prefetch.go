@@ -171,6 +171,9 @@ func (l *workStream) keep(m *wire.Jobs, jobs []Job, damaged error) {
 			continue
 		}
 		j.held, h.size = h, len(j.Key)+len(j.Value)+jobOverhead
+		for _, header := range j.Headers {
+			h.size += len(header.Key) + len(header.Value)
+		}
 		if h.by = j.ExpiresAt; !h.by.IsZero() && !h.by.After(now) {
 			h.by = now.Add(expiryGrace)
 		}
