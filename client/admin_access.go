@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/textfile"
@@ -127,30 +126,6 @@ type AccessAnswer struct {
 	KeyPrefix   string
 	ReplyPrefix string
 	KeyPattern  string
-}
-
-// BrokerClients lists the clients that are connected to one broker.
-type BrokerClients struct {
-	Broker  protocol.BrokerID
-	Err     error             // non-nil if the broker did not respond or the list is incomplete
-	Clients []ConnectedClient // oldest connection first
-}
-
-// ConnectedClient describes one client connection. A client may be connected to several brokers.
-type ConnectedClient struct {
-	Name       string        // as reported by the client; see WithName
-	Identity   string        // empty if the client presented no known credential
-	Credential string        // the credential it authenticated with
-	Address    string        // host and port
-	Connected  time.Duration // age of the connection
-	Producing  int           // number of partitions it publishes to
-	Consuming  int           // number of partitions or subscriptions it reads
-	// CutOff explains why enabling access control would interrupt this client. It is set only while access control is
-	// disabled, and is empty if the client would be unaffected.
-	CutOff string
-	MQTT   bool // the client has opened an MQTT session
-	// Transport is "quic" or "tcp", also for Kafka and MQTT clients. It is empty if the broker is too old to report it.
-	Transport string
 }
 
 // Access lists the identities visible to the client. A client that administers or observes the cluster sees all of
@@ -394,51 +369,26 @@ func (a *Admin) ExplainAccess(ctx context.Context, identity string, may Rule) (*
 	return new(AccessAnswer(*resp.ExplainAccess)), nil
 }
 
-// ConnectedClients lists the clients of every broker. A broker that does not respond within two seconds is listed with
-// an error.
-func (a *Admin) ConnectedClients(ctx context.Context) ([]BrokerClients, error) {
-	brokers := a.brokers()
-	out := make([]BrokerClients, len(brokers))
-	var asked sync.WaitGroup
-	for i, b := range brokers {
-		asked.Go(func() {
-			out[i].Broker = b
-			out[i].Clients, out[i].Err = a.clientsOf(ctx, b)
-		})
-	}
-	asked.Wait()
-	if ctx.Err() != nil {
-		return nil, fmt.Errorf("trunkline: list clients: %w", contextErr(ctx))
-	}
-	for _, b := range out {
-		if errors.Is(b.Err, ErrForbidden) {
-			return nil, fmt.Errorf("trunkline: list clients: %w", b.Err)
-		}
-	}
-	return out, nil
+// Permissions describes what a client may do with a topic and one of its subscriptions.
+type Permissions struct {
+	Publish bool     // it may publish to the topic, at least with some keys
+	Read    bool     // it may read the topic, at least some keys
+	Consume bool     // it may use, move and delete the subscription, or all of them if none was named
+	Manage  bool     // it may change and delete the topic
+	Managed []string // the patterns of all topics that it manages
 }
 
-func (a *Admin) clientsOf(ctx context.Context, broker protocol.BrokerID) ([]ConnectedClient, error) {
-	var out []ConnectedClient
-	for after := uint64(0); ; {
-		ans := a.broadcast(ctx, []protocol.BrokerID{broker}, &wire.Request{ListClients: &wire.ListClients{After: after}})[broker]
-		if ans.err == nil && ans.resp.ListClients == nil {
-			ans.err = errEmptyResponse
-		}
-		if ans.err != nil {
-			return out, a.c.closedOr(ans.err)
-		}
-		for _, c := range ans.resp.ListClients.Clients {
-			out, after = append(out, ConnectedClient{
-				Name: c.Name, Identity: c.Identity, Credential: c.Credential, Address: c.Address,
-				Connected: time.Duration(c.SinceMillis) * time.Millisecond, Producing: int(c.Producing), Consuming: int(c.Consuming),
-				CutOff: c.CutOff, MQTT: c.MQTT, Transport: c.Transport,
-			}), c.Number
-		}
-		if !ans.resp.ListClients.More || len(ans.resp.ListClients.Clients) == 0 {
-			return out, nil
-		}
+// Permissions returns the client's own permissions. Unlike [Admin.ExplainAccess], it leaves no refusal in the audit log,
+// so a program can call it to decide what to offer. Brokers of earlier releases answer with [ErrUnsupported].
+func (a *Admin) Permissions(ctx context.Context, topic, subscription string) (Permissions, error) {
+	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{ReadPermissions: &wire.ReadPermissions{Topic: topic, Subscription: subscription}})
+	if err == nil && resp.ReadPermissions == nil {
+		err = errEmptyResponse
 	}
+	if err != nil {
+		return Permissions{}, fmt.Errorf("trunkline: read permissions: %w", a.c.closedOr(err))
+	}
+	return Permissions(*resp.ReadPermissions), nil
 }
 
 func identityOf(w *wire.Identity) Identity {

@@ -27,6 +27,11 @@ type Seek struct {
 	Partitions []protocol.Partition
 	// DryRun reports the moves without making them.
 	DryRun bool
+	// Force moves the subscription although it has consumers or workers. A consumer gets half a second to finish, loses
+	// the partition as in a rebalance, and continues at the new position. Brokers of earlier releases ignore Force.
+	Force bool
+	// ForwardOnly leaves a cursor that has already passed the position where it is, and keeps finished messages finished.
+	ForwardOnly bool
 }
 
 // CursorMove describes the change to a subscription's cursor on one partition.
@@ -43,13 +48,13 @@ type CursorMove struct {
 // a shared subscription moves forward by Shift or to an offset, finished messages stay finished. Any other seek, such
 // as one to a time, redelivers them, and CursorMove.Again counts them.
 //
-// While the subscription has consumers, the call fails with [ErrInUse] and moves nothing, because they would carry on
-// from their own positions. If a consumer joins during the call, or a leader is unreachable until ctx is done, only
+// While the subscription has consumers, the call fails with [ErrInUse] and moves nothing, unless Force is set.
+// If a consumer joins during the call, or a leader is unreachable until ctx is done, only
 // some partitions may be moved. The completed moves are then returned with an error that names the other partitions.
 // The call can be repeated, but Shift is relative, so repeat it only for those partitions. If no partition knows the
 // subscription, the error is [ErrNotFound].
 func (a *Admin) SeekSubscription(ctx context.Context, topic, subscription string, seek Seek) ([]CursorMove, error) {
-	moves, err := a.alterSubscription(ctx, topic, subscription, seek.Partitions, func(c *cursorEditor) ([]CursorMove, error) {
+	moves, err := a.alterSubscription(ctx, topic, subscription, seek, func(c *cursorEditor) ([]CursorMove, error) {
 		skips := map[protocol.Partition]bool{}
 		plan, err := c.plan(seek, skips)
 		if err != nil || seek.DryRun {
@@ -68,7 +73,7 @@ func (a *Admin) SeekSubscription(ctx context.Context, topic, subscription string
 // DeleteSubscription deletes a subscription from all partitions and returns its last cursors. Using the name again
 // creates a new subscription. The errors are the same as for [Admin.SeekSubscription].
 func (a *Admin) DeleteSubscription(ctx context.Context, topic, subscription string) ([]CursorMove, error) {
-	moves, err := a.alterSubscription(ctx, topic, subscription, nil, func(c *cursorEditor) ([]CursorMove, error) {
+	moves, err := a.alterSubscription(ctx, topic, subscription, Seek{}, func(c *cursorEditor) ([]CursorMove, error) {
 		return c.changeAll(func(m CursorMove) wire.AlterCursor { return wire.AlterCursor{Partition: m.Partition, Delete: true} })
 	})
 	if err != nil {
@@ -84,7 +89,7 @@ func (a *Admin) DeleteSubscription(ctx context.Context, topic, subscription stri
 //
 // The reverse needs no call: the first [Client.Worker] makes a subscription shared.
 func (a *Admin) UnshareSubscription(ctx context.Context, topic, subscription string, dryRun bool) ([]CursorMove, error) {
-	moves, err := a.alterSubscription(ctx, topic, subscription, nil, func(c *cursorEditor) ([]CursorMove, error) {
+	moves, err := a.alterSubscription(ctx, topic, subscription, Seek{}, func(c *cursorEditor) ([]CursorMove, error) {
 		exclusive := func(m CursorMove) wire.AlterCursor {
 			return wire.AlterCursor{Partition: m.Partition, Exclusive: true, To: wire.From{Kind: wire.FromOffset, Value: uint64(m.From)}}
 		}
@@ -102,17 +107,19 @@ func (a *Admin) UnshareSubscription(ctx context.Context, topic, subscription str
 
 // cursorEditor changes the cursors of one subscription.
 type cursorEditor struct {
-	a    *Admin
-	ctx  context.Context
-	info *wire.TopicInfo
-	name string
-	now  []CursorMove // on the partitions that are to be changed
+	a     *Admin
+	ctx   context.Context
+	info  *wire.TopicInfo
+	name  string
+	force bool
+	now   []CursorMove // on the partitions that are to be changed
 }
 
-// alterSubscription makes sure that a subscription exists and has no consumers, and then changes it on some partitions, nil for all.
+// alterSubscription makes sure that a subscription exists and may be changed, and then changes it on seek.Partitions.
 func (a *Admin) alterSubscription(
-	ctx context.Context, topic, subscription string, on []protocol.Partition, change func(*cursorEditor) ([]CursorMove, error),
+	ctx context.Context, topic, subscription string, seek Seek, change func(*cursorEditor) ([]CursorMove, error),
 ) ([]CursorMove, error) {
+	on := seek.Partitions
 	if !protocol.ValidName(subscription) {
 		return nil, invalidName("subscription", subscription)
 	}
@@ -130,7 +137,7 @@ func (a *Admin) alterSubscription(
 			return nil, protocol.Errorf(protocol.CodePartitionUnknown, "there is no partition %d, the topic has %d", p, len(all))
 		}
 	}
-	c := &cursorEditor{a: a, ctx: ctx, info: info, name: subscription}
+	c := &cursorEditor{a: a, ctx: ctx, info: info, name: subscription, force: seek.Force}
 	now, err := c.change(all, true, func(m CursorMove) wire.AlterCursor { return wire.AlterCursor{Partition: m.Partition, Delete: true} })
 	wanted := func(m CursorMove) bool { return on == nil || slices.Contains(on, m.Partition) }
 	for _, m := range now {
@@ -160,7 +167,8 @@ func (c *cursorEditor) plan(seek Seek, skips map[protocol.Partition]bool) ([]Cur
 			to = AtOffset(shifted(m.From, seek.Shift))
 		}
 		target := wire.From{Kind: wire.FromKind(to.kind), Value: to.value}
-		skips[m.Partition] = seek.Shift >= 0 && (target.Kind == wire.FromLatest || target.Kind == wire.FromOffset && target.Value >= uint64(m.From))
+		skips[m.Partition] = seek.ForwardOnly ||
+			seek.Shift >= 0 && (target.Kind == wire.FromLatest || target.Kind == wire.FromOffset && target.Value >= uint64(m.From))
 		return wire.AlterCursor{Partition: m.Partition, To: target, Skip: skips[m.Partition]}
 	})
 }
@@ -266,13 +274,17 @@ func (c *cursorEditor) try(changes map[protocol.Partition]wire.AlterCursor, dry 
 			err = protocol.Errorf(protocol.CodeUnavailable, "partition %d has no leader", p.Partition)
 		default:
 			if requests[p.Leader] == nil {
-				requests[p.Leader] = &wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: c.info.ID, Subscription: c.name, DryRun: dry}}
+				requests[p.Leader] = &wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: c.info.ID, Subscription: c.name, DryRun: dry, Force: c.force}}
 			}
 			r := requests[p.Leader].AlterSubscription
 			r.Cursors = append(r.Cursors, change)
 		}
 	}
-	answers := c.a.requestEach(c.ctx, requests)
+	limit := brokerTimeout
+	if c.force && !dry { // the brokers wait for consumers
+		limit = alterLeaderWait
+	}
+	answers := c.a.requestEachWithin(c.ctx, limit, requests)
 	for _, b := range slices.Sorted(maps.Keys(answers)) {
 		ans := answers[b]
 		switch {

@@ -89,6 +89,7 @@ type BrokerStatus struct {
 
 	Traffic  *Traffic        // nil if the broker is too old to report it
 	Overload *OverloadStatus // nil unless the broker is overloaded
+	Quotas   []ReachedQuota  // the 100 that have been reached for longest
 
 	// Diverged lists the broker's replicas of partitions whose replicas differ.
 	Diverged      []DivergedReplica
@@ -207,7 +208,7 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 	s.HeldTotal, s.Open, s.NotStrict = int(w.HeldTotal), w.Open, w.NotStrict
 	s.Authorless, s.AuthorlessTotal = w.Authorless, int(w.AuthorlessTotal)
 	s.ProviderError, s.ProviderKeys = w.ProviderError, int(w.ProviderKeys)
-	s.Held = stalledOf(w.Held)
+	s.Held, s.Quotas = stalledOf(w.Held), reachedQuotasOf(w.Quotas)
 	for _, l := range w.Problems {
 		s.Problems = append(s.Problems, ProblemList{Kind: protocol.Problem(l.Kind), Cases: stalledOf(l.Cases), Total: int(l.Total)})
 	}

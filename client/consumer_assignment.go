@@ -172,6 +172,9 @@ func (f *subscriptionPartition) activated(m *wire.Activate) {
 	if f.assignment != nil && f.assignment.win.Position() > f.logEnd {
 		f.endAssignment(Lost) // as place: the partition lost what was handed out
 	}
+	if f.assignment != nil && m.From < f.assignment.committed {
+		f.endAssignment(Lost) // the subscription was moved back while the stream was down
+	}
 	kind := Resumed
 	if f.assignment == nil {
 		kind = Assigned

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/outbox"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -599,6 +601,28 @@ func (c *Client) Publish(ctx context.Context, topic string, r Record) (Receipt, 
 		}
 		if !gone || !first || !errors.As(err, &pe) || pe.Outcome != NotAppended {
 			return receipt, err
+		}
+	}
+}
+
+// PublishAll is [Producer.PublishAll] with the producer that [Client.Publish] uses.
+func (c *Client) PublishAll(ctx context.Context, topic string, records ...Record) PublishResults {
+	gone := func(r PublishResult) bool {
+		pe, ok := errors.AsType[*PublishError](r.Err)
+		return ok && pe.Outcome == NotAppended && (errors.Is(pe, ErrTopicNotFound) || errors.Is(pe, ErrClosed))
+	}
+	for first := true; ; first = false {
+		p, err := c.producerOf(ctx, topic)
+		if err != nil {
+			return slices.Repeat(PublishResults{{Err: &PublishError{Outcome: NotAppended, Topic: topic, Err: err}}}, len(records))
+		}
+		results := p.PublishAll(ctx, records...)
+		n := xslices.Count(results, gone)
+		if n > 0 {
+			c.dropProducer(ctx, topic, p)
+		}
+		if n < len(results) || !first {
+			return results
 		}
 	}
 }

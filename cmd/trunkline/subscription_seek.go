@@ -22,13 +22,13 @@ type seekFlags struct {
 	time             string
 	shift            int64
 	partitions       []uint
-	dryRun           bool
+	dryRun, force    bool
 }
 
 func subscriptionSeek(contextFile *string) *cobra.Command {
 	var flags seekFlags
 	cmd := &cobra.Command{
-		Use: "seek TOPIC SUBSCRIPTION", Short: "Move a subscription that has no consumers to another position", Args: cobra.ExactArgs(2),
+		Use: "seek TOPIC SUBSCRIPTION", Short: "Move a subscription to another position", Args: cobra.ExactArgs(2),
 		Example: `  trunkline subscription seek calls billing --to-earliest --dry-run
   trunkline subscription seek calls billing --to-time 2026-03-01T08:00:00Z
   trunkline subscription seek calls billing --to-time 90m            # go back 90 minutes
@@ -58,6 +58,7 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 	f.Int64Var(&flags.shift, "shift", 0, "move forward by this many records, or back if negative")
 	f.UintSliceVar(&flags.partitions, "partitions", nil, "move only on these partitions, like 0,3 (default: all)")
 	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what would change")
+	f.BoolVar(&flags.force, "force", false, "move it even if it has consumers, which continue at the new position")
 	targets := []string{"to-earliest", "to-latest", "to-offset", "to-time", "shift"}
 	cmd.MarkFlagsMutuallyExclusive(targets...)
 	cmd.MarkFlagsOneRequired(targets...)
@@ -65,7 +66,7 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 }
 
 func (f *seekFlags) parse(now time.Time, given func(flag string) bool) (client.Seek, error) {
-	seek := client.Seek{DryRun: f.dryRun, Shift: f.shift}
+	seek := client.Seek{DryRun: f.dryRun, Shift: f.shift, Force: f.force}
 	for _, p := range f.partitions {
 		seek.Partitions = append(seek.Partitions, protocol.Partition(min(p, 1<<32-1)))
 	}
