@@ -128,3 +128,25 @@ func explainedBy(explains map[string]*cause, ids []protocol.BrokerID) *cause {
 	}
 	return first
 }
+
+// RootCause is a condition with the conditions that follow from it. Its severity is the highest among them.
+type RootCause struct {
+	Condition
+	Consequences []Condition `json:"consequences,omitempty"`
+}
+
+// RootCauses groups and ranks findings as alarms do, the most severe first. It includes those that raise no alarm.
+func RootCauses(found []health.Finding) []RootCause {
+	out := []RootCause{}
+	for _, c := range rootCauses(found, nil) {
+		c.Severity = c.severity()
+		out = append(out, RootCause{c.Condition, c.consequences})
+	}
+	for _, f := range found {
+		if f.Code == string(protocol.ProblemNoWorkers) {
+			out = append(out, RootCause{Condition: Condition{f.Resource, f.Code, severityOf(&f), f.Text, f.ToDo}})
+		}
+	}
+	slices.SortStableFunc(out, func(a, b RootCause) int { return cmp.Compare(b.Severity, a.Severity) })
+	return out
+}

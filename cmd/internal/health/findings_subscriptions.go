@@ -33,7 +33,7 @@ func (c *Snapshot) stalledSubscriptions() []Finding {
 	found := slices.Concat(
 		c.perSubscription(exclusive, clusterFinding(Warning, "subscriptions_held", "Subscriptions have consumers but are not acknowledging records: ",
 			"The record at that offset was not acknowledged, so the subscription would restart from it. Check how the consumer handles that record. "+
-				"To skip it, stop the consumers and run `trunkline subscription seek TOPIC SUBSCRIPTION --partitions N --shift 1`."),
+				"To skip it, use the console or run `trunkline subscription seek TOPIC SUBSCRIPTION --partitions N --shift 1 --force`."),
 			func(h client.StalledSubscription) string {
 				return fmt.Sprintf("%s on %s at offset %d for %v, with %s waiting (%s)", h.Subscription, c.placeOf(h), h.Cursor,
 					h.For.Round(time.Second), phrase.Plural(int(h.Records), "record"), consumerOf(h))

@@ -37,7 +37,7 @@ type Finding struct {
 	Code     string   `json:"code"` // for programs; does not change
 	Text     string   `json:"text"`
 	ToDo     string   `json:"to_do,omitempty"`
-	Resource string   `json:"resource"` // what it is about: "cluster", "broker/N", "topic/NAME" or "subscription/TOPIC/NAME"
+	Resource string   `json:"resource"` // what it is about: "cluster", "broker/N", "identity/NAME", "topic/NAME" or "subscription/TOPIC/NAME"
 	// CausedBy are the brokers whose trouble, if they have any, explains all of this.
 	CausedBy []protocol.BrokerID `json:"-"`
 	// Affected names the topics or credentials that one finding covers together, so that its alarm can report a new one.
@@ -155,6 +155,7 @@ func (c *Snapshot) Diagnose() []Finding {
 		(*Snapshot).disks, (*Snapshot).overloaded, (*Snapshot).clients, (*Snapshot).damage, (*Snapshot).states, (*Snapshot).versions,
 		(*Snapshot).level, (*Snapshot).clocks, (*Snapshot).balance, (*Snapshot).unauthenticated, (*Snapshot).provider, (*Snapshot).duplicateClusters, (*Snapshot).diverged, (*Snapshot).recovering,
 		(*Snapshot).notStrict, (*Snapshot).policiesWithoutAuthor, (*Snapshot).kafkaAddresses, (*Snapshot).longTransactions, (*Snapshot).unlistedTransactions,
+		(*Snapshot).reachedQuotas,
 	} {
 		found = append(found, look(c)...)
 	}
