@@ -2,6 +2,7 @@ package blackbox
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -14,6 +15,7 @@ import (
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
+	"golang.org/x/sys/unix"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/tracing"
@@ -63,12 +65,12 @@ func requestContexts(ctx context.Context, n int) []context.Context {
 	return contexts
 }
 
-// openConsole asks a broker what the console's first page does, and as often, until it is closed.
+// openConsole asks a broker what the console's first page does, about as often or more, until it is closed.
 func openConsole(b *testing.B, admin string) (closeIt func()) {
 	const every = 900 * time.Millisecond
 	closed := make(chan struct{})
 	var looking sync.WaitGroup
-	for _, path := range []string{"overview", "alarms"} {
+	for _, path := range []string{"overview", "alarms", "highlights", "history"} {
 		looking.Go(func() {
 			for {
 				if err := getOK("http://" + admin + "/api/v1/" + path); err != nil {
@@ -86,4 +88,48 @@ func openConsole(b *testing.B, admin string) (closeIt func()) {
 		close(closed)
 		looking.Wait()
 	}
+}
+
+// BenchmarkConsolePages compares a broker's processor time for the requests of each page with 200 and with 2000 topics.
+func BenchmarkConsolePages(b *testing.B) {
+	withTopics := func(n int) *env {
+		e := up(b, 1, nil)
+		for i := range n {
+			ctx, name := deadline(b, soon), fmt.Sprint("t", i)
+			_, err := e.client.Admin().CreateTopic(ctx, name, client.TopicSpec{Partitions: 1})
+			require.NoError(b, err)
+			w, err := e.client.Worker(ctx, name, "s")
+			require.NoError(b, err)
+			require.NoError(b, w.Close(ctx))
+		}
+		return e
+	}
+	few, many := withTopics(200), withTopics(2000)
+	for _, page := range [][]string{
+		{"overview", "overview", "highlights", "history", "moves"},
+		{"topics", "topics?sort=-bytes"},
+		{"subscriptions", "subscriptions?sort=-lag&brief=true"},
+		{"topic", "topics/t1", "topics/t1/history", "topics/t1/records", "permissions?topic=t1"},
+		{"subscription", "topics/t1/subscription?name=s", "topics/t1/history?subscription=s", "clients?topic=t1&subscription=s"},
+	} {
+		b.Run(page[0], func(b *testing.B) {
+			load := func(e *env) float64 {
+				time.Sleep(210 * time.Millisecond) // the console caches responses for 200 ms
+				node := e.Brokers()[0]
+				before := processorTime(b, node.PID)
+				for _, path := range page[1:] {
+					require.NoError(b, getOK("http://"+node.Admin+"/api/v1/"+path))
+				}
+				return milliseconds(processorTime(b, node.PID) - before)
+			}
+			paired(b, "cpu-ms", 15, func() float64 { return load(few) }, func() float64 { return load(many) })
+		})
+	}
+}
+
+// processorTime reads the clock of another process, whose ID is formed as by clock_getcpuclockid.
+func processorTime(b *testing.B, pid int) time.Duration {
+	var now unix.Timespec
+	require.NoError(b, unix.ClockGettime(int32(^pid<<3|2), &now))
+	return time.Duration(now.Nano())
 }

@@ -3,12 +3,17 @@ package blackbox
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"html"
+	"io"
 	"net/http"
+	"net/http/cookiejar"
 	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,7 +30,9 @@ import (
 // TestKeycloak logs in with the tokens of a real Keycloak. `make keycloak` runs it.
 func TestKeycloak(t *testing.T) {
 	k := startKeycloak(t)
-	e := up(t, 1, map[string]string{"auth.access_control": "true", "auth.oidc_issuer": k.issuer, "auth.oidc_audience": "trunkline"})
+	e := up(t, 1, map[string]string{
+		"auth.access_control": "true", "auth.oidc_issuer": k.issuer, "auth.oidc_audience": "trunkline", "auth.oidc_client_id": "short",
+	})
 	for name, claim := range map[string]string{
 		"billing": "realm_access.roles=billing", "noc": "realm_access.roles=noc", "scoped": "scope=phone",
 		"verified": "email=verified@example.com", "unverified": "email=unverified@example.com",
@@ -58,6 +65,7 @@ func TestKeycloak(t *testing.T) {
 	require.ErrorContains(t, publish("billing", as("no-audience", "two-roles", "")), "audience")
 
 	publishAcrossExpiries(t, e, k.login("short", "two-roles", ""))
+	useConsoleAcrossExpiry(t, e, k)
 
 	token, _, err := k.login("app", "two-roles", "")(t.Context())
 	require.NoError(t, err)
@@ -88,6 +96,46 @@ func publishAcrossExpiries(t *testing.T, e *env, login client.TokenFunc) {
 		_, err := p.Publish(ctx, client.Record{Value: []byte("x")})
 		require.NoError(t, err)
 	}
+}
+
+// useConsoleAcrossExpiry logs in to the console through Keycloak's form, and requires that the session outlives its first token.
+func useConsoleAcrossExpiry(t *testing.T, e *env, k *keycloak) {
+	t.Helper()
+	jar, err := cookiejar.New(nil)
+	require.NoError(t, err)
+	browser, console := &http.Client{Jar: jar}, "http://"+e.Brokers()[0].Admin
+	visit := func(method, address string, form url.Values) string {
+		req, err := http.NewRequestWithContext(deadline(t, time.Minute), method, address, strings.NewReader(form.Encode()))
+		require.NoError(t, err)
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		resp, err := browser.Do(req)
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", address, body)
+		return string(body)
+	}
+	page := visit(http.MethodGet, console+"/login/start", nil)
+	action := regexp.MustCompile(`<form[^>]* action="([^"]+)"`).FindStringSubmatch(page)
+	require.NotNil(t, action, "there is no login form: %s", page)
+	visit(http.MethodPost, html.UnescapeString(action[1]), url.Values{"username": {"verified"}, "password": {"test"}})
+	require.JSONEq(t, `{"provider": true}`, visit(http.MethodGet, console+"/api/v1/login", nil))
+	require.Contains(t, visit(http.MethodGet, console+"/api/v1/session", nil), `"verified"`)
+
+	// This token is newer than the session's first one, so both have expired when the broker refuses it.
+	token, _, err := k.login("short", "verified", "")(t.Context())
+	require.NoError(t, err)
+	ctx := deadline(t, 2*time.Minute)
+	eventually(t, 2*time.Minute, func() error {
+		c, err := testbed.Connect(ctx, e.Context(), t.Name(), client.WithToken(token))
+		if err == nil {
+			return errors.Join(errors.New("the token is still valid"), c.Close(ctx))
+		}
+		require.ErrorContains(t, err, "expired")
+		return nil
+	})
+	require.Contains(t, visit(http.MethodGet, console+"/api/v1/topics", nil), `"verified"`)
 }
 
 type keycloak struct {

@@ -260,9 +260,13 @@ func printLocal(w io.Writer, c *cluster.Cluster) error {
 	}
 	out := struct {
 		Context string `json:"context"`
+		Console string `json:"console,omitempty"` // of the first broker that is running
 		Brokers []row  `json:"brokers"`
 	}{Context: c.Context()}
 	for _, b := range c.Brokers() {
+		if out.Console == "" && b.PID != 0 {
+			out.Console = "http://" + b.Admin
+		}
 		out.Brokers = append(out.Brokers, row{b.ID, b.PID, b.Listen, b.Admin, b.Kafka, b.MQTT, c.MQTTWebSocketURL(b)})
 	}
 	return printJSON(w, out)

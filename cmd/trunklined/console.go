@@ -2,14 +2,18 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 
 	"github.com/trunkline/trunkline/broker"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/console"
+	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -19,6 +23,8 @@ type brokerConsole struct {
 	broker atomic.Pointer[broker.Broker] // nil while it starts: its admin port serves before
 }
 
+var errStarting = protocol.Errorf(protocol.CodeUnavailable, "the broker is starting")
+
 func newConsole(cfg broker.Config) *brokerConsole {
 	host, _, _ := net.SplitHostPort(cfg.AdminListen) // Validate checked it
 	ip := net.ParseIP(host)
@@ -26,6 +32,7 @@ func newConsole(cfg broker.Config) *brokerConsole {
 	proxies, _ := cfg.TrustedProxies() // Validate checked them
 	c.Console = console.New(console.Config{
 		TrustedProxies: proxies,
+		Provider:       c.provider(cfg.Auth),
 		Sessions: func() console.SessionStore {
 			if b := c.broker.Load(); b != nil {
 				return b
@@ -42,7 +49,7 @@ func newConsole(cfg broker.Config) *brokerConsole {
 		Connect: func(ctx context.Context, token string, more ...client.Option) (*client.Client, error) {
 			switch b := c.broker.Load(); {
 			case b == nil:
-				return nil, protocol.Errorf(protocol.CodeUnavailable, "the broker is starting")
+				return nil, errStarting
 			case token == "" && b.AsksForToken(): // to try would make health warn whenever somebody opens the login page
 				return nil, client.ErrUnauthorized
 			}
@@ -62,4 +69,30 @@ func newConsole(cfg broker.Config) *brokerConsole {
 		},
 	})
 	return c
+}
+
+// provider returns nil unless users can log in through the identity provider.
+func (c *brokerConsole) provider(auth broker.AuthConfig) *console.Provider {
+	if auth.OIDCClientID == "" {
+		return nil
+	}
+	return &console.Provider{
+		Issuer: auth.OIDCIssuer, ClientID: auth.OIDCClientID, Audience: auth.OIDCAudience, Scopes: strings.Fields(auth.OIDCScopes),
+		Client: func() (*http.Client, error) {
+			if b := c.broker.Load(); b != nil {
+				return b.ProviderClient(), nil
+			}
+			return nil, errStarting
+		},
+		Secret: func() (string, error) { // read at each use, so that it can be rotated
+			if auth.OIDCClientSecretFile == "" {
+				return "", nil
+			}
+			text, err := textfile.Read(auth.OIDCClientSecretFile)
+			if err != nil {
+				return "", errors.New("the broker cannot read auth.oidc_client_secret_file") // shown before a login
+			}
+			return strings.TrimSpace(string(text)), nil
+		},
+	}
 }

@@ -1,19 +1,23 @@
 package console
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
 	"time"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
 type accessView struct {
 	On         bool          `json:"on"`
+	Total      int           `json:"total"` // that match, on all pages
 	Identities []identityRow `json:"identities"`
 }
 
@@ -24,6 +28,7 @@ type identityRow struct {
 	Rules       []ruleRow       `json:"rules"`
 	Credentials []credentialRow `json:"credentials"`
 	Priorities  prioritiesRow   `json:"priorities"`
+	Quota       quotaRow        `json:"quota"`
 }
 
 // prioritiesRow holds an identity's own settings. One that is not set is null.
@@ -65,22 +70,27 @@ type credentialRow struct {
 	Expires *time.Time `json:"expires"`
 }
 
-func showAccess(ctx context.Context, s *pooledClient, _ *http.Request) (any, error) {
+// showAccess returns all identities that match, or a page of them if the request has the parameter from.
+func showAccess(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	from, fromErr := intParam(r, "from", 0)
 	a, err := cached(ctx, &s.cache, "access", s.client.Admin().Access)
-	if err != nil {
+	if err = cmp.Or(fromErr, err); err != nil {
 		return nil, err
 	}
-	out := accessView{On: a.On, Identities: []identityRow{}}
-	for i := range a.Identities {
-		out.Identities = append(out.Identities, newIdentityRow(&a.Identities[i]))
+	matches := searchMatcher(r)
+	found := xslices.Filter(a.Identities, func(id client.Identity) bool { return matches(id.Name) })
+	out := accessView{On: a.On, Total: len(found)}
+	if r.Form.Has("from") {
+		found = page(found, from)
 	}
+	out.Identities = mapRows(found, func(id client.Identity) identityRow { return newIdentityRow(&id) })
 	return out, nil
 }
 
 func newIdentityRow(id *client.Identity) identityRow {
 	row := identityRow{
 		Name: id.Name, Owner: id.Owner, Suspended: id.Suspended, Rules: []ruleRow{}, Credentials: []credentialRow{},
-		Priorities: prioritiesRow(id.Priorities),
+		Priorities: prioritiesRow(id.Priorities), Quota: quotaRow(id.Quota),
 	}
 	for _, rule := range id.Rules {
 		row.Rules = append(row.Rules, ruleRow{rule.Role.String(), rule.Topics, rule.Subscription, rule.KeyPrefix, rule.ReplyPrefix, rule.KeyPattern})
@@ -112,10 +122,11 @@ func createIdentity(ctx context.Context, s *pooledClient, r *http.Request) (any,
 // changeIdentity makes all changes of a request or none.
 func changeIdentity(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	var form struct {
-		Grant     []ruleRow `json:"grant"`
-		Revoke    []ruleRow `json:"revoke"`
-		Suspended *bool     `json:"suspended"`
-		Drop      []string  `json:"drop_credentials"`
+		Grant     []ruleRow  `json:"grant"`
+		Revoke    []ruleRow  `json:"revoke"`
+		Suspended *bool      `json:"suspended"`
+		Drop      []string   `json:"drop_credentials"`
+		Quota     *quotaForm `json:"quota"`
 
 		Priorities struct {
 			Default    priorityField `json:"default"`
@@ -126,7 +137,7 @@ func changeIdentity(ctx context.Context, s *pooledClient, r *http.Request) (any,
 	if err != nil {
 		return nil, err
 	}
-	change := client.IdentityChange{Suspended: form.Suspended, Drop: form.Drop}
+	change := client.IdentityChange{Suspended: form.Suspended, Drop: form.Drop, Quota: (*client.QuotaChange)(form.Quota)}
 	if p := form.Priorities; p.Default.change != nil || p.MostUrgent.change != nil {
 		change.Priorities = &client.PrioritiesChange{Default: p.Default.change, MostUrgent: p.MostUrgent.change}
 	}
@@ -197,4 +208,26 @@ func explainAccess(ctx context.Context, s *pooledClient, r *http.Request) (any, 
 		return nil, err
 	}
 	return accessDecision{a.Identity, a.Allowed, a.Reason, a.On}, nil
+}
+
+// permissions tells a page which actions to offer. The brokers check each action again.
+type permissions struct {
+	Publish bool     `json:"publish"`
+	Read    bool     `json:"read"`
+	Consume bool     `json:"consume"`
+	Manage  bool     `json:"manage"`
+	Managed []string `json:"managed"`
+}
+
+func showPermissions(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	return s.permissions(ctx, r.FormValue("topic"), r.FormValue("subscription"))
+}
+
+func (s *pooledClient) permissions(ctx context.Context, topic, subscription string) (permissions, error) {
+	p, err := s.client.Admin().Permissions(ctx, topic, subscription)
+	if errors.Is(err, client.ErrUnsupported) { // during an upgrade, a button that fails is better than one that is missing
+		return permissions{true, true, true, true, []string{"*"}}, nil
+	}
+	p.Managed = append([]string{}, p.Managed...)
+	return permissions(p), err
 }

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/client"
@@ -19,20 +19,24 @@ import (
 
 const (
 	defaultRecords, maxRecords = 50, 500
-	// searchTimeout bounds a look at a topic. The answer says where to go on.
-	searchTimeout = 5 * time.Second
 	// maxConcurrentReads is how many partitions are read at a time.
 	maxConcurrentReads = 16
-	// maxWindow bounds the offsets that are read in one go when a key is sought from the end.
-	maxWindow = 1 << 16
+	// maxWindow bounds the offsets that a search from the end reads in one go. A window that is interrupted is read
+	// again, so it should also have no more than about windowBytes.
+	maxWindow   = 1 << 16
+	windowBytes = 2 << 20
+	// minCredit and maxCredit bound the bytes that a broker may send ahead.
+	minCredit, maxCredit = 64 << 10, 1 << 20
 )
 
 // records is the answer to somebody who browses.
 type records struct {
-	Records    []recordRow          `json:"records"`    // the newest first, if they were read from the end
-	Next       string               `json:"next"`       // as ?resume it brings those that follow; "": there are none
-	Looked     int                  `json:"looked"`     // at so many records
-	Leaderless []protocol.Partition `json:"leaderless"` // partitions that cannot be read now
+	Records     []recordRow          `json:"records"`    // the newest first, if they were read from the end
+	Next        string               `json:"next"`       // as ?resume it brings those that follow; "": there are none
+	Looked      int                  `json:"looked"`     // at so many records
+	Leaderless  []protocol.Partition `json:"leaderless"` // partitions that cannot be read now
+	LookedBytes int64                `json:"looked_bytes"`
+	Stopped     string               `json:"stopped,omitempty"` // the budget that has ended the search: time or bytes
 }
 
 // browser is one look at a topic. Each partition is read by itself, and what it has is merged into the first limit records of all.
@@ -40,7 +44,10 @@ type browser struct {
 	client    *client.Client
 	topic     string
 	limit     int
-	key       []byte // nil: any
+	filter    recordFilter
+	room      int   // bytes that are shown of each record
+	budget    int64 // searchBytes, except in tests
+	spent     atomic.Int64
 	backward  bool
 	compacted bool
 	limited   bool      // the user may read only some key prefixes
@@ -58,16 +65,24 @@ type partitionCursor struct {
 	found  []protocol.Offset // in the order of reading
 }
 
-// browse reads records: ?from=end (the newest), start, an offset or a time, of ?partition or all, with ?key or all, at most ?limit.
-func browse(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+// browse reads records: ?from=end (the newest), start, an offset or a time, of ?partition or all, at most ?limit.
+func (c *Console) browse(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	limit, err := intParam(r, "limit", defaultRecords)
 	if err != nil || limit < 1 || limit > maxRecords {
 		return nil, badRequestf("limit: %q is not a number from 1 to %d", r.FormValue("limit"), maxRecords)
 	}
 	b := &browser{client: s.client, topic: r.PathValue("topic"), limit: limit, out: records{Records: []recordRow{}, Leaderless: []protocol.Partition{}}}
-	if r.Form.Has("key") {
-		b.key = append([]byte{}, r.FormValue("key")...)
+	if b.filter, err = newRecordFilter(r); err != nil {
+		return nil, err
 	}
+	if b.room, b.budget = maxShown, c.searchBytes; limit == 1 {
+		b.room = math.MaxInt
+	}
+	room, err := intParam(r, "max_bytes", b.room)
+	if err != nil {
+		return nil, err
+	}
+	b.room = min(b.room, room)
 	d, err := s.client.Admin().DescribeTopic(ctx, b.topic)
 	if err != nil {
 		return nil, err
@@ -83,10 +98,9 @@ func browse(ctx context.Context, s *pooledClient, r *http.Request) (any, error) 
 	if err := b.read(ctx, cursors); err != nil {
 		return nil, err
 	}
-	for i, row := range b.out.Records {
-		b.out.Records[i].ID = client.MessageID{Topic: d.ID, Partition: row.Partition, Offset: row.Offset}
+	if b.out.Next, b.out.LookedBytes = b.resumeToken(cursors), b.spent.Load(); b.out.Next == "" {
+		b.out.Stopped = ""
 	}
-	b.out.Next = b.resumeToken(cursors)
 	return &b.out, nil
 }
 
@@ -167,11 +181,18 @@ func (b *browser) read(ctx context.Context, cursors []*partitionCursor) error {
 		})
 	}
 	all.Wait()
+	if b.exhausted() {
+		b.out.Stopped = "bytes"
+	}
 	if ctx.Err() != nil && b.out.Looked > 0 {
+		b.out.Stopped = "time"
 		return nil
 	}
 	return cmp.Or(errs...)
 }
+
+// exhausted reports whether a search has read all that it may.
+func (b *browser) exhausted() bool { return b.filter.selective() && b.spent.Load() >= b.budget }
 
 func (b *browser) scanForward(ctx context.Context, s *partitionCursor) error {
 	start := client.AtOffset(s.at)
@@ -179,16 +200,20 @@ func (b *browser) scanForward(ctx context.Context, s *partitionCursor) error {
 	case s.Start == s.Next, s.placed && s.at == s.Next:
 		s.at, s.placed = s.Next, true
 		return nil
+	case b.exhausted():
+		return nil
 	case !s.placed:
 		start = client.AtTime(b.since)
 	}
 	var rows []recordRow
+	more := true
 	err := b.scan(ctx, s, start, func(m *client.Message) bool {
 		s.at, s.placed = m.Offset+1, true
 		rows = b.take(rows, m)
-		return len(rows) < b.limit
+		more = len(rows) < b.limit && !b.exhausted()
+		return more
 	})
-	if err == nil && len(rows) < b.limit {
+	if err == nil && more {
 		s.at, s.placed = max(s.at, s.Next), true
 	}
 	b.merge(s, rows)
@@ -197,15 +222,20 @@ func (b *browser) scanForward(ctx context.Context, s *partitionCursor) error {
 
 // scanBackward reads windows of offsets, each before the last and larger than it: logs can only be read forward.
 func (b *browser) scanBackward(ctx context.Context, s *partitionCursor) error {
-	for window := protocol.Offset(b.limit); s.at > s.Start && len(s.found) < b.limit; {
+	window := protocol.Offset(b.limit)
+	if b.filter.selective() {
+		// The first window is small, so that the search advances even under a low quota.
+		window = min(window, 1+fitting(uint64(s.Next-s.Start), s.Bytes)*minCredit/windowBytes)
+	}
+	for s.at > s.Start && len(s.found) < b.limit && !b.exhausted() {
 		from := s.at - min(window, s.at-s.Start)
 		var rows []recordRow
 		left := from
-		seen, crowded := 0, false
+		seen, size, crowded := 0, int64(0), false
 		window = 8 * (s.at - from) // without a bound while there are no records, as compaction leaves long holes
 		err := b.scan(ctx, s, client.AtOffset(from), func(m *client.Message) bool {
 			if m.Offset < s.at {
-				rows, window = b.take(rows, m), min(window, maxWindow)
+				rows, size = b.take(rows, m), size+max(1, recordSize(m))
 			}
 			if len(rows) > b.limit {
 				left, rows = rows[0].Offset+1, rows[1:]
@@ -223,6 +253,9 @@ func (b *browser) scanBackward(ctx context.Context, s *partitionCursor) error {
 		if crowded {
 			continue
 		}
+		if size > 0 {
+			window = min(window, fitting(uint64(s.at-from), uint64(size)))
+		}
 		slices.Reverse(rows)
 		s.at = left
 		b.merge(s, rows)
@@ -230,9 +263,14 @@ func (b *browser) scanBackward(ctx context.Context, s *partitionCursor) error {
 	return nil
 }
 
+// fitting returns the largest window for a part of the log in which a number of offsets have a size.
+func fitting(offsets, size uint64) protocol.Offset {
+	return protocol.Offset(min(max(1, float64(offsets)*windowBytes/float64(max(1, size))), maxWindow))
+}
+
 // maxScanned is how many records of one window scanBackward reads before it tries a smaller window.
 func (b *browser) maxScanned() int {
-	if b.key != nil {
+	if b.filter.selective() {
 		return maxWindow
 	}
 	return 8 * b.limit
@@ -260,6 +298,7 @@ func (b *browser) scan(ctx context.Context, s *partitionCursor, start client.Sta
 		if err != nil {
 			return err
 		}
+		b.spent.Add(recordSize(m))
 		if looked++; !see(m) {
 			break
 		}
@@ -267,24 +306,23 @@ func (b *browser) scan(ctx context.Context, s *partitionCursor, start client.Sta
 	return nil
 }
 
-// credit is how many bytes a broker may send ahead: few, unless a key is sought among many records.
+// credit grows as a search goes on, because what is sent beyond a window is wasted, and counts against the user's quota.
 func (b *browser) credit() int {
-	if b.key != nil {
-		return 1 << 20
+	switch {
+	case !b.filter.selective():
+		return minCredit
+	case b.backward:
+		return int(min(max(minCredit, b.spent.Load()/2), maxCredit))
 	}
-	return 64 << 10
+	return maxCredit
 }
 
 // take appends a record if it is one of those sought.
 func (b *browser) take(rows []recordRow, m *client.Message) []recordRow {
-	if b.key != nil && !bytes.Equal(m.Key, b.key) {
+	if !b.filter.matches(m) {
 		return rows
 	}
-	room := maxShown
-	if b.limit == 1 {
-		room = math.MaxInt
-	}
-	row := newRecordRow(m, room)
+	row := newRecordRow(m, b.room)
 	row.Deleted = b.compacted && m.Value == nil
 	return append(rows, row)
 }

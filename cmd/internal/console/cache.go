@@ -106,11 +106,15 @@ func (m *responseCache) rates(name string, counts ...uint64) []float64 {
 	if len(old) == 0 || now.Sub(old[0].at) < minRateWindow {
 		return nil
 	}
-	perSecond := make([]float64, len(counts))
-	for i, n := range counts {
-		perSecond[i] = float64(n-old[0].counts[i]) / now.Sub(old[0].at).Seconds()
+	return perSecond(old[0], sample{now, counts})
+}
+
+func perSecond(before, now sample) []float64 {
+	rates := make([]float64, len(now.counts))
+	for i, n := range now.counts {
+		rates[i] = float64(n-before.counts[i]) / now.at.Sub(before.at).Seconds()
 	}
-	return perSecond
+	return rates
 }
 
 // rate is rates for one counter.

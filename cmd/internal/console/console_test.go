@@ -3,12 +3,10 @@ package console
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -40,6 +38,7 @@ func (v testUser) ask(method, path, body string, into any) int {
 	}
 	w := httptest.NewRecorder()
 	v.c.ServeHTTP(w, r)
+	checkAgainstDescription(v.t, r, body, w)
 	if into != nil {
 		require.NoError(v.t, json.Unmarshal(w.Body.Bytes(), into), w.Body)
 	}
@@ -246,36 +245,6 @@ func TestLatencyOfAllBrokers(t *testing.T) {
 	require.InDelta(t, 3, *all.traffic().P99, 0.01)
 }
 
-// TestSubscriptionsOfManyTopics: one is found whichever page its topic is on, and a topic that hangs does not hide it.
-func TestSubscriptionsOfManyTopics(t *testing.T) {
-	hangs := make(chan struct{})
-	defer close(hangs)
-	s := lagPoller{slots: make(chan struct{}, maxConcurrentFetches), lag: func(_ context.Context, topic string) ([]subscriptionRow, error) {
-		switch topic {
-		case "t0":
-			<-hangs
-		case "t1":
-			return nil, protocol.ErrUnavailable
-		case "t299":
-			return []subscriptionRow{{Topic: topic, Subscription: "billing"}}, nil
-		}
-		return nil, nil
-	}}
-	var all []client.Topic
-	for i := range 300 {
-		all = append(all, client.Topic{ID: protocol.TopicID(i + 1), Name: fmt.Sprint("t", i)})
-	}
-	var list subscriptionList
-	require.Eventually(t, func() bool {
-		topics := s.track(all)
-		s.refresh(t.Context(), topics, nil)
-		list = newSubscriptionList(s.read(topics), func(...string) bool { return true }, 0)
-		return list.Pending == 1
-	}, time.Minute, time.Millisecond)
-	require.Equal(t, []subscriptionRow{{Topic: "t299", Subscription: "billing"}}, list.Subscriptions)
-	require.Equal(t, []string{"t1"}, list.Incomplete)
-}
-
 func TestBrokerReplacement(t *testing.T) {
 	active := func(id protocol.BrokerID) client.Broker { return client.Broker{ID: id, State: protocol.BrokerActive} }
 	brokers := []client.BrokerStatus{
@@ -289,16 +258,6 @@ func TestBrokerReplacement(t *testing.T) {
 	_, to, err := brokerForm{"leaving", 2}.check("3", brokers)
 	require.NoError(t, err)
 	require.Equal(t, protocol.BrokerLeaving, to)
-}
-
-// TestAPIIsDocumented: every request has its row in the manual.
-func TestAPIIsDocumented(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/console.md")
-	require.NoError(t, err)
-	words := strings.NewReplacer("/api/v1/", "", "{topic}", "TOPIC", "{broker}", "ID", "{id}", "ID", "{identity}", "NAME")
-	for pattern := range new(Console).calls() {
-		require.Regexp(t, "`"+words.Replace(pattern)+"[`?]", string(manual))
-	}
 }
 
 func TestSessionHoldsBehindSignOnProxy(t *testing.T) {

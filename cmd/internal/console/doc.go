@@ -1,4 +1,4 @@
-// Package console serves the web pages for people who look after a cluster, and the JSON API that these pages use (docs/console.md).
+// Package console serves the web pages for people who look after a cluster, and the JSON API that these pages use (openapi.yaml).
 //
 // The console is a client of the cluster like any other: it asks through the client library, with the token of whoever uses it, and the
 // brokers decide what that one may see and change. It keeps nothing on disk, and shares its logins through a SessionStore.

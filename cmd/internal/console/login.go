@@ -47,7 +47,18 @@ func (c *Console) authenticate(r *http.Request) (*pooledClient, error) {
 	if !bearer && isMutation(r) && r.Header.Get(csrfHeader) == "" {
 		return nil, errCrossSite
 	}
-	s, err := c.clientFor(r, strings.TrimSpace(token))
+	var s *pooledClient
+	var err error
+	g := grant{Token: token}
+	if secret != "" {
+		g, err = c.currentGrant(r.Context(), secret, token)
+	}
+	if err == nil {
+		s, err = c.clientFor(r, strings.TrimSpace(g.Token))
+	}
+	if err == nil && g.Expires.After(c.now()) {
+		c.pool.evictAfter(s, g.Expires.Sub(c.now()))
+	}
 	if secret != "" && isUnauthorized(err) {
 		// Otherwise a page that stays open would have the brokers refuse its token again and again. The next request retries a failure.
 		_ = c.sessions.end(r.Context(), secret)
@@ -122,12 +133,14 @@ func isUnauthorized(err error) bool { return errors.Is(err, client.ErrUnauthoriz
 
 // identity is what the pages know of who looks at them.
 type identity struct {
-	Identity      string `json:"identity"`       // "" if nobody was asked
-	AccessControl bool   `json:"access_control"` // it is on
-	Administers   bool   `json:"administers"`    // may do everything
-	Observes      bool   `json:"observes"`       // may see brokers and clients
-	Alarms        bool   `json:"alarms"`         // are on, and it may see them
-	Guest         bool   `json:"guest"`          // was let in without a token
+	Identity      string   `json:"identity"`       // "" if nobody was asked
+	AccessControl bool     `json:"access_control"` // it is on
+	Administers   bool     `json:"administers"`    // may do everything
+	Observes      bool     `json:"observes"`       // may see brokers and clients
+	Alarms        bool     `json:"alarms"`         // are on, and it may see them
+	Guest         bool     `json:"guest"`          // was let in without a token
+	HandlesAlarms bool     `json:"handles_alarms"` // may acknowledge and shelve them
+	Managed       []string `json:"managed"`        // patterns of the topics that it manages
 }
 
 // whoAmI also says what somebody may see, so that pages do not ask for the rest: each refusal is counted and audited.
@@ -140,16 +153,16 @@ func (c *Console) whoAmI(ctx context.Context, s *pooledClient, _ *http.Request) 
 	if isAuthenticated(who) && !id.Guest {
 		id.Identity = who.Identity
 	}
-	may := func(rule client.Rule) bool {
-		if id.Administers || err != nil {
-			return id.Administers
+	if id.Observes = id.Administers; !id.Administers {
+		a, err := s.client.Admin().ExplainAccess(ctx, "", client.Rule{Role: protocol.RoleObserve})
+		if err != nil {
+			return nil, err
 		}
-		var a *client.AccessAnswer
-		a, err = s.client.Admin().ExplainAccess(ctx, "", rule)
-		return err == nil && a.Allowed
+		id.Observes = a.Allowed
 	}
-	id.Observes = may(client.Rule{Role: protocol.RoleObserve})
-	id.Alarms = c.cfg.AlarmsTopic != "" && may(client.Rule{Role: protocol.RoleConsume, Topics: c.cfg.AlarmsTopic})
+	may, err := s.permissions(ctx, c.cfg.AlarmsTopic, "")
+	id.Alarms = c.cfg.AlarmsTopic != "" && may.Read
+	id.HandlesAlarms, id.Managed = id.Alarms && may.Publish, may.Managed
 	return id, err
 }
 
@@ -171,9 +184,9 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 		writeError(w, badRequestf("the token is empty"))
 		return
 	}
-	s, err := c.clientFor(r, form.Token)
-	if err == nil || isUnauthorized(err) {
-		c.audit(r, s, err)
+	err := error(errRefused)
+	if !strings.HasPrefix(form.Token, grantPrefix) {
+		err = c.beginSession(w, r, form.Token, form.Token)
 	}
 	if isUnauthorized(err) {
 		err = &httpError{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "this token is unknown to the cluster, expired or revoked"}
@@ -182,14 +195,24 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+	writeJSON(w, http.StatusOK, struct{}{})
+}
+
+// beginSession sets the cookie of a session that holds stored, if the cluster accepts the token.
+func (c *Console) beginSession(w http.ResponseWriter, r *http.Request, token, stored string) error {
+	s, err := c.clientFor(r, token)
+	if err == nil || isUnauthorized(err) {
+		c.audit(r, s, err)
+	}
+	if err != nil {
+		return err
+	}
 	defer c.pool.release(s)
 	who, err := s.identity(r.Context())
-	if err != nil {
-		writeError(w, err)
-		return
+	if err == nil {
+		http.SetCookie(w, cookie(r, c.sessions.begin(r.Context(), who.Identity, stored), int(sessionLifetime.Seconds())))
 	}
-	http.SetCookie(w, cookie(r, c.sessions.begin(r.Context(), who.Identity, form.Token), int(sessionLifetime.Seconds())))
-	writeJSON(w, http.StatusOK, struct{}{})
+	return err
 }
 
 func (c *Console) logout(w http.ResponseWriter, r *http.Request) {
@@ -217,6 +240,10 @@ func cookieName(r *http.Request) string {
 func cookie(r *http.Request, secret string, maxAge int) *http.Cookie {
 	return &http.Cookie{
 		Name: cookieName(r), Value: secret, Path: "/", MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
-		Secure: r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https",
+		Secure: isHTTPS(r),
 	}
+}
+
+func isHTTPS(r *http.Request) bool {
+	return r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https"
 }

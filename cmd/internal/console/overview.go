@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/cmd/internal/alarm"
 	"github.com/trunkline/trunkline/cmd/internal/health"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/protocol"
@@ -14,15 +16,16 @@ import (
 
 // overview is the state of the whole cluster.
 type overview struct {
-	Time       time.Time        `json:"time"`
-	Cluster    string           `json:"cluster"`
-	Status     string           `json:"status"` // healthy, warning or critical
-	Findings   []health.Finding `json:"findings"`
-	Brokers    []brokerRow      `json:"brokers"`
-	Topics     int              `json:"topics"`
-	Partitions int              `json:"partitions"`
-	Clients    int              `json:"clients"` // connections
-	MQTT       bool             `json:"mqtt"`    // the cluster has had an MQTT session
+	Time       time.Time         `json:"time"`
+	Cluster    string            `json:"cluster"`
+	Status     string            `json:"status"` // healthy, warning or critical
+	Findings   []health.Finding  `json:"findings"`
+	Causes     []alarm.RootCause `json:"causes"` // the findings, grouped and ranked as alarms are
+	Brokers    []brokerRow       `json:"brokers"`
+	Topics     int               `json:"topics"`
+	Partitions int               `json:"partitions"`
+	Clients    int               `json:"clients"` // connections
+	MQTT       bool              `json:"mqtt"`    // the cluster has had an MQTT session
 	traffic
 }
 
@@ -66,6 +69,7 @@ func (s *pooledClient) overview(ctx context.Context) (*overview, error) {
 		worst = max(worst, f.Severity)
 		o.Findings = append(o.Findings, f)
 	}
+	o.Causes = foldAlike(alarm.RootCauses(o.Findings))
 	if o.Status = worst.String(); worst == health.Info {
 		o.Status = "healthy"
 	}
@@ -86,6 +90,22 @@ func (s *pooledClient) overview(ctx context.Context) (*overview, error) {
 	}
 	o.traffic = all.traffic()
 	return o, nil
+}
+
+// foldAlike shows a minor problem once if several brokers report it, as they all do for one client with a wrong token.
+func foldAlike(causes []alarm.RootCause) []alarm.RootCause {
+	out, first := causes[:0], map[string]int{}
+	for _, c := range causes {
+		if c.Severity <= alarm.Minor && strings.HasPrefix(c.Resource, "broker/") {
+			if i, seen := first[c.Type]; seen {
+				out[i].Consequences = append(append(out[i].Consequences, c.Condition), c.Consequences...)
+				continue
+			}
+			first[c.Type] = len(out)
+		}
+		out = append(out, c)
+	}
+	return out
 }
 
 func newBrokerRow(b *client.BrokerStatus, leader protocol.BrokerID, f trafficRates) brokerRow {

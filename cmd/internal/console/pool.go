@@ -37,15 +37,15 @@ type pooledClient struct {
 	client    *client.Client
 	err       error
 	cache     responseCache
-	lagPoller lagPoller
 	alarms    alarms
 
 	refused chan struct{} // closed when a broker does not take the token any more
 	once    sync.Once     // guards the closing of refused
 	evict   func()        // closes the client once it is unused
 
-	users int       // requests that are being served; guarded by clientPool.mu
-	idle  time.Time // since when users is 0; guarded by clientPool.mu
+	users  int         // requests that are being served; guarded by clientPool.mu
+	idle   time.Time   // since when users is 0; guarded by clientPool.mu
+	expiry *time.Timer // see evictAfter; guarded by clientPool.mu
 }
 
 // clientPool holds the open clients, one for each token.
@@ -73,7 +73,6 @@ func (s *clientPool) acquire(ctx context.Context, token string) (*pooledClient, 
 			return nil, errOverloaded
 		}
 		st = &pooledClient{tokenHash: key, ready: make(chan struct{}), refused: make(chan struct{}), alarms: alarms{lock: make(chan struct{}, 1)}}
-		st.lagPoller.lag, st.lagPoller.slots = st.subscriptions, make(chan struct{}, maxConcurrentFetches)
 		st.evict = func() { s.evict(st) }
 		s.open[key] = st
 		if s.sweep == nil {
@@ -129,7 +128,7 @@ func (s *clientPool) dial(st *pooledClient, token string) {
 			_ = st.client.Close(ctx)
 		}
 	}
-	if st.err != nil && wait.IsClosed(st.refused) {
+	if st.err != nil && wait.IsClosed(st.refused) && !isUnauthorized(st.err) {
 		st.err = errRefused
 	}
 	if errors.Is(st.err, client.ErrUnauthorized) && token != "" {
@@ -204,8 +203,20 @@ func (s *clientPool) evict(st *pooledClient) {
 	}
 }
 
+// evictAfter closes a client before its token expires. Otherwise it would reconnect, and the brokers would report a wrong token.
+func (s *clientPool) evictAfter(st *pooledClient, d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if st.expiry == nil {
+		st.expiry = time.AfterFunc(d, st.evict)
+	}
+}
+
 // closeClient closes a client that is unused and no longer in the pool. The caller holds mu.
 func (s *clientPool) closeClient(st *pooledClient) {
+	if st.expiry != nil {
+		st.expiry.Stop()
+	}
 	s.background.Go(func() {
 		if <-st.ready; st.err != nil { // nobody may have waited for it
 			return

@@ -2,14 +2,10 @@ package console
 
 import (
 	"bytes"
-	"context"
-	"encoding/json"
-	"net/http"
 	"time"
 	"unicode/utf8"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -32,6 +28,8 @@ type recordRow struct {
 	Headers   []headerRow        `json:"headers"`
 	Producer  string             `json:"producer"`
 	Sequence  protocol.Sequence  `json:"sequence"`
+	DeliverAt time.Time          `json:"deliver_at,omitzero"` // as it was published
+	ExpiresAt time.Time          `json:"expires_at,omitzero"`
 }
 
 type headerRow struct {
@@ -42,13 +40,13 @@ type headerRow struct {
 
 // newRecordRow copies up to room bytes of the value, and as many of the rest: a slice of m would keep its whole batch in memory.
 func newRecordRow(m *client.Message, room int) recordRow {
-	r := recordRow{Partition: m.Partition, Offset: m.Offset, Appended: m.AppendTime.UTC(), TimeMS: m.Timestamp.UnixMilli(), Bytes: len(m.Value),
-		Headers: []headerRow{}, Producer: m.ProducerID.String(), Sequence: m.Sequence}
+	r := recordRow{ID: m.ID(), Partition: m.Partition, Offset: m.Offset, Appended: m.AppendTime.UTC(), TimeMS: m.Timestamp.UnixMilli(), Bytes: len(m.Value),
+		Headers: []headerRow{}, Producer: m.ProducerID.String(), Sequence: m.Sequence, DeliverAt: encodable(m.DeliverAt), ExpiresAt: encodable(m.ExpiresAt)}
 	r.Value, r.RawValue = r.text(m.Value, room)
 	r.Key, r.RawKey = r.text(m.Key, room)
 	room -= len(m.Key)
 	for _, h := range m.Headers {
-		if room -= len(h.Key); room < 0 {
+		if room -= max(1, len(h.Key)); room < 0 {
 			r.Cut = true
 			break
 		}
@@ -80,42 +78,10 @@ func textOrBytes(b []byte, room int) (*string, []byte) {
 	return new(string(b[:end])), nil
 }
 
-// publish appends one record.
-func publish(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
-	var body json.RawMessage
-	if err := decodeBody(r, &body); err != nil {
-		return nil, err
+// encodable returns the zero time for one that JSON cannot encode, because publishers choose these times.
+func encodable(t time.Time) time.Time {
+	if t = t.UTC(); t.Year() < 1 || t.Year() > 9999 {
+		return time.Time{}
 	}
-	rec, err := jsonrecord.Read(withHeaderList(body))
-	if err != nil {
-		return nil, badRequest{err}
-	}
-	receipt, err := s.client.Publish(ctx, r.PathValue("topic"), rec)
-	if err != nil {
-		return nil, err
-	}
-	return struct {
-		Partition protocol.Partition `json:"partition"`
-		Offset    protocol.Offset    `json:"offset"`
-		ID        client.MessageID   `json:"id"`
-	}{receipt.Partition, receipt.Offset, receipt.ID()}, nil
-}
-
-// withHeaderList converts headers that are a list, as the console shows them, to header_list. It leaves any other body to the parser.
-func withHeaderList(body []byte) []byte {
-	var fields map[string]json.RawMessage
-	var list []map[string]json.RawMessage
-	if json.Unmarshal(body, &fields) != nil || json.Unmarshal(fields["headers"], &list) != nil || fields["header_list"] != nil {
-		return body
-	}
-	for _, h := range list {
-		if h["name"] != nil && h["key"] == nil {
-			h["key"] = h["name"]
-			delete(h, "name")
-		}
-	}
-	delete(fields, "headers")
-	fields["header_list"], _ = json.Marshal(list) // what was just decoded can be encoded
-	body, _ = json.Marshal(fields)
-	return body
+	return t
 }

@@ -1,22 +1,36 @@
 package console
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 )
 
 // decodeBody takes the JSON in the body of a request.
 func decodeBody(r *http.Request, into any) error {
-	dec := json.NewDecoder(r.Body)
+	body, err := io.ReadAll(r.Body)
+	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return badRequestf("the body is too large: the limit is %d bytes", large.Limit)
+	} else if err != nil {
+		return badRequestf("invalid body: %w", err)
+	}
+	// Only a leading byte-order mark is removed from UTF-8, because a record may contain others.
+	if body = bytes.TrimPrefix(body, []byte("\ufeff")); !utf8.Valid(body) {
+		return badRequestf("the body is not UTF-8: convert it, and put binary data into value_base64")
+	}
+	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.DisallowUnknownFields()
 	var kind *json.UnmarshalTypeError
 	switch err := dec.Decode(into); {
@@ -51,6 +65,9 @@ func (m *millis) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
+// MarshalJSON implements json.Marshaler.
+func (m millis) MarshalJSON() ([]byte, error) { return json.Marshal(time.Duration(m).Milliseconds()) }
+
 // intParam reads a parameter that is at least 0.
 func intParam(r *http.Request, name string, otherwise int) (int, error) {
 	text := r.FormValue(name)
@@ -76,19 +93,20 @@ func parseID(text string) (string, error) {
 	return id, nil
 }
 
-// searchMatcher returns a function that reports whether one of some texts has ?search in it.
-func searchMatcher(r *http.Request) func(...string) bool {
-	search := strings.ToLower(strings.TrimSpace(r.FormValue("search")))
-	return func(texts ...string) bool {
-		return slices.ContainsFunc(texts, func(t string) bool { return strings.Contains(strings.ToLower(t), search) })
+// boolParam reads a parameter that is false by default.
+func boolParam(r *http.Request, name string) (bool, error) {
+	on, err := strconv.ParseBool(cmp.Or(r.FormValue(name), "false"))
+	if err != nil {
+		return false, badRequestf("%s must be true or false", name)
 	}
+	return on, nil
 }
 
-// pageSize is how many topics, subscriptions, transactions, keys or objects a response has.
-const pageSize = 50
-
-// page returns the part of a list that begins with number from.
-func page[T any](all []T, from int) []T {
-	all = all[min(from, len(all)):]
-	return all[:min(len(all), pageSize)]
+// chooseParam returns the choice that a parameter names. The choice "" is the default.
+func chooseParam[T any](name, value string, choices map[string]T) (T, error) {
+	choice, known := choices[value]
+	if !known {
+		return choice, badRequestf("%s: %.40q is not one of %s", name, value, strings.Join(slices.Sorted(maps.Keys(choices))[1:], ", "))
+	}
+	return choice, nil
 }

@@ -28,6 +28,10 @@ const (
 // apiHandler serves one request of somebody who was let in. What it returns is sent as JSON.
 type apiHandler func(ctx context.Context, s *pooledClient, r *http.Request) (any, error)
 
+// unaudited wraps the successful result of a POST that is a preview, or as routine as a client's publishing and
+// consuming, which the audit log omits too.
+type unaudited struct{ result any }
+
 func (c *Console) serve(do apiHandler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s, err := c.authenticate(r)
@@ -45,10 +49,14 @@ func (c *Console) serve(do apiHandler) http.Handler {
 		defer stop()
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		out, err := do(ctx, s, r)
-		if isMutation(r) || errors.Is(err, client.ErrForbidden) {
+		changes := isMutation(r)
+		if routine, ok := out.(unaudited); ok {
+			out, changes = routine.result, false
+		}
+		if changes || errors.Is(err, client.ErrForbidden) {
 			c.audit(r, s, err)
 		}
-		if isMutation(r) {
+		if changes {
 			s.cache.invalidate()
 		}
 		if err != nil && wait.IsClosed(s.refused) {
@@ -87,28 +95,36 @@ func writeProblem(w http.ResponseWriter, status int, code, text string) {
 	writeJSON(w, status, problem{text, code})
 }
 
-// badRequest is what the sender of a request can mend.
+// badRequest is an error that the sender of a request can correct.
 type badRequest struct{ error }
 
 func badRequestf(format string, args ...any) error { return badRequest{fmt.Errorf(format, args...)} }
 
-// writeError sends an error in the words of the client library, without its name.
 func writeError(w http.ResponseWriter, err error) {
+	status, p := problemOf(err)
+	batch, _ := errors.AsType[batchError](err)
+	writeJSON(w, status, struct {
+		problem
+		Results []publishResult `json:"results,omitempty"`
+	}{p, batch.results})
+}
+
+// problemOf describes an error in the words of the client library, without its name.
+func problemOf(err error) (status int, _ problem) {
 	text := phrase.Error(err)
 	var pe *protocol.Error
 	var out *httpError
 	switch {
 	case errors.As(err, &out):
-		writeProblem(w, out.status, out.code, out.text)
+		return out.status, problem{out.text, out.code}
 	case errors.As(err, &badRequest{}):
-		writeProblem(w, http.StatusBadRequest, "invalid_request", text)
+		return http.StatusBadRequest, problem{text, "invalid_request"}
 	case errors.As(err, &pe):
-		writeProblem(w, statusOf(pe.Code), pe.Code.String(), withoutCode(text, pe.Code))
+		return statusOf(pe.Code), problem{withoutCode(text, pe.Code), pe.Code.String()}
 	case errors.Is(err, context.DeadlineExceeded):
-		writeProblem(w, http.StatusGatewayTimeout, "timeout", "the cluster did not respond in time: "+text)
-	default:
-		writeProblem(w, http.StatusBadGateway, "unavailable", text)
+		return http.StatusGatewayTimeout, problem{"the cluster did not respond in time: " + text, "timeout"}
 	}
+	return http.StatusBadGateway, problem{text, "unavailable"}
 }
 
 // withoutCode drops what says nothing to a person: the code, which the answer has beside the text, and which broker happened to be asked.

@@ -27,6 +27,7 @@ const (
 type SessionStore interface {
 	BeginConsoleSession(ctx context.Context, id [32]byte, identity string, data []byte, idle, lifetime time.Duration) error
 	UseConsoleSession(ctx context.Context, id [32]byte, idle time.Duration) ([]byte, bool)
+	UpdateConsoleSession(ctx context.Context, id [32]byte, data []byte) error
 	EndConsoleSession(ctx context.Context, id [32]byte) error
 }
 
@@ -131,6 +132,23 @@ func (s *sessions) localToken(id secretHash) (string, bool) {
 	}
 	found.used = time.Now()
 	return found.token, true
+}
+
+// update replaces what a session's secret stands for, unless the session has ended.
+func (s *sessions) update(ctx context.Context, secret, token string) error {
+	id, store := sha256.Sum256([]byte(secret)), s.shared()
+	s.mu.Lock()
+	local := s.all[id]
+	if local != nil {
+		local.token = token
+	}
+	s.mu.Unlock()
+	if local != nil || store == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	return store.UpdateConsoleSession(ctx, id, tokenCipher(secret).Seal(nil, nil, []byte(token), nil))
 }
 
 // end ends a session, even if the request is cancelled meanwhile. After an error the session may still be valid.

@@ -29,6 +29,13 @@ func (f *fakeStore) UseConsoleSession(_ context.Context, id [32]byte, _ time.Dur
 	return data, ok
 }
 
+func (f *fakeStore) UpdateConsoleSession(_ context.Context, id [32]byte, data []byte) error {
+	if f.data[id] != nil && f.err == nil {
+		f.data[id] = data
+	}
+	return f.err
+}
+
 func (f *fakeStore) EndConsoleSession(_ context.Context, id [32]byte) error {
 	if f.err == nil {
 		delete(f.data, id)

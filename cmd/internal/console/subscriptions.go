@@ -5,10 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"math"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -19,22 +16,23 @@ import (
 type subscriptionList struct {
 	Total         int               `json:"total"` // that match, on all pages
 	Subscriptions []subscriptionRow `json:"subscriptions"`
-	Pending       int               `json:"pending_topics"`    // that have not answered yet: their subscriptions are missing
-	Incomplete    []string          `json:"incomplete_topics"` // of which a leader is missing or slow: their figures are old, or lack partitions
+	Pending       int               `json:"pending_topics"`    // always 0; earlier releases listed subscriptions gradually
+	Incomplete    []string          `json:"incomplete_topics"` // their figures lack partitions, because a leader is missing
 }
 
 type subscriptionRow struct {
-	Topic        string    `json:"topic"`
-	Subscription string    `json:"subscription"`
-	Shared       bool      `json:"shared"`
-	Group        bool      `json:"group,omitempty"` // it is a Kafka consumer group
-	Lag          uint64    `json:"lag"`             // messages that are not done
-	OldestMS     int64     `json:"oldest_ms"`       // since the first of them was published; 0: there is none, or it is not known
-	Consumers    []string  `json:"consumers"`
-	Active       int       `json:"active"`               // partitions that a consumer has
-	Partitions   []lagRow  `json:"partitions,omitempty"` // only in the list of one topic
-	Queue        *queueRow `json:"queue"`                // null: it is exclusive
-	DonePerS     *float64  `json:"done_in_s"`            // acknowledged a second
+	Topic         string    `json:"topic"`
+	Subscription  string    `json:"subscription"`
+	Shared        bool      `json:"shared"`
+	Group         bool      `json:"group,omitempty"` // it is a Kafka consumer group
+	Lag           uint64    `json:"lag"`             // messages that are not done
+	OldestMS      int64     `json:"oldest_ms"`       // since the first of them was published; 0: there is none, or it is not known
+	Consumers     []string  `json:"consumers"`
+	ConsumerCount int       `json:"consumer_count"`
+	Active        int       `json:"active"`               // partitions that a consumer has
+	Partitions    []lagRow  `json:"partitions,omitempty"` // only in the list of one topic
+	Queue         *queueRow `json:"queue"`                // null: it is exclusive
+	DonePerS      *float64  `json:"done_in_s"`            // acknowledged a second
 
 	DeadLetterTopic string  `json:"dead_letter_topic"`
 	DeadLetters     *uint64 `json:"dead_letters"` // records in that topic that were not resent; null: there is none that can be seen
@@ -58,152 +56,167 @@ type queueRow struct {
 	Attempts   int    `json:"most_attempts"`
 }
 
-func listSubscriptions(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
-	from, err := intParam(r, "from", 0)
-	if err != nil {
-		return nil, err
-	}
-	all, err := s.topics(ctx)
-	if err != nil {
-		return nil, err
-	}
-	topics, watched, one := s.lagPoller.track(all), map[string]bool{}, r.FormValue("topic")
-	if one != "" {
-		topics, watched[one] = slices.DeleteFunc(topics, func(t *topicLag) bool { return t.name != one }), true
-		if len(topics) == 0 {
-			return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no topic %q", one)
-		}
-	}
-	before := newSubscriptionList(s.lagPoller.read(topics), searchMatcher(r), from)
-	for _, row := range before.Subscriptions {
-		watched[row.Topic] = true
-	}
-	deadLetters := map[string]*uint64{}
-	var both sync.WaitGroup // each waits for a broker that is dead
-	both.Go(func() { s.countDeadLetters(ctx, before.Subscriptions, deadLetters) })
-	s.lagPoller.refresh(ctx, topics, watched)
-	both.Wait()
-
-	out := newSubscriptionList(s.lagPoller.read(topics), searchMatcher(r), from)
-	s.countDeadLetters(ctx, out.Subscriptions, deadLetters)
-	for i := range out.Subscriptions {
-		row := &out.Subscriptions[i]
-		if row.DeadLetters = deadLetters[row.DeadLetterTopic]; one == "" {
-			row.Partitions = nil
-		}
-	}
-	return out, nil
+var subscriptionListing = listing[subscriptionRow]{
+	texts: func(s *subscriptionRow) []string { return []string{s.Topic, s.Subscription} },
+	kinds: map[string]func(*subscriptionRow) bool{
+		"":          nil,
+		"exclusive": func(s *subscriptionRow) bool { return !s.Shared && !s.Group },
+		"shared":    func(s *subscriptionRow) bool { return s.Shared },
+		"group":     func(s *subscriptionRow) bool { return s.Group },
+	},
+	orders: map[string]func(a, b *subscriptionRow) int{
+		"":               nil,
+		"subscription":   by(func(s *subscriptionRow) string { return s.Subscription }),
+		"topic":          by(func(s *subscriptionRow) string { return s.Topic }),
+		"lag":            by(func(s *subscriptionRow) uint64 { return s.Lag }),
+		"oldest_ms":      by(func(s *subscriptionRow) int64 { return s.OldestMS }),
+		"done_in_s":      by(func(s *subscriptionRow) float64 { return orZero(s.DonePerS) }),
+		"dead_letters":   by(func(s *subscriptionRow) uint64 { return orZero(s.DeadLetters) }),
+		"consumer_count": by(func(s *subscriptionRow) int { return s.ConsumerCount }),
+	},
 }
 
-func newSubscriptionList(topics []topicLag, matches func(...string) bool, from int) subscriptionList {
-	out := subscriptionList{Subscriptions: []subscriptionRow{}, Incomplete: []string{}}
-	for _, t := range topics {
-		for _, row := range t.rows {
-			if matches(row.Topic, row.Subscription) {
-				out.Subscriptions = append(out.Subscriptions, row)
+const (
+	// lagTimeout is how long a secondary figure may hold up a response. A partition without a leader would take seconds.
+	lagTimeout = time.Second
+	// briefConsumers is how many consumers a brief row names.
+	briefConsumers = 2
+)
+
+func listSubscriptions(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	brief, err := boolParam(r, "brief")
+	if err != nil {
+		return nil, err
+	}
+	var out subscriptionList
+	if topic := r.FormValue("topic"); topic != "" {
+		out, err = s.topicSubscriptions(ctx, topic)
+	} else {
+		var stats []client.TopicStats
+		stats, err = s.subscriptionStats(ctx)
+		out = allSubscriptions(stats)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if brief {
+		out.Subscriptions, out.Incomplete = briefRows(out.Subscriptions), page(out.Incomplete, 0)
+	}
+	out.Subscriptions, out.Total, err = subscriptionListing.page(r, out.Subscriptions)
+	return out, err
+}
+
+// briefRows returns copies without the parts that grow with partitions and consumers.
+func briefRows(all []subscriptionRow) []subscriptionRow {
+	return mapRows(all, func(row subscriptionRow) subscriptionRow {
+		row.Partitions, row.Consumers = nil, row.Consumers[:min(len(row.Consumers), briefConsumers)]
+		return row
+	})
+}
+
+func (s *pooledClient) subscriptionStats(ctx context.Context) ([]client.TopicStats, error) {
+	return cached(ctx, &s.cache, "stats of subscriptions", s.client.Admin().SubscriptionStats)
+}
+
+func allSubscriptions(stats []client.TopicStats) subscriptionList {
+	out := subscriptionList{Incomplete: []string{}}
+	pending := make(map[string]uint64, len(stats))
+	for i := range stats {
+		t := &stats[i]
+		if pending[t.Name] = t.Records; t.Leaderless > 0 {
+			out.Incomplete = append(out.Incomplete, t.Name)
+		}
+		for _, sub := range t.Subscriptions {
+			row := newSubscriptionRow(t.Name, &sub.SubscriptionLag)
+			row.DonePerS = new(sub.DonePerSecond)
+			if out.Subscriptions = append(out.Subscriptions, row); row.tracksDeadLetters() {
+				pending[t.Name] = row.Lag
 			}
 		}
-		switch {
-		case !t.known:
-			out.Pending++
-		case errors.Is(t.err, client.ErrTopicNotFound), errors.Is(t.err, client.ErrForbidden): // it is about to leave the list
-		case t.err != nil, len(t.rows) > 0 && t.done != nil && time.Since(t.asked) >= lagTimeout:
-			out.Incomplete = append(out.Incomplete, t.name)
+	}
+	for i, row := range out.Subscriptions {
+		if n, visible := pending[row.DeadLetterTopic]; visible {
+			out.Subscriptions[i].DeadLetters = &n
 		}
 	}
-	out.Total, out.Subscriptions = len(out.Subscriptions), page(out.Subscriptions, from)
 	return out
 }
 
-// countDeadLetters adds to deadLetters the counts that it lacks for the dead-letter topics of rows.
-func (s *pooledClient) countDeadLetters(ctx context.Context, rows []subscriptionRow, deadLetters map[string]*uint64) {
-	missing := map[string]bool{}
-	for _, row := range rows {
-		if _, counted := deadLetters[row.DeadLetterTopic]; !counted && row.DeadLetterTopic != "" {
-			missing[row.DeadLetterTopic] = true
-		}
-	}
-	names := slices.Collect(maps.Keys(missing))
-	// Each of these calls waits for a dead broker. One after another, they would leave the page more than two seconds behind.
-	unsent := make([]uint64, len(names))
-	var all sync.WaitGroup
-	for i, name := range names {
-		all.Go(func() { unsent[i] = s.notResent(ctx, name) })
-	}
-	topics := s.topicRows(ctx, names)
-	all.Wait()
-	for i, t := range topics {
-		if deadLetters[t.Name] = nil; t.Error == "" {
-			deadLetters[t.Name] = new(min(t.Records, unsent[i]))
-		}
-	}
+// tracksDeadLetters reports whether the lag of a row counts the dead letters that are neither resent nor discarded.
+func (s *subscriptionRow) tracksDeadLetters() bool {
+	return s.Shared && s.Subscription == protocol.ResendSubscription
 }
 
-// notResent counts the records of a dead-letter topic that were not sent back. It returns math.MaxUint64 if none was
-// sent back, or if the leaders do not answer in time.
-func (s *pooledClient) notResent(ctx context.Context, topic string) uint64 {
-	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
-	defer cancel()
-	lags, err := s.client.Admin().Lag(ctx, topic)
-	for _, l := range lags {
-		if err == nil && l.Subscription == protocol.ResendSubscription {
-			return l.Records
+// topicSubscriptions returns the subscriptions and groups of one topic, with their partitions. The caller must not
+// modify them.
+func (s *pooledClient) topicSubscriptions(ctx context.Context, topic string) (subscriptionList, error) {
+	return cached(ctx, &s.cache, "subscriptions "+topic, func(ctx context.Context) (subscriptionList, error) {
+		var groups []client.SubscriptionLag
+		var groupsErr error
+		var both sync.WaitGroup // each waits for a broker that is dead
+		both.Go(func() { groups, groupsErr = s.groupLag(ctx, topic) })
+		lags, err := s.client.Admin().Lag(ctx, topic)
+		both.Wait()
+		out := subscriptionList{Incomplete: []string{}}
+		if pe, ok := errors.AsType[*protocol.Error](err); ok && !pe.Code.Retryable() {
+			return out, err
 		}
-	}
-	return math.MaxUint64
-}
-
-// subscriptions returns those of a topic and its consumer groups. If leaders are missing, it returns what the others report
-// with an error.
-func (s *pooledClient) subscriptions(ctx context.Context, topic string) (rows []subscriptionRow, _ error) {
-	var groups []client.SubscriptionLag
-	var groupsErr error
-	var both sync.WaitGroup // each waits for a broker that is dead
-	both.Go(func() { groups, groupsErr = s.groupLag(ctx, topic) })
-	lag, err := s.client.Admin().Lag(ctx, topic)
-	both.Wait()
-	for _, l := range append(lag, groups...) {
-		rows = append(rows, s.subscriptionRow(topic, l))
-	}
-	return rows, cmp.Or(err, groupsErr)
-}
-
-// coordinatorTimeout is how long the coordinators of groups are waited for. It is below lagTimeout, so that a missing one
-// does not make the figures of all topics late.
-const coordinatorTimeout = lagTimeout * 3 / 4
-
-// groupLag returns the consumer groups of a topic. All topics share one request for the offsets.
-func (s *pooledClient) groupLag(ctx context.Context, topic string) ([]client.SubscriptionLag, error) {
-	type listed struct {
-		offsets map[string][]client.GroupOffset
-		missing error
-	}
-	all, err := cached(ctx, &s.cache, "group offsets", func(ctx context.Context) (l listed, _ error) {
-		ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
-		defer cancel()
-		l.offsets, l.missing = s.client.Admin().GroupOffsets(ctx, "")
-		return l, nil
+		if err != nil || groupsErr != nil {
+			out.Incomplete = []string{topic}
+		}
+		for _, l := range append(lags, groups...) {
+			row, done := newSubscriptionRow(topic, &l), orZero(l.Queue).Final
+			for _, p := range l.Partitions {
+				row.Partitions = append(row.Partitions, lagRow{p.Partition, p.Cursor, p.Records(), p.Oldest.Milliseconds(), p.Active})
+				done += uint64(p.Cursor)
+			}
+			// A partition that comes back starts another counter, because its whole cursor was not done just now.
+			row.DonePerS = s.cache.rate(fmt.Sprintln("done", topic, l.Subscription, l.Group, len(l.Partitions)), done)
+			out.Subscriptions = append(out.Subscriptions, row)
+		}
+		for i, row := range out.Subscriptions {
+			if row.DeadLetterTopic != "" {
+				both.Go(func() { out.Subscriptions[i].DeadLetters = s.countDeadLetters(ctx, row.DeadLetterTopic) })
+			}
+		}
+		both.Wait()
+		return out, nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	lag, err := s.client.Admin().GroupLag(ctx, topic, all.offsets[topic])
-	return lag, cmp.Or(err, all.missing)
 }
 
-func (s *pooledClient) subscriptionRow(topic string, l client.SubscriptionLag) subscriptionRow {
+// countDeadLetters returns nil if the topic is not visible, or its leaders do not answer in time.
+func (s *pooledClient) countDeadLetters(ctx context.Context, topic string) *uint64 {
+	n, _ := cached(ctx, &s.cache, "dead letters "+topic, func(ctx context.Context) (*uint64, error) {
+		ctx, cancel := context.WithTimeout(ctx, lagTimeout)
+		defer cancel()
+		lags, err := s.client.Admin().Lag(ctx, topic)
+		if err != nil {
+			return nil, err
+		}
+		for _, l := range lags {
+			if l.Subscription == protocol.ResendSubscription {
+				return &l.Records, nil
+			}
+		}
+		t, err := s.topic(ctx, topic)
+		return new(orZero(t).Records), err
+	})
+	return n
+}
+
+func (s *pooledClient) groupLag(ctx context.Context, topic string) ([]client.SubscriptionLag, error) {
+	listing, cancel := context.WithTimeout(ctx, lagTimeout)
+	defer cancel()
+	offsets, missing := s.client.Admin().GroupOffsets(listing, topic)
+	lag, err := s.client.Admin().GroupLag(ctx, topic, offsets[topic])
+	return lag, cmp.Or(err, missing)
+}
+
+func newSubscriptionRow(topic string, l *client.SubscriptionLag) subscriptionRow {
 	row := subscriptionRow{Topic: topic, Subscription: l.Subscription, Shared: l.Queue != nil, Group: l.Group, Lag: l.Records, OldestMS: l.Oldest.Milliseconds(),
-		Consumers: append([]string{}, l.Consumers...), Active: l.Active, DeadLetterTopic: l.DeadLetterTopic}
-	done := uint64(0)
-	for _, p := range l.Partitions {
-		row.Partitions = append(row.Partitions, lagRow{p.Partition, p.Cursor, p.Records(), p.Oldest.Milliseconds(), p.Active})
-		done += uint64(p.Cursor)
-	}
+		Consumers: append([]string{}, l.Consumers...), ConsumerCount: len(l.Consumers), Active: l.Active, DeadLetterTopic: l.DeadLetterTopic}
 	if q := l.Queue; q != nil {
 		row.Queue = &queueRow{q.Waiting, q.Held, q.Delayed, q.Letters, q.ParkedKeys, q.MostAttempts}
-		done += q.Final
 	}
-	// A partition that comes back makes it another counter: its whole cursor was not done just now.
-	row.DonePerS = s.cache.rate(fmt.Sprintln("done", topic, l.Subscription, l.Group, len(l.Partitions)), done)
 	return row
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/client"
@@ -14,7 +13,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// topicList is a page of topics by name.
+// topicList is a page of topics.
 type topicList struct {
 	Total  int        `json:"total"` // that match, on all pages
 	Topics []topicRow `json:"topics"`
@@ -34,7 +33,6 @@ type topicRow struct {
 	Bytes           uint64   `json:"bytes"`           // of one replica of each partition
 	RecordsInSecond *float64 `json:"records_in_s"`    // published a second; null: not known yet
 	BytesInSecond   *float64 `json:"bytes_in_s"`
-	Error           string   `json:"error,omitempty"`
 
 	// In a compacted topic, RetentionMS is the default time to live, and RetentionBytes limits a partition's key bytes.
 	Compacted            bool   `json:"compacted"`
@@ -68,43 +66,55 @@ type topicView struct {
 	Parts []partitionRow `json:"partition_list"`
 }
 
+var topicListing = listing[topicRow]{
+	texts: func(t *topicRow) []string { return []string{t.Name} },
+	kinds: map[string]func(*topicRow) bool{
+		"":          nil,
+		"log":       func(t *topicRow) bool { return !t.Compacted && !t.QueueRetention },
+		"queue":     func(t *topicRow) bool { return t.QueueRetention },
+		"bucket":    func(t *topicRow) bool { return t.Compacted },
+		"unhealthy": func(t *topicRow) bool { return t.Leaderless+t.Degraded > 0 },
+	},
+	orders: map[string]func(a, b *topicRow) int{
+		"":             nil,
+		"name":         by(func(t *topicRow) string { return t.Name }),
+		"partitions":   by(func(t *topicRow) int { return t.Partitions }),
+		"replicas":     by(func(t *topicRow) int { return t.Replicas }),
+		"records":      by(func(t *topicRow) uint64 { return t.Records + t.Keys }),
+		"bytes":        by(func(t *topicRow) uint64 { return t.Bytes }),
+		"records_in_s": by(func(t *topicRow) float64 { return orZero(t.RecordsInSecond) }),
+		"bytes_in_s":   by(func(t *topicRow) float64 { return orZero(t.BytesInSecond) }),
+	},
+}
+
 func listTopics(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
-	from, err := intParam(r, "from", 0)
+	stats, err := cached(ctx, &s.cache, "stats of topics", s.client.Admin().TopicStats)
 	if err != nil {
 		return nil, err
 	}
-	topics, err := s.topics(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var names []string
-	matches := searchMatcher(r)
-	for _, t := range topics {
-		if matches(t.Name) && !t.Internal() {
-			names = append(names, t.Name)
-		}
-	}
-	return topicList{len(names), s.topicRows(ctx, page(names, from))}, nil
+	rows, total, err := topicListing.page(r, topicRows(stats))
+	return topicList{total, rows}, err
 }
 
 func (s *pooledClient) topics(ctx context.Context) ([]client.Topic, error) {
 	return cached(ctx, &s.cache, "topics", s.client.Admin().ListTopics)
 }
 
-// topicRows asks for up to a page of topics, all at once: each waits for a broker that is dead.
-func (s *pooledClient) topicRows(ctx context.Context, names []string) []topicRow {
-	rows := make([]topicRow, len(names))
-	var all sync.WaitGroup
-	for i, name := range names {
-		all.Go(func() {
-			if v, err := s.topic(ctx, name); err != nil {
-				rows[i] = topicRow{Name: name, Error: phrase.Error(err)}
-			} else {
-				rows[i] = v.topicRow
-			}
-		})
+// topicRows omits the internal topics.
+func topicRows(stats []client.TopicStats) []topicRow {
+	rows := make([]topicRow, 0, len(stats))
+	for i := range stats {
+		t := &stats[i]
+		if t.Internal() {
+			continue
+		}
+		row := settings(t.Name, len(t.Partitions), t.Replicas, t.Config)
+		row.Leaderless, row.Degraded, row.Bytes, row.Keys, row.KeyBytes = t.Leaderless, t.Degraded, t.Bytes, t.Keys, t.KeyBytes
+		if row.RecordsInSecond, row.BytesInSecond = &t.RecordsPerSecond, &t.BytesPerSecond; !row.Compacted {
+			row.Records = t.Records
+		}
+		rows = append(rows, row)
 	}
-	all.Wait()
 	return rows
 }
 

@@ -31,11 +31,19 @@ func (m *responseCache) trafficRatesOf(b *client.BrokerStatus) trafficRates {
 	if t == nil {
 		return trafficRates{}
 	}
+	return newTrafficRates(t, m.rates(fmt.Sprint("broker ", b.ID), trafficCounts(t)...))
+}
+
+func trafficCounts(t *client.Traffic) []uint64 {
 	counts := []uint64{t.Published, t.PublishedBytes, t.Delivered}
 	for _, l := range t.Latency {
 		counts = append(counts, l.Batches)
 	}
-	r := m.rates(fmt.Sprint("broker ", b.ID), counts...)
+	return counts
+}
+
+// newTrafficRates takes the rates of trafficCounts, which are nil if they are not known.
+func newTrafficRates(t *client.Traffic, r []float64) trafficRates {
 	if r == nil {
 		return trafficRates{}
 	}
