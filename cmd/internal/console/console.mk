@@ -2,8 +2,9 @@
 CONSOLE     := cmd/internal/console
 CONSOLE_NPM := npm --prefix $(CONSOLE)/web
 CONSOLE_KIT := $(CONSOLE)/web/node_modules/.package-lock.json
+CONSOLE_TEST = BIN='$(abspath $(BIN))' $(if $(SHOTS),SHOTS='$(abspath $(SHOTS))') $(CONSOLE_NPM) run --silent test --
 
-.PHONY: console console-check console-test
+.PHONY: console console-check console-browser console-test console-incidents console-screenshot
 
 console: $(CONSOLE_KIT) ## build the web console's pages from source; needs Node.js 20
 	$(CONSOLE_NPM) run --silent check
@@ -20,7 +21,18 @@ console-check: $(CONSOLE_KIT) ## check that the console's committed pages match 
 	CONSOLE_OUT='$(abspath $(BIN))/console' $(CONSOLE_NPM) run --silent build
 	@diff -rq $(BIN)/console $(CONSOLE)/static || { echo 'run make console and commit what it changes'; exit 1; }
 
-console-test: build $(CONSOLE_KIT) ## test the web console in Chromium while a broker is killed and restarted; one minute (SHOTS=directory for screenshots)
+console-browser: build $(CONSOLE_KIT)
 	@command -v chromium >/dev/null || test -n "$$CHROMIUM" || { apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium; }
-	$(GO) build -o $(BIN)/examples/ ./client/examples/worker
-	BIN='$(abspath $(BIN))' $(if $(SHOTS),SHOTS='$(abspath $(SHOTS))') $(CONSOLE_NPM) run --silent test
+	$(GO) build -o $(BIN)/examples/ ./client/examples/worker ./$(CONSOLE)/testdata/rating
+
+console-test: console-browser ## test the console's pages in Chromium; one minute (SHOTS=directory for screenshots)
+	$(CONSOLE_TEST) test/console.test.js
+
+console-incidents: console-browser ## work through four incidents in Chromium on 2000 topics; two minutes (SHOTS)
+	$(CONSOLE_TEST) test/incidents.test.js
+
+# The screenshot is a vector image, so that it stays sharp and the repository holds only text.
+console-screenshot: console-browser ## draw docs/console.svg, the screenshot in the README; two minutes
+	@command -v pdftocairo >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends poppler-utils; }
+	PDF='$(abspath $(BIN))/console.pdf' $(CONSOLE_TEST) test/incidents.test.js
+	pdftocairo -svg $(BIN)/console.pdf docs/console.svg

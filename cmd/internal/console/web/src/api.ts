@@ -1,8 +1,14 @@
-// The JSON API of docs/console.md, as far as the pages use it.
+// The JSON API of openapi.yaml, as far as the pages use it.
 
-export interface Identity { identity: string; access_control: boolean; administers: boolean; observes: boolean; alarms: boolean; guest: boolean }
+export interface Identity {
+  identity: string; access_control: boolean; administers: boolean; observes: boolean; alarms: boolean; handles_alarms: boolean; guest: boolean; managed: string[]
+}
 
-export interface Finding { severity: "info" | "warning" | "critical"; code: string; text: string; to_do?: string }
+export interface Permissions { publish: boolean; read: boolean; consume: boolean; manage: boolean }
+
+export interface Cause extends Condition { consequences?: Condition[] }
+
+export interface Sample { time_ms: number; records_s: number; bytes_in_s: number; bytes: number; lag: number }
 
 export interface Traffic {
   records_in_s: number | null; bytes_in_s: number | null; records_out_s: number | null; publish_p50_ms: number | null; publish_p99_ms: number | null
@@ -19,7 +25,7 @@ export interface Broker extends Traffic {
 }
 
 export interface Overview extends Traffic {
-  time: string; cluster: string; status: "healthy" | "warning" | "critical"; findings: Finding[]; brokers: Broker[]
+  time: string; cluster: string; status: "healthy" | "warning" | "critical"; causes: Cause[]; brokers: Broker[]
   topics: number; partitions: number; clients: number; mqtt: boolean
 }
 
@@ -35,7 +41,7 @@ export interface Quarter {
 
 export interface Topic {
   name: string; partitions: number; replicas: number; retention_ms: number; retention_bytes: number; segment_bytes: number; queue_retention: boolean
-  leaderless: number; degraded: number; records: number; bytes: number; records_in_s: number | null; bytes_in_s: number | null; error?: string
+  leaderless: number; degraded: number; records: number; bytes: number; records_in_s: number | null; bytes_in_s: number | null
   compacted: boolean; keys: number; key_bytes: number; compaction_lag_ms: number; tombstone_retention_ms: number
 }
 
@@ -47,12 +53,31 @@ export interface Partition {
 export interface Queue { waiting: number; leased: number; delayed: number; unsent_letters: number; parked_keys: number; most_attempts: number }
 
 export interface Subscription {
-  topic: string; subscription: string; shared: boolean; group?: boolean; lag: number; oldest_ms: number; consumers: string[]; active: number
-  partitions?: { partition: number; cursor: number; lag: number; oldest_ms: number; consumer: string }[]
+  topic: string; subscription: string; shared: boolean; group?: boolean; lag: number; oldest_ms: number; consumers: string[]; consumer_count: number
   queue: Queue | null; done_in_s: number | null; dead_letter_topic: string; dead_letters: number | null
 }
 
-export interface Subscriptions { total: number; subscriptions: Subscription[]; pending_topics: number; incomplete_topics: string[] }
+export interface Subscriptions { total: number; subscriptions: Subscription[]; incomplete_topics: string[] }
+
+export interface Cursor { partition: number; cursor: number; lag: number; oldest_ms: number; consumer: string }
+
+export interface Policy { lease_ms: number; ordered: boolean; max_attempts: number; key_pattern: string }
+
+export interface SubscriptionView extends Subscription { partitions?: Cursor[]; total_partitions: number; incomplete: boolean; policy: Policy | null }
+
+export interface SeekResult { partitions: number; skipped: number; replayed: number; blocked: number }
+
+export interface Highlights { busiest: Topic[]; behind: Subscription[]; dead_letters: Subscription[] }
+
+export interface ReasonGroup {
+  id: string; topic: string; subscription: string; outcome: string; reason: string; count: number; resendable: number; first: string; last: string
+}
+
+export interface DeadLetter extends Message { group: string; topic: string; resendable: boolean }
+
+export interface DeadLetters {
+  total: number; resendable: number; origins: string[]; groups: ReasonGroup[]; omitted_groups: number; letters: DeadLetter[]; scope: string; next: string
+}
 
 export interface TopicView extends Topic { partition_list: Partition[] }
 
@@ -63,6 +88,7 @@ export interface KeyAndValue { key: string | null; key_base64?: string; value: s
 
 export interface Message extends KeyAndValue {
   id: string; partition: number; offset: number; appended: string; time_ms: number; deleted?: boolean; headers: Header[]; producer: string; sequence: number
+  deliver_at?: string; expires_at?: string
 }
 
 // MessageStatus describes a message in one shared subscription. It has a priority until the message has ended.
@@ -74,7 +100,7 @@ export interface Entry extends KeyAndValue { revision: number; written: string; 
 
 export interface StoredObject { name: string; bytes: number; sha256: string; written: string; expires?: string }
 
-export interface Messages { records: Message[]; next: string; looked: number; leaderless: number[] }
+export interface Messages { records: Message[]; next: string; looked: number; looked_bytes: number; stopped?: "time" | "bytes"; leaderless: number[] }
 
 export type Severity = "critical" | "major" | "minor" | "warning"
 
@@ -104,11 +130,13 @@ export interface MQTTSessionDetails extends MQTTSession {
   subscriptions: { filter: string; qos: number }[]; topics: { topic: string; measured: boolean; behind: number; removed: number }[]
 }
 
+export interface Connection {
+  broker: number; number: number; name: string; identity: string; credential: string; address: string; transport: string; connected_ms: number
+  producing: number; consuming: number; mqtt: boolean; consumers: { topic: string; subscription: string; name: string }[]
+}
+
 export interface Clients {
-  clients: {
-    broker: number; name: string; identity: string; credential: string; address: string; connected_ms: number; producing: number; consuming: number
-    mqtt: boolean
-  }[]
+  clients: Connection[]
   producers: { name: string; opened_ms: number }[]
   total: number; total_producers: number; errors: string[]
 }
@@ -119,11 +147,18 @@ export interface Priorities { default: number | null; most_urgent: number | null
 
 // Holder is an identity with its rules and credentials.
 export interface Holder {
-  name: string; owner: string; suspended: boolean; rules: Rule[]; priorities: Priorities
+  name: string; owner: string; suspended: boolean; rules: Rule[]; priorities: Priorities; quota: Quota
   credentials: { name: string; proof: string; match: string; expires: string | null }[]
 }
 
-export interface Access { on: boolean; identities: Holder[] }
+export interface Quota { bytes_per_second: number; records_per_second: number; connections: number; partitions: number; stored_bytes: number }
+
+export interface Usage {
+  broker: number; connections: number; bytes_in_s: number | null; records_in_s: number | null; bytes_out_s: number | null
+  partitions: number; stored_bytes: number; reached: (keyof Quota)[]
+}
+
+export interface Access { on: boolean; total: number; identities: Holder[] }
 
 export interface Verdict { identity: string; allowed: boolean; reason: string; access_control: boolean }
 
@@ -160,9 +195,11 @@ export async function ask<T>(method: string, path: string, body?: unknown, signa
 export const get = <T>(path: string, signal?: AbortSignal) => ask<T>("GET", path, undefined, signal)
 
 // query joins parameters that have a value.
-export function query(of: Record<string, string | number | undefined>): string {
+export function query(of: Record<string, string | number | boolean | undefined>): string {
   const q = new URLSearchParams()
-  for (const [name, value] of Object.entries(of)) if (value !== undefined && value !== "") q.set(name, String(value))
+  for (const [name, value] of Object.entries(of)) if (value !== undefined && value !== "" && value !== false) q.set(name, String(value))
   const text = q.toString()
   return text && `?${text}`
 }
+
+export const topicAPI = (name: string) => `topics/${encodeURIComponent(name)}`

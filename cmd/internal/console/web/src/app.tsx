@@ -4,17 +4,19 @@ import { ask, get, Problem, type Alarm, type Broker, type Identity, type Overvie
 import { seldom, useLive, useWho, Who, type Live } from "./live"
 import { Login } from "./login"
 import { AccessPage } from "./pages/access"
-import { AlarmsPage, alarmTones, open } from "./pages/alarms"
+import { AlarmsPage, open } from "./pages/alarms"
 import { ClientsPage } from "./pages/clients"
+import { severityTones } from "./pages/health"
 import { MQTTPage } from "./pages/mqtt"
 import { OverviewPage } from "./pages/overview"
+import { QuotaPage } from "./pages/quota"
+import { SubscriptionPage } from "./pages/subscription"
 import { SubscriptionsPage } from "./pages/subscriptions"
 import { TopicPage } from "./pages/topic"
 import { TopicsPage } from "./pages/topics"
-import { remember } from "./pages/traffic"
 import { TransactionsPage } from "./pages/transactions"
 import { decoded, Link, useAddress } from "./router"
-import { Badge, type Tone } from "./ui"
+import { Badge } from "./ui"
 
 // places are the pages; some are for those alone who observe the cluster.
 const places = [
@@ -23,19 +25,21 @@ const places = [
   { to: "/clients", name: "Clients", observers: true }, { to: "/mqtt", name: "MQTT sessions", observers: true }, { to: "/access", name: "Access" },
 ]
 
-const tones: Record<Overview["status"], Tone> = { healthy: "good", warning: "warn", critical: "bad" }
+// Judging the health takes a look at every partition, so pages that show only its badge ask this seldom.
+const badgeEvery = 30_000
 
 function Shell({ first, leave }: { first: Identity; leave: () => void }) {
   const session = useLive<Identity>("session", seldom)
   const who = session.data ?? first
   const asked = useAddress().pathname.replace(/(.)\/$/, "$1")
   const path = asked === "/" && !who.observes ? "/topics" : asked
-  const live = useLive<Overview>(who.observes ? "overview" : undefined)
+  const watching = who.observes && (path === "/" || path === "/alarms")
+  const live = useLive<Overview>(who.observes ? "overview" : undefined, watching ? undefined : badgeEvery)
   const alarms = useLive<{ alarms: Alarm[] }>(who.alarms || path === "/alarms" ? "alarms" : undefined)
   const standing = alarms.problem ? [] : open(alarms.data?.alarms ?? []) // the worst first
   const { data } = live
-  const problem = who.observes ? live.problem : session.problem
-  if (data) remember(data)
+  const problem = watching ? live.problem : session.problem
+  const worst = data?.status === "healthy" ? undefined : data?.causes[0]?.severity
   const title = places.find((p) => p.to === path)?.name ?? decoded(path.split("/").pop() ?? "")
   useEffect(() => { document.title = `${title} · ${data?.cluster || "Trunkline"}` }, [title, data?.cluster])
   return (
@@ -45,12 +49,12 @@ function Shell({ first, leave }: { first: Identity; leave: () => void }) {
         <div class="brand">
           <img src="/icon.svg" alt="" width="22" height="22" />
           <strong>{data?.cluster || "Trunkline"}</strong>
-          {problem ? <Badge tone="bad">not responding</Badge> : data && <Badge tone={tones[data.status]}>{data.status}</Badge>}
+          {problem ? <Badge tone="bad">not responding</Badge> : data && <Badge tone={worst ? severityTones[worst] : "good"}>{worst ?? "healthy"}</Badge>}
         </div>
         <ul>
           {places.filter((p) => (who.observes || !p.observers) && (p.to !== "/mqtt" || data?.mqtt)).map(({ to, name }) => (
             <li key={to}>
-              <Link to={to} current={to === path || path.startsWith(`${to}/`)}>{name}{to === "/alarms" && standing[0] && <> <Badge tone={alarmTones[standing[0].severity]}>{standing.length}</Badge></>}</Link>
+              <Link to={to} current={to === path || path.startsWith(`${to}/`)}>{name}{to === "/alarms" && standing[0] && <> <Badge tone={severityTones[standing[0].severity]}>{standing.length}</Badge></>}</Link>
             </li>
           ))}
         </ul>
@@ -62,7 +66,7 @@ function Shell({ first, leave }: { first: Identity; leave: () => void }) {
       <main id="page" tabIndex={-1} class={problem ? "stale" : ""}>
         {problem && (
           <p class="trouble outage" role="alert">
-            {problem.message}{data && ` Showing data from ${new Date(data.time).toLocaleTimeString()}.`}
+            {problem.message}{data && watching && ` Showing data from ${new Date(data.time).toLocaleTimeString()}.`}
             {data && problem.status === 0 && <Elsewhere brokers={data.brokers} />}
           </p>
         )}
@@ -86,11 +90,11 @@ function Page({ path, live, alarms }: { path: string; live: Live<Overview>; alar
     case "": return <OverviewPage live={live} />
     case "alarms": return <AlarmsPage live={alarms} watched={!live.data || live.data.brokers.some((b) => b.leads_metadata)} />
     case "topics": return name ? <TopicPage key={name} name={decoded(name)} /> : <TopicsPage />
-    case "subscriptions": return <SubscriptionsPage />
+    case "subscriptions": return name ? <SubscriptionPage key={name + location.search} topic={decoded(name)} /> : <SubscriptionsPage />
     case "transactions": return <TransactionsPage />
     case "clients": return <ClientsPage />
     case "mqtt": return <MQTTPage />
-    case "access": return <AccessPage />
+    case "access": return name ? <QuotaPage key={name} name={decoded(name)} /> : <AccessPage />
   }
   return <><h1>No such page</h1><p><Link to="/">Go to the {who.observes ? "overview" : "topics"}</Link></p></>
 }

@@ -1,6 +1,6 @@
 import { createContext } from "preact"
 import { useCallback, useContext, useEffect, useRef, useState } from "preact/hooks"
-import { get, Problem, type Identity } from "./api"
+import { get, Problem, query, type Identity, type Permissions } from "./api"
 
 // every is how often a page asks. With the half second that a dead broker is waited for, what it says is true within two seconds.
 const every = 700
@@ -67,6 +67,24 @@ export function useLive<T>(path: string | undefined, pause = every): Live<T> {
 }
 
 // Who is the one who looks at the pages.
-export const Who = createContext<Identity>({ identity: "", access_control: true, administers: false, observes: false, alarms: false, guest: true })
+export const Who = createContext<Identity>({ identity: "", access_control: true, administers: false, observes: false, alarms: false, handles_alarms: false, guest: true, managed: [] })
 
 export const useWho = () => useContext(Who)
+
+// usePermissions returns what the user may do with a topic and a subscription, or undefined until that is known.
+export const usePermissions = (topic: string, subscription?: string) => useLive<Permissions>(`permissions${query({ topic, subscription })}`, seldom).data
+
+// useOnce makes a request that is too costly to poll. It repeats it when key changes or again is called, and never returns the answer to an earlier one.
+export function useOnce<T>(key: string | undefined, request: (signal: AbortSignal) => Promise<T> = (signal) => get<T>(key!, signal)): Live<T> {
+  const [round, setRound] = useState(0)
+  const [state, setState] = useState<{ of: string; data?: T; problem?: Problem }>()
+  const of = `${round} ${key}`
+  useEffect(() => {
+    if (key === undefined) return
+    const over = new AbortController()
+    request(over.signal).then((data) => over.signal.aborted || setState({ of, data }), (problem: Problem) => over.signal.aborted || setState({ of, problem }))
+    return () => over.abort()
+  }, [of])
+  const current = state?.of === of ? state : undefined
+  return { data: current?.data, problem: current?.problem, again: () => setRound((n) => n + 1) }
+}

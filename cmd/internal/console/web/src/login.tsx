@@ -1,12 +1,14 @@
 import { useEffect, useState } from "preact/hooks"
-import { ask, Problem } from "./api"
+import { ask, Problem, query } from "./api"
+import { useOnce } from "./live"
 import { Field, Prose, Trouble } from "./ui"
 
-// Login asks for a token, or says why nobody is let in.
+// Login offers the identity provider and asks for a token, or says why the console is closed.
 export function Login({ problem, enter }: { problem: Problem; enter: () => Promise<void> }) {
   const [token, setToken] = useState("")
   const [wrong, setWrong] = useState<Problem>()
   const [busy, setBusy] = useState(false)
+  const options = useOnce<{ provider: boolean; error?: string }>(problem.status === 0 ? undefined : "login").data
   const submit = async (e: Event) => {
     e.preventDefault()
     setBusy(true)
@@ -30,11 +32,13 @@ export function Login({ problem, enter }: { problem: Problem; enter: () => Promi
       <form onSubmit={submit}>
         <h1><img src="/icon.svg" alt="" width="28" height="28" /> Trunkline</h1>
         {problem.code === "open_cluster" && <p class="trouble"><Prose text={problem.message} /></p>}
-        {!known && <Trouble problem={problem} />}
+        {(!known || problem.code === "unavailable") && <Trouble problem={problem} />}
+        {options?.error && <p class="trouble" role="alert">{options.error}</p>}
+        {known && options?.provider && <a class="button" href={`/login/start${query({ next: location.pathname + location.search, prompt: options.error ? "login" : "" })}`}>Log in with single sign-on</a>}
         {known && <Field label="Token" type="password" value={token} autofocus required hint="An access token for this cluster. The file operator-token in each broker's data directory holds one with full access."
           onInput={(e) => setToken(e.currentTarget.value)} />}
         <Trouble problem={wrong} />
-        {known ? <button class="main" disabled={busy}>{busy ? "Logging in …" : "Log in"}</button> : <p class="todo">Retrying …</p>}
+        {known ? <button class={options?.provider ? "" : "main"} disabled={busy}>{busy ? "Logging in …" : "Log in"}</button> : <p class="todo">Retrying …</p>}
       </form>
     </main>
   )

@@ -28,17 +28,24 @@ export function useAddress(): URL {
   return new URL(address)
 }
 
-export interface Listing { search: string; from: number; find: (search: string) => void; move: (from: number) => void }
+interface Selection { search: string; from: number; sort: string; kind: string }
 
-// useListing keeps what is sought, and the page of a list, in the address: it is still there when somebody comes back.
-export function useListing(): Listing {
-  const params = useAddress().searchParams
-  const search = params.get("search") ?? ""
-  const set = (search: string, from: number) => {
-    history.replaceState(null, "", location.pathname + query({ search, from: from || undefined }))
+export interface Listing extends Selection {
+  params: Selection & Record<string, string | number>
+  find: (search: string) => void; move: (from: number) => void; set: (change: Partial<Selection>) => void
+}
+
+// useListing keeps the search, filter, order and page of a list in the address, so that links and the back button restore them.
+export function useListing(defaultSort = ""): Listing {
+  const address = useAddress().searchParams
+  const set = (change: Partial<Selection>) => {
+    history.replaceState(null, "", location.pathname + query({ ...Object.fromEntries(new URLSearchParams(location.search)), ...change, from: change.from || undefined }))
     window.dispatchEvent(new Event(moved))
   }
-  return { search, from: Math.max(0, parseInt(params.get("from") ?? "") || 0), find: (text) => set(text, 0), move: (from) => set(search, from) }
+  const params = {
+    search: address.get("search") ?? "", from: Math.max(0, parseInt(address.get("from") ?? "") || 0), sort: address.get("sort") ?? defaultSort, kind: address.get("kind") ?? "",
+  }
+  return { ...params, params, set, find: (search) => set({ search }), move: (from) => set({ from }) }
 }
 
 // Link is a link within the console. With a modifier key it is one like any other.
@@ -53,6 +60,12 @@ export function Link({ to, current, children }: { to: string; current?: boolean;
 }
 
 export const topicPath = (name: string, view: Record<string, string> = {}) => `/topics/${encodeURIComponent(name)}${query(view)}`
+
+export const subscriptionPath = (s: { topic: string; subscription: string; group?: boolean }) =>
+  `/subscriptions/${encodeURIComponent(s.topic)}${query({ name: s.subscription, group: s.group })}`
+
+// identityPath leads to the first of a client's identities, and from a member of a fleet to the fleet.
+export const identityPath = (name: string) => `/access/${encodeURIComponent(name.split(/[:,]/)[0]!)}`
 
 // decoded is a part of a path as text, or as it is if it is none.
 export function decoded(part: string): string {

@@ -6,7 +6,7 @@ import type { Listing } from "./router"
 
 type Children = { children?: ComponentChildren }
 
-export type Tone = "good" | "warn" | "bad" | "info" | "quiet"
+export type Tone = "good" | "warn" | "bad" | "critical" | "info" | "quiet"
 
 // Badge is a state in one or two words. Its colour never says more than its text.
 export const Badge = ({ tone, children }: Children & { tone: Tone }) => <span class={`badge ${tone}`}>{children}</span>
@@ -30,20 +30,29 @@ export function Section({ title, aside, children }: Children & { title: string; 
   )
 }
 
-// Column is minor if it is left out where there is little room, and wide if it needs a line of its own on a phone.
-export interface Column<T> { name: string; hint?: string; of: (row: T) => ComponentChildren; number?: boolean; minor?: boolean; wide?: boolean }
+// Column is minor if it is left out where there is little room, and wide if it needs a line of its own on a phone. With sort, its header selects that order.
+export interface Column<T> { name: string; sort?: string; hint?: string; of: (row: T) => ComponentChildren; number?: boolean; minor?: boolean; wide?: boolean }
 
 // Table shows each row as a card on a phone.
-export function Table<T>({ columns, rows, id, empty, label }: {
-  columns: Column<T>[]; rows: readonly T[] | undefined; id: (row: T) => string | number; empty: ComponentChildren; label: string
+export function Table<T>({ columns, rows, id, empty, label, listing }: {
+  columns: Column<T>[]; rows: readonly T[] | undefined; id: (row: T) => string | number; empty: ComponentChildren; label: string; listing?: Listing
 }) {
   if (!rows) return <p class="empty">Loading …</p>
   if (rows.length === 0) return <p class="empty">{empty}</p>
   const kind = (c: Column<T>) => [c.number && "number", c.minor && "minor", c.wide && "wide"].filter(Boolean).join(" ")
+  const order = (c: Column<T>) => (!listing || !c.sort ? undefined : listing.sort === c.sort ? "ascending" : listing.sort === `-${c.sort}` ? "descending" : "none")
+  const first = (c: Column<T>) => `${c.number ? "-" : ""}${c.sort}`
+  const next = (c: Column<T>) => ({ none: first(c), ascending: `-${c.sort}`, descending: `${c.sort}` })[order(c)!]
+  const heading = (c: Column<T>) => (order(c) ? <button class="sort" onClick={() => listing!.set({ sort: next(c) })}>{c.name}</button> : c.name)
   return (
     <div class="scroll">
+      {listing && (
+        <label class="order">Sort by <select value={listing.sort} onChange={(e) => listing.set({ sort: e.currentTarget.value })}>
+          {columns.filter(order).map((c) => <option key={c.name} value={order(c) === "none" ? first(c) : listing.sort}>{c.name}</option>)}
+        </select></label>
+      )}
       <table aria-label={label}>
-        <thead><tr>{columns.map((c) => <th key={c.name} class={kind(c)} scope="col" title={c.hint}>{c.name}</th>)}</tr></thead>
+        <thead><tr>{columns.map((c) => <th key={c.name} class={kind(c)} scope="col" title={c.hint} aria-sort={order(c)}>{heading(c)}</th>)}</tr></thead>
         <tbody>
           {rows.map((row) => <tr key={id(row)}>{columns.map((c) => <td key={c.name} class={kind(c)} data-name={c.name}>{c.of(row)}</td>)}</tr>)}
         </tbody>
@@ -94,6 +103,15 @@ export function Search({ label, listing }: { label: string; listing: Pick<Listin
   return <input ref={box} type="search" placeholder={label} aria-label={label} aria-keyshortcuts="/" value={listing.search} onInput={(e) => listing.find(e.currentTarget.value)} />
 }
 
+// Kinds filters a list.
+export function Kinds({ kinds, listing }: { kinds: Record<string, string>; listing: Listing }) {
+  return (
+    <span class="tabs" role="group" aria-label="Kind">
+      {Object.entries({ "": "All", ...kinds }).map(([kind, name]) => <button key={kind} class="small" aria-pressed={listing.kind === kind} onClick={() => listing.set({ kind })}>{name}</button>)}
+    </span>
+  )
+}
+
 // useForm keeps what is typed. The second result makes the handler of a field.
 export function useForm<T extends Record<string, string>>(first: T) {
   const [form, setForm] = useState(first)
@@ -112,15 +130,19 @@ export const NameField = (field: FieldProps) => <Field required maxLength={249} 
 
 // Dialog asks for something and keeps what went wrong in sight. Without run it only tells something.
 export function Dialog({ title, action, dismiss = "Cancel", danger, ready = true, close, run, children }: Children & {
-  title: string; action: string; dismiss?: string; danger?: boolean; ready?: boolean; close: () => void; run?: () => Promise<void>
+  title: string; action: string; dismiss?: string; danger?: boolean; ready?: boolean; close: () => void; run?: (closed: AbortSignal) => Promise<void>
 }) {
   const box = useRef<HTMLDialogElement>(null)
   const [problem, setProblem] = useState<Problem>()
   const [busy, setBusy] = useState(false)
+  const [closed] = useState(() => new AbortController())
   useLayoutEffect(() => {
     const dialog = box.current!
     dialog.showModal()
-    return () => dialog.close() // which gives the focus back to the button that opened it
+    return () => {
+      closed.abort()
+      dialog.close() // which gives the focus back to the button that opened it
+    }
   }, [])
   const submit = async (e: Event) => {
     e.preventDefault()
@@ -128,8 +150,8 @@ export function Dialog({ title, action, dismiss = "Cancel", danger, ready = true
     setBusy(true)
     setProblem(undefined)
     try {
-      await run?.()
-      close()
+      await run?.(closed.signal)
+      if (!closed.signal.aborted) close()
     } catch (e) {
       setProblem(e as Problem)
       setBusy(false)
@@ -142,7 +164,7 @@ export function Dialog({ title, action, dismiss = "Cancel", danger, ready = true
         {children}
         <Trouble problem={problem} />
         <footer>
-          {run && <button type="button" onClick={close}>{dismiss}</button>}
+          {run && <button type="button" disabled={busy} onClick={close}>{dismiss}</button>}
           <button type="submit" class={danger ? "danger" : "main"} disabled={!ready} aria-disabled={busy}>{busy ? "Working …" : action}</button>
         </footer>
       </form>

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict"
 import { existsSync } from "node:fs"
 import { delimiter, join } from "node:path"
+import { test } from "node:test"
 import { chromium } from "playwright-core"
 import { limit } from "./cluster.js"
 
@@ -27,7 +28,7 @@ export async function launch(home) {
   const open = async () => {
     const page = await browser.newPage({ baseURL: home, viewport: { width: 1280, height: 860 }, locale: "en-GB", timezoneId: "Asia/Kolkata" })
     page.setDefaultTimeout(limit)
-    page.on("request", (r) => { if (!r.url().startsWith(home)) wrongs.push(`asked for ${r.url()}`) })
+    page.on("request", (r) => { if (!r.url().replace(/^blob:/, "").startsWith(home)) wrongs.push(`asked for ${r.url()}`) })
     page.on("pageerror", (e) => wrongs.push(e.message))
     page.on("console", (m) => { if (m.type() === "error" && !m.text().startsWith("Failed to load resource")) wrongs.push(m.text()) })
     page.on("dialog", (d) => { wrongs.push(`a record opened ${d.type()}`); void d.dismiss() })
@@ -49,4 +50,45 @@ export async function says(page, selector, pattern) {
   }, [selector, pattern, truth])
   if (!pattern.test(text)) assert.fail(`after ${truth} ms ${page.url()} does not say ${pattern}, but: ${await page.locator("body").innerText()}`)
   return took
+}
+
+// tools returns the helpers of a test file. They work on the page that page returns, unless they are given another.
+export function tools(page) {
+  // step is a test that builds on those before it: after one has failed, the others would only wait.
+  let failed = false
+  const step = (name, run) => test(name, async (t) => {
+    if (failed) return t.skip("a step before has failed")
+    failed = true
+    try {
+      await run(t)
+    } catch (e) {
+      t.diagnostic(`${page().url()} says: ${await page().locator("body").innerText()}`)
+      throw e
+    }
+    failed = false
+  })
+  const button = (name, on = page()) => on.getByRole("button", { name, exact: true })
+  const dialog = (on = page()) => on.getByRole("dialog")
+  const row = (table, text) => page().getByRole("table", { name: table }).getByRole("row").filter({ hasText: text })
+
+  // confirm submits the dialog and waits until it has gone, or says why it stays.
+  async function confirm(action, on = page()) {
+    const box = await dialog(on).elementHandle()
+    await button(action, dialog(on)).click()
+    const trouble = await on.waitForFunction((box) => (box.isConnected ? box.querySelector(".trouble")?.textContent : "none"), box)
+    assert.equal(await trouble.jsonValue(), "none")
+  }
+
+  // photograph checks that the page fits a phone. With SHOTS, it saves the page narrow and wide, dark and light.
+  async function photograph(name) {
+    for (const [size, width, height] of [["phone", 390, 1300], ["wide", 1280, 1000]]) {
+      await page().setViewportSize({ width, height })
+      assert.ok(await page().evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} scrolls sideways`)
+      for (const colorScheme of process.env.SHOTS ? ["dark", "light"] : []) {
+        await page().emulateMedia({ colorScheme })
+        await page().screenshot({ path: join(process.env.SHOTS, `${name}-${size}-${colorScheme}.png`) })
+      }
+    }
+  }
+  return { step, button, dialog, row, confirm, photograph }
 }

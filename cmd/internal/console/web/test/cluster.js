@@ -1,6 +1,6 @@
 // A cluster of real processes for the tests, and what it says of itself on the command line.
 import { execFile, spawn, spawnSync } from "node:child_process"
-import { existsSync, mkdtempSync, rmSync } from "node:fs"
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join, resolve } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
@@ -45,7 +45,21 @@ export async function knows(line, so) {
 }
 
 // start runs a program of BIN until the tests end.
-export function start(program, ...args) {
+export const start = (program, ...args) => startIn(env, program, args)
+
+// identity creates one with some rules. It returns its token, and start for programs that use it.
+export async function identity(name, ...rules) {
+  await trunkline(`access create ${name}`)
+  for (const rule of rules) await trunkline(`access grant ${name} ${rule}`)
+  const token = (await trunkline(`access add-token ${name}`)).trim()
+  const { brokers, ca } = JSON.parse(readFileSync(env.TRUNKLINE_CONTEXT))
+  const file = join(scratch, name)
+  writeFileSync(`${file}.token`, token)
+  writeFileSync(`${file}.json`, JSON.stringify({ brokers, ca: resolve(dir, ca), token_file: `${file}.token` }))
+  return { token, start: (program, ...args) => startIn({ ...env, TRUNKLINE_CONTEXT: `${file}.json` }, program, args) }
+}
+
+function startIn(env, program, args) {
   const child = spawn(join(bin, program), args, { env, stdio: ["pipe", "pipe", "ignore"] })
   child.stdout.resume() // output that nobody reads must not block the program
   child.stdin.on("error", () => {})

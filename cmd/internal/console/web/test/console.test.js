@@ -3,12 +3,10 @@
 import assert from "node:assert/strict"
 import { once } from "node:events"
 import { connect } from "node:net"
-import { join } from "node:path"
-import { after, before, test } from "node:test"
-import { launch, says } from "./browser.js"
+import { after, before } from "node:test"
+import { launch, says, tools } from "./browser.js"
 import { down, knows, local, start, trunkline } from "./cluster.js"
 
-const shots = process.env.SHOTS
 const html = "<img/src=x/onerror=alert(1)>"
 const places = {
   overview: "/", alarms: "/alarms", topics: "/topics", messages: "/topics/calls", partitions: "/topics/calls?tab=partitions",
@@ -34,33 +32,9 @@ after(async () => {
   down()
 })
 
-// step is a test that builds on those before it: after one has failed, the others would only wait.
-let failed = false
-const step = (name, run) => test(name, async (t) => {
-  if (failed) return t.skip("a step before has failed")
-  failed = true
-  try {
-    await run(t)
-  } catch (e) {
-    t.diagnostic(`${page.url()} says: ${await page.locator("body").innerText()}`)
-    throw e
-  }
-  failed = false
-})
-
-const button = (name, on = page) => on.getByRole("button", { name, exact: true })
-const dialog = (on = page) => on.getByRole("dialog")
-const row = (table, text) => page.getByRole("table", { name: table }).getByRole("row").filter({ hasText: text })
+const { step, button, dialog, row, confirm, photograph } = tools(() => page)
 const broker = (id) => page.getByRole("table", { name: "Brokers" }).getByRole("row").filter({ has: page.locator(`strong:text-is("${id}")`) })
 const messages = (n) => page.waitForFunction((n) => document.querySelectorAll(".messages button.row").length === n, n)
-
-// confirm submits the dialog and waits until it has gone, or says why it stays.
-async function confirm(action, on = page) {
-  const box = await dialog(on).elementHandle()
-  await button(action, dialog(on)).click()
-  const trouble = await on.waitForFunction((box) => (box.isConnected ? box.querySelector(".trouble")?.textContent : "none"), box)
-  assert.equal(await trouble.jsonValue(), "none")
-}
 
 step("the overview has all brokers, rates and latency, and the last day", async () => {
   await page.goto("/")
@@ -85,7 +59,7 @@ step("a topic is created, changed, found and deleted", async () => {
   await button("Create").click()
   await dialog().getByRole("alert").getByText(/calls/).waitFor()
   await page.getByLabel("Name").fill("invoices")
-  await page.getByLabel("Partitions").fill("2")
+  await dialog().getByLabel("Partitions").fill("2")
   await confirm("Create")
   for (const [hours, shown] of [["48", "2 d"], ["", "unlimited"]]) {
     await button("Change").click()
@@ -132,7 +106,7 @@ step("messages are published and browsed by key, offset and time, and stay text"
   await page.getByRole("button", { name: /paris.*"id"/ }).waitFor()
   await page.getByLabel("Time", { exact: true }).fill("2999-01-01T00:00")
   await button("Show").click()
-  await page.getByText("No message with that key among 0 scanned").waitFor()
+  await page.getByText("No matching message among 0 scanned").waitFor()
 })
 
 step("a compacted topic shows its keys, objects and deletions as text", async () => {
@@ -149,7 +123,7 @@ step("a compacted topic shows its keys, objects and deletions as text", async ()
   await page.reload()
   await button(html).click()
   await page.locator(".whole").filter({ hasText: /revision\d.*expires\d.*sessionnone<img/ }).waitFor()
-  if (shots) await page.screenshot({ path: join(shots, "keys.png") })
+  await photograph("keys")
   await button("Next").click()
   await messages(1)
   await page.getByRole("searchbox").fill("user/10")
@@ -159,6 +133,7 @@ step("a compacted topic shows its keys, objects and deletions as text", async ()
   await trunkline("object put settings logo -", "abc")
   await page.getByRole("link", { name: "Objects" }).click()
   await row("Objects", /logo3 Bba7816bf/).waitFor()
+  await photograph("objects")
   await page.goto("/topics")
   await row("Topics", /settings compacted.*53 keys.*TTL 2 d/).waitFor()
   await trunkline("topic delete settings")
@@ -173,7 +148,7 @@ step("a work queue shows its workers and leads to its dead letters", async () =>
   await delivery.locator('[data-name="Consumers"] [title]').waitFor()
   await delivery.locator('[data-name="Dead letters"]').getByRole("link", { name: "1" }).click()
   await page.getByRole("button", { name: /no key/ }).click()
-  await page.getByText("no number").waitFor()
+  await page.getByText("no number").last().waitFor()
   worker.kill()
   await page.goBack()
   await page.getByRole("link", { name: "billing" }).click()
@@ -185,14 +160,17 @@ step("a scheduled message is found by its record or its ID, rescheduled and canc
   await knows("subscription list texts", (all) => JSON.stringify(all).includes("delivery"))
   const id = (await trunkline("pub texts --key-field 1 --deliver-in 1h --print-ids", "+41 tomorrow\n")).trim()
   await page.goto("/topics/texts")
-  await page.getByRole("button", { name: /tomorrow/ }).click()
+  await page.getByLabel("Scheduled").check()
+  await button("Show").click()
+  await messages(1)
+  await page.getByRole("button", { name: /published for .* tomorrow/ }).click()
   await page.getByText(`ID ${id}`).waitFor()
   await button("Delivery").click()
   await button("Reschedule in delivery").click()
   await dialog().getByLabel(/Deliver in delivery at/).fill("2100-01-02T03:04")
   await confirm("Reschedule")
   await row("Delivery", /scheduled2100-01-02 03:04:00/).waitFor()
-  if (shots) await page.screenshot({ path: join(shots, "delivery.png") })
+  await photograph("delivery")
   await page.goto("/topics/texts?tab=subscriptions")
   await page.getByLabel("Message ID").fill(id)
   await button("Look up").click()
@@ -213,6 +191,7 @@ step("an open transaction stays text, and can be aborted unless it is decided", 
   await page.route((url) => url.pathname === "/api/v1/transactions", (route) => route.fulfill({ json: { total: 2, transactions, unavailable: [3], omitted: 0 } }))
   await row("Transactions", /night%20shift.*ongoing2 min15 min.*<img.*calls\/2/).waitFor()
   await page.getByText("no coordinator responded for partition 3").waitFor()
+  await photograph("transactions")
   assert.equal(await button("Abort decided").count(), 0)
   await button("Abort night%20shift").click()
   await button("Abort", dialog()).click()
@@ -233,7 +212,7 @@ step("an overloaded broker shows why, and who is held back", async () => {
   await row("Overload", "2disk2440%25 ms30 s").waitFor()
   await says(page, '[aria-label="Held back"] tbody', /^<img\S+ 28 2 20 MiB 2 min \(no account\) 24 2 1.0 KiB 2 s/)
   await page.getByText("and 3 more").waitFor()
-  if (shots) await page.screenshot({ path: join(shots, "overload.png") })
+  await photograph("overload")
   await page.unrouteAll({ behavior: "wait" })
   await page.getByRole("heading", { name: "Overload" }).waitFor({ state: "detached" })
 })
@@ -249,7 +228,7 @@ step("an identity's priorities are set and removed", async () => {
   await page.getByLabel("Default priority").fill("28")
   await confirm("Save")
   await row("Identities", /campaigns.*default 28most urgent 20/).waitFor()
-  if (shots) await page.screenshot({ path: join(shots, "priorities.png") })
+  await photograph("priorities")
   await button("Change the priorities of campaigns").click()
   await page.getByLabel("Most urgent priority").fill("")
   await confirm("Save")
@@ -289,15 +268,16 @@ step("every page says within two seconds what the cluster knows, while a broker 
   await knows("topic describe calls", ({ partitions }) => partitions.every((p) => p.leader === 1 || p.leader === 2))
   await then(["partitions", "tbody", /^(?!.*(broker 3|none))0 broker/], ["topics", "tbody", /calls 3 under-replicated/])
   await knows("cluster health", (health) => JSON.stringify(health).includes('"broker_dead"'))
-  await then(["overview", '[data-code="broker_dead"]', /Broker 3 /])
+  await then(["overview", '[data-type="broker_unreachable"]', /Broker 3 /])
 
   await knows("alarms list", ({ alarms }) => alarms.some((a) => a.id === dead && a.consequences?.some((c) => c.type === "under_replicated")))
-  await then(["alarms", alarm, /under-replicated/], ["topics", "nav", /Alarms \d/])
+  await then(["alarms", alarm, /\d consequence/], ["topics", "nav", /Alarms \d/])
   assert.equal(await tabs.alarms.locator('[data-alarm="cluster/under_replicated"]').count(), 0, "what follows from it is no alarm of its own")
   await button(`Acknowledge ${dead}`, tabs.alarms).click()
   await tabs.alarms.getByLabel("Comment").fill("new disk on its way")
   await confirm("Acknowledge", tabs.alarms)
   await then(["alarms", alarm, /Acknowledged by .*new disk on its way/])
+  await photograph("alarms")
 
   await visit("messages", page, ".messages")
   await trunkline("pub calls", "while it is down\n")
@@ -318,20 +298,6 @@ step("every page says within two seconds what the cluster knows, while a broker 
   await then(["alarms", alarm, /^$/], ["alarms", '[aria-label="History"]', /cleared \w+ broker\/3\/broker_unreachable/])
   t.diagnostic(`true after so many ms: ${times.join(", ")}`)
   for (const tab of Object.values(tabs)) if (tab !== page) await tab.close()
-})
-
-if (shots) step("pictures", async () => {
-  for (const [name, place] of Object.entries(places)) {
-    await page.goto(place)
-    await page.locator("tbody, .messages").first().waitFor()
-    for (const [size, width] of [["phone", 390], ["wide", 1280]]) {
-      await page.setViewportSize({ width, height: 860 })
-      for (const colorScheme of ["dark", "light"]) {
-        await page.emulateMedia({ colorScheme })
-        await page.screenshot({ path: join(shots, `${name}-${size}-${colorScheme}.png`) })
-      }
-    }
-  }
 })
 
 step("the keyboard reaches pages, search and dialogs, and nothing is wider than a phone", async () => {
@@ -399,13 +365,13 @@ step("MQTT sessions appear once there are any, stay text, and are found and dele
   await row("Connections", /phone MQTT/).waitFor()
   await link.click()
   await row("Sessions", /meter%201.*offline/).waitFor()
-  if (shots) await page.screenshot({ path: join(shots, "mqtt.png") })
+  await photograph("mqtt")
   await button("Connected").click()
   await row("Sessions", "meter").waitFor({ state: "detached" })
   await page.getByRole("link", { name: "../phone" }).click()
   await row("Subscriptions", `${html}1`).waitFor()
   await page.getByText("to broker 2").waitFor()
-  if (shots) await page.screenshot({ path: join(shots, "mqtt-session.png") })
+  await photograph("mqtt-session")
 
   const dismissed = once(phone, "data")
   await button("Delete").click()

@@ -1,9 +1,10 @@
 import { useState } from "preact/hooks"
 import { get, query, type Access, type Holder, type Problem, type Verdict } from "../api"
 import { useLive, useWho } from "../live"
-import { useListing } from "../router"
-import { Badge, Pager, paged, Prose, Search, Section, Table, Trouble, useForm } from "../ui"
+import { identityPath, Link, useListing } from "../router"
+import { Badge, Pager, Prose, Search, Section, Table, Trouble, useForm } from "../ui"
 import { Change, onCluster, roles, ruleText, takesPrefix, type Doing } from "./identity"
+import { quotaLines } from "./quota"
 
 // builtIn identities are the cluster's own, which nobody changes.
 const builtIn = (name: string) => name.startsWith("$")
@@ -11,13 +12,13 @@ const builtIn = (name: string) => name.startsWith("$")
 export function AccessPage() {
   const who = useWho()
   const listing = useListing()
-  const { data, problem, again } = useLive<Access>("access")
+  const { data, problem, again } = useLive<Access>(`access${query({ search: listing.search, from: listing.from })}`)
   const [doing, setDoing] = useState<Doing>()
-  const found = data?.identities.filter((i) => i.name.toLowerCase().includes(listing.search.toLowerCase()))
-  // Who manages topics may change the identities of their tenant. The cluster decides which these are.
-  const changes = who.administers || data?.identities.some((i) => i.name === who.identity && i.rules.some((r) => r.role === "manage"))
+  // A tenant may change the identities whose names have the prefix of its topics.
+  const prefixes = who.managed.filter((p) => p.endsWith("*")).map((p) => p.slice(0, -1))
+  const changes = (name: string) => !builtIn(name) && prefixes.some((p) => name.startsWith(p))
   const button = (text: string, label: string, what: Doing, kind = "small") =>
-    changes && !("name" in what && builtIn(what.name)) && <button class={kind} aria-label={label} onClick={() => setDoing(what)}>{text}</button>
+    ("name" in what ? changes(what.name) : prefixes.length > 0) && <button class={kind} aria-label={label} onClick={() => setDoing(what)}>{text}</button>
   const rules = ({ name, rules }: Holder) => (
     <ul class="plain">
       {rules.map((rule) => <li key={ruleText(rule)}><Prose text={ruleText(rule)} /> {button("Revoke", `Revoke ${rule.role} ${rule.topics} from ${name}`, { what: "revoke", name, rule }, "plain")}</li>)}
@@ -40,11 +41,11 @@ export function AccessPage() {
       {priorities.most_urgent !== null && <li>most urgent {priorities.most_urgent}</li>}
       <li>
         {priorities.default === null && priorities.most_urgent === null && <span class="todo">{owner ? "inherited" : "not set"} </span>}
-        {button("Change", `Change the priorities of ${name}`, { what: "priorities", name, priorities }, "plain")}
+        {(who.administers || owner) && button("Change", `Change the priorities of ${name}`, { what: "priorities", name, priorities }, "plain")}
       </li>
     </ul>
   )
-  const actions = ({ name, suspended, credentials }: Holder) => changes && !builtIn(name) && (
+  const actions = ({ name, suspended, credentials }: Holder) => changes(name) && (
     <span class="actions">
       {button("Grant", `Grant to ${name}`, { what: "grant", name })}
       {button("Add token", `Add a token to ${name}`, { what: "token", name, taken: credentials.map((c) => c.name) })}
@@ -58,14 +59,15 @@ export function AccessPage() {
       <Trouble problem={problem} />
       {data && !data.on && <p class="notice"><Prose text="Access control is off: these rules are not enforced, and every connected client has full access. `trunkline access on` lists the clients that would be disconnected, then turns it on." /></p>}
       <Section title="Identities" aside={<><Search label="Find an identity" listing={listing} />{button("New identity", "New identity", { what: "create" }, "main")}</>}>
-        <Table label="Identities" rows={found && paged(found, listing.from)} id={(i) => i.name} empty={listing.search ? "No matching identities." : "No identities are visible to you."} columns={[
-          { name: "Identity", of: (i) => <><strong>{i.name}</strong> {i.suspended && <Badge tone="bad">suspended</Badge>}{builtIn(i.name) && <Badge tone="quiet">built in</Badge>}{i.owner && <small> owned by {i.owner}</small>}</> },
+        <Table label="Identities" rows={data?.identities} id={(i) => i.name} empty={listing.search ? "No matching identities." : "No identities are visible to you."} columns={[
+          { name: "Identity", of: (i) => <><Link to={identityPath(i.name)}>{i.name}</Link> {i.suspended && <Badge tone="bad">suspended</Badge>}{builtIn(i.name) && <Badge tone="quiet">built in</Badge>}{i.owner && <small> owned by {i.owner}</small>}</> },
           { name: "Rights", wide: true, of: rules },
           { name: "Credentials", wide: true, of: credentials },
+          { name: "Quota", of: (i) => !builtIn(i.name) && <Link to={identityPath(i.owner || i.name)}>{i.owner ? "shared" : quotaLines(i.quota).join(", ") || "unlimited"}</Link> },
           { name: "Priorities", hint: "0 is the most urgent. An identity that a tenant has created also has the bound of its creator.", of: priorities },
           { name: "", of: actions },
         ]} />
-        {found && <Pager total={found.length} {...listing} />}
+        {data && <Pager total={data.total} {...listing} />}
       </Section>
       <Explain />
       {doing && <Change key={doing.what} doing={doing} close={() => setDoing((now) => (now === doing ? undefined : now))} then={(next) => { again(); setDoing(next) }} />}

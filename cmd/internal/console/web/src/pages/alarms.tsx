@@ -1,10 +1,9 @@
 import { useState } from "preact/hooks"
-import { ask, type Alarm, type AlarmEvent, type Severity } from "../api"
+import { ask, type Alarm, type AlarmEvent } from "../api"
 import { moment, plural, span } from "../format"
-import { useLive, type Live } from "../live"
-import { Badge, Dialog, Field, Prose, Section, Table, Trouble, type Tone } from "../ui"
-
-export const alarmTones: Record<Severity, Tone> = { critical: "bad", major: "warn", minor: "info", warning: "quiet" }
+import { useLive, useWho, type Live } from "../live"
+import { Badge, Dialog, Field, Prose, Section, Table, Trouble } from "../ui"
+import { Consequences, severityTones, Subject } from "./health"
 
 // open are the alarms that are to bother somebody.
 export const open = (all: Alarm[]) => all.filter((a) => !a.shelved)
@@ -43,7 +42,7 @@ export function AlarmsPage({ live, watched }: { live: Live<{ alarms: Alarm[] }>;
           <Table label="History" rows={history.data.events} id={(e) => e.time + e.event + e.alarm.id} empty="No alarm events yet." columns={[
             { name: "Time", of: (e) => <time dateTime={e.time}>{when(e.time)}</time> },
             { name: "Event", of: (e) => e.event },
-            { name: "Severity", minor: true, of: (e) => <Badge tone={alarmTones[e.alarm.severity]}>{e.alarm.severity}</Badge> },
+            { name: "Severity", minor: true, of: (e) => <Badge tone={severityTones[e.alarm.severity]}>{e.alarm.severity}</Badge> },
             { name: "Alarm", wide: true, of: (e) => <span title={e.alarm.text}>{e.alarm.id}</span> },
             { name: "By", minor: true, of: (e) => (e.by ? `${e.by}${e.comment ? `: ${e.comment}` : ""}` : "") },
           ]} />
@@ -56,14 +55,15 @@ export function AlarmsPage({ live, watched }: { live: Live<{ alarms: Alarm[] }>;
 
 function Row({ alarm: a, choose, done }: { alarm: Alarm; choose: (action: Action) => void; done: () => void }) {
   const [problem, setProblem] = useState<Error>()
+  const who = useWho()
   const unshelve = () => ask("POST", "alarms", { alarm: a.id, action: "unshelve" }).then(done, setProblem)
   return (
-    <li data-alarm={a.id}>
-      <Badge tone={alarmTones[a.severity]}>{a.severity}</Badge>
+    <li class={severityTones[a.severity]} data-alarm={a.id}>
+      <Badge tone={severityTones[a.severity]}>{a.severity}</Badge>
       <div>
-        <p><Prose text={a.text} /></p>
+        <p><Prose text={a.text} /> <Subject of={a} /></p>
         {a.to_do && <p class="todo"><Prose text={a.to_do} /></p>}
-        {a.consequences && <ul class="says">{a.consequences.map((c) => <li key={c.resource + c.type} data-consequence={c.type}><Prose text={c.text} /></li>)}</ul>}
+        <Consequences of={a} />
         <p class="todo">
           <span title={when(a.raised)}>Active for {age(a.raised)}</span>
           {a.returns ? `, raised again ${plural(a.returns, "time")}` : ""}
@@ -72,12 +72,12 @@ function Row({ alarm: a, choose, done }: { alarm: Alarm; choose: (action: Action
         </p>
         {problem && <p class="trouble" role="alert">{problem.message}</p>}
       </div>
-      <span class="actions">
+      {who.handles_alarms && <span class="actions">
         {!a.acknowledged && <button class="small" aria-label={`Acknowledge ${a.id}`} onClick={() => choose("acknowledge")}>Acknowledge</button>}
         {a.shelved
           ? <button class="small" aria-label={`Unshelve ${a.id}`} onClick={() => void unshelve()}>Unshelve</button>
           : <button class="small" aria-label={`Shelve ${a.id}`} onClick={() => choose("shelve")}>Shelve</button>}
-      </span>
+      </span>}
     </li>
   )
 }

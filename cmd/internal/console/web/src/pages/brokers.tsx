@@ -1,7 +1,7 @@
-import { useEffect, useState } from "preact/hooks"
-import { ask, get, query, type Broker, type Problem } from "../api"
+import { useState } from "preact/hooks"
+import { ask, query, type Broker } from "../api"
 import { bytes, count, latency, rate, span } from "../format"
-import { useWho } from "../live"
+import { useOnce, useWho } from "../live"
 import { Badge, Dialog, Meter, Prose, Section, Table, Trouble, type Column } from "../ui"
 import { pacing } from "./overload"
 
@@ -64,17 +64,8 @@ function Confirm({ id, change, brokers, close, done }: { id: number; change: Cha
   const [picked, setPicked] = useState<number>()
   const heir = change.heir ? picked : undefined
   const lacking = change.heir === true && heir === undefined
-  const [says, setSays] = useState<string[]>()
-  const [problem, setProblem] = useState<Problem>()
-  useEffect(() => {
-    setSays(undefined)
-    setProblem(undefined)
-    if (lacking) return
-    const over = new AbortController()
-    get<{ sentences: string[] }>(`brokers/${id}/change${query({ state: change.to, with: heir })}`, over.signal)
-      .then((p) => setSays(p.sentences), (e: Problem) => over.signal.aborted || setProblem(e))
-    return () => over.abort()
-  }, [heir])
+  const { data, problem } = useOnce<{ sentences: string[] }>(lacking ? undefined : `brokers/${id}/change${query({ state: change.to, with: heir })}`)
+  const says = data?.sentences
   return (
     <Dialog title={`${change.name} broker ${id}?`} action={change.name} danger={change.to === "leaving"} ready={says !== undefined} close={close} run={async () => {
       await ask("POST", `brokers/${id}`, { state: change.to, with: heir })

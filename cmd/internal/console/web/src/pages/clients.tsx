@@ -1,29 +1,21 @@
-import { query, type Clients } from "../api"
-import { count, plural, span } from "../format"
-import { useLive } from "../live"
-import { useListing } from "../router"
-import { Badge, Search, Section, Table, Trouble } from "../ui"
+import { useState } from "preact/hooks"
+import { ask, query, type Clients, type Connection } from "../api"
+import { count, label, plural, span } from "../format"
+import { useLive, useWho } from "../live"
+import { identityPath, Link, subscriptionPath, useListing } from "../router"
+import { Badge, Dialog, Search, Section, Table, Trouble } from "../ui"
 
 export function ClientsPage() {
   const listing = useListing()
-  const { data, problem } = useLive<Clients>(`clients${query({ search: listing.search })}`)
+  const { data, problem, again } = useLive<Clients>(`clients${query({ search: listing.search })}`)
   const none = listing.search && "No matches."
   return (
     <>
       <h1>Clients</h1>
       <Trouble problem={problem} />
       {data?.errors.map((e) => <p key={e} class="notice">{e}</p>)}
-      <Section title={data ? plural(data.total, "connection") : "Connections"} aside={<Search label="Find a client" listing={listing} />}>
-        <Table label="Connections" rows={data?.clients} id={(c) => `${c.broker} ${c.address} ${c.name}`} empty={none || "No clients are connected."} columns={[
-          { name: "Client", of: (c) => <><strong><bdi>{c.name || "(no name)"}</bdi></strong> {c.mqtt && <Badge tone="quiet">MQTT</Badge>}</> },
-          { name: "Identity", of: (c) => c.identity ? <span title={c.credential}>{c.identity}</span> : <span class="todo">none</span> },
-          { name: "Address", of: (c) => c.address },
-          { name: "Broker", number: true, of: (c) => c.broker },
-          { name: "Publishing", hint: "partitions", number: true, of: (c) => count(c.producing) },
-          { name: "Reading", hint: "partitions or subscriptions", number: true, of: (c) => count(c.consuming) },
-          { name: "Connected for", number: true, of: (c) => span(c.connected_ms) },
-        ]} />
-        {data && <More total={data.total} shown={data.clients.length} />}
+      <Section title={data ? plural(data.total, "connection") : "Connections"} aside={<Search label="Find a client or consumer" listing={listing} />}>
+        <Connections list={data} changed={again} empty={none || "No clients are connected."} />
       </Section>
       <Section title="Named producers">
         <Table label="Named producers" rows={data?.producers} id={(p) => p.name} empty={none || "No named producers."} columns={[
@@ -33,6 +25,43 @@ export function ClientsPage() {
         {data && <More total={data.total_producers} shown={data.producers.length} />}
       </Section>
     </>
+  )
+}
+
+export function Connections({ list, changed, empty }: { list: Clients | undefined; changed: () => void; empty: string }) {
+  const [closing, setClosing] = useState<Connection>()
+  const close = (c: Connection) => <span class="actions"><button class="small" aria-label={`Close ${c.address} on broker ${c.broker}`} onClick={() => setClosing(c)}>Close</button></span>
+  return (
+    <>
+      <Table label="Connections" rows={list?.clients} id={(c) => `${c.broker} ${c.number}`} empty={empty} columns={[
+        { name: "Program", of: (c) => <><strong><bdi>{c.name || "(no name)"}</bdi></strong> {c.mqtt && <Badge tone="quiet">MQTT</Badge>}</> },
+        { name: "Consumers", wide: true, of: consumers },
+        { name: "Identity", of: (c) => (c.identity ? <span title={c.credential}><Link to={identityPath(c.identity)}>{c.identity}</Link></span> : <span class="todo">none</span>) },
+        { name: "Address", of: (c) => <span title={c.transport}>{c.address}</span> },
+        { name: "Broker", number: true, of: (c) => c.broker },
+        { name: "Publishing", hint: "partitions", number: true, minor: true, of: (c) => count(c.producing) },
+        { name: "Reading", hint: "partitions or subscriptions", number: true, minor: true, of: (c) => count(c.consuming) },
+        { name: "Age", number: true, of: (c) => span(c.connected_ms) },
+        ...(useWho().administers ? [{ name: "", of: close }] : []),
+      ]} />
+      {list && <More total={list.total} shown={list.clients.length} />}
+      {closing && (
+        <Dialog title={`Close the connection from ${closing.address}?`} action="Close the connection" danger close={() => setClosing(undefined)}
+          run={() => ask("POST", "clients/close", { broker: closing.broker, number: closing.number, address: closing.address }).then(changed)}>
+          <ul class="says">
+            <li class="warn">This ends the connection of <bdi>{label(closing.name)}</bdi> to broker {closing.broker}, and interrupts what it publishes and consumes there.{closing.mqtt && " That causes its will."}</li>
+            <li>Most clients connect again at once. To keep one out, suspend its identity.</li>
+          </ul>
+        </Dialog>
+      )}
+    </>
+  )
+}
+
+function consumers({ consumers }: Connection) {
+  const path = (c: Connection["consumers"][number]) => (c.topic ? subscriptionPath(c) : `/subscriptions${query({ kind: "group", search: c.subscription })}`)
+  return consumers.length > 0 && (
+    <ul class="plain">{consumers.map((c) => <li key={path(c) + c.name}><bdi>{label(c.name)}</bdi> <small>in</small> <Link to={path(c)}><bdi>{label(c.subscription)}</bdi></Link></li>)}</ul>
   )
 }
 

@@ -1,7 +1,8 @@
+import type { ComponentChildren } from "preact"
 import { useState } from "preact/hooks"
 import { ask, query, type MessageStatus } from "../api"
 import { count, label, moment } from "../format"
-import { seldom, useLive } from "../live"
+import { seldom, useLive, usePermissions } from "../live"
 import { Badge, Dialog, Field, Section, Table, Trouble, useForm, type Tone } from "../ui"
 
 const tones: Record<string, Tone> = { scheduled: "info", ready: "info", parked: "warn", delayed: "warn", leased: "good" }
@@ -41,10 +42,10 @@ export function Delivery({ topic, id, subscription }: { topic: string; id: strin
     }
   }
   const actions = (s: MessageStatus) => waits(s) && (
-    <span class="actions">
+    <Actions topic={topic} subscription={s.subscription}>
       <button class="small" aria-label={`Reschedule in ${s.subscription}`} onClick={() => setOpen({ action: "reschedule", subscription: s.subscription })}>Reschedule</button>
       <button class="small" aria-label={`Cancel in ${s.subscription}`} onClick={() => setOpen({ action: "cancel", subscription: s.subscription })}>Cancel</button>
-    </span>
+    </Actions>
   )
   return (
     <>
@@ -70,4 +71,10 @@ export function Delivery({ topic, id, subscription }: { topic: string; id: strin
       )}
     </>
   )
+}
+
+// Actions shows buttons to consumers and publishers. The brokers let a publisher look up only the messages that it may change.
+function Actions({ topic, subscription, children }: { topic: string; subscription: string; children: ComponentChildren }) {
+  const may = usePermissions(topic, subscription)
+  return may?.consume || may?.publish ? <span class="actions">{children}</span> : null
 }

@@ -1,8 +1,8 @@
 import { useEffect, useState } from "preact/hooks"
-import { get, query, type Entry, type Key, type Problem, type StoredObject } from "../api"
+import { query, type Entry, type Key, type StoredObject } from "../api"
 import { line } from "../bytes"
 import { bytes, count, moment, plural } from "../format"
-import { seldom, useLive } from "../live"
+import { seldom, useLive, useOnce } from "../live"
 import { Search, Section, Table, Trouble } from "../ui"
 import { Value } from "./record"
 
@@ -50,9 +50,7 @@ function KeyRow({ of, path }: { of: Key; path: string }) {
 
 // KeyValue reads a value once, because it may have megabytes.
 function KeyValue({ path }: { path: string }) {
-  const [entry, setEntry] = useState<Entry>()
-  const [problem, setProblem] = useState<Problem>()
-  useEffect(() => { get<Entry>(path).then(setEntry, setProblem) }, [path])
+  const { data: entry, problem } = useOnce<Entry>(path)
   if (!entry) return <div class="whole">{problem ? <Trouble problem={problem} /> : <small>Loading …</small>}</div>
   return (
     <Value m={entry} file={`revision-${entry.revision}.bin`} fields={[

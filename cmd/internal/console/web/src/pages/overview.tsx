@@ -1,13 +1,13 @@
-import type { Finding, Moves, Overview } from "../api"
+import type { Moves, Overview } from "../api"
 import { bytes, count, plural, span } from "../format"
 import { useLive, type Live } from "../live"
-import { Badge, Meter, Prose, Section, Table, Trouble, type Tone } from "../ui"
+import { Meter, Prose, Section, Table, Trouble } from "../ui"
 import { Brokers } from "./brokers"
+import { Health } from "./health"
+import { Rankings } from "./highlights"
+import { ClusterHistory } from "./history"
 import { Overload } from "./overload"
 import { Quarters } from "./quarters"
-import { Traffic } from "./traffic"
-
-const tones: Record<Finding["severity"], Tone> = { info: "info", warning: "warn", critical: "bad" }
 
 export function OverviewPage({ live }: { live: Live<Overview> }) {
   const { data, again } = live
@@ -24,20 +24,11 @@ export function OverviewPage({ live }: { live: Live<Overview> }) {
           <div><dt>Connections</dt><dd>{count(data.clients)}</dd></div>
         </dl>
       </header>
-      <Section title="Health">
-        {data.findings.length === 0 && <p class="calm">No problems found.</p>}
-        <ul class="findings">
-          {data.findings.map((f, i) => (
-            <li key={i} class={tones[f.severity]} data-code={f.code}>
-              <Badge tone={tones[f.severity]}>{f.severity}</Badge>
-              <div><p><Prose text={f.text} /></p>{f.to_do && <p class="todo"><Prose text={f.to_do} /></p>}</div>
-            </li>
-          ))}
-        </ul>
-      </Section>
+      <Health causes={data.causes} />
       <Overload brokers={data.brokers} />
-      <Traffic now={data} />
-      <Brokers brokers={data.brokers} changed={again} />
+      <Rankings />
+      <ClusterHistory now={data} />
+      <div id="brokers"><Brokers brokers={data.brokers} changed={again} /></div>
       <Moving />
       <Quarters />
     </>
@@ -48,7 +39,7 @@ export function OverviewPage({ live }: { live: Live<Overview> }) {
 const steps = 10
 
 function Moving() {
-  const { data, problem } = useLive<Moves>("moves")
+  const { data, problem } = useLive<Moves>("moves", 2000)
   const more = data ? data.next.length + data.left_out - steps : 0
   return (
     <Section title="Replica moves">

@@ -1,33 +1,35 @@
+import type { ComponentChildren } from "preact"
 import { useEffect, useMemo, useState } from "preact/hooks"
-import { get, query, type KeyAndValue, type Message, type Messages, type TopicView } from "../api"
+import { get, query, topicAPI, type KeyAndValue, type Message, type Messages } from "../api"
 import { dump, indented, line, raw } from "../bytes"
 import { bytes, moment } from "../format"
 import { Badge } from "../ui"
 import { Delivery } from "./delivery"
 
 // Row is a message in a line, which opens.
-export function Row({ m, topic, path, opened }: { m: Message; topic: TopicView; path: string; opened: () => void }) {
+export function Row({ m, topic, deliverable, opened, children }: { m: Message; topic: string; deliverable?: boolean; opened?: () => void; children?: ComponentChildren }) {
   const [open, setOpen] = useState(false)
   const [delivery, setDelivery] = useState(false)
   const [whole, setWhole] = useState<Message>()
   useEffect(() => {
     if (!open || !m.cut || whole) return
     // Retention may have removed it meanwhile. Then, and after an error, it stays cut and says so.
-    get<Messages>(path + query({ from: m.offset, partition: m.partition, limit: 1 })).then((r) => setWhole(r.records.find((w) => w.offset === m.offset)), () => {})
+    get<Messages>(`${topicAPI(topic)}/records${query({ from: m.offset, partition: m.partition, limit: 1 })}`).then((r) => setWhole(r.records.find((w) => w.offset === m.offset)), () => {})
   }, [open])
   return (
     <li>
-      <button class="row" aria-expanded={open} onClick={() => { setOpen(!open); opened() }}>
+      {children}
+      <button class="row" aria-expanded={open} onClick={() => { setOpen(!open); opened?.() }}>
         <span class="place">{m.partition}/{m.offset}</span>
         <time dateTime={m.appended} title={m.appended}>{moment(m.appended)}</time>
         <span class="key">{oneLine(line(m.key, m.key_base64))}</span>
-        <span class="value">{m.deleted ? <Badge tone="warn">deleted</Badge> : m.bytes > 0 ? oneLine(line(m.value, m.value_base64)) : <span class="todo">empty</span>}</span>
+        <span class="value">{m.deliver_at && Date.parse(m.deliver_at) > Date.now() && <><Badge tone="info">published for {moment(m.deliver_at).slice(0, 16)}</Badge> </>}{m.deleted ? <Badge tone="warn">deleted</Badge> : m.bytes > 0 ? oneLine(line(m.value, m.value_base64)) : <span class="todo">empty</span>}</span>
       </button>
       {open && <Whole m={whole ?? m} />}
-      {open && !topic.compacted && (
+      {open && deliverable && (
         <div class="whole">
           <div class="tabs"><button class="small" aria-pressed={delivery} onClick={() => setDelivery(!delivery)}>Delivery</button><small>ID {m.id}</small></div>
-          {delivery && <Delivery topic={topic.name} id={m.id} />}
+          {delivery && <Delivery topic={topic} id={m.id} />}
         </div>
       )}
     </li>
@@ -36,14 +38,17 @@ export function Row({ m, topic, path, opened }: { m: Message; topic: TopicView; 
 
 const oneLine = (text: string) => text.slice(0, 300).replace(/\s+/g, " ")
 
+const shortened = (text: string) => (text.length > 2000 ? <>{text.slice(0, 2000)} <span class="todo">… truncated</span></> : text)
+
 type Form = "JSON" | "Text" | "Hex"
 
 // most is how many bytes or letters are put on the page: megabytes would freeze it.
 const most = 128 << 10
 
-function Whole({ m }: { m: Message }) {
+export function Whole({ m }: { m: Message }) {
   const origin = /^0+$/.test(m.producer) ? "" : ` · producer ${m.producer}, sequence ${m.sequence}` // compaction drops them
-  return <Value m={m} file={`${m.partition}-${m.offset}.bin`} note={origin} deleted={m.deleted} fields={m.headers.map((h) => [h.name, line(h.value, h.value_base64)])} />
+  const expiry = m.expires_at ? ` · expires ${moment(m.expires_at)}` : ""
+  return <Value m={m} file={`${m.partition}-${m.offset}.bin`} note={origin + expiry} deleted={m.deleted} fields={m.headers.map((h) => [h.name, line(h.value, h.value_base64)])} />
 }
 
 // Value shows a key, some named fields, and the value as JSON, text or hex.
@@ -56,22 +61,22 @@ export function Value({ m, file, note, deleted, fields }: { m: KeyAndValue; file
   const all = form === "Hex" ? data : form === "JSON" ? pretty ?? "" : m.value ?? new TextDecoder().decode(data)
   const text = useMemo(() => (typeof all === "string" ? all.slice(0, most) : dump(all.subarray(0, most), innerWidth < 720 ? 8 : 16)), [m, form])
   const save = () => {
-    const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(new Blob([data])), download: file })
+    const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(new Blob([data], { type: "application/octet-stream" })), download: file })
     link.click()
     URL.revokeObjectURL(link.href)
   }
   const details = (
     <dl class="headers">
-      {(m.key || m.key_base64) && <div><dt>key</dt><dd>{line(m.key, m.key_base64).slice(0, 2000)}</dd></div>}
-      {fields.map(([name, value], i) => <div key={i}><dt>{name}</dt><dd>{value.slice(0, 2000)}</dd></div>)}
+      {(m.key || m.key_base64) && <div><dt>key</dt><dd>{shortened(line(m.key, m.key_base64))}</dd></div>}
+      {fields.map(([name, value], i) => <div key={i}><dt>{name}</dt><dd>{shortened(value)}</dd></div>)}
     </dl>
   )
   if (deleted) return <div class="whole"><small>This tombstone deleted the key{note}</small>{details}</div>
   return (
     <div class="whole">
       <div class="tabs" role="group" aria-label="Show as">
-        {forms.map((f) => <button key={f} class="small" aria-pressed={f === form} onClick={() => setChosen(f)}>{f}</button>)}
-        {!m.cut && <button class="small" onClick={save}>Download</button>}
+        {forms.map((f) => <button key={f} type="button" class="small" aria-pressed={f === form} onClick={() => setChosen(f)}>{f}</button>)}
+        {!m.cut && <button type="button" class="small" onClick={save}>Download</button>}
         <small>{bytes(m.bytes)}{(m.cut || all.length > most) && ", truncated"}{note}</small>
       </div>
       {details}

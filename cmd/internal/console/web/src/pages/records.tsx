@@ -1,27 +1,33 @@
 import { useEffect, useRef, useState } from "preact/hooks"
-import { ask, get, query, type Message, type Messages, type Problem, type TopicView } from "../api"
-import { count } from "../format"
-import { Dialog, Field, Section, Trouble, useForm } from "../ui"
+import { get, query, type Message, type Messages, type Problem, type TopicView } from "../api"
+import { bytes, count } from "../format"
+import { Section, Trouble, useForm } from "../ui"
 import { Row } from "./record"
 
 // followed bounds the partitions of a topic whose new messages are shown without being asked for: each look reads all of them.
 const followed = 32
 
-type Sought = { from: string; partition: string; key: string }
+type Sought = { from: string; partition: string; key: string; contains: string; scheduled: boolean }
 
-// Records browses a topic: the newest, or from an offset or time on, of all keys or one.
-export function Records({ topic }: { topic: TopicView }) {
+// shownBytes is how much of each record the list asks for. A record that is opened is fetched whole.
+const shownBytes = 1024
+
+const budgets = { time: "5 seconds", bytes: "256 MiB" }
+
+// Records browses a topic: the newest, or from an offset or time on. It reads again when published changes.
+export function Records({ topic, published }: { topic: TopicView; published: string }) {
   const path = `topics/${encodeURIComponent(topic.name)}/records`
-  const [form, set] = useForm({ from: "end", offset: "", time: "", partition: "", key: "" })
-  const [sought, setSought] = useState<Sought>({ from: "end", partition: "", key: "" })
+  const [form, set] = useForm({ from: "end", offset: "", time: "", partition: "", key: "", contains: "" })
+  const [scheduled, setScheduled] = useState(false)
+  const [sought, setSought] = useState<Sought>({ from: "end", partition: "", key: "", contains: "", scheduled })
   const [follow, setFollow] = useState(topic.partitions <= followed)
-  const [publishing, setPublishing] = useState(false)
-  const [sent, setSent] = useState("")
   const { found, problem, busy, look } = useRecords(path, sought)
+  const searching = sought.key !== "" || sought.contains !== "" || sought.scheduled
+  useEffect(() => { if (published) void look("again") }, [published])
 
   // The newest are read again when the topic has changed, until somebody begins to read. While a replica is down they are read again and
   // again: to learn of a change and then to read it would wait for the dead broker twice.
-  const newest = sought.from === "end" && !sought.key
+  const newest = sought.from === "end" && !searching
   const state = topic.partition_list.map((p) => `${p.start} ${p.next} ${p.leader}`).join()
   const degraded = topic.degraded > 0
   const seen = useRef(state)
@@ -38,14 +44,11 @@ export function Records({ topic }: { topic: TopicView }) {
   const submit = (e: Event) => {
     e.preventDefault()
     const from = form.from === "time" ? new Date(form.time).toISOString() : form.from === "offset" ? form.offset : form.from
-    setSought({ from, partition: form.partition, key: form.key })
+    setSought({ from, partition: form.partition, key: form.key, contains: form.contains, scheduled })
   }
   return (
     <Section title="Messages" aside={
-      <>
-        {newest && <label class="check"><input type="checkbox" checked={follow} onChange={(e) => setFollow(e.currentTarget.checked)} /> Follow</label>}
-        <button onClick={() => setPublishing(true)}>Publish message</button>
-      </>
+      newest && <label class="check"><input type="checkbox" checked={follow} onChange={(e) => setFollow(e.currentTarget.checked)} /> Follow</label>
     }>
       <form class="bar" onSubmit={submit}>
         <label>From <select value={form.from} onChange={set("from")}>
@@ -57,28 +60,29 @@ export function Records({ topic }: { topic: TopicView }) {
           <option value="">all</option>{topic.partition_list.map((p) => <option key={p.partition}>{p.partition}</option>)}
         </select></label>
         <input placeholder="Exact key" aria-label="Key" value={form.key} onInput={set("key")} />
+        <input placeholder="Contains text" aria-label="Contains" title="In the key, the value or a header's value, in any case" value={form.contains} onInput={set("contains")} />
+        {!topic.compacted && (
+          <label class="check" title="Published with a delivery time that has not come"><input type="checkbox" checked={scheduled} onChange={(e) => setScheduled(e.currentTarget.checked)} /> Scheduled</label>
+        )}
         <button class="main">Show</button>
-        <small role="status">{busy === "first" ? "Loading …" : sent}</small>
+        <small role="status">{busy === "first" && "Loading …"}</small>
       </form>
       <Trouble problem={problem} />
       {found && found.leaderless.length > 0 && <p class="notice">Some messages are not shown: no leader for partition {found.leaderless.slice(0, 20).join(", ")}.</p>}
-      {found?.records.length === 0 && <p class="empty">{sought.key ? `No message with that key among ${count(found.looked)} scanned${found.next && " so far"}.` : "No messages found."}</p>}
+      {found?.stopped && <p class="notice">The search stopped at its budget of {budgets[found.stopped]}, so there may be more matches.</p>}
+      {found?.records.length === 0 && <p class="empty">{searching ? `No matching message among ${count(found.looked)} scanned${found.next && " so far"}.` : "No messages found."}</p>}
       {found && found.records.length > 0 && (
         <ol class="messages">
           <li class="row head" aria-hidden="true"><span>Partition/offset</span><span>Appended (local time)</span><span>Key</span><span>Value</span></li>
-          {found.records.map((m) => <Row key={place(m)} m={m} topic={topic} path={path} opened={() => setFollow(false)} />)}
+          {found.records.map((m) => <Row key={place(m)} m={m} topic={topic.name} deliverable={!topic.compacted} opened={() => setFollow(false)} />)}
         </ol>
       )}
       {found?.next && (
         <p class="pager">
-          <button class="small" onClick={() => { setFollow(false); void look("more") }}>{busy === "more" ? "Loading …" : sought.from === "end" ? "Show older" : "Show newer"}</button>
-          {sought.key && `${count(found.looked)} scanned`}
+          <button class="small" onClick={() => { setFollow(false); void look("more") }}>{busy === "more" ? "Loading …" : found.stopped ? "Continue the search" : sought.from === "end" ? "Show older" : "Show newer"}</button>
+          {searching && `${count(found.looked)} scanned (${bytes(found.looked_bytes)})`}
         </p>
       )}
-      {publishing && <Publish path={path} topic={topic} close={() => setPublishing(false)} done={(at) => {
-        setSent(`Published at partition ${at.partition}, offset ${at.offset}.`)
-        void look("again")
-      }} />}
     </Section>
   )
 }
@@ -100,8 +104,8 @@ function useRecords(path: string, sought: Sought) {
     setBusy(kind)
     if (kind === "first") setFound(undefined)
     try {
-      const page = await get<Messages>(path + query({ ...sought, resume: before?.next }), signal)
-      setFound(before ? { ...page, records: [...before.records, ...page.records], looked: before.looked + page.looked } : page)
+      const page = await get<Messages>(path + query({ ...sought, max_bytes: shownBytes, resume: before?.next }), signal)
+      setFound(before ? { ...page, records: [...before.records, ...page.records], looked: before.looked + page.looked, looked_bytes: before.looked_bytes + page.looked_bytes } : page)
       setProblem(undefined)
     } catch (e) {
       if (signal.aborted) return
@@ -114,28 +118,4 @@ function useRecords(path: string, sought: Sought) {
     return () => last.current?.abort()
   }, [sought])
   return { found, problem, busy, look }
-}
-
-type Receipt = { partition: number; offset: number }
-
-function Publish({ path, topic, close, done }: { path: string; topic: TopicView; close: () => void; done: (at: Receipt) => void }) {
-  const [form, set] = useForm({ key: "", partition: "", value: "", headers: "" })
-  return (
-    <Dialog title="Publish a message" action="Publish" close={close} run={async () => {
-      const headers = form.headers.split("\n").filter((line) => line.trim()).map((line) => {
-        const [, name, value] = /^\s*([^:\s][^:]*?)\s*: ?(.*)$/.exec(line) ?? []
-        if (name === undefined) throw new Error(`"${line}" is not a valid header: use name: value`)
-        return { name, value }
-      })
-      done(await ask("POST", path, { value: form.value, key: form.key || undefined, partition: form.partition ? Number(form.partition) : undefined, headers }))
-    }}>
-      <p class="todo">Every subscription of the topic receives it, like any other message.{topic.compacted && " It replaces the value of its key."}</p>
-      <div class="pair">
-        <Field label="Key" value={form.key} onInput={set("key")} placeholder={topic.compacted ? "" : "none"} required={topic.compacted} />
-        {!topic.compacted && <Field label="Partition" type="number" min={0} max={topic.partitions - 1} value={form.partition} onInput={set("partition")} placeholder="by key" />}
-      </div>
-      <label class="field"><span>Value</span><textarea rows={6} value={form.value} spellcheck={false} onInput={set("value")} /></label>
-      <label class="field"><span>Headers</span><textarea rows={2} value={form.headers} spellcheck={false} placeholder="name: value" onInput={set("headers")} /></label>
-    </Dialog>
-  )
 }

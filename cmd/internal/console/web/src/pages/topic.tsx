@@ -1,56 +1,69 @@
 import { useState } from "preact/hooks"
-import { ask, type Partition, type TopicView } from "../api"
-import { bytes, count, rate, short, span } from "../format"
-import { useLive } from "../live"
+import { ask, query, topicAPI, type Partition, type Subscriptions, type TopicView } from "../api"
+import { bytes, count, plural, rate, short, span } from "../format"
+import { useLive, useOnce, usePermissions } from "../live"
 import { go, Link, topicPath, useAddress } from "../router"
 import { Badge, Dialog, Field, Pager, paged, Section, Table, Trouble } from "../ui"
+import { DeadLettersTab } from "./deadletters"
+import { TopicHistory } from "./history"
 import { Keys, Objects } from "./keys"
+import { Publish } from "./publish"
 import { Records } from "./records"
 import { TopicSubscriptions } from "./subscriptions"
 import { kept, TopicForm, TopicState } from "./topics"
 
-const logTabs = { messages: "Messages", subscriptions: "Subscriptions", partitions: "Partitions" }
-const compactedTabs = { keys: "Keys", objects: "Objects", ...logTabs }
+const commonTabs = { subscriptions: "Subscriptions", partitions: "Partitions" }
+const logTabs = { messages: "Messages", ...commonTabs, "dead-letters": "Dead letters" }
+const compactedTabs = { keys: "Keys", objects: "Objects", messages: "Messages", ...commonTabs }
 
 export function TopicPage({ name }: { name: string }) {
-  const path = `topics/${encodeURIComponent(name)}`
+  const path = topicAPI(name)
   const { data, problem, again } = useLive<TopicView>(path)
-  const tabs = data?.compacted ? compactedTabs : logTabs
+  const may = usePermissions(name)
+  const tabs = !may?.read ? commonTabs : data?.compacted ? compactedTabs : logTabs
   const params = useAddress().searchParams
   const tab = Object.keys(tabs).find((t) => t === params.get("tab")) ?? Object.keys(tabs)[0]
-  const [open, setOpen] = useState<"change" | "delete">()
+  const [open, setOpen] = useState<"publish" | "change" | "delete">()
+  const [sent, setSent] = useState("")
   const close = () => setOpen(undefined)
   return (
     <>
       <header class="title">
         <div><h1>{name}</h1> {data?.compacted && <Badge tone="info">compacted</Badge>} {data && <TopicState topic={data} />}</div>
-        {data && <span class="actions"><button onClick={() => setOpen("change")}>Change</button><button onClick={() => setOpen("delete")}>Delete</button></span>}
+        {data && (
+          <span class="actions">
+            {may?.publish && <button onClick={() => setOpen("publish")}>Publish message</button>}
+            {may?.manage && <><button onClick={() => setOpen("change")}>Change</button><button onClick={() => setOpen("delete")}>Delete</button></>}
+          </span>
+        )}
       </header>
       <Trouble problem={problem} />
-      {data && (
+      {sent && <p class="success" role="status">{sent}</p>}
+      {data && may && (
         <>
           <dl class="figures">
-            <div><dt>Records/s</dt><dd>{rate(data.records_in_s)}</dd></div>
             {data.compacted
               ? <div title="including the keys that store objects"><dt>Keys</dt><dd>{short(data.keys)}</dd></div>
               : <div><dt>Records</dt><dd>{short(data.records)}</dd></div>}
-            <div><dt>Size</dt><dd>{bytes(data.bytes)}</dd></div>
             <div><dt>Partitions</dt><dd>{count(data.partitions)}</dd></div>
             <div><dt>Replicas</dt><dd>{data.replicas}</dd></div>
             {data.compacted ? <Compaction topic={data} /> : <div><dt>Retention</dt><dd>{kept(data)}</dd></div>}
           </dl>
+          <TopicHistory topic={data} />
           <div class="views" role="group" aria-label="Views of the topic">
             {Object.entries(tabs).map(([t, title]) => <Link key={t} to={topicPath(name, { tab: t })} current={t === tab}>{title}</Link>)}
           </div>
           {tab === "keys" && <Keys path={path} />}
           {tab === "objects" && <Objects path={path} />}
-          {tab === "messages" && <Records topic={data} />}
-          {tab === "subscriptions" && <TopicSubscriptions topic={name} chosen={params.get("subscription")} />}
+          {tab === "messages" && <Records topic={data} published={sent} />}
+          {tab === "subscriptions" && <TopicSubscriptions topic={name} />}
+          {tab === "dead-letters" && <DeadLettersTab topic={name} />}
           {tab === "partitions" && <Partitions all={data.partition_list} compacted={data.compacted} />}
         </>
       )}
       {data && open === "change" && <TopicForm topic={data} close={close} done={again} />}
-      {open === "delete" && <Delete name={name} close={close} />}
+      {data && open === "publish" && <Publish topic={data} close={close} done={(at) => setSent(`Published at partition ${at.partition}, offset ${at.offset}.`)} />}
+      {data && open === "delete" && <Delete topic={data} close={close} />}
     </>
   )
 }
@@ -100,14 +113,19 @@ function replicas(p: Partition) {
   )
 }
 
-function Delete({ name, close }: { name: string; close: () => void }) {
+function Delete({ topic, close }: { topic: TopicView; close: () => void }) {
+  const { name } = topic
+  const subscriptions = useOnce<Subscriptions>(`subscriptions${query({ topic: name, brief: true })}`).data
   const [typed, setTyped] = useState("")
   return (
     <Dialog title={`Delete ${name}?`} action="Delete" danger ready={typed === name} close={close} run={async () => {
-      await ask("DELETE", `topics/${encodeURIComponent(name)}`)
+      await ask("DELETE", topicAPI(name))
       go("/topics")
     }}>
-      <p>All its records and subscriptions will be deleted. This cannot be undone.</p>
+      <p>
+        This deletes {topic.compacted ? plural(topic.keys, "key") : plural(topic.records, "record")} ({bytes(topic.bytes)})
+        and {subscriptions ? plural(subscriptions.total, "subscription") : "all subscriptions"}. It cannot be undone.
+      </p>
       <Field label="Type its name to confirm" value={typed} onInput={(e) => setTyped(e.currentTarget.value)} required />
     </Dialog>
   )

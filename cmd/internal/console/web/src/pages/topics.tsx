@@ -1,30 +1,35 @@
 import { useState } from "preact/hooks"
 import { ask, query, type Topic } from "../api"
 import { bytes, count, plural, rate, short, span } from "../format"
-import { useLive } from "../live"
+import { useLive, useWho } from "../live"
 import { go, Link, topicPath, useListing } from "../router"
-import { Badge, Dialog, Field, NameField, Pager, Search, Section, Table, Trouble, useForm } from "../ui"
+import { Badge, Dialog, Field, Kinds, NameField, Pager, Search, Section, Table, Trouble, useForm } from "../ui"
 
 export function TopicsPage() {
-  const listing = useListing()
+  const listing = useListing("name")
+  const who = useWho()
   const [creating, setCreating] = useState(false)
-  const { data, problem } = useLive<{ total: number; topics: Topic[] }>(`topics${query({ search: listing.search, from: listing.from })}`)
-  const told = (of: (t: Topic) => string) => (t: Topic) => (t.error ? "–" : of(t))
+  const { data, problem } = useLive<{ total: number; topics: Topic[] }>(`topics${query(listing.params)}`)
   return (
     <>
       <h1>Topics</h1>
       <Trouble problem={problem} />
       <Section title={data ? plural(data.total, "topic") : "Topics"} aside={
-        <><Search label="Find a topic" listing={listing} /><button class="main" onClick={() => setCreating(true)}>New topic</button></>
+        <>
+          <Kinds kinds={{ log: "Logs", queue: "Queues", bucket: "Buckets", unhealthy: "Unhealthy" }} listing={listing} />
+          <Search label="Find a topic" listing={listing} />
+          {who.managed.length > 0 && <button class="main" onClick={() => setCreating(true)}>New topic</button>}
+        </>
       }>
-        <Table label="Topics" rows={data?.topics} id={(t) => t.name} empty={listing.search ? "No matching topics." : "No topics."} columns={[
-          { name: "Topic", of: (t) => <><Link to={topicPath(t.name)}>{t.name}</Link> {t.compacted && <Badge tone="info">compacted</Badge>} <TopicState topic={t} /></> },
-          { name: "Partitions", number: true, of: told((t) => count(t.partitions)) },
-          { name: "Replicas", number: true, minor: true, of: told((t) => count(t.replicas)) },
-          { name: "Records/s", number: true, of: told((t) => rate(t.records_in_s)) },
-          { name: "Records", number: true, of: told((t) => (t.compacted ? `${short(t.keys)} ${t.keys === 1 ? "key" : "keys"}` : short(t.records))) },
-          { name: "Size", hint: "of one replica of each partition", number: true, of: told((t) => bytes(t.bytes)) },
-          { name: "Limits", hint: "retention or, if compacted, the default TTL and the size limit per partition", number: true, minor: true, of: told((t) => (t.compacted ? keyLimits(t) : kept(t))) },
+        <Table label="Topics" rows={data?.topics} id={(t) => t.name} listing={listing} empty={listing.search || listing.kind ? "No matching topics." : "No topics."} columns={[
+          { name: "Topic", sort: "name", of: (t) => <><Link to={topicPath(t.name)}>{t.name}</Link> {t.compacted && <Badge tone="info">compacted</Badge>} <TopicState topic={t} /></> },
+          { name: "Partitions", sort: "partitions", number: true, of: (t) => count(t.partitions) },
+          { name: "Replicas", sort: "replicas", number: true, minor: true, of: (t) => count(t.replicas) },
+          { name: "Records/s", sort: "records_in_s", number: true, of: (t) => rate(t.records_in_s) },
+          { name: "Records", sort: "records", number: true, of: (t) => (t.compacted ? `${short(t.keys)} ${t.keys === 1 ? "key" : "keys"}` : short(t.records)) },
+          { name: "Bytes/s", sort: "bytes_in_s", number: true, minor: true, of: (t) => bytes(t.bytes_in_s ?? 0) },
+          { name: "Size", sort: "bytes", hint: "of one replica of each partition", number: true, of: (t) => bytes(t.bytes) },
+          { name: "Limits", hint: "retention or, if compacted, the default TTL and the size limit per partition", number: true, minor: true, of: (t) => (t.compacted ? keyLimits(t) : kept(t)) },
         ]} />
         {data && <Pager total={data.total} {...listing} />}
       </Section>
@@ -35,7 +40,6 @@ export function TopicsPage() {
 
 // TopicState says what is wrong with a topic, if anything is.
 export function TopicState({ topic: t }: { topic: Topic }) {
-  if (t.error) return <span title={t.error}><Badge tone="bad">not responding</Badge></span>
   if (t.leaderless) return <Badge tone="bad">{plural(t.leaderless, "partition")} without a leader</Badge>
   return t.degraded ? <Badge tone="warn">{count(t.degraded)} under-replicated</Badge> : null
 }
