@@ -76,6 +76,6 @@
 //
 // Bounds: Append blocks at Footprint on disk and at MaxPendingBytes of batches. Other operations beyond maxControls
 // fail with CodeOverloaded. At most MaxProposals proposals of MaxProposalBytes are outstanding, though a single batch
-// may be larger. A follower has no goroutine and a leader has two, plus one during maintenance and one during a
+// may be larger. A follower has no goroutine and a leader has two, plus two during maintenance and one during a
 // sweep. Idle partitions hold no buffers.
 package partition

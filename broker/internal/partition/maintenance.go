@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/fsm"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -17,12 +18,6 @@ const (
 	// turnsPerLog is how many turns a replica takes while the limit of its Raft log is applied. By the timer alone, a fast producer
 	// would write many times that limit, or a small retention, between two turns.
 	turnsPerLog = 8
-	// streamGrace is how long the Raft log behind a snapshot that was streamed is kept: the replica has to write it to its
-	// disk before it asks for what follows.
-	streamGrace = 15 * time.Second
-	// maxHeld times CompactBytes, or the size of the partition if that is more, bounds how far a log may grow while a
-	// snapshot is streamed.
-	maxHeld = 8
 	// checkpointEvery bounds how much a start after a crash has to replay. Each replica has a moment of its own in it: a checkpoint
 	// takes several fsyncs, and those of a thousand at once would hold up every commit.
 	checkpointEvery = 3 * time.Minute
@@ -225,10 +220,17 @@ func (p *Partition) compact(limit uint64) {
 	default:
 		return
 	}
-	if p.held(keepFrom, bytes-min(bytes, limit/2)) {
+	grown := bytes - min(bytes, limit/2)
+	if p.held(keepFrom, grown) {
 		return
 	}
-	err := p.cfg.Node.Compact(p.ctx, p.cfg.Shard, keepFrom)
+	err := p.compactLog(keepFrom)
+	if errors.Is(err, errStreaming) {
+		for p.outgrown(grown) && p.streams(0) && p.ctx.Err() == nil { // only holding back its publishers bounds the log now
+			wait.For(p.ctx, streamCheck)
+		}
+		return
+	}
 	if err != nil && !errors.Is(err, raftnode.ErrNothingToCompact) {
 		if p.ctx.Err() == nil {
 			p.log.Warn("compaction failed", "keep_from", keepFrom, "applied", index, "err", err)
@@ -245,7 +247,7 @@ func (p *Partition) passDamage() {
 	if damages == p.maintenance.damages {
 		return
 	}
-	if err := p.cfg.Node.Compact(p.ctx, p.cfg.Shard, 1); err == nil || errors.Is(err, raftnode.ErrNothingToCompact) {
+	if err := p.compactLog(1); err == nil || errors.Is(err, raftnode.ErrNothingToCompact) {
 		p.maintenance.damages = damages
 	}
 }
@@ -286,15 +288,4 @@ func (p *Partition) raftLogAge() time.Duration {
 		return min(p.cfg.CompactAfter, max(lag, minRaftLogAge))
 	}
 	return p.cfg.CompactAfter
-}
-
-// held reports whether the Raft log is to be kept for a replica that is being brought up: streaming a large partition
-// takes longer than writing what a compaction leaves, and then the replica, whole as it is, would have to begin again,
-// for as long as the load lasts. A log that has outgrown the partition is worth less than a new snapshot.
-func (p *Partition) held(keepFrom, grown uint64) bool {
-	streamed, ok := p.fsm.Streaming(streamGrace)
-	if !ok || keepFrom-1 <= max(streamed, p.cfg.Node.SlowestMatch(p.cfg.Shard)) {
-		return false
-	}
-	return grown < max(maxHeld*p.cfg.CompactBytes, uint64(p.fsm.LogBytes())+p.fsm.KeySummary().Bytes)
 }

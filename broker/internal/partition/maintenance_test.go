@@ -48,8 +48,12 @@ type slowCompactor struct {
 }
 
 func (s slowCompactor) Compact(ctx context.Context, shard, keepFrom uint64) error {
-	<-s.release
-	return s.Node.Compact(ctx, shard, keepFrom)
+	select {
+	case <-s.release:
+		return s.Node.Compact(ctx, shard, keepFrom)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func TestAppendsWaitForMaintenanceOnlyWithASizeLimit(t *testing.T) {
@@ -76,6 +80,21 @@ func TestAppendsWaitForMaintenanceOnlyWithASizeLimit(t *testing.T) {
 		r.SetRetention(0, 1)
 		time.AfterFunc(time.Second/2, release)
 		require.NoError(t, publish(1))
+	})
+}
+
+func TestAppendsDoNotWaitForASnapshotStream(t *testing.T) {
+	within(t, nil, func(c *Config) { c.Node = slowCompactor{c.Node, nil} }, func(t *testing.T, r *rig, _ *acks) {
+		r.raft.elect()
+		time.Sleep(10 * roundTrip)
+		r.SetRetention(0, 1)
+		r.raft.apply(make([]byte, r.logLimit()))
+		synctest.Wait()
+		_, err := r.m.PrepareSnapshot()
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.NoError(t, r.Append(ctx, makeBatch(t, 5, 0, 1, 1), func(Ack) {}))
 	})
 }
 
