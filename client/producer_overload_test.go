@@ -379,10 +379,12 @@ func TestRepliesHaveThePriorityOfTheirRequest(t *testing.T) {
 		s, err := c.Subscribe(within(t), "t", "s")
 		require.NoError(t, err)
 		fc.Overload(1, notice(10, 50))
-		go func() {
+		var responder sync.WaitGroup
+		defer responder.Wait() // the reply can reach the requester before its acknowledgement reaches the responder
+		responder.Go(func() {
 			_, err := c.Reply(within(t), receive(t, s, 1)[0], client.Record{})
 			require.NoError(t, err)
-		}()
+		})
 		reply, err := c.Request(within(t), "t", classed(2, 0))
 		require.NoError(t, err)
 		require.Equal(t, client.AtPriority(2), reply.Priority)
