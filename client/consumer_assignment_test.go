@@ -186,6 +186,22 @@ func TestCommitThroughAReconnect(t *testing.T) {
 	})
 }
 
+func TestOnlyASeekRepeatsRecordsAfterAReconnect(t *testing.T) {
+	for from, want := range map[protocol.Offset]protocol.Offset{3: 5, 2: 2} {
+		x := newScene(t)
+		x.activate(1, 0)
+		require.NoError(t, x.s.Ack(x.receive(0, 5)...))
+		x.f.committed(&wire.AckOK{Activation: 1, Offset: 3})
+		x.f.interrupted()
+		x.connect()
+		x.activate(2, from)
+		x.deliver(from, 10)
+		m, err := x.s.Receive(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, want, m.Offset, "activated at %d", from)
+	}
+}
+
 // TestCommitOfAReleasedTurn: what was committed with the release is not lost.
 func TestCommitOfAReleasedTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

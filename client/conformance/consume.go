@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trunkline/trunkline/client/internal/fakebroker"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -157,10 +158,15 @@ func between(event func(w *world) error) func(context.Context, *world) error {
 	}
 }
 
-// redeliver has everything from the middle of a batch on delivered again, by another leader.
+// loseAcks has everything from the middle of a batch on delivered again, by another leader.
+func loseAcks(c *fakebroker.Config) {
+	c.CommitLimit, c.DeliverAfter = perBatch+perBatch/2, 100*time.Millisecond
+}
+
+// redeliver changes the leader also for a client that has not yet acknowledged enough for loseAcks.
 func redeliver(w *world) error {
 	_, other := w.leader()
-	w.cluster.Rewind(topic, 0, subscription, perBatch+perBatch/2, other)
+	w.cluster.Move(topic, 0, other, true)
 	time.Sleep(300 * time.Millisecond)
 	return nil
 }

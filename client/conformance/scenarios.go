@@ -57,7 +57,7 @@ var scenarios = []scenario{
 	{name: "consume-again", about: "a new process resumes where the previous one stopped", section: "6 Consuming", play: consumeAgain},
 	{
 		name: "redelivered", about: "a new leader redelivers records whose acknowledgements were not committed", section: "6 Consuming",
-		config: func(c *fakebroker.Config) { c.DeliverAfter = 100 * time.Millisecond }, play: between(redeliver),
+		config: loseAcks, play: between(redeliver),
 	},
 	{name: "consumer-cut", about: "all connections are closed while records are consumed", section: "6 Consuming", partitions: 2, play: between(func(w *world) error {
 		w.dropConns()

@@ -22,7 +22,6 @@ import (
 
 	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/internal/simnet"
-	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/transaction"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
@@ -67,6 +66,9 @@ type Config struct {
 	Opening func()
 	// Opened may change the answer to a ProduceOpen.
 	Opened func(*wire.ProduceOpenOK)
+	// CommitLimit, unless 0, is the offset up to which a partition's first leader commits acknowledgements. A higher one makes it
+	// lose the partition to the next node before it has confirmed anything more.
+	CommitLimit protocol.Offset
 	// Lagging makes NotLeader answers come without a hint.
 	Lagging bool
 	// EndOvertaken ends a stream that retention passes with offset_out_of_range, as older brokers may do, instead of a gap.
@@ -524,20 +526,6 @@ func (c *Cluster) Lose(topic string, p protocol.Partition, from protocol.Offset)
 	part.log = part.log[:part.search(from)]
 	part.rebuildState(from, func(protocol.ProducerID) bool { return true })
 	part.lead(part.leader, part.st.Epoch+1)
-	c.announce(part)
-}
-
-// Rewind moves a subscription's committed position back and gives the partition another leader, as when a leader dies before it has committed the
-// newest acknowledgements.
-func (c *Cluster) Rewind(topic string, p protocol.Partition, sub string, to protocol.Offset, leader protocol.BrokerID) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	part := c.topics[topic].parts[p]
-	was := part.st.Cursors()[sub]
-	was.Offset = min(was.Offset, to)
-	part.st.Apply(state.CursorDelete(sub))
-	part.restoreCursor(sub, was)
-	part.lead(leader, part.st.Epoch+1)
 	c.announce(part)
 }
 

@@ -170,6 +170,25 @@ func (p *partition) rebuildState(next protocol.Offset, known func(protocol.Produ
 	}
 }
 
+// failOverAtCommitLimit implements Config.CommitLimit, and reports whether the leader has changed.
+func (p *partition) failOverAtCommitLimit() bool {
+	limit := p.c.cfg.CommitLimit
+	if limit == 0 || p.st.Epoch > 1 {
+		return false
+	}
+	for name, c := range p.st.Cursors() {
+		if c.Offset > limit {
+			c.Offset = limit
+			p.st.Apply(state.CursorDelete(name))
+			p.restoreCursor(name, c)
+			p.lead(p.leader%protocol.BrokerID(len(p.c.nodes))+1, p.st.Epoch+1)
+			p.c.announce(p)
+			return true
+		}
+	}
+	return false
+}
+
 // restoreCursor gives c to a subscription that has no cursor.
 func (p *partition) restoreCursor(name string, c state.Cursor) {
 	p.st.Apply(state.CursorOpen(name, c.Offset))

@@ -38,7 +38,11 @@ func (r replica) commit(lost <-chan struct{}, o state.Op) (state.Result, error) 
 	if r.p.leader != r.node || lost != nil && lost != r.p.lost {
 		return state.Result{}, r.p.notLeader()
 	}
-	return r.p.do(o)
+	result, err := r.p.do(o)
+	if r.p.failOverAtCommitLimit() {
+		return state.Result{}, r.p.notLeader()
+	}
+	return result, err
 }
 
 // Do implements feed.Partition.
