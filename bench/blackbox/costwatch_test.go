@@ -21,8 +21,8 @@ import (
 	"github.com/trunkline/trunkline/client/tracing"
 )
 
-// BenchmarkConsoleAndTracing compares the throughput of a cluster that nobody watches with that while the console is open and 1 % of the
-// records are traced.
+// BenchmarkConsoleAndTracing compares the throughput of a cluster that nobody watches with that while the console is open, and with
+// that while every record carries a trace context and 1 % of them are sampled.
 func BenchmarkConsoleAndTracing(b *testing.B) {
 	const records = 200_000 // about as long as the console waits between two looks
 	e := up(b, 3, map[string]string{"alarms.topic": "alarms"})
@@ -31,9 +31,15 @@ func BenchmarkConsoleAndTracing(b *testing.B) {
 	plain, traced := newPipeline(b, e.connect(b), "plain"), newPipeline(b, e.connect(b, client.WithHooks(exportingHook(b))), "traced")
 	traced.contexts = requestContexts(b.Context(), 100)
 
-	paired(b, "records/s", 60, func() float64 { return plain.rate(b, records) }, func() float64 {
-		defer openConsole(b, e.Brokers()[0].Admin)()
-		return traced.rate(b, records)
+	baseline := func(b *testing.B) func() float64 { return func() float64 { return plain.rate(b, records) } }
+	b.Run("console", func(b *testing.B) {
+		paired(b, "records/s", 30, baseline(b), func() float64 {
+			defer openConsole(b, e.Brokers()[0].Admin)()
+			return plain.rate(b, records)
+		})
+	})
+	b.Run("tracing", func(b *testing.B) {
+		paired(b, "records/s", 30, baseline(b), func() float64 { return traced.rate(b, records) })
 	})
 }
 
