@@ -368,6 +368,7 @@ class Consumer:
         self.cluster, self.partition = cluster, partition
         self.opening = wire.message(wire.CONSUME_OPEN, topic, partition, subscription, name, [0, 0], CREDIT, 5000)
         self.position = 0  # what is below was printed by this process
+        self.committed = 0  # the broker has confirmed this cursor, so only a seek can start below it
         self.activation = 0
         self.stream: Stream | None = None
         self.leaving = False
@@ -404,7 +405,10 @@ class Consumer:
         """Acts on one frame."""
         if kind == wire.ACTIVATE:
             self.activation, start = wire.fields(body, (0, 0))
-            self.position = max(self.position, start)
+            self.position = start if start < self.committed else max(self.position, start)
+            self.committed = start
+        elif kind == wire.ACK_OK:
+            _, self.committed = wire.fields(body, (0, 0))
         elif kind == wire.DELIVER:
             activation, following = int.from_bytes(body[:8], "big"), int.from_bytes(body[8:16], "big")
             if activation == self.activation:  # else it has crossed the Release: the records are somebody else's
