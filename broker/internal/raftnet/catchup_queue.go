@@ -13,6 +13,8 @@ const (
 	largeMessage = 1 << 20
 	// pieceBytes is about what one message of a backlog has: the longest that others wait for it.
 	pieceBytes = 256 << 10
+	// maxStarts bounds the pieces whose start a range remembers. A message that begins at an older one is sent again.
+	maxStarts = 1024
 )
 
 // backlog holds the Replicate messages of one link that are large or are for a lagging follower. It cuts them into
@@ -43,9 +45,10 @@ type logRange struct {
 	term   uint64 // of the leader
 	from   uint64 // the index before the first entry
 	last   uint64
-	commit uint64  // the highest commit index of its pieces
-	pieces []piece // that wait
-	budget *int    // backlog.smallBytes or backlog.largeBytes
+	commit uint64   // the highest commit index of its pieces
+	pieces []piece  // that wait
+	starts []uint64 // the LogIndex of its newest pieces, sent or not
+	budget *int     // backlog.smallBytes or backlog.largeBytes
 }
 
 // piece is a part of a message. It is encoded when its turn has come: all of a large one at once would take as long as others wait for in vain.
@@ -90,7 +93,7 @@ func (b *backlog) add(m pb.Message, frame func(pb.Message) []byte) bool {
 	defer b.mu.Unlock()
 	key := flow{m.ShardID, m.To}
 	s := b.of[key]
-	if s != nil && (m.Term != s.term || m.LogIndex < s.from) { // another leader, or the follower has less than was thought
+	if s != nil && s.supersededBy(&m) {
 		b.drop(s)
 		s = nil
 	}
@@ -132,6 +135,14 @@ func (b *backlog) add(m pb.Message, frame func(pb.Message) []byte) bool {
 	return true
 }
 
+// supersededBy reports whether the range is useless to the follower: m is from another leader, the follower has less
+// than was thought, or it has more. A follower ignores a whole piece that begins below its commit index, and the leader
+// then continues from that index, inside the piece.
+func (s *logRange) supersededBy(m *pb.Message) bool {
+	insidePiece := m.LogIndex > s.from && m.LogIndex < s.last && !slices.Contains(s.starts, m.LogIndex)
+	return m.Term != s.term || m.LogIndex < s.from || insidePiece
+}
+
 // push appends the piece that follows the range's last one, and merges the two if they are small. A range sends one
 // piece in each rotation, so it could not otherwise keep up with many small proposals.
 func (s *logRange) push(p piece) {
@@ -144,6 +155,7 @@ func (s *logRange) push(p piece) {
 		return
 	}
 	s.pieces = append(s.pieces, p)
+	s.starts = append(s.starts[max(0, len(s.starts)+1-maxStarts):], p.m.LogIndex)
 }
 
 // after returns m without its first n entries.

@@ -78,6 +78,17 @@ func TestSmallCatchUpMessagesAreSentOnce(t *testing.T) {
 	require.Zero(t, b.size())
 }
 
+// The leader has missed the answers up to entry 20, so the follower ignores the first message and names its commit index.
+func TestAnIgnoredPieceIsSentAgain(t *testing.T) {
+	b := newBacklog(1 << 20)
+	require.True(t, b.add(late(7, 1, 40, 100), frameOf))
+	require.Len(t, b.appendTurn(nil), 1)
+	require.True(t, b.add(late(7, 21, 40, 100), frameOf))
+	require.Equal(t, entriesOf(21, 40, 100), pieceOf(t, b.next()).Entries)
+	require.Nil(t, b.next())
+	require.Zero(t, b.size())
+}
+
 func TestSmallProposalsShareAPiece(t *testing.T) {
 	b := newBacklog(1 << 20)
 	notice := func(commit uint64) {
