@@ -261,7 +261,7 @@ func runSelectionModel(t *testing.T, rnd *rand.Rand, compacted bool) {
 		s.c.Credit(1 << 30)
 		s.drain()
 	}
-	time.Sleep(5 * time.Second)
+	time.Sleep(2 * 5 * time.Second) // a stream that has missed a round of progress reports gets its turn in the next one
 	for _, s := range streams {
 		s.drain()
 		s.check(t, log, p.TailStart(), compacted)
