@@ -34,6 +34,10 @@ const (
 	calmLook           = 3 * time.Second
 )
 
+// overloadTick is the shortest sleep of a lane. The lanes share the processors with the brokers, so a timer for each message would
+// lower the goodput that the row measures.
+const overloadTick = 10 * time.Millisecond
+
 // Metrics of a broker that say who held publishes back: the partitions, which make sessions wait, or Raft, which refused a proposal.
 const (
 	appendWaits = "trunkline_partition_append_waits_total"
@@ -151,12 +155,11 @@ func (o *overload) offer(ctx context.Context, group int, every time.Duration) {
 		for part := range overloadPartitions {
 			lane := (group+i)*overloadPartitions + part
 			o.offering.Go(func() {
-				next := time.Now()
-				for testbed.Sleep(ctx, time.Until(next)) == nil {
-					o.one(ctx, p, lane, part)
-					if every > 0 {
-						next = next.Add(every)
+				for next := time.Now(); ctx.Err() == nil; next = next.Add(every) {
+					if early := time.Until(next); early > 0 && testbed.Sleep(ctx, max(early, overloadTick)) != nil {
+						return
 					}
+					o.one(ctx, p, lane, part)
 				}
 			})
 		}
