@@ -16,9 +16,10 @@ const (
 	busyReads = 4
 	// controlBytes is room for the control messages of one piece: ECN, packet info, segment size.
 	controlBytes = 128
-	// yieldAfter is how many datagrams are returned before other goroutines get a turn. quic-go queues 256 packets for a
-	// connection and drops the rest, and its reading goroutine would otherwise empty the socket without a pause. The
-	// socket's buffer is the better place for a backlog.
+	// yieldAfter is how many datagrams of one sender are returned before other goroutines get a turn. quic-go queues 256
+	// packets for a connection and drops the rest, and its reading goroutine would otherwise empty the socket without a
+	// pause. The datagrams of different senders do not add up, because a turn of thousands of connections takes so long
+	// that the socket would overflow.
 	yieldAfter = 128
 )
 
@@ -31,7 +32,9 @@ type Receiver struct {
 
 	received []ipv4.Message // of read: those with datagrams that were not handed out
 	at       int            // where the next one begins in received[0]
-	returned int            // datagrams since the last yield
+
+	returned [256]uint8 // datagrams since the last yield, by the low byte of the sender's port
+	yield    bool
 }
 
 // NewReceiver returns a Receiver for c, using receive offload if the system supports it. From then on, only this
@@ -78,13 +81,24 @@ func (r *Receiver) offload() {
 // least one unless there is an error. It blocks only if no datagram is available. The signature is the one that quic-go
 // expects.
 func (r *Receiver) ReadBatch(ms []ipv4.Message, flags int) (int, error) {
-	if r.returned >= yieldAfter {
-		r.returned = 0
+	if r.yield {
+		r.returned, r.yield = [256]uint8{}, false
 		runtime.Gosched()
 	}
 	n, err := r.readBatch(ms, flags)
-	r.returned += max(n, 0)
+	r.count(ms[:max(n, 0)])
 	return n, err
+}
+
+// count decides whether the next read yields first.
+func (r *Receiver) count(ms []ipv4.Message) {
+	for i := range ms {
+		if from, ok := ms[i].Addr.(*net.UDPAddr); ok {
+			n := &r.returned[from.Port%len(r.returned)]
+			*n++
+			r.yield = r.yield || *n >= yieldAfter
+		}
+	}
 }
 
 func (r *Receiver) readBatch(ms []ipv4.Message, flags int) (int, error) {

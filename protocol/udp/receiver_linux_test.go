@@ -160,3 +160,13 @@ func dial(t testing.TB, to *net.UDPConn) *net.UDPConn {
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
+
+func TestOnlyABurstOfOneSenderYields(t *testing.T) {
+	for senders, want := range map[int]bool{1: true, 4: true, 1000: false} {
+		var r Receiver
+		for i := range 1000 {
+			r.count([]ipv4.Message{{Addr: &net.UDPAddr{Port: 40000 + i%senders}}})
+		}
+		require.Equal(t, want, r.yield, "%d senders", senders)
+	}
+}
