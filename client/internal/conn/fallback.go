@@ -86,10 +86,12 @@ type fallback struct {
 }
 
 // either returns the first attempt that succeeds. The second transport starts when the first has failed, or has had no
-// answer for headStart.
+// answer for headStart and does not work for other dials either.
 func (d *dialer) either(ctx context.Context) (won *attempt, err error) {
 	f := &fallback{dialer: d, first: d.cfg.Known.preferred(), changed: make(chan struct{}, 1), next: time.NewTimer(headStart), giveUp: time.NewTimer(time.Hour)}
 	defer func() { f.finish(won) }()
+	group, leave := joinDialGroup(d.to.At)
+	defer leave()
 	f.start(ctx, f.first)
 	for won == nil && err == nil {
 		select {
@@ -97,7 +99,11 @@ func (d *dialer) either(ctx context.Context) (won *attempt, err error) {
 			won, err = f.step(ctx)
 		case <-f.next.C:
 			f.watchStall()
-			if t := f.idle(); t != Auto && !f.heard() {
+			switch t := f.idle(); {
+			case t == Auto || f.heard():
+			case t == TCP && group.quicWorks():
+				f.next.Reset(headStart)
+			default:
 				f.start(ctx, t)
 			}
 		case <-f.giveUp.C:
@@ -105,6 +111,9 @@ func (d *dialer) either(ctx context.Context) (won *attempt, err error) {
 				err = f.failure()
 			}
 		}
+	}
+	if won != nil && won.transport == QUIC {
+		group.quicSucceeded()
 	}
 	return won, err
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -93,6 +94,19 @@ func TestFallbackIsRememberedForAWhile(t *testing.T) {
 		s.brokers.BlockUDP(false)
 		time.Sleep(6 * time.Minute)
 		s.expect(1, conn.QUIC, 0)
+	})
+}
+
+func TestTCPWaitsWhileOtherDialsSucceedOverQUIC(t *testing.T) {
+	atSite(t, fakebroker.Config{TCP: true}, func(s *site) {
+		s.brokers.BlockUDP(true)
+		var unanswered sync.WaitGroup
+		defer unanswered.Wait()
+		unanswered.Go(func() { s.expect(1, conn.TCP, 2750*time.Millisecond) })
+		time.Sleep(moment)
+		s.brokers.BlockUDP(false)
+		s.expect(1, conn.QUIC, 0)
+		s.brokers.BlockUDP(true)
 	})
 }
 
