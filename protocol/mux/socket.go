@@ -69,6 +69,10 @@ func NewSocket(c net.Conn) *Socket {
 // Reads counts the reads that brought data.
 func (s *Socket) Reads() uint64 { return s.reads.Load() }
 
+// PeerClosed reports, without waiting, whether the kernel knows that the peer has closed the connection and holds no
+// more of its data.
+func (s *Socket) PeerClosed() bool { return atEOF(s.raw) }
+
 // Read implements [net.Conn].
 func (s *Socket) Read(b []byte) (int, error) {
 	if len(s.unread) == 0 {

@@ -3,6 +3,7 @@
 package mux
 
 import (
+	"errors"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -29,4 +30,16 @@ func tryWrite(raw syscall.RawConn, b []byte) (n int) {
 		return true
 	})
 	return max(n, 0)
+}
+
+// atEOF reports whether a read would find the connection closed or reset. It consumes no data.
+func atEOF(raw syscall.RawConn) (closed bool) {
+	if raw == nil {
+		return false
+	}
+	_ = raw.Control(func(fd uintptr) { // the socket does not block
+		n, _, err := unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_PEEK)
+		closed = n == 0 && err == nil || errors.Is(err, unix.ECONNRESET)
+	})
+	return closed
 }

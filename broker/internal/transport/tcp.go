@@ -131,6 +131,10 @@ func (g *admission) queuedTCP(c *tls.Config, timeout time.Duration) *tls.Config 
 		began := time.Now()
 		served := g.queue.waitWhile(strangers, func() bool { return time.Since(began) < tcpPatience })
 		_ = hello.Conn.SetDeadline(time.Now().Add(timeout))
+		// A client hangs up when QUIC answers after all. That is common in a crowd, when the broker can least afford the cryptography.
+		if s, ok := hello.Conn.(*mux.Socket); ok && s.PeerClosed() {
+			return nil, io.ErrUnexpectedEOF
+		}
 		if !served {
 			g.refuse(hello.Conn.RemoteAddr(), "fast", errFast)
 			return nil, errFast // TLS sends busyAlert
