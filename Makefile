@@ -21,6 +21,9 @@ PEERS    := $(BIN)/peers
 NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
+# Property tests draw the same cases in every run. SEED=0 makes them draw new ones.
+export RAPID_SEED ?= $(SEED)
+
 .DEFAULT_GOAL := help
 .PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet fleet-mqtt members chaos chaos-smoke chaos-matrix chaos-power chaos-kafka chaos-transactions chaos-mqtt chaos-peers bench bench-speed bench-chart bench-keys bench-overload bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
 
