@@ -20,14 +20,14 @@ const (
 const readmeWidth = 120
 
 // Readme is the Markdown block of docs/benchmarks.md, or of another page with the marks: ASCII, lines of at most 120
-// characters unless a name or a command is longer. It names the date, the machine and the command, and what an acknowledgement is worth.
+// characters unless a word is longer. It names the date, the machine and the command, and what an acknowledgement is worth.
 func Readme(file *results.File) string {
 	c := results.Compare(file)
 	var out strings.Builder
 	env := file.Environment
 	paragraph(&out, fmt.Sprintf("Measured on %s: %s, %d cores, %d MiB, %s, %s (fdatasync of 4 KiB: p50 %.0f us), all nodes and the loader on this one machine.",
 		file.Created.UTC().Format("2006-01-02"), env.CPU, env.Cores, env.MemoryMiB, env.OS, env.Filesystem, env.FsyncP50us))
-	fmt.Fprintf(&out, "\n    %s\n\n", ascii(file.Command))
+	writeCommand(&out, file.Command)
 	if len(c.Blocks) == 0 {
 		out.WriteString("No run was made.\n")
 		return out.String()
@@ -159,7 +159,7 @@ func cellOf(b results.Block, system string, f results.Figure) string {
 
 // writeAcks says of each system what its acknowledgement is worth, and which rounds do not count.
 func writeAcks(out *strings.Builder, c results.Comparison, file *results.File) {
-	paragraph(out, "What an acknowledgement means; durable: the message survives the loss of power on all nodes at once.")
+	paragraph(out, "An acknowledgement is durable if its message survives the loss of power on all nodes at once.")
 	out.WriteString("\n")
 	var seen, missing []string
 	for _, b := range c.Blocks {
@@ -184,6 +184,21 @@ func writeAcks(out *strings.Builder, c results.Comparison, file *results.File) {
 		out.WriteString("\n")
 		paragraph(out, "Not counted, because a check or the loader failed: "+strings.Join(missing, "; ")+".")
 	}
+}
+
+// writeCommand writes a command as a code block, and continues it on a new line before a flag that would not fit.
+func writeCommand(out *strings.Builder, command string) {
+	parts := strings.Split(ascii(command), " --")
+	line := "    " + parts[0]
+	out.WriteString("\n")
+	for _, flag := range parts[1:] {
+		if len(line+" --"+flag+` \`) > readmeWidth {
+			out.WriteString(line + " \\\n")
+			line = "     "
+		}
+		line += " --" + flag
+	}
+	out.WriteString(line + "\n\n")
 }
 
 // paragraph writes a text in lines; those of a list item are indented.

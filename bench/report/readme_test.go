@@ -38,6 +38,15 @@ func TestReadmeSaysWhatWasMeasured(t *testing.T) {
 	require.Contains(t, Readme(&results.File{}), "No run")
 }
 
+func TestReadmeWrapsALongCommand(t *testing.T) {
+	command := "trunkbench compare" + strings.Repeat(" --workload publish-256b-4p,publish-1k-4p", 7)
+	block := Readme(&results.File{Command: command})
+	for line := range strings.SplitSeq(block, "\n") {
+		require.LessOrEqual(t, len(line), readmeWidth, line)
+	}
+	require.Contains(t, strings.ReplaceAll(block, " \\\n     ", ""), command)
+}
+
 func TestSplice(t *testing.T) {
 	readme := "# T\n\n" + BeginMark + "\nold\nolder\n" + EndMark + "\n\nrest\n"
 	got, err := Splice([]byte(readme), "\nnew\n\n")
