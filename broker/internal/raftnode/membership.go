@@ -35,6 +35,12 @@ type Membership struct {
 // while there is a leader that a majority of the voters hears, and fails with ErrUndecided or ErrNotReady while there is none. It
 // ends with ctx, which must leave it one of Raft's ticks or more, at the latest after Config.ProposalTimeout.
 func (n *Node) Membership(ctx context.Context, id uint64) (Membership, error) {
+	m, err := n.readMembership(ctx, id)
+	n.heartbeatLearners(id, m.Learners)
+	return m, err
+}
+
+func (n *Node) readMembership(ctx context.Context, id uint64) (Membership, error) {
 	if !n.gate.enter() {
 		return Membership{}, ErrStopped
 	}

@@ -197,6 +197,8 @@ type shard struct {
 	offered   matchPoint // how far this replica has sent its log as the leader of a term
 	committed committed
 
+	learnerHeartbeat atomic.Pointer[time.Time] // when Node.heartbeatLearners last sent one
+
 	failed  atomic.Bool   // its log cannot be read
 	stopped chan struct{} // closed once Dragonboat has stopped it
 }
