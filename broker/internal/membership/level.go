@@ -115,7 +115,8 @@ func (m *Manager) finaliseNewCluster(ctx context.Context) {
 		if m.Meta.Leader() != m.cfg.Self {
 			continue
 		}
-		if _, err := m.raiseLevel(ctx, level, m.Meta.FoundLevel); err != nil && !isPermanent(err) {
+		// Even a refusal is worth another attempt, because a broker may have joined or fallen silent since the check.
+		if _, err := m.raiseLevel(ctx, level, m.Meta.FoundLevel); err != nil {
 			m.log.Info("a new cluster's level is not raised yet", "error", err)
 		} else if !accessPending {
 			return
