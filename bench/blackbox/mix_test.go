@@ -95,6 +95,13 @@ func upMixed(t *testing.T, before string) *mix {
 		spec.Places = append(spec.Places, cluster.Place{Binary: filepath.Join(m.links, fmt.Sprint(id+1))})
 	}
 	m.env = upAs(t, spec)
+	// Earlier releases are ready before they have raised a new cluster's level, and give up if a broker joins meanwhile.
+	eventually(t, 30*time.Second, func() error {
+		if l := m.levels(t); l.Level <= 1 {
+			return fmt.Errorf("the new cluster is still at level %d", l.Level)
+		}
+		return nil
+	})
 	return m
 }
 
