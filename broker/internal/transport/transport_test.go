@@ -199,12 +199,13 @@ func TestRestartResetsLostConnections(t *testing.T) {
 	require.NoError(t, l.Close())
 	_, err = l.Accept(t.Context())
 	require.ErrorIs(t, err, transport.ErrClosed)
-	transporttest.Listen(t, cfg)
 	s := c.Open(t)
-	_, err = s.Write(make([]byte, protocol.MinPingBytes))
-	require.NoError(t, err)
 	require.NoError(t, s.SetReadDeadline(time.Now().Add(5*time.Second)))
-	_, err = io.ReadAll(s)
+	transporttest.Listen(t, cfg)
+	// Any packet of the client can provoke the reset, so the write may already fail with it.
+	if _, err = s.Write(make([]byte, protocol.MinPingBytes)); err == nil {
+		_, err = io.ReadAll(s)
+	}
 	require.True(t, transporttest.IsStatelessReset(err), "%v", err)
 }
 
