@@ -195,14 +195,14 @@ func TestRestartResetsLostConnections(t *testing.T) {
 	echo(t, l)
 	c := transporttest.Dial(t, l.Addr(), client)
 	speak(t, c)
+	s := c.Open(t)
+	require.NoError(t, s.SetReadDeadline(time.Now().Add(5*time.Second)))
 	require.NoError(t, l.Close()) // without closing the connection: as a crash would
 	require.NoError(t, l.Close())
 	_, err = l.Accept(t.Context())
 	require.ErrorIs(t, err, transport.ErrClosed)
-	s := c.Open(t)
-	require.NoError(t, s.SetReadDeadline(time.Now().Add(5*time.Second)))
 	transporttest.Listen(t, cfg)
-	// Any packet of the client can provoke the reset, so the write may already fail with it.
+	// Any packet of the client can provoke the reset, even from the closing listener, so the write may already fail with it.
 	if _, err = s.Write(make([]byte, protocol.MinPingBytes)); err == nil {
 		_, err = io.ReadAll(s)
 	}
