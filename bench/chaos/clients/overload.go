@@ -38,9 +38,6 @@ const (
 // lower the goodput that the row measures.
 const overloadTick = 10 * time.Millisecond
 
-// overloadValues recycles the values of answered messages for the same reason: those that are refused would triple the garbage.
-var overloadValues = sync.Pool{New: func() any { return new([overloadValue]byte) }}
-
 // Metrics of a broker that say who held publishes back: the partitions, which make sessions wait, or Raft, which refused a proposal.
 const (
 	appendWaits = "trunkline_partition_append_waits_total"
@@ -174,9 +171,7 @@ func (o *overload) one(ctx context.Context, p *client.Producer, lane, part int) 
 	id := verify.ID{Producer: uint32(lane), Seq: o.seqs[lane]}
 	o.seqs[lane]++
 	o.offered.Add(1)
-	buf := overloadValues.Get().(*[overloadValue]byte)
-	o.publish(ctx, p, part, id, payload.SizedInto(buf[:], id, overloadValue), func(err error) {
-		overloadValues.Put(buf)
+	o.publish(ctx, p, part, id, payload.Sized(id, overloadValue), func(err error) {
 		switch {
 		case err == nil:
 			o.acked.Add(1)

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"math/rand/v2"
-	"slices"
 
 	"github.com/trunkline/trunkline/bench/verify"
 )
@@ -38,20 +37,17 @@ func Encode(id verify.ID) []byte {
 	if mixed>>20%largeOneIn == 0 {
 		size = largeFill
 	}
-	return encode(nil, id, filler[from:from+size])
+	return encode(id, filler[from:from+size])
 }
 
 // Sized makes a value of a length, at least 16 and at most 16 KiB bytes.
-func Sized(id verify.ID, length int) []byte { return SizedInto(nil, id, length) }
-
-// SizedInto is like [Sized], but overwrites buf if that is large enough.
-func SizedInto(buf []byte, id verify.ID, length int) []byte {
+func Sized(id verify.ID, length int) []byte {
 	from := int(id.Seq % smallFill)
-	return encode(buf, id, filler[from:from+min(max(0, length-valueHeader), largeFill)])
+	return encode(id, filler[from:from+min(max(0, length-valueHeader), largeFill)])
 }
 
-func encode(buf []byte, id verify.ID, fill []byte) []byte {
-	value := slices.Grow(buf[:0], valueHeader+len(fill))[:valueHeader]
+func encode(id verify.ID, fill []byte) []byte {
+	value := make([]byte, valueHeader, valueHeader+len(fill))
 	binary.BigEndian.PutUint32(value, id.Producer)
 	binary.BigEndian.PutUint64(value[4:], id.Seq)
 	value = append(value, fill...)
