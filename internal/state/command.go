@@ -29,7 +29,11 @@ const (
 	// VersionKeys has the same layout. It brings compacted partitions (KeysConfigure and others) and transactions.
 	VersionKeys Version = 5
 
-	newestVersion = VersionKeys
+	// VersionSafeguards has the same layout. Results enter the replicas' hash chain, so an operation whose result or
+	// effect differs from that of VersionKeys must keep the earlier one in commands of earlier versions.
+	VersionSafeguards Version = 6
+
+	newestVersion = VersionSafeguards
 )
 
 // The kinds of commands. Never renumber.

@@ -159,6 +159,8 @@ func (m *Manager) CheckWorkQueues() error {
 // CommandVersion returns the newest version of partition commands that every broker can apply.
 func (m *Manager) CommandVersion() state.Version {
 	switch level := m.Level(); {
+	case level >= meta.LevelSafeguards:
+		return state.VersionSafeguards
 	case level >= meta.LevelPolicies:
 		return state.VersionKeys
 	case level >= meta.LevelWorkQueues:

@@ -41,11 +41,15 @@ const (
 	// in kindRegisterBroker, kindCreateTopic, kindAlterTopic and snapshots.
 	// Topics can have queue retention: one more field in the same places, and the operations of state/queue_retention.go.
 	LevelPolicies protocol.Level = 8
+	// LevelSafeguards lets leaders write partition commands of version 6; see state.VersionSafeguards.
+	LevelSafeguards protocol.Level = 9
 )
 
 // Understood is the range of levels that this software understands. Raising Lowest lets go of what only levels below it need, and
 // makes this software refuse clusters that were not finalised before the upgrade.
-func Understood() protocol.Levels { return protocol.Levels{Lowest: LevelFirst, Highest: LevelPolicies} }
+func Understood() protocol.Levels {
+	return protocol.Levels{Lowest: LevelFirst, Highest: LevelSafeguards}
+}
 
 // errNewerLevel stops the replica like a command of a newer version: what comes next may not be readable.
 var errNewerLevel = errors.New("the cluster was finalised at a level that this release does not understand: install the release that " +
