@@ -124,7 +124,13 @@ func (s *State) Settled(o Op) (Result, bool) {
 type Result struct {
 	Code protocol.Code // 0: done
 	A, B uint64
+
+	chainDelta uint64 // see Chained
 }
+
+// Chained returns the result as it enters the replicas' hash chain. It differs from r where an earlier release computed
+// a wrong A for the same command: the chain must keep that value, but the client need not be told it.
+func (r Result) Chained() Result { return Result{Code: r.Code, A: r.A + r.chainDelta, B: r.B} }
 
 // ResultSize is the size of an encoded Result.
 const ResultSize = 18

@@ -218,13 +218,25 @@ func (s *State) appendIntent(store keyindex.Store, b []byte, h *batch.Header, le
 	p, r := s.admitTo(t, h)
 	switch {
 	case p == nil && r.Code == 0:
-		return Result{A: uint64(s.Next), B: 1}, nil
+		return s.intentResult(t, h, Result{A: uint64(s.Next), B: 1}), nil
 	case p == nil:
 		return r, nil
 	}
 	p.record(rejectedBit, uint64(h.Count)) // like a rejected batch, it has no offsets
 	t.sequences += uint64(h.Count)
-	return Result{A: uint64(s.Next) + t.intents.size.writes}, s.storeIntents(store, t, &q)
+	err = s.storeIntents(store, t, &q)
+	return s.intentResult(t, h, Result{A: uint64(s.Next) + t.intents.size.writes}), err
+}
+
+// intentResult answers a stored batch with the offset that it gets if its transaction commits next. A higher one would
+// make Kafka Streams skip a part of its changelog. Commands before VersionSafeguards put legacy into the hash chain.
+func (s *State) intentResult(t *openTransaction, h *batch.Header, legacy Result) Result {
+	behind := (s.producers.byID[h.Producer].next - h.BaseSequence) % batch.KafkaSequences
+	r := Result{A: uint64(s.Next) + t.sequences - uint64(behind), B: legacy.B}
+	if s.cursors.version < VersionSafeguards {
+		r.chainDelta = legacy.A - r.A
+	}
+	return r
 }
 
 // endIntents deletes the intents of a transaction. If it commits, they become stamped batches for the log.

@@ -27,6 +27,8 @@ type scratch struct {
 	batch []byte                 // the batch that is being stamped: entry bytes are read-only, Raft still holds them
 	head  [batch.HeaderSize]byte // the same of a batch that is linked
 	word  [8]byte
+
+	results []byte // of the entry's operations, as the chain hash has them
 }
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
@@ -83,6 +85,7 @@ func (a *applier) apply(e *sm.Entry) error {
 // Brokers of different releases compare it, so its definition is frozen.
 
 func (a *applier) beginLink(e *sm.Entry) {
+	a.scratch.results = a.scratch.results[:0]
 	a.m.chain.Reset()
 	a.m.chain.Write(a.st.Hash[:])
 	a.word(e.Index)
@@ -91,7 +94,11 @@ func (a *applier) beginLink(e *sm.Entry) {
 
 func (a *applier) endLink(e *sm.Entry) {
 	a.word(e.Result.Value)
-	a.m.chain.Write(e.Result.Data)
+	data := e.Result.Data
+	if e.Result.Value == state.ValueOK && len(a.scratch.results) > 0 {
+		data = a.scratch.results
+	}
+	a.m.chain.Write(data)
 	a.m.chain.Sum(a.st.Hash[:0])
 }
 
@@ -113,7 +120,7 @@ func (a *applier) ops(c *state.Command, disk storefs.Extent) (sm.Result, error) 
 		}
 		a.m.chain.Write(head)
 		a.m.chain.Write(chained[:min(len(chained), batch.HeaderSize)])
-		data = r.AppendTo(data)
+		data, a.scratch.results = r.AppendTo(data), r.Chained().AppendTo(a.scratch.results)
 		if a.st.Start != start {
 			start = a.st.Start
 			if err := a.log.SetStart(start); err != nil {
