@@ -25,12 +25,14 @@ import (
 //	 ... version 5: the summary of the key index (keyindex.Summary.Append)
 //	     version 6: u8 1 if the partition is compacted, followed by that summary, else 0; the transactions (appendTransactions)
 //	     version 7: the removed offsets (appendSet); u8 1 if the fields of version 6 follow, else 0
+//	     version 8: as version 7, but always with the u8 for a compacted partition; then appendSafeguards
 //	 ... u32 CRC32C over all before
 //
 // The layouts are frozen: a change is a new version. Version 2 is written once the use of producers is tracked (producerTable): then
 // every broker reads it. The same goes for version 3 and the cursors
 // (cursorTable). Version 4 is written while a subscription is shared, version 5 if the partition is compacted,
 // version 6 once it has seen a transaction, and version 7 while queue retention has removed ranges above the start.
+// Version 8 is written from the first command of VersionSafeguards on.
 const (
 	CheckpointMagic              = 0x544c4350 // "TLCP"
 	SnapshotMagic                = 0x544c5353 // "TLSS"
@@ -41,6 +43,7 @@ const (
 	checkpointKeys               = 5
 	checkpointTransactions       = 6
 	checkpointRemovedRanges      = 7
+	checkpointSafeguards         = 8
 
 	CheckpointPrefix = 12
 	minCheckpoint    = 148 // no producers, no cursors
@@ -62,6 +65,8 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 	dst = be.AppendUint32(dst, magic)
 	version := uint16(checkpointFirst)
 	switch {
+	case s.safeguards:
+		version = checkpointSafeguards
 	case s.HasRemovedRanges(): // both tables track their use, or removeFinished would have refused
 		version = checkpointRemovedRanges
 	case s.transactions.used: // useTransactions has made both tables track their use
@@ -90,10 +95,10 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 	dst = be.AppendUint64(dst, uint64(s.cursors.maxDeletedActivation))
 	dst = appendProducers(dst, &s.producers)
 	dst = appendCursors(dst, &s.cursors, version >= checkpointWorkQueues)
-	if version == checkpointRemovedRanges {
+	if version >= checkpointRemovedRanges {
 		dst = appendBool(appendSet(dst, &s.removed), s.transactions.used)
 	}
-	if s.transactions.used {
+	if s.transactions.used || s.safeguards {
 		dst = appendBool(dst, s.Keys.Compacted)
 	}
 	if s.Keys.Compacted {
@@ -101,6 +106,9 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 	}
 	if s.transactions.used {
 		dst = s.appendTransactions(dst)
+	}
+	if s.safeguards {
+		dst = s.appendSafeguards(dst)
 	}
 	be.PutUint32(dst[at+8:], uint32(len(dst)-at+4))
 	return be.AppendUint32(dst, crc32.Checksum(dst[at:], castagnoli))
@@ -159,14 +167,14 @@ func (d *Damage) Error() string { return fmt.Sprintf("at byte %d: %s", d.Positio
 // CheckpointLength checks the first CheckpointPrefix bytes and returns the length of the whole.
 func CheckpointLength(b []byte, magic uint32) (int, error) {
 	be := binary.BigEndian
-	known := func(version uint16) bool { return checkpointFirst <= version && version <= checkpointRemovedRanges }
+	known := func(version uint16) bool { return checkpointFirst <= version && version <= checkpointSafeguards }
 	switch {
 	case len(b) < CheckpointPrefix:
 		return 0, &Damage{len(b), "shorter than its prefix"}
 	case be.Uint32(b) != magic:
 		return 0, &Damage{0, fmt.Sprintf("magic is %08x, not %08x", be.Uint32(b), magic)}
 	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:]) != 0:
-		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointRemovedRanges)}
+		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointSafeguards)}
 	}
 	n := be.Uint32(b[8:])
 	if n < minCheckpoint || n > MaxCheckpointBytes {
@@ -205,20 +213,24 @@ func (s *State) DecodeCheckpoint(b []byte, magic uint32, tp protocol.TopicPartit
 	}
 	version := binary.BigEndian.Uint16(b[4:])
 	s.producers.tracksUse, s.cursors.tracksUse = version >= checkpointProducerExpiry, version >= checkpointSubscriptionExpiry
+	s.safeguards = version >= checkpointSafeguards
 	d.producers(s)
 	d.cursors(s, version >= checkpointWorkQueues)
 	transactions := version == checkpointTransactions
-	if version == checkpointRemovedRanges {
+	if version >= checkpointRemovedRanges {
 		d.removedRanges(s)
 		transactions = d.u8() != 0
 	}
-	if version == checkpointKeys || transactions && d.u8() != 0 {
+	if version == checkpointKeys || (transactions || s.safeguards) && d.u8() != 0 {
 		if s.Keys, err = keyindex.ParseSummary(d.bytes(keyindex.SummarySize)); err != nil || s.Keys.Next != s.Next {
 			d.fail("the summary of the key index is impossible")
 		}
 	}
 	if transactions {
 		d.transactions(s)
+	}
+	if s.safeguards {
+		d.safeguards(s)
 	}
 	if d.err == nil && d.at != len(d.b) {
 		d.fail("%d bytes too many", len(d.b)-d.at)

@@ -16,6 +16,7 @@ type Cursor struct {
 	Shared     bool                // workers share its messages (Queue): no consumer can be active
 	Policy     string              // Queue.Policy, if it is shared
 	Step       protocol.Lease      // Queue.LastStep, if it is shared
+	Filtered   protocol.Activation // of the last consumer that acknowledged, if it had key filters; else 0
 }
 
 // cursorTable holds the cursors of a partition.
@@ -156,7 +157,7 @@ func CursorAck(subscription string, a protocol.Activation, offset protocol.Offse
 	return Op{codeCursorAck, append(binary.BigEndian.AppendUint64(b, uint64(offset)), subscription...)}
 }
 
-func (s *State) cursorAck(payload []byte) Result {
+func (s *State) cursorAck(payload []byte, filtered bool) Result {
 	if len(payload) < 16 {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
@@ -174,8 +175,11 @@ func (s *State) cursorAck(payload []byte) Result {
 		r.Code = protocol.CodeStaleActivation
 	case offset > s.Next:
 		r.Code = protocol.CodeOffsetOutOfRange
+	case filtered:
+		c.Offset, c.Filtered = max(c.Offset, offset), a
 	case offset > c.Offset:
-		c.Offset = offset
+		s.handle(c.Offset, offset)
+		c.Offset, c.Filtered = offset, 0
 	}
 	r.A = uint64(c.Offset)
 	return r
@@ -223,6 +227,10 @@ func CursorSeek(subscription string, to protocol.Offset) []Op {
 
 // cursorErr says why an operation on a cursor was refused.
 func (r Result) cursorErr(o Op) *protocol.Error {
+	if o.code == codeCursorAckFiltered {
+		_, ack := splitFilteredAck(o.payload)
+		o = Op{codeCursorAck, ack}
+	}
 	if r.Code == protocol.CodeStaleActivation {
 		return protocol.Errorf(r.Code, "activation %d of subscription %s is over, the current one is %d",
 			binary.BigEndian.Uint64(o.payload), o.payload[16:], r.B)
@@ -231,7 +239,7 @@ func (r Result) cursorErr(o Op) *protocol.Error {
 	switch o.code {
 	case codeCursorAck:
 		name = name[16:]
-	case codeQueueOpen, codeQueueStep:
+	case codeQueueOpen, codeQueueStep, codeQueueReplay:
 		name, _, _ = splitName(name)
 	}
 	return protocol.Errorf(r.Code, "subscription %s has no cursor here", name)

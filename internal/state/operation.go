@@ -33,6 +33,11 @@ const (
 
 	codeRemoveFinished = 24
 	codeRefuseAppend   = 25
+
+	codeMarkHandled       = 26 // these from VersionSafeguards on
+	codeForgetHandled     = 27
+	codeCursorAckFiltered = 28
+	codeQueueReplay       = 29
 )
 
 // OpHeaderSize is what one operation takes in a command beside its payload.
@@ -68,6 +73,8 @@ func (o Op) String() string {
 		codeTransactionBegin: "transaction-begin", codeTransactionPrepare: "transaction-prepare",
 		codeTransactionCommit: "transaction-commit", codeTransactionAbort: "transaction-abort",
 		codeRemoveFinished: "remove-finished", codeRefuseAppend: "refuse-append",
+		codeMarkHandled: "mark-handled", codeForgetHandled: "forget-handled",
+		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay",
 	}
 	if int(o.code) < len(names) && names[o.code] != "" {
 		return names[o.code]
@@ -85,7 +92,7 @@ func (s *State) Apply(o Op) Result {
 	case codeCursorActivate:
 		return s.cursorActivate(o.payload)
 	case codeCursorAck:
-		return s.cursorAck(o.payload)
+		return s.cursorAck(o.payload, false)
 	case codeCursorDelete:
 		return s.cursorDelete(o.payload)
 	case codeSetStart:
@@ -102,6 +109,14 @@ func (s *State) Apply(o Op) Result {
 		return s.removeFinished(o.payload)
 	case codeRefuseAppend:
 		return s.refuseAppend(o.payload)
+	case codeMarkHandled:
+		return s.markHandled(o.payload)
+	case codeForgetHandled:
+		return s.forgetHandled()
+	case codeCursorAckFiltered:
+		return s.cursorAckFiltered(o.payload)
+	case codeQueueReplay:
+		return s.queueReplay(o.payload)
 	}
 	return Result{Code: protocol.CodeInvalidRequest}
 }

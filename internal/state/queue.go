@@ -33,11 +33,18 @@ const (
 	Exhausted Outcome = 3 // it was tried as often as the subscription allows
 	Expired   Outcome = 4 // its validity or the topic's retention ended first
 	Cancelled Outcome = 5 // it was withdrawn while it waited; needs VersionKeys
+	Discarded Outcome = 6 // an operator skipped or deleted it; needs VersionSafeguards
+	// Passed makes a message final without handling it (handled.go), and has no outputs. Before VersionSafeguards it has
+	// the effect of Done.
+	Passed Outcome = 7
 )
 
 // String returns the outcome's name, which receipts and dead letters carry.
 func (o Outcome) String() string {
-	names := [...]string{Done: "done", Rejected: "rejected", Exhausted: "exhausted", Expired: "expired", Cancelled: "cancelled"}
+	names := [...]string{
+		Done: "done", Rejected: "rejected", Exhausted: "exhausted", Expired: "expired", Cancelled: "cancelled",
+		Discarded: "discarded",
+	}
 	if int(o) < len(names) && o != 0 {
 		return names[o]
 	}
@@ -80,6 +87,11 @@ type Queue struct {
 	Policy   []byte          // what its workers asked for; only leaders read it
 	LastStep protocol.Lease  // number of the newest step
 	InFlight OutboxBatch
+	// FirstActivation is the subscription's activation before its first replay, or 0. It names the producer of the outputs,
+	// which must stay the same for InFlight to arrive exactly once.
+	FirstActivation protocol.Activation
+
+	handle func(from, to protocol.Offset) // State.handle while the partition applies a step, else nil
 
 	final   offsetset.Set // above Floor
 	open    map[protocol.Offset]Job
@@ -181,7 +193,10 @@ func (q *Queue) heldUnder(o protocol.Offset, lease protocol.Lease) bool {
 }
 
 // finish makes [from, to) final.
-func (q *Queue) finish(from, to protocol.Offset) {
+func (q *Queue) finish(from, to protocol.Offset, outcome Outcome) {
+	if q.handle != nil && outcome != Passed {
+		q.handle(from, to)
+	}
 	for o := from; o < to; o++ {
 		delete(q.open, o)
 		if len(q.reasons) > 0 {

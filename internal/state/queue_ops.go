@@ -45,7 +45,8 @@ func (t *cursorTable) full() bool {
 // grows reports whether a step may have a queue keep more than before.
 func (s *Step) grows() bool {
 	return slices.ContainsFunc(s.Changes, func(c Change) bool {
-		return c.Kind == Grant || c.Kind == Park || c.Kind == Hold || c.Kind == Reschedule || c.Kind == End && c.Held == 0
+		return c.Kind == Grant || c.Kind == Park || c.Kind == Hold || c.Kind == Reschedule ||
+			c.Kind == End && c.Held == 0 && c.Outcome != Discarded // a discard is how an operator makes room
 	})
 }
 
@@ -169,7 +170,9 @@ func (s *State) queueStep(payload []byte) Result {
 		return Result{Code: protocol.CodeLimitExceeded}
 	}
 	q.extended = q.extended || s.cursors.version >= VersionKeys
+	q.handle = s.handle
 	missed := q.ApplyStep(&step)
+	q.handle = nil
 	c := s.cursors.byName[string(name)]
 	c.Offset = q.Floor
 	if slices.ContainsFunc(step.Changes, func(c Change) bool { return c.Kind == Grant }) { // messages also end without any worker

@@ -37,9 +37,25 @@ func (s *State) SlowestCursor() (subscription string, done protocol.Offset) {
 	return subscription, done
 }
 
-// Finished returns the offsets that every subscription is done with and that are not removed yet. Without any
+// FinishedBelow returns the offset to which queue retention may move the start.
+func (s *State) FinishedBelow() protocol.Offset {
+	_, done := s.SlowestCursor()
+	unhandled := s.unhandled()
+	if first, ok := unhandled.First(); ok {
+		return min(done, first)
+	}
+	return done
+}
+
+// Finished returns the offsets that queue retention may remove: some subscription has handled them, and none needs them.
+func (s *State) Finished() offsetset.Set {
+	done, unhandled := s.doneByAll(), s.unhandled()
+	return done.Without(&unhandled)
+}
+
+// doneByAll returns the offsets that every subscription has handled or passed, and that are not removed yet. Without any
 // subscription there are none.
-func (s *State) Finished() (finished offsetset.Set) {
+func (s *State) doneByAll() (finished offsetset.Set) {
 	if len(s.cursors.byName) == 0 {
 		return finished
 	}
@@ -86,14 +102,22 @@ func (s *State) removeFinished(payload []byte) Result {
 			}
 		}
 	}
-	_, done := s.SlowestCursor()
-	return s.setStart(SetStart(min(done, protocol.Offset(binary.BigEndian.Uint64(payload)))).payload)
+	return s.setStart(SetStart(min(s.FinishedBelow(), protocol.Offset(binary.BigEndian.Uint64(payload)))).payload)
+}
+
+// setInLog reads a set whose offsets must lie within the log.
+func (d *decoder) setInLog(s *State) offsetset.Set {
+	set := d.set()
+	if first, ok := set.First(); ok && first < s.Start || set.CountFrom(s.Next) > 0 {
+		d.fail("a set of offsets is not within the log")
+	}
+	return set
 }
 
 func (d *decoder) removedRanges(s *State) {
-	s.removed = d.set()
-	if first, ok := s.removed.First(); !ok || first < s.Start || s.removed.CountFrom(s.Next) > 0 {
-		d.fail("the removed offsets are not within the log")
+	s.removed = d.setInLog(s)
+	if s.removed.Empty() && !s.safeguards {
+		d.fail("version %d has no removed offsets", checkpointRemovedRanges)
 	}
 }
 

@@ -200,10 +200,10 @@ func (q *Queue) end(c *Change, to protocol.Offset) (missed uint64) {
 		} else {
 			missed++
 		}
-		q.finish(from, o)
+		q.finish(from, o, c.Outcome)
 		from = o + 1
 	}
-	q.finish(from, max(from, to))
+	q.finish(from, max(from, to), c.Outcome)
 	return missed
 }
 
@@ -215,7 +215,7 @@ func (q *Queue) endPublish() {
 			continue
 		}
 		if j.Outputs &^= q.InFlight.Kind; j.Outputs == 0 {
-			q.finish(o, o+1)
+			q.finish(o, o+1, j.Outcome)
 			continue
 		}
 		q.open[o] = j

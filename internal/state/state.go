@@ -31,6 +31,8 @@ type State struct {
 	cursors      cursorTable
 	transactions transactionTable
 	removed      offsetset.Set // whole batches from Start on that queue retention has removed; final in every queue
+	handled      offsetset.Set // from Start on; see handled.go
+	safeguards   bool          // a command of VersionSafeguards was applied
 }
 
 // New returns the state of an empty partition. All replicas must have the same bounds: at them they decide what is forgotten or refused.
@@ -98,6 +100,9 @@ func (s *State) BeginOps(c *Command) {
 	if c.version >= VersionSubscriptionExpiry {
 		s.cursors.startTrackingUse()
 	}
+	if c.version >= VersionSafeguards {
+		s.enableSafeguards()
+	}
 }
 
 // Append decides about a batch. With true it enters the log: h then has the offset, epoch and time of its records, and the state
@@ -139,6 +144,7 @@ func (s *State) setStart(payload []byte) Result {
 	s.Start = max(s.Start, min(o, s.transactions.firstOpen))
 	s.transactions.aborted.removeBelow(s.Start)
 	s.removed.RemoveBelow(s.Start)
+	s.handled.RemoveBelow(s.Start)
 	for _, q := range s.cursors.queues {
 		q.cancelled.RemoveBelow(s.Start - min(s.Start, CancelMemory))
 	}

@@ -211,7 +211,7 @@ func (s *State) endTransaction(store keyindex.Store, t Transaction, commit bool,
 		return nil, nil
 	}
 	delete(table.open, t.Producer)
-	s.cursors.endAcks(t.Producer, commit)
+	s.endAcks(t.Producer, commit)
 	if s.Keys.Compacted {
 		return s.endIntents(store, open, commit, leaderMs)
 	}

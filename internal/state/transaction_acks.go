@@ -75,9 +75,13 @@ func (t *cursorTable) holdAcks(id protocol.ProducerID, part *wire.TransactionPar
 }
 
 // endAcks applies or drops the acknowledgements of a producer's open transaction.
-func (t *cursorTable) endAcks(id protocol.ProducerID, commit bool) {
+func (s *State) endAcks(id protocol.ProducerID, commit bool) {
+	t := &s.cursors
 	maps.DeleteFunc(t.pending, func(name string, a pendingAck) bool {
 		if c := t.byName[name]; a.producer == id && commit {
+			if c.Filtered != c.Activation { // only the leader knows what a filtered consumer has received
+				s.handle(c.Offset, a.to)
+			}
 			c.Offset = max(c.Offset, a.to)
 		}
 		return a.producer == id
