@@ -88,7 +88,7 @@ func (m *Machine) inspect() (inspection, error) {
 		return in, &seglog.CorruptionError{File: dir, Reason: fmt.Sprintf("holds offsets [%d, %d), the checkpoint says [%d, %d)",
 			start, next, in.st.Start, in.st.Next)}
 	}
-	if err := m.inspectKeys(&in, func(*keyindex.View) error { return nil }); err != nil {
+	if err := m.inspectKeys(&in, nil); err != nil {
 		return in, err
 	}
 	return in, m.checkRaftLog(&in.st, in.log.TailBytes(), fmt.Sprintf("it is of entry %d", in.st.Applied))

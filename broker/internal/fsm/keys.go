@@ -63,9 +63,9 @@ func (m *Machine) openKeys(generation, applied uint64) (*keyStore, error) {
 	return m.newKeys(generation, func(cfg keystore.Config) (*keystore.Store, error) { return keystore.Open(cfg, applied) })
 }
 
-// inspectKeys checks that the key index of a checkpoint, if it has one, is there and has the same summary, and then calls
-// read with it. It changes nothing.
-func (m *Machine) inspectKeys(in *inspection, read func(*keyindex.View) error) (err error) {
+// inspectKeys checks that the key index of a checkpoint, if it has one, is there and has the same summary. Unless
+// progress is nil, it then verifies the index; see keystore.Store.Verify. It changes nothing.
+func (m *Machine) inspectKeys(in *inspection, progress func(bytes int) error) (err error) {
 	if !in.st.Keys.Compacted {
 		return nil
 	}
@@ -77,8 +77,11 @@ func (m *Machine) inspectKeys(in *inspection, read func(*keyindex.View) error) (
 		if v.Summary != in.st.Keys {
 			return fmt.Errorf("%w: its summary differs from that of the checkpoint", keyindex.ErrDamaged)
 		}
-		return read(v)
+		return nil
 	})
+	if err == nil && progress != nil {
+		err = k.Verify(progress)
+	}
 	return cmp.Or(k.describe(err), k.Close())
 }
 
@@ -86,14 +89,12 @@ var errBudgetSpent = errors.New("the budget is spent")
 
 // verifyKeys reads the key index of a checkpoint within a budget of bytes, which it reduces.
 func (m *Machine) verifyKeys(in *inspection, budget *int64) error {
-	err := m.inspectKeys(in, func(v *keyindex.View) error {
-		return v.Verify(func(bytes int) error {
-			if *budget < int64(bytes) {
-				return errBudgetSpent
-			}
-			*budget -= int64(bytes)
-			return nil
-		})
+	err := m.inspectKeys(in, func(bytes int) error {
+		if *budget < int64(bytes) {
+			return errBudgetSpent
+		}
+		*budget -= int64(bytes)
+		return nil
 	})
 	if errors.Is(err, errBudgetSpent) {
 		return nil

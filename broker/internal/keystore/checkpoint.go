@@ -103,13 +103,11 @@ func (s *Store) Prune() (err error) {
 	return err
 }
 
-// Scrub reads the last checkpoint from the disk and verifies it; see keyindex.View.Verify. Damage is final for the store.
+// Scrub reads the last checkpoint from the disk and verifies it; see Verify. Damage is final for the store.
 func (s *Store) Scrub(progress func(bytes int) error) error {
 	saved, err := s.openSaved()
 	if saved != nil {
-		err = saved.View(func(v *keyindex.View) error {
-			return v.Verify(func(bytes int) error { return cmp.Or(s.Err(), progress(bytes)) })
-		})
+		err = saved.Verify(func(bytes int) error { return cmp.Or(s.Err(), progress(bytes)) })
 		err = errors.Join(err, saved.Close(), s.files.unpin(saved.saved))
 	}
 	if errors.Is(err, keyindex.ErrDamaged) {

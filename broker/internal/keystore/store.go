@@ -195,7 +195,7 @@ func (e *ReadError) Unwrap() error { return e.error }
 
 // readFailed returns the error of a read, which is final only if it is damage.
 func (s *Store) readFailed(err error) error {
-	if errors.Is(classify(err), keyindex.ErrDamaged) {
+	if errors.Is(err, errBlobDamaged) || errors.Is(classify(err), keyindex.ErrDamaged) {
 		return s.fail(err)
 	}
 	return &ReadError{err}

@@ -49,11 +49,22 @@ func (v *fileSystem) Open(name string, opts ...vfs.OpenOption) (vfs.File, error)
 		return v.MemFS.Open(name, opts...)
 	}
 	name = path.Base(name)
-	f, err := v.s.files.fs.Open(v.s.files.path(name))
+	if !isTable(name) {
+		return v.s.openBlob(name)
+	}
+	f, err := v.s.openFile(name)
 	if err != nil {
 		return nil, err
 	}
-	return &file{File: f, s: v.s, name: name}, nil
+	return f, nil
+}
+
+func (s *Store) openFile(name string) (*file, error) {
+	f, err := s.files.fs.Open(s.files.path(name))
+	if err != nil {
+		return nil, err
+	}
+	return &file{File: f, s: s, name: name}, nil
 }
 
 // Link implements vfs.FS. Pebble links only the data files of a checkpoint, which are pinned instead.
