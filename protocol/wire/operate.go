@@ -78,6 +78,9 @@ type ClusterStatus struct {
 
 	Overload *OverloadStatus // nil unless the broker is overloaded
 	Quotas   []ReachedQuota  // the 100 that have been reached for longest
+
+	RequiresAccess bool     // the broker's configuration keeps access control on
+	RefusedFiles   []string // why changed files of certificates, revocations or tokens are not in use
 }
 
 // ExpiringCertificate is a certificate that some connections depend on.
@@ -218,6 +221,8 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.MaxMQTTClients)
 	mpack.Optional(c, &m.Overload, nested)
 	mpack.Slice(c, &m.Quotas, unlimited, nested)
+	c.Bool(&m.RequiresAccess)
+	mpack.Slice(c, &m.RefusedFiles, unlimited, (*mpack.Codec).String)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {
