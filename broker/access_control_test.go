@@ -202,7 +202,9 @@ func TestAFounderThatWasAway(t *testing.T) {
 	p := newClusterWith(t, 3, func(c Config) Config { c.Auth.AccessControl = true; return c })
 	defer p.closeAll()
 	p.await("access control is on", func() bool { return p.any().meta.Image().Access.On })
-	p.close(3)
+	p.closeAll()
+	p.open(p.founder(1))
+	p.open(p.founder(2))
 	p.editIdentity(3, func(id map[string]any) {
 		id["to_govern"] = true
 		delete(id, "governed")
@@ -211,7 +213,8 @@ func TestAFounderThatWasAway(t *testing.T) {
 	require.NoError(t, p.any().meta.SwitchAccess(t.Context(), false))
 	p.open(p.founder(3))
 	p.await("it lets clients in", func() bool { _, err := p.login(3, nil); return err == nil })
-	require.False(t, p.any().meta.Image().Access.On)
+	require.NoError(t, p.brokers[3].meta.Sync(t.Context()))
+	require.False(t, p.brokers[3].meta.Image().Access.On)
 }
 
 // recordsOf returns how many records the leader of a partition has.
@@ -247,14 +250,12 @@ func TestNewClustersAreNotOpen(t *testing.T) {
 	require.True(t, b.openToAll())
 	_, metrics := get(t, b, "/metrics")
 	require.Contains(t, metrics, "trunkline_open_to_all 1")
-	require.NoError(t, b.Close())
-
-	cfg.Auth.AccessControl = true // which is for new clusters: it must not pass for access control
-	b = open(t, cfg)
-	require.True(t, b.openToAll())
 	_, err = b.members.RaiseLevel(t.Context(), meta.LevelAccessControl)
 	require.NoError(t, err)
-	require.NoError(t, b.meta.SwitchAccess(t.Context(), true))
+	require.NoError(t, b.Close())
+
+	cfg.Auth.AccessControl = true
+	b = open(t, cfg)
 	require.False(t, b.openToAll())
 	require.NoError(t, b.Close())
 	for addr, want := range map[string]bool{"127.0.0.1:1": true, "[::1]:1": true, "localhost:1": true, "[fe80::1%lo]:1": false, "0.0.0.0:1": false, ":1": false, "b1.example:1": false} {

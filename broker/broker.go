@@ -193,7 +193,8 @@ func (b *Broker) openDir(context.Context) (err error) {
 		Addrs:      func() (listen, raft, admin string) { return b.self.Listen, b.self.Raft, b.self.Admin },
 		KafkaAddr:  b.KafkaAddr,
 		Advertised: func(id protocol.BrokerID) bool { return b.server.Advertises(id) },
-		OnFatal:    b.fail, Log: b.log, Registerer: b.reg,
+		HasTokens:  c.Auth.TokensFile != "", OnAccessOn: b.auditAccessOn,
+		OnFatal: b.fail, Log: b.log, Registerer: b.reg,
 	})
 	return err
 }

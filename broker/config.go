@@ -105,7 +105,7 @@ type TLSConfig struct {
 // AuthConfig controls how clients are authenticated and audited.
 type AuthConfig struct {
 	TokensFile    string `yaml:"tokens_file" doc:"file with one token per line; each grants full access; if set, clients must send one of these or another token that the cluster knows"`
-	AccessControl bool   `yaml:"access_control" doc:"start a new cluster with access control on; change it later with 'trunkline access on' or 'off'"`
+	AccessControl bool   `yaml:"access_control" doc:"turn access control on for the whole cluster, and keep it on"`
 	Anonymous     bool   `yaml:"anonymous" doc:"confirm that unauthenticated clients on other machines are meant to have full access"`
 	OIDCIssuer    string `yaml:"oidc_issuer" doc:"URL of the identity provider whose tokens clients may present"`
 	OIDCAudience  string `yaml:"oidc_audience" doc:"required audience of the provider's tokens"`

@@ -172,8 +172,7 @@ func (c *Config) checkOpen() error {
 		"with access control (docs/security.md), or auth.tokens_file, or tls.client_ca; or auth.anonymous: true if this is intended", c.exposedAddr())
 }
 
-// open reports whether clients on other machines may come in without showing anything, unless access control is on. That auth.access_control is set
-// does not say so: it counts for a new cluster alone.
+// open reports whether clients on other machines need no credential while access control is off.
 func (c *Config) open() bool {
 	return c.Auth.TokensFile == "" && c.TLS.ClientCA == "" && !loopback(c.exposedAddr())
 }

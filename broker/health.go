@@ -37,6 +37,9 @@ func (b *Broker) Ready() error {
 	if err := b.members.CheckFounded(); err != nil {
 		return err
 	}
+	if err := b.members.CheckAccess(); err != nil {
+		return err
+	}
 	if err := b.members.CheckKafkaAddress(); err != nil {
 		return err
 	}

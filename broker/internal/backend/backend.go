@@ -42,6 +42,8 @@ type Config struct {
 	// Unsure reports whether access control may be on although the metadata does not say so yet. No client is admitted
 	// in that state.
 	Unsure func() bool
+	// CheckAccessOff returns an error if access control must stay on.
+	CheckAccessOff func(context.Context) error
 	// OnWrongToken is called for each client that fails to authenticate. It must not block.
 	OnWrongToken func()
 	// Audit receives every change that a client makes to the cluster, and every refusal. It must not block.

@@ -85,6 +85,11 @@ func (p *Principal) switchAccess(ctx context.Context, r *wire.ChangeAccess) (*wi
 		return nil, protocol.Errorf(protocol.CodeForbidden, "this would lock you out, since you are %s (%s): connect as an identity that may administer the "+
 			"cluster, for example with the context.json that each broker leaves in its data directory", who.Identity, why)
 	}
+	if check := p.b.cfg.CheckAccessOff; check != nil && !*r.Switch {
+		if err := check(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if !r.DryRun {
 		if err := p.b.cfg.Meta.SwitchAccess(ctx, *r.Switch); err != nil {
 			return nil, err

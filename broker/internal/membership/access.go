@@ -2,8 +2,11 @@ package membership
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
@@ -16,15 +19,42 @@ import (
 
 const bootstrapRetry = time.Second
 
-// AccessUnknown reports whether access control may be on although the local metadata does not say so yet. That is the
-// case if it was on when the broker last ran, if a new cluster is about to switch it on, or if the broker is joining.
-// No client may be admitted meanwhile.
+// AccessUnknown reports whether access control may be on, or must be, although the local metadata does not say so yet.
+// That is the case if the configuration requires it, if it was on when the broker last ran, if a new cluster is about
+// to switch it on, or if the broker has just joined. No client may be admitted meanwhile.
 func (m *Manager) AccessUnknown() bool {
-	return !m.Meta.Image().Access.On && (m.accessPending.Load() || m.dir.Identity().AccessOn || m.joining())
+	im := m.Meta.Image()
+	return !im.Access.On && (m.requiresAccess(im.Level) || m.accessPending.Load() || m.dir.Identity().AccessOn)
 }
 
-// bootstrapAccess maintains the identity that gives the operator token in the data directory full access. In a cluster
-// that is founded with access control, it also switches access control on as soon as the level allows it.
+// requiresAccess reports whether the configuration forbids serving clients without access control. At a level that has
+// no identities, a tokens file admits exactly the clients that access control would.
+func (m *Manager) requiresAccess(level protocol.Level) bool {
+	return m.cfg.AccessControl && (level >= meta.LevelAccessControl || !m.cfg.HasTokens)
+}
+
+// checkAccessLevel returns an error if the configuration requires access control, and an operator must raise the
+// cluster's level for it.
+func (m *Manager) checkAccessLevel() error {
+	id := m.dir.Identity()
+	if id.Level >= meta.LevelAccessControl || id.AccessPending || id.AccessOn || !m.requiresAccess(id.Level) {
+		return nil
+	}
+	return fmt.Errorf("auth.access_control requires level %d, but the cluster is at level %d: set auth.tokens_file, "+
+		"which keeps the broker closed meanwhile, and run `trunkline cluster finalize` with one of its tokens",
+		meta.LevelAccessControl, max(id.Level, meta.LevelFirst))
+}
+
+// CheckAccess returns an error while the broker admits no client because of [Manager.AccessUnknown].
+func (m *Manager) CheckAccess() error {
+	if !m.AccessUnknown() {
+		return nil
+	}
+	return cmp.Or(m.checkAccessLevel(), errors.New("the broker does not have the cluster's access rights yet"))
+}
+
+// bootstrapAccess maintains the identity that gives the operator token in the data directory full access. If the
+// configuration requires access control, it then switches that on, so that the operator is never locked out.
 func (m *Manager) bootstrapAccess(ctx context.Context) {
 	token, err := m.dir.OperatorToken()
 	if err != nil {
@@ -71,6 +101,24 @@ func (m *Manager) reconcileAccess(ctx context.Context, im *meta.Image, hash []by
 	if m.Meta.Image().Access.Decided {
 		m.accessPending.Store(false)
 	}
+	return m.keepAccessOn(ctx)
+}
+
+// keepAccessOn turns access control on if the configuration requires it. It does so for the whole cluster, because any
+// broker that stayed open could change the identities and delete the topics of this one.
+func (m *Manager) keepAccessOn(ctx context.Context) error {
+	if !m.cfg.AccessControl || m.Meta.Image().Access.On {
+		return nil
+	}
+	if err := m.Meta.Sync(ctx); err != nil || m.Meta.Image().Access.On { // the image is stale after a restart
+		return err
+	}
+	if err := m.Meta.SwitchAccess(ctx, true); err != nil {
+		return err
+	}
+	m.log.Warn("access control was off, and is now on for the whole cluster because auth.access_control is set",
+		"operator_context", m.dir.File("context.json"))
+	m.cfg.OnAccessOn()
 	return nil
 }
 

@@ -47,6 +47,10 @@ func (m *Manager) Join(ctx context.Context) error {
 			resp, err := m.requestJoin(ctx, addr)
 			if err == nil {
 				m.log.Info("joined the cluster", "by", addr, "brokers", len(resp.Brokers))
+				// Access control counts as on until the local metadata has reached the version of the response.
+				if err := m.dir.LearnAccess(resp.Version, true, false); err != nil {
+					return err
+				}
 				_, err = m.dir.Learn(resp.Version, resp.Level, resp.Brokers)
 				return errors.Join(err, m.Certs.Separate(resp.Certificates))
 			}

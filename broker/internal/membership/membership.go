@@ -50,7 +50,8 @@ type Config struct {
 	Levels        protocol.Levels              // the levels that this release supports
 	Founders      map[protocol.BrokerID]string // the configured founders and their Raft addresses
 	Join          []string                     // Raft addresses of a cluster to join instead
-	AccessControl bool                         // a new cluster starts with access control
+	AccessControl bool                         // the broker keeps access control on
+	HasTokens     bool                         // clients need a token even without access control
 	SystemTopics  []string                     // topics that a cluster creates by itself
 	DataDir       string                       // the path of Dir, for messages
 	Dir           *datadir.Dir
@@ -61,6 +62,8 @@ type Config struct {
 	KafkaAddr func() string
 	// Advertised reports whether clients are currently told about a broker.
 	Advertised func(protocol.BrokerID) bool
+	// OnAccessOn is called when AccessControl has turned access control on in an existing cluster.
+	OnAccessOn func()
 	// OnFatal stops the broker.
 	OnFatal func(error)
 
@@ -97,6 +100,10 @@ func New(cfg Config) (*Manager, error) {
 		if err := m.dir.Update(func(id *datadir.Identity) bool { id.AccessPending = true; return true }); err != nil {
 			return nil, err
 		}
+	}
+	// A founder may be the only broker at which an operator could finalise the cluster, so it must not just wait.
+	if err := m.checkAccessLevel(); err != nil && len(m.dir.Founders) > 0 {
+		return nil, err
 	}
 	m.accessPending.Store(m.dir.Identity().AccessPending)
 	m.finalising.Store(m.dir.Founding || m.accessPending.Load())

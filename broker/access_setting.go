@@ -1,0 +1,44 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// accessSettingTimeout bounds the wait for another broker's value of auth.access_control.
+const accessSettingTimeout = 2 * time.Second
+
+// checkAccessOff refuses to turn access control off while a broker has auth.access_control set. Skipping a broker that
+// does not answer is safe, because such a broker turns access control on again and admits no client until it has.
+func (b *Broker) checkAccessOff(ctx context.Context) error {
+	for _, other := range b.meta.Image().Brokers() {
+		if b.aliveOrSelf(other.ID) && b.requiresAccess(ctx, other.ID) {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "access control stays on, because broker %d has "+
+				"auth.access_control: true. Restart all brokers without that setting first", other.ID)
+		}
+	}
+	return nil
+}
+
+func (b *Broker) requiresAccess(ctx context.Context, id protocol.BrokerID) bool {
+	if id == b.cfg.Broker {
+		return b.cfg.Auth.AccessControl
+	}
+	ctx, cancel := context.WithTimeout(ctx, accessSettingTimeout)
+	defer cancel()
+	resp, err := b.courier.AskBroker(ctx, id, &wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}})
+	return err == nil && resp.ClusterStatus != nil && resp.ClusterStatus.RequiresAccess
+}
+
+// auditAccessOn records that this broker's configuration has turned access control on in an existing cluster.
+func (b *Broker) auditAccessOn() {
+	b.audit.Record(&audit.Event{
+		Time: b.detector.Now(), Identity: access.Local(b.cfg.Broker), Action: "change_access",
+		Target: "access control on: true", Result: audit.OK, Reason: "auth.access_control is set",
+	})
+}
