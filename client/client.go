@@ -41,6 +41,7 @@ type Client struct {
 	responders    *responderChecks // nil without WithResponderCheck
 	strict        strictMode
 	transactions  sessionPool
+	abandoned     abandonedWrites
 
 	notices        overload.Notices
 	trickle        overload.Trickle

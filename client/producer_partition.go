@@ -58,6 +58,8 @@ type partitionProducer struct {
 	deliveryTimer *time.Timer             // of the delivery timeout, nil without one
 	stream        *produceStream          // of the session, once it is accepted and while the identity is its own
 	renew         context.CancelCauseFunc // ends the session, if there is one
+	mustFence     bool                    // nothing is sent until a stream has opened in a higher epoch
+	abandoned     []transactionKey        // of the records that wait for that
 
 	// Overload control, also guarded by mu.
 	window       overload.Window
@@ -145,7 +147,8 @@ const (
 func (l *partitionProducer) delayReopen(ctx context.Context) {
 	l.mu.Lock()
 	idle := min(max(time.Since(l.used), minReopenDelay), maxReopenDelay)
-	hurry := l.used.IsZero() || l.box.Pending() > 0 || l.box.InFlight() > 0 // the last attempt has failed, or somebody waits
+	// There is no delay if the last attempt has failed, or a caller may be waiting.
+	hurry := l.used.IsZero() || l.box.Pending() > 0 || l.box.InFlight() > 0 || l.mustFence
 	if l.used = (time.Time{}); !hurry {
 		l.lastErr = nil
 	}
@@ -182,6 +185,7 @@ func (l *partitionProducer) kill(err error) {
 		l.dead = err
 	}
 	l.box.FailAll(false, l.dead)
+	l.endWithdrawal()
 	l.failWaiters()
 	if l.deliveryTimer != nil {
 		l.deliveryTimer.Stop()
@@ -279,6 +283,9 @@ func (l *partitionProducer) cancel(it *outbox.Item, cause error) {
 func (l *partitionProducer) settled(it *outbox.Item) {
 	if l.dead == nil {
 		l.grant(l.cost(it.Size))
+		if it.Result.Err != nil && it.Result.Outcome == Unknown && l.p.withdraws() {
+			l.abandon(it)
+		}
 	}
 	if w, ok := l.watches[it.Cancel]; ok && it.Cancel != nil {
 		if w.items--; w.items == 0 {
@@ -410,7 +417,7 @@ func (l *partitionProducer) expire() {
 		return
 	}
 	since := time.Now().Add(-l.p.cfg.deliveryTimeout)
-	if b := l.box.Oldest(); b != nil && !b.Sealed.After(since) {
+	if b := l.oldestTimed(); b != nil && !b.Sealed.After(since) {
 		end := l.giveUp(false, l.withCause(errDeliveryTimeout))
 		if l.renew != nil {
 			l.renew(end) // its stream belongs to the old identity
@@ -426,7 +433,7 @@ func (l *partitionProducer) armDeliveryTimer() {
 		return
 	}
 	since := l.box.OldestPending()
-	if b := l.box.Oldest(); b != nil && (since.IsZero() || b.Sealed.Before(since)) {
+	if b := l.oldestTimed(); b != nil && (since.IsZero() || b.Sealed.Before(since)) {
 		since = b.Sealed
 	}
 	if since.IsZero() {
@@ -436,20 +443,37 @@ func (l *partitionProducer) armDeliveryTimer() {
 	}
 }
 
+// oldestTimed returns the batch to which the delivery timeout applies, or nil. Batches that only wait to be withdrawn
+// have no timeout. Called with mu held.
+func (l *partitionProducer) oldestTimed() *outbox.Batch {
+	if l.mustFence && l.box.Waiting() <= l.box.Pending() {
+		return nil
+	}
+	return l.box.Oldest()
+}
+
 var errDeliveryTimeout = errors.New("delivery timeout")
 
 // giveUp fails the sealed batches and returns the error that ends the session. This leaves a gap in the sequence, so an
-// anonymous producer continues under a new identity and a named one stops. Called with mu held.
+// anonymous producer continues under a new identity and a named one stops. A producer that withdraws records keeps
+// an identity that the partition knows, in order to fence them. Called with mu held.
 func (l *partitionProducer) giveUp(definite bool, err error) error {
+	if l.p.withdraws() {
+		l.requireFence(cluster.Retry(err))
+		if !isForgotten(err) {
+			l.box.CancelSealed(err)
+			return cluster.Retry(err)
+		}
+	}
 	l.box.FailSealed(definite, err)
 	l.stream = nil
-	if l.epoch != 0 || l.id.Named() {
+	if l.p.cfg.name != "" {
 		l.dead = fmt.Errorf("%w: %w", ErrPoisoned, err)
 		l.box.FailAll(definite, l.dead)
 		l.failWaiters()
 		return cluster.Stop(l.dead)
 	}
-	l.id = randomID()
+	l.newIdentity()
 	l.box.Renew()
 	return cluster.Retry(err)
 }

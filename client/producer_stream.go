@@ -119,7 +119,7 @@ func (l *partitionProducer) session(ctx context.Context, cn *conn.Conn, leader c
 	if err != nil {
 		return false, err
 	}
-	defer st.Abort()
+	defer l.abort(cn, st)
 	stop := context.AfterFunc(ctx, st.Abort)
 	defer stop()
 	if err := l.open(cn, st, cancel); err != nil {
@@ -128,6 +128,7 @@ func (l *partitionProducer) session(ctx context.Context, cn *conn.Conn, leader c
 		}
 		return false, l.refused(err, refusedStream)
 	}
+	l.deliver() // a flush may have waited only for batches that are now withdrawn
 	s := &produceStream{ctxErr: ctx.Err, cn: cn, st: st, used: func(bytes int) { l.p.c.cluster.Used(cn, l.tp, leader, 1, bytes) }}
 	l.setStream(s)
 	defer l.clearStream(s)
@@ -140,6 +141,16 @@ func (l *partitionProducer) session(ctx context.Context, cn *conn.Conn, leader c
 	wg.Wait()
 	err = context.Cause(ctx)
 	return s.answered || errors.As(err, new(*isolatedError)), err
+}
+
+// abort ends a stream. Its unanswered batches must not arrive late if their callers abandon them, now or later.
+func (l *partitionProducer) abort(cn *conn.Conn, st *conn.Stream) {
+	st.Abort()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.p.withdraws() && l.box.InFlight() > 0 {
+		cn.StopRetransmitting()
+	}
 }
 
 // attach lets expire end the new session. It fails if the partition was given up between two sessions.
@@ -165,11 +176,18 @@ func (l *partitionProducer) detach() {
 func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, cancel context.CancelCauseFunc) error {
 	defer cn.Watch()()
 	l.mu.Lock()
+	fences := l.mustFence
+	if fences {
+		l.epoch++
+	}
 	msg := &wire.ProduceOpen{
 		Topic: l.tp.Topic, Partition: l.tp.Partition, Producer: l.id, ProducerEpoch: l.epoch, Conditional: l.p.compacted,
 	}
 	l.box.Reopen()
-	out := l.inFlight(wire.AppendFrame(nil, protocol.KindProduceOpen, msg))
+	out := wire.AppendFrame(nil, protocol.KindProduceOpen, msg)
+	if !fences {
+		out = l.inFlight(out)
+	}
 	l.mu.Unlock()
 	unsent := st.Write(out)
 	timeout := time.AfterFunc(openTimeout, func() { cancel(errOpenTimeout) })
@@ -192,6 +210,9 @@ func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, cancel context.
 	}
 	if err := l.box.Accepted(ok.NextSequence); err != nil {
 		return err
+	}
+	if fences {
+		l.withdrawFrom(ok.NextSequence)
 	}
 	l.lastErr, l.quotaSize = nil, batchSize{ok.BatchBytes, ok.BatchRecords}
 	l.window = overload.Window{} // the new stream may take another path
@@ -239,7 +260,7 @@ func (l *partitionProducer) refused(err error, what refusal) error {
 		l.box.FailSealed(what == refusedBatch, err)
 		l.mu.Unlock()
 		return cluster.Stop(err)
-	case errors.Is(err, outbox.ErrForgotten), errors.Is(err, protocol.ErrProducerUnknown):
+	case isForgotten(err):
 		return l.resetSequence(false, err)
 	case isCode && l.isPermanent(pe.Code, what):
 		definite := what == refusedBatch && pe.Code.Outcome() == protocol.NotAppended
@@ -249,6 +270,11 @@ func (l *partitionProducer) refused(err error, what refusal) error {
 		return l.resetSequence(definite, err)
 	}
 	return err
+}
+
+// isForgotten reports whether an error says that the partition no longer knows the producer's sequence.
+func isForgotten(err error) bool {
+	return errors.Is(err, outbox.ErrForgotten) || errors.Is(err, protocol.ErrProducerUnknown)
 }
 
 // isolatedError ends a session after isolate. That counts as progress, so the next session begins at once.
@@ -262,10 +288,10 @@ func (e *isolatedError) Unwrap() error { return e.error }
 func (l *partitionProducer) isolate(err error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.p.compacted || l.p.cfg.name != "" || !l.box.Isolate(err) {
+	if !l.p.withdraws() || !l.box.Isolate(err) {
 		return false
 	}
-	l.stream, l.id = nil, randomID()
+	l.newIdentity()
 	l.armDeliveryTimer()
 	return true
 }
@@ -453,6 +479,9 @@ func (l *partitionProducer) due(s *produceStream, buf *[]byte) ([]byte, time.Dur
 
 // full reports whether no more batches may be in flight. Called with mu held.
 func (l *partitionProducer) full() bool {
+	if l.box.AtBarrier() {
+		return true
+	}
 	n := l.box.InFlight()
 	return n >= l.p.cfg.maxInFlight && (n >= l.p.cfg.maxAlone || !l.box.NextIsAlone() && l.box.PendingBytes() < l.p.cfg.batchBytes)
 }
@@ -502,7 +531,7 @@ func (l *partitionProducer) seal() {
 		l.box.Drop(l.dead)
 	case err != nil:
 		l.box.Drop(err)
-	case l.id != id:
+	case l.id != id, l.mustFence:
 		l.box.Untake()
 	default:
 		l.box.Push(encoded, time.Now())

@@ -43,6 +43,9 @@ type Transaction struct {
 	jobs       []*Job
 	observers  []func(err error, final bool) // tell the hooks what has become of the records
 
+	keys         []transactionKey   // that it writes to compacted topics, also with Publish
+	keyPartition protocol.Partition // of the first of those
+
 	targets []transactionTarget // the partitions that get records
 	class   uint8               // of the most urgent record
 }
@@ -163,6 +166,12 @@ func (t *Transaction) add(p *Producer, r Record) error {
 	part, err := t.part(protocol.TopicPartition{Topic: p.topicID, Partition: receipt.Partition}, it.Size)
 	if err != nil {
 		return err
+	}
+	if p.compacted {
+		if len(t.keys) == 0 {
+			t.keyPartition = receipt.Partition
+		}
+		t.keys = append(t.keys, transactionKey{p.topicID, string(r.Key)})
 	}
 	t.class = min(t.class, t.c.notices.Class(r.priority()))
 	if part.open == nil {

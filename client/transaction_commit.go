@@ -44,7 +44,8 @@ func WithTransactionAttempts(n int) TransactionOption {
 //
 //   - nil: the transaction is committed.
 //   - An error that matches [ErrTransactionUnknown]: it may or may not commit. This happens if ctx ends, or the cluster
-//     stays unavailable for 10 minutes, after the transaction was sent.
+//     stays unavailable for 10 minutes, after the transaction was sent. It is not sent again, and never overwrites a
+//     key that this client writes later through a [Bucket] or a transaction.
 //   - Any other error: nothing has taken effect. An error from fn is returned unchanged.
 //
 // Transact runs fn again if the transaction is aborted by a conflict, by a change to a key that it has read, or by a
@@ -94,6 +95,9 @@ func (t *Transaction) run(fn func(*Transaction) error) (again bool, err error) {
 	if err == nil {
 		err = t.awaitAdmission()
 	}
+	for i := 0; i < len(t.keys) && err == nil; i++ {
+		err = t.c.abandoned.await(t.ctx, nil, t.keys[i])
+	}
 	if err != nil {
 		return false, fmt.Errorf("trunkline: transaction: %w", err)
 	}
@@ -102,7 +106,7 @@ func (t *Transaction) run(fn func(*Transaction) error) (again bool, err error) {
 	}
 	t.countCommit(1)
 	defer t.countCommit(-1)
-	aborted, err := t.c.commit(t.ctx, parts)
+	aborted, err := t.commit(parts)
 	switch {
 	case err != nil:
 		return false, err
@@ -139,10 +143,14 @@ func (t *Transaction) classify(reason *protocol.Error) (transient bool, err erro
 }
 
 // commit sends a transaction, and returns why it was aborted, if it was.
-func (c *Client) commit(ctx context.Context, parts []wire.TransactionPart) (aborted *wire.Error, err error) {
+func (t *Transaction) commit(parts []wire.TransactionPart) (aborted *wire.Error, err error) {
+	c, ctx := t.c, t.ctx
 	s := c.transactions.take()
 	s.sequence++
 	out, unknown, err := c.cluster.Commit(ctx, &wire.CommitTransaction{Session: s.id, Sequence: s.sequence, Parts: parts}, s.coordinator)
+	if unknown && len(t.keys) > 0 {
+		c.withdrawTransaction(s, t.keys, t.keyPartition)
+	}
 	// The reason for an unknown outcome is only text. It could otherwise match an error that means "aborted", as can the
 	// cause of ctx.
 	switch {

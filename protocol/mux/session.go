@@ -111,6 +111,9 @@ func start(conn net.Conn, cfg Config, server bool) *Session {
 		s.socket = NewSocket(conn)
 		conn = s.socket
 	}
+	if !server {
+		discardOnClose(s.socket.Conn)
+	}
 	s.conn = &framedConn{Conn: conn, s: s, readEnded: make(chan struct{})}
 	if cfg.MaxStreams > 0 {
 		s.credit = 1 // the first stream needs no grant, which saves a round trip

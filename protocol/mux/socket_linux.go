@@ -20,3 +20,15 @@ func kernelRTT(raw syscall.RawConn) (rtt RTT) {
 	})
 	return rtt
 }
+
+// kernelDelivered reports whether the peer's kernel is known to have acknowledged all data.
+func kernelDelivered(raw syscall.RawConn) (delivered bool) {
+	if raw == nil {
+		return false
+	}
+	_ = raw.Control(func(fd uintptr) { // fails only if the socket is closed
+		queued, err := unix.IoctlGetInt(int(fd), unix.SIOCOUTQ)
+		delivered = err == nil && queued == 0
+	})
+	return delivered
+}

@@ -5,3 +5,5 @@ package mux
 import "syscall"
 
 func kernelRTT(syscall.RawConn) RTT { return RTT{} }
+
+func kernelDelivered(syscall.RawConn) bool { return false }

@@ -56,6 +56,7 @@ func (c *Cluster) Commit(
 		case ctx.Err() == nil && isRefusal(cn, err):
 			return nil, unknown, err // it says nothing about an earlier attempt
 		}
+		cn.StopRetransmitting()
 		unknown, failed, last = true, cn.Broker(), err
 		_ = sleep(ctx, b.next(), c.ctx.Done())
 	}

@@ -19,6 +19,8 @@ const (
 	alertBusy tls.AlertError = 80
 	// wsaConnRefused is ECONNREFUSED on Windows.
 	wsaConnRefused syscall.Errno = 10061
+	// retransmitFor leaves TCP the time for one retransmission, and the broker for its acknowledgement.
+	retransmitFor = 300 * time.Millisecond
 )
 
 var errForeign = errors.New("the TCP port does not speak this protocol")
@@ -88,6 +90,15 @@ func (c *Conn) AwaitInTransit(ctx context.Context, silence time.Duration) {
 		ctx, cancel := context.WithTimeout(ctx, slowAnswer)
 		defer cancel()
 		l.Sync(ctx, silence)
+	}
+}
+
+// StopRetransmitting keeps the data of streams that were aborted from arriving after an outage. QUIC drops that data by
+// itself, whereas a TCP connection has to end if it is stalled. The call does not block.
+func (c *Conn) StopRetransmitting() {
+	if l, ok := c.link.(tcpLink); ok {
+		rtt := l.RTT()
+		go l.AbortIfStalled(retransmitFor + slowTrips*(rtt.Smoothed+4*rtt.Deviation)) // ends with the connection
 	}
 }
 

@@ -75,8 +75,9 @@ type Queue struct {
 	flight   []*Batch
 	sent     int // flight[:sent] went out on the present stream
 	next     protocol.Sequence
-	known    bool // next is known
-	waiting  int  // items without a result
+	known    bool   // next is known
+	waiting  int    // items without a result
+	barrier  uint64 // items from this index on are not in flight together with earlier ones; see AtBarrier
 }
 
 // New returns an empty Queue, which calls done with every item that has its result. If known is set, the first sequence
@@ -194,11 +195,13 @@ func (b *Queue) Take(maxBytes, maxRecords int) []*Item {
 
 // fit returns up to where the queue goes into one batch, and how many items are pending there.
 func (b *Queue) fit(maxBytes, maxRecords int) (end, count int) {
+	beforeBarrier := false
 	for size := 0; end < len(b.queue) && count < maxRecords; end++ {
 		if it := b.queue[end]; it.state == pending {
-			if size += it.Size; count > 0 && (size > maxBytes || it.Alone) {
+			if size += it.Size; count > 0 && (size > maxBytes || it.Alone || beforeBarrier && it.index >= b.barrier) {
 				break
 			}
+			beforeBarrier = it.index < b.barrier
 			if count++; it.Alone {
 				return end + 1, count
 			}

@@ -1,0 +1,60 @@
+package client
+
+import (
+	"fmt"
+
+	"github.com/trunkline/trunkline/client/internal/cluster"
+	"github.com/trunkline/trunkline/client/internal/outbox"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/frame"
+)
+
+// A late record in a compacted topic overwrites a newer value, so a producer withdraws a record that its caller has
+// abandoned in flight. It resets the stream, and opens the next one in a higher epoch without sending any batch. The
+// partition then refuses every copy that is still on its way, and its next sequence tells exactly which batches it has.
+// The records of other callers therefore still take effect once.
+
+// errWithdrawn ends a session. It matches cluster.ErrMoved so that the next one begins at once, and is not a retry.
+var errWithdrawn = fmt.Errorf("a record was abandoned: %w", cluster.ErrMoved)
+
+// withdraws reports whether the producer withdraws abandoned records. A named one cannot, because the next epoch belongs
+// to its successor.
+func (p *Producer) withdraws() bool { return p.compacted && p.cfg.name == "" }
+
+// abandon begins to withdraw a record whose outcome is unknown. Called with mu held.
+func (l *partitionProducer) abandon(it *outbox.Item) {
+	key := transactionKey{l.tp.Topic, string(it.Record.Key)}
+	l.p.c.abandoned.add(key)
+	l.abandoned = append(l.abandoned, key)
+	l.requireFence(errWithdrawn)
+}
+
+// requireFence ends the session, unless it is already the one that fences. Called with mu held.
+func (l *partitionProducer) requireFence(cause error) {
+	if !l.mustFence && l.renew != nil {
+		l.renew(cause)
+	}
+	l.mustFence, l.stream = true, nil
+}
+
+// withdrawFrom continues after the partition has accepted the new epoch. Called with mu held.
+func (l *partitionProducer) withdrawFrom(next protocol.Sequence) {
+	for _, b := range l.box.Withdraw(next) {
+		batch.SetProducer(b.Frame[frame.HeaderSize:], l.id, l.epoch, b.Base)
+	}
+	l.endWithdrawal()
+	l.armDeliveryTimer()
+}
+
+// endWithdrawal lets the client write the abandoned keys again. Called with mu held.
+func (l *partitionProducer) endWithdrawal() {
+	l.p.c.abandoned.remove(l.abandoned...)
+	l.abandoned, l.mustFence = nil, false
+}
+
+// newIdentity makes an anonymous producer continue under another ID. Called with mu held.
+func (l *partitionProducer) newIdentity() {
+	l.stream, l.id, l.epoch = nil, randomID(), 0
+	l.endWithdrawal()
+}
