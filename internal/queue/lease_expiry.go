@@ -35,8 +35,11 @@ func progressOf(text string) progress {
 // must be confirmed, which clears the thousands that were only prefetched. If its lease expires after a confirmation, it becomes a suspect. A worker has
 // one suspect at a time, and a suspect's confirmed start counts. A poison message thus gets at most two refunds in a row from one leader.
 //
-// An attempt counts if the worker reports no starts or is unknown to this leader. A message whose attempt counts becomes a suspect the
-// second time in a row, or for its last attempt.
+// An attempt counts if the worker reports no starts. If the worker is unknown to this leader, the previous one may or
+// may not have delivered the message. The attempt then counts, so that the next worker expects a duplicate, unless it
+// was the last one: a message must not end as exhausted because of an attempt that may never have been made.
+//
+// A message whose attempt counts becomes a suspect the second time in a row, or for its last attempt.
 func (q *queue) expireLease(i *item, now int64) {
 	if i.delivery != nil && !i.delivery.sent.Load() {
 		q.release(i, now, 0)
@@ -44,7 +47,11 @@ func (q *queue) expireLease(i *item, now int64) {
 	}
 	q.revoke(i)
 	q.m.metrics.expiredLeases.Inc()
-	if i.owner != nil && i.owner.reportsStarts && (i.progress == notStarted || i.progress == startConfirmed && !i.suspect) {
+	refund := q.policy.MaxAttempts > 0 && i.attempts >= q.policy.MaxAttempts
+	if i.owner != nil {
+		refund = i.owner.reportsStarts && (i.progress == notStarted || i.progress == startConfirmed && !i.suspect)
+	}
+	if refund {
 		i.suspect, i.leaseExpired = i.suspect || i.progress == startConfirmed, true
 		q.release(i, now, 0)
 		return

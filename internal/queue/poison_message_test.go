@@ -211,3 +211,25 @@ func TestKilledResendLeavesNoSuspects(t *testing.T) {
 		}
 	})
 }
+
+// TestUnwitnessedAttemptExhaustsNoMessage loses the leader together with the worker, so that the next leader cannot
+// know whether the message was ever delivered.
+func TestUnwitnessedAttemptExhaustsNoMessage(t *testing.T) {
+	for _, maxAttempts := range []uint32{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 1)
+			c.publish(0, text("", "a"))
+			for round := range uint32(4) {
+				w := c.worker(1, &wire.Policy{LeaseMillis: 1000, MaxAttempts: maxAttempts})
+				require.Equal(t, min(round+1, maxAttempts), w.next(1)[0].attempt)
+				c.elect()
+				w.crash()
+			}
+			w := c.worker(1, nil)
+			w.next(1)
+			w.crash()
+			cursor, _ := c.partitions[0].Cursor("work")
+			require.EqualValues(t, 1, cursor.Offset, "an attempt that the leader has witnessed ends the message")
+		})
+	}
+}

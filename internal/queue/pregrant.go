@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"slices"
+
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -29,6 +31,7 @@ type pregrantStep struct {
 // causes one of its own only when no pregrants are left.
 func (q *queue) pregrant() {
 	q.trimPregrants(q.scanPos)
+	q.releaseOrphanedPregrants()
 	if q.policy.Ordered || q.filter != nil || !q.atEnd || q.ready.count+q.ready.suspectCount > 0 || q.hasBacklog() {
 		return
 	}
@@ -56,6 +59,25 @@ func (q *queue) pregrant() {
 		next = to
 	}
 	q.callbacks = append(q.callbacks, func(ok bool) { q.pregrantDone(step, ok) })
+}
+
+// releaseOrphanedPregrants releases the pregrants of workers that have left, which the next leader would take for
+// deliveries. The later pregrants go too, because the ranges must stay contiguous.
+func (q *queue) releaseOrphanedPregrants() {
+	if len(q.pregrants) == 0 {
+		return
+	}
+	q.s.mu.Lock()
+	first := slices.IndexFunc(q.pregrants, func(p pregrant) bool { return p.w.removed })
+	q.s.mu.Unlock()
+	if first < 0 {
+		return
+	}
+	for _, p := range q.pregrants[first:] {
+		q.addChange(state.Change{Kind: state.Release, From: p.from, Count: uint32(p.to - p.from), Held: p.lease})
+	}
+	q.pregrants = slices.Delete(q.pregrants, first, len(q.pregrants))
+	q.flush = true
 }
 
 // trimPregrants drops the pregrants below o.

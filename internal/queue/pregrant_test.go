@@ -3,6 +3,7 @@ package queue
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -72,4 +73,28 @@ func TestPregrantedMessageWithDelay(t *testing.T) {
 	next.releaseUnreceived(w)
 	require.EqualValues(t, 1, next.ready.next(false).offset)
 	require.Nil(t, next.ready.next(false))
+}
+
+// TestPregrantsEndWithTheirWorker checks that the next leader finds no grant to a worker that had left before.
+func TestPregrantsEndWithTheirWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		holders := func() map[uint32]bool {
+			synctest.Wait()
+			st, _ := c.partitions[0].Queue("work")
+			_, jobs := st.Jobs()
+			all := map[uint32]bool{}
+			for _, j := range jobs {
+				all[j.Holder] = true
+			}
+			return all
+		}
+		first := c.worker(4, nil)
+		require.Equal(t, map[uint32]bool{first.holder: true}, holders())
+		second := c.worker(4, nil)
+		first.Close()
+		require.Equal(t, map[uint32]bool{second.holder: true}, holders())
+		second.Close()
+		require.Empty(t, holders())
+	})
 }

@@ -44,6 +44,9 @@ func (s *subscription) remove(w *Worker) {
 		}
 		s.announced = slices.DeleteFunc(s.announced, func(other *Worker) bool { return other == w })
 		s.m.metrics.workers.Dec()
+		for _, q := range s.queues { // each releases the worker's pregrants
+			wait.Signal(q.wake)
+		}
 	}
 	s.m.removeIfUnused(s)
 }
