@@ -34,6 +34,10 @@ func (n *Network) Relay(ctx context.Context, to protocol.BrokerID) (net.Conn, er
 		_ = d.conn.Close()
 		return nil, fmt.Errorf("raftnet: relay to broker %d: %w", to, errStale)
 	}
+	// The kernel would retransmit for minutes after a close, and deliver writes that their clients have long given up.
+	if tcp, ok := d.conn.(*trackedConn).raw.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // fails only if the connection is closed
+	}
 	c := &relayConn{Conn: d.conn, sent: n.met.sent.WithLabelValues(label(to), kindRelayName), received: n.met.received.WithLabelValues(label(to), kindRelayName)}
 	c.unlink = context.AfterFunc(p.ctx, func() { _ = d.conn.Close() })
 	return c, nil

@@ -3,6 +3,7 @@ package raftnet
 import (
 	"io"
 	"net"
+	"syscall"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -55,4 +56,22 @@ func TestRelay(t *testing.T) {
 	require.NoError(t, two.Close())
 	require.Error(t, echo(last), "it ends with the peer")
 	require.NoError(t, last.Close())
+}
+
+// A reset shows that the kernel has dropped the connection, instead of keeping it to retransmit.
+func TestAClosedRelayDeliversNothingLater(t *testing.T) {
+	c := newCluster(t, 2)
+	one, cfg, read := c.start(c.config(1, 1)), c.config(2, 1), make(chan error, 2)
+	cfg.OnRelay = func(_ protocol.BrokerID, conn net.Conn) {
+		read <- nil
+		_, err := conn.Read(make([]byte, 1))
+		read <- err
+	}
+	c.start(cfg)
+	c.waitLinks(one)
+	conn, err := one.Relay(t.Context(), 2)
+	require.NoError(t, err)
+	require.NoError(t, recv(t, read))
+	require.NoError(t, conn.Close())
+	require.ErrorIs(t, recv(t, read), syscall.ECONNRESET)
 }
