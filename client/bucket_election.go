@@ -51,7 +51,7 @@ func (e *Election) Campaign(ctx context.Context, value []byte) (*Leadership, err
 
 // Run campaigns, and calls lead with the fencing token each time that the caller is elected. The context of lead has the
 // values of ctx, and is cancelled when ctx is done or the leadership is lost. After a loss, Run waits for lead to return,
-// ignores its result, and campaigns again.
+// ignores its result, and campaigns again. [LockFromContext] gives lead the lock for writes that only a leader may make.
 //
 // Run returns nil once ctx is done. If lead returns while the caller still leads, Run returns its result. In both cases
 // it resigns after lead has returned, so no other candidate is elected while lead is finishing. Run also returns the
@@ -78,7 +78,7 @@ func (l *Leadership) lead(ctx context.Context, f func(context.Context, Revision)
 	leading, cancel := context.WithCancelCause(l.ctx) // a child of the lock, so that a loss cancels it without delay
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })()
-	err = f(leaderContext{lockContext{leading, l.s}, context.WithoutCancel(ctx)}, l.token)
+	err = f(leaderContext{lockContext{leading, l.Lock}, context.WithoutCancel(ctx)}, l.token)
 	return l.Err() != nil, err
 }
 

@@ -39,8 +39,8 @@ const (
 // client holds or waits for more than 1024 locks, it takes up to a second to notice a change of the further ones.
 //
 // A holder can lose its lock, for example if it is cut off from the brokers, so it must stop when [Lock.Done] is closed.
-// Requests that it has already sent to another system may still arrive late. To reject them there, include
-// [Lock.Token] in each.
+// Requests that it has already sent may still arrive late. The brokers reject those of [Lock.Put], [Lock.Delete] and
+// [Transaction.RequireLock]. For another system to do so, include [Lock.Token] in each request.
 type Lock struct {
 	s       *Session
 	private bool // the session exists only for this lock
@@ -101,21 +101,28 @@ func (l *Lock) Err() error {
 }
 
 // Context returns a context that is cancelled when Done is closed. Pass it to the work that the lock protects.
-func (l *Lock) Context() context.Context { return lockContext{l.ctx, l.s} }
+func (l *Lock) Context() context.Context { return lockContext{l.ctx, l} }
 
 // lockContext reads the clock whenever it is asked whether it has ended.
 type lockContext struct {
 	context.Context
-	s *Session
+	l *Lock
+}
+
+func (c lockContext) Value(key any) any {
+	if key == (lockContextKey{}) {
+		return c.l
+	}
+	return c.Context.Value(key)
 }
 
 func (c lockContext) Done() <-chan struct{} {
-	c.s.checkDeadline()
+	c.l.s.checkDeadline()
 	return c.Context.Done()
 }
 
 func (c lockContext) Err() error {
-	c.s.checkDeadline()
+	c.l.s.checkDeadline()
 	return c.Context.Err()
 }
 

@@ -74,7 +74,7 @@
 //
 //	l, err := b.Lock(ctx, "locks/report")
 //	defer l.Unlock(ctx)
-//	err = writeReport(l.Context(), l.Token()) // the context ends before anybody else can hold the lock
+//	err = l.Put(l.Context(), b, "report", report) // the brokers apply it only while the lock is held
 //
 // [Admin] manages topics, lists cursors and reports the status of the brokers:
 //
@@ -98,7 +98,8 @@
 // [NotAppended], or an error with the outcome [Unknown]. Unknown is rare, because transient failures are retried until
 // the context is done. If the record is in flight at that point, it keeps its sequence number. Later records cannot
 // overtake it, so the producer keeps retrying in the background until it is closed or [WithDeliveryTimeout] expires.
-// Such a record may therefore appear in the log later, but never twice.
+// Such a record may therefore appear in the log later, but never twice. A write of a key is withdrawn instead; see
+// [Bucket.Put].
 //
 // A named producer (see [WithProducerName]) continues its predecessor's sequence, even from another process, and fences
 // it: the old producer fails with [ErrFenced] and can no longer append. [Producer.NextSequence] reports how far the

@@ -43,6 +43,28 @@ func ExampleBucket_Update() {
 	// holiday conflicts: true
 }
 
+// A write through a lock cannot overwrite the value of a later holder, however late it arrives.
+func ExampleLock_Put() {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	b, stop := settingsBucket(ctx)
+	defer stop()
+
+	l, err := b.Lock(ctx, "locks/mode")
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := l.Put(ctx, b, "mode", []byte("day")); err != nil {
+		log.Fatal(err)
+	}
+	if err := b.Delete(ctx, "locks/mode"); err != nil { // an operator breaks the lock
+		log.Fatal(err)
+	}
+	err = l.Put(ctx, b, "mode", []byte("night"))
+	fmt.Println("lock lost:", errors.Is(err, client.ErrLockLost))
+	// Output: lock lost: true
+}
+
 // Every instance of a service campaigns, and one at a time leads.
 func ExampleElection_Campaign() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)

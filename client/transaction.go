@@ -39,6 +39,7 @@ type Transaction struct {
 	reads      map[transactionKey]transactionRead
 	writes     map[transactionKey][]byte // nil is a deletion
 	conditions bool                      // the application has set a condition of its own
+	lock       *Lock                     // nil unless the transaction requires one
 	cursors    map[*assignment]*transactionCursor
 	jobs       []*Job
 	observers  []func(err error, final bool) // tell the hooks what has become of the records

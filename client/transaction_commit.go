@@ -124,6 +124,11 @@ func (t *Transaction) classify(reason *protocol.Error) (transient bool, err erro
 	case protocol.CodeTransactionConflict, protocol.CodeTransactionAborted:
 		return true, reason
 	case protocol.CodeConditionFailed: // the partition does not say which key has failed
+		if t.lock != nil {
+			if err := t.lock.verify(t.ctx); err != nil {
+				return false, err
+			}
+		}
 		if !t.conditions || t.readsChanged() {
 			return true, protocol.Errorf(protocol.CodeTransactionConflict, "a key has changed since the transaction read it")
 		}
@@ -147,7 +152,8 @@ func (t *Transaction) commit(parts []wire.TransactionPart) (aborted *wire.Error,
 	c, ctx := t.c, t.ctx
 	s := c.transactions.take()
 	s.sequence++
-	out, unknown, err := c.cluster.Commit(ctx, &wire.CommitTransaction{Session: s.id, Sequence: s.sequence, Parts: parts}, s.coordinator)
+	request := &wire.CommitTransaction{Session: s.id, Sequence: s.sequence, Parts: parts, Guarded: t.lock != nil}
+	out, unknown, err := c.cluster.Commit(ctx, request, s.coordinator)
 	if unknown && len(t.keys) > 0 {
 		c.withdrawTransaction(s, t.keys, t.keyPartition)
 	}
@@ -158,6 +164,8 @@ func (t *Transaction) commit(parts []wire.TransactionPart) (aborted *wire.Error,
 		return nil, fmt.Errorf("%w: %w: %s", ErrTransactionUnknown, ctx.Err(), err.Error())
 	case unknown:
 		return nil, fmt.Errorf("%w: %s", ErrTransactionUnknown, err.Error())
+	case err != nil && t.lock != nil && t.lock.Err() != nil: // ctx is usually the lock's
+		return nil, fmt.Errorf("trunkline: transaction: %w (%w)", t.lock.Err(), c.closedOr(err))
 	case err != nil:
 		return nil, fmt.Errorf("trunkline: transaction: %w", c.closedOr(err))
 	case !out.Pending: // otherwise the session's next transaction would wait for an unavailable partition

@@ -9,7 +9,7 @@ const FeatureShares = "shares"
 // without it go on working.
 var features = []string{
 	FeatureMetadataChanges, FeatureRelay, FeatureShares, FeatureRest, FeatureHandover, FeatureQueues, FeatureHeartbeat, FeatureKeys,
-	FeatureTransactions, FeatureOverload,
+	FeatureTransactions, FeatureOverload, FeatureLockGuards,
 }
 
 // FeatureMetadataChanges lets a client name the topics that it uses. It then receives metadata only for those and,
@@ -41,6 +41,9 @@ const FeatureTransactions = "transactions"
 
 // FeatureOverload lets an overloaded broker tell a client which classes of records to reduce (wire.Overload).
 const FeatureOverload = "overload"
+
+// FeatureLockGuards lets a transaction depend on a lock (wire.CommitTransaction.Guarded).
+const FeatureLockGuards = "lock-guards"
 
 // Features returns the names of the optional protocol features that this release supports, for use in Hello.
 func Features() []string { return slices.Clone(features) }

@@ -148,10 +148,10 @@ func (t *entry) finish() {
 			return
 		}
 		slots := make(chan struct{}, maxParallel)
-		for _, last := range [...]bool{false, true} {
+		for round := range deliveryRounds {
 			var delivering sync.WaitGroup
 			for _, p := range partitions {
-				if (p.Last && end.Commits()) != last {
+				if roundOf(p, end.Commits()) != round {
 					continue
 				}
 				slots <- struct{}{}
@@ -170,6 +170,24 @@ func (t *entry) finish() {
 			t.complete()
 		}
 	})
+}
+
+// The partitions of one round apply a decision before those of the next learn of it.
+const (
+	ordinaryRound = iota
+	acknowledgementRound
+	guardRound
+	deliveryRounds
+)
+
+func roundOf(p wire.Participant, commit bool) int {
+	switch {
+	case commit && p.Guard:
+		return guardRound
+	case commit && p.Last:
+		return acknowledgementRound
+	}
+	return ordinaryRound
 }
 
 // deliver retries until a partition has applied a decision or is deleted, or until the shard stops.

@@ -70,7 +70,7 @@ func (t *entry) beginNative(by Caller, r *wire.CommitTransaction) (prepare func(
 			return nil, nil
 		}
 	}
-	t.Partitions = participants(r.Parts)
+	t.Partitions = participants(r.Parts, r.Guarded)
 	t.save()
 	id, written, decided := t.transaction(), t.written, t.decided
 	return func() { t.prepare(id, r.Parts, written, decided) }, nil
@@ -80,12 +80,13 @@ var errSuperseded = protocol.Errorf(protocol.CodeInvalidTransactionState, "the s
 
 // participants lists the partitions of a transaction. If it writes keys, the partitions with acknowledgements commit
 // last. A consumer that takes over then finds the keys that belong to its cursor.
-func participants(parts []wire.TransactionPart) []wire.Participant {
+func participants(parts []wire.TransactionPart, guarded bool) []wire.Participant {
 	acknowledges := func(p wire.TransactionPart) bool { return len(p.Cursors)+len(p.Jobs) > 0 }
 	writes := slices.ContainsFunc(parts, func(p wire.TransactionPart) bool { return !acknowledges(p) })
 	all := make([]wire.Participant, len(parts))
 	for i, p := range parts {
 		all[i] = wire.Participant{Topic: p.Topic, Partition: p.Partition, Last: writes && acknowledges(p)}
+		all[i].Guard = guarded && i == 0
 	}
 	return all
 }

@@ -9,7 +9,9 @@ import (
 
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -137,5 +139,36 @@ func TestTransactionsThatWriteTheSameKeysDoNotInterleave(t *testing.T) {
 		w.stalled[0].Store(nil)
 		time.Sleep(time.Second)
 		require.Zero(w, write(3))
+	})
+}
+
+func TestALockIsNotAcquiredBeforeTheTransactionThatItGuardsIsApplied(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.data[0] = feedtest.NewCompacted(keyindex.Config{})
+		acquire := func(lease protocol.LeaseID) error {
+			_, err := w.data[0].Do(w.Context(), state.LeaseGrant(keyindex.Lease{ID: lease, TTLMillis: 5000}))
+			require.NoError(w, err)
+			builder, options := batch.NewBuilder(batch.None), attr.KeyOptions{Conditional: true, Lease: lease}
+			require.NoError(w, builder.Add(batch.Record{Key: []byte("lock"), Value: []byte{}, Headers: options.Set(nil)}))
+			b, err := builder.Build(nil, protocol.ProducerID(lease), 0, 0)
+			require.NoError(w, err)
+			_, _, err = w.data[0].Put(b)
+			return err
+		}
+		require.NoError(w, acquire(1))
+		w.stalled[1].Store(new("transaction-commit"))
+		parts := []wire.TransactionPart{{Topic: 1, Checks: []wire.KeyCheck{{Key: []byte("lock"), Revision: 1}}}, oneRecord(1)}
+		out, err := w.Commit(w.Context(), Caller{}, &wire.CommitTransaction{Session: 7, Sequence: 1, Parts: parts, Guarded: true})
+		require.NoError(w, err)
+		require.Equal(w, wire.TransactionOutcome{Pending: true}, out)
+		_, err = w.data[0].Do(w.Context(), state.LeaseRevoke(1))
+		require.NoError(w, err)
+		w.failover()
+		require.ErrorIs(w, acquire(2), protocol.ErrOverloaded)
+
+		w.stalled[1].Store(nil)
+		time.Sleep(time.Second)
+		require.NoError(w, acquire(3))
+		require.Equal(w, [2]int{3, 1}, w.visible())
 	})
 }

@@ -15,6 +15,9 @@ type CommitTransaction struct {
 	Parts    []TransactionPart // each partition at most once
 	// Owner and Client describe the client of a request that a broker passes on. Clients leave them empty.
 	Owner, Client string
+	// Guarded says that the first part checks the key of a lock; see Participant.Guard. It needs
+	// protocol.FeatureLockGuards.
+	Guarded bool
 }
 
 // TransactionPart is what a transaction does in one partition.
@@ -100,6 +103,9 @@ type Participant struct {
 	Topic     protocol.TopicID
 	Partition protocol.Partition
 	Last      bool // it learns of a commit after the others
+	// Guard makes it learn of a commit after all others, including those with Last. The key of the lock that it has
+	// checked cannot be written until then, so the next holder finds the whole transaction applied.
+	Guard bool
 }
 
 // TransactionRecord is a value in [protocol.TransactionsTopic], whose key is the transactional ID.
@@ -197,6 +203,7 @@ func (m *CommitTransaction) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Parts, protocol.MaxTransactionPartitions, nested)
 	c.String(&m.Owner)
 	c.String(&m.Client)
+	c.Bool(&m.Guarded)
 }
 
 func (m *TransactionPart) fields(c *mpack.Codec) {
@@ -249,6 +256,7 @@ func (m *Participant) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Topic)
 	mpack.Uint(c, &m.Partition)
 	c.Bool(&m.Last)
+	c.Bool(&m.Guard)
 }
 
 func (m *TransactionRecord) fields(c *mpack.Codec) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/internal/transaction"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -12,7 +13,9 @@ import (
 // commitTransaction checks a native transaction, and passes it on to its coordinator.
 func (p *Principal) commitTransaction(ctx context.Context, r *wire.CommitTransaction) (*wire.Response, error) {
 	by := p.transactionCaller()
-	checked := &wire.CommitTransaction{Session: r.Session, Sequence: r.Sequence, Owner: by.Account, Client: by.Client}
+	checked := &wire.CommitTransaction{
+		Session: r.Session, Sequence: r.Sequence, Owner: by.Account, Client: by.Client, Guarded: r.Guarded,
+	}
 	seen := make(map[protocol.TopicPartition]bool, len(r.Parts))
 	var bytes, records int
 	var batches [][]byte
@@ -40,6 +43,11 @@ func (p *Principal) commitTransaction(ctx context.Context, r *wire.CommitTransac
 	}
 	if err := p.b.requireTransactions(); err != nil {
 		return nil, err
+	}
+	if store := p.b.cfg.Subscriptions; r.Guarded && store != nil { // an older coordinator would release the lock too soon
+		if err := store.Require(meta.LevelSafeguards, "writes that require a lock"); err != nil {
+			return nil, err
+		}
 	}
 	if _, err := p.b.ensureInternalTopic(ctx, protocol.TransactionsTopic); err != nil {
 		return nil, err

@@ -74,8 +74,9 @@ func (p *peer) lead(ctx context.Context, token client.Revision) error {
 		}
 		j.FinishedBy = p.name
 		result, _ := json.Marshal(j)
-		// The compare-and-set finishes the job exactly once, even if the write of a deposed leader arrives late.
-		if _, err := p.jobs.Update(ctx, e.Key, result, e.Revision); err != nil && !errors.Is(err, client.ErrRevisionMismatch) {
+		// The brokers refuse the write if this peer no longer leads, or if the job has changed meanwhile.
+		err = client.LockFromContext(ctx).Put(ctx, p.jobs, e.Key, result, client.IfRevision(e.Revision))
+		if err != nil && !errors.Is(err, client.ErrRevisionMismatch) {
 			return err
 		}
 	}

@@ -147,6 +147,8 @@ func newFeatureOf(req *wire.Request) (feature, what string) {
 		a = *req.AlterTopic
 	}
 	switch {
+	case req.CommitTransaction != nil && req.CommitTransaction.Guarded:
+		return protocol.FeatureLockGuards, "writes that require a lock"
 	case req.CommitTransaction != nil || req.ListTransactions != nil || req.AbortTransaction != nil:
 		return protocol.FeatureTransactions, "transactions"
 	case req.ListSessions != nil || req.DescribeSession != nil || req.DeleteSession != nil:

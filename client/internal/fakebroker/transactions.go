@@ -137,6 +137,9 @@ func (c *Cluster) checkTransaction(r *wire.CommitTransaction) error {
 	if c.cfg.Unfinalized && level < levelKeys {
 		return protocol.Errorf(protocol.CodeUnsupported, "transactions need level %d, but the cluster is at level %d", levelKeys, level)
 	}
+	if c.cfg.Unfinalized && r.Guarded && level == levelKeys {
+		return protocol.Errorf(protocol.CodeUnsupported, "writes that require a lock need a level above %d", level)
+	}
 	for _, part := range r.Parts {
 		for _, b := range part.Batches {
 			if _, err := batch.Check(b, int(c.cfg.MaxBatchBytes)); err != nil {
