@@ -28,10 +28,11 @@ var allowed = []struct {
 }{
 	{"protocol", []string{"protocol"}},
 	{"client/internal/fakebroker", []string{"protocol", "client", "internal"}}, // tests only
+	{"client/archive", []string{"protocol", "client", "internal/queuesnapshot", "internal/wait"}},
 	{"client", []string{"protocol", "client", "internal/pathmtu", "internal/textfile", "internal/wait"}},
 	{"internal/forwarded", nil},
 	{"internal/keyindex", []string{"protocol"}},
-	{"internal/state", []string{"protocol", "internal/keyindex", "internal/offsetset"}},
+	{"internal/state", []string{"protocol", "internal/keyindex", "internal/offsetset", "internal/queuesnapshot"}},
 	{"internal", []string{"protocol", "internal"}},
 	// A listener only translates. It imports nothing below backend, so it cannot bypass a check.
 	{"broker/internal/listener/native", []string{

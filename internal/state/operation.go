@@ -38,6 +38,8 @@ const (
 	codeForgetHandled     = 27
 	codeCursorAckFiltered = 28
 	codeQueueReplay       = 29
+
+	codeQueueImport = 30 // from VersionSafeguards on
 )
 
 // OpHeaderSize is what one operation takes in a command beside its payload.
@@ -72,7 +74,7 @@ func (o Op) String() string {
 		codeKeysConfigure: "keys-configure", codeKeysExpire: "keys-expire", codeLeaseGrant: "lease-grant", codeLeaseRevoke: "lease-revoke",
 		codeTransactionBegin: "transaction-begin", codeTransactionPrepare: "transaction-prepare",
 		codeTransactionCommit: "transaction-commit", codeTransactionAbort: "transaction-abort",
-		codeRemoveFinished: "remove-finished", codeRefuseAppend: "refuse-append",
+		codeRemoveFinished: "remove-finished", codeRefuseAppend: "refuse-append", codeQueueImport: "queue-import",
 		codeMarkHandled: "mark-handled", codeForgetHandled: "forget-handled",
 		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay",
 	}
@@ -103,6 +105,8 @@ func (s *State) Apply(o Op) Result {
 		return s.queueOpen(o.payload)
 	case codeQueueStep:
 		return s.queueStep(o.payload)
+	case codeQueueImport:
+		return s.queueImport(o.payload)
 	case codeQueueClose:
 		return s.queueClose(o.payload)
 	case codeRemoveFinished:
@@ -184,6 +188,8 @@ func (r Result) Err(o Op) *protocol.Error {
 		return protocol.Errorf(r.Code, "the state machine gave no result for the operation")
 	case protocol.CodeLimitExceeded:
 		switch o.code {
+		case codeQueueImport:
+			return protocol.Errorf(r.Code, "the partition has as many subscriptions or open messages as it can have")
 		case codeCursorOpen, codeQueueOpen:
 			return protocol.Errorf(r.Code, "the partition has as many subscriptions as it can have: use a name that is there")
 		case codeQueueStep:

@@ -358,6 +358,8 @@ type Request struct {
 	CloseClient        *CloseClient
 	ReadUsage          *ReadUsage
 	ReadPermissions    *ReadPermissions
+	ExportQueue        *ExportQueue
+	ImportQueue        *ImportQueue
 }
 
 // InitProducer opens a named producer and fences the previous one with that name.
@@ -483,6 +485,8 @@ type Response struct {
 	CloseClient        *CloseClientOK
 	ReadUsage          *Usage
 	ReadPermissions    *Permissions
+	ExportQueue        *QueueSnapshot
+	ImportQueue        *ImportQueueOK
 }
 
 // InitProducerOK holds the producer's identity for use in produce streams.

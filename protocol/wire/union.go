@@ -59,6 +59,8 @@ const (
 	tagCloseClient        = 47
 	tagReadUsage          = 48
 	tagReadPermissions    = 49
+	tagExportQueue        = 50
+	tagImportQueue        = 51
 )
 
 // Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
@@ -139,6 +141,8 @@ func (m *Request) variants(u *union) {
 	variant(u, tagCloseClient, &m.CloseClient)
 	variant(u, tagReadUsage, &m.ReadUsage)
 	variant(u, tagReadPermissions, &m.ReadPermissions)
+	variant(u, tagExportQueue, &m.ExportQueue)
+	variant(u, tagImportQueue, &m.ImportQueue)
 }
 
 func (m *Response) variants(u *union) {
@@ -192,6 +196,8 @@ func (m *Response) variants(u *union) {
 	variant(u, tagCloseClient, &m.CloseClient)
 	variant(u, tagReadUsage, &m.ReadUsage)
 	variant(u, tagReadPermissions, &m.ReadPermissions)
+	variant(u, tagExportQueue, &m.ExportQueue)
+	variant(u, tagImportQueue, &m.ImportQueue)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.
@@ -254,7 +260,8 @@ func decodeUnion(name string, b []byte, variants func(*union)) error {
 
 // FrameKind returns the kind of frame that carries the request.
 func (m *Request) FrameKind() protocol.Kind {
-	if m.CommitTransaction != nil || m.ApplyTransaction != nil || m.JoinTransaction != nil || m.UpdateSessions != nil {
+	if m.CommitTransaction != nil || m.ApplyTransaction != nil || m.JoinTransaction != nil || m.UpdateSessions != nil ||
+		m.ImportQueue != nil && len(m.ImportQueue.Snapshot) > maxSmallSnapshotBytes {
 		return protocol.KindLargeRequest
 	}
 	return protocol.KindRequest

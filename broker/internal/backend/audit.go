@@ -119,6 +119,11 @@ func (p *Principal) auditTarget(req *wire.Request) (text string, changes bool) {
 		return describeSession(req.DescribeSession.ID), false
 	case req.InitProducer != nil:
 		return "producer " + req.InitProducer.Name, false
+	case req.ExportQueue != nil:
+		return p.describeTopicID(req.ExportQueue.Topic, req.ExportQueue.Subscription), false
+	case req.ImportQueue != nil:
+		r := req.ImportQueue
+		return p.describeTopicID(r.Topic, r.Subscription) + describePolicy(&r.Policy), true
 	case req.ListParked != nil:
 		return p.describeTopicID(req.ListParked.Topic, req.ListParked.Subscription), false
 	case req.ExplainAccess != nil:

@@ -167,6 +167,7 @@ type Ack = partition.Ack
 type Partition interface {
 	feed.Partition
 	queue.AtomicPartition
+	queue.ExportPartition
 	keyserver.Partition
 
 	// Append queues one checked batch, which belongs to the partition until done. It blocks while

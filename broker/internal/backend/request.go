@@ -114,6 +114,8 @@ func (p *Principal) execute(ctx context.Context, req *wire.Request) (_ *wire.Res
 		resp.SubscriptionPolicy, err = p.subscriptionPolicy(ctx, req.SubscriptionPolicy)
 	case req.ImportGroupOffsets != nil:
 		resp.ImportGroupOffsets, err = p.importGroupOffsets(ctx, req.ImportGroupOffsets)
+	case req.ImportQueue != nil:
+		resp.ImportQueue, err = p.importQueue(ctx, req.ImportQueue)
 	case req.WakeKeys != nil:
 		resp.WakeKeys, err = p.b.queues.Wake(ctx, req.WakeKeys)
 	case req.ManageMessages != nil:
@@ -187,6 +189,8 @@ func (p *Principal) handleRead(req *wire.Request, resp *wire.Response) (err erro
 		resp.ListGroupOffsets, err = p.b.cfg.GroupOffsets(req.ListGroupOffsets, p.TopicFilter())
 	case req.MeasureLag != nil:
 		resp.MeasureLag, err = p.b.measureLag(req.MeasureLag)
+	case req.ExportQueue != nil:
+		resp.ExportQueue, err = p.b.exportQueue(req.ExportQueue)
 	case req.ListParked != nil:
 		resp.ListParked, err = p.b.listParked(req.ListParked)
 	case req.Responders != nil:

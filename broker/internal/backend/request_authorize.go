@@ -40,6 +40,10 @@ func (p *Principal) authorizeRequest(req *wire.Request) error {
 		return p.checkPolicyRequest(req)
 	case req.WakeKeys != nil:
 		return p.checkSubscription(req.WakeKeys.Topic, req.WakeKeys.Subscription)
+	case req.ExportQueue != nil:
+		return p.checkSubscription(req.ExportQueue.Topic, req.ExportQueue.Subscription)
+	case req.ImportQueue != nil:
+		return p.checkImportQueue(req.ImportQueue)
 	case req.ListParked != nil:
 		return p.checkSubscription(req.ListParked.Topic, req.ListParked.Subscription)
 	case req.PartitionState != nil:

@@ -43,6 +43,10 @@ func (s *session) request(ctx context.Context, st netStream, body []byte) error 
 		resp.ManageMessages, err = s.manageMessages(ctx, m, req.ManageMessages)
 	case req.AlterSubscription != nil:
 		resp.AlterSubscription = s.alterSubscription(ctx, m, req.AlterSubscription)
+	case req.ExportQueue != nil && !s.n.older():
+		resp.ExportQueue, err = s.exportQueue(req.ExportQueue)
+	case req.ImportQueue != nil && !s.n.older():
+		resp.ImportQueue, err = s.importQueue(ctx, m, req.ImportQueue)
 	case req.ListParked != nil:
 		resp.ListParked, err = s.parked(m, req.ListParked)
 	case req.Responders != nil && !s.n.older():

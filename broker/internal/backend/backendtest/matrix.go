@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/audit"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/queuesnapshot"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -140,6 +141,10 @@ func queueRequests() map[string]RequestRow {
 		"ListParked":             {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "billing"}}, consumers},
 		"ListParked other":       {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "other"}}, managers},
 		"ListParked own":         {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "prefix.s"}}, managers},
+		"ExportQueue":            {wire.Request{ExportQueue: &wire.ExportQueue{Topic: 1, Subscription: "billing"}}, consumers},
+		"ExportQueue other":      {wire.Request{ExportQueue: &wire.ExportQueue{Topic: 1, Subscription: "other"}}, managers},
+		"ImportQueue":            {importRequest(queuesnapshot.Receipt), managers},
+		"ImportQueue forward":    {importRequest(queuesnapshot.Forward), onlyRoot},
 		"ManageMessages":         {messagesRequest("billing", wire.ActionCancel), keyUsers},
 		"ManageMessages all":     {messagesRequest("", wire.ActionCancel), publishers},
 		"ManageMessages other":   {messagesRequest("other", wire.ActionReschedule), publishers},
@@ -152,6 +157,12 @@ func queueRequests() map[string]RequestRow {
 func commitRequest(part wire.TransactionPart) wire.Request {
 	part.Topic = 1
 	return wire.Request{CommitTransaction: &wire.CommitTransaction{Session: 1, Sequence: 1, Parts: []wire.TransactionPart{part, part}}}
+}
+
+func importRequest(outputs uint8) wire.Request {
+	s := queuesnapshot.New(0)
+	s.Jobs[0] = queuesnapshot.Job{Outputs: outputs} // without an outcome it is invalid, so the request changes nothing
+	return wire.Request{ImportQueue: &wire.ImportQueue{Topic: 1, Subscription: "billing", Snapshot: s.Encode()}}
 }
 
 func messagesRequest(subscription string, action wire.MessageAction) wire.Request {
