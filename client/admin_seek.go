@@ -31,6 +31,7 @@ type Seek struct {
 	// the partition as in a rebalance, and continues at the new position. Brokers of earlier releases ignore Force.
 	Force bool
 	// ForwardOnly leaves a cursor that has already passed the position where it is, and keeps finished messages finished.
+	// A shared subscription discards its unfinished messages before the position, whatever kind of position it is.
 	ForwardOnly bool
 }
 
@@ -41,12 +42,18 @@ type CursorMove struct {
 	From      protocol.Offset // the old position; earlier records were acknowledged or removed
 	To        protocol.Offset // the new position; 0 if the cursor was deleted
 	Again     uint64          // finished messages of a shared subscription that will be redelivered
+	Kept      uint64          // unfinished messages before the position, which a replay keeps; To is then From
+	Discarded uint64          // unfinished messages of a shared subscription that the seek ends
 }
 
 // SeekSubscription moves a subscription's cursors and returns the moves, sorted by partition. A position outside a
-// partition's log is clamped to the nearer end. A partition that has no cursor yet gets one, unless Shift is set. When
-// a shared subscription moves forward by Shift or to an offset, finished messages stay finished. Any other seek, such
-// as one to a time, redelivers them, and CursorMove.Again counts them.
+// partition's log is clamped to the nearer end. A partition that has no cursor yet gets one, unless Shift is set.
+//
+// A shared subscription skips messages if it moves forward by Shift, to [Latest] or to an offset, or with ForwardOnly.
+// The unfinished ones end with [OutcomeDiscarded] and get their receipts. A skip of several messages to an offset needs
+// ForwardOnly if later messages are finished, because it could be meant as a replay. Any other seek, such as one to a
+// time, is a replay: it redelivers the finished messages from the position on, except cancelled ones, and leaves all
+// unfinished messages as they are.
 //
 // While the subscription has consumers, the call fails with [ErrInUse] and moves nothing, unless Force is set.
 // If a consumer joins during the call, or a leader is unreachable until ctx is done, only
@@ -57,13 +64,24 @@ func (a *Admin) SeekSubscription(ctx context.Context, topic, subscription string
 	moves, err := a.alterSubscription(ctx, topic, subscription, seek, func(c *cursorEditor) ([]CursorMove, error) {
 		skips := map[protocol.Partition]bool{}
 		plan, err := c.plan(seek, skips)
-		if err != nil || seek.DryRun {
+		if err != nil && seek.DryRun {
 			return plan, err
+		} else if err != nil {
+			return nil, err
 		}
-		return c.change(plan, false, func(m CursorMove) wire.AlterCursor { // where they are to be, so that a repeat changes nothing
-			return wire.AlterCursor{Partition: m.Partition, To: wire.From{Kind: wire.FromOffset, Value: uint64(m.To)}, Skip: skips[m.Partition]}
-		})
+		if err := c.checkReplay(plan, skips); err != nil {
+			return nil, err
+		}
+		if seek.DryRun {
+			return plan, nil
+		}
+		return c.move(plan, skips)
 	})
+	for i := range moves {
+		if m := &moves[i]; m.Kept > 0 {
+			m.To = m.From
+		}
+	}
 	if err != nil {
 		return moves, fmt.Errorf("trunkline: move subscription %q of %q: %w", subscription, topic, err)
 	}
@@ -113,6 +131,9 @@ type cursorEditor struct {
 	name  string
 	force bool
 	now   []CursorMove // on the partitions that are to be changed
+
+	discards bool      // the change discards messages, which may take many requests
+	progress time.Time // when the change began, or last discarded some
 }
 
 // alterSubscription makes sure that a subscription exists and may be changed, and then changes it on seek.Partitions.
@@ -169,8 +190,44 @@ func (c *cursorEditor) plan(seek Seek, skips map[protocol.Partition]bool) ([]Cur
 		target := wire.From{Kind: wire.FromKind(to.kind), Value: to.value}
 		skips[m.Partition] = seek.ForwardOnly ||
 			seek.Shift >= 0 && (target.Kind == wire.FromLatest || target.Kind == wire.FromOffset && target.Value >= uint64(m.From))
-		return wire.AlterCursor{Partition: m.Partition, To: target, Skip: skips[m.Partition]}
+		discard := seek.ForwardOnly || seek.Shift > 0 || target.Kind == wire.FromLatest
+		return wire.AlterCursor{Partition: m.Partition, To: target, Skip: skips[m.Partition], Discard: discard}
 	})
+}
+
+// checkReplay refuses a replay for which a broker of an earlier release would drop unfinished messages. Such a broker
+// moves a shared subscription forward without reporting kept messages.
+func (c *cursorEditor) checkReplay(plan []CursorMove, skips map[protocol.Partition]bool) error {
+	passes := func(m CursorMove) bool { return m.Existed && !skips[m.Partition] && m.To > m.From && m.Kept == 0 }
+	if !slices.ContainsFunc(plan, passes) {
+		return nil
+	}
+	states, err := c.a.Subscriptions(c.ctx, c.info.Name)
+	states = slices.DeleteFunc(states, func(s SubscriptionState) bool { return s.Subscription != c.name })
+	if len(states) == 0 {
+		return err
+	}
+	if slices.ContainsFunc(states, func(s SubscriptionState) bool { return s.Queue != nil }) {
+		return protocol.Errorf(protocol.CodeUnsupported,
+			"the replay would drop older messages that are unfinished: replay from an earlier position, or upgrade the brokers")
+	}
+	return nil
+}
+
+// move carries out a plan. It names offsets, so that a repeated request changes nothing.
+func (c *cursorEditor) move(plan []CursorMove, skips map[protocol.Partition]bool) ([]CursorMove, error) {
+	planned := map[protocol.Partition]CursorMove{}
+	moves, err := c.change(plan, false, func(m CursorMove) wire.AlterCursor {
+		planned[m.Partition], c.discards = m, c.discards || m.Discarded > 0
+		to, skip := wire.From{Kind: wire.FromOffset, Value: uint64(m.To)}, skips[m.Partition]
+		return wire.AlterCursor{Partition: m.Partition, To: to, Skip: skip, Discard: skip}
+	})
+	for i := range moves {
+		if p := planned[moves[i].Partition]; p.Discarded > 0 { // the last of several requests reports only the rest
+			moves[i].From, moves[i].Discarded = p.From, p.Discarded
+		}
+	}
+	return moves, err
 }
 
 func shifted(o protocol.Offset, by int64) protocol.Offset {
@@ -220,14 +277,14 @@ func (c *cursorEditor) change(on []CursorMove, dry bool, of func(CursorMove) wir
 	if dry {
 		patience = dryRunLeaderWait
 	}
-	for until := time.Now().Add(patience); len(left) > 0; {
+	for c.progress = time.Now(); len(left) > 0; {
 		moved := c.a.c.leaderChanges.next()
 		made, err := c.try(left, dry)
 		done = append(done, made...)
 		for _, m := range made {
 			delete(left, m.Partition)
 		}
-		wait := time.Until(until)
+		wait := patience - time.Since(c.progress)
 		switch {
 		case len(left) == 0:
 			return done, nil
@@ -281,7 +338,7 @@ func (c *cursorEditor) try(changes map[protocol.Partition]wire.AlterCursor, dry 
 		}
 	}
 	limit := brokerTimeout
-	if c.force && !dry { // the brokers wait for consumers
+	if (c.force || c.discards) && !dry { // the brokers wait for consumers or receipts
 		limit = alterLeaderWait
 	}
 	answers := c.a.requestEachWithin(c.ctx, limit, requests)
@@ -296,11 +353,17 @@ func (c *cursorEditor) try(changes map[protocol.Partition]wire.AlterCursor, dry 
 			continue
 		}
 		for _, m := range ans.resp.AlterSubscription.Cursors {
+			if m.Discarded > 0 && !dry {
+				c.progress = time.Now()
+			}
 			if m.Code != 0 {
 				err = morePermanent(err, &protocol.Error{Code: m.Code, Message: fmt.Sprintf("partition %d: %s", m.Partition, m.Message)})
 				continue
 			}
-			done = append(done, CursorMove{Partition: m.Partition, Existed: m.Existed, From: m.From, To: m.To, Again: m.Again})
+			done = append(done, CursorMove{
+				Partition: m.Partition, Existed: m.Existed, From: m.From, To: m.To,
+				Again: m.Again, Kept: m.Kept, Discarded: m.Discarded,
+			})
 		}
 	}
 	return done, err

@@ -107,6 +107,7 @@ const (
 	OutcomeExhausted = "exhausted" // it failed as often as the policy allows
 	OutcomeExpired   = "expired"   // its ExpiresAt passed
 	OutcomeCancelled = "cancelled" // see [Client.CancelMessage]
+	OutcomeDiscarded = "discarded" // see [Admin.SeekSubscription]
 )
 
 // JobOutcome describes how a message ended in a shared subscription. It is carried by the message's receipt (see

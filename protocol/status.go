@@ -18,6 +18,9 @@ const (
 	// ProblemQueueFull means that a partition with queue retention has reached 90 % of its size limit, at which it
 	// refuses publishes.
 	ProblemQueueFull Problem = "queue_full"
+	// ProblemUnclaimed means that queue retention keeps messages that no subscription will deliver, because each has
+	// started after them or filters them out.
+	ProblemUnclaimed Problem = "unclaimed_messages"
 	// ProblemMQTTMessagesDropped means that wills, or QoS 2 messages that a session had stored, could not be published.
 	ProblemMQTTMessagesDropped Problem = "mqtt_messages_dropped"
 	// ProblemMQTTRecordsMissed means that retention removed records before an MQTT session reached them.

@@ -23,6 +23,7 @@ type seekFlags struct {
 	shift            int64
 	partitions       []uint
 	dryRun, force    bool
+	discard          bool
 }
 
 func subscriptionSeek(contextFile *string) *cobra.Command {
@@ -59,6 +60,7 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 	f.UintSliceVar(&flags.partitions, "partitions", nil, "move only on these partitions, like 0,3 (default: all)")
 	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what would change")
 	f.BoolVar(&flags.force, "force", false, "move it even if it has consumers, which continue at the new position")
+	f.BoolVar(&flags.discard, "discard", false, "move only forward, and discard the unfinished messages before the position")
 	targets := []string{"to-earliest", "to-latest", "to-offset", "to-time", "shift"}
 	cmd.MarkFlagsMutuallyExclusive(targets...)
 	cmd.MarkFlagsOneRequired(targets...)
@@ -66,7 +68,7 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 }
 
 func (f *seekFlags) parse(now time.Time, given func(flag string) bool) (client.Seek, error) {
-	seek := client.Seek{DryRun: f.dryRun, Shift: f.shift, Force: f.force}
+	seek := client.Seek{DryRun: f.dryRun, Shift: f.shift, Force: f.force, ForwardOnly: f.discard}
 	for _, p := range f.partitions {
 		seek.Partitions = append(seek.Partitions, protocol.Partition(min(p, 1<<32-1)))
 	}
@@ -113,12 +115,14 @@ type cursorMoveRow struct {
 	From      *uint64 `json:"from"` // null: the partition had no cursor
 	To        uint64  `json:"to"`
 	Again     uint64  `json:"again,omitempty"` // finished messages of a shared subscription that are delivered again
+	Kept      uint64  `json:"kept,omitempty"`
+	Discarded uint64  `json:"discarded,omitempty"`
 }
 
 func cursorMoveRows(moves []client.CursorMove) []cursorMoveRow {
 	rows := make([]cursorMoveRow, 0, len(moves))
 	for _, m := range moves {
-		r := cursorMoveRow{Partition: int(m.Partition), To: uint64(m.To), Again: m.Again}
+		r := cursorMoveRow{Partition: int(m.Partition), To: uint64(m.To), Again: m.Again, Kept: m.Kept, Discarded: m.Discarded}
 		if m.Existed {
 			r.From = new(uint64(m.From))
 		}
@@ -134,12 +138,18 @@ func printMoves(w io.Writer, moves []client.CursorMove, dryRun bool) error {
 		}
 		return fmt.Sprintf("%d\t%d\t%d\t%s", r.Partition, *r.From, r.To, distance(*r.From, r.To))
 	})
-	var again uint64
+	var again, kept, discarded uint64
 	for _, m := range moves {
-		again += m.Again
+		again, kept, discarded = again+m.Again, kept+m.Kept, discarded+m.Discarded
 	}
 	if again > 0 && err == nil {
 		_, err = fmt.Fprintf(w, "finished messages that this seek delivers again: %d\n", again)
+	}
+	if kept > 0 && err == nil {
+		_, err = fmt.Fprintf(w, "earlier messages that are unfinished, and are kept unless you add --discard: %d\n", kept)
+	}
+	if discarded > 0 && err == nil {
+		_, err = fmt.Fprintf(w, "unfinished messages that this seek discards: %d\n", discarded)
 	}
 	if dryRun && err == nil {
 		_, err = fmt.Fprintln(w, "nothing was changed: this is a dry run")

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/offsetset"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -57,6 +58,7 @@ type Consumer struct {
 	left         bool                // the peer will say no more and its acknowledgements are proposed
 	err          *protocol.Error     // the stream ends with this once control is taken
 	aborted      abortedRun          // unused if sparse is set
+	received     offsetset.Set       // unacknowledged records of a filtered subscription; see received.go
 }
 
 // Wait returns nil as soon as Fill has something to return.
@@ -252,6 +254,7 @@ func (c *Consumer) activate(cur state.Cursor, removed wire.Gap) {
 	c.active = c.err == nil
 	c.activation, c.pos = cur.Activation, cur.Offset
 	c.aborted.reset(cur.Offset)
+	c.received = offsetset.Set{}
 	c.mu.Unlock()
 	wait.Signal(c.wake)
 }

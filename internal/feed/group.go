@@ -285,6 +285,9 @@ func (g *group) endAll(err *protocol.Error) {
 func (g *group) activate(c *Consumer) {
 	ctx, cancel := context.WithTimeout(g.m.ctx, activateTimeout)
 	r, err := g.p.Do(ctx, state.CursorActivate(g.key.subscription))
+	if err == nil && c.listsReceived() { // the partition must know of the filters before a transaction moves the cursor
+		_, err = g.p.Do(ctx, c.ackOp(g.key.subscription, wire.Ack{Activation: r.Activated().Activation}))
+	}
 	cancel()
 	if err != nil {
 		g.activateFailed(err)
@@ -319,7 +322,7 @@ func (g *group) activateFailed(err error) {
 // propose proposes an acknowledgement.
 func (g *group) propose(c *Consumer, a wire.Ack) {
 	g.m.metrics.acks.Inc()
-	g.p.Propose(state.CursorAck(g.key.subscription, a.Activation, a.Offset), func(r state.Result, err error) {
+	g.p.Propose(c.ackOp(g.key.subscription, a), func(r state.Result, err error) {
 		g.ackDone(c, a, r.Cursor().Offset, err)
 	})
 }
@@ -338,6 +341,7 @@ func (g *group) ackDone(c *Consumer, a wire.Ack, committed protocol.Offset, err 
 	case err == nil:
 		if current {
 			g.acks.committed = max(g.acks.committed, committed)
+			c.forgetReceived(a.Offset)
 		}
 		c.ackDone(&wire.AckOK{Activation: a.Activation, Offset: committed})
 		return

@@ -220,6 +220,9 @@ func (s *selection) send(sink Sink, d delivery, buf []byte, size, records int) b
 		return false
 	}
 	if size > 0 {
+		if d.activation != 0 && s.c.filtered() { // a reader has no activation
+			s.c.noteReceived(buf[len(buf)-size:])
+		}
 		sink.Deliver(wire.DeliverHeader{Activation: d.activation, Next: s.scanned}, buf)
 		s.c.m.metrics.delivered(size, uint64(records))
 	}

@@ -48,6 +48,7 @@
 //  5. The offsets of aborted transactions, and the records that do not match the policy's key pattern (filter.go), become
 //     final without being delivered, and have no outputs.
 //  6. A job that an open transaction acknowledges keeps its lease. After a commit it ends as done (transactions.go).
+//  7. A seek ends an unfinished message only by discarding it, with its receipt (seek.go, discard.go).
 //
 // # Bounds
 //

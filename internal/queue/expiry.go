@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"maps"
 	"sync"
 	"time"
 
@@ -147,4 +148,23 @@ func (q *queue) applyRetention() {
 	q.skip(start)
 	// Everything that the floor has passed is lost unless it was final, whether or not it was in memory.
 	q.countRemoved(uint64(q.st.Floor-floor) - (ended - q.st.FinalCount()))
+}
+
+// skip makes all messages below an offset final and drops them from memory.
+func (q *queue) skip(to protocol.Offset) {
+	for o, i := range q.items {
+		if o < to {
+			q.endLease(i)
+			q.removeItem(i)
+		}
+	}
+	for o, c := range q.owners {
+		if o < to {
+			q.s.leasesEnded(c.worker, 1)
+			delete(q.owners, o)
+		}
+	}
+	maps.DeleteFunc(q.ready.inherited, func(_ string, h inheritance) bool { return h.until < to })
+	q.trimPregrants(to)
+	q.addChange(state.Change{Kind: state.Skip, From: to})
 }

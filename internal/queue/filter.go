@@ -57,9 +57,19 @@ func (q *queue) passUnselected(o protocol.Offset, r *batch.Record) bool {
 	if len(q.step.Changes) == 0 {
 		until = q.m.monotonicMillis() + passDelay
 	}
-	q.addChange(state.Change{Kind: state.End, From: o, Count: 1, Outcome: state.Done})
+	q.addChange(state.Change{Kind: state.End, From: o, Count: 1, Outcome: state.Passed})
 	q.deferredUntil = until
 	return true
+}
+
+// reclaims reports whether a new policy makes a queue examine the records again that no subscription has handled. Queue
+// retention has kept them, and the new key pattern may match them.
+func (m *Manager) reclaims(topic protocol.TopicID, c state.Cursor, policy *wire.Policy) bool {
+	var old wire.Policy
+	if policy == nil || old.Decode([]byte(c.Policy)) != nil || old.KeyPattern == "" || old.KeyPattern == policy.KeyPattern {
+		return false
+	}
+	return m.cfg.QueueRetention != nil && m.cfg.QueueRetention(topic) && m.checkSafeguards() == nil
 }
 
 // deferStep reports whether the step only passes over records, and may wait.

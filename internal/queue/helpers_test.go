@@ -80,7 +80,9 @@ func newCluster(t *testing.T, partitions int, change ...func(*Config)) *cluster 
 func (c *cluster) addPartition() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.partitions = append(c.partitions, feedtest.New())
+	p := feedtest.New()
+	p.SetVersion(state.VersionSafeguards, 0)
+	c.partitions = append(c.partitions, p)
 }
 
 func (c *cluster) currentPartitions() []*feedtest.Partition {

@@ -25,6 +25,8 @@ import (
 type Partition interface {
 	Leading() (epoch protocol.Epoch, lost <-chan struct{}, ok bool)
 	Do(ctx context.Context, o state.Op) (state.Result, error)
+	// DoAtomic is Do for operations of which no replica may have only some. It returns the last result.
+	DoAtomic(ctx context.Context, ops ...state.Op) (state.Result, error)
 	// ProposeIn proposes an operation under the leadership that ends with lost; any other leadership refuses it. A lazy
 	// operation may wait briefly to be written together with others.
 	ProposeIn(lost <-chan struct{}, o state.Op, lazy bool, done func(state.Result, error))
@@ -66,6 +68,10 @@ type Config struct {
 	CheckFilters func() error
 	// CheckExtended does the same for cancelling, rescheduling and replicated lists of held messages. Optional.
 	CheckExtended func() error
+	// CheckSafeguards does the same for the operations of state.VersionSafeguards. Optional.
+	CheckSafeguards func() error
+	// QueueRetention reports whether a topic has queue retention. Optional.
+	QueueRetention func(protocol.TopicID) bool
 	// Files returns the directory for the indexes of a replica. Without it, they stay in memory. Optional.
 	Files func(Partition) queueindex.Files
 	// AcceptsReceipts reports whether a topic may get the receipts that publishers ask for. Optional.
@@ -130,6 +136,13 @@ func New(cfg Config) *Manager {
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.wg.Go(m.follow)
 	return m
+}
+
+func (m *Manager) checkSafeguards() error {
+	if m.cfg.CheckSafeguards == nil {
+		return nil
+	}
+	return m.cfg.CheckSafeguards()
 }
 
 // monotonicMillis returns the clock by which leases expire.
@@ -276,7 +289,13 @@ func (m *Manager) open(ctx context.Context, tp protocol.TopicPartition, o *wire.
 	if o.Policy != nil {
 		policy = o.Policy.Append([]byte{})
 	}
-	if _, err := p.Do(ctx, state.QueueOpen(o.Subscription, ifNew, policy)); err != nil {
+	var err error
+	if open := state.QueueOpen(o.Subscription, ifNew, policy); m.reclaims(tp.Topic, c, o.Policy) {
+		_, err = p.DoAtomic(ctx, state.QueueReplayUnhandled(o.Subscription), open)
+	} else {
+		_, err = p.Do(ctx, open)
+	}
+	if err != nil {
 		if wait.IsClosed(lost) {
 			return nil // the worker hears of the next leader, and opens it there
 		}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -159,12 +160,8 @@ func (q *queue) errInterrupted() error {
 // serveMessages serves as many of the offsets as suit one iteration of the event loop.
 func (q *queue) serveMessages(ctx context.Context, r messageRequest, offsets []protocol.Offset) ([]messageResult, error) {
 	var done []messageResult
-	committed, readable := make(chan bool, 1), true
-	queued := q.submit(func() {
-		if q.st == nil || ctx.Err() != nil { // the queue is closing, or the caller has given up
-			committed <- false
-			return
-		}
+	readable := true
+	committed := q.call(ctx, func() {
 		budget, now := q.newBudget(), q.m.wallMillis()
 		for _, o := range offsets {
 			if r.Action == wire.ActionCancel && q.outboxes.pending >= maxPendingOutputs || !budget.spend() {
@@ -176,20 +173,35 @@ func (q *queue) serveMessages(ctx context.Context, r messageRequest, offsets []p
 			}
 			done = append(done, s)
 		}
+	})
+	if committed && readable {
+		return done, nil
+	}
+	return nil, cmp.Or(context.Cause(ctx), q.errInterrupted())
+}
+
+// call runs f in the event loop, and reports whether its changes were committed before ctx ended. If they were not, f may
+// still be running.
+func (q *queue) call(ctx context.Context, f func()) bool {
+	committed := make(chan bool, 1)
+	queued := q.submit(func() {
+		if q.st == nil || ctx.Err() != nil { // the queue is closing, or the caller has given up
+			committed <- false
+			return
+		}
+		f()
 		q.flush = true
 		q.callbacks = append(q.callbacks, func(ok bool) { committed <- ok })
 	})
-	if queued {
-		select {
-		case ok := <-committed:
-			if ok && readable {
-				return done, nil
-			}
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
+	if !queued {
+		return false
 	}
-	return nil, q.errInterrupted()
+	select {
+	case ok := <-committed:
+		return ok
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // serveMessage serves a request for the message of s. It reports false if the log cannot be read.

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,7 +91,8 @@ type producer struct {
 // producer returns the producer of this leadership. ok is false if the leadership has ended.
 func (q *queue) producer() (by producer, ok bool) {
 	epoch, lost, leads := q.p.Leading()
-	id := protocol.InternalProducer(fmt.Sprintf("queue/%s/%s/%d", q.tp, q.s.key.name, q.outboxes.activation))
+	activation := cmp.Or(q.st.FirstActivation, q.outboxes.activation)
+	id := protocol.InternalProducer(fmt.Sprintf("queue/%s/%s/%d", q.tp, q.s.key.name, activation))
 	return producer{id, protocol.ProducerEpoch(epoch)}, leads && lost == q.lost
 }
 
@@ -286,28 +288,12 @@ func (q *queue) retryBatch(ctx context.Context, err error) {
 // commit applies changes and calls then in the event loop, and waits for the commit. It returns false if the queue has
 // reloaded, in which case the queue resumes publishing by itself.
 func (q *queue) commit(ctx context.Context, changes []state.Change, then func()) bool {
-	committed := make(chan bool, 1)
-	queued := q.submit(func() {
-		if ctx.Err() != nil {
-			committed <- false
-			return
-		}
+	return q.call(ctx, func() {
 		for _, c := range changes {
 			q.addChange(c)
 		}
 		if then != nil {
 			then()
 		}
-		q.flush = true
-		q.callbacks = append(q.callbacks, func(ok bool) { committed <- ok })
 	})
-	if !queued {
-		return false
-	}
-	select {
-	case ok := <-committed:
-		return ok
-	case <-ctx.Done():
-		return false
-	}
 }

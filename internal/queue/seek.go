@@ -2,20 +2,23 @@ package queue
 
 import (
 	"context"
-	"maps"
+	"time"
 
+	"github.com/trunkline/trunkline/internal/offsetset"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
+
+// discardTime is how long one request discards messages. It is shorter than clients wait for an answer, and they repeat
+// the request.
+const discardTime = 1500 * time.Millisecond
 
 // AtomicPartition is a Partition whose cursors an administrator can change.
 type AtomicPartition interface {
 	Partition
 	// QueueStats counts the messages of a shared subscription, as far as they are applied here.
 	QueueStats(subscription string) (state.QueueStats, bool)
-	// DoAtomic is Do for operations of which no replica may have only some. It returns the last result.
-	DoAtomic(ctx context.Context, ops ...state.Op) (state.Result, error)
 }
 
 // RecordChanges change the subscription's record in the registry before its cursor changes.
@@ -44,6 +47,9 @@ func (m *Manager) AlterCursor(
 	if change.Exclusive {
 		stats, shared := part.QueueStats(r.Subscription)
 		done.To, done.Again = done.From, stats.Final
+		if stats.Letters > 0 {
+			return errOutputsPending(stats.Letters)
+		}
 		if r.DryRun {
 			return nil
 		}
@@ -54,100 +60,127 @@ func (m *Manager) AlterCursor(
 		done.Again = closed.B
 		return err
 	}
-	return m.seekCursor(ctx, part, r, change, done)
+	return m.seekCursor(ctx, seek{r, change, part, done})
 }
 
-// seekCursor moves a cursor that the caller has reserved. With Skip, a shared subscription keeps the state of the messages after the new
-// position, so a repeat changes nothing. Any other seek resets it, and finished messages are delivered again.
-func (m *Manager) seekCursor(ctx context.Context, part AtomicPartition, r *wire.AlterSubscription, change *wire.AlterCursor, done *wire.AlteredCursor) (err error) {
-	start, _ := part.Bounds()
-	to := min(protocol.Offset(change.To.Value), part.End())
-	if change.To.Kind != wire.FromOffset {
-		if to, err = m.cfg.ResolveOffset(part, change.To); err != nil {
+// errOutputsPending refuses a change that would lose dead letters or receipts.
+func errOutputsPending(messages uint64) error {
+	return protocol.Errorf(protocol.CodeUnavailable,
+		"the dead letters or receipts of %d messages have not been sent yet, and would be lost", messages)
+}
+
+// seek is a request to move one cursor, which the caller has reserved.
+type seek struct {
+	*wire.AlterSubscription
+	*wire.AlterCursor
+	part AtomicPartition
+	done *wire.AlteredCursor // To begins as the requested position
+}
+
+func (m *Manager) seekCursor(ctx context.Context, s seek) (err error) {
+	start, _ := s.part.Bounds()
+	to := min(protocol.Offset(s.To.Value), s.part.End())
+	if s.To.Kind != wire.FromOffset {
+		if to, err = m.cfg.ResolveOffset(s.part, s.To); err != nil {
 			return err
 		}
 	}
-	done.To = max(to, start)
-	q, shared := part.Queue(r.Subscription)
-	if shared && change.Skip {
-		if done.To = q.NextOpen(max(done.To, done.From)); !r.DryRun && done.To > done.From {
-			done.To, err = m.SkipTo(ctx, protocol.TopicPartition{Topic: r.Topic, Partition: change.Partition}, r.Subscription, done.To)
-		}
-		return err
+	s.done.To = max(to, start)
+	switch q, shared := s.part.Queue(s.Subscription); {
+	case !shared:
+		return m.seekExclusive(ctx, s)
+	case s.Skip:
+		return m.skipQueue(ctx, s, q)
+	default:
+		return m.replayQueue(ctx, s, q)
 	}
-	if change.Skip && done.Existed && done.To < done.From { // the consumer has got further by itself
-		done.To = done.From
+}
+
+// seekExclusive moves or creates an exclusive subscription. Only the records of an explicit skip count as handled, and
+// not even those if the consumer has key filters, because they may be meant for another subscription.
+func (m *Manager) seekExclusive(ctx context.Context, s seek) error {
+	cur, existed := s.part.Cursor(s.Subscription)
+	if s.Skip && existed && s.done.To < s.done.From { // the consumer has got further by itself
+		s.done.To = s.done.From
 		return nil
 	}
-	if shared {
-		done.Again = uint64(max(done.From, done.To)-done.To) + q.FinalCountFrom(done.To)
-	}
-	if cur, existed := part.Cursor(r.Subscription); r.DryRun || existed && done.To == cur.Offset && done.Again == 0 {
+	if s.DryRun || existed && s.done.To == cur.Offset {
 		return nil
 	}
-	ops := state.CursorSeek(r.Subscription, to)
-	if shared {
-		ops = append(ops, state.QueueOpen(r.Subscription, to, q.Policy))
+	var ops []state.Op
+	if s.Skip && existed && cur.Filtered == 0 && m.checkSafeguards() == nil {
+		ops = append(ops, state.MarkHandled(offsetset.Range(cur.Offset, s.done.To)))
 	}
-	moved, err := part.DoAtomic(ctx, ops...)
-	if done.To = moved.Activated().Offset; shared {
-		done.To = moved.Cursor().Offset
+	moved, err := s.part.DoAtomic(ctx, append(ops, state.CursorSeek(s.Subscription, s.done.To)...)...)
+	s.done.To = moved.Activated().Offset
+	return err
+}
+
+// unfinished counts the messages that the seek would pass.
+func (s seek) unfinished(q *state.Queue) uint64 {
+	all, _ := q.Unfinished(s.done.To)
+	return all.CountFrom(s.done.From)
+}
+
+// skipQueue discards the unfinished messages before the position. The others keep their state, so a repeat changes
+// nothing.
+//
+// A queue's cursor rests at its oldest unfinished message. An offset from which an operator wants to replay may
+// therefore lie ahead of it, and clients take that for a skip.
+func (m *Manager) skipQueue(ctx context.Context, s seek, q *state.Queue) error {
+	_, stable := s.part.Bounds()
+	s.done.To = max(min(s.done.To, stable), s.done.From)
+	waiting := s.unfinished(q)
+	if waiting > 1 && q.FinalCountFrom(s.done.To) > 0 && !s.Discard {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "the seek would discard %d unfinished messages before offset %d: "+
+			"seek to a time to replay messages, or confirm with `subscription seek --discard`", waiting, s.done.To)
+	}
+	s.done.To, s.done.Discarded = q.NextOpen(s.done.To), waiting
+	if s.DryRun || waiting == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, discardTime)
+	defer cancel()
+	tp := protocol.TopicPartition{Topic: s.Topic, Partition: s.Partition}
+	ended, err := m.discard(ctx, tp, s.Subscription, s.done.To, "a seek skipped it")
+	if err != nil {
+		s.done.Discarded = ended
 	}
 	return err
 }
 
-// SkipTo makes all messages of a shared subscription below an offset final, and returns the new cursor once that is committed. Messages from
-// the offset on keep their state. The change goes through the queue, because only the queue may number the steps of its subscription.
-func (m *Manager) SkipTo(ctx context.Context, tp protocol.TopicPartition, subscription string, to protocol.Offset) (protocol.Offset, error) {
-	failed := protocol.Errorf(protocol.CodeUnavailable, "the seek on partition %s was interrupted: try again", tp)
-	p, ok := m.cfg.Partition(tp)
-	if !ok {
-		return 0, failed
+// replayQueue delivers the finished messages from the position on again, and keeps all unfinished ones.
+func (m *Manager) replayQueue(ctx context.Context, s seek, q *state.Queue) error {
+	s.done.Kept = s.unfinished(q)
+	if m.checkSafeguards() != nil {
+		return resetQueue(ctx, s, q)
 	}
-	_, lost, leads := p.Leading()
-	if !leads {
-		return 0, failed
+	s.done.Again = q.Replay(offsetset.Range(s.done.To, s.part.End()))
+	if s.DryRun || s.done.Again == 0 {
+		return nil
 	}
-	m.serve(tp, subscription, p, lost, nil)
-	q := m.queue(tp, subscription)
-	committed := make(chan bool, 1)
-	queued := q != nil && q.submit(func() {
-		if q.st != nil && to > q.st.Floor { // a queue that is closing has no state
-			q.skip(to)
-		}
-		q.flush = true
-		q.callbacks = append(q.callbacks, func(ok bool) { committed <- ok })
-	})
-	if !queued {
-		return 0, failed
-	}
-	select {
-	case ok := <-committed:
-		if !ok {
-			return 0, failed
-		}
-		c, _ := p.Cursor(subscription)
-		return c.Offset, nil
-	case <-ctx.Done():
-		return 0, context.Cause(ctx)
-	}
+	replayed, err := s.part.Do(ctx, state.QueueReplay(s.Subscription, s.done.To))
+	s.done.To, s.done.Again = max(s.done.To, protocol.Offset(replayed.A)), replayed.B
+	return err
 }
 
-// skip makes all messages below an offset final and drops them from memory.
-func (q *queue) skip(to protocol.Offset) {
-	for o, i := range q.items {
-		if o < to {
-			q.endLease(i)
-			q.removeItem(i)
-		}
+// resetQueue is replayQueue before state.VersionSafeguards, which can only create the queue again at the position.
+func resetQueue(ctx context.Context, s seek, q *state.Queue) error {
+	to := s.done.To
+	s.done.Again = uint64(max(s.done.From, to)-to) + q.FinalCountFrom(to)
+	switch stats, _ := s.part.QueueStats(s.Subscription); {
+	case s.done.Again == 0:
+		return nil
+	case s.done.Kept > 0:
+		return protocol.Errorf(protocol.CodeUnsupported, "the replay would drop %d older messages that are unfinished: "+
+			"replay from offset %d, or run `trunkline cluster finalize` first", s.done.Kept, s.done.From)
+	case s.DryRun:
+		return nil
+	case stats.Letters > 0:
+		return errOutputsPending(stats.Letters)
 	}
-	for o, c := range q.owners {
-		if o < to {
-			q.s.leasesEnded(c.worker, 1)
-			delete(q.owners, o)
-		}
-	}
-	maps.DeleteFunc(q.ready.inherited, func(_ string, h inheritance) bool { return h.until < to })
-	q.trimPregrants(to)
-	q.addChange(state.Change{Kind: state.Skip, From: to})
+	ops := append(state.CursorSeek(s.Subscription, to), state.QueueOpen(s.Subscription, to, q.Policy))
+	moved, err := s.part.DoAtomic(ctx, ops...)
+	s.done.To = moved.Cursor().Offset
+	return err
 }

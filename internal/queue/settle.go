@@ -77,6 +77,10 @@ func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
 	case wire.VerdictReturn:
 		q.release(i, now, 0)
 	case wire.VerdictReject:
+		if protocol.IsGroupQueue(q.s.key.name) { // the member could not send it to its client, so nobody has handled it
+			q.finishWithOutputs(i, state.Passed, 0, "")
+			return
+		}
 		q.finish(i, state.Rejected, s.Text)
 	case wire.VerdictForward:
 		q.finishWithOutputs(i, state.Done, state.Forward, s.Text) // the next subscription sends the receipt

@@ -33,7 +33,7 @@ const (
 	OriginPartition = Prefix + "origin-partition"
 	OriginOffset    = Prefix + "origin-offset"
 	Subscription    = Prefix + "subscription"
-	Outcome         = Prefix + "outcome"   // "done", "rejected", "exhausted", "expired" or "cancelled"
+	Outcome         = Prefix + "outcome"   // "done", "rejected", "exhausted", "expired", "cancelled" or "discarded"
 	Attempts        = Prefix + "attempts"  // how many times the message was attempted
 	Reason          = Prefix + "reason"    // why it was rejected or its last attempt failed
 	Forwarded       = Prefix + "forwarded" // how many times workers have forwarded it to another topic

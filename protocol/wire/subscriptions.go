@@ -24,8 +24,11 @@ type AlterCursor struct {
 	// Exclusive makes a shared subscription exclusive at its current position. To then holds that position, for brokers
 	// that do not know this field.
 	Exclusive bool
-	// Skip makes the seek go only forward. A shared subscription keeps the state of the messages after To.
+	// Skip makes the seek go only forward. A shared subscription discards its unfinished messages before To. Without Skip,
+	// it keeps them, and delivers the finished messages from To on again.
 	Skip bool
+	// Discard confirms a Skip that could be meant as a replay, because messages from To on are finished.
+	Discard bool
 }
 
 // AlteredSubscription is the response to [AlterSubscription], in the order of its Cursors.
@@ -43,6 +46,9 @@ type AlteredCursor struct {
 	Code      protocol.Code   // 0 on success
 	Message   string
 	Again     uint64 // finished messages of a shared subscription that will be redelivered
+	// Kept counts the unfinished messages before To that a replay keeps. The cursor then stays at From.
+	Kept      uint64
+	Discarded uint64 // unfinished messages that a Skip ends; with an error, those that this request has ended
 }
 
 // SubscriptionPolicy reads or replaces the policy that the metadata holds for a shared subscription. Any broker answers it.
@@ -79,6 +85,7 @@ func (m *AlterCursor) fields(c *mpack.Codec) {
 	c.Message(m.To.fields)
 	c.Bool(&m.Exclusive)
 	c.Bool(&m.Skip)
+	c.Bool(&m.Discard)
 }
 
 func (m *AlteredSubscription) fields(c *mpack.Codec) {
@@ -93,4 +100,6 @@ func (m *AlteredCursor) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Code)
 	c.String(&m.Message)
 	mpack.Uint(c, &m.Again)
+	mpack.Uint(c, &m.Kept)
+	mpack.Uint(c, &m.Discarded)
 }

@@ -96,7 +96,8 @@ func (p *Principal) DeleteRecords(ctx context.Context, ref TopicRef) (*TopicTrun
 
 // DeleteBefore deletes the records below an offset, and returns the first offset that is left. A compacted topic is
 // refused with CodeUnsupported, because its key index would keep the records. It waits for the open transactions that
-// have records below the offset, because the partition would keep those and all later ones.
+// have records below the offset, because the partition would keep those and all later ones. Shared subscriptions
+// first discard their unfinished messages there, with receipts.
 func (t *TopicTruncator) DeleteBefore(ctx context.Context, partition protocol.Partition, offset protocol.Offset) (_ protocol.Offset, err error) {
 	if t.topic.Config.Compacted {
 		return 0, protocol.Errorf(protocol.CodeUnsupported, "topic %q is compacted, so its records can only be deleted by key", t.topic.Name)
@@ -116,8 +117,12 @@ func (t *TopicTruncator) DeleteBefore(ctx context.Context, partition protocol.Pa
 		if err := l.awaitStable(ctx, offset); err != nil {
 			return start, err
 		}
+		err = t.p.b.queues.DiscardAll(ctx, protocol.TopicPartition{Topic: t.topic.ID, Partition: partition}, offset)
 	}
-	r, err := l.part.Do(ctx, state.SetStart(offset))
+	var r state.Result
+	if err == nil {
+		r, err = l.part.Do(ctx, state.SetStart(offset))
+	}
 	t.p.audit("delete_records", fmt.Sprintf("%s: partition %d before offset %d", describeTopic(t.topic.Name, ""), partition, offset), err)
 	return protocol.Offset(r.A), err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/registry"
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/queue"
@@ -30,8 +31,17 @@ func (b *Backend) topic(id protocol.TopicID) wire.TopicInfo {
 
 func (b *Backend) partitionCount(id protocol.TopicID) int { return len(b.topic(id).Partitions) }
 
+// checkSafeguards returns an error while partitions do not accept the operations of state.VersionSafeguards.
+func (b *Backend) checkSafeguards() error {
+	if store := b.cfg.Subscriptions; store != nil {
+		return store.Require(meta.LevelSafeguards, "safeguards for queued messages")
+	}
+	return protocol.Errorf(protocol.CodeUnsupported, "the cluster's level is unknown")
+}
+
 func (b *Backend) newFeed() *feed.Manager {
 	cfg := b.cfg.Feed
+	cfg.CheckSafeguards = b.checkSafeguards
 	cfg.Partitions, cfg.Log, cfg.Registerer = b.partitionCount, b.cfg.Log, b.cfg.Registerer
 	cfg.Partition = func(tp protocol.TopicPartition) (feed.Partition, bool) { return b.cfg.Partitions.Partition(tp) }
 	cfg.OnCursorCreated = func(ctx context.Context, topic protocol.TopicID, name string) {
@@ -59,6 +69,8 @@ func (b *Backend) newRegistry() *registry.Registry {
 func (b *Backend) newQueues() *queue.Manager {
 	cfg := b.cfg.Queue
 	cfg.Partitions, cfg.Registry, cfg.CheckFilters = b.partitionCount, b.registry, b.cfg.Feed.CheckFilters
+	cfg.CheckSafeguards = b.checkSafeguards
+	cfg.QueueRetention = func(id protocol.TopicID) bool { return b.topic(id).Config.QueueRetention }
 	cfg.TopicName = func(id protocol.TopicID) string { return b.topic(id).Name }
 	cfg.Partition = func(tp protocol.TopicPartition) (queue.Partition, bool) { return b.cfg.Partitions.Partition(tp) }
 	cfg.ResolveOffset = func(p queue.Partition, from wire.From) (protocol.Offset, error) {

@@ -117,8 +117,10 @@ func (w *Watcher) watchCapacity(p *Partition, now time.Time) bool {
 
 // QueueUsage is how much of its size limit a partition with queue retention uses.
 type QueueUsage struct {
-	Bytes, Limit uint64
-	Slowest      string // the subscription that keeps the oldest record; "" if the topic has none
+	Bytes, Limit   uint64
+	Slowest        string // the subscription that keeps the oldest record; "" if the topic has none
+	Unclaimed      uint64 // records that are kept because every subscription has only passed them
+	FirstUnclaimed protocol.Offset
 }
 
 // watchQueueUsage reports a partition with queue retention that is close to its size limit, and returns whether it is.
@@ -137,6 +139,17 @@ func (w *Watcher) watchQueueUsage(p *Partition, now time.Time) bool {
 		why += "; the slowest subscription is " + u.Slowest
 	}
 	w.cfg.Problems.add(problemKey{protocol.ProblemQueueFull, cursorKey{tp: p.TP}}, problem{first: now, last: now, why: why})
+	return true
+}
+
+// watchUnclaimed reports the records that queue retention keeps although no subscription will deliver them, and returns
+// whether there are any.
+func (w *Watcher) watchUnclaimed(p *Partition, now time.Time) bool {
+	if p.Queue.Unclaimed == 0 {
+		return false
+	}
+	why := fmt.Sprintf("%d in all, the first at offset %d", p.Queue.Unclaimed, p.Queue.FirstUnclaimed)
+	w.cfg.Problems.add(problemKey{protocol.ProblemUnclaimed, cursorKey{tp: p.TP}}, problem{first: now, last: now, why: why})
 	return true
 }
 

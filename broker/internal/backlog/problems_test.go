@@ -91,7 +91,7 @@ func TestFullQueueIsReported(t *testing.T) {
 	}{
 		{QueueUsage{Bytes: 899, Limit: 1000}, ""},
 		{QueueUsage{Bytes: 900, Limit: 1000}, "it holds 900 bytes and will refuse publishes at 1000; the topic has no subscription"},
-		{QueueUsage{1000, 1000, "billing"}, "it refuses publishes, because it holds 1000 bytes and the limit is 1000; the slowest subscription is billing"},
+		{QueueUsage{Bytes: 1000, Limit: 1000, Slowest: "billing"}, "it refuses publishes, because it holds 1000 bytes and the limit is 1000; the slowest subscription is billing"},
 		{QueueUsage{}, ""},
 	} {
 		usage = c.usage
@@ -103,4 +103,15 @@ func TestFullQueueIsReported(t *testing.T) {
 			require.Equal(t, c.why, found.Cases[0].Why)
 		}
 	}
+}
+
+func TestUnclaimedMessagesAreReportedWhileTheyExist(t *testing.T) {
+	x := newWorld()
+	usage := QueueUsage{Unclaimed: 3, FirstUnclaimed: 7}
+	x.w.cfg.Led = func() []Partition { return []Partition{{Log: x.log, Queue: usage}} }
+	x.look(time.Second)
+	require.Equal(t, "3 in all, the first at offset 7", x.problems(protocol.ProblemUnclaimed).Cases[0].Why)
+	usage = QueueUsage{}
+	x.look(time.Second)
+	require.Zero(t, x.problems(protocol.ProblemUnclaimed))
 }

@@ -139,10 +139,13 @@ func (w *Watcher) poll(now time.Time) {
 	before, removedBefore, elapsed := w.lags, w.removed, now.Sub(w.lastPoll)
 	w.mu.Unlock()
 	found, removed, sums := make(map[cursorKey]*cursorLag), make(map[cursorKey]uint64), make(lagTotals)
-	full := map[protocol.TopicPartition]bool{}
+	full, unclaimed := map[protocol.TopicPartition]bool{}, map[protocol.TopicPartition]bool{}
 	for _, p := range w.cfg.Led() {
 		if w.watchCapacity(&p, now) || w.watchQueueUsage(&p, now) {
 			full[p.TP] = true
+		}
+		if w.watchUnclaimed(&p, now) {
+			unclaimed[p.TP] = true
 		}
 		start, next := p.Log.Bounds()
 		dates := AppendTimes{Log: p.Log}
@@ -181,7 +184,8 @@ func (w *Watcher) poll(now time.Time) {
 	w.cfg.Problems.expire(now, func(k problemKey) bool {
 		_, exists := removed[k.cursorKey]
 		return k.kind == protocol.ProblemRecordsLost && !exists || k.kind == protocol.ProblemNoWorkers && !found[k.cursorKey].lacksWorkers(now) ||
-			(k.kind == protocol.ProblemPartitionFull || k.kind == protocol.ProblemQueueFull) && !full[k.tp]
+			(k.kind == protocol.ProblemPartitionFull || k.kind == protocol.ProblemQueueFull) && !full[k.tp] ||
+			k.kind == protocol.ProblemUnclaimed && !unclaimed[k.tp]
 	})
 	totals := sums.worst(MaxSeries)
 	w.mu.Lock()

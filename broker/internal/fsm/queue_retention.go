@@ -9,8 +9,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// SlowestCursor is state.State.SlowestCursor. A subscription among known that has no cursor here is done with nothing,
-// and ok is then false, as it is without any subscription.
+// SlowestCursor returns the slowest subscription and state.State.FinishedBelow. A subscription among known that has no
+// cursor here is done with nothing, and ok is then false, as it is without any subscription.
 func (m *Machine) SlowestCursor(known []string) (subscription string, done protocol.Offset, ok bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -19,8 +19,8 @@ func (m *Machine) SlowestCursor(known []string) (subscription string, done proto
 			return name, 0, false
 		}
 	}
-	subscription, done = m.st.SlowestCursor()
-	return subscription, done, subscription != ""
+	subscription, _ = m.st.SlowestCursor()
+	return subscription, m.st.FinishedBelow(), subscription != ""
 }
 
 // Finished is state.State.Finished.
@@ -28,6 +28,20 @@ func (m *Machine) Finished() offsetset.Set {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.st.Finished()
+}
+
+// Unclaimed is state.State.Unclaimed.
+func (m *Machine) Unclaimed() offsetset.Set {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.st.Unclaimed()
+}
+
+// HandledFragmented is state.State.HandledFragmented.
+func (m *Machine) HandledFragmented() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.st.HandledFragmented()
 }
 
 // HasRemovedRanges is state.State.HasRemovedRanges.

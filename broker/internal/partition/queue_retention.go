@@ -38,18 +38,21 @@ func (p *Partition) SetQueueRetention(maxBytes uint64) {
 
 // QueueUsage is how much of its size limit a partition with queue retention uses.
 type QueueUsage struct {
-	Bytes, Limit uint64
-	Slowest      string // the subscription that keeps the oldest record; "" if the topic has none
+	Bytes, Limit   uint64
+	Slowest        string // the subscription that keeps the oldest record; "" if the topic has none
+	Unclaimed      uint64 // records that are kept because every subscription has only passed them
+	FirstUnclaimed protocol.Offset
 }
 
-// QueueUsage returns zero unless the partition has queue retention and a size limit.
+// QueueUsage returns zero unless the partition has queue retention.
 func (p *Partition) QueueUsage() QueueUsage {
-	limit := p.queueLimit()
-	if limit == 0 {
+	if !p.queueRetention.on.Load() {
 		return QueueUsage{}
 	}
 	slowest, _, _ := p.fsm.SlowestCursor(p.cfg.Subscriptions())
-	return QueueUsage{uint64(p.fsm.RetainedBytes()), limit, slowest}
+	unclaimed := p.fsm.Unclaimed()
+	first, _ := unclaimed.First()
+	return QueueUsage{uint64(p.fsm.RetainedBytes()), p.queueLimit(), slowest, unclaimed.CountFrom(0), first}
 }
 
 func (p *Partition) queueLimit() uint64 {
@@ -70,10 +73,14 @@ func (p *Partition) full() bool {
 func (p *Partition) removeFinished(periodic bool) {
 	r := &p.queueRetention
 	on := r.on.Load()
+	_, _, leading := p.Leading()
+	if leading && !on && p.fsm.HandledFragmented() {
+		p.Propose(state.ForgetHandled(), func(state.Result, error) {}) // the next turn repeats a failed one
+	}
 	if !on && !p.fsm.HasRemovedRanges() || p.fsm.Ready() != nil {
 		return
 	}
-	if _, _, leading := p.Leading(); leading && on {
+	if leading && on {
 		p.proposeRemoval(periodic)
 	}
 	if p.fsm.MeasureRemoved(); periodic {

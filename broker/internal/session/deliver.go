@@ -42,6 +42,7 @@ type outbound struct {
 
 	jobsFirst  bool // the groups and the queue take turns
 	nextMember int
+	sending    *job // the QoS 0 job that Next has returned last, until the listener has sent or dropped it
 
 	staged      fifo[staged]
 	stagedBytes int
@@ -107,6 +108,7 @@ func (s *Session) wakeIfDue() {
 // at a time, until it reports false, and again after [Conn.Wake].
 func (s *Session) Next() (Delivery, bool) {
 	s.mu.Lock()
+	s.finishSending(wire.VerdictAck)
 	d, ok := s.next()
 	var resume []*topicReader
 	if s.refused && s.queuedBytes <= s.resumeAt && !s.closed {
@@ -139,9 +141,7 @@ func (s *Session) next() (Delivery, bool) {
 	}
 	first := s.staged.pop()
 	first.message.Release()
-	if first.job != nil {
-		first.job.decide(wire.VerdictAck)
-	}
+	s.sending = first.job
 	s.stagedBytes -= first.message.Size
 	s.throttle(s.guard.Delivered(batch.EncodedSize(first.Record)))
 	return first.Delivery, true
@@ -302,8 +302,27 @@ func (s *Session) find(id uint16) int {
 	return slices.IndexFunc(s.unacked, func(u *unacked) bool { return u.ID == id })
 }
 
-// Ack finishes a delivery, because the client has acknowledged or refused it, or the listener cannot send it. It ignores
-// an unknown ID.
+// finishSending gives a verdict to the job that the listener has been sending, if there is one; mu is held.
+func (s *Session) finishSending(v wire.Verdict) {
+	if s.sending != nil {
+		s.sending.decide(v)
+		s.sending = nil
+	}
+}
+
+// Drop finishes the delivery that [Session.Next] has just returned, because the listener cannot send it. A group rejects
+// the message, so that queue retention keeps it.
+func (s *Session) Drop(id uint16) {
+	s.mu.Lock()
+	s.finishSending(wire.VerdictReject)
+	if i := s.find(id); i >= 0 && s.unacked[i].job != nil {
+		s.unacked[i].job.decide(wire.VerdictReject)
+	}
+	s.mu.Unlock()
+	s.Ack(id)
+}
+
+// Ack finishes a delivery, because the client has acknowledged or refused it. It ignores an unknown ID.
 func (s *Session) Ack(id uint16) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

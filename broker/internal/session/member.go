@@ -115,6 +115,9 @@ func (mb *member) run(ctx context.Context, name string) {
 	s.mu.Lock()
 	mb.ended, s.members = true, slices.DeleteFunc(slices.Clone(s.members), func(other *member) bool { return other == mb })
 	mb.returnWaiting()
+	if s.sending != nil && s.sending.member == mb { // QoS 0 must not be repeated
+		s.finishSending(wire.VerdictAck)
+	}
 	for _, j := range mb.jobs {
 		j.decide(wire.VerdictReturn)
 	}
@@ -211,9 +214,9 @@ func (mb *member) accept(id jobID, attempt uint32, m *fanout.Message) {
 	mb.jobs[id], mb.open, mb.lastSize = j, mb.open+1, m.Size
 	switch {
 	case !mb.filter.Selects(&m.Record): // the queue's policy has been changed, but the client's right covers only the pattern
-		j.decide(wire.VerdictAck)
+		j.decide(wire.VerdictReject)
 	case m.Attributes.QoS == 0 && attempt > 1: // a member whose broker has died may have sent it
-		j.decide(wire.VerdictAck)
+		j.decide(wire.VerdictReject)
 	case mb.draining || mb.ended || mb.stalled || mb.waiting.len() > 0 && mb.waitingBytes+m.Size > mb.byteLimit():
 		j.decide(wire.VerdictReturn)
 	default:

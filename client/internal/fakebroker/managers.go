@@ -39,12 +39,13 @@ func (c *Cluster) startManagers(id protocol.BrokerID) {
 	}
 	m := &managers{keys: keyserver.New(keyserver.Config{})}
 	m.feed = feed.New(feed.Config{
-		Partitions:   c.partitionCount,
-		Partition:    func(tp protocol.TopicPartition) (feed.Partition, bool) { return c.replica(id, tp) },
-		CheckFilters: c.checkFilters,
-		MaxConsumers: c.cfg.MaxConsumers,
-		MaxGrace:     cmp.Or(c.cfg.MaxGrace, math.MaxInt64),
-		AckInterval:  time.Nanosecond, // a commit costs nothing here, so acknowledgements need no batching
+		Partitions:      c.partitionCount,
+		Partition:       func(tp protocol.TopicPartition) (feed.Partition, bool) { return c.replica(id, tp) },
+		CheckFilters:    c.checkFilters,
+		CheckSafeguards: c.checkSafeguards,
+		MaxConsumers:    c.cfg.MaxConsumers,
+		MaxGrace:        cmp.Or(c.cfg.MaxGrace, math.MaxInt64),
+		AckInterval:     time.Nanosecond, // a commit costs nothing here, so acknowledgements need no batching
 	})
 	m.queues = queue.New(queue.Config{
 		Partitions: c.partitionCount,
@@ -57,10 +58,12 @@ func (c *Cluster) startManagers(id protocol.BrokerID) {
 			_, names := m.feed.Consumers(tp, subscription)
 			return names
 		},
-		CheckEnabled:  c.checkWorkQueues,
-		CheckExtended: c.checkFilters, // both need the same level
-		Publisher:     courier{c},
-		MaxBatchBytes: int(c.cfg.MaxBatchBytes),
+		CheckEnabled:    c.checkWorkQueues,
+		CheckExtended:   c.checkFilters, // both need the same level
+		CheckSafeguards: c.checkSafeguards,
+		QueueRetention:  c.hasQueueRetention,
+		Publisher:       courier{c},
+		MaxBatchBytes:   int(c.cfg.MaxBatchBytes),
 	})
 	c.managers[id] = m
 	for _, t := range c.topics {
@@ -133,4 +136,19 @@ func (c *Cluster) checkFilters() error {
 		return protocol.Errorf(protocol.CodeUnsupported, "key filters need level %d, but the cluster is at level %d", levelKeys, c.level)
 	}
 	return nil
+}
+
+func (c *Cluster) checkSafeguards() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cfg.Unfinalized && c.level <= levelKeys {
+		return protocol.Errorf(protocol.CodeUnsupported, "the cluster is at level %d", c.level)
+	}
+	return nil
+}
+
+func (c *Cluster) hasQueueRetention(id protocol.TopicID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.topic(id).config.QueueRetention
 }

@@ -42,6 +42,10 @@ func newPartition(c *Cluster, tp protocol.TopicPartition, leader protocol.Broker
 func newState(epoch protocol.Epoch) state.State {
 	st := state.New(10_000, 1000)
 	st.Epoch = epoch
+	var b state.Builder
+	b.Reset(state.VersionSafeguards, epoch, 0)
+	c, _ := state.Parse(b.Bytes()) // a command without operations is valid
+	st.BeginOps(&c)
 	return st
 }
 

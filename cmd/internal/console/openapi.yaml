@@ -1368,6 +1368,7 @@ components:
           description: 'Instead of to: skips this offset of partition, if the cursor is there.'
         partition: {type: integer}
         rewind_only: {type: boolean, description: Moves no partition forward.}
+        discard: {type: boolean, description: "Moves only forward, and discards a queue's unfinished messages before the position."}
         force: {type: boolean, description: Interrupts consumers instead of failing with in_use.}
         dry_run: {type: boolean}
     SeekResult:
@@ -1382,7 +1383,7 @@ components:
         replayed: {type: integer, format: int64}
         blocked:
           type: integer
-          description: Partitions of a queue that rewind_only leaves out, because an older message is open.
+          description: Always 0.
     Session:
       type: object
       required: [identity, access_control, administers, observes, alarms, guest, handles_alarms, managed]

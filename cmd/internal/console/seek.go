@@ -18,6 +18,7 @@ type seekForm struct {
 	Skip      *protocol.Offset    `json:"skip"` // the offset of the record at the cursor
 	Partition *protocol.Partition `json:"partition"`
 	Rewind    bool                `json:"rewind_only"` // partitions that are before the position stay where they are
+	Discard   bool                `json:"discard"`
 	Force     bool                `json:"force"`
 	DryRun    bool                `json:"dry_run"`
 }
@@ -27,13 +28,11 @@ type seekResult struct {
 	Partitions int    `json:"partitions"` // that move
 	Skipped    uint64 `json:"skipped"`    // offsets, of which a shared subscription may have finished some
 	Replayed   uint64 `json:"replayed"`
-	// Blocked counts the partitions of a queue that rewind_only leaves out although they have messages to replay,
-	// because an older message is still open.
-	Blocked int `json:"blocked"`
+	Blocked    int    `json:"blocked"` // always 0; kept for compatibility
 }
 
 func (f *seekForm) seek() (client.Seek, error) {
-	seek := client.Seek{Force: f.Force, DryRun: true}
+	seek := client.Seek{Force: f.Force, DryRun: true, ForwardOnly: f.Discard}
 	if f.Partition != nil {
 		seek.Partitions = []protocol.Partition{*f.Partition}
 	}
@@ -80,7 +79,6 @@ func seekSubscription(ctx context.Context, s *pooledClient, r *http.Request) (an
 	if offset, err := strconv.ParseUint(f.To, 10, 64); err == nil && slices.ContainsFunc(moves, func(m client.CursorMove) bool { return uint64(m.To) < offset }) {
 		return nil, badRequestf("to: offset %d is beyond the end of a partition; use end, or a time like 2026-03-01T08:00:00Z", offset)
 	}
-	blocked := xslices.Count(moves, func(m client.CursorMove) bool { return f.Rewind && m.To > m.From && m.Again > 0 })
 	// Only the partitions that move are changed, so that the consumers of the others are not interrupted.
 	moves = slices.DeleteFunc(moves, func(m client.CursorMove) bool {
 		return m.Existed && m.To == m.From && m.Again == 0 || f.Rewind && m.To > m.From
@@ -89,7 +87,7 @@ func seekSubscription(ctx context.Context, s *pooledClient, r *http.Request) (an
 		seek.Partitions = xslices.Map(moves, func(m client.CursorMove) protocol.Partition { return m.Partition })
 		moves, err = s.client.Admin().SeekSubscription(ctx, topic, name, seek)
 	}
-	out := seekResult{Partitions: len(moves), Blocked: blocked}
+	out := seekResult{Partitions: len(moves)}
 	for _, m := range moves {
 		out.Skipped += uint64(max(m.To, m.From) - m.From)
 		out.Replayed += max(uint64(max(m.To, m.From)-m.To), m.Again)

@@ -84,7 +84,7 @@ func TestQueueIsReplayedAndPurgedWhileItHasWorkers(t *testing.T) {
 	held := receive("b")
 	v.awaitLag("jobs", "work", 1)
 	v.do("POST", queuePath+"/seek", `{"to":"start","force":true}`)
-	require.NoError(t, w.Ack(receive("a"), held, receive("b")))
+	require.NoError(t, w.Ack(receive("a"), held), "the replay leaves the lease alone")
 	v.awaitLag("jobs", "work", 0)
 	v.publish("jobs", "stuck")
 	receive("stuck")

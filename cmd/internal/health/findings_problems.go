@@ -41,6 +41,11 @@ var problemTexts = map[protocol.Problem]problemText{
 		Warning, "A partition with queue retention is full or nearly full: ",
 		"Add workers or consumers, delete subscriptions that are no longer needed, or raise the size limit with `trunkline topic alter --retention-bytes`.", "",
 	},
+	protocol.ProblemUnclaimed: {
+		Warning, "A queue keeps messages that no subscription takes: ",
+		"Create a subscription for their keys, widen a key pattern, or move a subscription back to them. " +
+			"To discard them, then run `trunkline subscription seek --to-latest` on a subscription that has no other messages.", "",
+	},
 	protocol.ProblemMQTTMessagesDropped: {
 		Warning, "Wills or QoS 2 messages of MQTT clients were dropped: ",
 		"Check that their topic exists and has room, and that their author may publish to it. Dropped messages are not sent later.", "message",

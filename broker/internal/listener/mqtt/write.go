@@ -125,7 +125,7 @@ func (c *conn) writeDue(out *output) {
 		next := c.takeAnswers(out) // see invariant 3
 		if skipped := c.deliver(out, &d); skipped != "" {
 			c.server.metrics.skipped.WithLabelValues(skipped).Inc()
-			session.Ack(d.ID)
+			session.Drop(d.ID)
 		}
 		if session = next; len(out.buffer) >= writeBytes {
 			c.flush(out)

@@ -65,7 +65,7 @@ export interface Policy { lease_ms: number; ordered: boolean; max_attempts: numb
 
 export interface SubscriptionView extends Subscription { partitions?: Cursor[]; total_partitions: number; incomplete: boolean; policy: Policy | null }
 
-export interface SeekResult { partitions: number; skipped: number; replayed: number; blocked: number }
+export interface SeekResult { partitions: number; skipped: number; replayed: number }
 
 export interface Highlights { busiest: Topic[]; behind: Subscription[]; dead_letters: Subscription[] }
 

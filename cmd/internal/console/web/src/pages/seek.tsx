@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact"
 import { useState } from "preact/hooks"
 import { ask, query, topicAPI, type Cursor, type Messages, type SeekResult, type Subscription } from "../api"
-import { count, moment, plural, span } from "../format"
+import { count, moment, plural } from "../format"
 import { useOnce } from "../live"
 import { go, topicPath } from "../router"
 import { Dialog, Field, Trouble } from "../ui"
@@ -19,16 +19,12 @@ function Seek({ of, close, done, title, action, target, effect, outcome, childre
   const send = (dry_run: boolean, signal?: AbortSignal) => ask<SeekResult>("POST", `${path(of)}/seek`, { ...target, force: true, dry_run }, signal)
   const { data, problem } = useOnce(JSON.stringify(target), (signal) => send(true, signal))
   const interruption = of.shared
-    ? "Workers stay connected, but lose their leases on these messages, which cancels their handlers."
+    ? "Workers stay connected, but lose their leases on discarded messages, which cancels their handlers."
     : "Consumers are interrupted and continue at the new position, even if they have already processed later records."
   return (
     <Dialog title={title} action={action} danger ready={!!data?.partitions} close={close} run={async () => done(outcome(await send(false)))}>
       {children}
       <Trouble problem={problem} />
-      {!!data?.blocked && (
-        <p class="notice">This leaves out {plural(data.blocked, "partition")} on which an older message is still open. To include all, replay at least the last {span(of.oldest_ms + 60_000)}.</p>
-      )}
-      {!!of.queue?.unsent_letters && <p class="notice">Dead letters or receipts of {plural(of.queue.unsent_letters, "message")} have not been sent yet. Those of the affected messages will be lost.</p>}
       {data?.partitions === 0 && <p class="notice">This would change nothing.</p>}
       {!!data?.partitions && <ul class="says"><li class="warn">{effect(data)}</li>{(of.consumer_count > 0 || !!of.queue?.leased) && <li>{interruption}</li>}</ul>}
       {target && !data && !problem && <p class="empty">Checking the impact …</p>}
@@ -46,7 +42,7 @@ export function Replay(props: Props) {
   return (
     <Seek {...props} title={`Replay ${props.of.subscription}?`} action="Replay" target={to ? { to, rewind_only: true } : undefined}
       effect={(r) => `${plural(r.replayed, "message")} on ${plural(r.partitions, "partition")} will be delivered again.` +
-        (props.of.shared ? " Attempts, cancellations, new delivery times and parked keys are forgotten there." : "")}
+        (props.of.shared ? " Unfinished messages are kept." : "")}
       outcome={(r) => `Replaying ${plural(r.replayed, "message")}.`}>
       <label class="field">
         <span>Messages of</span>
@@ -64,7 +60,7 @@ export function Purge(props: Props) {
   const { of } = props
   return (
     <Seek {...props} title={`Purge ${of.subscription}?`} action="Purge" target={{ to: "end" }} outcome={() => "The backlog was purged."}
-      effect={() => `The backlog of ${plural(of.lag, "message")} will not be delivered to this subscription.` + (of.shared ? " That includes scheduled ones, and none gets a receipt or a dead letter." : "")} />
+      effect={() => `The backlog of ${plural(of.lag, "message")} will not be delivered to this subscription.` + (of.shared ? " That includes scheduled ones. They get their receipts, but no dead letters." : "")} />
   )
 }
 
