@@ -224,18 +224,19 @@ func (b *Broker) openController(context.Context) error {
 	if b.cfg.Topics.SkipDamaged { // the damage that would have refused the start must show in health
 		scrubFirst = steadyAfter
 	}
+	keys := keystore.Options{CacheBytes: int64(capToMemory(8, b.cfg.Limits.KeyCache)), Disk: b.disk}
 	c, err := controller.New(controller.Config{
 		Self: b.cfg.Broker, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID), Meta: b.meta, Leaders: b.meta.Leaders(),
 		Node: b.node, Founders: b.dir.Founders,
 		Machine: fsm.Config{
 			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: seglog.NewCache(int64(capToMemory(8, b.cfg.Limits.TailCache)))},
-			Keys:                   keystore.NewShared(keystore.Options{CacheBytes: int64(capToMemory(8, b.cfg.Limits.KeyCache))}),
+			Keys:                   keystore.NewShared(keys),
 			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Room: b.roomForSnapshot, Log: b.log, Metrics: fsm.NewMetrics(b.reg),
 		},
 		Partition: partition.Config{
 			MaxPendingBytes: int(b.cfg.Limits.PartitionPending), RetentionEvery: b.cfg.Topics.RetainEvery,
 			Now: b.detector.Now, TimeKnown: func() bool { return b.detector.Clocks().Known },
-			Version: b.members.CommandVersion, Queues: b.startedQueues,
+			Version: b.members.CommandVersion, Queues: b.startedQueues, Reserve: b.disk,
 			CompactBytes: uint64(b.cfg.Raft.CompactBytes), CompactAfter: b.cfg.Raft.CompactAfter,
 			Log: b.log, Metrics: partition.NewMetrics(b.reg),
 		},

@@ -110,6 +110,7 @@ func (b *Broker) raftConfig() raftnode.Config {
 	return raftnode.Config{
 		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, Dir: b.dir.File("raft"),
 		Tick: b.cfg.Raft.Tick, Bulky: b.bulky, BulkBytes: int64(b.cfg.Raft.BulkBytes), Packs: b.writesOnce,
+		Fits:   b.disk.Fits,
 		Fences: b.recovery.Fences(), OnOutdated: b.onOutdated, OnFailed: b.onUnreadable, Room: b.roomForSnapshot, Log: b.log, Registerer: b.reg,
 	}
 }

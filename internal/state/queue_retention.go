@@ -159,14 +159,17 @@ func (s *State) refuseAppend(payload []byte) Result {
 	return r
 }
 
-// PreparesBatches reports whether the operation is a [TransactionPrepare] that publishes. One that only acknowledges
+// PreparedBatches returns the batches that a [TransactionPrepare] publishes. One that only acknowledges
 // must get through a full partition, because it makes room.
-func (o Op) PreparesBatches() bool {
+func (o Op) PreparedBatches() [][]byte {
 	d := decoder{b: o.payload}
 	d.transaction()
 	d.u64()
 	var part wire.TransactionPart
-	return o.code == codeTransactionPrepare && d.err == nil && part.Decode(d.b[d.at:]) == nil && len(part.Batches) > 0
+	if o.code != codeTransactionPrepare || d.err != nil || part.Decode(d.b[d.at:]) != nil {
+		return nil
+	}
+	return part.Batches
 }
 
 // fullErr describes the refusal of a RefuseAppend, and returns nil for all other results.

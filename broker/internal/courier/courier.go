@@ -132,6 +132,7 @@ func (c *Courier) Open(ctx context.Context, to protocol.TopicPartition, id proto
 //   - CodeProducerFenced: a higher epoch was opened.
 //   - CodeProducerUnknown: the partition has forgotten the producer, and where it was. Open tells where to go on.
 //   - CodeTopicNotFound: the topic was deleted.
+//   - CodeDiskReserve: the caller may try again. The batches of internal producers wait for space instead.
 //   - any other: the batch will never be appended, unless the error also matches state.ErrEarlierAttempt.
 func (c *Courier) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
 	h, err := batch.Check(b, c.cfg.MaxBatchBytes)
@@ -139,7 +140,7 @@ func (c *Courier) Append(ctx context.Context, to protocol.TopicPartition, b []by
 		return err
 	}
 	return c.callLeader(ctx, &leaderCall{
-		to: to, size: len(b),
+		to: to, size: len(b), failsOnFullDisk: !h.Producer.Internal(),
 		local: func(ctx context.Context, p backend.Partition) error { return appendLocal(ctx, p, b) },
 		remote: func(ctx context.Context, leader protocol.BrokerID) error {
 			return c.streams.append(ctx, leader, streamKey{to, h.Producer, h.ProducerEpoch}, h.BaseSequence, b)

@@ -35,6 +35,8 @@ type leaderCall struct {
 	remote func(context.Context, protocol.BrokerID) error
 	// unlimited exempts the call from the limiter. A request may wait for others, which must not wait for its place.
 	unlimited bool
+	// failsOnFullDisk makes CodeDiskReserve final, unless an earlier attempt may still arrive.
+	failsOnFullDisk bool
 
 	started time.Time
 	tried   wire.Leader // the leader of the last attempt
@@ -57,6 +59,8 @@ func (c *Courier) callLeader(ctx context.Context, e *leaderCall) error {
 			return nil
 		case unanswered && state.IsFull(err):
 			return fmt.Errorf("%w (%w)", permanentError(err), state.ErrEarlierAttempt)
+		case e.failsOnFullDisk && !unanswered && errors.Is(err, protocol.ErrDiskReserve):
+			return err
 		case permanentError(err) != nil:
 			return permanentError(err)
 		case ctx.Err() != nil:

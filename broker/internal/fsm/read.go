@@ -205,6 +205,16 @@ func (m *Machine) SealOld(upMs int64, maxAgeMs uint64) (sealed bool, err error) 
 	return false, nil
 }
 
+// SealDeleted is like SealOld for seglog.Log.SealDeleted.
+func (m *Machine) SealDeleted() (sealed bool, err error) {
+	if l := m.log.Load(); l != nil {
+		if sealed, err := l.SealDeleted(); !errors.Is(err, seglog.ErrClosed) {
+			return sealed, err
+		}
+	}
+	return false, nil
+}
+
 // Date says what time it is, for the age of segments; see seglog.Log.Date.
 func (m *Machine) Date(nowMs, upMs int64, arrived bool, again protocol.Offset) {
 	if l := m.log.Load(); l != nil {

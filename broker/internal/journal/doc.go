@@ -109,7 +109,7 @@
 //
 // # Failures
 //
-//	no space for the next file                     The file gets firstBytes instead.
+//	little or no space for the next file           The file is smaller, down to firstBytes.
 //	failed write or sync, or no space at all       The failure is final (Inv6), and Dragonboat stops the process.
 //	crash during a round                           The round is lost, but it was not acknowledged.
 //	crash between bulk file and round              The unreferenced bytes are removed with their file.

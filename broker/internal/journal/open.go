@@ -186,6 +186,9 @@ func (w *wal) makeNext(stop, hurry <-chan struct{}) (*file, error) {
 	for range w.made {
 		size = min(size*growth, w.j.opts.FileBytes)
 	}
+	for size > firstBytes && !w.j.opts.hasRoomFor(size) {
+		size = max(firstBytes, size/growth/blockBytes*blockBytes)
+	}
 	h := fileHeader{
 		journal: w.j.id, worker: w.worker, first: w.made == 0,
 		id: w.lastID + 1, epoch: w.epoch, start: w.start,

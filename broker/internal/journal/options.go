@@ -49,6 +49,8 @@ type Options struct {
 	BulkBytes int64
 	// Packs reports whether a round may share a block with those before it that are not synced yet. nil: never.
 	Packs func() bool
+	// Fits reports whether the disk can spare so many bytes. It must not block. nil: always.
+	Fits func(bytes uint64) bool
 	// OnDamage is told of a replica whose entries cannot be copied forward. Their file stays until the replica is removed or
 	// has compacted them. It must not block. Optional.
 	OnDamage func(shard uint64, err error)
@@ -65,6 +67,10 @@ const (
 	minCacheBytes = 64 << 10
 	maxWorkers    = 64
 )
+
+// hasRoomFor reports whether a file of a size takes at most a quarter of what the disk can spare. Preallocation must
+// leave room for the writes that empty a full disk.
+func (o *Options) hasRoomFor(size int64) bool { return o.Fits == nil || o.Fits(4*uint64(size)) }
 
 func (o Options) withDefaults() (Options, error) {
 	o.FS = cmp.Or(o.FS, storefs.OS)

@@ -71,3 +71,14 @@ func TestNextFileIsSmallOnAFullDisk(t *testing.T) {
 	reservations.Store(0)
 	wantLog(t, openWith(t, Options{FS: fs}), 1, log)
 }
+
+func TestPreallocationSparesTheDiskReserve(t *testing.T) {
+	j := openWith(t, Options{FS: newMem(t), Fits: func(uint64) bool { return false }})
+	log := entries(1, 8*(manyFiles+2), 1, 128<<10)
+	for i := range log {
+		save(t, j, update(1, log[i:i+1]))
+	}
+	require.Equal(t, firstBytes, j.wals[0].current().size)
+	require.False(t, j.wals[0].worthReclaiming(), "copying live entries to more small files would never end")
+	wantLog(t, j, 1, log)
+}

@@ -77,7 +77,9 @@ func (w *wal) worthReclaiming() bool {
 		live += f.live
 	}
 	oldest, full := w.files[0], w.j.opts.FileBytes
-	return oldest.live == 0 || total > 2*live+2*full || len(w.files) > manyFiles && oldest.size < full
+	// Without room for large files, merging small ones would only make more of them, and never end.
+	merges := len(w.files) > manyFiles && oldest.size < full && w.j.opts.hasRoomFor(full)
+	return oldest.live == 0 || total > 2*live+2*full || merges
 }
 
 // reclaim copies forward what is live in the oldest file and gives the file up. Only the oldest can go: a later one

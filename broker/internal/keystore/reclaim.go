@@ -1,6 +1,8 @@
 package keystore
 
 import (
+	"bytes"
+	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -8,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -16,7 +19,12 @@ const (
 	minGarbageBytes = 1 << 20
 	// reclaimPause is how many times longer than the last reclaim the store waits before the next one.
 	reclaimPause = 20
+	// roomCheck is how often a reclaim that waits for a checkpoint looks at the disk.
+	roomCheck = 100 * time.Millisecond
 )
+
+// errNoRoom postpones a reclaim.
+var errNoRoom = errors.New("keystore: the disk has no room for a compaction")
 
 // reclaimer compacts all tables once enough was deleted. Pebble compacts only when more is written, so a store that has
 // become idle would keep deleted rows for ever. Store.mu guards the fields that are not atomic.
@@ -24,7 +32,7 @@ type reclaimer struct {
 	timer    *time.Timer   // not nil from when a reclaim is scheduled until it has ended
 	took     time.Duration // by the last reclaim
 	held     int           // snapshots of slow readers, which keep deleted rows
-	finished atomic.Bool   // a reclaim has ended since the last checkpoint
+	finished atomic.Bool   // a reclaim has ended since the last checkpoint, or waits for the next
 
 	rewritesBlobs atomic.Bool
 }
@@ -35,12 +43,17 @@ func (r *reclaimer) stop() {
 	}
 }
 
-// scheduleReclaim compares the garbage with the size of the tables, because blob files are rarely rewritten. The caller
-// holds mu.
+// scheduleReclaim compares the garbage with the size of the tables, because blob files are rarely rewritten. On a full
+// disk, any garbage is worth the work. The caller holds mu.
 func (s *Store) scheduleReclaim() {
-	r := &s.reclaimer
-	if r.timer == nil && s.garbage.Load() >= max(minGarbageBytes, s.files.tableBytes.Load()/4) && s.Err() == nil {
-		r.timer = time.AfterFunc(max(s.shared.opts.ReclaimAfter, reclaimPause*r.took), s.reclaim)
+	r, garbage := &s.reclaimer, s.garbage.Load()
+	due := garbage >= minGarbageBytes && (garbage >= s.files.tableBytes.Load()/4 || s.shared.diskLow())
+	if r.timer == nil && due && s.Err() == nil {
+		pause := reclaimPause * r.took
+		if s.shared.diskLow() {
+			pause = r.took
+		}
+		r.timer = time.AfterFunc(max(s.shared.opts.ReclaimAfter, pause), s.reclaim)
 	}
 }
 
@@ -52,10 +65,11 @@ func (s *Store) reclaim() {
 	if err == nil && r.held == 0 {
 		s.mu.Unlock()
 		began, garbage := time.Now(), s.garbage.Load()
-		if err := s.compactAll(db); err != nil {
+		if err := s.compactAll(db); err == nil {
+			s.garbage.Add(-garbage)
+		} else if !errors.Is(err, errNoRoom) {
 			_ = s.fail(err)
 		}
-		s.garbage.Add(-garbage)
 		s.mu.Lock()
 		r.took = time.Since(began)
 		r.finished.Store(true)
@@ -67,10 +81,49 @@ func (s *Store) reclaim() {
 	s.scheduleReclaim()
 }
 
+// awaitRoom returns once the disk has room for the output of a compaction. The last checkpoint keeps the inputs of the
+// earlier ones, so it asks for a new checkpoint for as long as that would help.
+func (s *Store) awaitRoom(bytes uint64) error {
+	for !s.shared.fits(bytes) {
+		helps := s.files.obsoleteBytes.Load() >= minGarbageBytes
+		s.reclaimer.finished.Store(true)
+		if !wait.For(s.ctx, roomCheck) || !helps && !s.shared.fits(bytes) {
+			return errNoRoom
+		}
+	}
+	return nil
+}
+
+// compactTables compacts all tables at once if the disk has room for their copies, and otherwise the key range of one
+// table of the last level at a time.
+func (s *Store) compactTables(db *pebble.DB) error {
+	from := []byte{0}
+	if !s.shared.fits(2 * uint64(s.files.tableBytes.Load())) {
+		levels, err := db.SSTables()
+		if err != nil {
+			return err
+		}
+		for _, table := range levels[len(levels)-1] {
+			to := table.Largest.UserKey
+			if bytes.Compare(from, to) >= 0 {
+				continue
+			}
+			if err := s.awaitRoom(table.Size); err != nil {
+				return err
+			}
+			if err := db.Compact(s.ctx, from, to, false); err != nil {
+				return err
+			}
+			from = append(slices.Clip(to), 0)
+		}
+	}
+	return db.Compact(s.ctx, from, []byte{0xff}, true)
+}
+
 // compactAll removes deleted rows. A blob file goes only with its last value, so it then moves live values to new files,
-// one table at a time, while blob files take half as much again as all live records.
+// one table at a time, while blob files take much more space than all live records.
 func (s *Store) compactAll(db *pebble.DB) error {
-	if err := db.Compact(s.ctx, []byte{0}, []byte{0xff}, true); err != nil {
+	if err := s.compactTables(db); err != nil {
 		return err
 	}
 	levels, err := db.SSTables()
@@ -86,8 +139,19 @@ func (s *Store) compactAll(db *pebble.DB) error {
 		if err := s.View(func(v *keyindex.View) error { live = v.Bytes; return nil }); err != nil {
 			return err
 		}
-		if db.Metrics().BlobFiles.LiveSize <= live+live/2 {
+		tolerated := live / 2
+		if s.shared.diskLow() {
+			tolerated = live / 16
+		}
+		if db.Metrics().BlobFiles.LiveSize <= live+tolerated {
 			break
+		}
+		size, err := db.EstimateDiskUsage(table.Smallest.UserKey, table.Largest.UserKey) // with its values in blob files
+		if err == nil {
+			err = s.awaitRoom(size)
+		}
+		if err != nil {
+			return err
 		}
 		s.reclaimer.rewritesBlobs.Store(true)
 		// Pebble rewrites a table of the last level only to merge something into it. No row has so long a key.

@@ -27,6 +27,14 @@ type Options struct {
 	ReclaimAfter time.Duration
 	// IdleAfter is how long a store must be unused before [Store.CloseIfIdle] closes its database; default 1 min.
 	IdleAfter time.Duration
+	// Disk is the disk of the stores; by default it always has room.
+	Disk Disk
+}
+
+// Disk reports the free space without blocking. Package pressure documents the methods.
+type Disk interface {
+	Low() bool
+	Fits(bytes uint64) bool
 }
 
 // Shared holds the resources that the stores of a broker have in common. They exist only while a database is open, so
@@ -50,6 +58,10 @@ func NewShared(opts Options) *Shared {
 	opts.IdleAfter = cmp.Or(opts.IdleAfter, time.Minute)
 	return &Shared{opts: opts, throttle: rate.NewLimiter(compactionBytesPerSecond, throttlePiece)}
 }
+
+func (s *Shared) diskLow() bool { return s.opts.Disk != nil && s.opts.Disk.Low() }
+
+func (s *Shared) fits(bytes uint64) bool { return s.opts.Disk == nil || s.opts.Disk.Fits(bytes) }
 
 func (s *Shared) acquireCaches() (*pebble.Cache, *pebble.FileCache) {
 	s.mu.Lock()

@@ -312,3 +312,32 @@ func TestCheckpointsWithoutCommits(t *testing.T) {
 		}
 	}
 }
+
+// fullDisk is below its reserve, and has room for a number of bytes.
+type fullDisk struct{ room atomic.Uint64 }
+
+func (*fullDisk) Low() bool                { return true }
+func (d *fullDisk) Fits(bytes uint64) bool { return bytes <= d.room.Load() }
+
+// TestReclaimOnAFullDisk deletes too little for a reclaim on any other disk.
+func TestReclaimOnAFullDisk(t *testing.T) {
+	for _, size := range []int{4 << 10, 256 << 10} {
+		mem, disk, keys := storefs.NewMem(), &fullDisk{}, 10<<20/size
+		w := newWriter(t, Config{FS: mem, Dir: testDir, Shared: NewShared(Options{ReclaimAfter: time.Hour, Disk: disk})})
+		require.NoError(t, w.put(0, keys, size))
+		w.reclaim()
+		require.NoError(t, w.checkpoint())
+		for n := 0; n < keys; n += 5 {
+			require.NoError(t, w.put(n, n+1, 0))
+		}
+		require.NotNil(t, w.reclaimer.timer)
+		w.reclaim()
+		require.NoError(t, w.Err())
+		require.Positive(t, w.garbage.Load(), "without room, the reclaim is postponed")
+
+		disk.room.Store(12 << 20)
+		w.reclaim()
+		await(t, func() bool { return assert.NoError(t, w.checkpoint()) && diskBytes(t, mem) < 9<<20 })
+		require.NoError(t, w.View(verify))
+	}
+}

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -31,6 +32,9 @@ type Ack struct {
 // much is pending; an error means that nothing was queued and done will not be called. done is called exactly once, in
 // the order in which batches were queued, and must not block nor call the partition's waiting methods.
 func (p *Partition) Append(ctx context.Context, b []byte, done func(Ack)) error {
+	if err := p.checkDisk(b); err != nil {
+		return err
+	}
 	o := state.Append(b)
 	if p.full() {
 		o = state.RefuseAppend(b)
@@ -41,10 +45,10 @@ func (p *Partition) Append(ctx context.Context, b []byte, done func(Ack)) error 
 // Prepare is Do for a state.TransactionPrepare. Like an append, it waits for space and respects the disk reserve
 // and the size limit of queue retention.
 func (p *Partition) Prepare(ctx context.Context, o state.Op) error {
-	if err := p.admit(); err != nil {
+	if err := cmp.Or(p.admit(), p.checkDiskForPrepare(o)); err != nil {
 		return err
 	}
-	if p.full() && o.PreparesBatches() {
+	if p.full() && len(o.PreparedBatches()) > 0 {
 		return state.ErrFull
 	}
 	answered := make(chan error, 1)
@@ -82,23 +86,12 @@ func (p *Partition) pushWithSpace(ctx context.Context, o op) error {
 	return err
 }
 
-// admit returns why an append is refused now.
+// admit is refusal for a caller that does not hold p.mu.
 func (p *Partition) admit() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := p.appendRefusal(); err != nil { // a nil *protocol.Error in an error is not nil
+	if err := p.refusal(); err != nil { // a nil *protocol.Error in an error is not nil
 		return err
-	}
-	return nil
-}
-
-// appendRefusal is refusal for appends. p.mu is held.
-func (p *Partition) appendRefusal() *protocol.Error {
-	if err := p.refusal(); err != nil {
-		return err
-	}
-	if p.diskLow {
-		return protocol.Errorf(protocol.CodeDiskReserve, "broker %d is short of disk space", p.cfg.Self)
 	}
 	return nil
 }
@@ -112,14 +105,10 @@ func (p *Partition) push(o op) error {
 
 // enqueue is push with p.mu held.
 func (p *Partition) enqueue(o op) error {
-	if !o.isControl() {
-		if err := p.appendRefusal(); err != nil {
-			return err
-		}
-	} else {
-		if err := p.refusal(); err != nil {
-			return err
-		}
+	if err := p.refusal(); err != nil {
+		return err
+	}
+	if o.isControl() {
 		if p.controls >= maxControls {
 			return p.tooMany()
 		}

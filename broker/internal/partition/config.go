@@ -40,6 +40,8 @@ type Config struct {
 	FSM   *fsm.Machine // the state machine that Node runs for Shard
 	// Queues returns the broker's shared subscriptions, or nil while it starts. Optional.
 	Queues func() Queues
+	// Reserve is optional. Without it, all appends are refused while the disk is low.
+	Reserve Reserve
 
 	// MaxPendingBytes bounds the batches accepted and not yet answered; Append waits at the bound. Default 8 MiB.
 	MaxPendingBytes int

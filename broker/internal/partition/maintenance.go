@@ -54,6 +54,7 @@ type mark struct {
 	at    time.Duration // Partition.age
 	bytes uint64        // of the Raft log
 	first time.Duration // at, before the mark was moved for strandsLog
+	low   bool          // the disk was below its reserve
 }
 
 // start is called with Partition.mu held, as is stop.
@@ -256,19 +257,19 @@ func (p *Partition) passDamage() {
 // partitions would keep hours of log: gigabytes that a broker reads at its start. While a replica is away the log is worth that, since
 // without it the replica has to be sent the whole partition.
 func (p *Partition) aged(index, bytes uint64) bool {
-	u := &p.maintenance
+	u, low := &p.maintenance, p.diskLow.Load()
 	switch {
 	case bytes < minAged || !p.cfg.AllPresent():
 		u.mark = mark{}
 		return false
-	case u.mark.index <= u.base:
-		u.mark = mark{index, p.age(), bytes, p.age()}
+	case u.mark.index <= u.base || low && !u.mark.low: // on a full disk, no later entry may come to compact the rest
+		u.mark = mark{index, p.age(), bytes, p.age(), low}
 	}
 	if p.age()-u.mark.at < p.raftLogAge() {
 		return false
 	}
 	if p.age()-u.mark.first < p.cfg.CompactAfter && p.strandsLog(bytes) {
-		u.mark = mark{index, p.age(), bytes, u.mark.first}
+		u.mark = mark{index, p.age(), bytes, u.mark.first, low}
 		return false
 	}
 	return true
@@ -284,6 +285,9 @@ func (p *Partition) strandsLog(bytes uint64) bool {
 // raftLogAge returns how long entries stay in the Raft log while all replicas are present. A compacted partition frees
 // the space of deleted values after its lag, and its Raft log holds a copy of them.
 func (p *Partition) raftLogAge() time.Duration {
+	if p.compactsEarly() {
+		return min(p.cfg.CompactAfter, lowDiskDelay)
+	}
 	if lag := p.compactionLag(); lag > 0 {
 		return min(p.cfg.CompactAfter, max(lag, minRaftLogAge))
 	}

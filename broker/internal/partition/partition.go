@@ -28,6 +28,7 @@ type Partition struct {
 	keys        atomic.Pointer[keyindex.Config] // nil unless the topic is compacted
 
 	queueRetention queueRetention
+	diskLow        atomic.Bool // see SetDiskReserve
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -44,7 +45,6 @@ type Partition struct {
 	closed       bool
 
 	noQuorum bool
-	diskLow  bool
 	// quorumBack is closed when noQuorum ends.
 	quorumBack chan struct{}
 	// controls counts the operations other than appends accepted and not yet answered.
@@ -151,14 +151,6 @@ func (p *Partition) SetQuorum(hears bool) {
 	}
 }
 
-// SetDiskReserve tells whether the disk is nearly full. While it is, appends are refused with CodeDiskReserve;
-// everything else goes on.
-func (p *Partition) SetDiskReserve(low bool) {
-	p.mu.Lock()
-	p.diskLow = low
-	p.mu.Unlock()
-}
-
 // Leading returns the epoch in which this replica serves and a channel that is closed when it has lost the
 // leadership. ok is false while it does not lead, or has not begun an epoch yet. The epoch grows, on the same channel,
 // when a failed proposal made a new one necessary.
@@ -190,7 +182,7 @@ func (p *Partition) Status() Status {
 	defer p.mu.Unlock()
 	s := Status{
 		Term: p.lead.Term, Epoch: epoch, Leader: p.lead.Leader,
-		NoQuorum: p.noQuorum, DiskLow: p.diskLow,
+		NoQuorum: p.noQuorum, DiskLow: p.diskLow.Load(),
 	}
 	if t := p.term; t != nil {
 		s.Leading, s.Claiming, s.Pending = t.epoch != 0, t.epoch == 0, t.pending

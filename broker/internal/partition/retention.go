@@ -72,10 +72,14 @@ func (p *Partition) SetRetention(maxAgeMs, maxBytes uint64) {
 
 // retentionEvery returns how often the age of the segments is checked.
 func (p *Partition) retentionEvery() time.Duration {
+	every := p.cfg.RetentionEvery
 	if lag := p.compactionLag(); lag > 0 {
-		return min(p.cfg.RetentionEvery, lag/2)
+		every = min(every, lag/2)
 	}
-	return p.cfg.RetentionEvery
+	if p.diskLow.Load() {
+		every = min(every, lowDiskDelay)
+	}
+	return every
 }
 
 // seal closes a newest segment that holds records beyond the retention: in a quiet partition it would never fill. Followers do it too, or
@@ -88,6 +92,9 @@ func (p *Partition) seal() {
 		return
 	}
 	sealed, err := p.fsm.SealOld(p.age().Milliseconds(), p.maintenance.maxAgeMs.Load())
+	if !sealed && err == nil && p.diskLow.Load() { // no publish will fill the segment
+		sealed, err = p.fsm.SealDeleted()
+	}
 	if err != nil {
 		p.log.Error("sealing a segment for retention failed", "err", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -40,12 +41,39 @@ type Disk struct {
 
 	volumes atomic.Pointer[[]string] // a path on each file system that the broker writes to
 	low     atomic.Bool
+	spare   atomic.Int64 // bytes above the floor at the last measurement, less those taken since
 }
 
 // Low reports whether free space is below the reserve.
 func (d *Disk) Low() bool { return d.low.Load() }
 
 func (d *Disk) floor() uint64 { return min(d.Reserve/4, maxFloor) }
+
+// The following methods share out the space between the reserve and the floor. They never block, and stop short of the
+// floor, so that emptying a disk cannot stop the broker.
+
+// Fits reports whether there is room for a file that the broker can do without, such as the output of a compaction.
+func (d *Disk) Fits(bytes uint64) bool { return d.spare.Load() >= int64(bytes+d.floor()/8) }
+
+// TakeForDeletion reports whether there is room for tombstones, and counts them until the next measurement.
+func (d *Disk) TakeForDeletion(bytes uint64) bool { return d.take(bytes, d.floor()/4) }
+
+// TakeForOutput is TakeForDeletion for receipts, dead letters and forwards. Those may take more space than they free, so
+// they leave room for deletions.
+func (d *Disk) TakeForOutput(bytes uint64) bool { return d.take(bytes, d.floor()/2) }
+
+func (d *Disk) take(bytes, keep uint64) bool {
+	for spare := d.spare.Load(); spare >= int64(bytes+keep); spare = d.spare.Load() {
+		if d.spare.CompareAndSwap(spare, spare-int64(bytes)) {
+			return true
+		}
+	}
+	return false
+}
+
+func (d *Disk) setFree(bytes uint64) {
+	d.spare.Store(int64(min(bytes, math.MaxInt64)) - int64(d.floor()))
+}
 
 func (d *Disk) require(v storefs.Volume, floor uint64) error {
 	if v.Free < floor {
@@ -76,6 +104,7 @@ func (d *Disk) CheckStart() error {
 	if err != nil {
 		return fmt.Errorf("cannot determine the free space of %s: %w", d.Dir, err)
 	}
+	d.setFree(v.Free)
 	return d.require(v, max(d.floor(), headroom))
 }
 
@@ -108,6 +137,7 @@ func (d *Disk) Run(ctx context.Context, reg prometheus.Registerer, report func(l
 			wait.For(ctx, maxDiskCheck)
 			continue
 		}
+		d.setFree(v.Free)
 		gauge.Set(float64(v.Free))
 		if err := d.require(v, d.floor()); err != nil {
 			return err

@@ -18,3 +18,22 @@ func TestDiskFloor(t *testing.T) {
 	d.Dir = "/does/not/exist"
 	require.ErrorContains(t, d.CheckStart(), "free space of /does/not/exist")
 }
+
+func TestTheReserveIsNeverUsedUp(t *testing.T) {
+	const mib = 1 << 20
+	d := Disk{Reserve: 512 * mib}
+	free := uint64(500)
+	d.setFree(free * mib)
+	for free > 0 && d.TakeForOutput(mib) {
+		free--
+	}
+	require.EqualValues(t, 192, free)
+	for free > 0 && d.TakeForDeletion(mib) {
+		free--
+	}
+	require.EqualValues(t, 160, free)
+	require.True(t, d.Fits(16*mib))
+	require.False(t, d.Fits(17*mib))
+	d.setFree(200 * mib)
+	require.True(t, d.TakeForOutput(mib))
+}

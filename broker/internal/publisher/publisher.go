@@ -14,6 +14,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -58,6 +59,8 @@ type Publisher struct {
 	stop     context.CancelFunc
 	wg       sync.WaitGroup
 
+	deletions atomic.Int64 // records that are pending, or wait for room in a queue, and for which mayDelete is true
+
 	mu    sync.Mutex // guards the following, and the queues
 	lanes map[protocol.TopicPartition]*lane
 }
@@ -69,7 +72,9 @@ type lane struct {
 	queue   []item
 	running bool
 
-	sequence sequence // belongs to run
+	// These fields belong to run.
+	sequence   sequence
+	refusedFor time.Duration // how long the lane has waited for disk space
 }
 
 // sequence is the place of one producer in one partition.
@@ -109,6 +114,10 @@ func Weight(r *batch.Record) int { return batch.EncodedSize(r) + recordOverhead 
 // leader, the record waits.
 func (p *Publisher) Publish(ctx context.Context, to protocol.TopicPartition, r batch.Record, done func(error)) error {
 	l, weight := p.lane(to), int64(min(Weight(&r), partitionBytes))
+	if mayDelete(&r) { // the queue may be full of records that wait for disk space
+		p.deletions.Add(1)
+		defer p.deletions.Add(-1)
+	}
 	if l.space.Acquire(ctx, weight) != nil {
 		return protocol.Errorf(protocol.CodeOverloaded, "partition %s has too many records pending", to)
 	}
@@ -134,6 +143,7 @@ func (p *Publisher) lane(to protocol.TopicPartition) *lane {
 }
 
 func (p *Publisher) enqueue(l *lane, it item) {
+	it.done = p.countDeletion(&it.record, it.done)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if l.queue = append(l.queue, it); !l.running {
@@ -181,13 +191,14 @@ func (p *Publisher) run(l *lane) {
 				records = append(records, items[i].record)
 			}
 		}
-		err := p.appendNext(p.ctx, l.to, &l.sequence, records)
+		errs := p.appendOrYield(l, records)
 		for i, it := range items {
 			l.space.Release(it.weight)
 			if refused[i] != nil {
 				it.done(refused[i])
 			} else {
-				it.done(err)
+				it.done(errs[0])
+				errs = errs[1:]
 			}
 		}
 		clear(items)

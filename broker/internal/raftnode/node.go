@@ -95,6 +95,8 @@ type Config struct {
 	Room func(bytes uint64) error
 	// Packs is journal.Options.Packs.
 	Packs func() bool
+	// Fits is journal.Options.Fits.
+	Fits func(bytes uint64) bool
 	// OnOutdated is called when a replica turns out to have lost what it acknowledged. All replicas are isolated by then (Fences.SetAll).
 	// Optional.
 	OnOutdated func(Outdated)

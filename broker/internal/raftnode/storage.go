@@ -46,7 +46,8 @@ func Load(cfg Config) (*Storage, error) {
 	s := &Storage{cfg: cfg}
 	var err error
 	s.journal, err = journal.Load(filepath.Join(deploymentDir(cfg.Dir, cfg.ClusterID), "journal"), execShards, journal.Options{
-		Bulky: bulky(cfg.Bulky), BulkBytes: cfg.BulkBytes, Packs: cfg.Packs, Log: cfg.Log, Registerer: cfg.Registerer,
+		Bulky: bulky(cfg.Bulky), BulkBytes: cfg.BulkBytes, Packs: cfg.Packs, Fits: cfg.Fits,
+		Log: cfg.Log, Registerer: cfg.Registerer,
 		OnDamage: func(shard uint64, err error) { s.node.Load().failShard(shard, err) },
 	})
 	if err != nil {

@@ -38,6 +38,15 @@ func (l *Log) SealDirty() error {
 	return l.sealIf(func(a *segment) bool { return a.garbage >= smallSegmentBytes && a.dirty(true) })
 }
 
+// SealDeleted seals the active segment if all its records are below Start, so that DropBelow can delete it.
+func (l *Log) SealDeleted() (sealed bool, err error) {
+	err = l.sealIf(func(a *segment) bool {
+		sealed = a.size >= smallSegmentBytes && l.Start() >= l.Next()
+		return sealed
+	})
+	return sealed && err == nil, err
+}
+
 func (l *Log) sealIf(due func(active *segment) bool) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()

@@ -237,7 +237,7 @@ func TestRefusedPublishesAndSubscriptions(t *testing.T) {
 
 func TestATransientFailureIsNeverAnswered(t *testing.T) {
 	simulateVersions(t, func(t *testing.T, w *world, v packet.Version) {
-		for _, code := range []protocol.Code{protocol.CodeDiskReserve, protocol.CodeTopicNotFound} {
+		for _, code := range []protocol.Code{protocol.CodeOverloaded, protocol.CodeTopicNotFound} {
 			c, release := w.connect(v, "c"), w.log.Stall()
 			w.log.FailAppends(protocol.Errorf(code, "not now"))
 			c.Send(message("a", "fails", 1), message("meters/7/reading", "is stored, but must not be acknowledged first", 1))

@@ -1,0 +1,56 @@
+package publisher
+
+import (
+	"errors"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+const (
+	// diskRetry is the pause between two attempts on a leader that is short of disk space.
+	diskRetry = 100 * time.Millisecond
+	// diskGrace is how long such a leader has to transfer its leadership before any record fails.
+	diskGrace = 2 * time.Second
+)
+
+// mayDelete reports whether a record may be a tombstone or clear a retained message.
+func mayDelete(r *batch.Record) bool { return r.Value == nil || len(r.Value) == 0 && IsRetained(r) }
+
+// appendOrYield appends the next records of a lane, and returns an error or nil for each of them.
+//
+// Records for which the disk is too full wait for space, but that space may only come from a deletion that is queued
+// behind them. They therefore fail while a deletion is pending, in any lane, since a lane may wait for that of a bucket.
+func (p *Publisher) appendOrYield(l *lane, records []batch.Record) []error {
+	err := p.appendNext(p.ctx, l.to, &l.sequence, records)
+	for errors.Is(err, protocol.ErrDiskReserve) && (l.refusedFor < diskGrace || p.deletions.Load() == 0) &&
+		wait.For(p.ctx, diskRetry) {
+		l.refusedFor += diskRetry
+		err = p.appendNext(p.ctx, l.to, &l.sequence, records)
+	}
+	errs, refused := make([]error, len(records)), errors.Is(err, protocol.ErrDiskReserve)
+	for i := range records {
+		errs[i] = err
+		switch deletes := mayDelete(&records[i]); {
+		case refused && deletes:
+			errs[i] = p.appendNext(p.ctx, l.to, &l.sequence, records[i:i+1])
+		case err == nil && !deletes:
+			l.refusedFor = 0
+		}
+	}
+	return errs
+}
+
+// countDeletion returns done, extended so that a deletion counts as pending until then.
+func (p *Publisher) countDeletion(r *batch.Record, done func(error)) func(error) {
+	if !mayDelete(r) {
+		return done
+	}
+	p.deletions.Add(1)
+	return func(err error) {
+		p.deletions.Add(-1)
+		done(err)
+	}
+}
