@@ -288,6 +288,7 @@ func TestTokensAreReadAgain(t *testing.T) {
 	time.Sleep(2 * access.TokenFilePoll)
 	_, err = p.login(1, []byte("new"))
 	require.NoError(t, err, "an empty file leaves the tokens as they are")
+	require.Len(t, p.any().status().RefusedFiles, 1)
 }
 
 // TestOpenToAll: what others reach and what asks for nothing is told, unless it is meant or access control is on.

@@ -205,6 +205,7 @@ func (b *Broker) join(ctx context.Context) error { return b.members.Join(ctx) }
 func (b *Broker) background() {
 	for _, run := range []func(context.Context){
 		b.members.Run, b.comparer.Run, b.recovery.Run, b.mover.Run, b.planner.Run, b.backlog.Run, b.quarters.Run, b.shares.Run, b.topicStats.Run,
+		b.certs.FollowRotation,
 	} {
 		b.wg.Go(func() { run(b.ctx) })
 	}
@@ -223,6 +224,7 @@ func (b *Broker) background() {
 	}
 	b.wg.Go(func() { b.audit.Run(b.ctx, b.courier, b.createAuditTopic) })
 	b.warnIfOpen()
+	b.warnAboutIgnoredKeys()
 }
 
 // age is the time since the start.

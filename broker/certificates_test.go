@@ -128,6 +128,7 @@ func TestClientCAIsReadAgain(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("nonsense"), 0o600))
 	require.True(t, admits(b, first) && admits(b, second), "an unusable file")
 	require.Equal(t, 1, log.count("changed certificate files are not usable"))
+	require.Len(t, b.status().RefusedFiles, 1)
 	b.listener.Recheck()
 	require.NoError(t, open.Context().Err(), "its CA is still there")
 	stays := transporttest.Dial(t, b.listener.Addr(), second)

@@ -16,8 +16,8 @@ type usage struct {
 	broker *Broker
 	all    []*prometheus.Desc
 
-	on, open, quota, connections, partitions, stored        *prometheus.Desc
-	publishedBytes, publishedRecords, consumedBytes, paused *prometheus.Desc
+	on, open, refused, quota, connections, partitions, stored *prometheus.Desc
+	publishedBytes, publishedRecords, consumedBytes, paused   *prometheus.Desc
 }
 
 func newUsage(b *Broker) *usage {
@@ -28,6 +28,7 @@ func newUsage(b *Broker) *usage {
 	}
 	u.on = desc("trunkline_access_control", "1 while access control is on.")
 	u.open = desc("trunkline_open_to_all", "1 while everybody who reaches this broker may do everything, and nobody has said that it is meant.")
+	u.refused = desc("trunkline_refused_files", "Changed files of certificates, revocations or tokens that are not in use.")
 	u.quota = desc("trunkline_account_quota",
 		"Limits that an account has: bytes_per_second, records_per_second, connections, partitions or stored_bytes.", "account", "limit")
 	u.connections = desc("trunkline_account_connections", "Connections to this broker, by whose quota they share.", "account")
@@ -81,6 +82,7 @@ func (u *usage) Collect(to chan<- prometheus.Metric) {
 	})
 	gauge(u.on, boolToFloat(u.broker.meta.Image().Access.On))
 	gauge(u.open, boolToFloat(u.broker.openToAll()))
+	gauge(u.refused, float64(len(u.broker.refusedFiles())))
 }
 
 // hidesMetricNames reports whether a scrape needs a login to see the names of topics, subscriptions and accounts.

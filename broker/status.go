@@ -44,7 +44,7 @@ func (b *Broker) status() wire.ClusterStatus {
 	b.fillReplicas(&s)
 	b.fillProvider(&s)
 	b.fillAuthorless(&s)
-	s.RequiresAccess = b.cfg.Auth.AccessControl
+	s.RequiresAccess, s.RefusedFiles = b.cfg.Auth.AccessControl, b.refusedFiles()
 	s.Open, s.NotStrict = b.openToAll(), im.Access.On && !im.Access.Strict
 	for _, v := range b.detector.Views() {
 		p := wire.PeerView{Broker: v.Broker, State: v.State.String(), SinceMillis: millis(time.Since(v.Since)), StalledDisk: v.StalledDisk, Starved: v.Starved,

@@ -17,12 +17,23 @@ import (
 func (b *Broker) openCertificates(context.Context) (err error) {
 	t := b.cfg.TLS
 	addrs := []string{b.self.Listen, b.self.Raft, b.cfg.Listen, b.cfg.RaftListen, b.cfg.kafkaAdvertised()}
+	dialled := []string{b.self.Listen}
+	if b.cfg.Kafka.TLS {
+		dialled = append(dialled, b.cfg.kafkaAdvertised())
+	}
+	if b.cfg.AdminTLS {
+		addrs, dialled = append(addrs, b.self.Admin), append(dialled, b.self.Admin)
+	}
 	for _, a := range b.cfg.MQTT.addresses() {
 		addrs = append(addrs, a.addr)
 	}
 	b.certs, err = certs.Open(certs.Config{
 		Self: b.cfg.Broker, Files: pki.Files{CA: absPath(t.CA), Cert: absPath(t.Cert), Key: absPath(t.Key)},
 		ClientCA: absPath(t.ClientCA), CRL: absPath(t.CRL), DevDir: t.DevDir, Addrs: addrs, Dir: b.dir,
+		PeerAddr: b.self.Raft, ClientAddrs: dialled, Joins: len(b.cfg.Join) > 0 && !b.dir.Identity().Registered(),
+		TryHandshake: func(ctx context.Context, id protocol.BrokerID, config pki.ClientConfig) error {
+			return b.net.TryHandshake(ctx, id, config)
+		},
 		PeerCertificate: func(ctx context.Context, id protocol.BrokerID) (*x509.Certificate, error) {
 			return b.net.Certificate(ctx, id)
 		},
@@ -30,6 +41,15 @@ func (b *Broker) openCertificates(context.Context) (err error) {
 	})
 	b.members.Certs = b.certs
 	return err
+}
+
+// refusedFiles says why changed files of certificates, revocations or tokens are not in use.
+func (b *Broker) refusedFiles() []string {
+	reasons := b.certs.RefusedFiles()
+	if err := b.tokenFile.Refusal(); err != nil {
+		reasons = append(reasons, err.Error())
+	}
+	return reasons
 }
 
 // clientExpiries lists the certificates and credentials of the connected clients.

@@ -45,12 +45,6 @@ func (b *Broker) openKafka(context.Context) error {
 	}
 	if k.TLS {
 		cfg.TLS = b.certs.ForClients()
-		// This is only a warning, because a proxy may present another certificate, and clients may skip the check.
-		host, _, _ := net.SplitHostPort(b.kafkaAddr)
-		if err := b.certs.Source.Leaf().VerifyHostname(host); err != nil {
-			b.log.Warn("Kafka clients will refuse this broker's certificate: add the advertised host to it, or change kafka.advertise",
-				"advertise", b.kafkaAddr, "error", err)
-		}
 	}
 	b.kafka = kafka.Start(b.kafkaPort, cfg)
 	b.onClose("Kafka listener", func() error { b.kafka.Close(); return nil })

@@ -86,6 +86,8 @@ type BrokerStatus struct {
 	Unnamed []protocol.BrokerID
 	// Expiring lists the certificates, other than the broker's own, that have expired or expire within 30 days.
 	Expiring []ExpiringCertificate
+	// RefusedFiles says why changed files of certificates, revocations or tokens are not in use.
+	RefusedFiles []string
 
 	Traffic  *Traffic        // nil if the broker is too old to report it
 	Overload *OverloadStatus // nil unless the broker is overloaded
@@ -213,6 +215,7 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 		s.Problems = append(s.Problems, ProblemList{Kind: protocol.Problem(l.Kind), Cases: stalledOf(l.Cases), Total: int(l.Total)})
 	}
 	s.fillReplicas(w)
+	s.RefusedFiles = w.RefusedFiles
 	s.Unnamed, s.Traffic, s.Overload = w.Unnamed, trafficOf(w.Traffic), overloadStatusOf(w.Overload)
 	for _, e := range w.Expiring {
 		s.Expiring = append(s.Expiring, ExpiringCertificate{Role: e.Role, Name: e.Name, Ends: time.Unix(int64(min(e.Ends, math.MaxInt64)), 0)})

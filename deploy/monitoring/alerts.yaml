@@ -158,6 +158,13 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}.
           action: Replace it, see docs/security.md, Certificates. No restart is needed.
+      - alert: TrunklineFilesRefused
+        expr: trunkline_refused_files > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not applied a changed certificate, revocation list or tokens file."
+          action: Correct the file that `trunkline cluster health` names before you restart the broker.
       - alert: TrunklineCertificatesUnnamed
         expr: max by (job) (trunkline_unnamed_certificates) > 0
         for: 1h

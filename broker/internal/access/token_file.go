@@ -53,6 +53,14 @@ func (f TokenFile) Watch(ctx context.Context, log *slog.Logger, set func([][]byt
 	}
 }
 
+// Refusal returns why Watch ignores the file as it is now, or nil.
+func (f TokenFile) Refusal() (err error) {
+	if f.path != "" {
+		_, err = readTokens(f.path)
+	}
+	return err
+}
+
 func readTokens(path string) (tokens [][]byte, err error) {
 	text, err := textfile.Read(path)
 	if err != nil {

@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	revocationPoll = 2 * time.Second
+	filePoll = 2 * time.Second
 	// The certificates of peers are fetched every unseparatedPoll under datadir.SeparateNone, and otherwise every peerPoll.
 	unseparatedPoll, peerPoll = time.Minute, time.Hour
 	fetchTimeout              = 1500 * time.Millisecond
@@ -41,6 +41,12 @@ type Config struct {
 	CRL      string   // if empty, no certificate is revoked
 	Dir      *datadir.Dir
 
+	PeerAddr    string   // the address that other brokers dial
+	ClientAddrs []string // the addresses that clients dial with TLS
+	Joins       bool     // the broker has peers even if Dir knows none yet
+
+	// TryHandshake connects to another broker with a TLS configuration that may not be in use.
+	TryHandshake func(context.Context, protocol.BrokerID, pki.ClientConfig) error
 	// PeerCertificate fetches the certificate of another broker.
 	PeerCertificate func(context.Context, protocol.BrokerID) (*x509.Certificate, error)
 	// ClientExpiries lists the certificates and credentials of the connected clients.
@@ -74,8 +80,12 @@ func Open(cfg Config) (*Manager, error) {
 	if m.separation() != datadir.SeparateNone {
 		m.Source.RequireNames()
 	}
-	if err := m.CheckOwn(); err != nil && len(cfg.Dir.Addresses()) > 0 {
-		return nil, fmt.Errorf("tls.cert: %s: %w", m.Files.Cert, err)
+	if err := m.CheckOwn(); err != nil && (cfg.Joins || m.hasPeers()) {
+		return nil, fmt.Errorf("tls.cert: other brokers would refuse %s: %w", m.Files.Cert, err)
+	}
+	// This is only a warning, because clients may trust other CAs, expect another name, or connect through a proxy.
+	if err := m.Source.CheckForClients(); err != nil {
+		cfg.Log.Warn("clients with default settings will refuse this broker's certificate", "error", err)
 	}
 	return m, errors.Join(
 		cfg.Registerer.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -86,6 +96,8 @@ func Open(cfg Config) (*Manager, error) {
 		}, func() float64 { return firstExpiry(m.ownExpiries()) })))
 }
 
+func (m *Manager) hasPeers() bool { return len(m.cfg.Dir.Addresses()) > 0 }
+
 func (m *Manager) load() (err error) {
 	cfg := m.cfg
 	var renew func() error
@@ -94,8 +106,9 @@ func (m *Manager) load() (err error) {
 		if err != nil {
 			return fmt.Errorf("tls.dev_dir: %w", err)
 		}
+		hosts := hostsOf(slices.Concat(cfg.Addrs, []string{"localhost:0", "127.0.0.1:0", "[::1]:0"}))
 		issue := func(now time.Time) (pki.Files, error) {
-			return pki.IssueAt(cfg.DevDir, pki.BrokerName(cfg.Self), hostsOf(cfg.Addrs), pki.Peer, now)
+			return pki.IssueAt(cfg.DevDir, pki.BrokerName(cfg.Self), hosts, pki.Peer, now)
 		}
 		if m.Files, err = issue(time.Now()); err != nil {
 			return fmt.Errorf("tls.dev_dir: %w", err)
@@ -115,7 +128,10 @@ func (m *Manager) load() (err error) {
 			return fmt.Errorf("tls.crl: %w", err)
 		}
 	}
-	m.Source, err = pki.NewSource(pki.SourceConfig{Files: m.Files, Broker: cfg.Self, Renew: renew, Revoked: m.revoked, Log: cfg.Log})
+	m.Source, err = pki.NewSource(pki.SourceConfig{
+		Files: m.Files, Broker: cfg.Self, Renew: renew, Revoked: m.revoked, Log: cfg.Log,
+		PeerHost: hostOf(cfg.PeerAddr), ClientHosts: hostsOf(cfg.ClientAddrs), HasPeers: m.hasPeers,
+	})
 	if err != nil {
 		return fmt.Errorf("tls: %w", err)
 	}
@@ -143,11 +159,19 @@ func (m *Manager) forClients(c *tls.Config) *tls.Config {
 	return m.Source.Resumable(c)
 }
 
-// hostsOf lists every name under which a broker with these addresses can be dialled.
+// hostOf returns the host of an address, or "" if it names none.
+func hostOf(addr string) string {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil || net.ParseIP(host).IsUnspecified() {
+		return ""
+	}
+	return host
+}
+
+// hostsOf lists the hosts of addresses, without duplicates.
 func hostsOf(addrs []string) (hosts []string) {
-	for _, addr := range slices.Concat(addrs, []string{"localhost:0", "127.0.0.1:0", "[::1]:0"}) {
-		host, _, err := net.SplitHostPort(addr)
-		if err == nil && host != "" && !net.ParseIP(host).IsUnspecified() && !slices.Contains(hosts, host) {
+	for _, addr := range addrs {
+		if host := hostOf(addr); host != "" && !slices.Contains(hosts, host) {
 			hosts = append(hosts, host)
 		}
 	}
@@ -155,7 +179,7 @@ func hostsOf(addrs []string) (hosts []string) {
 }
 
 // CheckOwn returns an error if other brokers would refuse this broker's certificate.
-func (m *Manager) CheckOwn() error { return m.Source.CheckBroker(m.Source.Leaf(), m.cfg.Self) }
+func (m *Manager) CheckOwn() error { return m.Source.CheckOwn() }
 
 // CheckClient returns an error if a client with this verified chain must be refused.
 func (m *Manager) CheckClient(chain []*x509.Certificate) error {
@@ -173,7 +197,7 @@ func (m *Manager) WatchRevocations(ctx context.Context, recheck func()) {
 	if m.revoked == nil && m.clients == nil {
 		return
 	}
-	for seen := 0; wait.For(ctx, wait.Aligned(revocationPoll)); {
+	for seen := 0; wait.For(ctx, wait.Aligned(filePoll)); {
 		if version := m.revoked.Version() + m.clients.Version(); version != seen {
 			seen = version
 			recheck()

@@ -88,3 +88,11 @@ func (c *Clients) Version() int {
 	_, version := c.cas.latest()
 	return version
 }
+
+// Refusal returns why the file on disk is not in use, or nil.
+func (c *Clients) Refusal() error {
+	if c == nil {
+		return nil
+	}
+	return c.cas.refusal()
+}

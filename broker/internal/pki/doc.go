@@ -14,6 +14,8 @@
 //	Inv3  ca.pem is written after ca-key.pem. A CA that a crash left incomplete was never used, and is created again.
 //	Inv4  Only usable files are loaded. Otherwise, the previously loaded version stays in use.
 //	Inv5  Expired certificates are refused, except that brokers whose certificates name them allow each other Grace.
+//	Inv6  A reload passes every check of brokers and clients that the files in use pass. A change of CA also needs
+//	      trial handshakes with the other brokers; see [Source.Advance].
 //
 // Everything is safe for concurrent use, and EnsureCA and Issue are also safe across processes.
 package pki

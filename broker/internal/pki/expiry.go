@@ -45,7 +45,7 @@ func (s *Source) Expiries() []Expiry {
 			ends = append(ends, ExpiryOf(RoleCA, link))
 		}
 	}
-	for _, ca := range s.files.current().cas.newest() {
+	for _, ca := range s.inUse().cas.newest() {
 		if bytes.Equal(ca.RawSubject, top.RawIssuer) {
 			ends = append(ends, ExpiryOf(RoleCA, ca))
 		}

@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -10,8 +11,8 @@ import (
 )
 
 // retryEvery bounds how often files that were not usable are tried again. What makes them usable may not show in their size and time:
-// another owner or mode.
-const retryEvery = 10 * time.Millisecond
+// another owner or mode, or the start of their validity. Each attempt verifies signatures while handshakes wait.
+const retryEvery = 500 * time.Millisecond
 
 // watched is what some files hold. Each call of current looks at the files (a stat of each) and reads them again if they changed. What is
 // not usable leaves in place what was read before (Inv4).
@@ -72,6 +73,17 @@ func (w *watched[T]) latest() (T, int) {
 	w.version++
 	w.log.Info("changed certificate files loaded", "files", w.names)
 	return w.value, w.version
+}
+
+// refusal returns why the files on disk are not usable, or nil.
+func (w *watched[T]) refusal() error {
+	w.current()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.failed == "" {
+		return nil
+	}
+	return errors.New(w.failed)
 }
 
 func (w *watched[T]) stat() ([]stamp, error) {

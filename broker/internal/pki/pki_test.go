@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"bufio"
 	"crypto/tls"
 	"crypto/x509"
 	"math/big"
@@ -323,6 +324,14 @@ func TestMutualHandshake(t *testing.T) {
 	require.Error(t, handshake(t, foreign, a, "localhost"))
 }
 
+// bufferedConn reads a whole flight from a pipe, so that its writer is free to receive an alert.
+type bufferedConn struct {
+	net.Conn
+	r *bufio.Reader
+}
+
+func (c bufferedConn) Read(b []byte) (int, error) { return c.r.Read(b) }
+
 // handshake returns the first error of both sides, and checks that public configurations work too.
 func handshake(t *testing.T, server, client *Source, name string) error {
 	t.Helper()
@@ -337,13 +346,13 @@ func handshake(t *testing.T, server, client *Source, name string) error {
 	require.NoError(t, q.SetDeadline(deadline))
 	errs := make(chan error, 1)
 	go func() {
-		err := tls.Server(p, sc).Handshake()
+		err := tls.Server(bufferedConn{p, bufio.NewReader(p)}, sc).Handshake()
 		if err != nil {
 			_ = p.Close()
 		}
 		errs <- err
 	}()
-	conn := tls.Client(q, cc)
+	conn := tls.Client(bufferedConn{q, bufio.NewReader(q)}, cc)
 	clientErr := conn.Handshake()
 	if clientErr != nil {
 		_ = q.Close()

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/trunkline/trunkline/internal/textfile"
 )
@@ -22,13 +23,23 @@ type revocationList struct {
 	issuer  []byte // its subject
 	name    string
 	serials map[string]bool
+	signer  *x509.Certificate
+	// retired is set once signer has left the CA files. The list is kept, because a Source may still trust that CA.
+	retired bool
 }
 
 // NewRevocations loads the file once, so that mistakes show at start. cas are the files of the CAs: a list that none of them has signed says
 // nothing about certificates that count here.
 func NewRevocations(file string, cas []string, log *slog.Logger) (*Revocations, error) {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
-	lists, err := watch(log, func() ([]revocationList, error) { return readRevocations(file, cas, log) }, append([]string{file}, cas...)...)
+	var last []revocationList
+	lists, err := watch(log, func() ([]revocationList, error) {
+		next, err := readRevocations(file, cas, last, log)
+		if err == nil {
+			last = next
+		}
+		return next, err
+	}, append([]string{file}, cas...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +54,8 @@ func (r *Revocations) Check(shown []*x509.Certificate) error {
 	lists := r.lists.current()
 	for _, cert := range shown {
 		for _, l := range lists {
-			if l.serials[string(cert.SerialNumber.Bytes())] && bytes.Equal(l.issuer, cert.RawIssuer) {
+			if l.serials[string(cert.SerialNumber.Bytes())] && bytes.Equal(l.issuer, cert.RawIssuer) &&
+				(!l.retired || cert.CheckSignatureFrom(l.signer) == nil) { // its successor may have the same name
 				return fmt.Errorf("certificate %q was revoked by %s", NameOf(cert), l.name)
 			}
 		}
@@ -60,8 +72,16 @@ func (r *Revocations) Version() int {
 	return version
 }
 
+// Refusal returns why the file on disk is not in use, or nil.
+func (r *Revocations) Refusal() error {
+	if r == nil {
+		return nil
+	}
+	return r.lists.refusal()
+}
+
 // readRevocations reads a list in DER or any number of them in PEM.
-func readRevocations(file string, cas []string, log *slog.Logger) ([]revocationList, error) {
+func readRevocations(file string, cas []string, last []revocationList, log *slog.Logger) ([]revocationList, error) {
 	text, err := textfile.Read(file)
 	if err != nil {
 		return nil, fmt.Errorf("pki: load revocation lists: %w", err)
@@ -111,11 +131,24 @@ func readRevocations(file string, cas []string, log *slog.Logger) ([]revocationL
 	}
 	switch {
 	case len(lists) > 0:
-		return lists, nil
+		return append(lists, retiredLists(last, issuers)...), nil
 	case foreign != nil:
 		return nil, fmt.Errorf("pki: revocation list in %s: %w", file, foreign)
 	}
 	return nil, fmt.Errorf("pki: %s holds no revocation list", file)
+}
+
+// retiredLists returns the lists whose signing keys none of the CAs has.
+func retiredLists(lists []revocationList, cas []*x509.Certificate) (retired []revocationList) {
+	for _, l := range lists {
+		l.retired = !slices.ContainsFunc(cas, func(ca *x509.Certificate) bool {
+			return bytes.Equal(ca.RawSubjectPublicKeyInfo, l.signer.RawSubjectPublicKeyInfo)
+		})
+		if l.retired {
+			retired = append(retired, l)
+		}
+	}
+	return retired
 }
 
 var (
@@ -135,6 +168,7 @@ func parseRevocations(der []byte, issuers []*x509.Certificate) (revocationList, 
 			continue
 		}
 		if signed = list.CheckSignatureFrom(ca); signed == nil { // a CA that was renewed has the same name and perhaps another key
+			l.signer = ca
 			break
 		}
 		signed = fmt.Errorf("the list of %q %w: %w", l.name, errForged, signed)

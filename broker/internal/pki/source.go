@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,8 +26,13 @@ type SourceConfig struct {
 	Files
 	// Renew, if set, is called when the certificate has less than a third of its life left, at most once an hour. See Source.Now.
 	Renew func() error
-	// Broker is whose certificate it is. Changed files whose certificate other brokers would refuse do not replace one that they take.
+	// Broker is the owner of the certificate.
 	Broker protocol.BrokerID
+	// PeerHost and ClientHosts are the names under which other brokers and clients dial this one.
+	PeerHost    string
+	ClientHosts []string
+	// HasPeers reports whether the cluster has other brokers. If so, the caller must keep calling [Source.Advance].
+	HasPeers func() bool
 	// Revoked are certificates that no other broker may show.
 	Revoked *Revocations
 	Log     *slog.Logger
@@ -37,7 +42,11 @@ type SourceConfig struct {
 type Source struct {
 	cfg   SourceConfig
 	now   atomic.Pointer[func() time.Time]
-	files *watched[loaded]
+	files *watched[struct{}] // passes their contents to adopt
+
+	rotation atomic.Pointer[rotation]
+	changed  chan struct{} // capacity 1
+
 	// strict is true once only certificates that name a broker count as a broker's.
 	strict atomic.Bool
 
@@ -48,6 +57,7 @@ type Source struct {
 // loaded is what the files of a Source hold.
 type loaded struct {
 	cert       *tls.Certificate
+	chain      []*x509.Certificate // of cert, beginning with the leaf
 	cas        authorities
 	ticketKeys [][32]byte
 }
@@ -58,10 +68,10 @@ func NewSource(cfg SourceConfig) (*Source, error) { return newSource(cfg, time.N
 
 func newSource(cfg SourceConfig, now func() time.Time) (*Source, error) {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	s := &Source{cfg: cfg}
+	s := &Source{cfg: cfg, changed: make(chan struct{}, 1)}
 	s.Follow(now)
 	var err error
-	s.files, err = watch(cfg.Log, s.load, cfg.CA, cfg.Cert, cfg.Key)
+	s.files, err = watch(cfg.Log, func() (struct{}, error) { return struct{}{}, s.load() }, cfg.CA, cfg.Cert, cfg.Key)
 	return s, err
 }
 
@@ -97,7 +107,7 @@ func (s *Source) Server() (*tls.Config, error) {
 		ClientCAs:    pool,
 		Time:         s.Now,
 		VerifyConnection: func(c tls.ConnectionState) error {
-			return s.verify(c.PeerCertificates, x509.ExtKeyUsageClientAuth, "")
+			return s.verify(s.inUse().cas, c.PeerCertificates, x509.ExtKeyUsageClientAuth, "")
 		},
 		// A resumed session would go on with a certificate that was replaced meanwhile.
 		SessionTicketsDisabled:      true,
@@ -107,19 +117,25 @@ func (s *Source) Server() (*tls.Config, error) {
 
 // Client returns the configuration of one dialled mutual TLS handshake.
 func (s *Source) Client(serverName string) (*tls.Config, error) {
-	cert, _ := s.current()
-	return &tls.Config{
-		MinVersion:         tls.VersionTLS13,
-		NextProtos:         []string{PeerALPN},
-		Certificates:       []tls.Certificate{*cert},
-		ServerName:         serverName,
-		Time:               s.Now,
-		InsecureSkipVerify: true, // verify does it
-		VerifyConnection: func(c tls.ConnectionState) error {
-			return s.verify(c.PeerCertificates, x509.ExtKeyUsageServerAuth, serverName)
-		},
-		DynamicRecordSizingDisabled: true,
-	}, nil
+	s.renew()
+	return s.clientWith(s.inUse())(serverName)
+}
+
+func (s *Source) clientWith(l *loaded) ClientConfig {
+	return func(serverName string) (*tls.Config, error) {
+		return &tls.Config{
+			MinVersion:         tls.VersionTLS13,
+			NextProtos:         []string{PeerALPN},
+			Certificates:       []tls.Certificate{*l.cert},
+			ServerName:         serverName,
+			Time:               s.Now,
+			InsecureSkipVerify: true, // verify does it
+			VerifyConnection: func(c tls.ConnectionState) error {
+				return s.verify(l.cas, c.PeerCertificates, x509.ExtKeyUsageServerAuth, serverName)
+			},
+			DynamicRecordSizingDisabled: true,
+		}, nil
+	}
 }
 
 // RequireNames has the source refuse, from now on, brokers whose certificates do not name them.
@@ -148,8 +164,14 @@ func (s *Source) NotAfter() time.Time {
 // current returns the newest pair that could be loaded.
 func (s *Source) current() (*tls.Certificate, *x509.CertPool) {
 	s.renew()
-	l := s.files.current()
+	l := s.inUse()
 	return l.cert, l.cas.pool
+}
+
+// inUse checks the files for changes, and returns the certificate and CAs for a handshake.
+func (s *Source) inUse() *loaded {
+	s.files.current()
+	return s.rotation.Load().inUse
 }
 
 // renew calls Renew if the time has come. It runs without the lock: Renew may take a while.
@@ -157,7 +179,7 @@ func (s *Source) renew() {
 	if s.cfg.Renew == nil {
 		return
 	}
-	now, leaf := s.Now(), s.files.current().cert.Leaf
+	now, leaf := s.Now(), s.inUse().cert.Leaf
 	s.mu.Lock()
 	due := needsRenewal(leaf, now) && (s.renewed.IsZero() || now.Sub(s.renewed).Abs() >= renewEvery)
 	if due {
@@ -186,51 +208,21 @@ func readPair(certFile, keyFile string) (tls.Certificate, error) {
 	return tls.X509KeyPair(cert, key)
 }
 
-// load is called with the lock of s.files, once there is one.
-func (s *Source) load() (loaded, error) {
+// load reads and adopts the files. It runs with the lock of s.files, so it must not call inUse.
+func (s *Source) load() error {
 	cert, err := readPair(s.cfg.Cert, s.cfg.Key)
 	if err != nil {
-		return loaded{}, fmt.Errorf("pki: load %s and %s: %w", s.cfg.Cert, s.cfg.Key, err)
+		return fmt.Errorf("pki: load %s and %s: %w", s.cfg.Cert, s.cfg.Key, err)
 	}
-	if s.files != nil && s.good(s.files.value.cert.Leaf) == nil {
-		if err := s.good(cert.Leaf); err != nil {
-			return loaded{}, fmt.Errorf("pki: %s: %w", s.cfg.Cert, err)
-		}
+	next := &loaded{cert: &cert}
+	if next.chain, err = x509.ParseCertificates(slices.Concat(cert.Certificate...)); err != nil {
+		return fmt.Errorf("pki: load %s: %w", s.cfg.Cert, err)
 	}
-	cas, err := readAuthorities(s.cfg.CA)
-	if err != nil {
-		return loaded{}, err
+	if next.cas, err = readAuthorities(s.cfg.CA); err != nil {
+		return err
 	}
-	next := loaded{cert: &cert, cas: cas}
 	if next.ticketKeys, err = ticketKeys(&cert); err != nil {
-		return loaded{}, err
+		return err
 	}
-	if s.files != nil && !s.files.value.foreign(s.Now()) && next.foreign(s.Now()) {
-		return loaded{}, fmt.Errorf("pki: no CA in %s has signed the certificate in %s: all brokers and clients need both CAs until all certificates are new",
-			s.cfg.CA, s.cfg.Cert)
-	}
-	return next, nil
-}
-
-// foreign reports whether none of the CAs has signed the certificate. The other brokers have the same CAs, and would refuse it.
-func (l loaded) foreign(now time.Time) bool {
-	opts := x509.VerifyOptions{Roots: l.cas.pool, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}, CurrentTime: now}
-	for _, der := range l.cert.Certificate[1:] {
-		if cert, err := x509.ParseCertificate(der); err == nil {
-			opts.Intermediates.AddCert(cert)
-		}
-	}
-	_, err := l.cert.Leaf.Verify(opts)
-	return errors.As(err, new(x509.UnknownAuthorityError))
-}
-
-// good returns why others would refuse this broker with a certificate.
-func (s *Source) good(own *x509.Certificate) error {
-	if s.Now().After(own.NotAfter) {
-		return fmt.Errorf("certificate %q expired at %s", NameOf(own), own.NotAfter.Format(time.RFC3339))
-	}
-	if s.cfg.Broker == 0 {
-		return nil
-	}
-	return CheckBroker(own, s.cfg.Broker, s.strict.Load())
+	return s.adopt(next)
 }

@@ -20,7 +20,7 @@ func (s *Source) Resumable(server *tls.Config) *tls.Config {
 				return nil, err
 			}
 		}
-		keys := s.files.current().ticketKeys
+		keys := s.inUse().ticketKeys
 		switch {
 		case c == nil && keys == nil:
 			return nil, nil //nolint:nilnil // TLS takes it for "the same"

@@ -12,32 +12,49 @@ import (
 // without it the cluster would fall apart then, connection by connection, though all its clients are connected.
 const Grace = 30 * 24 * time.Hour
 
-// verify does for a chain that another broker showed what crypto/tls does, and grants Grace. name is the host that was dialled, "" if that
-// broker dialled.
-func (s *Source) verify(shown []*x509.Certificate, usage x509.ExtKeyUsage, name string) error {
-	now, cas := s.Now(), s.files.current().cas
-	opts := x509.VerifyOptions{
-		Roots: cas.pool, Intermediates: x509.NewCertPool(), DNSName: name, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: now,
-	}
-	for _, cert := range shown[1:] {
-		opts.Intermediates.AddCert(cert)
-	}
-	_, err := shown[0].Verify(opts)
+// verify checks the chain that another broker presented. name is the host that was dialled, or "" if that broker
+// dialled. The revocation of the leaf is left to CheckBroker, whose refusal tells that broker the reason.
+func (s *Source) verify(cas authorities, shown []*x509.Certificate, usage x509.ExtKeyUsage, name string) error {
+	_, err := cas.verifyWithGrace(shown, usage, name, s.Now())
 	if err == nil {
-		return nil
+		err = s.cfg.Revoked.Check(shown[1:])
 	}
-	if NamesBroker(shown[0]) {
-		for _, cert := range slices.Concat(shown, cas.certs) {
-			if ago := now.Sub(cert.NotAfter); ago <= 0 || ago > Grace {
-				continue
-			}
-			opts.CurrentTime = cert.NotAfter
-			if _, late := shown[0].Verify(opts); late == nil {
-				return nil
-			}
+	if err != nil {
+		return &tls.CertificateVerificationError{UnverifiedCertificates: shown, Err: err}
+	}
+	return nil
+}
+
+// verify checks a presented chain as crypto/tls does, and returns its paths to the CAs.
+func (a authorities) verify(
+	shown []*x509.Certificate, usage x509.ExtKeyUsage, name string, now time.Time,
+) ([][]*x509.Certificate, error) {
+	links := x509.NewCertPool()
+	for _, cert := range shown[1:] {
+		links.AddCert(cert)
+	}
+	return shown[0].Verify(x509.VerifyOptions{
+		Roots: a.pool, Intermediates: links, DNSName: name, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: now,
+	})
+}
+
+// verifyWithGrace is verify with Grace for a certificate that names a broker.
+func (a authorities) verifyWithGrace(
+	shown []*x509.Certificate, usage x509.ExtKeyUsage, name string, now time.Time,
+) ([][]*x509.Certificate, error) {
+	chains, err := a.verify(shown, usage, name, now)
+	if err == nil || !NamesBroker(shown[0]) {
+		return chains, err
+	}
+	for _, cert := range slices.Concat(shown, a.certs) {
+		if ago := now.Sub(cert.NotAfter); ago <= 0 || ago > Grace {
+			continue
+		}
+		if chains, late := a.verify(shown, usage, name, cert.NotAfter); late == nil {
+			return chains, nil
 		}
 	}
-	return &tls.CertificateVerificationError{UnverifiedCertificates: shown, Err: err}
+	return nil, err
 }
 
 // Expired returns the certificate whose end is why a handshake failed here, nil if there was another reason.

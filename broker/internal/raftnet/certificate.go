@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"fmt"
 
+	"github.com/trunkline/trunkline/broker/internal/pki"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -46,11 +47,21 @@ func (n *Network) Recheck() {
 
 // Certificate asks a peer for the certificate that it shows now: that of a connection which stands may have been replaced since.
 func (n *Network) Certificate(ctx context.Context, of protocol.BrokerID) (*x509.Certificate, error) {
+	return n.certificate(ctx, of, n.cfg.TLS.Client)
+}
+
+// TryHandshake returns nil if this broker and a peer would accept each other under another TLS configuration.
+func (n *Network) TryHandshake(ctx context.Context, with protocol.BrokerID, config pki.ClientConfig) error {
+	_, err := n.certificate(ctx, with, config)
+	return err
+}
+
+func (n *Network) certificate(ctx context.Context, of protocol.BrokerID, c pki.ClientConfig) (*x509.Certificate, error) {
 	p := n.peer(of)
 	if p == nil {
 		return nil, fmt.Errorf("%w: broker %d", ErrUnknownPeer, of)
 	}
-	d, err := n.dial(ctx, p.address(), of, kindProbe, 0)
+	d, err := n.dialWith(ctx, c, p.address(), of, kindProbe, 0)
 	if err != nil {
 		return nil, fmt.Errorf("raftnet: certificate of broker %d: %w", of, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/pki"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -69,11 +70,17 @@ type dialled struct {
 // dial connects to addr and shakes hands. A refused handshake comes back as *Reject (the other side, which is who was meant, refuses us)
 // or refusal (we refuse it).
 func (n *Network) dial(ctx context.Context, addr string, meant protocol.BrokerID, k kind, l lane) (dialled, error) {
+	return n.dialWith(ctx, n.cfg.TLS.Client, addr, meant, k, l)
+}
+
+func (n *Network) dialWith(
+	ctx context.Context, config pki.ClientConfig, addr string, meant protocol.BrokerID, k kind, l lane,
+) (dialled, error) {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return dialled{}, err
 	}
-	tlsConfig, err := n.cfg.TLS.Client(host)
+	tlsConfig, err := config(host)
 	if err != nil {
 		return dialled{}, fmt.Errorf("certificates: %w", err)
 	}

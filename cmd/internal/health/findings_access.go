@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -21,6 +22,17 @@ func (c *Snapshot) unauthenticated() []Finding {
 	}
 	return []Finding{clusterFinding(Warning, "open_to_all", fmt.Sprintf("Any client that can reach %s may do everything, including deleting topics.", phrase.Brokers(open)),
 		"Turn access control on (see docs/security.md). If open access is intended, set auth.anonymous: true on all brokers.")}
+}
+
+// refusedFiles finds a broker that still uses the previous version of a certificate, revocation list or tokens file.
+func refusedFiles(b *client.BrokerStatus) []Finding {
+	if len(b.RefusedFiles) == 0 {
+		return nil
+	}
+	return []Finding{brokerFinding(b.ID, Warning, "files_refused",
+		fmt.Sprintf("Broker %d has not applied changed files: %s.", b.ID, strings.Join(b.RefusedFiles, "; ")),
+		"Correct the files (see docs/security.md#renewal-and-expiry); brokers reload them automatically. "+
+			"Do not restart this broker before that, because it has the previous contents only in memory.")}
 }
 
 // StrictRefuses lists what strict mode refuses while access control is on.

@@ -92,7 +92,7 @@ func (c *Snapshot) credentials() []Finding {
 			found = append(found, brokerFinding(b.ID, Warning, "clients_wrong_token", fmt.Sprintf("Broker %d refused clients because of their token, %s in the last ten minutes.",
 				b.ID, phrase.Plural(b.WrongTokens, "time")), "Create a token with `trunkline access add-token` and put it in their token_file. Clients reload it without a restart."))
 		}
-		found = append(found, certificate(&b)...)
+		found = slices.Concat(found, certificate(&b), refusedFiles(&b))
 	}
 	return append(append(found, c.certificatesWithoutBrokerURI()...), c.expiring()...)
 }

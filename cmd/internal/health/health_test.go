@@ -84,6 +84,8 @@ func TestFindings(t *testing.T) {
 	}{
 		{"dead", func(c *health.Snapshot) { healthtest.Kill(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
 			"Broker 3 (h:1) is not responding, and 2 of 2 other brokers have not heard from it for 41s."},
+		{"refused renewal", func(c *health.Snapshot) { c.Brokers[1].RefusedFiles = []string{"tls: expired"} },
+			"files_refused", health.Warning, "Broker 2 has not applied changed files: tls: expired."},
 		{"not strict", func(c *health.Snapshot) { c.Brokers[1].NotStrict = true }, "access_not_strict", health.Info, "strict mode is off"},
 		{"open", func(c *health.Snapshot) { c.Brokers[0].Open, c.Brokers[2].Open = true, true }, "open_to_all", health.Warning, "Any client that can reach brokers 1, 3 may do everything"},
 		{"provider down", func(c *health.Snapshot) { c.Brokers[0].ProviderError, c.Brokers[0].ProviderKeys = "refused", 2 }, "identity_provider_unusable",

@@ -1,0 +1,50 @@
+package broker
+
+import (
+	"slices"
+
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// ignoredKeys lists the keys that are set but have no effect. None of them opens the broker, and earlier releases
+// accepted them, so they cause warnings instead of errors.
+func (c *Config) ignoredKeys() (ignored []KeyError) {
+	check := func(applies bool, key, reason string) {
+		if applies {
+			ignored = append(ignored, KeyError{Key: key, Reason: reason})
+		}
+	}
+	requires := func(key string, set bool, other, value string) { check(set && value == "", key, "it requires "+other) }
+	a, k, m := &c.Auth, &c.Kafka, &c.MQTT
+	check(a.Anonymous && (a.AccessControl || a.TokensFile != "" || c.TLS.ClientCA != ""), "auth.anonymous",
+		"auth.access_control, auth.tokens_file and tls.client_ca take precedence")
+	check(c.AdminPublicMetrics && c.AdminLogin, "admin_public_metrics", "admin_login takes precedence")
+	requires("auth.oidc_audience", a.OIDCAudience != "", "auth.oidc_issuer", a.OIDCIssuer)
+	requires("auth.oidc_ca", a.OIDCCA != "", "auth.oidc_issuer", a.OIDCIssuer)
+	requires("alarms.context", c.Alarms.Context != "", "alarms.topic", c.Alarms.Topic)
+	requires("alarms.webhook_header_file", c.Alarms.WebhookHeaderFile != "", "alarms.webhook", c.Alarms.Webhook)
+	requires("kafka.tls", k.TLS, "kafka.listen", k.Listen)
+	requires("kafka.auto_create_topics", k.AutoCreateTopics, "kafka.listen", k.Listen)
+	requires("mqtt.websocket_tls", m.WebSocketTLS, "mqtt.websocket_listen", m.WebSocketListen)
+	requires("mqtt.websocket_origins", len(m.WebSocketOrigins) > 0, "mqtt.websocket_listen", m.WebSocketListen)
+	check(len(m.Rules) > 0 && len(m.addresses()) == 0, "mqtt.rules", "it requires an MQTT address such as mqtt.listen")
+	return ignored
+}
+
+// warnAboutIgnoredKeys logs the settings that do not do what their author will expect.
+func (b *Broker) warnAboutIgnoredKeys() {
+	for _, e := range b.cfg.ignoredKeys() {
+		b.log.Warn("configuration key has no effect", "key", e.Key, "reason", e.Reason)
+	}
+	known := slices.Concat(b.dir.Founders, b.dir.PeerIDs())
+	var unknown []protocol.BrokerID
+	for _, m := range b.cfg.Members {
+		if m.ID != b.cfg.Broker && !slices.Contains(known, m.ID) {
+			unknown = append(unknown, m.ID)
+		}
+	}
+	if len(unknown) > 0 {
+		b.log.Warn("members lists brokers that are not in the cluster: it adds brokers only at the first start, so "+
+			"start these with join", "brokers", unknown)
+	}
+}
