@@ -227,7 +227,7 @@ variable "kms_key_arn" {
 }
 
 variable "access" {
-  description = "\"control\": a new cluster begins with access control on; a running one gets it by `trunkline access on`. The token in `certificates` may do everything either way."
+  description = "\"control\": the brokers turn access control on and keep it on. The token in `certificates` may do everything either way."
   type        = string
   default     = null
 

@@ -149,7 +149,7 @@ variable "tokens_file" {
 }
 
 variable "access" {
-  description = "How a new cluster lets clients in: \"control\" begins with access control on, so that they must say who they are, and may do what `trunkline access` grants them; \"anonymous\" says that everybody who reaches the brokers may do everything. A new cluster that others reach needs one of these, tokens_file or tls.client_ca."
+  description = "How the cluster lets clients in: \"control\" keeps access control on, so that they must say who they are, and may do what `trunkline access` grants them; \"anonymous\" says that everybody who reaches the brokers may do everything. A new cluster that others reach needs one of these, tokens_file or tls.client_ca."
   type        = string
   default     = null
 
