@@ -44,7 +44,8 @@
 // Invariants:
 //
 //  1. A broker changes only bytes 8 to 36. The producer's body CRC reaches the consumer unchanged, unless the broker
-//     has to change a header for access control, set the timestamps, or convert the batch for the other protocol.
+//     has to change a header for access control, set the timestamps, convert the batch for the other protocol, or
+//     replace compression that some Kafka clients cannot read.
 //  2. Check needs only the bytes it is given, does not allocate unless it fails, and never decompresses.
 //  3. Decompression never yields more than the declared size, which never exceeds MaxBatchBytesLimit.
 //  4. A batch covers at least one offset. Unless it is sparse, it holds exactly as many records as its header declares.

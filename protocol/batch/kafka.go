@@ -63,7 +63,8 @@ type KafkaOptions struct {
 
 // FromKafka checks one Kafka record batch completely, and appends it to dst behind our header. The header has Kafka's
 // producer ID, epoch and sequence, or zeros if the batch has no producer. Like Kafka's broker, it corrects the batch's
-// maximum timestamp, and keeps a record's timestamp of -1, which means none. The code of an error tells what is wrong:
+// maximum timestamp, and keeps a record's timestamp of -1, which means none. If some Kafka clients could not
+// decompress the records, it compresses them again with gzip. The code of an error tells what is wrong:
 //
 //   - CodeCorruptBatch: the length or the checksum, so the batch may have been damaged on its way.
 //   - CodeInvalidRequest: anything else about the batch or its records. Sending it again does not help.
@@ -74,7 +75,7 @@ func FromKafka(dst, kafkaBatch []byte, opts KafkaOptions) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	size, err := checkKafkaPayload(&h, kafkaBatch, &opts)
+	kafkaBatch, size, err := checkKafkaPayload(&h, kafkaBatch, &opts)
 	if err != nil {
 		return dst, err
 	}
@@ -162,17 +163,18 @@ func checkKafkaHeader(k []byte, logAppendTime bool) (Header, error) {
 	return h, nil
 }
 
-// checkKafkaPayload checks the records of k, sets the timestamps of h, and returns the records' uncompressed size.
-func checkKafkaPayload(h *Header, k []byte, opts *KafkaOptions) (size int, err error) {
+// checkKafkaPayload checks the records of k and sets the timestamps of h. It returns the batch to store, which is k if
+// that is portable, and the records' uncompressed size.
+func checkKafkaPayload(h *Header, k []byte, opts *KafkaOptions) (_ []byte, size int, err error) {
 	records := k[kafkaHeaderSize:]
 	if codec := kafkaAttributes(k) & kafkaCodecMask; codec != codecNone {
 		buf := recordBuffers.Get().(*[]byte)
 		defer recordBuffers.Put(buf)
 		switch records, err = decompress(*buf, codec, records, protocol.MaxBatchBytesLimit); {
 		case errors.Is(err, errOverLimit):
-			return 0, tooLarge("the batch decompresses to more than %d bytes", protocol.MaxBatchBytesLimit)
+			return nil, 0, tooLarge("the batch decompresses to more than %d bytes", protocol.MaxBatchBytesLimit)
 		case err != nil:
-			return 0, invalid("the batch cannot be decompressed: %v", err)
+			return nil, 0, invalid("the batch cannot be decompressed: %v", err)
 		}
 		*buf = records
 	}
@@ -180,7 +182,11 @@ func checkKafkaPayload(h *Header, k []byte, opts *KafkaOptions) (size int, err e
 	if opts.LogAppendTime != 0 {
 		r.baseTime, r.fixedTime = opts.LogAppendTime, true
 	}
-	return len(records), checkKafkaRecords(h, &r, opts.MaxRecordBytes)
+	if err := checkKafkaRecords(h, &r, opts.MaxRecordBytes); err != nil || portable(k, len(records)) {
+		return k, len(records), err
+	}
+	k = appendRecoded(nil, k, records, codecGzip)
+	return k, len(records), checkKafkaFraming(k) // it may have grown
 }
 
 // checkKafkaRecords reads all records without allocating, and sets the timestamps of h.

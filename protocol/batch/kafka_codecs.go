@@ -65,6 +65,10 @@ func decompress(buf []byte, codec uint16, src []byte, limit int) ([]byte, error)
 		if !bytes.HasPrefix(src, []byte(lz4Magic)) {
 			return nil, errors.New("the records are not an LZ4 frame")
 		}
+		if !portableLZ4(src, false) {
+			// Reset keeps the history of linked blocks, from which another client's batch could then copy.
+			return d.readAll(buf[:0], lz4.NewReader(&d.src), limit)
+		}
 		d.lz4.Reset(&d.src)
 		return d.readAll(buf[:0], d.lz4, limit)
 	}

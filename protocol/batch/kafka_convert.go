@@ -55,10 +55,10 @@ func AppendNative(dst, b []byte) ([]byte, error) {
 // AppendKafka appends the stored batch b to dst as Kafka record batches that cover the same offsets. There is one,
 // unless a sparse batch covers more offsets than Kafka's 31 bits can count. An error means that b is damaged.
 //
-// A Kafka batch gets its base offset and leader epoch, and is otherwise unchanged. Any other batch is converted, and
-// has no producer. It is not compressed, because several Kafka clients need an extra library for every codec but gzip,
-// so it may be much larger than b: about [Header.Unpacked] bytes. If its producer wrote records that cannot be
-// decoded, it becomes a batch without records, which consumers skip.
+// A Kafka batch gets its base offset and leader epoch, and is decompressed if some clients could not do that. Any other
+// batch is converted, and has no producer. It is not compressed, because several Kafka clients need an extra library
+// for every codec but gzip, so it may be much larger than b; see [Header.KafkaSize]. If its producer wrote records that
+// cannot be decoded, it becomes a batch without records, which consumers skip.
 func AppendKafka(dst, b []byte) ([]byte, error) {
 	h, err := Check(b, protocol.MaxBatchBytesLimit)
 	if err != nil {
@@ -66,9 +66,10 @@ func AppendKafka(dst, b []byte) ([]byte, error) {
 	}
 	if h.Kafka {
 		start := len(dst)
-		dst = append(dst, b[kafkaStart:]...)
-		stampKafka(dst[start:], h.BaseOffset, h.Epoch)
-		return dst, nil
+		if dst, err = appendPortable(dst, b[kafkaStart:], int(h.Unpacked(b))); err == nil {
+			stampKafka(dst[start:], h.BaseOffset, h.Epoch)
+		}
+		return dst, err
 	}
 	buf := recordBuffers.Get().(*[]byte)
 	defer recordBuffers.Put(buf)
@@ -88,6 +89,16 @@ func AppendKafka(dst, b []byte) ([]byte, error) {
 	return w.finish(h.Next()), nil
 }
 
+// KafkaSize returns how many bytes [AppendKafka] appends for the batch b, whose header is h. For a native batch, that
+// is an estimate.
+func (h *Header) KafkaSize(b []byte) int {
+	size := int(h.Unpacked(b))
+	if h.Kafka && portableFraming(b[kafkaStart:], size) {
+		return len(b) - kafkaStart
+	}
+	return kafkaHeaderSize + size
+}
+
 // ReplaceKafkaRecords returns a batch in the Kafka format with the records of the version 1 batch native, and with the
 // producer, sequence, transaction and timestamp type of b, which is in the Kafka format. If b is compressed, the result
 // is too, with gzip, which every Kafka client can read.
@@ -102,8 +113,7 @@ func ReplaceKafkaRecords(b, native []byte) ([]byte, error) {
 	}
 	original, be := b[kafkaStart:], binary.BigEndian
 	if kafkaAttributes(original)&kafkaCodecMask != codecNone {
-		k = appendGzip(k[:kafkaHeaderSize:kafkaHeaderSize], k[kafkaHeaderSize:])
-		be.PutUint16(k[kafkaPosAttributes:], codecGzip)
+		k = appendRecoded(nil, k, k[kafkaHeaderSize:], codecGzip)
 	}
 	be.PutUint16(k[kafkaPosAttributes:], kafkaAttributes(k)|kafkaAttributes(original)&kafkaTransactional)
 	copy(k[kafkaPosProducer:kafkaPosCount], original[kafkaPosProducer:])

@@ -150,6 +150,10 @@ func (w *TopicWriter) check(pr *Producer, raw []byte, logAppendTime int64) (batc
 		}
 		return h, nil, err
 	}
+	if size := h.KafkaSize(b); uint64(size) > limit {
+		return h, nil, protocol.Errorf(protocol.CodeBatchTooLarge,
+			"the batch has %d bytes when compressed so that all clients can read it, and %s allows %d", size, setting, limit)
+	}
 	b, err = pr.inspect(&h, b)
 	return h, b, err
 }

@@ -65,18 +65,10 @@ func (c *conn) countBytes(ctx context.Context, p *fetchPartition, next protocol.
 	}
 	defer c.server.fetchMemory.Release(fetchChunkBytes)
 	p.err = p.eachBatch(p.counted, next, wanted-p.countedBytes, func(h *batch.Header, b []byte, _ bool) bool {
-		p.counted, p.countedBytes = h.Next(), p.countedBytes+kafkaSize(h, b)
+		p.counted, p.countedBytes = h.Next(), p.countedBytes+h.KafkaSize(b)
 		return p.countedBytes < wanted
 	})
 	return p.err == nil
-}
-
-// kafkaSize estimates the size of a stored batch in a response.
-func kafkaSize(h *batch.Header, b []byte) int {
-	if h.Kafka {
-		return len(b) - batch.HeaderSize
-	}
-	return int(h.Unpacked(b)) + minBatchBytes
 }
 
 // eachBatch visits the stored batches that cover the offsets from from to next, until visit returns false. It reads no
@@ -171,7 +163,7 @@ func (p *fetchPartition) read(records []byte, limit, reserved int, hasRecords bo
 	var damage error
 	kept, skippedBytes := p.from, 0 // kept is the end of the last batch with records
 	err := p.eachBatch(p.offset, next, min(p.maxBytes, limit-p.from), func(h *batch.Header, b []byte, last bool) bool {
-		if size := kafkaSize(h, b); size > reserved {
+		if size := h.KafkaSize(b); size > reserved {
 			p.needs = size
 			return false
 		}
