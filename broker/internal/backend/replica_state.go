@@ -3,6 +3,7 @@ package backend
 import (
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -14,6 +15,7 @@ type replicaState struct {
 	sequencer sequencer
 	times     timeIndex
 	gate      transactionGate
+	start     atomic.Pointer[TimedOffset] // caches the epoch at the start of the log, which lag monitors keep asking for
 }
 
 // uncommitted is a replica whose Read also returns the records of open and aborted transactions.

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -107,9 +108,9 @@ func listOffset(ctx context.Context, topic *backend.TopicOffsets, committed bool
 	var found *backend.TimedOffset
 	switch p.Timestamp {
 	case latestTimestamp:
-		found = &backend.TimedOffset{Offset: o.Next, Epoch: o.Epoch, Timestamp: -1}
+		found = &backend.TimedOffset{Offset: o.Next, Epoch: o.EpochAt(ctx, o.Next), Timestamp: -1}
 	case earliestTimestamp, earliestLocalTimestamp:
-		found = &backend.TimedOffset{Offset: o.Start, Epoch: o.Epoch, Timestamp: -1}
+		found = &backend.TimedOffset{Offset: o.Start, Epoch: o.EpochAt(ctx, o.Start), Timestamp: -1}
 	case latestTieredTimestamp, pendingUploadTimestamp: // there is no tiered storage
 	case maxTimestamp:
 		found, err = o.MaxTimestamp(ctx)
@@ -122,8 +123,8 @@ func listOffset(ctx context.Context, topic *backend.TopicOffsets, committed bool
 	return err
 }
 
-// offsetForLeaderEpoch lets a consumer check that a new leader has not truncated what it has read. Consumers see only
-// replicated records, which are never truncated, so the end of the log serves as the end of every epoch.
+// offsetForLeaderEpoch lets a consumer check that a new leader has not truncated what it has read. That happens only
+// if an operator has restored or kept an older copy of the partition.
 func (c *conn) offsetForLeaderEpoch(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequest) *kmsg.OffsetForLeaderEpochResponse {
 	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
 	ctx, cancel := context.WithTimeout(ctx, defaultRecordsTimeout)
@@ -140,8 +141,13 @@ func (c *conn) offsetForLeaderEpoch(ctx context.Context, req *kmsg.OffsetForLead
 			r.Partition = p.Partition
 			group.run(&r.ErrorCode, refusal, func() error {
 				o, err := confirmedOffsets(ctx, topic, p.Partition, p.CurrentLeaderEpoch)
-				if err == nil && p.LeaderEpoch >= 0 && p.LeaderEpoch <= leaderEpoch(o.Epoch) {
-					r.LeaderEpoch, r.EndOffset = p.LeaderEpoch, int64(o.Next)
+				if err != nil || p.LeaderEpoch < 0 || p.LeaderEpoch > leaderEpoch(o.Epoch) {
+					return err
+				}
+				// Epochs begin at 1, so 0 was committed by a client that left the field unset. It must rewind nobody.
+				end, err := o.EpochEnd(ctx, cmp.Or(protocol.Epoch(p.LeaderEpoch), o.Epoch))
+				if err == nil {
+					r.LeaderEpoch, r.EndOffset = p.LeaderEpoch, int64(end)
 				}
 				return err
 			})
