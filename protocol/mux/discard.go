@@ -21,7 +21,17 @@ func discardOnClose(conn net.Conn) {
 // TCP retransmits even the data of a stream that was reset, so a client has no other way to take it back.
 func (s *Session) AbortIfStalled(silence time.Duration) {
 	s.Sync(context.Background(), silence)
-	if s.Unanswered() >= silence && !kernelDelivered(s.socket.raw) {
-		s.end(lost(errStalled))
+	// The kernel of a peer that is only busy still acknowledges, so the latest frames get half of the silence for that.
+	const checks = 5
+	for range checks {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-time.After(silence / (2 * checks)):
+		}
+		if s.Unanswered() < silence || kernelDelivered(s.socket.raw) {
+			return
+		}
 	}
+	s.end(lost(errStalled))
 }
