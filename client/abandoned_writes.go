@@ -15,8 +15,9 @@ import (
 // maxWithdrawals bounds the abandoned transactions that a client withdraws at once. The others wait.
 const maxWithdrawals = 32
 
-// abandonedWrites holds the keys with a write that its caller has given up, but that may still take effect. The client's
-// buckets and transactions reach a partition on different streams, so they wait here before they write such a key.
+// abandonedWrites holds the keys with a write that its caller has given up, but that may still take effect. The
+// client's buckets and transactions reach a partition on different streams, so they wait here before they write such a
+// key.
 type abandonedWrites struct {
 	count atomic.Int64 // of writes; it saves the lock while there are none
 
@@ -83,7 +84,8 @@ func (a *abandonedWrites) await(ctx context.Context, closed <-chan struct{}, key
 // withdrawTransaction settles, in the background, a transaction that writes keys and whose outcome is unknown.
 //
 // It sends a transaction that cannot commit under the same number. If that arrives first, the coordinator takes the
-// original for a repeat. Otherwise the answer waits for the decision on the original, which has locked its keys by then.
+// original for a repeat. Otherwise the answer waits for the decision on the original, which has locked its keys by
+// then.
 func (c *Client) withdrawTransaction(s transactionSession, keys []transactionKey, partitionOfFirst protocol.Partition) {
 	c.abandoned.add(keys...)
 	substitute := &wire.CommitTransaction{Session: s.id, Sequence: s.sequence, Parts: []wire.TransactionPart{{

@@ -51,7 +51,8 @@ func (e *Election) Campaign(ctx context.Context, value []byte) (*Leadership, err
 
 // Run campaigns, and calls lead with the fencing token each time that the caller is elected. The context of lead has the
 // values of ctx, and is cancelled when ctx is done or the leadership is lost. After a loss, Run waits for lead to return,
-// ignores its result, and campaigns again. [LockFromContext] gives lead the lock for writes that only a leader may make.
+// ignores its result, and campaigns again. [LockFromContext] gives lead the lock for writes that only a leader may
+// make.
 //
 // Run returns nil once ctx is done. If lead returns while the caller still leads, Run returns its result. In both cases
 // it resigns after lead has returned, so no other candidate is elected while lead is finishing. Run also returns the

@@ -8,12 +8,12 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// RequireLock makes the transaction commit only if the brokers find the lock held. Nobody else can then acquire the lock
-// until all partitions have applied the transaction, so the next holder sees its writes. This also holds after
+// RequireLock makes the transaction commit only if the brokers find the lock held. Nobody else can then acquire the
+// lock until all partitions have applied the transaction, so the next holder sees its writes. This also holds after
 // [ErrTransactionUnknown]. Otherwise [Client.Transact] fails with [ErrLockLost], or with [ErrUnlocked] after a release.
 //
-// A transaction can require one lock, in any bucket of the same Client. The cluster must be at level 9, or Transact fails
-// with [ErrUnsupported].
+// A transaction can require one lock, in any bucket of the same Client. The cluster must be at level 9, or Transact
+// fails with [ErrUnsupported].
 func (t *Transaction) RequireLock(l *Lock) error {
 	return t.do(func() error {
 		if err := t.requireLock(l); err != nil {

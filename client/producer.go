@@ -57,8 +57,8 @@ type Producer struct {
 //
 // On a compacted topic, every record needs a key of at most [protocol.MaxKeyBytes], and a nil value deletes the key. If
 // the broker refuses a record there, because the partition is full or the key is forbidden, the other records of an
-// anonymous producer are not affected, unless they were in flight during a failover. An anonymous producer also withdraws
-// a record there whose outcome it reports as [Unknown], as [Bucket.Put] describes, instead of retrying it.
+// anonymous producer are not affected, unless they were in flight during a failover. An anonymous producer also
+// withdraws a record there whose outcome it reports as [Unknown], as [Bucket.Put] describes, instead of retrying it.
 func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOption) (*Producer, error) {
 	cfg := producerConfig{
 		linger: defaultLinger, batchBytes: 256 << 10, maxInFlight: 16, bufferBytes: 8 << 20,

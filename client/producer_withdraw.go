@@ -18,8 +18,8 @@ import (
 // errWithdrawn ends a session. It matches cluster.ErrMoved so that the next one begins at once, and is not a retry.
 var errWithdrawn = fmt.Errorf("a record was abandoned: %w", cluster.ErrMoved)
 
-// withdraws reports whether the producer withdraws abandoned records. A named one cannot, because the next epoch belongs
-// to its successor.
+// withdraws reports whether the producer withdraws abandoned records. A named one cannot, because the next epoch
+// belongs to its successor.
 func (p *Producer) withdraws() bool { return p.compacted && p.cfg.name == "" }
 
 // abandon begins to withdraw a record whose outcome is unknown. Called with mu held.

@@ -158,7 +158,8 @@ func TestALockIsNotAcquiredBeforeTheTransactionThatItGuardsIsApplied(t *testing.
 		require.NoError(w, acquire(1))
 		w.stalled[1].Store(new("transaction-commit"))
 		parts := []wire.TransactionPart{{Topic: 1, Checks: []wire.KeyCheck{{Key: []byte("lock"), Revision: 1}}}, oneRecord(1)}
-		out, err := w.Commit(w.Context(), Caller{}, &wire.CommitTransaction{Session: 7, Sequence: 1, Parts: parts, Guarded: true})
+		guarded := &wire.CommitTransaction{Session: 7, Sequence: 1, Parts: parts, Guarded: true}
+		out, err := w.Commit(w.Context(), Caller{}, guarded)
 		require.NoError(w, err)
 		require.Equal(w, wire.TransactionOutcome{Pending: true}, out)
 		_, err = w.data[0].Do(w.Context(), state.LeaseRevoke(1))
