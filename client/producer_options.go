@@ -25,6 +25,7 @@ type producerConfig struct {
 	maxInFlight     int
 	maxAlone        int           // a higher limit in flight for full batches, and for records that need one of their own; 0 means none
 	callerLinger    time.Duration // see partitionProducer.awaitsCallers; 0 for no wait
+	deletionsFirst  bool          // see partitionProducer.yieldToDeletions
 	bufferBytes     int
 	maxBlock        time.Duration
 	deliveryTimeout time.Duration

@@ -262,6 +262,8 @@ func (l *partitionProducer) refused(err error, what refusal) error {
 		return cluster.Stop(err)
 	case isForgotten(err):
 		return l.resetSequence(false, err)
+	case errors.Is(err, protocol.ErrDiskReserve) && l.p.cfg.deletionsFirst:
+		l.yieldToDeletions(err)
 	case isCode && l.isPermanent(pe.Code, what):
 		definite := what == refusedBatch && pe.Code.Outcome() == protocol.NotAppended
 		if definite && l.isolate(err) {
@@ -270,6 +272,19 @@ func (l *partitionProducer) refused(err error, what refusal) error {
 		return l.resetSequence(definite, err)
 	}
 	return err
+}
+
+// fullDiskGrace is how long a leader that is short of disk space has to transfer its leadership before any write fails.
+const fullDiskGrace = 2 * time.Second
+
+// yieldToDeletions fails the writes that wait for disk space if a deletion waits with them. The callers of a bucket share
+// a producer, and the space may only come from that deletion, which the broker accepts in a batch without values.
+func (l *partitionProducer) yieldToDeletions(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if b := l.box.Oldest(); b != nil && l.box.SeparateDeletions() && time.Since(b.Sealed) >= fullDiskGrace {
+		l.box.CancelValues(err)
+	}
 }
 
 // isForgotten reports whether an error says that the partition no longer knows the producer's sequence.
