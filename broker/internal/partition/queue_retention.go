@@ -87,7 +87,7 @@ func (p *Partition) removeFinished(periodic bool) {
 		p.fsm.SealDirty()
 	}
 	limit := p.queueLimit()
-	thorough := periodic || limit > 0 && uint64(p.fsm.LogBytes())/2 > limit
+	thorough := (periodic || limit > 0 && uint64(p.fsm.LogBytes())/2 > limit) && p.canRewriteSegment()
 	if !p.fsm.Dirty(thorough) || !r.cleaning.CompareAndSwap(false, true) {
 		return
 	}
