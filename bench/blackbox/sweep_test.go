@@ -47,16 +47,19 @@ const (
 // full health by itself, with every acknowledged record on every replica. A lone broker must serve everything, or refuse to start without
 // changing a byte, and `trunklined salvage` must account for each of its records. No broker may panic.
 //
+// The sweeps of indexes (CASE=indexes) damage key and queue indexes, and also check keys, objects and scheduled jobs.
+//
 // SEED chooses the broker, the file of each kind, the place in it and, unless SWEEP=all, the sample of cases.
 func TestSweep(t *testing.T) {
 	skipIfShort(t)
 	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("SEED"), "1"), 10, 64)
 	require.NoError(t, err)
 	for _, brokers := range []int{1, 3} {
-		for _, end := range []string{"stopped", "killed"} {
+		for _, end := range []string{"stopped", "killed", "stopped-indexes", "killed-indexes"} {
 			t.Run(fmt.Sprint(brokers, "-", end), func(t *testing.T) {
 				t.Parallel()
-				s := newSweep(t, brokers, end == "killed", seeded(t.Name(), seed))
+				how, indexes := strings.CutSuffix(end, "-indexes")
+				s := newSweep(t, brokers, how == "killed", indexes, seeded(t.Name(), seed))
 				cases := s.cases(t)
 				if os.Getenv("SWEEP") != "all" {
 					// The rank of a case does not depend on which optional kinds this run happens to have.
@@ -82,17 +85,21 @@ func seeded(name string, seed uint64) *rand.Rand {
 // sweep is a cluster that does not run, and the copies from which each case restores it.
 type sweep struct {
 	*env
+	indexes bool // it damages the index kinds
 	victim  int
 	records int            // acknowledged in each partition
 	final   map[int]string // each broker's data directory as its process left it
 	older   []string       // the victim's at earlier times
 }
 
-func newSweep(t *testing.T, brokers int, killed bool, random *rand.Rand) *sweep {
-	s := &sweep{victim: 1 + random.IntN(brokers), final: map[int]string{}}
+func newSweep(t *testing.T, brokers int, killed, indexes bool, random *rand.Rand) *sweep {
+	s := &sweep{indexes: indexes, victim: 1 + random.IntN(brokers), final: map[int]string{}}
 	spec := cluster.Spec{Dir: t.TempDir(), Brokers: brokers, Binary: filepath.Join(binaries, "trunklined"), Config: maps.Clone(smallFiles), Tied: true}
 	if brokers == 1 {
 		spec.Config["tls.dev_dir"] = filepath.Join(fault.Data(spec.Dir, 1), "pki")
+	}
+	if indexes {
+		spec.Config["topics.scrub_every"] = "2s"
 	}
 	c, err := cluster.Up(deadline(t, time.Minute), spec)
 	require.NoError(t, err)
@@ -100,7 +107,14 @@ func newSweep(t *testing.T, brokers int, killed bool, random *rand.Rand) *sweep 
 	t.Cleanup(func() { s.killAll(t) })
 	s.client, err = s.dial(deadline(t, soon))
 	require.NoError(t, err)
-	s.fill(t)
+	s.createTopic(t, sweepTopic, sweepPartitions, brokers)
+	if indexes {
+		s.records = publishRounds(t, s.client, sweepTopic, sweepPartitions, 0, 2)
+		s.fillIndexes(t)
+	} else {
+		s.fill(t)
+	}
+	s.finishFilling(t)
 	require.NoError(t, s.client.Close(deadline(t, soon)))
 	end := s.Stop
 	if killed {
@@ -135,17 +149,12 @@ func (s *sweep) dial(ctx context.Context) (*client.Client, error) {
 
 // fill writes until the victim has every kind of file. It leaves records behind the last checkpoint, and takes an early and a late copy.
 func (s *sweep) fill(t *testing.T) {
-	s.createTopic(t, sweepTopic, sweepPartitions, len(s.Brokers()))
 	s.publishUntilCompacted(t)
 	s.takeOlder(t)
-	retain := func(d time.Duration) error {
-		_, err := s.client.Admin().AlterTopic(t.Context(), sweepTopic, client.TopicChange{Retention: &d})
-		return err
-	}
 	var changes errgroup.Group
 	changes.SetLimit(16)
 	for i := range 1000 { // the metadata takes a snapshot after this many entries
-		changes.Go(func() error { return retain(time.Hour + time.Duration(i)*time.Second) })
+		changes.Go(func() error { return s.retain(t, time.Hour+time.Duration(i)*time.Second) })
 	}
 	require.NoError(t, changes.Wait())
 	eventually(t, time.Minute, func() error {
@@ -158,15 +167,24 @@ func (s *sweep) fill(t *testing.T) {
 		})
 		found := filesByKind(t, s.copyVictim(t))
 		for _, k := range fileKinds {
-			if !k.optional && len(found[k.name]) == 0 {
+			if !k.optional && !k.index && len(found[k.name]) == 0 {
 				s.older = s.older[:1]
 				return fmt.Errorf("broker %d has no %s", s.victim, k.name)
 			}
 		}
 		return nil
 	})
+}
+
+func (s *sweep) retain(t *testing.T, d time.Duration) error {
+	_, err := s.client.Admin().AlterTopic(t.Context(), sweepTopic, client.TopicChange{Retention: &d})
+	return err
+}
+
+// finishFilling makes the last changes, which serves looks for.
+func (s *sweep) finishFilling(t *testing.T) {
 	placeCursor(t, s.client, sweepTopic, sweepPartitions, sweepCursor)
-	require.NoError(t, retain(sweepRetention))
+	require.NoError(t, s.retain(t, sweepRetention))
 	awaitMetadata(t, s.Cluster)
 	eventually(t, soon, func() error { return s.serves(deadline(t, soon), s.client, s.records) })
 }
@@ -230,6 +248,9 @@ func (s *sweep) cases(t *testing.T) (all []sweepCase) {
 		}
 	}
 	for _, k := range fileKinds {
+		if k.index != s.indexes {
+			continue
+		}
 		require.True(t, k.optional || len(found[k.name]) > 0, "the data directory has no %s", k.name)
 		for _, d := range damages {
 			// A lone broker whose whole directory is gone or consistently older is a new broker, or the one that it was then. Nothing that it
@@ -299,7 +320,11 @@ func logExcerpt(text []byte) []byte {
 
 func (s *sweep) runAlone(t *testing.T, kind string) {
 	before := fingerprint(t, s.dataDir(1))
-	s.salvage(t, kind)
+	if s.indexes {
+		s.salvageIndexes(t)
+	} else {
+		s.salvage(t, kind)
+	}
 	require.Empty(t, changedFiles(before, fingerprint(t, s.dataDir(1))), "salvage changed the data directory")
 	err := s.startAndServe(t)
 	if !errors.Is(err, errBrokerEnded) {
@@ -362,13 +387,19 @@ func (s *sweep) startAndServe(t *testing.T) error {
 			_ = c.Close(ctx) // at once: nothing is pending
 		}
 	}()
-	for _, step := range []func(context.Context) error{
+	steps := []func(context.Context) error{
 		func(ctx context.Context) error { return fault.Ready(ctx, s.Cluster, fault.FirstIDs(len(s.final))) },
 		func(ctx context.Context) (err error) { c, err = s.dial(ctx); return err },
 		func(ctx context.Context) error { return s.publishOneMore(ctx, c) },
 		func(ctx context.Context) error { return s.serves(ctx, c, s.records+1) },
-		s.healthy,
-	} {
+	}
+	if s.indexes {
+		jobs := map[string]bool{}
+		steps = append(steps,
+			func(ctx context.Context) error { return s.servesBucket(ctx, c) },
+			func(ctx context.Context) error { return servesJobs(ctx, c, jobs) })
+	}
+	for _, step := range append(steps, s.healthy) {
 		err := fault.Poll(ctx, fault.RecoverLimit, 100*time.Millisecond, func(ctx context.Context) error {
 			err := step(ctx)
 			if len(s.final) == 1 && errors.Is(err, &protocol.Error{Code: protocol.CodeCorruptLog}) { // no other replica can repair it

@@ -21,6 +21,8 @@ type fileKind struct {
 	path string // a regular expression for the name within the data directory, after markAge
 	// optional kinds are not in every directory. The sweep fails if it finds none of another kind, since it would skip that unnoticed.
 	optional bool
+	// index kinds belong to the sweeps of indexes, and all other kinds to the other sweeps.
+	index bool
 }
 
 const (
@@ -30,6 +32,8 @@ const (
 	inPart     = inHost + `/snapshot-part-\d\d+`
 	inReplica  = `partitions/\d+`
 	inLog      = inReplica + `/data/log\.\d+`
+	inKeys     = inReplica + `/data/keys\.\d+`
+	inQueues   = inReplica + `/data/queues\.\d+`
 )
 
 // fileKinds are all that a broker writes. The first one that matches counts.
@@ -86,6 +90,14 @@ var fileKinds = []fileKind{
 	{name: "last-refs", path: inLog + `/\d+\.ref last`},
 	{name: "last-bulk", path: inLog + `/\d+\.\d+\.bulk last`},
 	{name: "temporary", path: `.*\.(tmp|new)`, optional: true},
+
+	{name: "keys-dir", path: inKeys, index: true},
+	{name: "keys-manifest", path: inKeys + `/manifest\.\d+`, index: true}, // with Pebble's manifest, options and markers
+	{name: "keys-table", path: inKeys + `/\d+\.sst`, index: true},
+	{name: "keys-blob", path: inKeys + `/\d+\.blob`, index: true},
+	{name: "queues-dir", path: inQueues, index: true},
+	{name: "queues-manifest", path: inQueues + `/[\w-]+\.manifest`, index: true},
+	{name: "queues-run", path: inQueues + `/[\w-]+\.[0-9a-f]{16}`, index: true},
 }
 
 // filesByKind returns the names of everything in a data directory. It fails the test for a name that is of no known kind.
@@ -158,6 +170,13 @@ type damage struct {
 
 func hasBytes(path string, _ []string) bool { return len(usedBytes(path)) > 0 }
 
+// hasFooter reports whether a file is one of Pebble's, whose short footer a random position would hardly ever hit.
+func hasFooter(path string, _ []string) bool {
+	return (strings.HasSuffix(path, ".sst") || strings.HasSuffix(path, ".blob")) && len(usedBytes(path)) > footerBytes
+}
+
+const footerBytes = 38
+
 var damages = []damage{
 	{"deleted", func(string, []string) bool { return true }, func(t *testing.T, path string, _ []string, _ *rand.Rand) string {
 		require.NoError(t, os.RemoveAll(path))
@@ -176,6 +195,11 @@ var damages = []damage{
 		detail := fmt.Sprintf("at byte %d of %d", at, len(usedBytes(path)))
 		flipAt(t, path, at)
 		return detail
+	}},
+	{"footer", hasFooter, func(t *testing.T, path string, _ []string, random *rand.Rand) string {
+		back := 1 + random.IntN(footerBytes)
+		flipAt(t, path, len(usedBytes(path))-back)
+		return fmt.Sprintf("flipped %d bytes before the end", back)
 	}},
 	{"older", func(_ string, older []string) bool { return len(older) > 0 }, func(t *testing.T, path string, older []string, random *rand.Rand) string {
 		from := older[random.IntN(len(older))]
