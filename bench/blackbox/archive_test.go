@@ -2,6 +2,7 @@ package blackbox
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -121,6 +122,14 @@ func recordsOf(t *testing.T, e *env, topic string) map[protocol.Partition][]stri
 	return got
 }
 
+// exitLosses is the exit code of an export or salvage that can be imported but lacks something.
+const exitLosses = 3
+
+func reportsLosses(err error) bool {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	return ok && exit.ExitCode() == exitLosses
+}
+
 // TestSalvage: two of three brokers are gone for good. What the third one has is copied, after a restart of it alone, and imported into
 // a new cluster; what was acknowledged while all three were well is there.
 func TestSalvage(t *testing.T) {
@@ -169,7 +178,7 @@ func TestSalvage(t *testing.T) {
 	eventually(t, 30*time.Second, func() error {
 		var errs string
 		var err error
-		if out, errs, err = e.cli(t, "", "topic", "export", "calls", "--out", dir, "--salvage"); err != nil {
+		if out, errs, err = e.cli(t, "", "topic", "export", "calls", "--out", dir, "--salvage"); !reportsLosses(err) {
 			return fmt.Errorf("%s", errs)
 		}
 		return nil

@@ -219,6 +219,11 @@ func TestRetentionMeanwhile(t *testing.T) {
 	got := content(t, c, "u")
 	require.Equal(t, want[0][len(want[0])-len(got[0]):], got[0])
 	require.Equal(t, want[2], got[2])
+	require.Len(t, m.Losses(), 2)
+
+	fc.Truncate("u", 2, 100)
+	_, err = Import(within(t), c, dir, ImportOptions{Topic: "u"})
+	require.ErrorContains(t, err, "retention has removed 100 of the imported records")
 }
 
 // TestLostRecordsAreTold: a log that ends below where it ended when the export began has lost records.
@@ -347,6 +352,12 @@ func TestCursorsComeBack(t *testing.T) {
 	}
 	fill(t, c, "u", 1, 1)
 	_, err = Import(within(t), c, dir, ImportOptions{Topic: "u", Subscriptions: true})
+	require.NoError(t, err, "later records, such as new receipts, do not move the imported ones")
+
+	fc.CreateTopic("v", 2)
+	fill(t, c, "v", 1, 1)
+	must(Import(within(t), c, dir, ImportOptions{Topic: "v"}))
+	_, err = Import(within(t), c, dir, ImportOptions{Topic: "v", Subscriptions: true})
 	require.ErrorContains(t, err, "the records were imported, but the subscriptions were not")
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -54,6 +55,10 @@ type Extent struct {
 	Start, End protocol.Offset // offsets in this range that no batch covers become gaps
 	Cursors    map[string]protocol.Offset
 	Salvaged   *Salvage
+	Policies   map[string]Policy // of the shared subscriptions, whether or not they have a cursor
+	Snapshots  map[string][]byte // see Queue
+	Groups     []GroupOffset     // those that the export already has are kept
+	Omitted    []string          // see Manifest.Omitted
 }
 
 // Add writes a partition that the export does not contain yet. The read function must pass the batches to add in offset
@@ -91,8 +96,22 @@ func (b *Builder) AddFrom(p protocol.Partition, start protocol.Offset, read func
 	m.Partitions = append(m.Partitions, part)
 	slices.SortFunc(m.Partitions, func(a, b Partition) int { return cmp.Compare(a.Partition, b.Partition) })
 	for name, offset := range e.Cursors {
-		m.Subscriptions = append(m.Subscriptions, Cursor{Subscription: name, Partition: p, Offset: offset})
+		c := Cursor{Subscription: name, Partition: p, Offset: offset}
+		if policy, shared := e.Policies[name]; shared {
+			c.Shared = &policy
+		}
+		m.Subscriptions = append(m.Subscriptions, c)
 	}
+	for name, policy := range e.Policies {
+		if _, known := e.Cursors[name]; !known {
+			m.Subscriptions = append(m.Subscriptions, Cursor{Subscription: name, Partition: p, Shared: &policy, Lost: true})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.Snapshots)) {
+		m.Queues = append(m.Queues, Queue{name, p, e.Snapshots[name]})
+	}
+	m.addGroups(e.Groups)
+	m.Omitted = append(m.Omitted, e.Omitted...)
 	slices.SortFunc(m.Subscriptions, func(a, b Cursor) int {
 		return cmp.Or(cmp.Compare(a.Subscription, b.Subscription), cmp.Compare(a.Partition, b.Partition))
 	})

@@ -11,14 +11,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/queuesnapshot"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
 	// changesPerCall is how many messages an import cancels or reschedules in one call.
 	changesPerCall = 4096
-	// concurrentChanges is how many of those calls are in flight.
-	concurrentChanges = 8
 )
 
 // MessageChange describes adjacent messages that were cancelled, or rescheduled to the same time, in a shared
@@ -31,11 +30,15 @@ type MessageChange struct {
 	DeliverAt    int64              `json:"deliver_at_ms,omitempty"` // Unix milliseconds; 0 if they were cancelled
 }
 
-// planChanges lists the changed messages after the cursors of shared subscriptions. Only a leader reports them, so
-// salvaged partitions have none.
+// planChanges lists the changed messages after the cursors of shared subscriptions whose brokers gave no snapshot.
+// Only a leader reports them, so salvaged partitions have none.
 func (m *Manifest) planChanges(ctx context.Context, a *client.Admin) error {
+	hasSnapshot := map[queueKey]bool{}
+	for _, q := range m.Queues {
+		hasSnapshot[queueKey{q.Subscription, q.Partition}] = true
+	}
 	for _, c := range m.Subscriptions {
-		if c.Shared == nil {
+		if c.Shared == nil || hasSnapshot[queueKey{c.Subscription, c.Partition}] {
 			continue
 		}
 		p := &m.Partitions[slices.IndexFunc(m.Partitions, func(p Partition) bool { return p.Partition == c.Partition })]
@@ -73,49 +76,53 @@ func (m *Manifest) addChange(s client.MessageStatus) {
 	m.Changes = append(m.Changes, c)
 }
 
+// addTo applies the change to a snapshot.
+func (c MessageChange) addTo(s *queuesnapshot.Snapshot) {
+	if c.DeliverAt == 0 {
+		s.Final.AddRange(c.From, c.To)
+		s.Cancelled.AddRange(c.From, c.To)
+		return
+	}
+	for o := c.From; o < c.To; o++ {
+		s.Rescheduled[o] = c.DeliverAt
+	}
+}
+
 // changeKey is what the messages of one call have in common.
 type changeKey struct {
 	subscription string
 	deliverAt    int64
 }
 
-// changedIDs returns the IDs that the changed messages have in the imported topic.
-func (m *Manifest) changedIDs(dir string, topic protocol.TopicID) (map[changeKey][]client.MessageID, error) {
-	changes := slices.Clone(m.Changes)
-	positions := make(map[protocol.Partition][]*protocol.Offset)
-	for i := range changes {
-		c := &changes[i]
-		positions[c.Partition] = append(positions[c.Partition], &c.From, &c.To)
-	}
+// changedIDs returns the cancelled and rescheduled messages after the cursors.
+func (q *queueImport) changedIDs(topic protocol.TopicID) map[changeKey][]client.MessageID {
 	all := make(map[changeKey][]client.MessageID)
-	for i := range m.Partitions {
-		p := &m.Partitions[i]
-		if err := m.translate(dir, p, positions[p.Partition]); err != nil {
-			return nil, err
+	for p, s := range q.snapshots {
+		add := func(o protocol.Offset, deliverAt int64) {
+			k := changeKey{q.name, deliverAt}
+			all[k] = append(all[k], client.MessageID{Topic: topic, Partition: protocol.Partition(p), Offset: o})
 		}
-		delete(positions, p.Partition)
-	}
-	if len(positions) > 0 {
-		return nil, errors.New("the manifest has changed messages on a partition that was not exported")
-	}
-	for _, c := range changes {
-		k := changeKey{c.Subscription, c.DeliverAt}
-		for o := c.From; o < c.To; o++ {
-			all[k] = append(all[k], client.MessageID{Topic: topic, Partition: c.Partition, Offset: o})
+		for from, to := range s.Cancelled.Ranges() {
+			for o := max(from, s.Cursor()); o < to; o++ {
+				add(o, 0)
+			}
+		}
+		for o, at := range s.Rescheduled {
+			add(o, max(at, 1))
 		}
 	}
-	return all, nil
+	return all
 }
 
-// restoreChanges cancels and reschedules the messages of an imported topic, whose subscriptions must be shared by now.
-func (m *Manifest) restoreChanges(ctx context.Context, c *client.Client, dir string, topic protocol.TopicID, o ImportOptions) error {
-	all, err := m.changedIDs(dir, topic)
-	if err != nil {
-		return err
+// repeatChanges cancels and reschedules the messages of a subscription that was created without its snapshot.
+func (q *queueImport) repeatChanges(ctx context.Context, in *cursorImport) error {
+	c, o, all := in.c, in.o, q.changedIDs(in.topic.ID)
+	if n := len(all[changeKey{q.name, 0}]); n > 0 {
+		o.warn("subscription %q cancels %d messages again, which repeats their receipts", q.name, n)
 	}
 	var refused atomic.Int64
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(concurrentChanges)
+	group.SetLimit(concurrentRequests)
 	for k, ids := range all {
 		for ids := range slices.Chunk(ids, changesPerCall) {
 			group.Go(func() error {
@@ -126,8 +133,7 @@ func (m *Manifest) restoreChanges(ctx context.Context, c *client.Client, dir str
 		}
 	}
 	if err := group.Wait(); err != nil {
-		return fmt.Errorf("the subscriptions are imported, but some messages are not cancelled or rescheduled yet; "+
-			"stop the workers, fix the cause and repeat the import: %w", err)
+		return fmt.Errorf("some messages are not cancelled or rescheduled yet, so stop the workers: %w", err)
 	}
 	if n := refused.Load(); n > 0 {
 		o.warn("%d messages could not be cancelled or rescheduled again, because they have already ended", n)
@@ -149,7 +155,7 @@ func (k changeKey) apply(ctx context.Context, c *client.Client, topic string, id
 	for _, s := range statuses {
 		switch {
 		case s.Err == nil:
-		case s.State == client.MessageLeased: // the worker of restorePolicies may have left a moment ago
+		case s.State == client.MessageLeased: // the worker of restoreAsWorker may have left a moment ago
 			return 0, protocol.Errorf(protocol.CodeUnavailable, "a worker holds message %s", s.ID)
 		case s.State.Pending():
 			return 0, fmt.Errorf("message %s: %w", s.ID, s.Err)

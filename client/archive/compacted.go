@@ -70,11 +70,23 @@ type keyRestorer struct {
 	defaultTTL int64                     // the topic's, in milliseconds
 	// salvaged says that records may come from the log. Only the key index adds the topic's time to live to a record.
 	salvaged bool
+	// acknowledged is the highest position of a subscription or group.
+	acknowledged protocol.Offset
 }
 
 // newKeyRestorer reads a partition's file to find the released leases, since a release follows the keys that it keeps.
 func (m *Manifest) newKeyRestorer(ctx context.Context, dir string, part *Partition) (*keyRestorer, error) {
 	k := &keyRestorer{released: map[protocol.LeaseID]bool{}, defaultTTL: m.Topic.Retention.Milliseconds(), salvaged: part.Salvaged != nil}
+	for _, c := range m.Subscriptions {
+		if c.Partition == part.Partition {
+			k.acknowledged = max(k.acknowledged, c.Offset)
+		}
+	}
+	for _, g := range m.Groups {
+		if g.Partition == part.Partition {
+			k.acknowledged = max(k.acknowledged, g.Offset)
+		}
+	}
 	return k, m.eachBatch(dir, part, 0, func(b []byte, _ uint64) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)

@@ -3,7 +3,9 @@ package archive
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/trunkline/trunkline/client"
@@ -14,10 +16,12 @@ import (
 // salvageCursors reads the cursors of a topic without all of its leaders: those of each partition from where its records come from.
 func (m *Manifest) salvageCursors(ctx context.Context, a *client.Admin, t *client.TopicDescription) ([]client.SubscriptionState, error) {
 	told := make(map[protocol.BrokerID][]client.SubscriptionState)
+	sources := make(map[protocol.Partition]protocol.BrokerID)
 	var out []client.SubscriptionState
 	for i := range m.Partitions {
 		p := &m.Partitions[i]
 		from := source(p, &t.Partitions[p.Partition])
+		sources[p.Partition] = from
 		if _, asked := told[from]; !asked {
 			all, err := a.ReplicaSubscriptions(ctx, t.Name, from)
 			if err != nil && !lasting(err) {
@@ -32,7 +36,7 @@ func (m *Manifest) salvageCursors(ctx context.Context, a *client.Admin, t *clien
 			}
 		}
 	}
-	return out, nil
+	return out, m.planQueues(ctx, a, t.Name, out, sources)
 }
 
 // source returns the broker whose replica of a partition is exported: the leader, or who has most.
@@ -59,57 +63,99 @@ func (m *Manifest) addCursors(file string) error {
 		return fmt.Errorf("cursors: %s is a backup of cluster %s and has no topic %s with ID %d from cluster %s",
 			file, b.Cluster, m.Topic.Name, m.Topic.ID, m.Cluster)
 	}
+	known := map[queueKey]int{}
+	for n, c := range m.Subscriptions {
+		known[queueKey{c.Subscription, c.Partition}] = n
+	}
 	for _, c := range b.Topics[i].Subscriptions {
-		known := slices.ContainsFunc(m.Subscriptions, func(have Cursor) bool {
-			return have.Subscription == c.Subscription && have.Partition == c.Partition
-		})
-		if !known {
+		k := queueKey{c.Subscription, c.Partition}
+		if n, ok := known[k]; !ok {
 			m.Subscriptions = append(m.Subscriptions, c)
+		} else if have := &m.Subscriptions[n]; have.Lost {
+			have.Offset = c.Offset
 		}
 	}
 	m.addGroups(b.Topics[i].Groups)
 	return nil
 }
 
-// placeCursors creates the cursors of an export that the topic does not have, and returns how many. That needs offsets that follow
-// from the export, so the topic must hold what was imported and nothing else.
-func placeCursors(ctx context.Context, c *client.Client, m *Manifest, dir string, o ImportOptions) (int, error) {
-	topic := o.Topic
-	_, err := insist(ctx, func(ctx context.Context) (struct{}, error) { return struct{}{}, m.alone(ctx, c.Admin(), topic) })
-	if err != nil {
-		return 0, err
-	}
-	have, err := insist(ctx, func(ctx context.Context) ([]client.SubscriptionState, error) {
-		return c.Admin().Subscriptions(ctx, topic)
+// cursorImport creates the subscriptions of a topic whose records are imported.
+type cursorImport struct {
+	c      *client.Client
+	topic  *client.Topic
+	o      *ImportOptions
+	before []client.SubscriptionState // the cursors that the topic already had
+}
+
+// placeCursors creates the subscriptions that the topic lacks, and counts their cursors in r. A subscription that fails
+// does not stop the others.
+func (m *Manifest) placeCursors(ctx context.Context, in *cursorImport, dir string, r *Imported) (err error) {
+	in.before, err = insist(ctx, func(ctx context.Context) ([]client.SubscriptionState, error) {
+		return in.c.Admin().Subscriptions(ctx, in.topic.Name)
 	})
 	if err != nil {
-		return 0, err
+		return err
 	}
 	placements, err := m.placements(dir)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	placed := 0
-	for name, at := range placements {
-		there := 0
-		for _, s := range have {
-			if _, wanted := at[s.Partition]; wanted && s.Subscription == name {
-				there++
-			}
+	queues, err := m.queueImports(dir, in.o)
+	if err != nil {
+		return err
+	}
+	var failed []error
+	for _, name := range slices.Sorted(maps.Keys(placements)) {
+		var placed int
+		if q := queues[name]; q != nil {
+			placed, err = q.restore(ctx, in, r.Before < r.Records)
+		} else {
+			placed, err = in.place(ctx, name, placements[name])
 		}
-		if there == len(at) {
+		r.Cursors += placed
+		if err != nil {
+			failed = append(failed, fmt.Errorf("subscription %q: %w", name, err))
+		}
+	}
+	if err := errors.Join(failed...); err != nil {
+		return fmt.Errorf("the records are imported, but some subscriptions are not; "+
+			"fix the cause and repeat the import: %w", err)
+	}
+	if q := queues[handledRecords]; q != nil {
+		switch _, err := q.send(ctx, in.c.Admin(), in.topic.Name); {
+		case errors.Is(err, client.ErrForbidden):
+			in.o.warn("queue retention keeps the finished records until a manager of the topic repeats the import: %v", err)
+		case !errors.Is(err, client.ErrUnsupported): // below level 9, the cursors alone decide what is removed
+			return err
+		}
+	}
+	return nil
+}
+
+// place creates the cursors that a subscription lacks, and returns how many. Existing ones stay where they are.
+func (in *cursorImport) place(
+	ctx context.Context, name string, at map[protocol.Partition]protocol.Offset,
+) (int, error) {
+	missing := len(at)
+	for _, s := range in.before {
+		want, wanted := at[s.Partition]
+		if !wanted || s.Subscription != name {
 			continue
 		}
-		s, err := c.Subscribe(ctx, topic, name, client.StartAt(client.AtOffsets(at)))
-		if err != nil {
-			return placed, fmt.Errorf("subscription %q: %w", name, err)
+		if s.Cursor < want {
+			return 0, protocol.Errorf(protocol.CodeInvalidRequest, "it already exists, and would deliver %d acknowledged "+
+				"records of partition %d again: delete it first", want-s.Cursor, s.Partition)
 		}
-		if err := s.Close(ctx); err != nil {
-			return placed, fmt.Errorf("subscription %q: %w", name, err)
-		}
-		placed += len(at) - there // what was there stays where it is
+		missing--
 	}
-	return placed, restorePolicies(ctx, c, m, o, have)
+	if missing == 0 {
+		return 0, nil
+	}
+	s, err := in.c.Subscribe(ctx, in.topic.Name, name, client.StartAt(client.AtOffsets(at)))
+	if err != nil {
+		return 0, err
+	}
+	return missing, s.Close(ctx)
 }
 
 // holdSubscription is the subscription that keeps the records of a topic with queue retention during an import.
@@ -137,21 +183,27 @@ func holdingRecords(ctx context.Context, c *client.Client, t *client.Topic, plac
 	return err
 }
 
-// alone refuses a topic in which the imported records do not have the offsets from 0 on. In a compacted topic, the
-// tombstones that the brokers write during the import move records to higher offsets, which can only repeat records.
-func (m *Manifest) alone(ctx context.Context, a *client.Admin, topic string) error {
-	t, err := a.DescribeTopic(ctx, topic)
-	if err != nil {
+// checkOffsets refuses a topic in which the records of the import's producer do not have the offsets from 0 on. Other
+// records may follow them. In a compacted topic, the tombstones that the brokers write during the import move records
+// to higher offsets, which can only repeat records.
+func (m *Manifest) checkOffsets(ctx context.Context, c *client.Client, topic string, by protocol.ProducerID) error {
+	t, err := m.describeLed(ctx, c.Admin(), topic)
+	if err != nil || m.Topic.Compacted {
 		return err
 	}
 	for _, p := range m.Partitions {
-		got, err := extent(&t.Partitions[p.Partition], false)
+		d, end := &t.Partitions[p.Partition], protocol.Offset(p.Records)
+		if d.Next == end || end == 0 {
+			continue
+		}
+		last, err := firstRecord(ctx, c, topic, p.Partition, client.AtOffset(max(end-1, d.Start)))
 		if err != nil {
 			return err
 		}
-		if uint64(got.End) != p.Records && !m.Topic.Compacted {
-			return protocol.Errorf(protocol.CodeInvalidRequest, "the records were imported, but the subscriptions were not: partition %d has "+
-				"other records too (%d in all, %d imported), so the cursors would be wrong", p.Partition, got.End, p.Records)
+		if last == nil || last.ProducerID != by || last.Offset != end-1 || uint64(last.Sequence) != p.Records-1 {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "the records were imported, but the subscriptions were not: "+
+				"partition %d has other records too (%d in all, %d imported), so the cursors would be wrong",
+				p.Partition, d.Next, end)
 		}
 	}
 	return nil

@@ -13,11 +13,13 @@
 //     apart, and between them there is no order across partitions: the export may include a record but omit one in
 //     another partition that was acknowledged earlier, or that belongs to the same transaction.
 //   - Only committed records are included. A sparse batch without records replaces each aborted one, and the manifest
-//     then has version 2. If a transaction stays open for a second, the partition ends before its first record, even if
-//     later records were acknowledged; see Partition.PlannedEnd.
+//     then has version 2. The export waits 30 seconds for an open transaction, and then fails with ErrIncomplete. With
+//     ExportOptions.Salvage or Replica, the partition ends before it instead; see Partition.PlannedEnd.
 //   - Within a partition, only records that retention removed during the export can be missing. Their offsets are
 //     listed.
 //   - The cursors of subscriptions are read before the end offsets, so no cursor is ahead of the records.
+//   - So is the state of each shared subscription (see [Queue]), which an import installs in the operation that creates
+//     the subscription. If that state is more than a cursor, the manifest has version 3.
 //   - The offsets of Kafka consumer groups are read at the same time, and an import translates them like cursors. The
 //     internal topic that stores them is neither exported nor backed up, because it refers to topics by their IDs.
 //
@@ -35,7 +37,8 @@
 //   - A key expires when it would have expired in the original topic. The topic's default time to live is taken to be
 //     the one at the time of the export. A key that had already outlived it does not expire.
 //   - Keys that have expired, keys that were bound to a session, locks, and the chunks of unfinished uploads are
-//     imported as tombstones. A subscription that had acknowledged such a key does not receive the tombstone.
+//     imported as tombstones. The import warns if a subscription had acknowledged such a key, and so misses its
+//     tombstone.
 //   - Finished objects are restored, and still own their chunks.
 //   - Revisions start again at 1, so they go back, and so do fencing tokens. Restart the clients that remember
 //     revisions, and reset the highest token that each fenced resource has seen.
@@ -111,6 +114,7 @@
 //	the topic was re-created                ErrTopicChanged; the export can no longer be finished
 //	a deletion may have been missed         ErrTombstonesExpired; the export can no longer be finished
 //	a partition has no leader               the call waits until its context is done
+//	retention removed imported records      client.ErrLimitExceeded; import into a topic with a larger retention
 //	there are too many cursors              ErrTooLarge; an existing backup is kept
 //	a record exceeds the target's limits    *client.PublishError with record_too_large; earlier records remain
 //

@@ -22,8 +22,10 @@ import (
 const (
 	// parallel is how many partitions are copied at a time.
 	parallel = 4
-	// transactionRetries is how often a partition is read again while an open transaction holds up its readers.
-	transactionRetries = 5
+	// transactionRetries is how often a partition is read again while an open transaction holds up its readers. An export
+	// of a damaged cluster, in which the transaction may never end, makes only salvageRetries.
+	transactionRetries = int(planLimit / retryAfter)
+	salvageRetries     = 5
 )
 
 // errHeldUp means that a reader ended before the planned end, although the log reaches it.
@@ -37,10 +39,12 @@ type ExportOptions struct {
 	Salvage        bool                                   // copy leaderless partitions from the best reachable replica
 	Replica        protocol.BrokerID                      // use only this broker's metadata and replicas; 0 uses the leaders
 	BytesPerSecond int                                    // rate limit for the batches of all partitions; 0 means none
+	Warnings       io.Writer                              // if non-nil, receives one line for each warning
 }
 
 // Export copies a topic's records into dir, or resumes an interrupted export there, and returns the manifest. It waits
-// for partitions without a leader until ctx is done. The package documentation describes the contents and the errors.
+// for partitions without a leader until ctx is done. Check [Manifest.Losses] before you rely on the export. The package
+// documentation describes the contents and the errors.
 func Export(ctx context.Context, c *client.Client, topic, dir string, o ExportOptions) (*Manifest, error) {
 	m, err := export(ctx, c, topic, dir, o)
 	if err != nil {
@@ -60,6 +64,7 @@ func export(ctx context.Context, c *client.Client, topic, dir string, o ExportOp
 		return m, err
 	}
 	e := &exporter{c: c, m: m, dir: dir, pack: o.Pack, limit: newLimiter(o.BytesPerSecond)}
+	e.damaged = o.Salvage || o.Replica != 0
 	group, copying := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
 	for i := range m.Partitions {
@@ -128,6 +133,8 @@ type exporter struct {
 	dir   string
 	pack  bool
 	limit *rate.Limiter // nil: none
+
+	damaged bool // the caller accepts a partition that ends before an open transaction
 }
 
 func newLimiter(bytesPerSecond int) *rate.Limiter {
@@ -166,7 +173,7 @@ func (e *exporter) partition(ctx context.Context, p *Partition) (err error) {
 	return e.readLog(ctx, w, p)
 }
 
-// readLog copies a partition that is not compacted. If a transaction stays open, the partition ends before its records.
+// readLog copies a partition that is not compacted. It waits for open transactions, which hide the later records.
 func (e *exporter) readLog(ctx context.Context, w *writer, p *Partition) error {
 	for retries := 0; w.next < p.End; retries++ {
 		err := e.read(ctx, w, p, client.AtOffset(w.next))
@@ -177,6 +184,9 @@ func (e *exporter) readLog(ctx context.Context, w *writer, p *Partition) error {
 		case !errors.Is(err, errHeldUp):
 			return err
 		case retries == transactionRetries:
+			return fmt.Errorf("a transaction is still open at offset %d (--salvage ends the export there): %w",
+				w.next, ErrIncomplete)
+		case retries == salvageRetries && e.damaged:
 			p.End, p.PlannedEnd = w.next, p.End
 		case !wait.For(ctx, retryAfter):
 			return context.Cause(ctx)

@@ -27,17 +27,21 @@ type ImportOptions struct {
 	BytesPerSecond int                // rate limit for the exported batches of all partitions; 0 means none
 	Subscriptions  bool               // also create the subscriptions and consumer groups, after their acknowledged records
 	Cursors        string             // optional BackupCluster file that supplies cursors the export lacks
-	// Warnings, if non-nil, receives one line for each warning about other records in the topic, a policy's author, or
-	// renamed headers.
+	// Warnings, if non-nil, receives one line for each warning, including the export's [Manifest.Losses].
 	Warnings io.Writer
 	// AllowRenamedHeaders lets the import proceed even if brokers will rename headers that name topics for which the
 	// importer lacks permission.
 	AllowRenamedHeaders bool
+	// AllowRedelivery lets the import create a shared subscription even if brokers refuse the state of its messages, as
+	// they do below level 9. Finished messages after its cursor are then delivered again.
+	AllowRedelivery bool
 }
 
-func (o *ImportOptions) warn(format string, args ...any) {
-	if o.Warnings != nil {
-		_, _ = fmt.Fprintf(o.Warnings, "warning: "+format+"\n", args...) // a lost warning stops no import
+func (o *ImportOptions) warn(format string, args ...any) { warn(o.Warnings, format, args...) }
+
+func warn(w io.Writer, format string, args ...any) {
+	if w != nil {
+		_, _ = fmt.Fprintf(w, "warning: "+format+"\n", args...) // a lost warning stops nothing
 	}
 }
 
@@ -71,6 +75,9 @@ func Import(ctx context.Context, c *client.Client, dir string, o ImportOptions) 
 		if err := m.addCursors(o.Cursors); err != nil {
 			return nil, fmt.Errorf("import: nothing was written: %w", err)
 		}
+	}
+	for _, loss := range m.Losses() {
+		o.warn("%s", loss)
 	}
 	o.Topic = cmp.Or(o.Topic, m.Topic.Name)
 	result, err := imports(ctx, c, m, dir, o)
@@ -106,7 +113,8 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 	}
 	result := &Imported{Topic: o.Topic, Created: created, Records: m.Records(), Compacted: m.Topic.Compacted}
 	suspended := suspendLogAppendTime(ctx, c.Admin(), m, t, &o)
-	if err = copyIn(ctx, c, m, dir, t.ID, o, result); err != nil {
+	producer, err := copyIn(ctx, c, m, dir, t, o, result)
+	if err != nil {
 		err = explainFull(err, t)
 	}
 	// An earlier run may have been killed before it could set LogAppendTime.
@@ -117,13 +125,11 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 		return nil, err
 	}
 	if o.Subscriptions || o.Cursors != "" {
-		err = holdingRecords(ctx, c, t, func() (err error) {
-			result.Cursors, err = placeCursors(ctx, c, m, dir, o)
-			return err
-		})
-		if err == nil {
-			err = m.restoreChanges(ctx, c, dir, t.ID, o)
+		if err := m.checkOffsets(ctx, c, o.Topic, producer); err != nil {
+			return nil, err
 		}
+		in := &cursorImport{c: c, topic: t, o: &o}
+		err = holdingRecords(ctx, c, t, func() error { return m.placeCursors(ctx, in, dir, result) })
 		if err == nil && len(m.Groups) > 0 {
 			result.GroupOffsets, err = m.placeGroups(ctx, c.Admin(), dir, o.Topic)
 		}
@@ -172,12 +178,17 @@ func findTopic(ctx context.Context, a *client.Admin, name string) (*client.Topic
 	return nil, nil
 }
 
-// copyIn writes what is missing of all partitions. It notes in r what the topic had before.
-func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topic protocol.TopicID, o ImportOptions, r *Imported) error {
-	p, err := c.Producer(ctx, o.Topic, client.WithProducerName(fmt.Sprintf("import-%s-%d", m.ID, topic)),
+// copyIn writes what is missing of all partitions, and returns its producer. It notes in r what the topic had before.
+func copyIn(
+	ctx context.Context, c *client.Client, m *Manifest, dir string, t *client.Topic, o ImportOptions, r *Imported,
+) (protocol.ProducerID, error) {
+	if o.Compression == client.AutoCompression && t.Config.RetentionBytes != 0 {
+		o.Compression = client.Zstd // the originals may have met the limit only with the strongest codec
+	}
+	p, err := c.Producer(ctx, o.Topic, client.WithProducerName(fmt.Sprintf("import-%s-%d", m.ID, t.ID)),
 		client.WithCompression(o.Compression), client.WithMaxBlock(patience), client.WithHeaderRoom())
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer func() {
 		ended, cancel := context.WithCancel(context.Background())
@@ -191,7 +202,14 @@ func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topi
 		r.Before += done[i]
 	}
 	if err := m.checkOthers(ctx, c.Admin(), o, r); err != nil {
-		return err
+		return 0, err
+	}
+	if err := m.checkRunningQueues(ctx, c.Admin(), &o, r); err != nil {
+		return 0, err
+	}
+	var guard sizeGuard
+	if err := guard.raise(ctx, c.Admin(), m, dir, t, r); err != nil {
+		return 0, err
 	}
 	group, copying := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
@@ -204,12 +222,20 @@ func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topi
 		})
 	}
 	if err := group.Wait(); err != nil {
-		return err
+		return 0, err
 	}
 	if err := p.Flush(ctx); err != nil {
-		return err
+		return 0, err
 	}
-	return in.check(m)
+	if err := in.check(m); err != nil {
+		return 0, err
+	}
+	if n := in.unseenDeletions.Load(); n > 0 {
+		o.warn("%d keys that subscriptions or groups had received have expired or lost their session. Those consumers "+
+			"see the deletions only if you move them back", n)
+	}
+	id, _ := p.ID()
+	return id, guard.finish(ctx, c.Admin(), m, &o)
 }
 
 // checkOthers refuses, or warns of, a topic that has records from another source, and counts them in r.
@@ -238,6 +264,8 @@ type importer struct {
 	p      *client.Producer
 	limit  *rate.Limiter
 	failed atomic.Pointer[error] // the first record's that was refused
+	// unseenDeletions counts the values that became tombstones at offsets which a consumer had already passed.
+	unseenDeletions atomic.Int64
 }
 
 // check compares what the partitions took with what the export holds.
@@ -321,8 +349,12 @@ func (in *importer) batch(ctx context.Context, p protocol.Partition, b []byte, s
 			continue
 		}
 		if keys != nil {
+			acknowledged := r.Value != nil && it.Offset() < keys.acknowledged
 			if err := keys.rewrite(&r, it.Header().AppendTime, time.Now().UnixMilli()); err != nil {
 				return err
+			}
+			if acknowledged && r.Value == nil {
+				in.unseenDeletions.Add(1)
 			}
 		}
 		if err := in.record(ctx, p, &r); err != nil {

@@ -32,12 +32,16 @@ type Manifest struct {
 	// CursorsLost reports that a salvage could not read all cursors, because leaders were missing and the replicas were
 	// on a broker running an older release.
 	CursorsLost bool `json:"cursors_lost,omitempty"`
-	// Changes lists the cancelled and rescheduled messages after the cursors.
+	// Queues has the state of the shared subscriptions after their cursors.
+	Queues []Queue `json:"queues,omitempty"`
+	// Changes lists the cancelled and rescheduled messages of those that are not in Queues, as with older brokers.
 	Changes []MessageChange `json:"changes,omitempty"`
 
 	Groups []GroupOffset `json:"groups,omitempty"`
 	// GroupsLost reports that Groups may be incomplete, because the export continued without a coordinator.
 	GroupsLost bool `json:"groups_lost,omitempty"`
+	// Omitted describes the [Manifest.Losses] that no other field shows.
+	Omitted []string `json:"omitted,omitempty"`
 }
 
 // Shape holds the settings needed to re-create a topic.
@@ -159,6 +163,7 @@ type Cursor struct {
 	Partition    protocol.Partition `json:"partition"`
 	Offset       protocol.Offset    `json:"offset"`
 	Shared       *Policy            `json:"shared,omitempty"` // nil if the subscription is exclusive or an older release wrote the export
+	Lost         bool               `json:"lost,omitempty"`   // a salvage found only the policy, so Offset is 0
 }
 
 // Records returns the number of records in the export.

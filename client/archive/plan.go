@@ -25,6 +25,7 @@ const (
 func plan(ctx context.Context, c *client.Client, topic string, o ExportOptions) (*Manifest, error) {
 	m, err := insist(ctx, func(ctx context.Context) (*Manifest, error) { return tryPlan(ctx, c, topic, o) })
 	if err == nil && o.Replica == 0 {
+		m.planSessions(ctx, c.Admin(), o)
 		err = m.planChanges(ctx, c.Admin())
 	}
 	return m, err
@@ -58,11 +59,7 @@ func lasting(err error) bool {
 func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOptions) (*Manifest, error) {
 	m := &Manifest{ID: fmt.Sprintf("%016x", rand.Uint64()), Begun: time.Now().UTC().Truncate(time.Second)}
 	a := c.Admin().ViewOf(o.Replica)
-	var cursors []client.SubscriptionState
-	var missing error
-	if o.Replica == 0 {
-		cursors, missing = a.PartitionSubscriptions(ctx, topic, o.Partitions) // before the ends, so that none is ahead of the records
-	}
+	cursors, missing := m.leaderCursors(ctx, a, topic, o) // before the ends, so that none is ahead of the records
 	if missing != nil && (!o.Salvage || lasting(missing)) {
 		return nil, missing
 	}
@@ -123,18 +120,42 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 	return m, m.asked(o)
 }
 
-// keepPositions keeps the cursors and group offsets of the exported partitions, other than those of MQTT clients.
+// leaderCursors reads the cursors and snapshots from the leaders, unless the export is of one replica.
+func (m *Manifest) leaderCursors(
+	ctx context.Context, a *client.Admin, topic string, o ExportOptions,
+) ([]client.SubscriptionState, error) {
+	if o.Replica != 0 {
+		return nil, nil
+	}
+	cursors, err := a.PartitionSubscriptions(ctx, topic, o.Partitions)
+	if err != nil {
+		return nil, err
+	}
+	if o.Salvage { // a leader that has lost its majority may resign at any moment, and then has no successor
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, planLimit/3)
+		defer cancel()
+	}
+	return cursors, m.planQueues(ctx, a, topic, cursors, nil)
+}
+
+// keepPositions keeps the cursors of the exported partitions, other than those of MQTT clients. The offsets of groups
+// stay for all partitions, because a salvage that adds the others may not have them.
 func (m *Manifest) keepPositions(cursors []client.SubscriptionState) {
 	exported := make(map[protocol.Partition]bool)
 	for _, p := range m.Partitions {
 		exported[p.Partition] = true
 	}
 	for _, s := range cursors {
-		if exported[s.Partition] && !protocol.IsGroupQueue(s.Subscription) {
+		switch {
+		case !exported[s.Partition]:
+		case !protocol.IsGroupQueue(s.Subscription):
 			m.Subscriptions = append(m.Subscriptions, cursorOf(s))
+		case s.Queue != nil && s.Queue.Open() > 0:
+			m.Omitted = append(m.Omitted, fmt.Sprintf("partition %d: exports do not include MQTT groups, and %q has %d "+
+				"unfinished messages", s.Partition, s.Subscription, s.Queue.Open()))
 		}
 	}
-	m.Groups = slices.DeleteFunc(m.Groups, func(o GroupOffset) bool { return !exported[o.Partition] })
 }
 
 // asked refuses partitions that the topic does not have.

@@ -2,9 +2,7 @@ package archive
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -32,6 +30,8 @@ func (p Policy) jobPolicy() client.JobPolicy {
 	}
 }
 
+func (c Cursor) hasPolicy() bool { return c.Shared != nil && *c.Shared != Policy{} }
+
 // cursorOf returns what an export keeps of a subscription on one partition.
 func cursorOf(s client.SubscriptionState) Cursor {
 	c := Cursor{Subscription: s.Subscription, Partition: s.Partition, Offset: s.Cursor}
@@ -56,35 +56,6 @@ func (m *Manifest) policies() map[string]Policy {
 		}
 	}
 	return all
-}
-
-// restorePolicies makes the export's shared subscriptions shared again, after their cursors were placed. It leaves alone those that were
-// shared on all partitions before the import, because their policy may be newer. A subscription that fails does not stop the others.
-func restorePolicies(ctx context.Context, c *client.Client, m *Manifest, o ImportOptions, before []client.SubscriptionState) error {
-	var failed []error
-	policies := m.policies()
-	for _, name := range slices.Sorted(maps.Keys(policies)) {
-		if hasCursor(before, name, true) && !hasCursor(before, name, false) {
-			continue
-		}
-		// Only a worker can make a subscription shared, and it brings the policy and its author in the same step. Existing cursors stay
-		// where they are. Latest makes the call wait until every partition has the policy.
-		p := policies[name]
-		w, err := c.Worker(ctx, o.Topic, name, client.WithPolicy(p.jobPolicy()), client.WithPolicyAuthor(p.Author), client.StartAt(client.Latest()))
-		if err == nil {
-			err = w.Close(ctx)
-		}
-		if err != nil {
-			failed = append(failed, fmt.Errorf("subscription %q: %w", name, err))
-		} else if problem := authorProblem(ctx, c.Admin(), o.Topic, name, p); problem != "" {
-			o.warn("subscription %q sends dead letters to %q. %s. Review it with `trunkline subscription policy %s %s`",
-				name, p.DeadLetterTopic, problem, o.Topic, name)
-		}
-	}
-	if err := errors.Join(failed...); err != nil {
-		return fmt.Errorf("the records and cursors are imported, but some policies are not; fix the cause and repeat the import: %w", err)
-	}
-	return nil
 }
 
 // authorProblem says why the dead letters of a restored policy need attention, "" if they do not.

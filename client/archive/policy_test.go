@@ -28,12 +28,14 @@ func TestAMissingDeadLetterTopicFailsOnlyItsOwnPolicy(t *testing.T) {
 	fc.CreateTopic("t", 1)
 	fc.CreateTopic("dead", 1)
 	c := connect(t, fc)
-	m := &Manifest{Subscriptions: []Cursor{
+	dir := t.TempDir()
+	m := must(Export(within(t), c, "t", dir, ExportOptions{}))
+	m.Subscriptions = []Cursor{
 		{Subscription: "c", Shared: &Policy{DeadLetterTopic: "gone"}},
 		{Subscription: "b", Shared: &Policy{DeadLetterTopic: "dead"}},
 		{Subscription: "a", Shared: &Policy{DeadLetterTopic: "gone"}},
-	}}
-	err := restorePolicies(within(t), c, m, ImportOptions{Topic: "t"}, nil)
+	}
+	_, err := imports(within(t), c, m, dir, ImportOptions{Topic: "t", Subscriptions: true})
 	require.ErrorIs(t, err, client.ErrTopicNotFound)
 	require.Regexp(t, `(?s)subscription "a".*subscription "c"`, err.Error())
 	states, err := c.Admin().Subscriptions(within(t), "t")

@@ -32,12 +32,12 @@ const (
 	clusterFormat = "trunkline cluster backup"
 )
 
-// The versions of sealed files. Only a file that describes a topic with compaction, Kafka's settings or aborted
-// records, or an identity with priorities, has the later one. Earlier releases read all others, and refuse those instead
-// of restoring an ordinary topic or an identity without its bound.
+// The versions of sealed files. A file has the lowest version whose readers restore all of it, so that earlier releases
+// refuse a file instead of dropping a part of it.
 const (
 	sealedVersion    = 1
-	compactedVersion = 2
+	compactedVersion = 2 // adds compaction, Kafka's settings and groups, aborted records, policies and priorities
+	queuesVersion    = 3 // adds Manifest.Queues
 )
 
 // versionFor returns the lowest version that can hold v.
@@ -45,7 +45,12 @@ func versionFor(v any) int {
 	later := false
 	switch v := v.(type) {
 	case *Manifest:
-		later = v.Topic.hasNewSettings() || slices.ContainsFunc(v.Partitions, func(p Partition) bool { return p.hasHoles() })
+		if slices.ContainsFunc(v.Queues, Queue.exceedsCursor) {
+			return queuesVersion
+		}
+		later = v.Topic.hasNewSettings() ||
+			slices.ContainsFunc(v.Partitions, func(p Partition) bool { return p.hasHoles() }) ||
+			len(v.Groups)+len(v.Changes) > 0 || slices.ContainsFunc(v.Subscriptions, Cursor.hasPolicy)
 	case *ClusterBackup:
 		later = slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.hasNewSettings() }) ||
 			v.Access != nil && slices.ContainsFunc(v.Access.Identities, IdentityBackup.hasPriorities)
@@ -127,8 +132,9 @@ func readBounded(path, format string, v any, most int) error {
 	if err := json.Unmarshal(text, &s); err != nil {
 		return damagedJSON(path, err)
 	}
-	if s.Format != format || s.Version < sealedVersion || s.Version > compactedVersion {
-		return fmt.Errorf("%s is a %q of version %d, this program reads a %q up to version %d", path, s.Format, s.Version, format, compactedVersion)
+	if s.Format != format || s.Version < sealedVersion || s.Version > queuesVersion {
+		return fmt.Errorf("%s is a %q of version %d, this program reads a %q up to version %d",
+			path, s.Format, s.Version, format, queuesVersion)
 	}
 	sum, err := contentSum(s.Content)
 	if err == nil && sum != s.SHA256 {

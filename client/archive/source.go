@@ -20,7 +20,7 @@ func isSource(ctx context.Context, c *client.Client, m *Manifest, dir, topic str
 		if p.Records == 0 {
 			continue
 		}
-		oldest, err := oldestRecord(ctx, c, topic, p.Partition)
+		oldest, err := firstRecord(ctx, c, topic, p.Partition, client.Earliest())
 		if err != nil {
 			return false, err
 		}
@@ -36,9 +36,11 @@ func isSource(ctx context.Context, c *client.Client, m *Manifest, dir, topic str
 	return false, nil
 }
 
-// oldestRecord returns the first record that a partition holds, nil if there is none.
-func oldestRecord(ctx context.Context, c *client.Client, topic string, p protocol.Partition) (*client.Message, error) {
-	r, err := c.Reader(ctx, topic, client.StartAt(client.Earliest()), client.ReadPartitions(p), client.StopAtEnd())
+// firstRecord returns the first record of a partition from a position on, or nil if there is none.
+func firstRecord(
+	ctx context.Context, c *client.Client, topic string, p protocol.Partition, from client.Start,
+) (*client.Message, error) {
+	r, err := c.Reader(ctx, topic, client.StartAt(from), client.ReadPartitions(p), client.StopAtEnd())
 	if err != nil {
 		return nil, err
 	}

@@ -48,12 +48,16 @@ Of a compacted topic, the latest value of each key is exported, as of the moment
 Use --salvage for partitions that have no leader because they have permanently lost a majority of their replicas. Each
 is copied from its most complete replica. Later records that only the lost replicas had are lost, even if they were
 acknowledged; the manifest records where each partition ends. Do not use --salvage if the other brokers can come back:
-start them instead.`,
+start them instead.
+
+The exit code is 0 if nothing is missing, 3 if the export can be imported but lacks what the command has listed, and
+1 if it is not finished.`,
 		Example: `  trunkline topic export calls --out /backup/calls
   trunkline topic export calls --out /backup/x --partitions 0,3 --throttle 20MiB`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o := archive.ExportOptions{Pack: pack, Salvage: salvage, Replica: protocol.BrokerID(replica)}
+			o.Warnings = cmd.ErrOrStderr()
 			var err error
 			if o.Until, err = parseUntil(until); err != nil {
 				return err
@@ -78,7 +82,7 @@ start them instead.`,
 				if err != nil {
 					return addTimeoutCause(cmd.Context(), c.Admin(), err)
 				}
-				return errors.Join(printManifest(cmd.OutOrStdout(), "exported", m), printAge(cmd.ErrOrStderr(), m, started))
+				return reportExport(cmd.OutOrStdout(), cmd.ErrOrStderr(), m, o, started)
 			})
 		},
 	}
@@ -94,6 +98,20 @@ start them instead.`,
 		panic(err) // the flag is defined above
 	}
 	return cmd
+}
+
+// exitLosses is the exit code of an export that is finished but lacks something.
+const exitLosses = exitCode(3)
+
+// reportExport prints the result of an export, and returns the error that sets the exit code.
+func reportExport(out, warnings io.Writer, m *archive.Manifest, o archive.ExportOptions, started time.Time) error {
+	err := errors.Join(printManifest(out, "exported", m), printAge(warnings, m, started))
+	// A resumed export keeps the partitions of its first run, which may have asked for fewer.
+	partial := len(o.Partitions) == 0 && o.Replica == 0 && len(m.Partitions) < m.Topic.Partitions
+	if err == nil && (partial || len(m.Losses()) > 0) {
+		return exitLosses
+	}
+	return err
 }
 
 // parseUntil reads "now" or a list of PARTITION=OFFSET.
@@ -129,38 +147,15 @@ func printManifest(w io.Writer, what string, m *archive.Manifest) error {
 		_, werr := fmt.Fprintf(w, "The export has only %d of the topic's %d partitions.\n", len(m.Partitions), m.Topic.Partitions)
 		err = errors.Join(err, werr)
 	}
-	if m.CursorsLost {
-		_, werr := fmt.Fprintln(w, "The export lacks the positions of subscriptions, because a broker of an older release stood in for a leader. "+
-			"If you have a backup of the cluster, pass it to `trunkline topic import` with --cursors.")
-		err = errors.Join(err, werr)
-	}
-	if m.GroupsLost {
-		_, werr := fmt.Fprintln(w, "The export may lack the offsets of Kafka consumer groups, because a coordinator did not answer. "+
-			"If you have a backup of the cluster, pass it to `trunkline topic import` with --cursors.")
-		err = errors.Join(err, werr)
-	}
 	for _, p := range m.Partitions {
-		if s := p.Salvaged; s != nil && s.Directory != "" {
-			_, werr := io.WriteString(w, p.Losses())
-			err = errors.Join(err, werr)
-			continue
-		} else if s != nil && s.Selected {
+		if s := p.Salvaged; s != nil && s.Selected {
 			_, werr := fmt.Fprintf(w, "partition %d: exported the copy on broker %d, which ends at offset %d\n", p.Partition, s.Broker, p.End)
 			err = errors.Join(err, werr)
-		} else if s != nil {
-			_, werr := fmt.Fprintf(w, "partition %d: salvaged from broker %d, which had applied index %d of epoch %d; any acknowledged records from offset %d on are lost\n",
-				p.Partition, s.Broker, s.Applied, s.Epoch, p.End)
-			err = errors.Join(err, werr)
 		}
-		if p.PlannedEnd > 0 {
-			_, werr := fmt.Fprintf(w, "partition %d: offsets %d to %d are not included, because a transaction was open at offset %d\n",
-				p.Partition, p.End, p.PlannedEnd-1, p.End)
-			err = errors.Join(err, werr)
-		}
-		for _, g := range p.Gaps {
-			_, werr := fmt.Fprintf(w, "partition %d: offsets %d to %d were removed by retention before they were read\n", p.Partition, g.From, g.To-1)
-			err = errors.Join(err, werr)
-		}
+	}
+	for _, loss := range m.Losses() {
+		_, werr := fmt.Fprintln(w, loss)
+		err = errors.Join(err, werr)
 	}
 	return err
 }
@@ -206,7 +201,7 @@ func topicImport(contextFile *string) *cobra.Command {
 		Long: `Check the whole export, create the topic with its original settings if it does not exist, and write
 every record to its original partition, in order and exactly once. An interrupted import resumes when you run it again,
 and repeating a complete import does nothing. Records get new offsets, append times and producers, and keep their keys,
-values, headers and timestamps.
+values, headers and timestamps. If they need more than the topic's size limit, the import raises it.
 
 A compacted topic is imported only into partitions that have never been written to. Keys expire when they would have
 expired in the original topic. Keys that were bound to a session, locks and unfinished uploads are not restored.
@@ -239,7 +234,7 @@ Revisions start again at 1, so they go back, and so do fencing tokens.`,
 					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: the revisions and fencing tokens of %s may be lower than before the export. Restart "+
 						"the clients that remember revisions, and reset the highest token that each fenced resource has seen\n", r.Topic)
 				}
-				if err == nil && r.Others > 0 {
+				if err == nil && r.Others > 0 && r.Before < r.Records {
 					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has %d other records too. If they are from another export of the same topic, "+
 						"they are now duplicated: delete the topic and import one export\n", r.Topic, r.Others)
 				}
@@ -251,6 +246,8 @@ Revisions start again at 1, so they go back, and so do fencing tokens.`,
 	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "number of replicas if the topic is created (default: the original number)")
 	cmd.Flags().BoolVar(&o.Subscriptions, "subscriptions", false, "create the subscriptions and Kafka consumer groups, positioned after the records that they had acknowledged; needs a topic without other records")
 	cmd.Flags().BoolVar(&o.AllowRenamedHeaders, "allow-renamed-headers", false, "import even if brokers will rename headers that name topics on which you lack the right")
+	cmd.Flags().BoolVar(&o.AllowRedelivery, "allow-redelivery", false,
+		"create shared subscriptions even if the cluster cannot restore which of their messages are finished")
 	cmd.Flags().StringVar(&o.Cursors, "cursors", "", "like --subscriptions, but take positions that the export lacks from this file, written by 'trunkline cluster backup'")
 	cmd.Flags().StringVar(&compression, "compression", "auto", "compression of the written batches: auto, none, zstd or s2")
 	cmd.Flags().StringVar(&throttle, "throttle", "0", "maximum bytes per second, like 20MiB (0: no limit)")

@@ -32,3 +32,15 @@ func TestAnExportSaysThatPartitionsAreMissing(t *testing.T) {
 		require.Equal(t, partial, strings.Contains(out.String(), "of the topic's 3 partitions"), out.String())
 	}
 }
+
+func TestAnExportWithLossesHasItsOwnExitCode(t *testing.T) {
+	for m, want := range map[*archive.Manifest]error{
+		{}:                                    nil,
+		{GroupsLost: true}:                    exitLosses,
+		{Topic: archive.Shape{Partitions: 1}}: exitLosses,
+		{Partitions: []archive.Partition{{PlannedEnd: 1}}}: exitLosses,
+	} {
+		var out strings.Builder
+		require.Equal(t, want, reportExport(&out, &out, m, archive.ExportOptions{}, time.Time{}), out.String())
+	}
+}
