@@ -89,7 +89,8 @@ func (p *page) through(t *testing.T, holds string) string {
 		var code int
 		out, code = p.run(t, next.text)
 		warned := code == 2 && strings.Contains(next.text, "cluster health") // as when a broker is drained
-		require.True(t, code == 0 || warned, "%s.md: %s: exit code %d\n%s", p.name, next.text, code, out)
+		lossy := code == exitLosses && (strings.Contains(next.text, "--salvage") || strings.Contains(next.text, "trunklined salvage"))
+		require.True(t, code == 0 || warned || lossy, "%s.md: %s: exit code %d\n%s", p.name, next.text, code, out)
 	}
 	return out
 }

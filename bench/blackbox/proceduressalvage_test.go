@@ -65,7 +65,7 @@ func salvageOfflinePartition(t *testing.T, done ledger) {
 	o := newOperator(t, done, binaries)
 	o.context, o.standIns = e.Context(), []string{"/var/lib/trunkline", e.dataDir(id), "/backup", o.dir}
 	o.await(t, "trunkline cluster health", "offline")
-	require.Contains(t, o.must(t, "trunklined salvage /var/lib/trunkline/partitions/17 --out /backup/alone"), "other brokers may hold more partitions")
+	o.wrong(t, "trunklined salvage /var/lib/trunkline/partitions/17 --out /backup/alone", "other brokers may hold more partitions")
 	p := o.openFrom(t, "recovery", "topic export calls --partitions")
 	report := p.through(t, "trunklined salvage") + p.through(t, "topic verify")
 	require.Equal(t, before, fingerprint(t, dir))

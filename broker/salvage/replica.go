@@ -8,12 +8,14 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/fsm"
 	"github.com/trunkline/trunkline/broker/internal/keystore"
+	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // Replica is one copy of a partition.
@@ -25,6 +27,11 @@ type Replica struct {
 	log           *raftnode.ReplicaLog // nil if there is none that fits
 	checkpoint    *state.State         // nil if checkpointErr says why
 	checkpointErr error
+	newest        func() *state.State // replayNewest, called once
+
+	subscriptions  []meta.Subscription
+	queueRetention bool
+	losses         []string
 }
 
 // Result says what a replica should have held. Offsets from Start to End that Read did not pass on are lost.
@@ -40,17 +47,22 @@ type Result struct {
 	// Cursors has the position of each subscription. It is nil if neither the checkpoint nor the Raft log tells.
 	Cursors map[string]protocol.Offset
 	Epoch   protocol.Epoch // the newest that is known
+	// Policies and Snapshots describe the shared subscriptions, as wire.ImportQueue does. A policy may lack a cursor.
+	Policies  map[string]wire.Policy
+	Snapshots map[string][]byte
+	// Losses describes what is missing or uncertain, other than offsets that Read did not pass on.
+	Losses []string
 }
 
 // batches yields checked batches by rising offset.
 type batches = iter.Seq2[batch.Header, []byte]
 
-// Start returns the offset below which the checkpoint says that records were deleted. The first batch may begin earlier.
+// Start returns the offset below which records were deleted. The first batch may begin earlier.
 func (r *Replica) Start() protocol.Offset {
-	if r.checkpoint == nil || r.isCompacted() {
-		return 0
+	if st := r.newest(); st != nil {
+		return st.Start
 	}
-	return r.checkpoint.Start
+	return 0
 }
 
 // Read passes add every intact batch once, by rising offset. It can be called once, and fails only if add does. The batches
@@ -72,7 +84,9 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 		defer keys.Close() //nolint:errcheck // it is read-only
 	}
 	compacted := r.isCompacted()
-	outcomes := r.outcomes(whole)
+	outcomes := r.outcomes()
+	res.Start = max(res.Start, r.Start()) // the segments still have the records that were deleted since the checkpoint
+	res.End = max(res.End, res.Start)
 	var fresh *state.State
 	if whole { // such a log also has the records that are damaged below the checkpoint
 		fresh = fsm.EmptyState()
@@ -110,12 +124,11 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 	}
 	res.Compacted = compacted || st != nil && st.Keys.Compacted
 	if st != nil {
-		r.warnOfIntents(st)
-		res.Epoch, res.Cursors = st.Epoch, map[string]protocol.Offset{}
-		for name, c := range st.Cursors() {
-			res.Cursors[name] = c.Offset
-		}
+		r.loseIntents(st)
+		res.Epoch = st.Epoch
 	}
+	r.readSubscriptions(st, &res)
+	res.Losses = r.losses
 	return res, nil
 }
 

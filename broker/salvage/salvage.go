@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 
 	"github.com/trunkline/trunkline/broker/internal/fsm"
@@ -229,6 +230,8 @@ func (s *Source) add(dir string) {
 	r.Partition = tp.Partition
 	t := s.topic(tp.Topic)
 	t.Replicas = append(t.Replicas, r)
+	r.newest = sync.OnceValue(r.replayNewest)
+	r.subscriptions, r.queueRetention = s.image.Subscriptions(t.ID), t.Config.QueueRetention
 	switch {
 	case tp.Topic == 0:
 		t.Name = fmt.Sprint("unknown-", len(s.Topics))

@@ -1,7 +1,6 @@
 package salvage
 
 import (
-	"fmt"
 	"path/filepath"
 
 	"github.com/trunkline/trunkline/broker/internal/fsm"
@@ -10,16 +9,15 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// outcomes returns the newest state of a partition whose log has records of transactions, with the open ones aborted. It
-// returns nil if no state tells of any. The outcome of a transaction follows its records, so this takes a replay of its
-// own. whole says that the Raft log begins with its first entry.
-func (r *Replica) outcomes(whole bool) *state.State {
+// replayNewest returns the newest state of the partition, or nil if it is compacted or its state is lost. Deletions and
+// the outcomes of transactions follow their records, so this takes a replay of its own.
+func (r *Replica) replayNewest() *state.State {
 	if r.isCompacted() {
 		return nil
 	}
 	st, _, err := fsm.ReadCheckpoint(storefs.OS, filepath.Join(r.Dir, "data")) // a copy, because a replay changes it
 	if err != nil {
-		if !whole {
+		if r.log == nil || !r.log.Has(1) {
 			return nil
 		}
 		st = fsm.EmptyState()
@@ -29,13 +27,24 @@ func (r *Replica) outcomes(whole bool) *state.State {
 		quiet.warn = func(error) {} // the main replay reports the same
 		quiet.replay(st, nil, &Result{})(func(batch.Header, []byte) bool { return true })
 	}
-	if !st.UsesTransactions() || st.Keys.Compacted {
+	if st.Keys.Compacted {
+		return nil
+	}
+	return st
+}
+
+// outcomes returns the newest state with its open transactions aborted, or nil if no state tells of any transaction.
+func (r *Replica) outcomes() *state.State {
+	st := r.newest()
+	if st == nil || !st.UsesTransactions() {
 		return nil
 	}
 	for _, t := range st.OpenTransactions() {
 		if t.HasRecords {
-			r.warn(fmt.Errorf("%s: the transaction of producer %s from offset %d on has no known outcome, so its records are left out",
-				r.Dir, t.Producer, t.First))
+			r.lose("the transaction of producer %s from offset %d on has no known outcome, so its records are left out",
+				t.Producer, t.First)
+		} else {
+			r.lose("the transaction of producer %s has no known outcome, so its acknowledgements are left out", t.Producer)
 		}
 		_, _, _ = st.ApplyTransaction(nil, state.TransactionEnd(t.Transaction, false), st.LastAppend) // only a key index can fail
 	}
@@ -53,7 +62,7 @@ func (r *Replica) withoutAborted(all batches, outcomes *state.State) batches {
 		for h, b := range all {
 			if h.BaseOffset >= outcomes.Next && !warned {
 				warned = true
-				r.warn(fmt.Errorf("%s: the records from offset %d on may include some of transactions that did not commit", r.Dir, h.BaseOffset))
+				r.lose("the records from offset %d on may include some of transactions that did not commit", h.BaseOffset)
 			}
 			if h.Next() <= outcomes.Start || outcomes.Aborted(h.Next()-1) {
 				b = batch.AppendEmpty(nil, &h)
@@ -66,9 +75,9 @@ func (r *Replica) withoutAborted(all batches, outcomes *state.State) batches {
 	}
 }
 
-// warnOfIntents reports the open transactions of a compacted partition, whose writes have not entered its log.
-func (r *Replica) warnOfIntents(st *state.State) {
+// loseIntents reports the open transactions of a compacted partition, whose writes have not entered its log.
+func (r *Replica) loseIntents(st *state.State) {
 	if n := len(st.OpenTransactions()); n > 0 && st.Keys.Compacted {
-		r.warn(fmt.Errorf("%s: %d transactions have no known outcome, so their writes are left out", r.Dir, n))
+		r.lose("%d transactions have no known outcome, so their writes are left out", n)
 	}
 }

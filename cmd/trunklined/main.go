@@ -34,6 +34,9 @@ func main() {
 }
 
 func exitCode(err error) int {
+	if errors.Is(err, errLosses) {
+		return exitLosses
+	}
 	if errors.As(err, &permanentError{}) || errors.As(err, new(*broker.KeyError)) || errors.Is(err, broker.ErrDecommissioned) || errors.Is(err, broker.ErrOutdated) {
 		return exitPermanent
 	}

@@ -17,13 +17,23 @@ import (
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
+
+// exitLosses is the exit code for errLosses.
+const exitLosses = 3
+
+var errLosses = errors.New("the exports are written and can be imported, but lack what is listed above")
 
 // salvager copies the replicas in a directory into one export for each topic.
 type salvager struct {
 	out, topic string
 	partitions int
 	report     io.Writer
+
+	groups       map[protocol.TopicID][]wire.GroupOffset
+	hasAllGroups bool
+	lost         bool // the report has listed a loss
 }
 
 func salvageCommand() *cobra.Command {
@@ -35,9 +45,9 @@ func salvageCommand() *cobra.Command {
 offline in a running broker. The command changes nothing there. For each topic it writes an export to OUT/TOPIC, for
 'trunkline topic import'. If that directory already holds an export of the topic, the missing partitions are added.
 
-The command copies every intact batch from the segments and the journal, skips damage, and prints which offsets are
-missing. The exit code
-is 0 if the exports were written, even if records are missing.`,
+The command copies every intact batch from the segments and the journal, with the subscriptions and the offsets of Kafka
+consumer groups. It skips damage, and prints what is missing. The exit code is 0 if nothing is, 3 if the exports can be
+imported but lack something, and 1 if they could not be written.`,
 		Example: `  trunklined salvage /var/lib/trunkline --out /backup/salvaged
   trunklined salvage /var/lib/trunkline/partitions/17 --out /backup/salvaged`,
 		Args: cobra.ExactArgs(1),
@@ -58,6 +68,12 @@ is 0 if the exports were written, even if records are missing.`,
 // printf prints a line of the report. A report that cannot be printed must not stop a salvage: the manifest has the losses too.
 func (s *salvager) printf(format string, args ...any) { _, _ = fmt.Fprintf(s.report, format, args...) }
 
+// lose reports something that the exports lack.
+func (s *salvager) lose(format string, args ...any) {
+	s.lost = true
+	s.printf(format+"\n", args...)
+}
+
 func (s *salvager) run(ctx context.Context, dir string) (err error) {
 	if s.partitions < 0 || s.partitions > protocol.MaxPartitions {
 		return fmt.Errorf("--partitions must be from 1 to %d", protocol.MaxPartitions)
@@ -70,16 +86,23 @@ func (s *salvager) run(ctx context.Context, dir string) (err error) {
 	if within(s.out, source.Root) {
 		return fmt.Errorf("--out %s is inside %s, which must stay unchanged: choose another directory", s.out, source.Root)
 	}
+	s.groups, s.hasAllGroups = source.GroupOffsets()
 	var errs []error
 	for _, t := range source.Topics {
-		if s.topic == "" || s.topic == t.Name {
+		if !t.Internal() && (s.topic == "" || s.topic == t.Name) {
 			errs = append(errs, s.copyTopic(ctx, source, t))
 		}
 	}
 	if len(errs) == 0 {
-		return fmt.Errorf("%s holds no partition of %s", dir, cmp.Or(s.topic, "any topic"))
+		return fmt.Errorf("%s holds no partition of %s", dir, cmp.Or(s.topic, "any topic that can be exported"))
 	}
-	return errors.Join(errs...)
+	if source.HasSessions() {
+		s.lose("warning: exports do not include MQTT sessions, so their clients must subscribe again, and miss their backlog")
+	}
+	if err := errors.Join(errs...); err != nil || !s.lost {
+		return err
+	}
+	return errLosses
 }
 
 // within reports whether path, which need not exist, is root or lies below it.
@@ -113,6 +136,9 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 	}
 	s.printf("topic %s:\n", t.Name)
 	guessed := t.Partitions == 0 && len(b.Manifest.Partitions) == 0
+	if len(b.Manifest.Partitions) == 0 { // an existing export has the groups of all partitions, or says that it lacks them
+		b.Manifest.GroupsLost = !s.hasAllGroups
+	}
 	for _, r := range t.Replicas {
 		if b.Has(r.Partition) {
 			s.printf("partition %d: %s is skipped, because the export already has this partition\n", r.Partition, r.Dir)
@@ -121,13 +147,16 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 		}
 	}
 	m := b.Manifest
+	for _, loss := range m.Losses() {
+		s.lose("%s", loss)
+	}
 	if guessed {
 		s.printf("warning: the settings of %s are lost, so the export assumes %s, 1 replica and no retention limit; see --partitions\n",
 			t.Name, phrase.Plural(m.Topic.Partitions, "partition"))
 	}
 	s.printf("%s holds %s in %d of %s\n", dir, phrase.Plural(int(m.Records()), "record"), len(m.Partitions), phrase.Plural(m.Topic.Partitions, "partition"))
 	if guessed || len(m.Partitions) < m.Topic.Partitions {
-		s.printf("warning: other brokers may hold more partitions of %s. Save them before you delete the topic (see docs/recovery.md)\n", t.Name)
+		s.lose("warning: other brokers may hold more partitions of %s. Save them before you delete the topic (see docs/recovery.md)", t.Name)
 	}
 	return nil
 }
@@ -137,17 +166,15 @@ func (s *salvager) copyReplica(ctx context.Context, b *archive.Builder, broker p
 	p, err := b.AddFrom(r.Partition, r.Start(), func(add func(*batch.Header, []byte) error) (e archive.Extent, err error) {
 		res, err = r.Read(func(h *batch.Header, bytes []byte) error { return cmp.Or(ctx.Err(), add(h, bytes)) })
 		b.Manifest.Topic.Compacted = b.Manifest.Topic.Compacted || res.Compacted // the metadata may be lost
-		from := &archive.Salvage{Broker: broker, Epoch: res.Epoch, Directory: r.Dir, EndKnown: res.EndKnown}
-		return archive.Extent{Start: res.Start, End: res.End, Cursors: res.Cursors, Salvaged: from}, err
+		e = s.extentOf(&res, &b.Manifest.Topic)
+		e.Salvaged = &archive.Salvage{Broker: broker, Epoch: res.Epoch, Directory: r.Dir, EndKnown: res.EndKnown}
+		return e, err
 	})
 	if err != nil {
 		return err
 	}
-	s.printf("partition %d: %s from offset %d on and %s, from %s\n%s", p.Partition, phrase.Plural(int(p.Records), "record"), p.Start,
-		phrase.Plural(len(res.Cursors), "cursor"), r.Dir, p.Losses())
-	if res.Cursors == nil {
-		s.printf("partition %d: the cursors of subscriptions are missing\n", p.Partition)
-	}
+	s.printf("partition %d: %s from offset %d on and %s, from %s\n", p.Partition, phrase.Plural(int(p.Records), "record"), p.Start,
+		phrase.Plural(len(res.Cursors), "cursor"), r.Dir)
 	if res.Cursors == nil && p.Start > 0 {
 		s.printf("partition %d: offsets below %d are missing, unless retention had removed them\n", p.Partition, p.Start)
 	}
@@ -155,4 +182,26 @@ func (s *salvager) copyReplica(ctx context.Context, b *archive.Builder, broker p
 		s.printf("partition %d: the copy ends with %s that may not have been acknowledged\n", p.Partition, phrase.Plural(int(res.Uncommitted), "record"))
 	}
 	return nil
+}
+
+// extentOf returns what an export keeps of a replica besides its records.
+func (s *salvager) extentOf(res *salvage.Result, topic *archive.Shape) archive.Extent {
+	e := archive.Extent{
+		Start: res.Start, End: res.End, Snapshots: res.Snapshots, Omitted: res.Losses,
+		Cursors: res.Cursors, Policies: map[string]archive.Policy{},
+	}
+	ms := func(n uint32) time.Duration { return time.Duration(n) * time.Millisecond }
+	for name, p := range res.Policies {
+		e.Policies[name] = archive.Policy{
+			Lease: ms(p.LeaseMillis), Ordered: p.Ordered, MaxAttempts: int(p.MaxAttempts), MinDelay: ms(p.MinDelayMillis),
+			MaxDelay: ms(p.MaxDelayMillis), DeadLetterTopic: p.DeadLetterTo, KeyPattern: p.KeyPattern, Author: p.Author,
+		}
+	}
+	for _, o := range s.groups[topic.ID] {
+		e.Groups = append(e.Groups, archive.GroupOffset{
+			Group: o.Group, Partition: o.Partition, Offset: o.Offset, Metadata: o.Metadata,
+		})
+	}
+	delete(s.groups, topic.ID) // the first replica brings those of all partitions
+	return e
 }
