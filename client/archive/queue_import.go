@@ -219,6 +219,9 @@ func (q *queueImport) restore(ctx context.Context, in *cursorImport, wrote bool)
 // restoreAsWorker creates the subscription with the requests of consumers, after the brokers have refused its snapshot.
 // Those requests can restore the cursor, the policy, cancellations and delivery times.
 func (q *queueImport) restoreAsWorker(ctx context.Context, in *cursorImport, refusal error) (int, error) {
+	if errors.Is(refusal, client.ErrUnsupported) { // an older broker says only that it does not know the request
+		refusal = protocol.Errorf(protocol.CodeUnsupported, "its state needs a cluster that is finalised at level 9")
+	}
 	at := map[protocol.Partition]protocol.Offset{}
 	for p, s := range q.snapshots {
 		at[protocol.Partition(p)] = s.Cursor()

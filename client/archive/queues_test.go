@@ -27,7 +27,7 @@ func exportOfQueue(
 	_, err = b.Add(0, func(add func(*batch.Header, []byte) error) (Extent, error) {
 		for _, o := range offsets {
 			builder := batch.NewBuilder(batch.None)
-			require.NoError(t, builder.Add(batch.Record{Key: fmt.Append(nil, o), Headers: headers}))
+			require.NoError(t, builder.Add(batch.Record{Key: fmt.Append(nil, o), Value: []byte("v"), Headers: headers}))
 			raw := must(builder.Build(nil, 7, 0, 0))
 			batch.Stamp(raw, o, 1, 1)
 			require.NoError(t, add(new(must(checkBatch(raw))), raw))
