@@ -349,7 +349,8 @@ var holdsRecords = regexp.MustCompile(`^(partitions?-dir|partition-data-dir|log-
 func (s *sweep) salvage(t *testing.T, kind string) {
 	out := t.TempDir()
 	report, err := exec.CommandContext(deadline(t, soon), filepath.Join(binaries, "trunklined"), "salvage", s.dataDir(1), "--out", out).CombinedOutput()
-	if !assert.NoError(t, err, "salvage: %s", report) {
+	lossy := reportsLosses(err)
+	if !lossy && !assert.NoError(t, err, "salvage: %s", report) {
 		return
 	}
 	m, err := archive.Verify(filepath.Join(out, sweepTopic))
@@ -358,6 +359,7 @@ func (s *sweep) salvage(t *testing.T, kind string) {
 	}
 	for _, p := range m.Partitions {
 		end := protocol.Offset(s.records)
+		assert.True(t, lossy || p.Records == uint64(end), "salvage has lost records, but reports success: %s", report)
 		assert.True(t, p.End == end || p.End < end && !p.Salvaged.EndKnown, "salvage is wrong about the end, which is %d: %s", end, report)
 		if !holdsRecords.MatchString(kind) {
 			assert.EqualValues(t, s.records, p.Records, "salvage left out intact records: %s", report)
