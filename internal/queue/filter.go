@@ -3,6 +3,7 @@ package queue
 import (
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -60,6 +61,16 @@ func (q *queue) passUnselected(o protocol.Offset, r *batch.Record) bool {
 	q.addChange(state.Change{Kind: state.End, From: o, Count: 1, Outcome: state.Passed})
 	q.deferredUntil = until
 	return true
+}
+
+// isReceipt reports whether a record is a receipt. The dead letter of a receipt is not, and has a later origin header.
+func isReceipt(r *batch.Record) (receipt bool) {
+	for _, h := range r.Headers {
+		if h.Key == attr.Kind || h.Key == attr.OriginTopic {
+			receipt = h.Key == attr.Kind && string(h.Value) == attr.KindReceipt
+		}
+	}
+	return receipt
 }
 
 // reclaims reports whether a new policy makes a queue examine the records again that no subscription has handled. Queue

@@ -148,3 +148,20 @@ func TestQueueOfAnMQTTGroupSendsNoReceipts(t *testing.T) {
 		}
 	})
 }
+
+func TestResendingDeadLettersDoesNotHandleReceipts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, text("", "receipt", attr.OriginTopic, "a", attr.Kind, attr.KindReceipt),
+			text("", "its dead letter", attr.Kind, attr.KindReceipt, attr.OriginTopic, "b"))
+		open := &wire.WorkOpen{Topic: topic, Subscription: protocol.ResendSubscription, Worker: "w", Want: 2}
+		resend, _, err := c.m.Open(t.Context(), open)
+		require.NoError(t, err)
+		defer resend.Close()
+		w := &worker{t: t, Worker: resend}
+		w.settle(wire.VerdictAck, 0, "", w.next(2)...)
+		handled := c.partitions[0].Handled()
+		require.False(t, handled.Contains(0))
+		require.True(t, handled.Contains(1))
+	})
+}

@@ -39,6 +39,7 @@ type item struct {
 	delivery     *delivery     // carries it while it is leased; nil if unknown
 	publisher    string        // identity that asked for the receipt; "": not recorded
 	wouldLoop    bool          // its dead letter would go to a topic where it has already failed
+	onlyPassed   bool          // an acknowledgement does not handle it
 	woken        bool          // while leased: its key may have been woken under the previous leader
 	progress     progress      // while leased: what the worker has reported of this attempt
 	leaseExpired bool          // the lease of its last attempt expired

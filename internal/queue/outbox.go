@@ -129,7 +129,7 @@ type outboxSet struct {
 	errors    map[route]error
 
 	busy       bool                // a goroutine is publishing
-	activation protocol.Activation // of the subscription; a seek or a deletion starts new sequences
+	activation protocol.Activation // of the subscription; a deletion starts new sequences
 	ctx        context.Context
 	cancel     context.CancelFunc
 }

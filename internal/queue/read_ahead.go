@@ -239,6 +239,8 @@ func (q *queue) readItem(o protocol.Offset) (i *item, epoch protocol.Epoch, ok b
 	i = &item{
 		offset: o, key: string(r.Key), keyed: r.Key != nil, state: stateDelayed, due: a.DeliverAt, deliverAt: a.DeliverAt, expires: a.ExpiresAt,
 		priority: a.Priority, wouldLoop: attr.DiedIn(r.Headers, q.policy.DeadLetterTo),
+		// Even listing dead letters acknowledges the receipts that share their topic, although nobody has read them.
+		onlyPassed: q.s.key.name == protocol.ResendSubscription && isReceipt(r),
 	}
 	if a.ReceiptTo != "" && !protocol.IsGroupQueue(q.s.key.name) { // an MQTT client acknowledges a message's arrival, not its work
 		i.receiptTo, i.publisher = a.ReceiptTo, attr.PublisherOf(r.Headers)

@@ -92,7 +92,11 @@ func (m *Manager) seekCursor(ctx context.Context, s seek) (err error) {
 	case s.Skip:
 		return m.skipQueue(ctx, s, q)
 	default:
-		return m.replayQueue(ctx, s, q)
+		err = m.replayQueue(ctx, s, q)
+		if s.done.Kept > 0 && !s.DryRun { // clients take the result of a dry run as the position to ask for
+			s.done.To = s.done.From
+		}
+		return err
 	}
 }
 

@@ -61,7 +61,7 @@ func TestReplayKeepsTheStateOfUnfinishedMessages(t *testing.T) {
 			synctest.Wait()
 			done, err := c.seek(from, wire.AlterCursor{})
 			require.NoError(t, err)
-			require.Equal(t, wire.AlteredCursor{Existed: true, To: protocol.Offset(from), Again: 1, Kept: from}, done)
+			require.Equal(t, wire.AlteredCursor{Existed: true, Again: 1, Kept: from}, done)
 			require.Equal(t, "done", w.next(1)[0].value)
 			w.expectNone(59 * time.Second)
 			require.EqualValues(t, 0, w.next(1)[0].offset)

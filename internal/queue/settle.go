@@ -70,6 +70,10 @@ func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
 	now := q.m.wallMillis()
 	switch s.Verdict {
 	case wire.VerdictAck:
+		if i.onlyPassed {
+			q.finishWithOutputs(i, state.Passed, 0, "")
+			return
+		}
 		q.finish(i, state.Done, "")
 	case wire.VerdictNack:
 		i.leaseExpired, i.suspect = false, false

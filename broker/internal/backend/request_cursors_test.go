@@ -83,11 +83,11 @@ func TestExclusiveAgain(t *testing.T) {
 
 	seek := func(dry, skip bool, to uint64) wire.AlteredCursor {
 		return c.request(&wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "sms", DryRun: dry, Cursors: []wire.AlterCursor{
-			{Partition: 1, Skip: skip, To: wire.From{Kind: wire.FromOffset, Value: to}},
+			{Partition: 1, Skip: skip, Discard: skip, To: wire.From{Kind: wire.FromOffset, Value: to}},
 		}}}).AlterSubscription.Cursors[0]
 	}
-	require.Equal(t, wire.AlteredCursor{Partition: 1, Existed: true, From: 2, To: 8}, seek(true, true, 6))
-	require.Equal(t, wire.AlteredCursor{Partition: 1, Existed: true, From: 2, To: 6, Again: 2}, seek(true, false, 6), "a replay")
+	require.Equal(t, wire.AlteredCursor{Partition: 1, Existed: true, From: 2, To: 8, Discarded: 3}, seek(true, true, 6))
+	require.Equal(t, wire.AlteredCursor{Partition: 1, Existed: true, From: 2, To: 6, Again: 2, Kept: 3}, seek(true, false, 6), "a replay")
 	for to := range uint64(3) { // a repeated skip changes nothing
 		require.Equal(t, wire.AlteredCursor{Partition: 1, Existed: true, From: 2, To: 2}, seek(false, true, to))
 	}
