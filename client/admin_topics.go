@@ -67,8 +67,8 @@ type TopicConfig struct {
 	// MaxKafkaBatchBytes limits a batch from a Kafka producer, as Kafka's max.message.bytes does.
 	MaxKafkaBatchBytes uint64
 
-	// QueueRetention keeps each record, whatever its age, until every subscription is done with it, and then removes it.
-	// Without a subscription nothing is removed. A partition that has reached RetentionBytes refuses publishes with
+	// QueueRetention keeps each record, whatever its age, until one subscription has finished it and no other needs it.
+	// Passing a record does not finish it. A partition that has reached RetentionBytes refuses publishes with
 	// [ErrLimitExceeded] until its subscriptions catch up. The topic cannot have a Retention or be compacted, and the
 	// setting needs a finalised cluster.
 	QueueRetention bool
