@@ -45,8 +45,8 @@ faults: ## build bin/faults/trunklined, with failpoints that tests can set (buil
 planted: faults ## check that the chaos run finds each injected bug within two minutes; needs root, loop devices and nft (SEED)
 	SEED=$(SEED) $(GO) test -tags faults -count 1 -timeout 25m -v -run TestPlanted ./bench/chaos
 
-mix: ## upgrade a cluster from bench/blackbox/PREVIOUS, roll back, upgrade again and finalise; also open the data of that release and of bench/blackbox/OLDEST; two minutes
-	$(GO) test -tags mix -count 1 -timeout 8m -v -run TestMixed ./bench/blackbox
+mix: ## upgrade a cluster from bench/blackbox/PREVIOUS, roll back, upgrade again and finalise; also open the data of that release and of those in bench/blackbox/EARLIER; three minutes
+	$(GO) test -tags mix -count 1 -timeout 15m -v -run TestMixed ./bench/blackbox
 
 procedures: ## run the manual's commands for installation, upgrades, certificates, monitoring, brokers and backup verbatim, under load; five minutes
 	$(GO) test -tags mix -count 1 -timeout 12m -v -run TestProcedures ./bench/blackbox

@@ -11,6 +11,7 @@
 // changes go into the list accepted (compat_test.go), with a reason. Each release is compared with its predecessor, so programs written against
 // an older release keep working except for the changes that were accepted in between.
 //
-// OLDEST holds the oldest release whose data directories and clients are supported. `make mix` upgrades a cluster of that release
-// directly to this one, and so crosses every level since then.
+// The commit that leaves PREVIOUS is appended to EARLIER. `make mix` upgrades a cluster of each release in that file
+// directly to this one, and so crosses every level since then. A new kind of stored state needs an application in
+// mixapplications_test.go.
 package blackbox

@@ -31,20 +31,23 @@ type mix struct {
 	read        map[string]int // of lines, by subscription
 	metadata    byte           // version of the metadata's snapshots that the release before writes; 0: not seen
 	finalised   bool           // the level was raised, so snapshots of a newer version lie beside older ones
+
+	applications []mixApplication
 }
 
 // TestMixedReleases takes a cluster of the release before to this one, with a broker killed on the way; takes one broker back, and there
 // again. Records flow all the time, clients of both releases use brokers of both, replicas of each release get snapshots of the other, and
 // nobody meets a frame that it does not know. If this release brings a level, the cluster is then finalised, and lets nobody of the
-// release before in any more.
+// release before in any more. Applications keep every other kind of state in use throughout.
 func TestMixedReleases(t *testing.T) {
 	before, _ := previous(t)
-	m := upMixed(t, before)
+	m := upMixed(t, before, true)
 	m.createTopic(t, "t", 6, 3)
 	m.createTopic(t, "cli", 1, 3)
 	m.createTopic(t, "bulk", 1, 3)
 	s := m.startStream(t, "t", 6, 2*time.Millisecond)
 	read := m.follow(t, "t")
+	m.startApplications(t)
 	m.exchange(t)
 
 	m.replace(t, 1, m.now, m.Stop, true)
@@ -83,13 +86,17 @@ func TestMixedReleases(t *testing.T) {
 const retainOften = 200 * time.Millisecond // leaders apply retention
 
 // upMixed starts three brokers of the release before. Logs are compacted often, so that who was away needs a snapshot.
-func upMixed(t *testing.T, before string) *mix {
+// If listeners is set, they also serve Kafka and MQTT clients.
+func upMixed(t *testing.T, before string, listeners bool) *mix {
 	t.Helper()
 	m := &mix{before: before, now: binaries, links: t.TempDir(), read: map[string]int{}}
 	spec := cluster.Spec{Brokers: 3, Binary: filepath.Join(before, "trunklined"), Config: map[string]string{
 		"raft.compact_bytes": "1MiB", "topics.retain_every": retainOften.String(),
 		"moves.calm_after": "1h", // replicas stay where they were compared
 	}}
+	if listeners {
+		spec.Kafka, spec.MQTT, spec.Config["mqtt.topic"] = true, true, devicesTopic
+	}
 	for id := range 3 {
 		m.run(t, id+1, before)
 		spec.Places = append(spec.Places, cluster.Place{Binary: filepath.Join(m.links, fmt.Sprint(id+1))})
@@ -121,7 +128,9 @@ func (m *mix) replace(t *testing.T, id int, dir string, end func(context.Context
 	require.NoError(t, end(deadline(t, 30*time.Second), id))
 	m.run(t, id, dir)
 	if far {
-		m.bulk(t)
+		for _, topic := range snapshotTopics {
+			m.bulk(t, topic)
+		}
 		m.churn(t)
 	}
 	require.NoError(t, m.Start(deadline(t, 60*time.Second), id))
@@ -131,20 +140,24 @@ func (m *mix) replace(t *testing.T, id int, dir string, end func(context.Context
 // bulk publishes until the log's leader has compacted it twice: the first time may leave what was there before. What was published before
 // the leader first looked does not count for it, so it goes on publishing while it waits. A compaction keeps up to half of the 1 MiB, so
 // each round publishes more than that before it counts one.
-func (m *mix) bulk(t *testing.T) {
+func (m *mix) bulk(t *testing.T, topic string) {
 	t.Helper()
 	ctx := deadline(t, time.Minute)
-	p, err := m.client.Producer(ctx, "bulk", client.WithCompression(client.NoCompression))
+	p, err := m.client.Producer(ctx, topic, client.WithCompression(client.NoCompression))
 	require.NoError(t, err)
 	defer p.Close(ctx)
+	padding := client.Record{Key: []byte(paddingKey), Value: bytes.Repeat([]byte("x"), 128<<10)}
+	if topic == textsTopic {
+		padding.DeliverAfter = time.Hour // so that no worker receives it
+	}
 	for range 2 {
-		leader, err := m.Broker(m.leader(t, "bulk", 0))
+		leader, err := m.Broker(m.leader(t, topic, 0))
 		require.NoError(t, err)
 		compactions := func() int {
 			return int(counters(metricsOf(t, leader.Admin), "trunkline_raft_compaction_seconds_count"))
 		}
 		publish := func() {
-			_, err := p.Publish(ctx, client.Record{Value: bytes.Repeat([]byte("x"), 128<<10)})
+			_, err := p.Publish(ctx, padding)
 			require.NoError(t, err)
 		}
 		for range 5 {
@@ -162,7 +175,7 @@ func (m *mix) bulk(t *testing.T) {
 func (m *mix) awaitCaughtUp(t *testing.T) {
 	t.Helper()
 	eventually(t, 60*time.Second, func() error {
-		for _, topic := range []string{"t", "cli", "bulk"} {
+		for _, topic := range append([]string{"t", "cli"}, snapshotTopics...) {
 			d, err := m.client.Admin().DescribeTopic(deadline(t, 5*time.Second), topic)
 			if err != nil {
 				return err
@@ -180,8 +193,10 @@ func (m *mix) awaitCaughtUp(t *testing.T) {
 }
 
 // exchange has the command lines of both releases publish and read; each reads what was published since, in order and once.
+// The applications take a step too.
 func (m *mix) exchange(t *testing.T) {
 	t.Helper()
+	m.advanceApplications(t)
 	for _, dir := range []string{m.before, m.now} {
 		var text strings.Builder
 		for range 20 {
@@ -240,13 +255,14 @@ func (m *mix) churn(t *testing.T) {
 	require.NoError(t, errors.Join(failed...))
 }
 
-// requireSnapshots asks that a broker was brought up by snapshots, of a partition and of the metadata, and, until the cluster is
+// requireSnapshots asks that a broker was brought up by snapshots, of the snapshotTopics and of the metadata, and, until the cluster is
 // finalised, that all of the latter have the version that the release before writes.
 func (m *mix) requireSnapshots(t *testing.T, id int) {
 	t.Helper()
 	b, err := m.Broker(id)
 	require.NoError(t, err)
-	require.Positive(t, counters(metricsOf(t, b.Admin), "trunkline_fsm_snapshots_installed_total"))
+	installed := counters(metricsOf(t, b.Admin), "trunkline_fsm_snapshots_installed_total")
+	require.GreaterOrEqual(t, int(installed), len(snapshotTopics))
 	const magic = "TLMETA"
 	has := map[int]bool{}
 	for _, b := range m.Brokers() {

@@ -44,28 +44,47 @@ type holder struct {
 
 // TestMixedData has the release before store something of everything, and takes it to this release, back, and here again; all brokers end
 // at once, so that nobody can help out with a snapshot. Each time all of it is the same on every replica, byte by byte and record by record,
-// and is gone on with.
+// and the applications continue with it. The last restart follows the finalisation, and so replays commands of both levels.
 func TestMixedData(t *testing.T) {
 	t.Parallel()
 	before, _ := previous(t)
-	s := upHolder(t, before)
+	s := upHolder(t, before, true)
 	jobs := s.newJobQueue(t)
+	s.startApplications(t)
+	s.advanceApplications(t)
 	for _, dir := range []string{s.now, s.before, s.now} {
 		jobs.advance(t)
 		s.reopen(t, dir)
 		s.add(t)
 	}
+	s.awaitFinaliseDue(t)
+	s.finalise(t)
+	s.advanceApplications(t)
+	s.reopen(t, s.now)
+	s.advanceApplications(t)
 	jobs.work(t, len(jobs.open))
 	s.requireUnderstood(t)
 }
 
-// TestMixedOldest opens the data of the oldest supported release with this one, and compares every replica before and after. It then
+// TestMixedEarlier opens the data of each earlier release with this one, and compares every replica before and after. It then
 // finalises the cluster, which crosses all levels since that release, and compares again after a restart in the newest formats. The
-// command line of the oldest release publishes and consumes at both levels, and its brokers are refused at the end.
-func TestMixedOldest(t *testing.T) {
+// command line of the earlier release publishes and consumes at both levels, and its brokers are refused at the end.
+func TestMixedEarlier(t *testing.T) {
 	t.Parallel()
-	before, _ := oldest(t)
-	s := upHolder(t, before)
+	for commit := range strings.FieldsSeq(earlierCommits) {
+		t.Run(commit[:8], func(t *testing.T) { upgradeFrom(t, commit) })
+	}
+}
+
+func upgradeFrom(t *testing.T, commit string) {
+	t.Helper()
+	const levelWorkQueues = 5
+	before, _ := release(t, commit)
+	s := upHolder(t, before, false)
+	jobs := s.newJobQueue(t)
+	if s.levels(t).Level >= levelWorkQueues {
+		jobs.advance(t)
+	}
 	s.createTopic(t, "cli", 1, 3)
 	s.exchange(t)
 	s.reopen(t, s.now)
@@ -73,21 +92,34 @@ func TestMixedOldest(t *testing.T) {
 	s.exchange(t)
 
 	l := s.levels(t)
-	require.Greater(t, l.Newest, l.Level, "finalising must raise the level of the oldest release")
-	eventually(t, 30*time.Second, func() error { return s.health(t, 2, "finalize_due") }) // topics with two replicas are a warning
+	require.Greater(t, l.Newest, l.Level, "finalising must raise the level of an earlier release")
+	s.awaitFinaliseDue(t)
 	shutOut := s.finalise(t)
 	s.add(t)
 	s.reopen(t, s.now)
 	s.exchange(t)
 	s.requireWorkers(t)
+	jobs.work(t, len(jobs.open))
 	s.requireUnderstood(t)
 	shutOut(t)
 }
 
-// upHolder starts a cluster with the binaries in before, and stores something of everything in it.
-func upHolder(t *testing.T, before string) *holder {
+// awaitFinaliseDue waits until the health check asks to finalise, unless this release adds no level.
+func (s *holder) awaitFinaliseDue(t *testing.T) {
 	t.Helper()
-	s := &holder{mix: upMixed(t, before), values: map[string]map[protocol.Partition][]string{}, acked: map[string]map[protocol.Partition]int{}}
+	const warning = 2 // because some topics have two replicas
+	if l := s.levels(t); l.Newest > l.Level {
+		eventually(t, 30*time.Second, func() error { return s.health(t, warning, "finalize_due") })
+	}
+}
+
+// upHolder starts a cluster with the binaries in before, and stores something of everything in it.
+func upHolder(t *testing.T, before string, listeners bool) *holder {
+	t.Helper()
+	s := &holder{
+		mix:    upMixed(t, before, listeners),
+		values: map[string]map[protocol.Partition][]string{}, acked: map[string]map[protocol.Partition]int{},
+	}
 	s.createTopics(t)
 	s.add(t)
 	s.moveAway(t)
@@ -147,7 +179,8 @@ func (s *holder) add(t *testing.T) {
 		s.consume(t, name)
 	}
 	s.pass(t)
-	s.bulk(t) // logs are compacted
+	s.advanceApplications(t)
+	s.bulk(t, "bulk") // logs are compacted
 	ctx := deadline(t, 20*time.Second)
 	s.createTopic(t, "deleted", 1, 3)
 	require.NoError(t, s.client.Admin().DeleteTopic(ctx, "deleted"))
@@ -302,6 +335,9 @@ func (s *holder) holdings(t *testing.T) map[string][]string {
 	for _, topic := range s.topics(t) {
 		for _, p := range topic.Partitions {
 			all["placement"] = append(all["placement"], fmt.Sprint(topic.Name, topic.ID, topic.Config, topic.Replicas, p.Partition, p.Replicas))
+			if strings.HasPrefix(topic.Name, applicationPrefix) || strings.HasPrefix(topic.Name, "__") {
+				continue // compaction, queue retention and coordinators keep changing these batches
+			}
 			for _, b := range p.Replicas {
 				all[fmt.Sprintf("%s/%d on broker %d", topic.Name, p.Partition, b)] = s.batches(t, topic.Name, p.Partition, b)
 			}

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -15,12 +16,12 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// TestMixedGolden reads the golden frames of the previous and of the oldest release.
+// TestMixedGolden reads the golden frames of every supported release.
 func TestMixedGolden(t *testing.T) {
-	_, src := previous(t)
-	requireGolden(t, src)
-	_, src = oldest(t)
-	requireGolden(t, src)
+	for commit := range strings.FieldsSeq(earlierCommits + previousCommit) {
+		_, src := release(t, commit)
+		requireGolden(t, src)
+	}
 }
 
 func requireGolden(t *testing.T, src string) {
@@ -73,7 +74,7 @@ func messageOf(k protocol.Kind) interface{ Decode([]byte) error } {
 		return new(wire.ProduceOpenOK)
 	case protocol.KindProduceAck:
 		return new(wire.ProduceAck)
-	case protocol.KindRequest:
+	case protocol.KindRequest, protocol.KindLargeRequest:
 		return new(wire.Request)
 	case protocol.KindResponse:
 		return new(wire.Response)
@@ -125,6 +126,22 @@ func workMessageOf(k protocol.Kind) interface{ Decode([]byte) error } {
 		return new(wire.Settle)
 	case protocol.KindSettled:
 		return new(wire.Settled)
+	}
+	return keyMessageOf(k)
+}
+
+func keyMessageOf(k protocol.Kind) interface{ Decode([]byte) error } {
+	switch k {
+	case protocol.KindCaughtUp:
+		return new(wire.CaughtUp)
+	case protocol.KindKeyOpen:
+		return new(wire.KeyOpen)
+	case protocol.KindKeyOpenOK:
+		return new(wire.KeyOpenOK)
+	case protocol.KindKeyRequest:
+		return new(wire.KeyRequest)
+	case protocol.KindKeyResponse:
+		return new(wire.KeyResponse)
 	}
 	return nil
 }

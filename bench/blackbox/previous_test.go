@@ -20,21 +20,15 @@ import (
 //go:embed PREVIOUS
 var previousCommit string
 
-// oldestCommit is the oldest release whose data and clients are still supported. It does not move with each release.
+// earlierCommits lists the releases before the previous one, whose data and clients are still supported.
 //
-//go:embed OLDEST
-var oldestCommit string
+//go:embed EARLIER
+var earlierCommits string
 
 // previous returns the directories of the previous release's binaries and sources.
 func previous(t *testing.T) (bin, src string) {
 	t.Helper()
 	return release(t, strings.TrimSpace(previousCommit))
-}
-
-// oldest returns the directories of the oldest supported release's binaries and sources.
-func oldest(t *testing.T) (bin, src string) {
-	t.Helper()
-	return release(t, strings.TrimSpace(oldestCommit))
 }
 
 // release builds the commands of a commit from the repository's history. The result stays in the user's cache for the next run.
@@ -78,7 +72,7 @@ func extract(t *testing.T, commit, to string) {
 	}
 	if _, err := git("cat-file", "-e", commit+"^{tree}"); err != nil {
 		_, err := git("fetch", "--quiet", "--depth=1", "origin", commit)
-		require.NoError(t, err, "This clone lacks release %s (bench/blackbox/PREVIOUS or OLDEST): run `git fetch --unshallow`, or let CI check out "+
+		require.NoError(t, err, "This clone lacks release %s (bench/blackbox/PREVIOUS or EARLIER): run `git fetch --unshallow`, or let CI check out "+
 			"the whole history.", commit)
 	}
 	tar, err := git("archive", "--format=tar", commit)

@@ -10,6 +10,9 @@ zone: west
 listen: 0.0.0.0:8400
 raft_listen: 0.0.0.0:8401
 admin_listen: 0.0.0.0:8402
+listen_tcp: "off"
+admin_public_metrics: true
+admin_trusted_proxies: 127.0.0.0/24
 admin_tls: true
 admin_login: true
 admin_profiles: true
@@ -20,6 +23,9 @@ auth:
   oidc_issuer: https://login.example
   oidc_audience: trunkline
   oidc_ca: login-ca.pem
+  oidc_client_id: console
+  oidc_client_secret_file: secret
+  oidc_scopes: profile
   audit_topic: audit
 limits:
   max_record: 2MiB
@@ -31,12 +37,26 @@ limits:
   connection_in_flight: 33MiB
   partition_pending: 9MiB
   tail_cache: 65MiB
+  key_cache: 65MiB
   disk_reserve: 513MiB
 log: {level: debug, format: json}
-raft: {tick: 600ms, silent_after: 500ms, bulk_bytes: 256KiB, compact_bytes: 65MiB, compact_after: 11m, snapshot_rate: 65MiB}
-topics: {segment_bytes: 65MiB, retain_every: 31s, forget_subscriptions: 720h, scrub_every: 25h, scrub_rate: 17MiB}
+raft: {tick: 600ms, silent_after: 500ms, bulk_bytes: 256KiB, compact_bytes: 65MiB, compact_after: 11m, snapshot_rate: 65MiB, restore_from: 2}
+topics: {segment_bytes: 65MiB, retain_every: 31s, forget_subscriptions: 720h, scrub_every: 25h, scrub_rate: 17MiB, skip_damaged: true}
 moves: {concurrent: 9, per_broker: 3, rate: 17MiB, repair_after: 11m, keep_leaders: true, calm_after: 11s}
 alarms: {topic: alarms, context: alarms.json, webhook: "https://alarms.example/hook", webhook_header_file: header}
+kafka: {listen: "0.0.0.0:9093", advertise: "b:9093", tls: true, allow_plaintext: true, auto_create_topics: true, default_partitions: 3}
+mqtt:
+  tls_listen: 0.0.0.0:8884
+  websocket_listen: 0.0.0.0:8084
+  websocket_tls: true
+  websocket_origins: ["https://*.example.com"]
+  quic_listen: 0.0.0.0:14568
+  allow_plaintext: true
+  topic: devices
+  rules: ["meters/{key}/reading=readings"]
+  max_session_expiry: 24h
+  max_connections: 200000
 ---
 tls: {dev_dir: pki}
 auth: {anonymous: true}
+mqtt: {listen: "127.0.0.1:1884"}
