@@ -277,7 +277,7 @@ func (l *partitionProducer) refused(err error, what refusal) error {
 // fullDiskGrace is how long a leader that is short of disk space has to transfer its leadership before any write fails.
 const fullDiskGrace = 2 * time.Second
 
-// yieldToDeletions fails the writes that wait for disk space if a deletion waits with them. The callers of a bucket share
+// yieldToDeletions fails the writes that wait for disk space if a deletion waits with them. A bucket's callers share
 // a producer, and the space may only come from that deletion, which the broker accepts in a batch without values.
 func (l *partitionProducer) yieldToDeletions(err error) {
 	l.mu.Lock()

@@ -142,7 +142,7 @@ func checkSweepObject(ctx context.Context, b *client.Bucket, round int) error {
 	return err
 }
 
-// servesJobs returns an error unless a worker gets all jobs that are due, and no other. done has those of earlier calls.
+// servesJobs returns an error unless a worker gets all due jobs, and no other. done has those of earlier calls.
 func servesJobs(ctx context.Context, c *client.Client, done map[string]bool) error {
 	w, err := c.Worker(ctx, sweepQueue, sweepWorkers)
 	if err != nil {
@@ -168,7 +168,8 @@ func servesJobs(ctx context.Context, c *client.Client, done map[string]bool) err
 // salvageIndexes requires an export with all jobs, and with the whole bucket unless it reports the damaged key index.
 func (s *sweep) salvageIndexes(t *testing.T) {
 	out, program := t.TempDir(), filepath.Join(binaries, "trunklined")
-	report, failed := exec.CommandContext(deadline(t, soon), program, "salvage", s.dataDir(1), "--out", out).CombinedOutput()
+	salvage := exec.CommandContext(deadline(t, soon), program, "salvage", s.dataDir(1), "--out", out)
+	report, failed := salvage.CombinedOutput()
 	require.False(t, goPanic.Match(report), "salvage: %s", report)
 	want := map[string]int{sweepQueue: sweepLateJobs + sweepRounds*sweepDueJobs}
 	if !bytes.Contains(report, []byte("key index")) {

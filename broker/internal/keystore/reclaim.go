@@ -21,6 +21,8 @@ const (
 	reclaimPause = 20
 	// roomCheck is how often a reclaim that waits for a checkpoint looks at the disk.
 	roomCheck = 100 * time.Millisecond
+	// futileRoomChecks leave time for the next measurement of the disk, before a reclaim is postponed.
+	futileRoomChecks = 12
 )
 
 // errNoRoom postpones a reclaim.
@@ -47,10 +49,10 @@ func (r *reclaimer) stop() {
 // disk, any garbage is worth the work. The caller holds mu.
 func (s *Store) scheduleReclaim() {
 	r, garbage := &s.reclaimer, s.garbage.Load()
-	due := garbage >= minGarbageBytes && (garbage >= s.files.tableBytes.Load()/4 || s.shared.diskLow())
+	due := garbage >= minGarbageBytes && (garbage >= s.files.tableBytes.Load()/4 || s.shared.opts.Disk.Low())
 	if r.timer == nil && due && s.Err() == nil {
 		pause := reclaimPause * r.took
-		if s.shared.diskLow() {
+		if s.shared.opts.Disk.Low() {
 			pause = r.took
 		}
 		r.timer = time.AfterFunc(max(s.shared.opts.ReclaimAfter, pause), s.reclaim)
@@ -81,43 +83,44 @@ func (s *Store) reclaim() {
 	s.scheduleReclaim()
 }
 
-// awaitRoom returns once the disk has room for the output of a compaction. The last checkpoint keeps the inputs of the
-// earlier ones, so it asks for a new checkpoint for as long as that would help.
-func (s *Store) awaitRoom(bytes uint64) error {
-	for !s.shared.fits(bytes) {
-		helps := s.files.obsoleteBytes.Load() >= minGarbageBytes
+// withRoom runs a compaction once the disk has room for an output of some size. The last checkpoint keeps the
+// inputs of earlier compactions, so it asks for a new checkpoint, and waits for as long as that may help.
+func (s *Store) withRoom(size uint64, compact func() error) error {
+	disk := s.shared.opts.Disk
+	for futile := 0; !disk.Borrow(size); futile++ {
+		if s.files.obsoleteBytes.Load() >= minGarbageBytes || disk.Fits(size) {
+			futile = 0
+		}
 		s.reclaimer.finished.Store(true)
-		if !wait.For(s.ctx, roomCheck) || !helps && !s.shared.fits(bytes) {
+		if futile == futileRoomChecks || !wait.For(s.ctx, roomCheck) {
 			return errNoRoom
 		}
 	}
-	return nil
+	defer disk.Return(size)
+	return compact()
 }
 
 // compactTables compacts all tables at once if the disk has room for their copies, and otherwise the key range of one
 // table of the last level at a time.
 func (s *Store) compactTables(db *pebble.DB) error {
-	from := []byte{0}
-	if !s.shared.fits(2 * uint64(s.files.tableBytes.Load())) {
-		levels, err := db.SSTables()
-		if err != nil {
-			return err
-		}
-		for _, table := range levels[len(levels)-1] {
-			to := table.Largest.UserKey
-			if bytes.Compare(from, to) >= 0 {
-				continue
-			}
-			if err := s.awaitRoom(table.Size); err != nil {
-				return err
-			}
-			if err := db.Compact(s.ctx, from, to, false); err != nil {
+	from, end := []byte{0}, []byte{0xff}
+	if disk, size := s.shared.opts.Disk, 2*uint64(s.files.tableBytes.Load()); disk.Borrow(size) {
+		defer disk.Return(size)
+		return db.Compact(s.ctx, from, end, true)
+	}
+	levels, err := db.SSTables()
+	if err != nil {
+		return err
+	}
+	for _, table := range levels[len(levels)-1] {
+		if to := table.Largest.UserKey; bytes.Compare(from, to) < 0 {
+			if err := s.withRoom(table.Size, func() error { return db.Compact(s.ctx, from, to, false) }); err != nil {
 				return err
 			}
 			from = append(slices.Clip(to), 0)
 		}
 	}
-	return db.Compact(s.ctx, from, []byte{0xff}, true)
+	return db.Compact(s.ctx, from, end, false)
 }
 
 // compactAll removes deleted rows. A blob file goes only with its last value, so it then moves live values to new files,
@@ -130,7 +133,6 @@ func (s *Store) compactAll(db *pebble.DB) error {
 	if err != nil {
 		return err
 	}
-	defer s.reclaimer.rewritesBlobs.Store(false)
 	for _, table := range levels[len(levels)-1] {
 		if len(table.GetBlobReferenceFiles()) == 0 {
 			continue
@@ -140,30 +142,33 @@ func (s *Store) compactAll(db *pebble.DB) error {
 			return err
 		}
 		tolerated := live / 2
-		if s.shared.diskLow() {
+		if s.shared.opts.Disk.Low() {
 			tolerated = live / 16
 		}
 		if db.Metrics().BlobFiles.LiveSize <= live+tolerated {
 			break
 		}
 		size, err := db.EstimateDiskUsage(table.Smallest.UserKey, table.Largest.UserKey) // with its values in blob files
-		if err == nil {
-			err = s.awaitRoom(size)
-		}
 		if err != nil {
 			return err
 		}
-		s.reclaimer.rewritesBlobs.Store(true)
-		// Pebble rewrites a table of the last level only to merge something into it. No row has so long a key.
-		unused := slices.Concat(table.Smallest.UserKey, make([]byte, protocol.MaxKeyBytes+1))
-		if err := db.Delete(unused, pebble.NoSync); err != nil {
-			return err
-		}
-		if err := db.Compact(s.ctx, unused, append(unused, 0), false); err != nil {
+		if err := s.withRoom(size, func() error { return s.rewriteBlobs(db, table.Smallest.UserKey) }); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// rewriteBlobs moves the values of the table that begins with a key to new blob files.
+func (s *Store) rewriteBlobs(db *pebble.DB, first []byte) error {
+	s.reclaimer.rewritesBlobs.Store(true)
+	defer s.reclaimer.rewritesBlobs.Store(false)
+	// Pebble rewrites a table of the last level only to merge something into it. No row has so long a key.
+	unused := slices.Concat(first, make([]byte, protocol.MaxKeyBytes+1))
+	if err := db.Delete(unused, pebble.NoSync); err != nil {
+		return err
+	}
+	return db.Compact(s.ctx, unused, append(unused, 0), false)
 }
 
 // HasObsoleteFiles reports whether a new checkpoint would free disk space, even without a commit.

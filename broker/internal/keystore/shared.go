@@ -35,7 +35,17 @@ type Options struct {
 type Disk interface {
 	Low() bool
 	Fits(bytes uint64) bool
+	Borrow(bytes uint64) bool
+	Return(bytes uint64)
 }
+
+// unlimitedDisk is the default Disk.
+type unlimitedDisk struct{}
+
+func (unlimitedDisk) Low() bool          { return false }
+func (unlimitedDisk) Fits(uint64) bool   { return true }
+func (unlimitedDisk) Borrow(uint64) bool { return true }
+func (unlimitedDisk) Return(uint64)      {}
 
 // Shared holds the resources that the stores of a broker have in common. They exist only while a database is open, so
 // it needs no Close.
@@ -56,12 +66,9 @@ func NewShared(opts Options) *Shared {
 	opts.CacheBytes = cmp.Or(opts.CacheBytes, 64<<20)
 	opts.ReclaimAfter = cmp.Or(opts.ReclaimAfter, 10*time.Second)
 	opts.IdleAfter = cmp.Or(opts.IdleAfter, time.Minute)
+	opts.Disk = cmp.Or[Disk](opts.Disk, unlimitedDisk{})
 	return &Shared{opts: opts, throttle: rate.NewLimiter(compactionBytesPerSecond, throttlePiece)}
 }
-
-func (s *Shared) diskLow() bool { return s.opts.Disk != nil && s.opts.Disk.Low() }
-
-func (s *Shared) fits(bytes uint64) bool { return s.opts.Disk == nil || s.opts.Disk.Fits(bytes) }
 
 func (s *Shared) acquireCaches() (*pebble.Cache, *pebble.FileCache) {
 	s.mu.Lock()

@@ -316,17 +316,21 @@ func TestCheckpointsWithoutCommits(t *testing.T) {
 // fullDisk is below its reserve, and has room for a number of bytes.
 type fullDisk struct{ room atomic.Uint64 }
 
-func (*fullDisk) Low() bool                { return true }
-func (d *fullDisk) Fits(bytes uint64) bool { return bytes <= d.room.Load() }
+func (*fullDisk) Low() bool                  { return true }
+func (d *fullDisk) Fits(bytes uint64) bool   { return bytes <= d.room.Load() }
+func (d *fullDisk) Borrow(bytes uint64) bool { return d.Fits(bytes) }
+func (*fullDisk) Return(uint64)              {}
 
 // TestReclaimOnAFullDisk deletes too little for a reclaim on any other disk.
 func TestReclaimOnAFullDisk(t *testing.T) {
 	for _, size := range []int{4 << 10, 256 << 10} {
 		mem, disk, keys := storefs.NewMem(), &fullDisk{}, 10<<20/size
 		w := newWriter(t, Config{FS: mem, Dir: testDir, Shared: NewShared(Options{ReclaimAfter: time.Hour, Disk: disk})})
+		disk.room.Store(1 << 30)
 		require.NoError(t, w.put(0, keys, size))
 		w.reclaim()
 		require.NoError(t, w.checkpoint())
+		disk.room.Store(0)
 		for n := 0; n < keys; n += 5 {
 			require.NoError(t, w.put(n, n+1, 0))
 		}

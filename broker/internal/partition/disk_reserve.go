@@ -19,7 +19,8 @@ const (
 // Reserve is the disk space that the partitions of a broker share while publishes are refused. Package pressure
 // documents the methods.
 type Reserve interface {
-	Fits(bytes uint64) bool
+	Borrow(bytes uint64) bool
+	Return(bytes uint64)
 	TakeForDeletion(bytes uint64) bool
 	TakeForOutput(bytes uint64) bool
 }
@@ -96,9 +97,15 @@ func (p *Partition) checkDiskForPrepare(o state.Op) error {
 	return nil
 }
 
-// canRewriteSegment reports whether the disk has room for the copy that a thorough cleaning makes.
-func (p *Partition) canRewriteSegment() bool {
-	return p.cfg.Reserve == nil || p.cfg.Reserve.Fits(min(p.fsm.SegmentBytes(), uint64(p.fsm.RetainedBytes())))
+// clean is fsm.Machine.Clean, but is thorough only if the disk has room for the copy of a segment.
+func (p *Partition) clean(thorough bool) error {
+	if reserve := p.cfg.Reserve; thorough && reserve != nil {
+		size := min(p.fsm.SegmentBytes(), uint64(p.fsm.RetainedBytes()))
+		if thorough = reserve.Borrow(size); thorough {
+			defer reserve.Return(size)
+		}
+	}
+	return p.fsm.Clean(p.ctx, thorough)
 }
 
 // compactsEarly reports whether the Raft log is dropped after lowDiskDelay, because its copies of removed records keep

@@ -14,7 +14,8 @@ import (
 // fixedReserve has room for everything or for nothing.
 type fixedReserve bool
 
-func (r fixedReserve) Fits(uint64) bool            { return bool(r) }
+func (fixedReserve) Return(uint64)                 {}
+func (r fixedReserve) Borrow(uint64) bool          { return bool(r) }
 func (r fixedReserve) TakeForDeletion(uint64) bool { return bool(r) }
 func (r fixedReserve) TakeForOutput(uint64) bool   { return bool(r) }
 

@@ -87,13 +87,13 @@ func (p *Partition) removeFinished(periodic bool) {
 		p.fsm.SealDirty()
 	}
 	limit := p.queueLimit()
-	thorough := (periodic || limit > 0 && uint64(p.fsm.LogBytes())/2 > limit) && p.canRewriteSegment()
+	thorough := periodic || limit > 0 && uint64(p.fsm.LogBytes())/2 > limit
 	if !p.fsm.Dirty(thorough) || !r.cleaning.CompareAndSwap(false, true) {
 		return
 	}
 	p.wg.Go(func() { // publishers may be waiting for the end of the turn
 		defer r.cleaning.Store(false)
-		if err := p.fsm.Clean(p.ctx, thorough); err != nil && !errors.Is(err, fsm.ErrClosed) {
+		if err := p.clean(thorough); err != nil && !errors.Is(err, fsm.ErrClosed) {
 			p.cfg.OnFailed(err)
 		}
 	})

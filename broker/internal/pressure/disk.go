@@ -39,9 +39,10 @@ type Disk struct {
 	FullError func(v storefs.Volume, floor uint64) error
 	Log       *slog.Logger
 
-	volumes atomic.Pointer[[]string] // a path on each file system that the broker writes to
-	low     atomic.Bool
-	spare   atomic.Int64 // bytes above the floor at the last measurement, less those taken since
+	volumes  atomic.Pointer[[]string] // a path on each file system that the broker writes to
+	low      atomic.Bool
+	spare    atomic.Int64 // bytes above the floor at the last measurement, less those taken since
+	borrowed atomic.Int64 // see Borrow
 }
 
 // Low reports whether free space is below the reserve.
@@ -52,18 +53,34 @@ func (d *Disk) floor() uint64 { return min(d.Reserve/4, maxFloor) }
 // The following methods share out the space between the reserve and the floor. They never block, and stop short of the
 // floor, so that emptying a disk cannot stop the broker.
 
-// Fits reports whether there is room for a file that the broker can do without, such as the output of a compaction.
+// Fits reports whether there is room for a file that the broker can do without. It ignores what is borrowed.
 func (d *Disk) Fits(bytes uint64) bool { return d.spare.Load() >= int64(bytes+d.floor()/8) }
+
+// Borrow sets room aside for the output of a compaction, and reports whether it could. Many partitions may begin one
+// before any has written a byte. After a success, the caller must call Return.
+func (d *Disk) Borrow(bytes uint64) bool {
+	ok := d.Fits(uint64(d.borrowed.Add(int64(bytes))))
+	if !ok {
+		d.borrowed.Add(-int64(bytes))
+	}
+	return ok
+}
+
+// Return undoes Borrow, but counts the bytes as written until the next measurement.
+func (d *Disk) Return(bytes uint64) {
+	d.spare.Add(-int64(bytes))
+	d.borrowed.Add(-int64(bytes))
+}
 
 // TakeForDeletion reports whether there is room for tombstones, and counts them until the next measurement.
 func (d *Disk) TakeForDeletion(bytes uint64) bool { return d.take(bytes, d.floor()/4) }
 
-// TakeForOutput is TakeForDeletion for receipts, dead letters and forwards. Those may take more space than they free, so
+// TakeForOutput is TakeForDeletion for receipts, dead letters and forwards. Those may take more than they free, so
 // they leave room for deletions.
 func (d *Disk) TakeForOutput(bytes uint64) bool { return d.take(bytes, d.floor()/2) }
 
 func (d *Disk) take(bytes, keep uint64) bool {
-	for spare := d.spare.Load(); spare >= int64(bytes+keep); spare = d.spare.Load() {
+	for spare := d.spare.Load(); spare-d.borrowed.Load() >= int64(bytes+keep); spare = d.spare.Load() {
 		if d.spare.CompareAndSwap(spare, spare-int64(bytes)) {
 			return true
 		}

@@ -34,6 +34,11 @@ func TestTheReserveIsNeverUsedUp(t *testing.T) {
 	require.EqualValues(t, 160, free)
 	require.True(t, d.Fits(16*mib))
 	require.False(t, d.Fits(17*mib))
+	require.True(t, d.Borrow(10*mib))
+	d.setFree(free * mib)
+	require.False(t, d.Borrow(10*mib), "the first compaction has yet to write")
+	d.Return(10 * mib)
+	require.False(t, d.Borrow(10*mib), "its output has not been measured")
 	d.setFree(200 * mib)
 	require.True(t, d.TakeForOutput(mib))
 }

@@ -22,7 +22,7 @@ func mayDelete(r *batch.Record) bool { return r.Value == nil || len(r.Value) == 
 // appendOrYield appends the next records of a lane, and returns an error or nil for each of them.
 //
 // Records for which the disk is too full wait for space, but that space may only come from a deletion that is queued
-// behind them. They therefore fail while a deletion is pending, in any lane, since a lane may wait for that of a bucket.
+// behind them. They therefore fail while a deletion is pending in any lane, since a lane may wait for another.
 func (p *Publisher) appendOrYield(l *lane, records []batch.Record) []error {
 	err := p.appendNext(p.ctx, l.to, &l.sequence, records)
 	for errors.Is(err, protocol.ErrDiskReserve) && (l.refusedFor < diskGrace || p.deletions.Load() == 0) &&
