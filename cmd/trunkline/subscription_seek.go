@@ -40,7 +40,18 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 				return err
 			}
 			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				moves, err := a.SeekSubscription(ctx, args[0], args[1], seek)
+				preview := seek
+				preview.DryRun = true
+				moves, err := a.SeekSubscription(ctx, args[0], args[1], preview)
+				// A large discard outlasts the command's deadline. The client gives up when it makes no progress.
+				if slices.ContainsFunc(moves, func(m client.CursorMove) bool { return m.Discarded > 0 }) {
+					ctx = cmd.Context()
+				}
+				if err != nil && !seek.DryRun {
+					moves = nil
+				} else if !seek.DryRun {
+					moves, err = a.SeekSubscription(ctx, args[0], args[1], seek)
+				}
 				if err != nil && len(moves) == 0 {
 					return explainMissing(ctx, a, args[0], args[1], err)
 				}
