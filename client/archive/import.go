@@ -33,7 +33,8 @@ type ImportOptions struct {
 	// importer lacks permission.
 	AllowRenamedHeaders bool
 	// AllowRedelivery lets the import create a shared subscription even if brokers refuse the state of its messages, as
-	// they do below level 9. Finished messages after its cursor are then delivered again.
+	// they do below level 9. Finished messages after its cursor are then delivered again. An export without that
+	// state needs it if such messages have expired and ask for receipts.
 	AllowRedelivery bool
 }
 
@@ -133,6 +134,8 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 		if err == nil && len(m.Groups) > 0 {
 			result.GroupOffsets, err = m.placeGroups(ctx, c.Admin(), dir, o.Topic)
 		}
+	} else if len(m.policies()) > 0 {
+		o.warn("workers would get the finished messages of %s again: repeat the import with --subscriptions first", o.Topic)
 	}
 	return result, err
 }

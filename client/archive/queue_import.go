@@ -27,6 +27,10 @@ type queueImport struct {
 	// destinations has the topics that its unfinished messages write to. The value is true if they write there as soon
 	// as the subscription exists, without any worker.
 	destinations map[string]bool
+	// exact has the partitions for which the export says which messages were finished. doubtful counts the messages of
+	// the others that would get the receipt "expired" at once.
+	exact    map[protocol.Partition]bool
+	doubtful int
 }
 
 // queueImports returns the export's shared subscriptions by name and, with queue retention, the handledRecords.
@@ -40,9 +44,16 @@ func (m *Manifest) queueImports(dir string, o *ImportOptions) (map[string]*queue
 		policies[handledRecords] = Policy{}
 	}
 	for name, policy := range policies {
-		all[name] = &queueImport{name: name, policy: policy, destinations: map[string]bool{}}
+		all[name] = &queueImport{
+			name: name, policy: policy, destinations: map[string]bool{}, exact: map[protocol.Partition]bool{},
+		}
 		for range m.Topic.Partitions {
 			all[name].snapshots = append(all[name].snapshots, queuesnapshot.New(0))
+		}
+	}
+	for _, exported := range m.Queues {
+		if q := all[exported.Subscription]; q != nil {
+			q.exact[exported.Partition] = true
 		}
 	}
 	queues, now := slices.Collect(maps.Values(all)), time.Now().UnixMilli()
@@ -56,7 +67,7 @@ func (m *Manifest) queueImports(dir string, o *ImportOptions) (map[string]*queue
 		offsets, err := m.offsetMap(dir, &m.Partitions[i], func(offset protocol.Offset, r *batch.Record) {
 			attributes := attr.Parse(r.Headers)
 			for _, q := range queues {
-				q.examine(q.snapshots[p], offset, attributes, now)
+				q.examine(p, offset, attributes, now)
 			}
 		})
 		if err != nil {
@@ -104,7 +115,8 @@ func (m *Manifest) snapshots(o *ImportOptions) (map[queueKey]*queuesnapshot.Snap
 
 // examine notes the topics that a message writes to. It also drops a pending receipt that the record does not ask for,
 // which a snapshot has if a transaction had just acknowledged the message.
-func (q *queueImport) examine(s *queuesnapshot.Snapshot, o protocol.Offset, a attr.Attributes, now int64) {
+func (q *queueImport) examine(p protocol.Partition, o protocol.Offset, a attr.Attributes, now int64) {
+	s := q.snapshots[p]
 	j := s.Jobs[o]
 	if j.Outputs&queuesnapshot.DeadLetter != 0 {
 		q.destinations[q.policy.DeadLetterTopic] = true
@@ -120,6 +132,9 @@ func (q *queueImport) examine(s *queuesnapshot.Snapshot, o protocol.Offset, a at
 	case a.ReceiptTo != "" && !s.Final.Contains(o):
 		due := j.Outputs&queuesnapshot.Receipt != 0 || a.ExpiresAt != 0 && a.ExpiresAt <= now
 		q.destinations[a.ReceiptTo] = q.destinations[a.ReceiptTo] || due
+		if due && !q.exact[p] {
+			q.doubtful++
+		}
 	}
 }
 
@@ -198,6 +213,10 @@ func (q *queueImport) send(ctx context.Context, a *client.Admin, topic string) (
 
 // restore creates the subscription, and returns on how many partitions it is new.
 func (q *queueImport) restore(ctx context.Context, in *cursorImport, wrote bool) (int, error) {
+	if q.doubtful > 0 && !in.o.AllowRedelivery {
+		return 0, protocol.Errorf(protocol.CodeInvalidRequest, "%d messages would get the receipt \"expired\", but the "+
+			"export does not say whether they were finished: pass --allow-redelivery to accept that", q.doubtful)
+	}
 	a := in.c.Admin()
 	if err := q.checkDestinations(ctx, a, in.o, wrote); err != nil {
 		return 0, err

@@ -163,3 +163,23 @@ func TestImportWarnsOfDeletionsThatASubscriptionMisses(t *testing.T) {
 	must(imports(within(t), connect(t, cluster(t)), m, dir, ImportOptions{Topic: "bucket", Warnings: &warnings}))
 	require.Contains(t, warnings.String(), "1 keys that subscriptions or groups had received")
 }
+
+func TestImportOfACursorAloneInventsNoReceipts(t *testing.T) {
+	fc := cluster(t)
+	fc.CreateTopic("receipts", 1)
+	c, ctx := connect(t, fc), within(t)
+	headers := []batch.HeaderField{
+		{Key: attr.ReceiptTo, Value: []byte("receipts")}, {Key: attr.ExpiresAt, Value: []byte("1000")},
+	}
+	dir := exportOfQueue(t, queuesnapshot.New(1), headers, 0, 1, 2)
+	m := must(Verify(dir))
+	m.Queues = nil
+	require.NoError(t, writeSealed(filepath.Join(dir, manifestFile), topicFormat, m))
+
+	var warnings strings.Builder
+	must(Import(ctx, c, dir, ImportOptions{Warnings: &warnings}))
+	require.Contains(t, warnings.String(), "repeat the import with --subscriptions")
+	_, err := Import(ctx, c, dir, ImportOptions{Subscriptions: true})
+	require.ErrorContains(t, err, "2 messages would get the receipt")
+	require.Equal(t, 1, must(Import(ctx, c, dir, ImportOptions{Subscriptions: true, AllowRedelivery: true})).Cursors)
+}

@@ -48,7 +48,7 @@ func QueueImport(subscription string, policy, snapshot []byte) Op {
 func (s *State) queueImport(payload []byte) Result {
 	d := decoder{b: payload}
 	name, policy := string(d.bytes(int(d.u8()))), d.bytes(d.count(1))
-	if d.err != nil {
+	if d.err != nil || !s.safeguards {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
 	snapshot, err := queuesnapshot.Decode(payload[d.at:])
