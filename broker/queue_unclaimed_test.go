@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"testing"
@@ -135,4 +136,51 @@ func TestSeeksAndDeletedRecordsAccountForScheduledMessages(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, m.Headers, client.Header{Key: attr.Outcome, Value: []byte(client.OutcomeDiscarded)})
 	}
+}
+
+func TestDeletingTheLastQueueKeepsJobsThatWereOnlyAudited(t *testing.T) {
+	q := newRetainedQueue(t, 1)
+	q.work("a", nil)
+	q.publishKeys("job")
+	audit, err := q.c.Subscribe(q.ctx, "jobs", "audit")
+	require.NoError(t, err)
+	m, err := audit.Receive(q.ctx)
+	require.NoError(t, err)
+	require.NoError(t, audit.Ack(m))
+	require.NoError(t, audit.Close(q.ctx))
+	q.await("the deletion", func() bool {
+		_, err := q.c.Admin().DeleteSubscription(q.ctx, "jobs", "a")
+		return err == nil
+	})
+	q.awaitKept(0, 1)
+	q.work("a", []string{"job"})
+	q.awaitKept(1, 0)
+}
+
+func TestUnsentDeadLettersStopADeletionOnAllPartitions(t *testing.T) {
+	q := newRetainedQueue(t, 1)
+	admin := q.c.Admin()
+	for _, topic := range []string{"texts", "dead"} {
+		_, err := admin.CreateTopic(q.ctx, topic, client.TopicSpec{Partitions: 2})
+		require.NoError(t, err)
+	}
+	w, err := q.c.Worker(q.ctx, "texts", "a", client.StartAt(client.Latest()),
+		client.WithPolicy(client.JobPolicy{DeadLetterTopic: "dead"}))
+	require.NoError(t, err)
+	_, err = q.c.Publish(q.ctx, "texts", client.Record{})
+	require.NoError(t, err)
+	job, err := w.Receive(q.ctx)
+	require.NoError(t, err)
+	require.NoError(t, admin.DeleteTopic(q.ctx, "dead"))
+	require.NoError(t, w.Reject("invalid", job))
+	require.NoError(t, w.Close(q.ctx))
+
+	q.await("the worker to leave", func() bool {
+		_, err = admin.DeleteSubscription(q.ctx, "texts", "a")
+		return !errors.Is(err, client.ErrInUse)
+	})
+	require.ErrorContains(t, err, "would be lost")
+	moves, err := admin.DropSubscription(q.ctx, "texts", "a")
+	require.NoError(t, err)
+	require.True(t, moves[0].Existed && moves[1].Existed)
 }

@@ -71,6 +71,6 @@ func TestWhatASeekLeft(t *testing.T) {
 		require.ErrorContains(t, unchanged(left, false, err), "not known to be changed: partitions 2,10")
 		require.ErrorIs(t, unchanged(left, false, err), err)
 	}
-	require.ErrorContains(t, unchanged(left, true, gone), "nothing was changed, no leader answered for partitions 2,10: ")
+	require.ErrorContains(t, unchanged(left, true, gone), "nothing was changed, partitions 2,10 are not ready: ")
 	require.Equal(t, error(refused), unchanged(left, true, refused))
 }

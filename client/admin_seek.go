@@ -50,7 +50,7 @@ type CursorMove struct {
 // partition's log is clamped to the nearer end. A partition that has no cursor yet gets one, unless Shift is set.
 //
 // A shared subscription skips messages if it moves forward by Shift, to [Latest] or to an offset, or with ForwardOnly.
-// The unfinished ones end with [OutcomeDiscarded] and get their receipts. A skip of several messages to an offset needs
+// The unfinished ones end with [OutcomeDiscarded] and get their receipts. A skip to an offset beyond the next one needs
 // ForwardOnly if later messages are finished, because it could be meant as a replay. Any other seek, such as one to a
 // time, is a replay: it redelivers the finished messages from the position on, except cancelled ones, and leaves all
 // unfinished messages as they are.
@@ -90,9 +90,28 @@ func (a *Admin) SeekSubscription(ctx context.Context, topic, subscription string
 
 // DeleteSubscription deletes a subscription from all partitions and returns its last cursors. Using the name again
 // creates a new subscription. The errors are the same as for [Admin.SeekSubscription].
+// The call also fails while a shared subscription has receipts, dead letters or forwards that it cannot send.
 func (a *Admin) DeleteSubscription(ctx context.Context, topic, subscription string) ([]CursorMove, error) {
+	return a.deleteSubscription(ctx, topic, subscription, false)
+}
+
+// DropSubscription is like [Admin.DeleteSubscription], but gives up unsent receipts, dead letters and forwards.
+func (a *Admin) DropSubscription(ctx context.Context, topic, subscription string) ([]CursorMove, error) {
+	return a.deleteSubscription(ctx, topic, subscription, true)
+}
+
+func (a *Admin) deleteSubscription(ctx context.Context, topic, subscription string, drop bool) ([]CursorMove, error) {
 	moves, err := a.alterSubscription(ctx, topic, subscription, Seek{}, func(c *cursorEditor) ([]CursorMove, error) {
-		return c.changeAll(func(m CursorMove) wire.AlterCursor { return wire.AlterCursor{Partition: m.Partition, Delete: true} })
+		// A refusal must come before any partition is changed. The dry run of a deletion refuses nothing, because every
+		// change uses it to read the cursors, but unsharing has the same condition.
+		if !drop {
+			if _, err := c.change(c.now, true, unshareCursor); err != nil {
+				return nil, err
+			}
+		}
+		return c.changeAll(func(m CursorMove) wire.AlterCursor {
+			return wire.AlterCursor{Partition: m.Partition, Delete: true, Discard: drop}
+		})
 	})
 	if err != nil {
 		return moves, fmt.Errorf("trunkline: delete subscription %q of %q: %w", subscription, topic, err)
@@ -108,19 +127,21 @@ func (a *Admin) DeleteSubscription(ctx context.Context, topic, subscription stri
 // The reverse needs no call: the first [Client.Worker] makes a subscription shared.
 func (a *Admin) UnshareSubscription(ctx context.Context, topic, subscription string, dryRun bool) ([]CursorMove, error) {
 	moves, err := a.alterSubscription(ctx, topic, subscription, Seek{}, func(c *cursorEditor) ([]CursorMove, error) {
-		exclusive := func(m CursorMove) wire.AlterCursor {
-			return wire.AlterCursor{Partition: m.Partition, Exclusive: true, To: wire.From{Kind: wire.FromOffset, Value: uint64(m.From)}}
-		}
 		if dryRun {
-			return c.change(c.now, true, exclusive)
+			return c.change(c.now, true, unshareCursor)
 		}
-		return c.changeAll(exclusive)
+		return c.changeAll(unshareCursor)
 	})
 	moves = slices.DeleteFunc(moves, func(m CursorMove) bool { return !m.Existed })
 	if err != nil {
 		return moves, fmt.Errorf("trunkline: make subscription %q of %q exclusive: %w", subscription, topic, err)
 	}
 	return moves, nil
+}
+
+func unshareCursor(m CursorMove) wire.AlterCursor {
+	to := wire.From{Kind: wire.FromOffset, Value: uint64(m.From)}
+	return wire.AlterCursor{Partition: m.Partition, Exclusive: true, To: to}
 }
 
 // cursorEditor changes the cursors of one subscription.
@@ -309,7 +330,7 @@ func unchanged(left []protocol.Partition, dry bool, err error) error {
 	case !dry:
 		return fmt.Errorf("%w; not known to be changed: partitions %s", err, strings.Join(list, ","))
 	case isTransient(err):
-		return fmt.Errorf("nothing was changed, no leader answered for partitions %s: %w", strings.Join(list, ","), err)
+		return fmt.Errorf("nothing was changed, partitions %s are not ready: %w", strings.Join(list, ","), err)
 	}
 	return err
 }

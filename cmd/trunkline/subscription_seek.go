@@ -106,19 +106,26 @@ func (f *seekFlags) parse(now time.Time, given func(flag string) bool) (client.S
 }
 
 func subscriptionDelete(contextFile *string) *cobra.Command {
-	return &cobra.Command{
+	var drop bool
+	cmd := &cobra.Command{
 		Use: "delete TOPIC SUBSCRIPTION", Short: "Delete a subscription that has no consumers", Args: cobra.ExactArgs(2),
 		Long: `Delete a subscription that has no consumers.
 
 Its name is released on all partitions. A consumer that uses the name again starts a new subscription.`,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
-			if _, err := a.DeleteSubscription(ctx, args[0], args[1]); err != nil {
+			remove := a.DeleteSubscription
+			if drop {
+				remove = a.DropSubscription
+			}
+			if _, err := remove(ctx, args[0], args[1]); err != nil {
 				return explainMissing(ctx, a, args[0], args[1], err)
 			}
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted subscription %s of %s\n", args[1], args[0])
 			return err
 		}),
 	}
+	cmd.Flags().BoolVar(&drop, "drop-unsent", false, "give up the receipts, dead letters and forwards that it cannot send")
+	return cmd
 }
 
 type cursorMoveRow struct {

@@ -38,6 +38,9 @@ func (m *Manager) AlterCursor(
 		if r.DryRun {
 			return nil
 		}
+		if stats, _ := part.QueueStats(r.Subscription); stats.Letters > 0 && !change.Discard {
+			return errOutputsPending(stats.Letters)
+		}
 		if err := record.Remove(); err != nil || !existed {
 			return err
 		}
@@ -66,7 +69,8 @@ func (m *Manager) AlterCursor(
 // errOutputsPending refuses a change that would lose dead letters or receipts.
 func errOutputsPending(messages uint64) error {
 	return protocol.Errorf(protocol.CodeUnavailable,
-		"the dead letters or receipts of %d messages have not been sent yet, and would be lost", messages)
+		"the dead letters or receipts of %d messages have not been sent yet, and would be lost: "+
+			"check their topics, or give them up with `subscription delete --drop-unsent`", messages)
 }
 
 // seek is a request to move one cursor, which the caller has reserved.
@@ -117,6 +121,9 @@ func (m *Manager) seekExclusive(ctx context.Context, s seek) error {
 	}
 	moved, err := s.part.DoAtomic(ctx, append(ops, state.CursorSeek(s.Subscription, s.done.To)...)...)
 	s.done.To = moved.Activated().Offset
+	if err == nil && cur.Filtered != 0 { // the seek has replaced the cursor, and the next one must know of the filters too
+		_, err = s.part.Do(ctx, state.CursorAckFiltered(s.Subscription, moved.Activated().Activation, 0, offsetset.Set{}))
+	}
 	return err
 }
 
@@ -135,7 +142,10 @@ func (m *Manager) skipQueue(ctx context.Context, s seek, q *state.Queue) error {
 	_, stable := s.part.Bounds()
 	s.done.To = max(min(s.done.To, stable), s.done.From)
 	waiting := s.unfinished(q)
-	if waiting > 1 && q.FinalCountFrom(s.done.To) > 0 && !s.Discard {
+	// Clients of earlier releases cannot confirm, but must be able to shift by one. They ask for the next offset in a
+	// dry run, and then for the position that it has returned.
+	shiftsByOne := waiting == 1 && (!s.DryRun || s.done.To == s.done.From+1)
+	if waiting > 0 && q.FinalCountFrom(s.done.To) > 0 && !s.Discard && !shiftsByOne {
 		return protocol.Errorf(protocol.CodeInvalidRequest, "the seek would discard %d unfinished messages before offset %d: "+
 			"seek to a time to replay messages, or confirm with `subscription seek --discard`", waiting, s.done.To)
 	}
@@ -177,7 +187,7 @@ func resetQueue(ctx context.Context, s seek, q *state.Queue) error {
 		return nil
 	case s.done.Kept > 0:
 		return protocol.Errorf(protocol.CodeUnsupported, "the replay would drop %d older messages that are unfinished: "+
-			"replay from offset %d, or run `trunkline cluster finalize` first", s.done.Kept, s.done.From)
+			"replay from before offset %d, or run `trunkline cluster finalize` first", s.done.Kept, s.done.From)
 	case s.DryRun:
 		return nil
 	case stats.Letters > 0:

@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/offsetset"
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -123,6 +125,8 @@ func TestLargeDiscardWaitsForItsReceiptsAcrossAFailover(t *testing.T) {
 		require.EqualValues(t, maxPendingOutputs, done.Discarded)
 		_, err = c.seek(0, wire.AlterCursor{Exclusive: true})
 		require.ErrorContains(t, err, "would be lost")
+		_, err = c.seek(0, wire.AlterCursor{Delete: true})
+		require.ErrorContains(t, err, "would be lost")
 
 		synctest.Wait() // both managers share the partition, so the old one must not reopen it after the election
 		out.mu.Lock()
@@ -133,5 +137,39 @@ func TestLargeDiscardWaitsForItsReceiptsAcrossAFailover(t *testing.T) {
 		_, err = c.seek(n, wire.AlterCursor{Skip: true})
 		require.NoError(t, err)
 		require.EqualValues(t, n, out.topics["receipts"].End())
+	})
+}
+
+func TestAnOffsetAmongFinishedMessagesDoesNotDiscardASingleScheduledOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, text("", "later", attr.DeliverAt, after(time.Hour)), text("", "a"), text("", "b"))
+		w := c.worker(10, nil)
+		w.settle(wire.VerdictAck, 0, "", w.next(2)...)
+		synctest.Wait()
+		plan := func(to uint64) error {
+			r := &wire.AlterSubscription{Topic: topic, Subscription: "work", DryRun: true}
+			change := &wire.AlterCursor{Skip: true, To: wire.From{Kind: wire.FromOffset, Value: to}}
+			return c.m.AlterCursor(t.Context(), c.partitions[0], r, RecordChanges{}, change, &wire.AlteredCursor{})
+		}
+		require.ErrorContains(t, plan(2), "would discard 1 unfinished")
+		require.NoError(t, plan(1), "an earlier release shifts by one")
+	})
+}
+
+func TestSeeksOfAFilteredSubscriptionHandleNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, text("", "a"), text("", "b"))
+		p := c.partitions[0]
+		_, err := p.DoAtomic(t.Context(), state.CursorOpen("work", 0), state.CursorActivate("work"),
+			state.CursorAckFiltered("work", 1, 0, offsetset.Set{}))
+		require.NoError(t, err)
+		for to := range uint64(3) {
+			_, err := c.seek(to, wire.AlterCursor{Skip: true})
+			require.NoError(t, err)
+		}
+		handled := p.Handled()
+		require.True(t, handled.Empty())
 	})
 }

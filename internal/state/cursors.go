@@ -194,6 +194,7 @@ func (s *State) cursorDelete(name []byte) Result {
 	if !ok {
 		return Result{}
 	}
+	s.keepUnfinished(string(name))
 	s.cursors.maxDeletedActivation = max(s.cursors.maxDeletedActivation, c.Activation)
 	delete(s.cursors.byName, string(name))
 	delete(s.cursors.queues, string(name))

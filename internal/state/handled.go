@@ -34,6 +34,27 @@ func (s *State) handle(from, to protocol.Offset) {
 	}
 }
 
+// keepUnfinished precedes the deletion of a subscription. If no other one sends receipts, its unfinished messages no
+// longer count as handled. They would otherwise be removed without an outcome, because an auditor has read them.
+func (s *State) keepUnfinished(subscription string) {
+	q := s.cursors.queues[subscription]
+	if !s.safeguards || q == nil || !sendsReceipts(subscription) {
+		return
+	}
+	for name := range s.cursors.queues {
+		if name != subscription && sendsReceipts(name) {
+			return
+		}
+	}
+	unfinished, _ := q.Unfinished(s.Next)
+	s.handled = s.handled.Without(&unfinished)
+}
+
+// sendsReceipts reports whether a shared subscription tells publishers the outcome of their messages.
+func sendsReceipts(subscription string) bool {
+	return subscription != protocol.ResendSubscription && !protocol.IsGroupQueue(subscription)
+}
+
 // unhandled returns the offsets of the committed records that are neither handled nor removed. It is empty before
 // VersionSafeguards.
 func (s *State) unhandled() (rest offsetset.Set) {

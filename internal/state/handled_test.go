@@ -27,6 +27,11 @@ func TestRetentionRemovesExactlyWhatIsHandledAndNotNeeded(t *testing.T) {
 			c, exists := s.Cursor(name)
 			q, shared := s.Queue(name)
 			switch action := rapid.IntRange(0, 8).Draw(t, "action"); {
+			case action == 7 && shared && s.SharedSubscriptions() == 1:
+				for o := range handled {
+					handled[o] = handled[o] && q.Final(o)
+				}
+				s.Apply(CursorDelete(name))
 			case action > 1:
 				s.Apply([]Op{
 					CursorOpen(name, o), QueueOpen(name, o, nil), QueueReplay(name, o), QueueReplayUnhandled(name),

@@ -27,7 +27,8 @@ type AlterCursor struct {
 	// Skip makes the seek go only forward. A shared subscription discards its unfinished messages before To. Without Skip,
 	// it keeps them, and delivers the finished messages from To on again.
 	Skip bool
-	// Discard confirms a Skip that could be meant as a replay, because messages from To on are finished.
+	// Discard confirms a Skip that could be meant as a replay, because messages from To on are finished. It also
+	// confirms a Delete that loses unsent receipts, dead letters or forwards.
 	Discard bool
 }
 

@@ -205,6 +205,9 @@ func (b *Backend) ForgetSubscription(ctx context.Context, tp protocol.TopicParti
 		return
 	}
 	defer release()
+	if stats, _ := p.QueueStats(subscription); stats.Letters > 0 { // its receipts and dead letters would be lost
+		return
+	}
 	var r state.Result
 	if err = b.registry.Remove(ctx, tp.Topic, subscription); err == nil { // any cursor that stays restores the record
 		r, err = p.Do(ctx, state.CursorForget(subscription, since.UnixMilli()))

@@ -31,3 +31,16 @@ func TestForgetSubscription(t *testing.T) {
 	w.backend.ForgetSubscription(t.Context(), tp1, "used", time.UnixMilli(10_000))
 	require.Len(t, p.Cursors(), 1)
 }
+
+func TestASubscriptionWithUnsentDeadLettersIsNotForgotten(t *testing.T) {
+	w := newWorld(t, nil)
+	p := w.Partitions[tp1]
+	p.SetVersion(state.VersionKeys, 5000)
+	p.Fill(1, 1, 1)
+	rejected := state.Change{Kind: state.End, Count: 1, Outcome: state.Rejected, Outputs: state.DeadLetter}
+	_, err := p.DoAtomic(t.Context(), state.QueueOpen("work", 0, nil),
+		state.QueueStep("work", &state.Step{Number: 1, Changes: []state.Change{rejected}}))
+	require.NoError(t, err)
+	w.backend.ForgetSubscription(t.Context(), tp1, "work", time.UnixMilli(8000))
+	require.Contains(t, p.Cursors(), "work")
+}
