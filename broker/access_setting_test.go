@@ -112,3 +112,12 @@ func TestAccessSettingOfAJoiningBroker(t *testing.T) {
 	_, err := p.login(3, nil)
 	require.ErrorIs(t, err, protocol.ErrUnavailable, "a broker without the setting must not assume an open cluster")
 }
+
+func TestLoginWaitsForTheCurrentRightsAfterARestart(t *testing.T) {
+	p := newCluster(t, 2)
+	p.closeAll()
+	p.open(p.founder(1))
+	_, err := p.login(1, nil)
+	require.NoError(t, err, "the survivor of an open cluster must remain accessible")
+	require.Equal(t, 1, p.log.count("access rights that this broker last knew"), "it has tried to catch up first")
+}

@@ -132,6 +132,7 @@ func printCutOff(ctx context.Context, w io.Writer, a *client.Admin) error {
 	for _, b := range brokers {
 		if b.Err != nil {
 			fmt.Fprintf(&text, "Broker %d did not list its clients: %v\n", b.Broker, b.Err)
+			text.WriteString("It stays open while it cannot reach the others, unless it has auth.access_control: true.\n")
 		}
 		total += len(b.Clients)
 		cut = append(cut, b.Clients...)

@@ -39,6 +39,8 @@ type Config struct {
 	Verifier access.Verifier
 	// Ready returns an error while the broker admits no clients yet.
 	Ready func() error
+	// AwaitRights delays a login while the access rights may be out of date.
+	AwaitRights func(context.Context) error
 	// Unsure reports whether access control may be on although the metadata does not say so yet. No client is admitted
 	// in that state.
 	Unsure func() bool

@@ -93,6 +93,11 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 			return nil, protocol.Errorf(protocol.CodeUnavailable, "%v", err)
 		}
 	}
+	if b.cfg.AwaitRights != nil && !c.Relayed {
+		if err := b.cfg.AwaitRights(ctx); err != nil {
+			return nil, err
+		}
+	}
 	p := &Principal{b: b, conn: conn, client: c.ClientName, relayed: c.Relayed, since: time.Now(), opened: c.Opened}
 	p.requests.ManyPartitions = true
 	proof, err := b.examine(ctx, c)

@@ -90,12 +90,15 @@ type Manager struct {
 	awaitingFounders atomic.Bool            // awaitFounders has not finished
 	level            atomic.Uint32          // see Level
 	unknownPeers     chan raftnet.PeerHello // capacity 1; further handshakes are dropped
+	admitsLogins     atomic.Bool            // see catchUp
+	catchUpEnded     chan struct{}          // see AwaitRights
 	duplicateCluster atomic.Uint64          // see DuplicateCluster
 }
 
 // New returns a Manager. It logs a warning if the configuration does not match the cluster in the data directory.
 func New(cfg Config) (*Manager, error) {
 	m := &Manager{cfg: cfg, dir: cfg.Dir, log: cfg.Log, unknownPeers: make(chan raftnet.PeerHello, 1)}
+	m.catchUpEnded = make(chan struct{})
 	if m.dir.Founding && cfg.AccessControl && !m.dir.Identity().AccessPending {
 		if err := m.dir.Update(func(id *datadir.Identity) bool { id.AccessPending = true; return true }); err != nil {
 			return nil, err
@@ -116,7 +119,7 @@ func New(cfg Config) (*Manager, error) {
 
 // Run does the Manager's background work until ctx is done.
 func (m *Manager) Run(ctx context.Context) {
-	tasks := []func(context.Context){m.stayRegistered, m.followMetadata, m.watchUnknownPeers, m.bootstrapAccess}
+	tasks := []func(context.Context){m.stayRegistered, m.followMetadata, m.watchUnknownPeers, m.bootstrapAccess, m.catchUp}
 	_, raft, _ := m.cfg.Addrs()
 	if self, ok := m.dir.Identity().Peers[m.cfg.Self]; ok && self.Raft != raft {
 		tasks = append(tasks, m.announceMove)
