@@ -147,7 +147,9 @@ func drainProgress(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (l
 	if len(stay) > 0 {
 		done += " that others can lead,"
 	}
-	if risks := slices.DeleteFunc([]string{facts.PauseWarning(id), facts.OtherDrainedWarning(id)}, func(s string) bool { return s == "" }); len(risks) > 0 {
+	risks := []string{facts.PauseWarning(id), facts.OtherDrainedWarning(id), facts.RefusedFilesWarning(id)}
+	risks = slices.DeleteFunc(risks, func(s string) bool { return s == "" })
+	if len(risks) > 0 {
 		return left, done + " but " + strings.Join(risks, "; "), nil
 	}
 	return left, done + " and can be stopped, if `trunkline cluster health` reports no lagging replicas on other brokers", nil

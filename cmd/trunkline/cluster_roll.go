@@ -26,6 +26,7 @@ type rollFlags struct {
 	commandTimeout time.Duration
 	wait           time.Duration
 	pauses         bool
+	refusedFiles   bool
 	dryRun         bool
 }
 
@@ -68,6 +69,8 @@ begun. While the old process is still running, the roll waits for up to --wait.`
 	cmd.Flags().DurationVar(&f.commandTimeout, "command-timeout", 2*time.Minute, "time limit for one run of the restart command")
 	cmd.Flags().DurationVar(&f.wait, "wait", 10*time.Minute, "time limit for each wait: for a healthy cluster, for the drain, and for the broker to return")
 	cmd.Flags().BoolVar(&f.pauses, "accept-pauses", false, "restart brokers even if partitions with fewer than 3 replicas are unavailable meanwhile")
+	cmd.Flags().BoolVar(&f.refusedFiles, "accept-refused-files", false,
+		"restart brokers even if they refuse changed certificate or token files")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "show what would be done, and what prevents it")
 	cmd.MarkFlagsMutuallyExclusive("restart-cmd", "local")
 	cmd.MarkFlagsOneRequired("restart-cmd", "local")
@@ -76,6 +79,7 @@ begun. While the old process is still running, the roll waits for up to --wait.`
 
 func (f *rollFlags) roller(a clusterAdmin, out io.Writer) (*roller, error) {
 	r := &roller{admin: a, out: out, wait: f.wait, interval: pollInterval, firstWait: 5 * time.Second, pauses: f.pauses, skip: map[protocol.BrokerID]bool{}}
+	r.refusedFiles = f.refusedFiles
 	for _, id := range f.skip {
 		r.skip[protocol.BrokerID(id)] = true
 	}
@@ -105,6 +109,7 @@ type roller struct {
 	firstWait       time.Duration                    // for a cluster that is calm, before anything is touched
 	interval        time.Duration                    // between two looks
 	pauses          bool                             // partitions may stop
+	refusedFiles    bool                             // brokers may refuse their changed files
 	skip            map[protocol.BrokerID]bool
 	done            []protocol.BrokerID
 }
@@ -172,13 +177,21 @@ func (r *roller) next(facts *health.Snapshot) (b client.BrokerStatus, ok bool) {
 	return left[0], true
 }
 
+// blocker returns why a broker must not be restarted now, or "".
+func (r *roller) blocker(facts *health.Snapshot, id protocol.BrokerID) string {
+	if warning := facts.RefusedFilesWarning(id); warning != "" && !r.refusedFiles {
+		return warning + ": correct them, or pass --accept-refused-files if they suit its new configuration"
+	}
+	return facts.StopBlocker(id, r.pauses)
+}
+
 // restartBroker restarts a broker. On an error the broker stays as it is then.
 func (r *roller) restartBroker(ctx context.Context, b client.BrokerStatus) error {
 	patience := r.wait
 	if len(r.done) == 0 {
 		patience = r.firstWait // who begins wants to know at once
 	}
-	blocker := func(facts *health.Snapshot) string { return facts.StopBlocker(b.ID, r.pauses) }
+	blocker := func(facts *health.Snapshot) string { return r.blocker(facts, b.ID) }
 	if err := r.waitUntil(ctx, patience, b.ID, blocker); err != nil {
 		return r.abortError(b.ID, "it was not changed", err)
 	}
@@ -283,7 +296,7 @@ func (r *roller) dryRun(ctx context.Context) error {
 			break
 		}
 		_, _ = fmt.Fprintf(r.out, "%d. broker %d: drain, `%s`, wait until it is serving and has caught up, undrain\n", i, b.ID, r.describeRestart(b))
-		if way := facts.StopBlocker(b.ID, r.pauses); way != "" {
+		if way := r.blocker(facts, b.ID); way != "" {
 			blocked = true
 			_, _ = fmt.Fprintf(r.out, "   blocked now: %s\n", way)
 		}

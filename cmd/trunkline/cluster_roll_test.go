@@ -115,6 +115,7 @@ func TestRollRefuses(t *testing.T) {
 			f.Brokers[2].State = protocol.BrokerDrained
 		},
 		"broker 1 is not serving: starting": func(f *fakeCluster) { f.Brokers[0].NotReady = "starting" },
+		"refuses its changed files (tls)":   func(f *fakeCluster) { f.Brokers[1].RefusedFiles = []string{"tls"} },
 		"2 replica moves in progress":       func(f *fakeCluster) { f.Moving = 2 },
 		"for example (metadata) on broker 2": func(f *fakeCluster) {
 			f.Brokers[0].BehindTotal, f.Brokers[0].Behind = 1, []client.UnhealthyPartition{{Brokers: []protocol.BrokerID{2}}}
@@ -269,4 +270,15 @@ func TestCommandsAreBounded(t *testing.T) {
 		_, _ = last.Write([]byte("0123456789"))
 	}
 	require.Len(t, last, maxCommandOutput)
+}
+
+func TestRollMayAcceptRefusedFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, r, _ := newRoll(t)
+		f.Brokers[1].RefusedFiles, r.refusedFiles = []string{"tls"}, true
+		require.NoError(t, r.roll(t.Context()))
+		_, drained, err := drainProgress(t.Context(), f, 2)
+		require.NoError(t, err)
+		require.Contains(t, drained, "but broker 2 may not return from a restart")
+	})
 }

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/client"
@@ -161,6 +162,16 @@ func (c *Snapshot) PauseWarning(id protocol.BrokerID) string {
 		return ""
 	}
 	return fmt.Sprintf("%s will pause while it is down, because the other responding replicas are not a majority: %s", phrase.Plural(len(lost), "partition"), c.Names(lost))
+}
+
+// RefusedFilesWarning says why a broker may not start again with the files on its disk, or returns "".
+func (c *Snapshot) RefusedFilesWarning(id protocol.BrokerID) string {
+	b := Find(c.Brokers, id)
+	if b == nil || len(b.RefusedFiles) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("broker %d may not return from a restart, because it refuses its changed files (%s)",
+		id, strings.Join(b.RefusedFiles, "; "))
 }
 
 // restartGrace is within which a restart has ended the old process, unless the command does something else.
