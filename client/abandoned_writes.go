@@ -16,8 +16,8 @@ import (
 const maxWithdrawals = 32
 
 // abandonedWrites holds the keys with a write that its caller has given up, but that may still take effect. The
-// client's buckets and transactions reach a partition on different streams, so they wait here before they write such a
-// key.
+// client's producers and transactions reach a partition on different streams, so they wait here before they write such
+// a key.
 type abandonedWrites struct {
 	count atomic.Int64 // of writes; it saves the lock while there are none
 
@@ -28,10 +28,12 @@ type abandonedWrites struct {
 
 type abandonedKey struct {
 	writes  int
+	by      *Producer     // nil unless all the writes are this producer's
 	settled chan struct{} // closed when writes reaches 0
 }
 
-func (a *abandonedWrites) add(keys ...transactionKey) {
+// add counts a write of each key. The producer is nil for a transaction.
+func (a *abandonedWrites) add(by *Producer, keys ...transactionKey) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.keys == nil {
@@ -39,7 +41,10 @@ func (a *abandonedWrites) add(keys ...transactionKey) {
 	}
 	for _, key := range keys {
 		if a.keys[key] == nil {
-			a.keys[key] = &abandonedKey{settled: make(chan struct{})}
+			a.keys[key] = &abandonedKey{by: by, settled: make(chan struct{})}
+		}
+		if a.keys[key].by != by {
+			a.keys[key].by = nil
 		}
 		a.keys[key].writes++
 	}
@@ -60,25 +65,63 @@ func (a *abandonedWrites) remove(keys ...transactionKey) {
 	a.count.Add(-int64(len(keys)))
 }
 
-// await waits until no abandoned write of a key can overtake a new one. The channel closed may be nil.
-func (a *abandonedWrites) await(ctx context.Context, closed <-chan struct{}, key transactionKey) error {
+// pending returns a channel that is closed when no abandoned write of a key can overtake a new one, or nil if none can.
+// A producer need not wait for its own writes, because it sends nothing until it has withdrawn them.
+func (a *abandonedWrites) pending(writer *Producer, key transactionKey) <-chan struct{} {
 	if a.count.Load() == 0 {
 		return nil
 	}
 	a.mu.Lock()
-	k := a.keys[key]
-	a.mu.Unlock()
-	if k == nil {
+	defer a.mu.Unlock()
+	if k := a.keys[key]; k != nil && (writer == nil || k.by != writer) {
+		return k.settled
+	}
+	return nil
+}
+
+// await waits until a transaction may write a key.
+func (a *abandonedWrites) await(ctx context.Context, key transactionKey) error {
+	settled := a.pending(nil, key)
+	if settled == nil {
 		return nil
 	}
 	select {
-	case <-k.settled:
+	case <-settled:
 		return nil
-	case <-closed:
-		return ErrClosed
 	case <-ctx.Done():
-		return fmt.Errorf("%w (the brokers have not confirmed the end of an earlier write of the key)", contextErr(ctx))
+		return errEarlierWrite(contextErr(ctx))
 	}
+}
+
+// awaitAbandoned waits until the producer may write a key, but no longer than it would for buffer space.
+func (p *Producer) awaitAbandoned(ctx context.Context, key []byte) error {
+	if p.c.abandoned.count.Load() == 0 { // this saves copying the key
+		return nil
+	}
+	settled := p.c.abandoned.pending(p, transactionKey{p.topicID, string(key)})
+	var blocked <-chan time.Time
+	switch {
+	case settled == nil:
+		return nil
+	case p.cfg.maxBlock < 0 || inSendCallback(): // a callback may occupy the goroutine that withdraws the write
+		return errEarlierWrite(ErrBusy)
+	case p.cfg.maxBlock > 0:
+		blocked = time.After(p.cfg.maxBlock)
+	}
+	select {
+	case <-settled:
+		return nil
+	case <-blocked:
+		return errEarlierWrite(ErrBusy)
+	case <-p.ctx.Done():
+		return context.Cause(p.ctx)
+	case <-ctx.Done():
+		return errEarlierWrite(contextErr(ctx))
+	}
+}
+
+func errEarlierWrite(cause error) error {
+	return fmt.Errorf("%w (the brokers have not confirmed the end of an earlier write of the key)", cause)
 }
 
 // withdrawTransaction settles, in the background, a transaction that writes keys and whose outcome is unknown.
@@ -87,7 +130,7 @@ func (a *abandonedWrites) await(ctx context.Context, closed <-chan struct{}, key
 // original for a repeat. Otherwise the answer waits for the decision on the original, which has locked its keys by
 // then.
 func (c *Client) withdrawTransaction(s transactionSession, keys []transactionKey, partitionOfFirst protocol.Partition) {
-	c.abandoned.add(keys...)
+	c.abandoned.add(nil, keys...)
 	substitute := &wire.CommitTransaction{Session: s.id, Sequence: s.sequence, Parts: []wire.TransactionPart{{
 		Topic: keys[0].topic, Partition: partitionOfFirst,
 		Checks: []wire.KeyCheck{{Key: []byte(keys[0].key), Revision: math.MaxUint64}},

@@ -146,7 +146,7 @@ func TestAbandonedWriteIsNotSentAfterAnOutage(t *testing.T) {
 // The broker delays the abandoned write, and for a shorter time the request that withdraws it.
 func TestAbandonedWriteDoesNotOvertakeALaterOne(t *testing.T) {
 	for _, first := range []string{"put", "publish", "transaction"} {
-		for _, second := range []string{"put", "transaction"} {
+		for _, second := range []string{"put", "publish", "transaction"} {
 			for _, withdrawal := range []time.Duration{0, 2 * time.Second} {
 				runSimulated(t, fmt.Sprint(first, " ", second, " ", withdrawal), func(t *testing.T) {
 					testOvertaking(t, keyWriters[first], keyWriters[second], withdrawal)
@@ -181,14 +181,16 @@ func testOvertaking(t *testing.T, first, second keyWriter, withdrawal time.Durat
 	c := connect(t, fc)
 	b, err := c.Bucket(within(t), "b")
 	require.NoError(t, err)
+	// Both streams are open before the broker begins to delay new ones.
 	mustPut(t, b, "k", "first")
+	require.NoError(t, keyWriters["publish"](within(t), c, b, "second"))
 	armed.Store(true)
 	require.ErrorIs(t, first(giveUpAfter(t, 200*time.Millisecond), c, b, "abandoned"), context.DeadlineExceeded)
 	require.NoError(t, second(within(t), c, b, "later"))
 	time.Sleep(5 * time.Second)
-	want := []string{"first", "later"}
+	want := []string{"first", "second", "later"}
 	if withdrawal > 0 {
-		want = []string{"first", "abandoned", "later"}
+		want = []string{"first", "second", "abandoned", "later"}
 	}
 	require.Equal(t, want, values(fc, "b", 0))
 }
@@ -260,5 +262,27 @@ func TestWritesThatShareBatchesWithAbandonedOnesTakeEffectOnce(t *testing.T) {
 		for v, revision := range results.Range {
 			require.Equal(t, revision, revisions[v.(string)], v)
 		}
+	})
+}
+
+func TestSendWaitsOnlyForTheAbandonedWritesOfOthers(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		network := newOutage()
+		fc := startWithBucket(t, fakebroker.Config{Nodes: 1}, 1, wire.TopicConfig{})
+		c := connect(t, fc)
+		own, err := c.Producer(within(t), "b")
+		require.NoError(t, err)
+		other, err := c.Producer(within(t), "b", client.WithMaxBlock(time.Millisecond))
+		require.NoError(t, err)
+		record := func(v string) client.Record { return client.Record{Key: []byte("k"), Value: []byte(v)} }
+		require.NoError(t, errorOf(own.Publish(within(t), record("first"))))
+
+		network.on.Store(true)
+		assert.Error(t, errorOf(own.Publish(giveUpAfter(t, 100*time.Millisecond), record("abandoned"))))
+		assert.ErrorIs(t, other.Send(within(t), record("refused"), nil), client.ErrBusy)
+		assert.NoError(t, own.Send(within(t), record("later"), nil))
+		network.end()
+		require.NoError(t, own.Flush(within(t)))
+		require.Equal(t, []string{"first", "later"}, values(fc, "b", 0))
 	})
 }

@@ -103,7 +103,7 @@ func newWriteConfig(opts []WriteOption) writeConfig {
 // As with [Producer.Publish], any error of a write is a [*PublishError]. If its outcome is [NotAppended], the write has
 // not taken effect and never will. If it is [Unknown], which usually means that ctx ended first, the client withdraws
 // the write and does not retry it. A copy that has already left may still take effect, at most once, and never after a
-// later write of the key by this client.
+// later write of the key by this client, as long as the bucket stays open.
 func (b *Bucket) Put(ctx context.Context, key string, value []byte, opts ...WriteOption) (Revision, error) {
 	return b.change(ctx, key, nonNil(value), newWriteConfig(opts), ErrRevisionMismatch)
 }
@@ -182,9 +182,6 @@ func (b *Bucket) prepare(ctx context.Context, p protocol.Partition, cfg *writeCo
 // write writes any key, even a reserved one, to a given partition. A nil value deletes the key. An error is a
 // [*PublishError], whose cause is protocol.ErrConditionFailed or protocol.ErrLeaseNotFound if the record was rejected.
 func (b *Bucket) write(ctx context.Context, p protocol.Partition, key string, value []byte, o attr.KeyOptions) (Revision, error) {
-	if err := b.c.abandoned.await(ctx, b.ctx.Done(), transactionKey{b.topicID, key}); err != nil {
-		return 0, &PublishError{Outcome: NotAppended, Topic: b.name, Partition: p, Err: err}
-	}
 	return b.revisionOf(b.producer.Publish(ctx, keyRecord(p, key, value, o)))
 }
 

@@ -59,6 +59,7 @@ type Producer struct {
 // the broker refuses a record there, because the partition is full or the key is forbidden, the other records of an
 // anonymous producer are not affected, unless they were in flight during a failover. An anonymous producer also
 // withdraws a record there whose outcome it reports as [Unknown], as [Bucket.Put] describes, instead of retrying it.
+// Meanwhile, the client's other producers wait with that key as they do for a full buffer.
 func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOption) (*Producer, error) {
 	cfg := producerConfig{
 		linger: defaultLinger, batchBytes: 256 << 10, maxInFlight: 16, bufferBytes: 8 << 20,
@@ -295,7 +296,11 @@ func (p *Producer) enqueue(ctx context.Context, r Record, c *pendingRecord) (*pa
 	}
 	it := &c.item
 	it.Record, it.Size, it.Tag = encoded, batch.EncodedSize(&encoded), c
-	if err := p.admit(ctx, it); err != nil {
+	err = p.admit(ctx, it)
+	if err == nil && p.compacted {
+		err = p.awaitAbandoned(ctx, encoded.Key)
+	}
+	if err != nil {
 		return nil, p.reject(c, n, err)
 	}
 	admitted := sheds || it.Size <= p.cfg.controlBytes

@@ -25,7 +25,7 @@ func (p *Producer) withdraws() bool { return p.compacted && p.cfg.name == "" }
 // abandon begins to withdraw a record whose outcome is unknown. Called with mu held.
 func (l *partitionProducer) abandon(it *outbox.Item) {
 	key := transactionKey{l.tp.Topic, string(it.Record.Key)}
-	l.p.c.abandoned.add(key)
+	l.p.c.abandoned.add(l.p, key)
 	l.abandoned = append(l.abandoned, key)
 	l.requireFence(errWithdrawn)
 }

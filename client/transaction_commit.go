@@ -45,7 +45,7 @@ func WithTransactionAttempts(n int) TransactionOption {
 //   - nil: the transaction is committed.
 //   - An error that matches [ErrTransactionUnknown]: it may or may not commit. This happens if ctx ends, or the cluster
 //     stays unavailable for 10 minutes, after the transaction was sent. It is not sent again, and never overwrites a
-//     key that this client writes later through a [Bucket] or a transaction.
+//     key that this client writes later.
 //   - Any other error: nothing has taken effect. An error from fn is returned unchanged.
 //
 // Transact runs fn again if the transaction is aborted by a conflict, by a change to a key that it has read, or by a
@@ -96,7 +96,7 @@ func (t *Transaction) run(fn func(*Transaction) error) (again bool, err error) {
 		err = t.awaitAdmission()
 	}
 	for i := 0; i < len(t.keys) && err == nil; i++ {
-		err = t.c.abandoned.await(t.ctx, nil, t.keys[i])
+		err = t.c.abandoned.await(t.ctx, t.keys[i])
 	}
 	if err != nil {
 		return false, fmt.Errorf("trunkline: transaction: %w", err)
