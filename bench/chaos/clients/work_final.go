@@ -26,7 +26,7 @@ type letter struct {
 //	each message ended in one way, which a worker or the message itself has asked for
 //	who wanted a receipt got one; what was rejected or exhausted is among the dead letters once, and nothing else is
 //	if ordered, a message of a key was handed out only when those before it had ended
-//	a message that a seek skipped was not handed out afterwards, and needs no letter
+//	a message that a seek skipped was not handed out afterwards, and gets its receipt like any other
 //	a cancelled message was not handed out afterwards and ended in no other way, and a rescheduled one waited for its new time
 type workEnd struct {
 	log      []*client.Message
@@ -100,10 +100,10 @@ func (e *workEnd) wrong(m *client.Message, at spot, c *chore, changed *change) s
 		return fmt.Sprintf("%d dead letters came", len(dead))
 	case skipped && slices.ContainsFunc(c.stints, func(s *stint) bool { return s.at > sought }):
 		return "it was handed out after a seek had skipped it"
-	case skipped && len(receipts) <= 1:
-		return ""
 	case m.ReceiptTo != "" && len(receipts) != 1 || m.ReceiptTo == "" && len(receipts) > 0:
 		return fmt.Sprintf("%d receipts came", len(receipts))
+	case skipped && len(dead) == 0 && (len(receipts) == 0 || receipts[0].outcome == client.OutcomeDiscarded):
+		return ""
 	case len(end) == 2 && end[0] != end[1]:
 		return fmt.Sprintf("the dead letter says %v, the receipt %v", end[0], end[1])
 	case len(end) == 0 && m.ExpiresAt.IsZero() && !acked && !changed.mayHaveCancelled():
