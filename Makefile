@@ -51,7 +51,7 @@ mix: ## upgrade a cluster from bench/blackbox/PREVIOUS, roll back, upgrade again
 procedures: ## run the manual's commands for installation, upgrades, certificates, monitoring, brokers and backup verbatim, under load; five minutes
 	$(GO) test -tags mix -count 1 -timeout 12m -v -run TestProcedures ./bench/blackbox
 
-sweep: ## damage each kind of data file in every way: three brokers must recover, and a single one must serve everything or refuse to start and change nothing (SEED, CASE=3-killed/checkpoint)
+sweep: ## damage each kind of data file in every way: three brokers must recover, and a single one must serve everything or refuse to start and change nothing (SEED, CASE=indexes or 3-killed/checkpoint)
 	SWEEP=all SEED=$(SEED) $(GO) test -count 1 -timeout 3h -parallel 4 -v -run 'TestSweep/$(CASE)' ./bench/blackbox
 
 KEYCLOAK := 26.4.0

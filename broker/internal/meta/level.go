@@ -41,7 +41,8 @@ const (
 	// in kindRegisterBroker, kindCreateTopic, kindAlterTopic and snapshots.
 	// Topics can have queue retention: one more field in the same places, and the operations of state/queue_retention.go.
 	LevelPolicies protocol.Level = 8
-	// LevelSafeguards lets leaders write partition commands of version 6; see state.VersionSafeguards.
+	// LevelSafeguards lets partitions track which records a subscription has handled, and replay or import the state
+	// of a queue: commands of version 6, checkpoints and snapshots of version 8. Transactions can require a lock.
 	LevelSafeguards protocol.Level = 9
 )
 
