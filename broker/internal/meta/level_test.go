@@ -134,19 +134,19 @@ func TestStatedSnapshotGolden(t *testing.T) {
 
 // TestNewerLevelStops: a replica whose level passes what this software understands does not go on, by a command or by a snapshot.
 func TestNewerLevelStops(t *testing.T) {
-	m := NewMachine()
+	m, newest := NewMachine(), Understood().Highest
 	_, err := m.Update(statemachine.Entry{Cmd: (&command{broker: testBroker(1)}).encode()})
 	require.NoError(t, err)
 	image := m.Image()
-	r, err := m.Update(statemachine.Entry{Cmd: raise(9, word(1, 1, 8)).encode()})
+	r, err := m.Update(statemachine.Entry{Cmd: raise(newest+1, word(1, 1, newest)).encode()})
 	require.NoError(t, err, "it is refused everywhere")
 	require.Zero(t, r.Value)
-	_, err = m.Update(statemachine.Entry{Cmd: raise(9, word(1, 1, 9)).encode()})
+	_, err = m.Update(statemachine.Entry{Cmd: raise(newest+1, word(1, 1, newest+1)).encode()})
 	require.ErrorIs(t, err, errNewerLevel)
 	require.Same(t, image, m.Image())
 
 	s := statedState(t)
-	s.image = s.image.withLevel(&raiseLevel{level: 9})
+	s.image = s.image.withLevel(&raiseLevel{level: newest + 1})
 	var newer bytes.Buffer
 	require.NoError(t, saveSnapshot(&newer, s, nil))
 	other := NewMachine()
