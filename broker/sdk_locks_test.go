@@ -59,8 +59,8 @@ func TestSDKWritesAfterAbandonedOnes(t *testing.T) {
 		for caller := range 6 {
 			callers.Go(func() {
 				key := strconv.Itoa(caller)
-				for n := range time.Duration(20) {
-					hasty, cancel := context.WithTimeout(ctx, n*200*time.Microsecond)
+				for n := range 20 {
+					hasty, cancel := context.WithTimeout(ctx, time.Duration(n*200)*time.Microsecond)
 					_, _ = kv.Put(hasty, key, []byte("abandoned"))
 					cancel()
 					revision, err := kv.Put(ctx, key, nil)

@@ -29,7 +29,7 @@ func (m *Manifest) sizes(dir string) (stored, bound uint64, err error) {
 		err = m.eachBatch(dir, &m.Partitions[i], 0, func(b []byte, _ uint64) error {
 			h, err := batch.ParseHeader(b)
 			if err == nil {
-				packed, unpacked = packed+uint64(len(b)), unpacked+uint64(h.Unpacked(b))
+				packed, unpacked = packed+uint64(len(b)), unpacked+h.Unpacked(b)
 			}
 			return err
 		})

@@ -108,10 +108,10 @@ func portableLZ4(src []byte, scanBlocks bool) bool {
 // literals, and the last match begins at least 12 bytes before the end.
 func portableLZ4Block(block []byte) bool {
 	const offsetSize, minMatch, lastLiterals, lastMatchDistance = 2, 4, 5, 12
-	for at, literals, match := 0, 0, 0; at < len(block); match += minMatch {
+	for at, match := 0, 0; at < len(block); match += minMatch {
 		token := block[at]
-		literals, at = lz4Length(block, at+1, token>>4)
-		at += literals
+		literals, start := lz4Length(block, at+1, token>>4)
+		at = start + literals
 		if at >= len(block) {
 			return match == 0 || literals >= lastLiterals && match+literals >= lastMatchDistance
 		}
