@@ -287,7 +287,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 	b.backend, err = backend.New(backend.Config{
 		Cluster: parts, Peers: b.courier, Subscriptions: b.meta, Alive: b.aliveOrSelf, Now: b.detector.Now, Footprint: b.footprint,
 		Tokens: b.tokenFile.Tokens, Verifier: verifier, Ready: b.members.CheckFounded, Unsure: b.members.AccessUnknown,
-		CheckAccessOff: b.checkAccessOff, AwaitRights: b.members.AwaitRights,
+		CheckAccessOff: b.checkAccessOff, AwaitRights: b.members.AwaitRights, CheckSafeguards: b.members.CheckSafeguards,
 		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Audit: b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic,
 		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica, TopicStats: b.topicStats.List, History: b.topicStats.History,

@@ -46,6 +46,8 @@ type Config struct {
 	Unsure func() bool
 	// CheckAccessOff returns an error if access control must stay on.
 	CheckAccessOff func(context.Context) error
+	// CheckSafeguards returns an error until the partitions that are led here write state.VersionSafeguards.
+	CheckSafeguards func() error
 	// OnWrongToken is called for each client that fails to authenticate. It must not block.
 	OnWrongToken func()
 	// Audit receives every change that a client makes to the cluster, and every refusal. It must not block.

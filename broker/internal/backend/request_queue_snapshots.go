@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 
-	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/internal/queuesnapshot"
 	"github.com/trunkline/trunkline/protocol"
@@ -51,10 +50,8 @@ func (p *Principal) checkImportQueue(r *wire.ImportQueue) error {
 
 // importQueue creates a shared subscription from a snapshot, on a partition that this broker leads.
 func (p *Principal) importQueue(ctx context.Context, r *wire.ImportQueue) (*wire.ImportQueueOK, error) {
-	if store := p.b.cfg.Subscriptions; store != nil {
-		if err := store.Require(meta.LevelSafeguards, "imports of the state of work queues"); err != nil {
-			return nil, err
-		}
+	if err := p.b.checkSafeguards(); err != nil {
+		return nil, err
 	}
 	tp := protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}
 	part, err := p.b.cfg.Find(tp)

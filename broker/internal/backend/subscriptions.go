@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/registry"
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/queue"
@@ -33,8 +32,8 @@ func (b *Backend) partitionCount(id protocol.TopicID) int { return len(b.topic(i
 
 // checkSafeguards returns an error while partitions do not accept the operations of state.VersionSafeguards.
 func (b *Backend) checkSafeguards() error {
-	if store := b.cfg.Subscriptions; store != nil {
-		return store.Require(meta.LevelSafeguards, "safeguards for queued messages")
+	if b.cfg.CheckSafeguards != nil {
+		return b.cfg.CheckSafeguards()
 	}
 	return protocol.Errorf(protocol.CodeUnsupported, "the cluster's level is unknown")
 }

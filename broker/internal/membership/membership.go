@@ -108,6 +108,7 @@ func New(cfg Config) (*Manager, error) {
 	if err := m.checkAccessLevel(); err != nil && len(m.dir.Founders) > 0 {
 		return nil, err
 	}
+	m.level.Store(uint32(m.dir.Identity().Level))
 	m.accessPending.Store(m.dir.Identity().AccessPending)
 	m.finalising.Store(m.dir.Founding || m.accessPending.Load())
 	m.awaitingFounders.Store(m.dir.Founding)
@@ -228,7 +229,7 @@ func (m *Manager) followMetadata(ctx context.Context) {
 		if err != nil || last {
 			return
 		}
-		m.level.Store(uint32(im.Level))
+		m.level.Store(uint32(max(im.Level, m.Level())))
 		if peersChanged || moved {
 			peers := m.dir.Addresses()
 			m.Detector.SetPeers(slices.Collect(maps.Keys(peers))) // first, because it ignores events of unknown brokers
