@@ -28,7 +28,7 @@ func TestReleasedFlags(t *testing.T) {
 				continue
 			}
 			for _, flag := range slices.Sorted(maps.Keys(was[command])) {
-				if change := flagChange(before, command, flag, was[command][flag], is[command][flag]); change != "" {
+				if change := flagChange(before, command, flag, was[command][flag], is[command]); change != "" {
 					findings = append(findings, fmt.Sprintf("%s --%s: %s", command, flag, change))
 				}
 			}
@@ -37,13 +37,14 @@ func TestReleasedFlags(t *testing.T) {
 	requireCompatible(t, "flag", findings)
 }
 
-// flagChange says what is wrong with a flag whose default the manual renders as was and is, empty: the manual does not have it.
-func flagChange(before, command, flag, was, is string) string {
+// flagChange says what is wrong with a flag whose default was rendered as was. flags has the command's defaults now.
+func flagChange(before, command, flag, was string, flags map[string]string) string {
+	is, listed := flags[flag]
 	value := strings.Trim(was, `"`)
 	switch {
-	case is == "" && !takes(binaries, command, flag, value): // a deprecated flag is taken and in no manual
+	case !listed && !takes(binaries, command, flag, value): // a deprecated flag is taken and in no manual
 		return "it is gone"
-	case is != "" && is != was:
+	case listed && is != was:
 		return fmt.Sprintf("default %s has become %s", was, is)
 	case !wholeNumber.MatchString(was): // otherwise the default shows the type
 		return ""
