@@ -25,6 +25,7 @@ var notRun = []exception{
 	{"README", "mosquitto_pub", "needs Mosquitto's clients, which make mqtt-clients installs and tests"},
 	{"mqtt", "", "need MQTT clients; make mqtt-clients tests the settings, and the tool's tests the commands"},
 	{"security", "--key-pattern", "needs devices; the tests of packages access and backend cover these rules"},
+	{"console", "oidc_issuer", "needs an identity provider"},
 	{"tutorial", "", "TestTutorial runs it"},
 	{"examples", "", "TestExamples runs them"},
 	{"install", "apt-get install", "make deploy-packages does it, on machines with systemd"},

@@ -212,6 +212,7 @@ func (s *site) controlAccess(t *testing.T, p *page, certificates string) {
 	p.through(t, "--reply-prefix")
 	p.skipBlock(t, "create anonymous")
 	s.must(t, "trunkline access create acme.admin; trunkline access create night-shift; trunkline topic create invoices")
+	s.must(t, "trunkline access create campaigns")
 	p.through(t, "access add-claim")
 	p.through(t, "cluster health") // on an identity provider that is down
 
@@ -234,6 +235,8 @@ func (s *site) monitor(t *testing.T) {
 		p.skipBlock(t, block)
 	}
 	require.Contains(t, p.through(t, "cluster quarters"), "PUBLISHED")
+	p.through(t, "transaction list")
+	p.skip(t, "transaction abort ID", "no transaction is open")
 	p.through(t, "cluster health")
 	p.end(t)
 }

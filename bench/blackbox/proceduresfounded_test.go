@@ -36,10 +36,6 @@ func operateFounded(t *testing.T, done ledger) {
 	f.handleAlarms(t, hook)
 
 	f.must(t, "trunkline access create prometheus; trunkline access grant prometheus observe; trunkline access add-token prometheus >prometheus.token")
-	api := f.open(t, "console")
-	api.skip(t, "trunkline console", "the tests of cmd/internal/console use these pages")
-	require.Contains(t, f.must(t, "TOKEN=$(<prometheus.token)\n"+api.take(t, "curl").text), `"brokers"`)
-	api.end(t)
 
 	metrics := f.openFrom(t, "monitoring", "scrape_configs")
 	plain := metrics.take(t, "scrape_configs").text

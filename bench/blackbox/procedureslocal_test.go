@@ -33,6 +33,7 @@ func operateLocal(t *testing.T, done ledger) {
 	s.forgetProducer(t)
 	s.operateSubscriptions(t)
 	s.useKeys(t)
+	s.useHTTP(t)
 	s.admitAnonymous(t)
 
 	readme.through(t, "local down")
@@ -88,7 +89,8 @@ func (s *site) operateSubscriptions(t *testing.T) {
 	endWorker := s.begin(t, command)
 	p.through(t, "pub texts")
 	s.await(t, p.take(t, "subscription policy").text, "texts.dead")
-	s.must(t, p.take(t, "pub --deliver-in").text+" texts --key-field 1 <<<'+41797654321 later'")
+	id := s.must(t, "trunkline pub --deliver-in 1h texts --key-field 1 --print-ids <<<'+41797654321 later' 2>/dev/null")
+	require.Contains(t, s.must(t, p.take(t, "trunkline message").text+" show texts "+id), "scheduled")
 	s.must(t, "echo 'without a number' | trunkline pub texts")
 	s.await(t, "trunkline read texts.dead --stop-at-end", "without a number")
 	require.Contains(t, p.through(t, "dead-letter list"), "no number")
@@ -104,7 +106,10 @@ func (s *site) operateSubscriptions(t *testing.T) {
 	require.NotContains(t, worked, "later")
 	s.must(t, unshare)
 
-	p.through(t, "subscription seek")
+	p.through(t, "topic alter texts")
+	s.must(t, "echo 'de/1 unclaimed' | trunkline pub jobs --key-field 1")
+	p.through(t, "subscription delete jobs bin")
+	p.through(t, "subscription seek calls")
 	require.Equal(t, "100000\n", s.must(t, "trunkline sub calls --subscription billing --count 100000 | wc -l"))
 	p.through(t, "subscription delete")
 	require.NotContains(t, s.must(t, "trunkline subscription list"), "billing")
@@ -146,4 +151,14 @@ func (s *site) useKeys(t *testing.T) {
 	require.Contains(t, p.through(t, "object list"), "numbers.txt")
 	p.through(t, "object delete")
 	p.end(t)
+}
+
+// useHTTP runs the script of console.md. Its commands share variables, so they need one shell.
+func (s *site) useHTTP(t *testing.T) {
+	p := s.openFrom(t, "console", "api()")
+	script := "CONSOLE=http://" + s.Brokers()[0].Admin
+	for len(p.left) > 0 {
+		script += "\n" + p.take(t, "").text
+	}
+	require.Contains(t, s.must(t, script), "first\nsecond\n")
 }
