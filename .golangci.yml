@@ -54,7 +54,7 @@ linters:
           deny:
             - {pkg: github.com/trunkline/trunkline/broker, desc: the SDK never imports the broker}
         raft:
-          files: ["!**/broker/internal/raftnode/**", "!**/broker/internal/raftnet/**", "!**/broker/internal/fsm/**", "!**/broker/internal/meta/**", "!**/broker/internal/journal/**", "!$test"]
+          files: ["!**/broker/internal/raft/raftnode/**", "!**/broker/internal/raft/raftnet/**", "!**/broker/internal/replica/fsm/**", "!**/broker/internal/cluster/meta/**", "!**/broker/internal/raft/journal/**", "!$test"]
           deny:
             - {pkg: github.com/lni/dragonboat, desc: "only raftnode, raftnet, fsm, meta and journal know Dragonboat"}
         quic:

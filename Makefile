@@ -15,7 +15,7 @@ CHAOS_PEERS := trunkline,jetstream:default,rabbitmq
 BENCH_PEERS := trunkline,jetstream:*,kafka:*,rabbitmq:*,etcd
 OVERLOAD_PEERS := trunkline,jetstream,rabbitmq,kafka:tls-flush
 OUT         := trunkbench-out
-STAGES      := ./protocol/frame ./protocol/batch ./broker/internal/listener/native ./broker/internal/partition ./broker/internal/raftnet ./broker/internal/journal ./broker/internal/fsm ./broker/internal/seglog
+STAGES      := ./protocol/frame ./protocol/batch ./broker/internal/listener/native ./broker/internal/replica/partition ./broker/internal/raft/raftnet ./broker/internal/raft/journal ./broker/internal/replica/fsm ./broker/internal/storage/seglog
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 PEERS    := $(BIN)/peers
 NATS     := github.com/nats-io/nats-server/v2@v2.15.2
@@ -257,7 +257,7 @@ clean: ## remove bin/
 
 include bench/kafkaclients/kafkaclients.mk
 include bench/mqttclients/mqttclients.mk
-include cmd/internal/console/console.mk
+include internal/ops/console/console.mk
 include client/examples/chat/chat.mk
 include deploy/monitoring/monitoring.mk
 include deploy/packages/packages.mk

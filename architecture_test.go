@@ -28,15 +28,15 @@ var allowed = []struct {
 }{
 	{"protocol", []string{"protocol"}},
 	{"client/internal/fakebroker", []string{"protocol", "client", "internal"}}, // tests only
-	{"client/archive", []string{"protocol", "client", "internal/queuesnapshot", "internal/wait"}},
+	{"client/archive", []string{"protocol", "client", "internal/engine/queuesnapshot", "internal/wait"}},
 	{"client", []string{"protocol", "client", "internal/pathmtu", "internal/textfile", "internal/wait"}},
 	{"internal/forwarded", nil},
-	{"internal/keyindex", []string{"protocol"}},
-	{"internal/state", []string{"protocol", "internal/keyindex", "internal/offsetset", "internal/queuesnapshot"}},
+	{"internal/engine/keyindex", []string{"protocol"}},
+	{"internal/engine/state", []string{"protocol", "internal/engine/keyindex", "internal/engine/offsetset", "internal/engine/queuesnapshot"}},
 	{"internal", []string{"protocol", "internal"}},
 	// A listener only translates. It imports nothing below backend, so it cannot bypass a check.
 	{"broker/internal/listener/native", []string{
-		"protocol", "broker/internal/backend", "broker/internal/transport", "broker/internal/relay", "internal/failpoint", "internal/framesink",
+		"protocol", "broker/internal/backend", "broker/internal/transport", "broker/internal/peer/relay", "internal/failpoint", "internal/engine/framesink",
 		"internal/metric", "internal/wait",
 	}},
 	{"broker/internal/listener/mqtt", []string{
@@ -48,11 +48,11 @@ var allowed = []struct {
 	}},
 	{"broker", []string{"protocol", "broker", "internal"}},
 	{"bench/internal", []string{"internal/wait"}},
-	{"bench/cluster", []string{"bench/internal", "internal/ports", "internal/wait"}}, // the operator's tool has it in it
+	{"internal/localcluster", []string{"bench/internal", "internal/ports", "internal/wait"}}, // the operator's tool has it in it
 	{"bench", []string{"protocol", "client", "bench", "internal/ports", "internal/wait"}},
 	// Whoever installs the operator's tool gets neither a broker nor benchmarks with it.
-	{"cmd/trunkline", []string{"protocol", "client", "bench/cluster", "cmd/internal", "internal/textfile", "internal/bytesize", "internal/wait"}},
-	{"cmd/internal/program", nil},
+	{"cmd/trunkline", []string{"protocol", "client", "internal/localcluster", "cmd/internal", "internal/textfile", "internal/bytesize", "internal/wait"}},
+	{"internal/program", nil},
 	{"cmd/internal", []string{"protocol", "client", "cmd/internal", "internal/forwarded", "internal/textfile", "internal/wait"}},
 	{"cmd", []string{"protocol", "client", "broker", "bench", "cmd", "internal/textfile"}},
 }
@@ -60,7 +60,7 @@ var allowed = []struct {
 // keepers say which packages alone may import a dependency.
 var keepers = map[string][]string{
 	"github.com/lni/dragonboat": {
-		"broker/internal/raftnode", "broker/internal/raftnet", "broker/internal/fsm", "broker/internal/meta", "broker/internal/journal",
+		"broker/internal/raft/raftnode", "broker/internal/raft/raftnet", "broker/internal/replica/fsm", "broker/internal/cluster/meta", "broker/internal/raft/journal",
 	},
 	"github.com/eclipse":         {"bench/chaos/devices", "bench/fleet"},
 	"github.com/nats-io":         {"bench/driver/jetstream"},
@@ -216,7 +216,7 @@ func manual(t *testing.T) []string {
 	return pages
 }
 
-// In the manual two forms in backticks are promises: a path from the root (`broker/internal/fsm/apply.go`, `docs/adr`) and a
+// In the manual two forms in backticks are promises: a path from the root (`broker/internal/replica/fsm/apply.go`, `docs/adr`) and a
 // name with its package (`fsm.New`, `fsm.Machine.Update`, `fsm.Config.Dir`). What is in a fenced block is not looked at.
 var (
 	fencedBlock = regexp.MustCompile("(?ms)^```.*?^```$")

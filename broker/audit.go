@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 

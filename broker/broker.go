@@ -15,34 +15,34 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/admission/fairshare"
+	"github.com/trunkline/trunkline/broker/internal/admission/pressure"
+	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/broker/internal/auth/audit"
+	"github.com/trunkline/trunkline/broker/internal/auth/oidc"
 	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/broker/internal/backlog"
-	"github.com/trunkline/trunkline/broker/internal/certs"
-	"github.com/trunkline/trunkline/broker/internal/controller"
-	"github.com/trunkline/trunkline/broker/internal/courier"
-	"github.com/trunkline/trunkline/broker/internal/datadir"
-	"github.com/trunkline/trunkline/broker/internal/fairshare"
-	"github.com/trunkline/trunkline/broker/internal/intervalstats"
+	"github.com/trunkline/trunkline/broker/internal/cluster/certs"
+	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
+	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/cluster/liveness"
+	"github.com/trunkline/trunkline/broker/internal/cluster/membership"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/cluster/mover"
+	"github.com/trunkline/trunkline/broker/internal/cluster/planner"
+	"github.com/trunkline/trunkline/broker/internal/cluster/recovery"
 	"github.com/trunkline/trunkline/broker/internal/listener/kafka"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
 	"github.com/trunkline/trunkline/broker/internal/listener/native"
-	"github.com/trunkline/trunkline/broker/internal/liveness"
-	"github.com/trunkline/trunkline/broker/internal/membership"
-	"github.com/trunkline/trunkline/broker/internal/meta"
-	"github.com/trunkline/trunkline/broker/internal/mover"
-	"github.com/trunkline/trunkline/broker/internal/oidc"
-	"github.com/trunkline/trunkline/broker/internal/planner"
-	"github.com/trunkline/trunkline/broker/internal/pressure"
-	"github.com/trunkline/trunkline/broker/internal/raftnet"
-	"github.com/trunkline/trunkline/broker/internal/raftnode"
-	"github.com/trunkline/trunkline/broker/internal/recovery"
-	"github.com/trunkline/trunkline/broker/internal/relay"
-	"github.com/trunkline/trunkline/broker/internal/topicstats"
+	"github.com/trunkline/trunkline/broker/internal/monitor/backlog"
+	"github.com/trunkline/trunkline/broker/internal/monitor/intervalstats"
+	"github.com/trunkline/trunkline/broker/internal/monitor/topicstats"
+	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
+	"github.com/trunkline/trunkline/broker/internal/peer/relay"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/failpoint"
-	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -86,7 +86,7 @@ type Broker struct {
 	comparer   *comparer
 	mover      *mover.Mover
 	planner    *planner.Planner
-	courier    *courier.Courier
+	courier    *leaderclient.Courier
 	backend    *backend.Backend
 	queues     atomic.Pointer[queue.Manager] // of backend; the partitions, which start earlier, read it
 	server     *native.Server

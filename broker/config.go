@@ -16,10 +16,10 @@ import (
 
 	"net/netip"
 
-	"github.com/trunkline/trunkline/broker/internal/controller"
-	"github.com/trunkline/trunkline/broker/internal/datadir"
-	"github.com/trunkline/trunkline/broker/internal/meta"
-	"github.com/trunkline/trunkline/broker/internal/planner"
+	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
+	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/cluster/planner"
 	"github.com/trunkline/trunkline/protocol"
 )
 

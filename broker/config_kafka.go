@@ -5,7 +5,7 @@ import (
 	"math"
 	"net"
 
-	"github.com/trunkline/trunkline/broker/internal/raftnet"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/protocol"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
-	"github.com/trunkline/trunkline/broker/internal/raftnet"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 )
 
 // MQTTConfig configures the listener for MQTT clients, which is off unless one of its addresses is set. Topic and Rules

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/broker/internal/planner"
+	"github.com/trunkline/trunkline/broker/internal/cluster/planner"
 )
 
 func writeConfig(t *testing.T, text string) string {

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/broker/internal/raftnet"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -118,7 +118,7 @@ func metricsInSources(t *testing.T) map[string]bool {
 		}
 		return nil
 	}
-	for _, dir := range []string{".", "../internal", "../cmd/internal/alarm"} {
+	for _, dir := range []string{".", "../internal", "../internal/ops/alarm"} {
 		require.NoError(t, filepath.WalkDir(dir, look))
 	}
 	return known

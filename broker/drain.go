@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 )
 
 // DrainLimit is how long [Broker.Run] drains before it closes the broker, even if some leaderships have not moved. It

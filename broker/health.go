@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
-	"github.com/trunkline/trunkline/broker/internal/liveness"
+	"github.com/trunkline/trunkline/broker/internal/cluster/liveness"
 	"github.com/trunkline/trunkline/protocol"
 )
 

@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/metric"
 )
 

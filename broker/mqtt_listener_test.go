@@ -17,9 +17,9 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
-	"github.com/trunkline/trunkline/broker/internal/pki"
 	"github.com/trunkline/trunkline/client"
 )
 

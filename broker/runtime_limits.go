@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"runtime/debug"
 
-	"github.com/trunkline/trunkline/broker/internal/pressure"
+	"github.com/trunkline/trunkline/broker/internal/admission/pressure"
 )
 
 // processors is how many this process may use, as it was before RaiseProcs.

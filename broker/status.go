@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/controller"
-	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 

@@ -13,32 +13,32 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/broker/internal/admin"
+	"github.com/trunkline/trunkline/broker/internal/admission/overload"
+	"github.com/trunkline/trunkline/broker/internal/auth/access"
 	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/broker/internal/consistency"
-	"github.com/trunkline/trunkline/broker/internal/controller"
-	"github.com/trunkline/trunkline/broker/internal/courier"
-	"github.com/trunkline/trunkline/broker/internal/fsm"
-	"github.com/trunkline/trunkline/broker/internal/intervalstats"
-	"github.com/trunkline/trunkline/broker/internal/keystore"
+	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
+	"github.com/trunkline/trunkline/broker/internal/cluster/liveness"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/cluster/mover"
+	"github.com/trunkline/trunkline/broker/internal/cluster/planner"
+	"github.com/trunkline/trunkline/broker/internal/cluster/recovery"
 	"github.com/trunkline/trunkline/broker/internal/listener/native"
-	"github.com/trunkline/trunkline/broker/internal/liveness"
-	"github.com/trunkline/trunkline/broker/internal/meta"
-	"github.com/trunkline/trunkline/broker/internal/mover"
-	"github.com/trunkline/trunkline/broker/internal/overload"
-	"github.com/trunkline/trunkline/broker/internal/partition"
-	"github.com/trunkline/trunkline/broker/internal/planner"
-	"github.com/trunkline/trunkline/broker/internal/raftnet"
-	"github.com/trunkline/trunkline/broker/internal/raftnode"
-	"github.com/trunkline/trunkline/broker/internal/recovery"
-	"github.com/trunkline/trunkline/broker/internal/relay"
-	"github.com/trunkline/trunkline/broker/internal/seglog"
-	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/broker/internal/monitor/admin"
+	"github.com/trunkline/trunkline/broker/internal/monitor/intervalstats"
+	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
+	"github.com/trunkline/trunkline/broker/internal/peer/relay"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/replica/consistency"
+	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
+	"github.com/trunkline/trunkline/broker/internal/replica/partition"
+	"github.com/trunkline/trunkline/broker/internal/storage/keystore"
+	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/engine/consume"
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/failpoint"
-	"github.com/trunkline/trunkline/internal/feed"
-	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -279,7 +279,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 	b.quarters = intervalstats.Open(intervalstats.Config{
 		Totals: func() wire.Quarter { return intervalstats.Totals(b.metrics, b.log) }, FS: storefs.OS, Path: b.dir.File("quarters.json"), Log: b.log,
 	})
-	b.courier = courier.New(courier.Config{
+	b.courier = leaderclient.New(leaderclient.Config{
 		Cluster: parts, Relay: b.relay, Tokens: b.tokenFile.Tokens, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
 	})
 	b.onClose("courier", func() error { b.courier.Close(); return nil })
@@ -292,7 +292,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica, TopicStats: b.topicStats.List, History: b.topicStats.History,
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(capToMemory(16, serverInFlight), capToMemory(16, l.ConnInFlight))),
-		Feed: feed.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},
+		Feed: consume.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},
 		Queue: queue.Config{
 			CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped,
 			CheckExtended: func() error { return b.meta.Require(meta.LevelPolicies, "cancelling and rescheduling messages") },

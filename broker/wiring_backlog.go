@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/broker/internal/backlog"
-	"github.com/trunkline/trunkline/broker/internal/partition"
+	"github.com/trunkline/trunkline/broker/internal/monitor/backlog"
+	"github.com/trunkline/trunkline/broker/internal/replica/partition"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

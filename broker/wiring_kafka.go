@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/listener/kafka"
-	"github.com/trunkline/trunkline/broker/internal/meta"
 )
 
 // KafkaAddr returns the address at which Kafka clients reach the broker, or "" if it has no Kafka listener.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/liveness"
-	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/broker/internal/cluster/liveness"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 )
 

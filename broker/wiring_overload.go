@@ -3,8 +3,8 @@ package broker
 import (
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/fairshare"
-	"github.com/trunkline/trunkline/broker/internal/overload"
+	"github.com/trunkline/trunkline/broker/internal/admission/fairshare"
+	"github.com/trunkline/trunkline/broker/internal/admission/overload"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

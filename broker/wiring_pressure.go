@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/pressure"
-	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/broker/internal/admission/pressure"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 

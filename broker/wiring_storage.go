@@ -7,12 +7,12 @@ import (
 	"hash/fnv"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/controller"
-	"github.com/trunkline/trunkline/broker/internal/datadir"
-	"github.com/trunkline/trunkline/broker/internal/fsm"
-	"github.com/trunkline/trunkline/broker/internal/meta"
-	"github.com/trunkline/trunkline/broker/internal/raftnode"
-	"github.com/trunkline/trunkline/broker/internal/recovery"
+	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
+	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/cluster/recovery"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )

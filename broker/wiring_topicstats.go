@@ -2,7 +2,7 @@ package broker
 
 import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/broker/internal/topicstats"
+	"github.com/trunkline/trunkline/broker/internal/monitor/topicstats"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

@@ -62,7 +62,7 @@ func TestResumedIsTold(t *testing.T) {
 		fc, c, p := filled(t, 1, 5)
 		ctx := within(t)
 		var a events
-		// Of the names a and b, feed.Assign gives the partition to b.
+		// Of the names a and b, consume.Assign gives the partition to b.
 		s, err := c.Subscribe(ctx, "t", "s", client.WithConsumerName("b"), client.OnRebalance(a.add))
 		require.NoError(t, err)
 		held := receive(t, s, 5)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
-	"github.com/trunkline/trunkline/internal/responders"
+	"github.com/trunkline/trunkline/internal/engine/responders"
 )
 
 func TestACallerReceivesOnlyItsOwnReplies(t *testing.T) {

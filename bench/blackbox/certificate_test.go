@@ -21,7 +21,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // authority signs certificates.
@@ -100,7 +100,7 @@ func TestClientCertificates(t *testing.T) {
 	clients, revoked := filepath.Join(files, "clients.pem"), filepath.Join(files, "revoked.pem")
 	require.NoError(t, os.WriteFile(clients, ca.pem(), 0o600))
 	ca.revoke(revoked)
-	c, err := cluster.Up(deadline(t, time.Minute), cluster.Spec{
+	c, err := localcluster.Up(deadline(t, time.Minute), localcluster.Spec{
 		Dir: filepath.Join(t.TempDir(), "cluster"), Brokers: 3, Binary: filepath.Join(binaries, "trunklined"), Tied: true,
 		Config: map[string]string{"tls.client_ca": clients, "tls.crl": revoked},
 	})

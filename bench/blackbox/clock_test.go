@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/failpoints"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/commands"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // TestOneClockIsAhead: the clock of a leader is set 40 days ahead, in a cluster of three whose certificates are good for a week, which is more
@@ -25,11 +25,11 @@ func TestOneClockIsAhead(t *testing.T) {
 	ca := newAuthority(t)
 	authority := filepath.Join(t.TempDir(), "ca.pem")
 	require.NoError(t, os.WriteFile(authority, ca.pem(), 0o600))
-	spec := cluster.Spec{Brokers: 3, Binary: buildFaults(t), Config: map[string]string{"topics.retain_every": "100ms", "tls.dev_dir": "", "tls.ca": authority}}
+	spec := localcluster.Spec{Brokers: 3, Binary: buildFaults(t), Config: map[string]string{"topics.retain_every": "100ms", "tls.dev_dir": "", "tls.ca": authority}}
 	for id := 1; id <= 4; id++ {
 		file := filepath.Join(t.TempDir(), "broker.pem")
 		ca.broker(file, id, 7*24*time.Hour)
-		spec.Places = append(spec.Places, cluster.Place{Env: []string{"TRUNKLINE_TLS_CERT=" + file, "TRUNKLINE_TLS_KEY=" + file}})
+		spec.Places = append(spec.Places, localcluster.Place{Env: []string{"TRUNKLINE_TLS_CERT=" + file, "TRUNKLINE_TLS_KEY=" + file}})
 	}
 	e := upAs(t, spec)
 	ctx := deadline(t, 90*time.Second)

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/engine/state"
 )
 
 // BenchmarkFailoverWithOpenMessages compares how long after the death of its leader a partition hands out a new message, without open

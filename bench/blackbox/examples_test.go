@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // example is a program in client/examples that checks its own result, and prints a line with "ok: " if it is right.
@@ -41,9 +41,9 @@ func TestExamples(t *testing.T) {
 	}
 	out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	spec := cluster.Spec{Brokers: 3, Binary: filepath.Join(binaries, "trunklined")}
+	spec := localcluster.Spec{Brokers: 3, Binary: filepath.Join(binaries, "trunklined")}
 	for _, zone := range []string{"a", "b", "c"} { // so that one of the caches loses its nearest replica
-		spec.Places = append(spec.Places, cluster.Place{Env: []string{"TRUNKLINE_ZONE=" + zone}})
+		spec.Places = append(spec.Places, localcluster.Place{Env: []string{"TRUNKLINE_ZONE=" + zone}})
 	}
 	e := upAs(t, spec)
 	for _, x := range examples {

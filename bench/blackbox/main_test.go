@@ -17,12 +17,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/commands"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -58,21 +58,21 @@ func skipIfShort(t *testing.T) {
 
 // env is a cluster and a client of it.
 type env struct {
-	*cluster.Cluster
+	*localcluster.Cluster
 	client *client.Client
 }
 
 // up starts a cluster that ends with the test. Its logs are shown if the test fails.
 func up(t testing.TB, brokers int, config map[string]string) *env {
 	t.Helper()
-	return upAs(t, cluster.Spec{Brokers: brokers, Binary: filepath.Join(binaries, "trunklined"), Config: config})
+	return upAs(t, localcluster.Spec{Brokers: brokers, Binary: filepath.Join(binaries, "trunklined"), Config: config})
 }
 
 // upAs starts a cluster as up does, in a directory of its own unless spec names one.
-func upAs(t testing.TB, spec cluster.Spec) *env {
+func upAs(t testing.TB, spec localcluster.Spec) *env {
 	t.Helper()
 	spec.Dir, spec.Tied = cmp.Or(spec.Dir, filepath.Join(t.TempDir(), "cluster")), true
-	c, err := cluster.Up(deadline(t, time.Minute), spec)
+	c, err := localcluster.Up(deadline(t, time.Minute), spec)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -89,7 +89,7 @@ func upAs(t testing.TB, spec cluster.Spec) *env {
 	return e
 }
 
-func showLogs(t testing.TB, c *cluster.Cluster) {
+func showLogs(t testing.TB, c *localcluster.Cluster) {
 	for _, b := range c.Brokers() {
 		text, _ := os.ReadFile(c.Log(b.ID))
 		if len(text) > 8<<10 {
@@ -122,16 +122,16 @@ func (e *env) createTopic(t testing.TB, name string, partitions, replicas int) {
 }
 
 // awaitMetadata waits until every broker that runs has the changes that any of them has now. A new client asks only the one that it meets first.
-func awaitMetadata(t testing.TB, c *cluster.Cluster) {
+func awaitMetadata(t testing.TB, c *localcluster.Cluster) {
 	t.Helper()
 	const metric = "trunkline_meta_version"
-	version := func(b cluster.Broker) int {
+	version := func(b localcluster.Broker) int {
 		values, err := observe.ScrapeWithin(t.Context(), soon, b.Admin, metric)
 		require.NoError(t, err)
 		require.Contains(t, values, metric)
 		return int(values[metric])
 	}
-	running, newest := slices.DeleteFunc(c.Brokers(), func(b cluster.Broker) bool { return b.PID == 0 }), 0
+	running, newest := slices.DeleteFunc(c.Brokers(), func(b localcluster.Broker) bool { return b.PID == 0 }), 0
 	for _, b := range running {
 		newest = max(newest, version(b))
 	}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // operator types what the manual says, in a directory of its own. Its shell finds only the programs in tools, so that a command whose
@@ -185,7 +185,7 @@ func newLocalOperator(t *testing.T, done ledger) (*operator, string) {
 
 // removeLocal ends the brokers that a failed test has left: those of `trunkline local` outlive it.
 func removeLocal(t *testing.T, dir string) {
-	if c, err := cluster.Open(dir); err == nil {
+	if c, err := localcluster.Open(dir); err == nil {
 		showLogs(t, c)
 		atOnce, cancel := context.WithCancel(context.Background())
 		cancel()

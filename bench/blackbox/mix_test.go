@@ -18,8 +18,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // mix is a cluster whose brokers run the release before or this one, and what its clients have seen.
@@ -90,7 +90,7 @@ const retainOften = 200 * time.Millisecond // leaders apply retention
 func upMixed(t *testing.T, before string, listeners bool) *mix {
 	t.Helper()
 	m := &mix{before: before, now: binaries, links: t.TempDir(), read: map[string]int{}}
-	spec := cluster.Spec{Brokers: 3, Binary: filepath.Join(before, "trunklined"), Config: map[string]string{
+	spec := localcluster.Spec{Brokers: 3, Binary: filepath.Join(before, "trunklined"), Config: map[string]string{
 		"raft.compact_bytes": "1MiB", "topics.retain_every": retainOften.String(),
 		"moves.calm_after": "1h", // replicas stay where they were compared
 	}}
@@ -99,7 +99,7 @@ func upMixed(t *testing.T, before string, listeners bool) *mix {
 	}
 	for id := range 3 {
 		m.run(t, id+1, before)
-		spec.Places = append(spec.Places, cluster.Place{Binary: filepath.Join(m.links, fmt.Sprint(id+1))})
+		spec.Places = append(spec.Places, localcluster.Place{Binary: filepath.Join(m.links, fmt.Sprint(id+1))})
 	}
 	m.env = upAs(t, spec)
 	// Earlier releases are ready before they have raised a new cluster's level, and give up if a broker joins meanwhile.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -46,7 +46,7 @@ func TestCommandLine(t *testing.T) {
 		require.NoError(t, err, "%v: %s", args, errs)
 		return out
 	}
-	c, err := cluster.Open(dir)
+	c, err := localcluster.Open(dir)
 	require.NoError(t, err)
 	tl("", "topic", "create", "calls", "--partitions", "4", "--replicas", "3", "--retention", "1h")
 	awaitMetadata(t, c)
@@ -93,7 +93,7 @@ func TestCommandLine(t *testing.T) {
 	tl("", "topic", "alter", "calls", "--partitions", "6")
 	require.Contains(t, tl("", "topic", "list"), "calls")
 	tl("", "topic", "delete", "calls")
-	c, err = cluster.Open(dir) // other processes run now
+	c, err = localcluster.Open(dir) // other processes run now
 	require.NoError(t, err)
 	awaitMetadata(t, c)
 	require.NotContains(t, tl("", "topic", "list"), "calls")

@@ -12,9 +12,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/ports"
 )
 
@@ -70,11 +70,11 @@ func newSite(t *testing.T, done ledger) *site {
 	o.standIns = []string{"for id in 1 2 3;", "for id in 1 2 3 4;", "DNS:b$id.example", "IP:127.0.0.1"}
 	o.openFrom(t, "security", "openssl req -x509").through(t, "for id in")
 
-	spec := cluster.Spec{Brokers: 3, Binary: filepath.Join(dir, "installed", "trunklined"), Config: map[string]string{
+	spec := localcluster.Spec{Brokers: 3, Binary: filepath.Join(dir, "installed", "trunklined"), Config: map[string]string{
 		"cluster": "prod", "moves.calm_after": "500ms", "tls.dev_dir": "", "tls.ca": filepath.Join(dir, "ca.pem"),
 	}}
 	for id := 1; id <= 3; id++ {
-		spec.Places = append(spec.Places, cluster.Place{Env: []string{
+		spec.Places = append(spec.Places, localcluster.Place{Env: []string{
 			"TRUNKLINE_TLS_CERT=" + filepath.Join(dir, fmt.Sprintf("b%d.pem", id)), "TRUNKLINE_TLS_KEY=" + filepath.Join(dir, fmt.Sprintf("b%d-key.pem", id)),
 		}})
 	}

@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // operateLocal starts the cluster of the README, and does with it what needs no certificates. Its clients show no token, until access
@@ -44,7 +44,7 @@ func operateLocal(t *testing.T, done ledger) {
 // localSite connects an application to a local cluster, with a token file or none. It publishes and consumes a new topic all the time.
 func (o *operator) localSite(t *testing.T, dir, tokenFile, topic string) *site {
 	t.Helper()
-	c, err := cluster.Open(dir)
+	c, err := localcluster.Open(dir)
 	require.NoError(t, err)
 	o.must(t, fmt.Sprintf("jq '.token_file = %q' $TRUNKLINE_CONTEXT >%s.json", tokenFile, topic))
 	return o.flow(t, &env{Cluster: c, client: o.connect(t, topic+".json", topic)}, topic)

@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -71,7 +71,7 @@ func newRotation(t *testing.T) *rotation {
 	r.put(t, "client-ca", r.clientCA.pem())
 	r.put(t, "tokens", []byte("first"))
 	r.clientCA.revoke(r.file("crl"))
-	spec := cluster.Spec{Dir: filepath.Join(t.TempDir(), "cluster"), Brokers: 3, Binary: filepath.Join(binaries, "trunklined"), Tied: true, Config: map[string]string{
+	spec := localcluster.Spec{Dir: filepath.Join(t.TempDir(), "cluster"), Brokers: 3, Binary: filepath.Join(binaries, "trunklined"), Tied: true, Config: map[string]string{
 		"tls.dev_dir": "", "tls.ca": r.file("ca"), "tls.client_ca": r.file("client-ca"), "tls.crl": r.file("crl"),
 		"auth.access_control": "true", "auth.tokens_file": r.file("tokens"), "auth.oidc_issuer": r.provider.URL, "auth.oidc_audience": audience,
 		"moves.keep_leaders": "true",
@@ -79,9 +79,9 @@ func newRotation(t *testing.T) *rotation {
 	for id := 1; id <= spec.Brokers; id++ {
 		pair := r.file(fmt.Sprint("broker-", id))
 		r.brokersCA.broker(pair, id, time.Hour)
-		spec.Places = append(spec.Places, cluster.Place{Env: []string{"TRUNKLINE_TLS_CERT=" + pair, "TRUNKLINE_TLS_KEY=" + pair}})
+		spec.Places = append(spec.Places, localcluster.Place{Env: []string{"TRUNKLINE_TLS_CERT=" + pair, "TRUNKLINE_TLS_KEY=" + pair}})
 	}
-	c, err := cluster.Up(deadline(t, time.Minute), spec)
+	c, err := localcluster.Up(deadline(t, time.Minute), spec)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {

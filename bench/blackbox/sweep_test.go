@@ -24,11 +24,11 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -94,14 +94,14 @@ type sweep struct {
 
 func newSweep(t *testing.T, brokers int, killed, indexes bool, random *rand.Rand) *sweep {
 	s := &sweep{indexes: indexes, victim: 1 + random.IntN(brokers), final: map[int]string{}}
-	spec := cluster.Spec{Dir: t.TempDir(), Brokers: brokers, Binary: filepath.Join(binaries, "trunklined"), Config: maps.Clone(smallFiles), Tied: true}
+	spec := localcluster.Spec{Dir: t.TempDir(), Brokers: brokers, Binary: filepath.Join(binaries, "trunklined"), Config: maps.Clone(smallFiles), Tied: true}
 	if brokers == 1 {
 		spec.Config["tls.dev_dir"] = filepath.Join(fault.Data(spec.Dir, 1), "pki")
 	}
 	if indexes {
 		spec.Config["topics.scrub_every"] = "2s"
 	}
-	c, err := cluster.Up(deadline(t, time.Minute), spec)
+	c, err := localcluster.Up(deadline(t, time.Minute), spec)
 	require.NoError(t, err)
 	s.env = &env{Cluster: c}
 	t.Cleanup(func() { s.killAll(t) })
@@ -373,13 +373,13 @@ var errBrokerEnded = errors.New("a broker has ended")
 func (s *sweep) startAndServe(t *testing.T) error {
 	ctx, cancel := context.WithTimeout(t.Context(), fault.RecoverLimit)
 	defer cancel()
-	if err := fault.Spawn(s.Cluster, fault.FirstIDs(len(s.final))); err != nil && !errors.Is(err, cluster.ErrEndedAtOnce) {
+	if err := fault.Spawn(s.Cluster, fault.FirstIDs(len(s.final))); err != nil && !errors.Is(err, localcluster.ErrEndedAtOnce) {
 		return err
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	go wait.Every(ctx, 20*time.Millisecond, func() {
-		if i := slices.IndexFunc(s.Brokers(), func(b cluster.Broker) bool { return b.PID == 0 }); i >= 0 {
+		if i := slices.IndexFunc(s.Brokers(), func(b localcluster.Broker) bool { return b.PID == 0 }); i >= 0 {
 			end(fmt.Errorf("%w: broker %d", errBrokerEnded, i+1))
 		}
 	})

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -20,7 +20,7 @@ func TestATokenIsReplaced(t *testing.T) {
 	write := func(file, text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o600)) }
 	write(tokens, "old\n")
 	write(mine, "old\n")
-	c, err := cluster.Up(deadline(t, time.Minute), cluster.Spec{
+	c, err := localcluster.Up(deadline(t, time.Minute), localcluster.Spec{
 		Dir: filepath.Join(t.TempDir(), "cluster"), Brokers: 3, Binary: filepath.Join(binaries, "trunklined"), Tied: true,
 		Config: map[string]string{"auth.tokens_file": tokens},
 	})

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // TestTutorial runs the commands that docs/tutorial.md shows after a prompt, and checks the outputs that it states.
@@ -35,7 +35,7 @@ func TestTutorial(t *testing.T) {
 			require.NoError(t, err, "%s\n%s%s", s.text, out, stderr)
 			requireStatedOutput(t, s, string(out))
 			if strings.Contains(s.text, "topic create") { // the next client may ask any broker for the topic
-				c, err := cluster.Open(dir)
+				c, err := localcluster.Open(dir)
 				require.NoError(t, err)
 				awaitMetadata(t, c)
 			}

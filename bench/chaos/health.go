@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -149,7 +149,7 @@ func sumOf(all []observe.Vitals) (sum verify.Vitals) {
 }
 
 // exits judges that every broker runs, and returns the ones that do not.
-func (h *health) exits(brokers []cluster.Broker, how func(cluster.Broker) string) (gone []int) {
+func (h *health) exits(brokers []localcluster.Broker, how func(localcluster.Broker) string) (gone []int) {
 	for _, b := range brokers {
 		h.hygiene.Exited("broker "+strconv.Itoa(b.ID), b.PID != 0, how(b))
 		if b.PID == 0 {
@@ -160,7 +160,7 @@ func (h *health) exits(brokers []cluster.Broker, how func(cluster.Broker) string
 }
 
 // follow asks all replicas again and again what they hold, until ctx ends. An answer counts if its process lived all the while.
-func (h *health) follow(ctx context.Context, brokers func() []cluster.Broker, describe func(context.Context) (*client.TopicDescription, error)) {
+func (h *health) follow(ctx context.Context, brokers func() []localcluster.Broker, describe func(context.Context) (*client.TopicDescription, error)) {
 	for testbed.Sleep(ctx, statesEach) == nil {
 		before := brokers()
 		d, err := describe(ctx)
@@ -171,11 +171,11 @@ func (h *health) follow(ctx context.Context, brokers func() []cluster.Broker, de
 }
 
 // states judges one answer.
-func (h *health) states(d *client.TopicDescription, before, after []cluster.Broker) {
+func (h *health) states(d *client.TopicDescription, before, after []localcluster.Broker) {
 	h.moved(d)
 	for _, p := range d.Partitions {
 		for _, s := range p.States {
-			at := slices.IndexFunc(before, func(b cluster.Broker) bool { return b.ID == int(s.Broker) })
+			at := slices.IndexFunc(before, func(b localcluster.Broker) bool { return b.ID == int(s.Broker) })
 			if s.Err != nil || at < 0 || before[at].PID == 0 || !slices.Contains(after, before[at]) {
 				continue
 			}

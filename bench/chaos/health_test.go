@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -114,7 +114,7 @@ func TestBrokersThatKeepMoreThanBeforeAreFound(t *testing.T) {
 
 func TestBrokerThatEndedByItselfIsFound(t *testing.T) {
 	h, _ := aged(t, 0)
-	gone := h.exits([]cluster.Broker{{ID: 1, PID: 7}, {ID: 2}}, func(cluster.Broker) string { return "see its log" })
+	gone := h.exits([]localcluster.Broker{{ID: 1, PID: 7}, {ID: 2}}, func(localcluster.Broker) string { return "see its log" })
 	require.Equal(t, []int{2}, gone)
 	require.Contains(t, broken(h, "hygiene"), "broker 2 ended by itself: see its log")
 }
@@ -124,10 +124,10 @@ func TestReplicaThatGoesBackIsFound(t *testing.T) {
 		p := client.PartitionDescription{States: []client.ReplicaState{{Broker: 1, Epoch: epoch, Applied: applied, Next: next, Err: err}}}
 		return &client.TopicDescription{Partitions: []client.PartitionDescription{p}}
 	}
-	one, other, none := []cluster.Broker{{ID: 1, PID: 7}}, []cluster.Broker{{ID: 1, PID: 8}}, []cluster.Broker{{ID: 1}}
+	one, other, none := []localcluster.Broker{{ID: 1, PID: 7}}, []localcluster.Broker{{ID: 1, PID: 8}}, []localcluster.Broker{{ID: 1}}
 	for name, c := range map[string]struct {
 		then          *client.TopicDescription
-		before, after []cluster.Broker
+		before, after []localcluster.Broker
 		says          string
 	}{
 		"it goes on":                  {states(3, 11, 12, nil), one, one, ""},
@@ -163,7 +163,7 @@ func TestReplicaThatComesBackIsAnotherOne(t *testing.T) {
 		}
 		return &client.TopicDescription{Partitions: []client.PartitionDescription{p}}
 	}
-	both := []cluster.Broker{{ID: 1, PID: 7}, {ID: 2, PID: 8}}
+	both := []localcluster.Broker{{ID: 1, PID: 7}, {ID: 2, PID: 8}}
 	h, _ := aged(t, 0)
 	h.states(holding(10, 10), both, both)
 	h.states(holding(0, 10), both, both)

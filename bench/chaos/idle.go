@@ -8,8 +8,8 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -36,7 +36,7 @@ type idle struct {
 }
 
 // begin fills the idle topics before anything else is in the cluster.
-func (i *idle) begin(ctx context.Context, admin *client.Client, o *Options, brokers []cluster.Broker) error {
+func (i *idle) begin(ctx context.Context, admin *client.Client, o *Options, brokers []localcluster.Broker) error {
 	i.admin = admin
 	neverThere := len(o.Rows) > 0 && len(having(o.Rows, fault.NeedsCopies)) == len(o.Rows)
 	i.moves = len(having(o.Rows, fault.LosesDisk)) == 0 && !neverThere
@@ -48,7 +48,7 @@ func (i *idle) begin(ctx context.Context, admin *client.Client, o *Options, brok
 
 // keepOnlyCopies makes or deletes movedTopic, whose partitions have one replica. A broker refuses to replace a damaged journal that holds
 // an only copy.
-func (i *idle) keepOnlyCopies(ctx context.Context, wanted bool, brokers []cluster.Broker) error {
+func (i *idle) keepOnlyCopies(ctx context.Context, wanted bool, brokers []localcluster.Broker) error {
 	ctx, cancel := context.WithTimeout(ctx, fault.RecoverLimit)
 	defer cancel()
 	switch there := slices.ContainsFunc(i.topics, func(s *payload.Topic) bool { return s.Name == movedTopic }); {
@@ -77,7 +77,7 @@ func (i *idle) Remove(ctx context.Context, name string) error {
 
 // AddMoved makes a topic without the last broker and waits until that one has got its share of the replicas. For those partitions the last
 // thing in the Raft log is the removal of a replica.
-func (i *idle) AddMoved(ctx context.Context, name string, partitions, replicas int, brokers []cluster.Broker) error {
+func (i *idle) AddMoved(ctx context.Context, name string, partitions, replicas int, brokers []localcluster.Broker) error {
 	last := protocol.BrokerID(brokers[len(brokers)-1].ID)
 	if err := i.admin.Admin().SetBrokerState(ctx, last, protocol.BrokerDrained); err != nil {
 		return err

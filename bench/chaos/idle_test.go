@@ -13,10 +13,10 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/commands"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // TestTopicsBesideTheLoad shows what is found of real brokers that do not answer, or do not hold what they should.
@@ -30,7 +30,7 @@ func TestTopicsBesideTheLoad(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	conf := map[string]string{"moves.calm_after": "100ms"}
-	c, err := cluster.Up(ctx, cluster.Spec{Dir: filepath.Join(dir, "cluster"), Brokers: 3, Binary: filepath.Join(bin, "trunklined"), Config: conf, Tied: true})
+	c, err := localcluster.Up(ctx, localcluster.Spec{Dir: filepath.Join(dir, "cluster"), Brokers: 3, Binary: filepath.Join(bin, "trunklined"), Config: conf, Tied: true})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, fault.KillAll(context.WithoutCancel(ctx), c, fault.FirstIDs(3))) }()
 	admin, err := testbed.Connect(ctx, c.Context(), "test")
@@ -52,7 +52,7 @@ func TestTopicsBesideTheLoad(t *testing.T) {
 }
 
 // findLeaderless stops the broker to which idle partitions have moved: those and no others are named.
-func findLeaderless(ctx context.Context, t *testing.T, c *cluster.Cluster, i *idle) {
+func findLeaderless(ctx context.Context, t *testing.T, c *localcluster.Cluster, i *idle) {
 	t.Helper()
 	_, err := i.Leads(ctx, time.Now(), 1)
 	require.NoError(t, err)
@@ -119,7 +119,7 @@ func findLost(ctx context.Context, t *testing.T, i *idle) {
 	require.ErrorContains(t, s.Equal(ctx, i.admin), "holds 6 records of 5")
 }
 
-func findInCommits(ctx context.Context, t *testing.T, c *cluster.Cluster) {
+func findInCommits(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	const silence = time.Second
 	o := Options{Replicas: 1}.WithDefaults()

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // Options say what to do. Zero fields take the defaults of WithDefaults.
@@ -150,7 +150,7 @@ func (o *Options) Validate() error {
 	}
 	return cmp.Or(
 		within("count", o.Count, 1, maxCount),
-		within("brokers", o.Brokers, neededBrokers(o.Rows), cluster.MaxBrokers),
+		within("brokers", o.Brokers, neededBrokers(o.Rows), localcluster.MaxBrokers),
 		within("replicas", o.Replicas, 3, o.Brokers),
 		within("partitions", o.Partitions, 1, maxPartitions),
 		within("producers", o.Producers, 1, maxProducers),

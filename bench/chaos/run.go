@@ -15,11 +15,11 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/keyvalue"
 	"github.com/trunkline/trunkline/bench/chaos/transactions"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -46,7 +46,7 @@ type run struct {
 	idle    idle
 	dir     string
 	lock    *os.File
-	cluster *cluster.Cluster
+	cluster *localcluster.Cluster
 	admin   *client.Client
 	load    *load
 	commits *commits
@@ -245,7 +245,7 @@ func (r *run) injectAll(ctx context.Context) error {
 
 // allRun reports whether no broker ended by itself.
 func (r *run) allRun(before int) bool {
-	gone := r.health.exits(r.cluster.Brokers(), func(b cluster.Broker) string { return "see " + r.cluster.Log(b.ID) })
+	gone := r.health.exits(r.cluster.Brokers(), func(b localcluster.Broker) string { return "see " + r.cluster.Log(b.ID) })
 	for _, id := range gone {
 		r.res.violation("before fault %d: broker %d ended by itself", before, id)
 	}

@@ -8,16 +8,16 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // bringUp sets the faults up, starts brokers and load, and warms up.
 func (r *run) bringUp(ctx context.Context) error {
 	dir := filepath.Join(r.dir, "cluster")
-	spec := cluster.Spec{Dir: dir, Brokers: r.opts.Brokers, Binary: r.opts.Binary, Config: r.opts.brokerConfig(), Tied: true}
+	spec := localcluster.Spec{Dir: dir, Brokers: r.opts.Brokers, Binary: r.opts.Binary, Config: r.opts.brokerConfig(), Tied: true}
 	spec.Kafka = r.opts.usesKafka() || r.opts.usesTransactions()
 	spec.MQTT = r.opts.usesMQTT()
 	spec.Transport = r.opts.Transport.String()
@@ -27,7 +27,7 @@ func (r *run) bringUp(ctx context.Context) error {
 	up, cancel := context.WithTimeout(ctx, upLimit)
 	defer cancel()
 	var err error
-	if r.cluster, err = cluster.Up(up, spec); err != nil {
+	if r.cluster, err = localcluster.Up(up, spec); err != nil {
 		return err
 	}
 	if r.admin, err = r.connect(up); err != nil {

@@ -8,12 +8,12 @@ import (
 	"io"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/driver"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/background"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -81,7 +81,7 @@ func Run(ctx context.Context, opts Options) (res *Result, err error) {
 }
 
 func (r *run) bringUp(ctx context.Context) error {
-	if err := r.Up(ctx, cluster.Spec{Brokers: r.opts.Brokers, Binary: r.opts.Binary}); err != nil {
+	if err := r.Up(ctx, localcluster.Spec{Brokers: r.opts.Brokers, Binary: r.opts.Binary}); err != nil {
 		return err
 	}
 	for _, b := range r.Cluster.Brokers() {

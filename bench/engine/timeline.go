@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/results"
+	"github.com/trunkline/trunkline/internal/background"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/vitals"
+	"github.com/trunkline/trunkline/internal/background"
 )
 
 // costs add up the processor time of nodes and client processes. A node that is killed is looked at just before; what it used after

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/drivers"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -114,7 +114,7 @@ func (o *Options) Check() error {
 		{"clients", o.Clients, 1, 100_000},
 		{"client processes", o.Processes, 0, min(o.Clients, 100)},
 		{"rounds", o.Rounds, 1, 100},
-		{"brokers", o.Nodes, 1, cluster.MaxBrokers},
+		{"brokers", o.Nodes, 1, localcluster.MaxBrokers},
 		{"partitions", o.Partitions, 1, protocol.MaxPartitions},
 		{"bytes of a message", o.Bytes, 16, 16 << 10},
 		{"devices that connect at once", o.AtOnce, 1, 100_000},

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/internal/background"
+	"github.com/trunkline/trunkline/internal/background"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 

@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -100,7 +100,7 @@ func Run(ctx context.Context, opts Options) (res *Result, err error) {
 	r.res = &Result{Seed: r.opts.Seed, Violations: []string{}}
 	r.Say("seed %d", r.opts.Seed)
 	defer func() { err = errors.Join(err, r.Close(r.opts.Keep || err != nil || !r.res.OK())) }()
-	if err := r.Up(ctx, cluster.Spec{Brokers: r.opts.Brokers, Binary: r.opts.Binary}); err != nil {
+	if err := r.Up(ctx, localcluster.Spec{Brokers: r.opts.Brokers, Binary: r.opts.Binary}); err != nil {
 		return nil, err
 	}
 	aiming, cancel := context.WithTimeout(ctx, time.Minute)

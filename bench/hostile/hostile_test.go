@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/trial"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -21,7 +21,7 @@ func testForge(t *testing.T, seed uint64) *forge {
 	bombs, err := testBombs()
 	require.NoError(t, err)
 	a := &targets{
-		brokers: []cluster.Broker{{ID: 1}}, checked: 1, target: 2, partitions: 4, bombs: bombs,
+		brokers: []localcluster.Broker{{ID: 1}}, checked: 1, target: 2, partitions: 4, bombs: bombs,
 		led: map[int][]protocol.Partition{1: {0, 2}}, ledChecked: map[int][]protocol.Partition{1: {1}},
 	}
 	return &forge{rnd: rand.New(rand.NewPCG(seed, 1)), aims: a, broker: 1, topics: true}

@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -51,7 +51,7 @@ func (a *attack) handshakes(ctx context.Context, f *forge, addr string) {
 }
 
 // ports sends garbage to the TCP ports.
-func (a *attack) ports(ctx context.Context, f *forge, b cluster.Broker) {
+func (a *attack) ports(ctx context.Context, f *forge, b localcluster.Broker) {
 	for range 4 {
 		garbage := f.noise(4000)
 		if f.chance(40) {

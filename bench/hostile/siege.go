@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -18,13 +18,13 @@ import (
 // Siege is an attack on brokers that others use meanwhile: a storm of handshakes, and beside it shots of random and mutated frames and of
 // garbage on every port. It makes a topic, to which anything may happen, and removes it in the end.
 type Siege struct {
-	Brokers    []cluster.Broker   `json:"brokers"`
-	Spared     []protocol.TopicID `json:"spared"` // topics that lawful requests leave alone
-	Seed       uint64             `json:"seed"`   // of the frames
-	Handshakes int                `json:"handshakes"`
-	Lanes      int                `json:"lanes"`  // handshakes at a time
-	Shots      int                `json:"shots"`  // shots of frames at a time
-	Frames     int                `json:"frames"` // a second, of all shots
+	Brokers    []localcluster.Broker `json:"brokers"`
+	Spared     []protocol.TopicID    `json:"spared"` // topics that lawful requests leave alone
+	Seed       uint64                `json:"seed"`   // of the frames
+	Handshakes int                   `json:"handshakes"`
+	Lanes      int                   `json:"lanes"`  // handshakes at a time
+	Shots      int                   `json:"shots"`  // shots of frames at a time
+	Frames     int                   `json:"frames"` // a second, of all shots
 }
 
 const endSiege = 5 * time.Second // bound on removing the topic
@@ -63,7 +63,7 @@ func (s *Siege) Run(ctx context.Context, c *client.Client, tell func(map[string]
 }
 
 // createTarget creates the target topic and learns who leads it.
-func createTarget(ctx context.Context, c *client.Client, brokers []cluster.Broker) (*targets, error) {
+func createTarget(ctx context.Context, c *client.Client, brokers []localcluster.Broker) (*targets, error) {
 	a := &targets{brokers: brokers, partitions: partitions}
 	var err error
 	if a.bombs, err = makeBombs(); err != nil {

@@ -3,8 +3,8 @@ package hostile
 import (
 	"slices"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/trial"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -21,7 +21,7 @@ var junk = []string{"junk-0", "junk-1", "junk-2"}
 
 // targets are what the attacker knows of the cluster. It does not change.
 type targets struct {
-	brokers    []cluster.Broker
+	brokers    []localcluster.Broker
 	checked    protocol.TopicID
 	target     protocol.TopicID
 	spared     []protocol.TopicID              // as checked, but nothing is aimed at them

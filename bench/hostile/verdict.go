@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/bench/vitals"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/background"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/vitals"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
@@ -21,7 +21,7 @@ const (
 
 // watch samples what the brokers take, until it is closed.
 type watch struct {
-	brokers []cluster.Broker // as they were at the start
+	brokers []localcluster.Broker // as they were at the start
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 
@@ -29,7 +29,7 @@ type watch struct {
 	health map[int]*Health // guarded by mu while the watch is open
 }
 
-func startWatch(ctx context.Context, c *cluster.Cluster) (*watch, error) {
+func startWatch(ctx context.Context, c *localcluster.Cluster) (*watch, error) {
 	w := &watch{brokers: c.Brokers(), health: map[int]*Health{}}
 	for _, b := range w.brokers {
 		s, err := vitals.Take(ctx, b)
@@ -76,7 +76,7 @@ func (w *watch) of(broker int) *Health { return w.health[broker] }
 func (w *watch) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	all := xslices.Map(w.brokers, func(b cluster.Broker) string { return fmt.Sprintf("%.0f", w.health[b.ID].MaxMiB) })
+	all := xslices.Map(w.brokers, func(b localcluster.Broker) string { return fmt.Sprintf("%.0f", w.health[b.ID].MaxMiB) })
 	return strings.Join(all, "/")
 }
 

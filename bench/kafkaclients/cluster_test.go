@@ -18,11 +18,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/kafka"
 	"github.com/trunkline/trunkline/bench/programtest"
 	"github.com/trunkline/trunkline/internal/commands"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
@@ -87,7 +87,7 @@ func startTrunkline(ctx context.Context, dir string) (func(context.Context) erro
 	if err != nil {
 		return nil, err
 	}
-	c, err := cluster.Up(ctx, cluster.Spec{Dir: dir, Brokers: brokers, Binary: filepath.Join(bin, "trunklined"), Tied: true, Kafka: true})
+	c, err := localcluster.Up(ctx, localcluster.Spec{Dir: dir, Brokers: brokers, Binary: filepath.Join(bin, "trunklined"), Tied: true, Kafka: true})
 	if err != nil {
 		return nil, err
 	}

@@ -11,16 +11,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/programtest"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // TestClients checks each feature with each client. Publishers and subscribers are on different brokers.
 func TestClients(t *testing.T) {
 	requireClients(t)
-	c := startTrunkline(t, cluster.Spec{})
+	c := startTrunkline(t, localcluster.Spec{})
 	tcp := endpoint{}.at(c.Cluster.MQTTAddresses()...)
 	for name, check := range map[string]func(*user){
 		"qos": checkQoS, "retained": checkRetained, "will": checkWill, "offline": checkOffline, "shared": checkShared, "properties": checkProperties,
@@ -164,7 +164,7 @@ func (c trunkline) checkSecure(t *testing.T, login endpoint) {
 
 func TestToken(t *testing.T) {
 	requireClients(t)
-	c := startTrunkline(t, cluster.Spec{MQTTSecure: true, Config: map[string]string{"mqtt.websocket_tls": "true"}})
+	c := startTrunkline(t, localcluster.Spec{MQTTSecure: true, Config: map[string]string{"mqtt.websocket_tls": "true"}})
 	c.admitDevices(t)
 	login := endpoint{CA: c.ca(t), Token: c.tool(t, "access add-token device")}
 	c.checkSecure(t, login)
@@ -193,7 +193,7 @@ func TestToken(t *testing.T) {
 func TestCertificate(t *testing.T) {
 	requireClients(t)
 	clientCA, cert, key := clientCertificate(t)
-	c := startTrunkline(t, cluster.Spec{MQTTSecure: true, Config: map[string]string{
+	c := startTrunkline(t, localcluster.Spec{MQTTSecure: true, Config: map[string]string{
 		"tls.client_ca": clientCA, "mqtt.websocket_tls": "true", "mqtt.listen": `""`,
 	}}, client.WithClientCertificate(cert, key))
 	operator, err := client.LoadContext(c.Cluster.Context())
@@ -212,7 +212,7 @@ func TestCertificate(t *testing.T) {
 // back leaves its will.
 func TestFailover(t *testing.T) {
 	requireClients(t)
-	c := startTrunkline(t, cluster.Spec{})
+	c := startTrunkline(t, localcluster.Spec{})
 	addrs := c.Cluster.MQTTAddresses()
 	const count = 400
 	var inputs []*os.File
@@ -264,7 +264,7 @@ func TestFailover(t *testing.T) {
 // TestBurst publishes from MQTT.js without waiting for any acknowledgement.
 func TestBurst(t *testing.T) {
 	requireClients(t)
-	c := startTrunkline(t, cluster.Spec{})
+	c := startTrunkline(t, localcluster.Spec{})
 	payloads := numbers(0, 10_000)
 	for version, name := range versions {
 		for _, o := range []options{{QoS: 1}, {QoS: 2}, {QoS: 2, Persistent: true}} {

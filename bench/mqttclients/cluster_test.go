@@ -12,11 +12,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/programtest"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/commands"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
@@ -29,7 +29,7 @@ type trunkline struct {
 	bin string
 }
 
-func startTrunkline(t *testing.T, spec cluster.Spec, opts ...client.Option) trunkline {
+func startTrunkline(t *testing.T, spec localcluster.Spec, opts ...client.Option) trunkline {
 	t.Helper()
 	bin, err := commands.Build(t.TempDir(), "trunklined", "trunkline")
 	require.NoError(t, err)
@@ -53,7 +53,7 @@ func (c trunkline) tool(t *testing.T, args string) string {
 }
 
 func (c trunkline) webSockets() []string {
-	return xslices.Map(c.Cluster.Brokers(), func(b cluster.Broker) string { return b.MQTTWebSocket })
+	return xslices.Map(c.Cluster.Brokers(), func(b localcluster.Broker) string { return b.MQTTWebSocket })
 }
 
 func freeAddress(t *testing.T) string {

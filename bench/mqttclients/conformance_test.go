@@ -16,8 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/programtest"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -169,7 +169,7 @@ func mosquittoForSuite(t *testing.T) string {
 func trunklineForSuite(t *testing.T) string {
 	// No rule can deny, so prefixes cover the suite's names except test/nosubscribe. A rule with a prefix does not admit
 	// the group of the shared subscription, whose name therefore has a topic of its own.
-	c := startTrunkline(t, cluster.Spec{Config: map[string]string{"mqtt.rules": cluster.List("client_test5/{key}=shared")}})
+	c := startTrunkline(t, localcluster.Spec{Config: map[string]string{"mqtt.rules": localcluster.List("client_test5/{key}=shared")}})
 	c.tool(t, "topic create shared")
 	c.tool(t, "access create anonymous")
 	c.tool(t, "access grant anonymous publish *")

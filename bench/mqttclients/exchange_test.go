@@ -9,18 +9,18 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/trunkline/trunkline/bench/cluster"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/programtest"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/background"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
 // TestExchange checks that MQTT clients, the Go SDK and a Kafka client work on one set of data.
 func TestExchange(t *testing.T) {
 	requireClients(t)
-	c := startTrunkline(t, cluster.Spec{Kafka: true, Config: map[string]string{
-		"mqtt.rules": cluster.List("meters/{key}/reading=readings", "config/{key}=config", "calls/{key}=calls"),
+	c := startTrunkline(t, localcluster.Spec{Kafka: true, Config: map[string]string{
+		"mqtt.rules": localcluster.List("meters/{key}/reading=readings", "config/{key}=config", "calls/{key}=calls"),
 	}})
 	c.tool(t, "topic create readings --partitions 4")
 	c.tool(t, "topic create calls")

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/bench/vitals"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
@@ -170,7 +170,7 @@ func start(ctx context.Context, opts Options) (*run, error) {
 		Bed: testbed.New("scale", opts.Progress), opts: opts,
 		numbers: payload.Topic{Name: topic, Partitions: opts.Partitions, Replicas: opts.Replicas},
 	}
-	return r, r.Up(ctx, cluster.Spec{Brokers: opts.Brokers, Binary: opts.Binary, Config: opts.Config, Transport: opts.Transport.String()})
+	return r, r.Up(ctx, localcluster.Spec{Brokers: opts.Brokers, Binary: opts.Binary, Config: opts.Config, Transport: opts.Transport.String()})
 }
 
 // miss notes a limit that was not kept.

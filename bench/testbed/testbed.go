@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -23,7 +23,7 @@ const (
 
 // Bed is the place of one run. It belongs to one goroutine, but for Say.
 type Bed struct {
-	Cluster *cluster.Cluster // nil before Up
+	Cluster *localcluster.Cluster // nil before Up
 	Client  *client.Client
 
 	name     string
@@ -46,14 +46,14 @@ func (b *Bed) Say(format string, args ...any) {
 func (b *Bed) Seconds() float64 { return time.Since(b.began).Seconds() }
 
 // Up starts brokers, which end with this process, and connects to them. The spec needs no directory.
-func (b *Bed) Up(ctx context.Context, spec cluster.Spec, opts ...client.Option) (err error) {
+func (b *Bed) Up(ctx context.Context, spec localcluster.Spec, opts ...client.Option) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, upLimit)
 	defer cancel()
 	if b.dir, err = os.MkdirTemp("", b.name+"-"); err != nil {
 		return fmt.Errorf("directory: %w", err)
 	}
 	spec.Dir, spec.Tied = filepath.Join(b.dir, "cluster"), true
-	if b.Cluster, err = cluster.Up(ctx, spec); err != nil {
+	if b.Cluster, err = localcluster.Up(ctx, spec); err != nil {
 		return err
 	}
 	b.Client, err = Connect(ctx, b.Cluster.Context(), b.name, opts...)

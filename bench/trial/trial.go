@@ -6,11 +6,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/cluster"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/background"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -37,7 +37,7 @@ type Options struct {
 // Trial is one trial under way.
 type Trial struct {
 	opts    Options
-	cluster *cluster.Cluster
+	cluster *localcluster.Cluster
 	client  *client.Client
 
 	producer                      *client.Producer
@@ -55,7 +55,7 @@ type Trial struct {
 }
 
 // Start begins to publish and to consume. Judge or Abandon ends it.
-func Start(ctx context.Context, cl *cluster.Cluster, c *client.Client, opts Options) (*Trial, error) {
+func Start(ctx context.Context, cl *localcluster.Cluster, c *client.Client, opts Options) (*Trial, error) {
 	t := &Trial{
 		opts: opts, cluster: cl, client: c,
 		publishPauses: pause.New(), deliveryPauses: pause.New(), delivered: map[int32][]verify.Entry{},

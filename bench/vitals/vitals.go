@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // Signs are what one broker costs at one time.
@@ -26,7 +26,7 @@ type Signs struct {
 }
 
 // Take reads all signs of a broker that runs.
-func Take(ctx context.Context, b cluster.Broker) (Signs, error) {
+func Take(ctx context.Context, b localcluster.Broker) (Signs, error) {
 	var s Signs
 	var errs [3]error
 	s.RSS, errs[0] = RSS(b)
@@ -39,7 +39,7 @@ func Take(ctx context.Context, b cluster.Broker) (Signs, error) {
 }
 
 // RSS returns the resident memory of a broker in bytes.
-func RSS(b cluster.Broker) (int64, error) {
+func RSS(b localcluster.Broker) (int64, error) {
 	n, err := rss(b.PID)
 	if err != nil {
 		return 0, fmt.Errorf("broker %d: %w", b.ID, err)
@@ -48,16 +48,16 @@ func RSS(b cluster.Broker) (int64, error) {
 }
 
 // PeakRSS returns the most memory that a broker has had resident since its start, in bytes.
-func PeakRSS(b cluster.Broker) (int64, error) {
+func PeakRSS(b localcluster.Broker) (int64, error) {
 	kib, err := value(b.PID, "status", "VmHWM:")
 	return kib << 10, err
 }
 
 // BytesRead returns how much a broker has read since its start, including what came from the page cache.
-func BytesRead(b cluster.Broker) (int64, error) { return value(b.PID, "io", "rchar:") }
+func BytesRead(b localcluster.Broker) (int64, error) { return value(b.PID, "io", "rchar:") }
 
 // CPU returns the user and system time that a broker has used.
-func CPU(b cluster.Broker) (time.Duration, error) {
+func CPU(b localcluster.Broker) (time.Duration, error) {
 	st, err := readStat(b.PID)
 	if err != nil {
 		return 0, fmt.Errorf("broker %d: %w", b.ID, err)
@@ -66,7 +66,7 @@ func CPU(b cluster.Broker) (time.Duration, error) {
 }
 
 // Metrics returns metrics by name. It is an error if one is missing.
-func Metrics(ctx context.Context, b cluster.Broker, names ...string) (map[string]float64, error) {
+func Metrics(ctx context.Context, b localcluster.Broker, names ...string) (map[string]float64, error) {
 	found, err := observe.ScrapeWithin(ctx, 10*time.Second, b.Admin, names...)
 	if err != nil {
 		return nil, fmt.Errorf("broker %d: %w", b.ID, err)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 func TestTakeOfThisProcess(t *testing.T) {
@@ -19,7 +19,7 @@ func TestTakeOfThisProcess(t *testing.T) {
 		_, _ = w.Write([]byte("# HELP go_goroutines x\ngo_goroutines 12\ngo_goroutines_more 7\nprocess_open_fds 3.1e+01\n"))
 	}))
 	defer srv.Close()
-	b := cluster.Broker{ID: 1, PID: os.Getpid(), Admin: strings.TrimPrefix(srv.URL, "http://")}
+	b := localcluster.Broker{ID: 1, PID: os.Getpid(), Admin: strings.TrimPrefix(srv.URL, "http://")}
 	before, err := Take(t.Context(), b)
 	require.NoError(t, err)
 	require.Equal(t, 12, before.Goroutines)
@@ -38,9 +38,9 @@ func TestTakeOfThisProcess(t *testing.T) {
 func TestTakeSaysWhatIsMissing(t *testing.T) {
 	srv := httptest.NewServer(http.NotFoundHandler())
 	defer srv.Close()
-	_, err := Take(t.Context(), cluster.Broker{ID: 3, PID: os.Getpid(), Admin: strings.TrimPrefix(srv.URL, "http://")})
+	_, err := Take(t.Context(), localcluster.Broker{ID: 3, PID: os.Getpid(), Admin: strings.TrimPrefix(srv.URL, "http://")})
 	require.ErrorContains(t, err, "broker 3: metrics")
-	_, err = RSS(cluster.Broker{ID: 3})
+	_, err = RSS(localcluster.Broker{ID: 3})
 	require.ErrorContains(t, err, "broker 3")
 }
 

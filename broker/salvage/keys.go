@@ -6,10 +6,10 @@ import (
 	"math"
 	"path/filepath"
 
-	"github.com/trunkline/trunkline/broker/internal/fsm"
-	"github.com/trunkline/trunkline/broker/internal/keystore"
-	"github.com/trunkline/trunkline/broker/internal/storefs"
-	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
+	"github.com/trunkline/trunkline/broker/internal/storage/keystore"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )

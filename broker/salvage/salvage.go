@@ -19,10 +19,10 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/trunkline/trunkline/broker/internal/fsm"
-	"github.com/trunkline/trunkline/broker/internal/meta"
-	"github.com/trunkline/trunkline/broker/internal/raftnode"
-	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

@@ -3,9 +3,9 @@ package salvage
 import (
 	"path/filepath"
 
-	"github.com/trunkline/trunkline/broker/internal/fsm"
-	"github.com/trunkline/trunkline/broker/internal/storefs"
-	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 

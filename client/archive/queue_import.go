@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/internal/queuesnapshot"
+	"github.com/trunkline/trunkline/internal/engine/queuesnapshot"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"

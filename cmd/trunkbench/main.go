@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/bench/demo"
-	"github.com/trunkline/trunkline/cmd/internal/program"
+	"github.com/trunkline/trunkline/internal/program"
 )
 
 func main() {

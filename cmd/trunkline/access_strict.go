@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/health"
+	"github.com/trunkline/trunkline/internal/ops/health"
 )
 
 func accessStrict(contextFile *string) *cobra.Command {

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/alarm"
-	"github.com/trunkline/trunkline/cmd/internal/health"
-	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/ops/alarm"
+	"github.com/trunkline/trunkline/internal/ops/health"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
 )
 
 // alarmFlags are what all commands on alarms share.

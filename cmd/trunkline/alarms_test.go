@@ -10,7 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/clienttest"
-	"github.com/trunkline/trunkline/cmd/internal/alarm"
+	"github.com/trunkline/trunkline/internal/ops/alarm"
 )
 
 func TestAlarms(t *testing.T) {

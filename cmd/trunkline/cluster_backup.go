@@ -7,7 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
-	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
 )
 
 func clusterBackup(contextFile *string) *cobra.Command {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/health"
+	"github.com/trunkline/trunkline/internal/ops/health"
 	"github.com/trunkline/trunkline/protocol"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/health"
-	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/ops/health"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
 )
 
 // printOverload prints, for each overloaded broker, the cause and who is held back.

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/health"
-	"github.com/trunkline/trunkline/cmd/internal/health/healthtest"
+	"github.com/trunkline/trunkline/internal/ops/health"
+	"github.com/trunkline/trunkline/internal/ops/health/healthtest"
 	"github.com/trunkline/trunkline/protocol"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/cmd/internal/health/healthtest"
+	"github.com/trunkline/trunkline/internal/ops/health/healthtest"
 )
 
 // TestTimeoutNamesUnreachableBrokers: a change waits for the majority of the metadata's voters, and a deadline alone tells nobody that.

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/alarm"
-	"github.com/trunkline/trunkline/cmd/internal/console"
+	"github.com/trunkline/trunkline/internal/ops/alarm"
+	"github.com/trunkline/trunkline/internal/ops/console"
 	"github.com/trunkline/trunkline/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"io"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
 	"github.com/trunkline/trunkline/internal/textfile"
 )
 

@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/localcluster"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
@@ -53,20 +53,20 @@ func localCommand() *cobra.Command {
 // localAction does one thing to one broker.
 type localAction struct {
 	name, short string
-	do          func(context.Context, *cluster.Cluster, int) error
+	do          func(context.Context, *localcluster.Cluster, int) error
 }
 
 var localActions = []localAction{
-	{"kill", "kill a broker (SIGKILL)", func(ctx context.Context, c *cluster.Cluster, id int) error { return c.Kill(ctx, id) }},
-	{"stop", "drain and stop a broker (SIGTERM)", func(ctx context.Context, c *cluster.Cluster, id int) error { return c.Stop(ctx, id) }},
-	{"pause", "freeze a broker (SIGSTOP)", func(_ context.Context, c *cluster.Cluster, id int) error { return c.Pause(id) }},
-	{"resume", "resume a frozen broker (SIGCONT)", func(_ context.Context, c *cluster.Cluster, id int) error { return c.Resume(id) }},
-	{"start", "start a stopped broker and wait until it is ready", func(ctx context.Context, c *cluster.Cluster, id int) error {
+	{"kill", "kill a broker (SIGKILL)", func(ctx context.Context, c *localcluster.Cluster, id int) error { return c.Kill(ctx, id) }},
+	{"stop", "drain and stop a broker (SIGTERM)", func(ctx context.Context, c *localcluster.Cluster, id int) error { return c.Stop(ctx, id) }},
+	{"pause", "freeze a broker (SIGSTOP)", func(_ context.Context, c *localcluster.Cluster, id int) error { return c.Pause(id) }},
+	{"resume", "resume a frozen broker (SIGCONT)", func(_ context.Context, c *localcluster.Cluster, id int) error { return c.Resume(id) }},
+	{"start", "start a stopped broker and wait until it is ready", func(ctx context.Context, c *localcluster.Cluster, id int) error {
 		ctx, cancel := context.WithTimeout(ctx, startTimeout)
 		defer cancel()
 		return c.Start(ctx, id)
 	}},
-	{"forget", "remove the directory of a decommissioned broker that has stopped", func(_ context.Context, c *cluster.Cluster, id int) error {
+	{"forget", "remove the directory of a decommissioned broker that has stopped", func(_ context.Context, c *localcluster.Cluster, id int) error {
 		return c.Remove(id)
 	}},
 }
@@ -75,7 +75,7 @@ func (a localAction) command(dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use: a.name + " ID", Short: strings.ToUpper(a.short[:1]) + a.short[1:], Args: cobra.ExactArgs(1),
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) (ids []cobra.Completion, _ cobra.ShellCompDirective) {
-			if c, err := cluster.Open(*dir); err == nil && len(args) == 0 {
+			if c, err := localcluster.Open(*dir); err == nil && len(args) == 0 {
 				for _, b := range c.Brokers() {
 					ids = append(ids, strconv.Itoa(b.ID))
 				}
@@ -87,7 +87,7 @@ func (a localAction) command(dir *string) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("%q is not a broker ID", args[0])
 			}
-			c, err := cluster.Open(*dir)
+			c, err := localcluster.Open(*dir)
 			if err != nil {
 				return err
 			}
@@ -112,9 +112,9 @@ func localUp(dir *string) *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), startTimeout)
 			defer cancel()
-			c, err := cluster.UpAgain(ctx, spec)
-			if errors.Is(err, cluster.ErrNoCluster) {
-				c, err = cluster.Up(ctx, spec)
+			c, err := localcluster.UpAgain(ctx, spec)
+			if errors.Is(err, localcluster.ErrNoCluster) {
+				c, err = localcluster.Up(ctx, spec)
 			}
 			if err != nil {
 				return err
@@ -133,8 +133,8 @@ func localUp(dir *string) *cobra.Command {
 }
 
 // localSpec checks the flags of `local up` that configure the brokers.
-func localSpec(listeners, set, rules []string) (cluster.Spec, error) {
-	spec := cluster.Spec{Config: map[string]string{}}
+func localSpec(listeners, set, rules []string) (localcluster.Spec, error) {
+	spec := localcluster.Spec{Config: map[string]string{}}
 	for _, name := range listeners {
 		switch name {
 		case "native": // it is always on
@@ -160,7 +160,7 @@ func localSpec(listeners, set, rules []string) (cluster.Spec, error) {
 	case spec.Config["mqtt.rules"] != "":
 		return spec, errors.New("use either --mqtt-rule or --set mqtt.rules")
 	default:
-		spec.Config["mqtt.rules"] = cluster.List(rules...)
+		spec.Config["mqtt.rules"] = localcluster.List(rules...)
 	}
 	return spec, nil
 }
@@ -173,11 +173,11 @@ func localAddress(dir *string) *cobra.Command {
 		ValidArgs: []string{"native", "kafka", "mqtt", "mqtt-websocket"},
 		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := cluster.Open(*dir)
+			c, err := localcluster.Open(*dir)
 			if err != nil {
 				return err
 			}
-			addrs, protocol := xslices.Map(c.Brokers(), func(b cluster.Broker) string { return b.Listen }), "native"
+			addrs, protocol := xslices.Map(c.Brokers(), func(b localcluster.Broker) string { return b.Listen }), "native"
 			switch args[0] {
 			case "kafka":
 				addrs, protocol = c.KafkaAddresses(), "Kafka"
@@ -200,7 +200,7 @@ func localJoin(dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "join", Short: "Add a broker to the running cluster and wait until it is ready", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := cluster.Open(*dir)
+			c, err := localcluster.Open(*dir)
 			if err != nil {
 				return err
 			}
@@ -218,7 +218,7 @@ func localStatus(dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the cluster's processes as JSON (pid 0: not running)", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := cluster.Open(*dir)
+			c, err := localcluster.Open(*dir)
 			if err != nil {
 				return err
 			}
@@ -231,7 +231,7 @@ func localDown(dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "down", Short: "Stop all brokers and remove the cluster's files", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := cluster.Open(*dir)
+			c, err := localcluster.Open(*dir)
 			if err != nil {
 				return err
 			}
@@ -248,7 +248,7 @@ func localDown(dir *string) *cobra.Command {
 	}
 }
 
-func printLocal(w io.Writer, c *cluster.Cluster) error {
+func printLocal(w io.Writer, c *localcluster.Cluster) error {
 	type row struct {
 		ID            int    `json:"id"`
 		PID           int    `json:"pid"`
@@ -299,7 +299,7 @@ func daemonBinary() (string, error) {
 
 // restartLocally has r restart the brokers of the cluster in --local, with the trunklined beside this program.
 func (f *rollFlags) restartLocally(r *roller) error {
-	c, err := cluster.Open(f.local)
+	c, err := localcluster.Open(f.local)
 	if err != nil {
 		return err
 	}

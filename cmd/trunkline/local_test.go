@@ -14,8 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // TestAnInterruptedRollLeavesNoBrokerDown: with --local nobody else would start it again.
@@ -23,9 +23,9 @@ func TestAnInterruptedRollLeavesNoBrokerDown(t *testing.T) {
 	idle, dir := filepath.Join(t.TempDir(), "idle"), filepath.Join(t.TempDir(), "cluster")
 	require.NoError(t, os.WriteFile(idle, []byte("#!/bin/sh\nexec sleep 60\n"), 0o700))
 	interrupted := canceled()
-	_, err := cluster.Up(interrupted, cluster.Spec{Dir: dir, Brokers: 1, Binary: idle})
+	_, err := localcluster.Up(interrupted, localcluster.Spec{Dir: dir, Brokers: 1, Binary: idle})
 	require.ErrorContains(t, err, "is not ready")
-	c, err := cluster.Open(dir)
+	c, err := localcluster.Open(dir)
 	require.NoError(t, err)
 	require.NoError(t, c.Spawn(1))
 	defer func() { require.NoError(t, c.Down(interrupted)) }()
@@ -33,7 +33,7 @@ func TestAnInterruptedRollLeavesNoBrokerDown(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorContains(t, r.restart(interrupted, client.BrokerStatus{Broker: client.Broker{ID: 1}}), "is not ready")
 	require.Zero(t, c.Brokers()[0].PID, "it was stopped")
-	after, err := cluster.Open(dir)
+	after, err := localcluster.Open(dir)
 	require.NoError(t, err)
 	require.NotZero(t, after.Brokers()[0].PID)
 }
@@ -47,9 +47,9 @@ func TestALocalRollRunsTheNewRelease(t *testing.T) {
 	require.NoError(t, os.WriteFile(old, script, 0o700))
 	require.NoError(t, os.WriteFile(beside, script, 0o700))
 	defer func() { require.NoError(t, os.Remove(beside)) }()
-	_, err = cluster.Up(canceled(), cluster.Spec{Dir: dir, Brokers: 1, Binary: old})
+	_, err = localcluster.Up(canceled(), localcluster.Spec{Dir: dir, Brokers: 1, Binary: old})
 	require.ErrorContains(t, err, "is not ready")
-	c, err := cluster.Open(dir)
+	c, err := localcluster.Open(dir)
 	require.NoError(t, err)
 	require.NoError(t, c.Spawn(1))
 	defer func() { require.NoError(t, c.Down(canceled())) }()
@@ -58,7 +58,7 @@ func TestALocalRollRunsTheNewRelease(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, out.String(), beside)
 	require.ErrorContains(t, r.restart(canceled(), client.BrokerStatus{Broker: client.Broker{ID: 1}}), "is not ready")
-	after, err := cluster.Open(dir)
+	after, err := localcluster.Open(dir)
 	require.NoError(t, err)
 	require.Equal(t, beside, after.Binary())
 	require.NotZero(t, after.Brokers()[0].PID)
@@ -71,7 +71,7 @@ func TestLocalAddresses(t *testing.T) {
 		spec, err := localSpec(listeners, nil, nil)
 		require.NoError(t, err)
 		spec.Dir, spec.Brokers, spec.Binary = filepath.Join(t.TempDir(), "cluster"), 2, idle
-		_, err = cluster.Up(canceled(), spec)
+		_, err = localcluster.Up(canceled(), spec)
 		require.ErrorContains(t, err, "is not ready")
 		config, err := os.ReadFile(filepath.Join(spec.Dir, "broker-1", "trunkline.yaml"))
 		require.NoError(t, err)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/trunkline/trunkline/cmd/internal/program"
+	"github.com/trunkline/trunkline/internal/program"
 )
 
 // release is the version of this software; the build sets it.

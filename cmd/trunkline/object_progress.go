@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
 )
 
 const (

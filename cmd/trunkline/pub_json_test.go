@@ -11,7 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/clienttest"
-	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
+	"github.com/trunkline/trunkline/internal/ops/jsonrecord"
 )
 
 // command runs the program's command line, which is to end by itself.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
+	"github.com/trunkline/trunkline/internal/ops/jsonrecord"
 	"github.com/trunkline/trunkline/protocol"
 )
 

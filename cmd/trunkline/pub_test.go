@@ -14,7 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/clienttest"
-	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
+	"github.com/trunkline/trunkline/internal/ops/jsonrecord"
 )
 
 // TestPubTimeoutResetsOnAcknowledgement: on a narrow link the buffered records take longer than any of them may wait alone.

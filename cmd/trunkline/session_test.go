@@ -11,7 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/clienttest"
-	"github.com/trunkline/trunkline/cmd/internal/jsonsession"
+	"github.com/trunkline/trunkline/internal/ops/jsonsession"
 	"github.com/trunkline/trunkline/protocol"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/clienttest"
-	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
+	"github.com/trunkline/trunkline/internal/ops/jsonrecord"
 	"github.com/trunkline/trunkline/protocol"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
-	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/internal/bytesize"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
 	"github.com/trunkline/trunkline/protocol"
 )
 

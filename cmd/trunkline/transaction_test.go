@@ -10,7 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/clienttest"
-	"github.com/trunkline/trunkline/cmd/internal/health/healthtest"
+	"github.com/trunkline/trunkline/internal/ops/health/healthtest"
 	"github.com/trunkline/trunkline/protocol"
 )
 

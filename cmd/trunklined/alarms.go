@@ -8,7 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker"
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/alarm"
+	"github.com/trunkline/trunkline/internal/ops/alarm"
 )
 
 // watchAlarms watches the cluster whenever this broker leads its metadata, until ctx ends. The caller must call wait when ctx has ended.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker"
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/console"
+	"github.com/trunkline/trunkline/internal/ops/console"
 	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/protocol"
 )

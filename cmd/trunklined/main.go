@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/broker"
-	"github.com/trunkline/trunkline/cmd/internal/program"
+	"github.com/trunkline/trunkline/internal/program"
 )
 
 // exitPermanent (EX_CONFIG of sysexits.h) tells a supervisor not to start this broker again before somebody has done something.

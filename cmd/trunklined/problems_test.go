@@ -13,7 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker"
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/health"
+	"github.com/trunkline/trunkline/internal/ops/health"
 	"github.com/trunkline/trunkline/protocol"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/salvage"
 	"github.com/trunkline/trunkline/client/archive"
-	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"

@@ -35,7 +35,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 # The compiler's own stamp depends on how the work tree was checked out.
-stamps="-X $module/broker.Version=$PACKAGE_VERSION -X main.release=$PACKAGE_VERSION -X $module/cmd/internal/program.revision=$(git rev-parse HEAD)"
+stamps="-X $module/broker.Version=$PACKAGE_VERSION -X main.release=$PACKAGE_VERSION -X $module/internal/program.revision=$(git rev-parse HEAD)"
 host=$(go env GOHOSTARCH)
 for arch in $(printf '%s\n' "$host" "$@" | sort -u); do
 	GOOS=linux GOARCH=$arch go build -buildvcs=false -ldflags "-s -w $stamps" -o "$work/$arch/" "${programs[@]/#/./cmd/}"

@@ -8,11 +8,11 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/bench/verify/history"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -47,7 +47,7 @@ func newChurning(s *fault.Stage) fault.Fault {
 	return f
 }
 
-func (f *churning) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *churning) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if f.injected == 0 {
 		f.begun = time.Now()
 	}
@@ -74,7 +74,7 @@ func (f *churning) Inject(ctx context.Context, c *cluster.Cluster, victims []int
 	return f.Kill.Inject(ctx, c, victims)
 }
 
-func (f *churning) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *churning) Recover(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if err := f.Kill.Recover(ctx, c, victims); err != nil {
 		return err
 	}

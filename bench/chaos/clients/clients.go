@@ -8,9 +8,9 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // clients is what the faults that harm clients have in common. They have a topic of their own, whose clients are processes, and judge
@@ -67,7 +67,7 @@ func (c *clients) told(r worker.Report, books func(worker.Report)) {
 var outcomes = map[worker.What]verify.Outcome{worker.Acked: verify.Acked, worker.Refused: verify.NotAppended, worker.Unknown: verify.Unknown}
 
 // begin makes a topic and a crew, whose reports on gets. It returns the context for what goes on until Recover.
-func (c *clients) begin(ctx context.Context, cl *cluster.Cluster, on func(worker.Report)) (context.Context, error) {
+func (c *clients) begin(ctx context.Context, cl *localcluster.Cluster, on func(worker.Report)) (context.Context, error) {
 	c.injected++
 	c.topic, c.earlier = fmt.Sprintf("%s-%d", c.Name, c.injected), c.Counted()
 	c.ledger = verify.NewLedger(c.partitions, 1)

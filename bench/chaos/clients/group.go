@@ -9,8 +9,8 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -52,7 +52,7 @@ func newGroup(s *fault.Stage) fault.Fault {
 }
 
 // Inject starts producer, consumers and the storm.
-func (g *group) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
+func (g *group) Inject(ctx context.Context, cl *localcluster.Cluster, _ []int) error {
 	acting, err := g.begin(ctx, cl, func(r worker.Report) { g.told(r, g.books.take) })
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ func (g *group) askCursors(ctx context.Context) {
 }
 
 // Prove returns an error unless a consumer was killed in the middle of a batch, and its partition went to another one.
-func (g *group) Prove(context.Context, *cluster.Cluster, []int) error {
+func (g *group) Prove(context.Context, *localcluster.Cluster, []int) error {
 	_, handovers := g.books.longest()
 	if n := g.Counted(); n["kills"] == 0 || g.lately("mid_batch") == 0 || handovers == 0 || n["cursors_asked"] == 0 {
 		return fmt.Errorf("no consumer was killed in the middle of a batch and replaced: %v, %d handovers", n, handovers)
@@ -145,7 +145,7 @@ func (g *group) Prove(context.Context, *cluster.Cluster, []int) error {
 }
 
 // Recover ends the storm and judges.
-func (g *group) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (g *group) Recover(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	g.Still()
 	err := g.producer.Leave(ctx)
 	if aerr := fault.Await(ctx, g.books.orphaned); aerr != nil {

@@ -9,10 +9,10 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/hostile"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/vitals"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -58,7 +58,7 @@ func newHandshakes(s *fault.Stage) fault.Fault {
 }
 
 // Inject measures the traffic beside a full machine, then the crowd's memory, and begins the siege.
-func (h *handshakes) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
+func (h *handshakes) Inject(ctx context.Context, cl *localcluster.Cluster, _ []int) error {
 	if _, err := h.open(ctx, cl, siegePartitions, func(r worker.Report) { h.told(r, h.tell) }); err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (h *handshakes) tell(r worker.Report) {
 }
 
 // Prove judges the time of the siege.
-func (h *handshakes) Prove(context.Context, *cluster.Cluster, []int) error {
+func (h *handshakes) Prove(context.Context, *localcluster.Cluster, []int) error {
 	acks, deliveries := h.clock.tails(window{h.since.Add(settling), time.Now()})
 	h.compare(acks, deliveries, siegeSlowdown)
 	h.mu.Lock()
@@ -149,7 +149,7 @@ func (h *handshakes) Prove(context.Context, *cluster.Cluster, []int) error {
 }
 
 // Recover ends the siege.
-func (h *handshakes) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (h *handshakes) Recover(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	if err := errors.Join(h.siege.Leave(ctx), h.seat.close()); err != nil {
 		return err
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/bench/vitals"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -38,7 +38,7 @@ type measured struct {
 	calmAck tail
 	hush    context.CancelFunc // ends taking
 	taking  sync.WaitGroup
-	brokers []cluster.Broker
+	brokers []localcluster.Broker
 
 	memory sync.Mutex
 	peak   map[int]int64 // guarded by memory; the highest resident memory by broker since it was last asked, bytes
@@ -50,7 +50,7 @@ func newMeasured(s *fault.Stage, name string, partitions int) *measured {
 
 // open makes the topic and starts the traffic. Lanes from partitions on are free for others that publish to the
 // topic. Everything is ended by close.
-func (m *measured) open(ctx context.Context, cl *cluster.Cluster, lanes int, on func(worker.Report)) (context.Context, error) {
+func (m *measured) open(ctx context.Context, cl *localcluster.Cluster, lanes int, on func(worker.Report)) (context.Context, error) {
 	acting, err := m.begin(ctx, cl, on)
 	if err != nil {
 		return nil, err

@@ -12,10 +12,10 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/hostile"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -54,7 +54,7 @@ func newNamed(s *fault.Stage) fault.Fault {
 }
 
 // Inject starts a producer, a consumer that gets everything, and the storm.
-func (n *named) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
+func (n *named) Inject(ctx context.Context, cl *localcluster.Cluster, _ []int) error {
 	acting, err := n.begin(ctx, cl, n.take)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (n *named) successor(ctx context.Context) (*worker.Client, error) {
 }
 
 // storm replaces the producer until ctx ends.
-func (n *named) storm(ctx context.Context, brokers []cluster.Broker) {
+func (n *named) storm(ctx context.Context, brokers []localcluster.Broker) {
 	for turn := n.random.IntN(3); testbed.Sleep(ctx, namedPause+time.Duration(n.random.Int64N(int64(namedPause)))) == nil; turn++ {
 		old, over := n.producer, n.books.identity()
 		var err error
@@ -152,14 +152,14 @@ func (n *named) bury(ctx context.Context, old *worker.Client) error {
 }
 
 // impostor sends with an epoch that is over: what was sent before, what is next, and what is far ahead.
-func (n *named) impostor(ctx context.Context, over identity, brokers []cluster.Broker) error {
+func (n *named) impostor(ctx context.Context, over identity, brokers []localcluster.Broker) error {
 	d, err := n.describe(ctx)
 	if err != nil {
 		return err
 	}
 	im := hostile.Impostor{Topic: d.ID, Producer: over.producer, Epoch: over.epoch}
 	for _, p := range d.Partitions {
-		at := slices.IndexFunc(brokers, func(b cluster.Broker) bool { return b.ID == int(p.Leader) })
+		at := slices.IndexFunc(brokers, func(b localcluster.Broker) bool { return b.ID == int(p.Leader) })
 		if at < 0 {
 			continue // it has no leader
 		}
@@ -184,7 +184,7 @@ func (n *named) impostor(ctx context.Context, over identity, brokers []cluster.B
 
 // Prove returns an error unless a producer was killed and a zombie went on sending. Where the books found something broken that is what
 // is to be told.
-func (n *named) Prove(context.Context, *cluster.Cluster, []int) error {
+func (n *named) Prove(context.Context, *localcluster.Cluster, []int) error {
 	fenced := n.lately("zombie_fenced")
 	if c := n.Counted(); c["broken"] == 0 && (c["kills"] == 0 || c["zombies"] == 0 || fenced == 0) {
 		return fmt.Errorf("no producer was killed and no zombie sent: %v, %d refused as fenced", c, fenced)
@@ -193,7 +193,7 @@ func (n *named) Prove(context.Context, *cluster.Cluster, []int) error {
 }
 
 // Recover ends the storm and judges.
-func (n *named) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (n *named) Recover(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	n.Still()
 	err := fault.Await(ctx, n.books.owing) // the storm may have ended just after a take-over
 	err = errors.Join(err, n.producer.Leave(ctx))

@@ -10,9 +10,9 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/hostile"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -56,7 +56,7 @@ func newNeverRead(s *fault.Stage) fault.Fault {
 
 // Inject connects the clients, measures the fast subscription before they ask for anything, and lets them subscribe. That a hundred clients are
 // connected costs everybody heartbeats, read or not: what they cost by not reading is asked for.
-func (n *neverRead) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
+func (n *neverRead) Inject(ctx context.Context, cl *localcluster.Cluster, _ []int) error {
 	if _, err := n.open(ctx, cl, neverReadPartitions, func(worker.Report) {}); err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (n *neverRead) deafOnes(ctx context.Context) error {
 }
 
 // Prove shows that they were there: that each had its window full, and that the deaf ones were ended.
-func (n *neverRead) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (n *neverRead) Prove(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	n.with = window{n.since.Add(settling), time.Now()}
 	for id, peak := range n.peaks() {
 		more := peak - n.before[id]
@@ -193,7 +193,7 @@ func (n *neverRead) wake(ctx context.Context) error {
 }
 
 // Recover lets all of them go but for their connections, measures again without them, and compares.
-func (n *neverRead) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (n *neverRead) Recover(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	// What closing would tell is nobody's concern: no message was ever acknowledged.
 	_ = fault.Each(n.idle, func(s *client.Subscription) error { return s.Close(ctx) })
 	n.leave()

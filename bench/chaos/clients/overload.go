@@ -11,10 +11,10 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -75,7 +75,7 @@ func newOverload(s *fault.Stage) fault.Fault {
 }
 
 // takeLess lets brokers take on less of a partition than the crowd can buffer, so that their own bound is reached.
-func takeLess(_ context.Context, spec *cluster.Spec) error {
+func takeLess(_ context.Context, spec *localcluster.Spec) error {
 	spec.Config["limits.partition_pending"] = overloadPending
 	spec.Config["limits.max_batch"] = overloadPending
 	spec.Config["limits.max_record"] = overloadRecord
@@ -83,7 +83,7 @@ func takeLess(_ context.Context, spec *cluster.Spec) error {
 }
 
 // Inject measures the steady traffic alone, then what the cluster carries, and begins to offer more.
-func (o *overload) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
+func (o *overload) Inject(ctx context.Context, cl *localcluster.Cluster, _ []int) error {
 	lanes := overloadPartitions * (1 + 2*overloadCrowd)
 	acting, err := o.open(ctx, cl, lanes, func(worker.Report) {})
 	if err != nil {
@@ -198,7 +198,7 @@ func (o *overload) metrics(ctx context.Context) (map[string]float64, error) {
 }
 
 // Prove judges the time of overload. It is an error if there was none, or if what sheds first was not reached.
-func (o *overload) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (o *overload) Prove(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	lasted := time.Since(o.since).Seconds()
 	offered, good := float64(o.offered.Load())/lasted, float64(o.acked.Load())/lasted
 	after, err := o.metrics(ctx)
@@ -229,7 +229,7 @@ func (o *overload) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) error
 }
 
 // Recover ends the overload and waits until the steady traffic is as fast as before.
-func (o *overload) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (o *overload) Recover(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	ended := time.Now()
 	if err := o.disperse(ctx); err != nil {
 		return err

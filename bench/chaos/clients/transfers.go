@@ -7,9 +7,9 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -35,7 +35,7 @@ func newTransfers(s *fault.Stage) fault.Fault {
 }
 
 // Inject measures the steady traffic alone, and begins.
-func (t *transfers) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
+func (t *transfers) Inject(ctx context.Context, cl *localcluster.Cluster, _ []int) error {
 	acting, err := t.open(ctx, cl, transferPartitions, func(worker.Report) {})
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func movedLeaders(before, after *client.TopicDescription) (n int64) {
 }
 
 // Prove judges what the traffic was like.
-func (t *transfers) Prove(context.Context, *cluster.Cluster, []int) error {
+func (t *transfers) Prove(context.Context, *localcluster.Cluster, []int) error {
 	acks, deliveries := t.clock.tails(window{t.since, time.Now()})
 	t.Most("ack_p99_us", acks.P99.Microseconds())
 	t.Most("p99_us", deliveries.P99.Microseconds())
@@ -110,7 +110,7 @@ func (t *transfers) Prove(context.Context, *cluster.Cluster, []int) error {
 }
 
 // Recover makes all brokers active and waits for what the traffic has sent.
-func (t *transfers) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (t *transfers) Recover(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	t.Still()
 	for _, b := range t.brokers {
 		if err := t.Restate(ctx, b.ID, protocol.BrokerActive); err != nil {

@@ -15,9 +15,9 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/network"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -81,7 +81,7 @@ func (w *work) deadLetters() string { return w.topic + "-dead" }
 func (w *work) receipts() string    { return w.topic + "-receipts" }
 
 // Inject starts a producer, workers and the storm.
-func (w *work) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
+func (w *work) Inject(ctx context.Context, cl *localcluster.Cluster, _ []int) error {
 	w.queueRetention = w.injected%4 == 0 || w.injected%4 == 3
 	acting, err := w.begin(ctx, cl, w.reported)
 	if err != nil {
@@ -261,7 +261,7 @@ func (w *work) wake(ctx context.Context) {
 }
 
 // Prove waits until workers were killed, and leaders harmed in each way, or until the operation is over.
-func (w *work) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (w *work) Prove(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	if w.operation.run != nil {
 		return w.Blame(ctx, <-w.operated)
 	}
@@ -277,7 +277,7 @@ func (w *work) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) error {
 }
 
 // Recover ends the storm, waits until every message has ended, and judges.
-func (w *work) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (w *work) Recover(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	w.Still()
 	err := w.producer.Leave(ctx)
 	done := w.drain(ctx)

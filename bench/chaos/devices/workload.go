@@ -14,10 +14,10 @@ import (
 	"github.com/eclipse/paho.mqtt.golang/packets"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -46,7 +46,7 @@ const (
 // Workload is the MQTT workload of a run. Its methods belong to the goroutine of the run.
 type Workload struct {
 	tally         *fault.Tally
-	cluster       *cluster.Cluster
+	cluster       *localcluster.Cluster
 	client        *client.Client
 	checker       *checker
 	devices       []*device
@@ -62,7 +62,7 @@ type Workload struct {
 }
 
 // New returns a workload with at least two devices. The caller must close it.
-func New(s *fault.Stage, c *cluster.Cluster, devices int) *Workload {
+func New(s *fault.Stage, c *localcluster.Cluster, devices int) *Workload {
 	w := &Workload{
 		tally: s.Tally(Name), cluster: c, random: rand.New(rand.NewPCG(s.Seed, 0)), stopDevices: func() {}, stopReader: func() {},
 		burstInterval: time.Duration(devices) * time.Second * (1 + maxBurst) / 2 / messageRate, slack: min(s.Slack, maxSlack),

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -53,7 +53,7 @@ var (
 	}
 )
 
-func (f *damage) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *damage) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	end := c.Kill
 	if f.ofReplica {
 		end = c.Stop
@@ -71,7 +71,7 @@ func (f *damage) Inject(ctx context.Context, c *cluster.Cluster, victims []int) 
 }
 
 // Prove relies on the counters of a new process, which begin at zero.
-func (f *damage) Prove(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *damage) Prove(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if err := fault.Spawn(c, victims); err != nil {
 		return err
 	}

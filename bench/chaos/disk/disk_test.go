@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // requirePowerCuts skips a test where disks cannot be mounted.
@@ -37,7 +37,7 @@ func TestADiskIsFilledAgain(t *testing.T) {
 	requirePowerCuts(t)
 	const leave, given = 16 << 20, 32 << 20
 	r := RackOf(&fault.Stage{Images: t.TempDir(), ImageMB: 256})
-	require.NoError(t, r.setup(t.Context(), &cluster.Spec{Dir: t.TempDir(), Brokers: 1}))
+	require.NoError(t, r.setup(t.Context(), &localcluster.Spec{Dir: t.TempDir(), Brokers: 1}))
 	t.Cleanup(func() { require.NoError(t, r.cleanUp(false)) })
 	dir := r.disks[1].dir
 	log := filepath.Join(dir, "compacted")

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -29,7 +29,7 @@ var freezeKind = fault.Kind{Name: "diskfreeze", Traits: fault.Disks, New: func(s
 	return &diskFreeze{Rack: RackOf(s), Tally: s.Tally("")}
 }}
 
-func (f *diskFreeze) Inject(ctx context.Context, _ *cluster.Cluster, victims []int) error {
+func (f *diskFreeze) Inject(ctx context.Context, _ *localcluster.Cluster, victims []int) error {
 	f.frozen = map[int]*atomic.Bool{}
 	for _, id := range victims {
 		dir := f.disks[id].dir
@@ -47,7 +47,7 @@ func (f *diskFreeze) Inject(ctx context.Context, _ *cluster.Cluster, victims []i
 	return testbed.Sleep(ctx, probeWait)
 }
 
-func (f *diskFreeze) Prove(_ context.Context, _ *cluster.Cluster, victims []int) error {
+func (f *diskFreeze) Prove(_ context.Context, _ *localcluster.Cluster, victims []int) error {
 	for _, id := range victims {
 		if f.frozen[id].Load() {
 			return fmt.Errorf("broker %d: its frozen disk was written to", id)
@@ -57,7 +57,7 @@ func (f *diskFreeze) Prove(_ context.Context, _ *cluster.Cluster, victims []int)
 	return nil
 }
 
-func (f *diskFreeze) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *diskFreeze) Recover(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	for _, id := range victims {
 		if err := f.disks[id].thaw(ctx); err != nil {
 			return err

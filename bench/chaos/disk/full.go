@@ -12,10 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -60,7 +60,7 @@ func fullKind(name string, leave, short int64, within time.Duration) fault.Kind 
 	}}
 }
 
-func (f *diskFull) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *diskFull) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	var err error
 	if f.topics, err = fault.Topics(ctx, c); err != nil {
 		return err
@@ -94,7 +94,7 @@ func freeBytes(dir string) (int64, error) {
 }
 
 // Prove shows that each victim leads nothing, or has stopped for the right reason.
-func (f *diskFull) Prove(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *diskFull) Prove(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	for _, id := range victims {
 		if err := f.yields(ctx, c, id); err != nil {
 			return err
@@ -107,7 +107,7 @@ func (f *diskFull) Prove(ctx context.Context, c *cluster.Cluster, victims []int)
 // fullForm is how a broker says why it stops.
 var fullForm = regexp.MustCompile(`broker stops.*disk full`)
 
-func (f *diskFull) saidFull(c *cluster.Cluster, id int) error {
+func (f *diskFull) saidFull(c *localcluster.Cluster, id int) error {
 	text, err := os.ReadFile(c.Log(id))
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func (f *diskFull) saidFull(c *cluster.Cluster, id int) error {
 }
 
 // yields waits until a broker leads nothing, or has stopped.
-func (f *diskFull) yields(ctx context.Context, c *cluster.Cluster, id int) error {
+func (f *diskFull) yields(ctx context.Context, c *localcluster.Cluster, id int) error {
 	dir, again := f.disks[id].dir, 0
 	for end := time.Now().Add(f.within); ; {
 		b, err := c.Broker(id)
@@ -150,7 +150,7 @@ func (f *diskFull) yields(ctx context.Context, c *cluster.Cluster, id int) error
 	}
 }
 
-func (f *diskFull) leadsNothing(ctx context.Context, b cluster.Broker) error {
+func (f *diskFull) leadsNothing(ctx context.Context, b localcluster.Broker) error {
 	values, err := observe.Scrape(ctx, b.Admin, "trunkline_disk_free_bytes", "trunkline_partition_leading")
 	if err != nil {
 		return fmt.Errorf("broker %d: %w", b.ID, err)
@@ -165,7 +165,7 @@ func (f *diskFull) leadsNothing(ctx context.Context, b cluster.Broker) error {
 }
 
 // Recover gives the space back and waits until each victim has seen that: one that has not may still stop.
-func (f *diskFull) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *diskFull) Recover(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	for _, id := range victims {
 		if err := os.Remove(filepath.Join(f.disks[id].dir, ballast)); err != nil {
 			return err
@@ -178,7 +178,7 @@ func (f *diskFull) Recover(ctx context.Context, c *cluster.Cluster, victims []in
 }
 
 // seesRoom waits until a broker says that its disk has room; it starts one that has ended.
-func (f *diskFull) seesRoom(ctx context.Context, c *cluster.Cluster, id int) error {
+func (f *diskFull) seesRoom(ctx context.Context, c *localcluster.Cluster, id int) error {
 	return fault.Poll(ctx, roomSeenIn, diskPoll, func(ctx context.Context) error {
 		if err := startIfGone(c, id); err != nil {
 			return fault.Final(err)
@@ -192,7 +192,7 @@ func (f *diskFull) seesRoom(ctx context.Context, c *cluster.Cluster, id int) err
 }
 
 // startIfGone starts a broker that has ended.
-func startIfGone(c *cluster.Cluster, id int) error {
+func startIfGone(c *localcluster.Cluster, id int) error {
 	b, err := c.Broker(id)
 	if err != nil || b.PID != 0 {
 		return err

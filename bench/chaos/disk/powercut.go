@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // canary is written to a victim's disk just before the cut, and must be gone after it.
@@ -21,11 +21,11 @@ type powerCut struct {
 	*Rack
 }
 
-func (p *powerCut) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (p *powerCut) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	return p.CutPower(ctx, c, victims)
 }
 
-func (p *powerCut) Prove(ctx context.Context, _ *cluster.Cluster, victims []int) error {
+func (p *powerCut) Prove(ctx context.Context, _ *localcluster.Cluster, victims []int) error {
 	return p.ProveCut(ctx, victims)
 }
 

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // Rack is a disk of its own for each broker: an ext4 image, mounted where the broker keeps its data. It belongs to the goroutine of the run.
@@ -48,7 +48,7 @@ func mountable() error {
 }
 
 // setup makes and mounts the disks of the cluster that will be made, and shows that a power cut loses what it should.
-func (r *Rack) setup(ctx context.Context, spec *cluster.Spec) error {
+func (r *Rack) setup(ctx context.Context, spec *localcluster.Spec) error {
 	var err error
 	if r.dir, r.lock, err = Claim(r.stage.Images); err != nil {
 		return err

@@ -12,9 +12,9 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -56,7 +56,7 @@ var (
 	}
 )
 
-func snapshotOf(c *cluster.Cluster, id int) string {
+func snapshotOf(c *localcluster.Cluster, id int) string {
 	return filepath.Join(c.Dir(), fmt.Sprint("snapshot-", id))
 }
 
@@ -69,7 +69,7 @@ func copyInto(ctx context.Context, from, to string) error {
 }
 
 // snapshot copies the data directories of brokers at one instant, and then publishes records until every broker has them.
-func (f *restore) snapshot(ctx context.Context, c *cluster.Cluster, ids []int) error {
+func (f *restore) snapshot(ctx context.Context, c *localcluster.Cluster, ids []int) error {
 	if _, err := f.Begin(ctx, c); err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (f *restore) publishEverywhere(ctx context.Context) error {
 }
 
 // putBack replaces the content of the data directories of brokers that are down. The directories themselves may be mount points.
-func (f *restore) putBack(ctx context.Context, c *cluster.Cluster, ids []int) error {
+func (f *restore) putBack(ctx context.Context, c *localcluster.Cluster, ids []int) error {
 	return fault.Each(ids, func(id int) error {
 		data := fault.Data(c.Dir(), id)
 		entries, err := os.ReadDir(data)
@@ -115,9 +115,11 @@ func (f *restore) putBack(ctx context.Context, c *cluster.Cluster, ids []int) er
 	})
 }
 
-func (f *restore) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error { return f.End(ctx) }
+func (f *restore) Recover(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
+	return f.End(ctx)
+}
 
-func (f *restoreOne) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *restoreOne) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if err := f.snapshot(ctx, c, victims); err != nil {
 		return err
 	}
@@ -127,7 +129,7 @@ func (f *restoreOne) Inject(ctx context.Context, c *cluster.Cluster, victims []i
 	return f.putBack(ctx, c, victims)
 }
 
-func (f *restoreOne) Prove(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *restoreOne) Prove(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if err := fault.Spawn(c, victims); err != nil {
 		return err
 	}
@@ -143,7 +145,7 @@ func (f *restoreMajority) split(all []int) (intact int, restored []int) {
 	return intact, fault.Without(all, intact)
 }
 
-func (f *restoreMajority) Inject(ctx context.Context, c *cluster.Cluster, all []int) error {
+func (f *restoreMajority) Inject(ctx context.Context, c *localcluster.Cluster, all []int) error {
 	intact, restored := f.split(all)
 	if err := f.snapshot(ctx, c, restored); err != nil {
 		return err
@@ -174,7 +176,7 @@ func (f *restoreMajority) Inject(ctx context.Context, c *cluster.Cluster, all []
 
 // Prove requires an alarm, and the line in a log by which every other scenario would know a false one. The intact broker must still have the
 // records that only it has.
-func (f *restoreMajority) Prove(ctx context.Context, c *cluster.Cluster, all []int) error {
+func (f *restoreMajority) Prove(ctx context.Context, c *localcluster.Cluster, all []int) error {
 	intact, _ := f.split(all)
 	if err := fault.Poll(ctx, divergenceLimit, time.Second, func(ctx context.Context) error { return f.reported(ctx, c, all) }); err != nil {
 		return f.Blame(ctx, fmt.Errorf("the cluster does not report that its replicas differ: %w", err))
@@ -185,7 +187,7 @@ func (f *restoreMajority) Prove(ctx context.Context, c *cluster.Cluster, all []i
 	}))
 }
 
-func (f *restoreMajority) reported(ctx context.Context, c *cluster.Cluster, all []int) error {
+func (f *restoreMajority) reported(ctx context.Context, c *localcluster.Cluster, all []int) error {
 	ctx, cancel := context.WithTimeout(ctx, divergenceLimit/10)
 	defer cancel()
 	logged, raised := false, false

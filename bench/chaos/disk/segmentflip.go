@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // repairLimit is how long a broker may take to find and repair a damaged segment. What a scrub has just passed is found by the next one:
@@ -52,7 +52,7 @@ var segmentFlipKind = fault.Kind{
 	},
 }
 
-func (f *segmentFlip) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *segmentFlip) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	f.flipped, f.before = nil, map[int]float64{}
 	for _, id := range victims {
 		values, err := fault.Metrics(ctx, c, []int{id}, repairedMetric)
@@ -68,7 +68,7 @@ func (f *segmentFlip) Inject(ctx context.Context, c *cluster.Cluster, victims []
 }
 
 // harm changes the newest segment of each partition that has a place for it.
-func (f *segmentFlip) harm(c *cluster.Cluster, id int) error {
+func (f *segmentFlip) harm(c *localcluster.Cluster, id int) error {
 	partitions, err := sealedSegments(fault.Data(c.Dir(), id))
 	if err != nil {
 		return err
@@ -167,7 +167,7 @@ func sealedSegments(data string) ([][]string, error) {
 // Prove waits until every bit is as it was, or its segment was removed as old, and the brokers say the same. It looks at all of them all
 // the time: under full load a segment is removed seconds after it was put right. If there was no place for a bit, or retention took all before
 // the scrub came, nothing is proved yet and others are changed.
-func (f *segmentFlip) Prove(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *segmentFlip) Prove(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	return fault.Within(ctx, repairLimit, func(ctx context.Context) (err error) {
 		if f.flipped, err = f.look(f.flipped); err != nil {
 			return fault.Final(err)
@@ -201,7 +201,7 @@ func (f *segmentFlip) look(bits []flippedBit) (wrong []flippedBit, err error) {
 	return wrong, nil
 }
 
-func (f *segmentFlip) saysRepaired(ctx context.Context, c *cluster.Cluster, id int) error {
+func (f *segmentFlip) saysRepaired(ctx context.Context, c *localcluster.Cluster, id int) error {
 	values, err := fault.Metrics(ctx, c, []int{id}, repairedMetric, damagedMetric)
 	if err != nil {
 		return fault.Final(err)

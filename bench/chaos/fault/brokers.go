@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cgroup"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -32,7 +32,7 @@ const (
 type Processes interface {
 	Kill(ctx context.Context, id int) error
 	Pause(id int) error
-	Broker(id int) (cluster.Broker, error) // its ID and PID
+	Broker(id int) (localcluster.Broker, error) // its ID and PID
 }
 
 // KillAll ends the victims with SIGKILL, all at the same time.
@@ -55,7 +55,7 @@ func AllGone(c Processes, victims []int) error {
 }
 
 // Spawn starts the victims and does not wait for them.
-func Spawn(c *cluster.Cluster, victims []int) error {
+func Spawn(c *localcluster.Cluster, victims []int) error {
 	for _, id := range victims {
 		if err := c.Spawn(id); err != nil {
 			return err
@@ -123,12 +123,12 @@ func threadState(stat []byte) byte {
 }
 
 // RefusedStart starts a broker that must not come up and returns what it logged.
-func RefusedStart(ctx context.Context, c *cluster.Cluster, id int) (string, error) {
+func RefusedStart(ctx context.Context, c *localcluster.Cluster, id int) (string, error) {
 	before, err := os.Stat(c.Log(id))
 	if err != nil {
 		return "", err
 	}
-	if err := c.Spawn(id); err != nil && !errors.Is(err, cluster.ErrEndedAtOnce) {
+	if err := c.Spawn(id); err != nil && !errors.Is(err, localcluster.ErrEndedAtOnce) {
 		return "", err
 	}
 	if Within(ctx, refuseLimit, func(context.Context) error { return AllGone(c, []int{id}) }) != nil {
@@ -151,7 +151,7 @@ func FirstIDs(n int) []int {
 }
 
 // IDs returns those of brokers.
-func IDs(brokers []cluster.Broker) (ids []int) {
+func IDs(brokers []localcluster.Broker) (ids []int) {
 	for _, b := range brokers {
 		ids = append(ids, b.ID)
 	}
@@ -164,12 +164,12 @@ func Without(ids []int, some ...int) []int {
 }
 
 // Ready waits until brokers say that they are ready.
-func Ready(ctx context.Context, c *cluster.Cluster, ids []int) error {
+func Ready(ctx context.Context, c *localcluster.Cluster, ids []int) error {
 	return Each(ids, func(id int) error { return c.WaitReady(ctx, id) })
 }
 
 // Metrics returns the sums of metrics over brokers, all of which run.
-func Metrics(ctx context.Context, c *cluster.Cluster, ids []int, names ...string) (map[string]float64, error) {
+func Metrics(ctx context.Context, c *localcluster.Cluster, ids []int, names ...string) (map[string]float64, error) {
 	sums := map[string]float64{}
 	for _, id := range ids {
 		b, err := c.Broker(id)
@@ -193,7 +193,7 @@ func NewGroup(controller string) (*cgroup.Group, error) {
 }
 
 // KeepLog keeps the log of a broker that is about to be removed.
-func KeepLog(c *cluster.Cluster, id int) error {
+func KeepLog(c *localcluster.Cluster, id int) error {
 	return os.Rename(c.Log(id), filepath.Join(c.Dir(), fmt.Sprintf("left-%d.log", id)))
 }
 

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -15,7 +15,7 @@ import (
 // interrupted is ended by Stage.Cleanup.
 type Errand struct {
 	*Tally
-	Cluster *cluster.Cluster
+	Cluster *localcluster.Cluster
 	Client  *client.Client // from Begin to End
 
 	more []*client.Client
@@ -35,7 +35,7 @@ func (s *Stage) Errand(name string) *Errand {
 }
 
 // Begin connects Client, and returns the context for the goroutines, which Still and End end.
-func (e *Errand) Begin(ctx context.Context, c *cluster.Cluster) (acting context.Context, err error) {
+func (e *Errand) Begin(ctx context.Context, c *localcluster.Cluster) (acting context.Context, err error) {
 	e.Cluster = c
 	acting, e.stop = context.WithCancel(ctx)
 	e.Client, err = testbed.Connect(ctx, c.Context(), Prefix+e.Name)

@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/failpoints"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // UseFailpoints makes all brokers run the build with failpoints, which `make faults` puts beside the normal one.
@@ -16,14 +16,14 @@ func UseFailpoints(s *Stage) {
 	if _, err := os.Stat(binary); err != nil {
 		s.Require(fmt.Errorf("%w: build it with `make faults`", err))
 	}
-	s.Prepare(func(_ context.Context, spec *cluster.Spec) error {
+	s.Prepare(func(_ context.Context, spec *localcluster.Spec) error {
 		spec.Binary = binary
 		return nil
 	})
 }
 
 // SetFailpoints gives all victims a plan.
-func SetFailpoints(ctx context.Context, c *cluster.Cluster, victims []int, plan string) error {
+func SetFailpoints(ctx context.Context, c *localcluster.Cluster, victims []int, plan string) error {
 	return Each(victims, func(id int) error {
 		b, err := c.Broker(id)
 		if err == nil {
@@ -37,7 +37,7 @@ func SetFailpoints(ctx context.Context, c *cluster.Cluster, victims []int, plan 
 }
 
 // FailpointHits returns how often a point of a broker acted since its start.
-func FailpointHits(ctx context.Context, c *cluster.Cluster, id int, point string) (int64, error) {
+func FailpointHits(ctx context.Context, c *localcluster.Cluster, id int, point string) (int64, error) {
 	b, err := c.Broker(id)
 	if err != nil {
 		return 0, err

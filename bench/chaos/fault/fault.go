@@ -8,18 +8,18 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // Fault is one way to harm brokers or clients. One goroutine calls Inject, Prove and Recover in this order, any number of times. The three
 // get the same context, which ends after Recover, or after the first error.
 type Fault interface {
 	// Inject harms the victims, which run, all at the same time.
-	Inject(ctx context.Context, c *cluster.Cluster, victims []int) error
+	Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error
 	// Prove returns an error if the fault had not the effect that it is named after.
-	Prove(ctx context.Context, c *cluster.Cluster, victims []int) error
+	Prove(ctx context.Context, c *localcluster.Cluster, victims []int) error
 	// Recover takes the harm back and starts the victims. It does not wait until they are ready.
-	Recover(ctx context.Context, c *cluster.Cluster, victims []int) error
+	Recover(ctx context.Context, c *localcluster.Cluster, victims []int) error
 }
 
 // Kind is what is known of a fault before it is made. Scenarios of a run whose kinds have the same name share one fault.
@@ -59,9 +59,9 @@ func (e *UnavailableError) Error() string {
 // None is the fault that is none.
 type None struct{}
 
-func (None) Inject(context.Context, *cluster.Cluster, []int) error  { return nil }
-func (None) Prove(context.Context, *cluster.Cluster, []int) error   { return nil }
-func (None) Recover(context.Context, *cluster.Cluster, []int) error { return nil }
+func (None) Inject(context.Context, *localcluster.Cluster, []int) error  { return nil }
+func (None) Prove(context.Context, *localcluster.Cluster, []int) error   { return nil }
+func (None) Recover(context.Context, *localcluster.Cluster, []int) error { return nil }
 
 // Kill is SIGKILL: the process is gone, what it wrote stays in the page cache.
 type Kill struct{}
@@ -69,32 +69,32 @@ type Kill struct{}
 // Killing is the kind of Kill.
 var Killing = Kind{Name: "kill", New: func(*Stage) Fault { return Kill{} }}
 
-func (Kill) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (Kill) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	return KillAll(ctx, c, victims)
 }
 
-func (Kill) Prove(_ context.Context, c *cluster.Cluster, victims []int) error {
+func (Kill) Prove(_ context.Context, c *localcluster.Cluster, victims []int) error {
 	return AllGone(c, victims)
 }
 
-func (Kill) Recover(_ context.Context, c *cluster.Cluster, victims []int) error {
+func (Kill) Recover(_ context.Context, c *localcluster.Cluster, victims []int) error {
 	return Spawn(c, victims)
 }
 
 // During is a fault that comes and goes while another one is in force.
 type During struct{ Outer, Inner Fault }
 
-func (d During) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (d During) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if err := d.Outer.Inject(ctx, c, victims); err != nil {
 		return err
 	}
 	return d.Inner.Inject(ctx, c, victims)
 }
 
-func (d During) Prove(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (d During) Prove(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	return errors.Join(d.Inner.Prove(ctx, c, victims), d.Outer.Prove(ctx, c, victims))
 }
 
-func (d During) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (d During) Recover(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	return errors.Join(d.Inner.Recover(ctx, c, victims), d.Outer.Recover(ctx, c, victims))
 }

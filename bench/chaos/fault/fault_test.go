@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -25,7 +25,7 @@ func TestReplicasAreSpreadEvenly(t *testing.T) {
 		}
 		return t
 	}
-	brokers := []cluster.Broker{{ID: 1}, {ID: 2}, {ID: 4}}
+	brokers := []localcluster.Broker{{ID: 1}, {ID: 2}, {ID: 4}}
 	left, right, single := topicOf([]protocol.BrokerID{1, 2}), topicOf([]protocol.BrokerID{4, 1}), topicOf([]protocol.BrokerID{4})
 	require.NoError(t, spreadOver([]client.Topic{left, right}, brokers))
 	require.ErrorContains(t, spreadOver([]client.Topic{left, left}, brokers), "map[1:2 2:2 4:0]")

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -25,7 +25,7 @@ func Unmoved(ctx context.Context, admin *client.Admin) error {
 }
 
 // Settled returns an error while a replica moves, or until each broker has as many as the others, but for one.
-func Settled(ctx context.Context, admin *client.Admin, brokers []cluster.Broker) error {
+func Settled(ctx context.Context, admin *client.Admin, brokers []localcluster.Broker) error {
 	if err := Unmoved(ctx, admin); err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func Settled(ctx context.Context, admin *client.Admin, brokers []cluster.Broker)
 }
 
 // spreadOver returns an error unless the replicas of all topics are spread evenly over the brokers and on no other one.
-func spreadOver(topics []client.Topic, brokers []cluster.Broker) error {
+func spreadOver(topics []client.Topic, brokers []localcluster.Broker) error {
 	counts := map[protocol.BrokerID]int{}
 	for _, b := range brokers {
 		counts[protocol.BrokerID(b.ID)] = 0
@@ -73,7 +73,7 @@ func LedBy(topics []client.Topic, brokers ...int) (n int64) {
 }
 
 // Topics asks a cluster for its topics.
-func Topics(ctx context.Context, c *cluster.Cluster) ([]client.Topic, error) {
+func Topics(ctx context.Context, c *localcluster.Cluster) ([]client.Topic, error) {
 	cl, err := testbed.Connect(ctx, c.Context(), Prefix+"placement")
 	if err != nil {
 		return nil, err

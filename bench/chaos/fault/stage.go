@@ -6,9 +6,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/verify/history"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -43,7 +43,7 @@ type Stage struct {
 
 	lacks    error
 	shared   []any
-	setups   []func(context.Context, *cluster.Spec) error
+	setups   []func(context.Context, *localcluster.Spec) error
 	cleanups []func(keep bool) error
 	tallies  []*Tally
 	judges   []func() []string
@@ -52,7 +52,7 @@ type Stage struct {
 // Idle are topics that are written once and then left alone. The run reads them back after each fault.
 type Idle interface {
 	// AddMoved makes one without the last broker, and waits until that has got its share of the replicas.
-	AddMoved(ctx context.Context, name string, partitions, replicas int, brokers []cluster.Broker) error
+	AddMoved(ctx context.Context, name string, partitions, replicas int, brokers []localcluster.Broker) error
 	Remove(ctx context.Context, name string) error
 	// Leads waits until every partition that has at least so many replicas leads and has given back what it holds, and returns how long
 	// that took since its brokers were ready.
@@ -84,7 +84,7 @@ func Shared[T any](s *Stage, first func(*Stage) T) T {
 }
 
 // Prepare has something done before the cluster is made, which has a say in where brokers run and what stands between them.
-func (s *Stage) Prepare(do func(context.Context, *cluster.Spec) error) {
+func (s *Stage) Prepare(do func(context.Context, *localcluster.Spec) error) {
 	s.setups = append(s.setups, do)
 }
 
@@ -118,7 +118,7 @@ func (s *Stage) Slow(limit time.Duration) time.Duration {
 }
 
 // Setup does what Prepare was given.
-func (s *Stage) Setup(ctx context.Context, spec *cluster.Spec) error {
+func (s *Stage) Setup(ctx context.Context, spec *localcluster.Spec) error {
 	for _, do := range s.setups {
 		if err := do(ctx, spec); err != nil {
 			return err

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -44,7 +44,7 @@ func newOperation(s *fault.Stage, name string, do func(context.Context) error) o
 }
 
 // Inject begins it.
-func (o *operation) Inject(ctx context.Context, c *cluster.Cluster, _ []int) error {
+func (o *operation) Inject(ctx context.Context, c *localcluster.Cluster, _ []int) error {
 	acting, err := o.Begin(ctx, c)
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ func (o *operation) Inject(ctx context.Context, c *cluster.Cluster, _ []int) err
 }
 
 // Prove waits until it is done.
-func (o *operation) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (o *operation) Prove(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	select {
 	case err := <-o.over:
 		return err
@@ -71,7 +71,7 @@ func (o *operation) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) erro
 }
 
 // Recover has nothing to take back.
-func (o *operation) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (o *operation) Recover(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	return o.End(ctx)
 }
 

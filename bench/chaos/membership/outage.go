@@ -10,7 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/disk"
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // moveOutage moves replicas of a topic and takes all brokers down at once before anybody writes to it again. One of them stays away until the
@@ -47,7 +47,7 @@ func outageKind(name string, down fault.Kind) fault.Kind {
 	}}
 }
 
-func (m *moveOutage) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (m *moveOutage) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	name := func() string { return fmt.Sprintf("%s-%d", m.Name, m.topics) }
 	if m.topics > 0 {
 		if err := m.idle.Remove(ctx, name()); err != nil {
@@ -62,7 +62,7 @@ func (m *moveOutage) Inject(ctx context.Context, c *cluster.Cluster, victims []i
 	return m.Fault.Inject(ctx, c, victims)
 }
 
-func (m *moveOutage) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (m *moveOutage) Recover(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	away := victims[m.random.IntN(len(victims))]
 	back := fault.Without(victims, away)
 	if err := m.Fault.Recover(ctx, c, back); err != nil {

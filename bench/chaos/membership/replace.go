@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -66,7 +66,7 @@ func (r *replacing) replace(ctx context.Context) error {
 // broker could tell the last one that it was retired.
 func (r *replacing) victim() int {
 	all := r.Cluster.Brokers()
-	if joined := xslices.Filter(all, func(b cluster.Broker) bool { return b.Joined }); len(joined) == len(all)-1 {
+	if joined := xslices.Filter(all, func(b localcluster.Broker) bool { return b.Joined }); len(joined) == len(all)-1 {
 		all = joined
 	}
 	return all[r.random.IntN(len(all))].ID

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/netlab"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -35,13 +35,13 @@ func newHosts(s *fault.Stage) *hosts {
 }
 
 // setup makes the laboratory and places every broker on its host.
-func (h *hosts) setup(ctx context.Context, spec *cluster.Spec) (err error) {
+func (h *hosts) setup(ctx context.Context, spec *localcluster.Spec) (err error) {
 	if h.lab, err = netlab.New(ctx, spec.Brokers); err != nil {
 		return err
 	}
 	spec.Config["auth.anonymous"] = "true" // its hosts are namespaces of this machine, which nobody else reaches
 	for _, id := range fault.FirstIDs(spec.Brokers) {
-		spec.Places = append(spec.Places, cluster.Place{Host: h.lab.Address(id), Enter: h.lab.Enter(id)})
+		spec.Places = append(spec.Places, localcluster.Place{Host: h.lab.Address(id), Enter: h.lab.Enter(id)})
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func cutKind(name string, ways topology) fault.Kind {
 	}}
 }
 
-func (c *cut) Inject(ctx context.Context, cl *cluster.Cluster, victims []int) (err error) {
+func (c *cut) Inject(ctx context.Context, cl *localcluster.Cluster, victims []int) (err error) {
 	brokers := fault.IDs(cl.Brokers())
 	if c.before, err = total(ctx, cl, brokers, epochsBegun); err != nil {
 		return err
@@ -83,11 +83,11 @@ func (c *cut) Inject(ctx context.Context, cl *cluster.Cluster, victims []int) (e
 	return err
 }
 
-func (c *cut) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (c *cut) Prove(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	return proveLoss(ctx, c.now)
 }
 
-func (c *cut) Recover(ctx context.Context, cl *cluster.Cluster, _ []int) error {
+func (c *cut) Recover(ctx context.Context, cl *localcluster.Cluster, _ []int) error {
 	after, err := total(ctx, cl, fault.IDs(cl.Brokers()), epochsBegun)
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ const (
 )
 
 // total returns a metric's sum over brokers. All of them run.
-func total(ctx context.Context, c *cluster.Cluster, ids []int, metric string) (int64, error) {
+func total(ctx context.Context, c *localcluster.Cluster, ids []int, metric string) (int64, error) {
 	sums, err := fault.Metrics(ctx, c, ids, metric)
 	return int64(sums[metric]), err
 }

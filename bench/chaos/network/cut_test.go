@@ -11,10 +11,10 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/netlab"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/internal/commands"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // hearing draws who hears whom: "1:23" is that broker 1 hears 2 and 3. The Hub is 0.
@@ -79,7 +79,7 @@ func TestBrokerThatDoesNotCatchUpIsAViolation(t *testing.T) {
 	ctx, dir := t.Context(), t.TempDir()
 	bin, err := commands.Build(dir, "trunklined")
 	require.NoError(t, err)
-	c, err := cluster.Up(ctx, cluster.Spec{Dir: filepath.Join(dir, "cluster"), Brokers: 1, Binary: filepath.Join(bin, "trunklined"), Tied: true})
+	c, err := localcluster.Up(ctx, localcluster.Spec{Dir: filepath.Join(dir, "cluster"), Brokers: 1, Binary: filepath.Join(bin, "trunklined"), Tied: true})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Kill(ctx, 1)) }()
 	admin, err := testbed.Connect(ctx, c.Context(), "test")

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -24,7 +24,7 @@ var farKillKind = fault.Kind{Name: "far-kill", Traits: fault.Proxies, New: func(
 // lateKill lets the brokers notice how far they are, and kills.
 type lateKill struct{ fault.Kill }
 
-func (lateKill) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (lateKill) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if err := testbed.Sleep(ctx, farKnown); err != nil {
 		return err
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/proxy"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // fronted is a fault of the network between clients and brokers or between brokers, made by the fronts.
@@ -110,7 +110,7 @@ func clientLoss(percent int) fault.Kind {
 
 func silence(f *fronted, victims []int) error { return fault.Each(victims, f.Silence) }
 
-func (n *fronted) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (n *fronted) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if n.times == 0 {
 		var err error
 		if n.claims, err = claims(ctx, c); err != nil {
@@ -122,7 +122,7 @@ func (n *fronted) Inject(ctx context.Context, c *cluster.Cluster, victims []int)
 	return n.inject(n, victims)
 }
 
-func (n *fronted) Prove(ctx context.Context, c *cluster.Cluster, _ []int) error {
+func (n *fronted) Prove(ctx context.Context, c *localcluster.Cluster, _ []int) error {
 	now := n.counts()
 	for name, was := range n.before {
 		n.Count(name, now[name]-was)
@@ -138,10 +138,10 @@ func (n *fronted) Prove(ctx context.Context, c *cluster.Cluster, _ []int) error 
 	return nil
 }
 
-func (n *fronted) Recover(context.Context, *cluster.Cluster, []int) error { return n.Heal() }
+func (n *fronted) Recover(context.Context, *localcluster.Cluster, []int) error { return n.Heal() }
 
 // claims returns how often brokers that run have begun to lead a partition.
-func claims(ctx context.Context, c *cluster.Cluster) (int64, error) {
-	running := slices.DeleteFunc(c.Brokers(), func(b cluster.Broker) bool { return b.PID == 0 })
+func claims(ctx context.Context, c *localcluster.Cluster) (int64, error) {
+	running := slices.DeleteFunc(c.Brokers(), func(b localcluster.Broker) bool { return b.PID == 0 })
 	return total(ctx, c, fault.IDs(running), epochsBegun)
 }

@@ -10,8 +10,8 @@ import (
 	"strconv"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/proxy"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/ports"
 )
 
@@ -31,7 +31,7 @@ type Fronts struct {
 func FrontsOf(s *fault.Stage) *Fronts {
 	return fault.Shared(s, func(s *fault.Stage) *Fronts {
 		f := &Fronts{seed: s.Seed, udp: map[int]*proxy.UDP{}, clientTCP: map[int]*proxy.TCP{}, tcp: map[int]*proxy.TCP{}}
-		s.Prepare(func(_ context.Context, spec *cluster.Spec) error {
+		s.Prepare(func(_ context.Context, spec *localcluster.Spec) error {
 			f.dir, spec.Front = spec.Dir, f.open
 			return nil
 		})
@@ -40,7 +40,7 @@ func FrontsOf(s *fault.Stage) *Fronts {
 	})
 }
 
-func (f *Fronts) open(b cluster.Broker) (listen, raft string, err error) {
+func (f *Fronts) open(b localcluster.Broker) (listen, raft string, err error) {
 	addrs, err := ports.Reserve(filepath.Join(f.dir, "fronts", strconv.Itoa(b.ID)), 2) // a front closes while its broker is away
 	if err != nil {
 		return "", "", err
@@ -69,7 +69,7 @@ func (f *Fronts) open(b cluster.Broker) (listen, raft string, err error) {
 // dialler returns the broker that has a connection from one address to a front; 0: not known. Its process is found by its
 // socket, since a broker dials from any port, and what it says of itself is encrypted.
 func (f *Fronts) dialler(from netip.AddrPort, front string) int {
-	c, err := cluster.Open(f.dir)
+	c, err := localcluster.Open(f.dir)
 	if err != nil {
 		return 0
 	}

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/netlab"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // minMTU is the smallest MTU that the manual allows.
@@ -41,4 +41,4 @@ func shrinkKind(name string, toBrokers bool) fault.Kind {
 
 // Prove requires nothing of a single fault, because connections that were opened during an earlier one keep their small
 // packets. The scenario requires lost packets of the whole run instead.
-func (shrink) Prove(context.Context, *cluster.Cluster, []int) error { return nil }
+func (shrink) Prove(context.Context, *localcluster.Cluster, []int) error { return nil }

@@ -9,9 +9,9 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/disk"
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/netlab"
 	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -54,7 +54,7 @@ func (p *partKill) sides(victims []int) (a, b, c []int) {
 	return ids[:minority], ids[minority : p.brokers-minority], ids[p.brokers-minority:]
 }
 
-func (p *partKill) Inject(ctx context.Context, c *cluster.Cluster, victims []int) (err error) {
+func (p *partKill) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) (err error) {
 	a, b, rest := p.sides(victims)
 	topics, err := fault.Topics(ctx, c)
 	if err != nil {
@@ -70,12 +70,12 @@ func (p *partKill) Inject(ctx context.Context, c *cluster.Cluster, victims []int
 	return p.power.Inject(ctx, c, b)
 }
 
-func (p *partKill) Prove(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (p *partKill) Prove(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	_, b, _ := p.sides(victims)
 	return errors.Join(proveLoss(ctx, p.now), p.power.Prove(ctx, c, b))
 }
 
-func (p *partKill) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (p *partKill) Recover(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	_, b, rest := p.sides(victims)
 	first := p.now
 	var err error
@@ -100,7 +100,7 @@ func (p *partKill) Recover(ctx context.Context, c *cluster.Cluster, victims []in
 
 // form waits until a majority leads every partition and has committed. It led none before: one part of it was cut off, the other
 // had no power.
-func (p *partKill) form(ctx context.Context, c *cluster.Cluster, ids []int) error {
+func (p *partKill) form(ctx context.Context, c *localcluster.Cluster, ids []int) error {
 	ctx, cancel := context.WithTimeout(ctx, formLimit)
 	defer cancel()
 	if err := fault.Ready(ctx, c, ids); err != nil {

@@ -8,10 +8,10 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/proxy"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -50,7 +50,7 @@ func narrow(f *fronted, victims []int) error {
 	return fault.Each(victims, func(id int) error { return f.tcp[id].Set(proxy.TCPSettings{BytesPerSecond: slowLinkRate}) })
 }
 
-func (s *slowLink) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (s *slowLink) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if err := s.fronted.Inject(ctx, c, victims); err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (s *slowLink) Inject(ctx context.Context, c *cluster.Cluster, victims []int
 }
 
 // leaveBehind kills the victims when they hold the first record of a topic, stores all the others and starts them.
-func leaveBehind(ctx context.Context, c *cluster.Cluster, admin *client.Client, lacks *payload.Topic, victims []int) error {
+func leaveBehind(ctx context.Context, c *localcluster.Cluster, admin *client.Client, lacks *payload.Topic, victims []int) error {
 	if err := lacks.Fill(ctx, admin); err != nil {
 		return err
 	}

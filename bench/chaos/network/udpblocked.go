@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // fallbackLimit bounds the pause in which a client notices that its QUIC connections are dead, and replaces them. The
@@ -45,7 +45,7 @@ func requireFallback(s *fault.Stage) {
 type udpBlocked struct{ *fronted }
 
 // Prove requires lost datagrams only of the run as a whole, because clients may still use TCP after an earlier injection.
-func (u *udpBlocked) Prove(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (u *udpBlocked) Prove(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if u.counts()["udp_to_target_blackholed"] == 0 {
 		return errors.New("udp-blocked did nothing: no client sent a datagram")
 	}

@@ -14,10 +14,10 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos"
 	"github.com/trunkline/trunkline/bench/chaos/disk"
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -163,7 +163,7 @@ func (r *run) bringUp(ctx context.Context) error {
 	}
 	if r.cuts() {
 		disks := filepath.Join(r.dir, "disks")
-		if err := r.stage.Setup(up, &cluster.Spec{Dir: disks, Brokers: nodeCount}); err != nil {
+		if err := r.stage.Setup(up, &localcluster.Spec{Dir: disks, Brokers: nodeCount}); err != nil {
 			return err
 		}
 		for _, id := range fault.FirstIDs(nodeCount) {
@@ -292,13 +292,13 @@ type nodesOf struct{ driver.System }
 func (n nodesOf) Pause(id int) error { return n.System.Pause(context.Background(), id) }
 
 // Broker returns the ID and process of a node.
-func (n nodesOf) Broker(id int) (cluster.Broker, error) {
+func (n nodesOf) Broker(id int) (localcluster.Broker, error) {
 	for _, node := range n.Nodes() {
 		if node.ID == id {
-			return cluster.Broker{ID: id, PID: node.PID}, nil
+			return localcluster.Broker{ID: id, PID: node.PID}, nil
 		}
 	}
-	return cluster.Broker{}, fmt.Errorf("there is no node %d", id)
+	return localcluster.Broker{}, fmt.Errorf("there is no node %d", id)
 }
 
 // readBack ends publishing and reads everything.

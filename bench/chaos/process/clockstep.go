@@ -7,10 +7,10 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -42,7 +42,7 @@ var clockRetention = fault.Kind{Name: "clock-retention", New: func(s *fault.Stag
 	return &clockStep{Fault: clock.New(s), Errand: s.Errand("clock_retention"), stage: s}
 }}
 
-func (f *clockStep) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *clockStep) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	acting, err := f.Begin(ctx, c)
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (f *clockStep) watch(ctx context.Context) {
 }
 
 // Recover puts the clock right and waits until everything that was published until then is removed.
-func (f *clockStep) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *clockStep) Recover(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if err := f.Fault.Recover(ctx, c, victims); err != nil {
 		return err
 	}

@@ -9,19 +9,19 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // death is the end of a broker's process by itself, as it is expected.
 type death struct {
-	c      *cluster.Cluster
-	broker cluster.Broker
+	c      *localcluster.Cluster
+	broker localcluster.Broker
 	log    int64     // size of its log before
 	at     time.Time // when the process was gone
 	within time.Duration
 }
 
-func expectDeath(c *cluster.Cluster, id int, within time.Duration) (*death, error) {
+func expectDeath(c *localcluster.Cluster, id int, within time.Duration) (*death, error) {
 	b, err := c.Broker(id)
 	if err != nil {
 		return nil, err

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/failpoints"
 	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
@@ -78,7 +78,7 @@ func panics(points ...string) []blow {
 	return xslices.Map(points, func(p string) blow { return blow{point: p, rule: "panic,count=1"} })
 }
 
-func (f *strike) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *strike) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	f.now = f.blows[f.turn%len(f.blows)]
 	f.turn++
 	f.before, f.deaths = map[int]int64{}, map[int]*death{}
@@ -115,7 +115,7 @@ func (f *strike) Inject(ctx context.Context, c *cluster.Cluster, victims []int) 
 }
 
 // await waits until a victim was hit.
-func (f *strike) await(ctx context.Context, c *cluster.Cluster, id int) error {
+func (f *strike) await(ctx context.Context, c *localcluster.Cluster, id int) error {
 	if d := f.deaths[id]; d != nil {
 		return d.await(ctx, f.now.point)
 	}
@@ -124,7 +124,7 @@ func (f *strike) await(ctx context.Context, c *cluster.Cluster, id int) error {
 }
 
 // poke opens streams to all replicas until ctx ends, for a point that the load does not pass.
-func (f *strike) poke(ctx context.Context, c *cluster.Cluster) error {
+func (f *strike) poke(ctx context.Context, c *localcluster.Cluster) error {
 	if !f.now.poke {
 		return nil
 	}
@@ -138,7 +138,7 @@ func (f *strike) poke(ctx context.Context, c *cluster.Cluster) error {
 	return cl.Close(context.WithoutCancel(ctx))
 }
 
-func (f *strike) Prove(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *strike) Prove(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	for _, id := range victims {
 		var err error
 		if d := f.deaths[id]; d != nil {
@@ -155,7 +155,7 @@ func (f *strike) Prove(ctx context.Context, c *cluster.Cluster, victims []int) e
 	return nil
 }
 
-func (f *strike) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *strike) Recover(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if f.now.lives {
 		return fault.SetFailpoints(ctx, c, victims, "")
 	}

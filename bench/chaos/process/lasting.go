@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // lasting is a plan that is in force while the fault holds; its victims live on. Plans take turns.
@@ -32,7 +32,7 @@ func lastingKind(name, point string, plans ...string) fault.Kind {
 	}}
 }
 
-func (f *lasting) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *lasting) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	f.before = map[int]int64{}
 	for _, id := range victims {
 		n, err := fault.FailpointHits(ctx, c, id, f.point)
@@ -47,7 +47,7 @@ func (f *lasting) Inject(ctx context.Context, c *cluster.Cluster, victims []int)
 }
 
 // Prove shows that the point acted, and waits for that if the fault held for a moment only.
-func (f *lasting) Prove(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *lasting) Prove(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	return fault.Each(victims, func(id int) error {
 		n, err := passes(ctx, c, id, f.point, f.before[id])
 		f.Count(f.name, max(0, n))
@@ -55,6 +55,6 @@ func (f *lasting) Prove(ctx context.Context, c *cluster.Cluster, victims []int) 
 	})
 }
 
-func (f *lasting) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (f *lasting) Recover(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	return fault.SetFailpoints(ctx, c, victims, "")
 }

@@ -13,9 +13,9 @@ import (
 
 	"github.com/trunkline/trunkline/bench/cgroup"
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/vitals"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -47,7 +47,7 @@ func newSqueeze(s *fault.Stage, name, controller string) *squeeze {
 }
 
 // enclose puts each victim into a group of its own, with limits, in this order.
-func (s *squeeze) enclose(c *cluster.Cluster, victims []int, limits ...limit) error {
+func (s *squeeze) enclose(c *localcluster.Cluster, victims []int, limits ...limit) error {
 	for _, id := range victims {
 		b, err := c.Broker(id)
 		if err != nil {
@@ -103,7 +103,7 @@ type burden struct {
 
 var throttleKind = fault.Kind{Name: "throttle", New: func(s *fault.Stage) fault.Fault { return &throttle{squeeze: newSqueeze(s, "throttled", cgroup.CPU)} }}
 
-func (t *throttle) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (t *throttle) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	t.before = map[int]burden{}
 	for _, id := range victims {
 		now, err := burdenOf(ctx, c, id)
@@ -117,7 +117,7 @@ func (t *throttle) Inject(ctx context.Context, c *cluster.Cluster, victims []int
 	return t.enclose(c, victims, limit{"cpu.cfs_period_us", quotaPeriod}, limit{"cpu.cfs_quota_us", quota})
 }
 
-func burdenOf(ctx context.Context, c *cluster.Cluster, id int) (burden, error) {
+func burdenOf(ctx context.Context, c *localcluster.Cluster, id int) (burden, error) {
 	const leads, lost = "trunkline_partition_leading", "trunkline_raft_leader_losses_total"
 	b, err := c.Broker(id)
 	if err != nil {
@@ -132,7 +132,7 @@ func burdenOf(ctx context.Context, c *cluster.Cluster, id int) (burden, error) {
 }
 
 // Prove returns an error unless each victim had to wait and got about its quota at most.
-func (t *throttle) Prove(_ context.Context, c *cluster.Cluster, victims []int) error {
+func (t *throttle) Prove(_ context.Context, c *localcluster.Cluster, victims []int) error {
 	for _, id := range victims {
 		b, err := c.Broker(id)
 		if err != nil {
@@ -156,7 +156,7 @@ func (t *throttle) Prove(_ context.Context, c *cluster.Cluster, victims []int) e
 }
 
 // Recover asks what became of leaderships when the victims have time to answer.
-func (t *throttle) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (t *throttle) Recover(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if err := t.free(); err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ type oom struct{ *squeeze }
 
 var oomKind = fault.Kind{Name: "oom", New: func(s *fault.Stage) fault.Fault { return &oom{newSqueeze(s, "oom", cgroup.Memory)} }}
 
-func (o *oom) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
+func (o *oom) Inject(ctx context.Context, c *localcluster.Cluster, victims []int) error {
 	if err := o.enclose(c, victims, limit{"memory.limit_in_bytes", oomLimit}); err != nil {
 		return err
 	}
@@ -188,7 +188,7 @@ func (o *oom) Inject(ctx context.Context, c *cluster.Cluster, victims []int) err
 }
 
 // starve takes the memory of a victim's group until the kernel has killed the victim.
-func (o *oom) starve(ctx context.Context, c *cluster.Cluster, id int) error {
+func (o *oom) starve(ctx context.Context, c *localcluster.Cluster, id int) error {
 	ctx, cancel := context.WithTimeout(ctx, oomWait)
 	defer cancel()
 	b, err := c.Broker(id)
@@ -237,7 +237,7 @@ func scoreOf(pid int) string {
 }
 
 // Prove returns an error unless the kernel killed each victim: the first of its group, and perhaps the process beside it as well.
-func (o *oom) Prove(_ context.Context, _ *cluster.Cluster, victims []int) error {
+func (o *oom) Prove(_ context.Context, _ *localcluster.Cluster, victims []int) error {
 	for _, id := range victims {
 		n, err := o.groups[id].Number("memory.oom_control", "oom_kill")
 		if err != nil {
@@ -251,7 +251,7 @@ func (o *oom) Prove(_ context.Context, _ *cluster.Cluster, victims []int) error 
 	return nil
 }
 
-func (o *oom) Recover(_ context.Context, c *cluster.Cluster, victims []int) error {
+func (o *oom) Recover(_ context.Context, c *localcluster.Cluster, victims []int) error {
 	if err := o.free(); err != nil {
 		return err
 	}

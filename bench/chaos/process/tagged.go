@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -15,7 +15,7 @@ const (
 )
 
 // passes waits until a point of a broker has acted more often than before, and returns how much more.
-func passes(ctx context.Context, c *cluster.Cluster, id int, point string, before int64) (more int64, err error) {
+func passes(ctx context.Context, c *localcluster.Cluster, id int, point string, before int64) (more int64, err error) {
 	err = fault.Poll(ctx, hitLimit, hitPoll, func(ctx context.Context) error {
 		n, err := fault.FailpointHits(ctx, c, id, point)
 		if more = n - before; err == nil && more <= 0 {

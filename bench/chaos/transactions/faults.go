@@ -7,7 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
-	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // Pace is the number of ordinary messages a second, which leaves the processors to the transactions.
@@ -48,18 +48,18 @@ type killClients struct {
 	victims []*role
 }
 
-func (k *killClients) Inject(context.Context, *cluster.Cluster, []int) error {
+func (k *killClients) Inject(context.Context, *localcluster.Cluster, []int) error {
 	k.victims = k.w.victims()
 	return fault.Each(k.victims, func(r *role) error { return r.process.Kill() })
 }
 
 // Prove only counts, because Inject has waited for the end of each process.
-func (k *killClients) Prove(context.Context, *cluster.Cluster, []int) error {
+func (k *killClients) Prove(context.Context, *localcluster.Cluster, []int) error {
 	k.w.tally.Count("clients_killed", int64(len(k.victims)))
 	return nil
 }
 
-func (k *killClients) Recover(context.Context, *cluster.Cluster, []int) error {
+func (k *killClients) Recover(context.Context, *localcluster.Cluster, []int) error {
 	return fault.Each(k.victims, k.w.start)
 }
 
@@ -68,7 +68,7 @@ type stopClients struct {
 	stopped, replaced []*worker.Client
 }
 
-func (s *stopClients) Inject(context.Context, *cluster.Cluster, []int) error {
+func (s *stopClients) Inject(context.Context, *localcluster.Cluster, []int) error {
 	s.stopped, s.replaced = nil, nil
 	for i, r := range s.w.victims() {
 		if err := r.process.Signal(syscall.SIGSTOP); err != nil {
@@ -85,7 +85,7 @@ func (s *stopClients) Inject(context.Context, *cluster.Cluster, []int) error {
 	return nil
 }
 
-func (s *stopClients) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (s *stopClients) Prove(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	s.w.tally.Count("clients_stopped", int64(len(s.stopped)))
 	return fault.Each(s.stopped, func(c *worker.Client) error {
 		return fault.Await(ctx, func() error {
@@ -99,7 +99,7 @@ func (s *stopClients) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) er
 }
 
 // Recover lets each replaced client try to finish its transaction before it leaves.
-func (s *stopClients) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (s *stopClients) Recover(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	if err := fault.Each(s.stopped, func(c *worker.Client) error { return c.Signal(syscall.SIGCONT) }); err != nil {
 		return err
 	}
@@ -130,12 +130,12 @@ func (d *delayRequests) replace(ctx context.Context, delay bool) error {
 	})
 }
 
-func (d *delayRequests) Inject(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (d *delayRequests) Inject(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	d.before = d.delayed()
 	return d.replace(ctx, true)
 }
 
-func (d *delayRequests) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (d *delayRequests) Prove(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	return fault.Await(ctx, func() error {
 		if n := d.delayed() - d.before; n < minDelayed {
 			return fmt.Errorf("only %d requests were delayed", n)
@@ -144,6 +144,6 @@ func (d *delayRequests) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) 
 	})
 }
 
-func (d *delayRequests) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+func (d *delayRequests) Recover(ctx context.Context, _ *localcluster.Cluster, _ []int) error {
 	return d.replace(ctx, false)
 }

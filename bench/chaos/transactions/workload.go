@@ -12,10 +12,10 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 const (
@@ -56,7 +56,7 @@ type Workload struct {
 	stage    *fault.Stage
 	tally    *fault.Tally
 	random   *rand.Rand
-	cluster  *cluster.Cluster
+	cluster  *localcluster.Cluster
 	client   *client.Client
 	accounts *client.Bucket
 	crew     *worker.Crew
@@ -81,7 +81,7 @@ func Of(s *fault.Stage) *Workload {
 
 // Start creates the topics, starts the clients, and waits until all make progress. The cluster needs Kafka
 // listeners. The caller must call Close, even if Start fails.
-func (w *Workload) Start(ctx context.Context, c *cluster.Cluster) error {
+func (w *Workload) Start(ctx context.Context, c *localcluster.Cluster) error {
 	w.cluster = c
 	if err := w.open(ctx); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/trunkline/trunkline/bench/internal/background"
+	"github.com/trunkline/trunkline/internal/background"
 )
 
 // Crew is a set of client processes and what they report. Its methods may be called from any goroutine, but not from the function

@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/trunkline/trunkline/bench/driver"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/background"
 )
 
 // batchesInFlight is how many batches of a partition the SDK keeps on the way by default.

@@ -1,4 +1,4 @@
-// Package trunkline drives Trunkline: brokers run by bench/cluster, clients of the SDK.
+// Package trunkline drives Trunkline: brokers run by internal/localcluster, clients of the SDK.
 //
 // # Publishing
 //

@@ -14,10 +14,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/kafka"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
@@ -104,12 +104,12 @@ func (d Driver) Open(ctx context.Context, opts driver.Options) (driver.System, e
 
 // system is one cluster.
 type system struct {
-	cluster *cluster.Cluster // nil: not ours
-	addrs   []string         // to connect to
-	dial    []client.Option  // how to connect
-	ca      string           // the CA file that the context names, if any
-	admin   *client.Client   // nil: not connected
-	version string           // of the brokers
+	cluster *localcluster.Cluster // nil: not ours
+	addrs   []string              // to connect to
+	dial    []client.Option       // how to connect
+	ca      string                // the CA file that the context names, if any
+	admin   *client.Client        // nil: not connected
+	version string                // of the brokers
 	profile string
 }
 
@@ -119,16 +119,16 @@ func (s *system) boot(ctx context.Context, opts driver.Options) error {
 	if err != nil {
 		return err
 	}
-	spec := cluster.Spec{Dir: opts.Dir, Brokers: opts.Nodes, Binary: binary, Config: opts.Config, MQTT: opts.MQTT, Tied: true}
+	spec := localcluster.Spec{Dir: opts.Dir, Brokers: opts.Nodes, Binary: binary, Config: opts.Config, MQTT: opts.MQTT, Tied: true}
 	spec.Transport = transports[s.profile].String() // for the processes of a fleet, which get only the context file
 	if kafkaProfiles[s.profile] != "" {
 		spec.Kafka, spec.Config = true, map[string]string{"kafka.tls": "true"}
 		maps.Copy(spec.Config, opts.Config)
 	}
 	for _, data := range opts.Data {
-		spec.Places = append(spec.Places, cluster.Place{Env: []string{"TRUNKLINE_DATA_DIR=" + data}})
+		spec.Places = append(spec.Places, localcluster.Place{Env: []string{"TRUNKLINE_DATA_DIR=" + data}})
 	}
-	s.cluster, err = cluster.Up(ctx, spec)
+	s.cluster, err = localcluster.Up(ctx, spec)
 	if err != nil {
 		return errors.Join(fmt.Errorf("trunkline: %w", err), os.RemoveAll(opts.Dir))
 	}
@@ -219,7 +219,7 @@ func (s *system) brokerSettings() []driver.Setting {
 	}
 	return []driver.Setting{
 		{Key: "tls.dev_dir", Value: "pki", Why: "certificates of a development CA; all connections of the native protocol and between brokers are encrypted"},
-		{Key: "GOMAXPROCS", Value: strconv.Itoa(cluster.Processors(len(s.cluster.Brokers()))), Why: "a broker's share of the machine, unless the environment says otherwise"},
+		{Key: "GOMAXPROCS", Value: strconv.Itoa(localcluster.Processors(len(s.cluster.Brokers()))), Why: "a broker's share of the machine, unless the environment says otherwise"},
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/trunkline/trunkline/bench/driver"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/background"
 )
 
 var _ driver.KeyValueStore = (*system)(nil)

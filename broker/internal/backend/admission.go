@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/broker/internal/overload"
+	"github.com/trunkline/trunkline/broker/internal/admission/overload"
+	"github.com/trunkline/trunkline/broker/internal/auth/access"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"

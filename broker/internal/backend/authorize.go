@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/internal/keyscope"
+	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/internal/engine/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

@@ -12,17 +12,17 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/broker/internal/audit"
-	"github.com/trunkline/trunkline/broker/internal/fairshare"
-	"github.com/trunkline/trunkline/broker/internal/group"
-	"github.com/trunkline/trunkline/broker/internal/overload"
-	"github.com/trunkline/trunkline/broker/internal/registry"
-	"github.com/trunkline/trunkline/internal/feed"
-	"github.com/trunkline/trunkline/internal/keyserver"
-	"github.com/trunkline/trunkline/internal/queue"
-	"github.com/trunkline/trunkline/internal/responders"
-	"github.com/trunkline/trunkline/internal/transaction"
+	"github.com/trunkline/trunkline/broker/internal/admission/fairshare"
+	"github.com/trunkline/trunkline/broker/internal/admission/overload"
+	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/broker/internal/auth/audit"
+	"github.com/trunkline/trunkline/broker/internal/cluster/subscriptions"
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
+	"github.com/trunkline/trunkline/internal/engine/consume"
+	"github.com/trunkline/trunkline/internal/engine/keyserver"
+	"github.com/trunkline/trunkline/internal/engine/queue"
+	"github.com/trunkline/trunkline/internal/engine/responders"
+	"github.com/trunkline/trunkline/internal/engine/transaction"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -81,9 +81,9 @@ type Config struct {
 	Shares *fairshare.Scheduler
 
 	// Subscriptions stores the policies and start positions of subscriptions. Without it only the partitions do.
-	Subscriptions registry.Store
-	Feed          feed.Config  // New sets the callbacks other than CheckFilters, and Log and Registerer
-	Queue         queue.Config // New sets everything but CheckEnabled, CheckExtended, Publisher and OnReceiptsDropped
+	Subscriptions subscriptions.Store
+	Feed          consume.Config // New sets the callbacks other than CheckFilters, and Log and Registerer
+	Queue         queue.Config   // New sets everything but CheckEnabled, CheckExtended, Publisher and OnReceiptsDropped
 
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -125,14 +125,14 @@ type Backend struct {
 	admission    *overload.Gate
 	published    *PublishMetrics
 	watcher      *LeaderWatcher
-	feed         *feed.Manager
+	feed         *consume.Manager
 	responders   responders.Tracker
 	queues       *queue.Manager
 	keys         *keyserver.Manager
-	groups       *group.Coordinator
+	groups       *kafkagroup.Coordinator
 	transactions *transaction.Coordinator
 	sessions     sessionServices
-	registry     *registry.Registry
+	registry     *subscriptions.Registry
 	clients      clientSet
 
 	filterBytes atomic.Int64 // see reserveFilters

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/broker/internal/partition"
-	"github.com/trunkline/trunkline/internal/feed"
-	"github.com/trunkline/trunkline/internal/keyindex"
-	"github.com/trunkline/trunkline/internal/keyserver"
-	"github.com/trunkline/trunkline/internal/queue"
-	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/broker/internal/replica/partition"
+	"github.com/trunkline/trunkline/internal/engine/consume"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyserver"
+	"github.com/trunkline/trunkline/internal/engine/queue"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -165,7 +165,7 @@ type Ack = partition.Ack
 // cover the key index as well as the segments. Bounds and Read cover only committed records: they end at the last
 // stable offset, and a sparse batch without records stands for each aborted one.
 type Partition interface {
-	feed.Partition
+	consume.Partition
 	queue.AtomicPartition
 	queue.ExportPartition
 	keyserver.Partition

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/broker/internal/fairshare"
-	"github.com/trunkline/trunkline/internal/feed"
-	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/broker/internal/admission/fairshare"
+	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/internal/engine/consume"
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -20,7 +20,7 @@ const scanDiscount = 16
 
 // ConsumerSink receives what a [Consumer] delivers.
 type ConsumerSink interface {
-	feed.Sink
+	consume.Sink
 	// Len returns how many bytes the sink has buffered. The growth during a Fill is charged to the client's quota.
 	Len() int
 }
@@ -31,7 +31,7 @@ type WorkerSink = queue.Sink
 // These aliases make the embedded fields of Consumer and Worker unexported, so that listeners cannot reach the
 // unchecked methods that the two types override.
 type (
-	feedConsumer = feed.Consumer
+	feedConsumer = consume.Consumer
 	queueWorker  = queue.Worker
 )
 
@@ -63,7 +63,7 @@ func (d *delivery) filled(bytes int, err error) error {
 	return err
 }
 
-// Consumer is a [feed.Consumer] that is held to the client's quota. The listener must close it.
+// Consumer is a [consume.Consumer] that is held to the client's quota. The listener must close it.
 type Consumer struct {
 	Opened wire.ConsumeOpenOK // zero after a join
 
@@ -87,7 +87,7 @@ func (c *Consumer) Wait(ctx context.Context) error {
 	return err
 }
 
-// Fill is [feed.Consumer.Fill].
+// Fill is [consume.Consumer.Fill].
 func (c *Consumer) Fill(sink ConsumerSink) error {
 	if why := c.p.revoked.Load(); why != nil {
 		c.End(why)

@@ -1,8 +1,8 @@
 package backend
 
 import (
-	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 

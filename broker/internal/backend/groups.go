@@ -6,56 +6,56 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/broker/internal/group"
-	"github.com/trunkline/trunkline/internal/grouprecord"
+	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// The types of package group, for listeners.
+// The types of package kafkagroup, for listeners.
 type (
-	GroupJoin        = group.JoinRequest
-	GroupJoined      = group.JoinResult
-	GroupSync        = group.SyncRequest
-	GroupSynced      = group.SyncResult
-	GroupCommit      = group.CommitRequest
-	GroupOffset      = group.Offset
-	GroupIdentity    = group.Identity
-	GroupDescription = group.Description
-	GroupError       = group.Error
+	GroupJoin        = kafkagroup.JoinRequest
+	GroupJoined      = kafkagroup.JoinResult
+	GroupSync        = kafkagroup.SyncRequest
+	GroupSynced      = kafkagroup.SyncResult
+	GroupCommit      = kafkagroup.CommitRequest
+	GroupOffset      = kafkagroup.Offset
+	GroupIdentity    = kafkagroup.Identity
+	GroupDescription = kafkagroup.Description
+	GroupError       = kafkagroup.Error
 	GroupMember      = grouprecord.Member
 	GroupProtocol    = grouprecord.Protocol
 )
 
-// The constants of package group, for listeners.
+// The constants of package kafkagroup, for listeners.
 const (
-	ConsumerProtocol = group.ConsumerProtocol
+	ConsumerProtocol = kafkagroup.ConsumerProtocol
 	GroupStable      = grouprecord.Stable
 
-	ErrGroupName            = group.ErrInvalidName
-	ErrGroupNotFound        = group.ErrNotFound
-	ErrGroupNotEmpty        = group.ErrNotEmpty
-	ErrUnknownMember        = group.ErrUnknownMember
-	ErrMemberIDRequired     = group.ErrMemberIDRequired
-	ErrFencedInstance       = group.ErrFencedInstance
-	ErrIllegalGeneration    = group.ErrIllegalGeneration
-	ErrRebalancing          = group.ErrRebalancing
-	ErrInconsistentProtocol = group.ErrInconsistentProtocol
-	ErrSessionTimeout       = group.ErrSessionTimeout
-	ErrGroupFull            = group.ErrGroupFull
-	ErrTooManyGroups        = group.ErrTooManyGroups
-	ErrTooManyOffsets       = group.ErrTooManyOffsets
-	ErrMetadataTooLarge     = group.ErrMetadataTooLarge
-	ErrSubscribed           = group.ErrSubscribed
+	ErrGroupName            = kafkagroup.ErrInvalidName
+	ErrGroupNotFound        = kafkagroup.ErrNotFound
+	ErrGroupNotEmpty        = kafkagroup.ErrNotEmpty
+	ErrUnknownMember        = kafkagroup.ErrUnknownMember
+	ErrMemberIDRequired     = kafkagroup.ErrMemberIDRequired
+	ErrFencedInstance       = kafkagroup.ErrFencedInstance
+	ErrIllegalGeneration    = kafkagroup.ErrIllegalGeneration
+	ErrRebalancing          = kafkagroup.ErrRebalancing
+	ErrInconsistentProtocol = kafkagroup.ErrInconsistentProtocol
+	ErrSessionTimeout       = kafkagroup.ErrSessionTimeout
+	ErrGroupFull            = kafkagroup.ErrGroupFull
+	ErrTooManyGroups        = kafkagroup.ErrTooManyGroups
+	ErrTooManyOffsets       = kafkagroup.ErrTooManyOffsets
+	ErrMetadataTooLarge     = kafkagroup.ErrMetadataTooLarge
+	ErrSubscribed           = kafkagroup.ErrSubscribed
 )
 
 // groupUser returns the client as a caller of the coordinator, if one of its rules covers the group's name.
-func (p *Principal) groupUser(name string) (group.Caller, error) {
+func (p *Principal) groupUser(name string) (kafkagroup.Caller, error) {
 	if err := p.revokedErr(); err != nil {
-		return group.Caller{}, err
+		return kafkagroup.Caller{}, err
 	}
 	who := p.who.Load()
-	by := group.Caller{Authorize: groupRule(who)}
+	by := kafkagroup.Caller{Authorize: groupRule(who)}
 	if p.b.tables.Table().On { // otherwise the client's identity may change when access control is turned on
 		by.Account = who.Account
 	}
@@ -99,9 +99,9 @@ func (p *Principal) auditGroupRefusal(action, name string, err *error) {
 
 // auditGroupChange audits a call that an operator would want to trace, whatever its result.
 func (p *Principal) auditGroupChange(action, target string, err error) {
-	if e, ok := err.(group.Error); ok { //nolint:errorlint // the coordinator does not wrap these
+	if e, ok := err.(kafkagroup.Error); ok { //nolint:errorlint // the coordinator does not wrap these
 		code := protocol.CodeInUse
-		if e == group.ErrNotFound || e == group.ErrInvalidName || e == group.ErrUnknownMember {
+		if e == kafkagroup.ErrNotFound || e == kafkagroup.ErrInvalidName || e == kafkagroup.ErrUnknownMember {
 			code = protocol.CodeNotFound
 		}
 		err = protocol.Errorf(code, "%v", e)
@@ -109,7 +109,7 @@ func (p *Principal) auditGroupChange(action, target string, err error) {
 	p.audit(action, target, err)
 }
 
-// JoinGroup is [group.Coordinator.Join]. It drops the member's topics that the client may not consume, or a client could
+// JoinGroup is [kafkagroup.Coordinator.Join]. It drops the member's topics that the client may not consume, or a client could
 // make its group look like another tenant's.
 func (p *Principal) JoinGroup(ctx context.Context, r GroupJoin) (_ GroupJoined, err error) {
 	defer p.auditGroupRefusal("join_group", r.Group, &err)
@@ -122,7 +122,7 @@ func (p *Principal) JoinGroup(ctx context.Context, r GroupJoin) (_ GroupJoined, 
 	return p.b.groups.Join(ctx, by, r)
 }
 
-// SyncGroup is [group.Coordinator.Sync].
+// SyncGroup is [kafkagroup.Coordinator.Sync].
 func (p *Principal) SyncGroup(ctx context.Context, r GroupSync) (_ GroupSynced, err error) {
 	defer p.auditGroupRefusal("sync_group", r.Group, &err)
 	by, err := p.groupUser(r.Group)
@@ -136,7 +136,7 @@ func (p *Principal) SyncGroup(ctx context.Context, r GroupSync) (_ GroupSynced, 
 	return synced, err
 }
 
-// GroupHeartbeat is [group.Coordinator.Heartbeat].
+// GroupHeartbeat is [kafkagroup.Coordinator.Heartbeat].
 func (p *Principal) GroupHeartbeat(ctx context.Context, name string, id GroupIdentity, generation int32) (err error) {
 	defer p.auditGroupRefusal("heartbeat", name, &err)
 	by, err := p.groupUser(name)
@@ -149,7 +149,7 @@ func (p *Principal) GroupHeartbeat(ctx context.Context, name string, id GroupIde
 	return err
 }
 
-// LeaveGroup is [group.Coordinator.Leave].
+// LeaveGroup is [kafkagroup.Coordinator.Leave].
 func (p *Principal) LeaveGroup(ctx context.Context, name string, ids []GroupIdentity) (_ []error, err error) {
 	defer p.auditGroupRefusal("leave_group", name, &err)
 	by, err := p.groupUser(name)
@@ -160,7 +160,7 @@ func (p *Principal) LeaveGroup(ctx context.Context, name string, ids []GroupIden
 	return p.b.groups.Leave(ctx, by, name, ids)
 }
 
-// DescribeGroup is [group.Coordinator.Describe]. It also reports whether the client may use the group, or only observes.
+// DescribeGroup is [kafkagroup.Coordinator.Describe]. It also reports whether the client may use the group, or only observes.
 func (p *Principal) DescribeGroup(ctx context.Context, name string) (d GroupDescription, mayUse bool, err error) {
 	defer p.auditGroupRefusal("describe_group", name, &err)
 	by, err := p.groupUser(name)
@@ -168,7 +168,7 @@ func (p *Principal) DescribeGroup(ctx context.Context, name string) (d GroupDesc
 		d, err = p.b.groups.Describe(ctx, by, name)
 	}
 	if mayUse = !isRefusal(err); !mayUse && p.who.Load().Rights.Observes() {
-		d, err = p.b.groups.Describe(ctx, group.Caller{}, name)
+		d, err = p.b.groups.Describe(ctx, kafkagroup.Caller{}, name)
 	}
 	return d, mayUse, err
 }
@@ -178,14 +178,14 @@ func (p *Principal) ListGroups(ctx context.Context) ([]GroupDescription, error) 
 	if err := p.revokedErr(); err != nil {
 		return nil, err
 	}
-	var by group.Caller
+	var by kafkagroup.Caller
 	if who := p.who.Load(); !who.Rights.Observes() {
 		by.Authorize = groupRule(who)
 	}
 	return p.b.groups.List(ctx, by)
 }
 
-// DeleteGroup is [group.Coordinator.Delete].
+// DeleteGroup is [kafkagroup.Coordinator.Delete].
 func (p *Principal) DeleteGroup(ctx context.Context, name string) error {
 	by, err := p.groupUser(name)
 	if err == nil {

@@ -8,8 +8,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/trunkline/trunkline/broker/internal/group"
-	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -39,8 +39,8 @@ func (p *Principal) commitOffsets(ctx context.Context, r GroupCommit, join func(
 	all := r.Offsets
 	r.Offsets = nil
 	for i, o := range all {
-		if each[i] == nil && len(o.Metadata) > group.MaxOffsetMetadata {
-			each[i] = group.ErrMetadataTooLarge
+		if each[i] == nil && len(o.Metadata) > kafkagroup.MaxOffsetMetadata {
+			each[i] = kafkagroup.ErrMetadataTooLarge
 		}
 		if each[i] == nil {
 			r.Offsets = append(r.Offsets, o)
@@ -65,7 +65,7 @@ func (p *Principal) FetchOffsets(ctx context.Context, name string, wanted []Grou
 // commit. Such partitions are among those found, even if they have no offset yet, and are marked as pending.
 func (p *Principal) FetchStableOffsets(ctx context.Context, name string, wanted []GroupOffset) (
 	found []GroupOffset, pending map[protocol.TopicPartition]bool, each []error, err error) {
-	read := func(ctx context.Context, by group.Caller, name string, partitions []protocol.TopicPartition) (found []GroupOffset, err error) {
+	read := func(ctx context.Context, by kafkagroup.Caller, name string, partitions []protocol.TopicPartition) (found []GroupOffset, err error) {
 		if found, pending, err = p.b.groups.StableOffsets(ctx, by, name, partitions); err != nil || len(pending) == 0 {
 			return found, err
 		}
@@ -90,7 +90,7 @@ func (p *Principal) FetchStableOffsets(ctx context.Context, name string, wanted 
 }
 
 func (p *Principal) fetchOffsets(ctx context.Context, name string, wanted []GroupOffset,
-	read func(context.Context, group.Caller, string, []protocol.TopicPartition) ([]GroupOffset, error),
+	read func(context.Context, kafkagroup.Caller, string, []protocol.TopicPartition) ([]GroupOffset, error),
 ) (found []GroupOffset, each []error, err error) {
 	defer p.auditGroupRefusal("offset_fetch", name, &err)
 	by, err := p.groupUser(name)

@@ -3,16 +3,16 @@ package backend
 import (
 	"context"
 
-	"github.com/trunkline/trunkline/broker/internal/group"
-	"github.com/trunkline/trunkline/internal/grouprecord"
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-func (b *Backend) newGroups() *group.Coordinator {
-	return group.New(group.Config{
+func (b *Backend) newGroups() *kafkagroup.Coordinator {
+	return kafkagroup.New(kafkagroup.Config{
 		Now: b.cfg.Now, Log: b.cfg.Log,
-		Partition: func(p protocol.Partition) (group.Partition, bool) {
+		Partition: func(p protocol.Partition) (kafkagroup.Partition, bool) {
 			if t := b.cfg.groupsTopic(); t != nil {
 				return b.cfg.Partitions.Partition(protocol.TopicPartition{Topic: t.ID, Partition: p})
 			}

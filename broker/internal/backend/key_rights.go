@@ -5,9 +5,9 @@ import (
 	"encoding/hex"
 	"sync/atomic"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/internal/keyindex"
-	"github.com/trunkline/trunkline/internal/keyscope"
+	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

@@ -7,11 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
-	"github.com/trunkline/trunkline/internal/framesink"
-	"github.com/trunkline/trunkline/internal/keyindex"
-	"github.com/trunkline/trunkline/internal/queue"
-	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
+	"github.com/trunkline/trunkline/internal/engine/framesink"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/queue"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -32,7 +32,7 @@ var storedKeys = []string{"$chunk/ann/f", "$object/ann/f", "$object/bob/f", "ann
 func newLimitedWorld(t *testing.T) *world {
 	w := newWorld(t, nil)
 	w.compactTopic()
-	w.Partitions[tp0].Partition = feedtest.NewCompacted(keyindex.Config{})
+	w.Partitions[tp0].Partition = consumetest.NewCompacted(keyindex.Config{})
 	for _, key := range storedKeys {
 		w.Partitions[tp0].Write(batch.Record{Key: []byte(key), Value: []byte("<" + key + ">")})
 	}

@@ -8,11 +8,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
-	"github.com/trunkline/trunkline/internal/framesink"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
+	"github.com/trunkline/trunkline/internal/engine/framesink"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -56,8 +56,8 @@ func TestListenersShareQuotasAndTheListOfClients(t *testing.T) {
 		w.audit.RequireOne(t, "connect |  | "+protocol.CodeTooManyConns.String())
 
 		began := time.Now()
-		require.NoError(t, publish(t.Context(), first.producer(), feedtest.MakeBatch(7, 0, 10, 1)))
-		require.NoError(t, publish(t.Context(), second.producer(), feedtest.MakeBatch(7, 10, 10, 1)))
+		require.NoError(t, publish(t.Context(), first.producer(), consumetest.MakeBatch(7, 0, 10, 1)))
+		require.NoError(t, publish(t.Context(), second.producer(), consumetest.MakeBatch(7, 10, 10, 1)))
 		require.Equal(t, time.Second, time.Since(began), "the first client has used the burst")
 
 		first.Close()
@@ -74,7 +74,7 @@ func TestRevocationStopsOpenStreams(t *testing.T) {
 	w.Govern(backendtest.EveryRole())
 	c := w.connect("manage")
 	producer := c.producer()
-	require.NoError(t, publish(t.Context(), producer, feedtest.MakeBatch(7, 0, 1, 1)))
+	require.NoError(t, publish(t.Context(), producer, consumetest.MakeBatch(7, 0, 1, 1)))
 	grant, err := c.Consume(wire.ConsumeOpen{Topic: 1, CreditBytes: 1 << 20})
 	require.NoError(t, err)
 	defer grant.Close(nil)
@@ -84,7 +84,7 @@ func TestRevocationStopsOpenStreams(t *testing.T) {
 
 	w.Govern(map[string][]wire.Rule{"manage": nil})
 	why := <-c.disconnected
-	require.Equal(t, why, publish(t.Context(), producer, feedtest.MakeBatch(7, 1, 1, 1)))
+	require.Equal(t, why, publish(t.Context(), producer, consumetest.MakeBatch(7, 1, 1, 1)))
 	var sink framesink.Sink
 	require.ErrorContains(t, reader.Fill(&sink), why.Message)
 	require.Empty(t, sink.Frames)

@@ -8,20 +8,20 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 func TestNativeClientsCannotPublishTheKafkaFormat(t *testing.T) {
-	_, err := newWorld(t, nil).connect("").producer().Check(feedtest.AsKafka(feedtest.MakeBatch(7, 0, 1, 1)))
+	_, err := newWorld(t, nil).connect("").producer().Check(consumetest.AsKafka(consumetest.MakeBatch(7, 0, 1, 1)))
 	require.ErrorContains(t, err, "only through the Kafka listener")
 }
 
 func TestLogAppendTimeAppliesToOpenNativeStreams(t *testing.T) {
 	w := newWorld(t, nil)
-	p, raw := w.connect("").producer(), feedtest.MakeBatch(7, 5, 2, 10)
+	p, raw := w.connect("").producer(), consumetest.MakeBatch(7, 5, 2, 10)
 	checked, err := p.Check(raw)
 	require.NoError(t, err)
 	require.Equal(t, raw, checked.Bytes())
@@ -50,7 +50,7 @@ func TestAVettedKafkaBatchKeepsItsFormat(t *testing.T) {
 	require.NoError(t, b.Add(recordWith("k", attr.ReplyTo, "t")))
 	raw, err := b.Build(nil, 7, 3, 9)
 	require.NoError(t, err)
-	out, err := backend.VetBatch(w.caller("stranger"), feedtest.AsKafka(raw))
+	out, err := backend.VetBatch(w.caller("stranger"), consumetest.AsKafka(raw))
 	require.NoError(t, err)
 	it, err := batch.Records(out, batch.ReadOptions{})
 	require.NoError(t, err)

@@ -9,10 +9,10 @@ import (
 	"math"
 	"slices"
 
-	"github.com/trunkline/trunkline/broker/internal/backlog"
-	"github.com/trunkline/trunkline/broker/internal/meta"
-	"github.com/trunkline/trunkline/internal/grouprecord"
-	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/broker/internal/monitor/backlog"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

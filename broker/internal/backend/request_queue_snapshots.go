@@ -3,8 +3,8 @@ package backend
 import (
 	"context"
 
-	"github.com/trunkline/trunkline/internal/queue"
-	"github.com/trunkline/trunkline/internal/queuesnapshot"
+	"github.com/trunkline/trunkline/internal/engine/queue"
+	"github.com/trunkline/trunkline/internal/engine/queuesnapshot"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/trunkline/trunkline/broker/internal/backlog"
+	"github.com/trunkline/trunkline/broker/internal/monitor/backlog"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"

@@ -7,10 +7,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/trunkline/trunkline/broker/internal/session"
-	"github.com/trunkline/trunkline/broker/internal/sessionstore"
-	"github.com/trunkline/trunkline/internal/framesink"
-	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/broker/internal/mqtt/session"
+	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
+	"github.com/trunkline/trunkline/internal/engine/framesink"
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

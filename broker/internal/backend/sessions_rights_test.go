@@ -14,8 +14,8 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
-	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -45,7 +45,7 @@ func withRetainedBucket(t *testing.T, test func(t *testing.T, w *world, bucket *
 		for i, name := range []string{"mqtt", "mqtt" + backend.RetainedSuffix} {
 			id, p := protocol.TopicID(50+i), backendtest.NewPartition(t)
 			if i == 1 {
-				p.Partition, bucket = feedtest.NewCompacted(keyindex.Config{}), p
+				p.Partition, bucket = consumetest.NewCompacted(keyindex.Config{}), p
 			}
 			c.Host(protocol.TopicPartition{Topic: id}, p)
 			c.Leaders.Observe(wire.Leader{Topic: id, Leader: 1, Epoch: 1})

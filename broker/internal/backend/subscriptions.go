@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/registry"
-	"github.com/trunkline/trunkline/internal/feed"
-	"github.com/trunkline/trunkline/internal/queue"
-	"github.com/trunkline/trunkline/internal/queueindex"
-	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/broker/internal/cluster/subscriptions"
+	"github.com/trunkline/trunkline/internal/engine/consume"
+	"github.com/trunkline/trunkline/internal/engine/queue"
+	"github.com/trunkline/trunkline/internal/engine/queueindex"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -38,21 +38,21 @@ func (b *Backend) checkSafeguards() error {
 	return protocol.Errorf(protocol.CodeUnsupported, "the cluster's level is unknown")
 }
 
-func (b *Backend) newFeed() *feed.Manager {
+func (b *Backend) newFeed() *consume.Manager {
 	cfg := b.cfg.Feed
 	cfg.CheckSafeguards = b.checkSafeguards
 	cfg.Partitions, cfg.Log, cfg.Registerer = b.partitionCount, b.cfg.Log, b.cfg.Registerer
-	cfg.Partition = func(tp protocol.TopicPartition) (feed.Partition, bool) { return b.cfg.Partitions.Partition(tp) }
+	cfg.Partition = func(tp protocol.TopicPartition) (consume.Partition, bool) { return b.cfg.Partitions.Partition(tp) }
 	cfg.OnCursorCreated = func(ctx context.Context, topic protocol.TopicID, name string) {
 		b.registry.Register(ctx, topic, name, false, nil)
 	}
-	return feed.New(cfg)
+	return consume.New(cfg)
 }
 
-func (b *Backend) newRegistry() *registry.Registry {
-	return registry.New(registry.Config{
+func (b *Backend) newRegistry() *subscriptions.Registry {
+	return subscriptions.New(subscriptions.Config{
 		Store: b.cfg.Subscriptions, Log: b.cfg.Log,
-		Led: func(tp protocol.TopicPartition) (registry.Partition, bool) {
+		Led: func(tp protocol.TopicPartition) (subscriptions.Partition, bool) {
 			p, ok := b.cfg.Partitions.Partition(tp)
 			if ok {
 				_, _, ok = p.Leading()
@@ -73,7 +73,7 @@ func (b *Backend) newQueues() *queue.Manager {
 	cfg.TopicName = func(id protocol.TopicID) string { return b.topic(id).Name }
 	cfg.Partition = func(tp protocol.TopicPartition) (queue.Partition, bool) { return b.cfg.Partitions.Partition(tp) }
 	cfg.ResolveOffset = func(p queue.Partition, from wire.From) (protocol.Offset, error) {
-		return feed.ResolveOffset(p.(Partition), from) // p comes from cfg.Partition
+		return consume.ResolveOffset(p.(Partition), from) // p comes from cfg.Partition
 	}
 	cfg.Files = func(p queue.Partition) queueindex.Files {
 		if r, ok := p.(replica); ok {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -33,7 +33,7 @@ var timeScanSlots = make(chan struct{}, 4)
 // Retention and compaction remove records without its knowledge, so a block's maximum is only an upper bound. A search
 // that reads a block in vain corrects it.
 type timeIndex struct {
-	part feed.Partition
+	part consume.Partition
 	turn chan struct{} // holds a token during a search, which owns the following
 
 	blocks     []timeBlock // in the order of their offsets; the first begins at or before the start of the log

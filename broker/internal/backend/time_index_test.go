@@ -8,14 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
-	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 // scanTimestamps is timeIndex.search without an index.
-func scanTimestamps(t *testing.T, part *feedtest.Partition, ms int64, greatest bool) (found *TimedOffset) {
+func scanTimestamps(t *testing.T, part *consumetest.Partition, ms int64, greatest bool) (found *TimedOffset) {
 	start, next := part.Bounds()
 	for from := start; from < next; {
 		b, err := part.Read(from, 1, nil)
@@ -38,9 +38,9 @@ func scanTimestamps(t *testing.T, part *feedtest.Partition, ms int64, greatest b
 // TestTimeIndexAgreesWithAScan mixes searches with appends, retention, compaction and merges of blocks.
 func TestTimeIndexAgreesWithAScan(t *testing.T) {
 	for seed := range uint64(20) {
-		rng, part := rand.New(rand.NewPCG(seed, 0)), feedtest.New()
+		rng, part := rand.New(rand.NewPCG(seed, 0)), consumetest.New()
 		if seed%2 == 0 {
-			part = feedtest.NewCompacted(keyindex.Config{})
+			part = consumetest.NewCompacted(keyindex.Config{})
 		}
 		x := timeIndex{part: part, turn: make(chan struct{}, 1), blockBytes: 200}
 		var ends []protocol.Offset
@@ -72,7 +72,7 @@ func TestTimeIndexAgreesWithAScan(t *testing.T) {
 
 // countedReads counts the reads of a partition, and calls onRead for each.
 type countedReads struct {
-	*feedtest.Partition
+	*consumetest.Partition
 	reads  int
 	onRead func()
 }
@@ -86,7 +86,7 @@ func (c *countedReads) Read(from protocol.Offset, _ int, dst []byte) ([]byte, er
 func TestTimeIndexReadsTheLogOnce(t *testing.T) {
 	const n = 100
 	ctx, cancel := context.WithCancel(t.Context())
-	part := &countedReads{Partition: feedtest.New()}
+	part := &countedReads{Partition: consumetest.New()}
 	part.onRead = func() {
 		if part.reads == n/2 {
 			cancel()

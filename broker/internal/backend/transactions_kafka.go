@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/group"
-	"github.com/trunkline/trunkline/internal/grouprecord"
-	"github.com/trunkline/trunkline/internal/state"
-	"github.com/trunkline/trunkline/internal/transaction"
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/engine/transaction"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -222,7 +222,7 @@ func (p *Principal) CommitOffsetsInTransaction(ctx context.Context, producer Tra
 		t, err := p.joinFromPartition(ctx, producer, offsetsParticipant(groups, r.Group), add)
 		return &t, err
 	})
-	if errors.Is(err, group.ErrStaleConnection) {
+	if errors.Is(err, kafkagroup.ErrStaleConnection) {
 		err = ErrStaleConnection
 	}
 	return each, err

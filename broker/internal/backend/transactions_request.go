@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trunkline/trunkline/internal/transaction"
+	"github.com/trunkline/trunkline/internal/engine/transaction"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

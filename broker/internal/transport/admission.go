@@ -15,7 +15,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"golang.org/x/time/rate"
 
-	"github.com/trunkline/trunkline/broker/internal/pki"
+	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/internal/metric"
 )
 

@@ -21,9 +21,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/commands"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -135,9 +135,9 @@ func TestCampaign(t *testing.T) {
 	require.NoError(t, runCampaign(ctx, c, minCampaign))
 }
 
-func startBrokers(ctx context.Context, t *testing.T, bin string) *cluster.Cluster {
+func startBrokers(ctx context.Context, t *testing.T, bin string) *localcluster.Cluster {
 	t.Helper()
-	c, err := cluster.Up(ctx, cluster.Spec{
+	c, err := localcluster.Up(ctx, localcluster.Spec{
 		Dir: filepath.Join(t.TempDir(), "cluster"), Brokers: 3, Binary: filepath.Join(bin, "trunklined"), Tied: true,
 	})
 	require.NoError(t, err)

@@ -1,7 +1,7 @@
 // Package fakebroker runs a cluster of brokers inside a test process.
 //
 // The nodes speak QUIC and run the broker's own code for producer sequences and cursors (package state), for consumers
-// (package feed), for workers (package queue) and for keys and leases (packages keyindex and keyserver). Only storage
+// (package consume), for workers (package queue) and for keys and leases (packages keyindex and keyserver). Only storage
 // and replication are fake: each partition has one log in memory that all nodes share, so a test can move, kill or stop
 // a leader without an election.
 //

@@ -3,9 +3,9 @@ package fakebroker
 import (
 	"context"
 
-	"github.com/trunkline/trunkline/internal/framesink"
-	"github.com/trunkline/trunkline/internal/keyscope"
-	"github.com/trunkline/trunkline/internal/keyserver"
+	"github.com/trunkline/trunkline/internal/engine/framesink"
+	"github.com/trunkline/trunkline/internal/engine/keyscope"
+	"github.com/trunkline/trunkline/internal/engine/keyserver"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"

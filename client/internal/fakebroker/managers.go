@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trunkline/trunkline/internal/feed"
-	"github.com/trunkline/trunkline/internal/keyserver"
-	"github.com/trunkline/trunkline/internal/queue"
-	"github.com/trunkline/trunkline/internal/responders"
+	"github.com/trunkline/trunkline/internal/engine/consume"
+	"github.com/trunkline/trunkline/internal/engine/keyserver"
+	"github.com/trunkline/trunkline/internal/engine/queue"
+	"github.com/trunkline/trunkline/internal/engine/responders"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -20,7 +20,7 @@ const levelWorkQueues protocol.Level = 5
 // managers serve the subscriptions and key streams of one node, from its start until it is killed. They lock Cluster.mu to reach the
 // partitions, so they must be called without it.
 type managers struct {
-	feed       *feed.Manager
+	feed       *consume.Manager
 	queues     *queue.Manager
 	responders responders.Tracker
 	keys       *keyserver.Manager
@@ -38,9 +38,9 @@ func (c *Cluster) startManagers(id protocol.BrokerID) {
 		return
 	}
 	m := &managers{keys: keyserver.New(keyserver.Config{})}
-	m.feed = feed.New(feed.Config{
+	m.feed = consume.New(consume.Config{
 		Partitions:      c.partitionCount,
-		Partition:       func(tp protocol.TopicPartition) (feed.Partition, bool) { return c.replica(id, tp) },
+		Partition:       func(tp protocol.TopicPartition) (consume.Partition, bool) { return c.replica(id, tp) },
 		CheckFilters:    c.checkFilters,
 		CheckSafeguards: c.checkSafeguards,
 		MaxConsumers:    c.cfg.MaxConsumers,
@@ -52,7 +52,7 @@ func (c *Cluster) startManagers(id protocol.BrokerID) {
 		Partition:  func(tp protocol.TopicPartition) (queue.Partition, bool) { return c.replica(id, tp) },
 		TopicName:  c.topicName,
 		ResolveOffset: func(p queue.Partition, from wire.From) (protocol.Offset, error) {
-			return feed.ResolveOffset(p.(replica), from)
+			return consume.ResolveOffset(p.(replica), from)
 		},
 		Consumers: func(tp protocol.TopicPartition, subscription string) []string {
 			_, names := m.feed.Consumers(tp, subscription)

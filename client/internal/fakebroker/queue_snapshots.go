@@ -3,8 +3,8 @@ package fakebroker
 import (
 	"context"
 
-	"github.com/trunkline/trunkline/internal/offsetset"
-	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/internal/engine/offsetset"
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

@@ -3,8 +3,8 @@ package fakebroker
 import (
 	"context"
 
-	"github.com/trunkline/trunkline/internal/keyindex"
-	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -26,7 +26,7 @@ func (r replica) lock() (unlock func()) {
 	return r.p.c.mu.Unlock
 }
 
-// Leading implements feed.Partition.
+// Leading implements consume.Partition.
 func (r replica) Leading() (protocol.Epoch, <-chan struct{}, bool) {
 	defer r.lock()()
 	return r.p.st.Epoch, r.p.lost, r.p.leader == r.node
@@ -45,7 +45,7 @@ func (r replica) commit(lost <-chan struct{}, o state.Op) (state.Result, error) 
 	return result, err
 }
 
-// Do implements feed.Partition.
+// Do implements consume.Partition.
 func (r replica) Do(_ context.Context, o state.Op) (state.Result, error) { return r.commit(nil, o) }
 
 // DoAtomic implements queue.AtomicPartition.
@@ -63,7 +63,7 @@ func (r replica) QueueStats(subscription string) (state.QueueStats, bool) {
 	return r.p.st.QueueStats(subscription)
 }
 
-// Propose implements feed.Partition.
+// Propose implements consume.Partition.
 func (r replica) Propose(o state.Op, done func(state.Result, error)) { done(r.commit(nil, o)) }
 
 // ProposeIn implements queue.Partition.
@@ -71,7 +71,7 @@ func (r replica) ProposeIn(lost <-chan struct{}, o state.Op, _ bool, done func(s
 	done(r.commit(lost, o))
 }
 
-// Cursor implements feed.Partition.
+// Cursor implements consume.Partition.
 func (r replica) Cursor(subscription string) (state.Cursor, bool) {
 	defer r.lock()()
 	return r.p.st.Cursor(subscription)
@@ -95,34 +95,34 @@ func (r replica) QueueProgress(subscription string, a protocol.Activation) (stat
 	return r.p.st.QueueProgress(subscription, a)
 }
 
-// Ready implements feed.Partition.
+// Ready implements consume.Partition.
 func (replica) Ready() error { return nil }
 
-// Bounds implements feed.Partition.
+// Bounds implements consume.Partition.
 func (r replica) Bounds() (start, next protocol.Offset) {
 	defer r.lock()()
 	return r.p.start(), max(r.p.start(), r.p.st.Stable())
 }
 
-// Appended implements feed.Partition.
+// Appended implements consume.Partition.
 func (r replica) Appended() <-chan struct{} {
 	defer r.lock()()
 	return r.p.appended
 }
 
-// Compacted implements feed.Partition.
+// Compacted implements consume.Partition.
 func (r replica) Compacted() bool {
 	defer r.lock()()
 	return r.p.st.Keys.Compacted
 }
 
-// TailStart implements feed.Partition.
+// TailStart implements consume.Partition.
 func (r replica) TailStart() protocol.Offset {
 	defer r.lock()()
 	return r.p.st.Start
 }
 
-// ViewKeys implements feed.Partition.
+// ViewKeys implements consume.Partition.
 func (r replica) ViewKeys(read func(*keyindex.View) error) error {
 	keys, err := r.pinKeys()
 	if err != nil {
@@ -159,10 +159,10 @@ func (r replica) ReadIndex(context.Context) error {
 	return nil
 }
 
-// Barrier implements feed.Partition. All nodes share one state, so none of them lags.
+// Barrier implements consume.Partition. All nodes share one state, so none of them lags.
 func (replica) Barrier(context.Context) error { return nil }
 
-// Read implements feed.Partition.
+// Read implements consume.Partition.
 func (r replica) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
 	defer r.lock()()
 	if _, err := r.p.c.partition(r.p.tp); err != nil {
@@ -187,7 +187,7 @@ func (r replica) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, e
 	return dst, nil
 }
 
-// OffsetForTime implements feed.Partition.
+// OffsetForTime implements consume.Partition.
 func (r replica) OffsetForTime(ms int64) (protocol.Offset, error) {
 	defer r.lock()()
 	first := r.p.tailOffsetForTime(ms)

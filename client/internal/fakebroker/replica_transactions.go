@@ -2,7 +2,7 @@ package fakebroker
 
 import "github.com/trunkline/trunkline/protocol"
 
-// End implements feed.Partition.
+// End implements consume.Partition.
 func (r replica) End() protocol.Offset {
 	defer r.lock()()
 	return r.p.st.Next

@@ -9,7 +9,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/frame"
 )
 
-// recipient is a consumer of package feed, a worker of package queue or a stream of package keyserver.
+// recipient is a consumer of package consume, a worker of package queue or a stream of package keyserver.
 type recipient interface {
 	Wait(context.Context) error
 	Leave()

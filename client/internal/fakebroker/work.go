@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trunkline/trunkline/internal/framesink"
-	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/internal/engine/framesink"
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"

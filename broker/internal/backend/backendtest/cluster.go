@@ -14,12 +14,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/auth/access"
 	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/broker/internal/meta"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
-	"github.com/trunkline/trunkline/internal/keyindex"
-	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -111,7 +111,7 @@ func (c *Cluster) Govern(rules map[string][]wire.Rule) {
 
 // Partition is a [backend.Partition] that answers appends in order, from a goroutine of its own.
 type Partition struct {
-	*feedtest.Partition
+	*consumetest.Partition
 	queue chan func()
 
 	mu    sync.Mutex
@@ -131,7 +131,7 @@ func (p *Partition) ViewKeys(read func(*keyindex.View) error) error {
 }
 
 func NewPartition(t testing.TB) *Partition {
-	p := &Partition{Partition: feedtest.New(), queue: make(chan func(), 1000)}
+	p := &Partition{Partition: consumetest.New(), queue: make(chan func(), 1000)}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -1,10 +1,10 @@
 package backendtest
 
 import (
-	"github.com/trunkline/trunkline/internal/grouprecord"
-	"github.com/trunkline/trunkline/internal/keyindex"
-	"github.com/trunkline/trunkline/internal/state"
-	"github.com/trunkline/trunkline/internal/transaction"
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/engine/transaction"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/broker/internal/audit"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
-	"github.com/trunkline/trunkline/internal/queuesnapshot"
+	"github.com/trunkline/trunkline/broker/internal/auth/audit"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
+	"github.com/trunkline/trunkline/internal/engine/queuesnapshot"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -94,7 +94,7 @@ func Requests() map[string]RequestRow {
 		"ListQuarters":               {wire.Request{ListQuarters: &wire.ListQuarters{}}, watchers},
 		"VerifyReplicas":             {wire.Request{VerifyReplicas: &wire.VerifyReplicas{}}, onlyRoot},
 		"KeepReplica":                {wire.Request{KeepReplica: &wire.KeepReplica{Topic: 1, Broker: 2}}, onlyRoot},
-		"CommitTransaction":          {commitRequest(wire.TransactionPart{Batches: [][]byte{feedtest.MakeBatch(0, 0, 1, 1)}}), []string{"publish", "manage", "administer"}},
+		"CommitTransaction":          {commitRequest(wire.TransactionPart{Batches: [][]byte{consumetest.MakeBatch(0, 0, 1, 1)}}), []string{"publish", "manage", "administer"}},
 		"CommitTransaction cursor":   {commitRequest(wire.TransactionPart{Cursors: []wire.CursorAck{{Subscription: "billing"}}}), consumers},
 		"CommitTransaction other":    {commitRequest(wire.TransactionPart{Cursors: []wire.CursorAck{{Subscription: "other"}}}), managers},
 		"CommitTransaction own":      {commitRequest(wire.TransactionPart{Cursors: []wire.CursorAck{{Subscription: "prefix.s"}}}), []string{"prefix", "manage", "administer"}},

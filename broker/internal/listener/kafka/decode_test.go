@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
@@ -106,7 +106,7 @@ func FuzzRequests(f *testing.F) {
 	for _, a := range apis() {
 		served[a.key] = a
 	}
-	records, err := batch.AppendKafka(nil, feedtest.MakeBatch(7, 0, 2, 10))
+	records, err := batch.AppendKafka(nil, consumetest.MakeBatch(7, 0, 2, 10))
 	require.NoError(f, err)
 	for _, key := range slices.Sorted(maps.Keys(served)) {
 		for _, version := range []int16{served[key].min, served[key].max} {

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -187,7 +187,7 @@ func TestFetchAvoidsBatchesWithoutRecords(t *testing.T) {
 		w := newWorld(t, nil)
 		c, producer, begun := w.dial(), w.dial(), time.Now()
 		for i := range 4 { // like the gaps of a compacted topic, batches that cannot be decoded have no records
-			b := feedtest.MakeBatch(1, 0, 1, 10)
+			b := consumetest.MakeBatch(1, 0, 1, 10)
 			b[batch.HeaderSize] = 0xc1
 			batch.SetProducer(b, 1, 0, protocol.Sequence(i/2))
 			_, _, err := w.replica(protocol.Partition(i % 2)).Put(b)

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
-	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -25,7 +25,7 @@ func (w *world) replica(partition protocol.Partition) *backendtest.Partition {
 // configureTopic changes the configuration of topic "t".
 func (w *world) configureTopic(cfg wire.TopicConfig) {
 	if cfg.Compacted {
-		w.replica(0).Partition = feedtest.NewCompacted(keyindex.Config{})
+		w.replica(0).Partition = consumetest.NewCompacted(keyindex.Config{})
 	}
 	w.Meta.Edit(func(topics []wire.TopicInfo) []wire.TopicInfo { topics[0].Config = cfg; return topics })
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -66,7 +66,7 @@ func BenchmarkProduce(b *testing.B) {
 			r := frame.NewReader(s)
 			_, _, err = r.Next()
 			require.NoError(b, err)
-			one := frame.Append(nil, protocol.KindProduce, feedtest.MakeBatch(7, 0, x.count, x.size))
+			one := frame.Append(nil, protocol.KindProduce, consumetest.MakeBatch(7, 0, x.count, x.size))
 			slots := make(chan struct{}, 16)
 			b.SetBytes(int64(len(one)))
 			b.ResetTimer()

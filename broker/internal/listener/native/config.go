@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/broker/internal/relay"
+	"github.com/trunkline/trunkline/broker/internal/peer/relay"
 	"github.com/trunkline/trunkline/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
-	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -165,7 +165,7 @@ func TestHandoverBetweenConnections(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w := newWorld(t, func(c *config) { c.Feed.MaxGrace = time.Minute }) // longer than any test waits
 		names := []string{"a", "b"}
-		i := feed.Assign(1, "sub", 4, names)[0]
+		i := consume.Assign(1, "sub", 4, names)[0]
 		owner, other := names[i], names[1-i]
 		w.Partitions[tp0].Fill(10, 10, 10)
 		c1, _ := w.connect()
@@ -206,7 +206,7 @@ func TestVanishedConsumerIsReplaced(t *testing.T) {
 			c.Limits.Heartbeat, c.Limits.HeartbeatLost = 100*time.Millisecond, 500*time.Millisecond
 		})
 		names := []string{"a", "b"}
-		i := feed.Assign(1, "sub", 4, names)[0]
+		i := consume.Assign(1, "sub", 4, names)[0]
 		c1, _ := w.connect()
 		c2, ctl := w.connect()
 		active := w.subscribe(c1, tp0, names[i])

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
-	"github.com/trunkline/trunkline/broker/internal/relay"
+	"github.com/trunkline/trunkline/broker/internal/peer/relay"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
@@ -19,7 +19,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/simnet"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -187,7 +187,7 @@ func (w *world) produce(c *transporttest.Client, tp protocol.TopicPartition, id 
 // batch sends count records of size bytes from sequence base on.
 func (l *lane) batch(id protocol.ProducerID, base protocol.Sequence, count, size int) {
 	l.t.Helper()
-	_, err := l.Write(frame.Append(nil, protocol.KindProduce, feedtest.MakeBatch(id, base, count, size)))
+	_, err := l.Write(frame.Append(nil, protocol.KindProduce, consumetest.MakeBatch(id, base, count, size)))
 	require.NoError(l.t, err)
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/transport"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -174,7 +174,7 @@ func hostileServer(t *testing.T) *Server {
 func honest() [][]byte {
 	produce := wire.AppendFrame(nil, protocol.KindProduceOpen, &wire.ProduceOpen{Topic: 1, Producer: 7})
 	for i := range 3 {
-		produce = frame.Append(produce, protocol.KindProduce, feedtest.MakeBatch(7, protocol.Sequence(i), 1, 20))
+		produce = frame.Append(produce, protocol.KindProduce, consumetest.MakeBatch(7, protocol.Sequence(i), 1, 20))
 	}
 	consume := wire.AppendFrame(nil, protocol.KindConsumeOpen, &wire.ConsumeOpen{
 		Topic: 1, Subscription: "s", Consumer: "c", CreditBytes: 1000, GraceMillis: 10,

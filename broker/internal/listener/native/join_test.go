@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -42,7 +42,7 @@ func TestJoin(t *testing.T) {
 		join("b", 1).want(protocol.KindShare, &accepted)
 		open.Consumer = "b"
 		in, _ = w.openConsume(c, open)
-		if feed.Assign(tp0.Topic, "sub", len(w.Partitions), []string{"a", "b"})[0] == 0 {
+		if consume.Assign(tp0.Topic, "sub", len(w.Partitions), []string{"a", "b"})[0] == 0 {
 			in.wantEnd()
 		} else {
 			in.wantActivate()

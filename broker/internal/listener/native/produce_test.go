@@ -18,7 +18,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -85,7 +85,7 @@ func TestRefusalDoesNotResetTheStream(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		in := wire.AppendFrame(nil, protocol.KindProduceOpen, &wire.ProduceOpen{Topic: 1, Producer: 7})
 		for _, sequence := range []protocol.Sequence{0, 5} {
-			in = frame.Append(in, protocol.KindProduce, feedtest.MakeBatch(7, sequence, 1, 20))
+			in = frame.Append(in, protocol.KindProduce, consumetest.MakeBatch(7, sequence, 1, 20))
 		}
 		c := &memConn{streams: make(chan transport.Stream, 2), answered: make(chan struct{})}
 		c.ctx, c.end = context.WithCancel(context.Background())
@@ -204,8 +204,8 @@ func TestBadBatchesEndTheStreamAfterTheAcksBefore(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		c, _ := w.connect()
-		good := feedtest.MakeBatch(7, 0, 1, 10)
-		damaged := feedtest.MakeBatch(7, 1, 1, 10)
+		good := consumetest.MakeBatch(7, 0, 1, 10)
+		damaged := consumetest.MakeBatch(7, 1, 1, 10)
 		damaged[len(damaged)-1] ^= 1
 		for name, bad := range map[string]struct {
 			frame []byte
@@ -213,7 +213,7 @@ func TestBadBatchesEndTheStreamAfterTheAcksBefore(t *testing.T) {
 		}{
 			"body CRC":       {frame.Append(nil, protocol.KindProduce, damaged), protocol.CodeCorruptBatch},
 			"empty":          {frame.Append(nil, protocol.KindProduce, nil), protocol.CodeCorruptBatch},
-			"wrong producer": {frame.Append(nil, protocol.KindProduce, feedtest.MakeBatch(8, 0, 1, 10)), protocol.CodeInvalidRequest},
+			"wrong producer": {frame.Append(nil, protocol.KindProduce, consumetest.MakeBatch(8, 0, 1, 10)), protocol.CodeInvalidRequest},
 			"wrong kind":     {wire.AppendFrame(nil, protocol.KindCredit, &wire.Credit{}), protocol.CodeUnexpectedFrame},
 			"unknown kind":   {[]byte{0, 0, 0, 0, 250, 0, 0, 0}, protocol.CodeUnexpectedFrame},
 			"cut off":        {frame.AppendHeader(nil, protocol.KindProduce, 100), protocol.CodeInvalidRequest},
@@ -260,7 +260,7 @@ func TestStalledPartitionDoesNotStallOthers(t *testing.T) {
 		for i := range 7 {
 			l := w.produce(c, tp0, protocol.ProducerID(100+i))
 			require.NoError(t, l.SetWriteDeadline(time.Now().Add(50*time.Millisecond)))
-			b := frame.Append(nil, protocol.KindProduce, feedtest.MakeBatch(protocol.ProducerID(100+i), 0, 4, 900<<10))
+			b := frame.Append(nil, protocol.KindProduce, consumetest.MakeBatch(protocol.ProducerID(100+i), 0, 4, 900<<10))
 			for range 3 {
 				if _, err := l.Write(b); err != nil {
 					break // pushed back
@@ -339,7 +339,7 @@ func TestAnnouncedBatchesKeepNobodyOut(t *testing.T) {
 		for i := range announced {
 			id := protocol.ProducerID(100 + i)
 			announced[i] = w.produce(greedy, tp0, id)
-			frames[i] = frame.Append(nil, protocol.KindProduce, feedtest.MakeBatch(id, 0, 4, 62<<10))
+			frames[i] = frame.Append(nil, protocol.KindProduce, consumetest.MakeBatch(id, 0, 4, 62<<10))
 			size += len(frames[i]) - frame.HeaderSize
 			_, err := announced[i].Write(frames[i][:frame.HeaderSize])
 			require.NoError(t, err)

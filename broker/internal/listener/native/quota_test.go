@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -42,7 +42,7 @@ func TestADebtOutlivesItsConnection(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				w := newWorld(t, nil)
 				w.limit(wire.Quota{BytesPerSecond: size * 2 / 3})
-				_, _, err := w.Partitions[tp0].Put(feedtest.MakeBatch(1, 0, 1, size))
+				_, _, err := w.Partitions[tp0].Put(consumetest.MakeBatch(1, 0, 1, size))
 				require.NoError(t, err)
 				began := time.Now()
 				for id := range protocol.ProducerID(2) {

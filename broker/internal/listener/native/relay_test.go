@@ -16,9 +16,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/broker/internal/relay"
+	"github.com/trunkline/trunkline/broker/internal/peer/relay"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
-	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
@@ -362,7 +362,7 @@ func TestNobodyReadsARelayedStream(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		p := newPair(t, nil)
 		names := []string{"a", "b"}
-		owner := feed.Assign(tp3.Topic, "sub", 4, names)[tp3.Partition]
+		owner := consume.Assign(tp3.Topic, "sub", 4, names)[tp3.Partition]
 		first := p.near.subscribe(p.connect(), tp3, names[owner])
 		first.wantActivate()
 		first.CancelRead(0)

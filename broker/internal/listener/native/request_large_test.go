@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -28,7 +28,7 @@ func beginCommit(t *testing.T, kind protocol.Kind, to silentCoordinator, pause t
 	w.Meta.Add(wire.TopicInfo{ID: 40, Name: protocol.TransactionsTopic, Config: wire.TopicConfig{Compacted: true}, Replicas: 2})
 	c, _ := w.connect()
 	l := w.lane(c)
-	parts := []wire.TransactionPart{{Topic: 1, Batches: [][]byte{feedtest.MakeBatch(0, 0, 1, 1)}}}
+	parts := []wire.TransactionPart{{Topic: 1, Batches: [][]byte{consumetest.MakeBatch(0, 0, 1, 1)}}}
 	request := wire.AppendFrame(nil, kind, &wire.Request{CommitTransaction: &wire.CommitTransaction{Session: 1, Sequence: 1, Parts: parts}})
 	for i := range request {
 		time.Sleep(pause)

@@ -6,8 +6,8 @@ import { createInterface } from "node:readline"
 import { after, before, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { context } from "esbuild"
-import { launch } from "../../../../../cmd/internal/console/web/test/browser.js"
-import { down, limit, local, start, trunkline } from "../../../../../cmd/internal/console/web/test/cluster.js"
+import { launch } from "../../../../../internal/ops/console/web/test/browser.js"
+import { down, limit, local, start, trunkline } from "../../../../../internal/ops/console/web/test/cluster.js"
 
 let brokers, server, browser, open, wrongs, ann, bob, gus
 

@@ -1,0 +1,145 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// joinPause is the pause after every address in Config.Join has failed.
+const joinPause = time.Second
+
+// joinRequest holds the addresses of a new broker. Its certificate and its handshake have already identified it.
+type joinRequest struct {
+	Listen string `json:"listen"`
+	Raft   string `json:"raft"`
+	Admin  string `json:"admin"`
+	Zone   string `json:"zone,omitempty"`
+}
+
+// joinResponse lists all brokers, or says why the request was refused.
+type joinResponse struct {
+	Code         protocol.Code                      `json:"code,omitempty"` // 0 if the broker is registered
+	Message      string                             `json:"message,omitempty"`
+	Version      uint64                             `json:"version,omitempty"` // of the metadata
+	Level        protocol.Level                     `json:"level,omitempty"`   // 0 means meta.LevelFirst
+	Brokers      map[protocol.BrokerID]datadir.Peer `json:"brokers,omitempty"`
+	Certificates datadir.Separation                 `json:"certificates,omitempty"` // of the responding broker
+}
+
+// Join registers the broker in a running cluster if it is configured to join and has never registered. It tries the
+// addresses in turn until one responds. Joining is idempotent, even across restarts.
+func (m *Manager) Join(ctx context.Context) error {
+	if !m.joining() {
+		return nil
+	}
+	for {
+		var last error
+		for _, addr := range m.cfg.Join {
+			resp, err := m.requestJoin(ctx, addr)
+			if err == nil {
+				m.log.Info("joined the cluster", "by", addr, "brokers", len(resp.Brokers))
+				// Access control counts as on until the local metadata has reached the version of the response.
+				if err := m.dir.LearnAccess(resp.Version, true, false); err != nil {
+					return err
+				}
+				_, err = m.dir.Learn(resp.Version, resp.Level, resp.Brokers)
+				return errors.Join(err, m.Certs.Separate(resp.Certificates))
+			}
+			if isPermanent(err) {
+				return fmt.Errorf("join: %s refuses this broker: %w", addr, err)
+			}
+			m.log.Info("not joined yet", "asked", addr, "error", err)
+			last = err
+		}
+		if !wait.For(ctx, joinPause) {
+			return fmt.Errorf("join: nobody at %v answered as a broker of cluster %q: %w", m.cfg.Join, m.cfg.Cluster, last)
+		}
+	}
+}
+
+func (m *Manager) joining() bool { return len(m.cfg.Join) > 0 && !m.dir.Identity().Registered() }
+
+func (m *Manager) requestJoin(ctx context.Context, addr string) (*joinResponse, error) {
+	r := joinRequest{Zone: m.cfg.Zone}
+	r.Listen, r.Raft, r.Admin = m.cfg.Addrs()
+	request, _ := json.Marshal(r) // strings cannot fail
+	text, _, err := m.Net.Join(ctx, addr, request)
+	if err != nil {
+		if reject, ok := errors.AsType[*raftnet.Reject](err); ok && !reject.Code.Retryable() {
+			return nil, protocol.Errorf(protocol.CodeInvalidConfig, "%s", reject.Reason)
+		}
+		return nil, err
+	}
+	var resp joinResponse
+	if err := json.Unmarshal(text, &resp); err != nil {
+		return nil, fmt.Errorf("cannot decode the response: %w", err)
+	}
+	if resp.Code != 0 {
+		return nil, protocol.Errorf(resp.Code, "%s", resp.Message)
+	}
+	return &resp, nil
+}
+
+// OnJoin handles another broker's request to join.
+func (m *Manager) OnJoin(ctx context.Context, from raftnet.PeerHello, request []byte) []byte {
+	var resp joinResponse
+	if err := m.admit(ctx, from, request); err != nil {
+		resp.Code, resp.Message = protocol.CodeInternal, err.Error()
+		if coded, ok := errors.AsType[*protocol.Error](err); ok {
+			resp.Code, resp.Message = coded.Code, coded.Message
+		}
+	} else {
+		im := m.Meta.Image()
+		resp = joinResponse{Version: im.Version, Level: im.Level, Brokers: peersOf(im), Certificates: m.dir.Identity().Certificates}
+	}
+	text, _ := json.Marshal(resp) // none of its types can fail
+	return text
+}
+
+func (m *Manager) admit(ctx context.Context, from raftnet.PeerHello, request []byte) error {
+	var r joinRequest
+	if err := json.Unmarshal(request, &r); err != nil {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "cannot decode the join request: %v", err)
+	}
+	if err := raftnet.CheckAdvertised(r.Raft, true); err != nil { // one bad address invalidates the whole address table
+		return protocol.Errorf(protocol.CodeInvalidConfig, "members: raft: %v", err)
+	}
+	if level := m.Meta.Image().Level; !from.Levels.Has(level) { // at the first level the metadata does not check this
+		return protocol.Errorf(protocol.CodeInvalidConfig, "%s", meta.Refusal(level, from.Broker, from.Levels))
+	}
+	if err := m.Certs.CheckOwn(); err != nil { // a single broker may have started with any certificate
+		return protocol.Errorf(protocol.CodeUnavailable, "replace the certificate of broker %d first (it reloads the file automatically): %v", m.cfg.Self, err)
+	}
+	return m.Meta.RegisterBroker(ctx, meta.Broker{
+		Levels: from.Levels, ID: from.Broker, Listen: r.Listen, Admin: r.Admin, RaftAddr: r.Raft, Zone: r.Zone, DirID: meta.DirID(from.DirID), State: meta.Active,
+	})
+}
+
+// announceMove asks other brokers to register this broker's new address. The broker cannot do that itself if the
+// metadata leader has moved too, because each would keep dialling the other's old address.
+func (m *Manager) announceMove(ctx context.Context) {
+	for wait.For(ctx, joinPause) && !m.Registered() {
+		for id, addr := range m.dir.Addresses() {
+			if m.Registered() || !m.Detector.Alive(id) {
+				continue
+			}
+			attempt, cancel := context.WithTimeout(ctx, registerTimeout)
+			_, err := m.requestJoin(attempt, addr) // register logs a lasting failure
+			cancel()
+			if err == nil {
+				_, raft, _ := m.cfg.Addrs()
+				m.log.Info("another broker has registered this one's new address", "by", uint64(id), "raft", raft)
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,268 @@
+// Package membership makes a broker a member of its cluster and keeps it one.
+//
+// At its first start a broker founds a cluster or joins one. At every start it registers in the metadata, and from then
+// on it copies the list of brokers and the cluster's level to its data directory and to the network. The package also
+// raises the level, and detects a broker that has lost its disk and founded a second cluster of the same name.
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/cluster/liveness"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	registerTimeout = 10 * time.Second // for one attempt
+	registerPause   = 200 * time.Millisecond
+)
+
+// ErrDecommissioned is wrapped by the errors of a broker whose ID was removed from the cluster.
+var ErrDecommissioned = errors.New("was decommissioned")
+
+// Certificates is the part of certs.Manager that joining needs.
+type Certificates interface {
+	// Separate adopts the cluster's rule for certificates.
+	Separate(datadir.Separation) error
+	// CheckOwn returns an error if other brokers would refuse this broker's certificate.
+	CheckOwn() error
+}
+
+// Config describes a broker and its cluster.
+type Config struct {
+	Cluster       string
+	Self          protocol.BrokerID
+	Zone          string
+	Levels        protocol.Levels              // the levels that this release supports
+	Founders      map[protocol.BrokerID]string // the configured founders and their Raft addresses
+	Join          []string                     // Raft addresses of a cluster to join instead
+	AccessControl bool                         // the broker keeps access control on
+	HasTokens     bool                         // clients need a token even without access control
+	SystemTopics  []string                     // topics that a cluster creates by itself
+	DataDir       string                       // the path of Dir, for messages
+	Dir           *datadir.Dir
+
+	// Addrs returns the broker's addresses. A port 0 is resolved once its socket is bound.
+	Addrs func() (listen, raft, admin string)
+	// KafkaAddr returns the advertised address of the Kafka listener. It is nil or returns "" if there is none.
+	KafkaAddr func() string
+	// Advertised reports whether clients are currently told about a broker.
+	Advertised func(protocol.BrokerID) bool
+	// OnAccessOn is called when AccessControl has turned access control on in an existing cluster.
+	OnAccessOn func()
+	// OnFatal stops the broker.
+	OnFatal func(error)
+
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Manager maintains one broker's membership. It is safe for concurrent use.
+type Manager struct {
+	// These parts call the Manager, so they are created after it. Certs and Net must be set before Probe and Join, and
+	// the others before the network starts.
+	Certs    Certificates
+	Net      *raftnet.Network
+	Meta     *meta.Service
+	Detector *liveness.Detector
+
+	cfg Config
+	dir *datadir.Dir
+	log *slog.Logger
+
+	registered       atomic.Bool            // since this start
+	accessPending    atomic.Bool            // see datadir.Identity.AccessPending
+	finalising       atomic.Bool            // finaliseNewCluster has not finished
+	awaitingFounders atomic.Bool            // awaitFounders has not finished
+	level            atomic.Uint32          // see Level
+	unknownPeers     chan raftnet.PeerHello // capacity 1; further handshakes are dropped
+	admitsLogins     atomic.Bool            // see catchUp
+	catchUpEnded     chan struct{}          // see AwaitRights
+	duplicateCluster atomic.Uint64          // see DuplicateCluster
+}
+
+// New returns a Manager. It logs a warning if the configuration does not match the cluster in the data directory.
+func New(cfg Config) (*Manager, error) {
+	m := &Manager{cfg: cfg, dir: cfg.Dir, log: cfg.Log, unknownPeers: make(chan raftnet.PeerHello, 1)}
+	m.catchUpEnded = make(chan struct{})
+	if m.dir.Founding && cfg.AccessControl && !m.dir.Identity().AccessPending {
+		if err := m.dir.Update(func(id *datadir.Identity) bool { id.AccessPending = true; return true }); err != nil {
+			return nil, err
+		}
+	}
+	// A founder may be the only broker at which an operator could finalise the cluster, so it must not just wait.
+	if err := m.checkAccessLevel(); err != nil && len(m.dir.Founders) > 0 {
+		return nil, err
+	}
+	m.level.Store(uint32(m.dir.Identity().Level))
+	m.accessPending.Store(m.dir.Identity().AccessPending)
+	m.finalising.Store(m.dir.Founding || m.accessPending.Load())
+	m.awaitingFounders.Store(m.dir.Founding)
+	m.warnAboutConfig()
+	return m, cfg.Registerer.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "trunkline_two_clusters", Help: "1 while another cluster of this name runs, to which this broker belonged with another data directory.",
+	}, func() float64 { return float64(min(m.DuplicateCluster(), 1)) }))
+}
+
+// Run does the Manager's background work until ctx is done.
+func (m *Manager) Run(ctx context.Context) {
+	tasks := []func(context.Context){m.stayRegistered, m.followMetadata, m.watchUnknownPeers, m.bootstrapAccess, m.catchUp}
+	_, raft, _ := m.cfg.Addrs()
+	if self, ok := m.dir.Identity().Peers[m.cfg.Self]; ok && self.Raft != raft {
+		tasks = append(tasks, m.announceMove)
+	}
+	if m.awaitingFounders.Load() {
+		tasks = append(tasks, m.awaitFounders)
+	}
+	if m.finalising.Load() {
+		tasks = append(tasks, m.finaliseNewCluster)
+	}
+	var wg sync.WaitGroup
+	for _, task := range tasks {
+		wg.Go(func() { task(ctx) })
+	}
+	wg.Wait()
+}
+
+// Registered reports whether the broker has registered in the metadata since its start.
+func (m *Manager) Registered() bool { return m.registered.Load() }
+
+// CheckKafkaAddress returns an error while this broker's Kafka address is about to be registered. A cluster that stays
+// below the level for it until an operator acts is no reason for an error.
+func (m *Manager) CheckKafkaAddress() error {
+	if m.kafkaAddr(meta.LevelPolicies) == "" {
+		return nil
+	}
+	im := m.Meta.Image()
+	if im.Level < meta.LevelPolicies && m.Finalising() && len(m.AbsentFounders(im)) == 0 || !m.kafkaRegistered() {
+		return errors.New("the address of the Kafka listener is not in the cluster's metadata yet")
+	}
+	return nil
+}
+
+// kafkaRegistered reports whether the metadata has this broker's Kafka address, as far as the cluster's level allows.
+func (m *Manager) kafkaRegistered() bool {
+	im := m.Meta.Image()
+	self, _ := im.Broker(m.cfg.Self)
+	return self.Kafka == m.kafkaAddr(im.Level)
+}
+
+// kafkaAddr returns the Kafka address that this broker registers at a level.
+func (m *Manager) kafkaAddr(level protocol.Level) string {
+	if m.cfg.KafkaAddr == nil || level < meta.LevelPolicies {
+		return ""
+	}
+	return m.cfg.KafkaAddr()
+}
+
+// stayRegistered registers the broker, and does so again whenever the metadata lacks its Kafka address. That happens
+// when the level is raised, and when another broker has registered this one on its behalf.
+func (m *Manager) stayRegistered(ctx context.Context) {
+	for m.register(ctx) && m.kafkaAddr(meta.LevelPolicies) != "" {
+		for changed := m.Meta.Changed(); m.kafkaRegistered(); changed = m.Meta.Changed() {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// register adds this broker to the metadata, and reports whether it has. It retries until it succeeds or is refused.
+func (m *Manager) register(ctx context.Context) bool {
+	self := meta.Broker{ID: m.cfg.Self, DirID: meta.DirID(m.dir.ID), Zone: m.cfg.Zone, Levels: m.cfg.Levels, Founder: len(m.dir.Founders) > 0}
+	self.Listen, self.RaftAddr, self.Admin = m.cfg.Addrs()
+	for ctx.Err() == nil {
+		self.Kafka = m.kafkaAddr(max(m.Meta.Image().Level, m.dir.Identity().Level)) // the image may be older after a restart
+		attempt, cancel := context.WithTimeout(ctx, registerTimeout)
+		err := m.Meta.RegisterBroker(attempt, self)
+		cancel()
+		switch {
+		case err == nil:
+			m.registered.Store(true)
+			return true
+		case isPermanent(err):
+			m.cfg.OnFatal(fmt.Errorf("the cluster refuses this broker: %w", err))
+			return false
+		}
+		m.log.Info("not registered yet", "error", err)
+		wait.For(ctx, registerPause)
+	}
+	return false
+}
+
+// isPermanent reports whether err is a refusal that a retry would not change.
+func isPermanent(err error) bool {
+	refused, ok := errors.AsType[*protocol.Error](err)
+	return ok && !refused.Code.Retryable()
+}
+
+// followMetadata passes the brokers in the metadata on to the data directory, the failure detector and the network.
+// After a restart the metadata may be older than the data directory. It is ignored until it has caught up; otherwise
+// this broker would disconnect the peers that bring it up to date.
+func (m *Manager) followMetadata(ctx context.Context) {
+	moved := false
+	for {
+		// Run once more after ctx is done, so that a broker that was ready does not take its next start for its first.
+		last := ctx.Err() != nil
+		metaChanged := m.Meta.Changed()
+		im := m.Meta.Image()
+		peersChanged, err := m.store(im)
+		if err != nil {
+			m.cfg.OnFatal(err)
+		}
+		if err != nil || last {
+			return
+		}
+		m.level.Store(uint32(max(im.Level, m.Level())))
+		if peersChanged || moved {
+			peers := m.dir.Addresses()
+			m.Detector.SetPeers(slices.Collect(maps.Keys(peers))) // first, because it ignores events of unknown brokers
+			if err := m.Net.SetPeers(peers); err != nil {
+				m.log.Error("invalid broker addresses; keeping the previous ones", "error", err)
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-metaChanged:
+			moved = false
+		case <-m.dir.PeerMoved():
+			moved = true
+		}
+	}
+}
+
+// store writes an image to the data directory and reports whether the brokers changed.
+func (m *Manager) store(im *meta.Image) (peersChanged bool, err error) {
+	if im.Retired(m.cfg.Self) {
+		return false, fmt.Errorf("broker %d %w: its data_dir %s can be deleted", m.cfg.Self, ErrDecommissioned, m.cfg.DataDir)
+	}
+	// Access control comes first, because a broker admits clients once its directory lists it as registered.
+	if err := m.dir.LearnAccess(im.Version, im.Access.On, im.Access.Decided); err != nil {
+		return false, err
+	}
+	return m.dir.Learn(im.Version, im.Level, peersOf(im))
+}
+
+func peersOf(im *meta.Image) map[protocol.BrokerID]datadir.Peer {
+	peers := make(map[protocol.BrokerID]datadir.Peer, len(im.Brokers()))
+	for _, b := range im.Brokers() {
+		peers[b.ID] = datadir.Peer{Raft: b.RaftAddr, Dir: datadir.ID(b.DirID)}
+	}
+	return peers
+}

@@ -1,0 +1,186 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// A broker that has lost its disk, and whose configuration names no other broker, founds a new cluster at its next
+// start. To clients that looks like the old cluster, but empty. The brokers of the old cluster keep dialling it,
+// however. So a broker that is dialled by an unknown peer asks that peer whether it knows it with another directory.
+const (
+	// probeTimeout bounds that question.
+	probeTimeout = 1500 * time.Millisecond
+	// unknownPeerWait is how long a sole founder waits to be dialled before it serves. Brokers dial a peer that is down
+	// twice a second.
+	unknownPeerWait = time.Second
+	// probeInterval limits the questions, because an unknown peer is refused and dials again every second or two.
+	probeInterval = 10 * time.Second
+)
+
+// Probe checks, at the first start of a founder, that no running cluster knows it with another data directory.
+// fixedPort says whether the Raft address was configured with a port, so that other brokers may remember it.
+func (m *Manager) Probe(ctx context.Context, fixedPort bool) error {
+	switch {
+	case m.dir.Identity().Registered() || len(m.cfg.Join) > 0:
+		return nil
+	case len(m.dir.Founders) == 1 && fixedPort:
+		return m.awaitUnknownPeers(ctx)
+	}
+	return m.probeFounders(ctx)
+}
+
+// probeFounders asks the other founders whether they refuse this broker, which means that its directory is wiped or
+// foreign. It does not wait for founders that are down; they refuse the broker later.
+func (m *Manager) probeFounders(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	errs := make([]error, len(m.cfg.Founders))
+	var wg sync.WaitGroup
+	for i, id := range slices.Sorted(maps.Keys(m.cfg.Founders)) {
+		if id == m.cfg.Self {
+			continue
+		}
+		wg.Go(func() {
+			// Founders are in each other's configuration, so being unknown to one is an error too.
+			if _, reject, err := m.Net.Probe(ctx, m.cfg.Founders[id]); err == nil && reject != nil && reject.Code != raftnet.RejectBusy {
+				errs[i] = m.rejectionError(id, *reject)
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+func (m *Manager) rejectionError(by protocol.BrokerID, r raftnet.Reject) error {
+	if r.Code == raftnet.RejectRetired {
+		return fmt.Errorf("broker %d refuses this broker (data_dir %s), which %w: %s", by, m.cfg.DataDir, ErrDecommissioned, r.Reason)
+	}
+	if r.Code == raftnet.RejectUnknownBroker && m.dir.Founding {
+		r.Reason += ": if the cluster was founded without this broker, delete its data_dir and set join"
+	}
+	return fmt.Errorf("broker %d refuses this broker (ID %d, data_dir %s): %s", by, m.cfg.Self, m.cfg.DataDir, r.Reason)
+}
+
+// OnRejected stops the broker when a peer refuses it, unless it is the peer that belongs to another cluster.
+func (m *Manager) OnRejected(by protocol.BrokerID, r raftnet.Reject) {
+	if r.Code == raftnet.RejectForeignCluster && m.dir.Identity().Registered() {
+		m.log.Error("a broker's address now belongs to another cluster", "broker", uint64(by), "reason", r.Reason)
+		return
+	}
+	m.cfg.OnFatal(m.rejectionError(by, r))
+}
+
+// OnUnknownPeer records that an unknown broker has dialled this one. It does not block.
+func (m *Manager) OnUnknownPeer(h raftnet.PeerHello) {
+	select {
+	case m.unknownPeers <- h:
+	default: // one is enough
+	}
+}
+
+// awaitUnknownPeers gives the brokers of a cluster that this one may have belonged to time to dial it.
+func (m *Manager) awaitUnknownPeers(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, unknownPeerWait)
+	defer cancel()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil // if the caller's context is done, the next step of the start notices
+		case h := <-m.unknownPeers:
+			if err := m.probeUnknownPeer(context.WithoutCancel(ctx), h); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// probeUnknownPeer returns an error if the peer knows this broker with another directory, or as retired.
+func (m *Manager) probeUnknownPeer(ctx context.Context, h raftnet.PeerHello) error {
+	if raftnet.CheckAdvertised(h.Addr, true) != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_, reject, err := m.Net.Probe(ctx, h.Addr)
+	if err != nil || reject == nil || reject.Code != raftnet.RejectWipedDirectory && reject.Code != raftnet.RejectRetired {
+		return nil
+	}
+	return m.rejectionError(h.Broker, *reject)
+}
+
+// watchUnknownPeers keeps probing while the broker runs, because the network may have been partitioned at the start.
+func (m *Manager) watchUnknownPeers(ctx context.Context) {
+	for {
+		var h raftnet.PeerHello
+		select {
+		case <-ctx.Done():
+			return
+		case h = <-m.unknownPeers:
+		}
+		// Poll a duplicate cluster, because it stops dialling once it has replaced this broker.
+		for duplicate := true; duplicate; {
+			duplicate = m.DetectDuplicate(ctx, h)
+			if !wait.For(ctx, probeInterval) {
+				return
+			}
+		}
+	}
+}
+
+// DetectDuplicate probes an unknown peer and updates [Manager.DuplicateCluster]. If this broker belonged to the peer's
+// cluster, it stops, unless it has user topics: then only an operator can tell which cluster is the right one, and
+// DetectDuplicate returns true.
+func (m *Manager) DetectDuplicate(ctx context.Context, h raftnet.PeerHello) bool {
+	isUserTopic := func(t *meta.Topic) bool { return !slices.Contains(m.cfg.SystemTopics, t.Name) }
+	switch err := m.probeUnknownPeer(ctx, h); {
+	case err == nil:
+	case !slices.ContainsFunc(m.Meta.Image().Topics(), isUserTopic):
+		m.cfg.OnFatal(err)
+	default:
+		m.duplicateCluster.Store(uint64(h.Broker))
+		m.log.Error("there are two clusters of this name, and both have topics: stop one of them", "error", err)
+		return true
+	}
+	m.duplicateCluster.Store(0)
+	return false
+}
+
+// DuplicateCluster returns a broker of another running cluster that has this cluster's name and knows this broker, or 0.
+func (m *Manager) DuplicateCluster() protocol.BrokerID {
+	return protocol.BrokerID(m.duplicateCluster.Load())
+}
+
+// warnAboutConfig warns about configurations that lead, or have led, to a separate cluster.
+func (m *Manager) warnAboutConfig() {
+	id := m.dir.Identity()
+	var others []string
+	for broker, p := range id.Peers {
+		if broker != m.cfg.Self {
+			others = append(others, p.Raft)
+		}
+	}
+	slices.Sort(others)
+	switch namesOthers := len(m.cfg.Join) > 0 || len(m.cfg.Founders) > 1; {
+	case namesOthers && id.Registered() && len(id.Founders) == 1 && len(others) == 0: // no error: the others may have left
+		m.log.Warn("this broker remains in the single-broker cluster that it founded, because members and join apply only to the first start. To add it to "+
+			"the configured cluster, stop it and delete data_dir, which deletes all its topics", "data_dir", m.cfg.DataDir)
+	case namesOthers:
+	case len(others) > 0:
+		m.log.Warn("members lists only this broker: if data_dir is ever lost, it will found a second, empty cluster. Set join to the Raft addresses of the other brokers",
+			"join", others)
+	case m.dir.Founding && m.cfg.Self > 1:
+		m.log.Warn("this broker founds a cluster of its own, since join is not set. To add it to a running one, stop it, delete data_dir and set join",
+			"data_dir", m.cfg.DataDir)
+	}
+}

@@ -1,0 +1,188 @@
+package recovery
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// A request is requestPrefix and a request in JSON; the answer is JSON too. The prefix is no topic's ID, and the request is longer than
+// that of a repair, so a broker that does not know it refuses it.
+var requestPrefix = []byte{0, 0, 0, 0, 0, 0, 0, 0, 16}
+
+const (
+	// answerTimeout bounds the work for one request, and askTimeout the wait for its answer.
+	answerTimeout = 3 * time.Second
+	askTimeout    = answerTimeout + 2*time.Second
+)
+
+// request asks for the state of a shard's replica, or with shard 0 for the replicas that are placed on the asking broker.
+type request struct {
+	Shard uint64                  `json:"shard"`
+	TP    protocol.TopicPartition `json:"partition"`
+	// After asks a leader to readmit the asking broker's replica in a higher term than this one. 0 only asks for the state.
+	After uint64 `json:"after"`
+	// Pair asks for answer.Paired, which is costly.
+	Pair bool `json:"pair,omitempty"`
+	// Incapable lists brokers that cannot readmit a replica. If one of them leads, the broker that is asked stands for election.
+	Incapable []protocol.BrokerID `json:"incapable,omitempty"`
+	// Chosen asks for the replicas that the broker's own metadata places, although that may have no majority.
+	Chosen bool `json:"chosen,omitempty"`
+}
+
+type answer struct {
+	Error string `json:"error,omitempty"`
+
+	Running    bool   `json:"running,omitempty"`
+	Fenced     bool   `json:"fenced,omitempty"`
+	Votes      bool   `json:"votes,omitempty"`
+	Empty      bool   `json:"empty,omitempty"`  // it has no entry yet, so it is no copy
+	Paired     bool   `json:"paired,omitempty"` // see raftnode.Node.Paired
+	Diverged   bool   `json:"diverged,omitempty"`
+	Term       uint64 `json:"term,omitempty"`
+	Leads      bool   `json:"leads,omitempty"`
+	Readmitted bool   `json:"readmitted,omitempty"` // it leads in Term, which is above request.After
+
+	Placed []placed `json:"placed,omitempty"`
+}
+
+// placed is a partition that has a replica on some broker.
+type placed struct {
+	Shard uint64 `json:"shard"`
+	controller.Local
+	Voters []protocol.BrokerID `json:"voters"`
+}
+
+// only reports whether a broker has the only voter.
+func (p *placed) only(b protocol.BrokerID) bool { return len(p.Voters) == 1 && p.Voters[0] == b }
+
+func placedOn(im *meta.Image, b protocol.BrokerID) []placed {
+	var all []placed
+	for _, t := range im.Topics() {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			if r, _, ok := p.Placed(b); ok {
+				tp := protocol.TopicPartition{Topic: t.ID, Partition: protocol.Partition(i)}
+				all = append(all, placed{Shard: p.Shard, Local: controller.Local{TP: tp, Topic: t.Name, Replica: r.ReplicaID}, Voters: p.Brokers()})
+			}
+		}
+	}
+	return all
+}
+
+// Answer answers the request of another broker. ok is false if the request is not for this package.
+func (m *Manager) Answer(ctx context.Context, from protocol.BrokerID, raw []byte) (reply []byte, ok bool) {
+	raw, ok = bytes.CutPrefix(raw, requestPrefix)
+	if !ok {
+		return nil, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	var r request
+	var a answer
+	err := json.Unmarshal(raw, &r)
+	switch {
+	case err != nil:
+	case r.Shard != 0:
+		a = m.answerState(ctx, from, r)
+	case r.Chosen && !m.parts.Replayed():
+		err = errors.New("it is starting")
+	case r.Chosen:
+		a.Placed = placedOn(m.parts.Meta.Image(), from)
+	default:
+		a, err = m.answerPlaced(ctx, from)
+	}
+	if err != nil {
+		a.Error = err.Error()
+	}
+	reply, _ = json.Marshal(a) // its types are plain
+	return reply, true
+}
+
+// answerPlaced lists the replicas of another broker. Sync succeeds only while the metadata has a majority. The one of two voters has none
+// without the other, so it answers Paired, with a list that may lack the newest changes.
+func (m *Manager) answerPlaced(ctx context.Context, from protocol.BrokerID) (a answer, err error) {
+	node := m.parts.Node
+	if err = m.parts.Meta.Sync(ctx); err != nil {
+		if a.Paired = m.parts.Replayed() && !node.Fenced(raftnode.MetaShard) && node.Paired(raftnode.MetaShard, from); !a.Paired {
+			return a, err
+		}
+	}
+	a.Placed = placedOn(m.parts.Meta.Image(), from)
+	return a, nil
+}
+
+func (m *Manager) answerState(ctx context.Context, from protocol.BrokerID, r request) answer {
+	node := m.parts.Node
+	a := answer{Fenced: node.Fenced(r.Shard), Diverged: m.cfg.Diverged(r.TP), Paired: r.Pair && node.Paired(r.Shard, from)}
+	if l, _ := node.Leader(r.Shard); l.Self && r.After != 0 && !a.Fenced && !a.Diverged {
+		term, err := node.Readmit(ctx, r.Shard, r.After)
+		if err == nil {
+			return answer{Running: true, Votes: true, Term: term, Leads: true, Readmitted: true, Paired: a.Paired}
+		}
+		m.cfg.Log.Info("a replica was not readmitted yet", "shard", r.Shard, "error", err)
+	}
+	l, _ := node.Leader(r.Shard)
+	if p, ok := m.parts.Meta.Image().Placement(r.TP); ok && !a.Diverged && slices.Contains(r.Incapable, l.Leader) {
+		node.PreVote(r.Shard, p.Brokers(), l.Leader)
+	}
+	a.Leads, a.Votes, a.Empty = l.Self, node.Votes(r.Shard), node.Empty(r.Shard)
+	a.Term, a.Running = node.Term(r.Shard)
+	return a
+}
+
+func (m *Manager) ask(ctx context.Context, to protocol.BrokerID, r request) (answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	body, _ := json.Marshal(r) // its types are plain
+	reply, err := m.cfg.Ask(ctx, to, slices.Concat(requestPrefix, body))
+	var a answer
+	switch {
+	case err != nil:
+		return a, err
+	case bytes.HasPrefix(reply, binary.BigEndian.AppendUint16(nil, uint16(protocol.CodeInvalidRequest))):
+		return a, fmt.Errorf("broker %d %w", to, errIncapable)
+	case json.Unmarshal(reply, &a) != nil:
+		return a, fmt.Errorf("broker %d is starting", to)
+	case a.Error != "":
+		return a, fmt.Errorf("broker %d: %s", to, a.Error)
+	}
+	return a, nil
+}
+
+// askPlaced returns the first answer of another broker that lists the replicas of this one; see answerPlaced.
+func (m *Manager) askPlaced(ctx context.Context) (answer, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		answer
+		err error
+	}
+	peers := m.cfg.Peers()
+	results := make(chan result, len(peers))
+	for _, b := range peers {
+		go func() {
+			a, err := m.ask(ctx, b, request{})
+			results <- result{a, err}
+		}()
+	}
+	errs := []error{errors.New("the other brokers have no majority for the metadata")}
+	for range peers {
+		r := <-results
+		if r.err == nil {
+			return r.answer, nil
+		}
+		errs = append(errs, r.err)
+	}
+	return answer{}, errors.Join(errs...)
+}

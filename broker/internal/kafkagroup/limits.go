@@ -1,0 +1,137 @@
+package kafkagroup
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+)
+
+// MaxOffsetMetadata bounds the text that is committed with an offset. It is Kafka's default.
+const MaxOffsetMetadata = 4096
+
+// These times are Kafka's defaults, except for the initial delay.
+const (
+	minSession = 6 * time.Second
+	maxSession = 30 * time.Minute
+	// The first rebalance of an empty group waits until no member has arrived for initialDelay, so that clients that start
+	// together share a generation. It waits for at most maxInitialDelay.
+	initialDelay    = 250 * time.Millisecond
+	maxInitialDelay = 3 * time.Second
+	// retention is how long an empty group keeps an offset. The expiry runs every expiryInterval.
+	retention      = 7 * 24 * time.Hour
+	expiryInterval = 10 * time.Minute
+	// unloadInterval is how often groups without members are removed from memory.
+	unloadInterval = time.Minute
+)
+
+// The bounds of one group. Together they keep a change within the protocol's limit for one batch.
+const (
+	maxMembers         = 2000 // including those that have only fetched an ID
+	maxProtocols       = 32   // of one member
+	maxTextBytes       = 1024 // of an instance ID, a protocol type or a protocol's name
+	maxMemberBytes     = 4 << 20
+	maxAssignmentBytes = 4 << 20
+	maxOffsets         = 50_000
+	maxOffsetBytes     = 32 << 20 // which also bounds the answer to a request for all of them
+	maxCommitBytes     = 4 << 20
+)
+
+// The bounds of one partition of the groups topic. One owner may use half of the first three.
+const (
+	maxGroups      = 20_000
+	maxMemoryBytes = 128 << 20 // of members and their assignments
+	maxStoredBytes = 1 << 30   // of offsets
+	maxQueuedBytes = 64 << 20  // beyond this, changes are refused as overloaded
+)
+
+// usage is what groups count against the bounds of their partition.
+type usage struct{ groups, memory, stored int }
+
+func (u usage) plus(v usage) usage {
+	return usage{u.groups + v.groups, u.memory + v.memory, u.stored + v.stored}
+}
+
+func (u usage) negated() usage { return usage{-u.groups, -u.memory, -u.stored} }
+
+// usage returns what has been charged for a group that exists.
+func (g *group) usage() usage { return usage{1, g.charged, g.OffsetBytes} }
+
+// offsetBytesSlack is how far the size of a group's offsets may differ from the one in its record, so that a commit
+// seldom has to write that record too.
+const offsetBytesSlack = 4 << 10
+
+// offsetSize estimates the stored size of an offset. It does not grow as a consumer advances.
+func offsetSize(group string, o *Offset) int { return 96 + len(group) + len(o.Topic) + len(o.Metadata) }
+
+// charge adds to the usage of an owner and of the shard.
+func (s *shard) charge(owner string, change usage) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.total = s.total.plus(change)
+	if s.owners[owner] = s.owners[owner].plus(change); s.owners[owner] == (usage{}) {
+		delete(s.owners, owner)
+	}
+}
+
+// checkRoom refuses growth beyond the bounds of the partition. Concurrent calls may exceed them by one change each.
+// The account is charged if the group has no owner yet.
+func (g *group) checkRoom(account string, growth usage) error {
+	s, owner := g.s, cmp.Or(g.Owner, account)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	exceeds := func(u usage, share int) bool {
+		u = u.plus(growth)
+		return growth.groups > 0 && u.groups > maxGroups/share || growth.memory > 0 && u.memory > maxMemoryBytes/share ||
+			growth.stored > 0 && u.stored > maxStoredBytes/share
+	}
+	if exceeds(s.total, 1) || owner != "" && exceeds(s.owners[owner], 2) {
+		return ErrTooManyGroups
+	}
+	return nil
+}
+
+// memberSize estimates the memory of a member without its assignment. It is more than the size of its encoding.
+func memberSize(m *grouprecord.Member) int {
+	n := 512 + len(m.ID) + len(m.InstanceID) + len(m.ClientID) + len(m.ClientHost)
+	for _, p := range m.Protocols {
+		n += 40 + len(p.Name) + len(p.Metadata)
+	}
+	for _, t := range m.Topics {
+		n += 16 + len(t)
+	}
+	return n
+}
+
+// sizes returns the memory of the group's members, and that of their assignments.
+func (g *group) sizes() (members, assignments int) {
+	for _, m := range g.members {
+		members, assignments = members+m.size, assignments+len(m.Assignment)
+	}
+	for _, m := range g.pending {
+		members += m.size
+	}
+	return members, assignments
+}
+
+// recharge brings the group's share of the shard's usage up to date.
+func (g *group) recharge() {
+	members, assignments := g.sizes()
+	if change := members + assignments - g.charged; change != 0 {
+		g.s.charge(g.Owner, usage{memory: change})
+		g.charged += change
+	}
+}
+
+// checkMember refuses a member that does not fit. It replaces old, unless that is nil.
+func (g *group) checkMember(account string, m *grouprecord.Member, old *member) error {
+	size, _ := g.sizes()
+	growth := memberSize(m)
+	if old != nil {
+		growth -= old.size
+	}
+	if old == nil && len(g.members)+len(g.pending) >= maxMembers || size+growth > maxMemberBytes {
+		return ErrGroupFull
+	}
+	return g.checkRoom(account, usage{memory: growth})
+}

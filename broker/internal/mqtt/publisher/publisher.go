@@ -1,0 +1,242 @@
+// Package publisher appends single records from many clients to any partition, in shared batches.
+//
+// Each partition has one batch in flight, and the records that arrive meanwhile form the next one. Its records are
+// appended in the order of the calls, and only once, however often the batch has to be sent.
+//
+// A record with the header attr.Retain is first written to its topic's bucket of retained messages. A client that starts
+// to read the topic and then reads the bucket therefore misses nothing.
+//
+// A partition has a goroutine only while it has records, which are bounded by partitionBytes.
+package publisher
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	// A batch takes further records up to these sizes. A single record may be larger.
+	batchBytes   = 256 << 10
+	batchRecords = 4096
+
+	partitionBytes = 4 << 20
+	// recordOverhead is added to the size of each record, so that a bound on bytes also limits their number.
+	recordOverhead = 256
+)
+
+// Appender reaches the leader of any partition. Package leaderclient documents the methods.
+type Appender interface {
+	Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (protocol.Sequence, error)
+	Append(ctx context.Context, to protocol.TopicPartition, b []byte) error
+}
+
+// Config connects a Publisher to the cluster. All fields are required.
+type Config struct {
+	Appender Appender
+	// Retained returns the bucket with the retained messages of a topic. It retries until it has a final error or ctx ends.
+	Retained func(context.Context, protocol.TopicID) (*wire.TopicInfo, error)
+	// OnAppend counts a batch that was appended.
+	OnAppend      func(bytes, records int, took time.Duration)
+	MaxBatchBytes int
+	Now           func() time.Time
+}
+
+// Publisher is safe for concurrent use.
+type Publisher struct {
+	cfg      Config
+	producer protocol.ProducerID
+	ctx      context.Context // ends with Close
+	stop     context.CancelFunc
+	wg       sync.WaitGroup
+
+	deletions atomic.Int64 // records that are pending, or wait for room in a queue, and for which mayDelete is true
+
+	mu    sync.Mutex // guards the following, and the queues
+	lanes map[protocol.TopicPartition]*lane
+}
+
+// lane is the queue of one partition.
+type lane struct {
+	to      protocol.TopicPartition
+	space   *semaphore.Weighted
+	queue   []item
+	running bool
+
+	// These fields belong to run.
+	sequence   sequence
+	refusedFor time.Duration // how long the lane has waited for disk space
+}
+
+// sequence is the place of one producer in one partition.
+type sequence struct {
+	producer protocol.ProducerID
+	epoch    protocol.ProducerEpoch
+	opened   bool
+	next     protocol.Sequence
+}
+
+type item struct {
+	record batch.Record
+	weight int64 // acquired from lane.space
+	done   func(error)
+
+	inBucket bool // the record is retained, and its bucket has it already
+}
+
+// New returns a publisher. The caller must close it.
+func New(cfg Config) *Publisher {
+	p := &Publisher{cfg: cfg, producer: 1 + rand.N(protocol.NamedProducerBit-1), lanes: map[protocol.TopicPartition]*lane{}}
+	p.ctx, p.stop = context.WithCancel(context.Background())
+	return p
+}
+
+// Close fails the records that wait, and waits for the goroutines. No other call may be running.
+func (p *Publisher) Close() {
+	p.stop()
+	p.wg.Wait()
+}
+
+// Weight returns what a record counts against a bound on memory.
+func Weight(r *batch.Record) int { return batch.EncodedSize(r) + recordOverhead }
+
+// Publish queues a valid record, which belongs to the publisher until done. It blocks while the partition's queue is full.
+// An error means that nothing was queued. Otherwise done is called once, and must not block. While the partition has no
+// leader, the record waits.
+func (p *Publisher) Publish(ctx context.Context, to protocol.TopicPartition, r batch.Record, done func(error)) error {
+	l, weight := p.lane(to), int64(min(Weight(&r), partitionBytes))
+	if mayDelete(&r) { // the queue may be full of records that wait for disk space
+		p.deletions.Add(1)
+		defer p.deletions.Add(-1)
+	}
+	if l.space.Acquire(ctx, weight) != nil {
+		return protocol.Errorf(protocol.CodeOverloaded, "partition %s has too many records pending", to)
+	}
+	p.enqueue(l, item{record: r, weight: weight, done: done})
+	return nil
+}
+
+// PublishRetained is Publish for a record that the caller has stored in the bucket if it is retained. It does not block, so
+// the caller must bound the records that it has pending.
+func (p *Publisher) PublishRetained(to protocol.TopicPartition, r batch.Record, done func(error)) {
+	p.enqueue(p.lane(to), item{record: r, done: done, inBucket: true})
+}
+
+func (p *Publisher) lane(to protocol.TopicPartition) *lane {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.lanes[to]
+	if l == nil {
+		l = &lane{to: to, space: semaphore.NewWeighted(partitionBytes), sequence: sequence{producer: p.producer}}
+		p.lanes[to] = l
+	}
+	return l
+}
+
+func (p *Publisher) enqueue(l *lane, it item) {
+	it.done = p.countDeletion(&it.record, it.done)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if l.queue = append(l.queue, it); !l.running {
+		l.running = true
+		p.wg.Go(func() { p.run(l) })
+	}
+}
+
+// Fits reports whether a batch that has so many records and bytes may take another record of some size.
+func (p *Publisher) Fits(records, bytes, size int) bool {
+	return records == 0 || records < batchRecords && bytes+size <= min(batchBytes, p.cfg.MaxBatchBytes/2)
+}
+
+// dequeue removes the items of the next batch. If there are none, the lane has stopped.
+func (p *Publisher) dequeue(l *lane) []item {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	n := 0
+	for bytes := 0; n < len(l.queue); n++ {
+		size := batch.EncodedSize(&l.queue[n].record)
+		if !p.Fits(n, bytes, size) {
+			break
+		}
+		bytes += size
+	}
+	items := l.queue[:n:n]
+	if l.queue, l.running = l.queue[n:], n > 0; len(l.queue) == 0 {
+		l.queue = nil
+	}
+	return items
+}
+
+func (p *Publisher) run(l *lane) {
+	for items := p.dequeue(l); len(items) > 0; items = p.dequeue(l) {
+		records := make([]batch.Record, len(items))
+		for i := range items {
+			if !items[i].inBucket {
+				records[i] = items[i].record
+			}
+		}
+		refused := p.retain(p.ctx, l.to.Topic, records, p.store)
+		records = records[:0]
+		for i := range items {
+			if refused[i] == nil {
+				records = append(records, items[i].record)
+			}
+		}
+		errs := p.appendOrYield(l, records)
+		for i, it := range items {
+			l.space.Release(it.weight)
+			if refused[i] != nil {
+				it.done(refused[i])
+			} else {
+				it.done(errs[0])
+				errs = errs[1:]
+			}
+		}
+		clear(items)
+	}
+}
+
+// appendNext appends the next records of a producer, which a partition may forget while it is idle.
+func (p *Publisher) appendNext(ctx context.Context, to protocol.TopicPartition, s *sequence, records []batch.Record) (err error) {
+	for len(records) > 0 {
+		if !s.opened {
+			if s.next, err = p.cfg.Appender.Open(ctx, to, s.producer, s.epoch); err != nil {
+				return err
+			}
+		}
+		err = p.Append(ctx, to, s.producer, s.epoch, s.next, records)
+		s.opened, s.next = err == nil, s.next+protocol.Sequence(len(records))
+		if !errors.Is(err, protocol.ErrProducerUnknown) {
+			break
+		}
+	}
+	return err
+}
+
+// Append is [Appender.Append] for a caller that numbers its records itself.
+func (p *Publisher) Append(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch,
+	first protocol.Sequence, records []batch.Record) error {
+	builder, begun := batch.NewBuilder(batch.None), time.Now()
+	for _, r := range records {
+		if err := builder.Add(r); err != nil {
+			return err
+		}
+	}
+	b, err := builder.Build(nil, id, epoch, first)
+	if err == nil {
+		err = p.cfg.Appender.Append(ctx, to, b)
+	}
+	if err == nil {
+		p.cfg.OnAppend(len(b), len(records), time.Since(begun))
+	}
+	return err
+}

@@ -1,0 +1,394 @@
+package session
+
+import (
+	"context"
+	"hash/crc32"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/mqtt/fanout"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// Delivery is a message for the client, or the release of an exactly-once message that it has received.
+type Delivery struct {
+	ID      uint16 // 0 if QoS is 0
+	Release bool   // the following fields are not set
+
+	Topic       string
+	Record      *batch.Record // shared with other sessions
+	QoS         uint8
+	Duplicate   bool
+	Retain      bool
+	Identifiers []uint32
+}
+
+// outbound is the part of a session that sends messages. Session.mu guards it. A message goes from the queue or the
+// backlog to staged, where it waits for a save if it needs one, and then to the listener.
+type outbound struct {
+	queue       fifo[queued]
+	queuedBytes int
+	refused     bool // the readers wait until queuedBytes has fallen to resumeAt
+	resumeAt    int
+
+	backlog     fifo[loaded] // precedes the queue
+	resend      []*unacked   // of an earlier connection, and not loaded yet
+	retainedDue bool         // a target may have retained messages to send
+	stopLoad    context.CancelFunc
+
+	retainedSent bool    // in this connection
+	outdated     *keySet // see missed; nil if it is empty
+
+	jobsFirst  bool // the groups and the queue take turns
+	nextMember int
+	sending    *job // the QoS 0 job that Next has returned last, until the listener has sent or dropped it
+
+	staged      fifo[staged]
+	stagedBytes int
+	releases    fifo[release]
+	unacked     []*unacked
+	inWindow    int
+	lastID      uint16
+
+	started   bool
+	holds     int         // nothing but releases is sent while it is positive
+	pause     *time.Timer // not nil while the client is over its quota
+	resumedAt int64       // Unix milliseconds; 0 if the session is new
+}
+
+// queued is a record of the log with the targets that it matches.
+type queued struct {
+	message *fanout.Message
+	target  *target
+	others  []*target
+}
+
+type staged struct {
+	Delivery
+	message *fanout.Message
+	save    uint64 // the change that must be saved first
+	job     *job   // nil unless it is a job that ends with being sent
+}
+
+type release struct {
+	id   uint16
+	save uint64
+}
+
+// unacked is a message with an ID.
+type unacked struct {
+	wire.SessionDelivery
+	counted  bool // in the window
+	finished bool
+	job      *job // not nil if it belongs to a group, to which it returns when the connection ends
+}
+
+func (s *Session) hold() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.holds++
+}
+
+func (s *Session) release() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.holds--
+	s.wakeIfDue()
+}
+
+// wakeIfDue wakes the listener unless the session certainly has nothing to do; mu is held.
+func (s *Session) wakeIfDue() {
+	if s.queue.len()+s.backlog.len()+s.staged.len()+s.releases.len()+len(s.resend)+len(s.members) > 0 || s.retainedDue {
+		s.conn.Wake()
+	}
+}
+
+// Next returns what the listener must send next, if anything. It does not block. The listener calls it from one goroutine
+// at a time, until it reports false, and again after [Conn.Wake].
+func (s *Session) Next() (Delivery, bool) {
+	s.mu.Lock()
+	s.finishSending(wire.VerdictAck)
+	d, ok := s.next()
+	var resume []*topicReader
+	if s.refused && s.queuedBytes <= s.resumeAt && !s.closed {
+		s.refused, resume = false, s.topics
+	}
+	s.mu.Unlock()
+	for _, t := range resume {
+		if r := t.reader.Load(); r != nil {
+			r.Resume()
+		}
+	}
+	return d, ok
+}
+
+func (s *Session) next() (Delivery, bool) {
+	if !s.started || s.closed || s.failed != nil || s.guard.Revoked() {
+		return Delivery{}, false
+	}
+	if r := s.releases.front(); r != nil && r.save <= s.saved {
+		return Delivery{ID: s.releases.pop().id, Release: true}, true
+	}
+	if s.holds > 0 || s.pause != nil {
+		return Delivery{}, false
+	}
+	ready := func() bool { return s.staged.len() > 0 && s.staged.front().save <= s.saved }
+	for !ready() { // the messages behind one that waits share its save
+		if s.staged.len() >= MaxWindow || s.stagedBytes > queueBytes || !s.stage() {
+			return Delivery{}, false
+		}
+	}
+	first := s.staged.pop()
+	first.message.Release()
+	s.sending = first.job
+	s.stagedBytes -= first.message.Size
+	s.throttle(s.guard.Delivered(batch.EncodedSize(first.Record)))
+	return first.Delivery, true
+}
+
+// throttle pauses the session for as long as its quota requires; mu is held.
+func (s *Session) throttle(pause time.Duration) {
+	if pause <= 0 {
+		return
+	}
+	s.pause = time.AfterFunc(pause, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.pause = nil; !s.closed {
+			s.throttle(s.guard.Delivered(0))
+			s.wakeIfDue()
+		}
+	})
+}
+
+// stage stages or skips one message, and reports false if it cannot; mu is held.
+func (s *Session) stage() bool {
+	switch {
+	case s.backlog.len() > 0:
+		return s.stageLoaded()
+	case s.startLoad():
+		return false
+	case s.jobsFirst && s.stageJob():
+		s.jobsFirst = false
+		return true
+	case s.stageQueued():
+		s.jobsFirst = true
+		return true
+	}
+	return !s.jobsFirst && s.stageJob()
+}
+
+// stageQueued is stage for the queue.
+func (s *Session) stageQueued() bool {
+	q := s.queue.front()
+	if q == nil {
+		return false
+	}
+	m, topic := q.message, q.target.topic
+	d, wanted := s.describe(q)
+	if wanted && d.QoS > 0 && s.inWindow >= s.window {
+		return false
+	}
+	s.queue.pop()
+	s.queuedBytes -= m.Size
+	p := topic.progress(m.Partition)
+	p.queued, p.next = p.queued-1, m.Offset+1
+	if wanted {
+		s.stageNew(d, m, nil)
+	} else {
+		m.Release()
+	}
+	return true
+}
+
+// describe returns how a record of the log is delivered, and whether it is.
+func (s *Session) describe(q *queued) (d Delivery, wanted bool) {
+	m := q.message
+	d = Delivery{Topic: q.target.topic.name, Record: &m.Record}
+	add := func(t *target) {
+		sub := t.sub
+		if t.stopped || sub.NoLocal && string(m.Attributes.ClientID) == s.id {
+			return
+		}
+		wanted, d.QoS, d.Retain = true, max(d.QoS, min(sub.QoS, m.Attributes.QoS)), d.Retain || sub.KeepRetain && m.Attributes.Retain
+		if sub.Identifier != 0 && !slices.Contains(d.Identifiers, sub.Identifier) {
+			d.Identifiers = append(d.Identifiers, sub.Identifier)
+		}
+	}
+	add(q.target)
+	for _, t := range q.others {
+		add(t)
+	}
+	return d, wanted && s.maySend(d.Topic, m) && !s.missed(m, d.QoS)
+}
+
+// missed reports whether a message is left out because it has QoS 0 and precedes the connection. An earlier connection
+// may have sent it without saving that, and QoS 0 must not be repeated.
+//
+// A client that subscribes again, however, gets the retained value of a key ahead of the older values that still wait.
+// Once such a value has been sent, the key's later ones must follow, or the client would be left with the old one.
+func (s *Session) missed(m *fanout.Message, qos uint8) bool {
+	if m.AppendTime >= s.resumedAt {
+		return false
+	}
+	if qos == 0 {
+		return !m.Attributes.Retain || s.outdated == nil || !s.outdated.mayHave(m.Record.Key)
+	}
+	if s.retainedSent && m.Attributes.Retain {
+		if s.outdated == nil {
+			s.outdated = new(keySet)
+		}
+		s.outdated.add(m.Record.Key)
+	}
+	return false
+}
+
+// keySet is a set of keys with a fixed size, which may therefore seem to have keys that were not added.
+type keySet [512]byte
+
+func (k *keySet) bit(key []byte) (*byte, byte) {
+	hash := crc32.ChecksumIEEE(key)
+	return &k[hash/8%uint32(len(k))], 1 << (hash % 8)
+}
+
+func (k *keySet) add(key []byte) {
+	b, mask := k.bit(key)
+	*b |= mask
+}
+
+func (k *keySet) mayHave(key []byte) bool {
+	b, mask := k.bit(key)
+	return *b&mask != 0
+}
+
+// maySend reports whether a message is still valid, and the client may read it.
+func (s *Session) maySend(topic string, m *fanout.Message) bool {
+	return !s.expired(m) && s.guard.MayRead(topic, &m.Record)
+}
+
+func (s *Session) expired(m *fanout.Message) bool {
+	return m.Attributes.ExpiresAt != 0 && m.Attributes.ExpiresAt <= s.m.cfg.Now().UnixMilli()
+}
+
+// stageNew stages the first delivery of a message that is held. The job is nil unless the message is a group's.
+func (s *Session) stageNew(d Delivery, m *fanout.Message, j *job) {
+	var save uint64
+	if d.QoS > 0 {
+		d.ID = s.newID()
+		s.inWindow++
+		s.unacked = append(s.unacked, &unacked{counted: true, job: j, SessionDelivery: wire.SessionDelivery{
+			ID: d.ID, QoS: d.QoS, Retain: d.Retain, Identifiers: d.Identifiers, Subscribed: d.Topic,
+			Topic: m.Topic, Partition: m.Partition, Offset: m.Offset,
+		}})
+		j = nil
+	}
+	if d.QoS == 2 && s.persistent() && !bug("bug.send-before-save") {
+		save = s.save()
+	}
+	s.staged.push(staged{d, m, save, j})
+	s.stagedBytes += m.Size
+}
+
+func (s *Session) newID() uint16 {
+	for {
+		if s.lastID++; s.lastID != 0 && s.find(s.lastID) < 0 {
+			return s.lastID
+		}
+	}
+}
+
+func (s *Session) find(id uint16) int {
+	return slices.IndexFunc(s.unacked, func(u *unacked) bool { return u.ID == id })
+}
+
+// finishSending gives a verdict to the job that the listener has been sending, if there is one; mu is held.
+func (s *Session) finishSending(v wire.Verdict) {
+	if s.sending != nil {
+		s.sending.decide(v)
+		s.sending = nil
+	}
+}
+
+// Drop finishes the delivery that [Session.Next] has just returned, because the listener cannot send it. A group rejects
+// the message, so that queue retention keeps it.
+func (s *Session) Drop(id uint16) {
+	s.mu.Lock()
+	s.finishSending(wire.VerdictReject)
+	if i := s.find(id); i >= 0 && s.unacked[i].job != nil {
+		s.unacked[i].job.decide(wire.VerdictReject)
+	}
+	s.mu.Unlock()
+	s.Ack(id)
+}
+
+// Ack finishes a delivery, because the client has acknowledged or refused it. It ignores an unknown ID.
+func (s *Session) Ack(id uint16) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := s.find(id); i >= 0 && !s.closed {
+		s.finishDelivery(i)
+		s.wakeIfDue()
+	}
+}
+
+func (s *Session) finishDelivery(i int) {
+	u := s.unacked[i]
+	if u.finished, s.unacked = true, slices.Delete(s.unacked, i, i+1); len(s.unacked) == 0 && cap(s.unacked) > 4 {
+		s.unacked = nil
+	}
+	if u.counted {
+		s.inWindow--
+	}
+	if u.job != nil {
+		u.job.decide(wire.VerdictAck)
+	}
+	if s.unsavedAcks++; s.unsavedAcks == checkpointAcks && s.persistent() {
+		s.save()
+	}
+}
+
+// Received records that the client has an exactly-once message, whose release [Session.Next] will return. It reports false
+// for an unknown ID.
+func (s *Session) Received(id uint16) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := s.find(id)
+	if i < 0 || s.unacked[i].QoS != 2 {
+		return false
+	}
+	if !s.closed && !s.unacked[i].Released { // otherwise its release is on the way
+		s.releaseDelivery(s.unacked[i])
+		s.conn.Wake()
+	}
+	return true
+}
+
+func (s *Session) releaseDelivery(u *unacked) {
+	r := release{id: u.ID}
+	if u.Released = true; s.persistent() {
+		r.save = s.save()
+	}
+	s.releases.push(r)
+}
+
+// stopSending drops the messages in memory. The positions and the unacknowledged messages stay as they are; mu is held.
+func (s *Session) stopSending() {
+	for s.queue.len() > 0 {
+		s.queue.pop().message.Release()
+	}
+	for s.staged.len() > 0 {
+		s.staged.pop().message.Release()
+	}
+	for s.backlog.len() > 0 {
+		if m := s.backlog.pop().message; m != nil {
+			m.Release()
+		}
+	}
+	if s.stopLoad != nil {
+		s.stopLoad()
+	}
+	if s.pause != nil {
+		s.pause.Stop()
+	}
+}

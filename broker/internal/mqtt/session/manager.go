@@ -1,0 +1,185 @@
+package session
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/trunkline/trunkline/broker/internal/mqtt/fanout"
+	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// openAttempts bounds how many connections one Open evicts, in case several compete for the session.
+const openAttempts = 4
+
+// ErrTakenOver says that another connection has the session now.
+var ErrTakenOver = protocol.Errorf(protocol.CodeConsumerFenced, "another connection has taken the session over")
+
+// Config connects a Manager to the broker. All fields are required.
+type Config struct {
+	Hub       *fanout.Hub
+	Publisher *publisher.Publisher
+	Store     *sessionstore.Client
+	Groups    Groups
+	// Topic returns a topic, which it creates if necessary. Retained does the same for its bucket of retained messages.
+	Topic    func(ctx context.Context, name string) (*wire.TopicInfo, error)
+	Retained func(context.Context, protocol.TopicID) (*wire.TopicInfo, error)
+	// Evict calls [Manager.Evict] on any broker, and returns when that call or ctx has ended.
+	Evict func(ctx context.Context, on protocol.BrokerID, connection uint64) (discardWill bool)
+
+	QueueBytes int64            // for the messages of all sessions that have not been sent
+	Now        func() time.Time // the time that the brokers agree on
+}
+
+// Manager holds the sessions that are connected to this broker. It is safe for concurrent use.
+type Manager struct {
+	cfg     Config
+	pending *semaphore.Weighted // see totalPendingBytes
+	ctx     context.Context     // ends with Close
+	stop    context.CancelFunc
+	wg      sync.WaitGroup
+	members atomic.Int64 // of groups, in all sessions
+
+	mu       sync.Mutex // guards the following
+	sessions map[uint64]*Session
+	ticking  bool
+}
+
+// New returns a manager. The caller must close it after all sessions.
+func New(cfg Config) *Manager {
+	m := &Manager{cfg: cfg, pending: semaphore.NewWeighted(totalPendingBytes), sessions: map[uint64]*Session{}}
+	m.ctx, m.stop = context.WithCancel(context.Background())
+	return m
+}
+
+// Abandon makes everything fail that waits for the cluster, now or later, so that the sessions close at once.
+func (m *Manager) Abandon() {
+	m.stop()
+	m.cfg.Store.Abandon()
+}
+
+// Close waits for the manager's goroutines.
+func (m *Manager) Close() {
+	m.stop()
+	m.wg.Wait()
+}
+
+// Open gives a session to a connection, and evicts the connection that has it. The session sends nothing before
+// [Session.Start]. The caller must close it. The call may outlast ctx by the timeout of the store.
+func (m *Manager) Open(ctx context.Context, id string, open wire.SessionOpen, window int, conn Conn, guard Guard) (*Session, error) {
+	s := &Session{
+		m: m, id: id, partition: sessionstore.PartitionOf(id), connection: 1 + rand.Uint64N(1<<63), conn: conn, guard: guard,
+		expirySeconds: open.ExpirySeconds, window: min(max(window, 1), MaxWindow), ended: make(chan struct{}),
+	}
+	m.add(s) // first, because another connection may evict it as soon as the coordinator knows it
+	result, err := s.attach(ctx, open)
+	if err != nil {
+		m.remove(s)
+		return nil, err
+	}
+	s.present = result.Present
+	m.cfg.Store.Hold(s.partition, s.connection, holder{s})
+	if err := s.restore(ctx, result.State); err != nil {
+		s.mu.Lock()
+		s.failed = err // so that the incomplete state is not saved
+		s.mu.Unlock()
+		s.Close(false, open.ExpirySeconds)
+		return nil, err
+	}
+	return s, nil
+}
+
+// opening is the change that opens a session.
+type opening struct {
+	change wire.SessionChange
+	result *wire.SessionResult
+	done   chan error
+}
+
+func (o *opening) Build() wire.SessionChange { return o.change }
+
+func (o *opening) Done(result *wire.SessionResult, err error) {
+	o.result = result
+	o.done <- err
+}
+
+func (s *Session) attach(ctx context.Context, open wire.SessionOpen) (*wire.SessionResult, error) {
+	for attempt := 1; ctx.Err() == nil; attempt++ {
+		o := &opening{change: wire.SessionChange{ID: s.id, Connection: s.connection, Open: new(open)}, done: make(chan error, 1)}
+		s.m.cfg.Store.Submit(s.partition, o)
+		if err := <-o.done; err == nil || o.result == nil || o.result.Holder == 0 || attempt == openAttempts || ctx.Err() != nil {
+			return o.result, err
+		}
+		evicting, cancel := context.WithTimeout(ctx, evictTimeout+evictRoundTrip)
+		open.Replace, open.DiscardWill = o.result.Holder, s.m.cfg.Evict(evicting, o.result.HolderBroker, o.result.Holder)
+		cancel()
+	}
+	return nil, protocol.Errorf(protocol.CodeTimeout, "the session could not be opened in time")
+}
+
+// Evict ends a connection, and waits until its session is saved, for at most evictTimeout. It reports whether the client
+// had disconnected, so that a successor that does not wait longer can still prevent the will.
+func (m *Manager) Evict(ctx context.Context, connection uint64) (discardWill bool) {
+	s := m.find(connection)
+	if s == nil {
+		return false
+	}
+	s.conn.Evict(ErrTakenOver)
+	select {
+	case <-s.ended:
+	case <-time.After(evictTimeout):
+	case <-ctx.Done():
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.discardWill
+}
+
+func (m *Manager) add(s *Session) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.sessions[s.connection] = s; !m.ticking {
+		m.ticking = true
+		m.wg.Go(m.checkpoint)
+	}
+}
+
+func (m *Manager) remove(s *Session) {
+	m.cfg.Store.Release(s.partition, s.connection)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.sessions, s.connection)
+	close(s.ended)
+}
+
+// checkpoint saves the progress of a share of the sessions at each tick, for as long as there are any.
+func (m *Manager) checkpoint() {
+	var due []*Session
+	for turn := uint64(0); wait.For(m.ctx, tick); turn = (turn + 1) % checkpointTicks {
+		m.mu.Lock()
+		count := len(m.sessions)
+		for connection, s := range m.sessions {
+			if connection%checkpointTicks == turn && s.persistent() {
+				due = append(due, s)
+			}
+		}
+		m.ticking = count > 0
+		if m.mu.Unlock(); count == 0 {
+			return
+		}
+		for _, s := range due {
+			s.regainGroups()
+			s.checkpoint(protocol.Offset(max(minIdleRecords, idleRecordsPerSession*count)))
+		}
+		clear(due)
+		due = due[:0]
+	}
+}

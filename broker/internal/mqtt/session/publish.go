@@ -1,0 +1,311 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"sync"
+
+	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// ErrUnknownID says that a client has released a message that the session does not remember.
+var ErrUnknownID = protocol.Errorf(protocol.CodeNotFound, "the session has no message with this ID")
+
+// inbound reports the results of a client's publishes and releases in order.
+type inbound struct {
+	mu       sync.Mutex // guards the following; held while results are reported
+	queue    fifo[*pending]
+	bytes    int
+	direct   int           // publishes that go to the publisher, retained ones by way of the store
+	stored   int           // publishes that go through the store
+	finished chan struct{} // not nil while a call waits
+}
+
+// follower is a publish that waits for the store to retain an earlier record, which it must not overtake.
+type follower struct {
+	to      protocol.TopicPartition
+	record  batch.Record
+	pending *pending
+}
+
+// pending is a call whose result has not been reported.
+type pending struct {
+	done   func(error)
+	err    error
+	weight int
+	path   *int // the counter of inbound that includes it, or nil
+	ready  bool
+}
+
+// await waits until a condition on the fields holds, and reports false if ctx ends first.
+func (in *inbound) await(ctx context.Context, holds func() bool) bool {
+	for {
+		in.mu.Lock()
+		if holds() {
+			in.mu.Unlock()
+			return true
+		}
+		finished := make(chan struct{})
+		in.finished = finished
+		in.mu.Unlock()
+		select {
+		case <-finished:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// begin waits for room for a call, and queues it. If path is set, it also waits for the publishes on the other path,
+// which this one could overtake.
+func (s *Session) begin(ctx context.Context, weight int, path *int, done func(error)) (*pending, error) {
+	in := &s.inbound
+	room := in.await(ctx, func() bool {
+		return (in.bytes == 0 || in.bytes+weight <= pendingBytes) && (path == nil || *path == in.direct+in.stored)
+	})
+	if !room || s.m.pending.Acquire(ctx, int64(weight)) != nil {
+		return nil, protocol.Errorf(protocol.CodeOverloaded, "too many messages are pending")
+	}
+	p := &pending{done: done, weight: weight, path: path}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.queue.push(p)
+	if in.bytes += weight; path != nil {
+		*path++
+	}
+	return p, nil
+}
+
+// finish records the result of a call, and reports all results that no earlier call holds back.
+func (s *Session) finish(p *pending, err error) {
+	s.m.pending.Release(int64(p.weight))
+	in := &s.inbound
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if p.err, p.ready = err, true; p.path != nil {
+		*p.path--
+	}
+	for first := in.queue.front(); first != nil && (*first).ready; first = in.queue.front() {
+		p := in.queue.pop()
+		in.bytes -= p.weight
+		p.done(p.err)
+	}
+	if in.finished != nil {
+		close(in.finished)
+		in.finished = nil
+	}
+}
+
+// callWeight is what a call without a record counts against the bounds.
+const callWeight = 128
+
+// Refuse reports an error for a publish that has failed its checks, behind the results of earlier calls.
+func (s *Session) Refuse(ctx context.Context, why error, done func(error)) error {
+	p, err := s.begin(ctx, callWeight, nil, done)
+	if err == nil {
+		s.finish(p, why)
+	}
+	return err
+}
+
+// Publish appends a checked record. An ID other than 0 asks for exactly-once delivery: until the client releases the ID,
+// further records with it are only confirmed.
+//
+// Publish blocks while too much is pending. An error means that ctx has ended. Otherwise done is called once, when the
+// record is on a majority of disks or has failed, and must neither block nor call the session.
+func (s *Session) Publish(ctx context.Context, to protocol.TopicPartition, r batch.Record, id uint16, done func(error)) error {
+	if id != 0 && s.persistent() {
+		return s.publishStored(ctx, to, r, id, done)
+	}
+	if s.persistent() && publisher.IsRetained(&r) && !bug("bug.unfenced-retain") {
+		bucket, err := s.m.cfg.Retained(ctx, to.Topic)
+		if err != nil {
+			return s.Refuse(ctx, err, done)
+		}
+		if bucket.ID != to.Topic {
+			return s.publishRetained(ctx, to, bucket, r, done)
+		}
+	}
+	p, err := s.begin(ctx, publisher.Weight(&r), &s.inbound.direct, done)
+	if err != nil {
+		return err
+	}
+	if s.follow(follower{to, r, p}) {
+		return nil
+	}
+	if id != 0 {
+		s.mu.Lock()
+		fresh := s.receive(id)
+		if s.mu.Unlock(); !fresh {
+			s.finish(p, nil)
+			return nil
+		}
+	}
+	appended := func(err error) {
+		if err != nil && id != 0 {
+			s.forget(id)
+		}
+		s.finish(p, err)
+	}
+	if err := s.m.cfg.Publisher.Publish(ctx, to, r, appended); err != nil {
+		appended(err)
+	}
+	return nil
+}
+
+// publishRetained lets the coordinator write a record to the bucket, and then appends it to its topic. A paused or cut-off
+// broker may hold a record that the client has since repeated elsewhere, and only the coordinator can keep it from
+// replacing the client's later retained messages.
+func (s *Session) publishRetained(ctx context.Context, to protocol.TopicPartition, bucket *wire.TopicInfo, r batch.Record, done func(error)) error {
+	latest := r
+	in := publisher.Place(bucket, &latest, s.m.cfg.Now())
+	encoded, err := publisher.Encode(latest)
+	if err != nil {
+		return s.Refuse(ctx, err, done)
+	}
+	p, err := s.begin(ctx, publisher.Weight(&r), &s.inbound.direct, done)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	index := len(s.outgoing)
+	s.outgoing = append(s.outgoing, wire.SessionMessage{Topic: in.Topic, Partition: in.Partition, Record: encoded})
+	followers := new([]follower)
+	s.followers = followers
+	s.afterSave(func(result *wire.SessionResult, err error) {
+		why := err
+		if err == nil {
+			why = refusal(result, index)
+		}
+		s.forward(follower{to, r, p}, why)
+		for f, ok := s.nextFollower(followers); ok; f, ok = s.nextFollower(followers) {
+			s.forward(f, err)
+		}
+	})
+	return nil
+}
+
+// follow queues a publish behind the latest retained one, and reports false if the publisher has that already.
+func (s *Session) follow(f follower) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.followers != nil {
+		*s.followers = append(*s.followers, f)
+	}
+	return s.followers != nil
+}
+
+// nextFollower removes the first of some followers. Once there is none, no more are added.
+func (s *Session) nextFollower(followers *[]follower) (f follower, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if ok = len(*followers) > 0; ok {
+		f, *followers = (*followers)[0], (*followers)[1:]
+	} else if s.followers == followers {
+		s.followers = nil
+	}
+	return f, ok
+}
+
+// forward hands a publish that has waited for the store to the publisher, unless it has failed.
+func (s *Session) forward(f follower, err error) {
+	if p := f.pending; err != nil {
+		s.finish(p, err)
+	} else {
+		s.m.cfg.Publisher.PublishRetained(f.to, f.record, func(err error) { s.finish(p, err) })
+	}
+}
+
+// refusal returns why the message with an index in a change was refused, or nil.
+func refusal(result *wire.SessionResult, index int) error {
+	for i := range result.Refused {
+		if refused := &result.Refused[i]; int(refused.Index) == index {
+			return refused.Error.Err()
+		}
+	}
+	return nil
+}
+
+// publishStored hands a record to the coordinator in the same change that makes the session remember its ID.
+func (s *Session) publishStored(ctx context.Context, to protocol.TopicPartition, r batch.Record, id uint16, done func(error)) error {
+	encoded, err := publisher.Encode(r)
+	if err != nil {
+		return s.Refuse(ctx, err, done)
+	}
+	p, err := s.begin(ctx, publisher.Weight(&r), &s.inbound.stored, done)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	index := -1
+	if s.receive(id) {
+		index, s.outgoing = len(s.outgoing), append(s.outgoing, wire.SessionMessage{Topic: to.Topic, Partition: to.Partition, Record: encoded})
+	}
+	s.afterSave(func(result *wire.SessionResult, err error) {
+		if err == nil {
+			if why := refusal(result, index); why != nil {
+				s.refuseStored(p, id, why)
+				return
+			}
+		}
+		s.finish(p, err)
+	})
+	return nil
+}
+
+// refuseStored reports a refusal once the store has forgotten the ID, which the client may then use for another message.
+func (s *Session) refuseStored(p *pending, id uint16, why error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.received, id)
+	s.afterSave(func(_ *wire.SessionResult, err error) { s.finish(p, cmp.Or(err, why)) })
+}
+
+// receive remembers an ID, and reports whether it is new; mu is held.
+func (s *Session) receive(id uint16) bool {
+	if _, known := s.received[id]; known {
+		return false
+	}
+	if s.received == nil {
+		s.received = map[uint16]struct{}{}
+	}
+	s.received[id] = struct{}{}
+	return true
+}
+
+// forget undoes receive, and reports whether the ID was known.
+func (s *Session) forget(id uint16) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, known := s.received[id]
+	if delete(s.received, id); len(s.received) == 0 {
+		s.received = nil
+	}
+	return known
+}
+
+// Release makes the session forget the ID of an exactly-once message. Its result is nil, [ErrUnknownID], or why the
+// session was not saved. It is reported like that of [Session.Publish].
+func (s *Session) Release(ctx context.Context, id uint16, done func(error)) error {
+	p, err := s.begin(ctx, callWeight, nil, done)
+	if err != nil {
+		return err
+	}
+	var result error
+	if !s.forget(id) {
+		result = ErrUnknownID
+	}
+	if !s.persistent() {
+		s.finish(p, result)
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.afterSave(func(_ *wire.SessionResult, err error) { s.finish(p, cmp.Or(err, result)) })
+	return nil
+}

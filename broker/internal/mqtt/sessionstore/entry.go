@@ -1,0 +1,190 @@
+package sessionstore
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// entry is a session that has a connection, a will that is not published yet, or an uncommitted write.
+type entry struct {
+	id          string
+	conn        *wire.ConnectionRecord // nil if there is none
+	session     *wire.SessionRecord    // nil if there is none, or if sessionRead is false
+	sessionRead bool
+
+	renewed   time.Time
+	written   <-chan struct{} // of the latest write
+	will      *outgoing       // the latest one that became due
+	willTimer *time.Timer
+	published []awaited // by the latest change, in case it is repeated
+}
+
+func (e *entry) connected() bool { return e.conn != nil && e.conn.Connection != 0 }
+
+func (e *entry) stopWillTimer() {
+	if e.willTimer != nil {
+		e.willTimer.Stop()
+		e.willTimer = nil
+	}
+}
+
+func keyOf(prefix byte, id string) []byte { return append([]byte{prefix}, id...) }
+
+// entry returns the entry of a session, with its record; mu is held.
+func (s *shard) entry(id string) (*entry, error) {
+	e := s.entries[id]
+	if e == nil {
+		e = &entry{id: id}
+		s.entries[id] = e
+	}
+	return e, s.readSession(e)
+}
+
+// readSession reads the record of a session from the key index, unless the entry has it; mu is held.
+func (s *shard) readSession(e *entry) error {
+	if e.sessionRead {
+		return nil
+	}
+	return s.part.ViewKeys(func(v *keyindex.View) error {
+		found, err := v.Entry(keyOf(keySession, e.id))
+		if err != nil || found == nil || found.Deleted {
+			e.sessionRead = err == nil
+			return err
+		}
+		value, err := v.Value(found)
+		record := &wire.SessionRecord{}
+		if err == nil {
+			err = record.Decode(value)
+		}
+		if err == nil {
+			e.session, e.sessionRead = record, true
+		}
+		return err
+	})
+}
+
+// edit collects the changes to an entry for one batch. The shard's lock is held from its beginning to its commit.
+type edit struct {
+	*entry
+	s   *shard
+	now time.Time
+
+	connChanged, sessionChanged bool
+	records                     []batch.Record
+}
+
+func (s *shard) edit(e *entry) *edit { return &edit{entry: e, s: s, now: s.c.cfg.Now()} }
+
+func (u *edit) millis(afterSeconds uint32) uint64 {
+	return uint64(u.now.UnixMilli()) + 1000*uint64(afterSeconds)
+}
+
+// detach ends the connection. The session then lasts for so many seconds.
+func (u *edit) detach(publishWill bool, expirySeconds uint32) {
+	conn := u.conn
+	delete(u.s.connections, conn.Connection)
+	if expirySeconds == 0 {
+		u.setSession(nil)
+	} else {
+		if u.session == nil {
+			u.session = &wire.SessionRecord{Owner: conn.Owner}
+		}
+		u.session.ClosedMillis, u.session.ExpiresMillis, u.sessionChanged = u.millis(0), u.millis(expirySeconds), true
+	}
+	switch {
+	case !publishWill || conn.Will == nil:
+		u.endWill(false)
+	case min(conn.Will.DelaySeconds, expirySeconds) == 0:
+		u.endWill(true)
+	default:
+		conn.Connection, conn.WillMillis, u.connChanged = 0, u.millis(min(conn.Will.DelaySeconds, expirySeconds)), true
+		u.s.scheduleWill(u.entry)
+	}
+}
+
+func (u *edit) setSession(r *wire.SessionRecord) {
+	u.sessionChanged = u.sessionChanged || r != nil || u.session != nil
+	u.session = r
+}
+
+// endWill removes the connection record, and publishes or discards its will.
+func (u *edit) endWill(publish bool) {
+	will := u.conn.Will
+	u.conn, u.connChanged = nil, true
+	u.stopWillTimer()
+	if !publish {
+		return
+	}
+	u.s.c.wills.Inc()
+	if err := u.publishWill(will); err != nil {
+		u.s.c.drop(u.s.number, 1, fmt.Errorf("the will of %.64q: %w", u.id, err))
+		u.s.c.cfg.Log.Debug("a will is dropped", "session", u.id, "err", err)
+	}
+}
+
+func (u *edit) publishWill(will *wire.SessionWill) error {
+	r, err := publisher.Decode(will.Record)
+	if err != nil {
+		return err
+	}
+	if r.Timestamp = u.now.UnixMilli(); will.ExpirySeconds > 0 {
+		r.Headers = append(r.Headers, batch.HeaderField{Key: attr.ExpiresAt, Value: strconv.AppendUint(nil, u.millis(will.ExpirySeconds), 10)})
+	}
+	to, err := u.s.c.cfg.PlaceWill(will, &r)
+	if err != nil {
+		return err
+	}
+	encoded, err := publisher.Encode(r)
+	if err == nil {
+		u.will = u.publish(to, encoded)
+	}
+	return err
+}
+
+// scheduleWill starts the timer of a will that waits for its delay; mu is held.
+func (s *shard) scheduleWill(e *entry) {
+	conn := e.conn
+	if conn.WillMillis == 0 {
+		return
+	}
+	e.willTimer = time.AfterFunc(time.UnixMilli(int64(conn.WillMillis)).Sub(s.c.cfg.Now()), func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if e.conn == conn && s.ctx.Err() == nil {
+			u := s.edit(e)
+			u.endWill(true)
+			u.commit()
+		}
+	})
+}
+
+// commit queues the batch.
+func (u *edit) commit() {
+	if u.connChanged {
+		r := batch.Record{Key: keyOf(keyConnection, u.id)}
+		if u.conn != nil {
+			r.Value = u.conn.Append(nil)
+		}
+		u.records = append(u.records, r)
+	}
+	if u.sessionChanged {
+		r := batch.Record{Key: keyOf(keySession, u.id)}
+		if u.session != nil {
+			r.Value = u.session.Append(nil)
+			if ttl := int64(u.session.ExpiresMillis) - u.now.UnixMilli(); ttl > 0 && ttl <= attr.MaxTTLMillis {
+				r.Headers = (&attr.KeyOptions{TTLMillis: ttl}).Set(nil)
+			}
+		}
+		u.records = append(u.records, r)
+	}
+	if len(u.records) > 0 {
+		u.written = u.s.write(u.records...)
+	}
+}

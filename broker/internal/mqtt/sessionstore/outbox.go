@@ -1,0 +1,250 @@
+package sessionstore
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// partitionKeySize is the size of a topic and a partition in a key.
+const partitionKeySize = 12
+
+// fullPause is the time between two attempts to publish to a full partition with queue retention.
+const fullPause = time.Second
+
+// outbox holds the records for one partition. It has a goroutine while it has records.
+type outbox struct {
+	to protocol.TopicPartition
+
+	// shard.mu guards these fields.
+	queue      []*outgoing
+	running    bool
+	progressed time.Time // when the queue was last empty or has last shrunk
+	full       bool      // the partition has refused the oldest records, because it has reached its size limit
+
+	// These fields belong to the goroutine.
+	opened  bool
+	next    protocol.Sequence
+	sending *numberedBatch // the batch that may have been appended; nil if there is none
+
+	retainer *publisher.Retainer // nil until the outbox is first opened
+}
+
+// numberedBatch says that the records up to last are appended from the sequence first on.
+type numberedBatch struct {
+	first protocol.Sequence
+	last  uint64
+}
+
+// outgoing is a record in an outbox.
+type outgoing struct {
+	number   uint64
+	encoded  []byte
+	deadline time.Time // see publishPatience
+	done     chan struct{}
+	err      error // set before done is closed
+}
+
+func (o *outbox) key(prefix byte) []byte {
+	return be.AppendUint32(be.AppendUint64([]byte{prefix}, uint64(o.to.Topic)), uint32(o.to.Partition))
+}
+
+// outbox returns the outbox of a partition; mu is held.
+func (s *shard) outbox(to protocol.TopicPartition) *outbox {
+	o := s.outboxes[to]
+	if o == nil {
+		o = &outbox{to: to}
+		s.outboxes[to] = o
+	}
+	return o
+}
+
+func parsePartition(key []byte) protocol.TopicPartition {
+	return protocol.TopicPartition{Topic: protocol.TopicID(be.Uint64(key)), Partition: protocol.Partition(be.Uint32(key[8:]))}
+}
+
+func (s *shard) loadOutgoing(key, value []byte) error {
+	if len(key) != partitionKeySize+8 {
+		return keyindex.ErrDamaged
+	}
+	s.queueOutgoing(s.outbox(parsePartition(key)), be.Uint64(key[partitionKeySize:]), bytes.Clone(value))
+	return nil
+}
+
+func (s *shard) loadBatch(key, value []byte) error {
+	if len(key) != partitionKeySize || len(value) != 16 {
+		return keyindex.ErrDamaged
+	}
+	b := &numberedBatch{protocol.Sequence(be.Uint64(value)), be.Uint64(value[8:])}
+	s.outbox(parsePartition(key)).sending, s.lastOutgoing = b, max(s.lastOutgoing, b.last)
+	return nil
+}
+
+// queueOutgoing adds a record to the memory of an outbox; mu is held.
+func (s *shard) queueOutgoing(o *outbox, number uint64, encoded []byte) *outgoing {
+	if len(o.queue) == 0 {
+		o.progressed = time.Now()
+	}
+	m := &outgoing{number: number, encoded: encoded, deadline: o.progressed.Add(publishPatience), done: make(chan struct{})}
+	o.queue = append(o.queue, m)
+	s.lastOutgoing, s.outboxBytes = max(s.lastOutgoing, number), s.outboxBytes+len(encoded)
+	return m
+}
+
+// hasRoom reports whether the outboxes take a message; mu is held.
+func (s *shard) hasRoom(to protocol.TopicPartition) bool {
+	if o := s.outboxes[to]; o != nil && o.full {
+		return s.outboxBytes <= maxQueuedWhileFull
+	}
+	return s.outboxBytes <= maxQueuedBytes
+}
+
+// publish adds a record to an outbox as part of the edit.
+func (u *edit) publish(to protocol.TopicPartition, encoded []byte) *outgoing {
+	o := u.s.outbox(to)
+	m := u.s.queueOutgoing(o, u.s.lastOutgoing+1, encoded)
+	u.records = append(u.records, batch.Record{Key: be.AppendUint64(o.key(keyOutgoing), m.number), Value: encoded})
+	u.s.startOutbox(o)
+	return m
+}
+
+// startOutbox runs the goroutine of an outbox if it has work; mu is held.
+func (s *shard) startOutbox(o *outbox) {
+	if o.running || len(o.queue) == 0 || s.ctx.Err() != nil {
+		return
+	}
+	o.running = true
+	s.wg.Go(func() {
+		for next, stored := s.nextBatch(o); len(next) > 0; next, stored = s.nextBatch(o) {
+			if err := s.forward(o, next, stored); err != nil {
+				s.fail(err)
+				return
+			}
+		}
+	})
+}
+
+// nextBatch returns the oldest records, and a channel that is closed when they are committed. If there are none, the
+// goroutine has ended.
+func (s *shard) nextBatch(o *outbox) ([]*outgoing, <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := 0
+	for size := 0; n < len(o.queue) && s.c.cfg.Publisher.Fits(n, size, len(o.queue[n].encoded)); n++ {
+		size += len(o.queue[n].encoded)
+	}
+	o.running = n > 0
+	return slices.Clone(o.queue[:n]), s.written
+}
+
+// forward takes one step towards publishing the oldest records. An error ends the shard.
+func (s *shard) forward(o *outbox, next []*outgoing, stored <-chan struct{}) error {
+	if !o.opened {
+		if err := s.await(s.ctx, stored); err != nil { // the epoch is committed too
+			return err
+		}
+		return s.openOutbox(o, next)
+	}
+	records := make([]batch.Record, len(next))
+	for i, m := range next {
+		var err error
+		if records[i], err = publisher.Decode(m.encoded); err != nil {
+			return s.finish(o, next[i:i+1], err)
+		}
+	}
+	if slices.ContainsFunc(records, func(r batch.Record) bool { return publisher.IsRetained(&r) }) {
+		if err := s.await(s.ctx, stored); err != nil {
+			return err
+		}
+		if refused := o.retainer.Retain(s.ctx, o.to.Topic, records); len(refused) > 0 {
+			var failed []*outgoing
+			var why error
+			for i, err := range refused {
+				failed, why = append(failed, next[i]), err
+			}
+			return s.finish(o, failed, why)
+		}
+	}
+	o.sending = &numberedBatch{o.next, next[len(next)-1].number}
+	s.mu.Lock()
+	numbered := s.write(batch.Record{Key: o.key(keyBatch), Value: be.AppendUint64(be.AppendUint64(nil, uint64(o.next)), o.sending.last)})
+	s.mu.Unlock()
+	if err := s.await(s.ctx, numbered); err != nil {
+		return err
+	}
+	err := s.c.cfg.Publisher.Append(s.ctx, o.to, s.producer, s.epoch, o.next, records)
+	if o.opened, o.next = err == nil, o.next+protocol.Sequence(len(records)); errors.Is(err, protocol.ErrProducerUnknown) {
+		return nil
+	}
+	if state.IsFull(err) { // the records are acknowledged, and the partition's subscriptions will make room
+		s.mu.Lock()
+		o.full = true
+		s.mu.Unlock()
+		wait.For(s.ctx, fullPause)
+		return nil
+	}
+	return s.finish(o, next, err)
+}
+
+// openOutbox fences the earlier producers of an outbox, and finishes the records that one of them has appended.
+func (s *shard) openOutbox(o *outbox, next []*outgoing) (err error) {
+	if o.retainer == nil {
+		o.retainer = s.c.cfg.Publisher.NewRetainer(protocol.InternalProducer(fmt.Sprintf("sessions retainer %d %s", s.number, o.to)), s.epoch)
+	}
+	if o.next, err = s.c.cfg.Appender.Open(s.ctx, o.to, s.producer, s.epoch); err != nil {
+		if !errors.Is(err, protocol.ErrTopicNotFound) { // another refusal may pass, and the records are acknowledged
+			return s.retryOpen(o, err)
+		}
+		return s.finish(o, next, err)
+	}
+	if o.opened = true; o.sending == nil || o.next <= o.sending.first {
+		return nil
+	}
+	s.mu.Lock()
+	appended := slices.DeleteFunc(slices.Clone(o.queue), func(m *outgoing) bool { return m.number > o.sending.last })
+	s.mu.Unlock()
+	return s.finish(o, appended, nil)
+}
+
+// retryOpen pauses after a partition has refused the producer.
+func (s *shard) retryOpen(o *outbox, err error) error {
+	if errors.Is(err, protocol.ErrProducerFenced) || s.ctx.Err() != nil {
+		return err
+	}
+	s.c.cfg.Log.Warn("wills and QoS 2 messages wait for a partition", "partition", o.to, "err", err)
+	wait.For(s.ctx, 10*time.Second)
+	return nil
+}
+
+// finish removes records that were appended or refused. It returns the error if that says nothing about the records.
+func (s *shard) finish(o *outbox, finished []*outgoing, err error) error {
+	if err != nil && (s.ctx.Err() != nil || errors.Is(err, protocol.ErrProducerFenced) || !errors.As(err, new(*protocol.Error))) {
+		return err
+	}
+	if err != nil {
+		s.c.drop(s.number, len(finished), fmt.Errorf("partition %v refused them: %w", o.to, err))
+		s.c.cfg.Log.Warn("a partition has refused wills or QoS 2 messages", "partition", o.to, "messages", len(finished), "err", err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	tombstones := []batch.Record{{Key: o.key(keyBatch)}}
+	for _, m := range finished {
+		tombstones = append(tombstones, batch.Record{Key: be.AppendUint64(o.key(keyOutgoing), m.number)})
+		s.outboxBytes -= len(m.encoded)
+		m.encoded, m.err = nil, err
+		close(m.done)
+	}
+	s.write(tombstones...)
+	o.sending, o.queue = nil, slices.DeleteFunc(o.queue, func(m *outgoing) bool { return m.encoded == nil })
+	o.progressed, o.full = time.Now(), false
+	return nil
+}

@@ -1,0 +1,250 @@
+package sessionstore
+
+import (
+	"context"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	// MaxKeys bounds the keys of a partition. At the bound, only stored sessions can be opened.
+	MaxKeys = 1_000_000
+	// maxQueuedBytes bounds the outbox and the writer's queue. At the bound, changes are refused as overloaded.
+	maxQueuedBytes = 32 << 20
+	// maxQueuedWhileFull is that bound for messages to a full partition. It may stay full for days, and must leave room
+	// for the messages to other partitions.
+	maxQueuedWhileFull = maxQueuedBytes / 4
+	// maxResponseBytes bounds the states in one response in the same way.
+	maxResponseBytes = 4 << 20
+	// publishPatience is how long after the last progress of an outbox a result waits for its records. The wait keeps a
+	// client's later messages behind them, but a partition without a leader must not hold up other sessions.
+	publishPatience = time.Second
+)
+
+var (
+	errFenced     = protocol.Errorf(protocol.CodeConsumerFenced, "the connection has lost its session")
+	errOverloaded = protocol.Errorf(protocol.CodeOverloaded, "too many changes to sessions are pending")
+)
+
+// awaited is a record of the outbox on which a result waits.
+type awaited struct {
+	*outgoing
+	result int
+	index  int // in SessionChange.Publish; -1 if a refusal is not reported
+
+	// A retained record is required: the change is refused as overloaded, and so repeated, until it is published.
+	// Otherwise a new subscription could miss a message that has been acknowledged.
+	required bool
+}
+
+// request is an UpdateSessions that is being served.
+type request struct {
+	broker    protocol.BrokerID
+	response  wire.SessionsUpdated
+	bytes     int // of the states in the response
+	published []awaited
+}
+
+func (s *shard) update(ctx context.Context, r *wire.UpdateSessions) (*wire.SessionsUpdated, error) {
+	req := &request{broker: r.Broker, response: wire.SessionsUpdated{Results: make([]wire.SessionResult, len(r.Changes))}}
+	written, err := s.apply(req, r)
+	if err == nil {
+		err = s.await(ctx, written)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range req.published {
+		if !wait.IsClosed(a.done) {
+			patient, cancel := context.WithDeadline(ctx, a.deadline)
+			err := s.await(patient, a.done)
+			if cancel(); err != nil {
+				if a.required {
+					req.response.Results[a.result].Error = new(wire.ErrorFrom(errOverloaded))
+				}
+				continue
+			}
+		}
+		if result := &req.response.Results[a.result]; a.err != nil && a.index >= 0 {
+			result.Refused = append(result.Refused, wire.RefusedMessage{Index: uint32(a.index), Error: wire.ErrorFrom(a.err)})
+		}
+	}
+	return &req.response, nil
+}
+
+// apply changes the shard's memory, and returns a channel that is closed when all of that memory is committed.
+func (s *shard) apply(req *request, r *wire.UpdateSessions) (<-chan struct{}, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return nil, s.stopped()
+	}
+	now := time.Now()
+	for _, connection := range r.Renew {
+		if e := s.connections[connection]; e != nil {
+			e.renewed = now
+		} else {
+			req.response.Lost = append(req.response.Lost, connection)
+		}
+	}
+	for i := range r.Changes {
+		change := &r.Changes[i]
+		e, err := s.entry(change.ID)
+		if err == nil && change.Open != nil {
+			err = s.open(req, i, e, change)
+		} else if err == nil {
+			err = s.change(req, i, e, change)
+		}
+		if err != nil {
+			req.response.Results[i].Error = new(wire.ErrorFrom(err))
+		} else if e.will != nil && !wait.IsClosed(e.will.done) {
+			req.published = append(req.published, awaited{outgoing: e.will, result: i, index: -1})
+		}
+	}
+	return s.written, nil
+}
+
+func (s *shard) open(req *request, i int, e *entry, change *wire.SessionChange) error {
+	result := &req.response.Results[i]
+	if req.bytes > maxResponseBytes || s.writer.Queued() > maxQueuedBytes {
+		return errOverloaded
+	}
+	if !e.connected() || e.conn.Connection != change.Connection { // otherwise the request is a repetition
+		u := s.edit(e)
+		err := s.admit(u, change.Open, result)
+		if err != nil {
+			return err
+		}
+		u.attach(req.broker, change)
+		u.commit()
+	}
+	e.renewed = time.Now()
+	if result.Present = e.conn.Resumed; e.session != nil {
+		result.State = e.session.State
+		req.bytes += len(result.State)
+	}
+	return nil
+}
+
+// admit checks that a connection may have a session.
+func (s *shard) admit(u *edit, open *wire.SessionOpen, result *wire.SessionResult) error {
+	var owner string
+	switch {
+	case u.conn != nil:
+		owner = u.conn.Owner
+	case u.session != nil && !u.expired():
+		owner = u.session.Owner
+	default:
+		return s.part.ViewKeys(func(v *keyindex.View) error {
+			if v.Keys >= MaxKeys {
+				return protocol.Errorf(protocol.CodeLimitExceeded, "partition %d of %s is full", s.number, protocol.SessionsTopic)
+			}
+			return nil
+		})
+	}
+	if open.Owner != "" && owner != "" && owner != open.Owner && owner != protocol.Anonymous {
+		return protocol.Errorf(protocol.CodeForbidden, "the client ID belongs to a session of another identity")
+	}
+	if u.connected() && u.conn.Connection != open.Replace && s.c.cfg.Alive(u.conn.Broker) {
+		result.Holder, result.HolderBroker = u.conn.Connection, u.conn.Broker
+		return protocol.Errorf(protocol.CodeInUse, "the session is connected to broker %d", u.conn.Broker)
+	}
+	return nil
+}
+
+// expired reports whether the session has ended, although the key index may not have deleted it yet.
+func (u *edit) expired() bool {
+	return u.session != nil && u.session.ExpiresMillis != 0 && u.session.ExpiresMillis <= u.millis(0)
+}
+
+// attach gives the session to a new connection.
+func (u *edit) attach(broker protocol.BrokerID, change *wire.SessionChange) {
+	open := change.Open
+	if u.connected() {
+		u.detach(!open.DiscardWill || open.Replace != u.conn.Connection, u.conn.ExpirySeconds)
+	}
+	if open.Clean || u.expired() {
+		u.setSession(nil)
+	}
+	if u.conn != nil { // only a client that resumes its session in time prevents the will
+		u.endWill(u.session == nil || u.conn.WillMillis <= u.millis(0))
+	}
+	if u.session != nil {
+		u.setSession(&wire.SessionRecord{Owner: open.Owner, State: u.session.State, Connection: change.Connection})
+	}
+	u.conn, u.connChanged = &wire.ConnectionRecord{
+		Connection: change.Connection, Broker: broker, Owner: open.Owner, ExpirySeconds: open.ExpirySeconds,
+		Resumed: u.session != nil, OpenedMillis: u.millis(0), Will: open.Will,
+	}, true
+	u.s.connections[change.Connection] = u.entry
+}
+
+func (s *shard) change(req *request, i int, e *entry, change *wire.SessionChange) error {
+	switch {
+	case !e.connected() || e.conn.Connection != change.Connection:
+		return errFenced
+	case e.session != nil && e.session.Connection == change.Connection && e.session.Number >= change.Number:
+		if e.published == nil {
+			e.published = s.inherited(change)
+		}
+		req.await(i, e.published)
+		return nil
+	case change.Close == nil && s.overloadedBy(change):
+		return errOverloaded
+	}
+	e.renewed = time.Now()
+	u := s.edit(e)
+	if change.State != nil {
+		u.setSession(&wire.SessionRecord{Owner: e.conn.Owner, State: change.State, Connection: change.Connection, Number: change.Number})
+	}
+	e.published = nil
+	for index, m := range change.Publish {
+		queued := u.publish(protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}, m.Record)
+		e.published = append(e.published, awaited{outgoing: queued, index: index, required: change.Close == nil && isRetained(m.Record)})
+	}
+	req.await(i, e.published)
+	if change.Close != nil {
+		u.detach(change.Close.PublishWill, change.Close.ExpirySeconds)
+	}
+	u.commit()
+	return nil
+}
+
+// overloadedBy reports whether a change must wait for the writer or for an outbox; mu is held.
+func (s *shard) overloadedBy(change *wire.SessionChange) bool {
+	for _, m := range change.Publish {
+		if !s.hasRoom(protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}) {
+			return true
+		}
+	}
+	return s.writer.Queued() > maxQueuedBytes
+}
+
+// await makes a result wait for records.
+func (req *request) await(result int, records []awaited) {
+	for _, a := range records {
+		a.result = result
+		req.published = append(req.published, a)
+	}
+}
+
+// inherited returns what the repetition of a change waits for if an earlier coordinator has applied it: the last record
+// of each outbox that may still hold one of its retained records; mu is held.
+func (s *shard) inherited(change *wire.SessionChange) (last []awaited) {
+	for _, m := range change.Publish {
+		if o := s.outboxes[protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}]; o != nil && len(o.queue) > 0 && isRetained(m.Record) {
+			last = append(last, awaited{outgoing: o.queue[len(o.queue)-1], index: -1, required: true})
+		}
+	}
+	return last
+}
+
+func isRetained(encoded []byte) bool {
+	r, err := publisher.Decode(encoded)
+	return err == nil && publisher.IsRetained(&r)
+}

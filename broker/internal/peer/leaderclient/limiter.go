@@ -1,0 +1,68 @@
+package leaderclient
+
+import (
+	"context"
+	"sync"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	partitionCalls = 64
+	partitionBytes = 8 << 20
+	totalBytes     = 64 << 20
+)
+
+// limiter bounds the bytes and calls in flight. A call acquires from its partition's budget first, so that a slow
+// partition cannot use up the total.
+type limiter struct {
+	total *backend.Budget
+
+	mu         sync.Mutex
+	partitions map[protocol.TopicPartition]*partitionLimit // those that somebody uses; guarded by mu
+}
+
+type partitionLimit struct {
+	*backend.Budget
+	users int // guarded by limiter.mu
+}
+
+func newLimiter() *limiter {
+	return &limiter{total: backend.NewBudget(totalBytes), partitions: map[protocol.TopicPartition]*partitionLimit{}}
+}
+
+// acquire waits until size bytes may be sent to a partition. The caller must call leave.
+func (r *limiter) acquire(ctx context.Context, to protocol.TopicPartition, size int) (leave func(), err error) {
+	r.mu.Lock()
+	own := r.partitions[to]
+	if own == nil {
+		own = &partitionLimit{Budget: backend.NewBudget(partitionBytes)}
+		r.partitions[to] = own
+	}
+	own.users++
+	r.mu.Unlock()
+	share := max(size, partitionBytes/partitionCalls)
+	if err := own.Acquire(ctx, share, nil); err != nil {
+		r.unref(to, own)
+		return nil, err
+	}
+	if err := r.total.Acquire(ctx, size, nil); err != nil {
+		own.Release(share)
+		r.unref(to, own)
+		return nil, err
+	}
+	return func() {
+		r.total.Release(size)
+		own.Release(share)
+		r.unref(to, own)
+	}, nil
+}
+
+func (r *limiter) unref(to protocol.TopicPartition, own *partitionLimit) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if own.users--; own.users == 0 {
+		delete(r.partitions, to)
+	}
+}

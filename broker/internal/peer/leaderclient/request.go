@@ -1,0 +1,45 @@
+package leaderclient
+
+import (
+	"context"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// Request implements [backend.Peers].
+func (c *Courier) Request(ctx context.Context, to protocol.TopicPartition, req *wire.Request, local func(context.Context) (*wire.Response, error)) (
+	resp *wire.Response, err error) {
+	attempts := 0
+	err = c.callLeader(ctx, &leaderCall{
+		to: to, unlimited: true,
+		local: func(ctx context.Context, _ backend.Partition) (err error) {
+			attempts++
+			resp, err = local(ctx)
+			return err
+		},
+		remote: func(ctx context.Context, leader protocol.BrokerID) (err error) {
+			attempts++
+			resp, err = c.AskBroker(ctx, leader, req)
+			return err
+		},
+	})
+	if req.CommitTransaction != nil && attempts > 1 && permanentError(err) != nil { // an earlier attempt may still be on its way
+		return nil, protocol.Errorf(protocol.CodeOutcomeUnknown, "the transaction was sent to its coordinator again, and then refused: %v", err)
+	}
+	return resp, err
+}
+
+// AskBroker sends a request to another broker, without retrying.
+func (c *Courier) AskBroker(ctx context.Context, to protocol.BrokerID, req *wire.Request) (*wire.Response, error) {
+	resp := &wire.Response{}
+	up, err := c.streams.begin(ctx, to, req.FrameKind(), req, protocol.KindResponse, resp)
+	if err != nil {
+		return nil, err
+	}
+	if up.Release(); resp.Error != nil {
+		return nil, resp.Error.Err()
+	}
+	return resp, nil
+}

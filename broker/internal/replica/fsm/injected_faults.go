@@ -1,0 +1,63 @@
+//go:build faults
+
+package fsm
+
+import (
+	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+func init() { state.Bug = failpoint.Bug }
+
+// injectedReuse is bug.reuse-offset: as an epoch begins, the newest batch is cut off, and the next one gets its offsets. All replicas
+// do the same.
+func (a *applier) injectedReuse() error {
+	if !failpoint.Bug("bug.reuse-offset") || a.st.Next == a.st.Start {
+		return nil
+	}
+	newest, err := a.log.Read(a.st.Next-1, 1, nil)
+	if err != nil {
+		return err
+	}
+	h, err := batch.ParseHeader(newest)
+	if err != nil {
+		return err
+	}
+	if err := a.log.Close(); err != nil {
+		return err
+	}
+	a.st.Next = max(h.BaseOffset, a.st.Start)
+	if a.log, err = seglog.Open(a.m.cfg.FS, a.m.logDir(a.m.generation), a.st.Next, a.m.cfg.Seglog); err != nil {
+		return err
+	}
+	a.m.log.Store(a.log)
+	return nil
+}
+
+// injectedOldEpoch is bug.old-epoch-writes: batches of an epoch that is over are appended as they come. Their producers' sequences
+// are not moved: the leader of the old epoch has no say in those of the new one.
+func (a *applier) injectedOldEpoch(c state.Command) error {
+	if !failpoint.Bug("bug.old-epoch-writes") {
+		return nil
+	}
+	for o, _, ok := c.Next(); ok; o, _, ok = c.Next() {
+		if !o.IsAppend() {
+			continue
+		}
+		b := o.Payload()
+		h, err := batch.Check(b, len(b))
+		if err != nil {
+			return err
+		}
+		h.BaseOffset, h.Epoch, h.AppendTime = a.st.Next, a.st.Epoch, max(c.TimeMs, a.st.LastAppend)
+		stamped := append([]byte(nil), b...)
+		batch.Stamp(stamped, h.BaseOffset, h.Epoch, h.AppendTime)
+		if err := a.log.Append(stamped, h); err != nil {
+			return err
+		}
+		a.st.Next, a.st.LastAppend = h.Next(), h.AppendTime
+	}
+	return nil
+}

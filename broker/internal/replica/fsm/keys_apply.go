@@ -1,0 +1,66 @@
+package fsm
+
+import (
+	"github.com/trunkline/trunkline/broker/internal/storage/keystore"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// beginKeys prepares a.keys for an operation. A large Update is committed in parts, between its operations.
+func (a *applier) beginKeys() error {
+	if a.keys == nil {
+		a.keys = a.m.keys.Load().NewBatch()
+	}
+	if a.keys.Full() {
+		return a.commitKeys()
+	}
+	return nil
+}
+
+func (a *applier) commitKeys() error {
+	if a.keys == nil {
+		return nil
+	}
+	return a.m.keys.Load().describe(a.keys.Commit())
+}
+
+func (a *applier) discardKeys() {
+	if a.keys != nil {
+		a.keys.Discard()
+	}
+}
+
+// appendKeys decides about a batch for a compacted partition; see state.State.AppendKeys.
+func (a *applier) appendKeys(b []byte, h *batch.Header, leaderMs int64) (state.Result, bool, error) {
+	if err := a.beginKeys(); err != nil {
+		return state.Result{}, false, err
+	}
+	r, ok, err := a.st.AppendKeys(a.keys, b, h, leaderMs)
+	return r, ok, a.m.keys.Load().describe(err)
+}
+
+// changeKeys applies an operation on the key index, and appends the tombstones of the keys that it deletes.
+func (a *applier) changeKeys(o state.Op, leaderMs int64) (state.Result, error) {
+	if !a.st.Keys.Compacted {
+		// Only an operation that makes the partition compacted gets a store on disk. It is idempotent.
+		r, _, err := a.st.ApplyKeys(&keyindex.Memory{}, o, leaderMs)
+		if err != nil || !a.st.Keys.Compacted {
+			return r, err
+		}
+		keys, err := a.m.newKeys(a.m.generation, keystore.Create)
+		if err != nil {
+			return r, err
+		}
+		a.m.keys.Store(keys)
+		a.m.keySummary.Store(new(a.st.Keys))
+	}
+	if err := a.beginKeys(); err != nil {
+		return state.Result{}, err
+	}
+	r, tombstones, err := a.st.ApplyKeys(a.keys, o, leaderMs)
+	if err != nil {
+		return r, a.m.keys.Load().describe(err)
+	}
+	return r, a.appendStamped(tombstones, leaderMs)
+}

@@ -1,0 +1,168 @@
+package fsm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/trunkline/trunkline/broker/internal/storage/keystore"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+var (
+	errNotCompacted    = protocol.Errorf(protocol.CodeUnavailable, "the partition has no key index")
+	errIndexUnreadable = protocol.Errorf(protocol.CodeUnavailable, "the key index cannot be read")
+)
+
+// Compacted reports whether the partition has a key index, which it gets by applying state.KeysConfigure. It never
+// waits.
+func (m *Machine) Compacted() bool { return m.keySummary.Load() != nil }
+
+// KeySummary returns the summary of the key index as of the last Update, or zero if there is none. It never waits.
+func (m *Machine) KeySummary() keyindex.Summary {
+	if s := m.keySummary.Load(); s != nil {
+		return *s
+	}
+	return keyindex.Summary{}
+}
+
+// ViewKeys calls read with a consistent view of the key index, which has at least everything that Applied and KeySummary
+// cover, and nothing beyond Bounds. It does not delay applying, but Close waits for it, so read must not block. If the
+// index fails, the error has the code unavailable, and whatever read has seen must be discarded.
+func (m *Machine) ViewKeys(read func(*keyindex.View) error) error {
+	for {
+		keys, called := m.keys.Load(), false
+		if m.log.Load() == nil {
+			return ErrClosed
+		}
+		if keys == nil {
+			return errNotCompacted
+		}
+		err := keys.View(func(v *keyindex.View) error {
+			called = true
+			return read(v)
+		})
+		if err != nil && !called && m.keys.Load() != keys {
+			continue // a snapshot has replaced it
+		}
+		if errors.Is(err, keystore.ErrClosed) {
+			return ErrClosed
+		}
+		if _, failed := errors.AsType[*keystore.ReadError](err); failed || err != nil && (!called || keys.Err() != nil) {
+			return fmt.Errorf("%w: %w", errIndexUnreadable, err)
+		}
+		return err
+	}
+}
+
+// AwaitKeys waits until views of the key index cover the offsets below next. For offsets within Bounds that takes until
+// the end of the running Update at most.
+func (m *Machine) AwaitKeys(ctx context.Context, next protocol.Offset) error {
+	for m.KeySummary().Next < next {
+		appended := m.Appended()
+		switch {
+		case m.KeySummary().Next >= next:
+			return nil
+		case m.log.Load() == nil:
+			return ErrClosed
+		}
+		select {
+		case <-appended:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", errIndexUnreadable, ctx.Err())
+		}
+	}
+	return nil
+}
+
+// viewBelow is ViewKeys with a view that covers the offsets below next, which is within Bounds.
+func (m *Machine) viewBelow(next protocol.Offset, read func(*keyindex.View) error) error {
+	if m.KeySummary().Next < next {
+		ctx, cancel := context.WithTimeout(context.Background(), repairWait)
+		defer cancel()
+		if err := m.AwaitKeys(ctx, next); err != nil {
+			return err
+		}
+	}
+	return m.ViewKeys(read)
+}
+
+// LogicalBounds is Bounds for readers: a compacted partition starts at offset 0.
+func (m *Machine) LogicalBounds() (start, next protocol.Offset) {
+	if start, next = m.Bounds(); m.Compacted() {
+		return 0, next
+	}
+	return start, next
+}
+
+// compactedAt returns the start of the log, and reports whether only the key index has an offset.
+func (m *Machine) compactedAt(o protocol.Offset) (protocol.Offset, bool) {
+	if !m.Compacted() {
+		return 0, false
+	}
+	start, _ := m.Bounds()
+	return start, o < start
+}
+
+// LogicalRead is Read for readers: below the start of the log it returns sparse batches from the key index.
+func (m *Machine) LogicalRead(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+	start, compacted := m.compactedAt(from)
+	if !compacted {
+		out, err := m.Read(from, maxBytes, dst)
+		if err == nil {
+			return out, nil
+		}
+		if start, compacted = m.compactedAt(from); !compacted { // the start may have moved meanwhile
+			return dst, err
+		}
+	}
+	var out []byte
+	err := m.viewBelow(start, func(v *keyindex.View) (err error) {
+		out, err = v.Read(from, start, maxBytes, dst)
+		return err
+	})
+	if err != nil {
+		return dst, err
+	}
+	return out, nil
+}
+
+// LogicalOffsetForTime is OffsetForTime for readers: it covers the key index too.
+func (m *Machine) LogicalOffsetForTime(ms int64) (protocol.Offset, error) {
+	o, err := m.OffsetForTime(ms)
+	if err != nil || o == 0 {
+		return o, err
+	}
+	if _, compacted := m.compactedAt(o - 1); !compacted {
+		return o, nil // the log has the record before it, which is older
+	}
+	err = m.viewBelow(o, func(v *keyindex.View) (err error) {
+		o, err = v.OffsetForTime(ms, o)
+		return err
+	})
+	return o, err
+}
+
+// LogicalAppendTime is AppendTime for readers: it covers the key index too. For an offset that compaction has removed,
+// it returns the time of the next record that is left, or else of the last append.
+func (m *Machine) LogicalAppendTime(o protocol.Offset) (int64, error) {
+	ms, err := m.AppendTime(o)
+	start, compacted := m.compactedAt(o)
+	if err == nil || !compacted {
+		return ms, err
+	}
+	found := false
+	err = m.viewBelow(start, func(v *keyindex.View) error {
+		return v.Records(o, v.Next, func(r *keyindex.Record) bool {
+			ms, found = r.AppendTime, true
+			return false
+		})
+	})
+	if err != nil || found {
+		return ms, err
+	}
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.st.LastAppend, nil
+}

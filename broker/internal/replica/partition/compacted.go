@@ -1,0 +1,208 @@
+package partition
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	// maxTailBytes bounds the segments of a compacted partition, so that a fast writer cannot fill the disk within the lag.
+	maxTailBytes = 1 << 30
+
+	// sweepInterval is the shortest time between two runs of the sweeper, and so how late a key usually expires.
+	sweepInterval = 100 * time.Millisecond
+	// backlogInterval replaces it while more keys are due than one command deletes.
+	backlogInterval = 5 * time.Millisecond
+	// scanPause times the duration of the search for the next sweep passes before the next search. That search is slow
+	// when many keys with a time to live have just been overwritten.
+	scanPause = 10
+	// sweepRetry is the wait after a failure, or while the brokers do not agree on the time.
+	sweepRetry = time.Second
+	// maxSweepWait bounds the wait for a sweep that is due later, because the clock may be set forward meanwhile.
+	maxSweepWait = time.Minute
+	// noSweep is the wait if nothing is scheduled for deletion.
+	noSweep time.Duration = -1
+)
+
+// tailLimit returns the size beyond which a compacted partition drops segments, whatever their age.
+func tailLimit(maxKeyBytes uint64) uint64 {
+	return min(cmp.Or(maxKeyBytes, maxTailBytes), maxTailBytes)
+}
+
+// SetCompaction takes the place of SetRetention if the topic is compacted. It must be called before the replica first
+// leads, and again when the settings change. The leader replicates keys, and drops segments that are older than lagMs.
+func (p *Partition) SetCompaction(keys keyindex.Config, lagMs uint64) {
+	p.SetRetention(lagMs, tailLimit(keys.MaxBytes))
+	p.keys.Store(&keys)
+	p.endRest()
+	p.wakeSweeper()
+}
+
+// compactionLag returns the lag of a compacted partition, and 0 for any other.
+func (p *Partition) compactionLag() time.Duration {
+	if p.keys.Load() == nil {
+		return 0
+	}
+	return time.Duration(p.maintenance.maxAgeMs.Load()) * time.Millisecond
+}
+
+// keysChange returns the operation that gives the key index its current settings, if it needs one.
+func (p *Partition) keysChange() (state.Op, bool) {
+	want := p.keys.Load()
+	if want == nil {
+		return state.Op{}, false
+	}
+	has := p.fsm.KeySummary()
+	return state.KeysConfigure(*want), !has.Compacted || has.Config != *want
+}
+
+// configureKeys brings the settings of the key index up to date in an epoch that does not serve yet, and reports
+// whether that succeeded. A single append before it would leave the partition without an index for ever.
+func (p *Partition) configureKeys(epoch protocol.Epoch, halt <-chan struct{}) bool {
+	o, needed := p.keysChange()
+	if !needed {
+		return true
+	}
+	var b state.Builder
+	b.Reset(p.cfg.Version(), epoch, p.cfg.Now().UnixMilli())
+	b.Add(o)
+	proposal, err := p.cfg.Node.Propose(p.cfg.Shard, b.Bytes())
+	if err != nil {
+		return false
+	}
+	expire := time.NewTimer(p.cfg.ProposalTimeout)
+	defer expire.Stop()
+	r, ok := proposal.Wait(halt, expire.C)
+	if !ok || r.Outcome != raftnode.Committed || r.Value != state.ValueOK {
+		return false
+	}
+	if err := state.ParseResult(r.Data, 0).Err(o); err != nil {
+		p.log.Error("the topic is compacted, but the partition cannot get a key index", "err", err)
+		return false
+	}
+	return true
+}
+
+// sweeper schedules the leader's work on the key index: deleting what has expired, and applying new settings. It runs
+// after commands were applied and when a deletion is due. Otherwise it has neither a timer nor a goroutine.
+// Partition.mu guards it, and its times are values of Partition.age.
+type sweeper struct {
+	timer     *time.Timer // nil unless a run is scheduled
+	at        time.Duration
+	notBefore time.Duration
+	running   bool
+	again     bool // the index may have changed since the current run read it
+}
+
+func (s *sweeper) stop() {
+	if s.timer != nil {
+		s.timer.Stop()
+	}
+}
+
+// wakeSweeper makes the sweeper run as soon as its throttle allows, if this replica leads a compacted partition.
+func (p *Partition) wakeSweeper() {
+	if p.keys.Load() == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t := p.term; t != nil && t.epoch != 0 {
+		p.scheduleSweep(t, 0)
+	}
+}
+
+// scheduleSweep makes the sweeper run after wait, unless it will run sooner. The caller holds p.mu.
+func (p *Partition) scheduleSweep(t *term, wait time.Duration) {
+	s, now := &t.sweeper, p.age()
+	switch at := max(now+wait, s.notBefore); {
+	case s.running:
+		s.again = true
+	case s.timer == nil:
+		s.at, s.timer = at, time.AfterFunc(at-now, func() { p.runSweeper(t) })
+	case at < s.at && s.timer.Stop(): // if Stop fails, the run is about to begin
+		s.at = at
+		s.timer.Reset(at - now)
+	}
+}
+
+func (p *Partition) runSweeper(t *term) {
+	s := &t.sweeper
+	p.mu.Lock()
+	if t.stopped {
+		p.mu.Unlock()
+		return
+	}
+	s.timer, s.running, s.again = nil, true, false
+	p.wg.Add(1)
+	p.mu.Unlock()
+	defer p.wg.Done()
+
+	wait, pause, err := p.sweep()
+	if err != nil {
+		wait, pause = 0, sweepRetry
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s.running, s.notBefore = false, p.age()+pause
+	if t.stopped {
+		return
+	}
+	if err != nil && !errors.Is(err, protocol.ErrNoQuorum) {
+		p.log.Warn("deleting expired keys failed", "err", err)
+	}
+	if s.again {
+		wait = 0
+	}
+	if wait != noSweep {
+		p.scheduleSweep(t, wait)
+	}
+}
+
+// sweep is one run of the sweeper. It returns how long it is until the next deletion, and how long the sweeper must
+// pause even if something happens sooner.
+func (p *Partition) sweep() (wait, pause time.Duration, err error) {
+	ctx, cancel := context.WithTimeout(p.ctx, p.cfg.PendingTimeout)
+	defer cancel()
+	if o, needed := p.keysChange(); needed {
+		if _, err := p.Do(ctx, o); err != nil {
+			return 0, 0, err
+		}
+	}
+	begun, now := p.age(), p.cfg.Now().UnixMilli()
+	due, err := p.nextSweep()
+	pause = max(sweepInterval, scanPause*(p.age()-begun))
+	switch {
+	case err != nil || due == keyindex.Never:
+		return noSweep, pause, err
+	case due > now:
+		return time.Duration(min(due-now, maxSweepWait.Milliseconds())) * time.Millisecond, pause, nil
+	case !p.cfg.TimeKnown(): // a wrong clock would delete keys on all replicas
+		return 0, sweepRetry, nil
+	}
+	r, err := p.Do(ctx, state.KeysExpire())
+	if err != nil {
+		return 0, 0, err
+	}
+	p.metrics.expired.Add(float64(r.A))
+	if due, err = p.nextSweep(); due <= now {
+		pause = backlogInterval
+	}
+	return 0, pause, err
+}
+
+func (p *Partition) nextSweep() (due int64, err error) {
+	err = p.fsm.ViewKeys(func(v *keyindex.View) (err error) {
+		due, err = v.NextSweep()
+		return err
+	})
+	return due, err
+}

@@ -1,0 +1,133 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	// clockStep is how far the wall clock may run from the monotonic one between two looks; what is more, somebody has set.
+	clockStep = 10 * time.Second
+	// settleTime is how long the wall clock of a machine that has just started may take to be set right.
+	settleTime = 10 * time.Minute
+)
+
+// segmentClocks is what a replica knows of the clocks by which it dates its segments. A clock can be wrong, and what it deletes is gone on every
+// replica. So it is asked for the age of a segment only when the segment's newest records have just come; from then on the age grows by
+// the monotonic clock, whether the replica leads or not. Records of which a running broker knows that they are young are never too old.
+//
+// What was there at the start can be dated by the wall clock alone. It is dated again until the clock has had settleTime to be set right
+// and a majority of the brokers agrees on the time, and none of it is deleted for its age before.
+type segmentClocks struct {
+	open  bool            // found was taken
+	found protocol.Offset // where the log ended at the first look, in the first turn
+	final bool            // what was found is dated for good
+
+	up   time.Duration // Partition.age at the last look
+	wall time.Time     // Config.Now then
+}
+
+// date dates the segments that have grown since the last look.
+func (p *Partition) date() {
+	if p.fsm.Ready() != nil {
+		return // the log looks shorter than it is
+	}
+	d, up, wall, agree := &p.maintenance.dates, p.age(), p.cfg.Now().Round(0), p.cfg.TimeKnown()
+	if !d.open {
+		d.open, d.up, d.wall = true, up, wall
+		_, d.found = p.fsm.Bounds()
+	}
+	step := wall.Sub(d.wall) - (up - d.up)
+	d.up, d.wall = up, wall
+	again := protocol.Offset(0)
+	if !d.final {
+		again = d.found
+		d.final = agree && p.settled()
+	}
+	p.fsm.Date(wall.UnixMilli(), up.Milliseconds(), !agree || step.Abs() > clockStep, again)
+}
+
+// settled reports whether the wall clock has had the time to be set right since the start. With a retention that is shorter nothing much
+// older can be lost.
+func (p *Partition) settled() bool {
+	limit := uint64(settleTime.Milliseconds())
+	if maxAge := p.maintenance.maxAgeMs.Load(); maxAge > 0 {
+		limit = min(limit, maxAge)
+	}
+	return uint64(p.age().Milliseconds()) >= limit
+}
+
+// SetRetention says what the leader drops: records older than maxAge milliseconds and those beyond the newest maxBytes
+// bytes. 0 is no limit. It takes effect at the next turn.
+func (p *Partition) SetRetention(maxAgeMs, maxBytes uint64) {
+	p.maintenance.maxAgeMs.Store(maxAgeMs)
+	p.maintenance.maxBytes.Store(maxBytes)
+	p.queueRetention.on.Store(false)
+	p.endRest()
+}
+
+// retentionEvery returns how often the age of the segments is checked.
+func (p *Partition) retentionEvery() time.Duration {
+	every := p.cfg.RetentionEvery
+	if lag := p.compactionLag(); lag > 0 {
+		every = min(every, lag/2)
+	}
+	if p.diskLow.Load() {
+		every = min(every, lowDiskDelay)
+	}
+	return every
+}
+
+// seal closes a newest segment that holds records beyond the retention: in a quiet partition it would never fill. Followers do it too, or
+// they could not delete the file. A record is thus kept for at most twice the retention.
+//
+// The start can then reach the end of the log. Releases that do not know state.VersionWorkQueues count the size of such a log too low once it
+// grows again, and retention by size would take fresh records. So nothing is sealed while one of them may still run here.
+func (p *Partition) seal() {
+	if p.cfg.Version() < state.VersionWorkQueues {
+		return
+	}
+	sealed, err := p.fsm.SealOld(p.age().Milliseconds(), p.maintenance.maxAgeMs.Load())
+	if !sealed && err == nil && p.diskLow.Load() { // no publish will fill the segment
+		sealed, err = p.fsm.SealDeleted()
+	}
+	if err != nil {
+		p.log.Error("sealing a segment for retention failed", "err", err)
+	}
+	if sealed {
+		p.maintenance.dropped = 0 // the leader may have moved the start past it already
+	}
+}
+
+// retain proposes a new start if this replica leads and whole segments are beyond the size limit, or older than maxAge milliseconds.
+func (p *Partition) retain(maxAge uint64) {
+	maxBytes := p.maintenance.maxBytes.Load() // before the mode, which SetQueueRetention stores first
+	if _, _, leading := p.Leading(); !leading || maxAge == 0 && maxBytes == 0 || p.queueRetention.on.Load() {
+		return
+	}
+	start, _ := p.fsm.Bounds()
+	if d := &p.maintenance.dates; !d.final && start < d.found || !d.open {
+		maxAge = 0
+	}
+	_, stable := p.fsm.CommittedBounds() // an open transaction keeps its records
+	to := min(stable, p.fsm.RetentionPoint(p.age().Milliseconds(), maxAge, maxBytes))
+	if to > start {
+		to = p.releaseQueues(to)
+	}
+	if to <= start {
+		return
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, p.cfg.PendingTimeout)
+	defer cancel()
+	if _, err := p.Do(ctx, state.SetStart(to)); errors.Is(err, protocol.ErrNotLeader) {
+		return // whoever leads now does it
+	} else if err != nil {
+		p.log.Warn("retention failed", "start", start, "to", to, "err", err)
+		return
+	}
+	p.log.Debug("retention", "start", start, "to", to)
+}

@@ -1,0 +1,168 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// transferTimeout bounds what comes after the pipeline fell silent: the target's part of a transfer, and then the news
+// that it leads.
+const transferTimeout = 3 * time.Second
+
+// Transfer hands the leadership to another replica. Once that has caught up, every operation waits in the queue, in order, until what was
+// proposed is answered and the target has it; then the target is told to take over. Transfer returns nil when it leads: what waited is
+// answered as not proposed, and its clients go there. When it fails this replica serves on at once, first what waited. silent is how long
+// operations may wait until the target is told, 0: as raftnode.Handover has it.
+//
+// A transfer that fails after operations waited for it makes the next one to the same broker fail with CodeOverloaded for a while, see transferBackoff.
+func (p *Partition) Transfer(ctx context.Context, to protocol.BrokerID, silent time.Duration) (err error) {
+	t, err := p.beginTransfer(to)
+	if err != nil {
+		return err
+	}
+	held := time.Duration(-1) // Partition.age when the silence began
+	defer func() { p.endTransfer(t, to, held, err) }()
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.PendingTimeout+transferTimeout)
+	defer cancel()
+	err = p.cfg.Node.Transfer(ctx, p.cfg.Shard, to, raftnode.Handover{
+		Silent:  silent,
+		Barrier: func(ctx context.Context) (uint64, error) { return p.barrier(ctx, t) },
+		Silence: func(ctx context.Context) error {
+			held = p.age()
+			return p.silence(ctx, t)
+		},
+	})
+	if err != nil {
+		return protocol.Errorf(protocol.CodeUnavailable, "transfer of partition %s to broker %d: %v", p.cfg.TP, to, err)
+	}
+	return p.awaitLeader(context.WithoutCancel(ctx), t, to) // it was told: the end of ctx takes nothing back
+}
+
+func (p *Partition) beginTransfer(to protocol.BrokerID) (*term, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.refusal(); err != nil {
+		return nil, err
+	}
+	if p.term.epoch == 0 || p.transferring {
+		return nil, protocol.Errorf(protocol.CodeOverloaded, "partition %s is changing its leader already", p.cfg.TP)
+	}
+	if v := p.term.backoffs[to]; p.age() < v.until {
+		return nil, protocol.Errorf(protocol.CodeOverloaded, "partition %s is not handed to broker %d for another %v: operations were held up by a failed transfer",
+			p.cfg.TP, to, v.until-p.age())
+	}
+	p.transferring = true
+	return p.term, nil
+}
+
+// endTransfer lets operations go on. held is when they began to wait, negative if they did not.
+func (p *Partition) endTransfer(t *term, to protocol.BrokerID, held time.Duration, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.transferring, t.hold = false, false
+	wait.Signal(t.wake)
+	if err != nil && held >= 0 {
+		if t.backoffs == nil {
+			t.backoffs = make(map[protocol.BrokerID]transferBackoff)
+		}
+		t.backoffs[to] = t.backoffs[to].again(held, p.age())
+	}
+}
+
+// transferBackoff are transfers to one broker that failed in a row, within a term, after operations had waited for them. Whoever asks for a transfer
+// asks again: without a pause, operations would do nothing but wait.
+type transferBackoff struct {
+	n     int
+	until time.Duration // Partition.age before which there is no other
+}
+
+// backoffMax bounds the pause after a transfer in vain.
+const backoffMax = time.Minute
+
+// again returns v with one more, for which operations waited from held until now. The pause is four times as long as that, and twice as
+// long after each that follows.
+func (v transferBackoff) again(held, now time.Duration) transferBackoff {
+	return transferBackoff{v.n + 1, now + min((now-held)*4<<min(v.n, 8), backoffMax)}
+}
+
+// silence holds every operation that is not proposed yet, until endTransfer, and returns once no proposal is outstanding. It fails if one
+// failed: then the term begins an epoch, which the target of a transfer would lack.
+func (p *Partition) silence(ctx context.Context, t *term) error {
+	for {
+		p.mu.Lock()
+		t.hold = true
+		stopped, serving, busy := t.stopped, t.serving, t.outstanding() > 0
+		if busy && t.quiet == nil {
+			t.quiet = make(chan struct{})
+		}
+		quiet := t.quiet
+		p.mu.Unlock()
+		switch {
+		case stopped:
+			return errors.New("the leadership was lost")
+		case !serving:
+			return errors.New("a proposal failed")
+		case !busy:
+			return nil
+		}
+		select {
+		case <-quiet:
+		case <-t.stop:
+		case <-ctx.Done():
+			return overdue(ctx)
+		}
+	}
+}
+
+// barrier proposes a command without operations and returns its index in the log, or a higher one that is applied. It
+// bypasses the pipeline: without operations its place among other proposals does not matter.
+func (p *Partition) barrier(ctx context.Context, t *term) (uint64, error) {
+	p.mu.Lock()
+	epoch := t.epoch
+	p.mu.Unlock()
+	proposal, err := p.cfg.Node.Propose(p.cfg.Shard, state.NewOps(epoch, p.cfg.Now().UnixMilli()).Bytes())
+	if err != nil {
+		return 0, err
+	}
+	r, ok := proposal.Wait(ctx.Done(), nil)
+	if !ok {
+		return 0, ctx.Err()
+	}
+	if r.Outcome != raftnode.Committed || r.Value != state.ValueOK {
+		return 0, fmt.Errorf("proposal %s", r.Outcome)
+	}
+	return p.fsm.Applied(), nil
+}
+
+// awaitLeader waits until Raft says that a broker leads.
+func (p *Partition) awaitLeader(ctx context.Context, t *term, to protocol.BrokerID) error {
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	for {
+		p.mu.Lock()
+		lead, changed, closed := p.lead, p.leadership.Done(), p.closed
+		p.mu.Unlock()
+		switch {
+		case lead.Leader == to:
+			return nil
+		case closed:
+			return protocol.Errorf(protocol.CodeUnavailable, "partition %s was closed during a transfer", p.cfg.TP)
+		case lead.Leader != 0 && lead.Term > t.number:
+			return protocol.Errorf(protocol.CodeUnavailable, "the leadership of partition %s went to broker %d, not %d",
+				p.cfg.TP, lead.Leader, to)
+		}
+		select {
+		case <-changed:
+		case <-p.ctx.Done():
+		case <-ctx.Done():
+			return overdue(ctx)
+		}
+	}
+}

@@ -1,0 +1,166 @@
+package keystore
+
+import (
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+const (
+	// fullBatchBytes keeps a batch small enough for a memtable. Pebble flushes a larger one separately.
+	fullBatchBytes = 1 << 20
+	// rowBytes estimates what a row costs beside its key and value, in a memtable or on the disk.
+	rowBytes = 40
+)
+
+// Batch collects changes, and implements keyindex.Store on them and the store. Nobody else sees them before Commit.
+type Batch struct {
+	s       *Store
+	db      *pebble.DB // acquired at the first use, and released by Commit and Discard
+	pebble  *pebble.Batch
+	garbage int64
+	// Every operation sets the summary and none reads it, so only the last one is written.
+	summaryKey, summary []byte
+}
+
+var _ keyindex.Store = (*Batch)(nil)
+
+// NewBatch returns an empty batch. It must be committed or discarded before the store is closed.
+func (s *Store) NewBatch() *Batch { return &Batch{s: s} }
+
+func (b *Batch) begin() (err error) {
+	if b.db == nil {
+		if b.db, err = b.s.acquire(); err == nil {
+			b.pebble = b.db.NewIndexedBatch()
+		}
+	}
+	return err
+}
+
+// Get implements keyindex.Reader.
+func (b *Batch) Get(key []byte) ([]byte, error) {
+	if err := b.begin(); err != nil {
+		return nil, err
+	}
+	return reader{b.s, b.pebble}.Get(key)
+}
+
+// Scan implements keyindex.Reader.
+func (b *Batch) Scan(from, to []byte, visit func(key, value []byte) bool) error {
+	if err := b.begin(); err != nil {
+		return err
+	}
+	return reader{b.s, b.pebble}.Scan(from, to, visit)
+}
+
+// Set implements keyindex.Store.
+func (b *Batch) Set(key, value []byte) error {
+	if err := b.begin(); err != nil {
+		return err
+	}
+	if keyindex.IsSummaryRow(key) {
+		b.summaryKey, b.summary = append(b.summaryKey[:0], key...), append(b.summary[:0], value...)
+		return nil
+	}
+	return b.pebble.Set(key, value, nil)
+}
+
+// Delete implements keyindex.Store.
+func (b *Batch) Delete(key []byte) error { return b.DeleteSized(key, 0) }
+
+// DeleteSized implements keyindex.Store. It does not use Pebble's cheaper SingleDelete, because a compaction panics if a
+// read fails while it elides one.
+func (b *Batch) DeleteSized(key []byte, size uint64) error {
+	if err := b.begin(); err != nil {
+		return err
+	}
+	b.garbage += int64(size) + int64(len(key)+rowBytes)
+	return b.pebble.Delete(key, nil)
+}
+
+// Full reports whether the batch should be committed before the next operation, to bound its memory.
+func (b *Batch) Full() bool { return b.db != nil && b.pebble.Len() >= fullBatchBytes }
+
+// Discard empties the batch.
+func (b *Batch) Discard() {
+	if b.db != nil {
+		_ = b.pebble.Close() // it fails only for a batch that is closed already
+		b.s.release()
+	}
+	b.db, b.pebble, b.garbage, b.summary = nil, nil, 0, b.summary[:0]
+}
+
+// Commit makes the changes visible, but not durable, and empties the batch. It waits if flushes or compactions are far
+// behind. An error is final.
+func (b *Batch) Commit() error {
+	if b.db == nil {
+		return nil
+	}
+	defer b.Discard()
+	s, err := b.s, b.s.Err()
+	if err == nil && len(b.summary) > 0 {
+		err = b.pebble.Set(b.summaryKey, b.summary, nil)
+	}
+	size := int64(b.pebble.Len()) + int64(b.pebble.Count())*rowBytes
+	if err == nil {
+		err = b.pebble.Commit(pebble.NoSync)
+	}
+	if err != nil {
+		return s.fail(err)
+	}
+	s.dirty, s.written = true, true
+	s.garbage.Add(b.garbage)
+	s.unsaved.Add(size)
+	s.mu.Lock()
+	s.dropLatest()
+	s.scheduleReclaim()
+	s.mu.Unlock()
+	return s.regulate(b.db, size)
+}
+
+const (
+	// regulateEvery is how many bytes are committed between two looks at Pebble's metrics.
+	regulateEvery = 64 << 10
+	// Commits wait while a store has maxMemTables full memtables, or maxSublevels overlapping tables in level 0.
+	maxMemTables = 4
+	maxSublevels = 20
+	stallPause   = time.Millisecond
+)
+
+// pressure is what regulate remembers, in bytes.
+type pressure struct {
+	unchecked int64 // committed since the last look at the metrics
+	unflushed int64 // committed since the last forced flush
+	memTables int64 // the store's part of Shared.memTables
+}
+
+// regulate bounds the memory and the read amplification of a store after a commit.
+func (s *Store) regulate(db *pebble.DB, committed int64) error {
+	p := &s.pressure
+	p.unflushed += committed
+	if p.unchecked += committed; p.unchecked < regulateEvery {
+		return nil
+	}
+	p.unchecked = 0
+	m := db.Metrics()
+	for ; m.MemTable.Size >= maxMemTables*memTableBytes || m.Levels[0].Sublevels >= maxSublevels; m = db.Metrics() {
+		if s.behind.Store(true); !wait.For(s.ctx, stallPause) {
+			return s.Err()
+		}
+	}
+	s.behind.Store(m.Levels[0].Sublevels >= maxSublevels/2)
+	size := int64(m.MemTable.Size + m.MemTable.ZombieSize)
+	total := s.shared.memTables.Add(size - p.memTables)
+	p.memTables = size
+	// Pebble does not enlarge a memtable that is flushed before it is half full.
+	if total > s.shared.opts.CacheBytes/2 && p.unflushed > int64(m.MemTable.Size)/3 && m.MemTable.Count == 1 {
+		p.unflushed = 0
+		if _, err := db.AsyncFlush(); err != nil {
+			return s.fail(err)
+		}
+	}
+	return nil
+}

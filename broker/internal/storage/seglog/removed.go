@@ -1,0 +1,150 @@
+package seglog
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/trunkline/trunkline/internal/engine/offsetset"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// maxMeasuredRanges bounds the work of one call of Measure.
+const maxMeasuredRanges = 4096
+
+// SetRemoved tells the log which offsets Clean and Repair may discard. The set must include those of all earlier calls,
+// and the owner's durable checkpoint must record it. It belongs to the log afterwards.
+func (l *Log) SetRemoved(removed offsetset.Set) { l.removed.Store(&removed) }
+
+// discardable returns the offsets that a rewrite may discard now. An open view must keep what it had when it was created.
+func (l *Log) discardable() *offsetset.Set {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if len(l.views) > 0 {
+		return l.views[0].removed
+	}
+	return l.removed.Load()
+}
+
+// RetainedBytes is Bytes without the batches that Measure has found removed.
+func (l *Log) RetainedBytes() (bytes int64) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for _, s := range l.segments {
+		if s.next > l.Start() {
+			bytes += s.retained()
+		}
+	}
+	return bytes
+}
+
+// retained returns the size of the batches that are not known to be removed. Log.mu is held.
+func (s *segment) retained() int64 { return max(0, s.size-s.garbage) }
+
+// Measure finds out how many bytes of each segment belong to removed offsets, which need not be durable yet. It reads
+// only the headers at the ends of ranges that it has not seen before.
+func (l *Log) Measure(removed offsetset.Set) (damage error) {
+	l.measuring.Lock()
+	defer l.measuring.Unlock()
+	fresh, budget := removed.Without(&l.measured), maxMeasuredRanges
+	for from, to := range fresh.Ranges() {
+		for from < to && budget > 0 {
+			end, err := l.measure(from, to)
+			if err != nil && !errors.As(err, new(*CorruptionError)) {
+				return err
+			}
+			l.measured.AddRange(from, end)
+			from, budget, damage = end, budget-1, cmp.Or(damage, err)
+		}
+	}
+	return damage
+}
+
+// measure measures as much of a range as lies in one segment, and returns where that ends.
+func (l *Log) measure(from, to protocol.Offset) (end protocol.Offset, _ error) {
+	l.mu.RLock()
+	s, oldest := l.segmentOf(from), l.segments[0].base
+	size, next := s.size, s.next
+	l.mu.RUnlock()
+	switch {
+	case from < oldest:
+		return min(to, oldest), nil
+	case from >= next:
+		return from, l.outOfRange(from)
+	}
+	end = min(to, next)
+	first, h, err := l.position(from)
+	last := size
+	if err == nil && end < next {
+		last, _, err = l.position(end)
+	}
+	if err != nil {
+		return end, err
+	}
+	if h.Sparse {
+		first += batch.HeaderSize
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s.garbage += max(0, last-first)
+	return end, nil
+}
+
+// WholeBatches narrows [from, to) to the batches that lie entirely within it. If there are none, the result is empty and
+// begins at or after from.
+func (l *Log) WholeBatches(from, to protocol.Offset) (_, _ protocol.Offset, _ error) {
+	_, h, err := l.position(from)
+	if err != nil {
+		return from, from, err
+	}
+	if h.BaseOffset < from {
+		from = h.Next()
+	}
+	if from < to && to < l.Next() {
+		if _, h, err = l.position(to); err != nil {
+			return from, from, err
+		}
+		to = h.BaseOffset
+	}
+	return from, max(from, to), nil
+}
+
+// position returns the header of the batch that contains an offset, and its position in its segment. The offset may be
+// below Start while its segment exists.
+func (l *Log) position(o protocol.Offset) (int64, batch.Header, error) {
+	l.life.RLock()
+	defer l.life.RUnlock()
+	if l.closed {
+		return 0, batch.Header{}, ErrClosed
+	}
+	l.mu.RLock()
+	if o < l.segments[0].base || o >= l.Next() {
+		l.mu.RUnlock()
+		return 0, batch.Header{}, l.outOfRange(o)
+	}
+	t := l.target(l.segmentOf(o), key{offset: o})
+	l.mu.RUnlock()
+	defer t.seg.pins.Add(-1)
+	f, err := l.open(t.seg, t.active)
+	if err != nil {
+		return 0, batch.Header{}, err
+	}
+	l.boundFiles()
+	pos, h, ok, err := l.locate(f, &t, make([]byte, scratchBytes))
+	if err == nil && !ok {
+		err = &CorruptionError{fileName(l.dir, t.seg.base, logSuffix), pos, fmt.Sprintf("segment ends before offset %d", o)}
+	}
+	return pos, h, err
+}
+
+func (l *Log) outOfRange(o protocol.Offset) error {
+	return protocol.Errorf(protocol.CodeOffsetOutOfRange, "offset %d, but the log holds %d to %d", o, l.Start(), l.Next())
+}
+
+// HasRemovableSegment reports whether DropBelow has a segment to delete.
+func (l *Log) HasRemovableSegment() bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return len(l.segments) > 1 && l.segments[0].next <= l.Start()
+}

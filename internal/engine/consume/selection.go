@@ -1,0 +1,286 @@
+package consume
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/keyfilter"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// maxScanBytes bounds the records that one Fill examines, matching or not, so that the stream can send control messages
+// and be throttled in between.
+const maxScanBytes = 1 << 20
+
+// selection delivers for a stream that has key filters or reads a compacted partition. It belongs to the goroutine that
+// calls Wait and Fill.
+type selection struct {
+	wire.KeySelection
+
+	c         *Consumer
+	compacted bool
+	stopAtEnd bool
+	matcher   keyfilter.Matcher[struct{}]
+	queue     *streamQueue // nil without filters
+	out       output
+	viewed    protocol.Offset // the end of the last view of the index
+	readBytes int             // see Consumer.TakeScanned
+
+	// The following fields begin again with each activation.
+	activation protocol.Activation
+	snapshot   bool            // CaughtUp has yet to be sent
+	scanned    protocol.Offset // nothing from the consumer's position up to here has to be delivered
+	dispatched bool            // the queue was attached when Fill last looked
+	plan       keyPlan
+}
+
+// checkSelection refuses a stream that the partition cannot serve as it asks.
+func (m *Manager) checkSelection(k *wire.KeySelection, compacted bool) error {
+	switch {
+	case k == nil && compacted:
+		return protocol.Errorf(protocol.CodeUnsupported,
+			"the topic is compacted, and this client is too old to read it: upgrade the client to a release that supports compacted topics")
+	case k == nil:
+		return nil
+	case !compacted && (k.Latest || k.NeedsTombstones):
+		return protocol.Errorf(protocol.CodeInvalidRequest, "the topic is not compacted, so it does not keep the latest value of each key")
+	case len(k.Filters) > 0 && m.cfg.CheckFilters != nil:
+		if err := m.cfg.CheckFilters(); err != nil {
+			return err
+		}
+	}
+	return keyfilter.Validate(k.Filters...)
+}
+
+// openSelection gives the consumer a selection, unless it receives the log as it is.
+func (m *Manager) openSelection(ctx context.Context, c *Consumer, o *wire.ConsumeOpen) error {
+	compacted := c.p.Compacted()
+	if err := m.checkSelection(o.Keys, compacted); err != nil || !compacted && (o.Keys == nil || len(o.Keys.Filters) == 0) {
+		return err
+	}
+	// An earlier stream may have skipped a record because of a newer one that only a fresher replica has. Without the
+	// barrier, this replica could send CaughtUp before either. A subscription's activation has the same effect.
+	if o.Subscription == "" && o.Keys.Latest && (o.Keys.Since > 0 || o.From.Kind == wire.FromOffset && o.From.Value > 0) {
+		if _, _, leads := c.p.Leading(); !leads && !o.AnyReplica {
+			return errNotLeading()
+		}
+		if err := c.p.Barrier(ctx); err != nil {
+			return fmt.Errorf("resume reading the latest values: %w", err)
+		}
+	}
+	s := &selection{KeySelection: *o.Keys, c: c, compacted: compacted, stopAtEnd: o.StopAtEnd, snapshot: o.Keys.Latest}
+	if len(s.Filters) > 0 {
+		d, err := m.acquireDispatcher(c.p, protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition})
+		if err != nil {
+			return err
+		}
+		s.queue = &streamQueue{d: d, c: c, filters: s.Filters}
+		s.matcher.Add(struct{}{}, s.Filters...)
+	}
+	c.keys = s
+	return nil
+}
+
+// opened completes the answer to the opening. A first stream is one before which the consumer has seen no record.
+func (s *selection) opened(ok *wire.ConsumeOpenOK, first bool) error {
+	if s == nil {
+		return nil
+	}
+	if s.Latest {
+		if err := s.c.p.ViewKeys(func(v *keyindex.View) error { s.viewed = v.Next; return nil }); err != nil {
+			return err
+		}
+		// Bounds may be ahead of the index. A key that was deleted in between could be delivered, and its tombstone not.
+		ok.Next = max(min(ok.Next, s.viewed), ok.From)
+	}
+	if first {
+		s.Since = ok.Next
+	}
+	if end := max(s.viewed, ok.From); s.Latest && s.Since > end {
+		return protocol.Errorf(protocol.CodeOffsetOutOfRange, "the consumer began at offset %d, but the log ends at %d", s.Since, end)
+	}
+	return nil
+}
+
+// close releases the stream's place in the dispatcher. It is safe to call while Fill runs.
+func (s *selection) close() {
+	if s != nil && s.queue != nil {
+		s.queue.close()
+	}
+}
+
+// ready reports whether Fill has work, apart from the growth of the log for a stream without filters.
+func (s *selection) ready(activation protocol.Activation) bool {
+	return s.snapshot || activation != s.activation || s.queue != nil && (!s.dispatched || s.queue.due.Load())
+}
+
+func (s *selection) matches(r *batch.Record) bool { return len(s.Filters) == 0 || s.matcher.Matches(r) }
+
+// deliver takes one step: it passes on what the dispatcher has queued, or reads the index or the log by itself.
+func (s *selection) deliver(sink Sink, d delivery) error {
+	if d.activation != s.activation {
+		if s.dispatched {
+			s.queue.detach()
+		}
+		s.activation, s.snapshot, s.scanned, s.dispatched, s.plan = d.activation, s.Latest, d.from, false, keyPlan{}
+	}
+	if s.dispatched && s.deliverQueued(sink, d) {
+		return nil
+	}
+	s.scanned = max(s.scanned, d.from)
+	tail := s.c.p.TailStart()
+	if s.snapshot || s.compacted && s.scanned < tail {
+		return s.deliverIndex(sink, d, tail)
+	}
+	s.plan = keyPlan{}
+	switch {
+	case s.queue == nil:
+		return s.c.deliver(sink, d)
+	case s.scanned < tail && s.scanned == d.from:
+		s.c.reportGap(sink, d, tail)
+		return nil
+	}
+	return s.deliverLog(sink, d)
+}
+
+// deliverQueued reports false if the stream has left the dispatcher and must read by itself.
+func (s *selection) deliverQueued(sink Sink, d delivery) bool {
+	buf := sink.BatchBuffer()
+	first := len(buf)
+	var records int
+	if buf, s.scanned, records, s.dispatched = s.queue.take(buf, d.credit); len(buf) == first {
+		return s.dispatched
+	}
+	s.send(sink, d, buf, len(buf)-first, records)
+	return true
+}
+
+// deliverLog examines some of the log, and hands the stream to the dispatcher once it has caught up.
+func (s *selection) deliverLog(sink Sink, d delivery) error {
+	_, next := s.c.p.Bounds()
+	s.begin(sink, d)
+	var err error
+	for until := min(next, d.until); s.scanned < until && s.out.hasRoom() && err == nil; {
+		err = s.scanRun(until)
+	}
+	if err != nil {
+		err = s.c.readFailed(s.scanned, err)
+	}
+	size, _ := s.finish(sink, d)
+	if err == nil && s.out.err == nil && d.until == noEnd && int64(size) < d.credit {
+		s.dispatched, err = s.queue.attach(s.scanned, next)
+	}
+	return streamError(err, s.out.err)
+}
+
+// scanRun examines the records of one cached run below until.
+func (s *selection) scanRun(until protocol.Offset) error {
+	run, loaded, err := s.queue.d.cache.get(s.scanned)
+	if err != nil {
+		return err
+	}
+	if loaded {
+		s.readBytes += run.size
+	}
+	records := run.from(s.scanned)
+	s.out.scanned += recordOverhead // a run may have no records
+	for i := range records {
+		r := &records[i]
+		if r.offset >= until {
+			break
+		}
+		if !s.out.hasRoom() || s.matches(&r.Record) && !s.out.add(r.header, r.offset, &r.Record) {
+			s.scanned = r.offset
+			return nil
+		}
+		s.out.scanned += recordOverhead + len(r.Key)
+	}
+	s.scanned = min(run.next, until)
+	return nil
+}
+
+// begin starts a delivery in the sink's buffer.
+func (s *selection) begin(sink Sink, d delivery) {
+	s.out.reset(sink.BatchBuffer(), d.from, int(min(d.credit, int64(s.c.m.cfg.ChunkBytes))))
+}
+
+// finish delivers the offsets that have been examined, and reports whether the activation still holds.
+func (s *selection) finish(sink Sink, d delivery) (size int, active bool) {
+	buf := s.out.w.Finish(s.scanned)
+	size = len(buf) - s.out.first
+	return size, s.send(sink, d, buf, size, s.out.records)
+}
+
+// send delivers the last size bytes of buf, which end at s.scanned, and reports whether the activation still holds.
+func (s *selection) send(sink Sink, d delivery, buf []byte, size, records int) bool {
+	if !s.c.advance(d, s.scanned, size) {
+		return false
+	}
+	if size > 0 {
+		if d.activation != 0 && s.c.filtered() { // a reader has no activation
+			s.c.noteReceived(buf[len(buf)-size:])
+		}
+		sink.Deliver(wire.DeliverHeader{Activation: d.activation, Next: s.scanned}, buf)
+		s.c.m.metrics.delivered(size, uint64(records))
+	}
+	return true
+}
+
+// output collects the records of one delivery.
+type output struct {
+	w       batch.SparseWriter
+	first   int // where the batches begin in the buffer
+	limit   int // on their size, which only the first record may exceed
+	records int
+	scanned int // bytes examined; see maxScanBytes
+	full    bool
+	err     error
+}
+
+func (o *output) reset(dst []byte, from protocol.Offset, limit int) {
+	*o = output{w: o.w, first: len(dst), limit: limit}
+	o.w.Reset(dst, from)
+}
+
+func (o *output) hasRoom() bool { return !o.full && o.scanned < maxScanBytes }
+
+// add reports false if the record does not fit, or cannot be encoded.
+func (o *output) add(source *batch.Header, offset protocol.Offset, r *batch.Record) bool {
+	if o.full = o.records > 0 && o.w.Len()-o.first+sparseSize(r) > o.limit; o.full {
+		return false
+	}
+	o.err = o.w.Add(source, offset, r)
+	if o.full = o.err != nil; !o.full {
+		o.records++
+	}
+	return !o.full
+}
+
+// sparseSize is the most that a record adds to a range of sparse batches: a header, the record and its offset delta.
+func sparseSize(r *batch.Record) int { return batch.HeaderSize + batch.EncodedSize(r) + 5 }
+
+// streamError returns the first error that is not nil as a *protocol.Error.
+func streamError(errs ...error) error {
+	for _, err := range errs {
+		if err != nil {
+			e := wire.ErrorFrom(err)
+			return e.Err()
+		}
+	}
+	return nil
+}
+
+// TakeScanned returns how many bytes have been read for this stream alone since the last call, whether or not they
+// matched its filters. The goroutine that calls Fill must call it.
+func (c *Consumer) TakeScanned() int {
+	if c.keys == nil {
+		return 0
+	}
+	n := c.keys.readBytes
+	c.keys.readBytes = 0
+	c.m.metrics.scanned.Add(float64(n))
+	return n
+}

@@ -1,0 +1,180 @@
+package consume
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/keyfilter"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	// maxPlanKeys bounds the keys that are visited for one plan. With more, the stream scans the index by offset.
+	maxPlanKeys = 128 << 10
+	// maxPlanOffsets bounds the offsets that a stream keeps between two calls of Fill.
+	maxPlanOffsets = 8 << 10
+	// seekCost is the number of rows that a scan reads in the time of one seek.
+	seekCost = 4
+)
+
+// keyPlan lists the offsets below next that may have a record for the stream. It stays valid in later views, because
+// an offset can lose its record but never gain one.
+type keyPlan struct {
+	offsets []protocol.Offset // ascending
+	next    protocol.Offset
+	tooWide bool // the filters cover too many keys for a plan
+}
+
+// deliverIndex delivers from one view of the key index: during a snapshot up to the view's end, and otherwise up to
+// the tail. Once a view has been read to its end, the stream has had the latest record of each key in that view, because
+// such a record was also the latest in the earlier view in which its offset was passed.
+func (s *selection) deliverIndex(sink Sink, d delivery, tail protocol.Offset) error {
+	var caughtUp bool
+	s.begin(sink, d)
+	err := s.c.p.ViewKeys(func(v *keyindex.View) error {
+		until := v.Next
+		if !s.snapshot {
+			until = min(until, tail, d.until)
+		}
+		switch needed := max(s.scanned, s.Since); {
+		case s.NeedsTombstones && needed < v.Purged:
+			return protocol.Errorf(protocol.CodeOffsetOutOfRange,
+				"deletions between offsets %d and %d have expired, so the consumer must read the keys again from the beginning", needed, v.Purged)
+		case v.Next < s.viewed || !s.snapshot && v.Next <= s.scanned:
+			return protocol.Errorf(protocol.CodeUnavailable, "the key index of this replica is catching up")
+		}
+		s.viewed = v.Next
+		err := s.readIndex(v, until)
+		caughtUp = s.snapshot && s.scanned >= until
+		return err
+	})
+	s.readBytes += s.out.scanned
+	if _, active := s.finish(sink, d); !active || err != nil || s.out.err != nil || !caughtUp {
+		return streamError(err, s.out.err)
+	}
+	s.snapshot = false
+	sink.CaughtUp(&wire.CaughtUp{Next: s.scanned})
+	if s.stopAtEnd {
+		s.c.stopAt(s.scanned)
+	}
+	return nil
+}
+
+// readIndex adds records below until to the output while it has room.
+func (s *selection) readIndex(v *keyindex.View, until protocol.Offset) error {
+	for s.scanned < until && s.out.hasRoom() {
+		var err error
+		if s.scanned >= s.plan.next {
+			err = s.makePlan(v, until)
+		}
+		switch p := &s.plan; {
+		case err != nil:
+		case s.scanned >= p.next:
+			err = s.scanIndex(v, s.scanned, until)
+		case len(p.offsets) == 0:
+			s.scanned = p.next
+		default:
+			s.out.scanned += seekCost * recordOverhead
+			if err = s.scanIndex(v, p.offsets[0], p.offsets[0]+1); s.scanned > p.offsets[0] {
+				p.offsets = p.offsets[1:]
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scanIndex examines the records in a range of offsets while the output has room.
+func (s *selection) scanIndex(v *keyindex.View, from, until protocol.Offset) error {
+	err := v.Records(from, until, func(r *keyindex.Record) bool {
+		if !s.out.hasRoom() || s.wants(r.Offset, r.Value == nil, &r.Record) &&
+			!s.out.add(&batch.Header{Epoch: r.Epoch, AppendTime: r.AppendTime}, r.Offset, &r.Record) {
+			until = r.Offset
+			return false
+		}
+		s.out.scanned += recordOverhead + len(r.Key) + len(r.Value)
+		s.scanned = r.Offset + 1
+		return true
+	})
+	if err == nil {
+		s.scanned = until
+	}
+	return err
+}
+
+// wants reports whether the stream receives a record of the index.
+func (s *selection) wants(offset protocol.Offset, deleted bool, r *batch.Record) bool {
+	return (!s.snapshot || !deleted || offset >= s.Since) && s.matches(r)
+}
+
+// makePlan looks up the keys that the filters cover, unless scanning the offsets below until is about as cheap.
+func (s *selection) makePlan(v *keyindex.View, until protocol.Offset) error {
+	budget := int(min(maxPlanKeys, uint64(until-s.scanned)/2, (v.Keys+v.Tombstones)/2))
+	if s.plan.tooWide || len(s.Filters) == 0 || budget < seekCost*len(s.Filters) {
+		return nil
+	}
+	ranges := keyRanges(s.Filters)
+	if s.plan.tooWide = ranges[0].Kind == wire.FilterPrefix && len(ranges[0].Text) == 0; s.plan.tooWide {
+		return nil
+	}
+	var offsets []protocol.Offset
+	visit := func(key []byte, e keyindex.Entry) bool {
+		if e.Offset >= s.scanned && e.Offset < until && s.wants(e.Offset, e.Deleted, &batch.Record{Key: key}) {
+			offsets = append(offsets, e.Offset)
+		}
+		s.readBytes += recordOverhead + len(key)
+		budget--
+		return budget >= 0
+	}
+	for _, r := range ranges {
+		if err := visitRange(v, r, visit); err != nil {
+			return err
+		}
+		if s.plan.tooWide = budget < 0; s.plan.tooWide {
+			return nil
+		}
+	}
+	slices.Sort(offsets)
+	if len(offsets) > maxPlanOffsets {
+		offsets, until = slices.Clone(offsets[:maxPlanOffsets]), offsets[maxPlanOffsets]
+	}
+	s.plan.offsets, s.plan.next = offsets, until
+	return nil
+}
+
+// visitRange visits the entries that an exact or prefix filter matches.
+func visitRange(v *keyindex.View, r wire.KeyFilter, visit func([]byte, keyindex.Entry) bool) error {
+	if r.Kind == wire.FilterPrefix {
+		return v.Entries(r.Text, nil, visit)
+	}
+	e, err := v.Entry(r.Text)
+	if err == nil && e != nil {
+		visit(append([]byte{}, r.Text...), *e) // an empty key must not be nil
+	}
+	return err
+}
+
+// keyRanges returns sorted exact and prefix filters that do not overlap, and that cover the given ones.
+func keyRanges(filters []wire.KeyFilter) []wire.KeyFilter {
+	var all []wire.KeyFilter
+	for _, f := range filters {
+		all = append(all, keyfilter.Cover(f)...)
+	}
+	slices.SortFunc(all, func(a, b wire.KeyFilter) int { // a prefix comes before the equal key
+		return cmp.Or(bytes.Compare(a.Text, b.Text), cmp.Compare(b.Kind, a.Kind))
+	})
+	ranges := all[:1]
+	for _, f := range all[1:] {
+		last := ranges[len(ranges)-1]
+		if !bytes.HasPrefix(f.Text, last.Text) || last.Kind == wire.FilterExact && len(f.Text) > len(last.Text) {
+			ranges = append(ranges, f)
+		}
+	}
+	return ranges
+}

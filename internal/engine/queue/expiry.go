@@ -1,0 +1,170 @@
+package queue
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	// maxPendingOutputs is the number of unpublished outputs from which no more waiting messages are ended. Messages with
+	// outputs are open, and must leave most of state.MaxOpenJobs to the workers.
+	maxPendingOutputs = 10_000
+	// RemovalGrace is how long retention waits for leased messages and for outputs that cannot be published.
+	RemovalGrace = 5 * time.Minute
+
+	removalReason = "the topic's retention removed it"
+)
+
+// expireWaiting ends the waiting messages that the index has found expired.
+func (q *queue) expireWaiting(now int64) {
+	if now < q.index.Clock() { // the clock was set back, and they may still be valid
+		return
+	}
+	budget := q.newBudget()
+	for o, ok := q.expired.First(); ok && q.outboxes.pending < maxPendingOutputs && budget.spend(); o, ok = q.expired.First() {
+		i, ok := q.findWaiting(o)
+		if !ok {
+			return
+		}
+		if i != nil {
+			q.finish(i, state.Expired, "")
+		}
+		q.expired.RemoveBelow(q.st.NextOpen(o + 1))
+	}
+}
+
+// findWaiting returns the item of a message that the caller is about to end, or nil if the message is leased or has
+// ended. It reports false if the log cannot be read.
+func (q *queue) findWaiting(o protocol.Offset) (_ *item, ok bool) {
+	if j, _ := q.st.Job(o); q.st.Final(o) || j.Lease != 0 || j.Outcome != 0 {
+		return nil, true
+	}
+	if i := q.items[o]; i != nil {
+		return i, true
+	}
+	i, _, ok := q.readItem(o)
+	return i, ok
+}
+
+// removal is what retention has asked of a queue.
+type removal struct {
+	mu       sync.Mutex
+	below    protocol.Offset // the messages below it are to be ended
+	since    time.Time       // of the request, or of the last message that was ended for it
+	rescan   bool            // some may have been leased when the queue last looked
+	released protocol.Offset // retention may remove the records below it
+
+	activation protocol.Activation // to which the request applies; a seek makes it void
+}
+
+// Release is called before retention removes the records below an offset of a partition that is led here. It makes the
+// shared subscriptions end their unfinished messages there, with receipts and dead letters, and returns the offset below
+// which they have finished. It does not block, and the caller asks again later.
+func (m *Manager) Release(tp protocol.TopicPartition, below protocol.Offset) protocol.Offset {
+	p, ok := m.cfg.Partition(tp)
+	if !ok {
+		return 0
+	}
+	_, lost, leads := p.Leading()
+	released := below
+	for name, c := range p.Cursors() {
+		if !c.Shared || c.Offset >= below {
+			continue
+		}
+		if leads {
+			m.serve(tp, name, p, lost, nil)
+		}
+		q := m.queue(tp, name)
+		if q == nil {
+			return 0
+		}
+		released = min(released, q.requestRemoval(c, below))
+	}
+	return released
+}
+
+// requestRemoval is Release for one queue, whose committed cursor is given. A request replaces the previous one only
+// when that is complete, or the offset of a busy partition would always stay ahead of the queue.
+func (q *queue) requestRemoval(c state.Cursor, below protocol.Offset) protocol.Offset {
+	r := &q.removal
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.activation != c.Activation {
+		r.activation, r.below = c.Activation, 0
+	}
+	if c.Offset >= r.below || time.Since(r.since) >= RemovalGrace {
+		r.released, r.below, r.since = r.below, below, time.Now()
+	}
+	r.rescan = true
+	wait.Signal(q.wake)
+	return r.released
+}
+
+// progress restarts the grace period, so that it does not cut off outputs that are still flowing.
+func (r *removal) progress() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.since = time.Now()
+}
+
+// endRemoved ends the waiting messages that retention is about to remove.
+func (q *queue) endRemoved() {
+	r := &q.removal
+	r.mu.Lock()
+	below := r.below
+	if r.activation != q.index.activation {
+		below = 0
+	}
+	if r.rescan {
+		q.removalPos, r.rescan = 0, false
+	}
+	r.mu.Unlock()
+	budget := q.newBudget()
+	for o := q.st.NextOpen(q.removalPos); o < below && q.outboxes.pending < maxPendingOutputs && budget.spend(); o = q.st.NextOpen(o + 1) {
+		i, ok := q.findWaiting(o)
+		if !ok {
+			return
+		}
+		if q.removalPos = o + 1; i != nil {
+			q.finishWithOutputs(i, state.Expired, q.outputsFor(i, state.Exhausted), removalReason) // as if exhausted: with a dead letter
+			q.countRemoved(1)
+			r.progress()
+		}
+	}
+}
+
+// applyRetention skips the messages that retention has removed without waiting any longer.
+func (q *queue) applyRetention() {
+	start, _ := q.p.Bounds()
+	if start <= q.st.Floor {
+		return
+	}
+	floor, ended := q.st.Floor, q.st.FinalCount()
+	q.skip(start)
+	// Everything that the floor has passed is lost unless it was final, whether or not it was in memory.
+	q.countRemoved(uint64(q.st.Floor-floor) - (ended - q.st.FinalCount()))
+}
+
+// skip makes all messages below an offset final and drops them from memory.
+func (q *queue) skip(to protocol.Offset) {
+	for o, i := range q.items {
+		if o < to {
+			q.endLease(i)
+			q.removeItem(i)
+		}
+	}
+	for o, c := range q.owners {
+		if o < to {
+			q.s.leasesEnded(c.worker, 1)
+			delete(q.owners, o)
+		}
+	}
+	maps.DeleteFunc(q.ready.inherited, func(_ string, h inheritance) bool { return h.until < to })
+	q.trimPregrants(to)
+	q.addChange(state.Change{Kind: state.Skip, From: to})
+}

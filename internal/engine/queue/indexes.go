@@ -1,0 +1,297 @@
+package queue
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/engine/queueindex"
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	// followInterval is how often a follower updates its indexes. It examines only the records that were there the time
+	// before, so it never reads the messages of a queue whose workers keep up.
+	followInterval = 500 * time.Millisecond
+	// trimInterval and saveInterval are how often an index learns what is final, and how often it is saved.
+	trimInterval = followInterval
+	saveInterval = 30 * time.Second
+	// maxScan and maxScanBytes bound what one call of extend reads.
+	maxScan      = 20_000
+	maxScanBytes = 4 << 20
+)
+
+// replicaIndexes holds the indexes of one replica.
+type replicaIndexes struct {
+	files   queueindex.Files
+	byName  map[string]*sharedIndex // guarded by indexSet.mu
+	pruned  bool                    // the files of former subscriptions are deleted; owned by Manager.follow
+	horizon protocol.Offset         // the end of the log at the previous update; likewise
+}
+
+// sharedIndex is the index of a subscription. A queue uses it while this broker leads, and Manager.follow otherwise.
+type sharedIndex struct {
+	*queueindex.Index // nil until it is opened
+
+	m            *Manager
+	files        queueindex.Files
+	subscription string
+	activation   protocol.Activation
+	lock         chan struct{} // holds a token while the index is in use
+
+	trimmed, saved time.Time
+}
+
+// indexSet holds the indexes of all replicas on this broker.
+type indexSet struct {
+	mu       sync.Mutex
+	replicas map[protocol.TopicPartition]*replicaIndexes
+	added    chan struct{} // capacity 1
+}
+
+// indexName returns the name of an index's files. A seek changes the activation, and so begins a new index.
+func indexName(subscription string, a protocol.Activation) string {
+	return fmt.Sprintf("%.8x-%d", sha256.Sum256([]byte(subscription)), a)
+}
+
+// replicaIndexes returns the indexes of a replica; indexSet.mu is held.
+func (m *Manager) replicaIndexes(tp protocol.TopicPartition, p Partition) *replicaIndexes {
+	var files queueindex.Files
+	if m.cfg.Files != nil {
+		files = m.cfg.Files(p)
+	}
+	r := m.indexes.replicas[tp]
+	if r == nil || files != nil && r.files != files {
+		r = &replicaIndexes{files: cmp.Or[queueindex.Files](files, new(queueindex.MemFiles)), byName: map[string]*sharedIndex{}}
+		m.indexes.replicas[tp] = r
+		wait.Signal(m.indexes.added)
+	}
+	return r
+}
+
+// sharedIndex returns the index of a subscription. The caller must lock it.
+func (m *Manager) sharedIndex(tp protocol.TopicPartition, p Partition, subscription string, a protocol.Activation) *sharedIndex {
+	m.indexes.mu.Lock()
+	defer m.indexes.mu.Unlock()
+	r := m.replicaIndexes(tp, p)
+	name := indexName(subscription, a)
+	if r.byName[name] == nil {
+		r.byName[name] = &sharedIndex{m: m, files: r.files, subscription: subscription, activation: a, lock: make(chan struct{}, 1)}
+	}
+	return r.byName[name]
+}
+
+func (x *sharedIndex) tryLock() bool {
+	select {
+	case x.lock <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (x *sharedIndex) unlock() { <-x.lock }
+
+// prepare opens the index if necessary, and makes sure that it suits the subscription. The replica must be up to date
+// with its own log.
+func (x *sharedIndex) prepare(p Partition, c state.Cursor) {
+	var policy wire.Policy
+	keyed := c.Policy != "" && policy.Decode([]byte(c.Policy)) == nil && policy.Ordered
+	opened := x.Index == nil
+	if opened {
+		x.Index, x.saved = queueindex.Open(x.files, indexName(x.subscription, x.activation), keyed), time.Now()
+	}
+	if keyed && !x.Keyed() || opened && (x.Step() > c.Step || x.End() > p.End()) {
+		x.Reset(keyed)
+		opened = true
+	}
+	if opened || c.Step != x.Step() {
+		x.trim(p)
+	}
+}
+
+func (x *sharedIndex) trim(p Partition) {
+	if progress, ok := p.QueueProgress(x.subscription, x.activation); ok {
+		x.Trim(progress.Step, progress.Final)
+	}
+	x.trimmed = time.Now()
+}
+
+// maintain trims, flushes and saves the index when that is due.
+func (x *sharedIndex) maintain(p Partition) {
+	full, save := x.Full(), x.Changed() && time.Since(x.saved) >= saveInterval
+	if full || save || time.Since(x.trimmed) >= trimInterval {
+		if c, _ := p.Cursor(x.subscription); c.Step != x.Step() {
+			x.trim(p)
+		}
+	}
+	var err error
+	if full {
+		err = x.Flush()
+	}
+	if save && err == nil {
+		x.saved, err = time.Now(), x.Save()
+	}
+	if err != nil {
+		x.m.indexLog.Do(func() {
+			x.m.cfg.Log.Warn("the index of a shared subscription cannot be written and stays in memory", "subscription", x.subscription, "error", err)
+		})
+	}
+}
+
+// rebuild empties an index that has failed.
+func (x *sharedIndex) rebuild(p Partition, tp protocol.TopicPartition, why error) {
+	x.m.cfg.Log.Warn("rebuilding the index of a shared subscription", "partition", tp, "subscription", x.subscription, "error", why)
+	x.Reset(x.Keyed())
+	x.trim(p)
+}
+
+// extend adds the next records below end to the index, and reports whether there are more. Unless visit is nil, it is
+// called for each offset that the index does not know to be final. An offset without a record counts as ready.
+func (x *sharedIndex) extend(
+	cache *batchCache, end protocol.Offset, now int64, visit func(protocol.Offset, *batch.Record, queueindex.Status),
+) (more bool, err error) {
+	start, _ := cache.p.Bounds()
+	x.SkipTo(start)
+	for scanned, size := 0, 0; ; {
+		if x.SkipTo(min(x.Next(), end)); x.End() >= end || scanned >= maxScan || size >= maxScanBytes {
+			return x.End() < end, nil
+		}
+		p, err := cache.get(x.End())
+		if err != nil || p == nil {
+			return false, err
+		}
+		for o := x.Next(); o < p.header.Next(); o = x.Next() {
+			r, status := p.record(o), queueindex.Ready
+			if r != nil {
+				status = x.Add(o, r.Key, attr.Parse(r.Headers), now)
+			}
+			x.SkipTo(o + 1)
+			if scanned++; visit != nil {
+				visit(o, r, status)
+			}
+		}
+		size += p.size()
+	}
+}
+
+// Follow makes the Manager maintain the indexes of a replica for as long as it has shared subscriptions, so that the
+// replica can take over at once. It does not block.
+func (m *Manager) Follow(tp protocol.TopicPartition) {
+	if p, ok := m.cfg.Partition(tp); ok {
+		m.indexes.mu.Lock()
+		defer m.indexes.mu.Unlock()
+		m.replicaIndexes(tp, p)
+	}
+}
+
+// follow updates the indexes that no queue uses, until the Manager is closed.
+func (m *Manager) follow() {
+	for {
+		m.indexes.mu.Lock()
+		all := slices.Collect(maps.Keys(m.indexes.replicas))
+		m.indexes.mu.Unlock()
+		if len(all) == 0 {
+			select {
+			case <-m.indexes.added:
+				continue
+			case <-m.ctx.Done():
+				return
+			}
+		}
+		for _, tp := range all {
+			m.followReplica(tp)
+		}
+		if !wait.For(m.ctx, followInterval) {
+			return
+		}
+	}
+}
+
+func (m *Manager) followReplica(tp protocol.TopicPartition) {
+	p, hosted := m.cfg.Partition(tp)
+	if hosted && p.Ready() != nil {
+		return
+	}
+	m.indexes.mu.Lock()
+	if !hosted {
+		delete(m.indexes.replicas, tp)
+		m.indexes.mu.Unlock()
+		return
+	}
+	r, cursors := m.replicaIndexes(tp, p), p.Cursors() // under the lock, so that no queue adds a newer index in between
+	maps.DeleteFunc(cursors, func(_ string, c state.Cursor) bool { return !c.Shared })
+	maps.DeleteFunc(r.byName, func(_ string, x *sharedIndex) bool {
+		c, shared := cursors[x.subscription]
+		obsolete := (!shared || c.Activation != x.activation) && x.tryLock()
+		if obsolete {
+			x.unlock()
+			r.pruned = false
+		}
+		return obsolete
+	})
+	if len(cursors)+len(r.byName) == 0 {
+		delete(m.indexes.replicas, tp)
+	}
+	m.indexes.mu.Unlock()
+
+	horizon := r.horizon
+	_, r.horizon = p.Bounds()
+	for name, c := range cursors {
+		x, cache := m.sharedIndex(tp, p, name, c.Activation), batchCache{p: p}
+		for more := true; more && m.ctx.Err() == nil && x.tryLock(); x.unlock() {
+			more = x.update(tp, &cache, horizon)
+		}
+	}
+	if !r.pruned {
+		r.pruned = m.prune(r) == nil
+	}
+}
+
+// update brings a follower's index closer to the horizon, and reports whether there is more to do.
+func (x *sharedIndex) update(tp protocol.TopicPartition, cache *batchCache, horizon protocol.Offset) bool {
+	c, _ := cache.p.Cursor(x.subscription)
+	if !c.Shared || c.Activation != x.activation {
+		return false
+	}
+	x.prepare(cache.p, c)
+	now := x.m.wallMillis()
+	if err := x.Advance(now, nil); err != nil {
+		x.rebuild(cache.p, tp, err)
+		return false
+	}
+	more, _ := x.extend(cache, horizon, now, nil) // the next update repeats a failed read
+	x.maintain(cache.p)
+	return more
+}
+
+// prune deletes the files that belong to none of a replica's indexes.
+func (m *Manager) prune(r *replicaIndexes) error {
+	return queueindex.Prune(r.files, func(name string) bool {
+		m.indexes.mu.Lock()
+		defer m.indexes.mu.Unlock()
+		return r.byName[name] != nil
+	})
+}
+
+// saveIndexes saves all indexes once nothing uses them any more.
+func (m *Manager) saveIndexes() {
+	m.indexes.mu.Lock()
+	defer m.indexes.mu.Unlock()
+	for _, r := range m.indexes.replicas {
+		for _, x := range r.byName {
+			if x.Index != nil {
+				_ = x.Save() // the next start reads more of the log instead
+			}
+		}
+	}
+}

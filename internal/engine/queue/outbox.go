@@ -1,0 +1,142 @@
+package queue
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// route is a kind of output and its destination. Dead letters have no destination here, because they follow the policy.
+type route struct {
+	kind state.Outputs
+	to   string
+}
+
+// outbox holds the messages that wait for one route, in the order in which they ended. They stay until their record has arrived.
+// Outboxes take turns, so a destination that cannot be written to delays no other.
+type outbox struct {
+	route
+	items []*item
+}
+
+// routeOf returns the route of a message's next output.
+func (q *queue) routeOf(i *item) route {
+	switch {
+	case i.outputs&state.DeadLetter != 0:
+		return route{kind: state.DeadLetter}
+	case i.outputs&state.Forward != 0:
+		to, _ := splitForward(q.st.Reason(i.offset))
+		return route{state.Forward, to}
+	}
+	return route{state.Receipt, i.receiptTo}
+}
+
+// fillOutboxes moves the messages that have ended into their outboxes.
+func (q *queue) fillOutboxes() {
+	m := &q.outboxes
+	if m.byRoute == nil {
+		m.byRoute, m.throttled = map[route]*outbox{}, map[string]time.Time{}
+	}
+	for _, i := range m.unrouted {
+		r := q.routeOf(i)
+		if m.byRoute[r] == nil {
+			m.byRoute[r] = &outbox{route: r}
+			m.ready = append(m.ready, m.byRoute[r])
+		}
+		m.byRoute[r].items = append(m.byRoute[r].items, i)
+	}
+	m.unrouted = nil
+}
+
+// nextOutbox returns the next outbox that has something to publish or to drop, or nil.
+func (q *queue) nextOutbox() (*outbox, *admission) {
+	m := &q.outboxes
+	for len(m.ready) > 0 {
+		box := m.ready[0]
+		m.ready = m.ready[1:]
+		box.items = slices.DeleteFunc(box.items, func(i *item) bool { return i.state != statePublishing || i.outputs&box.kind == 0 })
+		if len(box.items) == 0 {
+			q.setRouteError(box.route, nil)
+			if delete(m.byRoute, box.route); len(m.byRoute) == 0 {
+				clear(m.throttled)
+			}
+			continue
+		}
+		a := q.admit(box)
+		if len(a.entries)+len(a.dropped) > 0 {
+			m.ready = append(m.ready, box)
+			return box, a
+		}
+		if q.setRouteError(box.route, a.refused); a.refused != nil {
+			q.reportDelay(a.refused)
+		}
+		q.pauseOutbox(box, a.retry)
+	}
+	return nil, nil
+}
+
+// pauseOutbox gives an outbox that is not in ready its next turn after a while.
+func (q *queue) pauseOutbox(box *outbox, d time.Duration) {
+	ctx := q.outboxes.ctx
+	time.AfterFunc(d, func() {
+		q.submit(func() {
+			if ctx.Err() == nil {
+				q.outboxes.ready = append(q.outboxes.ready, box)
+			}
+		})
+	})
+}
+
+// setRouteError records why a route cannot be published to, or clears that if err is nil. The zero route stands for the
+// batch in flight. The status shows an error for as long as any route has one, so that success on another route does
+// not hide it.
+func (q *queue) setRouteError(r route, err error) {
+	m := &q.outboxes
+	if err == nil {
+		delete(m.errors, r)
+	} else {
+		if m.errors == nil {
+			m.errors = map[route]error{}
+		}
+		m.errors[r] = err
+	}
+	for _, err = range m.errors {
+		break
+	}
+	q.setPublishError(err)
+}
+
+// reportDelay counts and logs a failed attempt to publish.
+func (q *queue) reportDelay(err error) {
+	q.m.metrics.outputs.WithLabelValues("delayed").Inc()
+	q.m.delayedLog.Do(func() {
+		q.m.cfg.Log.Warn("dead letters or receipts are delayed", "partition", q.tp, "subscription", q.s.key.name, "error", err)
+	})
+}
+
+// outboxSet holds the outputs of messages that have ended. One batch is in flight at a time. It is committed to the
+// state with its sequence number before it is sent, and this leader or the next resends it until it is acknowledged, so
+// it arrives exactly once.
+type outboxSet struct {
+	pending   int     // messages whose outputs are not published yet
+	unrouted  []*item // have ended, and are in no outbox yet
+	byRoute   map[route]*outbox
+	ready     []*outbox            // those that are not paused, in the order of their turns
+	throttled map[string]time.Time // until when an identity waits for its quota
+	errors    map[route]error
+
+	busy       bool                // a goroutine is publishing
+	activation protocol.Activation // of the subscription; a deletion starts new sequences
+	ctx        context.Context
+	cancel     context.CancelFunc
+}
+
+// add queues the outputs of a message that has ended.
+func (m *outboxSet) add(i *item, outputs state.Outputs) {
+	i.state, i.outputs = statePublishing, outputs
+	m.unrouted = append(m.unrouted, i)
+	m.pending++
+}

@@ -1,0 +1,200 @@
+package queue
+
+import (
+	"context"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/engine/offsetset"
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// discardTime is how long one request discards messages. It is shorter than clients wait for an answer, and they repeat
+// the request.
+const discardTime = 1500 * time.Millisecond
+
+// AtomicPartition is a Partition whose cursors an administrator can change.
+type AtomicPartition interface {
+	Partition
+	// QueueStats counts the messages of a shared subscription, as far as they are applied here.
+	QueueStats(subscription string) (state.QueueStats, bool)
+}
+
+// RecordChanges change the subscription's record in the registry before its cursor changes.
+type RecordChanges struct{ Remove, Unshare func() error }
+
+// AlterCursor deletes, unshares or moves one cursor, and reports the change in done. The caller keeps consumers and
+// workers off the partition meanwhile.
+func (m *Manager) AlterCursor(
+	ctx context.Context, part AtomicPartition, r *wire.AlterSubscription, record RecordChanges, change *wire.AlterCursor, done *wire.AlteredCursor,
+) error {
+	start, _ := part.Bounds()
+	cur, existed := part.Cursor(r.Subscription)
+	if done.Existed = existed; existed {
+		done.From = max(cur.Offset, start)
+	}
+	if change.Delete {
+		if r.DryRun {
+			return nil
+		}
+		if stats, _ := part.QueueStats(r.Subscription); stats.Letters > 0 && !change.Discard {
+			return errOutputsPending(stats.Letters)
+		}
+		if err := record.Remove(); err != nil || !existed {
+			return err
+		}
+		_, err := part.Do(ctx, state.CursorDelete(r.Subscription))
+		return err
+	}
+	if change.Exclusive {
+		stats, shared := part.QueueStats(r.Subscription)
+		done.To, done.Again = done.From, stats.Final
+		if stats.Letters > 0 {
+			return errOutputsPending(stats.Letters)
+		}
+		if r.DryRun {
+			return nil
+		}
+		if err := record.Unshare(); err != nil || !shared {
+			return err
+		}
+		closed, err := part.Do(ctx, state.QueueClose(r.Subscription))
+		done.Again = closed.B
+		return err
+	}
+	return m.seekCursor(ctx, seek{r, change, part, done})
+}
+
+// errOutputsPending refuses a change that would lose dead letters or receipts.
+func errOutputsPending(messages uint64) error {
+	return protocol.Errorf(protocol.CodeUnavailable,
+		"the dead letters or receipts of %d messages have not been sent yet, and would be lost: "+
+			"check their topics, or give them up with `subscription delete --drop-unsent`", messages)
+}
+
+// seek is a request to move one cursor, which the caller has reserved.
+type seek struct {
+	*wire.AlterSubscription
+	*wire.AlterCursor
+	part AtomicPartition
+	done *wire.AlteredCursor // To begins as the requested position
+}
+
+func (m *Manager) seekCursor(ctx context.Context, s seek) (err error) {
+	start, _ := s.part.Bounds()
+	to := min(protocol.Offset(s.To.Value), s.part.End())
+	if s.To.Kind != wire.FromOffset {
+		if to, err = m.cfg.ResolveOffset(s.part, s.To); err != nil {
+			return err
+		}
+	}
+	s.done.To = max(to, start)
+	switch q, shared := s.part.Queue(s.Subscription); {
+	case !shared:
+		return m.seekExclusive(ctx, s)
+	case s.Skip:
+		return m.skipQueue(ctx, s, q)
+	default:
+		err = m.replayQueue(ctx, s, q)
+		if s.done.Kept > 0 && !s.DryRun { // clients take the result of a dry run as the position to ask for
+			s.done.To = s.done.From
+		}
+		return err
+	}
+}
+
+// seekExclusive moves or creates an exclusive subscription. Only the records of an explicit skip count as handled, and
+// not even those if the consumer has key filters, because they may be meant for another subscription.
+func (m *Manager) seekExclusive(ctx context.Context, s seek) error {
+	cur, existed := s.part.Cursor(s.Subscription)
+	if s.Skip && existed && s.done.To < s.done.From { // the consumer has got further by itself
+		s.done.To = s.done.From
+		return nil
+	}
+	if s.DryRun || existed && s.done.To == cur.Offset {
+		return nil
+	}
+	var ops []state.Op
+	if s.Skip && existed && cur.Filtered == 0 && m.checkSafeguards() == nil {
+		ops = append(ops, state.MarkHandled(offsetset.Range(cur.Offset, s.done.To)))
+	}
+	moved, err := s.part.DoAtomic(ctx, append(ops, state.CursorSeek(s.Subscription, s.done.To)...)...)
+	s.done.To = moved.Activated().Offset
+	if err == nil && cur.Filtered != 0 { // the seek has replaced the cursor, and the next one must know of the filters too
+		_, err = s.part.Do(ctx, state.CursorAckFiltered(s.Subscription, moved.Activated().Activation, 0, offsetset.Set{}))
+	}
+	return err
+}
+
+// unfinished counts the messages that the seek would pass.
+func (s seek) unfinished(q *state.Queue) uint64 {
+	all, _ := q.Unfinished(s.done.To)
+	return all.CountFrom(s.done.From)
+}
+
+// skipQueue discards the unfinished messages before the position. The others keep their state, so a repeat changes
+// nothing.
+//
+// A queue's cursor rests at its oldest unfinished message. An offset from which an operator wants to replay may
+// therefore lie ahead of it, and clients take that for a skip.
+func (m *Manager) skipQueue(ctx context.Context, s seek, q *state.Queue) error {
+	_, stable := s.part.Bounds()
+	s.done.To = max(min(s.done.To, stable), s.done.From)
+	waiting := s.unfinished(q)
+	// Clients of earlier releases cannot confirm, but must be able to shift by one. They ask for the next offset in a
+	// dry run, and then for the position that it has returned.
+	shiftsByOne := waiting == 1 && (!s.DryRun || s.done.To == s.done.From+1)
+	if waiting > 0 && q.FinalCountFrom(s.done.To) > 0 && !s.Discard && !shiftsByOne {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "the seek would discard %d unfinished messages before offset %d: "+
+			"seek to a time to replay messages, or confirm with `subscription seek --discard`", waiting, s.done.To)
+	}
+	s.done.To, s.done.Discarded = q.NextOpen(s.done.To), waiting
+	if s.DryRun || waiting == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, discardTime)
+	defer cancel()
+	tp := protocol.TopicPartition{Topic: s.Topic, Partition: s.Partition}
+	ended, err := m.discard(ctx, tp, s.Subscription, s.done.To, "a seek skipped it")
+	if err != nil {
+		s.done.Discarded = ended
+	}
+	return err
+}
+
+// replayQueue delivers the finished messages from the position on again, and keeps all unfinished ones.
+func (m *Manager) replayQueue(ctx context.Context, s seek, q *state.Queue) error {
+	s.done.Kept = s.unfinished(q)
+	if m.checkSafeguards() != nil {
+		return resetQueue(ctx, s, q)
+	}
+	s.done.Again = q.Replay(offsetset.Range(s.done.To, s.part.End()))
+	if s.DryRun || s.done.Again == 0 {
+		return nil
+	}
+	replayed, err := s.part.Do(ctx, state.QueueReplay(s.Subscription, s.done.To))
+	s.done.To, s.done.Again = max(s.done.To, protocol.Offset(replayed.A)), replayed.B
+	return err
+}
+
+// resetQueue is replayQueue before state.VersionSafeguards, which can only create the queue again at the position.
+func resetQueue(ctx context.Context, s seek, q *state.Queue) error {
+	to := s.done.To
+	s.done.Again = uint64(max(s.done.From, to)-to) + q.FinalCountFrom(to)
+	switch stats, _ := s.part.QueueStats(s.Subscription); {
+	case s.done.Again == 0:
+		return nil
+	case s.done.Kept > 0:
+		return protocol.Errorf(protocol.CodeUnsupported, "the replay would drop %d older messages that are unfinished: "+
+			"replay from before offset %d, or run `trunkline cluster finalize` first", s.done.Kept, s.done.From)
+	case s.DryRun:
+		return nil
+	case stats.Letters > 0:
+		return errOutputsPending(stats.Letters)
+	}
+	ops := append(state.CursorSeek(s.Subscription, to), state.QueueOpen(s.Subscription, to, q.Policy))
+	moved, err := s.part.DoAtomic(ctx, ops...)
+	s.done.To = moved.Cursor().Offset
+	return err
+}

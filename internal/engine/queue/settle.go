@@ -1,0 +1,186 @@
+package queue
+
+import (
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// validateSettlement returns an error for a malformed settlement.
+func validateSettlement(s *wire.Settlement) error {
+	switch {
+	case s.Count == 0 || s.Count > maxCredit || s.From+protocol.Offset(s.Count) < s.From:
+		return protocol.Errorf(protocol.CodeInvalidRequest, "a settlement of %d messages from %d on", s.Count, s.From)
+	case s.Verdict < wire.VerdictAck || s.Verdict > wire.VerdictForward:
+		return protocol.Errorf(protocol.CodeInvalidRequest, "verdict %d is not known", s.Verdict)
+	case s.Verdict == wire.VerdictForward && !forwardable(s.Text):
+		return protocol.Errorf(protocol.CodeInvalidName, "a message cannot be forwarded to %.64q", s.Text)
+	case len(s.Text) > wire.MaxVerdictText:
+		return protocol.Errorf(protocol.CodeInvalidRequest, "a text of %d bytes, at most %d are allowed", len(s.Text), wire.MaxVerdictText)
+	}
+	return nil
+}
+
+// settle applies a worker's verdict. Messages that the worker does not hold are reported to it as stale.
+func (q *queue) settle(v verdict) {
+	s := v.item
+	start, _ := q.p.Bounds()
+	stale := wire.StaleJobs{Partition: s.Partition, Lease: s.Lease, Code: protocol.CodeStaleActivation}
+	for o := s.From; o < s.From+protocol.Offset(s.Count); o++ {
+		j, _ := q.st.Job(o)
+		// A verdict on a finished message may be a repeat whose answer was lost. A renewal is not: its worker still has a message that
+		// another one has finished. Messages that retention removed went to nobody else.
+		if (q.st.Final(o) || j.Outcome != 0) && (s.Verdict != wire.VerdictExtend || o < start) && !q.wasRevoked(o, s.Lease) {
+			continue
+		}
+		var i *item
+		if q.items[o] != nil || j.Lease == s.Lease && s.Lease != 0 {
+			i = q.findItem(o)
+		}
+		if i != nil && i.state == stateLeased && i.lease == s.Lease {
+			if s.Verdict != wire.VerdictExtend && q.inTransaction(o) { // the worker repeats it, and it counts after an abort
+				v.addStale(wire.StaleJobs{Partition: s.Partition, From: o, Count: 1, Lease: s.Lease, Code: protocol.CodeUnavailable})
+			} else {
+				q.applyVerdict(i, s, v.w)
+			}
+			continue
+		}
+		if stale.Count > 0 && stale.From+protocol.Offset(stale.Count) != o {
+			v.addStale(stale)
+			stale.Count = 0
+		}
+		if stale.Count == 0 {
+			stale.From = o
+		}
+		stale.Count++
+	}
+	if stale.Count > 0 {
+		v.addStale(stale)
+		q.m.metrics.stale.Inc()
+	}
+	if s.Verdict == wire.VerdictExtend { // nothing is kept of it
+		v.complete(s, 0)
+		return
+	}
+	q.verdicts = append(q.verdicts, v)
+	q.flush = q.flush || v.flush
+}
+
+func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
+	now := q.m.wallMillis()
+	switch s.Verdict {
+	case wire.VerdictAck:
+		if i.onlyPassed {
+			q.finishWithOutputs(i, state.Passed, 0, "")
+			return
+		}
+		q.finish(i, state.Done, "")
+	case wire.VerdictNack:
+		i.leaseExpired, i.suspect = false, false
+		q.retry(i, now, s.Millis, s.Text)
+	case wire.VerdictReturn:
+		q.release(i, now, 0)
+	case wire.VerdictReject:
+		if protocol.IsGroupQueue(q.s.key.name) { // the member could not send it to its client, so nobody has handled it
+			q.finishWithOutputs(i, state.Passed, 0, "")
+			return
+		}
+		q.finish(i, state.Rejected, s.Text)
+	case wire.VerdictForward:
+		q.finishWithOutputs(i, state.Done, state.Forward, s.Text) // the next subscription sends the receipt
+		q.m.metrics.ended.WithLabelValues(state.Done.String()).Inc()
+	case wire.VerdictExtend:
+		ms := q.leaseMillis(by)
+		if s.Millis != wire.NoMillis {
+			ms = int64(min(s.Millis, uint64(MaxLease.Milliseconds())))
+		}
+		q.extendLease(i, ms)
+		i.progress = max(i.progress, progressOf(s.Text))
+		if i.owner != by { // it came back, by a new stream or to a new leader
+			q.s.transferLease(by, i.owner)
+			i.owner = by
+		}
+	case wire.VerdictPark:
+		i.leaseExpired, i.suspect = false, false
+		q.park(i, now, s.Millis)
+	}
+}
+
+// finish ends a message. If it has outputs it is not final yet, but the next message of its key is unblocked.
+func (q *queue) finish(i *item, outcome state.Outcome, reason string) {
+	q.finishWithOutputs(i, outcome, q.outputsFor(i, outcome), reason)
+	q.m.metrics.ended.WithLabelValues(outcome.String()).Inc()
+}
+
+// outputsFor returns the outputs that a message needs for an outcome.
+func (q *queue) outputsFor(i *item, outcome state.Outcome) (outputs state.Outputs) {
+	switch {
+	case q.policy.DeadLetterTo == "" || outcome != state.Rejected && outcome != state.Exhausted:
+	case i.wouldLoop: // or topics that are each other's dead-letter topic would exchange it for ever
+		q.m.metrics.outputs.WithLabelValues("circle").Inc()
+	default:
+		outputs |= state.DeadLetter
+	}
+	if i.receiptTo != "" {
+		outputs |= state.Receipt
+	}
+	return outputs
+}
+
+// finishWithOutputs ends a message with the given outputs.
+func (q *queue) finishWithOutputs(i *item, outcome state.Outcome, outputs state.Outputs, text string) {
+	c := state.Change{Kind: state.End, From: i.offset, Count: 1, Held: i.lease, Outcome: outcome, Outputs: outputs}
+	if outputs != 0 {
+		c.Text = text
+	}
+	q.addChange(c)
+	q.endLease(i)
+	if outputs == 0 {
+		q.removeItem(i)
+		return
+	}
+	q.dequeue(i)
+	q.outboxes.add(i, outputs)
+}
+
+// retry schedules another attempt of a message if the policy allows one. Otherwise the message ends with reason.
+func (q *queue) retry(i *item, now int64, after uint64, reason string) {
+	if q.policy.MaxAttempts > 0 && i.attempts >= q.policy.MaxAttempts {
+		q.finish(i, state.Exhausted, reason)
+		return
+	}
+	if i.expired(now) {
+		q.finish(i, state.Expired, "")
+		return
+	}
+	if after == wire.NoMillis {
+		after = q.backoff(i.attempts)
+	}
+	i.due = now + int64(min(after, 1<<50)) // some thousand years
+	q.addChange(state.Change{Kind: state.Retry, From: i.offset, Count: 1, Held: i.lease, At: i.due})
+	q.m.metrics.retried.Inc()
+	q.endLease(i)
+	q.schedule(i, now)
+}
+
+// backoff returns how many milliseconds a message waits after a number of attempts.
+func (q *queue) backoff(attempts uint32) uint64 {
+	d, most := uint64(q.policy.MinDelayMillis), uint64(q.policy.MaxDelayMillis)
+	return min(d<<min(attempts-1, 31), most)
+}
+
+// release gives a message back without counting the attempt. Under this leader it is not delivered again before due, in
+// Unix ms.
+func (q *queue) release(i *item, now, due int64) {
+	q.addChange(state.Change{Kind: state.Release, From: i.offset, Count: 1, Held: i.lease})
+	i.attempts--
+	i.due = due
+	q.endLease(i)
+	if i.expired(now) {
+		q.expired.Add(i.offset)
+	}
+	if i.deliverAt > now && i.attempts == 0 { // it was pregranted, and does not hold up its key
+		q.dequeue(i)
+	}
+	q.schedule(i, now)
+}

@@ -1,0 +1,195 @@
+package state
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/trunkline/trunkline/internal/engine/offsetset"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// maxQueuesBytes bounds what all shared subscriptions of a partition may take in a checkpoint, so that it can be read: 16 that keep as much as one may, or
+// any number that keep less. It leaves room for one more step, and for what else there is.
+const maxQueuesBytes = MaxCheckpointBytes - 100<<20
+
+// maxCheckpointSize returns what the queue would take in a checkpoint if all open messages were rejected with long
+// reasons. Unless countSpans is set, it takes constant time and may return more.
+func (q *Queue) maxCheckpointSize(countSpans bool) int {
+	size := len(q.open)*(minJobSize+MaxReasonBytes) + len(q.parked)*(minParkedSize+MaxParkedKeyBytes)
+	if q.extended {
+		return size + q.final.MaxEncodedSize() + q.cancelled.MaxEncodedSize() + len(q.rescheduled)*rescheduledSize +
+			len(q.holds.lists)*(minHoldListSize+MaxParkedKeyBytes) + q.holds.bytes
+	}
+	if !countSpans {
+		return size + q.final.MaxRanges()*spanSize
+	}
+	for range q.final.Ranges() {
+		size += spanSize
+	}
+	return size
+}
+
+// full reports whether the partition's shared subscriptions keep as much as they may. Nearly every step asks, so it
+// counts the spans, of which there may be millions, only near the limit.
+func (t *cursorTable) full() bool {
+	exceeds := func(countSpans bool) bool {
+		sum := 0
+		for _, q := range t.queues {
+			sum += q.maxCheckpointSize(countSpans)
+		}
+		return sum > maxQueuesBytes
+	}
+	return exceeds(false) && exceeds(true)
+}
+
+// grows reports whether a step may have a queue keep more than before.
+func (s *Step) grows() bool {
+	return slices.ContainsFunc(s.Changes, func(c Change) bool {
+		return c.Kind == Grant || c.Kind == Park || c.Kind == Hold || c.Kind == Reschedule ||
+			c.Kind == End && c.Held == 0 && c.Outcome != Discarded // a discard is how an operator makes room
+	})
+}
+
+// Queue returns a copy of what is kept of a shared subscription.
+func (s *State) Queue(subscription string) (*Queue, bool) {
+	q, ok := s.cursors.queues[subscription]
+	if !ok {
+		return nil, false
+	}
+	return q.Clone(), true
+}
+
+// QueueProgress is the part of a shared subscription from which a replica maintains its index.
+type QueueProgress struct {
+	Step  protocol.Lease // the newest
+	Final offsetset.Set  // including the offsets below the floor
+}
+
+// QueueProgress returns the progress of a shared subscription. It reports false unless the subscription has the given
+// activation, which changes whenever final messages become unfinished again.
+func (s *State) QueueProgress(subscription string, a protocol.Activation) (QueueProgress, bool) {
+	q, ok := s.cursors.queues[subscription]
+	if !ok || s.cursors.byName[subscription].Activation != a {
+		return QueueProgress{}, false
+	}
+	p := QueueProgress{Step: q.LastStep, Final: q.final.Clone()}
+	p.Final.AddRange(0, q.Floor)
+	return p, true
+}
+
+// SharedSubscriptions returns the number of shared subscriptions.
+func (s *State) SharedSubscriptions() int { return len(s.cursors.queues) }
+
+// Named payloads begin with a name: u8 length | name.
+func appendName(dst []byte, name string) []byte { return append(append(dst, byte(len(name))), name...) }
+
+func splitName(payload []byte) (name, rest []byte, ok bool) {
+	if len(payload) == 0 || len(payload)-1 < int(payload[0]) {
+		return nil, nil, false
+	}
+	n := 1 + int(payload[0])
+	return payload[1:n], payload[n:], true
+}
+
+// QueueOpen makes a subscription shared, and creates it at ifNew, brought into the log, when there is none. One that was exclusive goes on
+// from its cursor, and what its consumers still acknowledge is stale. A policy replaces the one before; nil keeps it. Needs VersionWorkQueues.
+// Result.Cursor reads the answer.
+func QueueOpen(subscription string, ifNew protocol.Offset, policy []byte) Op {
+	b := appendName(make([]byte, 0, 10+len(subscription)+len(policy)), subscription)
+	b = binary.BigEndian.AppendUint64(b, uint64(ifNew))
+	if policy != nil {
+		b = append(append(b, 1), policy...)
+	}
+	return Op{codeQueueOpen, b}
+}
+
+func (s *State) queueOpen(payload []byte) Result {
+	if r, ok := s.queueOpened(payload); ok {
+		s.cursors.touch(s.cursors.byName[string(payload[1:1+payload[0]])])
+		return r
+	}
+	name, rest, ok := splitName(payload)
+	if !ok || len(rest) < 8 || len(rest) > 9+maxPolicyBytes || s.Keys.Compacted {
+		return Result{Code: protocol.CodeInvalidRequest}
+	}
+	if r, waits := s.cursors.awaitsTransaction(name); waits {
+		return r
+	}
+	if r := s.cursorOpen(append(rest[:8:8], name...)); r.Code != 0 {
+		return r
+	}
+	t := &s.cursors
+	c, q := t.byName[string(name)], t.queues[string(name)]
+	if q == nil {
+		q = newQueue(c.Offset)
+		q.skipRemoved(&s.removed)
+		c.Offset = q.Floor
+		t.queues[string(name)] = q
+		c.Activation++
+	}
+	if len(rest) > 8 {
+		q.Policy = append([]byte{}, rest[9:]...)
+	}
+	return Result{A: uint64(c.Offset), B: uint64(c.Activation)}
+}
+
+// queueOpened answers a QueueOpen that would change nothing.
+func (s *State) queueOpened(payload []byte) (Result, bool) {
+	name, rest, ok := splitName(payload)
+	if !ok || len(rest) < 8 {
+		return Result{}, false
+	}
+	q := s.cursors.queues[string(name)]
+	if q == nil || len(rest) > 8 && string(rest[9:]) != string(q.Policy) {
+		return Result{}, false
+	}
+	c := s.cursors.byName[string(name)]
+	return Result{A: uint64(c.Offset), B: uint64(c.Activation)}, true
+}
+
+// QueueStep takes a step of a shared subscription. Needs VersionWorkQueues. Result: the floor | how many messages
+// it did not apply to (Queue.ApplyStep). CodeLimitExceeded: the partition's shared subscriptions keep too much to hand out more.
+func QueueStep(subscription string, step *Step) Op {
+	return Op{codeQueueStep, appendStep(appendName(make([]byte, 0, 64), subscription), step)}
+}
+
+func (s *State) queueStep(payload []byte) Result {
+	name, rest, ok := splitName(payload)
+	if !ok {
+		return Result{Code: protocol.CodeInvalidRequest}
+	}
+	q := s.cursors.queues[string(name)]
+	if q == nil {
+		return Result{Code: protocol.CodeNotFound}
+	}
+	step, ok := parseStep(rest)
+	if !ok {
+		return Result{Code: protocol.CodeInvalidRequest}
+	}
+	if step.Number > q.LastStep && step.grows() && s.cursors.full() {
+		return Result{Code: protocol.CodeLimitExceeded}
+	}
+	q.extended = q.extended || s.cursors.version >= VersionKeys
+	q.handle = s.handle
+	missed := q.ApplyStep(&step)
+	q.handle = nil
+	c := s.cursors.byName[string(name)]
+	c.Offset = q.Floor
+	if slices.ContainsFunc(step.Changes, func(c Change) bool { return c.Kind == Grant }) { // messages also end without any worker
+		s.cursors.touch(c)
+	}
+	return Result{A: uint64(q.Floor), B: missed}
+}
+
+// QueueClose makes a shared subscription exclusive. Its consumers begin at the floor, and get again what was final above. Needs
+// VersionWorkQueues. Result: 1 if it was shared | how many messages that are.
+func QueueClose(subscription string) Op { return Op{codeQueueClose, []byte(subscription)} }
+
+func (s *State) queueClose(name []byte) Result {
+	q := s.cursors.queues[string(name)]
+	if q == nil {
+		return Result{}
+	}
+	delete(s.cursors.queues, string(name))
+	return Result{A: 1, B: q.FinalCount()}
+}

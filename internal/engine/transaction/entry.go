@@ -1,0 +1,235 @@
+package transaction
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// entry is one ID in memory, including the changes that are not committed yet. Its methods need shard.mu.
+type entry struct {
+	wire.TransactionRecord // elements of Partitions never change, so copies may share them
+	s                      *shard
+
+	written   <-chan struct{} // closed when its last record is committed
+	saves     uint64
+	decided   chan struct{} // closed when the latest transaction is no longer ongoing
+	completed chan struct{} // closed when it is no longer open
+	timer     *time.Timer   // for the timeout, the record of the completion, or the expiry
+	connected time.Time     // the newest Caller.Connected
+}
+
+func (t *entry) exists() bool { return t.Producer != 0 }
+
+func (t *entry) completing() bool { return t.State.Open() && t.State != wire.TransactionOngoing }
+
+func (t *entry) committed() bool {
+	return t.State == wire.TransactionPrepareCommit || t.State == wire.TransactionCompleteCommit
+}
+
+func (t *entry) aborted() bool {
+	return t.State == wire.TransactionPrepareAbort || t.State == wire.TransactionCompleteAbort
+}
+
+func (t *entry) timeout() time.Duration { return time.Duration(t.TimeoutMillis) * time.Millisecond }
+
+// transaction returns the latest transaction as its partitions know it.
+func (t *entry) transaction() state.Transaction {
+	deadline := int64(t.StartMillis) + (t.timeout() + deadlineSlack).Milliseconds()
+	return state.Transaction{Producer: t.Writer, Epoch: t.Epoch, Number: t.Number, Deadline: deadline}
+}
+
+func (t *entry) save() {
+	t.UpdateMillis = uint64(t.s.c.cfg.Now().UnixMilli())
+	t.written = t.s.writer.Enqueue(batch.Record{Key: []byte(t.ID), Value: t.Append(nil)})
+	t.saves++
+}
+
+// schedule replaces the timer by one that calls f with the shard locked.
+func (t *entry) schedule(d time.Duration, f func()) {
+	t.cancelTimer()
+	var timer *time.Timer
+	timer = time.AfterFunc(d, func() {
+		t.s.mu.Lock()
+		defer t.s.mu.Unlock()
+		if t.timer == timer { // Stop fails for a timer that already waits for the lock
+			f()
+		}
+	})
+	t.timer = timer
+}
+
+func (t *entry) cancelTimer() {
+	if t.timer != nil {
+		t.timer.Stop()
+		t.timer = nil
+	}
+}
+
+// since returns the time since a moment in a record, which is 0 if the clock has gone back.
+func (t *entry) since(ms uint64) time.Duration {
+	return max(0, t.s.c.cfg.Now().Sub(time.UnixMilli(int64(ms))))
+}
+
+// resume continues with a record that an earlier coordinator has written.
+func (t *entry) resume() {
+	if !t.State.Open() {
+		t.scheduleExpiry()
+		return
+	}
+	switch t.markOpen(); {
+	case t.completing():
+		t.finish()
+	case t.Native:
+		t.abort(protocol.Errorf(protocol.CodeUnavailable, "the coordinator changed while the transaction was being prepared"))
+	default:
+		t.schedule(t.timeout()-t.since(t.StartMillis), t.timeOut)
+	}
+}
+
+func (t *entry) markOpen() {
+	t.s.open[t], t.decided, t.completed = struct{}{}, make(chan struct{}), make(chan struct{})
+}
+
+// begin starts a transaction. The caller must save the record.
+func (t *entry) begin(number uint64) {
+	t.State, t.Writer, t.Number, t.StartMillis = wire.TransactionOngoing, t.Producer, number, uint64(t.s.c.cfg.Now().UnixMilli())
+	t.PreviousProducer, t.PreviousEpoch, t.Reason = 0, 0, nil
+	t.markOpen()
+	t.schedule(t.timeout(), t.timeOut)
+}
+
+func (t *entry) timeOut() {
+	if t.Native {
+		t.abort(protocol.Errorf(protocol.CodeUnavailable, "a partition has not prepared the transaction within %v", t.timeout()))
+		return
+	}
+	t.s.c.metrics.timedOut.Inc()
+	t.s.c.cfg.Log.Info("aborting a transaction that has timed out", "id", t.ID, "timeout", t.timeout())
+	t.abort(protocol.Errorf(protocol.CodeTransactionAborted, "the transaction was not ended within its timeout of %v", t.timeout()))
+}
+
+// abort ends an ongoing transaction that its client has not asked to end. A Kafka producer gets a new epoch, so that it
+// cannot continue with the rest of the transaction as if it were a new one.
+func (t *entry) abort(reason error) {
+	if t.Reason = new(wire.ErrorFrom(reason)); !t.Native {
+		t.bumpEpoch()
+	}
+	t.decide(false)
+}
+
+// decide ends an ongoing transaction.
+func (t *entry) decide(commit bool) {
+	if commit {
+		t.State = wire.TransactionPrepareCommit
+		t.s.c.metrics.committed.Inc()
+	} else {
+		t.State = wire.TransactionPrepareAbort
+		t.s.c.metrics.aborted.Inc()
+	}
+	t.cancelTimer()
+	t.save()
+	t.finish()
+}
+
+// finish has the partitions apply the decision once it is committed, and then completes the transaction.
+func (t *entry) finish() {
+	close(t.decided)
+	s, written, partitions, end := t.s, t.written, t.Partitions, state.TransactionEnd(t.transaction(), t.committed())
+	s.c.wg.Go(func() { // the shard's own goroutine keeps the counter above zero
+		if s.await(context.Background(), written) != nil {
+			return
+		}
+		slots := make(chan struct{}, maxParallel)
+		for round := range deliveryRounds {
+			var delivering sync.WaitGroup
+			for _, p := range partitions {
+				if roundOf(p, end.Commits()) != round {
+					continue
+				}
+				slots <- struct{}{}
+				release := sync.OnceFunc(func() { <-slots })
+				delivering.Go(func() {
+					defer release()
+					defer time.AfterFunc(slotTime, release).Stop() // unavailable partitions must not hold up the others
+					s.deliver(p, end)
+				})
+			}
+			delivering.Wait()
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.ctx.Err() == nil {
+			t.complete()
+		}
+	})
+}
+
+// The partitions of one round apply a decision before those of the next learn of it.
+const (
+	ordinaryRound = iota
+	acknowledgementRound
+	guardRound
+	deliveryRounds
+)
+
+func roundOf(p wire.Participant, commit bool) int {
+	switch {
+	case commit && p.Guard:
+		return guardRound
+	case commit && p.Last:
+		return acknowledgementRound
+	}
+	return ordinaryRound
+}
+
+// deliver retries until a partition has applied a decision or is deleted, or until the shard stops.
+func (s *shard) deliver(p wire.Participant, end state.Op) {
+	for s.ctx.Err() == nil {
+		err := s.c.cfg.Apply(s.ctx, protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, end)
+		if err == nil || errors.Is(err, protocol.ErrTopicNotFound) {
+			return
+		}
+		wait.For(s.ctx, retryPause)
+	}
+}
+
+// complete does not write the record at once. The next transaction usually replaces it, and otherwise a successor only
+// repeats the decision to the partitions.
+func (t *entry) complete() {
+	if t.committed() {
+		t.State = wire.TransactionCompleteCommit
+	} else {
+		t.State = wire.TransactionCompleteAbort
+	}
+	t.Partitions = nil
+	delete(t.s.open, t)
+	close(t.completed)
+	t.schedule(completeDelay, t.saveIdle)
+}
+
+// saveIdle saves a record without an open transaction.
+func (t *entry) saveIdle() {
+	t.save()
+	t.scheduleExpiry()
+}
+
+// scheduleExpiry forgets the ID once it has been idle for long enough. After a takeover it waits at least as long as a
+// client may repeat a commit, in case the clock has jumped.
+func (t *entry) scheduleExpiry() {
+	retention := idRetention
+	if t.Native {
+		retention = sessionRetention
+	}
+	t.schedule(max(retention-t.since(t.UpdateMillis), protocol.MaxTransactionRetryMillis*time.Millisecond), func() {
+		t.s.remove(t)
+		t.s.writer.Enqueue(batch.Record{Key: []byte(t.ID)})
+	})
+}

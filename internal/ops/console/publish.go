@@ -1,0 +1,111 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/ops/jsonrecord"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// maxBatchRecords bounds the records that one request publishes.
+const maxBatchRecords = 10_000
+
+type receiptRow struct {
+	Partition protocol.Partition `json:"partition"`
+	Offset    protocol.Offset    `json:"offset"`
+	ID        client.MessageID   `json:"id"`
+}
+
+// publish appends one record.
+func publish(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	var body json.RawMessage
+	if err := decodeBody(r, &body); err != nil {
+		return nil, err
+	}
+	rec, err := jsonrecord.Read(withHeaderList(body))
+	if err != nil {
+		return nil, badRequest{err}
+	}
+	receipt, err := s.client.Publish(ctx, r.PathValue("topic"), rec)
+	if err != nil {
+		return nil, err
+	}
+	return receiptRow{receipt.Partition, receipt.Offset, receipt.ID()}, nil
+}
+
+// withHeaderList converts headers that are a list, as the console shows them, to header_list. It leaves any other body to the parser.
+func withHeaderList(body []byte) []byte {
+	var fields map[string]json.RawMessage
+	var list []map[string]json.RawMessage
+	if json.Unmarshal(body, &fields) != nil || json.Unmarshal(fields["headers"], &list) != nil || fields["header_list"] != nil {
+		return body
+	}
+	for _, h := range list {
+		if h["name"] != nil && h["key"] == nil {
+			h["key"] = h["name"]
+			delete(h, "name")
+		}
+	}
+	delete(fields, "headers")
+	fields["header_list"], _ = json.Marshal(list) // what was just decoded can be encoded
+	body, _ = json.Marshal(fields)
+	return body
+}
+
+// batchResult has a result for each record of a batch, in the same order.
+type batchResult struct {
+	Results []publishResult `json:"results"`
+}
+
+type publishResult struct {
+	Outcome string           `json:"outcome"` // published, refused or unknown
+	ID      client.MessageID `json:"id,omitzero"`
+	Error   string           `json:"error,omitempty"`
+}
+
+// batchError is the first failure in a batch, of which other records may have been published.
+type batchError struct {
+	error
+	results []publishResult
+}
+
+func (e batchError) Unwrap() error { return e.error }
+
+// publishBatch publishes nothing unless all records can be parsed.
+func publishBatch(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	var form struct {
+		Records []json.RawMessage `json:"records"`
+	}
+	if err := decodeBody(r, &form); err != nil {
+		return nil, err
+	}
+	if len(form.Records) == 0 || len(form.Records) > maxBatchRecords {
+		return nil, badRequestf("records must have 1 to %d elements, not %d", maxBatchRecords, len(form.Records))
+	}
+	all := make([]client.Record, len(form.Records))
+	for i, text := range form.Records {
+		var err error
+		if all[i], err = jsonrecord.Read(withHeaderList(text)); err != nil {
+			return nil, badRequestf("nothing was published: records[%d]: %w", i, err)
+		}
+	}
+	results := s.client.PublishAll(ctx, r.PathValue("topic"), all...)
+	rows := mapRows(results, func(r client.PublishResult) publishResult {
+		if r.Err == nil {
+			return publishResult{Outcome: "published", ID: r.ID()}
+		}
+		if pe, ok := errors.AsType[*client.PublishError](r.Err); ok && pe.Outcome == client.NotAppended {
+			return publishResult{Outcome: "refused", Error: phrase.Error(r.Err)}
+		}
+		return publishResult{Outcome: "unknown", Error: phrase.Error(r.Err)}
+	})
+	if err := results.FirstErr(); err != nil {
+		return nil, batchError{err, rows}
+	}
+	return unaudited{batchResult{rows}}, nil
+}
