@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/auth/access"
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )

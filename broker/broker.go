@@ -17,7 +17,6 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/admission/fairshare"
 	"github.com/trunkline/trunkline/broker/internal/admission/pressure"
-	"github.com/trunkline/trunkline/broker/internal/auth/access"
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/broker/internal/auth/oidc"
 	"github.com/trunkline/trunkline/broker/internal/backend"
@@ -41,6 +40,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/protocol"

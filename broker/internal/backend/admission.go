@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/admission/overload"
-	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"

@@ -14,10 +14,10 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/admission/fairshare"
 	"github.com/trunkline/trunkline/broker/internal/admission/overload"
-	"github.com/trunkline/trunkline/broker/internal/auth/access"
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/broker/internal/cluster/subscriptions"
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/keyserver"
 	"github.com/trunkline/trunkline/internal/engine/queue"

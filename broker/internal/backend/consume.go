@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/admission/fairshare"
-	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol"

@@ -1,7 +1,7 @@
 package backend
 
 import (
-	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol/batch"
 )

@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 	"sync/atomic"
 
-	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
 	"github.com/trunkline/trunkline/protocol"

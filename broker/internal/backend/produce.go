@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/trunkline/trunkline/broker/internal/admission/overload"
-	"github.com/trunkline/trunkline/broker/internal/auth/access"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"

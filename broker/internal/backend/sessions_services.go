@@ -5,11 +5,11 @@ import (
 	"errors"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/auth/access"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/fanout"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/session"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
