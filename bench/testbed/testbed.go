@@ -102,5 +102,12 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-// Every calls f at each interval until ctx ends.
-func Every(ctx context.Context, interval time.Duration, f func()) { wait.Every(ctx, interval, f) }
+// FindDaemon sets an empty path to the trunklined beside this program.
+func FindDaemon(path *string) error {
+	if *path != "" {
+		return nil
+	}
+	self, err := os.Executable()
+	*path = filepath.Join(filepath.Dir(self), "trunklined")
+	return err
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos"
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/report"
+	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
@@ -55,7 +56,7 @@ need root, nft and ip (Debian: nftables, iproute2): the harness and each broker 
 			if err := isolate(o.WithDefaults().Rows); err != nil {
 				return err
 			}
-			if err := findDaemon(&o.Binary); err != nil {
+			if err := testbed.FindDaemon(&o.Binary); err != nil {
 				return err
 			}
 			runs := []chaos.Options{o}

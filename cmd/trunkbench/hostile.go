@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/bench/hostile"
+	"github.com/trunkline/trunkline/bench/testbed"
 )
 
 func hostileCommand() *cobra.Command {
@@ -20,7 +21,7 @@ func hostileCommand() *cobra.Command {
   trunkbench hostile --seed 7 --shot 41       # replay only that test case`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := findDaemon(&o.Binary); err != nil {
+			if err := testbed.FindDaemon(&o.Binary); err != nil {
 				return err
 			}
 			o.Progress = cmd.ErrOrStderr()

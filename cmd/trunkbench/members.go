@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/bench/members"
+	"github.com/trunkline/trunkline/bench/testbed"
 )
 
 func membersCommand() *cobra.Command {
@@ -23,7 +24,7 @@ The command fails if a guarantee is violated. Missed performance targets are onl
   trunkbench members --scenario roll --rounds 3`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := findDaemon(&o.Binary); err != nil {
+			if err := testbed.FindDaemon(&o.Binary); err != nil {
 				return err
 			}
 			o.Progress = cmd.ErrOrStderr()

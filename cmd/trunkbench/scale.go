@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/bench/scale"
+	"github.com/trunkline/trunkline/bench/testbed"
 )
 
 func scaleCommand() *cobra.Command {
@@ -26,7 +27,7 @@ func scaleCommand() *cobra.Command {
   trunkbench scale --day 1h`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := findDaemon(&o.Binary); err != nil {
+			if err := testbed.FindDaemon(&o.Binary); err != nil {
 				return err
 			}
 			o.Progress = cmd.ErrOrStderr()
