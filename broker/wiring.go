@@ -26,6 +26,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/monitor/intervalstats"
 	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
 	"github.com/trunkline/trunkline/broker/internal/peer/relay"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/replica/consistency"
@@ -268,9 +269,9 @@ func (b *Broker) openController(context.Context) error {
 // openBackend starts what all listeners share.
 func (b *Broker) openBackend(context.Context) (err error) {
 	l := b.cfg.Limits
-	parts := backend.Cluster{
-		Self: b.cfg.Broker, Meta: backend.FromMeta(b.meta), Leaders: backend.FromLeaders(b.meta.Leaders()),
-		Partitions: backend.FromReplicas(b.controller.Get),
+	parts := routing.Cluster{
+		Self: b.cfg.Broker, Meta: routing.FromMeta(b.meta), Leaders: routing.FromLeaders(b.meta.Leaders()),
+		Partitions: routing.FromReplicas(b.controller.Get),
 	}
 	var verifier access.Verifier
 	if b.provider != nil {

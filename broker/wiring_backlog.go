@@ -7,6 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/monitor/backlog"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -24,7 +25,7 @@ func (b *Broker) led() []backlog.Partition {
 				keys.MaxKeys = backend.MaxSessionKeys
 			}
 			out = append(out, backlog.Partition{
-				TP: p.TP(), Topic: t.Name, Log: backend.FromReplica(p), Keys: keys, Queue: backlog.QueueUsage(p.QueueUsage()),
+				TP: p.TP(), Topic: t.Name, Log: routing.FromReplica(p), Keys: keys, Queue: backlog.QueueUsage(p.QueueUsage()),
 			})
 		}
 	}
@@ -56,7 +57,7 @@ func (b *Broker) groupOffsets(ctx context.Context, visit func([]wire.GroupOffset
 	var reads sync.WaitGroup
 	for p := range t.Partitions {
 		reads.Go(func() {
-			err := b.courier.GroupOffsets(ctx, protocol.TopicPartition{Topic: t.ID, Partition: protocol.Partition(p)}, func(page []wire.GroupOffset) {
+			err := b.backend.GroupOffsets(ctx, protocol.TopicPartition{Topic: t.ID, Partition: protocol.Partition(p)}, func(page []wire.GroupOffset) {
 				mu.Lock()
 				defer mu.Unlock()
 				visit(page)

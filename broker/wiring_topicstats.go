@@ -1,8 +1,8 @@
 package broker
 
 import (
-	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/monitor/topicstats"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -28,7 +28,7 @@ func (b *Broker) measuredReplicas() []topicstats.Replica {
 		if !known || int(p.TP().Partition) >= len(t.Partitions) || p.FSM().Ready() != nil {
 			continue
 		}
-		r := topicstats.Replica{TP: p.TP(), Topic: t.Name, Brokers: t.Partitions[p.TP().Partition].Brokers(), Log: backend.FromReplica(p)}
+		r := topicstats.Replica{TP: p.TP(), Topic: t.Name, Brokers: t.Partitions[p.TP().Partition].Brokers(), Log: routing.FromReplica(p)}
 		r.Records, r.Bytes = p.FSM().AppendedTotals()
 		out = append(out, r)
 	}

@@ -17,6 +17,8 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/broker/internal/cluster/subscriptions"
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/keyserver"
@@ -29,7 +31,7 @@ import (
 
 // Config connects a Backend to the rest of the broker. Only Cluster and Status are required.
 type Config struct {
-	Cluster
+	routing.Cluster
 	Alive func(protocol.BrokerID) bool // default: every broker is alive
 	Now   func() time.Time             // the time that the brokers agree on; default time.Now
 
@@ -121,10 +123,10 @@ type Backend struct {
 	gate         *access.Gate
 	operators    atomic.Pointer[[][sha256.Size]byte] // hashes of the tokens that grant every right
 	meters       access.Meters
-	inFlight     *Budget
+	inFlight     *budget.Budget
 	admission    *overload.Gate
 	published    *PublishMetrics
-	watcher      *LeaderWatcher
+	watcher      *routing.LeaderWatcher
 	feed         *consume.Manager
 	responders   responders.Tracker
 	queues       *queue.Manager
@@ -156,8 +158,8 @@ func New(cfg Config) (*Backend, error) {
 		return nil, errors.New("backend: MaxBatchBytes is above the protocol's limit")
 	}
 	b := &Backend{
-		cfg: cfg, inFlight: NewBudget(cfg.MaxInFlight), creating: make(chan struct{}, 1),
-		watcher: NewLeaderWatcher(cfg.Leaders), clients: clientSet{all: map[*Principal]struct{}{}},
+		cfg: cfg, inFlight: budget.New(cfg.MaxInFlight), creating: make(chan struct{}, 1),
+		watcher: routing.NewLeaderWatcher(cfg.Leaders), clients: clientSet{all: map[*Principal]struct{}{}},
 	}
 	b.tables = access.NewTableCache(cfg.Meta.Access, func(name string) bool { return cfg.internalTopic(name) != nil })
 	b.published = newPublishMetrics(cfg.Registerer)
@@ -212,7 +214,7 @@ type API struct {
 
 	// InFlight bounds the batches of all listeners that are being read or not yet acknowledged. A listener acquires the
 	// size of a batch before it reads the batch.
-	InFlight *Budget
+	InFlight *budget.Budget
 	// Published counts the answers that a listener gets from [Producer.Append].
 	Published *PublishMetrics
 
@@ -220,8 +222,8 @@ type API struct {
 	Overload func() (OverloadNotice, <-chan struct{})
 
 	// Leaders and Watcher tell a listener where to relay a stream. The leader checks the client's rights again.
-	Leaders Leaders
-	Watcher *LeaderWatcher
+	Leaders routing.Leaders
+	Watcher *routing.LeaderWatcher
 	// Brokers returns all brokers, with this broker's view of which are alive. Every client may know them.
 	Brokers func() []wire.BrokerInfo
 	// AwaitLeaders waits, for at most limit, until each of the partitions has a reachable leader. It does not wait for

@@ -3,7 +3,7 @@
 //
 // A broker has one [Backend], so all listeners share its quota meters, memory budget, subscription managers and list of
 // clients. A listener receives the [API], authenticates each connection with it, and does everything else through the
-// resulting [Principal]. [Cluster] is the unchecked view of metadata and replicas below it, for the broker's own use.
+// resulting [Principal]. [routing.Cluster] is the unchecked view of metadata and replicas below it, for the broker's own use.
 //
 // Invariants:
 //

@@ -28,7 +28,7 @@ func (b *Backend) newGroups() *kafkagroup.Coordinator {
 }
 
 // groupsTopic returns the groups topic, or nil.
-func (b *Cluster) groupsTopic() *wire.TopicInfo { return b.internalTopic(protocol.GroupsTopic) }
+func (c *Config) groupsTopic() *wire.TopicInfo { return c.internalTopic(protocol.GroupsTopic) }
 
 // FindCoordinator returns the broker that coordinates a group. It creates the groups topic if there is none yet, and
 // waits briefly for an election.

@@ -34,8 +34,8 @@ var internalTopics = map[string]struct {
 }
 
 // internalTopic returns the internal topic with a name, or nil.
-func (b *Cluster) internalTopic(name string) *wire.TopicInfo {
-	if t := FindTopic(b.Meta.Metadata().Topics, name); t != nil && access.IsInternalTopic(t) {
+func (c *Config) internalTopic(name string) *wire.TopicInfo {
+	if t := FindTopic(c.Meta.Metadata().Topics, name); t != nil && access.IsInternalTopic(t) {
 		return t
 	}
 	return nil

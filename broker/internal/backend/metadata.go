@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -76,15 +75,6 @@ func (v MetadataView) WithLeaders(t *wire.TopicInfo) wire.TopicInfo {
 		p.Leader, p.Epoch = v.cfg.Leaders.Leader(protocol.TopicPartition{Topic: t.ID, Partition: p.Partition})
 	}
 	return c
-}
-
-// FindTopic searches topics, which are sorted by name. It returns nil if none has the name.
-func FindTopic(topics []wire.TopicInfo, name string) *wire.TopicInfo {
-	i, ok := slices.BinarySearchFunc(topics, name, func(t wire.TopicInfo, n string) int { return strings.Compare(t.Name, n) })
-	if !ok {
-		return nil
-	}
-	return &topics[i]
 }
 
 // metadata answers with the topics that the client may see. It catches up with the cluster before it reports a topic as

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -40,7 +41,7 @@ func (b *Backend) replicaState(tp protocol.TopicPartition, part Partition) *repl
 		return s
 	}
 	s = &replicaState{
-		part: part, sequencer: sequencer{part: part, space: NewBudget(sequencerBytes)},
+		part: part, sequencer: sequencer{part: part, space: budget.New(sequencerBytes)},
 		gate:  transactionGate{part: part},
 		times: timeIndex{part: uncommitted{part}, turn: make(chan struct{}, 1), blockBytes: timeBlockBytes},
 	}

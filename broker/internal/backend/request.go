@@ -186,7 +186,7 @@ func (p *Principal) handleRead(req *wire.Request, resp *wire.Response) (err erro
 	case req.Subscriptions != nil:
 		resp.Subscriptions, err = p.listSubscriptions(req.Subscriptions)
 	case req.ListGroupOffsets != nil:
-		resp.ListGroupOffsets, err = p.b.cfg.GroupOffsets(req.ListGroupOffsets, p.TopicFilter())
+		resp.ListGroupOffsets, err = p.b.cfg.listGroupOffsets(req.ListGroupOffsets, p.TopicFilter())
 	case req.MeasureLag != nil:
 		resp.MeasureLag, err = p.b.measureLag(req.MeasureLag)
 	case req.ExportQueue != nil:

@@ -23,10 +23,33 @@ const (
 	offsetPageBytes = 1 << 20
 )
 
-// GroupOffsets returns one page of committed offsets, on the topics that pass a filter. A nil filter passes all.
-func (b *Cluster) GroupOffsets(r *wire.ListGroupOffsets, visible func(topic string) bool) (*wire.GroupOffsets, error) {
+// GroupOffsets visits the committed offsets of the consumer groups in one partition of the groups topic, page by page.
+// It retries until ctx ends.
+func (b *Backend) GroupOffsets(ctx context.Context, from protocol.TopicPartition, visit func([]wire.GroupOffset)) error {
+	r := &wire.ListGroupOffsets{Partition: &from.Partition}
+	for {
+		resp, err := b.cfg.Peers.Request(ctx, from, &wire.Request{ListGroupOffsets: r}, func(context.Context) (*wire.Response, error) {
+			page, err := b.cfg.listGroupOffsets(r, nil)
+			return &wire.Response{ListGroupOffsets: page}, err
+		})
+		if err != nil {
+			return err
+		}
+		page := resp.ListGroupOffsets
+		if page == nil {
+			return errors.New("the coordinator has answered another request")
+		}
+		visit(page.Offsets)
+		if r.After = page.Next; len(r.After) == 0 {
+			return nil
+		}
+	}
+}
+
+// listGroupOffsets returns one page of committed offsets, on the topics that pass a filter. A nil filter passes all.
+func (c *Config) listGroupOffsets(r *wire.ListGroupOffsets, visible func(topic string) bool) (*wire.GroupOffsets, error) {
 	out := &wire.GroupOffsets{}
-	groups := b.groupsTopic()
+	groups := c.groupsTopic()
 	if groups == nil {
 		if r.Partition != nil {
 			return nil, protocol.Errorf(protocol.CodeUnavailable, "this broker knows of no consumer groups yet")
@@ -34,25 +57,25 @@ func (b *Cluster) GroupOffsets(r *wire.ListGroupOffsets, visible func(topic stri
 		return out, nil
 	}
 	for _, p := range groups.Partitions {
-		leader, _ := b.Leaders.Leader(protocol.TopicPartition{Topic: groups.ID, Partition: p.Partition})
+		leader, _ := c.Leaders.Leader(protocol.TopicPartition{Topic: groups.ID, Partition: p.Partition})
 		out.Coordinators = append(out.Coordinators, leader)
 	}
 	if r.Partition == nil {
 		return out, nil
 	}
 	tp := protocol.TopicPartition{Topic: groups.ID, Partition: *r.Partition}
-	part, err := b.Find(tp)
+	part, err := c.Find(tp)
 	if err != nil {
 		return nil, err
 	}
 	if _, _, leads := part.Leading(); !leads {
-		return nil, b.Hinted(tp, protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead the partition"))
+		return nil, c.Hinted(tp, protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead the partition"))
 	}
 	page := offsetPage{out: out, topicName: func(id protocol.TopicID) string {
 		if r.Topic != 0 && id != r.Topic {
 			return ""
 		}
-		if t, known := b.Meta.Topic(id); known && (visible == nil || visible(t.Name)) {
+		if t, known := c.Meta.Topic(id); known && (visible == nil || visible(t.Name)) {
 			return t.Name
 		}
 		return ""

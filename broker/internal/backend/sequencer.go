@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -36,7 +37,7 @@ var sequencerID = protocol.InternalProducer("sequencer")
 // It has a goroutine only while it has batches to pass on.
 type sequencer struct {
 	part  Partition
-	space *Budget
+	space *budget.Budget
 
 	mu       sync.Mutex // guards the following
 	waiting  []*unnumbered

@@ -9,14 +9,12 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/session"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
+	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
 	"github.com/trunkline/trunkline/internal/engine/framesink"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-// WorkStream is a worker's end of a work stream.
-type WorkStream = session.WorkStream
 
 // sessionGroups implements [session.Groups] and [sessionstore.Groups] on the cluster's work queues.
 type sessionGroups struct{ b *Backend }
@@ -90,7 +88,7 @@ func (g sessionGroups) Leaders(topic protocol.TopicID) ([]protocol.BrokerID, err
 	return leaders, nil
 }
 
-func (g sessionGroups) Work(ctx context.Context, o *wire.WorkOpen) (WorkStream, error) {
+func (g sessionGroups) Work(ctx context.Context, o *wire.WorkOpen) (leaderclient.WorkStream, error) {
 	if o.Broker != g.b.cfg.Self {
 		if work := g.b.cfg.Sessions.Work; work != nil {
 			return work(ctx, o)

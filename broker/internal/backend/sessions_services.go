@@ -9,6 +9,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/session"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
+	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -30,7 +31,7 @@ type SessionsConfig struct {
 	// AskBroker sends a request to another broker once. Without it, a takeover does not wait for the old connection.
 	AskBroker func(context.Context, protocol.BrokerID, *wire.Request) (*wire.Response, error)
 	// Work opens a work stream on another broker. Without it, shared subscriptions get only what this broker leads.
-	Work func(context.Context, *wire.WorkOpen) (WorkStream, error)
+	Work func(context.Context, *wire.WorkOpen) (leaderclient.WorkStream, error)
 	// OnProblem reports a loss that no client is told of, for the health check. It may be nil, and must not block.
 	OnProblem func(kind protocol.Problem, tp protocol.TopicPartition, records uint64, why string)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/subscriptions"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/engine/queueindex"
@@ -76,7 +77,7 @@ func (b *Backend) newQueues() *queue.Manager {
 		return consume.ResolveOffset(p.(Partition), from) // p comes from cfg.Partition
 	}
 	cfg.Files = func(p queue.Partition) queueindex.Files {
-		if r, ok := p.(replica); ok {
+		if r, ok := p.(routing.Replica); ok {
 			return r.QueueFiles()
 		}
 		return nil

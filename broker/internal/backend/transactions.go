@@ -66,8 +66,8 @@ func (b *Backend) offline(tp protocol.TopicPartition) error {
 }
 
 // transactionsTopic returns the transactions topic, or nil.
-func (b *Cluster) transactionsTopic() *wire.TopicInfo {
-	return b.internalTopic(protocol.TransactionsTopic)
+func (c *Config) transactionsTopic() *wire.TopicInfo {
+	return c.internalTopic(protocol.TransactionsTopic)
 }
 
 // requireTransactions returns an error while the cluster's level is too low for transactions.

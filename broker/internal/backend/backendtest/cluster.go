@@ -16,6 +16,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
@@ -40,7 +41,7 @@ func NewCluster(t testing.TB) *Cluster {
 	leaders := meta.NewLeaders()
 	c := &Cluster{
 		t: t, Meta: &Meta{changed: make(chan struct{}), access: &access.State{}},
-		Leaders:    &Leaders{backend.FromLeaders(leaders), leaders},
+		Leaders:    &Leaders{routing.FromLeaders(leaders), leaders},
 		Partitions: map[protocol.TopicPartition]*Partition{},
 	}
 	c.Meta.meta.Brokers = []wire.BrokerInfo{{ID: 1, Listen: "here", Alive: true}, {ID: 2, Listen: "there", Alive: true}}
@@ -59,7 +60,7 @@ func NewCluster(t testing.TB) *Cluster {
 // Config returns the configuration of a backend on the cluster. Its clock stands still.
 func (c *Cluster) Config() backend.Config {
 	return backend.Config{
-		Cluster: backend.Cluster{Self: 1, Meta: c.Meta, Leaders: c.Leaders, Partitions: c},
+		Cluster: routing.Cluster{Self: 1, Meta: c.Meta, Leaders: c.Leaders, Partitions: c},
 		Status:  func() wire.ClusterStatus { return wire.ClusterStatus{Broker: 1, Cluster: "test"} },
 		Plan:    func() wire.ClusterPlan { return wire.ClusterPlan{Broker: 1, LeftOut: 3} },
 		RaiseLevel: func(_ context.Context, level protocol.Level) (protocol.Level, error) {
@@ -82,7 +83,7 @@ func Start(t testing.TB, cfg backend.Config) *backend.Backend {
 	return b
 }
 
-func (c *Cluster) Partition(tp protocol.TopicPartition) (backend.Partition, bool) {
+func (c *Cluster) Partition(tp protocol.TopicPartition) (routing.Partition, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p, ok := c.Partitions[tp]
@@ -109,7 +110,7 @@ func (c *Cluster) Govern(rules map[string][]wire.Rule) {
 	require.NoError(c.t, c.Meta.SwitchAccess(c.t.Context(), true))
 }
 
-// Partition is a [backend.Partition] that answers appends in order, from a goroutine of its own.
+// Partition is a [routing.Partition] that answers appends in order, from a goroutine of its own.
 type Partition struct {
 	*consumetest.Partition
 	queue chan func()
@@ -234,7 +235,7 @@ func (p *Partition) State() wire.PartitionState {
 
 const PanicProducer = protocol.ProducerID(666)
 
-// Meta is a [backend.Meta] in memory.
+// Meta is a [routing.Meta] in memory.
 type Meta struct {
 	mu      sync.Mutex
 	meta    wire.Metadata
@@ -409,7 +410,7 @@ func (m *Meta) Moves() []wire.Move {
 
 // Leaders is the broker's own table of leaders.
 type Leaders struct {
-	backend.Leaders
+	routing.Leaders
 	table *meta.Leaders
 }
 

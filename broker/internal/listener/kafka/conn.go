@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -26,11 +27,11 @@ type conn struct {
 	ctx  context.Context         // ends with the connection
 	stop context.CancelCauseFunc // closes the connection; only the first cause counts
 
-	socket   net.Conn        // after the TLS handshake, the encrypted connection
-	replies  chan *reply     // from the reader to the writer
-	serial   chan struct{}   // holds one element for each unanswered request other than Produce
-	inFlight *backend.Budget // of the unanswered requests
-	answered atomic.Int64    // when the writer last finished a request, as the time since opened
+	socket   net.Conn       // after the TLS handshake, the encrypted connection
+	replies  chan *reply    // from the reader to the writer
+	serial   chan struct{}  // holds one element for each unanswered request other than Produce
+	inFlight *budget.Budget // of the unanswered requests
+	answered atomic.Int64   // when the writer last finished a request, as the time since opened
 	opened   time.Time
 	fetched  fetched                             // only the writer uses it
 	chain    atomic.Pointer[[]*x509.Certificate] // the client's verified certificates; nil if it has none
@@ -47,7 +48,7 @@ func newConn(s *Server, socket net.Conn) *conn {
 	c := &conn{
 		server: s, remote: socket.RemoteAddr(), socket: socket, opened: time.Now(),
 		replies: make(chan *reply, maxPipelined), serial: make(chan struct{}, maxSerial),
-		inFlight: backend.NewBudget(s.cfg.InFlightBytes), last: backend.AlwaysIdle, lastSerial: backend.AlwaysIdle,
+		inFlight: budget.New(s.cfg.InFlightBytes), last: budget.AlwaysIdle, lastSerial: budget.AlwaysIdle,
 	}
 	c.ctx, c.stop = context.WithCancelCause(s.ctx)
 	context.AfterFunc(c.ctx, func() { socket.Close() })

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -203,7 +203,7 @@ func (c *conn) readBody(r *reply, size int) ([]byte, error) {
 }
 
 // budget returns the broker's budget for a kind of request.
-func (s *Server) budget(a *api) *backend.Budget {
+func (s *Server) budget(a *api) *budget.Budget {
 	if a.start != nil {
 		return s.cfg.InFlight
 	}
@@ -218,7 +218,7 @@ func (c *conn) charge(r *reply, total int) error {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, stallTimeout)
 		defer cancel()
-		idle = backend.AlwaysIdle
+		idle = budget.AlwaysIdle
 	}
 	if err := c.server.budget(r.api).Acquire(ctx, total-r.brokerBytes, idle); err != nil {
 		return failf(reasonOverloaded, "the broker had no memory for the rest of a request for %v", stallTimeout)

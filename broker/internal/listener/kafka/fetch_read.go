@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -18,7 +18,7 @@ const (
 	maxFetchBytes = 8 << 20
 	// fetchMemory is the budget for the records of all responses that are being built or written. Responses shrink to
 	// fetchChunkBytes as it runs out, so clients that do not read slow the others down, but do not stop them. At
-	// backend.HardFactor times the budget, a fetch waits for fetchMemoryWait, and then returns no records.
+	// budget.HardFactor times the budget, a fetch waits for fetchMemoryWait, and then returns no records.
 	fetchMemory     = 128 << 20
 	fetchMemoryWait = time.Second
 	// fetchChunkBytes is how much of a log is read at once. It is small enough to stay in the processor's cache while it is
@@ -60,7 +60,7 @@ func (c *conn) releaseFetched() {
 // countBytes reads the batches of p below next only to learn their size, until it knows of wanted bytes. It reports
 // whether it could.
 func (c *conn) countBytes(ctx context.Context, p *fetchPartition, next protocol.Offset, wanted int) bool {
-	if c.server.fetchMemory.Acquire(ctx, fetchChunkBytes, backend.AlwaysIdle) != nil {
+	if c.server.fetchMemory.Acquire(ctx, fetchChunkBytes, budget.AlwaysIdle) != nil {
 		return false
 	}
 	defer c.server.fetchMemory.Release(fetchChunkBytes)
@@ -111,7 +111,7 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 	reserved := max(min(limit, wanted), fetchChunkBytes)
 	ctx, cancel := context.WithTimeout(ctx, fetchMemoryWait)
 	defer cancel()
-	if memory.Acquire(ctx, reserved, backend.AlwaysIdle) != nil {
+	if memory.Acquire(ctx, reserved, budget.AlwaysIdle) != nil {
 		return nil
 	}
 	c.fetched = fetched{buf: recordBuffers.Get().(*[]byte), reserved: reserved}
@@ -133,7 +133,7 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 			records, p.to = records[:p.from], p.from
 			memory.ForceAcquire(p.to)
 			memory.Release(reserved)
-			if reserved = p.to; memory.Acquire(ctx, p.needs, backend.AlwaysIdle) != nil {
+			if reserved = p.to; memory.Acquire(ctx, p.needs, budget.AlwaysIdle) != nil {
 				break
 			}
 			reserved += p.needs

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -95,7 +95,7 @@ func TestFetchSharesScarceMemory(t *testing.T) {
 			require.Equal(t, 1, counts[0]+counts[1])
 			served[counts[1]]++
 		}
-		memory.ForceAcquire((backend.HardFactor - 1) * fetchMemory)
+		memory.ForceAcquire((budget.HardFactor - 1) * fetchMemory)
 		require.Equal(t, []int{0, 0}, countFetched(t, roundTrip[kmsg.Response](c, req)))
 	})
 }
@@ -105,12 +105,12 @@ func TestALargeBatchNeedsMemoryBeforeItIsConverted(t *testing.T) {
 		w := newWorld(t, nil)
 		c, req, memory := w.dial(), w.fetchRequest(0), w.server.fetchMemory
 		w.replica(0).Fill(1, 1, 3*fetchChunkBytes)
-		memory.ForceAcquire(backend.HardFactor*fetchMemory - 2*fetchChunkBytes)
+		memory.ForceAcquire(budget.HardFactor*fetchMemory - 2*fetchChunkBytes)
 		require.Equal(t, []int{0}, countFetched(t, roundTrip[kmsg.Response](c, req)))
 		memory.Release(2 * fetchChunkBytes)
 		require.Equal(t, []int{1}, countFetched(t, roundTrip[kmsg.Response](c, req)))
 		synctest.Wait()
-		require.Equal(t, backend.HardFactor*fetchMemory-4*fetchChunkBytes, memory.InUse())
+		require.Equal(t, budget.HardFactor*fetchMemory-4*fetchChunkBytes, memory.InUse())
 	})
 }
 

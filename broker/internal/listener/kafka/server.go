@@ -16,6 +16,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/listener/accept"
+	"github.com/trunkline/trunkline/internal/budget"
 )
 
 // Config configures a Server. Only API and ClusterName are required.
@@ -78,8 +79,8 @@ type Server struct {
 	logLimit   *rate.Limiter // of lines about failed connections, which anybody can cause
 	lost       lostBrokers
 
-	requestMemory *backend.Budget // of large requests other than Produce
-	fetchMemory   *backend.Budget // of the records in responses
+	requestMemory *budget.Budget // of large requests other than Produce
+	fetchMemory   *budget.Budget // of the records in responses
 
 	ctx  context.Context // ends with Close
 	stop context.CancelCauseFunc
@@ -94,7 +95,7 @@ func Start(l net.Listener, cfg Config) *Server {
 	s := &Server{
 		cfg: cfg.withDefaults(), apis: map[int16]*api{}, uuidPrefix: uuidPrefix(cfg.ClusterName),
 		logLimit: rate.NewLimiter(1, 20), conns: map[*conn]struct{}{},
-		requestMemory: backend.NewBudget(requestMemory), fetchMemory: backend.NewBudget(fetchMemory),
+		requestMemory: budget.New(requestMemory), fetchMemory: budget.New(fetchMemory),
 	}
 	for _, a := range apis() {
 		s.apis[a.key] = a

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
-
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
@@ -28,9 +28,9 @@ func (p nullPartition) Append(_ context.Context, _ []byte, done func(backend.Ack
 	return nil
 }
 
-type nullPartitions struct{ p backend.Partition }
+type nullPartitions struct{ p routing.Partition }
 
-func (n nullPartitions) Partition(protocol.TopicPartition) (backend.Partition, bool) {
+func (n nullPartitions) Partition(protocol.TopicPartition) (routing.Partition, bool) {
 	return n.p, true
 }
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -79,7 +79,7 @@ func (r bodyReader) receive(n int, taken *int) ([]byte, error) {
 func (r bodyReader) more(n int, taken *int) error {
 	ctx, cancel := context.WithTimeout(r.ctx, r.c.srv.cfg.Limits.BodyTimeout)
 	defer cancel()
-	err := r.c.srv.cfg.InFlight.Acquire(ctx, n, backend.AlwaysIdle)
+	err := r.c.srv.cfg.InFlight.Acquire(ctx, n, budget.AlwaysIdle)
 	switch {
 	case err == nil:
 		*taken += n

@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/peer/relay"
 	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -40,10 +41,10 @@ type conn struct {
 	features  []string                // that both sides speak, from its hello
 	relayed   bool                    // another broker relays its streams, and watches it
 	away      *relay.Client           // by which its streams go to other brokers; nil: they do not
-	opens     *backend.Budget         // of opening frames being read
-	inFlight  *backend.Budget         // of publishes
+	opens     *budget.Budget          // of opening frames being read
+	inFlight  *budget.Budget          // of publishes
 	announced atomic.Int64            // bytes of bodies that have memory and are being read
-	delivery  *backend.Budget         // of batches being delivered
+	delivery  *budget.Budget          // of batches being delivered
 	requests  chan struct{}           // holds one element per request until its response is taken
 	control   atomic.Pointer[control] // nil until the hello was accepted, and of a relayed client
 	graceful  atomic.Bool             // streams have something to say before the end
@@ -56,9 +57,9 @@ type conn struct {
 func newConn(s *Server, tc transport.Conn) *conn {
 	c := &conn{
 		srv: s, tc: tc,
-		opens:    backend.NewBudget(openBytes),
-		inFlight: backend.NewBudget(s.cfg.Limits.InFlightBytes),
-		delivery: backend.NewBudget(s.cfg.Limits.DeliverBytes),
+		opens:    budget.New(openBytes),
+		inFlight: budget.New(s.cfg.Limits.InFlightBytes),
+		delivery: budget.New(s.cfg.Limits.DeliverBytes),
 		requests: make(chan struct{}, s.cfg.Limits.MaxRequests),
 	}
 	_, c.relayed = tc.(*relay.Conn)

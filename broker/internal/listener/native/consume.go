@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/framesink"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -136,7 +137,7 @@ func (c *conn) deliver(ctx context.Context, st *stream, member recipient) {
 // deliverOnce writes what is due now, and reports whether the stream has ended.
 func (c *conn) deliverOnce(st *stream, member recipient) (last bool) {
 	held := c.srv.cfg.ChunkBytes
-	if err := c.delivery.Acquire(c.tc.Context(), held, backend.AlwaysIdle); err != nil {
+	if err := c.delivery.Acquire(c.tc.Context(), held, budget.AlwaysIdle); err != nil {
 		return true
 	}
 	defer func() { c.delivery.Release(held) }()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -49,7 +50,7 @@ func (r *ackRing) hasSpace() (free bool, drained <-chan struct{}) {
 	defer r.mu.Unlock()
 	free = r.tail-r.head < uint64(len(r.entries))
 	if r.done == r.tail {
-		return free, backend.AlwaysIdle
+		return free, budget.AlwaysIdle
 	}
 	if r.drained == nil {
 		r.drained = make(chan struct{})

@@ -10,14 +10,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
-
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -274,7 +274,7 @@ func TestStalledPartitionDoesNotStallOthers(t *testing.T) {
 			require.Zero(t, l.wantAck().Code)
 		}
 		ping(t, ctl)
-		require.LessOrEqual(t, w.srv.cfg.InFlight.InUse(), backend.HardFactor*8<<20)
+		require.LessOrEqual(t, w.srv.cfg.InFlight.InUse(), budget.HardFactor*8<<20)
 		for _, l := range stalled {
 			l.Reset()
 		}
@@ -372,12 +372,12 @@ func TestBodyAtTheHardLimit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const most = 64 << 10
-				srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), API: backend.API{MaxBatchBytes: protocol.DefaultMaxBatchBytes, InFlight: backend.NewBudget(most)}}}
+				srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), API: backend.API{MaxBatchBytes: protocol.DefaultMaxBatchBytes, InFlight: budget.New(most)}}}
 				c := newConn(srv, &memConn{})
 				c.announced.Add(int64(eagerBatches * srv.cfg.MaxBatchBytes)) // what comes takes little at first
 				sent := bytes.Repeat([]byte("0123456789abcdef"), most/16)
 				ps := &produceStream{c: c, st: c.wrap(newMemStream(sent, nil, func() {})), ctx: t.Context()}
-				others := backend.HardFactor*most - 2*firstBytes
+				others := budget.HardFactor*most - 2*firstBytes
 				srv.cfg.InFlight.ForceAcquire(others)
 				began := time.Now()
 				time.AfterFunc(time.Second, func() {
@@ -385,7 +385,7 @@ func TestBodyAtTheHardLimit(t *testing.T) {
 						srv.cfg.InFlight.Release(most)
 					}
 				})
-				b, err := bodyReader{ps.c, ps.st, ps.ctx}.body(len(sent), backend.AlwaysIdle)
+				b, err := bodyReader{ps.c, ps.st, ps.ctx}.body(len(sent), budget.AlwaysIdle)
 				if room {
 					require.NoError(t, err)
 					require.Equal(t, sent, b)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -35,7 +36,7 @@ func TestASlowBatchIsReadToItsEnd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const pieces, size = 20, 1 << 10
-				srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), API: backend.API{MaxBatchBytes: protocol.DefaultMaxBatchBytes, InFlight: backend.NewBudget(1 << 20)}}}
+				srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), API: backend.API{MaxBatchBytes: protocol.DefaultMaxBatchBytes, InFlight: budget.New(1 << 20)}}}
 				patience := srv.cfg.Limits.BodyTimeout
 				c := newConn(srv, &memConn{})
 				here, there := net.Pipe()
@@ -52,7 +53,7 @@ func TestASlowBatchIsReadToItsEnd(t *testing.T) {
 					}
 				}()
 				began := time.Now()
-				b, err := bodyReader{ps.c, ps.st, ps.ctx}.body(len(sent), backend.AlwaysIdle)
+				b, err := bodyReader{ps.c, ps.st, ps.ctx}.body(len(sent), budget.AlwaysIdle)
 				if silent {
 					require.True(t, isTimeout(err))
 					require.Less(t, time.Since(began), (pieces/2+3)*patience)

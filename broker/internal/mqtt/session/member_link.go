@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/fanout"
+	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -57,7 +58,7 @@ func (l *link) run(open wire.WorkOpen) {
 }
 
 // write sends verdicts, renewals and credit until the link fails or the member has ended.
-func (l *link) write(stream WorkStream) {
+func (l *link) write(stream leaderclient.WorkStream) {
 	for {
 		m, last := l.nextSettle()
 		if (m.Want > 0 || len(m.Items)+len(m.Named) > 0) && stream.Settle(m) != nil {
@@ -115,7 +116,7 @@ func (l *link) nextSettle() (m *wire.Settle, last bool) {
 }
 
 // read takes in the broker's frames until the stream ends.
-func (l *link) read(stream WorkStream) {
+func (l *link) read(stream leaderclient.WorkStream) {
 	frames := frame.NewReader(stream)
 	for {
 		kind, body, err := frames.Next()

@@ -2,9 +2,9 @@ package session
 
 import (
 	"context"
-	"io"
 	"slices"
 
+	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -17,16 +17,7 @@ type Groups interface {
 	// Leaders returns the leader of each partition of a topic, or 0 where none is known. It does not block.
 	Leaders(protocol.TopicID) ([]protocol.BrokerID, error)
 	// Work opens a work stream, which ends with ctx, on the broker that the request names. It never creates the queue.
-	Work(context.Context, *wire.WorkOpen) (WorkStream, error)
-}
-
-// WorkStream is a worker's end of a work stream. One goroutine reads the broker's frames, and another calls the other methods.
-type WorkStream interface {
-	io.Reader
-	Settle(*wire.Settle) error
-	// Leave ends the worker's side. The broker then takes back what the worker holds, and ends its own side.
-	Leave()
-	Close()
+	Work(context.Context, *wire.WorkOpen) (leaderclient.WorkStream, error)
 }
 
 // checkShared checks a shared subscription, and that the broker has room for its members.

@@ -18,6 +18,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/session"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
+	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
 	"github.com/trunkline/trunkline/internal/engine/framesink"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
@@ -34,7 +35,7 @@ type workStream struct {
 	err    error
 }
 
-func (n network) work(ctx context.Context, o *wire.WorkOpen) (backend.WorkStream, error) {
+func (n network) work(ctx context.Context, o *wire.WorkOpen) (leaderclient.WorkStream, error) {
 	if n.cut() {
 		return nil, protocol.ErrUnavailable
 	}

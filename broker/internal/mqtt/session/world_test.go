@@ -15,6 +15,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
@@ -105,7 +106,7 @@ type edge struct {
 
 type noPartitions struct{}
 
-func (noPartitions) Partition(protocol.TopicPartition) (backend.Partition, bool) { return nil, false }
+func (noPartitions) Partition(protocol.TopicPartition) (routing.Partition, bool) { return nil, false }
 
 func (w *world) start() *edge {
 	e, cfg := &edge{w: w}, w.Config()

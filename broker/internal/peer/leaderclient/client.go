@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/peer/relay"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -22,7 +22,7 @@ import (
 
 // Config says what a courier works with.
 type Config struct {
-	backend.Cluster
+	routing.Cluster
 	// Relay connects to other brokers. It must be closed after the courier.
 	Relay *relay.Relay
 	// Tokens are those that clients of the cluster may have. Others may know only some of them while they are being replaced.
@@ -36,7 +36,7 @@ type Config struct {
 // Courier appends to partitions of the whole cluster. Its methods may be called from any goroutine. It must be closed.
 type Courier struct {
 	cfg     Config
-	leaders *backend.LeaderWatcher
+	leaders *routing.LeaderWatcher
 	limiter *limiter
 	streams *streamPool
 
@@ -57,7 +57,7 @@ var ErrClosed = errors.New("courier: closed")
 func New(cfg Config) *Courier {
 	cfg.MaxBatchBytes = cmp.Or(cfg.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	c := &Courier{cfg: cfg, leaders: backend.NewLeaderWatcher(cfg.Leaders), limiter: newLimiter(), streams: newStreamPool(&cfg)}
+	c := &Courier{cfg: cfg, leaders: routing.NewLeaderWatcher(cfg.Leaders), limiter: newLimiter(), streams: newStreamPool(&cfg)}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.wg.Go(func() { c.leaders.Run(c.ctx) })
 	return c
@@ -108,7 +108,7 @@ func (c *Courier) Open(ctx context.Context, to protocol.TopicPartition, id proto
 	at := streamKey{to, id, epoch}
 	err = c.callLeader(ctx, &leaderCall{
 		to: to,
-		local: func(ctx context.Context, p backend.Partition) error {
+		local: func(ctx context.Context, p routing.Partition) error {
 			seq, _, err := p.OpenProducer(ctx, id, epoch)
 			next = seq
 			return err
@@ -141,7 +141,7 @@ func (c *Courier) Append(ctx context.Context, to protocol.TopicPartition, b []by
 	}
 	return c.callLeader(ctx, &leaderCall{
 		to: to, size: len(b), failsOnFullDisk: !h.Producer.Internal(),
-		local: func(ctx context.Context, p backend.Partition) error { return appendLocal(ctx, p, b) },
+		local: func(ctx context.Context, p routing.Partition) error { return appendLocal(ctx, p, b) },
 		remote: func(ctx context.Context, leader protocol.BrokerID) error {
 			return c.streams.append(ctx, leader, streamKey{to, h.Producer, h.ProducerEpoch}, h.BaseSequence, b)
 		},
@@ -149,9 +149,9 @@ func (c *Courier) Append(ctx context.Context, to protocol.TopicPartition, b []by
 }
 
 // appendLocal appends a copy of a batch: the partition may have it for longer than the caller waits.
-func appendLocal(ctx context.Context, p backend.Partition, b []byte) error {
-	acks := make(chan backend.Ack, 1)
-	if err := p.Append(ctx, bytes.Clone(b), func(a backend.Ack) { acks <- a }); err != nil {
+func appendLocal(ctx context.Context, p routing.Partition, b []byte) error {
+	acks := make(chan routing.Ack, 1)
+	if err := p.Append(ctx, bytes.Clone(b), func(a routing.Ack) { acks <- a }); err != nil {
 		return err
 	}
 	select {

@@ -18,6 +18,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/listener/native"
 	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
 	"github.com/trunkline/trunkline/broker/internal/peer/relay"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/state"
@@ -49,14 +50,14 @@ func (r replica) refusal() error {
 	return nil
 }
 
-func (r replica) Append(_ context.Context, b []byte, done func(backend.Ack)) error {
+func (r replica) Append(_ context.Context, b []byte, done func(routing.Ack)) error {
 	if err := r.refusal(); err != nil {
 		return err
 	}
 	base, twice, err := r.Put(b)
-	a := backend.Ack{Offset: base, Epoch: r.Epoch(), Duplicate: twice}
+	a := routing.Ack{Offset: base, Epoch: r.Epoch(), Duplicate: twice}
 	if err != nil {
-		a.Err = backend.AsError(err)
+		a.Err = routing.AsError(err)
 	} else if r.lose.Add(-1) >= 0 {
 		a.Err = protocol.Errorf(protocol.CodeOutcomeUnknown, "the answer is lost")
 	}
@@ -79,7 +80,7 @@ func (r replica) ReadIndex(context.Context) error { return r.refusal() }
 
 // catalog is the metadata: all brokers have the same.
 type catalog struct {
-	backend.Meta // what is not used here
+	routing.Meta // what is not used here
 	mu           sync.Mutex
 	topics       []wire.TopicInfo // by name
 }
@@ -165,7 +166,7 @@ func (c *cluster) start(id protocol.BrokerID, tokens [][]byte) {
 		go other.relay.Serve(id, far)
 		return near, nil
 	}})
-	parts := backend.Cluster{Self: id, Meta: c.meta, Leaders: backend.FromLeaders(b.leaders), Partitions: hosted{c, id}}
+	parts := routing.Cluster{Self: id, Meta: c.meta, Leaders: routing.FromLeaders(b.leaders), Partitions: hosted{c, id}}
 	b.Courier = leaderclient.New(leaderclient.Config{Cluster: parts, Relay: b.relay, Tokens: tokens, Log: slog.New(slog.NewTextHandler(&c.log, nil))})
 	var err error
 	b.backend, err = backend.New(backend.Config{Cluster: parts, Tokens: tokens, Status: func() wire.ClusterStatus { return wire.ClusterStatus{} }})
@@ -185,7 +186,7 @@ type hosted struct {
 	self protocol.BrokerID
 }
 
-func (h hosted) Partition(tp protocol.TopicPartition) (backend.Partition, bool) {
+func (h hosted) Partition(tp protocol.TopicPartition) (routing.Partition, bool) {
 	p, ok := h.c.partitions[tp]
 	return replica{p, h.self}, ok
 }

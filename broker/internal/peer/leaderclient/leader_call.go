@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -31,7 +31,7 @@ const (
 type leaderCall struct {
 	to     protocol.TopicPartition
 	size   int // bytes in flight during an attempt
-	local  func(context.Context, backend.Partition) error
+	local  func(context.Context, routing.Partition) error
 	remote func(context.Context, protocol.BrokerID) error
 	// unlimited exempts the call from the limiter. A request may wait for others, which must not wait for its place.
 	unlimited bool
@@ -111,7 +111,7 @@ func permanentError(err error) error {
 }
 
 // try makes one attempt on the current leader.
-func (c *Courier) try(ctx context.Context, e *leaderCall, finder *backend.LeaderFinder) error {
+func (c *Courier) try(ctx context.Context, e *leaderCall, finder *routing.LeaderFinder) error {
 	if !e.unlimited {
 		leave, err := c.limiter.acquire(ctx, e.to, e.size)
 		if err != nil {

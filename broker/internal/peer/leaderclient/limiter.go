@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -17,19 +17,19 @@ const (
 // limiter bounds the bytes and calls in flight. A call acquires from its partition's budget first, so that a slow
 // partition cannot use up the total.
 type limiter struct {
-	total *backend.Budget
+	total *budget.Budget
 
 	mu         sync.Mutex
 	partitions map[protocol.TopicPartition]*partitionLimit // those that somebody uses; guarded by mu
 }
 
 type partitionLimit struct {
-	*backend.Budget
+	*budget.Budget
 	users int // guarded by limiter.mu
 }
 
 func newLimiter() *limiter {
-	return &limiter{total: backend.NewBudget(totalBytes), partitions: map[protocol.TopicPartition]*partitionLimit{}}
+	return &limiter{total: budget.New(totalBytes), partitions: map[protocol.TopicPartition]*partitionLimit{}}
 }
 
 // acquire waits until size bytes may be sent to a partition. The caller must call leave.
@@ -37,7 +37,7 @@ func (r *limiter) acquire(ctx context.Context, to protocol.TopicPartition, size 
 	r.mu.Lock()
 	own := r.partitions[to]
 	if own == nil {
-		own = &partitionLimit{Budget: backend.NewBudget(partitionBytes)}
+		own = &partitionLimit{Budget: budget.New(partitionBytes)}
 		r.partitions[to] = own
 	}
 	own.users++

@@ -3,7 +3,7 @@ package leaderclient
 import (
 	"context"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -14,7 +14,7 @@ func (c *Courier) Request(ctx context.Context, to protocol.TopicPartition, req *
 	attempts := 0
 	err = c.callLeader(ctx, &leaderCall{
 		to: to, unlimited: true,
-		local: func(ctx context.Context, _ backend.Partition) (err error) {
+		local: func(ctx context.Context, _ routing.Partition) (err error) {
 			attempts++
 			resp, err = local(ctx)
 			return err

@@ -2,15 +2,24 @@ package leaderclient
 
 import (
 	"context"
+	"io"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/peer/relay"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
+// WorkStream is a worker's end of a work stream. One goroutine reads the broker's frames, and another calls the other methods.
+type WorkStream interface {
+	io.Reader
+	Settle(*wire.Settle) error
+	// Leave ends the worker's side. The broker then takes back what the worker holds, and ends its own side.
+	Leave()
+	Close()
+}
+
 // Work opens a work stream, which ends with ctx, on the other broker that the request names. It does not retry.
-func (c *Courier) Work(ctx context.Context, o *wire.WorkOpen) (backend.WorkStream, error) {
+func (c *Courier) Work(ctx context.Context, o *wire.WorkOpen) (WorkStream, error) {
 	up, err := c.streams.begin(ctx, o.Broker, protocol.KindWorkOpen, o, protocol.KindWorkOpenOK, &wire.WorkOpenOK{})
 	if err != nil {
 		return nil, err

@@ -1,8 +1,10 @@
-package backend
+package routing
 
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
@@ -196,4 +198,13 @@ type Partition interface {
 	Compacted() bool
 	// ViewKeys calls read with a consistent view of the key index, which covers every append that was acknowledged.
 	ViewKeys(read func(*keyindex.View) error) error
+}
+
+// FindTopic searches topics, which are sorted by name. It returns nil if none has the name.
+func FindTopic(topics []wire.TopicInfo, name string) *wire.TopicInfo {
+	i, ok := slices.BinarySearchFunc(topics, name, func(t wire.TopicInfo, n string) int { return strings.Compare(t.Name, n) })
+	if !ok {
+		return nil
+	}
+	return &topics[i]
 }

@@ -1,4 +1,4 @@
-package backend
+package budget
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 
 func TestBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := NewBudget(10)
+		b := New(10)
 		ctx := t.Context()
 		require.NoError(t, b.Acquire(ctx, 50, nil), "any size, when nothing is in use")
 		b.Release(50)
@@ -54,7 +54,7 @@ func TestBudget(t *testing.T) {
 // answered, and before those who were queued first.
 func TestBudgetPromotesWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := NewBudget(10)
+		b := New(10)
 		require.NoError(t, b.Acquire(t.Context(), 14, AlwaysIdle))
 		ctx, cancel := context.WithCancel(t.Context())
 		stuck, next := make(chan error, 1), make(chan error, 1)

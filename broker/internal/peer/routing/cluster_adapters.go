@@ -1,4 +1,4 @@
-package backend
+package routing
 
 import (
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
@@ -41,45 +41,45 @@ func (r replicas) Partition(tp protocol.TopicPartition) (Partition, bool) {
 }
 
 // FromReplica returns a replica as readers see it.
-func FromReplica(p *partition.Partition) Partition { return replica{p, p.FSM()} }
+func FromReplica(p *partition.Partition) Partition { return Replica{p, p.FSM()} }
 
-// replica is a partition and the state machine it reads from, as one.
-type replica struct {
+// Replica is a partition and the state machine it reads from, as one.
+type Replica struct {
 	*partition.Partition
 	*fsm.Machine
 }
 
 // The state machine's methods of the same names cover only the segments.
 
-func (r replica) Bounds() (start, next protocol.Offset) { return r.CommittedBounds() }
+func (r Replica) Bounds() (start, next protocol.Offset) { return r.CommittedBounds() }
 
-func (r replica) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+func (r Replica) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
 	return r.ReadCommitted(from, maxBytes, dst)
 }
 
-func (r replica) End() protocol.Offset {
+func (r Replica) End() protocol.Offset {
 	_, next := r.LogicalBounds()
 	return next
 }
 
-func (r replica) ReadUncommitted(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+func (r Replica) ReadUncommitted(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
 	return r.LogicalRead(from, maxBytes, dst)
 }
 
-func (r replica) OffsetForTime(ms int64) (protocol.Offset, error) {
+func (r Replica) OffsetForTime(ms int64) (protocol.Offset, error) {
 	o, err := r.LogicalOffsetForTime(ms)
 	_, stable := r.Bounds()
 	return min(o, stable), err
 }
 
-func (r replica) AppendTime(o protocol.Offset) (int64, error) { return r.LogicalAppendTime(o) }
+func (r Replica) AppendTime(o protocol.Offset) (int64, error) { return r.LogicalAppendTime(o) }
 
-func (r replica) TailStart() protocol.Offset {
+func (r Replica) TailStart() protocol.Offset {
 	start, _ := r.Machine.Bounds()
 	return start
 }
 
-func (r replica) State() wire.PartitionState {
+func (r Replica) State() wire.PartitionState {
 	status := r.Status()
 	s := wire.PartitionState{
 		Leader: status.Leader, Epoch: status.Epoch, Leading: status.Leading,

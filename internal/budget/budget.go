@@ -1,4 +1,5 @@
-package backend
+// Package budget bounds the bytes that concurrent callers hold in memory.
+package budget
 
 import (
 	"context"
@@ -32,8 +33,8 @@ type waiter struct {
 // AlwaysIdle is the idle channel of callers that never hold anything else.
 var AlwaysIdle = func() chan struct{} { ch := make(chan struct{}); close(ch); return ch }()
 
-// NewBudget returns a budget of limit bytes.
-func NewBudget(limit int) *Budget { return &Budget{limit: limit} }
+// New returns a budget of limit bytes.
+func New(limit int) *Budget { return &Budget{limit: limit} }
 
 // Acquire blocks until n bytes may be used. The caller holds nothing else once idle is closed. If ctx ends first,
 // Acquire returns its cause and has acquired nothing.

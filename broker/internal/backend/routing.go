@@ -1,0 +1,26 @@
+package backend
+
+import (
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// Listeners may not import package routing, so this file has the names that they need of it.
+
+type (
+	// Ack is how an append ended.
+	Ack = routing.Ack
+	// LeaderChanges is one follower's place in the stream of leader changes.
+	LeaderChanges = routing.LeaderChanges
+	// Partition is one replica on this broker, as readers see it.
+	Partition = routing.Partition
+)
+
+// AsError converts err for a client.
+func AsError(err error) *protocol.Error { return routing.AsError(err) }
+
+// FindTopic searches topics, which are sorted by name. It returns nil if none has the name.
+func FindTopic(topics []wire.TopicInfo, name string) *wire.TopicInfo {
+	return routing.FindTopic(topics, name)
+}
