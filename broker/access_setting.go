@@ -31,7 +31,7 @@ func (b *Broker) requiresAccess(ctx context.Context, id protocol.BrokerID) bool 
 	}
 	ctx, cancel := context.WithTimeout(ctx, accessSettingTimeout)
 	defer cancel()
-	resp, err := b.courier.AskBroker(ctx, id, &wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}})
+	resp, err := b.leaderClient.AskBroker(ctx, id, &wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}})
 	return err == nil && resp.ClusterStatus != nil && resp.ClusterStatus.RequiresAccess
 }
 

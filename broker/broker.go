@@ -67,44 +67,44 @@ type Broker struct {
 	boot    [16]byte
 	started time.Time
 
-	dir        *datadir.Dir
-	members    *membership.Manager
-	certs      *certs.Manager
-	disk       *pressure.Disk
-	cpu        pressure.CPU
-	tokenFile  access.TokenFile
-	net        *raftnet.Network
-	relay      *relay.Relay
-	detector   *liveness.Detector
-	takeover   *liveness.Takeover
-	storage    *raftnode.Storage // nil: the journal is damaged
-	damage     error             // of the journal or of the metadata, found by loadStorage
-	recovery   *recovery.Manager
-	node       *raftnode.Node
-	meta       *meta.Service
-	controller *controller.Controller
-	comparer   *comparer
-	mover      *mover.Mover
-	planner    *planner.Planner
-	courier    *leaderclient.Courier
-	backend    *backend.Backend
-	queues     atomic.Pointer[queue.Manager] // of backend; the partitions, which start earlier, read it
-	server     *native.Server
-	shares     *fairshare.Scheduler
-	backlog    *backlog.Watcher
-	topicStats *topicstats.Recorder
-	problems   backlog.Problems
-	listener   *transport.Listener
-	audit      *audit.Trail
-	provider   *oidc.Verifier // nil: there is no identity provider
-	quarters   *intervalstats.Recorder
-	adminPort  net.Listener
-	kafkaPort  net.Listener  // nil without kafka.listen
-	kafkaAddr  string        // as advertised
-	kafka      *kafka.Server // nil without kafka.listen
-	mqttPorts  []mqtt.Port
-	mqttQUIC   *transport.Listener // nil without mqtt.quic_listen
-	mqtt       *mqtt.Server        // nil without an address for MQTT
+	dir          *datadir.Dir
+	members      *membership.Manager
+	certs        *certs.Manager
+	disk         *pressure.Disk
+	cpu          pressure.CPU
+	tokenFile    access.TokenFile
+	net          *raftnet.Network
+	relay        *relay.Relay
+	detector     *liveness.Detector
+	takeover     *liveness.Takeover
+	storage      *raftnode.Storage // nil: the journal is damaged
+	damage       error             // of the journal or of the metadata, found by loadStorage
+	recovery     *recovery.Manager
+	node         *raftnode.Node
+	meta         *meta.Service
+	controller   *controller.Controller
+	comparer     *comparer
+	mover        *mover.Mover
+	planner      *planner.Planner
+	leaderClient *leaderclient.Client
+	backend      *backend.Backend
+	queues       atomic.Pointer[queue.Manager] // of backend; the partitions, which start earlier, read it
+	server       *native.Server
+	shares       *fairshare.Scheduler
+	backlog      *backlog.Watcher
+	topicStats   *topicstats.Recorder
+	problems     backlog.Problems
+	listener     *transport.Listener
+	audit        *audit.Trail
+	provider     *oidc.Verifier // nil: there is no identity provider
+	quarters     *intervalstats.Recorder
+	adminPort    net.Listener
+	kafkaPort    net.Listener  // nil without kafka.listen
+	kafkaAddr    string        // as advertised
+	kafka        *kafka.Server // nil without kafka.listen
+	mqttPorts    []mqtt.Port
+	mqttQUIC     *transport.Listener // nil without mqtt.quic_listen
+	mqtt         *mqtt.Server        // nil without an address for MQTT
 
 	ctx         context.Context // of background work; ends with Close
 	cancel      context.CancelFunc
@@ -222,7 +222,7 @@ func (b *Broker) background() {
 	if b.provider != nil {
 		b.wg.Go(func() { b.provider.Run(b.ctx) })
 	}
-	b.wg.Go(func() { b.audit.Run(b.ctx, b.courier, b.createAuditTopic) })
+	b.wg.Go(func() { b.audit.Run(b.ctx, b.leaderClient, b.createAuditTopic) })
 	b.warnIfOpen()
 	b.warnAboutIgnoredKeys()
 }

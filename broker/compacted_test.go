@@ -125,7 +125,7 @@ func TestWorkQueuesAndCompactedTopicsStayApart(t *testing.T) {
 	defer w.Close(ctx)
 	_, err = c.Admin().SetSubscriptionPolicy(ctx, "jobs", "w", client.JobPolicy{DeadLetterTopic: "kv"})
 	require.ErrorContains(t, err, refused)
-	_, err = p.any().courier.Find("kv", 0)
+	_, err = p.any().leaderClient.Find("kv", 0)
 	require.ErrorContains(t, err, refused)
 
 	producer, err := c.Producer(ctx, "jobs")

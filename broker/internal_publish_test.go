@@ -13,8 +13,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// TestCourierAppendsOnce: a broker appends through others, while the leader between its opening and its batches dies.
-func TestCourierAppendsOnce(t *testing.T) {
+// TestLeaderClientAppendsOnce: a broker appends through others, while the leader between its opening and its batches dies.
+func TestLeaderClientAppendsOnce(t *testing.T) {
 	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 3)
@@ -22,7 +22,7 @@ func TestCourierAppendsOnce(t *testing.T) {
 	p.topic("letters", 1, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), soon)
 	defer cancel()
-	tp, err := p.brokers[1].courier.Find("letters", 7)
+	tp, err := p.brokers[1].leaderClient.Find("letters", 7)
 	require.NoError(t, err)
 	var leader protocol.BrokerID
 	p.await("somebody leads", func() bool {
@@ -30,7 +30,7 @@ func TestCourierAppendsOnce(t *testing.T) {
 		return leader != 0
 	})
 	last := p.brokers[(leader+1)%3+1]
-	from, canLead := p.brokers[leader%3+1].courier, last.courier
+	from, canLead := p.brokers[leader%3+1].leaderClient, last.leaderClient
 	id := protocol.InternalProducer("queue/1/0/billing")
 	_, err = from.Open(ctx, tp, id, 1)
 	require.NoError(t, err)

@@ -280,30 +280,27 @@ func (b *Broker) openBackend(context.Context) (err error) {
 	b.quarters = intervalstats.Open(intervalstats.Config{
 		Totals: func() wire.Quarter { return intervalstats.Totals(b.metrics, b.log) }, FS: storefs.OS, Path: b.dir.File("quarters.json"), Log: b.log,
 	})
-	b.courier = leaderclient.New(leaderclient.Config{
+	b.leaderClient = leaderclient.New(leaderclient.Config{
 		Cluster: parts, Relay: b.relay, Tokens: b.tokenFile.Tokens, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
 	})
-	b.onClose("courier", func() error { b.courier.Close(); return nil })
+	b.onClose("leader client", func() error { b.leaderClient.Close(); return nil })
 	b.shares, b.topicStats = b.newShares(), b.newTopicStats()
 	b.backend, err = backend.New(backend.Config{
-		Cluster: parts, Peers: b.courier, Subscriptions: b.meta, Alive: b.aliveOrSelf, Now: b.detector.Now, Footprint: b.footprint,
+		Cluster: parts, Peers: b.leaderClient, Subscriptions: b.meta, Alive: b.aliveOrSelf, Now: b.detector.Now, Footprint: b.footprint,
 		Tokens: b.tokenFile.Tokens, Verifier: verifier, Ready: b.members.CheckFounded, Unsure: b.members.AccessUnknown,
 		CheckAccessOff: b.checkAccessOff, AwaitRights: b.members.AwaitRights, CheckSafeguards: b.members.CheckSafeguards,
 		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Audit: b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic,
 		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica, TopicStats: b.topicStats.List, History: b.topicStats.History,
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(capToMemory(16, serverInFlight), capToMemory(16, l.ConnInFlight))),
-		Feed: consume.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},
+		Consume: consume.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},
 		Queue: queue.Config{
-			CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped,
+			CheckEnabled: b.members.CheckWorkQueues, OnReceiptsDropped: b.receiptsDropped,
 			CheckExtended: func() error { return b.meta.Require(meta.LevelPolicies, "cancelling and rescheduling messages") },
 		},
 		Overload: b.overloadConfig(), Shares: b.shares,
-		Sessions: backend.SessionsConfig{
-			Appender: b.courier, AskBroker: b.courier.AskBroker, Work: b.courier.Work, OnProblem: b.sessionProblem,
-			QueueBytes: int64(capToMemory(16, 128<<20)),
-		},
-		Log: b.log, Registerer: b.reg,
+		Sessions: backend.SessionsConfig{OnProblem: b.sessionProblem, QueueBytes: int64(capToMemory(16, 128<<20))},
+		Log:      b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err

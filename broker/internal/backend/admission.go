@@ -62,7 +62,7 @@ func (p *Principal) admitBatches(ctx context.Context, flow *overload.Flow, tp pr
 	}
 	ticket, err := p.b.admission.Admit(ctx, r, func() (mix overload.Mix) {
 		for _, b := range batches {
-			classify(&mix, b, who.Priorities)
+			p.b.classify(&mix, b, who.Priorities)
 		}
 		return mix
 	})
@@ -82,7 +82,7 @@ func (b *Backend) observeForwarded(batches [][]byte) {
 	for _, data := range batches {
 		if bytes.Contains(data, []byte(attr.ClientID)) {
 			var mix overload.Mix
-			classify(&mix, data, access.Unrestricted)
+			b.classify(&mix, data, access.Unrestricted)
 			b.admission.ObserveForwarded(mix)
 		}
 	}
@@ -99,24 +99,24 @@ func (p *Principal) admitRecord(ctx context.Context, tp protocol.TopicPartition,
 }
 
 // classify adds the records of a checked batch to a mix. Records that cannot be decoded have the default class.
-func classify(mix *overload.Mix, b []byte, priorities access.Priorities) {
-	inspectSlots <- struct{}{}
-	defer func() { <-inspectSlots }()
+func (b *Backend) classify(mix *overload.Mix, data []byte, priorities access.Priorities) {
+	b.inspectSlots <- struct{}{}
+	defer func() { <-b.inspectSlots }()
 	buf := inspectBuffers.Get().(*[]byte)
 	defer inspectBuffers.Put(buf)
-	if h, err := batch.ParseHeader(b); err == nil && (h.Compression != batch.None || h.Kafka) {
-		*buf = slices.Grow(*buf, int(min(h.Unpacked(b), protocol.MaxBatchBytesLimit)))
+	if h, err := batch.ParseHeader(data); err == nil && (h.Compression != batch.None || h.Kafka) {
+		*buf = slices.Grow(*buf, int(min(h.Unpacked(data), protocol.MaxBatchBytesLimit)))
 	}
-	it, err := batch.Records(b, batch.ReadOptions{Checked: true, Buffer: *buf})
+	it, err := batch.Records(data, batch.ReadOptions{Checked: true, Buffer: *buf})
 	if err != nil || !it.Contains(attr.Priority) {
-		mix[priorities.Default] += len(b)
+		mix[priorities.Default] += len(data)
 		return
 	}
 	for r, ok := it.Next(); ok; r, ok = it.Next() {
 		mix[classOf(&r, priorities)] += batch.EncodedSize(&r)
 	}
 	if it.Err() != nil {
-		mix[priorities.Default] += len(b)
+		mix[priorities.Default] += len(data)
 	}
 }
 

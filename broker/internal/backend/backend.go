@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"log/slog"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,9 +30,10 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Config connects a Backend to the rest of the broker. Only Cluster and Status are required.
+// Config connects a Backend to the rest of the broker. Only Cluster, Peers and Status are required.
 type Config struct {
 	routing.Cluster
+	Peers Peers
 	Alive func(protocol.BrokerID) bool // default: every broker is alive
 	Now   func() time.Time             // the time that the brokers agree on; default time.Now
 
@@ -76,16 +78,14 @@ type Config struct {
 	// Overload configures admission. New sets MaxBytes and Registerer, and detects by itself that memory is scarce.
 	Overload overload.Config
 
-	// Peers reaches the leaders of partitions on other brokers. Without it, transactions use only this broker's.
-	Peers    Peers
 	Sessions SessionsConfig
 	// Shares divides the broker between publishers and the readers and replicas that are behind. Nil disables pacing.
 	Shares *fairshare.Scheduler
 
 	// Subscriptions stores the policies and start positions of subscriptions. Without it only the partitions do.
 	Subscriptions subscriptions.Store
-	Feed          consume.Config // New sets the callbacks other than CheckFilters, and Log and Registerer
-	Queue         queue.Config   // New sets everything but CheckEnabled, CheckExtended, Publisher and OnReceiptsDropped
+	Consume       consume.Config // New sets the callbacks other than CheckFilters, and Log and Registerer
+	Queue         queue.Config   // New sets everything but CheckEnabled, CheckExtended and OnReceiptsDropped
 
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -95,7 +95,7 @@ func (c Config) withDefaults() Config {
 	c.MaxRecordBytes = cmp.Or(c.MaxRecordBytes, protocol.DefaultMaxRecordBytes)
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
 	c.MaxInFlight = max(cmp.Or(c.MaxInFlight, 256<<20), c.MaxBatchBytes)
-	c.Feed.ChunkBytes = cmp.Or(c.Feed.ChunkBytes, 128<<10)
+	c.Consume.ChunkBytes = cmp.Or(c.Consume.ChunkBytes, 128<<10)
 	c.Sessions.Partitions = cmp.Or(c.Sessions.Partitions, 4)
 	c.Sessions.Retention = cmp.Or(c.Sessions.Retention, 7*24*time.Hour)
 	c.Sessions.QueueBytes = cmp.Or(c.Sessions.QueueBytes, 128<<20)
@@ -127,7 +127,7 @@ type Backend struct {
 	admission    *overload.Gate
 	published    *PublishMetrics
 	watcher      *routing.LeaderWatcher
-	feed         *consume.Manager
+	consumers    *consume.Manager
 	responders   responders.Tracker
 	queues       *queue.Manager
 	keys         *keyserver.Manager
@@ -141,6 +141,11 @@ type Backend struct {
 
 	creating chan struct{} // holds a token while ensureTopic creates a topic
 
+	// inspectSlots bounds the batches that are being inspected. Each may take protocol.MaxBatchBytesLimit of memory.
+	inspectSlots chan struct{}
+	// timeScanSlots bounds the reads of all searches. Each may hold a batch and its decompressed records.
+	timeScanSlots chan struct{}
+
 	topicsByID atomic.Pointer[topicsByID]
 	replicas   replicaStates
 	outages    outages
@@ -152,13 +157,15 @@ type Backend struct {
 // New starts a backend. The caller must close it after all its listeners.
 func New(cfg Config) (*Backend, error) {
 	switch cfg = cfg.withDefaults(); {
-	case cfg.Self == 0 || cfg.Meta == nil || cfg.Leaders == nil || cfg.Partitions == nil || cfg.Status == nil:
-		return nil, errors.New("backend: Self, Meta, Leaders, Partitions and Status are required")
+	case cfg.Self == 0 || cfg.Meta == nil || cfg.Leaders == nil || cfg.Partitions == nil ||
+		cfg.Peers == nil || cfg.Status == nil:
+		return nil, errors.New("backend: Self, Meta, Leaders, Partitions, Peers and Status are required")
 	case cfg.MaxBatchBytes > protocol.MaxBatchBytesLimit:
 		return nil, errors.New("backend: MaxBatchBytes is above the protocol's limit")
 	}
 	b := &Backend{
 		cfg: cfg, inFlight: budget.New(cfg.MaxInFlight), creating: make(chan struct{}, 1),
+		inspectSlots: make(chan struct{}, runtime.GOMAXPROCS(0)), timeScanSlots: make(chan struct{}, 4),
 		watcher: routing.NewLeaderWatcher(cfg.Leaders), clients: clientSet{all: map[*Principal]struct{}{}},
 	}
 	b.tables = access.NewTableCache(cfg.Meta.Access, func(name string) bool { return cfg.internalTopic(name) != nil })
@@ -174,10 +181,10 @@ func New(cfg Config) (*Backend, error) {
 			Name: "trunkline_session_in_flight_bytes", Help: "Bytes of publishes being read or not yet answered.",
 		}, func() float64 { return float64(b.inFlight.InUse()) }))
 	}
-	b.feed = b.newFeed()
+	b.consumers = b.newConsumers()
 	b.registry = b.newRegistry()
 	b.queues = b.newQueues()
-	b.keys = keyserver.New(keyserver.Config{ChunkBytes: cfg.Feed.ChunkBytes, Log: cfg.Log, Registerer: cfg.Registerer})
+	b.keys = keyserver.New(keyserver.Config{ChunkBytes: cfg.Consume.ChunkBytes, Log: cfg.Log, Registerer: cfg.Registerer})
 	b.groups = b.newGroups()
 	b.transactions = b.newTransactions()
 	b.sessions = b.newSessions()
@@ -196,7 +203,7 @@ func (b *Backend) Close() {
 	b.stop()
 	b.wg.Wait()
 	b.sessions.close()
-	b.feed.Close()
+	b.consumers.Close()
 	b.queues.Close()
 	b.keys.Close()
 	b.groups.Close()
@@ -244,7 +251,7 @@ type API struct {
 func (b *Backend) API() API {
 	c := &b.cfg
 	return API{
-		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Feed.ChunkBytes,
+		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Consume.ChunkBytes,
 		InFlight: b.inFlight, Published: b.published, Overload: b.admission.Notice, Leaders: c.Leaders, Watcher: b.watcher, b: b,
 		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp, AwaitLeaders: b.awaitLeaders,
 		UsesTransactions: func() bool { return c.transactionsTopic() != nil }, AbandonSessions: b.sessions.manager.Abandon,

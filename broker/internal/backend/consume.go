@@ -31,8 +31,8 @@ type WorkerSink = queue.Sink
 // These aliases make the embedded fields of Consumer and Worker unexported, so that listeners cannot reach the
 // unchecked methods that the two types override.
 type (
-	feedConsumer = consume.Consumer
-	queueWorker  = queue.Worker
+	uncheckedConsumer = consume.Consumer
+	queueWorker       = queue.Worker
 )
 
 // delivery throttles one consumer or worker. It belongs to the goroutine that calls Wait and Fill.
@@ -67,7 +67,7 @@ func (d *delivery) filled(bytes int, err error) error {
 type Consumer struct {
 	Opened wire.ConsumeOpenOK // zero after a join
 
-	*feedConsumer
+	*uncheckedConsumer
 	delivery
 	share    fairshare.Reader
 	name     fairshare.Name
@@ -82,7 +82,7 @@ func (c *Consumer) Wait(ctx context.Context) error {
 	}
 	c.throttle(ctx)
 	c.p.b.cfg.Shares.AwaitRead(ctx, &c.share)
-	err := c.feedConsumer.Wait(ctx)
+	err := c.uncheckedConsumer.Wait(ctx)
 	c.ready = time.Now()
 	return err
 }
@@ -93,7 +93,7 @@ func (c *Consumer) Fill(sink ConsumerSink) error {
 		c.End(why)
 	}
 	before := sink.Len()
-	err := c.feedConsumer.Fill(sink)
+	err := c.uncheckedConsumer.Fill(sink)
 	bytes := sink.Len() - before + c.TakeScanned()/scanDiscount
 	if position := c.Position(); position != c.position && bytes > 0 {
 		c.position = position
@@ -131,7 +131,7 @@ func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 		}
 		c := &Consumer{delivery: delivery{p: p, tp: tp, due: true}} // a new stream first pays for the earlier ones
 		c.name = p.readerName(o.Subscription)
-		if c.feedConsumer, c.Opened, err = b.feed.Open(ctx, part, &open); err != nil {
+		if c.uncheckedConsumer, c.Opened, err = b.consumers.Open(ctx, part, &open); err != nil {
 			return nil, b.cfg.Hinted(tp, err)
 		}
 		return c, nil
@@ -154,11 +154,11 @@ func (p *Principal) Join(j wire.Join) (*Grant[*Consumer], error) {
 		if _, err := p.b.cfg.Topic(j.Topic); err != nil {
 			return nil, err
 		}
-		member, err := p.b.feed.Join(&j)
+		member, err := p.b.consumers.Join(&j)
 		if err != nil {
 			return nil, err
 		}
-		return &Consumer{feedConsumer: member, delivery: delivery{p: p, tp: protocol.TopicPartition{Topic: j.Topic}}}, nil
+		return &Consumer{uncheckedConsumer: member, delivery: delivery{p: p, tp: protocol.TopicPartition{Topic: j.Topic}}}, nil
 	}
 	return g.unless(g.authorize())
 }

@@ -40,7 +40,7 @@ func (p *Principal) Fetch(ctx context.Context) *Fetch {
 // Finish counts the records that the client receives, and returns how long its quota will delay its next request.
 func (f *Fetch) Finish(bytes int, records uint64) time.Duration {
 	if bytes > 0 {
-		f.p.b.feed.CountDelivery(bytes, records)
+		f.p.b.consumers.CountDelivery(bytes, records)
 	}
 	return f.p.meter.Consumed(f.p.who.Load().Quota, bytes, 0, time.Now())
 }

@@ -16,7 +16,7 @@ import (
 // KeySink receives the responses of a [KeyStream].
 type KeySink = keyserver.Sink
 
-// keyStream makes the embedded field of KeyStream unexported, like feedConsumer.
+// keyStream makes the embedded field of KeyStream unexported, like uncheckedConsumer.
 type keyStream = keyserver.Stream
 
 // KeyStream is a [keyserver.Stream] that is held to the client's rights and quota. The listener must close it.

@@ -67,7 +67,7 @@ func (o *PartitionOffsets) nextRange(ctx context.Context, from protocol.Offset, 
 		if from >= part.End() {
 			return epochRange{first: from, next: from}, part.Ready()
 		}
-		r, err := readRange(part, from)
+		r, err := o.b.readRange(part, from)
 		switch start, _ := part.Bounds(); {
 		case errors.Is(err, protocol.ErrOffsetOutOfRange) && start > from: // retention has overtaken the search
 			from = start
@@ -81,21 +81,21 @@ func (o *PartitionOffsets) nextRange(ctx context.Context, from protocol.Offset, 
 }
 
 // readRange describes a batch from an offset on. If it has no records there, only next is set.
-func readRange(part Partition, offset protocol.Offset) (epochRange, error) {
-	timeScanSlots <- struct{}{}
-	defer func() { <-timeScanSlots }()
-	b, err := part.ReadUncommitted(offset, 1, nil)
+func (b *Backend) readRange(part Partition, offset protocol.Offset) (epochRange, error) {
+	b.timeScanSlots <- struct{}{}
+	defer func() { <-b.timeScanSlots }()
+	data, err := part.ReadUncommitted(offset, 1, nil)
 	if err != nil {
 		return epochRange{}, err
 	}
-	if len(b) == 0 {
+	if len(data) == 0 {
 		return epochRange{}, protocol.Errorf(protocol.CodeUnavailable, "the replica does not have offset %d now", offset)
 	}
-	h, err := batch.ParseHeader(b)
+	h, err := batch.ParseHeader(data)
 	if err != nil || !h.Sparse {
 		return epochRange{h.Epoch, offset, h.Next()}, err
 	}
-	if found, _ := searchBatch(b[:h.Length], offset, noTimestamp); found != nil {
+	if found, _ := searchBatch(data[:h.Length], offset, noTimestamp); found != nil {
 		return epochRange{h.Epoch, found.Offset, h.Next()}, nil
 	}
 	return epochRange{next: h.Next()}, nil

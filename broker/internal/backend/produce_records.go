@@ -2,7 +2,6 @@ package backend
 
 import (
 	"cmp"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -15,10 +14,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// inspectSlots bounds the batches that are being inspected. Each may take protocol.MaxBatchBytesLimit of memory.
-var inspectSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
-
-// inspectBuffers holds the buffers into which those batches are decompressed.
+// inspectBuffers holds the buffers into which batches are decompressed for inspection.
 var inspectBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // inspect makes every check that needs the records of a batch, and returns the batch to append. It decompresses the
@@ -34,8 +30,8 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	if !pr.compacted && !vetsHeaders && pr.limit == nil && !setsTime {
 		return b, nil
 	}
-	inspectSlots <- struct{}{}
-	defer func() { <-inspectSlots }()
+	pr.p.b.inspectSlots <- struct{}{}
+	defer func() { <-pr.p.b.inspectSlots }()
 	buf := inspectBuffers.Get().(*[]byte)
 	defer inspectBuffers.Put(buf)
 	if h.Compression != batch.None || h.Kafka {

@@ -143,7 +143,7 @@ func (w *TopicWriter) check(pr *Producer, raw []byte, logAppendTime int64) (batc
 	if uint64(len(raw)) > limit {
 		return batch.Header{}, nil, protocol.Errorf(protocol.CodeBatchTooLarge, "the batch has %d bytes, and %s allows %d", len(raw), setting, limit)
 	}
-	h, b, err := wrapKafka(raw, batch.KafkaOptions{MaxRecordBytes: cfg.MaxRecordBytes, LogAppendTime: logAppendTime})
+	h, b, err := pr.p.b.wrapKafka(raw, batch.KafkaOptions{MaxRecordBytes: cfg.MaxRecordBytes, LogAppendTime: logAppendTime})
 	if err != nil {
 		if e := AsError(err); e.Code == protocol.CodeRecordTooLarge { // Kafka has no such limit, so its users would blame max.message.bytes
 			err = protocol.Errorf(e.Code, "%s by the broker's limits.max_record, before compression", e.Message)
@@ -159,13 +159,13 @@ func (w *TopicWriter) check(pr *Producer, raw []byte, logAppendTime int64) (batc
 }
 
 // wrapKafka is [batch.FromKafka] within the bound on batches that are being decompressed.
-func wrapKafka(raw []byte, opts batch.KafkaOptions) (batch.Header, []byte, error) {
-	inspectSlots <- struct{}{}
-	defer func() { <-inspectSlots }()
-	b, err := batch.FromKafka(nil, raw, opts)
+func (b *Backend) wrapKafka(raw []byte, opts batch.KafkaOptions) (batch.Header, []byte, error) {
+	b.inspectSlots <- struct{}{}
+	defer func() { <-b.inspectSlots }()
+	data, err := batch.FromKafka(nil, raw, opts)
 	if err != nil {
 		return batch.Header{}, nil, err
 	}
-	h, err := batch.ParseHeader(b)
-	return h, b, err
+	h, err := batch.ParseHeader(data)
+	return h, data, err
 }

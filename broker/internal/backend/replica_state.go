@@ -42,8 +42,10 @@ func (b *Backend) replicaState(tp protocol.TopicPartition, part Partition) *repl
 	}
 	s = &replicaState{
 		part: part, sequencer: sequencer{part: part, space: budget.New(sequencerBytes)},
-		gate:  transactionGate{part: part},
-		times: timeIndex{part: uncommitted{part}, turn: make(chan struct{}, 1), blockBytes: timeBlockBytes},
+		gate: transactionGate{part: part},
+		times: timeIndex{
+			part: uncommitted{part}, slots: b.timeScanSlots, turn: make(chan struct{}, 1), blockBytes: timeBlockBytes,
+		},
 	}
 	// A caller that found a replica just before it was replaced must not displace the successor's sequencer.
 	if current, _ := b.cfg.Partitions.Partition(tp); current == part {

@@ -105,7 +105,7 @@ func (b *Backend) interrupt(ctx context.Context, tp protocol.TopicPartition, par
 	if err := checkSettledLeader(part); err != nil { // a seek that will be refused must not disturb the consumers
 		return nil, err
 	}
-	resume, err := b.feed.Interrupt(ctx, tp, subscription)
+	resume, err := b.consumers.Interrupt(ctx, tp, subscription)
 	if err != nil {
 		return nil, err
 	}

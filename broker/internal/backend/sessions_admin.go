@@ -146,8 +146,8 @@ func (b *Backend) askSessionBroker(ctx context.Context, on protocol.BrokerID, re
 	defer cancel()
 	if on == b.cfg.Self {
 		resp, _ = b.serveSessions(ctx, req)
-	} else if ask := b.cfg.Sessions.AskBroker; ask != nil {
-		resp, _ = ask(ctx, on, req)
+	} else {
+		resp, _ = b.cfg.Peers.AskBroker(ctx, on, req)
 	}
 	return resp
 }

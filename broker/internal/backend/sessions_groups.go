@@ -90,10 +90,7 @@ func (g sessionGroups) Leaders(topic protocol.TopicID) ([]protocol.BrokerID, err
 
 func (g sessionGroups) Work(ctx context.Context, o *wire.WorkOpen) (leaderclient.WorkStream, error) {
 	if o.Broker != g.b.cfg.Self {
-		if work := g.b.cfg.Sessions.Work; work != nil {
-			return work(ctx, o)
-		}
-		return nil, protocol.Errorf(protocol.CodeUnavailable, "broker %d cannot be reached", o.Broker)
+		return g.b.cfg.Peers.Work(ctx, o)
 	}
 	w, _, err := g.b.queues.Attach(o)
 	if err != nil {

@@ -97,7 +97,7 @@ func (g *sessionGuard) Revoked() bool { return g.p.revokedErr() != nil }
 func (g *sessionGuard) Delivered(bytes int) time.Duration {
 	p := g.p
 	if bytes > 0 {
-		p.b.feed.CountDelivery(bytes, 1)
+		p.b.consumers.CountDelivery(bytes, 1)
 	}
 	pause := min(p.meter.Consumed(p.who.Load().Quota, bytes, 0, time.Now()), quotaPoll)
 	if pause > 0 {

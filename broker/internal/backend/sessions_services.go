@@ -9,7 +9,6 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/session"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
-	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -26,12 +25,6 @@ type SessionsConfig struct {
 	Retention  time.Duration
 	QueueBytes int64 // for messages that wait to be sent; default 128 MiB
 
-	// Appender reaches the leaders of all partitions. Without it, sessions cannot publish.
-	Appender publisher.Appender
-	// AskBroker sends a request to another broker once. Without it, a takeover does not wait for the old connection.
-	AskBroker func(context.Context, protocol.BrokerID, *wire.Request) (*wire.Response, error)
-	// Work opens a work stream on another broker. Without it, shared subscriptions get only what this broker leads.
-	Work func(context.Context, *wire.WorkOpen) (leaderclient.WorkStream, error)
 	// OnProblem reports a loss that no client is told of, for the health check. It may be nil, and must not block.
 	OnProblem func(kind protocol.Problem, tp protocol.TopicPartition, records uint64, why string)
 }
@@ -52,13 +45,13 @@ func (b *Backend) newSessions() (s sessionServices) {
 		Topic: func(id protocol.TopicID) *wire.TopicInfo { return b.findTopic(TopicRef{ID: id}) },
 	})
 	s.publisher = publisher.New(publisher.Config{
-		Appender: cfg.Sessions.Appender, Retained: b.retainedBucket, MaxBatchBytes: cfg.MaxBatchBytes, Now: cfg.Now,
+		Appender: cfg.Peers, Retained: b.retainedBucket, MaxBatchBytes: cfg.MaxBatchBytes, Now: cfg.Now,
 		OnAppend: func(bytes, records int, took time.Duration) {
 			b.published.Observe(&Ack{}, bytes, uint32(bytes), uint32(records), took)
 		},
 	})
 	s.coordinator = sessionstore.NewCoordinator(sessionstore.Config{
-		Alive: cfg.Alive, PlaceWill: b.placeWill, Appender: cfg.Sessions.Appender, Publisher: s.publisher, Groups: sessionGroups{b},
+		Alive: cfg.Alive, PlaceWill: b.placeWill, Appender: cfg.Peers, Publisher: s.publisher, Groups: sessionGroups{b},
 		OnDropped: b.reportDroppedMessages, Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
 		Partition: func(p protocol.Partition) (sessionstore.Partition, bool) {
 			if t := cfg.internalTopic(protocol.SessionsTopic); t != nil {
@@ -124,11 +117,10 @@ func (b *Backend) updateSessions(ctx context.Context, r *wire.UpdateSessions) (*
 
 // evictSession ignores failures, because the coordinator then displaces the connection without its final state.
 func (b *Backend) evictSession(ctx context.Context, on protocol.BrokerID, connection uint64) (discardWill bool) {
-	ask := b.cfg.Sessions.AskBroker
-	if on == b.cfg.Self || ask == nil {
+	if on == b.cfg.Self {
 		return b.sessions.manager.Evict(ctx, connection)
 	}
-	resp, err := ask(ctx, on, &wire.Request{EvictSession: &wire.EvictSession{Connection: connection}})
+	resp, err := b.cfg.Peers.AskBroker(ctx, on, &wire.Request{EvictSession: &wire.EvictSession{Connection: connection}})
 	return err == nil && resp.EvictSession.DiscardWill
 }
 

@@ -39,8 +39,8 @@ func (b *Backend) checkSafeguards() error {
 	return protocol.Errorf(protocol.CodeUnsupported, "the cluster's level is unknown")
 }
 
-func (b *Backend) newFeed() *consume.Manager {
-	cfg := b.cfg.Feed
+func (b *Backend) newConsumers() *consume.Manager {
+	cfg := b.cfg.Consume
 	cfg.CheckSafeguards = b.checkSafeguards
 	cfg.Partitions, cfg.Log, cfg.Registerer = b.partitionCount, b.cfg.Log, b.cfg.Registerer
 	cfg.Partition = func(tp protocol.TopicPartition) (consume.Partition, bool) { return b.cfg.Partitions.Partition(tp) }
@@ -68,8 +68,8 @@ func (b *Backend) newRegistry() *subscriptions.Registry {
 
 func (b *Backend) newQueues() *queue.Manager {
 	cfg := b.cfg.Queue
-	cfg.Partitions, cfg.Registry, cfg.CheckFilters = b.partitionCount, b.registry, b.cfg.Feed.CheckFilters
-	cfg.CheckSafeguards = b.checkSafeguards
+	cfg.Partitions, cfg.Registry, cfg.CheckFilters = b.partitionCount, b.registry, b.cfg.Consume.CheckFilters
+	cfg.CheckSafeguards, cfg.Publisher = b.checkSafeguards, b.cfg.Peers
 	cfg.QueueRetention = func(id protocol.TopicID) bool { return b.topic(id).Config.QueueRetention }
 	cfg.TopicName = func(id protocol.TopicID) string { return b.topic(id).Name }
 	cfg.Partition = func(tp protocol.TopicPartition) (queue.Partition, bool) { return b.cfg.Partitions.Partition(tp) }
@@ -83,7 +83,7 @@ func (b *Backend) newQueues() *queue.Manager {
 		return nil
 	}
 	cfg.Consumers = func(tp protocol.TopicPartition, subscription string) []string {
-		_, names := b.feed.Consumers(tp, subscription)
+		_, names := b.consumers.Consumers(tp, subscription)
 		return names
 	}
 	cfg.AcceptsReceipts = func(topic string) bool { return b.tables.Table().Receives(topic) }
@@ -108,7 +108,7 @@ func (b *Backend) followLeaders(ctx context.Context) {
 		for _, l := range changes.Take() {
 			if l.Leader == b.cfg.Self {
 				tp := protocol.TopicPartition{Topic: l.Topic, Partition: l.Partition}
-				b.feed.BecameLeader(tp)
+				b.consumers.BecameLeader(tp)
 				b.queues.BecameLeader(tp)
 				b.responders.BecameLeader(tp, l.Epoch)
 				b.registry.Check(tp.Topic)
@@ -130,7 +130,7 @@ func (b *Backend) followLeaders(ctx context.Context) {
 func (b *Backend) followTopics(ctx context.Context) {
 	for {
 		changed := b.cfg.Meta.Changed()
-		b.feed.Reassign()
+		b.consumers.Reassign()
 		b.sessions.hub.Refresh()
 		b.pruneReplicaStates()
 		b.responders.Prune(func(id protocol.TopicID) bool { return !b.cfg.Meta.Deleted(id) })
@@ -147,7 +147,7 @@ func (b *Backend) followTopics(ctx context.Context) {
 // Consumers returns the active consumer of a subscription on a partition that this broker leads, or "", and all that
 // are connected. The workers of a shared subscription are connected, and none of them is active.
 func (b *Backend) Consumers(tp protocol.TopicPartition, subscription string) (active string, connected []string) {
-	if active, connected = b.feed.Consumers(tp, subscription); len(connected) > 0 {
+	if active, connected = b.consumers.Consumers(tp, subscription); len(connected) > 0 {
 		return active, connected
 	}
 	return "", b.queues.Workers(tp.Topic, subscription)
@@ -165,7 +165,7 @@ func (b *Backend) reserve(tp protocol.TopicPartition, subscription string) (rele
 		return nil, protocol.Errorf(protocol.CodeInUse, "subscription %s has %d workers, stop them first: %s and perhaps others", subscription,
 			len(names), names[0])
 	}
-	admit, err := b.feed.Reserve(tp, subscription)
+	admit, err := b.consumers.Reserve(tp, subscription)
 	if err != nil {
 		return nil, err
 	}

@@ -23,9 +23,6 @@ const (
 	noTimestamp = math.MinInt64
 )
 
-// timeScanSlots bounds the reads of all searches. Each may hold a batch and its decompressed records.
-var timeScanSlots = make(chan struct{}, 4)
-
 // timeIndex finds the records of one replica by their timestamps, which are in no order. It divides the log into blocks,
 // and keeps the running maximum of their timestamps. Searches build it as far as they need it, so appends do no work for
 // it, and a search in the part that it covers reads one block.
@@ -33,8 +30,9 @@ var timeScanSlots = make(chan struct{}, 4)
 // Retention and compaction remove records without its knowledge, so a block's maximum is only an upper bound. A search
 // that reads a block in vain corrects it.
 type timeIndex struct {
-	part consume.Partition
-	turn chan struct{} // holds a token during a search, which owns the following
+	part  consume.Partition
+	slots chan struct{} // Backend.timeScanSlots
+	turn  chan struct{} // holds a token during a search, which owns the following
 
 	blocks     []timeBlock // in the order of their offsets; the first begins at or before the start of the log
 	blockBytes int
@@ -97,8 +95,8 @@ func (x *timeIndex) read(ctx context.Context, from protocol.Offset, visit func(*
 	if ctx.Err() != nil {
 		return errSearchTimeout
 	}
-	timeScanSlots <- struct{}{}
-	defer func() { <-timeScanSlots }()
+	x.slots <- struct{}{}
+	defer func() { <-x.slots }()
 	if x.buf, err = x.part.Read(from, timeScanBytes, x.buf[:0]); err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func TestTimeIndexAgreesWithAScan(t *testing.T) {
 		if seed%2 == 0 {
 			part = consumetest.NewCompacted(keyindex.Config{})
 		}
-		x := timeIndex{part: part, turn: make(chan struct{}, 1), blockBytes: 200}
+		x := timeIndex{part: part, slots: make(chan struct{}, 1), turn: make(chan struct{}, 1), blockBytes: 200}
 		var ends []protocol.Offset
 		for step := range int64(100) {
 			records := make([]batch.Record, 1+rng.IntN(3))
@@ -95,7 +95,7 @@ func TestTimeIndexReadsTheLogOnce(t *testing.T) {
 	for i := range int64(n) {
 		part.Write(batch.Record{Timestamp: i})
 	}
-	x := timeIndex{part: part, turn: make(chan struct{}, 1), blockBytes: 1}
+	x := timeIndex{part: part, slots: make(chan struct{}, 1), turn: make(chan struct{}, 1), blockBytes: 1}
 	_, err := x.search(ctx, n, 0, true)
 	require.ErrorIs(t, err, protocol.ErrTimeout)
 	for ms := range int64(n) {

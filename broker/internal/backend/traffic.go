@@ -54,7 +54,7 @@ func (b *Backend) Traffic() *wire.Traffic {
 	count := func(c prometheus.Metric) uint64 { return uint64(reading(c).GetCounter().GetValue()) }
 	t := &wire.Traffic{
 		Published: count(b.published.records), PublishedBytes: count(b.published.bytes),
-		Delivered: count(b.feed.Delivered()) + count(b.queues.Delivered()),
+		Delivered: count(b.consumers.Delivered()) + count(b.queues.Delivered()),
 	}
 	h, below := reading(b.published.latency).GetHistogram(), uint64(0)
 	for _, b := range h.GetBucket() {

@@ -17,14 +17,6 @@ import (
 // orphanInterval is how often leaders look for transactions that no coordinator will end.
 const orphanInterval = 10 * time.Second
 
-// Peers takes this broker's own requests to the leaders of partitions.
-type Peers interface {
-	// Request sends a request to the leader of a partition, or calls local if that is this broker. It retries until it
-	// has a response or a final refusal, so the request must be idempotent. If ctx ends first, the error is not a
-	// *protocol.Error.
-	Request(ctx context.Context, to protocol.TopicPartition, req *wire.Request, local func(context.Context) (*wire.Response, error)) (*wire.Response, error)
-}
-
 func (b *Backend) newTransactions() *transaction.Coordinator {
 	return transaction.New(transaction.Config{
 		Now: b.cfg.Now, Log: b.cfg.Log, Registerer: b.cfg.Registerer, Offline: b.offline,
@@ -91,9 +83,6 @@ func (b *Backend) askLeader(ctx context.Context, to protocol.TopicPartition, req
 			return &wire.Response{AlterSubscription: altered}, err
 		}
 		return b.serveTransaction(ctx, req)
-	}
-	if b.cfg.Peers == nil {
-		return local(ctx)
 	}
 	resp, err := b.cfg.Peers.Request(ctx, to, req, local)
 	if err != nil && (ctx.Err() != nil || !errors.As(err, new(*protocol.Error))) { // the cause of ctx may have any code

@@ -13,7 +13,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Partition is what a feed needs of the local replica of a partition. Values must be comparable, and equal for the
+// Partition is what a Manager needs of the local replica of a partition. Values must be comparable, and equal for the
 // same replica.
 type Partition interface {
 	// Leading returns the epoch that this broker leads now and a channel that is closed when that

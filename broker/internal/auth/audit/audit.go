@@ -139,7 +139,7 @@ func (t *Trail) repeated(e *Event) bool {
 	return false
 }
 
-// Publisher appends to any partition of the cluster, exactly once. A courier implements it.
+// Publisher appends to any partition of the cluster, exactly once. A leaderclient.Client implements it.
 type Publisher interface {
 	Find(topic string, hint uint64) (protocol.TopicPartition, error)
 	Open(context.Context, protocol.TopicPartition, protocol.ProducerID, protocol.ProducerEpoch) (protocol.Sequence, error)

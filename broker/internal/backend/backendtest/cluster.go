@@ -71,7 +71,7 @@ func (c *Cluster) Config() backend.Config {
 		},
 		Now:        func() time.Time { return time.UnixMilli(6) },
 		Registerer: prometheus.NewPedanticRegistry(),
-		Sessions:   backend.SessionsConfig{Appender: appender{c}},
+		Peers:      localPeers{c},
 	}
 }
 

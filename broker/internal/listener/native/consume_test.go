@@ -163,7 +163,7 @@ func TestSlowConsumerDoesNotStallOthers(t *testing.T) {
 
 func TestHandoverBetweenConnections(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		w := newWorld(t, func(c *config) { c.Feed.MaxGrace = time.Minute }) // longer than any test waits
+		w := newWorld(t, func(c *config) { c.Consume.MaxGrace = time.Minute }) // longer than any test waits
 		names := []string{"a", "b"}
 		i := consume.Assign(1, "sub", 4, names)[0]
 		owner, other := names[i], names[1-i]

@@ -7,24 +7,28 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// silentCoordinator is closed when it has received a request, which it never answers.
-type silentCoordinator chan struct{}
+// silentCoordinator closes a channel when it has received a request, which it never answers.
+type silentCoordinator struct {
+	backend.Peers
+	received chan struct{}
+}
 
 func (s silentCoordinator) Request(ctx context.Context, _ protocol.TopicPartition, _ *wire.Request, _ func(context.Context) (*wire.Response, error)) (
 	*wire.Response, error) {
-	close(s)
+	close(s.received)
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
 // beginCommit sends a transaction in a frame of some kind, with a pause before each of its bytes.
-func beginCommit(t *testing.T, kind protocol.Kind, to silentCoordinator, pause time.Duration) (*world, *lane) {
-	w := newWorld(t, func(c *config) { c.Peers = to })
+func beginCommit(t *testing.T, kind protocol.Kind, received chan struct{}, pause time.Duration) (*world, *lane) {
+	w := newWorld(t, func(c *config) { c.Peers = silentCoordinator{c.Peers, received} })
 	w.Meta.Add(wire.TopicInfo{ID: 40, Name: protocol.TransactionsTopic, Config: wire.TopicConfig{Compacted: true}, Replicas: 2})
 	c, _ := w.connect()
 	l := w.lane(c)
@@ -42,14 +46,14 @@ func beginCommit(t *testing.T, kind protocol.Kind, to silentCoordinator, pause t
 // Only a large request waits for the client's quota.
 func TestACommitNeedsALargeRequest(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		_, l := beginCommit(t, protocol.KindRequest, make(silentCoordinator), 0)
+		_, l := beginCommit(t, protocol.KindRequest, make(chan struct{}), 0)
 		l.wantError(protocol.CodeUnexpectedFrame)
 	})
 }
 
 func TestAShutdownLeavesTheOutcomeOfACommitUnknown(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		received := make(silentCoordinator)
+		received := make(chan struct{})
 		w, l := beginCommit(t, protocol.KindLargeRequest, received, 0)
 		<-received
 		for _, c := range w.srv.all() {
@@ -63,7 +67,7 @@ func TestAShutdownLeavesTheOutcomeOfACommitUnknown(t *testing.T) {
 
 func TestTheUploadOfACommitDoesNotUseUpItsTimeout(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		w, l := beginCommit(t, protocol.KindLargeRequest, make(silentCoordinator), 50*time.Millisecond)
+		w, l := beginCommit(t, protocol.KindLargeRequest, make(chan struct{}), 50*time.Millisecond)
 		uploaded := time.Now()
 		require.NoError(t, l.SetDeadline(time.Time{}))
 		l.want(protocol.KindResponse, &wire.Response{})

@@ -35,7 +35,7 @@ type workStream struct {
 	err    error
 }
 
-func (n network) work(ctx context.Context, o *wire.WorkOpen) (leaderclient.WorkStream, error) {
+func (n network) Work(ctx context.Context, o *wire.WorkOpen) (leaderclient.WorkStream, error) {
 	if n.cut() {
 		return nil, protocol.ErrUnavailable
 	}

@@ -53,7 +53,7 @@ func simulate(t *testing.T, test func(*testing.T, *world)) {
 		w.addTopic(topicID, "m", 3, false)
 		w.addTopic(bucketID, "m.retained", 2, true)
 		cfg := w.Config()
-		cfg.Now, cfg.Sessions.Appender = time.Now, network{w: w, direct: cfg}
+		cfg.Now, cfg.Peers = time.Now, network{Peers: cfg.Peers, w: w}
 		cfg.Alive = func(id protocol.BrokerID) bool { return id == 1 || !w.brokers[id].Load().dead.Load() }
 		w.leader = login(t, backendtest.Start(t, cfg), backend.Credentials{Relayed: true, RelayedAs: access.Brokers})
 		test(t, w)
@@ -110,19 +110,20 @@ func (noPartitions) Partition(protocol.TopicPartition) (routing.Partition, bool)
 
 func (w *world) start() *edge {
 	e, cfg := &edge{w: w}, w.Config()
-	n := network{w, e, cfg}
+	n := network{cfg.Peers, w, e}
 	cfg.Self, cfg.Partitions, cfg.Now, cfg.Peers = protocol.BrokerID(1+w.started.Add(1)), noPartitions{}, time.Now, n
-	cfg.Sessions = backend.SessionsConfig{Appender: n, AskBroker: n.askBroker, Work: n.work, QueueBytes: 16 << 10}
+	cfg.Sessions.QueueBytes = 16 << 10
 	e.Backend = backendtest.Start(w.t, cfg)
 	w.brokers[cfg.Self].Store(e)
 	return e
 }
 
-// network is what the courier does for a broker.
+// network is what the leader client does for a broker.
 type network struct {
-	w      *world
-	from   *edge // nil for broker 1
-	direct backend.Config
+	backend.Peers // reaches the partitions of broker 1 without failures
+
+	w    *world
+	from *edge // nil for broker 1
 }
 
 func (n network) cut() bool { return n.from != nil && n.from.dead.Load() }
@@ -143,8 +144,11 @@ func (n network) retry(ctx context.Context, call func() error) error {
 	return ctx.Err()
 }
 
-func (n network) Request(ctx context.Context, _ protocol.TopicPartition, req *wire.Request, _ func(context.Context) (*wire.Response, error)) (
-	resp *wire.Response, err error) {
+func (n network) Request(ctx context.Context, _ protocol.TopicPartition, req *wire.Request,
+	local func(context.Context) (*wire.Response, error)) (resp *wire.Response, err error) {
+	if n.from == nil {
+		return local(ctx)
+	}
 	err = n.retry(ctx, func() (err error) {
 		sent := &wire.Request{}
 		if err := sent.Decode(req.Append(nil)); err != nil {
@@ -161,7 +165,7 @@ func (n network) Request(ctx context.Context, _ protocol.TopicPartition, req *wi
 
 func (n network) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (next protocol.Sequence, err error) {
 	err = n.retry(ctx, func() (err error) {
-		next, err = n.direct.Sessions.Appender.Open(ctx, to, id, epoch)
+		next, err = n.Peers.Open(ctx, to, id, epoch)
 		return err
 	})
 	return next, err
@@ -173,11 +177,11 @@ func (n network) Append(ctx context.Context, to protocol.TopicPartition, b []byt
 			return state.ErrFull
 		}
 		n.w.partition(to.Topic, int(to.Partition)).SetTime(time.Now().UnixMilli())
-		return n.direct.Sessions.Appender.Append(ctx, to, b)
+		return n.Peers.Append(ctx, to, b)
 	})
 }
 
-func (n network) askBroker(ctx context.Context, to protocol.BrokerID, req *wire.Request) (*wire.Response, error) {
+func (n network) AskBroker(ctx context.Context, to protocol.BrokerID, req *wire.Request) (*wire.Response, error) {
 	other := n.w.brokers[to].Load()
 	if n.cut() || other.dead.Load() {
 		return nil, protocol.ErrUnavailable

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,13 +15,12 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Config says what a courier works with.
+// Config says what a client works with.
 type Config struct {
 	routing.Cluster
-	// Relay connects to other brokers. It must be closed after the courier.
+	// Relay connects to other brokers. It must be closed after the client.
 	Relay *relay.Relay
 	// Tokens are those that clients of the cluster may have. Others may know only some of them while they are being replaced.
 	Tokens        [][]byte
@@ -33,8 +30,8 @@ type Config struct {
 	Log *slog.Logger // nil: none
 }
 
-// Courier appends to partitions of the whole cluster. Its methods may be called from any goroutine. It must be closed.
-type Courier struct {
+// Client appends to partitions of the whole cluster. Its methods may be called from any goroutine. It must be closed.
+type Client struct {
 	cfg     Config
 	leaders *routing.LeaderWatcher
 	limiter *limiter
@@ -50,21 +47,21 @@ type Courier struct {
 	wg     sync.WaitGroup // calls, and the goroutine that follows the leaders
 }
 
-// ErrClosed is the cause when a call ended because the courier was closed.
-var ErrClosed = errors.New("courier: closed")
+// ErrClosed is the cause when a call ended because the client was closed.
+var ErrClosed = errors.New("leaderclient: closed")
 
-// New returns a courier that connects to other brokers when it must.
-func New(cfg Config) *Courier {
+// New returns a client that connects to other brokers when it must.
+func New(cfg Config) *Client {
 	cfg.MaxBatchBytes = cmp.Or(cfg.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	c := &Courier{cfg: cfg, leaders: routing.NewLeaderWatcher(cfg.Leaders), limiter: newLimiter(), streams: newStreamPool(&cfg)}
+	c := &Client{cfg: cfg, leaders: routing.NewLeaderWatcher(cfg.Leaders), limiter: newLimiter(), streams: newStreamPool(&cfg)}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.wg.Go(func() { c.leaders.Run(c.ctx) })
 	return c
 }
 
 // Close ends all calls and streams, and waits for them. It is idempotent.
-func (c *Courier) Close() {
+func (c *Client) Close() {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
@@ -73,8 +70,8 @@ func (c *Courier) Close() {
 	c.streams.close()
 }
 
-// begin lets a call use the courier until the returned function is called. Its context ends with the courier, too.
-func (c *Courier) begin(ctx context.Context) (context.Context, func(), error) {
+// begin lets a call use the client until the returned function is called. Its context ends with the client, too.
+func (c *Client) begin(ctx context.Context) (context.Context, func(), error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -92,18 +89,17 @@ func (c *Courier) begin(ctx context.Context) (context.Context, func(), error) {
 
 // Find returns a partition of the topic that has a name now: the one that hint says, modulo their number. Without such a topic, or before
 // this broker has heard of it, the error is CodeTopicNotFound. For a compacted topic it is CodeInvalidRequest.
-func (c *Courier) Find(topic string, hint uint64) (protocol.TopicPartition, error) {
-	all := c.cfg.Meta.Metadata().Topics
-	i, ok := slices.BinarySearchFunc(all, topic, func(t wire.TopicInfo, name string) int { return strings.Compare(t.Name, name) })
-	if !ok || len(all[i].Partitions) == 0 {
+func (c *Client) Find(topic string, hint uint64) (protocol.TopicPartition, error) {
+	t := routing.FindTopic(c.cfg.Meta.Metadata().Topics, topic)
+	if t == nil || len(t.Partitions) == 0 {
 		return protocol.TopicPartition{}, protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q", topic)
 	}
-	return protocol.TopicPartition{Topic: all[i].ID, Partition: protocol.Partition(hint % uint64(len(all[i].Partitions)))}, c.cfg.CheckDestination(topic)
+	return protocol.TopicPartition{Topic: t.ID, Partition: protocol.Partition(hint % uint64(len(t.Partitions)))}, c.cfg.CheckDestination(topic)
 }
 
 // Open makes an epoch of a producer known at the leader of a partition, and returns the sequence that it goes on with. Lower epochs are
 // fenced. It tries until ctx ends, as Append does.
-func (c *Courier) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (
+func (c *Client) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (
 	next protocol.Sequence, err error) {
 	at := streamKey{to, id, epoch}
 	err = c.callLeader(ctx, &leaderCall{
@@ -134,7 +130,7 @@ func (c *Courier) Open(ctx context.Context, to protocol.TopicPartition, id proto
 //   - CodeTopicNotFound: the topic was deleted.
 //   - CodeDiskReserve: the caller may try again. The batches of internal producers wait for space instead.
 //   - any other: the batch will never be appended, unless the error also matches state.ErrEarlierAttempt.
-func (c *Courier) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
+func (c *Client) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
 	h, err := batch.Check(b, c.cfg.MaxBatchBytes)
 	if err != nil {
 		return err

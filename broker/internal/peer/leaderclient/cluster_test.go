@@ -117,20 +117,20 @@ func (m *catalog) delete() {
 	m.mu.Unlock()
 }
 
-// cluster is brokers with real sessions, relays and couriers around partitions in memory.
+// cluster is brokers with real sessions, relays and leader clients around partitions in memory.
 type cluster struct {
 	t          *testing.T
 	meta       *catalog
 	partitions map[protocol.TopicPartition]*partition
 	brokers    map[protocol.BrokerID]*broker
-	log        bytes.Buffer // of the couriers
+	log        bytes.Buffer // of the leader clients
 
 	mu    sync.Mutex
 	epoch protocol.Epoch // newest that was announced; guarded by mu
 }
 
 type broker struct {
-	*leaderclient.Courier
+	*leaderclient.Client
 	id      protocol.BrokerID
 	leaders *meta.Leaders
 	relay   *relay.Relay
@@ -167,9 +167,12 @@ func (c *cluster) start(id protocol.BrokerID, tokens [][]byte) {
 		return near, nil
 	}})
 	parts := routing.Cluster{Self: id, Meta: c.meta, Leaders: routing.FromLeaders(b.leaders), Partitions: hosted{c, id}}
-	b.Courier = leaderclient.New(leaderclient.Config{Cluster: parts, Relay: b.relay, Tokens: tokens, Log: slog.New(slog.NewTextHandler(&c.log, nil))})
+	b.Client = leaderclient.New(leaderclient.Config{Cluster: parts, Relay: b.relay, Tokens: tokens, Log: slog.New(slog.NewTextHandler(&c.log, nil))})
 	var err error
-	b.backend, err = backend.New(backend.Config{Cluster: parts, Tokens: tokens, Status: func() wire.ClusterStatus { return wire.ClusterStatus{} }})
+	b.backend, err = backend.New(backend.Config{
+		Cluster: parts, Peers: b.Client, Tokens: tokens,
+		Status: func() wire.ClusterStatus { return wire.ClusterStatus{} },
+	})
 	require.NoError(c.t, err)
 	b.server, err = native.NewServer(native.Config{API: b.backend.API(), Metadata: b.backend.MetadataView(), Relay: b.relay})
 	require.NoError(c.t, err)

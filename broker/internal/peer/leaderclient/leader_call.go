@@ -43,7 +43,7 @@ type leaderCall struct {
 }
 
 // callLeader retries a call until it succeeds, fails permanently or ctx ends.
-func (c *Courier) callLeader(ctx context.Context, e *leaderCall) error {
+func (c *Client) callLeader(ctx context.Context, e *leaderCall) error {
 	ctx, done, err := c.begin(ctx)
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func (c *Courier) callLeader(ctx context.Context, e *leaderCall) error {
 		case permanentError(err) != nil:
 			return permanentError(err)
 		case ctx.Err() != nil:
-			return fmt.Errorf("courier: partition %s: %w; the last attempt: %v", e.to, context.Cause(ctx), err) //nolint:errorlint // not an answer
+			return fmt.Errorf("leaderclient: partition %s: %w; the last attempt: %v", e.to, context.Cause(ctx), err) //nolint:errorlint // not an answer
 		}
 		if pe, ok := errors.AsType[*protocol.Error](err); !ok || pe.Code.Outcome() == protocol.Unknown {
 			unanswered = true
@@ -80,7 +80,7 @@ func (c *Courier) callLeader(ctx context.Context, e *leaderCall) error {
 }
 
 // warnSlow logs why a call is slow. The rate limit is shared by all calls.
-func (c *Courier) warnSlow(e *leaderCall, err error) {
+func (c *Client) warnSlow(e *leaderCall, err error) {
 	now, last := time.Now(), c.lastWarning.Load()
 	if now.Sub(e.started) < warnAfter || last != nil && now.Sub(*last) < warnInterval || !c.lastWarning.CompareAndSwap(last, &now) {
 		return
@@ -111,7 +111,7 @@ func permanentError(err error) error {
 }
 
 // try makes one attempt on the current leader.
-func (c *Courier) try(ctx context.Context, e *leaderCall, finder *routing.LeaderFinder) error {
+func (c *Client) try(ctx context.Context, e *leaderCall, finder *routing.LeaderFinder) error {
 	if !e.unlimited {
 		leave, err := c.limiter.acquire(ctx, e.to, e.size)
 		if err != nil {

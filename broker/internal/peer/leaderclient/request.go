@@ -8,8 +8,10 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Request implements [backend.Peers].
-func (c *Courier) Request(ctx context.Context, to protocol.TopicPartition, req *wire.Request, local func(context.Context) (*wire.Response, error)) (
+// Request sends a request to the leader of a partition, or calls local if that is this broker. It retries until it has
+// a response or a final refusal, so the request must be idempotent. If ctx ends first, the error is not a
+// *protocol.Error.
+func (c *Client) Request(ctx context.Context, to protocol.TopicPartition, req *wire.Request, local func(context.Context) (*wire.Response, error)) (
 	resp *wire.Response, err error) {
 	attempts := 0
 	err = c.callLeader(ctx, &leaderCall{
@@ -32,7 +34,7 @@ func (c *Courier) Request(ctx context.Context, to protocol.TopicPartition, req *
 }
 
 // AskBroker sends a request to another broker, without retrying.
-func (c *Courier) AskBroker(ctx context.Context, to protocol.BrokerID, req *wire.Request) (*wire.Response, error) {
+func (c *Client) AskBroker(ctx context.Context, to protocol.BrokerID, req *wire.Request) (*wire.Response, error) {
 	resp := &wire.Response{}
 	up, err := c.streams.begin(ctx, to, req.FrameKind(), req, protocol.KindResponse, resp)
 	if err != nil {

@@ -55,6 +55,7 @@ func newStreamPool(cfg *Config) *streamPool {
 		tokens = [][]byte{nil}
 	}
 	for _, hello.Token = range tokens {
+		// Other brokers show "courier" in place of a remote address, so operators may depend on the name.
 		s.clients = append(s.clients, cfg.Relay.Client(hello, "courier", func() string { return access.Brokers }))
 	}
 	return s

@@ -19,7 +19,7 @@ type WorkStream interface {
 }
 
 // Work opens a work stream, which ends with ctx, on the other broker that the request names. It does not retry.
-func (c *Courier) Work(ctx context.Context, o *wire.WorkOpen) (WorkStream, error) {
+func (c *Client) Work(ctx context.Context, o *wire.WorkOpen) (WorkStream, error) {
 	up, err := c.streams.begin(ctx, o.Broker, protocol.KindWorkOpen, o, protocol.KindWorkOpenOK, &wire.WorkOpenOK{})
 	if err != nil {
 		return nil, err
