@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -116,7 +117,10 @@ func TestKafkaAltersConfigs(t *testing.T) {
 	require.EqualValues(t, 604_800_000, b.meta.Image().Topics()[0].Config.RetentionMillis)
 
 	// The listener has its own copies of the highest limits that the metadata accepts.
-	forever := map[string]*string{"retention.ms": new(fmt.Sprint(meta.MaxRetentionMillis + 1)), "retention.bytes": new(fmt.Sprint(meta.MaxRetentionBytes + 1))}
+	forever := map[string]*string{
+		"retention.ms":    new(fmt.Sprint(topicrules.MaxRetentionMillis + 1)),
+		"retention.bytes": new(fmt.Sprint(topicrules.MaxRetentionBytes + 1)),
+	}
 	_, err = admin.CreateTopic(ctx, 1, 1, forever, "for-ever")
 	require.NoError(t, err)
 

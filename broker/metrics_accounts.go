@@ -1,13 +1,10 @@
 package broker
 
 import (
-	"cmp"
-
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
-	"github.com/trunkline/trunkline/broker/internal/replica/partition"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -93,14 +90,7 @@ func (b *Broker) hidesMetricNames() bool {
 
 // footprint is what one partition of a topic takes of a quota of stored bytes.
 func (b *Broker) footprint(c wire.TopicConfig) float64 {
-	if c = meta.WithDefaults(c); c.Compacted {
-		return partition.CompactedFootprint(c.RetentionBytes, c.SegmentBytes, uint64(b.cfg.Raft.CompactBytes))
-	}
-	footprint := partition.Footprint
-	if c.QueueRetention {
-		footprint = partition.QueueFootprint
-	}
-	return footprint(c.RetentionBytes, cmp.Or(c.SegmentBytes, uint64(b.cfg.Topics.SegmentBytes)), uint64(b.cfg.Raft.CompactBytes))
+	return topicrules.Footprint(c, uint64(b.cfg.Topics.SegmentBytes), uint64(b.cfg.Raft.CompactBytes))
 }
 
 func boolToFloat(b bool) float64 {

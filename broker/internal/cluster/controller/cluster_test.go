@@ -18,6 +18,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -281,14 +282,14 @@ func TestRealSegmentSizeIsAltered(t *testing.T) {
 	topic, err := b.meta.CreateTopic(ctx, wire.CreateTopic{Name: "a", Partitions: 1, Replicas: 1})
 	require.NoError(t, err)
 	c.eventually("leading", func() bool { c.campaign(topic); return c.led(topic) })
-	_, err = b.meta.AlterTopic(ctx, wire.AlterTopic{Name: "a", SegmentBytes: new(uint64(meta.MinSegmentBytes))})
+	_, err = b.meta.AlterTopic(ctx, wire.AlterTopic{Name: "a", SegmentBytes: new(uint64(topicrules.MinSegmentBytes))})
 	require.NoError(t, err)
 	c.eventually("altered", func() bool { return strings.Contains(c.log.String(), "configuration changed") })
 
 	p := b.c.All()[0]
 	for n := range protocol.Sequence(3) {
 		records := batch.NewBuilder(batch.None)
-		require.NoError(t, records.Add(batch.Record{Value: make([]byte, meta.MinSegmentBytes)}))
+		require.NoError(t, records.Add(batch.Record{Value: make([]byte, topicrules.MinSegmentBytes)}))
 		raw, err := records.Build(nil, 5, 0, n)
 		require.NoError(t, err)
 		require.NoError(t, p.Append(ctx, raw, func(partition.Ack) {}))

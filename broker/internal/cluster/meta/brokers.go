@@ -194,3 +194,32 @@ func checkState(r *setState) *protocol.Error {
 	return protocol.Errorf(protocol.CodeInvalidRequest, "broker %d: there is no state %d: it can be active (1), drained (2) or "+
 		"leaving (3)", r.broker, r.to)
 }
+
+func checkBroker(b *Broker) *protocol.Error {
+	if b.ID == 0 {
+		return protocol.Errorf(protocol.CodeInvalidConfig, "broker id is 0: ids begin at 1")
+	}
+	if uint64(b.ID) > MaxBrokerID {
+		return protocol.Errorf(protocol.CodeInvalidConfig, "broker id is %d: at most %d is allowed", b.ID, MaxBrokerID)
+	}
+	if b.Kafka != "" && b.ID > MaxKafkaBrokerID {
+		return protocol.Errorf(protocol.CodeInvalidConfig, "broker id is %d: Kafka clients accept at most %d", b.ID, MaxKafkaBrokerID)
+	}
+	if len(b.Zone) > MaxZoneBytes {
+		return protocol.Errorf(protocol.CodeInvalidConfig, "broker %d: the zone's name has %d bytes, at most %d are allowed",
+			b.ID, len(b.Zone), MaxZoneBytes)
+	}
+	if b.DirID == (DirID{}) {
+		return protocol.Errorf(protocol.CodeInvalidConfig, "broker %d has no data directory id", b.ID)
+	}
+	for _, a := range []struct{ what, addr string }{{"listen", b.Listen}, {"admin", b.Admin}, {"raft", b.RaftAddr}, {"kafka", b.Kafka}} {
+		if len(a.addr) > MaxAddressBytes {
+			return protocol.Errorf(protocol.CodeInvalidConfig, "broker %d: %s address has %d bytes, at most %d are allowed",
+				b.ID, a.what, len(a.addr), MaxAddressBytes)
+		}
+	}
+	if b.RaftAddr == "" {
+		return protocol.Errorf(protocol.CodeInvalidConfig, "broker %d has no raft address", b.ID)
+	}
+	return nil
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -55,7 +56,7 @@ func TestRefusedCompactionSettings(t *testing.T) {
 	for why, change := range map[string]wire.AlterTopic{
 		"only a compacted topic":     {Name: "plain", TombstoneMillis: new(uint64(1))},
 		"cannot get more partitions": {Name: "kv", Partitions: new(uint32(3))},
-		"or 0 for the default":       {Name: "kv", CompactionLagMillis: new(uint64(MaxRetentionMillis + 1))},
+		"or 0 for the default":       {Name: "kv", CompactionLagMillis: new(uint64(topicrules.MaxRetentionMillis + 1))},
 	} {
 		_, err = s.AlterTopic(t.Context(), change)
 		require.ErrorContains(t, err, why)

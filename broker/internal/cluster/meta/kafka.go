@@ -32,18 +32,6 @@ func (c *command) kafkaFields() int {
 	return kafkaAlterFields
 }
 
-func checkKafkaSettings(c wire.TopicConfig) *protocol.Error {
-	switch {
-	case !c.Partitioner.Known():
-		return protocol.Errorf(protocol.CodeInvalidConfig, "there is no partitioner %d: use %s (0) or %s (1)",
-			uint8(c.Partitioner), protocol.PartitionerFNV1a, protocol.PartitionerMurmur2)
-	case c.MaxKafkaBatchBytes > math.MaxInt32:
-		return protocol.Errorf(protocol.CodeInvalidConfig,
-			"the limit on Kafka batches is %d bytes: at most %d, or 0 for the broker's limits", c.MaxKafkaBatchBytes, math.MaxInt32)
-	}
-	return nil
-}
-
 // kafkaConfig follows the fields of compaction. These are then written for any topic, so it says whether they apply.
 func (e *encoder) kafkaConfig(c wire.TopicConfig) {
 	e.bool(c.Compacted)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -34,12 +35,12 @@ func TestKafkaSettingsSurviveCommandsAndSnapshots(t *testing.T) {
 	} {
 		topic, err := s.CreateTopic(t.Context(), wire.CreateTopic{Name: name, Partitions: 1, Replicas: 1, Config: config})
 		require.NoError(t, err)
-		require.Equal(t, WithDefaults(config), topic.Config)
+		require.Equal(t, topicrules.WithDefaults(config), topic.Config)
 		for _, on := range []bool{false, true} {
 			topic, err = s.AlterTopic(t.Context(), wire.AlterTopic{Name: name, LogAppendTime: &on})
 			require.NoError(t, err)
 			config.LogAppendTime = on
-			require.Equal(t, WithDefaults(config), topic.Config)
+			require.Equal(t, topicrules.WithDefaults(config), topic.Config)
 		}
 	}
 	_, err := s.CreateTopic(t.Context(), wire.CreateTopic{Name: "t", Partitions: 1, Replicas: 1, Config: wire.TopicConfig{Partitioner: 2}})
@@ -66,7 +67,7 @@ func TestValidateTopicChangesNothing(t *testing.T) {
 	before := s.Image().metadata()
 	config, err := s.ValidateTopic(&wire.Request{CreateTopic: new(compacted("kv"))})
 	require.NoError(t, err)
-	require.EqualValues(t, defaultTombstoneMillis, config.TombstoneMillis)
+	require.EqualValues(t, 24*3_600_000, config.TombstoneMillis)
 	_, err = s.ValidateTopic(&wire.Request{CreateTopic: &wire.CreateTopic{Name: "t", Partitions: 1, Replicas: 6}})
 	require.ErrorIs(t, err, &protocol.Error{Code: protocol.CodeTooManyReplicas})
 	_, err = s.ValidateTopic(&wire.Request{AlterTopic: &wire.AlterTopic{Name: "kv"}})

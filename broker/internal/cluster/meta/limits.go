@@ -25,14 +25,6 @@ const (
 	MaxRetired = 4096
 	// MaxMoves bounds the moves under way at one time.
 	MaxMoves = 1024
-
-	// MinSegmentBytes and MaxSegmentBytes bound a topic's segment size when one is set.
-	MinSegmentBytes = 64 << 10
-	MaxSegmentBytes = 1 << 30
-	// MaxRetentionMillis bounds a retention time (about 100 years) so that arithmetic on it cannot overflow.
-	MaxRetentionMillis = 100 * 365 * 24 * 3600 * 1000
-	// MaxRetentionBytes bounds a retention size for the same reason.
-	MaxRetentionBytes = 1 << 60
 )
 
 // FirstShard is the first shard ID given to a partition. Lower ones belong to the metadata and to the future.

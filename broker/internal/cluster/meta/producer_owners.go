@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -23,12 +24,12 @@ const maxAdopters = access.MaxIdentities + MaxBrokers + 1
 func checkProducerKey(key string, level protocol.Level) *protocol.Error {
 	account, name, qualified := strings.Cut(key, accountSeparator)
 	if !qualified || level < LevelPolicies {
-		return checkName("producer", key)
+		return topicrules.CheckName("producer", key)
 	}
-	if err := checkName("identity", account); err != nil {
+	if err := topicrules.CheckName("identity", account); err != nil {
 		return err
 	}
-	return checkName("producer", name)
+	return topicrules.CheckName("producer", name)
 }
 
 // producerKey returns the key of the producer that an account means by a name. That producer may not exist yet.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -38,7 +39,7 @@ type forgetProducer struct {
 }
 
 func (s *state) initProducer(r *initProducer) result {
-	if err := checkName("producer", r.name); err != nil {
+	if err := topicrules.CheckName("producer", r.name); err != nil {
 		return refuse(err)
 	}
 	s.dateProducers(r.now)
@@ -154,7 +155,7 @@ func (s *state) mayProduce(id protocol.ProducerID, account string) bool {
 // InitProducer opens a named producer under a new epoch, which fences whoever had the name. producerKey and mayClaim decide whether
 // owner continues the producer of another account, gets its own, or is refused (CodeForbidden).
 func (s *Service) InitProducer(ctx context.Context, name, owner string) (wire.InitProducerOK, error) {
-	if err := checkName("producer", name); err != nil {
+	if err := topicrules.CheckName("producer", name); err != nil {
 		return wire.InitProducerOK{}, err
 	}
 	r := &initProducer{nonce: randomID(), name: name}

@@ -3,6 +3,7 @@ package meta
 import (
 	"context"
 
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -12,7 +13,7 @@ import (
 
 // CreateTopic creates a topic. A repeat with the same RequestID returns the topic that the first one created.
 func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, error) {
-	if err := checkCreate(&r); err != nil {
+	if err := topicrules.CheckCreate(&r); err != nil {
 		return nil, err
 	}
 	if r.RequestID == 0 {
@@ -82,7 +83,7 @@ func (s *Service) avoid() (all []protocol.BrokerID) {
 
 // DeleteTopic deletes a topic and returns its ID. Deleting an ID that is deleted already succeeds.
 func (s *Service) DeleteTopic(ctx context.Context, r wire.DeleteTopic) (protocol.TopicID, error) {
-	if err := checkDelete(&r); err != nil {
+	if err := topicrules.CheckDelete(&r); err != nil {
 		return 0, err
 	}
 	res, err := s.change(ctx, &command{remove: &removeTopic{request: randomID(), DeleteTopic: r}})
@@ -91,7 +92,7 @@ func (s *Service) DeleteTopic(ctx context.Context, r wire.DeleteTopic) (protocol
 
 // AlterTopic changes a topic's configuration or adds partitions.
 func (s *Service) AlterTopic(ctx context.Context, r wire.AlterTopic) (*Topic, error) {
-	if err := checkAlter(&r); err != nil {
+	if err := topicrules.CheckAlter(&r); err != nil {
 		return nil, err
 	}
 	c := &command{alter: &alterTopic{request: randomID(), AlterTopic: r}, avoid: s.avoid()}

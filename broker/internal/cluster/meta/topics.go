@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 func (s *state) createTopic(r *wire.CreateTopic, avoid []protocol.BrokerID) result {
-	if err := checkCreate(r); err != nil {
+	if err := topicrules.CheckCreate(r); err != nil {
 		return refuse(err)
 	}
 	if t, ok := s.image.TopicNamed(r.Name); ok {
@@ -29,7 +30,8 @@ func (s *state) createTopic(r *wire.CreateTopic, avoid []protocol.BrokerID) resu
 		return refuse(err)
 	}
 	t := &Topic{
-		ID: s.image.NextTopic, Name: r.Name, Config: WithDefaults(r.Config), Replicas: int(r.Replicas), CreateRequestID: r.RequestID,
+		ID: s.image.NextTopic, Name: r.Name, Config: topicrules.WithDefaults(r.Config), Replicas: int(r.Replicas),
+		CreateRequestID: r.RequestID,
 	}
 	t.Partitions = s.place(nil, int(r.Partitions), t.Replicas, avoid)
 	s.image = s.image.withTopic(t)
@@ -105,7 +107,7 @@ func without(loads []Load, avoid []protocol.BrokerID, replicas int) []Load {
 }
 
 func (s *state) deleteTopic(r *removeTopic) result {
-	if err := checkDelete(&r.DeleteTopic); err != nil {
+	if err := topicrules.CheckDelete(&r.DeleteTopic); err != nil {
 		return refuse(err)
 	}
 	t, ok := s.image.TopicNamed(r.Name)
@@ -131,18 +133,19 @@ func (s *state) deleteTopic(r *removeTopic) result {
 }
 
 func (s *state) alterTopic(r *alterTopic, avoid []protocol.BrokerID) result {
-	if err := checkAlter(&r.AlterTopic); err != nil {
+	if err := topicrules.CheckAlter(&r.AlterTopic); err != nil {
 		return refuse(err)
 	}
 	t, ok := s.image.TopicNamed(r.Name)
 	if !ok {
 		return refuse(noTopic(r.Name))
 	}
-	c := *t
-	c.Config = WithDefaults(altered(t.Config, &r.AlterTopic))
-	if err := checkConfig(c.Config); err != nil {
+	config, err := topicrules.Alter(t.Config, &r.AlterTopic)
+	if err != nil {
 		return refuse(err)
 	}
+	c := *t
+	c.Config = config
 	if r.Replicas != nil {
 		c.Replicas = int(*r.Replicas)
 		if err := s.enough(c.Replicas); err != nil {
@@ -166,14 +169,8 @@ func (s *state) grow(t *Topic, partitions int, avoid []protocol.BrokerID) *proto
 	if add == 0 {
 		return nil
 	}
-	if add < 0 {
-		return protocol.Errorf(protocol.CodeInvalidConfig,
-			"topic %q has %d partitions and cannot have fewer: records would be lost; asked for %d",
-			t.Name, len(t.Partitions), partitions)
-	}
-	if t.Config.Compacted {
-		return protocol.Errorf(protocol.CodeInvalidConfig,
-			"topic %q is compacted and cannot get more partitions: keys would map to partitions that do not hold their values", t.Name)
+	if err := topicrules.CheckResize(t.Name, t.Config, len(t.Partitions), partitions); err != nil {
+		return err
 	}
 	if err := s.roomFor(add); err != nil {
 		return err

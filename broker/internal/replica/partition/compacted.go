@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -9,13 +8,11 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
-	// maxTailBytes bounds the segments of a compacted partition, so that a fast writer cannot fill the disk within the lag.
-	maxTailBytes = 1 << 30
-
 	// sweepInterval is the shortest time between two runs of the sweeper, and so how late a key usually expires.
 	sweepInterval = 100 * time.Millisecond
 	// backlogInterval replaces it while more keys are due than one command deletes.
@@ -31,15 +28,10 @@ const (
 	noSweep time.Duration = -1
 )
 
-// tailLimit returns the size beyond which a compacted partition drops segments, whatever their age.
-func tailLimit(maxKeyBytes uint64) uint64 {
-	return min(cmp.Or(maxKeyBytes, maxTailBytes), maxTailBytes)
-}
-
 // SetCompaction takes the place of SetRetention if the topic is compacted. It must be called before the replica first
 // leads, and again when the settings change. The leader replicates keys, and drops segments that are older than lagMs.
 func (p *Partition) SetCompaction(keys keyindex.Config, lagMs uint64) {
-	p.SetRetention(lagMs, tailLimit(keys.MaxBytes))
+	p.SetRetention(lagMs, topicrules.TailLimit(keys.MaxBytes))
 	p.keys.Store(&keys)
 	p.endRest()
 	p.wakeSweeper()

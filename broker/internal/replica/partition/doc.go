@@ -36,7 +36,7 @@
 // # Compacted partitions
 //
 // The leader replicates the settings of the key index after its claim and before it serves, so every append reaches
-// the index. Compaction is retention with the lag as the maximum age and tailLimit as the maximum size, since the index
+// the index. Compaction is retention with the lag as the maximum age and TailLimit as the maximum size, since the index
 // keeps the latest records. A sweeper deletes expired keys and tombstones, and replicates changed settings.
 //
 // # Dangerous interleavings
@@ -74,7 +74,7 @@
 //	Inv5  If nothing completes, an operation waits for at most about PendingTimeout + 2*ProposalTimeout. It does not
 //	      wait at all once leadership or the majority is lost.
 //
-// Bounds: Append blocks at Footprint on disk and at MaxPendingBytes of batches. Other operations beyond maxControls
+// Bounds: Append blocks at the footprint on disk and at MaxPendingBytes of batches. Other operations beyond maxControls
 // fail with CodeOverloaded. At most MaxProposals proposals of MaxProposalBytes are outstanding, though a single batch
 // may be larger. A follower has no goroutine and a leader has two, plus two during maintenance and one during a
 // sweep. Idle partitions hold no buffers.

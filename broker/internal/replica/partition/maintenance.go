@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -62,7 +63,7 @@ func (u *maintenance) start(p *Partition) {
 	u.due = rand.N(checkpointEvery)
 	u.last.Store(&maintenancePass{p.fsm.AppliedBytes(), make(chan struct{})})
 	u.timer = time.AfterFunc(u.interval(p), p.maintain)
-	p.fsm.NotifyGrowth(min(minLogLimit, p.cfg.CompactBytes)/turnsPerLog, p.maintainNow)
+	p.fsm.NotifyGrowth(min(topicrules.MinLogLimit, p.cfg.CompactBytes)/turnsPerLog, p.maintainNow)
 }
 
 // stop lets a turn under way end by itself: it sees that the partition is closed.

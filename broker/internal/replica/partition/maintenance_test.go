@@ -18,6 +18,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -100,11 +101,11 @@ func TestAppendsDoNotWaitForASnapshotStream(t *testing.T) {
 
 func TestLogLimitFollowsTheTopicSize(t *testing.T) {
 	const mib = 1 << 20
-	require.EqualValues(t, 64*mib, logLimit(0, mib, 64*mib), "no size limit")
-	require.EqualValues(t, 64*mib, logLimit(math.MaxUint64, 64*mib, 64*mib))
-	require.EqualValues(t, 20*mib, logLimit(16*mib, 64*mib, 64*mib))
-	require.EqualValues(t, minLogLimit, logLimit(1, mib, 64*mib))
-	require.EqualValues(t, mib, logLimit(1, mib, mib), "the configured limit is never exceeded")
+	require.EqualValues(t, 64*mib, topicrules.LogLimit(0, mib, 64*mib), "no size limit")
+	require.EqualValues(t, 64*mib, topicrules.LogLimit(math.MaxUint64, 64*mib, 64*mib))
+	require.EqualValues(t, 20*mib, topicrules.LogLimit(16*mib, 64*mib, 64*mib))
+	require.EqualValues(t, topicrules.MinLogLimit, topicrules.LogLimit(1, mib, 64*mib))
+	require.EqualValues(t, mib, topicrules.LogLimit(1, mib, mib), "the configured limit is never exceeded")
 }
 
 func TestCompaction(t *testing.T) {
