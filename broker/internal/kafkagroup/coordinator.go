@@ -17,8 +17,8 @@ type Coordinator struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	mu     sync.Mutex // guards shards, and orders the start of a shard before Close
-	shards [grouprecord.Partitions]*shard
+	mu     sync.Mutex // guards stores, and orders the start of a store before Close
+	stores [grouprecord.Partitions]*store
 }
 
 // New starts a coordinator. The caller must close it.
@@ -55,18 +55,18 @@ func (c *Coordinator) leading(p protocol.Partition) (Partition, <-chan struct{},
 	return nil, nil, notCoordinator(p)
 }
 
-// shard returns the loaded shard of a partition's current leadership.
-func (c *Coordinator) shard(ctx context.Context, p protocol.Partition) (*shard, error) {
+// store returns the loaded store of a partition's current leadership.
+func (c *Coordinator) store(ctx context.Context, p protocol.Partition) (*store, error) {
 	c.mu.Lock()
-	part, lost, err := c.leading(p) // under the lock, so that a stale leadership cannot replace the shard of a newer one
-	s := c.shards[p]
+	part, lost, err := c.leading(p) // under the lock, so that a stale leadership cannot replace the store of a newer one
+	s := c.stores[p]
 	switch {
 	case err != nil:
 		c.mu.Unlock()
 		return nil, err
 	case s == nil || s.lost != lost || wait.IsClosed(s.done):
-		s = newShard(c, p, part, lost)
-		c.shards[p] = s
+		s = newStore(c, p, part, lost)
+		c.stores[p] = s
 		c.wg.Go(s.run)
 	}
 	c.mu.Unlock()
@@ -76,7 +76,7 @@ func (c *Coordinator) shard(ctx context.Context, p protocol.Partition) (*shard, 
 
 // update calls f with a group locked, which may not exist, if the caller may use it. Unless f fails, it then waits until
 // all changes of the group are committed.
-func (c *Coordinator) update(ctx context.Context, by Caller, name string, f func(*group) error) (*shard, error) {
+func (c *Coordinator) update(ctx context.Context, by Caller, name string, f func(*group) error) (*store, error) {
 	var last <-chan struct{}
 	s, err := c.inspect(ctx, by, name, func(g *group) error {
 		err := g.s.checkQueue()
@@ -93,11 +93,11 @@ func (c *Coordinator) update(ctx context.Context, by Caller, name string, f func
 }
 
 // inspect is update for an f that queues no records. It does not wait for earlier ones.
-func (c *Coordinator) inspect(ctx context.Context, by Caller, name string, f func(*group) error) (*shard, error) {
+func (c *Coordinator) inspect(ctx context.Context, by Caller, name string, f func(*group) error) (*store, error) {
 	if len(name) > grouprecord.MaxNameBytes {
 		return nil, ErrInvalidName
 	}
-	s, err := c.shard(ctx, grouprecord.PartitionOf(name))
+	s, err := c.store(ctx, grouprecord.PartitionOf(name))
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (c *Coordinator) inspect(ctx context.Context, by Caller, name string, f fun
 	})
 }
 
-// maintain unloads idle groups and expires offsets. It also loads the shards that no client has asked for, because the
+// maintain unloads idle groups and expires offsets. It also loads the stores that no client has asked for, because the
 // sessions of their members would otherwise never end.
 func (c *Coordinator) maintain() {
 	tick := time.NewTicker(unloadInterval)
@@ -123,7 +123,7 @@ func (c *Coordinator) maintain() {
 			return
 		}
 		for p := range protocol.Partition(grouprecord.Partitions) {
-			s, err := c.shard(c.ctx, p)
+			s, err := c.store(c.ctx, p)
 			if err != nil {
 				continue
 			}
@@ -137,8 +137,8 @@ func (c *Coordinator) maintain() {
 	}
 }
 
-// receive waits for a value from one of a shard's groups, or for the end of the shard.
-func receive[T any](ctx context.Context, s *shard, from <-chan T) (v T, err error) {
+// receive waits for a value from one of a store's groups, or for the end of the store.
+func receive[T any](ctx context.Context, s *store, from <-chan T) (v T, err error) {
 	select {
 	case v = <-from:
 		return v, nil

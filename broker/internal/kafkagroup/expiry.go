@@ -10,7 +10,7 @@ import (
 )
 
 // expire deletes the offsets on deleted topics, the old offsets of empty groups, and the empty groups without offsets.
-func (s *shard) expire() error {
+func (s *store) expire() error {
 	deleted := func(id protocol.TopicID) bool { return s.c.cfg.TopicName(id) == "" }
 	var candidates []string
 	err := s.part.ViewKeys(func(v *keyindex.View) error {

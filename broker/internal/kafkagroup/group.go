@@ -14,12 +14,12 @@ import (
 
 // group is one group in memory, including the changes that are not committed yet. Its methods need mu.
 type group struct {
-	s    *shard
+	s    *store
 	name string
 
 	mu       sync.Mutex
 	loaded   bool
-	unloaded bool // the shard has dropped this copy
+	unloaded bool // the store has dropped this copy
 	exists   bool
 
 	grouprecord.Group           // without Members; Topics is replaced rather than changed
@@ -33,7 +33,7 @@ type group struct {
 	offsets     map[protocol.TopicPartition]int // the offsetSize of each; nil until they are needed
 	offsetBytes int                             // their sum
 	written     <-chan struct{}                 // closed when the group's last record is committed
-	charged     int                             // memory in the shard's usage
+	charged     int                             // memory in the store's usage
 
 	producers map[protocol.ProducerID]producerConnection // see checkConnection
 }

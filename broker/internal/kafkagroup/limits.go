@@ -64,8 +64,8 @@ const offsetBytesSlack = 4 << 10
 // offsetSize estimates the stored size of an offset. It does not grow as a consumer advances.
 func offsetSize(group string, o *Offset) int { return 96 + len(group) + len(o.Topic) + len(o.Metadata) }
 
-// charge adds to the usage of an owner and of the shard.
-func (s *shard) charge(owner string, change usage) {
+// charge adds to the usage of an owner and of the store.
+func (s *store) charge(owner string, change usage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.total = s.total.plus(change)
@@ -114,7 +114,7 @@ func (g *group) sizes() (members, assignments int) {
 	return members, assignments
 }
 
-// recharge brings the group's share of the shard's usage up to date.
+// recharge brings the group's share of the store's usage up to date.
 func (g *group) recharge() {
 	members, assignments := g.sizes()
 	if change := members + assignments - g.charged; change != 0 {

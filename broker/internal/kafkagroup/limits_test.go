@@ -14,8 +14,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-func (w *world) currentShard() *shard {
-	s, err := w.shard(w.Context(), grouprecord.PartitionOf(name))
+func (w *world) currentStore() *store {
+	s, err := w.store(w.Context(), grouprecord.PartitionOf(name))
 	require.NoError(w, err)
 	return s
 }
@@ -38,10 +38,10 @@ func TestOneAccountCannotFillAPartitionWithOffsets(t *testing.T) {
 		others := neighbours(2)
 		require.NoError(w, commit("", name, withMetadata(4, 0)))
 		require.NoError(w, commit("greedy", name, withMetadata(4, 2000)))
-		before := w.currentShard().owners
+		before := w.currentStore().owners
 		require.Greater(w, before["greedy"].stored, 8000)
 		w.failover()
-		s := w.currentShard()
+		s := w.currentStore()
 		require.Equal(w, before, s.owners)
 
 		s.charge("greedy", usage{stored: maxStoredBytes/2 - s.total.stored})
@@ -67,7 +67,7 @@ func TestLimitsOfOffsets(t *testing.T) {
 		require.ErrorIs(w, c.commit(make([]Offset, maxOffsets+1)...), ErrTooManyOffsets)
 		require.NoError(w, c.commit(at(1, 1)))
 
-		s := w.currentShard()
+		s := w.currentStore()
 		s.eachGroup(func(g *group) {
 			for p := range protocol.Partition(maxOffsets) {
 				g.offsets[protocol.TopicPartition{Topic: 1, Partition: p}] = g.offsetBytes
@@ -95,7 +95,7 @@ func TestLimitsOfMembers(t *testing.T) {
 		_, err := w.Sync(w.Context(), Caller{}, huge)
 		require.ErrorIs(w, err, ErrGroupFull)
 
-		w.currentShard().eachGroup(func(g *group) {
+		w.currentStore().eachGroup(func(g *group) {
 			for i := range maxMembers - 1 {
 				g.pending = append(g.pending, &member{Member: grouprecord.Member{ID: fmt.Sprint(i)}})
 			}
@@ -108,7 +108,7 @@ func TestLimitsOfMembers(t *testing.T) {
 func TestLimitsOfAPartition(t *testing.T) {
 	simulate(t, func(w *world) {
 		require.ErrorIs(w, w.outsider(strings.Repeat("x", grouprecord.MaxNameBytes+1)).commit(at(1, 1)), ErrInvalidName)
-		s, groups := w.currentShard(), neighbours(3)
+		s, groups := w.currentStore(), neighbours(3)
 		join := func(account, group string) error {
 			r := w.client("").JoinRequest
 			r.Group = group

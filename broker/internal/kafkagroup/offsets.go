@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
-	"github.com/trunkline/trunkline/internal/engine/keywriter"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -235,7 +235,7 @@ func (g *group) deleteOffsets(match func(protocol.TopicPartition) bool) error {
 			tombstones = append(tombstones, batch.Record{Key: grouprecord.OffsetKey(g.name, tp)})
 		}
 	}
-	for chunk := range slices.Chunk(tombstones, keywriter.BatchRecords) {
+	for chunk := range slices.Chunk(tombstones, coordinator.BatchRecords) {
 		g.written = g.s.writer.Enqueue(chunk...)
 	}
 	if resized := g.updateOffsetBytes(); g.updateTopics() || resized {

@@ -30,7 +30,7 @@ func (c *Coordinator) List(ctx context.Context, by Caller) (all []Description, e
 		if _, _, err := c.leading(p); err != nil {
 			continue
 		}
-		s, err := c.shard(ctx, p)
+		s, err := c.store(ctx, p)
 		if err != nil {
 			return nil, err
 		}

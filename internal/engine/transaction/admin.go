@@ -10,7 +10,7 @@ import (
 // List returns the open transactions of a partition of the transactions topic, or all its IDs, in no order. The caller
 // must not change their partitions.
 func (c *Coordinator) List(ctx context.Context, p protocol.Partition, all bool) (found []wire.TransactionInfo, err error) {
-	s, err := c.loadedShard(ctx, p)
+	s, err := c.loadedStore(ctx, p)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (c *Coordinator) Abort(ctx context.Context, id string) error {
 // IsOpen reports whether the coordinator will still end a transaction. If it will not, a partition that has the
 // transaction open must abort it; see invariant 3.
 func (c *Coordinator) IsOpen(ctx context.Context, producer protocol.ProducerID, number uint64) (open bool, err error) {
-	s, err := c.loadedShard(ctx, PartitionOfProducer(producer))
+	s, err := c.loadedStore(ctx, PartitionOfProducer(producer))
 	if err != nil {
 		return false, err
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
-	"github.com/trunkline/trunkline/internal/engine/keywriter"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -19,7 +19,7 @@ import (
 
 // Partition is a replica of the transactions topic. Its methods are those of keyserver.Partition.
 type Partition interface {
-	keywriter.Partition
+	coordinator.Partition
 	Leading() (epoch protocol.Epoch, lost <-chan struct{}, ok bool)
 	ReadIndex(context.Context) error
 	ViewKeys(f func(*keyindex.View) error) error
@@ -57,8 +57,8 @@ type Coordinator struct {
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
 
-	mu     sync.Mutex // guards shards, and orders the start of a shard before Close
-	shards [Partitions]*shard
+	mu     sync.Mutex // guards stores, and orders the start of a store before Close
+	stores [Partitions]*store
 }
 
 // New returns a coordinator. The caller must close it.
@@ -79,12 +79,12 @@ func (c *Coordinator) Close() {
 
 // BecameLeader takes over the transactions of a partition of the transactions topic. It does not block.
 func (c *Coordinator) BecameLeader(p protocol.Partition) {
-	_, _ = c.shard(p) // without the leadership there is nothing to take over
+	_, _ = c.store(p) // without the leadership there is nothing to take over
 }
 
-// shard returns the shard of a partition's current leadership, which may still be loading.
-func (c *Coordinator) shard(p protocol.Partition) (*shard, error) {
-	c.mu.Lock() // first, so that a stale leadership cannot replace the shard of a newer one
+// store returns the store of a partition's current leadership, which may still be loading.
+func (c *Coordinator) store(p protocol.Partition) (*store, error) {
+	c.mu.Lock() // first, so that a stale leadership cannot replace the store of a newer one
 	defer c.mu.Unlock()
 	part, ok := c.cfg.Partition(p)
 	var lost <-chan struct{}
@@ -94,17 +94,17 @@ func (c *Coordinator) shard(p protocol.Partition) (*shard, error) {
 	if !ok {
 		return nil, protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead partition %d of %s", p, protocol.TransactionsTopic)
 	}
-	if s := c.shards[p]; s == nil || s.lost != lost || s.ctx.Err() != nil {
-		s = newShard(c, p, part, lost)
-		c.shards[p] = s
+	if s := c.stores[p]; s == nil || s.lost != lost || s.ctx.Err() != nil {
+		s = newStore(c, p, part, lost)
+		c.stores[p] = s
 		c.wg.Go(func() { c.run(s) })
 	}
-	return c.shards[p], nil
+	return c.stores[p], nil
 }
 
-// run serves a shard, and replaces it if it fails while this broker leads. Decided transactions must be finished
+// run serves a store, and replaces it if it fails while this broker leads. Decided transactions must be finished
 // although no client asks.
-func (c *Coordinator) run(s *shard) {
+func (c *Coordinator) run(s *store) {
 	err := s.serve()
 	if wait.IsClosed(s.lost) || !wait.For(c.ctx, retryPause) {
 		return
@@ -115,9 +115,9 @@ func (c *Coordinator) run(s *shard) {
 	c.BecameLeader(s.number)
 }
 
-// loadedShard is shard for a call.
-func (c *Coordinator) loadedShard(ctx context.Context, p protocol.Partition) (*shard, error) {
-	s, err := c.shard(p)
+// loadedStore is store for a call.
+func (c *Coordinator) loadedStore(ctx context.Context, p protocol.Partition) (*store, error) {
+	s, err := c.store(p)
 	if err != nil {
 		return nil, err
 	}
@@ -127,9 +127,9 @@ func (c *Coordinator) loadedShard(ctx context.Context, p protocol.Partition) (*s
 // eachOpen visits the open transactions in memory. The function must not block.
 func (c *Coordinator) eachOpen(visit func(*wire.TransactionInfo)) {
 	c.mu.Lock()
-	shards := c.shards
+	stores := c.stores
 	c.mu.Unlock()
-	for _, s := range shards {
+	for _, s := range stores {
 		if s != nil {
 			s.each(false, func(t *entry) { visit(&t.TransactionInfo) })
 		}

@@ -10,8 +10,8 @@
 // A Kafka producer adds partitions while it writes to them, and then asks for the end (kafka.go). A native client sends
 // a whole transaction in one request, and the coordinator prepares its partitions (native.go).
 //
-// A shard is the coordinator's memory of one partition during one leadership. A call changes a record in memory, queues
-// it (package keywriter), and answers once it is committed. A successor loads the records, finishes what was decided,
+// A store is the coordinator's memory of one partition during one leadership. A call changes a record in memory, queues
+// it (package coordinator), and answers once it is committed. A successor loads the records, finishes what was decided,
 // aborts the native transactions that were being prepared, and restarts the timeouts of the others.
 //
 // Invariants:

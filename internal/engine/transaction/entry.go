@@ -13,10 +13,10 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// entry is one ID in memory, including the changes that are not committed yet. Its methods need shard.mu.
+// entry is one ID in memory, including the changes that are not committed yet. Its methods need store.mu.
 type entry struct {
 	wire.TransactionRecord // elements of Partitions never change, so copies may share them
-	s                      *shard
+	s                      *store
 
 	written   <-chan struct{} // closed when its last record is committed
 	saves     uint64
@@ -52,7 +52,7 @@ func (t *entry) save() {
 	t.saves++
 }
 
-// schedule replaces the timer by one that calls f with the shard locked.
+// schedule replaces the timer by one that calls f with the store locked.
 func (t *entry) schedule(d time.Duration, f func()) {
 	t.cancelTimer()
 	var timer *time.Timer
@@ -143,7 +143,7 @@ func (t *entry) decide(commit bool) {
 func (t *entry) finish() {
 	close(t.decided)
 	s, written, partitions, end := t.s, t.written, t.Partitions, state.TransactionEnd(t.transaction(), t.committed())
-	s.c.wg.Go(func() { // the shard's own goroutine keeps the counter above zero
+	s.c.wg.Go(func() { // the store's own goroutine keeps the counter above zero
 		if s.await(context.Background(), written) != nil {
 			return
 		}
@@ -190,8 +190,8 @@ func roundOf(p wire.Participant, commit bool) int {
 	return ordinaryRound
 }
 
-// deliver retries until a partition has applied a decision or is deleted, or until the shard stops.
-func (s *shard) deliver(p wire.Participant, end state.Op) {
+// deliver retries until a partition has applied a decision or is deleted, or until the store stops.
+func (s *store) deliver(p wire.Participant, end state.Op) {
 	for s.ctx.Err() == nil {
 		err := s.c.cfg.Apply(s.ctx, protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, end)
 		if err == nil || errors.Is(err, protocol.ErrTopicNotFound) {

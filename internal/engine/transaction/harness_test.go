@@ -19,13 +19,13 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// store is a partition of the transactions topic.
-type store struct {
+// replica is a partition of the transactions topic.
+type replica struct {
 	*consumetest.Partition
 	deposed *atomic.Bool // it believes that it leads, but no majority agrees
 }
 
-func (s store) ReadIndex(context.Context) error {
+func (s replica) ReadIndex(context.Context) error {
 	if s.deposed.Load() {
 		return protocol.ErrNotLeader
 	}
@@ -36,7 +36,7 @@ func (s store) ReadIndex(context.Context) error {
 type world struct {
 	*testing.T
 	*Coordinator
-	stores  [Partitions]store
+	stores  [Partitions]replica
 	deposed atomic.Bool
 	data    [2]*consumetest.Partition
 	stalled [2]atomic.Pointer[string] // the operation that a partition does not answer
@@ -47,7 +47,7 @@ func simulate(t *testing.T, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, data: [2]*consumetest.Partition{consumetest.New(), consumetest.New()}}
 		for i := range w.stores {
-			w.stores[i] = store{consumetest.NewCompacted(keyindex.Config{}), &w.deposed}
+			w.stores[i] = replica{consumetest.NewCompacted(keyindex.Config{}), &w.deposed}
 		}
 		w.Coordinator = New(Config{
 			Now: time.Now, Log: slog.New(slog.DiscardHandler), Apply: w.apply,

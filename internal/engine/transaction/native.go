@@ -91,7 +91,7 @@ func participants(parts []wire.TransactionPart, guarded bool) []wire.Participant
 	return all
 }
 
-// prepare sends the parts to their partitions, and decides. It takes shard.mu itself. The transaction's timer bounds it.
+// prepare sends the parts to their partitions, and decides. It takes store.mu itself. The transaction's timer bounds it.
 func (t *entry) prepare(id state.Transaction, parts []wire.TransactionPart, written, decided <-chan struct{}) {
 	s := t.s
 	if s.await(context.Background(), written) != nil {
@@ -125,7 +125,7 @@ func (t *entry) prepare(id state.Transaction, parts []wire.TransactionPart, writ
 	}
 }
 
-// outcome returns the decision on a transaction once it is committed. It takes shard.mu itself. It also waits a while
+// outcome returns the decision on a transaction once it is committed. It takes store.mu itself. It also waits a while
 // for the partitions, so that the client finds its own writes, and does not conflict with its own locks.
 func (t *entry) outcome(ctx context.Context, number uint64, completed <-chan struct{}) (out wire.TransactionOutcome, err error) {
 	t.s.mu.Lock()

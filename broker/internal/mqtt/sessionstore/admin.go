@@ -35,7 +35,7 @@ func Summarise(id string, r *wire.SessionRecords, nowMillis int64) (wire.Session
 
 // List returns one page of the sessions of a partition. It reads only the key index, so it delays no change.
 func (c *Coordinator) List(ctx context.Context, p protocol.Partition, r *wire.ListSessions) (*wire.Sessions, error) {
-	s, err := c.loadedShard(ctx, p)
+	s, err := c.loadedStore(ctx, p)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func Merge(limit int, pages ...*wire.Sessions) *wire.Sessions {
 
 // Read returns the committed records of a session, which may have expired.
 func (c *Coordinator) Read(ctx context.Context, id string) (*wire.SessionRecords, error) {
-	s, err := c.loadedShard(ctx, PartitionOf(id))
+	s, err := c.loadedStore(ctx, PartitionOf(id))
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func (c *Coordinator) Read(ctx context.Context, id string) (*wire.SessionRecords
 // Delete ends a session, and publishes or discards its will. It returns the connection that has lost the session, or 0.
 // That connection's broker notices the loss at its next renewal, unless the caller tells it sooner.
 func (c *Coordinator) Delete(ctx context.Context, r *wire.DeleteSession) (connection uint64, on protocol.BrokerID, err error) {
-	s, err := c.loadedShard(ctx, PartitionOf(r.ID))
+	s, err := c.loadedStore(ctx, PartitionOf(r.ID))
 	if err != nil {
 		return 0, 0, err
 	}

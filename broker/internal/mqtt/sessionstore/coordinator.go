@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
-	"github.com/trunkline/trunkline/internal/engine/keywriter"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -30,7 +30,7 @@ func PartitionOf(id string) protocol.Partition {
 
 // Partition is a replica of the sessions topic. Its methods are those of keyserver.Partition.
 type Partition interface {
-	keywriter.Partition
+	coordinator.Partition
 	Leading() (epoch protocol.Epoch, lost <-chan struct{}, ok bool)
 	ViewKeys(f func(*keyindex.View) error) error
 }
@@ -62,8 +62,8 @@ type Coordinator struct {
 
 	wills, dropped prometheus.Counter
 
-	mu     sync.Mutex // guards shards, and orders the start of a shard before Close
-	shards [Partitions]*shard
+	mu     sync.Mutex // guards stores, and orders the start of a store before Close
+	stores [Partitions]*store
 }
 
 // NewCoordinator returns a coordinator. The caller must close it.
@@ -101,29 +101,29 @@ func (c *Coordinator) Close() {
 
 // BecameLeader takes over the leases, wills and outbox of a partition. It does not block.
 func (c *Coordinator) BecameLeader(p protocol.Partition) {
-	_, _ = c.shard(p) // without the leadership there is nothing to take over
+	_, _ = c.store(p) // without the leadership there is nothing to take over
 }
 
 // Update serves a request. An error means that some of its changes may have been applied.
 func (c *Coordinator) Update(ctx context.Context, r *wire.UpdateSessions) (*wire.SessionsUpdated, error) {
-	s, err := c.loadedShard(ctx, r.Partition)
+	s, err := c.loadedStore(ctx, r.Partition)
 	if err != nil {
 		return nil, err
 	}
 	return s.update(ctx, r)
 }
 
-func (c *Coordinator) loadedShard(ctx context.Context, p protocol.Partition) (*shard, error) {
-	s, err := c.shard(p)
+func (c *Coordinator) loadedStore(ctx context.Context, p protocol.Partition) (*store, error) {
+	s, err := c.store(p)
 	if err != nil {
 		return nil, err
 	}
 	return s, s.await(ctx, s.loaded)
 }
 
-// shard returns the shard of a partition's current leadership, which may still be loading.
-func (c *Coordinator) shard(p protocol.Partition) (*shard, error) {
-	c.mu.Lock() // first, so that a stale leadership cannot replace the shard of a newer one
+// store returns the store of a partition's current leadership, which may still be loading.
+func (c *Coordinator) store(p protocol.Partition) (*store, error) {
+	c.mu.Lock() // first, so that a stale leadership cannot replace the store of a newer one
 	defer c.mu.Unlock()
 	part, ok := c.cfg.Partition(p)
 	var lost <-chan struct{}
@@ -133,9 +133,9 @@ func (c *Coordinator) shard(p protocol.Partition) (*shard, error) {
 	if !ok {
 		return nil, protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead partition %d of %s", p, protocol.SessionsTopic)
 	}
-	if old := c.shards[p]; old == nil || old.lost != lost || old.ctx.Err() != nil {
-		s := newShard(c, p, part, lost)
-		c.shards[p] = s
+	if old := c.stores[p]; old == nil || old.lost != lost || old.ctx.Err() != nil {
+		s := newStore(c, p, part, lost)
+		c.stores[p] = s
 		c.wg.Go(func() {
 			if old != nil {
 				<-old.ended // it may still propose a write
@@ -143,11 +143,11 @@ func (c *Coordinator) shard(p protocol.Partition) (*shard, error) {
 			c.run(s)
 		})
 	}
-	return c.shards[p], nil
+	return c.stores[p], nil
 }
 
-// run serves a shard, and replaces it if it fails while this broker leads.
-func (c *Coordinator) run(s *shard) {
+// run serves a store, and replaces it if it fails while this broker leads.
+func (c *Coordinator) run(s *store) {
 	err := s.serve()
 	if wait.IsClosed(s.lost) || !wait.For(c.ctx, retryPause) {
 		return

@@ -38,7 +38,7 @@ func (e *entry) stopWillTimer() {
 func keyOf(prefix byte, id string) []byte { return append([]byte{prefix}, id...) }
 
 // entry returns the entry of a session, with its record; mu is held.
-func (s *shard) entry(id string) (*entry, error) {
+func (s *store) entry(id string) (*entry, error) {
 	e := s.entries[id]
 	if e == nil {
 		e = &entry{id: id}
@@ -48,7 +48,7 @@ func (s *shard) entry(id string) (*entry, error) {
 }
 
 // readSession reads the record of a session from the key index, unless the entry has it; mu is held.
-func (s *shard) readSession(e *entry) error {
+func (s *store) readSession(e *entry) error {
 	if e.sessionRead {
 		return nil
 	}
@@ -70,17 +70,17 @@ func (s *shard) readSession(e *entry) error {
 	})
 }
 
-// edit collects the changes to an entry for one batch. The shard's lock is held from its beginning to its commit.
+// edit collects the changes to an entry for one batch. The store's lock is held from its beginning to its commit.
 type edit struct {
 	*entry
-	s   *shard
+	s   *store
 	now time.Time
 
 	connChanged, sessionChanged bool
 	records                     []batch.Record
 }
 
-func (s *shard) edit(e *entry) *edit { return &edit{entry: e, s: s, now: s.c.cfg.Now()} }
+func (s *store) edit(e *entry) *edit { return &edit{entry: e, s: s, now: s.c.cfg.Now()} }
 
 func (u *edit) millis(afterSeconds uint32) uint64 {
 	return uint64(u.now.UnixMilli()) + 1000*uint64(afterSeconds)
@@ -149,7 +149,7 @@ func (u *edit) publishWill(will *wire.SessionWill) error {
 }
 
 // scheduleWill starts the timer of a will that waits for its delay; mu is held.
-func (s *shard) scheduleWill(e *entry) {
+func (s *store) scheduleWill(e *entry) {
 	conn := e.conn
 	if conn.WillMillis == 0 {
 		return

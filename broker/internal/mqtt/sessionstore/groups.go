@@ -53,7 +53,7 @@ func PartitionOfRequest(r *wire.UpdateSessionGroup) protocol.Partition {
 	return protocol.Partition(r.Group.Topic % Partitions)
 }
 
-// group is one lifetime of a group, which ends with its last member. shard.mu guards it.
+// group is one lifetime of a group, which ends with its last member. store.mu guards it.
 type group struct {
 	wire.SessionGroup
 	queue   string
@@ -63,14 +63,14 @@ type group struct {
 
 func (g *group) memberKey(session string) []byte { return keyOf(keyMember, g.queue+"/"+session) }
 
-// groupTable holds the groups of a shard.
+// groupTable holds the groups of a store.
 type groupTable struct {
 	queues map[string]*group            // also those that have ended, until their queues are deleted
 	live   map[wire.SessionGroup]*group // those with members
 }
 
 // loadGroups reads the groups and their members; mu is held.
-func (s *shard) loadGroups(v *keyindex.View) error {
+func (s *store) loadGroups(v *keyindex.View) error {
 	t := groupTable{map[string]*group{}, map[wire.SessionGroup]*group{}}
 	s.groups = t
 	err := scan(v, keyQueue, func(queue, value []byte) error {
@@ -94,7 +94,7 @@ func (s *shard) loadGroups(v *keyindex.View) error {
 
 // UpdateGroup serves a request other than GroupOpenQueue.
 func (c *Coordinator) UpdateGroup(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
-	s, err := c.loadedShard(ctx, PartitionOfRequest(r))
+	s, err := c.loadedStore(ctx, PartitionOfRequest(r))
 	if err != nil {
 		return nil, err
 	}
@@ -109,8 +109,8 @@ func (c *Coordinator) UpdateGroup(ctx context.Context, r *wire.UpdateSessionGrou
 	return nil, protocol.Errorf(protocol.CodeUnsupported, "action %d on a group is not known", r.Action)
 }
 
-// check reports whether a session of this shard is still a member of a group.
-func (s *shard) check(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
+// check reports whether a session of this store is still a member of a group.
+func (s *store) check(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
 	out, committed, err := s.describeMember(r)
 	if err == nil && committed != nil {
 		err = s.await(ctx, committed)
@@ -118,7 +118,7 @@ func (s *shard) check(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.Se
 	return out, err
 }
 
-func (s *shard) describeMember(r *wire.UpdateSessionGroup) (out *wire.SessionGroupUpdated, committed <-chan struct{}, err error) {
+func (s *store) describeMember(r *wire.UpdateSessionGroup) (out *wire.SessionGroupUpdated, committed <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx.Err() != nil {
@@ -139,21 +139,21 @@ func (s *shard) describeMember(r *wire.UpdateSessionGroup) (out *wire.SessionGro
 				slices.ContainsFunc(sub.Targets, func(t wire.SessionTarget) bool { return t.Pattern == r.Group.Pattern })
 		})
 	}
-	if !out.Connected && !out.Stored { // this answer may delete messages, so a write proves that the shard still leads
+	if !out.Connected && !out.Stored { // this answer may delete messages, so a write proves that the store still leads
 		committed = s.write(batch.Record{Key: []byte{keyEpoch}, Value: be.AppendUint32(nil, uint32(s.epoch))})
 	}
 	return out, committed, nil
 }
 
 // askMember asks the coordinator of a session about its membership.
-func (s *shard) askMember(ctx context.Context, id wire.SessionGroup, session string, connection uint64) (*wire.SessionGroupUpdated, error) {
+func (s *store) askMember(ctx context.Context, id wire.SessionGroup, session string, connection uint64) (*wire.SessionGroupUpdated, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	return s.c.cfg.Groups.Ask(ctx, &wire.UpdateSessionGroup{Action: wire.GroupCheck, Group: id, Session: session, Connection: connection})
 }
 
 // membersOf returns a copy of a group's members.
-func (s *shard) membersOf(id wire.SessionGroup) map[string]uint64 {
+func (s *store) membersOf(id wire.SessionGroup) map[string]uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g := s.groups.live[id]; g != nil {
@@ -164,7 +164,7 @@ func (s *shard) membersOf(id wire.SessionGroup) map[string]uint64 {
 
 // prune removes members whose sessions have ended or lost the subscription. It checks them in random order and, unless
 // all is set, stops once it has found one that stays.
-func (s *shard) prune(ctx context.Context, id wire.SessionGroup, members map[string]uint64, all bool) {
+func (s *store) prune(ctx context.Context, id wire.SessionGroup, members map[string]uint64, all bool) {
 	var found atomic.Bool
 	sessions := slices.Collect(maps.Keys(members))
 	for n := 1; len(sessions) > 0 && (all || !found.Load()); n = min(2*n, groupParallel) {
@@ -185,8 +185,8 @@ func (s *shard) prune(ctx context.Context, id wire.SessionGroup, members map[str
 }
 
 // removeMember removes a member unless it has joined by another connection since. It returns a channel that is closed
-// when the shard's memory is committed.
-func (s *shard) removeMember(id wire.SessionGroup, session string, connection uint64) <-chan struct{} {
+// when the store's memory is committed.
+func (s *store) removeMember(id wire.SessionGroup, session string, connection uint64) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g := s.groups.live[id]; g != nil && g.members[session] == connection {
@@ -199,7 +199,7 @@ func (s *shard) removeMember(id wire.SessionGroup, session string, connection ui
 }
 
 // join adds a member, and returns when the group's queue exists on every partition.
-func (s *shard) join(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
+func (s *store) join(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
 	members := s.membersOf(r.Group)
 	before, known := members[r.Session]
 	s.prune(ctx, r.Group, members, !known && len(members) >= MaxMembers) // so that a group without members has ended
@@ -223,7 +223,7 @@ func (s *shard) join(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.Ses
 	return &wire.SessionGroupUpdated{Queue: g.queue}, err
 }
 
-func (s *shard) addMember(r *wire.UpdateSessionGroup) (g *group, committed <-chan struct{}, err error) {
+func (s *store) addMember(r *wire.UpdateSessionGroup) (g *group, committed <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var records []batch.Record
@@ -250,7 +250,7 @@ func (s *shard) addMember(r *wire.UpdateSessionGroup) (g *group, committed <-cha
 }
 
 // sweepGroups ends the groups whose members are all gone, and deletes their queues.
-func (s *shard) sweepGroups() {
+func (s *store) sweepGroups() {
 	s.mu.Lock()
 	all := slices.Collect(maps.Values(s.groups.queues))
 	s.mu.Unlock()
@@ -268,7 +268,7 @@ func (s *shard) sweepGroups() {
 	}
 }
 
-func (s *shard) sweepGroup(ctx context.Context, g *group) error {
+func (s *store) sweepGroup(ctx context.Context, g *group) error {
 	s.mu.Lock()
 	members := maps.Clone(g.members)
 	s.mu.Unlock()

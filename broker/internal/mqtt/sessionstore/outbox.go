@@ -25,7 +25,7 @@ const fullPause = time.Second
 type outbox struct {
 	to protocol.TopicPartition
 
-	// shard.mu guards these fields.
+	// store.mu guards these fields.
 	queue      []*outgoing
 	running    bool
 	progressed time.Time // when the queue was last empty or has last shrunk
@@ -59,7 +59,7 @@ func (o *outbox) key(prefix byte) []byte {
 }
 
 // outbox returns the outbox of a partition; mu is held.
-func (s *shard) outbox(to protocol.TopicPartition) *outbox {
+func (s *store) outbox(to protocol.TopicPartition) *outbox {
 	o := s.outboxes[to]
 	if o == nil {
 		o = &outbox{to: to}
@@ -72,7 +72,7 @@ func parsePartition(key []byte) protocol.TopicPartition {
 	return protocol.TopicPartition{Topic: protocol.TopicID(be.Uint64(key)), Partition: protocol.Partition(be.Uint32(key[8:]))}
 }
 
-func (s *shard) loadOutgoing(key, value []byte) error {
+func (s *store) loadOutgoing(key, value []byte) error {
 	if len(key) != partitionKeySize+8 {
 		return keyindex.ErrDamaged
 	}
@@ -80,7 +80,7 @@ func (s *shard) loadOutgoing(key, value []byte) error {
 	return nil
 }
 
-func (s *shard) loadBatch(key, value []byte) error {
+func (s *store) loadBatch(key, value []byte) error {
 	if len(key) != partitionKeySize || len(value) != 16 {
 		return keyindex.ErrDamaged
 	}
@@ -90,7 +90,7 @@ func (s *shard) loadBatch(key, value []byte) error {
 }
 
 // queueOutgoing adds a record to the memory of an outbox; mu is held.
-func (s *shard) queueOutgoing(o *outbox, number uint64, encoded []byte) *outgoing {
+func (s *store) queueOutgoing(o *outbox, number uint64, encoded []byte) *outgoing {
 	if len(o.queue) == 0 {
 		o.progressed = time.Now()
 	}
@@ -101,7 +101,7 @@ func (s *shard) queueOutgoing(o *outbox, number uint64, encoded []byte) *outgoin
 }
 
 // hasRoom reports whether the outboxes take a message; mu is held.
-func (s *shard) hasRoom(to protocol.TopicPartition) bool {
+func (s *store) hasRoom(to protocol.TopicPartition) bool {
 	if o := s.outboxes[to]; o != nil && o.full {
 		return s.outboxBytes <= maxQueuedWhileFull
 	}
@@ -118,7 +118,7 @@ func (u *edit) publish(to protocol.TopicPartition, encoded []byte) *outgoing {
 }
 
 // startOutbox runs the goroutine of an outbox if it has work; mu is held.
-func (s *shard) startOutbox(o *outbox) {
+func (s *store) startOutbox(o *outbox) {
 	if o.running || len(o.queue) == 0 || s.ctx.Err() != nil {
 		return
 	}
@@ -135,7 +135,7 @@ func (s *shard) startOutbox(o *outbox) {
 
 // nextBatch returns the oldest records, and a channel that is closed when they are committed. If there are none, the
 // goroutine has ended.
-func (s *shard) nextBatch(o *outbox) ([]*outgoing, <-chan struct{}) {
+func (s *store) nextBatch(o *outbox) ([]*outgoing, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 0
@@ -146,8 +146,8 @@ func (s *shard) nextBatch(o *outbox) ([]*outgoing, <-chan struct{}) {
 	return slices.Clone(o.queue[:n]), s.written
 }
 
-// forward takes one step towards publishing the oldest records. An error ends the shard.
-func (s *shard) forward(o *outbox, next []*outgoing, stored <-chan struct{}) error {
+// forward takes one step towards publishing the oldest records. An error ends the store.
+func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) error {
 	if !o.opened {
 		if err := s.await(s.ctx, stored); err != nil { // the epoch is committed too
 			return err
@@ -196,7 +196,7 @@ func (s *shard) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 }
 
 // openOutbox fences the earlier producers of an outbox, and finishes the records that one of them has appended.
-func (s *shard) openOutbox(o *outbox, next []*outgoing) (err error) {
+func (s *store) openOutbox(o *outbox, next []*outgoing) (err error) {
 	if o.retainer == nil {
 		o.retainer = s.c.cfg.Publisher.NewRetainer(protocol.InternalProducer(fmt.Sprintf("sessions retainer %d %s", s.number, o.to)), s.epoch)
 	}
@@ -216,7 +216,7 @@ func (s *shard) openOutbox(o *outbox, next []*outgoing) (err error) {
 }
 
 // retryOpen pauses after a partition has refused the producer.
-func (s *shard) retryOpen(o *outbox, err error) error {
+func (s *store) retryOpen(o *outbox, err error) error {
 	if errors.Is(err, protocol.ErrProducerFenced) || s.ctx.Err() != nil {
 		return err
 	}
@@ -226,7 +226,7 @@ func (s *shard) retryOpen(o *outbox, err error) error {
 }
 
 // finish removes records that were appended or refused. It returns the error if that says nothing about the records.
-func (s *shard) finish(o *outbox, finished []*outgoing, err error) error {
+func (s *store) finish(o *outbox, finished []*outgoing, err error) error {
 	if err != nil && (s.ctx.Err() != nil || errors.Is(err, protocol.ErrProducerFenced) || !errors.As(err, new(*protocol.Error))) {
 		return err
 	}

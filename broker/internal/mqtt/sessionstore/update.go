@@ -50,7 +50,7 @@ type request struct {
 	published []awaited
 }
 
-func (s *shard) update(ctx context.Context, r *wire.UpdateSessions) (*wire.SessionsUpdated, error) {
+func (s *store) update(ctx context.Context, r *wire.UpdateSessions) (*wire.SessionsUpdated, error) {
 	req := &request{broker: r.Broker, response: wire.SessionsUpdated{Results: make([]wire.SessionResult, len(r.Changes))}}
 	written, err := s.apply(req, r)
 	if err == nil {
@@ -77,8 +77,8 @@ func (s *shard) update(ctx context.Context, r *wire.UpdateSessions) (*wire.Sessi
 	return &req.response, nil
 }
 
-// apply changes the shard's memory, and returns a channel that is closed when all of that memory is committed.
-func (s *shard) apply(req *request, r *wire.UpdateSessions) (<-chan struct{}, error) {
+// apply changes the store's memory, and returns a channel that is closed when all of that memory is committed.
+func (s *store) apply(req *request, r *wire.UpdateSessions) (<-chan struct{}, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx.Err() != nil {
@@ -109,7 +109,7 @@ func (s *shard) apply(req *request, r *wire.UpdateSessions) (<-chan struct{}, er
 	return s.written, nil
 }
 
-func (s *shard) open(req *request, i int, e *entry, change *wire.SessionChange) error {
+func (s *store) open(req *request, i int, e *entry, change *wire.SessionChange) error {
 	result := &req.response.Results[i]
 	if req.bytes > maxResponseBytes || s.writer.Queued() > maxQueuedBytes {
 		return errOverloaded
@@ -132,7 +132,7 @@ func (s *shard) open(req *request, i int, e *entry, change *wire.SessionChange) 
 }
 
 // admit checks that a connection may have a session.
-func (s *shard) admit(u *edit, open *wire.SessionOpen, result *wire.SessionResult) error {
+func (s *store) admit(u *edit, open *wire.SessionOpen, result *wire.SessionResult) error {
 	var owner string
 	switch {
 	case u.conn != nil:
@@ -184,7 +184,7 @@ func (u *edit) attach(broker protocol.BrokerID, change *wire.SessionChange) {
 	u.s.connections[change.Connection] = u.entry
 }
 
-func (s *shard) change(req *request, i int, e *entry, change *wire.SessionChange) error {
+func (s *store) change(req *request, i int, e *entry, change *wire.SessionChange) error {
 	switch {
 	case !e.connected() || e.conn.Connection != change.Connection:
 		return errFenced
@@ -216,7 +216,7 @@ func (s *shard) change(req *request, i int, e *entry, change *wire.SessionChange
 }
 
 // overloadedBy reports whether a change must wait for the writer or for an outbox; mu is held.
-func (s *shard) overloadedBy(change *wire.SessionChange) bool {
+func (s *store) overloadedBy(change *wire.SessionChange) bool {
 	for _, m := range change.Publish {
 		if !s.hasRoom(protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}) {
 			return true
@@ -235,7 +235,7 @@ func (req *request) await(result int, records []awaited) {
 
 // inherited returns what the repetition of a change waits for if an earlier coordinator has applied it: the last record
 // of each outbox that may still hold one of its retained records; mu is held.
-func (s *shard) inherited(change *wire.SessionChange) (last []awaited) {
+func (s *store) inherited(change *wire.SessionChange) (last []awaited) {
 	for _, m := range change.Publish {
 		if o := s.outboxes[protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}]; o != nil && len(o.queue) > 0 && isRetained(m.Record) {
 			last = append(last, awaited{outgoing: o.queue[len(o.queue)-1], index: -1, required: true})

@@ -9,20 +9,20 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
-	"github.com/trunkline/trunkline/internal/engine/keywriter"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// shard holds the IDs of one partition, from its loading until the leadership ends or an append fails.
-type shard struct {
+// store holds the IDs of one partition, from its loading until the leadership ends or an append fails.
+type store struct {
 	c      *Coordinator
 	number protocol.Partition
 	part   Partition
 	lost   <-chan struct{}
-	writer *keywriter.Writer
-	loaded chan struct{}   // closed when the shard serves
+	writer *coordinator.Writer
+	loaded chan struct{}   // closed when the store serves
 	ctx    context.Context // ends when it has stopped; its cause is the error for calls
 	stop   context.CancelCauseFunc
 
@@ -32,18 +32,18 @@ type shard struct {
 	owners map[string]int // the number of IDs of each
 }
 
-func newShard(c *Coordinator, number protocol.Partition, part Partition, lost <-chan struct{}) *shard {
-	s := &shard{
+func newStore(c *Coordinator, number protocol.Partition, part Partition, lost <-chan struct{}) *store {
+	s := &store{
 		c: c, number: number, part: part, lost: lost, loaded: make(chan struct{}),
-		writer: keywriter.New(part, lost, protocol.InternalProducer("transactions"), c.cfg.Now),
+		writer: coordinator.NewWriter(part, lost, protocol.InternalProducer("transactions"), c.cfg.Now),
 		ids:    map[string]*entry{}, open: map[*entry]struct{}{}, owners: map[string]int{},
 	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
 	return s
 }
 
-// serve loads the shard, and appends its records until that fails.
-func (s *shard) serve() error {
+// serve loads the store, and appends its records until that fails.
+func (s *store) serve() error {
 	err := s.writer.Open(s.c.ctx)
 	if err == nil {
 		err = s.load()
@@ -63,7 +63,7 @@ func (s *shard) serve() error {
 }
 
 // load reads all records, and resumes their transactions.
-func (s *shard) load() error {
+func (s *store) load() error {
 	var records []wire.TransactionRecord
 	err := s.part.ViewKeys(func(v *keyindex.View) (failed error) {
 		err := v.Entries(nil, nil, func(key []byte, e keyindex.Entry) bool {
@@ -95,18 +95,18 @@ func (s *shard) load() error {
 	return nil
 }
 
-func (s *shard) newEntry(id string) *entry {
+func (s *store) newEntry(id string) *entry {
 	t := &entry{s: s, written: s.loaded, completed: s.loaded}
 	t.ID = id
 	return t
 }
 
-func (s *shard) add(t *entry) {
+func (s *store) add(t *entry) {
 	s.ids[t.ID] = t
 	s.owners[t.Owner]++
 }
 
-func (s *shard) remove(t *entry) {
+func (s *store) remove(t *entry) {
 	delete(s.ids, t.ID)
 	if s.owners[t.Owner]--; s.owners[t.Owner] == 0 {
 		delete(s.owners, t.Owner)
@@ -114,7 +114,7 @@ func (s *shard) remove(t *entry) {
 }
 
 // claim stores an ID if it is new, and gives it an owner if it has none.
-func (s *shard) claim(t *entry, by Caller) error {
+func (s *store) claim(t *entry, by Caller) error {
 	switch {
 	case t.exists():
 		s.remove(t)
@@ -129,8 +129,8 @@ func (s *shard) claim(t *entry, by Caller) error {
 	return nil
 }
 
-// each visits the open transactions, or all IDs, with the shard locked.
-func (s *shard) each(all bool, visit func(*entry)) {
+// each visits the open transactions, or all IDs, with the store locked.
+func (s *store) each(all bool, visit func(*entry)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if all {
@@ -145,7 +145,7 @@ func (s *shard) each(all bool, visit func(*entry)) {
 }
 
 // await waits until done is closed.
-func (s *shard) await(ctx context.Context, done <-chan struct{}) error {
+func (s *store) await(ctx context.Context, done <-chan struct{}) error {
 	select {
 	case <-done:
 		return nil
@@ -156,8 +156,8 @@ func (s *shard) await(ctx context.Context, done <-chan struct{}) error {
 	}
 }
 
-// confirm returns an error unless the shard's memory had every change that was committed before the call.
-func (s *shard) confirm(ctx context.Context) error {
+// confirm returns an error unless the store's memory had every change that was committed before the call.
+func (s *store) confirm(ctx context.Context) error {
 	if err := s.part.ReadIndex(ctx); err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func (c *Coordinator) update(ctx context.Context, by Caller, id string, f func(*
 	if id == "" || len(id) > MaxIDBytes {
 		return protocol.Errorf(protocol.CodeInvalidName, "a transactional ID has 1 to %d bytes", MaxIDBytes)
 	}
-	s, err := c.loadedShard(ctx, PartitionOf(id))
+	s, err := c.loadedStore(ctx, PartitionOf(id))
 	if err != nil {
 		return err
 	}
@@ -202,7 +202,7 @@ func (c *Coordinator) update(ctx context.Context, by Caller, id string, f func(*
 }
 
 // call is one attempt of update. It returns what to wait for, and whether f has queued a record.
-func (s *shard) call(by Caller, id string, f func(*entry) error) (next <-chan struct{}, wrote bool, err error) {
+func (s *store) call(by Caller, id string, f func(*entry) error) (next <-chan struct{}, wrote bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx.Err() != nil {

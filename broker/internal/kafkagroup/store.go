@@ -7,21 +7,21 @@ import (
 	"sync"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
-	"github.com/trunkline/trunkline/internal/engine/keywriter"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// shard holds the groups of one partition, from its loading until the leadership ends or an append fails.
-type shard struct {
+// store holds the groups of one partition, from its loading until the leadership ends or an append fails.
+type store struct {
 	c      *Coordinator
 	number protocol.Partition
 	part   Partition
 	lost   <-chan struct{}
-	writer *keywriter.Writer // its queue is bounded by maxQueuedBytes, plus what timers add
+	writer *coordinator.Writer // its queue is bounded by maxQueuedBytes, plus what timers add
 
-	loaded chan struct{} // closed when the shard serves
+	loaded chan struct{} // closed when the store serves
 	done   chan struct{} // closed when it has made its last proposal
 	err    error         // for the calls that done ends; set before that is closed
 
@@ -31,18 +31,18 @@ type shard struct {
 	owners map[string]usage
 }
 
-func newShard(c *Coordinator, number protocol.Partition, part Partition, lost <-chan struct{}) *shard {
-	return &shard{
-		c: c, number: number, part: part, lost: lost, writer: keywriter.New(part, lost, protocol.InternalProducer("groups"), c.cfg.Now),
+func newStore(c *Coordinator, number protocol.Partition, part Partition, lost <-chan struct{}) *store {
+	return &store{
+		c: c, number: number, part: part, lost: lost, writer: coordinator.NewWriter(part, lost, protocol.InternalProducer("groups"), c.cfg.Now),
 		loaded: make(chan struct{}), done: make(chan struct{}),
 		groups: map[string]*group{}, owners: map[string]usage{},
 	}
 }
 
-// run loads the shard, appends its writes until one fails, and discards it.
-func (s *shard) run() {
+// run loads the store, appends its writes until one fails, and discards it.
+func (s *store) run() {
 	err := s.serve()
-	// Without a majority, every call starts a shard that fails at once.
+	// Without a majority, every call starts a store that fails at once.
 	if !wait.IsClosed(s.lost) && s.c.ctx.Err() == nil && !errors.Is(err, protocol.ErrNoQuorum) {
 		s.c.cfg.Log.Warn("the consumer groups of a partition will be loaded again", "partition", s.number, "err", err)
 	}
@@ -51,7 +51,7 @@ func (s *shard) run() {
 	s.eachGroup((*group).unload)
 }
 
-func (s *shard) serve() error {
+func (s *store) serve() error {
 	if err := s.writer.Open(s.c.ctx); err != nil { // see invariant 1
 		return err
 	}
@@ -63,7 +63,7 @@ func (s *shard) serve() error {
 }
 
 // load counts the stored groups, and restarts the sessions of those that are not empty.
-func (s *shard) load() error {
+func (s *store) load() error {
 	var active []string
 	err := s.part.ViewKeys(func(v *keyindex.View) error {
 		return scanGroups(v, func(name string, r *grouprecord.Group) {
@@ -78,7 +78,7 @@ func (s *shard) load() error {
 	return err
 }
 
-func (s *shard) checkQueue() error {
+func (s *store) checkQueue() error {
 	if queued := s.writer.Queued(); queued > maxQueuedBytes {
 		return protocol.Errorf(protocol.CodeOverloaded, "%d bytes wait for partition %d of %s", queued, s.number, protocol.GroupsTopic)
 	}
@@ -86,7 +86,7 @@ func (s *shard) checkQueue() error {
 }
 
 // withGroup calls f with a group that is locked and loaded. The group may not exist.
-func (s *shard) withGroup(name string, f func(*group) error) error {
+func (s *store) withGroup(name string, f func(*group) error) error {
 	g := s.lockGroup(name)
 	defer g.mu.Unlock()
 	if wait.IsClosed(s.done) {
@@ -103,7 +103,7 @@ func (s *shard) withGroup(name string, f func(*group) error) error {
 	return err
 }
 
-func (s *shard) lockGroup(name string) *group {
+func (s *store) lockGroup(name string) *group {
 	for {
 		s.mu.Lock()
 		g := s.groups[name]
@@ -120,7 +120,7 @@ func (s *shard) lockGroup(name string) *group {
 }
 
 // eachGroup calls f for each group in memory, with the group locked.
-func (s *shard) eachGroup(f func(*group)) {
+func (s *store) eachGroup(f func(*group)) {
 	s.mu.Lock()
 	all := slices.Collect(maps.Values(s.groups))
 	s.mu.Unlock()

@@ -1,9 +1,9 @@
-// Package keywriter appends a coordinator's records to a compacted partition that this broker leads.
+// Package coordinator appends a coordinator's records to a compacted partition that this broker leads.
 //
 // A [Writer] belongs to one leadership. It appends one batch at a time, so whatever is queued meanwhile shares the next
 // proposal. Once Open has returned, no earlier append can take effect, so the key index plus the writer's queue is the
 // whole state. After a failure the owner must discard the writer together with its own memory, and load both again.
-package keywriter
+package coordinator
 
 import (
 	"context"
@@ -53,9 +53,9 @@ type write struct {
 	done    chan struct{} // never closed if the writer fails
 }
 
-// New returns a writer for the leadership that ends with lost. The producer numbers its batches, so that the partition
+// NewWriter returns a writer for the leadership that ends with lost. The producer numbers its batches, so that the partition
 // recognises one that it has proposed twice.
-func New(part Partition, lost <-chan struct{}, producer protocol.ProducerID, now func() time.Time) *Writer {
+func NewWriter(part Partition, lost <-chan struct{}, producer protocol.ProducerID, now func() time.Time) *Writer {
 	return &Writer{part: part, lost: lost, producer: producer, now: now, wake: make(chan struct{}, 1)}
 }
 

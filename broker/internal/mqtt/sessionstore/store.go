@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
-	"github.com/trunkline/trunkline/internal/engine/keywriter"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -32,17 +32,17 @@ const (
 
 var be = binary.BigEndian
 
-// shard is one leadership of a partition. Its memory is ahead of the key index by the writer's queue.
-type shard struct {
+// store is one leadership of a partition. Its memory is ahead of the key index by the writer's queue.
+type store struct {
 	c        *Coordinator
 	number   protocol.Partition
 	part     Partition
 	lost     <-chan struct{}
-	writer   *keywriter.Writer
+	writer   *coordinator.Writer
 	producer protocol.ProducerID // of the outbox
 	epoch    protocol.ProducerEpoch
 
-	ctx    context.Context // ends when the shard fails
+	ctx    context.Context // ends when the store fails
 	fail   context.CancelCauseFunc
 	wg     sync.WaitGroup
 	loaded chan struct{}
@@ -58,10 +58,10 @@ type shard struct {
 	groups       groupTable
 }
 
-func newShard(c *Coordinator, number protocol.Partition, part Partition, lost <-chan struct{}) *shard {
-	s := &shard{
+func newStore(c *Coordinator, number protocol.Partition, part Partition, lost <-chan struct{}) *store {
+	s := &store{
 		c: c, number: number, part: part, lost: lost, loaded: make(chan struct{}), ended: make(chan struct{}),
-		writer:   keywriter.New(part, lost, protocol.InternalProducer("sessions"), c.cfg.Now),
+		writer:   coordinator.NewWriter(part, lost, protocol.InternalProducer("sessions"), c.cfg.Now),
 		producer: protocol.InternalProducer(fmt.Sprintf("sessions outbox %d", number)),
 	}
 	s.entries, s.connections, s.outboxes = map[string]*entry{}, map[uint64]*entry{}, map[protocol.TopicPartition]*outbox{}
@@ -69,8 +69,8 @@ func newShard(c *Coordinator, number protocol.Partition, part Partition, lost <-
 	return s
 }
 
-// serve runs the shard until the leadership ends or a write fails.
-func (s *shard) serve() error {
+// serve runs the store until the leadership ends or a write fails.
+func (s *store) serve() error {
 	defer close(s.ended)
 	err := s.writer.Open(s.ctx)
 	if err == nil {
@@ -96,7 +96,7 @@ func (s *shard) serve() error {
 }
 
 // load reads the connections, the groups and the outbox, and begins a new epoch of the outbox.
-func (s *shard) load() error {
+func (s *store) load() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.part.ViewKeys(func(v *keyindex.View) error {
@@ -141,7 +141,7 @@ func scan(v *keyindex.View, prefix byte, visit func(key, value []byte) error) er
 	return failed
 }
 
-func (s *shard) loadEpoch(_, value []byte) error {
+func (s *store) loadEpoch(_, value []byte) error {
 	if len(value) != 4 {
 		return keyindex.ErrDamaged
 	}
@@ -149,7 +149,7 @@ func (s *shard) loadEpoch(_, value []byte) error {
 	return nil
 }
 
-func (s *shard) loadConnection(id, value []byte) error {
+func (s *store) loadConnection(id, value []byte) error {
 	e := &entry{id: string(id), conn: &wire.ConnectionRecord{}, renewed: time.Now()}
 	if err := e.conn.Decode(value); err != nil {
 		return err
@@ -161,13 +161,13 @@ func (s *shard) loadConnection(id, value []byte) error {
 }
 
 // write queues records for one batch; mu is held.
-func (s *shard) write(records ...batch.Record) <-chan struct{} {
+func (s *store) write(records ...batch.Record) <-chan struct{} {
 	s.written = s.writer.Enqueue(records...)
 	return s.written
 }
 
-// await waits until a channel is closed, or the shard or ctx ends.
-func (s *shard) await(ctx context.Context, ch <-chan struct{}) error {
+// await waits until a channel is closed, or the store or ctx ends.
+func (s *store) await(ctx context.Context, ch <-chan struct{}) error {
 	select {
 	case <-ch:
 		return nil
@@ -178,13 +178,13 @@ func (s *shard) await(ctx context.Context, ch <-chan struct{}) error {
 	}
 }
 
-// stopped returns the error for a call that the shard's end has interrupted.
-func (s *shard) stopped() error {
+// stopped returns the error for a call that the store's end has interrupted.
+func (s *store) stopped() error {
 	return protocol.Errorf(protocol.CodeNotLeader, "this broker has stopped serving partition %d of %s", s.number, protocol.SessionsTopic)
 }
 
 // sweep detaches the connections whose leases have ended, and forgets the entries that the key index describes.
-func (s *shard) sweep() {
+func (s *store) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
