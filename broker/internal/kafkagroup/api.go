@@ -1,25 +1,19 @@
 package kafkagroup
 
 import (
-	"context"
 	"errors"
 	"iter"
 	"log/slog"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
-	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Partition is a replica of the groups topic. Its methods are those of keyserver.Partition.
-type Partition interface {
-	Leading() (epoch protocol.Epoch, lost <-chan struct{}, ok bool)
-	ReadIndex(context.Context) error
-	ProposeIn(lost <-chan struct{}, o state.Op, patient bool, done func(state.Result, error))
-	ViewKeys(f func(*keyindex.View) error) error
-}
+// Partition is a replica of the groups topic.
+type Partition = coordinator.Partition
 
 // Config connects a Coordinator to the broker. All fields are required.
 type Config struct {

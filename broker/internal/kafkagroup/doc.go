@@ -11,14 +11,13 @@
 //	                           +--------------------------------------------------------------+
 //
 // A store is the coordinator's memory of one partition during one leadership. A call changes a group in memory, queues
-// the records of the change, and answers once they are committed. Package coordinator appends them. The offsets of a
-// transaction wait in the key index until it ends (package state). If an append fails, the store is discarded with everything in it,
-// and the next call loads a new one from the key index. A successor does the same, and restarts all sessions.
+// the records of the change, and answers once they are committed. The offsets of a transaction wait in the key index
+// until it ends (package state). Package coordinator loads a new store after a failed append or a change of leader,
+// which restarts all sessions.
 //
 // Invariants:
 //
-//  1. A store's appends are bound to its leadership, and it loads only after a proposal of its own has been applied.
-//     No earlier append can take effect later, so its memory is the committed state plus its own queue.
+//  1. A store's memory is the committed state plus its own queue.
 //  2. No client learns of a generation, an assignment, a commit or a deletion before it is committed.
 //  3. Offsets are read only from the key index, after a Raft read. Heartbeats are answered from memory.
 //  4. No lock is held while a call waits, and a group's lock is taken before its store's.

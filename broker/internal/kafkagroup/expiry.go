@@ -13,7 +13,7 @@ import (
 func (s *store) expire() error {
 	deleted := func(id protocol.TopicID) bool { return s.c.cfg.TopicName(id) == "" }
 	var candidates []string
-	err := s.part.ViewKeys(func(v *keyindex.View) error {
+	err := s.Partition.ViewKeys(func(v *keyindex.View) error {
 		return scanGroups(v, func(name string, r *grouprecord.Group) {
 			if r.State == grouprecord.Empty || slices.ContainsFunc(r.Topics, deleted) {
 				candidates = append(candidates, name)
@@ -39,7 +39,7 @@ func (g *group) expire() error {
 	cfg := &g.s.c.cfg
 	now, idle := cfg.Now().UnixMilli(), len(g.members)+len(g.pending) == 0
 	expired, kept := map[protocol.TopicPartition]bool{}, 0
-	err := g.s.part.ViewKeys(func(v *keyindex.View) error {
+	err := g.s.Partition.ViewKeys(func(v *keyindex.View) error {
 		return scanOffsets(v, g.name, func(o Offset) {
 			if o.ExpireTime == 0 {
 				o.ExpireTime = max(o.CommitTime, g.StateTime) + retention.Milliseconds()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -50,6 +51,16 @@ func TestFailoverInEveryState(t *testing.T) {
 		w.failover()
 		time.Sleep(unloadInterval + testSession + time.Second)
 		w.want(empty, 4, 0) // although no client has asked the successor for the group
+	})
+}
+
+func TestSessionsRestartWhenTheBrokerBecomesLeader(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.settle(w.client(""))
+		w.failover()
+		w.BecameLeader(grouprecord.PartitionOf(name))
+		time.Sleep(testSession + time.Second)
+		w.want(empty, 2, 0)
 	})
 }
 

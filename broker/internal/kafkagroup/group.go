@@ -57,7 +57,7 @@ func (g *group) load() error {
 	if g.loaded {
 		return nil
 	}
-	err := g.s.part.ViewKeys(func(v *keyindex.View) (err error) {
+	err := g.s.Partition.ViewKeys(func(v *keyindex.View) (err error) {
 		g.Group, g.exists, err = readGroup(v, g.name)
 		return err
 	})
@@ -129,7 +129,8 @@ func (g *group) save(with ...batch.Record) {
 			r.Members = append(r.Members, m.Member)
 		}
 	}
-	g.written = g.s.writer.Enqueue(append(with, batch.Record{Key: grouprecord.GroupKey(g.name), Value: r.Append(nil)})...)
+	records := append(with, batch.Record{Key: grouprecord.GroupKey(g.name), Value: r.Append(nil)})
+	g.written = g.s.Writer.Enqueue(records...)
 	g.recharge()
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -37,9 +38,9 @@ func await[T any](ctx context.Context, c *Coordinator, by Caller, name string, b
 	if err != nil {
 		return none, err
 	}
-	r, err := receive(ctx, s, replies)
+	r, err := coordinator.Receive(ctx, s.Instance, replies)
 	if err == nil {
-		_, err = receive(ctx, s, r.written)
+		err = s.Await(ctx, r.written)
 	}
 	if err != nil {
 		return none, err

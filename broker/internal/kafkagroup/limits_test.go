@@ -15,7 +15,7 @@ import (
 )
 
 func (w *world) currentStore() *store {
-	s, err := w.store(w.Context(), grouprecord.PartitionOf(name))
+	s, err := w.stores.Get(w.Context(), grouprecord.PartitionOf(name))
 	require.NoError(w, err)
 	return s
 }
@@ -124,9 +124,9 @@ func TestLimitsOfAPartition(t *testing.T) {
 		require.ErrorIs(w, join("modest", groups[1]), ErrTooManyGroups)
 
 		w.part.Delay(func() time.Duration { return time.Minute })
-		s.writer.Enqueue(batch.Record{Key: []byte("in flight")})
+		s.Writer.Enqueue(batch.Record{Key: []byte("in flight")})
 		synctest.Wait()
-		s.writer.Enqueue(batch.Record{Key: []byte("queued"), Value: make([]byte, maxQueuedBytes)})
+		s.Writer.Enqueue(batch.Record{Key: []byte("queued"), Value: make([]byte, maxQueuedBytes)})
 		require.ErrorIs(w, join("modest", groups[0]), protocol.ErrOverloaded)
 	})
 }

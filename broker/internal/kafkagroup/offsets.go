@@ -65,11 +65,12 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) er
 			if changed {
 				g.save()
 			}
-			g.written = g.s.writer.EnqueueOp(prepare, &refused) // in order, so the next generation finds the offsets pending
+			// The queue keeps its order, so the next generation finds the offsets pending.
+			g.written = g.s.Writer.EnqueueOp(prepare, &refused)
 		case changed:
 			g.save(records...)
 		default:
-			g.written = g.s.writer.Enqueue(records...)
+			g.written = g.s.Writer.Enqueue(records...)
 		}
 		return nil
 	})
@@ -152,7 +153,7 @@ func (g *group) loadOffsets() error {
 		return nil
 	}
 	offsets, sum := map[protocol.TopicPartition]int{}, 0
-	err := g.s.part.ViewKeys(func(v *keyindex.View) error {
+	err := g.s.Partition.ViewKeys(func(v *keyindex.View) error {
 		add := func(o Offset) {
 			size := offsetSize(g.name, &o)
 			sum += size - offsets[o.Partition]
@@ -236,7 +237,7 @@ func (g *group) deleteOffsets(match func(protocol.TopicPartition) bool) error {
 		}
 	}
 	for chunk := range slices.Chunk(tombstones, coordinator.BatchRecords) {
-		g.written = g.s.writer.Enqueue(chunk...)
+		g.written = g.s.Writer.Enqueue(chunk...)
 	}
 	if resized := g.updateOffsetBytes(); g.updateTopics() || resized {
 		g.save()
@@ -268,7 +269,7 @@ func (g *group) delete() error {
 	for len(g.pending) > 0 {
 		g.removePending(g.pending[0])
 	}
-	g.written = g.s.writer.Enqueue(batch.Record{Key: grouprecord.GroupKey(g.name)})
+	g.written = g.s.Writer.Enqueue(batch.Record{Key: grouprecord.GroupKey(g.name)})
 	g.s.charge(g.Owner, g.usage().negated())
 	g.Group, g.exists, g.charged = grouprecord.Group{}, false, 0
 	return nil

@@ -63,7 +63,7 @@ func TestCommitsOfManyGroupsShareProposals(t *testing.T) {
 		require.Len(w, all, 100)
 		require.Empty(w, w.committed(), "its name is a prefix of theirs")
 
-		s := w.stores[grouprecord.PartitionOf(name)]
+		s := w.currentStore()
 		time.Sleep(unloadInterval)
 		s.eachGroup(func(g *group) { w.Errorf("%q is still in memory", g.name) })
 	})
@@ -83,7 +83,7 @@ func TestDeleting(t *testing.T) {
 
 		require.NoError(w, a.leave())
 		require.NoError(w, w.Delete(w.Context(), Caller{}, name))
-		require.Zero(w, w.stores[grouprecord.PartitionOf(name)].total)
+		require.Zero(w, w.currentStore().total)
 		w.failover()
 		a = w.client("")
 		a.ProtocolType = "connect"

@@ -40,7 +40,7 @@ func pendingOffsets(v *keyindex.View, name string) (map[protocol.TopicPartition]
 
 // pendingOffsets returns the partitions on which open transactions commit offsets. While it has any, the group must be kept.
 func (g *group) pendingOffsets() (pending map[protocol.TopicPartition]bool, err error) {
-	err = g.s.part.ViewKeys(func(v *keyindex.View) (err error) {
+	err = g.s.Partition.ViewKeys(func(v *keyindex.View) (err error) {
 		pending, err = pendingOffsets(v, g.name)
 		return err
 	})

@@ -27,14 +27,14 @@ func (c *Coordinator) Describe(ctx context.Context, by Caller, name string) (d D
 // List returns the groups that this broker coordinates and the caller may use, without their members.
 func (c *Coordinator) List(ctx context.Context, by Caller) (all []Description, err error) {
 	for p := range protocol.Partition(grouprecord.Partitions) {
-		if _, _, err := c.leading(p); err != nil {
+		if _, _, err := c.stores.Leading(p); err != nil {
 			continue
 		}
-		s, err := c.store(ctx, p)
+		s, err := c.stores.Get(ctx, p)
 		if err != nil {
 			return nil, err
 		}
-		err = s.part.ViewKeys(func(v *keyindex.View) error {
+		err = s.Partition.ViewKeys(func(v *keyindex.View) error {
 			return scanGroups(v, func(name string, r *grouprecord.Group) {
 				if by.Authorize == nil || by.Authorize(name, r.Owner, c.topicNames(r)) == nil {
 					r.Members = nil
@@ -64,7 +64,7 @@ func (c *Coordinator) viewGroup(ctx context.Context, by Caller, name string, rea
 	if len(name) > grouprecord.MaxNameBytes {
 		return ErrInvalidName
 	}
-	part, _, err := c.leading(grouprecord.PartitionOf(name))
+	part, _, err := c.stores.Leading(grouprecord.PartitionOf(name))
 	if err != nil {
 		return err
 	}

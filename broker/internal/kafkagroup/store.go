@@ -1,7 +1,6 @@
 package kafkagroup
 
 import (
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -9,21 +8,13 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
-	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 // store holds the groups of one partition, from its loading until the leadership ends or an append fails.
 type store struct {
-	c      *Coordinator
-	number protocol.Partition
-	part   Partition
-	lost   <-chan struct{}
-	writer *coordinator.Writer // its queue is bounded by maxQueuedBytes, plus what timers add
-
-	loaded chan struct{} // closed when the store serves
-	done   chan struct{} // closed when it has made its last proposal
-	err    error         // for the calls that done ends; set before that is closed
+	*coordinator.Instance
+	c *Coordinator
 
 	mu     sync.Mutex // guards the following
 	groups map[string]*group
@@ -31,43 +22,20 @@ type store struct {
 	owners map[string]usage
 }
 
-func newStore(c *Coordinator, number protocol.Partition, part Partition, lost <-chan struct{}) *store {
-	return &store{
-		c: c, number: number, part: part, lost: lost, writer: coordinator.NewWriter(part, lost, protocol.InternalProducer("groups"), c.cfg.Now),
-		loaded: make(chan struct{}), done: make(chan struct{}),
-		groups: map[string]*group{}, owners: map[string]usage{},
-	}
+func (c *Coordinator) newStore(in *coordinator.Instance) *store {
+	return &store{Instance: in, c: c, groups: map[string]*group{}, owners: map[string]usage{}}
 }
 
-// run loads the store, appends its writes until one fails, and discards it.
-func (s *store) run() {
-	err := s.serve()
-	// Without a majority, every call starts a store that fails at once.
-	if !wait.IsClosed(s.lost) && s.c.ctx.Err() == nil && !errors.Is(err, protocol.ErrNoQuorum) {
-		s.c.cfg.Log.Warn("the consumer groups of a partition will be loaded again", "partition", s.number, "err", err)
-	}
-	s.err = protocol.Errorf(protocol.CodeNotLeader, "the coordinator of the group has stopped: %v", err)
-	close(s.done)
-	s.eachGroup((*group).unload)
-}
+// Unload drops all groups, and stops their timers.
+func (s *store) Unload() { s.eachGroup((*group).unload) }
 
-func (s *store) serve() error {
-	if err := s.writer.Open(s.c.ctx); err != nil { // see invariant 1
-		return err
-	}
-	if err := s.load(); err != nil {
-		return err
-	}
-	close(s.loaded)
-	return s.writer.Run(s.c.ctx)
-}
-
-// load counts the stored groups, and restarts the sessions of those that are not empty.
-func (s *store) load() error {
+// Load counts the stored groups, and restarts the sessions of those that are not empty.
+func (s *store) Load() error {
 	var active []string
-	err := s.part.ViewKeys(func(v *keyindex.View) error {
+	err := s.Partition.ViewKeys(func(v *keyindex.View) error {
 		return scanGroups(v, func(name string, r *grouprecord.Group) {
-			if s.charge(r.Owner, usage{groups: 1, stored: r.OffsetBytes}); r.State != grouprecord.Empty {
+			s.charge(r.Owner, usage{groups: 1, stored: r.OffsetBytes})
+			if r.State != grouprecord.Empty {
 				active = append(active, name)
 			}
 		})
@@ -78,9 +46,11 @@ func (s *store) load() error {
 	return err
 }
 
+// checkQueue bounds the writer's queue, except for what timers add.
 func (s *store) checkQueue() error {
-	if queued := s.writer.Queued(); queued > maxQueuedBytes {
-		return protocol.Errorf(protocol.CodeOverloaded, "%d bytes wait for partition %d of %s", queued, s.number, protocol.GroupsTopic)
+	if queued := s.Writer.Queued(); queued > maxQueuedBytes {
+		return protocol.Errorf(protocol.CodeOverloaded, "%d bytes wait for partition %d of %s",
+			queued, s.Number, protocol.GroupsTopic)
 	}
 	return nil
 }
@@ -89,9 +59,9 @@ func (s *store) checkQueue() error {
 func (s *store) withGroup(name string, f func(*group) error) error {
 	g := s.lockGroup(name)
 	defer g.mu.Unlock()
-	if wait.IsClosed(s.done) {
+	if s.Stopped() {
 		g.unload()
-		return s.err
+		return s.Err()
 	}
 	err := g.load()
 	if err == nil {
@@ -108,11 +78,12 @@ func (s *store) lockGroup(name string) *group {
 		s.mu.Lock()
 		g := s.groups[name]
 		if g == nil {
-			g = &group{s: s, name: name, written: s.loaded}
+			g = &group{s: s, name: name, written: s.Loaded()}
 			s.groups[name] = g
 		}
 		s.mu.Unlock()
-		if g.mu.Lock(); !g.unloaded {
+		g.mu.Lock()
+		if !g.unloaded {
 			return g
 		}
 		g.mu.Unlock()
@@ -125,7 +96,8 @@ func (s *store) eachGroup(f func(*group)) {
 	all := slices.Collect(maps.Values(s.groups))
 	s.mu.Unlock()
 	for _, g := range all {
-		if g.mu.Lock(); !g.unloaded {
+		g.mu.Lock()
+		if !g.unloaded {
 			f(g)
 		}
 		g.mu.Unlock()

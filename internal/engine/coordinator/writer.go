@@ -1,8 +1,3 @@
-// Package coordinator appends a coordinator's records to a compacted partition that this broker leads.
-//
-// A [Writer] belongs to one leadership. It appends one batch at a time, so whatever is queued meanwhile shares the next
-// proposal. Once Open has returned, no earlier append can take effect, so the key index plus the writer's queue is the
-// whole state. After a failure the owner must discard the writer together with its own memory, and load both again.
 package coordinator
 
 import (
@@ -23,14 +18,10 @@ const (
 	BatchRecords = 1000
 )
 
-// Partition is the local replica. Package queue documents the method.
-type Partition interface {
-	ProposeIn(lost <-chan struct{}, o state.Op, patient bool, done func(state.Result, error))
-}
-
 var errStopped = protocol.Errorf(protocol.CodeNotLeader, "this broker has stopped leading the partition")
 
-// Writer is a queue of writes. One goroutine calls Open and then Run, and any may call the other methods.
+// Writer is an instance's queue of writes. It appends one batch at a time, so whatever is queued meanwhile shares the
+// next proposal. It is safe for concurrent use.
 type Writer struct {
 	part     Partition
 	lost     <-chan struct{}
@@ -53,21 +44,19 @@ type write struct {
 	done    chan struct{} // never closed if the writer fails
 }
 
-// NewWriter returns a writer for the leadership that ends with lost. The producer numbers its batches, so that the partition
-// recognises one that it has proposed twice.
-func NewWriter(part Partition, lost <-chan struct{}, producer protocol.ProducerID, now func() time.Time) *Writer {
+func newWriter(part Partition, lost <-chan struct{}, producer protocol.ProducerID, now func() time.Time) *Writer {
 	return &Writer{part: part, lost: lost, producer: producer, now: now, wake: make(chan struct{}, 1)}
 }
 
-// Open commits an operation behind all earlier appends.
-func (w *Writer) Open(ctx context.Context) error {
+// open commits an operation behind all earlier appends.
+func (w *Writer) open(ctx context.Context) error {
 	r, err := w.propose(ctx, state.ProducerOpen(w.producer, 0))
 	w.next = protocol.Sequence(r.A)
 	return err
 }
 
-// Run commits the queued writes in order, until one fails or the leadership or ctx ends.
-func (w *Writer) Run(ctx context.Context) error {
+// run commits the queued writes in order, until one fails or the leadership or ctx ends.
+func (w *Writer) run(ctx context.Context) error {
 	for {
 		next := w.dequeue()
 		if next == nil {

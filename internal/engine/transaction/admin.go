@@ -10,12 +10,12 @@ import (
 // List returns the open transactions of a partition of the transactions topic, or all its IDs, in no order. The caller
 // must not change their partitions.
 func (c *Coordinator) List(ctx context.Context, p protocol.Partition, all bool) (found []wire.TransactionInfo, err error) {
-	s, err := c.loadedStore(ctx, p)
+	s, err := c.stores.Get(ctx, p)
 	if err != nil {
 		return nil, err
 	}
 	s.each(all, func(t *entry) { found = append(found, t.TransactionInfo) })
-	return found, s.confirm(ctx)
+	return found, s.Confirm(ctx)
 }
 
 // Describe returns an ID, or CodeNotFound.
@@ -47,10 +47,10 @@ func (c *Coordinator) Abort(ctx context.Context, id string) error {
 // IsOpen reports whether the coordinator will still end a transaction. If it will not, a partition that has the
 // transaction open must abort it; see invariant 3.
 func (c *Coordinator) IsOpen(ctx context.Context, producer protocol.ProducerID, number uint64) (open bool, err error) {
-	s, err := c.loadedStore(ctx, PartitionOfProducer(producer))
+	s, err := c.stores.Get(ctx, PartitionOfProducer(producer))
 	if err != nil {
 		return false, err
 	}
 	s.each(false, func(t *entry) { open = open || t.Writer == producer && t.Number == number })
-	return open, s.confirm(ctx)
+	return open, s.Confirm(ctx)
 }

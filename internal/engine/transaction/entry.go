@@ -48,7 +48,7 @@ func (t *entry) transaction() state.Transaction {
 
 func (t *entry) save() {
 	t.UpdateMillis = uint64(t.s.c.cfg.Now().UnixMilli())
-	t.written = t.s.writer.Enqueue(batch.Record{Key: []byte(t.ID), Value: t.Append(nil)})
+	t.written = t.s.Writer.Enqueue(batch.Record{Key: []byte(t.ID), Value: t.Append(nil)})
 	t.saves++
 }
 
@@ -59,7 +59,7 @@ func (t *entry) schedule(d time.Duration, f func()) {
 	timer = time.AfterFunc(d, func() {
 		t.s.mu.Lock()
 		defer t.s.mu.Unlock()
-		if t.timer == timer { // Stop fails for a timer that already waits for the lock
+		if t.timer == timer && !t.s.Stopped() { // Stop fails for a timer that already waits for the lock
 			f()
 		}
 	})
@@ -143,8 +143,8 @@ func (t *entry) decide(commit bool) {
 func (t *entry) finish() {
 	close(t.decided)
 	s, written, partitions, end := t.s, t.written, t.Partitions, state.TransactionEnd(t.transaction(), t.committed())
-	s.c.wg.Go(func() { // the store's own goroutine keeps the counter above zero
-		if s.await(context.Background(), written) != nil {
+	s.Go(func() {
+		if s.Await(context.Background(), written) != nil {
 			return
 		}
 		slots := make(chan struct{}, maxParallel)
@@ -166,7 +166,7 @@ func (t *entry) finish() {
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.ctx.Err() == nil {
+		if !s.Stopped() {
 			t.complete()
 		}
 	})
@@ -192,12 +192,12 @@ func roundOf(p wire.Participant, commit bool) int {
 
 // deliver retries until a partition has applied a decision or is deleted, or until the store stops.
 func (s *store) deliver(p wire.Participant, end state.Op) {
-	for s.ctx.Err() == nil {
-		err := s.c.cfg.Apply(s.ctx, protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, end)
+	for !s.Stopped() {
+		err := s.c.cfg.Apply(s.Context(), protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, end)
 		if err == nil || errors.Is(err, protocol.ErrTopicNotFound) {
 			return
 		}
-		wait.For(s.ctx, retryPause)
+		wait.For(s.Context(), retryPause)
 	}
 }
 
@@ -230,6 +230,6 @@ func (t *entry) scheduleExpiry() {
 	}
 	t.schedule(max(retention-t.since(t.UpdateMillis), protocol.MaxTransactionRetryMillis*time.Millisecond), func() {
 		t.s.remove(t)
-		t.s.writer.Enqueue(batch.Record{Key: []byte(t.ID)})
+		t.s.Writer.Enqueue(batch.Record{Key: []byte(t.ID)})
 	})
 }

@@ -36,23 +36,23 @@ func (s replica) ReadIndex(context.Context) error {
 type world struct {
 	*testing.T
 	*Coordinator
-	stores  [Partitions]replica
-	deposed atomic.Bool
-	data    [2]*consumetest.Partition
-	stalled [2]atomic.Pointer[string] // the operation that a partition does not answer
-	offline [2]error
+	replicas [Partitions]replica
+	deposed  atomic.Bool
+	data     [2]*consumetest.Partition
+	stalled  [2]atomic.Pointer[string] // the operation that a partition does not answer
+	offline  [2]error
 }
 
 func simulate(t *testing.T, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, data: [2]*consumetest.Partition{consumetest.New(), consumetest.New()}}
-		for i := range w.stores {
-			w.stores[i] = replica{consumetest.NewCompacted(keyindex.Config{}), &w.deposed}
+		for i := range w.replicas {
+			w.replicas[i] = replica{consumetest.NewCompacted(keyindex.Config{}), &w.deposed}
 		}
 		w.Coordinator = New(Config{
 			Now: time.Now, Log: slog.New(slog.DiscardHandler), Apply: w.apply,
 			Offline:   func(tp protocol.TopicPartition) error { return w.offline[tp.Partition] },
-			Partition: func(p protocol.Partition) (Partition, bool) { return w.stores[p], true },
+			Partition: func(p protocol.Partition) (Partition, bool) { return w.replicas[p], true },
 		})
 		defer w.Close()
 		test(w)
@@ -76,7 +76,7 @@ func (w *world) apply(ctx context.Context, to protocol.TopicPartition, o state.O
 // failover leaves the next coordinator nothing but what is committed.
 func (w *world) failover() {
 	synctest.Wait()
-	for p, s := range w.stores {
+	for p, s := range w.replicas {
 		s.Lose()
 		synctest.Wait()
 		s.Lead()

@@ -32,7 +32,7 @@ func (t *entry) isPrevious(p Producer) bool {
 func (t *entry) bumpEpoch() {
 	t.PreviousProducer, t.PreviousEpoch = t.Producer, t.Epoch
 	if t.Epoch++; t.Epoch > maxEpoch {
-		t.Producer, t.Epoch = newProducer(t.s.number), 0
+		t.Producer, t.Epoch = newProducer(t.s.Number), 0
 	}
 }
 

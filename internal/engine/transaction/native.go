@@ -36,7 +36,7 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r *wire.CommitTrans
 		return out, err
 	}
 	if decided != nil {
-		if err := t.s.await(ctx, decided); err != nil {
+		if err := t.s.Await(ctx, decided); err != nil {
 			return out, err
 		}
 	}
@@ -94,14 +94,14 @@ func participants(parts []wire.TransactionPart, guarded bool) []wire.Participant
 // prepare sends the parts to their partitions, and decides. It takes store.mu itself. The transaction's timer bounds it.
 func (t *entry) prepare(id state.Transaction, parts []wire.TransactionPart, written, decided <-chan struct{}) {
 	s := t.s
-	if s.await(context.Background(), written) != nil {
+	if s.Await(context.Background(), written) != nil {
 		return
 	}
-	group, ctx := errgroup.WithContext(s.ctx)
+	group, ctx := errgroup.WithContext(s.Context())
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
-		_ = s.await(ctx, decided) // the timer or an operator may abort the transaction first
+		_ = s.Await(ctx, decided) // the timer or an operator may abort the transaction first
 		cancel()
 	}()
 	group.SetLimit(maxParallel)
@@ -115,7 +115,7 @@ func (t *entry) prepare(id state.Transaction, parts []wire.TransactionPart, writ
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.ctx.Err() != nil || wait.IsClosed(decided):
+	case s.Stopped() || wait.IsClosed(decided):
 	case err == nil:
 		t.decide(true)
 	case errors.As(err, new(*protocol.Error)):
@@ -137,11 +137,11 @@ func (t *entry) outcome(ctx context.Context, number uint64, completed <-chan str
 	if !current {
 		return out, errSuperseded
 	}
-	if err := t.s.await(ctx, written); err != nil {
+	if err := t.s.Await(ctx, written); err != nil {
 		return out, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, applyWait)
 	defer cancel()
-	out.Pending = t.s.await(ctx, completed) != nil
+	out.Pending = t.s.Await(ctx, completed) != nil
 	return out, nil
 }

@@ -17,14 +17,8 @@ import (
 
 // store holds the IDs of one partition, from its loading until the leadership ends or an append fails.
 type store struct {
-	c      *Coordinator
-	number protocol.Partition
-	part   Partition
-	lost   <-chan struct{}
-	writer *coordinator.Writer
-	loaded chan struct{}   // closed when the store serves
-	ctx    context.Context // ends when it has stopped; its cause is the error for calls
-	stop   context.CancelCauseFunc
+	*coordinator.Instance
+	c *Coordinator
 
 	mu     sync.Mutex // guards the following, and all entries
 	ids    map[string]*entry
@@ -32,40 +26,24 @@ type store struct {
 	owners map[string]int // the number of IDs of each
 }
 
-func newStore(c *Coordinator, number protocol.Partition, part Partition, lost <-chan struct{}) *store {
-	s := &store{
-		c: c, number: number, part: part, lost: lost, loaded: make(chan struct{}),
-		writer: coordinator.NewWriter(part, lost, protocol.InternalProducer("transactions"), c.cfg.Now),
-		ids:    map[string]*entry{}, open: map[*entry]struct{}{}, owners: map[string]int{},
-	}
-	s.ctx, s.stop = context.WithCancelCause(context.Background())
-	return s
+func (c *Coordinator) newStore(in *coordinator.Instance) *store {
+	return &store{Instance: in, c: c, ids: map[string]*entry{}, open: map[*entry]struct{}{}, owners: map[string]int{}}
 }
 
-// serve loads the store, and appends its records until that fails.
-func (s *store) serve() error {
-	err := s.writer.Open(s.c.ctx)
-	if err == nil {
-		err = s.load()
-	}
-	if err == nil {
-		close(s.loaded)
-		err = s.writer.Run(s.c.ctx)
-	}
+// Unload drops all IDs, and stops their timers.
+func (s *store) Unload() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stop(protocol.Errorf(protocol.CodeNotLeader, "the coordinator of the transaction has stopped: %v", err))
 	for _, t := range s.ids {
 		t.cancelTimer()
 	}
 	s.ids, s.open, s.owners = nil, nil, nil
-	return err
 }
 
-// load reads all records, and resumes their transactions.
-func (s *store) load() error {
+// Load reads all records, and resumes their transactions.
+func (s *store) Load() error {
 	var records []wire.TransactionRecord
-	err := s.part.ViewKeys(func(v *keyindex.View) (failed error) {
+	err := s.Partition.ViewKeys(func(v *keyindex.View) (failed error) {
 		err := v.Entries(nil, nil, func(key []byte, e keyindex.Entry) bool {
 			if e.Deleted {
 				return true
@@ -96,7 +74,8 @@ func (s *store) load() error {
 }
 
 func (s *store) newEntry(id string) *entry {
-	t := &entry{s: s, written: s.loaded, completed: s.loaded}
+	t := &entry{s: s, written: s.Loaded(), completed: make(chan struct{})}
+	close(t.completed)
 	t.ID = id
 	return t
 }
@@ -120,9 +99,9 @@ func (s *store) claim(t *entry, by Caller) error {
 		s.remove(t)
 	case len(s.ids) >= maxIDs, by.Account != "" && s.owners[by.Account] >= maxIDs/2:
 		return protocol.Errorf(protocol.CodeLimitExceeded, "partition %d of %s holds as many transactional IDs as it can; idle ones expire",
-			s.number, protocol.TransactionsTopic)
+			s.Number, protocol.TransactionsTopic)
 	default:
-		t.Producer = newProducer(s.number)
+		t.Producer = newProducer(s.Number)
 	}
 	t.Owner, t.Client = cmp.Or(t.Owner, by.Account), fmt.Sprintf("%.*s", maxClientBytes, by.Client)
 	s.add(t)
@@ -144,29 +123,6 @@ func (s *store) each(all bool, visit func(*entry)) {
 	}
 }
 
-// await waits until done is closed.
-func (s *store) await(ctx context.Context, done <-chan struct{}) error {
-	select {
-	case <-done:
-		return nil
-	case <-s.ctx.Done():
-		return context.Cause(s.ctx)
-	case <-ctx.Done():
-		return protocol.Errorf(protocol.CodeTimeout, "gave up waiting for the transaction's coordinator: %v", context.Cause(ctx))
-	}
-}
-
-// confirm returns an error unless the store's memory had every change that was committed before the call.
-func (s *store) confirm(ctx context.Context) error {
-	if err := s.part.ReadIndex(ctx); err != nil {
-		return err
-	}
-	if _, lost, leads := s.part.Leading(); !leads || lost != s.lost {
-		return protocol.Errorf(protocol.CodeNotLeader, "the coordinator of the transaction has changed")
-	}
-	return context.Cause(s.ctx)
-}
-
 // errCompleting makes update call its function again once the partitions have applied the latest decision.
 var errCompleting = errors.New("the previous transaction is not complete")
 
@@ -176,26 +132,27 @@ func (c *Coordinator) update(ctx context.Context, by Caller, id string, f func(*
 	if id == "" || len(id) > MaxIDBytes {
 		return protocol.Errorf(protocol.CodeInvalidName, "a transactional ID has 1 to %d bytes", MaxIDBytes)
 	}
-	s, err := c.loadedStore(ctx, PartitionOf(id))
+	s, err := c.stores.Get(ctx, PartitionOf(id))
 	if err != nil {
 		return err
 	}
-	if s.writer.Queued() > maxQueuedBytes {
-		return protocol.Errorf(protocol.CodeOverloaded, "too many changes wait for partition %d of %s", s.number, protocol.TransactionsTopic)
+	if s.Writer.Queued() > maxQueuedBytes {
+		return protocol.Errorf(protocol.CodeOverloaded, "too many changes wait for partition %d of %s",
+			s.Number, protocol.TransactionsTopic)
 	}
 	for {
 		next, wrote, result := s.call(by, id, f)
-		err := s.await(ctx, next)
+		err := s.Await(ctx, next)
 		if errors.Is(result, errCompleting) {
 			if err == nil {
 				continue
 			}
-			if s.ctx.Err() == nil {
+			if !s.Stopped() {
 				err = protocol.Errorf(protocol.CodeOverloaded, "a partition has not applied the outcome of the previous transaction yet")
 			}
 		}
 		if err == nil && !wrote {
-			err = s.confirm(ctx)
+			err = s.Confirm(ctx)
 		}
 		return cmp.Or(err, result)
 	}
@@ -205,7 +162,7 @@ func (c *Coordinator) update(ctx context.Context, by Caller, id string, f func(*
 func (s *store) call(by Caller, id string, f func(*entry) error) (next <-chan struct{}, wrote bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ctx.Err() != nil {
+	if s.Stopped() {
 		return nil, false, nil
 	}
 	t := s.ids[id]

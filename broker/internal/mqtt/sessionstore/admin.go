@@ -35,13 +35,13 @@ func Summarise(id string, r *wire.SessionRecords, nowMillis int64) (wire.Session
 
 // List returns one page of the sessions of a partition. It reads only the key index, so it delays no change.
 func (c *Coordinator) List(ctx context.Context, p protocol.Partition, r *wire.ListSessions) (*wire.Sessions, error) {
-	s, err := c.loadedStore(ctx, p)
+	s, err := c.stores.Get(ctx, p)
 	if err != nil {
 		return nil, err
 	}
 	var connected, offline wire.Sessions
 	now := c.cfg.Now().UnixMilli()
-	err = s.part.ViewKeys(func(v *keyindex.View) (err error) {
+	err = s.Partition.ViewKeys(func(v *keyindex.View) (err error) {
 		if r.Filter != wire.OfflineSessions {
 			connected, err = listKeys(v, keyConnection, r, now)
 		}
@@ -111,12 +111,12 @@ func Merge(limit int, pages ...*wire.Sessions) *wire.Sessions {
 
 // Read returns the committed records of a session, which may have expired.
 func (c *Coordinator) Read(ctx context.Context, id string) (*wire.SessionRecords, error) {
-	s, err := c.loadedStore(ctx, PartitionOf(id))
+	s, err := c.stores.Get(ctx, PartitionOf(id))
 	if err != nil {
 		return nil, err
 	}
 	records := &wire.SessionRecords{}
-	return records, s.part.ViewKeys(func(v *keyindex.View) error {
+	return records, s.Partition.ViewKeys(func(v *keyindex.View) error {
 		for _, kind := range []byte{keyConnection, keySession} {
 			e, err := v.Entry(keyOf(kind, id))
 			if err == nil {
@@ -133,14 +133,14 @@ func (c *Coordinator) Read(ctx context.Context, id string) (*wire.SessionRecords
 // Delete ends a session, and publishes or discards its will. It returns the connection that has lost the session, or 0.
 // That connection's broker notices the loss at its next renewal, unless the caller tells it sooner.
 func (c *Coordinator) Delete(ctx context.Context, r *wire.DeleteSession) (connection uint64, on protocol.BrokerID, err error) {
-	s, err := c.loadedStore(ctx, PartitionOf(r.ID))
+	s, err := c.stores.Get(ctx, PartitionOf(r.ID))
 	if err != nil {
 		return 0, 0, err
 	}
 	s.mu.Lock()
-	if s.ctx.Err() != nil {
+	if s.Stopped() {
 		s.mu.Unlock()
-		return 0, 0, s.stopped()
+		return 0, 0, s.Err()
 	}
 	e, err := s.entry(r.ID)
 	if err == nil {
@@ -151,7 +151,7 @@ func (c *Coordinator) Delete(ctx context.Context, r *wire.DeleteSession) (connec
 	}
 	written := s.written
 	s.mu.Unlock()
-	return connection, on, cmp.Or(s.await(ctx, written), err)
+	return connection, on, cmp.Or(s.Await(ctx, written), err)
 }
 
 // remove deletes everything that belongs to the session, except for its messages in the outbox.

@@ -13,6 +13,8 @@ import (
 )
 
 const (
+	// retryPause is the wait before changes that were refused as overloaded are repeated.
+	retryPause    = 100 * time.Millisecond
 	renewInterval = 2 * time.Second
 	// giveUpAfter is how long a request may take, and how long a broker keeps connections that it cannot renew.
 	giveUpAfter = 8 * time.Second

@@ -52,7 +52,7 @@ func (s *store) readSession(e *entry) error {
 	if e.sessionRead {
 		return nil
 	}
-	return s.part.ViewKeys(func(v *keyindex.View) error {
+	return s.Partition.ViewKeys(func(v *keyindex.View) error {
 		found, err := v.Entry(keyOf(keySession, e.id))
 		if err != nil || found == nil || found.Deleted {
 			e.sessionRead = err == nil
@@ -124,7 +124,7 @@ func (u *edit) endWill(publish bool) {
 	}
 	u.s.c.wills.Inc()
 	if err := u.publishWill(will); err != nil {
-		u.s.c.drop(u.s.number, 1, fmt.Errorf("the will of %.64q: %w", u.id, err))
+		u.s.c.drop(u.s.Number, 1, fmt.Errorf("the will of %.64q: %w", u.id, err))
 		u.s.c.cfg.Log.Debug("a will is dropped", "session", u.id, "err", err)
 	}
 }
@@ -157,7 +157,7 @@ func (s *store) scheduleWill(e *entry) {
 	e.willTimer = time.AfterFunc(time.UnixMilli(int64(conn.WillMillis)).Sub(s.c.cfg.Now()), func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if e.conn == conn && s.ctx.Err() == nil {
+		if e.conn == conn && !s.Stopped() {
 			u := s.edit(e)
 			u.endWill(true)
 			u.commit()

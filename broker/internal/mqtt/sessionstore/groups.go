@@ -94,7 +94,7 @@ func (s *store) loadGroups(v *keyindex.View) error {
 
 // UpdateGroup serves a request other than GroupOpenQueue.
 func (c *Coordinator) UpdateGroup(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
-	s, err := c.loadedStore(ctx, PartitionOfRequest(r))
+	s, err := c.stores.Get(ctx, PartitionOfRequest(r))
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (c *Coordinator) UpdateGroup(ctx context.Context, r *wire.UpdateSessionGrou
 	case wire.GroupJoin:
 		return s.join(ctx, r)
 	case wire.GroupLeave:
-		return &wire.SessionGroupUpdated{}, s.await(ctx, s.removeMember(r.Group, r.Session, r.Connection))
+		return &wire.SessionGroupUpdated{}, s.Await(ctx, s.removeMember(r.Group, r.Session, r.Connection))
 	case wire.GroupCheck:
 		return s.check(ctx, r)
 	}
@@ -113,7 +113,7 @@ func (c *Coordinator) UpdateGroup(ctx context.Context, r *wire.UpdateSessionGrou
 func (s *store) check(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
 	out, committed, err := s.describeMember(r)
 	if err == nil && committed != nil {
-		err = s.await(ctx, committed)
+		err = s.Await(ctx, committed)
 	}
 	return out, err
 }
@@ -121,8 +121,8 @@ func (s *store) check(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.Se
 func (s *store) describeMember(r *wire.UpdateSessionGroup) (out *wire.SessionGroupUpdated, committed <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ctx.Err() != nil {
-		return nil, nil, s.stopped()
+	if s.Stopped() {
+		return nil, nil, s.Err()
 	}
 	e, err := s.entry(r.Session)
 	if err != nil {
@@ -214,7 +214,7 @@ func (s *store) join(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.Ses
 	if err != nil {
 		return nil, err
 	}
-	if err = s.await(ctx, committed); err == nil { // first, so that no queue exists without a record
+	if err = s.Await(ctx, committed); err == nil { // first, so that no queue exists without a record
 		err = s.c.cfg.Groups.OpenQueue(ctx, r.Group, g.queue)
 	}
 	s.mu.Lock()
@@ -258,7 +258,7 @@ func (s *store) sweepGroups() {
 	sweeps.SetLimit(groupParallel)
 	for _, g := range all {
 		sweeps.Go(func() error {
-			ctx, cancel := context.WithTimeout(s.ctx, giveUpAfter)
+			ctx, cancel := context.WithTimeout(s.Context(), giveUpAfter)
 			defer cancel()
 			return s.sweepGroup(ctx, g)
 		})
@@ -278,7 +278,7 @@ func (s *store) sweepGroup(ctx context.Context, g *group) error {
 	if s.mu.Unlock(); !ended {
 		return nil
 	}
-	if err := s.await(ctx, committed); err != nil {
+	if err := s.Await(ctx, committed); err != nil {
 		return err
 	}
 	if err := s.c.cfg.Groups.DeleteQueue(ctx, g.Topic, g.queue); err != nil {

@@ -119,14 +119,14 @@ func (u *edit) publish(to protocol.TopicPartition, encoded []byte) *outgoing {
 
 // startOutbox runs the goroutine of an outbox if it has work; mu is held.
 func (s *store) startOutbox(o *outbox) {
-	if o.running || len(o.queue) == 0 || s.ctx.Err() != nil {
+	if o.running || len(o.queue) == 0 || s.Stopped() {
 		return
 	}
 	o.running = true
-	s.wg.Go(func() {
+	s.Go(func() {
 		for next, stored := s.nextBatch(o); len(next) > 0; next, stored = s.nextBatch(o) {
 			if err := s.forward(o, next, stored); err != nil {
-				s.fail(err)
+				s.Fail(err)
 				return
 			}
 		}
@@ -149,7 +149,7 @@ func (s *store) nextBatch(o *outbox) ([]*outgoing, <-chan struct{}) {
 // forward takes one step towards publishing the oldest records. An error ends the store.
 func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) error {
 	if !o.opened {
-		if err := s.await(s.ctx, stored); err != nil { // the epoch is committed too
+		if err := s.Await(s.Context(), stored); err != nil { // the epoch is committed too
 			return err
 		}
 		return s.openOutbox(o, next)
@@ -162,10 +162,10 @@ func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 		}
 	}
 	if slices.ContainsFunc(records, func(r batch.Record) bool { return publisher.IsRetained(&r) }) {
-		if err := s.await(s.ctx, stored); err != nil {
+		if err := s.Await(s.Context(), stored); err != nil {
 			return err
 		}
-		if refused := o.retainer.Retain(s.ctx, o.to.Topic, records); len(refused) > 0 {
+		if refused := o.retainer.Retain(s.Context(), o.to.Topic, records); len(refused) > 0 {
 			var failed []*outgoing
 			var why error
 			for i, err := range refused {
@@ -178,10 +178,10 @@ func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 	s.mu.Lock()
 	numbered := s.write(batch.Record{Key: o.key(keyBatch), Value: be.AppendUint64(be.AppendUint64(nil, uint64(o.next)), o.sending.last)})
 	s.mu.Unlock()
-	if err := s.await(s.ctx, numbered); err != nil {
+	if err := s.Await(s.Context(), numbered); err != nil {
 		return err
 	}
-	err := s.c.cfg.Publisher.Append(s.ctx, o.to, s.producer, s.epoch, o.next, records)
+	err := s.c.cfg.Publisher.Append(s.Context(), o.to, s.producer, s.epoch, o.next, records)
 	if o.opened, o.next = err == nil, o.next+protocol.Sequence(len(records)); errors.Is(err, protocol.ErrProducerUnknown) {
 		return nil
 	}
@@ -189,7 +189,7 @@ func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 		s.mu.Lock()
 		o.full = true
 		s.mu.Unlock()
-		wait.For(s.ctx, fullPause)
+		wait.For(s.Context(), fullPause)
 		return nil
 	}
 	return s.finish(o, next, err)
@@ -198,9 +198,10 @@ func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 // openOutbox fences the earlier producers of an outbox, and finishes the records that one of them has appended.
 func (s *store) openOutbox(o *outbox, next []*outgoing) (err error) {
 	if o.retainer == nil {
-		o.retainer = s.c.cfg.Publisher.NewRetainer(protocol.InternalProducer(fmt.Sprintf("sessions retainer %d %s", s.number, o.to)), s.epoch)
+		producer := protocol.InternalProducer(fmt.Sprintf("sessions retainer %d %s", s.Number, o.to))
+		o.retainer = s.c.cfg.Publisher.NewRetainer(producer, s.epoch)
 	}
-	if o.next, err = s.c.cfg.Appender.Open(s.ctx, o.to, s.producer, s.epoch); err != nil {
+	if o.next, err = s.c.cfg.Appender.Open(s.Context(), o.to, s.producer, s.epoch); err != nil {
 		if !errors.Is(err, protocol.ErrTopicNotFound) { // another refusal may pass, and the records are acknowledged
 			return s.retryOpen(o, err)
 		}
@@ -217,21 +218,22 @@ func (s *store) openOutbox(o *outbox, next []*outgoing) (err error) {
 
 // retryOpen pauses after a partition has refused the producer.
 func (s *store) retryOpen(o *outbox, err error) error {
-	if errors.Is(err, protocol.ErrProducerFenced) || s.ctx.Err() != nil {
+	if errors.Is(err, protocol.ErrProducerFenced) || s.Stopped() {
 		return err
 	}
 	s.c.cfg.Log.Warn("wills and QoS 2 messages wait for a partition", "partition", o.to, "err", err)
-	wait.For(s.ctx, 10*time.Second)
+	wait.For(s.Context(), 10*time.Second)
 	return nil
 }
 
 // finish removes records that were appended or refused. It returns the error if that says nothing about the records.
 func (s *store) finish(o *outbox, finished []*outgoing, err error) error {
-	if err != nil && (s.ctx.Err() != nil || errors.Is(err, protocol.ErrProducerFenced) || !errors.As(err, new(*protocol.Error))) {
+	if err != nil && (s.Stopped() || errors.Is(err, protocol.ErrProducerFenced) ||
+		!errors.As(err, new(*protocol.Error))) {
 		return err
 	}
 	if err != nil {
-		s.c.drop(s.number, len(finished), fmt.Errorf("partition %v refused them: %w", o.to, err))
+		s.c.drop(s.Number, len(finished), fmt.Errorf("partition %v refused them: %w", o.to, err))
 		s.c.cfg.Log.Warn("a partition has refused wills or QoS 2 messages", "partition", o.to, "messages", len(finished), "err", err)
 	}
 	s.mu.Lock()

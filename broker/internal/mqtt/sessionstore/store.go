@@ -1,7 +1,6 @@
 package sessionstore
 
 import (
-	"context"
 	"encoding/binary"
 	"fmt"
 	"sync"
@@ -34,19 +33,10 @@ var be = binary.BigEndian
 
 // store is one leadership of a partition. Its memory is ahead of the key index by the writer's queue.
 type store struct {
+	*coordinator.Instance
 	c        *Coordinator
-	number   protocol.Partition
-	part     Partition
-	lost     <-chan struct{}
-	writer   *coordinator.Writer
 	producer protocol.ProducerID // of the outbox
 	epoch    protocol.ProducerEpoch
-
-	ctx    context.Context // ends when the store fails
-	fail   context.CancelCauseFunc
-	wg     sync.WaitGroup
-	loaded chan struct{}
-	ended  chan struct{}
 
 	mu           sync.Mutex // guards the following
 	entries      map[string]*entry
@@ -58,48 +48,28 @@ type store struct {
 	groups       groupTable
 }
 
-func newStore(c *Coordinator, number protocol.Partition, part Partition, lost <-chan struct{}) *store {
-	s := &store{
-		c: c, number: number, part: part, lost: lost, loaded: make(chan struct{}), ended: make(chan struct{}),
-		writer:   coordinator.NewWriter(part, lost, protocol.InternalProducer("sessions"), c.cfg.Now),
-		producer: protocol.InternalProducer(fmt.Sprintf("sessions outbox %d", number)),
+func (c *Coordinator) newStore(in *coordinator.Instance) *store {
+	return &store{
+		Instance: in, c: c, producer: protocol.InternalProducer(fmt.Sprintf("sessions outbox %d", in.Number)),
+		entries: map[string]*entry{}, connections: map[uint64]*entry{}, outboxes: map[protocol.TopicPartition]*outbox{},
 	}
-	s.entries, s.connections, s.outboxes = map[string]*entry{}, map[uint64]*entry{}, map[protocol.TopicPartition]*outbox{}
-	s.ctx, s.fail = context.WithCancelCause(c.ctx)
-	return s
 }
 
-// serve runs the store until the leadership ends or a write fails.
-func (s *store) serve() error {
-	defer close(s.ended)
-	err := s.writer.Open(s.ctx)
-	if err == nil {
-		err = s.load()
-	}
-	if err == nil {
-		s.wg.Go(func() { wait.Every(s.ctx, sweepInterval, s.sweep) })
-		s.wg.Go(func() { wait.Every(s.ctx, groupSweepInterval, s.sweepGroups) })
-		close(s.loaded)
-		err = s.writer.Run(s.ctx)
-	}
+// Unload drops the connections and the outbox, and stops the timers of wills.
+func (s *store) Unload() {
 	s.mu.Lock()
-	s.fail(err) // with the lock, so that no goroutine starts afterwards
+	defer s.mu.Unlock()
 	for _, e := range s.entries {
 		e.stopWillTimer()
 	}
-	s.mu.Unlock()
-	s.wg.Wait()
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.entries, s.connections, s.outboxes = nil, nil, nil
-	return context.Cause(s.ctx)
 }
 
-// load reads the connections, the groups and the outbox, and begins a new epoch of the outbox.
-func (s *store) load() error {
+// Load reads the connections, the groups and the outbox, begins a new epoch of the outbox, and starts the sweeps.
+func (s *store) Load() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err := s.part.ViewKeys(func(v *keyindex.View) error {
+	err := s.Partition.ViewKeys(func(v *keyindex.View) error {
 		for prefix, load := range map[byte]func(key, value []byte) error{
 			keyConnection: s.loadConnection, keyOutgoing: s.loadOutgoing, keyBatch: s.loadBatch, keyEpoch: s.loadEpoch,
 		} {
@@ -120,6 +90,8 @@ func (s *store) load() error {
 	for _, o := range s.outboxes {
 		s.startOutbox(o)
 	}
+	s.Go(func() { wait.Every(s.Context(), sweepInterval, s.sweep) })
+	s.Go(func() { wait.Every(s.Context(), groupSweepInterval, s.sweepGroups) })
 	return nil
 }
 
@@ -162,25 +134,8 @@ func (s *store) loadConnection(id, value []byte) error {
 
 // write queues records for one batch; mu is held.
 func (s *store) write(records ...batch.Record) <-chan struct{} {
-	s.written = s.writer.Enqueue(records...)
+	s.written = s.Writer.Enqueue(records...)
 	return s.written
-}
-
-// await waits until a channel is closed, or the store or ctx ends.
-func (s *store) await(ctx context.Context, ch <-chan struct{}) error {
-	select {
-	case <-ch:
-		return nil
-	case <-s.ctx.Done():
-		return s.stopped()
-	case <-ctx.Done():
-		return protocol.Errorf(protocol.CodeTimeout, "partition %d of %s has not committed the change in time", s.number, protocol.SessionsTopic)
-	}
-}
-
-// stopped returns the error for a call that the store's end has interrupted.
-func (s *store) stopped() error {
-	return protocol.Errorf(protocol.CodeNotLeader, "this broker has stopped serving partition %d of %s", s.number, protocol.SessionsTopic)
 }
 
 // sweep detaches the connections whose leases have ended, and forgets the entries that the key index describes.
@@ -192,7 +147,7 @@ func (s *store) sweep() {
 		switch {
 		case e.connected() && now.Sub(e.renewed) > leaseTime:
 			if err := s.readSession(e); err != nil {
-				s.fail(err)
+				s.Fail(err)
 				return
 			}
 			u := s.edit(e)

@@ -54,7 +54,7 @@ func (s *store) update(ctx context.Context, r *wire.UpdateSessions) (*wire.Sessi
 	req := &request{broker: r.Broker, response: wire.SessionsUpdated{Results: make([]wire.SessionResult, len(r.Changes))}}
 	written, err := s.apply(req, r)
 	if err == nil {
-		err = s.await(ctx, written)
+		err = s.Await(ctx, written)
 	}
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (s *store) update(ctx context.Context, r *wire.UpdateSessions) (*wire.Sessi
 	for _, a := range req.published {
 		if !wait.IsClosed(a.done) {
 			patient, cancel := context.WithDeadline(ctx, a.deadline)
-			err := s.await(patient, a.done)
+			err := s.Await(patient, a.done)
 			if cancel(); err != nil {
 				if a.required {
 					req.response.Results[a.result].Error = new(wire.ErrorFrom(errOverloaded))
@@ -81,8 +81,8 @@ func (s *store) update(ctx context.Context, r *wire.UpdateSessions) (*wire.Sessi
 func (s *store) apply(req *request, r *wire.UpdateSessions) (<-chan struct{}, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ctx.Err() != nil {
-		return nil, s.stopped()
+	if s.Stopped() {
+		return nil, s.Err()
 	}
 	now := time.Now()
 	for _, connection := range r.Renew {
@@ -111,7 +111,7 @@ func (s *store) apply(req *request, r *wire.UpdateSessions) (<-chan struct{}, er
 
 func (s *store) open(req *request, i int, e *entry, change *wire.SessionChange) error {
 	result := &req.response.Results[i]
-	if req.bytes > maxResponseBytes || s.writer.Queued() > maxQueuedBytes {
+	if req.bytes > maxResponseBytes || s.Writer.Queued() > maxQueuedBytes {
 		return errOverloaded
 	}
 	if !e.connected() || e.conn.Connection != change.Connection { // otherwise the request is a repetition
@@ -140,9 +140,10 @@ func (s *store) admit(u *edit, open *wire.SessionOpen, result *wire.SessionResul
 	case u.session != nil && !u.expired():
 		owner = u.session.Owner
 	default:
-		return s.part.ViewKeys(func(v *keyindex.View) error {
+		return s.Partition.ViewKeys(func(v *keyindex.View) error {
 			if v.Keys >= MaxKeys {
-				return protocol.Errorf(protocol.CodeLimitExceeded, "partition %d of %s is full", s.number, protocol.SessionsTopic)
+				return protocol.Errorf(protocol.CodeLimitExceeded, "partition %d of %s is full",
+					s.Number, protocol.SessionsTopic)
 			}
 			return nil
 		})
@@ -222,7 +223,7 @@ func (s *store) overloadedBy(change *wire.SessionChange) bool {
 			return true
 		}
 	}
-	return s.writer.Queued() > maxQueuedBytes
+	return s.Writer.Queued() > maxQueuedBytes
 }
 
 // await makes a result wait for records.
