@@ -37,7 +37,7 @@ func Chart(files []*results.File) (string, error) {
 	if len(all.Blocks) == 0 {
 		return "", errors.New("chart: the results hold no valid run that measures a rate")
 	}
-	d.Note = fmt.Sprintf("All brokers and clients share %d cores. Bars show the median of the rounds, and whiskers the lowest and highest.",
+	d.Note = fmt.Sprintf("All brokers and clients share %d cores. Whiskers show the lowest and highest of several rounds.",
 		files[0].Environment.Cores)
 	d.Body = func(c draw.Canvas) error {
 		for _, b := range all.Blocks {
@@ -53,10 +53,26 @@ func sectionHeight(b results.Block) vg.Length {
 	return sectionHead + vg.Length(len(b.Columns))*rowHeight
 }
 
+// roundsLabel says how many valid rounds the bars of a workload stand for. The number can differ between systems.
+func roundsLabel(b results.Block) string {
+	fewest, most := b.Columns[0].OK, b.Columns[0].OK
+	for _, c := range b.Columns {
+		fewest, most = min(fewest, c.OK), max(most, c.OK)
+	}
+	switch {
+	case most == 1:
+		return "one round"
+	case fewest == most:
+		return fmt.Sprintf("median of %d rounds", most)
+	}
+	return fmt.Sprintf("%d to %d rounds", fewest, most)
+}
+
 // drawSection draws one workload at the top of c. Each system's label says whether it fsyncs and encrypts.
 func drawSection(c draw.Canvas, b results.Block, looks map[string]drawing.Look) {
 	c.FillText(drawing.Letters(9, drawing.Ink, true), vg.Point{X: c.Min.X, Y: c.Max.Y - 12}, b.Workload)
 	name, work := drawing.Letters(9, drawing.Ink, false), drawing.Letters(8, drawing.Muted, false)
+	c.FillText(work, vg.Point{X: c.Min.X + chartNames, Y: c.Max.Y - 12}, roundsLabel(b))
 	name.YAlign, work.YAlign = draw.YCenter, draw.YCenter
 	left := c.Min.X + chartLabels
 	for i, col := range b.Columns {

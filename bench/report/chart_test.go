@@ -34,3 +34,17 @@ func TestChartShowsRatesAndProcessorTime(t *testing.T) {
 	_, err = Chart([]*results.File{{}})
 	require.ErrorContains(t, err, "no valid run")
 }
+
+func TestChartDoesNotCallOneRoundAMedian(t *testing.T) {
+	for _, c := range []struct {
+		rounds, missingRuns int
+		label               string
+	}{{1, 0, "one round"}, {2, 1, "1 to 2 rounds"}, {3, 0, "median of 3 rounds"}} {
+		file := sample([]string{"trunkline:default", "kafka:default"}, []string{"publish"}, c.rounds)
+		file.Runs = file.Runs[:len(file.Runs)-c.missingRuns]
+		svg, err := Chart([]*results.File{file})
+		require.NoError(t, err)
+		require.Contains(t, svg, ">"+c.label+"<")
+		require.NotContains(t, strings.Replace(svg, c.label, "", 1), "median")
+	}
+}
