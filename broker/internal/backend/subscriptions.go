@@ -112,6 +112,9 @@ func (b *Backend) followLeaders(ctx context.Context) {
 				b.queues.BecameLeader(tp)
 				b.responders.BecameLeader(tp, l.Epoch)
 				b.registry.Check(tp.Topic)
+				if t := b.cfg.groupsTopic(); t != nil && t.ID == tp.Topic {
+					b.groups.BecameLeader(tp.Partition)
+				}
 				if t := b.cfg.transactionsTopic(); t != nil && t.ID == tp.Topic {
 					b.transactions.BecameLeader(tp.Partition)
 				}
