@@ -1,4 +1,6 @@
 version: "2"
+run:
+  build-tags: [mix, packages, synctests]
 linters:
   default: none
   enable:

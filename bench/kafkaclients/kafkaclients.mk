@@ -27,10 +27,10 @@ kafka-clients-install: kcat $(addprefix $(KAFKA_CLIENTS)/,python/checked kafkajs
 	$(GO) build -C $(KAFKA_SOURCES)/sarama -o $(abspath $(KAFKA_CLIENTS))/ .
 
 kcat:
-	@command -v kcat >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends kcat; }
+	@command -v kcat >/dev/null || $(APT_INSTALL) kcat
 
 $(KAFKA_CLIENTS)/python/installed: $(KAFKA_SOURCES)/python/requirements.txt
-	@python3 -m pip --version >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-pip python3-venv; }
+	@python3 -m pip --version >/dev/null || $(APT_INSTALL) python3-pip python3-venv
 	python3 -m venv --clear --without-pip $(@D)
 	python3 -m pip --python $(KAFKA_PYTHON) install -q --no-compile -r $<
 	@touch $@
@@ -40,12 +40,12 @@ $(KAFKA_CLIENTS)/python/checked: $(KAFKA_CLIENTS)/python/installed $(wildcard $(
 	@touch $@
 
 $(KAFKA_CLIENTS)/kafkajs/client.js: $(wildcard $(KAFKA_SOURCES)/kafkajs/*.*)
-	@command -v npm >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends nodejs npm; }
+	@command -v npm >/dev/null || $(APT_INSTALL) nodejs npm
 	mkdir -p $(@D) && cp $^ $(@D)
 	cd $(@D) && npm ci --include=dev --no-audit --no-fund --loglevel=error && node_modules/.bin/tsc
 
 $(addprefix $(KAFKA_CLIENTS)/,java/installed connect/installed flink/installed): $(KAFKA_SOURCES)/java/pom.xml
-	@command -v javac >/dev/null && command -v mvn >/dev/null || { apt-get update && apt-get install -y --no-install-recommends openjdk-17-jdk-headless maven; }
+	@command -v javac >/dev/null && command -v mvn >/dev/null || $(APT_INSTALL) openjdk-17-jdk-headless maven
 	rm -rf $(@D)
 	mvn -q -f $< -P $(notdir $(@D)) dependency:copy-dependencies -DoutputDirectory=$(abspath $(@D))
 	@touch $@

@@ -1,4 +1,4 @@
-# Words for the image; the main Makefile includes this file. Podman has health checks in the docker format alone.
+# Targets for the image. Podman has health checks in the docker format alone.
 DOCKER ?= docker
 IMAGE  ?= trunkline:latest
 ROOTFS := $(BIN)/image

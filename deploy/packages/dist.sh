@@ -11,31 +11,17 @@ tools=${TOOLS:?is where nfpm and cyclonedx-gomod are}
 programs=(trunklined trunkline trunkbench)
 module=github.com/trunkline/trunkline
 
-# release prints the version as dpkg and rpm sort it: 1.2.0~rc1 for the tag v1.2.0-rc1, 1.2.0 for v1.2.0, 1.2.0+34.gabc1234 that many
-# commits later. Before the first tag it is 0.0.0 and the number of commits.
-release() {
-	local tag later
-	if tag=$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null); then
-		later=$(git describe --tags --match "$tag" --dirty=+dirty)
-		later=${later#"$tag"}
-	else
-		tag=v0.0.0
-		later=-$(git rev-list --count HEAD)-g$(git describe --always --exclude '*' --dirty=+dirty)
-	fi
-	tag=${tag#v} later=${later/#-/+}
-	echo "${tag//-/\~}${later//-/.}"
-}
-
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
-PACKAGE_VERSION=$(release)
-export SOURCE_DATE_EPOCH PACKAGE_VERSION LC_ALL=C TZ=UTC CGO_ENABLED=0 GOFLAGS=-trimpath
+version=$(internal/version/describe.sh)
+PACKAGE_VERSION=${version//-/\~} # dpkg and rpm sort 1.2.0~dev before 1.2.0.
+export SOURCE_DATE_EPOCH PACKAGE_VERSION LC_ALL=C TZ=UTC CGO_ENABLED=0 GOFLAGS='-trimpath -gcflags=all=-dwarf=false'
 umask 022
 rm -rf "$out"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 # The compiler's own stamp depends on how the work tree was checked out.
-stamps="-X $module/broker.Version=$PACKAGE_VERSION -X main.release=$PACKAGE_VERSION -X $module/internal/program.revision=$(git rev-parse HEAD)"
+stamps="-X $module/broker.Version=$version -X main.release=$version -X $module/internal/program.revision=$(git rev-parse HEAD)"
 host=$(go env GOHOSTARCH)
 for arch in $(printf '%s\n' "$host" "$@" | sort -u); do
 	GOOS=linux GOARCH=$arch go build -buildvcs=false -ldflags "-s -w $stamps" -o "$work/$arch/" "${programs[@]/#/./cmd/}"

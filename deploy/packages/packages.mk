@@ -1,4 +1,4 @@
-# Words for packages; the main Makefile includes this file.
+# Targets for packages.
 DIST        := dist
 DIST_ARCHS  ?= amd64 arm64
 DIST_TOOLS  := $(BIN)/tools
@@ -14,14 +14,13 @@ dist-verify: dist ## rebuild dist/ in another directory with an empty build cach
 	TOOLS=$(abspath $(DIST_TOOLS)) deploy/packages/reproducible.sh $(DIST) $(DIST_ARCHS)
 
 dist-tools: # without names of this machine in them, because the SBOMs name their checksum
-	@test -x $(DIST_TOOLS)/nfpm || CGO_ENABLED=0 GOBIN=$(abspath $(DIST_TOOLS)) $(GO) install -trimpath $(NFPM)
-	@test -x $(DIST_TOOLS)/cyclonedx-gomod || CGO_ENABLED=0 GOBIN=$(abspath $(DIST_TOOLS)) $(GO) install -trimpath $(CYCLONEDX)
+	@test -x $(DIST_TOOLS)/nfpm || GOBIN=$(abspath $(DIST_TOOLS)) GOFLAGS=-trimpath $(GO) install $(NFPM)
+	@test -x $(DIST_TOOLS)/cyclonedx-gomod || GOBIN=$(abspath $(DIST_TOOLS)) GOFLAGS=-trimpath $(GO) install $(CYCLONEDX)
 
-dist-build: dist-tools # fills the build cache with the settings of dist.sh, so that dist only has to link
-	CGO_ENABLED=0 $(GO) list -trimpath -export $(addprefix ./cmd/,$(COMMANDS)) >/dev/null
+dist-build: dist-tools build
 
 # Debians of 200 and 300 MB; once made they serve all later runs on this machine.
-DEBIAN_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/trunkline
+DEBIAN_CACHE ?= $(CACHE)
 DEBIAN_ROOT  := $(DEBIAN_CACHE)/debian-bookworm.tar
 CLOUD_ROOT   := $(DEBIAN_CACHE)/debian-bookworm-cloud.tar
 
@@ -32,7 +31,7 @@ deploy-packages: dist machine-tools terraform $(DEBIAN_ROOT) $(CLOUD_ROOT) ## in
 machine-tools:
 	@for tool in mmdebstrap:mmdebstrap systemd-nspawn:systemd-container rpm:rpm ip:iproute2 openssl:openssl; do \
 	  command -v $${tool%%:*} >/dev/null || lacking="$$lacking $${tool##*:}"; \
-	done; test -z "$$lacking" || { apt-get update -qq && apt-get install -y -qq --no-install-recommends $$lacking; }
+	done; test -z "$$lacking" || $(APT_INSTALL) $$lacking
 
 $(CLOUD_ROOT): DEBIAN_MORE := ,cloud-init,e2fsprogs
 $(DEBIAN_ROOT) $(CLOUD_ROOT): | machine-tools

@@ -1,4 +1,4 @@
-# Words for deploy/terraform; the main Makefile includes this file.
+# Targets for deploy/terraform.
 TERRAFORM_TOOLS := $(abspath $(BIN))/tools
 TFLINT          := github.com/terraform-linters/tflint@v0.61.0
 TERRAFORM_NEEDS := 1.11
@@ -17,5 +17,5 @@ terraform:
 
 terraform-tools: terraform
 	@for tool in shellcheck openssl; do command -v $$tool >/dev/null || lacking="$$lacking $$tool"; done; \
-	test -z "$$lacking" || { apt-get update -qq && apt-get install -y -qq --no-install-recommends $$lacking; }
-	@test -x $(TERRAFORM_TOOLS)/tflint || GOBIN=$(TERRAFORM_TOOLS) $(GO) install $(TFLINT)
+	test -z "$$lacking" || $(APT_INSTALL) $$lacking
+	@test -x $(TERRAFORM_TOOLS)/tflint || GOBIN=$(TERRAFORM_TOOLS) $(GO_INSTALL) $(TFLINT)

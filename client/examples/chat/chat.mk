@@ -6,7 +6,7 @@ CHAT_KIT := $(CHAT)/web/node_modules/.package-lock.json
 .PHONY: chat-page chat-check chat-test
 
 $(CHAT_KIT): $(CHAT)/web/package-lock.json
-	@command -v npm >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends nodejs npm; }
+	@command -v npm >/dev/null || $(APT_INSTALL) nodejs npm
 	$(CHAT_NPM) ci --include=dev --no-audit --no-fund --loglevel=error
 	@touch $@
 
@@ -18,6 +18,6 @@ chat-check: $(CHAT_KIT) ## check the types of the chat example's web page, and b
 	$(CHAT_NPM) run --silent build
 
 chat-test: build chat-check $(CONSOLE_KIT) ## let two pages in Chromium and the Go program chat while a broker is killed (SHOTS=directory for a screenshot)
-	@command -v chromium >/dev/null || test -n "$$CHROMIUM" || { apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium; }
+	@command -v chromium >/dev/null || test -n "$$CHROMIUM" || $(APT_INSTALL) chromium
 	$(GO) build -o $(BIN)/examples/ ./$(CHAT)
 	BIN='$(abspath $(BIN))' $(if $(SHOTS),SHOTS='$(abspath $(SHOTS))') $(CHAT_NPM) run --silent test

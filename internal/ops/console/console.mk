@@ -11,7 +11,7 @@ console: $(CONSOLE_KIT) ## build the web console's pages from source; needs Node
 	$(CONSOLE_NPM) run --silent build
 
 $(CONSOLE_KIT): $(CONSOLE)/web/package-lock.json
-	@command -v npm >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends nodejs npm; }
+	@command -v npm >/dev/null || $(APT_INSTALL) nodejs npm
 	$(CONSOLE_NPM) ci --include=dev --no-audit --no-fund --loglevel=error
 	@touch $@
 
@@ -22,7 +22,7 @@ console-check: $(CONSOLE_KIT) ## check that the console's committed pages match 
 	@diff -rq $(BIN)/console $(CONSOLE)/static || { echo 'run make console and commit what it changes'; exit 1; }
 
 console-browser: build $(CONSOLE_KIT)
-	@command -v chromium >/dev/null || test -n "$$CHROMIUM" || { apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium; }
+	@command -v chromium >/dev/null || test -n "$$CHROMIUM" || $(APT_INSTALL) chromium
 	$(GO) build -o $(BIN)/examples/ ./client/examples/worker ./$(CONSOLE)/testdata/rating
 
 console-test: console-browser ## test the console's pages in Chromium; one minute (SHOTS=directory for screenshots)
@@ -33,6 +33,6 @@ console-incidents: console-browser ## work through four incidents in Chromium on
 
 # The screenshot is a vector image, so that it stays sharp and the repository holds only text.
 console-screenshot: console-browser ## draw docs/console.svg, the screenshot in the README; two minutes
-	@command -v pdftocairo >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends poppler-utils; }
+	@command -v pdftocairo >/dev/null || $(APT_INSTALL) poppler-utils
 	PDF='$(abspath $(BIN))/console.pdf' $(CONSOLE_TEST) test/incidents.test.js
 	pdftocairo -svg $(BIN)/console.pdf docs/console.svg

@@ -1,0 +1,25 @@
+# The black-box tests that have targets of their own.
+
+.PHONY: mix procedures sweep keycloak compat examples
+
+mix: build ## upgrade a cluster from the previous release, roll it back, and open the data of all releases
+	$(GO_TEST) -tags mix -count 1 -timeout 15m -v -run TestMixed ./bench/blackbox
+
+procedures: build ## run the manual's commands for installation, upgrades, certificates, monitoring, brokers and backup verbatim, under load; five minutes
+	$(GO_TEST) -tags mix -count 1 -timeout 12m -v -run TestProcedures ./bench/blackbox
+
+sweep: build ## damage each kind of data file in every way: three brokers must recover, and a single one must serve everything or refuse to start and change nothing (SEED, CASE=indexes or 3-killed/checkpoint)
+	SWEEP=all SEED=$(SEED) $(GO_TEST) -count 1 -timeout 3h -parallel 4 -v -run 'TestSweep/$(CASE)' ./bench/blackbox
+
+KEYCLOAK := 26.4.0
+
+keycloak: build ## log in with tokens from a real Keycloak, downloaded from Maven Central; two minutes
+	@command -v java >/dev/null && command -v mvn >/dev/null || $(APT_INSTALL) openjdk-17-jre-headless maven
+	@test -f $(PEERS)/keycloak-quarkus-dist-$(KEYCLOAK).tar.gz || mvn -q dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:$(KEYCLOAK):tar.gz -DoutputDirectory=$(abspath $(PEERS))
+	KEYCLOAK=$(abspath $(PEERS))/keycloak-quarkus-dist-$(KEYCLOAK).tar.gz $(GO_TEST) -count 1 -timeout 15m -v -run TestKeycloak ./bench/blackbox
+
+compat: build ## check that the previous release's API, flags, configuration keys and metrics still exist
+	$(GO_TEST) -tags mix -count 1 -timeout 8m -v -run TestReleased ./bench/blackbox
+
+examples: build ## run the examples of docs/examples.md on three brokers, and kill a leader during each; under a minute (EXAMPLE=chat)
+	$(GO_TEST) -count 1 -timeout 8m -v -run 'TestExamples/$(EXAMPLE)' ./bench/blackbox
