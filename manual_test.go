@@ -91,6 +91,27 @@ func TestManualNamesExist(t *testing.T) {
 	}
 }
 
+// history matches what dates a page: another release, a commit, a numbered cluster level or a figure marked as stale.
+var history = regexp.MustCompile(`(?i)\b(this|earlier|previous|older|old|last) (releases?|SDKs?)\b|` +
+	`\b(releases?|trunkline) v?\d+\.\d|\b(release|commit) [0-9a-f]{7,}\b|\blevels? \d|\(older\)`)
+
+// TestOnlyUpgradingMentionsOtherReleases keeps the other pages about a new cluster of the current release.
+func TestOnlyUpgradingMentionsOtherReleases(t *testing.T) {
+	for _, name := range append(manual(t), "README.md") {
+		page, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		found := history.FindAllString(strings.Join(strings.Fields(string(page)), " "), -1)
+		switch upgrading := filepath.Base(name) == "upgrading.md"; {
+		case upgrading && len(found) == 0:
+			t.Errorf("%s mentions no release or level: has the wording changed?", name)
+		case !upgrading && len(found) > 0:
+			t.Errorf("%s says %q: releases and levels belong in docs/upgrading.md", name, found)
+		}
+	}
+}
+
 // Links as they are written in Markdown, and pages of the manual that other files name.
 var (
 	markdownLink = regexp.MustCompile(`\]\(([^)\s]*)\)`)
