@@ -184,7 +184,7 @@ resource "aws_vpc_security_group_egress_rule" "all" {
   ip_protocol       = "-1"
 }
 
-# Names instead of a load balancer: a client must reach the very broker that leads a partition.
+# Each broker has a name, because a load balancer would add a relay hop and slow down failovers.
 resource "aws_route53_zone" "own" {
   count = var.zone_id == null ? 1 : 0
   name  = var.domain
