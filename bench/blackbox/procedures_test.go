@@ -195,7 +195,6 @@ func (s *site) exchangeCertificates(t *testing.T) {
 	put("ca.pem", read(next.dir, "ca.pem"))
 	works(3)
 	p.through(t, "cluster health") // on what expires
-	p.through(t, "cluster health") // on certificates that do not name their brokers
 	p.operator = &next
 	p.through(t, "-revoke billing.pem")
 	p.through(t, "-gencrl")
