@@ -42,7 +42,7 @@ func TestAReplacedCoordinatorCannotOverwriteARetainedMessage(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		bucket := &wire.TopicInfo{ID: bucketID, Config: wire.TopicConfig{Compacted: true}, Partitions: make([]wire.PartitionInfo, 2)}
 		p := publisher.New(publisher.Config{
-			Appender: network{w: w, direct: w.Config()}, Now: time.Now, OnAppend: func(int, int, time.Duration) {},
+			Appender: network{w: w, Peers: w.Config().Peers}, Now: time.Now, OnAppend: func(int, int, time.Duration) {},
 			Retained: func(context.Context, protocol.TopicID) (*wire.TopicInfo, error) { return bucket, nil },
 		})
 		defer p.Close()
