@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"cmp"
 	"fmt"
 	"reflect"
 	"strings"
@@ -43,93 +42,22 @@ func isRefusal(err error) bool {
 	return code == protocol.CodeForbidden || code == protocol.CodeUnauthorized || code == protocol.CodeTooManyConns
 }
 
-// partialFailure returns why a request that was answered did only part of its work, or nil.
-func partialFailure(resp *wire.Response) error {
-	if resp.ManageMessages != nil {
-		return forbiddenMessages(resp.ManageMessages)
-	}
-	if resp.AlterSubscription == nil {
-		return nil
-	}
+// failedCursors returns why some cursors were not changed, or nil.
+func failedCursors(resp *wire.AlteredSubscription) error {
 	var first *wire.AlteredCursor
 	var failed []protocol.Partition
-	for i, cur := range resp.AlterSubscription.Cursors {
+	for i, cur := range resp.Cursors {
 		if cur.Code == 0 {
 			continue
 		}
 		if failed = append(failed, cur.Partition); first == nil {
-			first = &resp.AlterSubscription.Cursors[i]
+			first = &resp.Cursors[i]
 		}
 	}
 	if first == nil {
 		return nil
 	}
 	return protocol.Errorf(first.Code, "not on partitions %d: %s", failed, first.Message)
-}
-
-// auditTarget describes the object of a request, and reports whether the request changes it. It must run before the
-// request, because a deleted topic has no name.
-func (p *Principal) auditTarget(req *wire.Request) (text string, changes bool) {
-	switch {
-	case req.CreateTopic != nil:
-		r := req.CreateTopic
-		return "topic " + r.Name + ":" + describeNumbers(*r) + describeTopicConfig(r.Config), true
-	case req.DeleteTopic != nil && req.DeleteTopic.ID != 0:
-		return p.describeTopicID(req.DeleteTopic.ID, ""), true
-	case req.DeleteTopic != nil:
-		return describeTopic(req.DeleteTopic.Name, ""), true
-	case req.AlterTopic != nil:
-		return "topic " + req.AlterTopic.Name + ":" + describeNumbers(*req.AlterTopic), true
-	case req.SetBrokerState != nil:
-		return fmt.Sprintf("broker %d to %s", req.SetBrokerState.Broker, req.SetBrokerState.State), true
-	case req.RaiseLevel != nil:
-		return fmt.Sprintf("level %d", req.RaiseLevel.Level), true
-	case req.DeleteProducer != nil:
-		return "producer " + req.DeleteProducer.Name, true
-	case req.AlterSubscription != nil:
-		r := req.AlterSubscription
-		return p.describeTopicID(r.Topic, r.Subscription) + describeCursors(r.Cursors), !r.DryRun
-	case req.SubscriptionPolicy != nil:
-		r := req.SubscriptionPolicy
-		return p.describeTopicID(r.Topic, r.Subscription) + describePolicy(r.Set), r.Set != nil
-	case req.WakeKeys != nil: // keys are user data, so only their number is recorded
-		return fmt.Sprintf("%s, %d keys", p.describeTopicID(req.WakeKeys.Topic, req.WakeKeys.Subscription), len(req.WakeKeys.Keys)), true
-	case req.ManageMessages != nil:
-		r := req.ManageMessages
-		return p.describeTopicID(r.Topic, r.Subscription) + describeMessages(r), r.Action.Changes()
-	case req.ImportGroupOffsets != nil:
-		r := req.ImportGroupOffsets
-		return fmt.Sprintf("%s, %s, %d offsets", p.describeTopicID(r.Topic, ""), describeGroup(r.Group), len(r.Offsets)), true
-	case req.ChangeAccess != nil:
-		return describeChange(req.ChangeAccess), !req.ChangeAccess.DryRun
-	case req.VerifyReplicas != nil:
-		return describeTopic(cmp.Or(req.VerifyReplicas.Topic, "*"), ""), true
-	case req.KeepReplica != nil && req.KeepReplica.Topic == 0:
-		return fmt.Sprintf("metadata: keep broker %d", req.KeepReplica.Broker), true
-	case req.KeepReplica != nil:
-		r := req.KeepReplica
-		return fmt.Sprintf("%s, partition %d: keep broker %d", p.describeTopicID(r.Topic, ""), r.Partition, r.Broker), true
-	case req.AbortTransaction != nil: // the broker that the operator has asked records it
-		return describeTransaction(req.AbortTransaction.ID), !p.IsBroker()
-	case req.DeleteSession != nil: // likewise
-		return fmt.Sprintf("%s, DiscardWill=%t", describeSession(req.DeleteSession.ID), req.DeleteSession.DiscardWill), !p.IsBroker()
-	case req.CloseClient != nil:
-		return fmt.Sprintf("connection from %.64q", req.CloseClient.Address), true
-	case req.DescribeSession != nil:
-		return describeSession(req.DescribeSession.ID), false
-	case req.InitProducer != nil:
-		return "producer " + req.InitProducer.Name, false
-	case req.ExportQueue != nil:
-		return p.describeTopicID(req.ExportQueue.Topic, req.ExportQueue.Subscription), false
-	case req.ImportQueue != nil:
-		r := req.ImportQueue
-		return p.describeTopicID(r.Topic, r.Subscription) + describePolicy(&r.Policy), true
-	case req.ListParked != nil:
-		return p.describeTopicID(req.ListParked.Topic, req.ListParked.Subscription), false
-	case req.ExplainAccess != nil:
-		return "identity " + req.ExplainAccess.Identity, false
-	}
-	return "", false
 }
 
 // describeTopicID is describeTopic for a topic that the client named by its ID.

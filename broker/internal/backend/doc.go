@@ -5,6 +5,9 @@
 // clients. A listener receives the [API], authenticates each connection with it, and does everything else through the
 // resulting [Principal]. [routing.Cluster] is the unchecked view of metadata and replicas below it, for the broker's own use.
 //
+// Each kind of request has one row in request_table.go, with its right, its audit target and its handler.
+// request_row.go applies the rows, and so fixes the order of the checks.
+//
 // Invariants:
 //
 //  1. A listener reaches partitions, subscriptions and administration only through a Principal, which checks the

@@ -29,7 +29,7 @@ func (b *Backend) GroupOffsets(ctx context.Context, from protocol.TopicPartition
 	r := &wire.ListGroupOffsets{Partition: &from.Partition}
 	for {
 		resp, err := b.cfg.Peers.Request(ctx, from, &wire.Request{ListGroupOffsets: r}, func(context.Context) (*wire.Response, error) {
-			page, err := b.cfg.listGroupOffsets(r, nil)
+			page, err := b.listGroupOffsets(r, nil)
 			return &wire.Response{ListGroupOffsets: page}, err
 		})
 		if err != nil {
@@ -47,9 +47,9 @@ func (b *Backend) GroupOffsets(ctx context.Context, from protocol.TopicPartition
 }
 
 // listGroupOffsets returns one page of committed offsets, on the topics that pass a filter. A nil filter passes all.
-func (c *Config) listGroupOffsets(r *wire.ListGroupOffsets, visible func(topic string) bool) (*wire.GroupOffsets, error) {
+func (b *Backend) listGroupOffsets(r *wire.ListGroupOffsets, visible func(topic string) bool) (*wire.GroupOffsets, error) {
 	out := &wire.GroupOffsets{}
-	groups := c.groupsTopic()
+	groups := b.cfg.groupsTopic()
 	if groups == nil {
 		if r.Partition != nil {
 			return nil, protocol.Errorf(protocol.CodeUnavailable, "this broker knows of no consumer groups yet")
@@ -57,25 +57,25 @@ func (c *Config) listGroupOffsets(r *wire.ListGroupOffsets, visible func(topic s
 		return out, nil
 	}
 	for _, p := range groups.Partitions {
-		leader, _ := c.Leaders.Leader(protocol.TopicPartition{Topic: groups.ID, Partition: p.Partition})
+		leader, _ := b.cfg.Leaders.Leader(protocol.TopicPartition{Topic: groups.ID, Partition: p.Partition})
 		out.Coordinators = append(out.Coordinators, leader)
 	}
 	if r.Partition == nil {
 		return out, nil
 	}
 	tp := protocol.TopicPartition{Topic: groups.ID, Partition: *r.Partition}
-	part, err := c.Find(tp)
+	part, err := b.cfg.Find(tp)
 	if err != nil {
 		return nil, err
 	}
 	if _, _, leads := part.Leading(); !leads {
-		return nil, c.Hinted(tp, protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead the partition"))
+		return nil, b.cfg.Hinted(tp, protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead the partition"))
 	}
 	page := offsetPage{out: out, topicName: func(id protocol.TopicID) string {
 		if r.Topic != 0 && id != r.Topic {
 			return ""
 		}
-		if t, known := c.Meta.Topic(id); known && (visible == nil || visible(t.Name)) {
+		if t, known := b.cfg.Meta.Topic(id); known && (visible == nil || visible(t.Name)) {
 			return t.Name
 		}
 		return ""

@@ -13,10 +13,12 @@ func (p *Principal) ValidateTopic(ctx context.Context, req *wire.Request) (wire.
 	if err := p.confirmRights(ctx); err != nil {
 		return wire.TopicConfig{}, err
 	}
-	if err := p.authorizeRequest(req); err != nil {
+	message := messageOf(req)
+	kind := kindOf(message)
+	if err := kind.authorize(p, req, message); err != nil {
 		if isRefusal(err) {
-			target, _ := p.auditTarget(req)
-			p.audit(RequestKind(req), target, err)
+			target, _ := kind.auditTarget(p, message)
+			p.audit(kind.name, target, err)
 		}
 		return wire.TopicConfig{}, err
 	}

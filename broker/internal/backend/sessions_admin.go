@@ -28,27 +28,6 @@ const (
 	lagReads = 16
 )
 
-// isSessionAdminRequest reports whether a request is one with which operators manage sessions.
-func isSessionAdminRequest(req *wire.Request) bool {
-	return req.ListSessions != nil || req.DescribeSession != nil || req.DeleteSession != nil
-}
-
-// handleSessionAdmin takes a request to the coordinators that it concerns.
-func (p *Principal) handleSessionAdmin(ctx context.Context, req *wire.Request) (_ *wire.Response, err error) {
-	resp := &wire.Response{}
-	switch {
-	case req.ListSessions != nil:
-		resp.ListSessions, err = p.b.listSessions(ctx, *req.ListSessions)
-	case req.DescribeSession != nil:
-		resp.DescribeSession, err = p.b.sessionDetails(ctx, req.DescribeSession.ID)
-	case p.IsBroker():
-		return p.b.serveSessions(ctx, req)
-	default:
-		return p.b.askSessionCoordinator(ctx, req.DeleteSession.ID, req)
-	}
-	return resp, err
-}
-
 // sessionsTopic returns the sessions topic, or nil if no MQTT client has ever connected. It does not create the topic.
 func (b *Backend) sessionsTopic(ctx context.Context) *wire.TopicInfo {
 	if b.cfg.internalTopic(protocol.SessionsTopic) == nil {
@@ -65,8 +44,11 @@ func (b *Backend) askSessionCoordinator(ctx context.Context, id string, req *wir
 	return b.askLeader(ctx, protocol.TopicPartition{Topic: t.ID, Partition: sessionstore.PartitionOf(id)}, req)
 }
 
-// listSessions merges a page from each coordinator.
+// listSessions merges a page from each coordinator, unless the request names one on this broker.
 func (b *Backend) listSessions(ctx context.Context, r wire.ListSessions) (*wire.Sessions, error) {
+	if r.Partition != nil {
+		return b.sessions.coordinator.List(ctx, *r.Partition, &r)
+	}
 	if r.Filter > wire.OfflineSessions || max(len(r.Prefix), len(r.From)) > MaxSessionIDBytes {
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the filter is unknown, or an ID has more than %d bytes", MaxSessionIDBytes)
 	}
@@ -144,11 +126,7 @@ func (b *Backend) sessionDetails(ctx context.Context, id string) (*wire.SessionD
 func (b *Backend) askSessionBroker(ctx context.Context, on protocol.BrokerID, req *wire.Request) (resp *wire.Response) {
 	ctx, cancel := context.WithTimeout(ctx, sessionBrokerTimeout)
 	defer cancel()
-	if on == b.cfg.Self {
-		resp, _ = b.serveSessions(ctx, req)
-	} else {
-		resp, _ = b.cfg.Peers.AskBroker(ctx, on, req)
-	}
+	resp, _ = b.askBroker(ctx, on, req)
 	return resp
 }
 
@@ -194,6 +172,12 @@ func (b *Backend) readSession(ctx context.Context, r *wire.ReadSession) (*wire.S
 		return &wire.SessionRecords{Session: &wire.SessionRecord{State: state}}, nil
 	}
 	return &wire.SessionRecords{}, nil
+}
+
+// forwardDelete has the coordinator of a session delete it.
+func (b *Backend) forwardDelete(ctx context.Context, r *wire.DeleteSession) error {
+	_, err := b.askSessionCoordinator(ctx, r.ID, &wire.Request{DeleteSession: r})
+	return err
 }
 
 // deleteSession deletes a session that this broker coordinates, and has its client disconnected.

@@ -67,7 +67,7 @@ func (g sessionGroups) DeleteQueue(ctx context.Context, topic protocol.TopicID, 
 		if err != nil {
 			return err
 		}
-		return partialFailure(resp)
+		return failedCursors(resp.AlterSubscription)
 	})
 	if errors.Is(err, protocol.ErrTopicNotFound) && g.b.cfg.Meta.Deleted(topic) {
 		return nil

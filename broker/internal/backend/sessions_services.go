@@ -76,36 +76,6 @@ func (s *sessionServices) close() {
 	s.hub.Close()
 }
 
-// isSessionRequest reports whether a request is one that brokers send each other for their sessions.
-func isSessionRequest(req *wire.Request) bool {
-	return req.UpdateSessions != nil || req.EvictSession != nil || req.ReadPartition != nil || req.ReadSession != nil ||
-		req.UpdateSessionGroup != nil || req.ListSessions != nil && req.ListSessions.Partition != nil
-}
-
-func (b *Backend) serveSessions(ctx context.Context, req *wire.Request) (_ *wire.Response, err error) {
-	resp := &wire.Response{}
-	switch {
-	case req.UpdateSessions != nil:
-		resp.UpdateSessions, err = b.sessions.coordinator.Update(ctx, req.UpdateSessions)
-	case req.UpdateSessionGroup != nil:
-		resp.UpdateSessionGroup, err = b.serveSessionGroup(ctx, req.UpdateSessionGroup)
-	case req.ReadPartition != nil:
-		resp.ReadPartition, err = b.serveRead(ctx, req.ReadPartition)
-	case req.ListSessions != nil:
-		resp.ListSessions, err = b.sessions.coordinator.List(ctx, *req.ListSessions.Partition, req.ListSessions)
-	case req.ReadSession != nil:
-		resp.ReadSession, err = b.readSession(ctx, req.ReadSession)
-	case req.DeleteSession != nil:
-		resp.DeleteSession, err = &wire.DeleteSessionOK{}, b.deleteSession(ctx, req.DeleteSession)
-	case req.EvictSession.Deleted:
-		b.sessions.manager.Deleted(req.EvictSession.Connection)
-		resp.EvictSession = &wire.EvictSessionOK{}
-	default:
-		resp.EvictSession = &wire.EvictSessionOK{DiscardWill: b.sessions.manager.Evict(ctx, req.EvictSession.Connection)}
-	}
-	return resp, err
-}
-
 func (b *Backend) updateSessions(ctx context.Context, r *wire.UpdateSessions) (*wire.SessionsUpdated, error) {
 	t := b.cfg.internalTopic(protocol.SessionsTopic) // OpenSession has created it, and it cannot be deleted
 	resp, err := b.askLeader(ctx, protocol.TopicPartition{Topic: t.ID, Partition: r.Partition}, &wire.Request{UpdateSessions: r})
@@ -115,12 +85,18 @@ func (b *Backend) updateSessions(ctx context.Context, r *wire.UpdateSessions) (*
 	return resp.UpdateSessions, nil
 }
 
+// serveEvict takes a session from a connection on this broker.
+func (b *Backend) serveEvict(ctx context.Context, r *wire.EvictSession) *wire.EvictSessionOK {
+	if r.Deleted {
+		b.sessions.manager.Deleted(r.Connection)
+		return &wire.EvictSessionOK{}
+	}
+	return &wire.EvictSessionOK{DiscardWill: b.sessions.manager.Evict(ctx, r.Connection)}
+}
+
 // evictSession ignores failures, because the coordinator then displaces the connection without its final state.
 func (b *Backend) evictSession(ctx context.Context, on protocol.BrokerID, connection uint64) (discardWill bool) {
-	if on == b.cfg.Self {
-		return b.sessions.manager.Evict(ctx, connection)
-	}
-	resp, err := b.cfg.Peers.AskBroker(ctx, on, &wire.Request{EvictSession: &wire.EvictSession{Connection: connection}})
+	resp, err := b.askBroker(ctx, on, &wire.Request{EvictSession: &wire.EvictSession{Connection: connection}})
 	return err == nil && resp.EvictSession.DiscardWill
 }
 

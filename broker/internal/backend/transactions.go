@@ -2,7 +2,6 @@ package backend
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -72,25 +71,6 @@ func (b *Backend) requireTransactions() error {
 
 func describeTransaction(id string) string { return fmt.Sprintf("transactional ID %.255q", id) }
 
-// askLeader has the leader of a partition serve a request that concerns transactions or sessions.
-func (b *Backend) askLeader(ctx context.Context, to protocol.TopicPartition, req *wire.Request) (*wire.Response, error) {
-	local := func(ctx context.Context) (*wire.Response, error) {
-		if isSessionRequest(req) || req.DeleteSession != nil {
-			return b.serveSessions(ctx, req)
-		}
-		if r := req.AlterSubscription; r != nil {
-			altered, err := b.alterSubscription(ctx, r)
-			return &wire.Response{AlterSubscription: altered}, err
-		}
-		return b.serveTransaction(ctx, req)
-	}
-	resp, err := b.cfg.Peers.Request(ctx, to, req, local)
-	if err != nil && (ctx.Err() != nil || !errors.As(err, new(*protocol.Error))) { // the cause of ctx may have any code
-		return nil, protocol.Errorf(protocol.CodeTimeout, "%v", err)
-	}
-	return resp, err
-}
-
 // askCoordinator is askLeader for a partition of the transactions topic.
 func (b *Backend) askCoordinator(ctx context.Context, p protocol.Partition, req *wire.Request) (*wire.Response, error) {
 	if b.cfg.transactionsTopic() == nil {
@@ -103,35 +83,6 @@ func (b *Backend) askCoordinator(ctx context.Context, p protocol.Partition, req 
 		return nil, protocol.Errorf(protocol.CodeNotFound, "the cluster has never had a transaction")
 	}
 	return b.askLeader(ctx, protocol.TopicPartition{Topic: t.ID, Partition: p}, req)
-}
-
-// serveTransaction serves a request that a broker has authorised and sent to the leader that it concerns.
-func (b *Backend) serveTransaction(ctx context.Context, req *wire.Request) (_ *wire.Response, err error) {
-	c, resp := b.transactions, &wire.Response{}
-	switch {
-	case req.CommitTransaction != nil:
-		r := req.CommitTransaction
-		if resp.CommitTransaction, err = pointerTo(c.Commit(ctx, transaction.Caller{Account: r.Owner, Client: r.Client}, r)); err == nil {
-			resp.CommitTransaction.Coordinator = b.cfg.Self
-		}
-	case req.JoinTransaction != nil:
-		r := req.JoinTransaction
-		resp.JoinTransaction, err = pointerTo(c.Join(ctx, transaction.Caller{Account: r.Account}, r))
-	case req.CheckTransaction != nil:
-		resp.CheckTransaction = &wire.CheckTransactionOK{}
-		resp.CheckTransaction.Open, err = c.IsOpen(ctx, req.CheckTransaction.Producer, req.CheckTransaction.Number)
-	case req.AbortTransaction != nil:
-		resp.AbortTransaction, err = &wire.TransactionOK{}, c.Abort(ctx, req.AbortTransaction.ID)
-	case req.ApplyTransaction != nil:
-		resp.ApplyTransaction, err = &wire.TransactionOK{}, b.applyTransaction(ctx, req.ApplyTransaction)
-	case req.ListTransactions != nil && req.ListTransactions.Partition != nil:
-		resp.ListTransactions = &wire.Transactions{}
-		resp.ListTransactions.Transactions, err = c.List(ctx, *req.ListTransactions.Partition, false)
-		keepOldest(resp.ListTransactions)
-	default:
-		err = protocol.Errorf(protocol.CodeInvalidRequest, "the request names no coordinator")
-	}
-	return resp, err
 }
 
 func (b *Backend) applyTransaction(ctx context.Context, r *wire.ApplyTransaction) error {

@@ -11,7 +11,8 @@ import (
 )
 
 // commitTransaction checks a native transaction, and passes it on to its coordinator.
-func (p *Principal) commitTransaction(ctx context.Context, r *wire.CommitTransaction) (*wire.Response, error) {
+func (p *Principal) commitTransaction(ctx context.Context, r *wire.CommitTransaction) (
+	*wire.TransactionOutcome, error) {
 	by := p.transactionCaller()
 	checked := &wire.CommitTransaction{
 		Session: r.Session, Sequence: r.Sequence, Owner: by.Account, Client: by.Client, Guarded: r.Guarded,
@@ -59,7 +60,10 @@ func (p *Principal) commitTransaction(ctx context.Context, r *wire.CommitTransac
 	p.meter.Published(p.who.Load().Quota, bytes, records, time.Now())
 	resp, err := p.b.askCoordinator(ctx, transaction.PartitionOf(transaction.SessionID(r.Session)), &wire.Request{CommitTransaction: checked})
 	ticket.End(err == nil)
-	return resp, err
+	if err != nil {
+		return nil, err
+	}
+	return resp.CommitTransaction, nil
 }
 
 // checkPart checks the client's rights to a part and validates its batches, which it replaces by those to append. It

@@ -19,28 +19,6 @@ const (
 	maxListBytes = 4 << 20
 )
 
-func isTransactionRequest(req *wire.Request) bool {
-	return req.CommitTransaction != nil || req.ListTransactions != nil || req.AbortTransaction != nil || isBrokerRequest(req)
-}
-
-// isBrokerRequest reports whether only brokers may make a request. Even an administrator could tear a transaction with it.
-func isBrokerRequest(req *wire.Request) bool {
-	return req.JoinTransaction != nil || req.CheckTransaction != nil || req.ApplyTransaction != nil ||
-		req.ListTransactions != nil && req.ListTransactions.Partition != nil || isSessionRequest(req)
-}
-
-func (p *Principal) handleTransaction(ctx context.Context, req *wire.Request) (*wire.Response, error) {
-	switch {
-	case p.IsBroker():
-		return p.b.serveTransaction(ctx, req)
-	case req.CommitTransaction != nil:
-		return p.commitTransaction(ctx, req.CommitTransaction)
-	case req.AbortTransaction != nil:
-		return p.b.askCoordinator(ctx, transaction.PartitionOf(req.AbortTransaction.ID), req)
-	}
-	return &wire.Response{ListTransactions: p.listTransactions(ctx)}, nil
-}
-
 // transactionCaller returns the client as a caller of the coordinator.
 func (p *Principal) transactionCaller() transaction.Caller {
 	by := transaction.Caller{Client: p.client, Connected: p.opened}
@@ -84,6 +62,18 @@ func (p *Principal) listTransactions(ctx context.Context) *wire.Transactions {
 	out.Transactions = slices.DeleteFunc(out.Transactions, func(t wire.TransactionInfo) bool { return !p.seesTransaction(&t) })
 	keepOldest(out)
 	return out
+}
+
+// listCoordinatedTransactions returns the open transactions of one of this broker's coordinators.
+func (b *Backend) listCoordinatedTransactions(ctx context.Context, r *wire.ListTransactions) (
+	*wire.Transactions, error) {
+	if r.Partition == nil {
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the request names no coordinator")
+	}
+	open, err := b.transactions.List(ctx, *r.Partition, false)
+	list := &wire.Transactions{Transactions: open}
+	keepOldest(list)
+	return list, err
 }
 
 // keepOldest sorts a list by age, and cuts it off at maxListBytes.
