@@ -63,7 +63,7 @@ test: build ## run the short tests of every package, with three real brokers who
 	$(GO_TEST) -tags $(TEST_TAGS) -p 3 $(TEST_LENGTH) $(TEST_FLAGS) $(PKGS)
 
 test-all: build faults ## run the short and the long tests (PKGS)
-	$(MAKE) -o build test TEST_LENGTH='-timeout 15m'
+	$(MAKE) -o build test TEST_LENGTH='-parallel 3 -timeout 15m'
 	$(GO_TEST) -tags faults -short -timeout 2m ./internal/failpoint
 
 test-long: test-all

@@ -25,6 +25,7 @@ import (
 // meanwhile, and the imported topic holds every record of the export once, in order.
 func TestExportAndImport(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	const partitions, before = 3, 45_000
 	e := up(t, 3, nil)
 	e.createTopic(t, "calls", partitions, 3)
@@ -134,6 +135,7 @@ func reportsLosses(err error) bool {
 // a new cluster; what was acknowledged while all three were well is there.
 func TestSalvage(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	const settled = 2000
 	e := up(t, 3, nil)
 	e.createTopic(t, "calls", 2, 3)
@@ -205,6 +207,7 @@ func TestSalvage(t *testing.T) {
 // TestBackupAndRestore: the topics of one cluster are made again on another one.
 func TestBackupAndRestore(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	old, fresh := up(t, 1, nil), up(t, 1, nil)
 	old.createTopic(t, "a", 3, 1)
 	old.createTopic(t, "b", 1, 1)
@@ -229,6 +232,7 @@ func TestBackupAndRestore(t *testing.T) {
 // TestArchiveMistakes: what may be typed wrong is answered by one line, and nothing is left behind.
 func TestArchiveMistakes(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 1, nil)
 	e.createTopic(t, "t", 2, 1)
 	dir := filepath.Join(t.TempDir(), "x")

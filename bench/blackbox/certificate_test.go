@@ -96,6 +96,7 @@ func (a authority) revoke(file string, serials ...int64) {
 // client is revoked while another publishes, which does not notice.
 func TestClientCertificates(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	ca, files := newAuthority(t), t.TempDir()
 	clients, revoked := filepath.Join(files, "clients.pem"), filepath.Join(files, "revoked.pem")
 	require.NoError(t, os.WriteFile(clients, ca.pem(), 0o600))

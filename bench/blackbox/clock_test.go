@@ -22,6 +22,7 @@ import (
 // a broker can join. Health names it until its clock is right.
 func TestOneClockIsAhead(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	ca := newAuthority(t)
 	authority := filepath.Join(t.TempDir(), "ca.pem")
 	require.NoError(t, os.WriteFile(authority, ca.pem(), 0o600))

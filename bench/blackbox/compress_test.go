@@ -13,6 +13,7 @@ import (
 // TestCompressionIsOnAndCounted: a producer with no options, and the broker's metrics.
 func TestCompressionIsOnAndCounted(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 1, nil)
 	e.createTopic(t, "t", 1, 1)
 	p, err := e.client.Producer(deadline(t, 20*time.Second), "t")

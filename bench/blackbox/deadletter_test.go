@@ -14,6 +14,7 @@ import (
 // TestDeadLetters rejects every third message while a broker dies, and sends them back: each comes back once.
 func TestDeadLetters(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	const messages = 300
 	e := up(t, 3, nil)
 	e.createTopic(t, "jobs", 3, 3)

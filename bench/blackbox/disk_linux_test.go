@@ -100,6 +100,7 @@ func (e *env) stopsForDisk(t *testing.T, broker int, message string) {
 
 func TestEveryVolumeHasAReserve(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	for _, dir := range []string{"partitions", "raft/host/*/journal"} {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
 			volume := smallVolume(t, 64*mebibyte)
@@ -136,6 +137,7 @@ func TestEveryVolumeHasAReserve(t *testing.T) {
 // A snapshot is written to raft/ and then to partitions/. A failed attempt frees its space again, so the check at the start cannot see it.
 func TestSnapshotThatDoesNotFitStopsTheBrokerCleanly(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	for _, dir := range []string{"raft", "partitions"} {
 		t.Run(dir, func(t *testing.T) {
 			volume := smallVolume(t, 16*mebibyte)
@@ -159,6 +161,7 @@ func TestSnapshotThatDoesNotFitStopsTheBrokerCleanly(t *testing.T) {
 
 func TestStoredQuotaBoundsTheDisk(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 1, nil)
 	quota := uint64(15 * mebibyte)
 	token := e.identity(t, "acme", client.IdentityChange{
@@ -179,6 +182,7 @@ func TestStoredQuotaBoundsTheDisk(t *testing.T) {
 
 func TestRestartsDoNotGrowTheRaftLog(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	const limit = 4 * mebibyte
 	e := up(t, 1, map[string]string{"raft.compact_bytes": "4MiB"})
 	e.createTopic(t, "t", 1, 1)

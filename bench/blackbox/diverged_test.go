@@ -87,6 +87,7 @@ func (e *env) restoreMajority(t *testing.T, lost func()) {
 // TestTheMinorityIsKept goes through docs/recovery.md after two of three brokers were restored from snapshots.
 func TestTheMinorityIsKept(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	e.createTopic(t, "calls", 1, 3)
 	first, second, third := linesOf("first", 10), linesOf("second", 20), linesOf("third", 5)
@@ -123,6 +124,7 @@ func TestTheMinorityIsKept(t *testing.T) {
 // TestTheMetadataOfTheMinorityIsKept: both sides have given the same ID to a new topic.
 func TestTheMetadataOfTheMinorityIsKept(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	e.createTopic(t, "calls", 1, 3)
 	records := linesOf("kept", 10)

@@ -34,6 +34,7 @@ var examples = []example{
 // TestExamples runs the examples of docs/examples.md on one cluster, and kills a leader during each.
 func TestExamples(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	dir := t.TempDir()
 	args := []string{"build", "-ldflags", "-s -w", "-o", dir}
 	for _, x := range examples {

@@ -10,6 +10,7 @@ import (
 // TestWhatCannotComeIsTold: a script that reads until nothing comes does not take a part for the whole.
 func TestWhatCannotComeIsTold(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	e.createTopic(t, "calls", 3, 1)
 	_, errs, err := e.cli(t, "a\nb\nc\nd\ne\nf\n", "pub", "calls", "--key-field", "1")

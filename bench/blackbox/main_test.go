@@ -48,7 +48,8 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// skipIfShort leaves a test to `make test-all`.
+// skipIfShort leaves a test to `make test-all`. Long tests mostly wait, so they run in parallel unless they
+// saturate the machine.
 func skipIfShort(t *testing.T) {
 	t.Helper()
 	if testing.Short() {

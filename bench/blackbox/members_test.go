@@ -16,6 +16,7 @@ import (
 // record is kept once and in order, on as many brokers as before.
 func TestMembersChangeUnderTraffic(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, map[string]string{"moves.calm_after": "500ms"})
 	const partitions = 4
 	e.createTopic(t, "t", partitions, 3)

@@ -40,6 +40,7 @@ type mix struct {
 // nobody meets a frame that it does not know. If this release brings a level, the cluster is then finalised, and lets nobody of the
 // release before in any more. Applications keep every other kind of state in use throughout.
 func TestMixedReleases(t *testing.T) {
+	t.Parallel()
 	before, _ := previous(t)
 	m := upMixed(t, before, true)
 	m.createTopic(t, "t", 6, 3)

@@ -153,6 +153,7 @@ func TestMistakesGetOneLine(t *testing.T) {
 // TestDeletedTopicLeavesNothing: its data is gone from disk and a new topic of the name shows nothing of it.
 func TestDeletedTopicLeavesNothing(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 3, 3)
 	ctx := deadline(t, time.Minute)
@@ -193,6 +194,7 @@ func shardDirs(t *testing.T, e *env) int {
 // TestWipedAndForeignDirectoriesAreRefused: with a message that says what to do, and the cluster goes on.
 func TestWipedAndForeignDirectoriesAreRefused(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 2, 3)
 	ctx := deadline(t, time.Minute)
@@ -226,6 +228,7 @@ func TestWipedAndForeignDirectoriesAreRefused(t *testing.T) {
 // TestSingleBrokerNeedsNoConfiguration: it says how to reach it, serves, drains on SIGTERM with exit code 0, and keeps its data.
 func TestSingleBrokerNeedsNoConfiguration(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	dir := t.TempDir()
 	raft := freeAddr(t) // part of the Raft membership: the same in both rounds
 	for round := range 2 {
@@ -265,6 +268,7 @@ func freeAddr(t *testing.T) string {
 // TestRollingRestartIsInvisible: SIGTERM one broker after the other while records flow; no publish fails.
 func TestRollingRestartIsInvisible(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 6, 3)
 	s := e.startStream(t, "t", 6, time.Millisecond)
@@ -308,6 +312,7 @@ func (e *env) catchUp(t *testing.T, topic string) {
 // TestDiskReserveRefusesPublishesAndServesReads sets a reserve that no disk can have free.
 func TestDiskReserveRefusesPublishesAndServesReads(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 1, map[string]string{"limits.disk_reserve": "1000TiB"})
 	e.createTopic(t, "t", 1, 1)
 	eventually(t, 10*time.Second, func() error {
@@ -326,6 +331,7 @@ func TestDiskReserveRefusesPublishesAndServesReads(t *testing.T) {
 // room. It hands them over, and records flow.
 func TestBrokerShortOfDiskLeadsNothing(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	const partitions = 6
 	e := up(t, 3, nil)
 	require.NoError(t, e.Stop(deadline(t, 15*time.Second), 1))

@@ -61,6 +61,7 @@ func (p *process) lines() []string {
 // is lost or repeated.
 func TestStoppedClientsGoOn(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 1, 3)
 	sub := e.start(t, "sub", "t", "--subscription", "s")

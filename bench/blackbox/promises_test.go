@@ -169,6 +169,7 @@ func TestKilledLeader(t *testing.T) {
 // TestAllBrokersKilledAtOnce: what was acknowledged is there after a restart of everything, and the same objects go on.
 func TestAllBrokersKilledAtOnce(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 4, 3)
 	sub, err := e.client.Subscribe(deadline(t, 20*time.Second), "t", "s")
@@ -215,6 +216,7 @@ func requireDelivered(t *testing.T, sub *client.Subscription, n int) {
 // TestPausedLeader: a broker that hangs for 10 s loses its leaderships to others, which acknowledge meanwhile, and rejoins.
 func TestPausedLeader(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 3, 3)
 	s := e.startStream(t, "t", 3, time.Millisecond)
@@ -340,6 +342,7 @@ func (h *holders) want(counts ...int) func() error {
 // delivered once and in order although partitions move while records flow.
 func TestConsumersShareAndHandOver(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	const partitions = 8
 	e.createTopic(t, "t", partitions, 3)
@@ -404,6 +407,7 @@ func TestConsumersShareAndHandOver(t *testing.T) {
 // acknowledged in time, from the first such record on.
 func TestLateAcknowledgementIsRefused(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 2, 3)
 	ctx := deadline(t, time.Minute)

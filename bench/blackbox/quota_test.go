@@ -14,6 +14,7 @@ import (
 // TestALowQuotaIsKept: a publisher with a long queue gets no more than its rate, also at first, and all the rest once its quota is lifted.
 func TestALowQuotaIsKept(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	const records = 20_000
 	e := up(t, 1, nil)
 	e.createTopic(t, "calls", 1, 1)

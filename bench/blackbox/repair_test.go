@@ -23,6 +23,7 @@ import (
 // of the leader's, find it and have it repaired by the others.
 func TestRotIsRepaired(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	t.Run("in the segment's own file", func(t *testing.T) { rotIsRepaired(t, "1GiB", ".log") })
 	t.Run("in a file that it shares with the journal", func(t *testing.T) { rotIsRepaired(t, "128KiB", ".0.bulk") })
 }
@@ -88,6 +89,7 @@ func metricsOf(t *testing.T, admin string) string {
 // TestDamageThatIsNotRepairedEndsInASentence, which names the file and the way on, and not in a panic.
 func TestDamageThatIsNotRepairedEndsInASentence(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 1, nil)
 	e.createTopic(t, "t", 1, 1)
 	p, err := e.client.Producer(deadline(t, 20*time.Second), "t", client.WithCompression(client.NoCompression))

@@ -14,6 +14,7 @@ import (
 // TestResendTakesOverFromADeletedIdentity: at the identity's quota, its resends would take several minutes, so most are left when it is deleted.
 func TestResendTakesOverFromADeletedIdentity(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	const messages = 300
 	e := up(t, 1, nil)
 	e.createTopic(t, "jobs", 1, 1)

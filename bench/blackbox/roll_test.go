@@ -21,6 +21,7 @@ import (
 // and after. Then a broker is killed, and health says so.
 func TestRollIsInvisible(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 6, 3)
 	s := e.startStream(t, "t", 6, time.Millisecond)

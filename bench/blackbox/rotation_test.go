@@ -26,6 +26,7 @@ const rotationPartitions = 3
 // The other clients publish and consume all the time: they get no error, and each record once and in order.
 func TestEverySecretIsRotated(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	r := newRotation(t)
 	for _, step := range []struct {
 		name string

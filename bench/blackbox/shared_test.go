@@ -13,6 +13,7 @@ import (
 // TestSubscriptionChangesKind: workers go on where consumers were, and consumers where workers were. Nobody loses the place.
 func TestSubscriptionChangesKind(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	const partitions, each, read, left = 2, 20, 5, 7
 	e := up(t, 1, nil)
 	e.createTopic(t, "texts", partitions, 1)

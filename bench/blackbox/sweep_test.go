@@ -52,6 +52,7 @@ const (
 // SEED chooses the broker, the file of each kind, the place in it and, unless SWEEP=all, the sample of cases.
 func TestSweep(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("SEED"), "1"), 10, 64)
 	require.NoError(t, err)
 	for _, brokers := range []int{1, 3} {

@@ -16,6 +16,7 @@ import (
 // TestATokenIsReplaced goes the way of docs/security.md while a client publishes that is not restarted.
 func TestATokenIsReplaced(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	tokens, mine := filepath.Join(t.TempDir(), "tokens"), filepath.Join(t.TempDir(), "token")
 	write := func(file, text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o600)) }
 	write(tokens, "old\n")

@@ -15,6 +15,7 @@ import (
 // TestTutorial runs the commands that docs/tutorial.md shows after a prompt, and checks the outputs that it states.
 func TestTutorial(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	o, dir := newLocalOperator(t, nil)
 	var stopWorker func()
 	for _, s := range stepsOf(t, "tutorial") {

@@ -16,6 +16,7 @@ import (
 // TestWorkers: each message is worked on, and all are done in the end, while a leader is killed and its partitions go to others.
 func TestWorkers(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	const partitions, each = 4, 5000
 	e := up(t, 3, nil)
 	e.createTopic(t, "jobs", partitions, 3)
