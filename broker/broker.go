@@ -137,6 +137,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	self, _ := cfg.Self() // Validate checked it
 	b := &Broker{
 		cfg: cfg, self: self, started: time.Now(), metrics: cfg.Registerer,
+		cpu:   pressure.CPU{ProcessorTime: cfg.machine.ProcessorTime},
 		fatal: make(chan error, 1), diskChanged: make(chan struct{}, 1),
 	}
 	if b.metrics == nil {

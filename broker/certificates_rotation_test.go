@@ -40,7 +40,7 @@ func (r *rotatingCluster) put(name string, id protocol.BrokerID, from ...string)
 		all = append(all, text...)
 	}
 	file := filepath.Join(r.files, fmt.Sprint(name, id))
-	require.NoError(r.old.t, storefs.ReplaceFile(file, all, 0o600))
+	require.NoError(r.old.t, storefs.ReplaceFile(storefs.OS, file, all, 0o600))
 	return file
 }
 

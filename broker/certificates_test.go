@@ -20,6 +20,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -54,7 +55,7 @@ func newIssuer(t *testing.T) issuer {
 // issue makes a certificate at a time; a key is in the same file.
 func (i issuer) issue(name string, usage pki.Usage, at time.Time) string {
 	i.t.Helper()
-	files, err := pki.IssueAt(i.dir, name, []string{"localhost", "127.0.0.1"}, usage, at)
+	files, err := pki.IssueAt(storefs.OS, i.dir, name, []string{"localhost", "127.0.0.1"}, usage, at)
 	require.NoError(i.t, err)
 	return files.Cert
 }

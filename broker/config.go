@@ -18,8 +18,10 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/cluster/machine"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/cluster/planner"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -82,6 +84,12 @@ type Config struct {
 
 	loaded bool            `yaml:"-"` // by Load: a 0 was written by somebody
 	levels protocol.Levels `yaml:"-"` // that the broker understands; only tests set others than meta.Understood
+
+	machine machine.Machine `yaml:"-"` // only tests set another than the real one
+}
+
+func init() {
+	machine.Configure = func(config any, m machine.Machine) { config.(*Config).machine = m }
 }
 
 // Member is a founder of a cluster, with the addresses at which clients and other brokers reach it.
@@ -202,6 +210,7 @@ func (c Config) WithDefaults() Config {
 	c.Cluster = cmp.Or(c.Cluster, "trunkline")
 	c.ListenTCP = cmp.Or(c.ListenTCP, tcpAuto)
 	c.levels = cmp.Or(c.levels, meta.Understood())
+	c.machine.FS = cmp.Or(c.machine.FS, storefs.OS)
 	c.DataDir = cmp.Or(c.DataDir, "trunkline-data")
 	if len(c.Members) == 0 {
 		m := Member{ID: c.Broker, Listen: c.Listen, Raft: c.RaftListen, Admin: c.AdminListen}
@@ -314,5 +323,7 @@ func absPath(path string) string {
 }
 
 func (c Config) dataDirConfig() datadir.Config {
-	return datadir.Config{Path: c.DataDir, Cluster: c.Cluster, Broker: c.Broker, Founders: c.founders(), Levels: c.levels}
+	return datadir.Config{
+		FS: c.machine.FS, Path: c.DataDir, Cluster: c.Cluster, Broker: c.Broker, Founders: c.founders(), Levels: c.levels,
+	}
 }

@@ -34,7 +34,6 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
 	"github.com/trunkline/trunkline/broker/internal/storage/keystore"
 	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
-	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume"
@@ -64,6 +63,7 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 		Founders: b.dir.HelloFounders(), Listen: b.cfg.RaftListen, Addr: advertised(b.self.Raft), Peers: b.dir.Addresses(), TLS: b.certs.Source,
 		CheckPeer: b.dir.CheckPeer, OnRejected: b.members.OnRejected, OnPeerDown: b.onPeerDown, OnPeerUp: b.onPeerUp,
 		OnJoin: b.members.OnJoin, OnRelay: b.relay.Serve, OnUnknownPeer: b.members.OnUnknownPeer,
+		Network:                b.cfg.machine.Network,
 		OnFetch:                b.onFetch,
 		OnPeerLost:             func(id protocol.BrokerID, boot [16]byte) { b.detector.PeerLost(id, boot) },
 		HoldFrom:               raftnode.FirstPartitionShard, // the metadata is read on every broker
@@ -228,7 +228,7 @@ func (b *Broker) openController(context.Context) error {
 	keys := keystore.Options{CacheBytes: int64(capToMemory(8, b.cfg.Limits.KeyCache)), Disk: b.disk}
 	c, err := controller.New(controller.Config{
 		Self: b.cfg.Broker, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID), Meta: b.meta, Leaders: b.meta.Leaders(),
-		Node: b.node, Founders: b.dir.Founders,
+		FS: b.cfg.machine.FS, Node: b.node, Founders: b.dir.Founders,
 		Machine: fsm.Config{
 			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: seglog.NewCache(int64(capToMemory(8, b.cfg.Limits.TailCache)))},
 			Keys:                   keystore.NewShared(keys),
@@ -278,7 +278,8 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		verifier = b.provider
 	}
 	b.quarters = intervalstats.Open(intervalstats.Config{
-		Totals: func() wire.Quarter { return intervalstats.Totals(b.metrics, b.log) }, FS: storefs.OS, Path: b.dir.File("quarters.json"), Log: b.log,
+		Totals: func() wire.Quarter { return intervalstats.Totals(b.metrics, b.log) },
+		FS:     b.cfg.machine.FS, Path: b.dir.File("quarters.json"), Log: b.log,
 	})
 	b.leaderClient = leaderclient.New(leaderclient.Config{
 		Cluster: parts, Relay: b.relay, Tokens: b.tokenFile.Tokens, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
@@ -349,8 +350,8 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 }
 
 // bindAdmin binds the admin port, which openAdmin serves.
-func (b *Broker) bindAdmin(ctx context.Context) (err error) {
-	if b.adminPort, err = new(net.ListenConfig).Listen(ctx, "tcp", b.cfg.AdminListen); err != nil {
+func (b *Broker) bindAdmin(context.Context) (err error) {
+	if b.adminPort, err = b.listenTCP(b.cfg.AdminListen); err != nil {
 		return fmt.Errorf("admin_listen: %w", err)
 	}
 	b.onClose("admin port", func() error { _ = b.adminPort.Close(); return nil }) // the server may have closed it

@@ -9,8 +9,8 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/auth/oidc"
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/broker/internal/cluster/certs"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/access"
-	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -37,7 +37,7 @@ func (b *Broker) openCertificates(context.Context) (err error) {
 		PeerCertificate: func(ctx context.Context, id protocol.BrokerID) (*x509.Certificate, error) {
 			return b.net.Certificate(ctx, id)
 		},
-		ClientExpiries: b.clientExpiries, Log: b.log, Registerer: b.reg,
+		ClientExpiries: b.clientExpiries, FS: b.cfg.machine.FS, Log: b.log, Registerer: b.reg,
 	})
 	b.members.Certs = b.certs
 	return err
@@ -91,16 +91,18 @@ func (b *Broker) onBadCertificate(from net.Addr, why error) {
 // readCredentials reads the token file and sets up the identity provider, if they are configured.
 func (b *Broker) readCredentials(context.Context) (err error) {
 	a := b.cfg.Auth
-	if b.tokenFile, err = access.OpenTokenFile(absPath(a.TokensFile)); err != nil || a.OIDCIssuer == "" {
+	b.tokenFile, err = access.OpenTokenFile(absPath(a.TokensFile), b.cfg.machine.FS.ReadAll)
+	if err != nil || a.OIDCIssuer == "" {
 		return err
 	}
 	if a.OIDCClientSecretFile != "" {
-		if _, err := textfile.Read(a.OIDCClientSecretFile); err != nil {
+		if _, err := storefs.ReadText(b.cfg.machine.FS, a.OIDCClientSecretFile); err != nil {
 			return keyErrorf("auth.oidc_client_secret_file", "%v", err)
 		}
 	}
 	b.provider, err = oidc.New(oidc.Config{
 		Issuer: a.OIDCIssuer, Audience: a.OIDCAudience, CA: absPath(a.OIDCCA), Cache: b.dir.File("oidc-keys.json"),
+		FS: b.cfg.machine.FS, Network: b.cfg.machine.Network,
 		Now: b.detector.Now, Log: b.log, OnWithdrawn: func() { b.backend.Recheck() },
 	})
 	if err != nil {

@@ -37,7 +37,7 @@ var (
 func (b *Broker) openComparer(context.Context) error {
 	c := &comparer{b: b}
 	c.Checker = consistency.New(consistency.Config{
-		Cluster: c, Path: b.dir.File(divergedFile), Log: b.log, Registerer: b.reg,
+		Cluster: c, FS: b.cfg.machine.FS, Path: b.dir.File(divergedFile), Log: b.log, Registerer: b.reg,
 		Fetch: func(ctx context.Context, to protocol.BrokerID, request []byte) ([]byte, error) {
 			return b.net.Fetch(ctx, to, request)
 		},

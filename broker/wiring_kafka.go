@@ -13,11 +13,11 @@ import (
 func (b *Broker) KafkaAddr() string { return b.kafkaAddr }
 
 // bindKafka binds the port that openKafka serves.
-func (b *Broker) bindKafka(ctx context.Context) (err error) {
+func (b *Broker) bindKafka(context.Context) (err error) {
 	if b.cfg.Kafka.Listen == "" {
 		return nil
 	}
-	if b.kafkaPort, err = new(net.ListenConfig).Listen(ctx, "tcp", b.cfg.Kafka.Listen); err != nil {
+	if b.kafkaPort, err = b.listenTCP(b.cfg.Kafka.Listen); err != nil {
 		return fmt.Errorf("kafka.listen: %w", err)
 	}
 	b.onClose("Kafka port", func() error { _ = b.kafkaPort.Close(); return nil }) // the server may have closed it

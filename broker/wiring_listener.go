@@ -7,6 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/sockets"
 )
 
 // The values of [Config.ListenTCP].
@@ -15,6 +16,11 @@ const (
 	tcpOn   = "on"
 	tcpOff  = "off"
 )
+
+// listenTCP binds a port whose connections have the default keep-alive.
+func (b *Broker) listenTCP(addr string) (net.Listener, error) {
+	return sockets.Or(b.cfg.machine.Network, sockets.Kernel{}).Listen("tcp", addr)
+}
 
 // openAudit comes before the listeners, which report refused handshakes.
 func (b *Broker) openAudit(context.Context) error {
@@ -35,7 +41,7 @@ func (b *Broker) openListener(context.Context) error {
 		Listen: b.cfg.Listen, TCP: b.cfg.ListenTCP != tcpOff && taken == nil, TLS: b.certs.QUIC, ResetKey: &reset, TokenKey: &token,
 		MaxConnections: b.cfg.Limits.MaxConnections, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors, MaxStreams: b.cfg.Limits.MaxStreams,
 		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
-		Log: b.log, Registerer: b.reg,
+		Network: b.cfg.machine.Network, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)

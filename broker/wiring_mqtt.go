@@ -4,12 +4,12 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"net"
 	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
 	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/sockets"
 )
 
 const (
@@ -46,21 +46,21 @@ func (b *Broker) MQTTAddrs() MQTTAddrs {
 }
 
 // bindMQTT binds the ports that openMQTT serves.
-func (b *Broker) bindMQTT(ctx context.Context) error {
+func (b *Broker) bindMQTT(context.Context) error {
 	for _, a := range b.cfg.MQTT.addresses() {
 		bind := b.bindMQTTPort
 		if a.transport == mqtt.QUIC {
 			bind = b.bindMQTTQUIC
 		}
-		if err := bind(ctx, a); err != nil {
+		if err := bind(a); err != nil {
 			return fmt.Errorf("%s: %w", a.key, err)
 		}
 	}
 	return nil
 }
 
-func (b *Broker) bindMQTTPort(ctx context.Context, a mqttAddress) error {
-	l, err := (&net.ListenConfig{KeepAlive: mqttProbeAfter}).Listen(ctx, "tcp", a.addr)
+func (b *Broker) bindMQTTPort(a mqttAddress) error {
+	l, err := sockets.Or(b.cfg.machine.Network, sockets.Kernel{KeepAlive: mqttProbeAfter}).Listen("tcp", a.addr)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (b *Broker) bindMQTTPort(ctx context.Context, a mqttAddress) error {
 	return nil
 }
 
-func (b *Broker) bindMQTTQUIC(_ context.Context, a mqttAddress) error {
+func (b *Broker) bindMQTTQUIC(a mqttAddress) error {
 	const alpn = "mqtt"
 	secret, err := b.dir.QUICSecret()
 	if err != nil {
@@ -84,7 +84,7 @@ func (b *Broker) bindMQTTQUIC(_ context.Context, a mqttAddress) error {
 	b.mqttQUIC, err = transport.Listen(transport.Config{
 		Listen: a.addr, TLS: b.certs.ForClients(alpn), ALPN: alpn, ResetKey: &reset, IdleTimeout: mqttQUICIdle,
 		MaxConnections: b.cfg.MQTT.MaxConnections, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors,
-		MaxStreams: 1, StreamWindow: mqttQUICWindow,
+		Network: b.cfg.machine.Network, MaxStreams: 1, StreamWindow: mqttQUICWindow,
 		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
 		Log: b.log, Registerer: b.reg, MetricPrefix: "trunkline_mqtt_quic_",
 	})

@@ -31,7 +31,7 @@ func (e *DiskFullError) Error() string {
 // checkDisk refuses to start on a full disk.
 func (b *Broker) checkDisk(context.Context) error {
 	b.disk = &pressure.Disk{
-		Dir: b.cfg.DataDir, Reserve: uint64(b.cfg.Limits.DiskReserve), Log: b.log,
+		FS: b.cfg.machine.FS, Dir: b.cfg.DataDir, Reserve: uint64(b.cfg.Limits.DiskReserve), Log: b.log,
 		FullError: func(v storefs.Volume, floor uint64) error {
 			return &DiskFullError{Dir: v.Path, Free: v.Free, Floor: floor}
 		},

@@ -28,7 +28,8 @@ const restartDelay = 500 * time.Millisecond
 // cluster, damage to the journal or the metadata is left to replaceDamaged, and each partition is validated when it starts.
 func (b *Broker) loadStorage(context.Context) (err error) {
 	b.recovery, err = recovery.Open(recovery.Config{
-		Self: b.cfg.Broker, DataDir: b.cfg.DataDir, Log: b.log, Registerer: b.reg, DiskShort: b.disk.Low,
+		Self: b.cfg.Broker, FS: b.cfg.machine.FS, DataDir: b.cfg.DataDir,
+		Log: b.log, Registerer: b.reg, DiskShort: b.disk.Low,
 		Ask: func(ctx context.Context, to protocol.BrokerID, request []byte) ([]byte, error) {
 			return b.net.Fetch(ctx, to, request)
 		},
@@ -69,7 +70,10 @@ func (b *Broker) checkOnlyCopies(logs map[uint64]*raftnode.ReplicaLog) error {
 	case b.cfg.Topics.SkipDamaged:
 		return nil
 	}
-	if err := controller.Check(controller.Config{Self: b.cfg.Broker, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID)}, logs); err != nil {
+	cfg := controller.Config{
+		Self: b.cfg.Broker, FS: b.cfg.machine.FS, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID),
+	}
+	if err := controller.Check(cfg, logs); err != nil {
 		return fmt.Errorf("%w; %s. To serve the other partitions in the meantime, set topics.skip_damaged", err, advice)
 	}
 	return nil
@@ -110,7 +114,7 @@ func (b *Broker) raftConfig() raftnode.Config {
 	return raftnode.Config{
 		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, Dir: b.dir.File("raft"),
 		Tick: b.cfg.Raft.Tick, Bulky: b.bulky, BulkBytes: int64(b.cfg.Raft.BulkBytes), Packs: b.writesOnce,
-		Fits:   b.disk.Fits,
+		FS: b.cfg.machine.FS, JournalFileBytes: b.cfg.machine.JournalFileBytes, Fits: b.disk.Fits,
 		Fences: b.recovery.Fences(), OnOutdated: b.onOutdated, OnFailed: b.onUnreadable, Room: b.roomForSnapshot, Log: b.log, Registerer: b.reg,
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/sockets"
 )
 
 // Option configures a Client.
@@ -25,6 +27,7 @@ type config struct {
 	serverName string
 	zone       string
 	transport  Transport
+	network    sockets.Network
 
 	requestTimeout time.Duration
 	replyTopic     string
@@ -110,3 +113,7 @@ func WithReplyTopic(name string) Option { return func(c *config) { c.replyTopic 
 // responders may be reconnecting, and a request waits for them before it fails. If the broker does not answer within a
 // second, the request is published. Brokers that lack the check make Request fail with [ErrUnsupported].
 func WithResponderCheck() Option { return func(c *config) { c.responderCheck = true } }
+
+func init() {
+	sockets.ClientOption = func(n sockets.Network) any { return Option(func(c *config) { c.network = n }) }
+}

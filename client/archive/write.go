@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"sync"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -14,8 +15,10 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// encoder packs chunks; it is safe for concurrent use.
-var encoder = must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedDefault)))
+// encoders compress chunks. A single shared encoder would belong to the first synctest bubble that used it.
+var encoders = sync.Pool{New: func() any {
+	return must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithEncoderConcurrency(1)))
+}}
 
 // writer appends chunks to a partition's file. It belongs to one goroutine.
 type writer struct {
@@ -99,6 +102,8 @@ func (w *writer) flush() error {
 	h := chunkHeader{length: uint32(len(w.buf)), records: w.records, first: w.first}
 	stored := w.buf
 	if w.pack {
+		encoder := encoders.Get().(*zstd.Encoder)
+		defer encoders.Put(encoder)
 		if packed := encoder.EncodeAll(w.buf, nil); len(packed) < len(w.buf) {
 			stored, h.packing = packed, zstdPacked
 		}

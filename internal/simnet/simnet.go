@@ -66,8 +66,8 @@ func (n *Network) SetPath(p Path) {
 	n.path = p
 }
 
-// ListenPacket opens a socket at addr, which must be an IP address with a port. Port 0 stands for a free port of
-// 127.0.0.1. It has the signature of [net.ListenPacket].
+// ListenPacket opens a socket at addr, which must be an IP address with a port. Port 0 stands for a free one.
+// It has the signature of [net.ListenPacket].
 func (n *Network) ListenPacket(_, addr string) (net.PacketConn, error) {
 	local, err := netip.ParseAddrPort(addr)
 	if err != nil {
@@ -95,18 +95,32 @@ type socket interface {
 	net.PacketConn
 }
 
-func (n *Network) open(local, remote netip.AddrPort) (socket, error) {
+// assign replaces port 0 with one that is free for packets and streams. It is called with the lock held.
+func (n *Network) assign(local netip.AddrPort) netip.AddrPort {
 	const ports = 1<<16 - firstPort
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if local.Port() == 0 {
-		for range ports {
-			local = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(firstPort+n.assigned%ports))
-			if n.assigned++; n.sockets[local] == nil {
-				break
-			}
+	if local.Port() != 0 {
+		return local
+	}
+	host := cmp.Or(local.Addr(), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+	for range ports {
+		local = netip.AddrPortFrom(host, uint16(firstPort+n.assigned%ports))
+		n.assigned++
+		if n.sockets[local] == nil && n.listeners[local] == nil {
+			break
 		}
 	}
+	return local
+}
+
+// wildcard returns the address of a socket that has bound the port of addr on all interfaces.
+func wildcard(addr netip.AddrPort) netip.AddrPort {
+	return netip.AddrPortFrom(netip.IPv4Unspecified(), addr.Port())
+}
+
+func (n *Network) open(local, remote netip.AddrPort) (socket, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	local = n.assign(local)
 	if n.sockets[local] != nil {
 		return nil, syscall.EADDRINUSE
 	}
@@ -206,7 +220,7 @@ func (c *Conn) WriteTo(b []byte, addr net.Addr) (int, error) {
 	if c.network.path != nil {
 		fate = c.network.path(c.local, to, len(b))
 	}
-	switch peer := c.network.sockets[to]; {
+	switch peer := cmp.Or(c.network.sockets[to], c.network.sockets[wildcard(to)]); {
 	case fate == Delivered && peer != nil:
 		peer.enqueue(packet{data: bytes.Clone(b), from: c.local})
 	case fate == Delivered && c.remote.IsValid():

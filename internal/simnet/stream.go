@@ -2,6 +2,7 @@ package simnet
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"net"
 	"net/netip"
@@ -14,8 +15,8 @@ import (
 // streamBuffer is how many bytes may be unread in one direction of a stream connection before its writer blocks.
 const streamBuffer = 256 << 10
 
-// Listen accepts stream connections at addr, which must be an IP address with a port. Stream ports are separate from
-// packet ports. It has the signature of [net.Listen].
+// Listen accepts stream connections at addr, which must be an IP address with a port. Port 0 stands for a free one.
+// Stream ports are separate from packet ports. It has the signature of [net.Listen].
 func (n *Network) Listen(_, addr string) (net.Listener, error) {
 	local, err := netip.ParseAddrPort(addr)
 	if err != nil {
@@ -23,6 +24,7 @@ func (n *Network) Listen(_, addr string) (net.Listener, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	local = n.assign(local)
 	if n.listeners[local] != nil {
 		return nil, syscall.EADDRINUSE
 	}
@@ -39,7 +41,7 @@ func (n *Network) dialStream(remote netip.AddrPort) (net.Conn, error) {
 	time.Sleep(2 * minLatency)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	l := n.listeners[remote]
+	l := cmp.Or(n.listeners[remote], n.listeners[wildcard(remote)])
 	if l == nil {
 		return nil, syscall.ECONNREFUSED
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
 	"github.com/trunkline/trunkline/protocol"
@@ -25,10 +26,10 @@ func clientsOf(t *testing.T) (server *tls.Config, client func(name string, made 
 	dir := t.TempDir()
 	ca, err := pki.EnsureCA(dir)
 	require.NoError(t, err)
-	clients, err := pki.NewClients(ca, nil)
+	clients, err := pki.NewClients(storefs.OS, ca, nil)
 	require.NoError(t, err)
 	return clients.Require(server), func(name string, made time.Time) *tls.Config {
-		files, err := pki.IssueAt(dir, name, nil, pki.Client, made)
+		files, err := pki.IssueAt(storefs.OS, dir, name, nil, pki.Client, made)
 		require.NoError(t, err)
 		pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
 		require.NoError(t, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -27,8 +28,8 @@ type Config struct {
 	Socket net.PacketConn
 	// TCP also accepts connections on the TCP port with the number of the UDP port; see [Listener.TCPError].
 	TCP bool
-	// TCPSocket is like Socket, for TCP.
-	TCPSocket net.Listener
+	// Network opens the sockets. The default is the kernel's.
+	Network sockets.Network
 	// TLS has the certificates. The application protocol and TLS 1.3 are set here.
 	TLS *tls.Config
 	// ALPN is the application protocol; default protocol.ALPN.

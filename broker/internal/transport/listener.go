@@ -13,6 +13,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol/udp"
 )
 
@@ -93,15 +94,14 @@ func openSocket(cfg Config) (net.PacketConn, error) {
 	if cfg.Socket != nil {
 		return cfg.Socket, nil
 	}
-	addr, err := net.ResolveUDPAddr("udp", cfg.Listen)
-	if err != nil {
-		return nil, fmt.Errorf("transport: resolve %q: %w", cfg.Listen, err)
-	}
-	socket, err := net.ListenUDP("udp", addr)
+	socket, err := sockets.Or(cfg.Network, sockets.Kernel{}).ListenPacket("udp", cfg.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("transport: listen on %q: %w", cfg.Listen, err)
 	}
-	return received{socket, udp.NewReceiver(socket)}, nil
+	if kernel, ok := socket.(*net.UDPConn); ok {
+		return received{kernel, udp.NewReceiver(kernel)}, nil
+	}
+	return socket, nil
 }
 
 // run waits for the rest of each handshake whose turn has come, until Close.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/mux"
 )
@@ -44,11 +45,8 @@ func (l *Listener) openSockets(cfg Config) (err error) {
 		if l.socket, err = openSocket(cfg); err != nil || !cfg.TCP {
 			return err
 		}
-		if l.tcp = cfg.TCPSocket; l.tcp != nil {
-			return nil
-		}
 		// Heartbeats find dead clients, and TCP's own probes would only wake resting ones.
-		l.tcp, err = (&net.ListenConfig{KeepAlive: -1}).Listen(context.Background(), "tcp", l.socket.LocalAddr().String())
+		l.tcp, err = sockets.Or(cfg.Network, sockets.Kernel{KeepAlive: -1}).Listen("tcp", l.socket.LocalAddr().String())
 		if err == nil {
 			return nil
 		}

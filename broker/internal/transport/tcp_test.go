@@ -42,11 +42,7 @@ func overTCP(t *testing.T, cfg transport.Config, secure func(server, client *tls
 		if secure != nil {
 			secure(cfg.TLS, s.client)
 		}
-		var err error
-		cfg.Socket, err = s.network.ListenPacket("udp", tcpAddr)
-		require.NoError(t, err)
-		cfg.TCPSocket, err = s.network.Listen("tcp", tcpAddr)
-		require.NoError(t, err)
+		cfg.Network, cfg.Listen = &s.network, tcpAddr
 		cfg.TCP = true
 		s.listener = transporttest.Listen(t, cfg)
 		test(s)

@@ -101,7 +101,7 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []dialFunc,
 
 // limitedRace races brokers once the dial limiter admits this client, and only then asks which to try.
 func (c *Cluster) limitedRace(ctx context.Context, tries func() []dialFunc) (*conn.Conn, error) {
-	heard, over := connecting.await(ctx)
+	heard, over := c.dialLimiter().await(ctx)
 	defer over()
 	return c.race(ctx, c.brokerHead, tries(), heard)
 }

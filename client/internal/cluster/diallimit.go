@@ -36,6 +36,15 @@ func newDialLimiter(processors int) *dialLimiter {
 	return &dialLimiter{begun: make(chan struct{}, processors), fewer: make(chan struct{}, processors), most: queuedPerProcessor * int64(processors)}
 }
 
+// dialLimiter returns the limiter for one attempt to connect. A client on a simulated network stands for a process of
+// its own. It must not wait for the shared limiter, whose channels would stop the simulated clock.
+func (c *Cluster) dialLimiter() *dialLimiter {
+	if c.cfg.Conn.Network != nil {
+		return newDialLimiter(1)
+	}
+	return connecting
+}
+
 // await returns when a client may begin, which is at once unless many want to, or when ctx has ended. heard is to be called when a broker
 // has answered, over when the attempts have ended.
 func (t *dialLimiter) await(ctx context.Context) (heard, over func()) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -69,6 +70,8 @@ type Config struct {
 	Replaced func() uint64
 	// FellBack is called when a client that used QUIC, or nothing yet, has had to use TCP. It may be nil.
 	FellBack func(addr string, why error)
+	// Network opens the sockets. If it is nil, DialSocket does.
+	Network sockets.Network
 }
 
 // Shown returns a number that changes whenever the client has something else to show to brokers.

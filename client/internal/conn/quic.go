@@ -29,7 +29,7 @@ func (d *dialer) dialQUIC(a *attempt) (link, error) {
 		}
 	}
 	var err error
-	if l.sock, err = openSocket(a.ctx, d.to.At, refused, a.hear); err != nil {
+	if l.sock, err = d.openSocket(a.ctx, refused, a.hear); err != nil {
 		return nil, err
 	}
 	if known.wasClosed(d.to.At) && l.sock.knock() {

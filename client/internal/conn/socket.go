@@ -16,8 +16,16 @@ import (
 	"github.com/trunkline/trunkline/protocol/udp"
 )
 
-// DialSocket opens the socket of each connection, over UDP or TCP. Tests replace it, while no client runs, to use a simulated network.
+// DialSocket opens the sockets of clients without a [Config.Network]. The SDK's own tests replace it while no client
+// runs.
 var DialSocket = new(net.Dialer).DialContext
+
+func (c *Config) dialSocket(ctx context.Context, network string, at netip.AddrPort) (net.Conn, error) {
+	if c.Network != nil {
+		return c.Network.DialContext(ctx, network, at.String())
+	}
+	return DialSocket(ctx, network, at.String())
+}
 
 // udpConn is the part of [net.UDPConn] that a simulated socket has too.
 type udpConn interface {
@@ -42,9 +50,9 @@ type socket struct {
 	connected atomic.Bool   // the attempt is over
 }
 
-// openSocket connects a socket to an address.
-func openSocket(ctx context.Context, at netip.AddrPort, refused, heard func()) (*socket, error) {
-	c, err := DialSocket(ctx, "udp", at.String())
+// openSocket connects a socket to the broker.
+func (d *dialer) openSocket(ctx context.Context, refused, heard func()) (*socket, error) {
+	c, err := d.cfg.dialSocket(ctx, "udp", d.to.At)
 	if err != nil {
 		return nil, fmt.Errorf("open socket: %w", err)
 	}

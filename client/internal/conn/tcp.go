@@ -33,7 +33,7 @@ func (e handshakeError) Unwrap() error { return e.error }
 // dialTCP connects and completes the TLS handshake.
 func (d *dialer) dialTCP(a *attempt) (link, error) {
 	silent := time.AfterFunc(d.patience, func() { a.cancel(noAnswer{d.patience, "TCP"}) })
-	raw, err := DialSocket(a.ctx, "tcp", d.to.At.String())
+	raw, err := d.cfg.dialSocket(a.ctx, "tcp", d.to.At)
 	silent.Stop()
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, wsaConnRefused) {
 		return nil, ErrRefused

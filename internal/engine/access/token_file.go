@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/textfile"
@@ -21,13 +20,15 @@ type TokenFile struct {
 
 	path string
 	text []byte
+	read func(path string) ([]byte, error)
 }
 
 // OpenTokenFile reads a token file. An empty path stands for no file and no tokens.
-func OpenTokenFile(path string) (f TokenFile, err error) {
+func OpenTokenFile(path string, read func(path string) ([]byte, error)) (f TokenFile, err error) {
+	f.read = read
 	if f.path = path; path != "" {
-		f.text, _ = os.ReadFile(path) // before the tokens, so that Watch notices a change in between
-		f.Tokens, err = readTokens(path)
+		f.text, _ = f.read(path) // before the tokens, so that Watch notices a change in between
+		f.Tokens, err = f.readTokens()
 	}
 	return f, err
 }
@@ -36,12 +37,12 @@ func OpenTokenFile(path string) (f TokenFile, err error) {
 func (f TokenFile) Watch(ctx context.Context, log *slog.Logger, set func([][]byte)) {
 	last, lastErr := f.text, ""
 	for f.path != "" && wait.For(ctx, wait.Aligned(TokenFilePoll)) {
-		text, err := os.ReadFile(f.path)
+		text, err := f.read(f.path)
 		if err == nil && bytes.Equal(text, last) {
 			lastErr = ""
 			continue
 		}
-		switch tokens, err := readTokens(f.path); {
+		switch tokens, err := f.readTokens(); {
 		case err == nil:
 			last, lastErr = text, ""
 			set(tokens)
@@ -56,23 +57,23 @@ func (f TokenFile) Watch(ctx context.Context, log *slog.Logger, set func([][]byt
 // Refusal returns why Watch ignores the file as it is now, or nil.
 func (f TokenFile) Refusal() (err error) {
 	if f.path != "" {
-		_, err = readTokens(f.path)
+		_, err = f.readTokens()
 	}
 	return err
 }
 
-func readTokens(path string) (tokens [][]byte, err error) {
-	text, err := textfile.Read(path)
+func (f TokenFile) readTokens() (tokens [][]byte, err error) {
+	text, err := f.read(f.path)
 	if err != nil {
 		return nil, fmt.Errorf("auth.tokens_file: %w", err)
 	}
-	for line := range bytes.Lines(text) {
+	for line := range bytes.Lines(textfile.UTF8(text)) {
 		if line = bytes.TrimSpace(line); len(line) > 0 && line[0] != '#' {
 			tokens = append(tokens, line)
 		}
 	}
 	if len(tokens) == 0 {
-		return nil, fmt.Errorf("auth.tokens_file: %s contains no token", path)
+		return nil, fmt.Errorf("auth.tokens_file: %s contains no token", f.path)
 	}
 	return tokens, nil
 }

@@ -41,6 +41,9 @@ const (
 // CPU detects that the process does not run when it could. A leader that gets a tenth of a processor still answers
 // pings, and so would remain the leader while publishers wait for seconds. The zero value is ready to use.
 type CPU struct {
+	// ProcessorTime, if set before Run, replaces the kernel's count of the time that the process has used.
+	ProcessorTime func() time.Duration
+
 	starved, busy, saturated atomic.Bool
 	demanded                 atomic.Pointer[time.Time] // when the processors were last found in demand
 	idle                     bool                      // belongs to Run
@@ -74,11 +77,11 @@ func (c *CPU) Run(ctx context.Context, log *slog.Logger, reg prometheus.Register
 	reg.MustRegister(gauge)
 	var s starvation
 	for ctx.Err() == nil {
-		began, used := time.Now(), processorTime()
+		began, used := time.Now(), c.processorTime()
 		overslept := c.measureOversleep(ctx)
 		gauge.Set(overslept)
 		c.busy.Store(overslept > starvedBelow)
-		processors := float64(processorTime()-used) / float64(time.Since(began))
+		processors := float64(c.processorTime()-used) / float64(time.Since(began))
 		c.saturated.Store(overslept > saturatedAbove || processors > saturatedUse*available())
 		if !s.observe(overslept, processors) {
 			continue
@@ -96,7 +99,7 @@ func (c *CPU) Run(ctx context.Context, log *slog.Logger, reg prometheus.Register
 func (c *CPU) measureOversleep(ctx context.Context) float64 {
 	began, requested := time.Now(), time.Duration(0)
 	for time.Since(began) < sampleWindow {
-		from, used := time.Now(), processorTime()
+		from, used := time.Now(), c.processorTime()
 		sleeps, each := demandSleeps, sampleSleep
 		if c.idle {
 			sleeps, each = 1, wait.Aligned(demandSleeps*sampleSleep)
@@ -110,7 +113,7 @@ func (c *CPU) measureOversleep(ctx context.Context) float64 {
 		requested += asked
 		took := time.Since(from)
 		span := float64(max(took, demandSleeps*sampleSleep)) // an aligned sleep can be too short to judge by itself
-		overslept, processors := float64(took-asked)/span, float64(processorTime()-used)/span
+		overslept, processors := float64(took-asked)/span, float64(c.processorTime()-used)/span
 		if overslept > saturatedAbove || processors > demandUse*available() {
 			c.demanded.Store(new(time.Now()))
 		}
@@ -120,7 +123,10 @@ func (c *CPU) measureOversleep(ctx context.Context) float64 {
 }
 
 // processorTime returns the processor time that this process has used.
-func processorTime() time.Duration {
+func (c *CPU) processorTime() time.Duration {
+	if c.ProcessorTime != nil {
+		return c.ProcessorTime()
+	}
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		return 0

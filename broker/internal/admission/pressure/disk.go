@@ -1,6 +1,7 @@
 package pressure
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -33,6 +34,7 @@ const (
 //
 // Set the exported fields before use. A Disk is safe for concurrent use.
 type Disk struct {
+	FS      storefs.FS // default: storefs.OS
 	Dir     string
 	Reserve uint64 // bytes
 	// FullError returns the error for a volume that has less than floor bytes free.
@@ -99,17 +101,20 @@ func (d *Disk) require(v storefs.Volume, floor uint64) error {
 	return nil
 }
 
+func (d *Disk) fs() storefs.FS { return cmp.Or(d.FS, storefs.OS) }
+
 // findVolumes ignores other subdirectories: a read-only mount of certificates has no free space and needs none.
 func (d *Disk) findVolumes() {
-	d.volumes.Store(new(append([]string{d.Dir}, storefs.Volumes(filepath.Join(d.Dir, "partitions"), filepath.Join(d.Dir, "raft"))...)))
+	below := storefs.Volumes(d.fs(), filepath.Join(d.Dir, "partitions"), filepath.Join(d.Dir, "raft"))
+	d.volumes.Store(new(append([]string{d.Dir}, below...)))
 }
 
 // Fullest returns the file system with the least free space. It alone matters, since a failed write to any is fatal.
 func (d *Disk) Fullest() (storefs.Volume, error) {
-	v, err := storefs.Fullest(*d.volumes.Load()...)
+	v, err := storefs.Fullest(d.fs(), *d.volumes.Load()...)
 	if err != nil { // the path may have been removed with its partition
 		d.findVolumes()
-		return storefs.Fullest(*d.volumes.Load()...)
+		return storefs.Fullest(d.fs(), *d.volumes.Load()...)
 	}
 	return v, nil
 }

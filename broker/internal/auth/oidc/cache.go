@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
-	"os"
 	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
@@ -18,8 +17,8 @@ type cacheFile struct {
 }
 
 // readCache returns the keys that were saved for an issuer. Keys of another issuer must not count, so it returns none of those.
-func readCache(path, issuer string) (keys, error) {
-	text, err := os.ReadFile(path)
+func readCache(fsys storefs.FS, path, issuer string) (keys, error) {
+	text, err := fsys.ReadAll(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -33,7 +32,7 @@ func readCache(path, issuer string) (keys, error) {
 	return parseKeys(file.Keys), nil
 }
 
-func writeCache(path, issuer string, set keys) error {
+func writeCache(fsys storefs.FS, path, issuer string, set keys) error {
 	file := cacheFile{Issuer: issuer}
 	for _, id := range slices.Sorted(maps.Keys(set)) {
 		text, err := set[id].MarshalJSON()
@@ -46,5 +45,5 @@ func writeCache(path, issuer string, set keys) error {
 	if err != nil {
 		return err
 	}
-	return storefs.ReplaceFile(path, text, 0o600)
+	return storefs.ReplaceFile(fsys, path, text, 0o600)
 }

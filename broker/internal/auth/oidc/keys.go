@@ -51,7 +51,7 @@ type keys map[string]jose.JSONWebKey
 func newKeySet(cfg *Config, client *http.Client) *keySet {
 	s := &keySet{cfg: cfg, client: client, limit: rate.NewLimiter(1, fetchBurst)}
 	var err error
-	if s.cached, err = readCache(cfg.Cache, cfg.Issuer); err != nil {
+	if s.cached, err = readCache(cfg.FS, cfg.Cache, cfg.Issuer); err != nil {
 		cfg.Log.Warn("cannot read the saved keys of the identity provider; fetching them again", "file", cfg.Cache, "error", err)
 	}
 	s.state.Store(&keyState{keys: s.cached})
@@ -118,7 +118,7 @@ func (s *keySet) save(next keys) {
 	if s.cfg.Cache == "" || maps.EqualFunc(s.cached, next, func(_, _ jose.JSONWebKey) bool { return true }) {
 		return
 	}
-	if err := writeCache(s.cfg.Cache, s.cfg.Issuer, next); err != nil {
+	if err := writeCache(s.cfg.FS, s.cfg.Cache, s.cfg.Issuer, next); err != nil {
 		s.cfg.Log.Warn("cannot save the keys of the identity provider", "file", s.cfg.Cache, "error", err)
 		return
 	}

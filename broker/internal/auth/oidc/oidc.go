@@ -21,7 +21,8 @@ import (
 
 	"github.com/coreos/go-oidc/v3/oidc"
 
-	"github.com/trunkline/trunkline/internal/textfile"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -40,6 +41,9 @@ type Config struct {
 	Log      *slog.Logger // nil: nothing is logged
 	// OnWithdrawn is called when the provider does not list a key any more; nil: nobody is.
 	OnWithdrawn func()
+
+	FS      storefs.FS      // holds CA and Cache; default: storefs.OS
+	Network sockets.Network // default: the kernel's
 }
 
 // Verifier checks tokens. It may be used from any goroutine.
@@ -61,8 +65,10 @@ func New(cfg Config) (*Verifier, error) {
 		return nil, errors.New("an audience is required: without one, tokens for any other service would be accepted")
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12}, IdleConnTimeout: time.Minute}
+	transport.DialContext = sockets.Or(cfg.Network, sockets.Kernel{}).DialContext
+	cfg.FS = cmp.Or(cfg.FS, storefs.OS)
 	if cfg.CA != "" {
-		pem, err := textfile.Read(cfg.CA)
+		pem, err := storefs.ReadText(cfg.FS, cfg.CA)
 		if err != nil {
 			return nil, err
 		}

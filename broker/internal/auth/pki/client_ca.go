@@ -10,7 +10,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/trunkline/trunkline/internal/textfile"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 )
 
 // authorities are the CAs of a PEM file.
@@ -20,8 +20,8 @@ type authorities struct {
 }
 
 // readAuthorities leaves out what this software does not understand: bundles have old certificates in them.
-func readAuthorities(file string) (authorities, error) {
-	text, err := textfile.Read(file)
+func readAuthorities(fsys storefs.FS, file string) (authorities, error) {
+	text, err := storefs.ReadText(fsys, file)
 	if err != nil {
 		return authorities{}, fmt.Errorf("pki: load authority: %w", err)
 	}
@@ -47,8 +47,9 @@ type Clients struct {
 }
 
 // NewClients loads the file once, so that mistakes show at start.
-func NewClients(file string, log *slog.Logger) (*Clients, error) {
-	cas, err := watch(cmp.Or(log, slog.New(slog.DiscardHandler)), func() (authorities, error) { return readAuthorities(file) }, file)
+func NewClients(fsys storefs.FS, file string, log *slog.Logger) (*Clients, error) {
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
+	cas, err := watch(fsys, log, func() (authorities, error) { return readAuthorities(fsys, file) }, file)
 	if err != nil {
 		return nil, err
 	}

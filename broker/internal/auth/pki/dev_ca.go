@@ -13,11 +13,8 @@ import (
 	"io/fs"
 	"math/big"
 	"net"
-	"os"
 	"path/filepath"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/protocol"
@@ -47,18 +44,19 @@ type Files struct {
 
 // EnsureCA makes a development certificate authority in dir (ca.pem, ca-key.pem) unless there is one. Any number
 // of processes may call it at once on one directory. It returns the path of ca.pem.
-func EnsureCA(dir string) (caFile string, err error) { return ensureCA(dir, time.Now()) }
+func EnsureCA(dir string) (caFile string, err error) { return EnsureCAAt(storefs.OS, dir, time.Now()) }
 
-func ensureCA(dir string, now time.Time) (string, error) {
-	unlock, err := lockDir(dir)
+// EnsureCAAt is EnsureCA on a given file system and at a given time.
+func EnsureCAAt(fsys storefs.FS, dir string, now time.Time) (string, error) {
+	unlock, err := lockDir(fsys, dir)
 	if err != nil {
 		return "", err
 	}
 	defer unlock()
 	caFile, keyFile := caPaths(dir)
-	switch _, err := os.Stat(caFile); {
+	switch _, err := fsys.Stat(caFile); {
 	case err == nil:
-		cert, err := readCertificate(caFile)
+		cert, err := readCertificate(fsys, caFile)
 		if err != nil {
 			return "", err
 		}
@@ -70,14 +68,14 @@ func ensureCA(dir string, now time.Time) (string, error) {
 	case !errors.Is(err, fs.ErrNotExist):
 		return "", fmt.Errorf("pki: look for authority: %w", err)
 	}
-	if err := createCA(caFile, keyFile, now); err != nil {
+	if err := createCA(fsys, caFile, keyFile, now); err != nil {
 		return "", fmt.Errorf("pki: create authority in %s: %w", dir, err)
 	}
 	return caFile, nil
 }
 
 // createCA writes the key before the certificate (Inv3).
-func createCA(caFile, keyFile string, now time.Time) error {
+func createCA(fsys storefs.FS, caFile, keyFile string, now time.Time) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
@@ -104,51 +102,47 @@ func createCA(caFile, keyFile string, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := storefs.ReplaceFile(keyFile, keyPEM, 0o600); err != nil {
+	if err := storefs.ReplaceFile(fsys, keyFile, keyPEM, 0o600); err != nil {
 		return err
 	}
-	return storefs.ReplaceFile(caFile, encodeCertificate(der), 0o644)
+	return storefs.ReplaceFile(fsys, caFile, encodeCertificate(der), 0o644)
 }
 
 // Issue makes or renews dir/name.pem (certificate and key in one file), signed by the authority in dir. A
 // certificate that covers hosts and usage and has at least a third of its life left is kept. A name made by
 // BrokerName binds the certificate to that broker.
 func Issue(dir, name string, hosts []string, usage Usage) (Files, error) {
-	return issue(dir, name, hosts, usage, time.Now())
+	return IssueAt(storefs.OS, dir, name, hosts, usage, time.Now())
 }
 
-// IssueAt is Issue for who knows the time better than the wall clock.
-func IssueAt(dir, name string, hosts []string, usage Usage, now time.Time) (Files, error) {
-	return issue(dir, name, hosts, usage, now)
-}
-
-func issue(dir, name string, hosts []string, usage Usage, now time.Time) (Files, error) {
+// IssueAt is Issue on a given file system and at a given time.
+func IssueAt(fsys storefs.FS, dir, name string, hosts []string, usage Usage, now time.Time) (Files, error) {
 	if !protocol.ValidName(name) || name == "ca" || name == "ca-key" {
 		return Files{}, fmt.Errorf("pki: issue: invalid name %q", name)
 	}
 	if usage&Peer == 0 {
 		return Files{}, errors.New("pki: issue: no usage given")
 	}
-	unlock, err := lockDir(dir)
+	unlock, err := lockDir(fsys, dir)
 	if err != nil {
 		return Files{}, err
 	}
 	defer unlock()
 	caFile, keyFile := caPaths(dir)
-	pair, err := tls.LoadX509KeyPair(caFile, keyFile)
+	pair, err := readPair(fsys, caFile, keyFile)
 	if err != nil {
 		return Files{}, fmt.Errorf("pki: load authority: %w", err)
 	}
 	file := filepath.Join(dir, name+".pem")
 	files := Files{CA: caFile, Cert: file, Key: file}
-	if old, err := tls.LoadX509KeyPair(file, file); err == nil && good(old.Leaf, pair.Leaf, hosts, usage, now) {
+	if old, err := readPair(fsys, file, file); err == nil && good(old.Leaf, pair.Leaf, hosts, usage, now) {
 		return files, nil
 	}
 	data, err := newLeaf(pair, name, hosts, usage, now)
 	if err != nil {
 		return Files{}, fmt.Errorf("pki: issue %s: %w", name, err)
 	}
-	if err := storefs.ReplaceFile(file, data, 0o600); err != nil {
+	if err := storefs.ReplaceFile(fsys, file, data, 0o600); err != nil {
 		return Files{}, fmt.Errorf("pki: issue %s: %w", name, err)
 	}
 	return files, nil
@@ -229,29 +223,19 @@ func caPaths(dir string) (caFile, keyFile string) {
 
 // lockDir creates dir if need be and takes its lock. The kernel releases a flock when its process dies, so that
 // a crash never leaves the directory locked.
-func lockDir(dir string) (unlock func(), err error) {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+func lockDir(fsys storefs.FS, dir string) (unlock func(), err error) {
+	if err := fsys.MkdirMode(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("pki: create directory: %w", err)
 	}
-	f, err := os.OpenFile(filepath.Join(dir, ".lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	f, err := fsys.Lock(filepath.Join(dir, ".lock"), true)
 	if err != nil {
 		return nil, fmt.Errorf("pki: lock directory: %w", err)
-	}
-	for {
-		err := unix.Flock(int(f.Fd()), unix.LOCK_EX)
-		if err == nil {
-			break
-		}
-		if !errors.Is(err, unix.EINTR) {
-			_ = f.Close()
-			return nil, fmt.Errorf("pki: lock directory %s: %w", dir, err)
-		}
 	}
 	return func() { _ = f.Close() }, nil
 }
 
-func readCertificate(file string) (*x509.Certificate, error) {
-	data, err := os.ReadFile(file)
+func readCertificate(fsys storefs.FS, file string) (*x509.Certificate, error) {
+	data, err := fsys.ReadAll(file)
 	if err != nil {
 		return nil, fmt.Errorf("pki: read certificate: %w", err)
 	}

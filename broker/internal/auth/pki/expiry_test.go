@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 )
 
 func TestExpiries(t *testing.T) {
@@ -27,7 +29,7 @@ func TestExpiries(t *testing.T) {
 	}
 	both := filepath.Join(t.TempDir(), "both.pem")
 	require.NoError(t, os.WriteFile(both, read(laterCA, ca), 0o600))
-	clients, err := NewClients(both, nil)
+	clients, err := NewClients(storefs.OS, both, nil)
 	require.NoError(t, err)
 	require.Len(t, clients.Expiries(time.Now()), 2)
 	require.Len(t, clients.Expiries(time.Now().Add(2*Soon)), 1, "nobody needs the one that has ended")

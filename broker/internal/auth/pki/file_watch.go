@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 )
 
 // retryEvery bounds how often files that were not usable are tried again. What makes them usable may not show in their size and time:
@@ -17,6 +19,7 @@ const retryEvery = 500 * time.Millisecond
 // watched is what some files hold. Each call of current looks at the files (a stat of each) and reads them again if they changed. What is
 // not usable leaves in place what was read before (Inv4).
 type watched[T any] struct {
+	fs    storefs.FS
 	names []string
 	read  func() (T, error)
 	log   *slog.Logger
@@ -30,8 +33,8 @@ type watched[T any] struct {
 }
 
 // watch reads the files once, so that mistakes show at start.
-func watch[T any](log *slog.Logger, read func() (T, error), names ...string) (*watched[T], error) {
-	w := &watched[T]{names: names, read: read, log: log}
+func watch[T any](fsys storefs.FS, log *slog.Logger, read func() (T, error), names ...string) (*watched[T], error) {
+	w := &watched[T]{fs: fsys, names: names, read: read, log: log}
 	var err error
 	if w.seen, err = w.stat(); err != nil {
 		return nil, err
@@ -89,7 +92,7 @@ func (w *watched[T]) refusal() error {
 func (w *watched[T]) stat() ([]stamp, error) {
 	out := make([]stamp, len(w.names))
 	for i, name := range w.names {
-		info, err := os.Stat(name)
+		info, err := w.fs.Stat(name)
 		if err != nil {
 			return nil, fmt.Errorf("pki: certificate files: %w", err)
 		}
@@ -104,5 +107,5 @@ type stamp struct {
 }
 
 func (s stamp) equal(o stamp) bool {
-	return os.SameFile(s.info, o.info) && s.info.Size() == o.info.Size() && s.info.ModTime().Equal(o.info.ModTime())
+	return storefs.SameFile(s.info, o.info) && s.info.Size() == o.info.Size() && s.info.ModTime().Equal(o.info.ModTime())
 }

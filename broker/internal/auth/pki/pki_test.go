@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 )
 
 // withCA returns a new directory with a development CA.
@@ -100,7 +102,7 @@ func TestEnsureCARecoversFromACrashBeforeTheCertificate(t *testing.T) {
 
 func TestEnsureCARefusesAnExpiredAuthority(t *testing.T) {
 	dir := t.TempDir()
-	_, err := ensureCA(dir, time.Now().Add(-2*caLife))
+	_, err := EnsureCAAt(storefs.OS, dir, time.Now().Add(-2*caLife))
 	require.NoError(t, err)
 	_, err = EnsureCA(dir)
 	require.ErrorContains(t, err, "expired")
@@ -109,10 +111,10 @@ func TestEnsureCARefusesAnExpiredAuthority(t *testing.T) {
 func TestIssueKeepsAGoodCertificateAndReplacesOthers(t *testing.T) {
 	dir := t.TempDir()
 	now := time.Now()
-	_, err := ensureCA(dir, now)
+	_, err := EnsureCAAt(storefs.OS, dir, now)
 	require.NoError(t, err)
 	get := func(hosts []string, usage Usage, at time.Time) string {
-		f, err := issue(dir, BrokerName(1), hosts, usage, at)
+		f, err := IssueAt(storefs.OS, dir, BrokerName(1), hosts, usage, at)
 		require.NoError(t, err)
 		return leafOf(t, f).SerialNumber.String()
 	}
@@ -206,7 +208,7 @@ func TestSourceTakesFilesThatBecameUsable(t *testing.T) {
 	old := serial()
 
 	require.NoError(t, os.Remove(f.Cert))
-	_, err = issue(dir, "b", []string{"localhost"}, Peer, time.Now())
+	_, err = IssueAt(storefs.OS, dir, "b", []string{"localhost"}, Peer, time.Now())
 	require.NoError(t, err)
 	good, err := os.ReadFile(f.Cert)
 	require.NoError(t, err)
@@ -226,12 +228,12 @@ func TestCertificatesOfAClockThatWasAhead(t *testing.T) {
 	now := time.Now()
 	for _, ahead := range []time.Duration{30 * 24 * time.Hour, 2 * leafLife} {
 		dir := t.TempDir()
-		_, err := ensureCA(dir, now.Add(min(ahead, leafLife/4)))
+		_, err := EnsureCAAt(storefs.OS, dir, now.Add(min(ahead, leafLife/4)))
 		require.NoError(t, err)
-		f, err := issue(dir, "b", nil, Peer, now.Add(ahead))
+		f, err := IssueAt(storefs.OS, dir, "b", nil, Peer, now.Add(ahead))
 		require.NoError(t, err)
 		s, err := newSource(SourceConfig{Files: f, Renew: func() error {
-			_, err := issue(dir, "b", nil, Peer, now)
+			_, err := IssueAt(storefs.OS, dir, "b", nil, Peer, now)
 			return err
 		}}, func() time.Time { return now })
 		require.NoError(t, err)
@@ -245,14 +247,14 @@ func TestCertificatesOfAClockThatWasAhead(t *testing.T) {
 func TestSourceRenewsWhenTheClockIsSetBack(t *testing.T) {
 	dir := t.TempDir()
 	start := time.Now()
-	_, err := ensureCA(dir, start)
+	_, err := EnsureCAAt(storefs.OS, dir, start)
 	require.NoError(t, err)
 	now := start
 	renew := func() error {
-		_, err := issue(dir, "b", nil, Peer, now)
+		_, err := IssueAt(storefs.OS, dir, "b", nil, Peer, now)
 		return err
 	}
-	f, err := issue(dir, "b", nil, Peer, now)
+	f, err := IssueAt(storefs.OS, dir, "b", nil, Peer, now)
 	require.NoError(t, err)
 	s, err := newSource(SourceConfig{Files: f, Renew: renew}, func() time.Time { return now })
 	require.NoError(t, err)
@@ -266,14 +268,14 @@ func TestSourceRenewsWhenTheClockIsSetBack(t *testing.T) {
 func TestSourceRenews(t *testing.T) {
 	dir := t.TempDir()
 	start := time.Now()
-	_, err := ensureCA(dir, start)
+	_, err := EnsureCAAt(storefs.OS, dir, start)
 	require.NoError(t, err)
-	f, err := issue(dir, "b", nil, Peer, start)
+	f, err := IssueAt(storefs.OS, dir, "b", nil, Peer, start)
 	require.NoError(t, err)
 	now, calls := start, 0
 	s, err := newSource(SourceConfig{Files: f, Renew: func() error {
 		calls++
-		_, err := issue(dir, "b", nil, Peer, now)
+		_, err := IssueAt(storefs.OS, dir, "b", nil, Peer, now)
 		return err
 	}}, func() time.Time { return now })
 	require.NoError(t, err)

@@ -72,7 +72,7 @@ func issueOrder(t *testing.T, dir, name string, change func(*order)) Files {
 	}
 	key := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(o.key))})
 	file := filepath.Join(dir, name)
-	require.NoError(t, storefs.ReplaceFile(file, append(text, key...), 0o600))
+	require.NoError(t, storefs.ReplaceFile(storefs.OS, file, append(text, key...), 0o600))
 	return Files{CA: caFile, Cert: file, Key: file}
 }
 
@@ -110,7 +110,7 @@ func TestRenewalsThatOthersWouldRefuse(t *testing.T) {
 			require.NoError(t, os.WriteFile(list, revoke(t, dir, &x509.Certificate{SerialNumber: revoked}), 0o600))
 			cfg := SourceConfig{
 				Files: own, Broker: 1, PeerHost: "raft.example", ClientHosts: []string{"b1.example"},
-				HasPeers: func() bool { return true }, Revoked: must(NewRevocations(list, []string{own.CA}, nil)),
+				HasPeers: func() bool { return true }, Revoked: must(NewRevocations(storefs.OS, list, []string{own.CA}, nil)),
 			}
 			s := must(NewSource(cfg))
 			first := s.Leaf()
@@ -143,7 +143,7 @@ func TestRevocationsOutlastTheirCA(t *testing.T) {
 	stolen, other := must(Issue(old, "stolen", nil, Peer)), must(Issue(next, "other", nil, Peer))
 	list := filepath.Join(old, "crl")
 	require.NoError(t, os.WriteFile(list, revoke(t, old, leafOf(t, stolen), leafOf(t, other)), 0o600))
-	r := must(NewRevocations(list, []string{stolen.CA}, nil))
+	r := must(NewRevocations(storefs.OS, list, []string{stolen.CA}, nil))
 	require.NoError(t, os.WriteFile(list, revoke(t, next), 0o600))
 	require.Error(t, r.Refusal())
 	require.NoError(t, os.Rename(other.CA, stolen.CA))

@@ -10,7 +10,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/trunkline/trunkline/internal/textfile"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 )
 
 // Revocations are the certificates that their CAs took back: the lists (RFC 5280) of a file, which it follows. nil has none.
@@ -30,11 +30,11 @@ type revocationList struct {
 
 // NewRevocations loads the file once, so that mistakes show at start. cas are the files of the CAs: a list that none of them has signed says
 // nothing about certificates that count here.
-func NewRevocations(file string, cas []string, log *slog.Logger) (*Revocations, error) {
+func NewRevocations(fsys storefs.FS, file string, cas []string, log *slog.Logger) (*Revocations, error) {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	var last []revocationList
-	lists, err := watch(log, func() ([]revocationList, error) {
-		next, err := readRevocations(file, cas, last, log)
+	lists, err := watch(fsys, log, func() ([]revocationList, error) {
+		next, err := readRevocations(fsys, file, cas, last, log)
 		if err == nil {
 			last = next
 		}
@@ -81,14 +81,16 @@ func (r *Revocations) Refusal() error {
 }
 
 // readRevocations reads a list in DER or any number of them in PEM.
-func readRevocations(file string, cas []string, last []revocationList, log *slog.Logger) ([]revocationList, error) {
-	text, err := textfile.Read(file)
+func readRevocations(
+	fsys storefs.FS, file string, cas []string, last []revocationList, log *slog.Logger,
+) ([]revocationList, error) {
+	text, err := storefs.ReadText(fsys, file)
 	if err != nil {
 		return nil, fmt.Errorf("pki: load revocation lists: %w", err)
 	}
 	var issuers []*x509.Certificate
 	for _, name := range cas {
-		a, err := readAuthorities(name)
+		a, err := readAuthorities(fsys, name)
 		if err != nil {
 			return nil, err
 		}

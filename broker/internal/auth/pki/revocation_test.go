@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 )
 
 // revoke has the authority in dir make a list, in DER.
@@ -58,7 +60,7 @@ func TestRevocations(t *testing.T) {
 
 	for name, text := range map[string][]byte{"DER": revoke(t, dir, bad[0]), "PEM": inPEM(revoke(t, dir, bad[0]))} {
 		put(text)
-		r, err := NewRevocations(file, []string{ca}, nil)
+		r, err := NewRevocations(storefs.OS, file, []string{ca}, nil)
 		require.NoError(t, err, name)
 		require.NoError(t, r.Check(good), name)
 		require.ErrorContains(t, r.Check(bad), `certificate "bad" was revoked`, name)
@@ -66,7 +68,7 @@ func TestRevocations(t *testing.T) {
 	}
 
 	put(inPEM(revoke(t, other, foreign[0]), revoke(t, dir)))
-	r, err := NewRevocations(file, []string{ca, otherCA}, nil)
+	r, err := NewRevocations(storefs.OS, file, []string{ca, otherCA}, nil)
 	require.NoError(t, err)
 	require.NoError(t, r.Check(bad))
 	require.Error(t, r.Check(foreign), "a list of each CA")
@@ -76,11 +78,11 @@ func TestRevocations(t *testing.T) {
 	require.NoError(t, r.Check(foreign))
 	require.Greater(t, r.Version(), before)
 
-	_, err = NewRevocations(file, []string{ca}, nil)
+	_, err = NewRevocations(storefs.OS, file, []string{ca}, nil)
 	require.NoError(t, err, "a list is left over from another CA")
 	for name, text := range map[string][]byte{"nothing": nil, "nonsense": []byte("nonsense"), "a certificate": encodeCertificate(good[0].Raw), "another CA's": inPEM(revoke(t, other))} {
 		put(text)
-		_, err := NewRevocations(file, []string{ca}, nil)
+		_, err := NewRevocations(storefs.OS, file, []string{ca}, nil)
 		require.Error(t, err, name)
 		if name != "another CA's" { // r knows that one
 			require.Error(t, r.Check(bad), "%s leaves the loaded lists in force", name)
@@ -101,7 +103,7 @@ func TestAReplacedCA(t *testing.T) {
 	_, err := EnsureCA(dir)
 	require.NoError(t, err)
 	caFile, _ := caPaths(dir)
-	tmpl, err := readCertificate(caFile)
+	tmpl, err := readCertificate(storefs.OS, caFile)
 	require.NoError(t, err)
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
@@ -118,11 +120,11 @@ func TestAReplacedCA(t *testing.T) {
 
 	file := filepath.Join(t.TempDir(), "revoked.crl")
 	require.NoError(t, os.WriteFile(file, inPEM(revoke(t, dir), revoke(t, next, leafOf(t, f))), 0o600))
-	r, err := NewRevocations(file, []string{nextCA}, nil)
+	r, err := NewRevocations(storefs.OS, file, []string{nextCA}, nil)
 	require.NoError(t, err)
 	require.Error(t, r.Check([]*x509.Certificate{leafOf(t, f)}))
 	require.NoError(t, os.WriteFile(file, inPEM(revoke(t, dir)), 0o600))
-	_, err = NewRevocations(file, []string{nextCA}, nil)
+	_, err = NewRevocations(storefs.OS, file, []string{nextCA}, nil)
 	require.ErrorIs(t, err, errForged, "alone it may be damaged, and what it revokes must not come back")
 }
 
@@ -146,9 +148,9 @@ func TestTheManualRevokes(t *testing.T) {
 	}
 	do("certificates")
 	do("clients")
-	billing, err := readCertificate(filepath.Join(dir, "billing.pem"))
+	billing, err := readCertificate(storefs.OS, filepath.Join(dir, "billing.pem"))
 	require.NoError(t, err)
-	r, err := NewRevocations(filepath.Join(dir, "revoked.pem"), []string{filepath.Join(dir, "ca.pem")}, nil)
+	r, err := NewRevocations(storefs.OS, filepath.Join(dir, "revoked.pem"), []string{filepath.Join(dir, "ca.pem")}, nil)
 	require.NoError(t, err)
 	require.NoError(t, r.Check([]*x509.Certificate{billing}))
 	do("revocation")

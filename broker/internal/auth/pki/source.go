@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/trunkline/trunkline/internal/textfile"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -24,6 +24,7 @@ const renewEvery = time.Hour
 // SourceConfig describes a Source.
 type SourceConfig struct {
 	Files
+	FS storefs.FS // default: storefs.OS
 	// Renew, if set, is called when the certificate has less than a third of its life left, at most once an hour. See Source.Now.
 	Renew func() error
 	// Broker is the owner of the certificate.
@@ -68,10 +69,12 @@ func NewSource(cfg SourceConfig) (*Source, error) { return newSource(cfg, time.N
 
 func newSource(cfg SourceConfig, now func() time.Time) (*Source, error) {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.FS = cmp.Or(cfg.FS, storefs.OS)
 	s := &Source{cfg: cfg, changed: make(chan struct{}, 1)}
 	s.Follow(now)
 	var err error
-	s.files, err = watch(cfg.Log, func() (struct{}, error) { return struct{}{}, s.load() }, cfg.CA, cfg.Cert, cfg.Key)
+	load := func() (struct{}, error) { return struct{}{}, s.load() }
+	s.files, err = watch(cfg.FS, cfg.Log, load, cfg.CA, cfg.Cert, cfg.Key)
 	return s, err
 }
 
@@ -196,12 +199,12 @@ func (s *Source) renew() {
 
 // readPair reads a certificate and its key, however an editor saved them: behind a byte-order mark the first certificate of a file would not
 // be found.
-func readPair(certFile, keyFile string) (tls.Certificate, error) {
-	cert, err := textfile.Read(certFile)
+func readPair(fsys storefs.FS, certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := storefs.ReadText(fsys, certFile)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := textfile.Read(keyFile)
+	key, err := storefs.ReadText(fsys, keyFile)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
@@ -210,7 +213,7 @@ func readPair(certFile, keyFile string) (tls.Certificate, error) {
 
 // load reads and adopts the files. It runs with the lock of s.files, so it must not call inUse.
 func (s *Source) load() error {
-	cert, err := readPair(s.cfg.Cert, s.cfg.Key)
+	cert, err := readPair(s.cfg.FS, s.cfg.Cert, s.cfg.Key)
 	if err != nil {
 		return fmt.Errorf("pki: load %s and %s: %w", s.cfg.Cert, s.cfg.Key, err)
 	}
@@ -218,7 +221,7 @@ func (s *Source) load() error {
 	if next.chain, err = x509.ParseCertificates(slices.Concat(cert.Certificate...)); err != nil {
 		return fmt.Errorf("pki: load %s: %w", s.cfg.Cert, err)
 	}
-	if next.cas, err = readAuthorities(s.cfg.CA); err != nil {
+	if next.cas, err = readAuthorities(s.cfg.FS, s.cfg.CA); err != nil {
 		return err
 	}
 	if next.ticketKeys, err = ticketKeys(&cert); err != nil {

@@ -8,15 +8,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 // sourceAt is a source whose certificate and authority were made then.
 func sourceAt(t *testing.T, dir, name string, then time.Time, now func() time.Time) *Source {
 	t.Helper()
-	_, err := ensureCA(dir, then)
+	_, err := EnsureCAAt(storefs.OS, dir, then)
 	require.NoError(t, err)
-	f, err := issue(dir, name, []string{"localhost"}, Peer, then)
+	f, err := IssueAt(storefs.OS, dir, name, []string{"localhost"}, Peer, then)
 	require.NoError(t, err)
 	s, err := newSource(SourceConfig{Files: f}, now)
 	require.NoError(t, err)
@@ -66,7 +67,7 @@ func TestSourceKeepsACertificateThatOthersTake(t *testing.T) {
 	require.NoError(t, err)
 	first := s.Leaf().SerialNumber
 	put := func(name string, at time.Time) *x509.Certificate {
-		other, err := issue(dir, name, nil, Peer, at)
+		other, err := IssueAt(storefs.OS, dir, name, nil, Peer, at)
 		require.NoError(t, err)
 		text, err := os.ReadFile(other.Cert)
 		require.NoError(t, err)

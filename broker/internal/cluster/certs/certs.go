@@ -20,6 +20,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -34,7 +35,8 @@ const (
 // Config names a broker's certificate files.
 type Config struct {
 	Self     protocol.BrokerID
-	Files    pki.Files // without a CA, development certificates are issued in DevDir
+	Files    pki.Files  // without a CA, development certificates are issued in DevDir
+	FS       storefs.FS // default: storefs.OS
 	DevDir   string
 	Addrs    []string // the broker's addresses, whose hosts a development certificate names
 	ClientCA string   // if empty, clients need no certificate
@@ -72,6 +74,7 @@ type Manager struct {
 // Open loads the certificates. Unless the broker is alone, it refuses a certificate that other brokers would refuse.
 // It accepts an expired one, because a replacement is loaded while the broker runs.
 func Open(cfg Config) (*Manager, error) {
+	cfg.FS = cmp.Or(cfg.FS, storefs.OS)
 	m := &Manager{cfg: cfg, Files: cfg.Files, warnings: expiryLog{log: cfg.Log, logged: map[string]time.Time{}}}
 	if err := m.load(); err != nil {
 		return nil, err
@@ -102,13 +105,13 @@ func (m *Manager) load() (err error) {
 	cfg := m.cfg
 	var renew func() error
 	if m.Files.CA == "" {
-		ca, err := pki.EnsureCA(cfg.DevDir)
+		ca, err := pki.EnsureCAAt(cfg.FS, cfg.DevDir, time.Now())
 		if err != nil {
 			return fmt.Errorf("tls.dev_dir: %w", err)
 		}
 		hosts := hostsOf(slices.Concat(cfg.Addrs, []string{"localhost:0", "127.0.0.1:0", "[::1]:0"}))
 		issue := func(now time.Time) (pki.Files, error) {
-			return pki.IssueAt(cfg.DevDir, pki.BrokerName(cfg.Self), hosts, pki.Peer, now)
+			return pki.IssueAt(cfg.FS, cfg.DevDir, pki.BrokerName(cfg.Self), hosts, pki.Peer, now)
 		}
 		if m.Files, err = issue(time.Now()); err != nil {
 			return fmt.Errorf("tls.dev_dir: %w", err)
@@ -118,18 +121,18 @@ func (m *Manager) load() (err error) {
 	}
 	cas := []string{m.Files.CA}
 	if cfg.ClientCA != "" {
-		if m.clients, err = pki.NewClients(cfg.ClientCA, cfg.Log); err != nil {
+		if m.clients, err = pki.NewClients(cfg.FS, cfg.ClientCA, cfg.Log); err != nil {
 			return fmt.Errorf("tls.client_ca: %w", err)
 		}
 		cas = append(cas, cfg.ClientCA)
 	}
 	if cfg.CRL != "" {
-		if m.revoked, err = pki.NewRevocations(cfg.CRL, cas, cfg.Log); err != nil {
+		if m.revoked, err = pki.NewRevocations(cfg.FS, cfg.CRL, cas, cfg.Log); err != nil {
 			return fmt.Errorf("tls.crl: %w", err)
 		}
 	}
 	m.Source, err = pki.NewSource(pki.SourceConfig{
-		Files: m.Files, Broker: cfg.Self, Renew: renew, Revoked: m.revoked, Log: cfg.Log,
+		FS: cfg.FS, Files: m.Files, Broker: cfg.Self, Renew: renew, Revoked: m.revoked, Log: cfg.Log,
 		PeerHost: hostOf(cfg.PeerAddr), ClientHosts: hostsOf(cfg.ClientAddrs), HasPeers: m.hasPeers,
 	})
 	if err != nil {

@@ -163,8 +163,8 @@ type Local struct {
 }
 
 // ListLocal describes the directories of replicas in dir, by shard.
-func ListLocal(dir string) (map[uint64]Local, error) {
-	dirs := directory{fs: storefs.OS, root: dir}
+func ListLocal(fsys storefs.FS, dir string) (map[uint64]Local, error) {
+	dirs := directory{fs: fsys, root: dir}
 	found, err := dirs.list()
 	all := make(map[uint64]Local, len(found))
 	for shard := range found {
@@ -175,8 +175,8 @@ func ListLocal(dir string) (map[uint64]Local, error) {
 }
 
 // MoveLocal is the part of Recreate that moves the directory of a replica, for use before the controller starts.
-func MoveLocal(dir string, shard uint64, to string) error {
-	return (&directory{fs: storefs.OS, root: dir}).move(shard, to)
+func MoveLocal(fsys storefs.FS, dir string, shard uint64, to string) error {
+	return (&directory{fs: fsys, root: dir}).move(shard, to)
 }
 
 // verifyBytes bounds what Check reads of segments beyond their ends, so that the start of a large broker stays quick.

@@ -18,18 +18,18 @@ package datadir
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
-	"syscall"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
-	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -38,6 +38,7 @@ const OperatorTokenFile = "operator-token"
 
 // Config describes the broker that opens a data directory.
 type Config struct {
+	FS      storefs.FS // default: storefs.OS
 	Path    string
 	Cluster string
 	Broker  protocol.BrokerID
@@ -55,7 +56,7 @@ type Dir struct {
 	Restored error               // why identity.json was unusable, if the identity was read from its copy
 
 	cfg   Config
-	lock  *os.File
+	lock  io.Closer
 	moved chan struct{} // signalled when announced changes
 
 	mu      sync.Mutex
@@ -70,15 +71,16 @@ type Dir struct {
 
 // Open creates or opens a data directory, locks it and checks that it belongs to the broker.
 func Open(cfg Config) (*Dir, error) {
-	if err := os.MkdirAll(cfg.Path, 0o700); err != nil {
+	cfg.FS = cmp.Or(cfg.FS, storefs.OS)
+	if err := cfg.FS.MkdirMode(cfg.Path, 0o700); err != nil {
 		return nil, fmt.Errorf("data_dir: %w", err)
 	}
-	lock, err := os.OpenFile(filepath.Join(cfg.Path, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
+	lock, err := cfg.FS.Lock(filepath.Join(cfg.Path, "lock"), false)
+	if errors.Is(err, storefs.ErrLocked) {
+		return nil, fmt.Errorf("data_dir %s is in use by another broker process: stop it first or choose another data_dir",
+			cfg.Path)
+	} else if err != nil {
 		return nil, fmt.Errorf("data_dir: %w", err)
-	}
-	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return nil, errors.Join(fmt.Errorf("data_dir %s is in use by another broker process: stop it first or choose another data_dir", cfg.Path), lock.Close())
 	}
 	d := &Dir{
 		cfg: cfg, lock: lock, moved: make(chan struct{}, 1), announced: map[protocol.BrokerID]string{},
@@ -99,7 +101,7 @@ func (d *Dir) File(name string) string { return filepath.Join(d.cfg.Path, name) 
 
 // WriteFile replaces a file in the directory atomically and durably.
 func (d *Dir) WriteFile(name string, content []byte) error {
-	if err := storefs.ReplaceFile(d.File(name), content, 0o600); err != nil {
+	if err := storefs.ReplaceFile(d.cfg.FS, d.File(name), content, 0o600); err != nil {
 		return fmt.Errorf("write %s: %w", d.File(name), err)
 	}
 	return nil
@@ -113,9 +115,9 @@ func (d *Dir) CheckMounts() error {
 	var mounts []string
 	for _, name := range []string{"partitions", "raft"} {
 		path := d.File(name)
-		if storefs.OtherDevice(d.cfg.Path, path) {
+		if storefs.OtherDevice(d.cfg.FS, d.cfg.Path, path) {
 			mounts = append(mounts, name)
-		} else if entries, err := os.ReadDir(path); err == nil && len(entries) == 0 && slices.Contains(d.id.Mounts, name) {
+		} else if entries, err := d.cfg.FS.ReadDir(path); err == nil && len(entries) == 0 && slices.Contains(d.id.Mounts, name) {
 			return fmt.Errorf("%s was a separate volume and is now an empty directory; nothing was changed: mount the volume, or remove the "+
 				"directory if the volume is lost", path)
 		}
@@ -127,7 +129,7 @@ func (d *Dir) CheckMounts() error {
 // HasRun reports whether a broker has been a member of a cluster with this directory, which must then hold a journal.
 func (d *Dir) HasRun() bool {
 	return d.Identity().Registered() && slices.ContainsFunc([]string{"partitions", "context.json"}, func(name string) bool {
-		_, err := os.Stat(d.File(name))
+		_, err := d.cfg.FS.Stat(d.File(name))
 		return err == nil
 	})
 }
@@ -136,7 +138,7 @@ func (d *Dir) HasRun() bool {
 // Because they survive a restart, clients learn at once that their connections are gone.
 func (d *Dir) QUICSecret() ([64]byte, error) {
 	var secret [64]byte
-	b, err := os.ReadFile(d.File("quic.key"))
+	b, err := d.cfg.FS.ReadAll(d.File("quic.key"))
 	if err == nil && len(b) == len(secret) {
 		return [64]byte(b), nil
 	}
@@ -149,7 +151,7 @@ func (d *Dir) QUICSecret() ([64]byte, error) {
 
 // OperatorToken returns the token of those who can read the directory, and creates it if necessary.
 func (d *Dir) OperatorToken() ([]byte, error) {
-	token, err := textfile.Read(d.File(OperatorTokenFile))
+	token, err := storefs.ReadText(d.cfg.FS, d.File(OperatorTokenFile))
 	if token = bytes.TrimSpace(token); err == nil && len(token) > 0 {
 		return token, nil
 	}

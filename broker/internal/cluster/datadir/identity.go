@@ -121,9 +121,9 @@ func (d *Dir) Update(change func(*Identity) bool) error {
 func (d *Dir) loadIdentity() (err error) {
 	cfg, path := d.cfg, d.File(identityFile)
 	founders := slices.Sorted(maps.Keys(cfg.Founders))
-	d.id, err = readIdentity(path)
+	d.id, err = d.readIdentity(path)
 	if err != nil && !errors.Is(err, os.ErrPermission) {
-		if copied, copyErr := readIdentity(d.File(identityCopy)); copyErr == nil {
+		if copied, copyErr := d.readIdentity(d.File(identityCopy)); copyErr == nil {
 			d.id, d.Restored, err = copied, err, nil
 		}
 	}
@@ -178,7 +178,7 @@ func purpose(founders []protocol.BrokerID) string {
 // createIdentity initialises a directory that has no identity. It refuses one that holds data.
 func (d *Dir) createIdentity(founders []protocol.BrokerID) error {
 	for _, name := range []string{"raft", "partitions"} {
-		entries, _ := os.ReadDir(d.File(name)) // it may be a new volume
+		entries, _ := d.cfg.FS.ReadDir(d.File(name)) // it may be a new volume
 		if slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != "lost+found" }) {
 			return fmt.Errorf("data_dir %s holds %s/ but no identity.json: it is not a complete Trunkline data directory; restore identity.json or choose an empty data_dir", d.cfg.Path, name)
 		}
@@ -200,8 +200,8 @@ func withChecksum(text []byte) []byte {
 	return checksumField.ReplaceAllLiteral(blank, fmt.Appendf(nil, `"checksum": "%08x"`, crc32.ChecksumIEEE(blank)))
 }
 
-func readIdentity(path string) (id Identity, err error) {
-	text, err := os.ReadFile(path)
+func (d *Dir) readIdentity(path string) (id Identity, err error) {
+	text, err := d.cfg.FS.ReadAll(path)
 	if err != nil {
 		return id, err
 	}
@@ -229,7 +229,7 @@ func (d *Dir) writeIdentity() error {
 	}
 	text = withChecksum(append(text, '\n'))
 	for _, name := range []string{identityFile, identityCopy} {
-		if old, _ := os.ReadFile(d.File(name)); bytes.Equal(old, text) {
+		if old, _ := d.cfg.FS.ReadAll(d.File(name)); bytes.Equal(old, text) {
 			continue
 		}
 		if err := d.WriteFile(name, text); err != nil && (name == identityFile || !errors.Is(err, os.ErrNotExist)) {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -37,7 +36,7 @@ func (m *Manager) fencePath() string { return filepath.Join(m.cfg.DataDir, markF
 
 // load sets up the fences that the file lists.
 func (m *Manager) load() error {
-	text, err := os.ReadFile(m.fencePath())
+	text, err := m.cfg.FS.ReadAll(m.fencePath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -77,10 +76,10 @@ func (m *Manager) save() error {
 	switch {
 	case err != nil:
 	case file.All != "" || len(file.Replicas) > 0:
-		err = storefs.ReplaceFile(m.fencePath(), append(text, '\n'), 0o600)
+		err = storefs.ReplaceFile(m.cfg.FS, m.fencePath(), append(text, '\n'), 0o600)
 	default:
-		if err = os.RemoveAll(m.fencePath()); err == nil {
-			err = storefs.OS.SyncDir(m.cfg.DataDir)
+		if err = m.cfg.FS.RemoveAll(m.fencePath()); err == nil {
+			err = m.cfg.FS.SyncDir(m.cfg.DataDir)
 		}
 	}
 	if m.unsaved = err != nil; err != nil {

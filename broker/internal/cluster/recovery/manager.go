@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -27,6 +28,7 @@ const offlineAfter = 15 * time.Second
 type Config struct {
 	Self    protocol.BrokerID
 	DataDir string
+	FS      storefs.FS // default: storefs.OS
 	// Ask sends a request to Manager.Answer of another broker, and Peers returns all other brokers.
 	Ask   controller.FetchFrom
 	Peers func() []protocol.BrokerID
@@ -85,6 +87,7 @@ type replica struct {
 
 // Open reads which replicas are fenced, and changes nothing.
 func Open(cfg Config) (*Manager, error) {
+	cfg.FS = cmp.Or(cfg.FS, storefs.OS)
 	m := &Manager{cfg: cfg, wake: make(chan struct{}, 1), replicas: map[uint64]*replica{}}
 	if err := m.load(); err != nil {
 		return nil, err

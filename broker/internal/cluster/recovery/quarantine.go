@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -14,7 +13,6 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
-	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -47,11 +45,11 @@ func (m *Manager) quarantinePath(parent string, shard uint64, discarded bool) st
 // moveRaftFiles has move put files of Raft into a new quarantine directory.
 func (m *Manager) moveRaftFiles(shard uint64, discarded bool, move func(to string) error) error {
 	to := m.quarantinePath(raftDir, shard, discarded)
-	if err := os.MkdirAll(to, 0o750); err != nil {
+	if err := m.cfg.FS.MkdirMode(to, 0o750); err != nil {
 		return err
 	}
 	for _, dir := range []string{filepath.Dir(to), filepath.Dir(filepath.Dir(to))} {
-		if err := storefs.OS.SyncDir(dir); err != nil {
+		if err := m.cfg.FS.SyncDir(dir); err != nil {
 			return err
 		}
 	}
@@ -112,7 +110,9 @@ func (m *Manager) ReplaceJournal(ctx context.Context, damage error, source proto
 	if err != nil {
 		return err
 	}
-	return m.moveRaftFiles(0, chosen || len(topics) > 0, func(to string) error { return raftnode.MoveAll(filepath.Join(m.cfg.DataDir, raftDir), to) })
+	return m.moveRaftFiles(0, chosen || len(topics) > 0, func(to string) error {
+		return raftnode.MoveAll(m.cfg.FS, filepath.Join(m.cfg.DataDir, raftDir), to)
+	})
 }
 
 // ReplaceMetadata fences the damaged replica of the metadata and marks it for ResetMetadata, before the node is opened. It changes
@@ -175,7 +175,7 @@ func (m *Manager) discardForeign(ctx context.Context, node *raftnode.Node, sourc
 		return err
 	}
 	dir := filepath.Join(m.cfg.DataDir, partitionsDir)
-	foreign, err := controller.ListLocal(dir)
+	foreign, err := controller.ListLocal(m.cfg.FS, dir)
 	if err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (m *Manager) discardForeign(ctx context.Context, node *raftnode.Node, sourc
 		return err
 	}
 	for shard := range foreign {
-		if err := controller.MoveLocal(dir, shard, m.quarantinePath(partitionsDir, shard, true)); err != nil {
+		if err := controller.MoveLocal(m.cfg.FS, dir, shard, m.quarantinePath(partitionsDir, shard, true)); err != nil {
 			return err
 		}
 	}
@@ -234,13 +234,13 @@ func (m *Manager) FreeSpace() bool { return m.deleteOldest(time.Now()) }
 func (m *Manager) deleteOldest(before time.Time) (deleted bool) {
 	for _, parent := range []string{partitionsDir, raftDir} {
 		dir := filepath.Join(m.cfg.DataDir, parent, quarantineDir)
-		entries, _ := os.ReadDir(dir) // usually there is none
+		entries, _ := m.cfg.FS.ReadDir(dir) // usually there is none
 		for _, e := range entries {
 			if !m.deletable(e.Name(), before) {
 				continue
 			}
 			path := filepath.Join(dir, e.Name())
-			if err := os.RemoveAll(path); err != nil {
+			if err := m.cfg.FS.RemoveAll(path); err != nil {
 				m.cfg.Log.Warn("a damaged copy was not deleted from quarantine", "path", path, "error", err)
 				continue
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -60,6 +61,8 @@ type Config struct {
 	// Listen is the TCP address to bind; Listener, if set, is used instead and owned by the Network.
 	Listen   string
 	Listener net.Listener
+	// Network opens the sockets. The default is the kernel's.
+	Network sockets.Network
 	// Addr is where the peers reach this broker; "" means the bound address. It only stands in handshakes, for people.
 	Addr string
 	// Peers is the first address table, see SetPeers.

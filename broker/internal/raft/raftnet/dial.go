@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -84,7 +85,7 @@ func (n *Network) dialWith(
 	if err != nil {
 		return dialled{}, fmt.Errorf("certificates: %w", err)
 	}
-	dialer := net.Dialer{Timeout: dialTimeout, KeepAlive: -1}
+	dialer := sockets.Or(n.cfg.Network, sockets.Kernel{DialTimeout: dialTimeout, KeepAlive: -1})
 	raw, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return dialled{}, err

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -52,7 +53,7 @@ func New(cfg Config) (*Network, error) {
 	listener := cfg.Listener
 	if listener == nil {
 		var err error
-		if listener, err = net.Listen("tcp", cfg.Listen); err != nil {
+		if listener, err = sockets.Or(cfg.Network, sockets.Kernel{}).Listen("tcp", cfg.Listen); err != nil {
 			return nil, fmt.Errorf("raftnet: %w", err)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/lni/dragonboat/v4"
 	sm "github.com/lni/dragonboat/v4/statemachine"
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 )
 
 // openAgain opens the broker's node and returns how that failed; the test's broker is gone.
@@ -144,7 +146,7 @@ func TestDamagedFlagFilesAreReplaced(t *testing.T) {
 		for _, b := range [][]byte{nil, whole[:len(whole)-1], slices.Concat([]byte{^whole[0]}, whole[1:])} {
 			require.NoError(t, os.WriteFile(file, b, 0o600))
 			require.NoError(t, c.openAgain(one))
-			body, err := readFlagFile(file)
+			body, err := readFlagFile(storefs.OS, file)
 			require.NoError(t, err)
 			require.NotEmpty(t, body)
 		}

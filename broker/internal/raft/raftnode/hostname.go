@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
+	"github.com/lni/vfs"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 )
@@ -22,30 +23,32 @@ const (
 	idFile   = "NODEHOST.ID" // another flag file
 )
 
-// pinHostname prepares dir for a NodeHost whatever the host's name is now.
-func pinHostname(dir string) error {
+// pinHostname prepares dir for a NodeHost whatever the host's name is now, and returns the NodeHost's file system.
+func pinHostname(fsys storefs.FS, dir string) (vfs.FS, error) {
 	name, err := os.Hostname()
 	if err != nil {
-		return fmt.Errorf("host name: %w", err)
+		return nil, fmt.Errorf("host name: %w", err)
 	}
-	if err := os.MkdirAll(filepath.Join(dir, hostDir), 0o755); err != nil {
-		return err
+	files, link, target := vfs.Default, filepath.Join(dir, name), filepath.Join(dir, hostDir)
+	if err := fsys.MkdirMode(target, 0o755); err != nil {
+		return nil, err
 	}
-	link := filepath.Join(dir, name)
-	if name != hostDir {
+	if fsys != storefs.OS {
+		files = adaptedFS{fs: fsys, link: link, target: target}
+	} else if name != hostDir {
 		if err := os.Symlink(hostDir, link); err != nil && !errors.Is(err, fs.ErrExist) {
-			return err
+			return nil, err
 		}
 		if to, err := os.Readlink(link); err != nil || to != hostDir {
-			return fmt.Errorf("%s is not a link to %s", link, hostDir)
+			return nil, fmt.Errorf("%s is not a link to %s", link, hostDir)
 		}
 	}
-	return renameHost(filepath.Join(dir, flagFile), name)
+	return files, renameHost(fsys, filepath.Join(dir, flagFile), name)
 }
 
 // renameHost sets the host name in a flag file, if there is one.
-func renameHost(file, name string) error {
-	b, err := readFlagFile(file)
+func renameHost(fsys storefs.FS, file, name string) error {
+	b, err := readFlagFile(fsys, file)
 	if b == nil {
 		return err
 	}
@@ -61,30 +64,7 @@ func renameHost(file, name string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
-	return replaceFile(file, append(flagSum(body), body...))
-}
-
-// replaceFile replaces a file in one step that survives a crash.
-func replaceFile(file string, b []byte) error {
-	tmp := file + ".new"
-	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o644)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err == nil {
-		err = f.Sync()
-	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil {
-		return err
-	}
-	if err := os.Rename(tmp, file); err != nil {
-		return err
-	}
-	return storefs.OS.SyncDir(filepath.Dir(file))
+	return storefs.ReplaceFile(fsys, file, append(flagSum(body), body...), 0o644)
 }
 
 // snapshotParts is over how many directories Dragonboat spreads the replicas' snapshots.
@@ -92,23 +72,23 @@ const snapshotParts = 512
 
 // makeSnapshotDir makes the directory of a replica's snapshots. Dragonboat notes there that the replica was removed, and notes nothing
 // if it is missing.
-func makeSnapshotDir(dir string, deployment, shard, replica uint64) error {
+func makeSnapshotDir(fsys storefs.FS, dir string, deployment, shard, replica uint64) error {
 	own := snapshotDir(dir, deployment, shard, replica)
 	part := filepath.Dir(own)
-	if _, err := os.Stat(own); err == nil {
+	if _, err := fsys.Stat(own); err == nil {
 		return nil
 	}
-	if err := os.MkdirAll(own, 0o755); err != nil {
+	if err := fsys.MkdirMode(own, 0o755); err != nil {
 		return err
 	}
-	return errors.Join(storefs.OS.SyncDir(part), storefs.OS.SyncDir(filepath.Dir(part)))
+	return errors.Join(fsys.SyncDir(part), fsys.SyncDir(filepath.Dir(part)))
 }
 
 // restoreSnapshotDir makes the snapshot directory of a running replica again. It is empty until the first snapshot, so jobs that delete
 // empty directories remove it, and Dragonboat would panic.
 func (n *Node) restoreSnapshotDir(shard uint64) {
 	if s, ok := n.shard(shard); ok {
-		_ = makeSnapshotDir(n.cfg.Dir, n.cfg.ClusterID, shard, s.self) // Dragonboat meets the same error
+		_ = makeSnapshotDir(n.cfg.FS, n.cfg.Dir, n.cfg.ClusterID, shard, s.self) // Dragonboat meets the same error
 	}
 }
 

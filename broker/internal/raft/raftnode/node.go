@@ -16,10 +16,10 @@ import (
 	"github.com/lni/dragonboat/v4/client"
 	"github.com/lni/dragonboat/v4/config"
 	pb "github.com/lni/dragonboat/v4/raftpb"
-	"github.com/lni/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -73,6 +73,7 @@ type Config struct {
 	ClusterID uint64            // nodes of another cluster are ignored
 	Self      protocol.BrokerID // this broker
 	Dir       string            // everything the node stores is below
+	FS        storefs.FS        // default: storefs.OS
 	Net       Network
 
 	// Tick is Raft's clock, at least a millisecond. An election times out after ElectionTicks to twice as many; a leader
@@ -93,6 +94,8 @@ type Config struct {
 	BulkBytes int64
 	// Room returns an error if the disk cannot take this many bytes of a snapshot that is being received. Optional.
 	Room func(bytes uint64) error
+	// JournalFileBytes is journal.Options.FileBytes.
+	JournalFileBytes int64
 	// Packs is journal.Options.Packs.
 	Packs func() bool
 	// Fits is journal.Options.Fits.
@@ -116,6 +119,7 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
+	c.FS = cmp.Or(c.FS, storefs.OS)
 	c.Tick = cmp.Or(c.Tick, 500*time.Millisecond)
 	c.ElectionTicks = cmp.Or(c.ElectionTicks, 5)
 	c.HeartbeatTicks = cmp.Or(c.HeartbeatTicks, 2)
@@ -230,17 +234,18 @@ func Open(cfg Config) (*Node, error) {
 
 // openNode starts a node on a loaded storage, or on cfg.LogDB if that is nil.
 func openNode(cfg Config, storage *Storage) (*Node, error) {
-	if err := removeDamagedFlagFiles(cfg.Dir, cfg.Log); err != nil {
+	if err := removeDamagedFlagFiles(cfg.FS, cfg.Dir, cfg.Log); err != nil {
 		return nil, err
 	}
-	if err := pinHostname(cfg.Dir); err != nil {
+	files, err := pinHostname(cfg.FS, cfg.Dir)
+	if err != nil {
 		return nil, err
 	}
 	routeLogs(cfg.Log)
 	n := &Node{
 		cfg:     cfg,
 		saves:   newSaveTimes(execShards),
-		files:   &timedFS{FS: vfs.Default},
+		files:   &timedFS{FS: files},
 		metrics: newMetrics(),
 		inbox:   newEventQueue(),
 		ticker:  newTicker(),
@@ -306,9 +311,9 @@ func (n *Node) hostConfig(logs config.LogDBFactory) config.NodeHostConfig {
 // refuseTan tells what to do with a directory whose Raft logs were written by tan, Dragonboat's own storage, which
 // brokers used before the journal. Dragonboat itself would only say that the type is another one.
 func refuseTan(cfg Config) error {
-	found, err := filepath.Glob(filepath.Join(cfg.Dir, hostDir, "*", "tandb"))
-	if err != nil || len(found) == 0 {
-		return err
+	found := storefs.Glob(cfg.FS, filepath.Join(cfg.Dir, hostDir), "*/tandb")
+	if len(found) == 0 {
+		return nil
 	}
 	return fmt.Errorf("the Raft logs in %s were written by an older version (storage tan), and this version cannot read "+
 		"them: go on with that version, or begin a new cluster with empty data directories and publish again what is to "+

@@ -14,6 +14,7 @@ import (
 	sm "github.com/lni/dragonboat/v4/statemachine"
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -245,7 +246,7 @@ func TestHostnameChanges(t *testing.T) {
 	name, err := os.Hostname()
 	require.NoError(t, err)
 	require.NoError(t, os.Rename(filepath.Join(dir, name), filepath.Join(dir, "formerly")))
-	require.NoError(t, renameHost(filepath.Join(dir, flagFile), "formerly"))
+	require.NoError(t, renameHost(storefs.OS, filepath.Join(dir, flagFile), "formerly"))
 	b = c.open(1)
 	require.Equal(t, []Stored{{testShard, 1}}, b.node.Stored())
 	c.kill(1)

@@ -42,7 +42,7 @@ func (l *ReplicaLog) Snapshot() (content []byte, index uint64, err error) {
 		return nil, 0, err
 	}
 	path := l.snapshotFile(snapshot.Index)
-	raw, err := os.ReadFile(path)
+	raw, err := l.fs.ReadAll(path)
 	if err != nil {
 		return nil, 0, err
 	}

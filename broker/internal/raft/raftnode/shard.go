@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
@@ -184,7 +183,7 @@ func (n *Node) origin(r Start) (members map[uint64]string, join, known bool, err
 	if n.Fenced(r.Shard) {
 		// A fenced replica may begin again under its ID, so the mark of RemoveData goes. It joins even if it was a founder: as the
 		// only founder, it would elect itself.
-		return nil, true, false, os.RemoveAll(snapshotDir(n.cfg.Dir, n.cfg.ClusterID, r.Shard, r.Replica))
+		return nil, true, false, n.cfg.FS.RemoveAll(snapshotDir(n.cfg.Dir, n.cfg.ClusterID, r.Shard, r.Replica))
 	}
 	if r.Join {
 		return nil, true, false, nil
@@ -262,7 +261,7 @@ func (n *Node) RemoveData(ctx context.Context, id, replica uint64) error {
 	defer done()
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout) // SyncRemoveData insists on a deadline
 	defer cancel()
-	if err := makeSnapshotDir(n.cfg.Dir, n.cfg.ClusterID, id, replica); err != nil {
+	if err := makeSnapshotDir(n.cfg.FS, n.cfg.Dir, n.cfg.ClusterID, id, replica); err != nil {
 		return fmt.Errorf("raftnode: remove shard %d replica %d: %w", id, replica, err)
 	}
 	if err := n.nh.SyncRemoveData(ctx, id, replica); err != nil {

@@ -10,11 +10,12 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 )
 
 // Dragonboat panics when one of its own files is damaged, for a snapshot in a goroutine of its own. So they are checked here first.
@@ -34,8 +35,8 @@ const (
 )
 
 // checkSnapshotFile reads a whole snapshot. That of a partition is empty unless the broker ended while it was installed.
-func checkSnapshotFile(file string) error {
-	f, err := os.Open(file)
+func checkSnapshotFile(fsys storefs.FS, file string) error {
+	f, err := fsys.Open(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("the snapshot %s is missing, so the replica is %w", file, ErrDamaged)
 	}
@@ -43,11 +44,11 @@ func checkSnapshotFile(file string) error {
 		return err
 	}
 	defer f.Close()
-	info, err := f.Stat()
+	size, err := f.Size()
 	if err != nil {
 		return err
 	}
-	if err := verifySnapshot(f, info.Size()); err != nil {
+	if err := verifySnapshot(f, size); err != nil {
 		return fmt.Errorf("the snapshot %s is %w: %w", file, ErrDamaged, err)
 	}
 	return nil
@@ -98,8 +99,8 @@ func goodHeader(b []byte) bool {
 }
 
 // checkSnapshotFlags reads the flag files in the directory of a replica's snapshots.
-func checkSnapshotFlags(dir string) error {
-	entries, err := os.ReadDir(dir)
+func checkSnapshotFlags(fsys storefs.FS, dir string) error {
+	entries, err := fsys.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -107,7 +108,7 @@ func checkSnapshotFlags(dir string) error {
 		if !e.IsDir() || strings.Contains(e.Name(), ".") { // with a suffix it is unfinished, and Dragonboat deletes it
 			continue
 		}
-		if _, err := readFlagFile(filepath.Join(dir, e.Name(), snapshotFlagFile)); err != nil {
+		if _, err := readFlagFile(fsys, filepath.Join(dir, e.Name(), snapshotFlagFile)); err != nil {
 			return err
 		}
 	}
@@ -115,8 +116,8 @@ func checkSnapshotFlags(dir string) error {
 }
 
 // readFlagFile returns what a flag file holds, nil if there is none.
-func readFlagFile(file string) ([]byte, error) {
-	b, err := os.ReadFile(file)
+func readFlagFile(fsys storefs.FS, file string) ([]byte, error) {
+	b, err := fsys.ReadAll(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
@@ -130,13 +131,13 @@ func readFlagFile(file string) ([]byte, error) {
 
 // removeDamagedFlagFiles removes those of the NodeHost's own flag files that are damaged. They hold nothing that the broker does not
 // know, and Dragonboat writes them again.
-func removeDamagedFlagFiles(dir string, log *slog.Logger) error {
+func removeDamagedFlagFiles(fsys storefs.FS, dir string, log *slog.Logger) error {
 	for _, name := range []string{flagFile, idFile} {
 		file := filepath.Join(dir, name)
-		_, err := readFlagFile(file)
+		_, err := readFlagFile(fsys, file)
 		if errors.Is(err, ErrDamaged) {
 			log.Warn("replacing a damaged file of Raft", "file", file)
-			err = os.Remove(file)
+			err = fsys.Remove(file)
 		}
 		if err != nil {
 			return err

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"sync/atomic"
 
@@ -47,7 +46,7 @@ func Load(cfg Config) (*Storage, error) {
 	var err error
 	s.journal, err = journal.Load(filepath.Join(deploymentDir(cfg.Dir, cfg.ClusterID), "journal"), execShards, journal.Options{
 		Bulky: bulky(cfg.Bulky), BulkBytes: cfg.BulkBytes, Packs: cfg.Packs, Fits: cfg.Fits,
-		Log: cfg.Log, Registerer: cfg.Registerer,
+		FS: cfg.FS, FileBytes: cfg.JournalFileBytes, Log: cfg.Log, Registerer: cfg.Registerer,
 		OnDamage: func(shard uint64, err error) { s.node.Load().failShard(shard, err) },
 	})
 	if err != nil {
@@ -78,45 +77,49 @@ func (f loadedFactory) Create(config.NodeHostConfig, config.LogDBCallback, []str
 }
 
 // MoveAll moves everything that a node has stored in dir into the existing directory to, so that the next Open begins empty.
-func MoveAll(dir, to string) error { return moveInto(filepath.Join(dir, hostDir), to) }
+func MoveAll(fsys storefs.FS, dir, to string) error {
+	return moveInto(fsys, filepath.Join(dir, hostDir), to)
+}
 
 // ForgetRemovals lets replicas that were removed here start again under their IDs. It is for a broker whose metadata is replaced with
 // another history, which assigns the same shards again. No partition may run.
-func (n *Node) ForgetRemovals() error {
-	dirs, err := fs.Glob(os.DirFS(deploymentDir(n.cfg.Dir, n.cfg.ClusterID)), "snapshot-part-*/snapshot-*")
+func (n *Node) ForgetRemovals() (err error) {
+	dirs := storefs.Glob(n.cfg.FS, deploymentDir(n.cfg.Dir, n.cfg.ClusterID), "snapshot-part-*/snapshot-*")
 	for _, dir := range dirs {
 		var shard, replica uint64
 		if _, scanErr := fmt.Sscanf(filepath.Base(dir), "snapshot-%d-%d", &shard, &replica); scanErr != nil {
 			continue
 		}
 		if stored, _ := n.logs.stored.replica(shard); stored != replica {
-			err = errors.Join(err, os.RemoveAll(snapshotDir(n.cfg.Dir, n.cfg.ClusterID, shard, replica)))
+			err = errors.Join(err, n.cfg.FS.RemoveAll(snapshotDir(n.cfg.Dir, n.cfg.ClusterID, shard, replica)))
 		}
 	}
 	return err
 }
 
 // moveInto durably moves a file or directory, if it exists, into another directory.
-func moveInto(path, dir string) error {
-	err := os.Rename(path, filepath.Join(dir, filepath.Base(path)))
+func moveInto(fsys storefs.FS, path, dir string) error {
+	err := fsys.Rename(path, filepath.Join(dir, filepath.Base(path)))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	return errors.Join(storefs.OS.SyncDir(dir), storefs.OS.SyncDir(filepath.Dir(path)))
+	return errors.Join(fsys.SyncDir(dir), fsys.SyncDir(filepath.Dir(path)))
 }
 
 // ReplicaLog is what Raft has stored of one replica: its entries, its state and its snapshot. It implements fsm.RaftLog.
 type ReplicaLog struct {
 	Stored
 	db        raftio.ILogDB
+	fs        storefs.FS
 	snapshots string // directory
 }
 
 func replicaLog(cfg *Config, db raftio.ILogDB, shard, replica uint64) *ReplicaLog {
-	return &ReplicaLog{Stored: Stored{shard, replica}, db: db, snapshots: snapshotDir(cfg.Dir, cfg.ClusterID, shard, replica)}
+	snapshots := snapshotDir(cfg.Dir, cfg.ClusterID, shard, replica)
+	return &ReplicaLog{Stored: Stored{shard, replica}, db: db, fs: cfg.FS, snapshots: snapshots}
 }
 
 // Log returns the log of a replica, which need not be stored yet.
@@ -126,18 +129,18 @@ func (n *Node) Log(shard, replica uint64) *ReplicaLog {
 
 // Check returns the damage at which Dragonboat would panic when it starts the replica.
 func (l *ReplicaLog) Check() error {
-	if err := checkSnapshotFlags(l.snapshots); err != nil {
+	if err := checkSnapshotFlags(l.fs, l.snapshots); err != nil {
 		return err
 	}
 	ss, _, err := l.bounds()
 	if err != nil || ss.Index == 0 || ss.Dummy { // the file of a dummy is never read
 		return err
 	}
-	return checkSnapshotFile(l.snapshotFile(ss.Index))
+	return checkSnapshotFile(l.fs, l.snapshotFile(ss.Index))
 }
 
 // MoveSnapshots moves the snapshots of a replica that does not run into the existing directory to.
-func (l *ReplicaLog) MoveSnapshots(to string) error { return moveInto(l.snapshots, to) }
+func (l *ReplicaLog) MoveSnapshots(to string) error { return moveInto(l.fs, l.snapshots, to) }
 
 // bounds returns the newest snapshot and the index of the last entry.
 func (l *ReplicaLog) bounds() (ss pb.Snapshot, last uint64, err error) {
@@ -160,7 +163,7 @@ func (l *ReplicaLog) floor(ss *pb.Snapshot) (uint64, error) {
 	if ss.Index == 0 || ss.Dummy {
 		return ss.OnDiskIndex, nil
 	}
-	info, err := os.Stat(l.snapshotFile(ss.Index))
+	info, err := l.fs.Stat(l.snapshotFile(ss.Index))
 	if err != nil || info.Size() > shrunkBytes {
 		return 0, err
 	}

@@ -1,6 +1,7 @@
 package consistency
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -44,7 +46,8 @@ type Cluster interface {
 type Config struct {
 	Cluster    Cluster
 	Fetch      func(ctx context.Context, to protocol.BrokerID, request []byte) ([]byte, error)
-	Path       string // of the file that lists the diverged replicas
+	FS         storefs.FS // default: storefs.OS
+	Path       string     // of the file that lists the diverged replicas
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -63,8 +66,9 @@ type Checker struct {
 
 // New returns a checker with the divergences that were recorded earlier. It answers at once, and starts rounds with Run.
 func New(cfg Config) *Checker {
+	cfg.FS = cmp.Or(cfg.FS, storefs.OS)
 	c := &Checker{
-		cfg: cfg, ledger: openDivergenceStore(cfg.Path, cfg.Log), triggered: make(chan struct{}, 1),
+		cfg: cfg, ledger: openDivergenceStore(cfg.FS, cfg.Path, cfg.Log), triggered: make(chan struct{}, 1),
 		peers: map[protocol.BrokerID]*peerState{}, comparisons: map[Result]prometheus.Counter{},
 	}
 	metrics := promauto.With(cfg.Registerer)

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -39,6 +38,7 @@ type Divergence struct {
 
 // divergenceStore holds the evidence. It is safe for concurrent use, and only save waits for the disk.
 type divergenceStore struct {
+	fs      storefs.FS
 	path    string
 	log     *slog.Logger
 	changed chan struct{} // has a token while the file is out of date
@@ -51,13 +51,13 @@ type divergenceStore struct {
 }
 
 // openDivergenceStore reads the file. One that is damaged does not keep the broker down: the next comparison finds the evidence again.
-func openDivergenceStore(path string, log *slog.Logger) *divergenceStore {
+func openDivergenceStore(fsys storefs.FS, path string, log *slog.Logger) *divergenceStore {
 	l := &divergenceStore{
-		path: path, log: log, changed: make(chan struct{}, 1),
+		fs: fsys, path: path, log: log, changed: make(chan struct{}, 1),
 		of: map[protocol.TopicPartition]map[protocol.BrokerID]evidence{}, forgotten: map[protocol.TopicPartition]time.Time{},
 	}
 	var all []evidence
-	b, err := os.ReadFile(path)
+	b, err := l.fs.ReadAll(path)
 	if err == nil {
 		err = json.Unmarshal(b, &all)
 	}
@@ -84,7 +84,7 @@ func (l *divergenceStore) save() error {
 	if err != nil {
 		return err
 	}
-	return storefs.ReplaceFile(l.path, append(b, '\n'), 0o600)
+	return storefs.ReplaceFile(l.fs, l.path, append(b, '\n'), 0o600)
 }
 
 // record takes in the result of a comparison that began at the given time, and reports whether that changed anything.

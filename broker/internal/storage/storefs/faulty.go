@@ -1,11 +1,14 @@
 package storefs
 
-import "io/fs"
+import (
+	"io"
+	"io/fs"
+)
 
 // Op names an operation for a fault hook.
 type Op string
 
-// The operations. Opening for any purpose, also Create, is OpOpen.
+// The operations. OpenFile, Open and Create are all OpOpen.
 const (
 	OpOpen      Op = "open"
 	OpMkdir     Op = "mkdir"
@@ -23,6 +26,10 @@ const (
 	OpReserve   Op = "reserve"
 	OpWriteback Op = "writeback"
 	OpClose     Op = "close"
+	OpReadAll   Op = "readall"
+	OpReplace   Op = "replace"
+	OpLock      Op = "lock"
+	OpSpace     Op = "space"
 )
 
 // Faulty is base with faults for tests: hook is asked before each operation and its error, when not nil, is the
@@ -116,6 +123,41 @@ func (f *faultyFS) SyncDir(dir string) error {
 		return err
 	}
 	return f.base.SyncDir(dir)
+}
+
+func (f *faultyFS) ReadAll(name string) ([]byte, error) {
+	if err := f.hook(OpReadAll, name); err != nil {
+		return nil, err
+	}
+	return f.base.ReadAll(name)
+}
+
+func (f *faultyFS) Replace(name string, data []byte, mode fs.FileMode) error {
+	if err := f.hook(OpReplace, name); err != nil {
+		return err
+	}
+	return f.base.Replace(name, data, mode)
+}
+
+func (f *faultyFS) MkdirMode(name string, mode fs.FileMode) error {
+	if err := f.hook(OpMkdir, name); err != nil {
+		return err
+	}
+	return f.base.MkdirMode(name, mode)
+}
+
+func (f *faultyFS) Lock(name string, wait bool) (io.Closer, error) {
+	if err := f.hook(OpLock, name); err != nil {
+		return nil, err
+	}
+	return f.base.Lock(name, wait)
+}
+
+func (f *faultyFS) Space(name string) (Volume, error) {
+	if err := f.hook(OpSpace, name); err != nil {
+		return Volume{}, err
+	}
+	return f.base.Space(name)
 }
 
 type faultyFile struct {

@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/textfile"
 )
 
 // FS is the part of the file system that storage packages use. Names are slash-separated paths as package
@@ -33,7 +36,23 @@ type FS interface {
 	Stat(name string) (fs.FileInfo, error)
 	// SyncDir makes the names in dir durable.
 	SyncDir(dir string) error
+
+	// ReadAll returns all of a small file, such as a certificate. Unlike [ReadFile], it also reads a pipe.
+	ReadAll(name string) ([]byte, error)
+	// Replace is [WriteFileAtomic] for a file that needs its own mode, as secrets do, but the caller must sync the
+	// directory; see [ReplaceFile].
+	Replace(name string, data []byte, mode fs.FileMode) error
+	// MkdirMode is MkdirAll for directories that need their own mode.
+	MkdirMode(dir string, mode fs.FileMode) error
+	// Lock creates name if necessary, and locks it until the result is closed or the process ends. If the file is locked
+	// already, Lock either waits or returns ErrLocked.
+	Lock(name string, wait bool) (io.Closer, error)
+	// Space describes the volume that holds name.
+	Space(name string) (Volume, error)
 }
+
+// ErrLocked is wrapped by the error of [FS.Lock] if the file was opened but could not be locked.
+var ErrLocked = errors.New("cannot lock the file")
 
 // File is an open file.
 type File interface {
@@ -112,6 +131,38 @@ func WriteFileAtomic(fsys FS, name string, data []byte) error {
 	failpoint.Hit("afterRenameBeforeDirSync")
 	return fsys.SyncDir(filepath.Dir(name))
 }
+
+// ReplaceFile is WriteFileAtomic for a file that needs its own mode. Only one caller may write the name at a time.
+func ReplaceFile(fsys FS, name string, data []byte, mode fs.FileMode) error {
+	if err := fsys.Replace(name, data, mode); err != nil {
+		return err
+	}
+	return fsys.SyncDir(filepath.Dir(name))
+}
+
+// ReadText is [textfile.Read] on a file system.
+func ReadText(fsys FS, name string) ([]byte, error) {
+	text, err := fsys.ReadAll(name)
+	return textfile.UTF8(text), err
+}
+
+// Glob returns the sorted paths below dir that match a valid pattern. Like [filepath.Glob], it ignores I/O errors.
+func Glob(fsys FS, dir, pattern string) (paths []string) {
+	first, rest, deeper := strings.Cut(pattern, "/")
+	entries, _ := fsys.ReadDir(dir)
+	for _, e := range entries {
+		switch matches, _ := filepath.Match(first, e.Name()); {
+		case matches && deeper:
+			paths = append(paths, Glob(fsys, filepath.Join(dir, e.Name()), rest)...)
+		case matches:
+			paths = append(paths, filepath.Join(dir, e.Name()))
+		}
+	}
+	return paths
+}
+
+// SameFile is [os.SameFile] for the results of any [FS.Stat].
+func SameFile(a, b fs.FileInfo) bool { return os.SameFile(a, b) || a.Sys() == b.Sys() }
 
 var errTooLong = errors.New("the file is damaged")
 

@@ -1,6 +1,8 @@
 package storefs
 
 import (
+	"errors"
+	"io"
 	"io/fs"
 	"maps"
 	"math/rand/v2"
@@ -25,8 +27,13 @@ type Mem struct {
 type node struct {
 	dir    bool
 	data   []byte
-	synced []byte // what is durable; never written to in place
+	synced []byte // what is durable
 	mod    time.Time
+	lock   chan struct{} // holds a token while the file is locked; nil before the first Lock
+
+	// Outside [low, high) and the clean pages, data equals synced padded with zeros. A sync copies only that range.
+	low, high int
+	shared    bool // synced also belongs to a clone, so it must not be written in place
 
 	// clean are the pages that a failed sync left: the kernel takes them for written, so no sync makes them durable until
 	// they are written again.
@@ -67,7 +74,7 @@ func (m *Mem) OpenFile(name string, flag int) (File, error) {
 		m.names[name] = n
 	}
 	if flag&os.O_TRUNC != 0 && writable {
-		n.data = nil
+		n.resize(0)
 	}
 	return &memFile{m: m, n: n, name: name, writable: writable, appends: flag&os.O_APPEND != 0}, nil
 }
@@ -130,6 +137,16 @@ func (m *Mem) Rename(oldName, newName string) error {
 	if !ok {
 		return memError("rename", oldName, fs.ErrNotExist)
 	}
+	if parent := m.names[path.Dir(newName)]; parent == nil || !parent.dir {
+		return memError("rename", newName, fs.ErrNotExist)
+	}
+	if n.dir { // Its durable entries survive under whichever name a power cut leaves.
+		for p, c := range maps.Clone(m.durable) {
+			if rest, below := strings.CutPrefix(p, oldName+"/"); below {
+				m.durable[newName+"/"+rest] = c
+			}
+		}
+	}
 	for p, c := range m.names {
 		if rest, below := strings.CutPrefix(p, oldName+"/"); below {
 			delete(m.names, p)
@@ -191,18 +208,79 @@ func (m *Mem) SyncDir(dir string) error {
 	if n, ok := m.names[dir]; !ok || !n.dir {
 		return memError("sync", dir, fs.ErrNotExist)
 	}
-	maps.DeleteFunc(m.durable, func(p string, _ *node) bool { return path.Dir(p) == dir && p != dir && m.names[p] == nil })
+	for p, n := range m.durable {
+		if !isChild(p, dir) || m.names[p] != nil {
+			continue
+		}
+		delete(m.durable, p)
+		if n.dir { // A later directory of this name must not inherit the entries.
+			maps.DeleteFunc(m.durable, func(below string, _ *node) bool { return strings.HasPrefix(below, p+"/") })
+		}
+	}
 	for _, p := range m.children(dir) {
 		m.durable[p] = m.names[p]
 	}
 	return nil
 }
 
+// ReadAll implements FS.
+func (m *Mem) ReadAll(name string) ([]byte, error) { return ReadFile(m, name, memBytes) }
+
+// Replace implements FS. Mem stores no modes.
+func (m *Mem) Replace(name string, data []byte, _ fs.FileMode) error {
+	f, err := m.Create(name + ".tmp")
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	return errors.Join(err, f.Sync(), f.Close(), m.Rename(name+".tmp", name))
+}
+
+// MkdirMode implements FS.
+func (m *Mem) MkdirMode(dir string, _ fs.FileMode) error { return m.MkdirAll(dir) }
+
+// memBytes is the size of the volume that a Mem reports.
+const memBytes = 1 << 40
+
+// Space implements FS. A Mem is never short of space; a test of a full disk overrides this method.
+func (*Mem) Space(name string) (Volume, error) {
+	return Volume{Path: name, Free: memBytes, Total: memBytes}, nil
+}
+
+// Lock implements FS. Nothing is locked in a clone.
+func (m *Mem) Lock(name string, wait bool) (io.Closer, error) {
+	opened, err := m.OpenFile(name, os.O_CREATE|os.O_RDWR)
+	if err != nil {
+		return nil, err
+	}
+	f := opened.(*memFile)
+	m.mu.Lock()
+	if f.n.lock == nil {
+		f.n.lock = make(chan struct{}, 1)
+	}
+	m.mu.Unlock()
+	select {
+	case f.n.lock <- struct{}{}:
+	default:
+		if !wait {
+			return nil, memError("lock", name, ErrLocked)
+		}
+		f.n.lock <- struct{}{}
+	}
+	f.locked = true
+	return f, nil
+}
+
+// isChild reports whether p is directly in dir. The prefix is checked first, because path.Dir is slow.
+func isChild(p, dir string) bool {
+	return (dir == "." || strings.HasPrefix(p, dir)) && p != dir && path.Dir(p) == dir
+}
+
 // children returns the sorted paths directly in dir. mu is held.
 func (m *Mem) children(dir string) []string {
 	var paths []string
 	for p := range m.names {
-		if path.Dir(p) == dir && p != dir {
+		if isChild(p, dir) {
 			paths = append(paths, p)
 		}
 	}
@@ -213,10 +291,11 @@ func (m *Mem) children(dir string) []string {
 // info describes what is at p. mu is held.
 func (m *Mem) info(p string) fs.FileInfo {
 	n := m.names[p]
-	return memInfo{name: path.Base(p), size: int64(len(n.data)), dir: n.dir, mod: n.mod}
+	return memInfo{node: n, name: path.Base(p), size: int64(len(n.data)), dir: n.dir, mod: n.mod}
 }
 
 type memInfo struct {
+	node *node // identifies the file for SameFile
 	name string
 	size int64
 	dir  bool
@@ -227,7 +306,7 @@ func (i memInfo) Name() string       { return i.name }
 func (i memInfo) Size() int64        { return i.size }
 func (i memInfo) ModTime() time.Time { return i.mod }
 func (i memInfo) IsDir() bool        { return i.dir }
-func (i memInfo) Sys() any           { return nil }
+func (i memInfo) Sys() any           { return i.node }
 
 func (i memInfo) Mode() fs.FileMode {
 	if i.dir {
@@ -273,8 +352,11 @@ func (m *Mem) Clone() *Mem {
 	clones := map[*node]*node{}
 	for _, dir := range []struct{ from, to map[string]*node }{{m.names, c.names}, {m.durable, c.durable}} {
 		for p, n := range dir.from {
-			if clones[n] == nil { // synced is never written to in place
-				clones[n] = &node{dir: n.dir, data: slices.Clone(n.data), synced: n.synced, mod: n.mod, clean: maps.Clone(n.clean)}
+			if clones[n] == nil {
+				n.shared = true
+				clone := *n
+				clone.data, clone.clean, clone.lock = slices.Clone(n.data), maps.Clone(n.clean), nil
+				clones[n] = &clone
 			}
 			dir.to[p] = clones[n]
 		}

@@ -13,6 +13,7 @@ type memFile struct {
 	n                 *node
 	name              string
 	writable, appends bool
+	locked            bool  // Close releases n.lock
 	pos               int64 // where Write writes; guarded by m.mu
 	closed            bool  // guarded by m.mu
 }
@@ -93,6 +94,8 @@ func (n *node) resize(size int) {
 	n.data = n.data[:size]
 	if size > old {
 		clear(n.data[old:])
+	} else {
+		n.touch(size, old)
 	}
 }
 
@@ -180,5 +183,8 @@ func (f *memFile) Close() error {
 		return memError("close", f.name, fs.ErrClosed)
 	}
 	f.closed = true
+	if f.locked {
+		<-f.n.lock
+	}
 	return nil
 }

@@ -2,9 +2,11 @@ package storefs
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
+	"syscall"
 )
 
 // Modes of what OS creates: readable by the owner's group, nobody else; records are private.
@@ -83,8 +85,7 @@ func lengthen(f *os.File, size int64) error {
 	return f.Truncate(size)
 }
 
-// ReplaceFile is WriteFileAtomic for a file that needs a mode of its own, as secrets do. Only one may write the path at a time.
-func ReplaceFile(path string, data []byte, mode fs.FileMode) error {
+func (osFS) Replace(path string, data []byte, mode fs.FileMode) error {
 	tmp := path + ".tmp"
 	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, mode)
 	if err != nil {
@@ -94,8 +95,28 @@ func ReplaceFile(path string, data []byte, mode fs.FileMode) error {
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(tmp, path); err != nil {
-		return err
+	return os.Rename(tmp, path)
+}
+
+func (osFS) ReadAll(name string) ([]byte, error)          { return os.ReadFile(name) }
+func (osFS) MkdirMode(dir string, mode fs.FileMode) error { return os.MkdirAll(dir, mode) }
+
+func (osFS) Lock(name string, wait bool) (io.Closer, error) {
+	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, err
 	}
-	return OS.SyncDir(filepath.Dir(path))
+	how := syscall.LOCK_EX
+	if !wait {
+		how |= syscall.LOCK_NB
+	}
+	for {
+		err := syscall.Flock(int(f.Fd()), how)
+		if err == nil {
+			return f, nil
+		}
+		if !errors.Is(err, syscall.EINTR) {
+			return nil, errors.Join(fmt.Errorf("%w %s: %w", ErrLocked, name, err), f.Close())
+		}
+	}
 }

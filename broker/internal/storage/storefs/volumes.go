@@ -15,16 +15,24 @@ type Volume struct {
 	Free, Total uint64 // bytes; Free is what an ordinary user may still write
 }
 
+func (osFS) Space(name string) (Volume, error) {
+	var st unix.Statfs_t
+	if err := unix.Statfs(name, &st); err != nil {
+		return Volume{}, &os.PathError{Op: "statfs", Path: name, Err: err}
+	}
+	free := uint64(st.Bavail) * uint64(st.Bsize) //nolint:unconvert // it is signed on FreeBSD
+	return Volume{Path: name, Free: free, Total: st.Blocks * uint64(st.Bsize)}, nil
+}
+
 // Fullest returns the file system with the least free space among those that hold the paths.
-func Fullest(paths ...string) (fullest Volume, err error) {
+func Fullest(fsys FS, paths ...string) (fullest Volume, err error) {
 	for i, path := range paths {
-		var st unix.Statfs_t
-		if err := unix.Statfs(path, &st); err != nil {
-			return Volume{}, &os.PathError{Op: "statfs", Path: path, Err: err}
+		v, err := fsys.Space(path)
+		if err != nil {
+			return Volume{}, err
 		}
-		free := uint64(st.Bavail) * uint64(st.Bsize) //nolint:unconvert // it is signed on FreeBSD
-		if i == 0 || free < fullest.Free {
-			fullest = Volume{Path: path, Free: free, Total: st.Blocks * uint64(st.Bsize)}
+		if i == 0 || v.Free < fullest.Free {
+			fullest = v
 		}
 	}
 	return fullest, nil
@@ -33,7 +41,11 @@ func Fullest(paths ...string) (fullest Volume, err error) {
 // Volumes returns the roots that exist, and one path for each other file system that a mount or a symbolic link below them leads to.
 // It keeps every root because a project quota can give a directory less space than its device has. It skips what it cannot read, and
 // hidden names: file systems show their read-only snapshots under those, with no free space.
-func Volumes(roots ...string) (paths []string) {
+// Only OS has mounts, so the result is empty for any other FS.
+func Volumes(fsys FS, roots ...string) (paths []string) {
+	if fsys != OS {
+		return nil
+	}
 	devices, visited := map[uint64]bool{}, map[[2]uint64]bool{}
 	var visit func(path string, root bool)
 	visit = func(path string, root bool) {
@@ -64,7 +76,7 @@ func Volumes(roots ...string) (paths []string) {
 }
 
 // OtherDevice reports whether two paths exist and are on different file systems.
-func OtherDevice(a, b string) bool {
+func OtherDevice(fsys FS, a, b string) bool {
 	var one, other unix.Stat_t
-	return unix.Stat(a, &one) == nil && unix.Stat(b, &other) == nil && one.Dev != other.Dev
+	return fsys == OS && unix.Stat(a, &one) == nil && unix.Stat(b, &other) == nil && one.Dev != other.Dev
 }

@@ -20,14 +20,14 @@ func TestVolumesFollowsLinksToOtherFileSystems(t *testing.T) {
 	for name, target := range map[string]string{".snapshot": other, "16/cycle": root, "16/dangling": "nowhere", "16/data/log": other, "17": other} {
 		require.NoError(t, os.Symlink(target, filepath.Join(root, name)))
 	}
-	paths := Volumes(root, filepath.Join(root, "missing"))
+	paths := Volumes(OS, root, filepath.Join(root, "missing"))
 	require.Equal(t, []string{root, filepath.Join(root, "16/data/log")}, paths)
 
-	fullest, err := Fullest(paths...)
+	fullest, err := Fullest(OS, paths...)
 	require.NoError(t, err)
 	require.Contains(t, paths, fullest.Path)
 	require.NotZero(t, fullest.Free)
 	require.GreaterOrEqual(t, fullest.Total, fullest.Free)
-	_, err = Fullest(root, filepath.Join(root, "missing"))
+	_, err = Fullest(OS, root, filepath.Join(root, "missing"))
 	require.ErrorIs(t, err, fs.ErrNotExist)
 }

@@ -81,6 +81,11 @@ func DialFrom(t testing.TB, socket net.PacketConn, addr net.Addr, conf *tls.Conf
 	return c
 }
 
+// TryDialFrom is [TryDial] from the given socket, which it closes with the connection.
+func TryDialFrom(socket net.PacketConn, addr net.Addr, conf *tls.Config) (*Client, error) {
+	return dial(socket, addr, conf, nil)
+}
+
 // TryDial connects as a stranger.
 func TryDial(addr net.Addr, conf *tls.Config) (*Client, error) { return TryDialKnown(addr, conf, nil) }
 

@@ -1,0 +1,26 @@
+// Package machine describes the computer on which a broker runs, so that tests can give it a simulated one.
+package machine
+
+import (
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/internal/sockets"
+)
+
+// Machine is a private part of broker.Config. The zero value stands for the real computer.
+type Machine struct {
+	// Network opens every socket of the broker.
+	Network sockets.Network
+	// FS holds the data directory, and the certificates and tokens that the configuration names.
+	FS storefs.FS
+	// ProcessorTime returns how much the broker has used. Against a simulated clock, the real value would look like
+	// overload at random moments.
+	ProcessorTime func() time.Duration
+	// JournalFileBytes is the size of a journal file. The files are preallocated, which is expensive in memory.
+	JournalFileBytes int64
+}
+
+// Configure sets the machine of a *broker.Config. Package broker sets this variable during its initialisation, which
+// keeps the field out of the public API.
+var Configure func(config any, m Machine)
