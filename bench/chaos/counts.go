@@ -34,11 +34,3 @@ func (c Counts) Since(then []int64) error {
 	}
 	return nil
 }
-
-// Partitions returns their numbers.
-func (c Counts) Partitions() (all []int32) {
-	for p := range c {
-		all = append(all, int32(p))
-	}
-	return all
-}

@@ -88,7 +88,7 @@ func newLoad(o *Options, h *health) *load {
 		window:     o.InFlight,
 		ledger:     verify.NewLedger(o.Producers*o.Partitions, o.Subscriptions),
 		trail:      verify.NewTrail(o.Partitions),
-		pauses:     pause.New(),
+		pauses:     pause.New(o.Partitions),
 		quiet:      newDelays(),
 		grown:      newDelays(),
 		changing:   newDelays(),

@@ -47,7 +47,7 @@ func (r *run) awaitRecovery(ctx context.Context, f *Injected, started time.Time)
 		return err
 	}
 	f.CatchUp = pause.Millis(now.Sub(ready))
-	f.Pause = pause.Millis(max(r.load.pauses.Longest(r.load.acked.Partitions(), f.at, now), r.commits.pauses.Longest([]int32{0}, f.at, now)))
+	f.Pause = pause.Millis(max(r.load.pauses.Longest(r.load.pauses.Partitions(), f.at, now), r.commits.pauses.Longest([]int32{0}, f.at, now)))
 	f.Pauses = r.stepPauses(now)
 	if r.transactions != nil {
 		err = r.transactions.AwaitProgress(ctx)

@@ -94,7 +94,7 @@ func (c *consumer) deliver(d *driver.Delivery) {
 		c.shard.record(&r.meter.window, now, h.intended, h.sent)
 	}
 	if r.pauses != nil {
-		r.pauses.delivered(c.subscription, partition, d, now)
+		r.pauses.delivered(c.subscription, partition, d, r.start.Add(now))
 	}
 	first := true
 	if r.ledger != nil {

@@ -22,7 +22,7 @@ const (
 type strike struct {
 	kind     workload.FaultKind
 	node     int
-	led      []int // partitions of all topics
+	led      []int32 // partitions of all topics
 	at, back time.Duration
 }
 
@@ -91,15 +91,15 @@ func (r *run) bringBack(ctx context.Context, s strike) error {
 
 // victim returns a node and the partitions that it leads: the wanted one or, for 0, the one that leads most, the first of them.
 // Where nobody knows who leads it is node 1, with no partitions.
-func (r *run) victim(ctx context.Context, wanted int) (int, []int) {
+func (r *run) victim(ctx context.Context, wanted int) (int, []int32) {
 	ctx, cancel := context.WithTimeout(ctx, leadersMax)
 	defer cancel()
-	led := map[int][]int{}
+	led := map[int][]int32{}
 	for t, topic := range r.topics {
 		leaders, err := r.sys.Leaders(ctx, topic)
 		r.note(err, "leaders of topic "+topic)
 		for p, node := range leaders {
-			led[node] = append(led[node], t*r.w.PartitionsPerTopic+p)
+			led[node] = append(led[node], r.partition(t, int32(p)))
 		}
 	}
 	if wanted != 0 {
@@ -118,11 +118,8 @@ func (r *run) victim(ctx context.Context, wanted int) (int, []int) {
 // the pauses are those of any partition.
 func (r *run) measured() []results.Fault {
 	from, end := time.Duration(r.meter.window.from.Load()), time.Duration(r.meter.window.to.Load())
-	now := r.now()
-	all := make([]int, r.w.Topics*r.w.PartitionsPerTopic)
-	for i := range all {
-		all[i] = i
-	}
+	now := time.Now()
+	publish := r.pauses.publish.At(now)
 	var list []results.Fault
 	for i, s := range r.faults {
 		next := end
@@ -131,13 +128,13 @@ func (r *run) measured() []results.Fault {
 		}
 		hit := s.led
 		if len(hit) == 0 {
-			hit = all
+			hit = publish.Partitions()
 		}
 		list = append(list, results.Fault{
 			Kind: string(s.kind), Node: s.node, At: (s.at - from).Seconds(), Back: (s.back - from).Seconds(), Led: len(s.led),
-			PublishPause:  pause.Millis(r.pauses.publishing(hit, gap{s.at, s.back}, now)),
-			DeliveryPause: pause.Millis(r.pauses.delivering(hit, gap{s.at, s.back}, now)),
-			ReturnPause:   pause.Millis(r.pauses.within(gap{s.back, next}, now)),
+			PublishPause:  pause.Millis(publish.Longest(hit, r.start.Add(s.at), r.start.Add(s.back))),
+			DeliveryPause: pause.Millis(r.pauses.delivering(hit, r.start.Add(s.at), r.start.Add(s.back), now)),
+			ReturnPause:   pause.Millis(publish.Within(r.start.Add(s.back), r.start.Add(next))),
 		})
 	}
 	return list

@@ -1,145 +1,67 @@
 package engine
 
 import (
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
-	"github.com/trunkline/trunkline/internal/xslices"
+	"github.com/trunkline/trunkline/bench/pause"
 )
 
-// minGap is the shortest gap that is kept; shorter ones are the ordinary distance between batches.
-const minGap = 5 * time.Millisecond
-
-// pauses record, for every partition, when nothing was acknowledged although something waited for it, and when nothing was
-// delivered although something acknowledged was due. Safe for concurrent use.
+// pauses feeds one meter for publishing, and one for each subscription, which waits for a message from the moment
+// that it is acknowledged. It is safe for concurrent use.
 type pauses struct {
-	publish []line   // by partition
-	deliver [][]line // by subscription and partition
+	publish *pause.Meter
+	deliver []*pause.Meter
+	next    [][]atomic.Int64 // by subscription and partition: the offset after the newest delivery
 }
 
 func newPauses(subscriptions, partitions int) *pauses {
-	p := &pauses{publish: make([]line, partitions), deliver: make([][]line, subscriptions)}
-	for s := range p.deliver {
-		p.deliver[s] = make([]line, partitions)
+	p := &pauses{publish: pause.New(partitions)}
+	for range subscriptions {
+		p.deliver = append(p.deliver, pause.New(partitions))
+		p.next = append(p.next, make([]atomic.Int64, partitions))
 	}
 	return p
 }
 
-// line is one partition in one direction. Memory grows by one entry a gap of at least minGap.
-type line struct {
-	mu      sync.Mutex
-	last    time.Duration // newest event, or when the line became busy
-	waiting int           // negative: deliveries seen before the acknowledgement of what they deliver
-	newest  int64         // offset of the newest delivery, plus one
-	gaps    []gap
-}
-
-// gap is a time since the start of the run.
-type gap struct{ from, to time.Duration }
-
-func (p *pauses) sent(partition int32, now time.Duration) { p.publish[partition].expect(now) }
-
 // answered notes the answer to a message. A refused one is no longer waited for, but ends no pause.
-func (p *pauses) answered(partition int32, now time.Duration, acked bool) {
+func (p *pauses) answered(partition int32, now time.Time, acked bool) {
 	if !acked {
-		p.publish[partition].forget()
+		p.publish.Abandoned(partition)
 		return
 	}
-	p.publish[partition].event(now)
-	for s := range p.deliver {
-		p.deliver[s][partition].expect(now)
+	p.publish.Answered(partition, now)
+	for _, m := range p.deliver {
+		m.Sent(partition, now)
 	}
 }
 
-// delivered notes a delivery. One that was there before is not what anybody waits for.
-func (p *pauses) delivered(subscription int, partition int32, d *driver.Delivery, now time.Duration) {
-	l := &p.deliver[subscription][partition]
-	if d.Offset != driver.NoOffset && !l.advance(d.Offset) || d.Offset == driver.NoOffset && d.Redelivered {
-		return
+// delivered notes a delivery, unless it is a redelivery, for which nobody waits.
+func (p *pauses) delivered(subscription int, partition int32, d *driver.Delivery, now time.Time) {
+	first := !d.Redelivered
+	if d.Offset != driver.NoOffset {
+		first = advance(&p.next[subscription][partition], d.Offset)
 	}
-	l.event(now)
-}
-
-func (l *line) expect(now time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.waiting <= 0 {
-		l.last = max(l.last, now)
+	if first {
+		p.deliver[subscription].Answered(partition, now)
 	}
-	l.waiting++
 }
 
-func (l *line) forget() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.waiting--
-}
-
-func (l *line) event(now time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.waiting > 0 && now-l.last >= minGap {
-		l.gaps = append(l.gaps, gap{l.last, now})
-	}
-	l.last = max(l.last, now)
-	l.waiting--
-}
-
-// advance reports whether an offset is beyond all before.
-func (l *line) advance(offset int64) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if offset < l.newest {
-		return false
-	}
-	l.newest = offset + 1
-	return true
-}
-
-// during returns the gaps that overlap a time; one that has not ended ends now.
-func (l *line) during(t gap, now time.Duration) []gap {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	found := xslices.Filter(l.gaps, func(g gap) bool { return g.to > t.from && g.from < t.to })
-	if open := (gap{l.last, now}); l.waiting > 0 && open.to > t.from && open.from < t.to {
-		found = append(found, open)
-	}
-	return found
-}
-
-// publishing returns the longest publish gap of some partitions that overlaps a time, in its whole length.
-func (p *pauses) publishing(partitions []int, t gap, now time.Duration) time.Duration {
-	return longestGap(p.publish, partitions, t, now)
-}
-
-// delivering returns the longest delivery gap of some partitions, on any subscription, that overlaps a time.
-func (p *pauses) delivering(partitions []int, t gap, now time.Duration) time.Duration {
-	most := time.Duration(0)
-	for _, lines := range p.deliver {
-		most = max(most, longestGap(lines, partitions, t, now))
-	}
-	return most
-}
-
-func longestGap(lines []line, partitions []int, t gap, now time.Duration) time.Duration {
-	most := time.Duration(0)
-	for _, i := range partitions {
-		for _, g := range lines[i].during(t, now) {
-			most = max(most, g.to-g.from)
+// advance moves next past offset, and reports whether it had to.
+func advance(next *atomic.Int64, offset int64) bool {
+	for n := next.Load(); offset >= n; n = next.Load() {
+		if next.CompareAndSwap(n, offset+1) {
+			return true
 		}
 	}
-	return most
+	return false
 }
 
-// within returns the longest part of a publish gap of any partition that lies in a time: the rest belongs to what happened before
-// and after.
-func (p *pauses) within(t gap, now time.Duration) time.Duration {
-	most := time.Duration(0)
-	for i := range p.publish {
-		for _, g := range p.publish[i].during(t, now) {
-			most = max(most, min(g.to, t.to)-max(g.from, t.from))
-		}
+// delivering returns the longest delivery gap of some partitions, on any subscription, that overlaps [from, to].
+func (p *pauses) delivering(partitions []int32, from, to, now time.Time) (longest time.Duration) {
+	for _, m := range p.deliver {
+		longest = max(longest, m.At(now).Longest(partitions, from, to))
 	}
-	return most
+	return longest
 }

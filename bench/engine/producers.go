@@ -197,7 +197,7 @@ func (p *producer) send(intended, ready time.Duration, to int32) {
 	}
 	m.Sent = r.now()
 	if r.pauses != nil {
-		r.pauses.sent(r.partition(p.topic, m.Partition), m.Sent)
+		r.pauses.publish.Sent(r.partition(p.topic, m.Partition), r.start.Add(m.Sent))
 	}
 	if r.meter.window.has(intended) {
 		p.lag.record(m.Sent - ready)
@@ -271,7 +271,7 @@ func (r *run) answered(p *producer, m *driver.Message, a driver.Ack, o verify.Ou
 		r.ledger.Answered(m.Producer, m.Seq, o, place, a.Offset)
 	}
 	if r.pauses != nil {
-		r.pauses.answered(r.partition(p.topic, m.Partition), now, o == verify.Acked)
+		r.pauses.answered(r.partition(p.topic, m.Partition), r.start.Add(now), o == verify.Acked)
 	}
 }
 

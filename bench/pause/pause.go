@@ -10,81 +10,123 @@ import (
 	"time"
 )
 
-// gap is a time without an answer on one partition while records were waiting for one.
-type gap struct {
-	start, end time.Time
-}
-
 // minGap is the shortest gap that is kept; shorter ones are the ordinary distance between batches.
 const minGap = 5 * time.Millisecond
 
-// Meter records per partition when nothing was answered although something was outstanding.
-type Meter struct {
-	mu          sync.Mutex
-	last        map[int32]time.Time // newest answer, or when the partition became busy
-	outstanding map[int32]int       // negative: answers seen before what they answer
-	gaps        map[int32][]gap
-}
-
-// New returns a meter that has seen nothing.
-func New() *Meter {
-	return &Meter{last: map[int32]time.Time{}, outstanding: map[int32]int{}, gaps: map[int32][]gap{}}
-}
-
-// Sent notes that a record waits on a partition.
-func (m *Meter) Sent(part int32, now time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.outstanding[part] <= 0 {
-		m.last[part] = now
-	}
-	m.outstanding[part]++
-}
-
-// Answered notes an answer. It may come before its Sent, where two observers report.
-func (m *Meter) Answered(part int32, now time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if start := m.last[part]; m.outstanding[part] > 0 && now.Sub(start) >= minGap {
-		m.gaps[part] = append(m.gaps[part], gap{start, now})
-	}
-	m.last[part] = now
-	m.outstanding[part]--
-}
-
-// Longest returns the longest gap of the partitions that overlaps [from, to], in its whole length.
-func (m *Meter) Longest(parts []int32, from, to time.Time) time.Duration {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	longest := time.Duration(0)
-	for _, part := range parts {
-		for _, g := range m.gaps[part] {
-			if g.end.After(from) && g.start.Before(to) {
-				longest = max(longest, g.end.Sub(g.start))
-			}
-		}
-	}
-	return longest
-}
-
-// Gap is a time without an answer on a partition with something under way.
+// Gap is a time without an answer on a partition while records were waiting for one.
 type Gap struct {
 	Partition int32
 	From, To  time.Time
 }
 
-// Longer returns the gaps of at least d, the n longest of them at most, by their beginning. One that has not ended is not among them.
-func (m *Meter) Longer(d time.Duration, n int) []Gap {
-	m.mu.Lock()
-	var all []Gap
-	for part, gaps := range m.gaps {
+// Meter records the gaps of each partition. Its queries see only gaps that have ended; use At to include the others.
+type Meter struct{ partitions []partition }
+
+type partition struct {
+	mu          sync.Mutex
+	last        time.Time // newest answer, or when the partition became busy
+	outstanding int       // negative: answers seen before what they answer
+	gaps        []Gap     // append-only
+}
+
+// New returns a meter for partitions that are numbered from 0.
+func New(partitions int) *Meter { return &Meter{make([]partition, partitions)} }
+
+// Sent notes that a record waits on a partition.
+func (m *Meter) Sent(part int32, now time.Time) {
+	p := &m.partitions[part]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.outstanding <= 0 && now.After(p.last) {
+		p.last = now
+	}
+	p.outstanding++
+}
+
+// Answered notes an answer. It may come before its Sent, where two observers report.
+func (m *Meter) Answered(part int32, now time.Time) {
+	p := &m.partitions[part]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.outstanding > 0 && now.Sub(p.last) >= minGap {
+		p.gaps = append(p.gaps, Gap{part, p.last, now})
+	}
+	if now.After(p.last) {
+		p.last = now
+	}
+	p.outstanding--
+}
+
+// Abandoned notes that a record no longer waits. The gap continues for the other records.
+func (m *Meter) Abandoned(part int32) {
+	p := &m.partitions[part]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.outstanding--
+}
+
+// At returns a snapshot for queries, in which the gaps that are still open end now.
+func (m *Meter) At(now time.Time) *Meter {
+	snapshot := New(len(m.partitions))
+	for i := range m.partitions {
+		p := &m.partitions[i]
+		p.mu.Lock()
+		gaps := slices.Clip(p.gaps)
+		if p.outstanding > 0 {
+			gaps = append(gaps, Gap{int32(i), p.last, now})
+		}
+		p.mu.Unlock()
+		snapshot.partitions[i].gaps = gaps
+	}
+	return snapshot
+}
+
+// Partitions returns the numbers of all partitions.
+func (m *Meter) Partitions() []int32 {
+	all := make([]int32, len(m.partitions))
+	for i := range all {
+		all[i] = int32(i)
+	}
+	return all
+}
+
+func (m *Meter) each(parts []int32, visit func(Gap)) {
+	for _, part := range parts {
+		p := &m.partitions[part]
+		p.mu.Lock()
+		gaps := p.gaps
+		p.mu.Unlock()
 		for _, g := range gaps {
-			if g.end.Sub(g.start) >= d {
-				all = append(all, Gap{part, g.start, g.end})
-			}
+			visit(g)
 		}
 	}
-	m.mu.Unlock()
+}
+
+// Longest returns the longest gap of the partitions that overlaps [from, to], in its whole length.
+func (m *Meter) Longest(parts []int32, from, to time.Time) (longest time.Duration) {
+	m.each(parts, func(g Gap) {
+		if g.To.After(from) && g.From.Before(to) {
+			longest = max(longest, g.To.Sub(g.From))
+		}
+	})
+	return longest
+}
+
+// Within returns the longest part of any gap that lies in [from, to].
+func (m *Meter) Within(from, to time.Time) (longest time.Duration) {
+	m.each(m.Partitions(), func(g Gap) {
+		longest = max(longest, min(g.To.Sub(from), to.Sub(from))-max(g.From.Sub(from), 0))
+	})
+	return longest
+}
+
+// Longer returns up to n of the longest gaps that lasted at least d, ordered by their beginning.
+func (m *Meter) Longer(d time.Duration, n int) (all []Gap) {
+	m.each(m.Partitions(), func(g Gap) {
+		if g.To.Sub(g.From) >= d {
+			all = append(all, g)
+		}
+	})
 	slices.SortFunc(all, func(a, b Gap) int { return cmp.Compare(b.To.Sub(b.From), a.To.Sub(a.From)) })
 	all = all[:min(len(all), n)]
 	slices.SortFunc(all, func(a, b Gap) int { return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.Partition, b.Partition)) })

@@ -58,7 +58,7 @@ type Trial struct {
 func Start(ctx context.Context, cl *localcluster.Cluster, c *client.Client, opts Options) (*Trial, error) {
 	t := &Trial{
 		opts: opts, cluster: cl, client: c,
-		publishPauses: pause.New(), deliveryPauses: pause.New(), delivered: map[int32][]verify.Entry{},
+		publishPauses: pause.New(opts.Partitions), deliveryPauses: pause.New(opts.Partitions), delivered: map[int32][]verify.Entry{},
 	}
 	open, cancel := context.WithTimeout(ctx, openLimit)
 	defer cancel()

@@ -78,10 +78,7 @@ func (t *Trial) Judge(ctx context.Context, kills []Kill) (*Verdict, error) {
 
 func (t *Trial) verdict(kills []Kill, stored, delivered *verify.Report) *Verdict {
 	var publish, delivery, back []time.Duration
-	every := make([]int32, t.opts.Partitions)
-	for i := range every {
-		every[i] = int32(i)
-	}
+	every := t.publishPauses.Partitions()
 	for _, k := range kills {
 		back = append(back, t.publishPauses.Longest(every, k.back, k.recovered))
 		publish = append(publish, t.publishPauses.Longest(k.Partitions, k.at, k.end()))

@@ -49,7 +49,7 @@ type load struct {
 // startLoad opens the producers and begins. ctx bounds the opening only.
 func startLoad(ctx context.Context, system driver.System, o *Options) (*load, error) {
 	l := &load{
-		system: system, partitions: o.Partitions, pauses: pause.New(), acked: make(chaos.Counts, o.Partitions),
+		system: system, partitions: o.Partitions, pauses: pause.New(o.Partitions), acked: make(chaos.Counts, o.Partitions),
 		ledger: verify.NewLedger(o.Producers*o.Partitions, 1),
 	}
 	life, stop := context.WithCancel(context.WithoutCancel(ctx))

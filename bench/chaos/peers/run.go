@@ -265,7 +265,7 @@ func (r *run) inject(ctx context.Context, f *chaos.Injected, begun time.Time) er
 	}
 	now := time.Now()
 	f.CatchUp = pause.Millis(now.Sub(healthy))
-	f.Pause = pause.Millis(r.load.pauses.Longest(r.load.acked.Partitions(), begun, now))
+	f.Pause = pause.Millis(r.load.pauses.Longest(r.load.pauses.Partitions(), begun, now))
 	return nil
 }
 
