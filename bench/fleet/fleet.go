@@ -109,7 +109,7 @@ type play struct {
 	host   driver.Host         // nil in MQTT scenarios
 	apps   driver.Applications // likewise
 	mqtt   driver.MQTTHost     // nil in the others
-	crew   *supervisor
+	crew   *crew
 	costs  *costs
 }
 

@@ -2,19 +2,15 @@ package worker
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
-	"os/exec"
 	"slices"
 	"sync"
-	"syscall"
 
-	"github.com/trunkline/trunkline/internal/background"
+	"github.com/trunkline/trunkline/bench/supervisor"
 )
 
 // Crew is a set of client processes and what they report. Its methods may be called from any goroutine, but not from the function
@@ -70,92 +66,57 @@ func (c *Crew) listen() {
 	_ = c.read.Close() // writers fail from now on instead of waiting
 }
 
-// Client is one process. Its methods may be called from any goroutine.
+// Client is one process. Kill and Leave return only when all its reports have been taken.
 type Client struct {
-	crew   *Crew
+	*supervisor.Process
 	number int
-	cmd    *exec.Cmd
-	stdin  io.Closer
 	gone   chan struct{} // closed when its last report was taken
-}
-
-// Start starts a client, which begins with its task at once.
-func (c *Crew) Start(t Task) (*Client, error) {
-	c.mu.Lock()
-	c.next++
-	t.Number = c.next
-	c.mu.Unlock()
-	text, err := json.Marshal(t)
-	if err != nil {
-		return nil, fmt.Errorf("client %d: task: %w", t.Number, err)
-	}
-	cmd := exec.Command(c.command[0], c.command[1:]...) //nolint:noctx // ended by signals
-	cmd.ExtraFiles = []*os.File{c.write}
-	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
-	stdin, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, fmt.Errorf("client %d: %w", t.Number, err)
-	}
-	cl := &Client{crew: c, number: t.Number, cmd: cmd, stdin: stdin, gone: make(chan struct{})}
-	c.mu.Lock()
-	c.clients[t.Number] = cl
-	c.mu.Unlock()
-	if err := background.Process(cmd, cl.reap); err != nil {
-		c.mu.Lock()
-		delete(c.clients, t.Number)
-		c.mu.Unlock()
-		return nil, fmt.Errorf("client %d: start %s: %w", t.Number, c.command[0], err)
-	}
-	if _, err := stdin.Write(append(text, '\n')); err != nil {
-		return nil, errors.Join(fmt.Errorf("client %d: task: %w", t.Number, err), cl.Kill())
-	}
-	return cl, nil
-}
-
-// reap waits for the process and reports its end.
-func (cl *Client) reap() {
-	r := Report{Client: cl.number, What: Gone}
-	if err := cl.cmd.Wait(); err != nil {
-		r.Text = err.Error()
-	}
-	if report(cl.crew.write, r) != nil {
-		close(cl.gone) // nobody listens
-	}
 }
 
 // Number is what the client's reports say in Report.Client.
 func (cl *Client) Number() int { return cl.number }
 
-// PID is that of the process.
-func (cl *Client) PID() int { return cl.cmd.Process.Pid }
-
-// Kill ends the client with SIGKILL and waits until all that it wrote has been taken. It may be gone already.
-func (cl *Client) Kill() error {
-	if err := cl.Signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return err
+// Start starts a client, which begins with its task at once.
+func (c *Crew) Start(t Task) (*Client, error) {
+	cl, err := c.spawn()
+	if err != nil {
+		return nil, err
 	}
-	<-cl.gone
-	return nil
+	t.Number = cl.number
+	if err := json.NewEncoder(cl.Stdin).Encode(t); err != nil {
+		return nil, errors.Join(fmt.Errorf("client %d: task: %w", t.Number, err), cl.Kill())
+	}
+	return cl, nil
 }
 
-// Signal sends a signal: SIGSTOP and SIGCONT to make a client stand still.
-func (cl *Client) Signal(sig syscall.Signal) error {
-	if err := cl.cmd.Process.Signal(sig); err != nil {
-		return fmt.Errorf("client %d (pid %d): %v: %w", cl.number, cl.cmd.Process.Pid, sig, err)
+// spawn holds the lock while the process starts, so that listen finds the client even if it exits at once.
+func (c *Crew) spawn() (*Client, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.next++
+	cl := &Client{number: c.next, gone: make(chan struct{})}
+	process, err := supervisor.Start(supervisor.Spec{
+		Command: c.command, ExtraFiles: []*os.File{c.write}, Exited: func(err error) { c.reportExit(cl, err) },
+	})
+	if err != nil {
+		return nil, fmt.Errorf("client %d: %w", cl.number, err)
 	}
-	return nil
+	cl.Process, c.clients[cl.number] = process, cl
+	return cl, nil
 }
 
-// Leave asks the client to end in order and waits until it has. When ctx ends first it is killed, and that is an error.
-func (cl *Client) Leave(ctx context.Context) error {
-	_ = cl.stdin.Close() // fails only if it is closed
-	select {
-	case <-cl.gone:
-		return nil
-	case <-ctx.Done():
+// reportExit writes Gone behind the client's own reports, and waits until it has been taken or nobody listens.
+func (c *Crew) reportExit(cl *Client, err error) {
+	r := Report{Client: cl.number, What: Gone}
+	if err != nil {
+		r.Text = err.Error()
 	}
-	return errors.Join(fmt.Errorf("client %d (pid %d) does not leave: %w", cl.number, cl.cmd.Process.Pid, ctx.Err()), cl.Kill())
+	if report(c.write, r) == nil {
+		select {
+		case <-cl.gone:
+		case <-c.done:
+		}
+	}
 }
 
 // Close kills all clients and returns why reports could not be read, if they could not.

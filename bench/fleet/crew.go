@@ -5,40 +5,35 @@ import (
 	"encoding/gob"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"sync"
-	"syscall"
 	"time"
 
-	"github.com/trunkline/trunkline/internal/background"
+	"github.com/trunkline/trunkline/bench/supervisor"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // answerLimit is how much longer than asked a client process may take to answer.
 const answerLimit = 30 * time.Second
 
-// supervisor runs the client processes of one run. Its methods are called by one goroutine; live by any.
-type supervisor struct {
+// crew gives orders to the client processes of one run. Its methods are called by one goroutine; live by any.
+type crew struct {
 	workers []*worker
 }
 
 // worker is one client process as its parent sees it.
 type worker struct {
-	cmd     *exec.Cmd
-	stdin   io.WriteCloser
+	*supervisor.Process
 	orders  *gob.Encoder
-	answers chan Report   // of orders; closed when the process says nothing more
-	gone    chan struct{} // closed when the process was reaped
+	answers chan Report // of orders; closed when the process says nothing more
 
 	mu  sync.Mutex
 	now Live // guarded by mu
 }
 
 // hire starts processes for so many clients. command runs Main.
-func hire(ctx context.Context, command []string, clients, processes int, t Task) (*supervisor, error) {
-	c := &supervisor{}
+func hire(ctx context.Context, command []string, clients, processes int, t Task) (*crew, error) {
+	c := &crew{}
 	for i := range processes {
 		t.First, t.Of = clients*i/processes, clients
 		t.Count = clients*(i+1)/processes - t.First
@@ -52,28 +47,20 @@ func hire(ctx context.Context, command []string, clients, processes int, t Task)
 }
 
 func start(command []string, t Task) (*worker, error) {
-	w := &worker{answers: make(chan Report, 1), gone: make(chan struct{})}
-	w.cmd = exec.Command(command[0], command[1:]...) //nolint:noctx // ended by dismiss
-	w.cmd.Stderr = os.Stderr
-	// The terminal's Ctrl-C goes to the parent alone, which ends them; if it cannot, the kernel does.
-	w.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
-	var err error
-	if w.stdin, err = w.cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	stdout, err := w.cmd.StdoutPipe()
+	reports, stdout, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	err = background.Process(w.cmd, func() {
-		w.listen(gob.NewDecoder(stdout)) // Wait closes the pipe
-		_ = w.cmd.Wait()                 // the end of its answers says enough
-		close(w.gone)
-	})
+	defer stdout.Close()
+	process, err := supervisor.Start(supervisor.Spec{Command: command, Stdout: stdout})
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, reports.Close())
 	}
-	w.orders = gob.NewEncoder(w.stdin)
+	w := &worker{Process: process, orders: gob.NewEncoder(process.Stdin), answers: make(chan Report, 1)}
+	go func() {
+		defer reports.Close()
+		w.listen(gob.NewDecoder(reports))
+	}()
 	return w, w.orders.Encode(t)
 }
 
@@ -95,7 +82,7 @@ func (w *worker) listen(reports *gob.Decoder) {
 }
 
 // all gives an order to all processes and returns their answers, in order, each of which may take so long.
-func (c *supervisor) all(ctx context.Context, o Order, limit time.Duration) ([]Report, error) {
+func (c *crew) all(ctx context.Context, o Order, limit time.Duration) ([]Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit+answerLimit)
 	defer cancel()
 	for i, w := range c.workers {
@@ -119,7 +106,7 @@ func (c *supervisor) all(ctx context.Context, o Order, limit time.Duration) ([]R
 }
 
 // live sums up how it goes.
-func (c *supervisor) live() Live {
+func (c *crew) live() Live {
 	var sum Live
 	for _, w := range c.workers {
 		w.mu.Lock()
@@ -133,28 +120,22 @@ func (c *supervisor) live() Live {
 }
 
 // pids are those of the processes.
-func (c *supervisor) pids() []int {
-	return xslices.Map(c.workers, func(w *worker) int { return w.cmd.Process.Pid })
+func (c *crew) pids() []int {
+	return xslices.Map(c.workers, (*worker).PID)
 }
 
 // dismiss lets the clients close, and kills processes that take too long or outlast ctx. It may be called again.
-func (c *supervisor) dismiss(ctx context.Context) error {
+func (c *crew) dismiss(ctx context.Context) error {
 	for _, w := range c.workers {
-		_ = w.stdin.Close() // ends it
+		_ = w.Stdin.Close() // so that all leave at the same time
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaving+time.Second)
 	defer cancel()
 	var errs []error
 	for _, w := range c.workers {
-		select {
-		case <-w.gone:
-			continue
-		case <-ctx.Done():
-		}
-		if err := w.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		if err := w.Leave(ctx); !errors.Is(err, supervisor.ErrKilled) {
 			errs = append(errs, err)
 		}
-		<-w.gone
 	}
 	c.workers = nil
 	return errors.Join(errs...)
