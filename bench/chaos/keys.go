@@ -1,17 +1,13 @@
 package chaos
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"maps"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/chaos/keyvalue"
 )
 
 // keyScenarios returns variants of some scenarios that run the key/value workload beside a light load of messages.
@@ -28,46 +24,6 @@ func keyScenarios(all []fault.Scenario) (variants []fault.Scenario) {
 		variants = append(variants, s)
 	}
 	return variants
-}
-
-// startKeys starts the key/value workload, if the run has one.
-func (r *run) startKeys(ctx context.Context) (err error) {
-	if !r.opts.Keys {
-		return nil
-	}
-	r.keysTally = r.stage.Tally("keys")
-	r.keys, err = keyvalue.Start(ctx, keyvalue.Config{
-		ContextFile: r.cluster.Context(), Replicas: r.opts.Replicas, Seed: r.opts.Seed, Tally: r.keysTally,
-	})
-	return err
-}
-
-// finishKeys makes the final checks of the key/value workload, if the run has one.
-func (r *run) finishKeys(ctx context.Context) error {
-	if r.keys == nil {
-		return nil
-	}
-	if err := r.keys.Finish(ctx); err != nil {
-		if ctx.Err() != nil {
-			return err
-		}
-		r.res.violation("keys: %v", err)
-	}
-	// A replica begins with generation 1, and each snapshot that it installs starts the next.
-	for _, b := range r.cluster.Brokers() {
-		indexes, err := filepath.Glob(filepath.Join(fault.Data(r.cluster.Dir(), b.ID), "partitions/*/data/keys.*"))
-		if err != nil {
-			return err
-		}
-		for _, index := range indexes {
-			generation, err := strconv.ParseInt(strings.TrimPrefix(filepath.Ext(index), "."), 10, 64)
-			if err != nil {
-				return fmt.Errorf("key index %s: %w", index, err)
-			}
-			r.keysTally.Count("snapshots_installed", generation-1)
-		}
-	}
-	return nil
 }
 
 // printKeys summarises the key/value workload, if the run had one.

@@ -1,7 +1,6 @@
 package chaos
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -32,29 +31,6 @@ func mqttScenarios(all []fault.Scenario) (variants []fault.Scenario) {
 // usesMQTT reports whether one of the rows needs the MQTT workload.
 func (o *Options) usesMQTT() bool {
 	return len(those(o.Rows, func(r *fault.Scenario) bool { return r.MQTT })) > 0
-}
-
-// startDevices starts the MQTT workload, if the run has one.
-func (r *run) startDevices(ctx context.Context) error {
-	if !r.opts.usesMQTT() {
-		return nil
-	}
-	r.devices = devices.New(&r.stage, r.cluster, r.opts.Devices)
-	if err := r.devices.Start(ctx); err != nil {
-		return fmt.Errorf("MQTT workload: %w", err)
-	}
-	return nil
-}
-
-// finishDevices makes the final checks of the MQTT workload, if the run has one.
-func (r *run) finishDevices(ctx context.Context) error {
-	if r.devices == nil {
-		return nil
-	}
-	if err := r.devices.Finish(ctx); err != nil && ctx.Err() == nil {
-		r.res.violation("MQTT workload: %v", err)
-	}
-	return ctx.Err()
 }
 
 // printDevices summarises the MQTT workload, if the run had one.

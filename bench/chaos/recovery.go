@@ -21,7 +21,7 @@ const (
 
 // awaitRecovery waits until the victims say that they are ready, every replica holds what its partition held then, every partition of the
 // load has acknowledged something since, every idle one has given back what it holds, and every replica votes.
-// Then it waits for the transactional and MQTT workloads, if the run has them.
+// Then it waits for the workloads.
 func (r *run) awaitRecovery(ctx context.Context, f *Injected, started time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, fault.RecoverLimit)
 	defer cancel()
@@ -49,13 +49,12 @@ func (r *run) awaitRecovery(ctx context.Context, f *Injected, started time.Time)
 	f.CatchUp = pause.Millis(now.Sub(ready))
 	f.Pause = pause.Millis(max(r.load.pauses.Longest(r.load.pauses.Partitions(), f.at, now), r.commits.pauses.Longest([]int32{0}, f.at, now)))
 	f.Pauses = r.stepPauses(now)
-	if r.transactions != nil {
-		err = r.transactions.AwaitProgress(ctx)
+	for _, w := range r.workloads {
+		if err := w.AwaitProgress(ctx); err != nil {
+			return err
+		}
 	}
-	if err == nil && r.devices != nil {
-		err = r.devices.AwaitProgress(ctx)
-	}
-	return err
+	return nil
 }
 
 // awaitLoad waits until every replica of the load's topic holds what its partition holds now, and every partition has acknowledged something.

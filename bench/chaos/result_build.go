@@ -16,14 +16,10 @@ import (
 // conclude writes the result down.
 func (r *run) conclude() error {
 	r.seen()
-	if r.keys != nil && r.keepsRecords() {
-		r.res.check(r.keys.Findings(), r.drained) // first, because it stops the workload
-	}
-	if r.transactions != nil && r.keepsRecords() {
-		r.res.check(r.transactions.Findings(), r.drained)
-	}
-	if r.devices != nil && r.keepsRecords() {
-		r.res.check(r.devices.Findings(), r.drained)
+	if r.keepsRecords() {
+		for _, w := range r.workloads {
+			r.res.check(w.Findings(), r.drained) // first, because it stops the workload
+		}
 	}
 	r.res.LostTurns = r.load.lostTurns()
 	if p := r.res.PartLoad; p != nil {

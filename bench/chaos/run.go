@@ -59,11 +59,8 @@ type run struct {
 	start   time.Time
 	drained bool // everything that is ever delivered has been
 
-	keys      *keyvalue.Workload // nil without Options.Keys
-	keysTally *fault.Tally
-
-	transactions *transactions.Workload // nil unless a row needs it
-	devices      *devices.Workload      // likewise
+	workloads []namedWorkload    // those that must be closed
+	keys      *keyvalue.Workload // one of them; nil without Options.Keys
 
 	loadClosed bool
 }
@@ -340,8 +337,8 @@ func (r *run) inject(ctx context.Context, e Event) (time.Time, error) {
 	r.stage.Steps = nil
 	r.load.changing.on.Store(true)
 	r.health.harmed()
-	if r.devices != nil {
-		r.devices.FaultBegins()
+	for _, w := range r.workloads {
+		w.FaultBegins()
 	}
 	if err := around.Inject(limited, r.cluster, nil); err != nil {
 		return time.Time{}, err
@@ -386,14 +383,14 @@ func (r *run) check(ctx context.Context) error {
 		r.res.violation("%v", err)
 	}
 	r.drained = true
-	if err := r.finishKeys(ctx); err != nil {
-		return err
-	}
-	if err := r.finishTransactions(ctx); err != nil {
-		return err
-	}
-	if err := r.finishDevices(ctx); err != nil {
-		return err
+	for _, w := range r.workloads {
+		err := w.Finish(ctx)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			r.res.violation("%s: %v", w.name, err)
+		}
 	}
 	records, err := r.idle.end(ctx)
 	if err != nil {
@@ -432,14 +429,8 @@ func (r *run) closeLoad(ctx context.Context) error {
 	if r.commits != nil {
 		errs = append(errs, r.commits.close(ctx))
 	}
-	if r.keys != nil {
-		errs = append(errs, r.keys.Close(ctx))
-	}
-	if r.transactions != nil {
-		errs = append(errs, r.transactions.Close(ctx))
-	}
-	if r.devices != nil {
-		errs = append(errs, r.devices.Close(ctx))
+	for _, w := range r.workloads {
+		errs = append(errs, w.Close(ctx))
 	}
 	return errors.Join(errs...)
 }

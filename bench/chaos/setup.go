@@ -54,13 +54,7 @@ func (r *run) bringUp(ctx context.Context) error {
 	if r.commits, err = startCommits(ctx, committing, &r.opts, r.health, r.load.positions); err != nil {
 		return err
 	}
-	if err := r.startKeys(ctx); err != nil {
-		return err
-	}
-	if err := r.startTransactions(ctx); err != nil {
-		return err
-	}
-	if err := r.startDevices(ctx); err != nil {
+	if err := r.startWorkloads(ctx); err != nil {
 		return err
 	}
 	r.watch = observe.Start(ctx, observe.Config{Brokers: r.adminAddresses, Acked: r.load.acked.Total, Delivered: r.load.totalDelivered})

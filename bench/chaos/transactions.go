@@ -1,7 +1,6 @@
 package chaos
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -32,29 +31,6 @@ func transactionScenarios(all []fault.Scenario) (variants []fault.Scenario) {
 // usesTransactions reports whether one of the rows needs the transactional workload.
 func (o *Options) usesTransactions() bool {
 	return len(those(o.Rows, func(r *fault.Scenario) bool { return r.Transactions })) > 0
-}
-
-// startTransactions starts the transactional workload, if the run has one.
-func (r *run) startTransactions(ctx context.Context) error {
-	if !r.opts.usesTransactions() {
-		return nil
-	}
-	r.transactions = transactions.Of(&r.stage)
-	if err := r.transactions.Start(ctx, r.cluster); err != nil {
-		return fmt.Errorf("transactional workload: %w", err)
-	}
-	return nil
-}
-
-// finishTransactions makes the final checks of the transactional workload, if the run has one.
-func (r *run) finishTransactions(ctx context.Context) error {
-	if r.transactions == nil {
-		return nil
-	}
-	if err := r.transactions.Finish(ctx); err != nil && ctx.Err() == nil {
-		r.res.violation("transactions: %v", err)
-	}
-	return ctx.Err()
 }
 
 // printTransactions summarises the transactional workload, if the run had one.

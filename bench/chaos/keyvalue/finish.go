@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -23,10 +25,10 @@ const (
 // the bucket's final contents, and every replica has been compacted.
 func (w *Workload) Finish(ctx context.Context) error {
 	w.stop()
-	if w.cfg.Tally.Counted()["direct_gets"] == 0 {
-		w.cfg.Tally.Violation("no broker answered a direct reader, so the run has not tested deposed leaders")
+	if w.tally.Counted()["direct_gets"] == 0 {
+		w.tally.Violation("no broker answered a direct reader, so the run has not tested deposed leaders")
 	}
-	return fault.Poll(ctx, finishLimit, finishPoll, func(ctx context.Context) error {
+	err := fault.Poll(ctx, finishLimit, finishPoll, func(ctx context.Context) error {
 		began := w.lifetimes.Now()
 		final, err := w.contents(ctx)
 		if err != nil {
@@ -43,6 +45,26 @@ func (w *Workload) Finish(ctx context.Context) error {
 		}
 		return w.readOldRegisters(ctx, 0)
 	})
+	return errors.Join(err, w.countSnapshots())
+}
+
+// countSnapshots counts the snapshots that replicas have installed. A replica's key index begins with generation 1,
+// and each snapshot starts the next.
+func (w *Workload) countSnapshots() error {
+	for _, b := range w.cluster.Brokers() {
+		indexes, err := filepath.Glob(filepath.Join(fault.Data(w.cluster.Dir(), b.ID), "partitions/*/data/keys.*"))
+		if err != nil {
+			return err
+		}
+		for _, index := range indexes {
+			generation, err := strconv.ParseInt(strings.TrimPrefix(filepath.Ext(index), "."), 10, 64)
+			if err != nil {
+				return fmt.Errorf("key index %s: %w", index, err)
+			}
+			w.tally.Count("snapshots_installed", generation-1)
+		}
+	}
+	return nil
 }
 
 // contents reads the bucket by linearizable gets. It fails while there are keys that must still expire.
@@ -89,8 +111,8 @@ func (w *Workload) compareReplicas(ctx context.Context, final verify.KeyContents
 				want[key] = v
 			}
 		}
-		if len(p.States) != w.cfg.Replicas {
-			return fmt.Errorf("partition %d has %d replicas instead of %d", p.Partition, len(p.States), w.cfg.Replicas)
+		if len(p.States) != w.stage.Replicas {
+			return fmt.Errorf("partition %d has %d replicas instead of %d", p.Partition, len(p.States), w.stage.Replicas)
 		}
 		for _, s := range p.States {
 			if err := w.compareReplica(ctx, &p, s, want); err != nil {
@@ -102,7 +124,7 @@ func (w *Workload) compareReplicas(ctx context.Context, final verify.KeyContents
 	if removed == 0 {
 		return errors.New("no record was superseded, so the run has not tested compaction")
 	}
-	w.cfg.Tally.Most("records_compacted", removed)
+	w.tally.Most("records_compacted", removed)
 	return nil
 }
 

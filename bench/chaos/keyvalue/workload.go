@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -26,17 +27,11 @@ const (
 	callTimeout = 1500 * time.Millisecond
 )
 
-// Config describes a workload.
-type Config struct {
-	ContextFile string // of the cluster
-	Replicas    int
-	Seed        uint64
-	Tally       *fault.Tally // receives the counts, and the violations that no checker reports
-}
-
 // Workload is a running key/value workload. Its methods belong to one goroutine.
 type Workload struct {
-	cfg     Config
+	stage   *fault.Stage
+	tally   *fault.Tally // receives the counts, and the violations that no checker reports
+	cluster *localcluster.Cluster
 	begun   time.Time
 	clients []*client.Client
 	buckets []*client.Bucket // by client
@@ -54,31 +49,40 @@ type Workload struct {
 	workers, watchers        sync.WaitGroup
 }
 
+// New returns the workload of a run.
+func New(s *fault.Stage) *Workload { return &Workload{stage: s, tally: s.Tally("keys")} }
+
 // Start creates the bucket and starts the clients, which run until ctx ends. The caller must call Close, even if Start
 // fails.
-func Start(ctx context.Context, cfg Config) (*Workload, error) {
-	w := &Workload{cfg: cfg, begun: time.Now()}
+func (w *Workload) Start(ctx context.Context, c *localcluster.Cluster) error {
+	w.cluster, w.begun = c, time.Now()
 	var working, watching context.Context
 	working, w.stopWorkers = context.WithCancel(ctx)
 	watching, w.stopWatches = context.WithCancel(ctx)
-	file, err := client.LoadContext(cfg.ContextFile)
+	file, err := client.LoadContext(c.Context())
 	if err != nil {
-		return w, err
+		return err
 	}
 	topic, err := w.open(ctx, file)
 	if err == nil {
 		err = w.startDirectReaders(working, file, topic)
 	}
 	if err != nil {
-		return w, fmt.Errorf("key/value workload: %w", err)
+		return err
 	}
 	w.startRegisters(working)
 	w.startLocks(working)
 	w.startLifetimes(working)
 	w.startFiller(working)
 	w.startWatches(watching, working.Done())
-	return w, nil
+	return nil
 }
+
+// FaultBegins does nothing, because keys give the same guarantees during a fault.
+func (w *Workload) FaultBegins() {}
+
+// AwaitProgress does not wait. The clients' calls have timeouts, and Finish checks that the watches catch up.
+func (w *Workload) AwaitProgress(context.Context) error { return nil }
 
 // open connects the clients, creates the bucket, and returns its ID.
 func (w *Workload) open(ctx context.Context, file *client.ContextFile) (protocol.TopicID, error) {
@@ -96,7 +100,7 @@ func (w *Workload) open(ctx context.Context, file *client.ContextFile) (protocol
 		}
 		w.clients = append(w.clients, c)
 	}
-	spec := client.TopicSpec{Partitions: Partitions, Replicas: w.cfg.Replicas, TopicConfig: client.TopicConfig{
+	spec := client.TopicSpec{Partitions: Partitions, Replicas: w.stage.Replicas, TopicConfig: client.TopicConfig{
 		Compacted: true, CompactionLag: compactionLag, TombstoneRetention: tombstoneRetention, SegmentBytes: segmentBytes,
 	}}
 	if err := fault.CreateTopic(ctx, w.clients[0].Admin(), fault.Bucket, spec); err != nil {
@@ -119,7 +123,7 @@ func (w *Workload) open(ctx context.Context, file *client.ContextFile) (protocol
 // repeat calls step on a goroutine of its own until ctx ends, with a pause before each call.
 func (w *Workload) repeat(ctx context.Context, pause time.Duration, step func(*rand.Rand)) {
 	w.streams++
-	random := rand.New(rand.NewPCG(w.cfg.Seed, w.streams))
+	random := rand.New(rand.NewPCG(w.stage.Seed, w.streams))
 	w.workers.Go(func() {
 		for testbed.Sleep(ctx, pause) == nil {
 			step(random)
@@ -136,9 +140,9 @@ func (w *Workload) call(ctx context.Context, do func(context.Context) error) err
 	switch {
 	case err == nil, rejected(err), errors.Is(err, client.ErrKeyNotFound), errors.Is(err, client.ErrSessionEnded):
 	case ctx.Err() != nil:
-		w.cfg.Tally.Count("timeouts", 1)
+		w.tally.Count("timeouts", 1)
 	default:
-		w.cfg.Tally.Violation("%v", err)
+		w.tally.Violation("%v", err)
 	}
 	return err
 }
