@@ -1,10 +1,13 @@
 package engine
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/outage"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/workload"
@@ -28,90 +31,65 @@ type strike struct {
 
 // makeFaults follows the schedule. A node that does not come back ends it, and the run has failed.
 func (r *run) makeFaults(ctx context.Context, from time.Duration) error {
+	var s strike // the current one
+	var steps []outage.Step
 	for _, f := range r.w.Faults {
-		at := from + f.At
+		step := r.faultStep(f, &s)
+		step.At = r.start.Add(from + f.At)
 		for range max(f.Repeat, 1) {
-			r.sleepUntil(ctx, at)
-			if ctx.Err() != nil {
-				return nil
-			}
-			s, returned, err := r.strike(ctx, f)
-			if err != nil || !returned {
-				return err
-			}
-			r.faults = append(r.faults, s)
-			at = s.back + f.Every
+			steps = append(steps, step)
+			step.Wait = f.Every
 		}
+	}
+	_, err := outage.Run(ctx, steps...)
+	if lost, ok := errors.AsType[*outage.RestoreError](err); ok {
+		r.notes.fail("node %d did not come back after %s: %v", s.node, s.kind, lost.Err)
+	} else if err != nil && ctx.Err() == nil {
+		return fmt.Errorf("%s node %d: %w", s.kind, s.node, err)
 	}
 	return nil
 }
 
-// strike takes a node out, holds it and brings it back; false if it did not come back. An error means that it could not be hit
-// at all.
-func (r *run) strike(ctx context.Context, f workload.Fault) (s strike, returned bool, err error) {
-	s.kind = f.Kind
-	s.node, s.led = r.victim(ctx, f.Node)
-	r.costs.sample()
-	hitting, cancel := context.WithTimeout(ctx, hitMax)
-	defer cancel()
-	s.at = r.now()
-	if err := r.hit(hitting, s); err != nil {
-		return s, false, fmt.Errorf("%s node %d: %w", s.kind, s.node, err)
-	}
-	r.sleepUntil(ctx, r.now()+f.Hold)
-	returning, cancel := context.WithTimeout(context.WithoutCancel(ctx), returnMax) // nothing stays paused, whatever happens
-	defer cancel()
-	if err := r.bringBack(returning, s); err != nil {
-		r.notes.fail("node %d did not come back after %s: %v", s.node, s.kind, err)
-		return s, false, nil
-	}
-	s.back = r.now()
-	away := (s.back - s.at).Round(time.Millisecond)
-	r.opts.Log("%s node %d, which led %d partitions; back after %v", s.kind, s.node, len(s.led), away)
-	return s, true, nil
-}
-
-func (r *run) hit(ctx context.Context, s strike) error {
-	switch s.kind {
+// faultStep describes one occurrence of a fault, which fills in s as it proceeds.
+func (r *run) faultStep(f workload.Fault, s *strike) outage.Step {
+	hit, restore := r.sys.Pause, r.sys.Resume
+	switch f.Kind {
 	case workload.Kill:
-		return r.sys.Kill(ctx, s.node)
+		hit, restore = r.sys.Kill, r.sys.Start
 	case workload.Restart:
-		return r.sys.Stop(ctx, s.node)
-	default:
-		return r.sys.Pause(ctx, s.node)
+		hit, restore = r.sys.Stop, r.sys.Start
+	}
+	return outage.Step{
+		Aim: func(ctx context.Context) ([]int, error) {
+			leaders := r.leaders(ctx)
+			s.kind, s.node = f.Kind, cmp.Or(f.Node, leaders.Busiest(), 1)
+			s.led = leaders.LedBy(s.node)
+			r.costs.sample()
+			return []int{s.node}, nil
+		},
+		Hit: outage.Each(hit).Within(hitMax), Hold: f.Hold,
+		Restore: outage.Each(restore).Within(returnMax), AlwaysRestore: true,
+		Done: func(_ context.Context, t outage.Times) error {
+			s.at, s.back = t.Began.Sub(r.start), t.Healthy.Sub(r.start)
+			r.faults = append(r.faults, *s)
+			away := (s.back - s.at).Round(time.Millisecond)
+			r.opts.Log("%s node %d, which led %d partitions; back after %v", s.kind, s.node, len(s.led), away)
+			return nil
+		},
 	}
 }
 
-func (r *run) bringBack(ctx context.Context, s strike) error {
-	if s.kind == workload.Pause {
-		return r.sys.Resume(ctx, s.node)
-	}
-	return r.sys.Start(ctx, s.node)
-}
-
-// victim returns a node and the partitions that it leads: the wanted one or, for 0, the one that leads most, the first of them.
-// Where nobody knows who leads it is node 1, with no partitions.
-func (r *run) victim(ctx context.Context, wanted int) (int, []int32) {
+// leaders returns the leaders of the partitions of all topics, as far as the system knows them.
+func (r *run) leaders(ctx context.Context) outage.Leaders {
 	ctx, cancel := context.WithTimeout(ctx, leadersMax)
 	defer cancel()
-	led := map[int][]int32{}
+	all := make(outage.Leaders, len(r.topics)*r.w.PartitionsPerTopic)
 	for t, topic := range r.topics {
 		leaders, err := r.sys.Leaders(ctx, topic)
 		r.note(err, "leaders of topic "+topic)
-		for p, node := range leaders {
-			led[node] = append(led[node], r.partition(t, int32(p)))
-		}
+		copy(all[r.partition(t, 0):], leaders)
 	}
-	if wanted != 0 {
-		return wanted, led[wanted]
-	}
-	most := 1
-	for _, node := range r.sys.Nodes() {
-		if len(led[node.ID]) > len(led[most]) {
-			most = node.ID
-		}
-	}
-	return most, led[most]
+	return all
 }
 
 // measured returns the faults with their pauses, as seen at the end of the run. Where it is not known what the victim led,

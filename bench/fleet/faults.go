@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/outage"
 	"github.com/trunkline/trunkline/bench/verify"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 const (
@@ -135,14 +135,10 @@ func (p *play) sumUp(records [][]Record, from time.Time, e episode) {
 func (p *play) leader(ctx context.Context, ask func(context.Context) ([]int, error)) (int, error) {
 	for end := time.Now().Add(leaderLimit); ; {
 		leaders, err := ask(ctx)
-		led := make([]int, p.Nodes+1)
-		for _, id := range leaders {
-			led[id]++
-		}
-		late := time.Now().After(end)
-		if most := slices.Max(led[1:]); err == nil && (led[0] == 0 || late && most > 0) {
-			p.Led = most
-			return 1 + slices.Index(led[1:], most), nil
+		late, node := time.Now().After(end), outage.Leaders(leaders).Busiest()
+		if err == nil && node != 0 && (late || !slices.Contains(leaders, 0)) {
+			p.Led = len(outage.Leaders(leaders).LedBy(node))
+			return node, nil
 		}
 		if late || !sleepUntil(ctx, time.Now().Add(100*time.Millisecond)) {
 			return 0, fmt.Errorf("nobody says who leads: %w", errors.Join(err, ctx.Err()))
@@ -154,15 +150,36 @@ func (p *play) fleetLeaders(ctx context.Context) ([]int, error) {
 	return p.system.Leaders(ctx, fleetTopic)
 }
 
+// aim returns the Aim of a step, which announces the outage and samples the victims' costs while they still run.
+func (p *play) aim(announcement string, victims ...int) func(context.Context) ([]int, error) {
+	return func(context.Context) ([]int, error) {
+		p.Say("  %s", announcement)
+		p.costs.look()
+		return victims, nil
+	}
+}
+
+func (p *play) killStep(node int) outage.Step {
+	return outage.Step{Aim: p.aim(fmt.Sprintf("broker %d is killed", node), node), Hit: outage.Each(p.system.Kill)}
+}
+
+// inject runs steps as one outage, which lasts from the beginning of the first to the end of the last.
+func inject(ctx context.Context, steps ...outage.Step) (t outage.Times, err error) {
+	all, err := outage.Run(ctx, steps...)
+	if len(all) > 0 {
+		t = all[len(all)-1]
+		t.Began = all[0].Began
+	}
+	return t, err
+}
+
 func kill(ctx context.Context, p *play) (episode, error) {
 	node, err := p.leader(ctx, p.fleetLeaders)
 	if err != nil {
 		return episode{}, err
 	}
-	p.Say("  broker %d is killed", node)
-	p.costs.look()
-	now := time.Now()
-	return episode{began: now, over: now}, p.system.Kill(ctx, node)
+	t, err := inject(ctx, p.killStep(node))
+	return episode{began: t.Began, over: t.Began}, err
 }
 
 func hang(ctx context.Context, p *play) (episode, error) {
@@ -170,50 +187,31 @@ func hang(ctx context.Context, p *play) (episode, error) {
 	if err != nil {
 		return episode{}, err
 	}
-	p.Say("  broker %d hangs for %v", node, p.Hang)
-	e := episode{began: time.Now()}
-	if err := p.system.Pause(ctx, node); err != nil {
-		return e, err
-	}
-	sleepUntil(ctx, e.began.Add(p.Hang))
-	e.over = time.Now()
-	return e, p.system.Resume(ctx, node)
+	t, err := inject(ctx, outage.Step{
+		Aim: p.aim(fmt.Sprintf("broker %d hangs for %v", node, p.Hang), node),
+		Hit: outage.Each(p.system.Pause), Hold: p.Hang, Restore: outage.Each(p.system.Resume), AlwaysRestore: true,
+	})
+	return episode{began: t.Began, over: t.Back}, err
 }
 
 func restart(ctx context.Context, p *play) (episode, error) {
-	p.Say("  all brokers are killed and started")
-	p.costs.look()
-	e := episode{began: time.Now()}
-	if err := p.each(func(node int) error { return p.system.Kill(ctx, node) }); err != nil {
-		return e, err
+	all := xslices.Map(p.system.Nodes(), func(n driver.Node) int { return n.ID })
+	t, err := inject(ctx, outage.Step{
+		Aim: p.aim("all brokers are killed and started", all...),
+		Hit: outage.Each(p.system.Kill), Restore: outage.Each(p.system.Start),
+	})
+	if err == nil {
+		p.Say("  all brokers are ready after %v", t.Healthy.Sub(t.Down).Round(time.Millisecond))
 	}
-	e.down = time.Now()
-	if err := p.each(func(node int) error { return p.system.Start(ctx, node) }); err != nil {
-		return e, err
-	}
-	e.over = time.Now()
-	p.Say("  all brokers are ready after %v", e.over.Sub(e.down).Round(time.Millisecond))
-	return e, nil
-}
-
-// each does something to all nodes at the same time: one alone would wait for a majority.
-func (p *play) each(do func(node int) error) error {
-	var all errgroup.Group
-	for _, n := range p.system.Nodes() {
-		all.Go(func() error { return do(n.ID) })
-	}
-	return all.Wait()
+	return episode{began: t.Began, down: t.Down, over: t.Healthy}, err
 }
 
 func roll(ctx context.Context, p *play) (episode, error) {
-	e := episode{began: time.Now()}
-	for _, n := range p.system.Nodes() {
-		p.Say("  broker %d is stopped and started", n.ID)
-		p.costs.look()
-		if err := errors.Join(p.system.Stop(ctx, n.ID), p.system.Start(ctx, n.ID)); err != nil {
-			return e, err
+	t, err := inject(ctx, xslices.Map(p.system.Nodes(), func(n driver.Node) outage.Step {
+		return outage.Step{
+			Aim: p.aim(fmt.Sprintf("broker %d is stopped and started", n.ID), n.ID),
+			Hit: outage.Each(p.system.Stop), Restore: outage.Each(p.system.Start),
 		}
-	}
-	e.over = time.Now()
-	return e, nil
+	})...)
+	return episode{began: t.Began, over: t.Healthy}, err
 }

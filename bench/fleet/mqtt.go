@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/outage"
 )
 
 // prime sends one message from one device to another. The brokers create their storage for MQTT at first use, which is neither
@@ -140,21 +141,19 @@ func mqttKill(ctx context.Context, p *play) error {
 	if leaders, err := p.mqtt.MQTTLeaders(ctx); err == nil { // they may have moved
 		p.Led = len(slices.DeleteFunc(leaders, func(id int) bool { return id != node }))
 	}
-	p.Say("  broker %d is killed", node)
-	p.costs.look()
-	e := episode{began: time.Now()}
-	if err := p.system.Kill(ctx, node); err != nil {
-		return err
-	}
-	e.down = time.Now()
-	if _, err := p.ask(ctx, Order{Probe: true}, 0); err != nil {
+	step := p.killStep(node)
+	step.Probe = func(ctx context.Context, _ []int) error {
+		_, err := p.ask(ctx, Order{Probe: true}, 0)
 		return err
 	}
 	if alone {
-		if err := p.system.Start(ctx, node); err != nil {
-			return err
-		}
+		step.Restore = outage.Each(p.system.Start)
 	}
+	t, err := inject(ctx, step)
+	if err != nil {
+		return err
+	}
+	e := episode{began: t.Began, down: t.Down}
 	sleepUntil(ctx, e.down.Add(p.Duration))
 	p.settle()
 	flows, err := p.drain(ctx)

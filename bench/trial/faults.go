@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/bench/outage"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/wait"
 )
@@ -35,66 +36,57 @@ type Kill struct {
 
 func (k *Kill) end() time.Time { return k.at.Add(watch) }
 
-// Strike lets the traffic settle, takes the busiest leader out and brings it back, and waits until it has caught up.
-func (t *Trial) Strike(ctx context.Context) (Kill, error) {
-	if err := testbed.Sleep(ctx, Settle); err != nil {
-		return Kill{}, err
+// Strike takes the busiest leader out n times. Before each fault it lets the traffic settle. After each it waits until
+// the victim has caught up, and calls report with the number of the fault, counted from 1.
+func (t *Trial) Strike(ctx context.Context, n int, report func(int, Kill)) error {
+	var k Kill // the current one
+	what, step := "kill", outage.Step{
+		Wait: Settle, Hit: outage.Each(t.cluster.Kill), Hold: t.opts.Hold,
+		Restore: outage.Each(t.cluster.Start).Within(recoverLimit),
 	}
-	k, err := t.strike(ctx)
-	if err != nil {
-		return k, err
+	if t.opts.Hang {
+		what, step.AlwaysRestore = "hang", true
+		step.Hit = func(context.Context, []int) error { return t.cluster.Pause(k.Broker) }
+		step.Restore = func(context.Context, []int) error { return t.cluster.Resume(k.Broker) }
 	}
-	err = t.awaitRecovery(ctx)
-	k.recovered = time.Now()
-	if err != nil {
-		return k, fmt.Errorf("after the fault of broker %d: %w", k.Broker, err)
+	step.Aim = func(ctx context.Context) (_ []int, err error) {
+		k.Broker, k.Partitions, err = t.busiest(ctx)
+		return []int{k.Broker}, err
 	}
-	k.Pause = t.publishPauses.Longest(k.Partitions, k.at, k.end())
-	if err := t.Failure(); err != nil {
-		return k, fmt.Errorf("subscriber: %w", err)
+	step.Done = func(ctx context.Context, times outage.Times) error {
+		if err := t.awaitRecovery(ctx); err != nil {
+			return fmt.Errorf("after the fault of broker %d: %w", k.Broker, err)
+		}
+		if err := t.Failure(); err != nil {
+			return fmt.Errorf("subscriber: %w", err)
+		}
+		k.at, k.back, k.recovered = times.Began, times.Back, time.Now()
+		k.Pause = t.publishPauses.Longest(k.Partitions, k.at, k.end())
+		t.kills = append(t.kills, k)
+		report(len(t.kills), k)
+		return nil
 	}
-	return k, nil
+	if _, err := outage.Run(ctx, slices.Repeat([]outage.Step{step}, max(n, 0))...); err != nil {
+		return fmt.Errorf("%s %d: %w", what, len(t.kills)+1, err)
+	}
+	return nil
 }
 
-// strike takes the broker that leads most partitions out for opts.Hold and brings it back.
-func (t *Trial) strike(ctx context.Context) (Kill, error) {
+// busiest returns the broker that leads the most partitions, and those partitions.
+func (t *Trial) busiest(ctx context.Context) (int, []int32, error) {
 	d, err := t.describe(ctx)
 	if err != nil {
-		return Kill{}, err
+		return 0, nil, err
 	}
-	led := map[int][]int32{}
-	busiest := 0
+	leaders := make(outage.Leaders, len(d.Partitions))
 	for _, p := range d.Partitions {
-		b := int(p.Leader)
-		led[b] = append(led[b], int32(p.Partition))
-		if b != 0 && (busiest == 0 || len(led[b]) > len(led[busiest])) {
-			busiest = b
-		}
+		leaders[p.Partition] = int(p.Leader)
 	}
-	if busiest == 0 {
-		return Kill{}, errors.New("no partition has a leader")
+	broker := leaders.Busiest()
+	if broker == 0 {
+		return 0, nil, errors.New("no partition has a leader")
 	}
-	k := Kill{Broker: busiest, Partitions: led[busiest], at: time.Now()}
-	if t.opts.Hang {
-		if err := t.cluster.Pause(busiest); err != nil {
-			return k, err
-		}
-		if err := testbed.Sleep(ctx, t.opts.Hold); err != nil {
-			return k, errors.Join(err, t.cluster.Resume(busiest))
-		}
-		k.back = time.Now()
-		return k, t.cluster.Resume(busiest)
-	}
-	if err := t.cluster.Kill(ctx, busiest); err != nil {
-		return k, err
-	}
-	if err := testbed.Sleep(ctx, t.opts.Hold); err != nil {
-		return k, err
-	}
-	up, cancel := context.WithTimeout(ctx, recoverLimit)
-	defer cancel()
-	k.back = time.Now()
-	return k, t.cluster.Start(up, busiest)
+	return broker, leaders.LedBy(broker), nil
 }
 
 // awaitRecovery waits until every partition has a leader and every replica has nearly what its leader has.

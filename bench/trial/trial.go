@@ -39,6 +39,7 @@ type Trial struct {
 	opts    Options
 	cluster *localcluster.Cluster
 	client  *client.Client
+	kills   []Kill
 
 	producer                      *client.Producer
 	sub                           *client.Subscription

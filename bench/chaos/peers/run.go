@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/disk"
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/outage"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/internal/localcluster"
@@ -202,28 +203,37 @@ func inhabited(dirs []string) error {
 // injectAll makes the faults one after the other, each when the nodes of the one before are back and every partition acknowledges. It
 // ends early where that does not happen.
 func (r *run) injectAll(ctx context.Context) error {
-	begin, last := time.Now(), time.Time{}
-	for i, e := range r.events {
-		if err := testbed.Sleep(ctx, max(e.Wait, time.Until(last.Add(r.opts.Every)))); err != nil {
-			return err
-		}
-		err := r.aim(ctx, &e)
-		last = time.Now()
-		f := chaos.Injected{Event: e, At: last.Sub(begin).Seconds()}
-		if err == nil {
-			err = r.inject(ctx, &f, last)
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if err != nil {
-			r.res.broken("fault %d, %v: %v", i+1, e, err)
-			return nil
-		}
-		r.res.Faults = append(r.res.Faults, f)
-		r.say("fault %d of %d: %v: publish pause %.0f ms, restart %.0f ms", i+1, len(r.events), e, f.Pause, f.Restart)
+	begin := time.Now()
+	var steps []outage.Step
+	for i := range r.events {
+		steps = append(steps, r.step(&r.events[i], begin))
 	}
-	return nil
+	if done, err := outage.Run(ctx, steps...); err != nil && ctx.Err() == nil {
+		r.res.broken("fault %d, %v: %v", len(done)+1, r.events[len(done)], err)
+	}
+	return ctx.Err()
+}
+
+// step translates an event of the schedule that began at begin.
+func (r *run) step(e *chaos.Event, begin time.Time) outage.Step {
+	nodes := nodesOf{r.system}
+	hit := outage.Each(r.system.Kill)
+	prove := outage.Action(func(_ context.Context, victims []int) error { return fault.AllGone(nodes, victims) })
+	if r.cuts() {
+		rack := disk.RackOf(&r.stage)
+		hit = func(ctx context.Context, victims []int) error { return rack.CutPower(ctx, nodes, victims) }
+		prove = rack.ProveCut
+	}
+	return outage.Step{
+		Wait: e.Wait, Every: r.opts.Every,
+		Aim: func(ctx context.Context) ([]int, error) {
+			err := r.aim(ctx, e)
+			return e.Victims, err
+		},
+		Hit: hit.Within(strikeLimit), Hold: e.Hold, Probe: prove.Within(strikeLimit),
+		Restore: outage.Each(r.system.Start).Within(startLimit),
+		Done:    func(ctx context.Context, t outage.Times) error { return r.awaitRecovery(ctx, e, begin, t) },
+	}
 }
 
 // aim finds out whom an event hits that names a leader, by what the system itself says.
@@ -243,46 +253,22 @@ func (r *run) aim(ctx context.Context, e *chaos.Event) error {
 	})
 }
 
-// inject takes the victims out, proves it, starts them again, and waits until every partition acknowledges.
-func (r *run) inject(ctx context.Context, f *chaos.Injected, begun time.Time) error {
-	limited, cancel := context.WithTimeout(ctx, strikeLimit)
-	defer cancel()
-	if err := r.strike(limited, &f.Event); err != nil {
-		return err
-	}
-	back := time.Now()
-	f.Lasted = pause.Millis(back.Sub(begun))
-	starting, cancel := context.WithTimeout(ctx, startLimit)
-	defer cancel()
-	if err := fault.Each(f.Victims, func(id int) error { return r.system.Start(starting, id) }); err != nil {
-		return fmt.Errorf("did not come back: %w", err)
-	}
-	healthy := time.Now()
-	f.Restart = pause.Millis(healthy.Sub(back))
+// awaitRecovery waits until every partition acknowledges again, and records what the fault cost.
+func (r *run) awaitRecovery(ctx context.Context, e *chaos.Event, begin time.Time, t outage.Times) error {
 	acked := r.load.acked.Now()
 	if err := fault.Within(ctx, fault.RecoverLimit, func(context.Context) error { return r.load.acked.Since(acked) }); err != nil {
 		return fmt.Errorf("healthy, but not recovered: %w", err)
 	}
 	now := time.Now()
-	f.CatchUp = pause.Millis(now.Sub(healthy))
-	f.Pause = pause.Millis(r.load.pauses.Longest(r.load.pauses.Partitions(), begun, now))
+	f := chaos.Injected{
+		Event: *e, At: t.Began.Sub(begin).Seconds(), Lasted: pause.Millis(t.Back.Sub(t.Began)),
+		Restart: pause.Millis(t.Healthy.Sub(t.Back)), CatchUp: pause.Millis(now.Sub(t.Healthy)),
+		Pause: pause.Millis(r.load.pauses.Longest(r.load.pauses.Partitions(), t.Began, now)),
+	}
+	r.res.Faults = append(r.res.Faults, f)
+	r.say("fault %d of %d: %v: publish pause %.0f ms, restart %.0f ms",
+		len(r.res.Faults), len(r.events), e, f.Pause, f.Restart)
 	return nil
-}
-
-// strike makes the fault for as long as it holds.
-func (r *run) strike(ctx context.Context, e *chaos.Event) error {
-	hit, prove := fault.KillAll, func() error { return fault.AllGone(nodesOf{r.system}, e.Victims) }
-	if r.cuts() {
-		rack := disk.RackOf(&r.stage)
-		hit, prove = rack.CutPower, func() error { return rack.ProveCut(ctx, e.Victims) }
-	}
-	if err := hit(ctx, nodesOf{r.system}, e.Victims); err != nil {
-		return err
-	}
-	if err := testbed.Sleep(ctx, e.Hold); err != nil {
-		return err
-	}
-	return prove()
 }
 
 // nodesOf are the processes of a driver's system.
