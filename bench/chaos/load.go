@@ -54,8 +54,8 @@ type load struct {
 	changing   *delays
 	lately     *delays
 	begun      time.Time // from which live counts
-	acked      Counts
-	delivered  []Counts // by subscription and partition
+	acked      verify.Counts
+	delivered  []verify.Counts // by subscription and partition
 
 	books     []*subscriptionChecker // by subscription, except for a consumer group
 	positions *positions
@@ -94,15 +94,15 @@ func newLoad(o *Options, h *health) *load {
 		changing:   newDelays(),
 		lately:     newDelays(),
 		realTime:   verify.NewRealTime(o.Partitions),
-		acked:      make(Counts, o.Partitions),
-		delivered:  make([]Counts, o.Subscriptions),
+		acked:      make(verify.Counts, o.Partitions),
+		delivered:  make([]verify.Counts, o.Subscriptions),
 		live:       h.live,
 		begun:      h.begun,
 		positions:  newPositions(h.begun),
 		ring:       history.NewRing(o.Partitions, keptOps/o.Partitions),
 	}
 	for s := range o.Subscriptions {
-		l.delivered[s] = make(Counts, o.Partitions)
+		l.delivered[s] = make(verify.Counts, o.Partitions)
 		if !o.usesKafka() || s < o.Subscriptions-1 {
 			l.books = append(l.books, newSubscriptionChecker(fmt.Sprintf("s%d", s), o.Partitions))
 		}

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/chaos"
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/driver"
@@ -37,7 +36,7 @@ type load struct {
 	partitions int
 	ledger     *verify.Ledger
 	pauses     *pause.Meter
-	acked      chaos.Counts
+	acked      verify.Counts
 	offered    atomic.Int64 // messages that were due when publishing ended
 	arrived    atomic.Int64 // deliveries
 	producers  []driver.Producer
@@ -49,7 +48,7 @@ type load struct {
 // startLoad opens the producers and begins. ctx bounds the opening only.
 func startLoad(ctx context.Context, system driver.System, o *Options) (*load, error) {
 	l := &load{
-		system: system, partitions: o.Partitions, pauses: pause.New(o.Partitions), acked: make(chaos.Counts, o.Partitions),
+		system: system, partitions: o.Partitions, pauses: pause.New(o.Partitions), acked: make(verify.Counts, o.Partitions),
 		ledger: verify.NewLedger(o.Producers*o.Partitions, 1),
 	}
 	life, stop := context.WithCancel(context.WithoutCancel(ctx))
