@@ -13,6 +13,9 @@
 // The pause of a kill is the longest time without an acknowledgement, while records waited, on any partition that the
 // victim led, if it began within a second of the kill; pauses while the victim comes back are counted apart.
 //
+// Load is the publisher alone. It works with any system, and bench/chaos/peers uses it too. `make demo` compiles this
+// package, so it must import no library that the broker does not.
+//
 // A Trial belongs to one goroutine; its counters (Sent, Acked, Received) may be read from any. Memory grows with the
 // number of records: about 150 bytes each.
 package trial

@@ -61,7 +61,7 @@ func (t *Trial) Strike(ctx context.Context, n int, report func(int, Kill)) error
 			return fmt.Errorf("subscriber: %w", err)
 		}
 		k.at, k.back, k.recovered = times.Began, times.Back, time.Now()
-		k.Pause = t.publishPauses.Longest(k.Partitions, k.at, k.end())
+		k.Pause = t.load.Pauses.Longest(k.Partitions, k.at, k.end())
 		t.kills = append(t.kills, k)
 		report(len(t.kills), k)
 		return nil

@@ -24,37 +24,29 @@ func (t *Trial) send(ctx context.Context, n int) {
 	t.mu.Lock()
 	t.history = append(t.history, verify.Sent{Outcome: verify.Pending})
 	t.mu.Unlock()
-	t.publishPauses.Sent(part, time.Now())
+	t.load.Sent(part)
 	payload.Send(ctx, t.producer, rec, func(rc client.Receipt, err error) { t.answered(n, part, rc, err) })
 }
 
 func (t *Trial) answered(n int, part int32, rc client.Receipt, err error) {
-	now := time.Now()
-	t.publishPauses.Answered(part, now)
+	sent := verify.Sent{Outcome: payload.Outcome(err)}
 	if err == nil {
-		t.deliveryPauses.Sent(part, now) // from now on a consumer waits for it
+		sent.Partition, sent.Offset = int32(rc.Partition), uint64(rc.Offset)
+		t.deliveryPauses.Sent(part, time.Now()) // from now on a consumer waits for it
+	} else {
+		err = fmt.Errorf("record %d: %w", n, err)
 	}
+	t.load.Answered(part, err)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := &t.history[n]
-	if err == nil {
-		*s = verify.Sent{Outcome: verify.Acked, Partition: int32(rc.Partition), Offset: uint64(rc.Offset)}
-		t.acked++
-		return
-	}
-	s.Outcome = payload.Outcome(err)
-	t.failed++
-	if t.publishErr == nil {
-		t.publishErr = fmt.Errorf("record %d: %w", n, err)
-	}
+	t.history[n] = sent
 }
 
 // closeProducer ends sending and waits until everything sent is answered.
 func (t *Trial) closeProducer(ctx context.Context) error {
-	t.stopPublishing()
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	return t.producer.Close(ctx)
+	return t.load.Close(ctx)
 }
 
 // entry turns a message into what the checkers compare.

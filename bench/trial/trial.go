@@ -41,25 +41,24 @@ type Trial struct {
 	client  *client.Client
 	kills   []Kill
 
-	producer                      *client.Producer
-	sub                           *client.Subscription
-	stopPublishing, stopConsuming func()
-	publishPauses, deliveryPauses *pause.Meter
+	producer       *client.Producer
+	sub            *client.Subscription
+	load           *Load
+	stopConsuming  func()
+	deliveryPauses *pause.Meter
 
-	mu            sync.Mutex    // guards all below
-	history       []verify.Sent // by the record's number
-	acked, failed int
-	publishErr    error // the first
-	delivered     map[int32][]verify.Entry
-	received      int
-	consumeErr    error
+	mu         sync.Mutex    // guards all below
+	history    []verify.Sent // by the record's number
+	delivered  map[int32][]verify.Entry
+	received   int
+	consumeErr error
 }
 
 // Start begins to publish and to consume. Judge or Abandon ends it.
 func Start(ctx context.Context, cl *localcluster.Cluster, c *client.Client, opts Options) (*Trial, error) {
 	t := &Trial{
 		opts: opts, cluster: cl, client: c,
-		publishPauses: pause.New(opts.Partitions), deliveryPauses: pause.New(opts.Partitions), delivered: map[int32][]verify.Entry{},
+		load: NewLoad(opts.Partitions), deliveryPauses: pause.New(opts.Partitions), delivered: map[int32][]verify.Entry{},
 	}
 	open, cancel := context.WithTimeout(ctx, openLimit)
 	defer cancel()
@@ -73,9 +72,8 @@ func Start(ctx context.Context, cl *localcluster.Cluster, c *client.Client, opts
 	if t.producer, err = c.Producer(open, opts.Topic); err != nil {
 		return nil, errors.Join(err, t.closeSubscription(ctx))
 	}
-	t.stopPublishing = background.Go(ctx, func(ctx context.Context) {
-		background.OpenLoop(ctx, float64(opts.Rate), func(n int) { t.send(ctx, n) })
-	})
+	t.load.Add(Producer{Send: t.send, Close: t.producer.Close})
+	t.load.Start(ctx, opts.Rate)
 	return t, nil
 }
 
@@ -92,11 +90,7 @@ func (t *Trial) Sent() int {
 }
 
 // Acked returns how many records were acknowledged.
-func (t *Trial) Acked() int {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.acked
-}
+func (t *Trial) Acked() int { return int(t.load.Acked.Total()) }
 
 // Received returns how many records the subscriber was given.
 func (t *Trial) Received() int {

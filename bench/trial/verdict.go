@@ -70,22 +70,22 @@ func (t *Trial) Judge(ctx context.Context) (*Verdict, error) {
 	for _, e := range append(stored.Examples, delivered.Examples...) {
 		t.opts.Say("VIOLATION: %s", e)
 	}
-	if t.publishErr != nil {
-		t.opts.Say("first publish that failed: %v", t.publishErr)
+	if err := t.load.FirstError(); err != nil {
+		t.opts.Say("first publish that failed: %v", err)
 	}
 	return t.verdict(stored, delivered), nil
 }
 
 func (t *Trial) verdict(stored, delivered *verify.Report) *Verdict {
 	var publish, delivery, back []time.Duration
-	every := t.publishPauses.Partitions()
+	every := t.load.Pauses.Partitions()
 	for _, k := range t.kills {
-		back = append(back, t.publishPauses.Longest(every, k.back, k.recovered))
-		publish = append(publish, t.publishPauses.Longest(k.Partitions, k.at, k.end()))
+		back = append(back, t.load.Pauses.Longest(every, k.back, k.recovered))
+		publish = append(publish, t.load.Pauses.Longest(k.Partitions, k.at, k.end()))
 		delivery = append(delivery, t.deliveryPauses.Longest(k.Partitions, k.at, k.end()))
 	}
 	v := &Verdict{
-		Published: len(t.history), Acked: t.acked, Delivered: t.received, Failed: t.failed,
+		Published: len(t.history), Acked: t.Acked(), Delivered: t.received, Failed: int(t.load.Failed.Load()),
 		Lost: stored.Lost + delivered.Lost, Duplicated: stored.Duplicated + delivered.Duplicated,
 		Reordered: stored.Reordered + delivered.Reordered, Phantom: stored.Phantom, Diverged: stored.Diverged + stored.Gaps,
 		LeaderKills: len(t.kills), PublishPause: pause.Of(publish), DeliveryPause: pause.Of(delivery), ReturnPause: pause.Of(back),

@@ -1,6 +1,7 @@
 // Package peers runs the scenarios of Rows on any system that a driver knows (package driver), Trunkline or a peer, so that they stand
-// beside each other: the same schedule, kills and power cuts as in chaos.Run, verify.Ledger and pause.Meter. What it needs of a system is
-// driver.System, and of the driver that it puts a node's data where driver.Options.Data says.
+// beside each other: package outage follows the same schedule of kills and power cuts as chaos.Run, under a trial.Load.
+// What it needs of a system is driver.System, and of the driver that it puts a node's data where
+// driver.Options.Data says.
 //
 //	open, create -> warm-up at a fixed rate, open loop -> faults -> every publish answered -> read all from the first on -> judge
 //	                                                      each: healthy time, leader as the system tells it, hit, away, prove,

@@ -57,8 +57,10 @@ func (r *Result) name() string { return r.About.System + ":" + r.About.Profile }
 // conclude takes over what the load found and judges it by what the system promises.
 func (r *Result) conclude(l *load, cut bool) {
 	r.Pause, r.Restart, _, _ = chaos.Times(r.Faults)
-	r.Offered = l.offered.Load()
-	r.Failed, _ = l.failed.Load().(string)
+	r.Offered = l.Offered.Load()
+	if err := l.FirstError(); err != nil {
+		r.Failed = err.Error()
+	}
 	r.count(l.ledger.Tally())
 	r.judge(cut)
 }

@@ -255,15 +255,15 @@ func (r *run) aim(ctx context.Context, e *chaos.Event) error {
 
 // awaitRecovery waits until every partition acknowledges again, and records what the fault cost.
 func (r *run) awaitRecovery(ctx context.Context, e *chaos.Event, begin time.Time, t outage.Times) error {
-	acked := r.load.acked.Now()
-	if err := fault.Within(ctx, fault.RecoverLimit, func(context.Context) error { return r.load.acked.Since(acked) }); err != nil {
+	acked := r.load.Acked.Now()
+	if err := fault.Within(ctx, fault.RecoverLimit, func(context.Context) error { return r.load.Acked.Since(acked) }); err != nil {
 		return fmt.Errorf("healthy, but not recovered: %w", err)
 	}
 	now := time.Now()
 	f := chaos.Injected{
 		Event: *e, At: t.Began.Sub(begin).Seconds(), Lasted: pause.Millis(t.Back.Sub(t.Began)),
 		Restart: pause.Millis(t.Healthy.Sub(t.Back)), CatchUp: pause.Millis(now.Sub(t.Healthy)),
-		Pause: pause.Millis(r.load.pauses.Longest(r.load.pauses.Partitions(), t.Began, now)),
+		Pause: pause.Millis(r.load.Pauses.Longest(r.load.Pauses.Partitions(), t.Began, now)),
 	}
 	r.res.Faults = append(r.res.Faults, f)
 	r.say("fault %d of %d: %v: publish pause %.0f ms, restart %.0f ms",
@@ -291,7 +291,7 @@ func (n nodesOf) Broker(id int) (localcluster.Broker, error) {
 func (r *run) readBack(ctx context.Context) {
 	settling, cancel := context.WithTimeout(ctx, settleLimit)
 	defer cancel()
-	if err := r.load.close(settling); err != nil {
+	if err := r.load.Close(settling); err != nil {
 		r.say("%v", err) // the messages concerned count as unanswered
 	}
 	if err := r.load.readBack(ctx, r.opts.patience); err != nil {
@@ -305,7 +305,7 @@ func (r *run) cleanUp(ctx context.Context) error {
 	defer cancel()
 	var errs []error
 	if r.load != nil {
-		_ = r.load.close(ctx) // after readBack there is nothing left to say; after a failure that is what counts
+		_ = r.load.Close(ctx) // after readBack there is nothing left to say; after a failure that is what counts
 	}
 	if r.system != nil {
 		errs = append(errs, r.system.Close(ctx))
