@@ -42,24 +42,6 @@ func isRefusal(err error) bool {
 	return code == protocol.CodeForbidden || code == protocol.CodeUnauthorized || code == protocol.CodeTooManyConns
 }
 
-// failedCursors returns why some cursors were not changed, or nil.
-func failedCursors(resp *wire.AlteredSubscription) error {
-	var first *wire.AlteredCursor
-	var failed []protocol.Partition
-	for i, cur := range resp.Cursors {
-		if cur.Code == 0 {
-			continue
-		}
-		if failed = append(failed, cur.Partition); first == nil {
-			first = &resp.Cursors[i]
-		}
-	}
-	if first == nil {
-		return nil
-	}
-	return protocol.Errorf(first.Code, "not on partitions %d: %s", failed, first.Message)
-}
-
 // describeTopicID is describeTopic for a topic that the client named by its ID.
 func (p *Principal) describeTopicID(id protocol.TopicID, subscription string) string {
 	if t, known := p.b.cfg.Meta.Topic(id); known {

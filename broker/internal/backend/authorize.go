@@ -187,7 +187,7 @@ func hasClusterRole(who *access.Caller, role protocol.Role) bool {
 
 // checkAuditTopic checks that only brokers write to the audit topic and to the internal topics.
 func (b *Backend) checkAuditTopic(identity, topic string) error {
-	if protocol.InternalTopic(topic, true) && b.cfg.internalTopic(topic) != nil {
+	if protocol.InternalTopic(topic, true) && b.cfg.InternalTopic(topic) != nil {
 		return protocol.Errorf(protocol.CodeForbidden, "only brokers write to the topic %s, which holds the %s", topic, internalTopics[topic].holds)
 	}
 	if topic == "" || topic != b.cfg.AuditTopic || identity == access.Brokers || !b.tables.Table().Strict {

@@ -18,6 +18,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/broker/internal/cluster/subscriptions"
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
+	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionservice"
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/access"
@@ -133,7 +134,7 @@ type Backend struct {
 	keys         *keyserver.Manager
 	groups       *kafkagroup.Coordinator
 	transactions *transaction.Coordinator
-	sessions     sessionServices
+	sessions     *sessionservice.Service
 	registry     *subscriptions.Registry
 	clients      clientSet
 
@@ -168,7 +169,7 @@ func New(cfg Config) (*Backend, error) {
 		inspectSlots: make(chan struct{}, runtime.GOMAXPROCS(0)), timeScanSlots: make(chan struct{}, 4),
 		watcher: routing.NewLeaderWatcher(cfg.Leaders), clients: clientSet{all: map[*Principal]struct{}{}},
 	}
-	b.tables = access.NewTableCache(cfg.Meta.Access, func(name string) bool { return cfg.internalTopic(name) != nil })
+	b.tables = access.NewTableCache(cfg.Meta.Access, func(name string) bool { return cfg.InternalTopic(name) != nil })
 	b.published = newPublishMetrics(cfg.Registerer)
 	b.admission = b.newAdmission()
 	b.SetTokens(cfg.Tokens)
@@ -202,7 +203,7 @@ func New(cfg Config) (*Backend, error) {
 func (b *Backend) Close() {
 	b.stop()
 	b.wg.Wait()
-	b.sessions.close()
+	b.sessions.Close()
 	b.consumers.Close()
 	b.queues.Close()
 	b.keys.Close()
@@ -254,6 +255,6 @@ func (b *Backend) API() API {
 		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Consume.ChunkBytes,
 		InFlight: b.inFlight, Published: b.published, Overload: b.admission.Notice, Leaders: c.Leaders, Watcher: b.watcher, b: b,
 		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp, AwaitLeaders: b.awaitLeaders,
-		UsesTransactions: func() bool { return c.transactionsTopic() != nil }, AbandonSessions: b.sessions.manager.Abandon,
+		UsesTransactions: func() bool { return c.transactionsTopic() != nil }, AbandonSessions: b.sessions.Manager.Abandon,
 	}
 }

@@ -12,12 +12,7 @@ import (
 func (b *Backend) newGroups() *kafkagroup.Coordinator {
 	return kafkagroup.New(kafkagroup.Config{
 		Now: b.cfg.Now, Log: b.cfg.Log,
-		Partition: func(p protocol.Partition) (kafkagroup.Partition, bool) {
-			if t := b.cfg.groupsTopic(); t != nil {
-				return b.cfg.Partitions.Partition(protocol.TopicPartition{Topic: t.ID, Partition: p})
-			}
-			return nil, false
-		},
+		Partition: b.cfg.InternalReplicas(protocol.GroupsTopic),
 		TopicName: func(id protocol.TopicID) string {
 			if t, known := b.cfg.Meta.Topic(id); known || b.cfg.Meta.Deleted(id) {
 				return t.Name
@@ -28,7 +23,7 @@ func (b *Backend) newGroups() *kafkagroup.Coordinator {
 }
 
 // groupsTopic returns the groups topic, or nil.
-func (c *Config) groupsTopic() *wire.TopicInfo { return c.internalTopic(protocol.GroupsTopic) }
+func (c *Config) groupsTopic() *wire.TopicInfo { return c.InternalTopic(protocol.GroupsTopic) }
 
 // FindCoordinator returns the broker that coordinates a group. It creates the groups topic if there is none yet, and
 // waits briefly for an election.

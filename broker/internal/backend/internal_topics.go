@@ -33,14 +33,6 @@ var internalTopics = map[string]struct {
 	protocol.SessionsTopic: {"MQTT sessions", sessionstore.Partitions, time.Minute},
 }
 
-// internalTopic returns the internal topic with a name, or nil.
-func (c *Config) internalTopic(name string) *wire.TopicInfo {
-	if t := FindTopic(c.Meta.Metadata().Topics, name); t != nil && access.IsInternalTopic(t) {
-		return t
-	}
-	return nil
-}
-
 // checkInternalTopicChange refuses requests that create, delete or alter an internal topic, except for its replicas.
 func (b *Backend) checkInternalTopicChange(req *wire.Request) error {
 	if req.CreateTopic == nil && req.DeleteTopic == nil && req.AlterTopic == nil {
@@ -48,7 +40,7 @@ func (b *Backend) checkInternalTopicChange(req *wire.Request) error {
 	}
 	for name, about := range internalTopics {
 		var refused bool
-		switch t := b.cfg.internalTopic(name); {
+		switch t := b.cfg.InternalTopic(name); {
 		case req.CreateTopic != nil:
 			refused = req.CreateTopic.Name == name && (req.CreateTopic.Config.Compacted || b.reservesName(name))
 		case req.DeleteTopic != nil:
@@ -142,7 +134,7 @@ func (b *Backend) replicateInternalTopics(ctx context.Context) {
 	for {
 		changed, failed := b.cfg.Meta.Changed(), false
 		for name := range internalTopics {
-			want, t := b.wantedInternalReplicas(), b.cfg.internalTopic(name)
+			want, t := b.wantedInternalReplicas(), b.cfg.InternalTopic(name)
 			if t == nil {
 				continue
 			}

@@ -5,12 +5,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-var errNotLeading = protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead the partition")
 
 // Leadership is a period in which this broker believes that it leads a partition. It has then applied everything that
 // earlier leaders committed, but a later leader may exist.
@@ -28,7 +27,7 @@ func (b *Backend) leadership(t *wire.TopicInfo, partition protocol.Partition) (L
 	}
 	epoch, lost, leads := part.Leading()
 	if !leads {
-		return Leadership{}, errNotLeading
+		return Leadership{}, routing.ErrNotLeading
 	}
 	return Leadership{epoch, lost, part}, nil
 }
@@ -38,7 +37,7 @@ func (l *Leadership) Bounds() (start, next protocol.Offset, err error) {
 	start, _ = l.part.Bounds()
 	next = l.part.End()
 	if wait.IsClosed(l.Lost) {
-		return 0, 0, errNotLeading
+		return 0, 0, routing.ErrNotLeading
 	}
 	return start, next, l.part.Ready()
 }
@@ -59,7 +58,7 @@ func (l *Leadership) awaitStable(ctx context.Context, offset protocol.Offset) er
 		select {
 		case <-changed:
 		case <-l.Lost:
-			return errNotLeading
+			return routing.ErrNotLeading
 		case <-ctx.Done():
 			return protocol.Errorf(protocol.CodeTimeout, "a transaction with records below offset %d is still open", offset)
 		}

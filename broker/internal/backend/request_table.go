@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/engine/transaction"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -106,7 +107,7 @@ var requestTable = []requestRow{
 		audit: func(p *Principal, r *wire.AlterSubscription) (string, bool) {
 			return p.describeTopicID(r.Topic, r.Subscription) + describeCursors(r.Cursors), !r.DryRun
 		},
-		partialFailure: failedCursors,
+		partialFailure: queue.FailedCursors,
 		serve:          (*Backend).alterSubscription,
 	},
 	row[*wire.SubscriptionPolicy, *wire.SubscriptionPolicyOK]{
@@ -431,7 +432,7 @@ var requestTable = []requestRow{
 		allow:     observers,
 		brokersIf: func(r *wire.ListSessions) bool { return r.Partition != nil },
 		serve: func(b *Backend, ctx context.Context, r *wire.ListSessions) (*wire.Sessions, error) {
-			return b.listSessions(ctx, *r)
+			return b.sessions.List(ctx, *r)
 		},
 	},
 	row[*wire.DescribeSession, *wire.SessionDetails]{
@@ -440,7 +441,7 @@ var requestTable = []requestRow{
 			return describeSession(r.ID), false
 		},
 		serve: func(b *Backend, ctx context.Context, r *wire.DescribeSession) (*wire.SessionDetails, error) {
-			return b.sessionDetails(ctx, r.ID)
+			return b.sessions.Describe(ctx, r.ID)
 		},
 	},
 	row[*wire.DeleteSession, *wire.DeleteSessionOK]{
@@ -450,40 +451,40 @@ var requestTable = []requestRow{
 			return fmt.Sprintf("%s, DiscardWill=%t", describeSession(r.ID), r.DiscardWill), !p.IsBroker()
 		},
 		serveAs: func(p *Principal, ctx context.Context, r *wire.DeleteSession) (*wire.DeleteSessionOK, error) {
-			return &wire.DeleteSessionOK{}, p.b.forwardDelete(ctx, r)
+			return &wire.DeleteSessionOK{}, p.b.sessions.Delete(ctx, r)
 		},
 		serve: func(b *Backend, ctx context.Context, r *wire.DeleteSession) (*wire.DeleteSessionOK, error) {
-			return &wire.DeleteSessionOK{}, b.deleteSession(ctx, r)
+			return &wire.DeleteSessionOK{}, b.sessions.ServeDelete(ctx, r)
 		},
 	},
 	row[*wire.ReadSession, *wire.SessionRecords]{
 		allow: brokers,
 		serve: func(b *Backend, ctx context.Context, r *wire.ReadSession) (*wire.SessionRecords, error) {
-			return b.readSession(ctx, r)
+			return b.sessions.ServeReadSession(ctx, r)
 		},
 	},
 	row[*wire.UpdateSessions, *wire.SessionsUpdated]{
 		allow: brokers,
 		serve: func(b *Backend, ctx context.Context, r *wire.UpdateSessions) (*wire.SessionsUpdated, error) {
-			return b.sessions.coordinator.Update(ctx, r)
+			return b.sessions.Coordinator.Update(ctx, r)
 		},
 	},
 	row[*wire.UpdateSessionGroup, *wire.SessionGroupUpdated]{
 		allow: brokers,
 		serve: func(b *Backend, ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
-			return b.serveSessionGroup(ctx, r)
+			return b.sessions.ServeGroup(ctx, r)
 		},
 	},
 	row[*wire.EvictSession, *wire.EvictSessionOK]{
 		allow: brokers,
 		serve: func(b *Backend, ctx context.Context, r *wire.EvictSession) (*wire.EvictSessionOK, error) {
-			return b.serveEvict(ctx, r), nil
+			return b.sessions.ServeEvict(ctx, r), nil
 		},
 	},
 	row[*wire.ReadPartition, *wire.PartitionRecords]{
 		allow: brokers,
 		serve: func(b *Backend, ctx context.Context, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
-			return b.serveRead(ctx, r)
+			return b.sessions.ServeReadPartition(ctx, r)
 		},
 	},
 }

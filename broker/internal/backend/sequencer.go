@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -121,7 +122,7 @@ func (s *sequencer) run() {
 // open fetches the next sequence number. If it cannot, it refuses the batches that wait.
 func (s *sequencer) open() {
 	epoch, lost, leads := s.part.Leading()
-	var err error = errNotLeading
+	var err error = routing.ErrNotLeading
 	if leads {
 		opened := make(chan error, 1)
 		s.epoch = protocol.ProducerEpoch(epoch)

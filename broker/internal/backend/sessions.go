@@ -101,7 +101,7 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 	if _, err := b.ensureInternalTopic(ctx, protocol.SessionsTopic); err != nil {
 		return nil, err
 	}
-	if s.uncheckedSession, err = b.sessions.manager.Open(ctx, o.ID, open, o.Window, conn, &sessionGuard{p: p, seen: p.who.Load().Rights}); err != nil {
+	if s.uncheckedSession, err = b.sessions.Manager.Open(ctx, o.ID, open, o.Window, conn, &sessionGuard{p: p, seen: p.who.Load().Rights}); err != nil {
 		if isRefusal(err) {
 			p.audit("connect", describeSession(o.ID), err)
 		}

@@ -143,3 +143,26 @@ func (b *Backend) checkWillAuthor(w *wire.SessionWill, key []byte) error {
 	}
 	return protocol.Errorf(protocol.CodeForbidden, "%s may not publish it any more", author)
 }
+
+// Share implements [session.Guard]. The group counts as the name of a subscription. A member consumes the messages for the
+// whole group, so a limited client needs the right to all of them.
+func (g *sessionGuard) Share(topic, pattern, group string) (func(), error) {
+	p, keys := g.p, sessionUse(protocol.RoleConsume, topic)
+	keys.Subscription = group
+	grant := &Grant[struct{}]{p: p}
+	u := use{role: protocol.RoleConsume, topic: topic, subscription: group, scope: limitedScope(p.who.Load().Rights, keys)}
+	err := grant.track(u, func() error {
+		if u.scope == nil || !u.allowedBy(p.who.Load().Rights) {
+			return p.checkTopic(protocol.RoleConsume, topic, group)
+		}
+		if !u.scope.CoversPattern(pattern) {
+			return u.scope.Refuse("a shared subscription needs all keys that match its filter")
+		}
+		return nil
+	})
+	if err != nil {
+		p.audit(protocol.RoleConsume.String(), describeTopic(topic, group), err)
+		return nil, err
+	}
+	return func() { grant.Close(nil) }, nil
+}

@@ -3,11 +3,10 @@ package backend
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/mqtt/fanout"
-	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
-	"github.com/trunkline/trunkline/broker/internal/mqtt/session"
+	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionservice"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -17,6 +16,9 @@ import (
 
 // RetainedSuffix follows the name of a topic in that of its bucket of retained messages.
 const RetainedSuffix = ".retained"
+
+// MaxSessionKeys is the number of keys at which a partition of the sessions topic refuses new sessions.
+const MaxSessionKeys = sessionstore.MaxKeys
 
 // SessionsConfig configures the sessions of MQTT clients. Every broker coordinates them, with or without a listener.
 type SessionsConfig struct {
@@ -29,75 +31,20 @@ type SessionsConfig struct {
 	OnProblem func(kind protocol.Problem, tp protocol.TopicPartition, records uint64, why string)
 }
 
-// sessionServices is what the sessions on a broker share.
-type sessionServices struct {
-	hub         *fanout.Hub
-	publisher   *publisher.Publisher
-	coordinator *sessionstore.Coordinator
-	store       *sessionstore.Client
-	manager     *session.Manager
-}
-
-func (b *Backend) newSessions() (s sessionServices) {
+func (b *Backend) newSessions() *sessionservice.Service {
 	cfg := &b.cfg
-	s.hub = fanout.New(fanout.Config{
-		Read: b.readPartition, OnGap: b.reportSessionGap, Log: cfg.Log, Registerer: cfg.Registerer,
-		Topic: func(id protocol.TopicID) *wire.TopicInfo { return b.findTopic(TopicRef{ID: id}) },
-	})
-	s.publisher = publisher.New(publisher.Config{
-		Appender: cfg.Peers, Retained: b.retainedBucket, MaxBatchBytes: cfg.MaxBatchBytes, Now: cfg.Now,
+	return sessionservice.New(sessionservice.Config{
+		Cluster: cfg.Cluster, Alive: cfg.Alive, CatchUp: b.catchUp, Queues: b.queues,
+		Peers: cfg.Peers, AskLeader: b.askLeader, AskBroker: b.askBroker,
+		TopicByID:   func(id protocol.TopicID) *wire.TopicInfo { return b.findTopic(TopicRef{ID: id}) },
+		EnsureTopic: b.sessionTopic, Retained: b.retainedBucket, PlaceWill: b.placeWill,
+		MaxBatchBytes: cfg.MaxBatchBytes, QueueBytes: cfg.Sessions.QueueBytes,
+		OnGap: b.reportSessionGap, OnDropped: b.reportDroppedMessages,
 		OnAppend: func(bytes, records int, took time.Duration) {
 			b.published.Observe(&Ack{}, bytes, uint32(bytes), uint32(records), took)
 		},
+		Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
 	})
-	s.coordinator = sessionstore.NewCoordinator(sessionstore.Config{
-		Alive: cfg.Alive, PlaceWill: b.placeWill, Appender: cfg.Peers, Publisher: s.publisher, Groups: sessionGroups{b},
-		OnDropped: b.reportDroppedMessages, Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
-		Partition: func(p protocol.Partition) (sessionstore.Partition, bool) {
-			if t := cfg.internalTopic(protocol.SessionsTopic); t != nil {
-				return cfg.Partitions.Partition(protocol.TopicPartition{Topic: t.ID, Partition: p})
-			}
-			return nil, false
-		},
-	})
-	s.store = sessionstore.NewClient(cfg.Self, b.updateSessions)
-	s.manager = session.New(session.Config{
-		Hub: s.hub, Publisher: s.publisher, Store: s.store, Topic: b.sessionTopic, Retained: b.retainedBucket, Evict: b.evictSession,
-		Groups: sessionGroups{b}, QueueBytes: cfg.Sessions.QueueBytes, Now: cfg.Now,
-	})
-	return s
-}
-
-func (s *sessionServices) close() {
-	s.manager.Close()
-	s.store.Close()
-	s.coordinator.Close()
-	s.publisher.Close()
-	s.hub.Close()
-}
-
-func (b *Backend) updateSessions(ctx context.Context, r *wire.UpdateSessions) (*wire.SessionsUpdated, error) {
-	t := b.cfg.internalTopic(protocol.SessionsTopic) // OpenSession has created it, and it cannot be deleted
-	resp, err := b.askLeader(ctx, protocol.TopicPartition{Topic: t.ID, Partition: r.Partition}, &wire.Request{UpdateSessions: r})
-	if err != nil {
-		return nil, err
-	}
-	return resp.UpdateSessions, nil
-}
-
-// serveEvict takes a session from a connection on this broker.
-func (b *Backend) serveEvict(ctx context.Context, r *wire.EvictSession) *wire.EvictSessionOK {
-	if r.Deleted {
-		b.sessions.manager.Deleted(r.Connection)
-		return &wire.EvictSessionOK{}
-	}
-	return &wire.EvictSessionOK{DiscardWill: b.sessions.manager.Evict(ctx, r.Connection)}
-}
-
-// evictSession ignores failures, because the coordinator then displaces the connection without its final state.
-func (b *Backend) evictSession(ctx context.Context, on protocol.BrokerID, connection uint64) (discardWill bool) {
-	resp, err := b.askBroker(ctx, on, &wire.Request{EvictSession: &wire.EvictSession{Connection: connection}})
-	return err == nil && resp.EvictSession.DiscardWill
 }
 
 // sessionTopic returns a topic for the messages of sessions, which it creates if necessary.
@@ -131,5 +78,18 @@ func (b *Backend) retainedBucket(ctx context.Context, id protocol.TopicID) (buck
 		if !errors.Is(err, protocol.ErrUnavailable) || !wait.For(ctx, 100*time.Millisecond) {
 			return bucket, err
 		}
+	}
+}
+
+func (b *Backend) reportSessionGap(tp protocol.TopicPartition, from, to protocol.Offset) {
+	if report := b.cfg.Sessions.OnProblem; report != nil {
+		report(protocol.ProblemMQTTRecordsMissed, tp, 0, fmt.Sprintf("retention removed offsets %d to %d before a session reached them", from, to-1))
+	}
+}
+
+// reportDroppedMessages names the partition of the sessions, because the topic of the messages may be gone.
+func (b *Backend) reportDroppedMessages(p protocol.Partition, messages int, why error) {
+	if t, report := b.cfg.InternalTopic(protocol.SessionsTopic), b.cfg.Sessions.OnProblem; t != nil && report != nil {
+		report(protocol.ProblemMQTTMessagesDropped, protocol.TopicPartition{Topic: t.ID, Partition: p}, uint64(messages), Truncate(why.Error(), maxAuditText))
 	}
 }

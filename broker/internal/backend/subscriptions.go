@@ -118,8 +118,8 @@ func (b *Backend) followLeaders(ctx context.Context) {
 				if t := b.cfg.transactionsTopic(); t != nil && t.ID == tp.Topic {
 					b.transactions.BecameLeader(tp.Partition)
 				}
-				if t := b.cfg.internalTopic(protocol.SessionsTopic); t != nil && t.ID == tp.Topic {
-					b.sessions.coordinator.BecameLeader(tp.Partition)
+				if t := b.cfg.InternalTopic(protocol.SessionsTopic); t != nil && t.ID == tp.Topic {
+					b.sessions.Coordinator.BecameLeader(tp.Partition)
 				}
 				if p, ok := b.cfg.Partitions.Partition(tp); ok {
 					b.keys.BecameLeader(tp, p)
@@ -134,7 +134,7 @@ func (b *Backend) followTopics(ctx context.Context) {
 	for {
 		changed := b.cfg.Meta.Changed()
 		b.consumers.Reassign()
-		b.sessions.hub.Refresh()
+		b.sessions.Hub.Refresh()
 		b.pruneReplicaStates()
 		b.responders.Prune(func(id protocol.TopicID) bool { return !b.cfg.Meta.Deleted(id) })
 		select {

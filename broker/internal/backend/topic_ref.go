@@ -64,7 +64,7 @@ func (p *Principal) authorizeTopic(ref TopicRef, action string, check func(*wire
 
 var errNoSuchTopic = protocol.Errorf(protocol.CodeTopicNotFound, "this broker does not know the topic")
 
-// localReplica is [Cluster.Find] for a topic that has been looked up.
+// localReplica is [routing.Cluster.Find] for a topic that has been looked up.
 func (b *Backend) localReplica(t *wire.TopicInfo, partition protocol.Partition) (Partition, error) {
 	tp := protocol.TopicPartition{Topic: t.ID, Partition: partition}
 	if int64(partition) < int64(len(t.Partitions)) {

@@ -19,12 +19,7 @@ const orphanInterval = 10 * time.Second
 func (b *Backend) newTransactions() *transaction.Coordinator {
 	return transaction.New(transaction.Config{
 		Now: b.cfg.Now, Log: b.cfg.Log, Registerer: b.cfg.Registerer, Offline: b.offline,
-		Partition: func(p protocol.Partition) (transaction.Partition, bool) {
-			if t := b.cfg.transactionsTopic(); t != nil {
-				return b.cfg.Partitions.Partition(protocol.TopicPartition{Topic: t.ID, Partition: p})
-			}
-			return nil, false
-		},
+		Partition: b.cfg.InternalReplicas(protocol.TransactionsTopic),
 		Apply: func(ctx context.Context, to protocol.TopicPartition, o state.Op) error {
 			r := &wire.ApplyTransaction{Topic: to.Topic, Partition: to.Partition, Operation: o.Encode()}
 			_, err := b.askLeader(ctx, to, &wire.Request{ApplyTransaction: r})
@@ -58,7 +53,7 @@ func (b *Backend) offline(tp protocol.TopicPartition) error {
 
 // transactionsTopic returns the transactions topic, or nil.
 func (c *Config) transactionsTopic() *wire.TopicInfo {
-	return c.internalTopic(protocol.TransactionsTopic)
+	return c.InternalTopic(protocol.TransactionsTopic)
 }
 
 // requireTransactions returns an error while the cluster's level is too low for transactions.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/engine/transaction"
 	"github.com/trunkline/trunkline/protocol"
@@ -217,7 +218,7 @@ func (p *Principal) CommitOffsetsInTransaction(ctx context.Context, producer Tra
 	each, err := p.commitOffsets(ctx, r, func() (*state.Transaction, error) {
 		groups := p.b.cfg.groupsTopic()
 		if groups == nil {
-			return nil, errNotLeading
+			return nil, routing.ErrNotLeading
 		}
 		t, err := p.joinFromPartition(ctx, producer, offsetsParticipant(groups, r.Group), add)
 		return &t, err
@@ -322,7 +323,7 @@ func (o *PartitionOffsets) AwaitCommits(ctx context.Context) error {
 			select {
 			case <-changed:
 			case <-o.l.Lost:
-				return errNotLeading
+				return routing.ErrNotLeading
 			case <-ctx.Done():
 				return protocol.Errorf(protocol.CodeTimeout, "the end of the partition depends on a transaction that has not ended")
 			}

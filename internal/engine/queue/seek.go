@@ -198,3 +198,21 @@ func resetQueue(ctx context.Context, s seek, q *state.Queue) error {
 	s.done.To = moved.Cursor().Offset
 	return err
 }
+
+// FailedCursors returns why some cursors were not changed, or nil.
+func FailedCursors(resp *wire.AlteredSubscription) error {
+	var first *wire.AlteredCursor
+	var failed []protocol.Partition
+	for i, cur := range resp.Cursors {
+		if cur.Code == 0 {
+			continue
+		}
+		if failed = append(failed, cur.Partition); first == nil {
+			first = &resp.Cursors[i]
+		}
+	}
+	if first == nil {
+		return nil
+	}
+	return protocol.Errorf(first.Code, "not on partitions %d: %s", failed, first.Message)
+}

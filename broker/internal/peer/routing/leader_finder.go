@@ -10,6 +10,9 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
+// ErrNotLeading refuses a call that only the leader of a partition may serve.
+var ErrNotLeading = protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead the partition")
+
 // LeaderFinder follows the leader of a partition through the attempts of one request, from any broker. The caller tries
 // the result of Next. After a failure it calls Redirect and, if the failure is temporary, Await, and starts over. A
 // LeaderFinder belongs to one goroutine.

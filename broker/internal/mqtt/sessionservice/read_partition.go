@@ -1,4 +1,4 @@
-package backend
+package sessionservice
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -17,32 +18,32 @@ import (
 const maxScannedKeys = 10_000
 
 // readPartition reads from any partition for this broker's own use. Its own replica answers if it has the offset.
-func (b *Backend) readPartition(ctx context.Context, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
+func (s *Service) readPartition(ctx context.Context, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
 	tp := protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}
-	if part, ok := b.cfg.Partitions.Partition(tp); ok && r.MaxBytes > 0 && len(r.Pattern) == 0 && part.Ready() == nil {
+	if part, ok := s.cfg.Partitions.Partition(tp); ok && r.MaxBytes > 0 && len(r.Pattern) == 0 && part.Ready() == nil {
 		if page, err := readBatches(part, r); err == nil && len(page.Batches) > 0 {
 			return page, nil
 		}
 	}
-	resp, err := b.askLeader(ctx, tp, &wire.Request{ReadPartition: r})
+	resp, err := s.cfg.AskLeader(ctx, tp, &wire.Request{ReadPartition: r})
 	if err != nil {
 		return nil, err
 	}
 	return resp.ReadPartition, nil
 }
 
-// serveRead serves a read of a partition that this broker leads.
-func (b *Backend) serveRead(ctx context.Context, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
-	part, err := b.cfg.Find(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition})
+// ServeReadPartition serves a read of a partition that this broker leads.
+func (s *Service) ServeReadPartition(ctx context.Context, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
+	part, err := s.cfg.Find(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition})
 	if errors.Is(err, protocol.ErrPartitionUnknown) { // the sender's metadata is newer
-		return nil, protocol.Errorf(protocol.CodeUnavailable, "%s", AsError(err).Message)
+		return nil, protocol.Errorf(protocol.CodeUnavailable, "%s", routing.AsError(err).Message)
 	} else if err != nil {
 		return nil, err
 	}
 	_, lost, leads := part.Leading()
 	switch {
 	case !leads:
-		return nil, errNotLeading
+		return nil, routing.ErrNotLeading
 	case len(r.Pattern) > 0:
 		return readLatest(part, r)
 	}
@@ -59,14 +60,14 @@ func (b *Backend) serveRead(ctx context.Context, r *wire.ReadPartition) (*wire.P
 		case <-timeout.C:
 			return page, nil
 		case <-lost:
-			return nil, errNotLeading
+			return nil, routing.ErrNotLeading
 		case <-ctx.Done():
 			return nil, protocol.Errorf(protocol.CodeTimeout, "the read was abandoned")
 		}
 	}
 }
 
-func readBatches(part Partition, r *wire.ReadPartition) (_ *wire.PartitionRecords, err error) {
+func readBatches(part routing.Partition, r *wire.ReadPartition) (_ *wire.PartitionRecords, err error) {
 	page := &wire.PartitionRecords{}
 	page.Start, page.End = part.Bounds()
 	if from := max(r.From, page.Start); r.MaxBytes > 0 && from < page.End {
@@ -79,7 +80,7 @@ func readBatches(part Partition, r *wire.ReadPartition) (_ *wire.PartitionRecord
 }
 
 // readLatest returns a page of the current records whose keys match a pattern.
-func readLatest(part Partition, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
+func readLatest(part routing.Partition, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
 	filter := wire.KeyFilter{Kind: wire.FilterPattern, Text: r.Pattern}
 	if err := keyfilter.Validate(filter); err != nil {
 		return nil, err

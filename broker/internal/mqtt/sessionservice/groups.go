@@ -1,4 +1,4 @@
-package backend
+package sessionservice
 
 import (
 	"bytes"
@@ -16,37 +16,41 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
+// queueCalls bounds the partitions on which a queue is being opened or deleted at a time.
+const queueCalls = 64
+
 // sessionGroups implements [session.Groups] and [sessionstore.Groups] on the cluster's work queues.
-type sessionGroups struct{ b *Backend }
+type sessionGroups struct{ s *Service }
 
 func (g sessionGroups) Ask(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
 	to := protocol.TopicPartition{Topic: r.Group.Topic, Partition: r.Partition}
 	if r.Action != wire.GroupOpenQueue {
-		to = protocol.TopicPartition{Topic: g.b.cfg.internalTopic(protocol.SessionsTopic).ID, Partition: sessionstore.PartitionOfRequest(r)}
+		to = protocol.TopicPartition{Topic: g.s.cfg.InternalTopic(protocol.SessionsTopic).ID, Partition: sessionstore.PartitionOfRequest(r)}
 	}
-	resp, err := g.b.askLeader(ctx, to, &wire.Request{UpdateSessionGroup: r})
+	resp, err := g.s.cfg.AskLeader(ctx, to, &wire.Request{UpdateSessionGroup: r})
 	if err != nil {
 		return nil, err
 	}
 	return resp.UpdateSessionGroup, nil
 }
 
-func (b *Backend) serveSessionGroup(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
+// ServeGroup serves a request for which this broker is the coordinator, or the leader of the queue.
+func (s *Service) ServeGroup(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
 	if r.Action != wire.GroupOpenQueue {
-		return b.sessions.coordinator.UpdateGroup(ctx, r)
+		return s.Coordinator.UpdateGroup(ctx, r)
 	}
 	policy := &wire.Policy{LeaseMillis: uint32(session.JobLease.Milliseconds()), KeyPattern: r.Group.Pattern}
-	return &wire.SessionGroupUpdated{}, b.queues.Ensure(ctx, protocol.TopicPartition{Topic: r.Group.Topic, Partition: r.Partition}, r.Name, policy)
+	return &wire.SessionGroupUpdated{}, s.cfg.Queues.Ensure(ctx, protocol.TopicPartition{Topic: r.Group.Topic, Partition: r.Partition}, r.Name, policy)
 }
 
 // eachPartition calls f for all partitions of a topic, several at a time.
 func (g sessionGroups) eachPartition(topic protocol.TopicID, f func(protocol.Partition) error) error {
-	t, err := g.b.cfg.Topic(topic)
+	t, err := g.s.cfg.Topic(topic)
 	if err != nil {
 		return err
 	}
 	var calls errgroup.Group
-	calls.SetLimit(alterParallel)
+	calls.SetLimit(queueCalls)
 	for p := range protocol.Partition(len(t.Partitions)) {
 		calls.Go(func() error { return f(p) })
 	}
@@ -63,36 +67,36 @@ func (g sessionGroups) OpenQueue(ctx context.Context, group wire.SessionGroup, n
 func (g sessionGroups) DeleteQueue(ctx context.Context, topic protocol.TopicID, name string) error {
 	err := g.eachPartition(topic, func(p protocol.Partition) error {
 		r := &wire.AlterSubscription{Topic: topic, Subscription: name, Cursors: []wire.AlterCursor{{Partition: p, Delete: true}}}
-		resp, err := g.b.askLeader(ctx, protocol.TopicPartition{Topic: topic, Partition: p}, &wire.Request{AlterSubscription: r})
+		resp, err := g.s.cfg.AskLeader(ctx, protocol.TopicPartition{Topic: topic, Partition: p}, &wire.Request{AlterSubscription: r})
 		if err != nil {
 			return err
 		}
-		return failedCursors(resp.AlterSubscription)
+		return queue.FailedCursors(resp.AlterSubscription)
 	})
-	if errors.Is(err, protocol.ErrTopicNotFound) && g.b.cfg.Meta.Deleted(topic) {
+	if errors.Is(err, protocol.ErrTopicNotFound) && g.s.cfg.Meta.Deleted(topic) {
 		return nil
 	}
 	return err
 }
 
 func (g sessionGroups) Leaders(topic protocol.TopicID) ([]protocol.BrokerID, error) {
-	t := g.b.findTopic(TopicRef{ID: topic})
+	t := g.s.cfg.TopicByID(topic)
 	if t == nil {
-		_, err := g.b.cfg.Topic(topic)
+		_, err := g.s.cfg.Topic(topic)
 		return nil, err
 	}
 	leaders := make([]protocol.BrokerID, len(t.Partitions))
 	for p := range leaders {
-		leaders[p], _ = g.b.cfg.Leaders.Leader(protocol.TopicPartition{Topic: topic, Partition: protocol.Partition(p)})
+		leaders[p], _ = g.s.cfg.Leaders.Leader(protocol.TopicPartition{Topic: topic, Partition: protocol.Partition(p)})
 	}
 	return leaders, nil
 }
 
 func (g sessionGroups) Work(ctx context.Context, o *wire.WorkOpen) (leaderclient.WorkStream, error) {
-	if o.Broker != g.b.cfg.Self {
-		return g.b.cfg.Peers.Work(ctx, o)
+	if o.Broker != g.s.cfg.Self {
+		return g.s.cfg.Peers.Work(ctx, o)
 	}
-	w, _, err := g.b.queues.Attach(o)
+	w, _, err := g.s.cfg.Queues.Attach(o)
 	if err != nil {
 		return nil, err
 	}
@@ -121,27 +125,4 @@ func (w *localWork) Read(b []byte) (int, error) {
 		w.unread.Reset(sink.Frames)
 	}
 	return w.unread.Read(b)
-}
-
-// Share implements [session.Guard]. The group counts as the name of a subscription. A member consumes the messages for the
-// whole group, so a limited client needs the right to all of them.
-func (g *sessionGuard) Share(topic, pattern, group string) (func(), error) {
-	p, keys := g.p, sessionUse(protocol.RoleConsume, topic)
-	keys.Subscription = group
-	grant := &Grant[struct{}]{p: p}
-	u := use{role: protocol.RoleConsume, topic: topic, subscription: group, scope: limitedScope(p.who.Load().Rights, keys)}
-	err := grant.track(u, func() error {
-		if u.scope == nil || !u.allowedBy(p.who.Load().Rights) {
-			return p.checkTopic(protocol.RoleConsume, topic, group)
-		}
-		if !u.scope.CoversPattern(pattern) {
-			return u.scope.Refuse("a shared subscription needs all keys that match its filter")
-		}
-		return nil
-	})
-	if err != nil {
-		p.audit(protocol.RoleConsume.String(), describeTopic(topic, group), err)
-		return nil, err
-	}
-	return func() { grant.Close(nil) }, nil
 }
