@@ -43,11 +43,12 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/version"
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Version is the version of this release. The build sets it.
-var Version = "dev"
+// Version is the version of this release. A build may replace it with a more precise one.
+var Version = version.Release
 
 // ErrDecommissioned is wrapped by the error of [Open] or [Broker.Run] if the broker's ID was removed from the cluster.
 // The ID cannot be used again.

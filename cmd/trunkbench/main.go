@@ -12,7 +12,11 @@ import (
 
 	"github.com/trunkline/trunkline/bench/demo"
 	"github.com/trunkline/trunkline/internal/program"
+	"github.com/trunkline/trunkline/internal/version"
 )
+
+// release is a variable so that the build can append the commit.
+var release = version.Release
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
@@ -25,7 +29,7 @@ func main() {
 }
 
 func root() *cobra.Command {
-	cmd := &cobra.Command{Use: "trunkbench", Short: "Benchmark a Trunkline cluster and test it under faults", SilenceUsage: true, SilenceErrors: true, Version: program.Version(version())}
+	cmd := &cobra.Command{Use: "trunkbench", Short: "Benchmark a Trunkline cluster and test it under faults", SilenceUsage: true, SilenceErrors: true, Version: program.Version(release)}
 	cmd.AddCommand(
 		demo.Command(), scaleCommand(), membersCommand(), hostileCommand(), chaosCommand(), chaosClientCommand(), fleetCommand(), fleetClientCommand(),
 		runCommand(), compareCommand(), failoverCommand(), reportCommand(), workloadsCommand(), driversCommand(), program.ManualCommand("1"),

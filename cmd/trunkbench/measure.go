@@ -118,7 +118,7 @@ func failoverCommand() *cobra.Command {
 
 // measure runs the named workloads, or those given, and leaves table, results file and report.
 func (m *measuring) measure(cmd *cobra.Command, list ...*workload.Workload) error {
-	opts := rounds.Options{Workloads: list, Rounds: m.rounds, Addrs: m.addrs, Dir: m.dir, Command: commandLine(cmd), Version: version()}
+	opts := rounds.Options{Workloads: list, Rounds: m.rounds, Addrs: m.addrs, Dir: m.dir, Command: commandLine(cmd), Version: release}
 	if m.rounds < 1 || m.rounds > 100 {
 		return fmt.Errorf("--rounds %d is outside 1 to 100", m.rounds)
 	}

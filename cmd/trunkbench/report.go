@@ -11,7 +11,6 @@ import (
 	"github.com/trunkline/trunkline/bench/report"
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/workload"
-	"github.com/trunkline/trunkline/broker"
 )
 
 func reportCommand() *cobra.Command {
@@ -115,6 +114,3 @@ func driversCommand() *cobra.Command {
 		},
 	}
 }
-
-// version is the same for all programs of a build.
-func version() string { return broker.Version }

@@ -13,10 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/internal/program"
+	"github.com/trunkline/trunkline/internal/version"
 )
 
-// release is the version of this software; the build sets it.
-var release = "dev"
+// release is a variable so that the build can append the commit.
+var release = version.Release
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
