@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
-	"github.com/trunkline/trunkline/bench/drivers"
 	"github.com/trunkline/trunkline/bench/engine"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
@@ -113,7 +112,7 @@ type play struct {
 	costs  *costs
 }
 
-func (o *Options) play(ctx context.Context, base string, sel drivers.Selection, run *Measured, res *Result) (err error) {
+func (o *Options) play(ctx context.Context, base string, sel driver.Selection, run *Measured, res *Result) (err error) {
 	dir, err := os.MkdirTemp(base, sel.Driver.Name()+"-")
 	if err != nil {
 		return err

@@ -9,7 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/bench/drivers"
+	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/driver/trunkline"
 	"github.com/trunkline/trunkline/internal/commands"
 )
 
@@ -45,7 +46,7 @@ func runSmall(t *testing.T, clients int, scenarios ...string) *Result {
 	require.NoError(t, err)
 	self, err := os.Executable()
 	require.NoError(t, err)
-	systems, err := drivers.Parse("trunkline")
+	systems, err := driver.Parse("trunkline", trunkline.Driver{})
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

@@ -8,15 +8,14 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
-	"github.com/trunkline/trunkline/bench/drivers"
 	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 // Options say what to do. Zero fields take the defaults of WithDefaults.
 type Options struct {
-	Systems   []drivers.Selection // in turns; their drivers must be driver.Applications, or have driver.MQTT
-	Scenarios []string            // of Scenarios
+	Systems   []driver.Selection // in turns; their drivers must be driver.Applications, or have driver.MQTT
+	Scenarios []string           // of Scenarios
 	Rounds    int
 	Clients   int
 	Processes int // client processes; 0: one for each perProcess clients, or perMQTTProcess devices

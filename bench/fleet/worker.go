@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
-	"github.com/trunkline/trunkline/bench/drivers"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -46,7 +45,8 @@ type process struct {
 }
 
 // Main is a client process: it reads its Task and then Orders from in until that ends, and reports to out.
-func Main(ctx context.Context, in io.Reader, out io.Writer) error {
+// The task may name any of the known drivers.
+func Main(ctx context.Context, in io.Reader, out io.Writer, known ...driver.Driver) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p := &process{out: gob.NewEncoder(out)}
@@ -55,7 +55,7 @@ func Main(ctx context.Context, in io.Reader, out io.Writer) error {
 		return fmt.Errorf("task: %w", err)
 	}
 	if p.task.Driver != "" {
-		found, err := drivers.Parse(p.task.Driver)
+		found, err := driver.Parse(p.task.Driver, known...)
 		if err != nil {
 			return err
 		}

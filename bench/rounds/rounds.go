@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
-	"github.com/trunkline/trunkline/bench/drivers"
 	"github.com/trunkline/trunkline/bench/engine"
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/workload"
@@ -33,7 +32,7 @@ const (
 
 // Options say what to measure.
 type Options struct {
-	Systems   []drivers.Selection
+	Systems   []driver.Selection
 	Workloads []*workload.Workload
 	Rounds    int
 	Addrs     []string // of a running cluster; one system only
@@ -80,7 +79,7 @@ func Run(ctx context.Context, opts Options) (*results.File, error) {
 }
 
 // system runs all workloads of a round on one system, on a fresh cluster for each number of nodes.
-func (m *measurement) system(ctx context.Context, s drivers.Selection, round int) {
+func (m *measurement) system(ctx context.Context, s driver.Selection, round int) {
 	if m.skipped[s.String()] {
 		return
 	}
@@ -105,7 +104,7 @@ func (m *measurement) system(ctx context.Context, s drivers.Selection, round int
 }
 
 // able returns the workloads that a system can do, and says once why it cannot do others.
-func (m *measurement) able(s drivers.Selection) []*workload.Workload {
+func (m *measurement) able(s driver.Selection) []*workload.Workload {
 	return slices.DeleteFunc(slices.Clone(m.Workloads), func(w *workload.Workload) bool {
 		feature := needs(w)
 		if s.Profile.Has(s.Driver, feature) {
@@ -134,14 +133,14 @@ func needs(w *workload.Workload) driver.Feature {
 	return driver.Topics
 }
 
-func (m *measurement) skip(s drivers.Selection, err error) {
+func (m *measurement) skip(s driver.Selection, err error) {
 	m.skipped[s.String()] = true
 	m.file.NotMeasured = append(m.file.NotMeasured, results.NotMeasured{System: s.String(), Why: err.Error()})
 	m.Say("%s is not measured: %v", s, err)
 }
 
 // cluster opens a system, runs workloads on it and closes it.
-func (m *measurement) cluster(ctx context.Context, s drivers.Selection, round int, list []*workload.Workload) error {
+func (m *measurement) cluster(ctx context.Context, s driver.Selection, round int, list []*workload.Workload) error {
 	dir := filepath.Join(m.Dir, fmt.Sprintf("%s-%s-%d", s.Driver.Name(), s.Profile.Name, round))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -170,7 +169,7 @@ func (m *measurement) cluster(ctx context.Context, s drivers.Selection, round in
 }
 
 // one runs one workload once and keeps the result.
-func (m *measurement) one(ctx context.Context, sys driver.System, s drivers.Selection, round int, w *workload.Workload) {
+func (m *measurement) one(ctx context.Context, sys driver.System, s driver.Selection, round int, w *workload.Workload) {
 	begun := time.Now()
 	run, err := engine.Run(ctx, sys, w, engine.Options{System: s.String(), Round: round, Seed: uint64(round), Progress: m.Progress, Log: m.Say})
 	if ctx.Err() != nil {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/planted"
-	"github.com/trunkline/trunkline/bench/drivers"
 	"github.com/trunkline/trunkline/bench/engine"
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/rounds"
@@ -53,7 +52,7 @@ type alone struct{ planted.Driver }
 func (alone) Name() string  { return "alone" }
 func (alone) Workers() bool { return false }
 
-func options(t *testing.T, systems ...drivers.Selection) rounds.Options {
+func options(t *testing.T, systems ...driver.Selection) rounds.Options {
 	w, err := workload.Parse([]byte(short), "short.yaml")
 	require.NoError(t, err)
 	return rounds.Options{
@@ -62,13 +61,13 @@ func options(t *testing.T, systems ...drivers.Selection) rounds.Options {
 	}
 }
 
-func sound(d driver.Driver) drivers.Selection {
-	return drivers.Selection{Driver: d, Profile: d.Profiles()[0]}
+func sound(d driver.Driver) driver.Selection {
+	return driver.Selection{Driver: d, Profile: d.Profiles()[0]}
 }
 
 // TestSystemsTakeTurns, and one that cannot be measured does not keep the others from it.
 func TestSystemsTakeTurns(t *testing.T) {
-	slow := drivers.Selection{Driver: planted.Driver{}, Profile: driver.Profile{Name: "refuses"}}
+	slow := driver.Selection{Driver: planted.Driver{}, Profile: driver.Profile{Name: "refuses"}}
 	opts := options(t, sound(absent{}), sound(planted.Driver{}), sound(broken{}), slow)
 	file, err := rounds.Run(t.Context(), opts)
 	require.NoError(t, err)
