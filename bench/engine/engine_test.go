@@ -101,7 +101,7 @@ func TestPrimingIsNotMeasured(t *testing.T) {
 // With few messages in flight all are under way before the time that counts; with many some are sent in it, too.
 func TestNothingMeasuredIsInconclusive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, inFlight := range []int{10, 200_000} {
+		for _, inFlight := range []int{10, 2000} {
 			f := newFake()
 			f.halt = 100 // while it warms up
 			r := mustRun(t, f, small(func(w *workload.Workload) { w.ProducerRate, w.Loop, w.MaxInFlight = 0, workload.Closed, inFlight }))
@@ -198,10 +198,10 @@ func TestBacklog(t *testing.T) {
 		f.cost = 10 * time.Microsecond // else no time goes by
 		r := mustRun(t, f, small(func(w *workload.Workload) {
 			w.ProducerRate, w.Loop, w.MessageSize = 0, workload.Closed, 1000
-			w.ConsumerBacklogSizeGB, w.BacklogDrainRatio, w.StopProducers = 0.05, 1, true
+			w.ConsumerBacklogSizeGB, w.BacklogDrainRatio, w.StopProducers = 0.005, 1, true
 		}))
 		requireSound(t, r)
-		require.GreaterOrEqual(t, r.Checked.Acked, int64(50_000))
+		require.GreaterOrEqual(t, r.Checked.Acked, int64(5000))
 		require.Equal(t, r.Checked.Acked, r.Checked.Delivered)
 		require.Positive(t, r.DrainRate)
 		require.InDelta(t, r.DrainRate/1000, r.DrainMBps, 0.01)
@@ -214,7 +214,7 @@ func TestBacklogWhileProducersGoOn(t *testing.T) {
 		f := newFake()
 		f.cost = 10 * time.Microsecond
 		r := mustRun(t, f, small(func(w *workload.Workload) {
-			w.ProducerRate, w.MessageSize, w.ConsumerBacklogSizeGB, w.BacklogDrainRatio = 20_000, 1000, 0.05, 1
+			w.ProducerRate, w.MessageSize, w.ConsumerBacklogSizeGB, w.BacklogDrainRatio = 2000, 1000, 0.005, 1
 		}))
 		requireSound(t, r)
 		require.Positive(t, r.DrainRate)

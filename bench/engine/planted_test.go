@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,13 +14,23 @@ import (
 	"github.com/trunkline/trunkline/bench/workload"
 )
 
-// onPlanted runs a workload on a system that misbehaves as its profile says.
+// bursts is a sleeper that oversleeps, so that several messages of a producer wait together and can be reordered.
+type bursts struct{ sleeper }
+
+func (b bursts) sleep(d time.Duration) error { return b.sleeper.sleep(d + 8*ms) }
+
+func newBursts() (sleeper, error) {
+	s, err := newAlarm()
+	return bursts{s}, err
+}
+
+// onPlanted runs a workload, in simulated time, on a system that misbehaves as its profile says.
 func onPlanted(t *testing.T, profile string, w *workload.Workload) *results.Run {
 	t.Helper()
 	sys, err := planted.Driver{}.Open(t.Context(), driver.Options{Profile: profile, Nodes: 3, Dir: t.TempDir()})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, sys.Close(context.Background())) }()
-	r, err := newRun(t.Context(), sys, w, Options{Log: t.Logf})
+	r, err := newRun(t.Context(), sys, w, Options{Log: t.Logf, pacer: newBursts})
 	require.NoError(t, err)
 	if profile == "loses" || profile == "damages" { // the others deliver everything, which ends the drain
 		r.drainIn = patience{5 * time.Second, 200 * ms}
@@ -38,13 +49,15 @@ func TestEveryBrokenPromiseFailsTheRun(t *testing.T) {
 		"damages":    func(c results.Checked) int64 { return c.Phantom },
 	} {
 		t.Run(profile, func(t *testing.T) {
-			got := onPlanted(t, profile, small(func(w *workload.Workload) { w.ProducerRate, w.Loop = 0, workload.Closed }))
-			if broken == nil {
-				require.NotEqual(t, results.Failed, got.Verdict, got.Reasons) // on a busy machine the loader may be late
-				return
-			}
-			require.Equal(t, results.Failed, got.Verdict)
-			require.Positive(t, broken(got.Checked))
+			synctest.Test(t, func(t *testing.T) {
+				got := onPlanted(t, profile, small(func(w *workload.Workload) { w.ProducerRate = 15_000 }))
+				if broken == nil {
+					requireSound(t, got)
+					return
+				}
+				require.Equal(t, results.Failed, got.Verdict)
+				require.Positive(t, broken(got.Checked))
+			})
 		})
 	}
 }

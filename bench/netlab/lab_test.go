@@ -67,11 +67,13 @@ type wire struct {
 	t    *testing.T
 	ends map[int]net.PacketConn
 	seq  int
+	// counted is what each impairment had lost at the last look. Each look starts nft, which is expensive.
+	counted map[*Impairment]int64
 }
 
 // newWire opens a UDP socket on every host.
 func newWire(t *testing.T, hosts int) *wire {
-	w := &wire{Lab: newLab(t, hosts), t: t, ends: map[int]net.PacketConn{}}
+	w := &wire{Lab: newLab(t, hosts), t: t, ends: map[int]net.PacketConn{}, counted: map[*Impairment]int64{}}
 	for h := Hub; h <= hosts; h++ {
 		require.NoError(t, w.Do(h, func() (err error) {
 			var config net.ListenConfig
@@ -91,7 +93,7 @@ func (w *wire) send(from, to, n int) (arrived int) {
 	address, err := net.ResolveUDPAddr("udp4", net.JoinHostPort(w.Address(to), port))
 	require.NoError(w.t, err)
 	buffer := make([]byte, 100)
-	before := w.dropped()
+	lost := 0
 	for range n {
 		_, err := w.ends[from].WriteTo([]byte(mark), address)
 		require.NoError(w.t, err, "a lost packet is no error for its sender")
@@ -111,7 +113,7 @@ func (w *wire) send(from, to, n int) (arrived int) {
 		if err == nil {
 			continue
 		}
-		lost := int(w.dropped() - before)
+		lost += int(w.newlyDropped())
 		if arrived+lost == n {
 			return arrived
 		}
@@ -119,18 +121,34 @@ func (w *wire) send(from, to, n int) (arrived int) {
 	}
 }
 
-// dropped returns how many packets all impairments have lost.
-func (w *wire) dropped() (sum int64) {
+// newlyDropped returns how many packets all impairments have lost since the last call.
+func (w *wire) newlyDropped() (sum int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for im := range w.hurting {
 		counts, err := im.count(w.t.Context())
 		require.NoError(w.t, err)
+		total := int64(0)
 		for _, n := range counts {
-			sum += n
+			total += n
 		}
+		sum += total - w.counted[im]
+		w.counted[im] = total
 	}
 	return sum
+}
+
+// room enlarges a host's receive buffer if it may, and returns how many datagrams can be sent to it at once.
+func (w *wire) room(host int) int {
+	socket, err := w.ends[host].(syscall.Conn).SyscallConn()
+	require.NoError(w.t, err)
+	require.NoError(w.t, socket.Control(func(fd uintptr) {
+		err = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUFFORCE, 1<<20)
+	}))
+	if err != nil {
+		return 200
+	}
+	return 800 // fewer than the kernel's default netdev_max_backlog
 }
 
 // reach returns which hosts hear which, Hub first: "1 2" means that hosts 1 and 2 hear it.
@@ -246,13 +264,14 @@ func TestImpairmentsAddUpAndHealAlone(t *testing.T) {
 func TestLossTakesItsShare(t *testing.T) {
 	w := newWire(t, 1)
 	require.Equal(t, 1, w.send(Hub, 1, 1))
+	burst := w.room(1)
 	for percent, bounds := range map[int][2]int{1: {35, 125}, 5: {302, 498}, 20: {1421, 1779}} {
 		im, err := w.Impair(t.Context(), Way{From: []int{Hub}, To: []int{1}, Proto: "udp", Percent: percent})
 		require.NoError(t, err)
 		const n = 8000
 		lost := 0
-		for range n / 200 { // which a socket has room for
-			lost += 200 - w.send(Hub, 1, 200)
+		for range n / burst {
+			lost += burst - w.send(Hub, 1, burst)
 		}
 		require.GreaterOrEqual(t, lost, bounds[0], "%d percent", percent)
 		require.LessOrEqual(t, lost, bounds[1], "%d percent", percent)
@@ -332,10 +351,10 @@ func TestCloseLeavesNothing(t *testing.T) {
 	if unavailable != nil {
 		t.Skip(unavailable)
 	}
-	for range 2 {
-		l, err := New(t.Context(), MaxHosts)
+	for _, hosts := range []int{MaxHosts, 2} {
+		l, err := New(t.Context(), hosts)
 		require.NoError(t, err)
-		im, err := l.Impair(t.Context(), Both([]int{1}, []int{MaxHosts})...)
+		im, err := l.Impair(t.Context(), Both([]int{1}, []int{hosts})...)
 		require.NoError(t, err)
 		require.NoError(t, l.Close(t.Context()))
 		require.NoError(t, l.Close(t.Context()))

@@ -80,7 +80,7 @@ func inABrowser(t *testing.T, page string) {
 		// The file is there before all of it is.
 		require.Eventually(t, func() bool { img = decode(path); return img != nil }, 10*time.Second, 10*time.Millisecond, "download %d: %s", i+1, path)
 		require.Greater(t, img.Bounds().Dx(), 900, path)
-		require.Greater(t, colours(img), 50, "%s is blank", path)
+		require.Greater(t, colours(img, 50), 50, "%s is blank", path)
 	}
 }
 

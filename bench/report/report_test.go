@@ -35,12 +35,18 @@ func html(t *testing.T, files ...*results.File) string {
 func svgs(t *testing.T, page string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
-	for _, m := range regexp.MustCompile(`(?s)<figure data-name="([^"]+)"[^>]*>(<svg.*?</svg>)`).FindAllStringSubmatch(page, -1) {
-		require.NotContains(t, all, m[1], "names are file names")
-		all[m[1]] = m[2]
+	for _, figure := range strings.Split(page, `<figure data-name="`)[1:] {
+		name, rest, _ := strings.Cut(figure, `"`)
+		_, rest, _ = strings.Cut(rest, ">")
+		svg, _, closed := strings.Cut(rest, "</svg>")
+		require.True(t, closed && strings.HasPrefix(svg, "<svg"), name)
+		require.NotContains(t, all, name, "names are file names")
+		all[name] = svg + "</svg>"
 	}
 	return all
 }
+
+var paint = regexp.MustCompile(`(?:stroke|fill):(#\w{6})`)
 
 // strokes counts the drawn shapes of an SVG by colour, and fails if it is not XML.
 func strokes(t *testing.T, svg string) map[string]int {
@@ -54,8 +60,10 @@ func strokes(t *testing.T, svg string) map[string]int {
 		require.NoError(t, err)
 		if e, ok := token.(xml.StartElement); ok && e.Name.Local == "path" {
 			for _, a := range e.Attr {
-				if m := regexp.MustCompile(`(?:stroke|fill):(#\w{6})`).FindStringSubmatch(a.Value); a.Name.Local == "style" && m != nil {
-					count[m[1]]++
+				if a.Name.Local == "style" {
+					if m := paint.FindStringSubmatch(a.Value); m != nil {
+						count[m[1]]++
+					}
 				}
 				require.NotContains(t, a.Value, "NaN")
 				require.NotContains(t, a.Value, "Inf")
@@ -92,7 +100,9 @@ func TestPageAsksForNothing(t *testing.T) {
 	for _, m := range regexp.MustCompile(`https?://[^"' )]+`).FindAllString(page, -1) {
 		require.Contains(t, []string{"http://www.w3.org/2000/svg", "http://www.w3.org/1999/xlink"}, m)
 	}
-	require.NotRegexp(t, `<(link|iframe|img)\b|src="|@import|url\(`, page)
+	for _, request := range []string{"<link", "<iframe", "<img", `src="`, "@import", "url("} {
+		require.NotContains(t, page, request)
+	}
 }
 
 func TestPageEscapesWhatAFileSays(t *testing.T) {
@@ -172,13 +182,14 @@ func TestPNGsAreNotBlank(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, in.Close())
 		require.Greater(t, img.Bounds().Dx(), 900, path)
-		require.Greater(t, colours(img), 50, path)
+		require.Greater(t, colours(img, 50), 50, path)
 	}
 }
 
-func colours(img image.Image) int {
+// colours counts those of an image, and stops once there are more than enough.
+func colours(img image.Image, enough int) int {
 	seen := map[[3]uint32]bool{}
-	for y := img.Bounds().Min.Y; y < img.Bounds().Max.Y; y++ {
+	for y := img.Bounds().Min.Y; y < img.Bounds().Max.Y && len(seen) <= enough; y++ {
 		for x := img.Bounds().Min.X; x < img.Bounds().Max.X; x++ {
 			r, g, b, _ := img.At(x, y).RGBA()
 			seen[[3]uint32{r, g, b}] = true

@@ -28,7 +28,7 @@ messageSize: 64
 subscriptionsPerTopic: 1
 consumerPerSubscription: 1
 producersPerTopic: 1
-producerRate: 10000
+producerRate: 100
 warmup: 100ms
 duration: 500ms
 `
@@ -69,6 +69,8 @@ func sound(d driver.Driver) driver.Selection {
 func TestSystemsTakeTurns(t *testing.T) {
 	slow := driver.Selection{Driver: planted.Driver{}, Profile: driver.Profile{Name: "refuses"}}
 	opts := options(t, sound(absent{}), sound(planted.Driver{}), sound(broken{}), slow)
+	// The planted driver refuses the thousandth message of a partition.
+	opts.Workloads[0].PartitionsPerTopic, opts.Workloads[0].ProducerRate = 1, 2000
 	file, err := rounds.Run(t.Context(), opts)
 	require.NoError(t, err)
 	var order []string

@@ -62,18 +62,19 @@ func TestSystemsThatBreakTheirPromisesAreFound(t *testing.T) {
 
 // killALeader runs in a bubble of synctest, where a busy machine shortens no pause.
 func killALeader(t *testing.T, profile string, found func(*Result) int64) {
-	rate := 4000
+	rate := 2000
 	if profile == "reorders" {
 		rate = 20_000 // two messages of one producer must wait at the same time
 	}
 	res, err := Run(t.Context(), Options{
+		WarmUp: 4000 * time.Second / time.Duration(rate), // the driver spoils the thousandth message of a partition
 		Driver: planted.Driver{}, Profile: profile, Rate: rate, Options: chaos.Options{Count: 1, Partitions: 3, Dir: t.TempDir()}, patience: 2 * time.Second,
 	})
 	require.NoError(t, err)
 	require.Len(t, res.Faults, 1)
 	f := res.Faults[0]
 	require.Len(t, f.Victims, 1)
-	// A pause begins with the first message that waits: a partition's come 0.75 ms apart.
+	// A pause begins with the first message that waits: a partition's come 1.5 ms apart.
 	require.Greater(t, f.Pause, 0.9*pause.Millis(f.Hold)-5, "nobody takes over from an imaginary node")
 	require.Positive(t, res.Acked)
 	if profile == "sound" {
@@ -97,15 +98,17 @@ func TestLossAfterAPowerCutBreaksOnlyAPromiseThatWasGiven(t *testing.T) {
 }
 
 func TestSystemRunThatIsInterruptedTellsOfNoLoss(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-	defer cancel()
-	dir := t.TempDir()
-	res, err := Run(ctx, Options{Driver: planted.Driver{}, Options: chaos.Options{Count: 100, Dir: dir}})
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.Nil(t, res)
-	left, err := os.ReadDir(dir)
-	require.NoError(t, err)
-	require.Empty(t, left)
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		dir := t.TempDir()
+		res, err := Run(ctx, Options{Driver: planted.Driver{}, Options: chaos.Options{Count: 100, Dir: dir}})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Nil(t, res)
+		left, err := os.ReadDir(dir)
+		require.NoError(t, err)
+		require.Empty(t, left)
+	})
 }
 
 func TestDiskThatNobodyUsesIsFound(t *testing.T) {

@@ -12,8 +12,7 @@ import (
 	"github.com/trunkline/trunkline/bench/driver/drivertest"
 )
 
-func TestApplicationPublishes(t *testing.T) {
-	sys := open(t)
+func applicationPublishes(t *testing.T, sys driver.System) {
 	host := sys.(driver.Host)
 	ctx := drivertest.Within(t, 30*time.Second)
 	require.NoError(t, sys.CreateTopic(ctx, driver.Topic{Name: "fleet", Partitions: 2, Replicas: 3}))

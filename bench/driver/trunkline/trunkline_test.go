@@ -55,8 +55,15 @@ func open(t *testing.T) driver.System {
 	return s
 }
 
-func TestPublishAndConsumeThroughAKill(t *testing.T) {
+// TestThreeBrokers shares one cluster, because starting it costs more than the tests do. The kill comes last.
+func TestThreeBrokers(t *testing.T) {
 	s := open(t)
+	t.Run("application publishes", func(t *testing.T) { applicationPublishes(t, s) })
+	t.Run("a running cluster", func(t *testing.T) { useRunningCluster(t, s) })
+	t.Run("publish and consume through a kill", func(t *testing.T) { publishAndConsumeThroughAKill(t, s) })
+}
+
+func publishAndConsumeThroughAKill(t *testing.T, s driver.System) {
 	ctx := drivertest.Within(t, 50*time.Second)
 	about := s.About()
 	require.NotEmpty(t, about.Version)
@@ -102,8 +109,7 @@ func TestPublishAndConsumeThroughAKill(t *testing.T) {
 	require.NoError(t, s.DeleteTopic(ctx, "work"))
 }
 
-func TestARunningCluster(t *testing.T) {
-	own := open(t)
+func useRunningCluster(t *testing.T, own driver.System) {
 	file := own.(*system).cluster.Context()
 	ctx := drivertest.Within(t, 30*time.Second)
 	s, err := Driver{}.Open(ctx, driver.Options{Addrs: []string{file}})
