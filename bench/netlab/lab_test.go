@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -407,7 +408,9 @@ func victim() int {
 		pids = append(pids, strconv.Itoa(cmd.Process.Pid))
 	}
 	fmt.Println("pids", os.Getpid(), strings.Join(pids, " "))
-	select {}
+	time.Sleep(5 * time.Minute) // without cgo, the runtime would report select {} as a deadlock
+	runtime.KeepAlive(l)        // nsenter needs its files
+	return 1
 }
 
 // TestKilledHarnessLeavesNothing: SIGKILL of the process that the user started ends the isolated one, what is on the hosts, and
