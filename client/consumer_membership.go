@@ -24,7 +24,7 @@ type membership struct {
 	cancel    context.CancelFunc
 	led       []protocol.Partition // that the broker leads; guarded by consumer.mu
 	legacy    bool                 // the broker knows no memberships; guarded by consumer.mu
-	joined    bool                 // the broker has accepted the stream that is open; guarded by consumer.mu
+	assigned  bool                 // the broker has sent its assignment on the open stream; guarded by consumer.mu
 	lastErr   error                // why the broker is not joined at the moment; guarded by consumer.mu
 	again     bool                 // it has accepted this one before; of run's goroutine
 	evictions int                  // how many streams in a row a newer one of its name has ended; likewise
@@ -135,7 +135,7 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 	s.mu.Lock()
 	m.legacy = !cn.Speaks(protocol.FeatureShares)
 	if m.legacy {
-		m.joined, m.lastErr = true, nil
+		m.assigned, m.lastErr = true, nil
 	}
 	m.openAllIfLegacy()
 	s.mu.Unlock()
@@ -200,7 +200,7 @@ func (s *consumer) endJoin() {
 func (m *membership) ended(err error) {
 	s := m.s
 	s.mu.Lock()
-	m.joined = false
+	m.assigned = false
 	s.mu.Unlock()
 	if !errors.Is(err, protocol.ErrStaleActivation) {
 		m.evictions = 0
@@ -230,7 +230,7 @@ func (m *membership) applyShare(share *wire.Share) {
 	s := m.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m.joined, m.lastErr = true, nil
+	m.assigned, m.lastErr = !share.Pending, nil
 	for _, p := range share.Partitions {
 		s.partition(p).ensureStream()
 	}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -128,6 +129,25 @@ func TestTooManyConsumers(t *testing.T) {
 		require.ErrorContains(t, err, "2 consumers already")
 		for _, s := range subs {
 			require.Len(t, s.Assigned(), 1)
+		}
+	})
+}
+
+func TestPartitionsAreUnopenedUntilTheyAreAssigned(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc := start(t, fakebroker.Config{Nodes: 1})
+		fc.CreateTopic("t", 1)
+		c, ctx := connect(t, fc), within(t)
+		for i, name := range []string{"a", "b", "c", "d"} { // some get no partition, and must learn that too
+			s, err := c.Subscribe(ctx, "t", "s", client.WithConsumerName(name))
+			require.NoError(t, err)
+			for len(s.Unopened()) > 0 {
+				require.NoError(t, ctx.Err())
+				time.Sleep(time.Millisecond)
+			}
+			if i == 0 {
+				require.Equal(t, 1, fc.Consuming("t", "s"))
+			}
 		}
 	})
 }

@@ -69,7 +69,7 @@ func (s *consumer) unopened() map[protocol.Partition]error {
 	}
 	for _, m := range s.members {
 		for _, p := range m.led {
-			if f := s.partitions[p]; !m.joined && (f == nil || !f.running) {
+			if f := s.partitions[p]; !m.assigned && (f == nil || !f.running) {
 				found[p] = m.lastErr
 			}
 		}

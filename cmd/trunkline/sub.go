@@ -269,11 +269,9 @@ func copyOut(
 		}
 		return err
 	}
+	next := func(idle time.Duration) (*client.Message, error) { return receiveNext(ctx, receive, idle, flush) }
 	for n := 0; f.count == 0 || n < f.count; n++ {
-		m, err := receiveNext(ctx, receive, f.idleExit, flush)
-		for errors.Is(err, errIdle) && closed.pending() {
-			m, err = receiveNext(ctx, receive, f.idleExit, flush)
-		}
+		m, err := receiveUnlessIdle(next, closed, f.idleExit, n == 0)
 		switch {
 		case errors.Is(err, io.EOF), ctx.Err() != nil:
 			return flush()
@@ -298,6 +296,31 @@ func copyOut(
 }
 
 var errIdle = errors.New("idle")
+
+// openingPoll is how often a command with --idle-exit checks whether its partitions have been opened.
+const openingPoll = 50 * time.Millisecond
+
+// receiveUnlessIdle receives one record, or returns errIdle. While partitions are being opened, their records cannot
+// arrive, so the idle time begins only afterwards.
+func receiveUnlessIdle(
+	next func(idle time.Duration) (*client.Message, error), closed unopened, idle time.Duration, opening bool,
+) (*client.Message, error) {
+	for {
+		limit := idle
+		if opening {
+			limit = min(idle, openingPoll)
+		}
+		m, err := next(limit)
+		if !errors.Is(err, errIdle) {
+			return m, err
+		}
+		pending := closed.pending()
+		if !opening && !pending {
+			return nil, errIdle
+		}
+		opening = pending
+	}
+}
 
 // receiveNext receives one record. When none is at hand it writes out what is buffered before it waits.
 func receiveNext(ctx context.Context, receive func(context.Context) (*client.Message, error), idle time.Duration, flush func() error) (*client.Message, error) {

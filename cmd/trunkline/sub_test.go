@@ -87,27 +87,24 @@ type writer func([]byte) (int, error)
 
 func (w writer) Write(p []byte) (int, error) { return w(p) }
 
-// TestIdleExitFailsForUnopenedPartitions: a connection has fewer streams than a topic can have partitions. The cause is known only after
-// --idle-exit.
-func TestIdleExitFailsForUnopenedPartitions(t *testing.T) {
-	for _, args := range [][]string{{"sub", "big", "--subscription", "s"}, {"read", "big"}} {
-		t.Run(args[0], func(t *testing.T) {
-			t.Parallel()
-			b := clienttest.New(t)
-			_, err := b.Connect(t).Admin().CreateTopic(t.Context(), "big", client.TopicSpec{Partitions: protocol.MaxPartitions})
-			require.NoError(t, err)
-			var stderr string
-			// On a starved machine, opening the streams can cost the connection, which is then the reported cause. The broker's
-			// assignment can also take longer than --idle-exit, and until then the consumer looks like one without partitions.
-			for range 5 {
-				_, stderr, err = command(t, "", append(args, "--idle-exit", "100ms", "--context", b.ContextFile(t))...)
-				if errors.Is(err, protocol.ErrOverloaded) || err != nil && !errors.Is(err, protocol.ErrUnavailable) {
-					break
+func TestIdleTimeBeginsWhenThePartitionsAreOpen(t *testing.T) {
+	for _, opening := range []time.Duration{0, 990 * time.Millisecond, 2990 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			opened := time.Now().Add(opening)
+			closed := func() map[protocol.Partition]error {
+				if time.Now().Before(opened) {
+					return map[protocol.Partition]error{0: nil}
 				}
+				return nil
 			}
-			require.ErrorContains(t, err, "could not be opened")
-			require.ErrorContains(t, err, "limits.max_streams")
-			require.Equal(t, 1, strings.Count(stderr, "\n"), stderr)
+			receive := func(ctx context.Context) (*client.Message, error) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			ack := func(...*client.Message) error { return nil }
+			err := copyOut(t.Context(), receive, ack, closed, subFlags{idleExit: time.Second}, new(bytes.Buffer))
+			require.ErrorIs(t, err, errIdle)
+			require.WithinRange(t, time.Now(), opened.Add(time.Second), opened.Add(time.Second+2*openingPoll))
 		})
 	}
 }

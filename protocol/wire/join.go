@@ -36,4 +36,5 @@ func (m *Share) Decode(b []byte) error {
 func (m *Share) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Partitions, protocol.MaxPartitions, mpack.Uint)
 	mpack.Slice(c, &m.Positioned, protocol.MaxPartitions, mpack.Uint)
+	c.Bool(&m.Pending)
 }

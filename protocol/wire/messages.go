@@ -232,6 +232,7 @@ type Join struct {
 type Share struct {
 	Partitions []protocol.Partition // assigned to the member, which should open them
 	Positioned []protocol.Partition // those on which the subscription has a cursor
+	Pending    bool                 // the first assignment since the Join is incomplete, and a Share will follow
 }
 
 // ConsumeOpenOK accepts a consume stream.

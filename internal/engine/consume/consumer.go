@@ -45,7 +45,8 @@ type Consumer struct {
 
 	mu           sync.Mutex   // after group.mu, if both; guards everything below
 	control      []func(Sink) // control messages not yet taken by Fill
-	share        wire.Share   // of a membership: not yet taken by Fill
+	share        wire.Share   // of a membership: not yet taken by Fill; Pending is what was sent last
+	unassigned   int          // of a membership: the groups that have it among their newcomers
 	ackOK        wire.AckOK   // newest committed acknowledgement
 	ackOKDue     bool         // and it was not yet told
 	acksInFlight int          // acknowledgements proposed and not yet answered
@@ -107,7 +108,7 @@ func replicaError(p Partition, pos protocol.Offset) error {
 func (c *Consumer) poll() (ready, hungry bool, pos protocol.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ready = len(c.control) > 0 || len(c.share.Partitions)+len(c.share.Positioned) > 0 || c.ackOKDue || c.err != nil || c.finished()
+	ready = len(c.control) > 0 || c.shareDue() || c.ackOKDue || c.err != nil || c.finished()
 	hungry = c.active && c.credit > 0 && !c.aborted.waiting
 	if hungry && c.keys != nil {
 		return ready || c.keys.ready(c.activation), c.keys.queue == nil, c.pos
@@ -142,9 +143,10 @@ func (c *Consumer) flushControl(sink Sink) (delivery, error) {
 		emit(sink)
 	}
 	c.control = nil
-	if len(c.share.Partitions)+len(c.share.Positioned) > 0 {
+	if c.shareDue() {
+		c.share.Pending = c.unassigned > 0
 		sink.Share(&c.share)
-		c.share = wire.Share{}
+		c.share = wire.Share{Pending: c.share.Pending}
 	}
 	if c.ackOKDue {
 		c.ackOKDue = false
@@ -231,6 +233,30 @@ func (c *Consumer) sendShare(s wire.Share) {
 	c.share.Positioned = union(c.share.Positioned, s.Positioned)
 	c.mu.Unlock()
 	wait.Signal(c.wake)
+}
+
+// acceptJoin queues a member's first share.
+func (c *Consumer) acceptJoin() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	first := &wire.Share{Pending: c.unassigned > 0}
+	c.share.Pending = first.Pending
+	c.push(func(s Sink) { s.Share(first) })
+}
+
+// addUnassigned changes the number of groups whose assignment a new member waits for.
+func (c *Consumer) addUnassigned(n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unassigned += n
+	if c.unassigned == 0 {
+		wait.Signal(c.wake)
+	}
+}
+
+// shareDue reports whether a member must be sent a share; mu is held.
+func (c *Consumer) shareDue() bool {
+	return len(c.share.Partitions)+len(c.share.Positioned) > 0 || c.share.Pending && c.unassigned == 0
 }
 
 // union inserts into a sorted list the partitions that it lacks.

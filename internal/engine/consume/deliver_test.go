@@ -290,8 +290,24 @@ func TestShareListsEachPartitionOnce(t *testing.T) {
 		}
 		var got, want framesink.Sink
 		require.NoError(t, c.Fill(&got))
+		want.Share(&wire.Share{Pending: true})
+		want.Share(&wire.Share{Positioned: []protocol.Partition{0}, Pending: true})
+		require.Equal(t, want, got)
+	})
+}
+
+func TestAnAssignmentIsNotPendingAfterTheLeadership(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 1, 1)
+		c, err := f.managers[0].Join(&wire.Join{Topic: tp.Topic, Subscription: "sub", Consumer: "a"})
+		require.NoError(t, err)
+		defer c.Close()
+		f.parts[0].Lose()
+		synctest.Wait()
+		var got, want framesink.Sink
+		require.NoError(t, c.Fill(&got))
+		want.Share(&wire.Share{Pending: true})
 		want.Share(&wire.Share{})
-		want.Share(&wire.Share{Positioned: []protocol.Partition{0}})
 		require.Equal(t, want, got)
 	})
 }

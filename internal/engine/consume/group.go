@@ -47,6 +47,7 @@ type group struct {
 	mu                sync.Mutex           // before Consumer.mu, after Manager.mu; guards everything below
 	streams           map[string]*Consumer // consumers with a stream to this partition
 	changed           bool                 // candidates or the number of partitions changed since owner was decided
+	newcomers         []*Consumer          // members that have joined since then
 	owner             string               // who should be active
 	rebalanceAt       time.Time            // the group waits for more consumers until then
 	rebalanceDeadline time.Time            // the latest value of rebalanceAt
@@ -105,6 +106,9 @@ func (g *group) run() {
 		s := g.next(time.Now())
 		switch s.kind {
 		case stepEnd:
+			g.mu.Lock()
+			g.releaseNewcomers()
+			g.mu.Unlock()
 			return
 		case stepAssign:
 			g.assign(s.names)
@@ -162,6 +166,9 @@ func (g *group) next(now time.Time) step {
 		s = g.nextWhileActive(now)
 	} else {
 		s = g.nextWhileInactive(now)
+	}
+	if s.kind == stepWait && !g.changed { // the owner has been asked for its stream
+		g.releaseNewcomers()
 	}
 	if s.kind == stepWait && g.changed {
 		s.wakeAt = earliest(s.wakeAt, g.rebalanceAt)

@@ -13,6 +13,8 @@ func (g *group) membersChanged(c *Consumer, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if c != nil {
+		g.newcomers = append(g.newcomers, c)
+		c.addUnassigned(1)
 		delete(g.absent, c.name)
 		if c.name == g.owner {
 			g.openDeadline = time.Time{} // who was called may have been an older stream, which told nobody
@@ -22,6 +24,14 @@ func (g *group) membersChanged(c *Consumer, now time.Time) {
 		}
 	}
 	g.scheduleRebalance(now)
+}
+
+// releaseNewcomers tells the new members that they need not wait for this group's assignment any more; g.mu is held.
+func (g *group) releaseNewcomers() {
+	for _, c := range g.newcomers {
+		c.addUnassigned(-1)
+	}
+	g.newcomers = nil
 }
 
 // scheduleRebalance delays the next assignment for a bounded time, because more consumers may follow one that came or

@@ -35,11 +35,11 @@ func (m *Manager) Join(j *wire.Join) (*Consumer, error) {
 		return nil, err
 	}
 	c.gauge.Inc()
-	c.send(func(s Sink) { s.Share(&wire.Share{}) }) // it is accepted
 	// Whatever begins to be led from here on finds c in the member list.
 	for p := range m.cfg.Partitions(j.Topic) {
 		m.notifyGroup(r, protocol.Partition(p), c)
 	}
+	c.acceptJoin()
 	return c, nil
 }
 
