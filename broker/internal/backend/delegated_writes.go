@@ -12,13 +12,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// author returns the identities to record for writes that the broker makes later on the client's behalf and that need
-// the given rights. It returns "" outside strict mode, which implies a level at which all brokers can read them.
 func (p *Principal) author(needs ...func(*access.Rights) bool) string {
-	if who := p.who.Load(); who.Identity != access.Anybody && p.b.tables.Table().Strict {
-		return who.PrincipalFor(needs...)
-	}
-	return ""
+	return p.b.tables.Table().OnBehalfOf(p.who.Load(), needs...)
 }
 
 // hasRole returns the check for a role on a topic.
@@ -26,20 +21,8 @@ func hasRole(role protocol.Role, topic, subscription string) func(*access.Rights
 	return func(r *access.Rights) bool { return r.May(role, topic, subscription) }
 }
 
-// setAuthor makes the client the author of a policy, on whose behalf its dead letters are written. Without a
-// dead-letter topic, a policy gets an author only if takeOver is set: that author writes the forwards of deleted
-// identities. An administrator may name another author, as the restore of a backup does.
 func (p *Principal) setAuthor(policy *wire.Policy, topic protocol.TopicID, subscription string, takeOver bool) {
-	if p.who.Load().Rights.All() && p.b.tables.Table().Strict && access.ValidAuthor(policy.Author) {
-		return
-	}
-	switch policy.Author = ""; {
-	case policy.DeadLetterTo == "" && takeOver:
-		policy.Author = p.author()
-	case policy.DeadLetterTo != "":
-		t, _ := p.b.cfg.Meta.Topic(topic) // the callers refuse an unknown one
-		policy.Author = p.author(hasRole(protocol.RolePublish, policy.DeadLetterTo, ""), hasRole(protocol.RoleConsume, t.Name, subscription))
-	}
+	p.b.tables.Table().SetAuthor(p.who.Load(), policy, p.b.topic(topic).Name, subscription, takeOver)
 }
 
 // authorizeWrite decides whether the broker may write a dead letter, receipt or forward, by the current rights and

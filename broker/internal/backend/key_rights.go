@@ -90,16 +90,3 @@ func (pr *Producer) checkLeases(w *keyindex.Write, ownLeases map[protocol.LeaseI
 	}
 	return nil
 }
-
-// explainScope completes a negative answer if the principal has the role for some prefixes, and reports whether it has.
-func (b *Backend) explainScope(rights *access.Rights, q *wire.ExplainAccess, answer *wire.AccessExplained) bool {
-	if rights == nil {
-		return false
-	}
-	t := FindTopic(b.cfg.Meta.Metadata().Topics, q.Topic)
-	scope := rights.Scope(keyscope.Use{Role: q.Role, Topic: q.Topic, Subscription: q.Subscription, Compacted: t != nil && t.Config.Compacted})
-	if scope != nil {
-		scope.Explain(q, answer)
-	}
-	return scope != nil
-}

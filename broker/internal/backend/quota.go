@@ -86,16 +86,6 @@ func (b *Backend) ReachedQuotas() []wire.ReachedQuota {
 	return all[:min(len(all), maxReachedQuotas)]
 }
 
-// readUsage reports on an account that the client belongs to or may see.
 func (p *Principal) readUsage(account string) (*wire.Usage, error) {
-	if who := p.who.Load(); who.Account != account && !who.Is(account) && !who.Rights.Knows(account) {
-		return nil, protocol.Errorf(protocol.CodeForbidden, "%s may not see the usage of other accounts", who.Identity)
-	}
-	record, known := p.b.tables.Table().Find(account)
-	if !known {
-		return nil, protocol.Errorf(protocol.CodeNotFound, "there is no identity %.64q", account)
-	}
-	u, space := p.b.meters.UsageOf(record, time.Now()), p.b.inventory().UsedBy(record)
-	u.Partitions, u.StoredBytes = space.Partitions, uint64(min(space.Bytes, 1<<63))
-	return &u, nil
+	return p.b.tables.Table().Usage(p.who.Load(), account, &p.b.meters, p.b.inventory())
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/monitor/backlog"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -75,8 +76,9 @@ func (p *Principal) subscriptionPolicy(ctx context.Context, r *wire.Subscription
 		if err != nil {
 			return nil, err
 		}
-		if to := policy.DeadLetterTo; to != "" && FindTopic(p.b.cfg.Meta.Metadata().Topics, to) == nil {
-			return nil, protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q for the dead letters", to)
+		to := FindTopic(p.b.cfg.Meta.Metadata().Topics, policy.DeadLetterTo)
+		if err := topicrules.RequireDeadLetterTopic(policy, to); err != nil {
+			return nil, err
 		}
 		p.setAuthor(policy, r.Topic, r.Subscription, true)
 		if shared, err = p.b.registry.SetPolicy(ctx, r.Topic, r.Subscription, policy); err != nil {
@@ -92,12 +94,9 @@ func (p *Principal) subscriptionPolicy(ctx context.Context, r *wire.Subscription
 // checkShared refuses a shared subscription on a compacted topic, or one whose dead letters would go to a compacted
 // topic. The policy may be nil.
 func (b *Backend) checkShared(id protocol.TopicID, policy *wire.Policy) error {
-	if t := b.topic(id); t.Config.Compacted {
-		return protocol.Errorf(protocol.CodeInvalidRequest, "topic %q is compacted, so it cannot have shared subscriptions: "+
-			"compaction would remove messages that are not done; use an exclusive subscription or a watch", t.Name)
-	}
-	if policy == nil {
-		return nil
+	t := b.topic(id)
+	if err := topicrules.CheckShared(t.Name, t.Config); err != nil || policy == nil {
+		return err
 	}
 	return b.cfg.CheckDestination(policy.DeadLetterTo)
 }

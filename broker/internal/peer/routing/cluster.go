@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/keyserver"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -59,14 +60,9 @@ func (b *Cluster) Find(tp protocol.TopicPartition) (Partition, error) {
 	return nil, protocol.Errorf(protocol.CodeUnavailable, "this broker has no replica of partition %s now", tp)
 }
 
-// CheckDestination refuses a compacted topic as the destination of dead letters, forwards, receipts or audit events. These
-// may lack a key, carry a condition or find the partition full, and the broker could neither append nor skip them.
+// CheckDestination is [topicrules.CheckDestination] for the name of a topic.
 func (b *Cluster) CheckDestination(topic string) error {
-	if t := FindTopic(b.Meta.Metadata().Topics, topic); t != nil && t.Config.Compacted {
-		return protocol.Errorf(protocol.CodeInvalidRequest,
-			"topic %q is compacted, so it cannot receive dead letters, forwards, receipts or audit events", topic)
-	}
-	return nil
+	return topicrules.CheckDestination(FindTopic(b.Meta.Metadata().Topics, topic))
 }
 
 // Hinted converts err for a client, and adds the current leader to CodeNotLeader.

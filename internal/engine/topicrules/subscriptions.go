@@ -1,0 +1,35 @@
+package topicrules
+
+import (
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// CheckShared refuses a shared subscription on a compacted topic.
+func CheckShared(topic string, c wire.TopicConfig) error {
+	if !c.Compacted {
+		return nil
+	}
+	return protocol.Errorf(protocol.CodeInvalidRequest, "topic %q is compacted, so it cannot have shared subscriptions: "+
+		"compaction would remove messages that are not done; use an exclusive subscription or a watch", topic)
+}
+
+// CheckDestination refuses a compacted topic as the destination of dead letters, forwards, receipts or audit events.
+// These may lack a key, carry a condition or find the partition full, and the broker could neither append nor skip
+// them. It accepts nil, which stands for a topic that does not exist yet.
+func CheckDestination(t *wire.TopicInfo) error {
+	if t == nil || !t.Config.Compacted {
+		return nil
+	}
+	return protocol.Errorf(protocol.CodeInvalidRequest,
+		"topic %q is compacted, so it cannot receive dead letters, forwards, receipts or audit events", t.Name)
+}
+
+// RequireDeadLetterTopic refuses a policy that names a dead-letter topic if that topic, t, is nil. It applies when a
+// policy is set by request; a worker may start before the topic exists.
+func RequireDeadLetterTopic(p *wire.Policy, t *wire.TopicInfo) error {
+	if p.DeadLetterTo == "" || t != nil {
+		return nil
+	}
+	return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q for the dead letters", p.DeadLetterTo)
+}
