@@ -49,6 +49,8 @@ func TestIdentitiesAreManaged(t *testing.T) {
 		require.Equal(t, *changed, all.Identities[0])
 		require.False(t, all.On)
 
+		_, err = a.ChangeIdentity(ctx, "a", client.IdentityChange{Suspended: new(false)})
+		require.NoError(t, err)
 		require.NoError(t, a.SwitchAccess(ctx, true, true))
 		answer, err := a.ExplainAccess(ctx, "a", client.Rule{Role: protocol.RoleConsume, Topics: "calls.eu"})
 		require.NoError(t, err)
@@ -92,6 +94,7 @@ func TestTokensAreMadeHere(t *testing.T) {
 			connect(t, fc, client.WithTokenFile(file)) // shows the same
 			fc.Admit("")
 			require.Equal(t, []string{"old secret"}, fc.Tokens(name, "old secret"), "%q", text)
+			require.NoError(t, a.DeleteIdentity(ctx, name)) // a token belongs to only one identity
 		}
 		for _, text := range []string{" \n", "one\ntwo\n"} {
 			_, err = a.AddToken(ctx, "billing", client.TokenSpec{Name: "bad", Token: []byte(text)})

@@ -190,7 +190,7 @@ func TestOneSeedIsEnough(t *testing.T) {
 
 func TestAdmin(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		fc := start(t, fakebroker.Config{})
+		fc := start(t, fakebroker.Config{Unfinalized: true})
 		c := connect(t, fc)
 		a, ctx := c.Admin(), within(t)
 		topic, err := a.CreateTopic(ctx, "orders", client.TopicSpec{

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // TestHashPartition keeps to the examples of protocol/SPEC.md: clients in other languages must agree.
@@ -39,9 +40,13 @@ func TestTheTopicChoosesThePartitioner(t *testing.T) {
 		}
 		create("plain", client.TopicConfig{Partitioner: protocol.PartitionerMurmur2})
 		create("bucket", client.TopicConfig{Partitioner: protocol.PartitionerMurmur2, Compacted: true})
-		create("future", client.TopicConfig{Partitioner: 9})
+		fc.CreateTopic("future", 8)
+		fc.Configure("future", wire.TopicConfig{Partitioner: 9})
+		future, err := c.Admin().DescribeTopic(within(t), "future")
+		require.NoError(t, err)
+		require.EqualValues(t, 9, future.Config.Partitioner)
 		record := client.Record{Key: []byte("a"), Value: []byte("v")}
-		_, err := c.Publish(within(t), "plain", record)
+		_, err = c.Publish(within(t), "plain", record)
 		require.NoError(t, err)
 
 		w, err := c.Worker(within(t), "t", "work")

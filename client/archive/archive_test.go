@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // TestRoundTrip: a topic, exported and imported under another name, holds the same records in the same partitions.
@@ -393,7 +394,8 @@ func TestCursorsComeFromABackup(t *testing.T) {
 // TestClusterBackup: a fresh cluster gets the topics, and one with a topic of another shape is left as it is.
 // The tool of an earlier release backs up the groups topic as an ordinary one.
 func TestRestoreLeavesTheGroupsTopicAlone(t *testing.T) {
-	c := connect(t, cluster(t))
+	fc := cluster(t)
+	c := connect(t, fc)
 	backup := func() *ClusterBackup {
 		return &ClusterBackup{Topics: []TopicBackup{
 			{Shape: Shape{Name: protocol.GroupsTopic, Partitions: 8, Replicas: 1}}, {Shape: Shape{Name: "a", Partitions: 1, Replicas: 1}},
@@ -405,8 +407,8 @@ func TestRestoreLeavesTheGroupsTopicAlone(t *testing.T) {
 	require.True(t, reserves(protocol.GroupsTopic, []client.Broker{{Kafka: "localhost:9092"}}, nil))
 
 	require.NoError(t, c.Admin().DeleteTopic(within(t), protocol.GroupsTopic))
-	_, err = c.Admin().CreateTopic(within(t), protocol.GroupsTopic, client.TopicSpec{Partitions: 8, TopicConfig: client.TopicConfig{Compacted: true}})
-	require.NoError(t, err)
+	fc.CreateCompactedTopic(protocol.GroupsTopic, 8, wire.TopicConfig{})
+	c = connect(t, fc) // a new client already knows the topic
 	r, err = backup().restore(within(t), c)
 	require.NoError(t, err)
 	require.Equal(t, &Restored{Present: []string{"a"}, Reserved: []string{protocol.GroupsTopic}}, r)

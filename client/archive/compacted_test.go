@@ -103,7 +103,10 @@ func TestCompactedRoundTrip(t *testing.T) {
 	require.NoError(t, err)
 	restored, err := findTopic(within(t), other.Admin(), "u")
 	require.NoError(t, err)
-	require.Equal(t, client.TopicConfig{Compacted: true, RetentionBytes: 1 << 30, CompactionLag: time.Hour, TombstoneRetention: 2 * time.Hour}, restored.Config)
+	require.Equal(t, client.TopicConfig{
+		Compacted: true, RetentionBytes: 1 << 30, SegmentBytes: 16 << 20,
+		CompactionLag: time.Hour, TombstoneRetention: 2 * time.Hour,
+	}, restored.Config)
 }
 
 func TestImportThatFillsABucketSaysHowToFinish(t *testing.T) {

@@ -12,9 +12,24 @@
 // to live, leases, locks, objects and key filters. [Broker.Compact] compacts a topic without waiting for its lag,
 // and [Broker.Overload] makes clients hold back their less urgent records.
 //
-// The broker has no replicas, and applies no quotas and no retention to topics that are not compacted.
-// It implements only the common administrative calls; the others, such as [client.Admin.SetSubscriptionPolicy], return
-// an error.
+// Topics, their settings, policies and identities are validated by a real broker's code too, so a mistake fails with
+// the same error code.
+//
+// # Differences from a real cluster
+//
+//   - It keeps one copy of each partition, but accepts any valid number of replicas. It records the state that you
+//     give a broker without acting on it.
+//   - It starts with strict mode off, as an upgraded cluster does. Use [client.Admin.SetStrict] to match a new one.
+//   - It applies no retention to topics that are not compacted, no quotas, and no limits on the total number of topics
+//     and partitions.
+//   - It does not enforce access control on connections or topics. A client's token selects its identity only for the
+//     calls about access, such as [client.Admin.Permissions] and [client.Admin.ChangeIdentity]. A client without a
+//     valid token has all rights. As an exception, if you create an identity named "me" and turn access control on,
+//     its rules limit what all clients may see, create, publish and consume.
+//   - It reports no traffic and no sizes on disk. [client.Admin.Usage] reports connections, partitions and the bytes
+//     that count against a quota.
+//   - It has no internal topics or identities, and no Kafka or MQTT listener. It does not support the calls for consumer
+//     groups, statistics, history, the inspection and repair of replicas, or [client.Admin.CloseConnection].
 package clienttest
 
 import (

@@ -34,6 +34,16 @@ func TestBroker(t *testing.T) {
 	require.NoError(t, c.Close(ctx))
 }
 
+func TestTopicsMayHaveTheReplicasOfProduction(t *testing.T) {
+	a := clienttest.New(t).Connect(t).Admin()
+	topic, err := a.CreateTopic(t.Context(), "calls", client.TopicSpec{Replicas: 3})
+	require.NoError(t, err)
+	require.Equal(t, 3, topic.Replicas)
+	topic, err = a.AlterTopic(t.Context(), "calls", client.TopicChange{Replicas: new(5), Partitions: new(2)})
+	require.NoError(t, err)
+	require.Equal(t, 5, topic.Replicas)
+}
+
 // startWorker creates the topics "jobs" and "dead", publishes records to "jobs" and returns a worker on it.
 func startWorker(t *testing.T, policy client.JobPolicy, records ...client.Record) (context.Context, *client.Client, *client.Worker) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -3,8 +3,8 @@ package fakebroker
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/sha256"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -13,29 +13,71 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Me is the identity of every client. Until Govern gives it rules it may do everything.
+// Me is the identity of clients that show no known token, if it exists. While access control is on, its rules apply to
+// the streams of all clients. The rules of other identities are only reported.
 const Me = "me"
 
-// governance is who may do what. Rules count for Me alone, and only once it is on. Guarded by Cluster.mu.
+// The broker's default topics.segment_bytes and raft.compact_bytes, from which the usage of an account follows.
+const segmentBytes, compactBytes = 64 << 20, 64 << 20
+
+// governance holds the identities. It is guarded by Cluster.mu.
 type governance struct {
-	on         bool
-	strict     bool // is only reported
-	identities map[string]*wire.Identity
-	token      string // that clients must show; "": none
+	state access.State
+	table *access.Table // of state
+	token string        // that clients must show; "": none
+}
+
+// rebuild must follow each change of the state.
+func (g *governance) rebuild() { g.table = access.NewTable(&g.state, g.table) }
+
+// put replaces an identity, or deletes it if id is nil.
+func (g *governance) put(name string, id *wire.Identity) {
+	records := xslices.Filter(g.state.Records, func(r *access.Record) bool { return r.Name != name })
+	if id != nil {
+		records = append(records, access.NewRecord(name, 0, id.Append(nil)))
+	}
+	slices.SortFunc(records, func(a, b *access.Record) int { return strings.Compare(a.Name, b.Name) })
+	g.state.Records = records
+	g.rebuild()
+}
+
+// newGate returns a gate that admits clients by a table.
+func newGate(t *access.Table) *access.Gate {
+	return access.NewGate(access.GateConfig{Table: func() *access.Table { return t }})
+}
+
+// unrestricted returns a caller with all rights, for one of the cluster's own identities.
+func unrestricted(identity string) *access.Caller {
+	who, _ := newGate(access.NewTable(&access.State{}, nil)).Admit(access.Relayed(identity)) // access control is off there
+	return who
+}
+
+// caller returns who the client is now. Unlike a broker, it refuses nobody. It is called with Cluster.mu held.
+func (s *session) caller() *access.Caller {
+	g := newGate(s.n.c.access.table)
+	for _, proof := range []access.Proof{g.Examine(context.Background(), []byte(s.token), nil), access.Relayed(Me)} {
+		if who, err := g.Admit(proof); err == nil && who.Identity != access.Anybody && who.Identity != protocol.Anonymous {
+			return who
+		}
+	}
+	return unrestricted(access.Anybody)
 }
 
 // Govern turns access control on: from then on clients may do what the rules say, and nothing else. Streams that may not go on end.
 func (c *Cluster) Govern(rules ...wire.Rule) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.access.on = true
-	c.access.identities[Me] = &wire.Identity{Name: Me, Rules: rules}
+	c.access.state.On = true
+	c.access.put(Me, &wire.Identity{Name: Me, Rules: rules})
 	c.sendAway(protocol.CodeClosing, "rights have changed", func(*session) bool { return true })
 	c.publish()
 }
@@ -52,9 +94,10 @@ func (c *Cluster) Admit(token string) {
 func (c *Cluster) Tokens(identity string, of ...string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	id, _ := c.access.table.Find(identity)
 	return slices.DeleteFunc(of, func(token string) bool {
 		sum := sha256.Sum256([]byte(token))
-		return !slices.ContainsFunc(c.access.identities[identity].Credentials, func(have wire.Credential) bool { return bytes.Equal(have.Hash, sum[:]) })
+		return !slices.ContainsFunc(id.Credentials, func(have wire.Credential) bool { return bytes.Equal(have.Hash, sum[:]) })
 	})
 }
 
@@ -74,27 +117,46 @@ func (c *Cluster) sendAway(code protocol.Code, why string, whom func(*session) b
 }
 
 // answerAccess answers requests about who may do what. Called with Cluster.mu held.
-func (s *session) answerAccess(req *wire.Request) (*wire.Response, error) {
-	c := s.n.c
+func (s *session) answerAccess(req *wire.Request) (_ *wire.Response, err error) {
+	c, who, resp := s.n.c, s.caller(), &wire.Response{}
+	aboutItself := req.ReadPermissions != nil || req.ExplainAccess != nil && req.ExplainAccess.Identity == ""
+	if who.Credential == "" && !aboutItself { // a test needs no token to administer access, whatever the rules of Me are
+		who = unrestricted(access.Operators)
+	}
+	t := c.access.table.At(time.Now())
 	switch {
 	case req.Access != nil:
-		return &wire.Response{Access: c.identitiesAfter(req.Access)}, nil
+		resp.Access = t.List(who, req.Access, 0) // the smallest pages exercise the client's paging
+	case req.ChangeAccess != nil && req.ChangeAccess.Identity == "":
+		resp.ChangeAccess, err = c.access.setSwitch(who, req.ChangeAccess)
 	case req.ChangeAccess != nil:
-		changed, err := c.changeAccess(req.ChangeAccess)
-		return &wire.Response{ChangeAccess: changed}, err
+		resp.ChangeAccess, err = c.access.change(who, req.ChangeAccess)
 	case req.ExplainAccess != nil:
-		r := req.ExplainAccess
-		out := &wire.AccessExplained{Identity: cmp.Or(r.Identity, Me), On: c.access.on}
-		out.Allowed, out.Reason = c.explain(out.Identity, r.Role, r.Topic, r.Subscription)
-		use := keyscope.Use{Role: r.Role, Topic: r.Topic, Subscription: r.Subscription}
-		if scope := c.scope(out.Identity, use); !out.Allowed && scope != nil {
-			scope.Explain(r, out)
-		}
-		return &wire.Response{ExplainAccess: out}, nil
+		resp.ExplainAccess, _, err = t.ExplainTo(who, req.ExplainAccess, c.named(req.ExplainAccess.Topic))
+	case req.ReadPermissions != nil:
+		resp.ReadPermissions = who.Rights.Permissions(req.ReadPermissions, c.named(req.ReadPermissions.Topic))
+	case req.ReadUsage != nil:
+		resp.ReadUsage, err = t.Usage(who, req.ReadUsage.Account, s.n.meters(), access.Inventory{
+			Topics:    c.image(s.n).Topics,
+			Footprint: func(c wire.TopicConfig) float64 { return topicrules.Footprint(c, segmentBytes, compactBytes) },
+		})
 	case req.ListClients != nil:
-		return &wire.Response{ListClients: s.n.clients(req.ListClients.After)}, nil
+		resp.ListClients = s.n.clients(req.ListClients.After)
+	default:
+		err = protocol.Errorf(protocol.CodeUnsupported, "the in-memory broker does not implement this request")
 	}
-	return nil, protocol.Errorf(protocol.CodeUnsupported, "request")
+	return resp, err
+}
+
+// meters returns meters that count the node's current connections, and no traffic. It is called with Cluster.mu held.
+func (n *node) meters() *access.Meters {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	m := &access.Meters{}
+	for s := range n.open {
+		m.Join(s.caller().Account, 0, nil)
+	}
+	return m
 }
 
 // admit refuses a client without the token.
@@ -142,26 +204,18 @@ func (s *session) entitled(kind protocol.Kind, body []byte) error {
 func (c *Cluster) authorize(role protocol.Role, id protocol.TopicID, subscription string) (scope *keyscope.Scope, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, t := range c.topics {
-		if ok, why := c.explain(Me, role, t.name, subscription); c.binds() && t.id == id && !ok {
-			use := keyscope.Use{Role: role, Topic: t.name, Subscription: subscription, Compacted: t.config.Compacted}
-			if scope = c.scope(Me, use); scope == nil {
-				err = protocol.Errorf(protocol.CodeForbidden, "%s", why)
-			}
-		}
+	t := c.topic(id)
+	if t.name == "" {
+		return nil, nil
 	}
-	return scope, err
-}
-
-// scope returns what an identity's rules with a prefix allow. Called with mu held.
-func (c *Cluster) scope(name string, use keyscope.Use) *keyscope.Scope {
-	var rules []keyscope.Rule
-	if id, known := c.access.identities[name]; known {
-		for _, r := range id.Rules {
-			rules = append(rules, keyscope.Rule{Rule: r, Identity: name})
-		}
+	if err = c.checkRole(role, t.name, subscription); err == nil {
+		return nil, nil
 	}
-	return keyscope.For(rules, use)
+	use := keyscope.Use{Role: role, Topic: t.name, Subscription: subscription, Compacted: t.config.Compacted}
+	if scope = c.enforced().Scope(use); scope != nil {
+		return scope, nil
+	}
+	return nil, err
 }
 
 // authorizeBatch refuses a batch that has a record outside the clients' prefixes.
@@ -182,105 +236,55 @@ func (c *Cluster) authorizeBatch(topic protocol.TopicID, b []byte) error {
 	return it.Err()
 }
 
-// binds reports whether clients may do only what rules say.
-func (c *Cluster) binds() bool { return c.access.on && c.access.identities[Me] != nil }
+// enforced returns the rights to which clients are limited, or nil. It is called with mu held.
+func (c *Cluster) enforced() *access.Rights {
+	if !c.access.state.On {
+		return nil
+	}
+	return c.access.table.Rights(Me)
+}
 
 // sees reports whether a topic is there for clients. Called with mu held.
 func (c *Cluster) sees(topic string) bool {
-	return !c.binds() || slices.ContainsFunc(c.access.identities[Me].Rules, func(r wire.Rule) bool {
-		return r.Role.OnCluster() || protocol.MatchesPattern(r.Topics, topic)
-	})
+	rights := c.enforced()
+	return rights == nil || rights.Sees(topic)
 }
 
-func (c *Cluster) explain(name string, role protocol.Role, topic, subscription string) (bool, string) {
-	id, known := c.access.identities[name]
-	if !known {
-		return false, "there is no identity " + name
+// checkRole returns why clients lack a role on a whole topic. It is called with mu held.
+func (c *Cluster) checkRole(role protocol.Role, topic, subscription string) error {
+	if rights := c.enforced(); rights == nil || rights.May(role, topic, subscription) {
+		return nil
 	}
-	for _, r := range id.Rules {
-		if r.Role == protocol.RoleAdminister || !r.Limited() &&
-			(r.Role == role || r.Role == protocol.RoleManage) && protocol.MatchesPattern(r.Topics, topic) &&
-			(subscription == "" || r.Subscription == "" || protocol.MatchesPattern(r.Subscription, subscription)) {
-			return true, fmt.Sprintf("%s may %s %s", name, r.Role, r.Topics)
-		}
-	}
-	return false, fmt.Sprintf("%s may not %s %s", name, role, topic)
+	_, why := c.access.table.Explain(Me, role, topic, subscription)
+	return protocol.Errorf(protocol.CodeForbidden, "%s", why)
 }
 
-// identitiesAfter answers two at a time.
-func (c *Cluster) identitiesAfter(r *wire.Access) *wire.AccessList {
-	out := &wire.AccessList{On: c.access.on, Strict: c.access.strict}
-	for _, name := range slices.Sorted(maps.Keys(c.access.identities)) {
-		switch {
-		case name <= r.After || r.Identity != "" && name != r.Identity:
-		case len(out.Identities) == 2:
-			out.More = true
-		default:
-			id := *c.access.identities[name]
-			id.Credentials = slices.Clone(id.Credentials)
-			for i := range id.Credentials {
-				id.Credentials[i].Hash, id.Credentials[i].SCRAM = nil, nil
-			}
-			out.Identities = append(out.Identities, id)
-		}
+// setSwitch turns access control or strict mode on or off.
+func (g *governance) setSwitch(who *access.Caller, r *wire.ChangeAccess) (*wire.AccessChanged, error) {
+	if err := g.table.CheckSwitch(who, r); err != nil {
+		return nil, err
 	}
-	return out
-}
-
-// changeAccess takes changes as they are: what brokers refuse beyond names is not for clients to know.
-func (c *Cluster) changeAccess(r *wire.ChangeAccess) (*wire.AccessChanged, error) {
-	if r.Identity == "" && r.Strict != nil {
-		c.access.strict = *r.Strict
-		return &wire.AccessChanged{On: c.access.on}, nil
-	}
-	if r.Identity == "" {
-		c.access.on = *r.Switch && !r.DryRun || c.access.on && r.DryRun
-		return &wire.AccessChanged{On: *r.Switch}, nil
-	}
-	old, known := c.access.identities[r.Identity]
-	switch {
-	case r.Create && known:
-		return nil, protocol.Errorf(protocol.CodeInUse, "there is an identity %s already", r.Identity)
-	case !r.Create && !known:
-		return nil, protocol.Errorf(protocol.CodeNotFound, "there is no identity %s", r.Identity)
-	case r.Delete:
-		delete(c.access.identities, r.Identity)
-		return &wire.AccessChanged{}, nil
-	}
-	next := wire.Identity{Name: r.Identity}
-	if known {
-		next = *old
-	}
-	if r.Suspend != nil {
-		next.Suspended = *r.Suspend
-	}
-	next.Quota, next.Priorities = r.Quota.Of(next.Quota), r.Priorities.Of(next.Priorities)
-	next.Credentials = slices.Clone(next.Credentials)
-	for _, name := range r.Drop {
-		i := slices.IndexFunc(next.Credentials, func(c wire.Credential) bool { return c.Name == name })
-		if i < 0 {
-			return nil, protocol.Errorf(protocol.CodeNotFound, "%s has no credential %s", r.Identity, name)
-		}
-		next.Credentials = slices.Delete(next.Credentials, i, i+1)
-	}
-	for _, add := range r.Add {
-		add.CreatedMillis = uint64(time.Now().UnixMilli())
-		next.Credentials = append(next.Credentials, add)
-	}
-	for _, rule := range r.Revoke {
-		if !slices.Contains(next.Rules, rule) {
-			return nil, protocol.Errorf(protocol.CodeNotFound, "%s has no such rule", r.Identity)
-		}
-	}
-	next.Rules = slices.DeleteFunc(slices.Clone(next.Rules), func(rule wire.Rule) bool { return slices.Contains(r.Revoke, rule) })
-	next.Rules = append(next.Rules, r.Grant...)
+	on, strict := *cmp.Or(r.Switch, &g.state.On), *cmp.Or(r.Strict, &g.state.Strict)
 	if !r.DryRun {
-		c.access.identities[r.Identity] = &next
+		g.state.On, g.state.Strict = on, strict
+		g.rebuild()
 	}
-	return &wire.AccessChanged{On: c.access.on, Identity: next}, nil
+	return &wire.AccessChanged{On: on}, nil
 }
 
-// clients lists those of a node, one at a time.
+// change creates, changes or deletes an identity.
+func (g *governance) change(who *access.Caller, r *wire.ChangeAccess) (*wire.AccessChanged, error) {
+	next, err := g.table.Change(who, r, uint64(time.Now().UnixMilli()))
+	if err != nil {
+		return nil, err
+	}
+	if !r.DryRun {
+		g.put(r.Identity, next)
+	}
+	return &wire.AccessChanged{On: g.state.On, Identity: access.WithoutHashes(*cmp.Or(next, &wire.Identity{}))}, nil
+}
+
+// clients lists those of a node, one at a time. It is called with Cluster.mu held.
 func (n *node) clients(after uint64) *wire.Clients {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -292,9 +296,11 @@ func (n *node) clients(after uint64) *wire.Clients {
 		case len(out.Clients) == 1:
 			out.More = true
 		default:
-			out.Clients = append(out.Clients, wire.ConnectedClient{
-				Number: number, Name: s.name, Identity: Me, Credential: "token t", Address: s.qc.RemoteAddr().String(), SinceMillis: 1,
-			})
+			client := wire.ConnectedClient{Number: number, Name: s.name, Address: s.qc.RemoteAddr().String(), SinceMillis: 1}
+			if who := s.caller(); who.Identity != access.Anybody {
+				client.Identity, client.Credential = who.Name(), who.Credential
+			}
+			out.Clients = append(out.Clients, client)
 		}
 	}
 	return out

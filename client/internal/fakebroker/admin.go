@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -43,6 +44,8 @@ func (s *session) request(ctx context.Context, st netStream, body []byte) error 
 		resp.ManageMessages, err = s.manageMessages(ctx, m, req.ManageMessages)
 	case req.AlterSubscription != nil:
 		resp.AlterSubscription = s.alterSubscription(ctx, m, req.AlterSubscription)
+	case req.SubscriptionPolicy != nil && !s.n.older():
+		resp.SubscriptionPolicy, err = s.subscriptionPolicy(ctx, m, req.SubscriptionPolicy)
 	case req.ExportQueue != nil && !s.n.older():
 		resp.ExportQueue, err = s.exportQueue(req.ExportQueue)
 	case req.ImportQueue != nil && !s.n.older():
@@ -79,6 +82,9 @@ func (s *session) answer(req *wire.Request) (*wire.Response, error) {
 		}
 		return &wire.Response{Metadata: c.image(s.n)}, nil
 	case req.InitProducer != nil:
+		if err := topicrules.CheckName("producer", req.InitProducer.Name); err != nil {
+			return nil, err
+		}
 		p, ok := c.producers[req.InitProducer.Name]
 		if !ok {
 			c.nextID++
@@ -90,6 +96,9 @@ func (s *session) answer(req *wire.Request) (*wire.Response, error) {
 	case req.CreateTopic != nil:
 		return s.createTopic(req.CreateTopic)
 	case req.DeleteTopic != nil:
+		if err := topicrules.CheckDelete(req.DeleteTopic); err != nil {
+			return nil, err
+		}
 		t, ok := c.topics[req.DeleteTopic.Name]
 		if !ok || (req.DeleteTopic.ID != 0 && req.DeleteTopic.ID != t.id) {
 			return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no topic %q", req.DeleteTopic.Name)
@@ -104,6 +113,8 @@ func (s *session) answer(req *wire.Request) (*wire.Response, error) {
 		return &wire.Response{ListMoves: s.moves()}, nil
 	case req.ClusterPlan != nil:
 		return &wire.Response{ClusterPlan: s.plan()}, nil
+	case req.RaiseLevel != nil && req.RaiseLevel.Level > levelNewest:
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the highest level is %d", levelNewest)
 	case req.RaiseLevel != nil:
 		c.level = max(c.level, req.RaiseLevel.Level)
 		return &wire.Response{RaiseLevel: &wire.RaiseLevelOK{Level: c.level}}, nil
@@ -111,7 +122,8 @@ func (s *session) answer(req *wire.Request) (*wire.Response, error) {
 		return &wire.Response{PartitionState: s.states(req.PartitionState.Topic)}, nil
 	case req.ClusterStatus != nil:
 		return &wire.Response{ClusterStatus: &wire.ClusterStatus{
-			Broker: s.n.id, Cluster: "fake", MetadataVersion: c.version, Level: c.level,
+			Broker: s.n.id, Cluster: "fake", MetadataVersion: c.version,
+			Level: c.level, Lowest: protocol.FirstLevel, Highest: levelNewest,
 		}}, nil
 	case req.ListProducers != nil:
 		return &wire.Response{ListProducers: c.producerNames(req.ListProducers.After)}, nil
@@ -127,18 +139,24 @@ func (s *session) answer(req *wire.Request) (*wire.Response, error) {
 
 func (s *session) createTopic(m *wire.CreateTopic) (*wire.Response, error) {
 	c := s.n.c
-	if may, why := c.explain(Me, protocol.RoleManage, m.Name, ""); c.binds() && !may {
-		return nil, protocol.Errorf(protocol.CodeForbidden, "%s", why)
+	if s.n.older() { // it does not know the other fields
+		m.Config = wire.TopicConfig{RetentionMillis: m.Config.RetentionMillis, RetentionBytes: m.Config.RetentionBytes, SegmentBytes: m.Config.SegmentBytes}
+	}
+	if protocol.InternalTopic(m.Name, m.Config.Compacted) {
+		return nil, protocol.Errorf(protocol.CodeForbidden, "only brokers create the topic %s", m.Name)
+	}
+	if err := c.checkRole(protocol.RoleManage, m.Name, ""); err != nil {
+		return nil, err
+	}
+	if err := topicrules.CheckCreate(m); err != nil {
+		return nil, err
+	}
+	if err := c.require(levelKeys, "compacted topics"); err != nil && m.Config.Compacted {
+		return nil, err
 	}
 	t, ok := c.topics[m.Name]
 	if ok && c.requests[m.RequestID] != m.Name {
 		return nil, protocol.Errorf(protocol.CodeTopicExists, "topic %q exists", m.Name)
-	}
-	if s.n.older() { // it does not know the other fields
-		m.Config = wire.TopicConfig{RetentionMillis: m.Config.RetentionMillis, RetentionBytes: m.Config.RetentionBytes, SegmentBytes: m.Config.SegmentBytes}
-	}
-	if err := c.checkCompaction(m.Config); err != nil {
-		return nil, err
 	}
 	if !ok {
 		c.requests[m.RequestID] = m.Name
@@ -152,31 +170,20 @@ func (s *session) createTopic(m *wire.CreateTopic) (*wire.Response, error) {
 
 func (s *session) alterTopic(m *wire.AlterTopic) (*wire.Response, error) {
 	c := s.n.c
+	if err := topicrules.CheckAlter(m); err != nil {
+		return nil, err
+	}
 	t, ok := c.topics[m.Name]
 	if !ok {
 		return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no topic %q", m.Name)
 	}
-	config := t.config
-	for field, value := range map[*uint64]*uint64{
-		&config.RetentionMillis: m.RetentionMillis, &config.RetentionBytes: m.RetentionBytes,
-		&config.CompactionLagMillis: m.CompactionLagMillis, &config.TombstoneMillis: m.TombstoneMillis,
-		&config.MaxKafkaBatchBytes: m.MaxKafkaBatchBytes,
-	} {
-		if value != nil {
-			*field = *value
-		}
+	before := len(t.parts)
+	config, err := topicrules.Alter(t.config, m)
+	if err == nil && m.Partitions != nil {
+		err = topicrules.CheckResize(t.name, config, before, int(*m.Partitions))
 	}
-	if m.LogAppendTime != nil {
-		config.LogAppendTime = *m.LogAppendTime
-	}
-	if m.QueueRetention != nil {
-		config.QueueRetention = *m.QueueRetention
-	}
-	if err := c.checkCompaction(config); err != nil {
+	if err != nil {
 		return nil, err
-	}
-	if config.Compacted && m.Partitions != nil && int(*m.Partitions) != len(t.parts) {
-		return nil, protocol.Errorf(protocol.CodeInvalidConfig, "partitions cannot be added to a compacted topic, because its keys would move")
 	}
 	t.configure(config)
 	if m.Replicas != nil {
@@ -184,6 +191,7 @@ func (s *session) alterTopic(m *wire.AlterTopic) (*wire.Response, error) {
 	}
 	if m.Partitions != nil {
 		c.grow(t, int(*m.Partitions))
+		t.extendSubscriptions(before)
 	}
 	c.publish()
 	return &wire.Response{AlterTopic: c.info(t, []protocol.BrokerID{s.n.id})}, nil
@@ -191,6 +199,9 @@ func (s *session) alterTopic(m *wire.AlterTopic) (*wire.Response, error) {
 
 func (s *session) setState(m *wire.SetBrokerState) (*wire.Response, error) {
 	c := s.n.c
+	if !m.State.Known() {
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "there is no state %d", m.State)
+	}
 	if c.nodes[m.Broker] == nil {
 		return nil, protocol.Errorf(protocol.CodeNotFound, "there is no broker %d", m.Broker)
 	}
@@ -219,8 +230,8 @@ func (s *session) plan() *wire.ClusterPlan {
 			p.Step, p.Last, p.Match, p.SinceMillis = "promote", 100, 70, 5000
 		}
 		out.Moves = append(out.Moves, p)
+		out.Next = append(out.Next, wire.PlannedStep{Action: "retire", Broker: s.n.id, Reason: "it has left"})
 	}
-	out.Next = append(out.Next, wire.PlannedStep{Action: "retire", Broker: s.n.id, Reason: "it has left"})
 	return out
 }
 

@@ -37,15 +37,23 @@ func (s *session) alterCursor(
 	if err != nil {
 		return done, err
 	}
-	if workers := m.queues.Workers(r.Topic, name); len(workers) > 0 {
-		return done, protocol.Errorf(protocol.CodeInUse, "subscription %s has %d workers, stop them first: %s",
+	release, force := func() {}, r.Force && !s.n.older()
+	switch workers := m.queues.Workers(r.Topic, name); {
+	case force && r.DryRun:
+	case force && !change.Delete && !change.Exclusive:
+		release, err = m.consumers.Interrupt(ctx, tp, name)
+	case len(workers) > 0:
+		err = protocol.Errorf(protocol.CodeInUse, "subscription %s has %d workers, stop them first: %s",
 			name, len(workers), strings.Join(workers, ", "))
+	default:
+		release, err = m.consumers.Reserve(tp, name)
 	}
-	release, err := m.feed.Reserve(tp, name)
 	if err != nil {
 		return done, err
 	}
-	defer m.queues.Reload(tp, name)
+	if !r.DryRun {
+		defer m.queues.Reload(tp, name)
+	}
 	defer release()
 	noRegistry := func() error { return nil }
 	err = m.queues.AlterCursor(ctx, p, r, queue.RecordChanges{Remove: noRegistry, Unshare: noRegistry}, change, &done)
@@ -80,7 +88,7 @@ func (s *session) subscriptions(m *managers, topic protocol.TopicID) *wire.Subsc
 		if sub := &out.Subscriptions[i]; sub.Queue != nil {
 			sub.Consumers = m.queues.Workers(topic, sub.Subscription)
 		} else {
-			sub.Active, sub.Consumers = m.feed.Consumers(protocol.TopicPartition{Topic: topic, Partition: sub.Partition}, sub.Subscription)
+			sub.Active, sub.Consumers = m.consumers.Consumers(protocol.TopicPartition{Topic: topic, Partition: sub.Partition}, sub.Subscription)
 		}
 	}
 	return out
@@ -97,7 +105,7 @@ func (p *partition) describe(name string, c state.Cursor) wire.SubscriptionState
 			ParkedKeys: uint32(t.ParkedKeys), MostAttempts: t.MostAttempts,
 		}
 	}
-	if policy := new(wire.Policy); c.Policy != "" && policy.Decode([]byte(c.Policy)) == nil {
+	if policy := policyOf(c); policy != nil {
 		sub.Policy, sub.DeadLetterTo = policy, policy.DeadLetterTo
 	}
 	return sub

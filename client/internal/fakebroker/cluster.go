@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/transaction"
 	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/internal/simnet"
@@ -170,7 +171,11 @@ func New(cfg Config) (*Cluster, error) {
 		cfg: cfg, nodes: make(map[protocol.BrokerID]*node), topics: make(map[string]*topic),
 		producers: make(map[string]*wire.InitProducerOK), requests: make(map[uint64]string), states: make(map[protocol.BrokerID]protocol.BrokerState),
 		managers: make(map[protocol.BrokerID]*managers), streams: make(map[*stream]*session),
-		access: governance{identities: make(map[string]*wire.Identity)},
+		access: governance{state: access.State{Delegation: true}}, level: levelNewest,
+	}
+	c.access.rebuild()
+	if cfg.Unfinalized {
+		c.level = protocol.FirstLevel
 	}
 	if err := c.Certify(); err != nil {
 		return nil, err
@@ -351,6 +356,14 @@ func (c *Cluster) grow(t *topic, partitions int) {
 	}
 }
 
+// Configure replaces the settings of a topic without checking them, so it can stand for a broker of a later release.
+func (c *Cluster) Configure(name string, config wire.TopicConfig) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.topics[name].configure(config)
+	c.publish()
+}
+
 // AddPartitions grows a topic.
 func (c *Cluster) AddPartitions(name string, partitions int) {
 	c.mu.Lock()
@@ -385,6 +398,14 @@ func (c *Cluster) info(t *topic, ids []protocol.BrokerID) *wire.TopicInfo {
 		})
 	}
 	return info
+}
+
+// named describes the topic with a name, or returns nil. The caller holds mu.
+func (c *Cluster) named(name string) *wire.TopicInfo {
+	if t := c.topics[name]; t != nil {
+		return c.info(t, nil)
+	}
+	return nil
 }
 
 // topic finds a topic by its ID. An unknown one has no name and no partitions. The caller holds mu.

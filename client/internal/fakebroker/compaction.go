@@ -1,24 +1,15 @@
 package fakebroker
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
-)
-
-// levelKeys is the first cluster level that has compacted topics.
-const levelKeys protocol.Level = 8
-
-// The defaults of a compacted topic.
-const (
-	defaultLagMillis       = 60_000
-	defaultTombstoneMillis = 24 * 3_600_000
 )
 
 // keyStore is the key index of a compacted partition. It is copied if it must change while it is being read.
@@ -59,30 +50,21 @@ func (c *Cluster) KeySummary(topic string, p protocol.Partition) keyindex.Summar
 	return c.topics[topic].parts[p].st.Keys
 }
 
-// checkCompaction returns why a broker would refuse the settings of a topic. The caller holds mu.
-func (c *Cluster) checkCompaction(config wire.TopicConfig) error {
-	switch {
-	case config.Compacted && c.cfg.Unfinalized && c.level < levelKeys:
-		return protocol.Errorf(protocol.CodeUnsupported, "compacted topics need level %d, but the cluster is at level %d", levelKeys, c.level)
-	case !config.Compacted && (config.CompactionLagMillis != 0 || config.TombstoneMillis != 0):
-		return protocol.Errorf(protocol.CodeInvalidConfig, "only a compacted topic has a compaction lag and a tombstone retention")
-	}
-	return nil
-}
-
 // configure replaces the settings of a topic.
 func (t *topic) configure(config wire.TopicConfig) {
-	if t.config = config; !config.Compacted {
+	config = topicrules.WithDefaults(config)
+	t.config = config
+	if !config.Compacted {
 		return
 	}
 	for _, p := range t.parts {
 		if p.keys == nil {
 			p.keys = &keyStore{rows: &keyindex.Memory{}}
 		}
-		p.lagMillis = int64(min(cmp.Or(config.CompactionLagMillis, defaultLagMillis), 1<<42))
+		p.lagMillis = int64(min(config.CompactionLagMillis, 1<<42))
 		p.applyKeys(state.KeysConfigure(keyindex.Config{
 			MaxBytes: config.RetentionBytes, MaxKeys: protocol.MaxKeys, MaxLeases: protocol.MaxLeases,
-			TTLMillis: config.RetentionMillis, TombstoneMillis: cmp.Or(config.TombstoneMillis, defaultTombstoneMillis),
+			TTLMillis: config.RetentionMillis, TombstoneMillis: config.TombstoneMillis,
 		}))
 	}
 }

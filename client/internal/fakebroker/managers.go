@@ -14,13 +14,18 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// levelWorkQueues is the first cluster level that has shared subscriptions.
-const levelWorkQueues protocol.Level = 5
+// The cluster levels from which features exist.
+const (
+	levelWorkQueues protocol.Level = 5
+	levelKeys       protocol.Level = 8 // also policies and transactions
+	levelSafeguards protocol.Level = 9
+	levelNewest                    = levelSafeguards
+)
 
 // managers serve the subscriptions and key streams of one node, from its start until it is killed. They lock Cluster.mu to reach the
 // partitions, so they must be called without it.
 type managers struct {
-	feed       *consume.Manager
+	consumers  *consume.Manager
 	queues     *queue.Manager
 	responders responders.Tracker
 	keys       *keyserver.Manager
@@ -38,11 +43,11 @@ func (c *Cluster) startManagers(id protocol.BrokerID) {
 		return
 	}
 	m := &managers{keys: keyserver.New(keyserver.Config{})}
-	m.feed = consume.New(consume.Config{
+	m.consumers = consume.New(consume.Config{
 		Partitions:      c.partitionCount,
 		Partition:       func(tp protocol.TopicPartition) (consume.Partition, bool) { return c.replica(id, tp) },
-		CheckFilters:    c.checkFilters,
-		CheckSafeguards: c.checkSafeguards,
+		CheckFilters:    c.levelCheck(levelKeys, "key filters"),
+		CheckSafeguards: c.levelCheck(levelSafeguards, "safeguards"),
 		MaxConsumers:    c.cfg.MaxConsumers,
 		MaxGrace:        cmp.Or(c.cfg.MaxGrace, math.MaxInt64),
 		AckInterval:     time.Nanosecond, // a commit costs nothing here, so acknowledgements need no batching
@@ -55,14 +60,14 @@ func (c *Cluster) startManagers(id protocol.BrokerID) {
 			return consume.ResolveOffset(p.(replica), from)
 		},
 		Consumers: func(tp protocol.TopicPartition, subscription string) []string {
-			_, names := m.feed.Consumers(tp, subscription)
+			_, names := m.consumers.Consumers(tp, subscription)
 			return names
 		},
-		CheckEnabled:    c.checkWorkQueues,
-		CheckExtended:   c.checkFilters, // both need the same level
-		CheckSafeguards: c.checkSafeguards,
+		CheckEnabled:    c.levelCheck(levelWorkQueues, "shared subscriptions"),
+		CheckExtended:   c.levelCheck(levelKeys, "these operations on queues"),
+		CheckSafeguards: c.levelCheck(levelSafeguards, "safeguards"),
 		QueueRetention:  c.hasQueueRetention,
-		Publisher:       courier{c},
+		Publisher:       publisher{c},
 		MaxBatchBytes:   int(c.cfg.MaxBatchBytes),
 	})
 	c.managers[id] = m
@@ -82,7 +87,7 @@ func (c *Cluster) stopManagers(id protocol.BrokerID) {
 	m.closed = true
 	c.mu.Unlock()
 	m.notifications.Wait()
-	m.feed.Close()
+	m.consumers.Close()
 	m.queues.Close()
 	m.keys.Close()
 }
@@ -101,7 +106,7 @@ func (p *partition) notifyLeader() {
 		r := replica{p, p.leader}
 		m.notify(func() {
 			m.keys.BecameLeader(p.tp, r)
-			m.feed.BecameLeader(p.tp)
+			m.consumers.BecameLeader(p.tp)
 			m.queues.BecameLeader(p.tp)
 		})
 	}
@@ -120,31 +125,22 @@ func (c *Cluster) topicName(id protocol.TopicID) string {
 	return c.topic(id).name
 }
 
-func (c *Cluster) checkWorkQueues() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.cfg.Unfinalized && c.level < levelWorkQueues {
-		return protocol.Errorf(protocol.CodeUnsupported, "the cluster is at level %d", c.level)
+// require refuses a feature, named in the plural, below a level. The caller holds mu.
+func (c *Cluster) require(level protocol.Level, features string) error {
+	if c.level >= level {
+		return nil
 	}
-	return nil
+	return protocol.Errorf(protocol.CodeUnsupported,
+		"%s need level %d, but the cluster is at level %d", features, level, c.level)
 }
 
-func (c *Cluster) checkFilters() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.cfg.Unfinalized && c.level < levelKeys {
-		return protocol.Errorf(protocol.CodeUnsupported, "key filters need level %d, but the cluster is at level %d", levelKeys, c.level)
+// levelCheck returns require as a function that locks mu.
+func (c *Cluster) levelCheck(level protocol.Level, features string) func() error {
+	return func() error {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.require(level, features)
 	}
-	return nil
-}
-
-func (c *Cluster) checkSafeguards() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.cfg.Unfinalized && c.level <= levelKeys {
-		return protocol.Errorf(protocol.CodeUnsupported, "the cluster is at level %d", c.level)
-	}
-	return nil
 }
 
 func (c *Cluster) hasQueueRetention(id protocol.TopicID) bool {

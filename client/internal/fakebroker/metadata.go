@@ -17,7 +17,7 @@ func (c *Cluster) publish() {
 		n.push(c.news)
 	}
 	for _, m := range c.managers {
-		m.notify(m.feed.Reassign)
+		m.notify(m.consumers.Reassign)
 	}
 }
 

@@ -29,5 +29,9 @@ func (s *session) importQueue(ctx context.Context, m *managers, r *wire.ImportQu
 	if err != nil {
 		return nil, err
 	}
+	if err := s.n.c.checkShared(r.Topic, &r.Policy); err != nil {
+		return nil, err
+	}
+	s.setAuthor(&r.Policy, r.Topic, r.Subscription, false)
 	return m.queues.Import(ctx, p, r)
 }

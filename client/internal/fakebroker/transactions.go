@@ -132,13 +132,13 @@ func (s *session) commitTransaction(ctx context.Context, r *wire.CommitTransacti
 // checkTransaction checks the cluster's level, the batches and the right to publish them.
 func (c *Cluster) checkTransaction(r *wire.CommitTransaction) error {
 	c.mu.Lock()
-	level := c.level
-	c.mu.Unlock()
-	if c.cfg.Unfinalized && level < levelKeys {
-		return protocol.Errorf(protocol.CodeUnsupported, "transactions need level %d, but the cluster is at level %d", levelKeys, level)
+	err := c.require(levelKeys, "transactions")
+	if err == nil && r.Guarded {
+		err = c.require(levelSafeguards, "writes that require a lock")
 	}
-	if c.cfg.Unfinalized && r.Guarded && level == levelKeys {
-		return protocol.Errorf(protocol.CodeUnsupported, "writes that require a lock need a level above %d", level)
+	c.mu.Unlock()
+	if err != nil {
+		return err
 	}
 	for _, part := range r.Parts {
 		for _, b := range part.Batches {

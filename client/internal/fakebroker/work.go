@@ -22,8 +22,15 @@ func (s *session) work(ctx context.Context, st netStream, r *frame.Reader, body 
 	if err != nil {
 		return err
 	}
-	if err := s.n.c.checkShared(&open); err != nil {
+	policy := open.Policy
+	if open.Again { // a worker that reconnects keeps running
+		policy = nil
+	}
+	if err := s.n.c.checkShared(open.Topic, policy); err != nil {
 		return err
+	}
+	if open.Policy != nil {
+		s.setAuthor(open.Policy, open.Topic, open.Subscription, false)
 	}
 	worker, ok, err := m.queues.Open(ctx, &open)
 	if err != nil {
@@ -35,21 +42,6 @@ func (s *session) work(ctx context.Context, st netStream, r *frame.Reader, body 
 	return s.run(ctx, st, r, &stream{
 		recipient: worker, filter: f, kind: protocol.KindWorkOpen, broker: open.Broker, topic: open.Topic, subscription: open.Subscription,
 	}, wire.AppendFrame(nil, protocol.KindWorkOpenOK, &ok))
-}
-
-// checkShared refuses a worker whose topic or dead-letter topic is compacted.
-func (c *Cluster) checkShared(open *wire.WorkOpen) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if t := c.topic(open.Topic); t.config.Compacted {
-		return protocol.Errorf(protocol.CodeInvalidRequest, "topic %q is compacted, so it cannot have shared subscriptions", t.name)
-	}
-	if open.Policy != nil {
-		if t := c.topics[open.Policy.DeadLetterTo]; t != nil && t.config.Compacted {
-			return errCompactedDestination(t.name)
-		}
-	}
-	return nil
 }
 
 // workFilter stands between a worker and its stream, and calls the hooks of Config.

@@ -4,29 +4,27 @@ import (
 	"context"
 
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// courier writes dead letters, forwards and receipts straight into the shared logs, whichever node leads them.
-type courier struct{ c *Cluster }
+// publisher writes dead letters, forwards and receipts straight into the shared logs, whichever node leads them.
+type publisher struct{ c *Cluster }
 
 // Find implements queue.Publisher.
-func (k courier) Find(topic string, hint uint64) (protocol.TopicPartition, error) {
+func (k publisher) Find(topic string, hint uint64) (protocol.TopicPartition, error) {
 	k.c.mu.Lock()
 	defer k.c.mu.Unlock()
 	t := k.c.topics[topic]
 	if t == nil || len(t.parts) == 0 {
 		return protocol.TopicPartition{}, protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q", topic)
 	}
-	if t.config.Compacted {
-		return protocol.TopicPartition{}, errCompactedDestination(topic)
-	}
-	return t.parts[hint%uint64(len(t.parts))].tp, nil
+	return t.parts[hint%uint64(len(t.parts))].tp, topicrules.CheckDestination(k.c.named(topic))
 }
 
 // Open implements queue.Publisher.
-func (k courier) Open(
+func (k publisher) Open(
 	_ context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch,
 ) (protocol.Sequence, error) {
 	k.c.mu.Lock()
@@ -40,7 +38,7 @@ func (k courier) Open(
 }
 
 // Append implements queue.Publisher.
-func (k courier) Append(_ context.Context, to protocol.TopicPartition, b []byte) error {
+func (k publisher) Append(_ context.Context, to protocol.TopicPartition, b []byte) error {
 	h, err := batch.ParseHeader(b)
 	if err != nil {
 		return err
@@ -52,8 +50,4 @@ func (k courier) Append(_ context.Context, to protocol.TopicPartition, b []byte)
 		_, err = p.append(b, h)
 	}
 	return err
-}
-
-func errCompactedDestination(topic string) error {
-	return protocol.Errorf(protocol.CodeInvalidRequest, "topic %q is compacted, so it cannot receive dead letters, forwards or receipts", topic)
 }
