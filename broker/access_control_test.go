@@ -3,7 +3,7 @@ package broker
 import (
 	"bytes"
 	"crypto/sha256"
-	"os"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -40,7 +40,7 @@ func sumOf(token []byte) []byte {
 
 // localTokenOf returns the token in a broker's data directory.
 func (p *testCluster) localTokenOf(id protocol.BrokerID) []byte {
-	text, err := os.ReadFile(filepath.Join(p.brokers[id].cfg.DataDir, datadir.OperatorTokenFile))
+	text, err := host.FS.ReadAll(filepath.Join(p.brokers[id].cfg.DataDir, datadir.OperatorTokenFile))
 	require.NoError(p.t, err)
 	return bytes.TrimSpace(text)
 }
@@ -56,165 +56,175 @@ func (p *testCluster) awaitIdentities(n int) {
 // TestAccessControlFromTheBeginning: nobody comes in without a word of who they are, neither at the founding nor after a restart of all; who can
 // read a data directory has a way in everywhere; and rights hold where another broker leads.
 func TestAccessControlFromTheBeginning(t *testing.T) {
-	p := newClusterWith(t, 3, func(c Config) Config {
-		c.Auth.AccessControl, c.Auth.AuditTopic = true, "audit"
-		return c
+	simulate(t, func(t *testing.T) {
+		p := newClusterWith(t, 3, func(c Config) Config {
+			c.Auth.AccessControl, c.Auth.AuditTopic = true, "audit"
+			return c
+		})
+		defer p.closeAll()
+		_, err := p.login(1, nil)
+		require.Error(t, err)
+		p.awaitIdentities(3)
+		_, err = p.login(1, nil)
+		require.ErrorIs(t, err, protocol.ErrUnauthorized)
+
+		require.True(t, p.any().meta.Image().Access.Strict, "a new cluster starts in strict mode")
+
+		operator, err := p.login(2, p.localTokenOf(1))
+		require.NoError(t, err)
+		p.topic("calls", 6, 1)
+		secret := []byte("tl_billing")
+		require.Nil(t, operator.demand(&wire.Request{ChangeAccess: &wire.ChangeAccess{Identity: "billing", Create: true,
+			Add:   []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sumOf(secret)}},
+			Grant: []wire.Rule{{Role: protocol.RolePublish, Topics: "calls"}}}}).Error)
+		var billing *lineClient
+		p.await("the broker knows the identity", func() bool { billing, err = p.login(3, secret); return err == nil })
+		require.Equal(t, protocol.CodeForbidden, billing.demand(&wire.Request{CreateTopic: &wire.CreateTopic{Name: "mine", Partitions: 1, Replicas: 1}}).Error.Code)
+		calls, _ := p.any().meta.Image().TopicNamed("calls")
+		for i := range protocol.Partition(6) { // some are led elsewhere
+			s := billing.Open(t)
+			var ok wire.ProduceOpenOK
+			require.NoError(t, ask(s, protocol.KindProduceOpen, &wire.ProduceOpen{Topic: calls.ID, Partition: i, Producer: 7}, &ok))
+			err := ask(billing.Open(t), protocol.KindConsumeOpen, &wire.ConsumeOpen{Topic: calls.ID, Partition: i, CreditBytes: 1}, new(wire.ConsumeOpenOK))
+			require.ErrorIs(t, err, protocol.ErrForbidden)
+		}
+		require.Nil(t, operator.demand(&wire.Request{ChangeAccess: &wire.ChangeAccess{Identity: "billing",
+			Grant: []wire.Rule{{Role: protocol.RoleManage, Topics: "calls"}}, Quota: &wire.QuotaChange{Partitions: new(uint32(8))}}}).Error)
+		_, metrics := get(t, p.brokers[2], "/metrics")
+		require.Contains(t, metrics, "trunkline_access_control 1")
+		require.NotContains(t, metrics, "billing", "names need a login in strict mode")
+		require.Nil(t, operator.demand(&wire.Request{ChangeAccess: &wire.ChangeAccess{Strict: new(false)}}).Error)
+		_, metrics = get(t, p.brokers[2], "/metrics")
+		require.Contains(t, metrics, `trunkline_account_quota{account="billing",limit="partitions"} 8`)
+		require.Contains(t, metrics, `trunkline_account_partitions{account="billing"} 6`)
+		p.await("the audit is in its topic", func() bool {
+			audit, ok := p.any().meta.Image().TopicNamed("audit")
+			return ok && p.recordsOf(protocol.TopicPartition{Topic: audit.ID}) >= 2
+		})
+
+		ids := []protocol.BrokerID{1, 2, 3}
+		p.close(ids...)
+		for _, id := range ids {
+			p.open(p.founder(id))
+			_, err := p.login(id, nil)
+			require.Error(t, err, "the metadata may not be there yet")
+		}
+		p.await("all serve", p.ready)
+		_, err = p.login(2, secret)
+		require.NoError(t, err)
 	})
-	defer p.closeAll()
-	_, err := p.login(1, nil)
-	require.Error(t, err)
-	p.awaitIdentities(3)
-	_, err = p.login(1, nil)
-	require.ErrorIs(t, err, protocol.ErrUnauthorized)
-
-	require.True(t, p.any().meta.Image().Access.Strict, "a new cluster starts in strict mode")
-
-	operator, err := p.login(2, p.localTokenOf(1))
-	require.NoError(t, err)
-	p.topic("calls", 6, 1)
-	secret := []byte("tl_billing")
-	require.Nil(t, operator.demand(&wire.Request{ChangeAccess: &wire.ChangeAccess{Identity: "billing", Create: true,
-		Add:   []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sumOf(secret)}},
-		Grant: []wire.Rule{{Role: protocol.RolePublish, Topics: "calls"}}}}).Error)
-	var billing *lineClient
-	p.await("the broker knows the identity", func() bool { billing, err = p.login(3, secret); return err == nil })
-	require.Equal(t, protocol.CodeForbidden, billing.demand(&wire.Request{CreateTopic: &wire.CreateTopic{Name: "mine", Partitions: 1, Replicas: 1}}).Error.Code)
-	calls, _ := p.any().meta.Image().TopicNamed("calls")
-	for i := range protocol.Partition(6) { // some are led elsewhere
-		s := billing.Open(t)
-		var ok wire.ProduceOpenOK
-		require.NoError(t, ask(s, protocol.KindProduceOpen, &wire.ProduceOpen{Topic: calls.ID, Partition: i, Producer: 7}, &ok))
-		err := ask(billing.Open(t), protocol.KindConsumeOpen, &wire.ConsumeOpen{Topic: calls.ID, Partition: i, CreditBytes: 1}, new(wire.ConsumeOpenOK))
-		require.ErrorIs(t, err, protocol.ErrForbidden)
-	}
-	require.Nil(t, operator.demand(&wire.Request{ChangeAccess: &wire.ChangeAccess{Identity: "billing",
-		Grant: []wire.Rule{{Role: protocol.RoleManage, Topics: "calls"}}, Quota: &wire.QuotaChange{Partitions: new(uint32(8))}}}).Error)
-	_, metrics := get(t, p.brokers[2], "/metrics")
-	require.Contains(t, metrics, "trunkline_access_control 1")
-	require.NotContains(t, metrics, "billing", "names need a login in strict mode")
-	require.Nil(t, operator.demand(&wire.Request{ChangeAccess: &wire.ChangeAccess{Strict: new(false)}}).Error)
-	_, metrics = get(t, p.brokers[2], "/metrics")
-	require.Contains(t, metrics, `trunkline_account_quota{account="billing",limit="partitions"} 8`)
-	require.Contains(t, metrics, `trunkline_account_partitions{account="billing"} 6`)
-	p.await("the audit is in its topic", func() bool {
-		audit, ok := p.any().meta.Image().TopicNamed("audit")
-		return ok && p.recordsOf(protocol.TopicPartition{Topic: audit.ID}) >= 2
-	})
-
-	ids := []protocol.BrokerID{1, 2, 3}
-	p.close(ids...)
-	for _, id := range ids {
-		p.open(p.founder(id))
-		_, err := p.login(id, nil)
-		require.Error(t, err, "the metadata may not be there yet")
-	}
-	p.await("all serve", p.ready)
-	_, err = p.login(2, secret)
-	require.NoError(t, err)
 }
 
 // TestAccessControlIsNotForgotten: founders that are restarted before the last one has come let nobody in, and access control comes with that one.
 func TestAccessControlIsNotForgotten(t *testing.T) {
-	p := newClusterWith(t, 0, nil)
-	p.found(3)
-	begin := func(id protocol.BrokerID) {
-		cfg := p.founder(id)
-		cfg.Auth.AccessControl = true
-		p.open(cfg)
-	}
-	begin(1)
-	begin(2)
-	registered := func() bool { return p.brokers[1].members.Registered() && p.brokers[2].members.Registered() }
-	p.await("both are registered", registered)
-	p.close(1, 2)
-	begin(1)
-	begin(2)
-	p.await("both are back", registered)
-	_, err := p.login(1, nil)
-	require.ErrorIs(t, err, protocol.ErrUnavailable)
-	p.await("the log says whom they wait for", func() bool { return p.log.count("missing=[3]") > 0 })
-	begin(3)
-	p.await("access control is on", func() bool { return p.any().meta.Image().Access.On })
-	_, err = p.login(1, nil)
-	require.ErrorIs(t, err, protocol.ErrUnauthorized)
-	p.await("the local operator is known", func() bool { _, err := p.login(2, p.localTokenOf(1)); return err == nil })
+	simulate(t, func(t *testing.T) {
+		p := newClusterWith(t, 0, nil)
+		p.found(3)
+		begin := func(id protocol.BrokerID) {
+			cfg := p.founder(id)
+			cfg.Auth.AccessControl = true
+			p.open(cfg)
+		}
+		begin(1)
+		begin(2)
+		registered := func() bool { return p.brokers[1].members.Registered() && p.brokers[2].members.Registered() }
+		p.await("both are registered", registered)
+		p.close(1, 2)
+		begin(1)
+		begin(2)
+		p.await("both are back", registered)
+		_, err := p.login(1, nil)
+		require.ErrorIs(t, err, protocol.ErrUnavailable)
+		p.await("the log says whom they wait for", func() bool { return p.log.count("missing=[3]") > 0 })
+		begin(3)
+		p.await("access control is on", func() bool { return p.any().meta.Image().Access.On })
+		_, err = p.login(1, nil)
+		require.ErrorIs(t, err, protocol.ErrUnauthorized)
+		p.await("the local operator is known", func() bool { _, err := p.login(2, p.localTokenOf(1)); return err == nil })
+	})
 }
 
 // TestWhileAFounderIsMissing the status counts it among the voters, and the cluster stays at a level at which the local token is worth nothing.
 func TestWhileAFounderIsMissing(t *testing.T) {
 	skipIfShort(t)
-	p := newClusterWith(t, 0, nil)
-	defer p.closeAll()
-	tokens := filepath.Join(p.dir, "tokens")
-	require.NoError(t, os.WriteFile(tokens, []byte("secret"), 0o600))
-	for id := range protocol.BrokerID(3) {
-		p.members = append(p.members, Member{ID: id + 1, Listen: free(t), Raft: free(t), Admin: free(t)})
-	}
-	begin := func(id protocol.BrokerID) *Broker {
-		cfg := p.founder(id)
-		cfg.Auth.TokensFile = tokens
-		return p.open(cfg)
-	}
-	first := begin(1)
-	begin(2)
-	p.await("both are registered", p.ready)
-	require.ElementsMatch(t, []protocol.BrokerID{1, 2, 3}, first.status().MetadataVoters)
-	require.ErrorContains(t, first.CheckLocalToken(), "cluster finalize")
+	simulate(t, func(t *testing.T) {
+		p := newClusterWith(t, 0, nil)
+		defer p.closeAll()
+		tokens := filepath.Join(p.dir, "tokens")
+		require.NoError(t, writeFile(tokens, []byte("secret")))
+		for id := range protocol.BrokerID(3) {
+			p.members = append(p.members, Member{ID: id + 1, Listen: free(t), Raft: free(t), Admin: free(t)})
+		}
+		begin := func(id protocol.BrokerID) *Broker {
+			cfg := p.founder(id)
+			cfg.Auth.TokensFile = tokens
+			return p.open(cfg)
+		}
+		first := begin(1)
+		begin(2)
+		p.await("both are registered", p.ready)
+		require.ElementsMatch(t, []protocol.BrokerID{1, 2, 3}, first.status().MetadataVoters)
+		require.ErrorContains(t, first.CheckLocalToken(), "cluster finalize")
 
-	begin(3)
-	p.await("all are registered", p.ready)
-	p.await("the level is raised", func() bool {
-		_, err := first.members.RaiseLevel(t.Context(), meta.LevelAccessControl)
-		return err == nil
+		begin(3)
+		p.await("all are registered", p.ready)
+		p.await("the level is raised", func() bool {
+			_, err := first.members.RaiseLevel(t.Context(), meta.LevelAccessControl)
+			return err == nil
+		})
+		p.await("the token counts", func() bool { return first.CheckLocalToken() == nil })
+		_, err := p.login(1, p.localTokenOf(1))
+		require.NoError(t, err)
+		require.ElementsMatch(t, []protocol.BrokerID{1, 2, 3}, first.status().MetadataVoters)
 	})
-	p.await("the token counts", func() bool { return first.CheckLocalToken() == nil })
-	_, err := p.login(1, p.localTokenOf(1))
-	require.NoError(t, err)
-	require.ElementsMatch(t, []protocol.BrokerID{1, 2, 3}, first.status().MetadataVoters)
 }
 
 // TestAFounderWithAnOldRelease: one whose release knows no access control holds it up, and it comes when that one is upgraded. Nobody could ask for it.
 func TestAFounderWithAnOldRelease(t *testing.T) {
-	p := newClusterWith(t, 0, nil)
-	defer p.closeAll()
-	begin := func(id protocol.BrokerID, highest protocol.Level) {
-		cfg := p.founder(id)
-		cfg.Auth.AccessControl = true
-		cfg.levels = protocol.Levels{Lowest: meta.LevelFirst, Highest: highest}
-		p.open(cfg)
-	}
-	for id := range protocol.BrokerID(3) {
-		p.members = append(p.members, Member{ID: id + 1, Listen: free(t), Raft: free(t), Admin: free(t)})
-	}
-	begin(1, meta.LevelAccessControl)
-	begin(2, meta.LevelAccessControl)
-	begin(3, meta.LevelWorkQueues)
-	p.await("the level is what all understand", func() bool { return p.any().meta.Image().Level == meta.LevelWorkQueues })
-	_, err := p.login(1, nil)
-	require.ErrorIs(t, err, protocol.ErrUnavailable)
-	p.close(3)
-	begin(3, meta.LevelAccessControl)
-	p.await("access control is on", func() bool { return p.any().meta.Image().Access.On })
+	simulate(t, func(t *testing.T) {
+		p := newClusterWith(t, 0, nil)
+		defer p.closeAll()
+		begin := func(id protocol.BrokerID, highest protocol.Level) {
+			cfg := p.founder(id)
+			cfg.Auth.AccessControl = true
+			cfg.levels = protocol.Levels{Lowest: meta.LevelFirst, Highest: highest}
+			p.open(cfg)
+		}
+		for id := range protocol.BrokerID(3) {
+			p.members = append(p.members, Member{ID: id + 1, Listen: free(t), Raft: free(t), Admin: free(t)})
+		}
+		begin(1, meta.LevelAccessControl)
+		begin(2, meta.LevelAccessControl)
+		begin(3, meta.LevelWorkQueues)
+		p.await("the level is what all understand", func() bool { return p.any().meta.Image().Level == meta.LevelWorkQueues })
+		_, err := p.login(1, nil)
+		require.ErrorIs(t, err, protocol.ErrUnavailable)
+		p.close(3)
+		begin(3, meta.LevelAccessControl)
+		p.await("access control is on", func() bool { return p.any().meta.Image().Access.On })
+	})
 }
 
 // TestAFounderThatWasAway does not begin anew what was decided meanwhile: it was there until access control was turned on, and comes back when it is off.
 func TestAFounderThatWasAway(t *testing.T) {
-	p := newClusterWith(t, 3, func(c Config) Config { c.Auth.AccessControl = true; return c })
-	defer p.closeAll()
-	p.await("access control is on", func() bool { return p.any().meta.Image().Access.On })
-	p.closeAll()
-	p.open(p.founder(1))
-	p.open(p.founder(2))
-	p.editIdentity(3, func(id map[string]any) {
-		id["to_govern"] = true
-		delete(id, "governed")
-		delete(id, "governed_version")
+	simulate(t, func(t *testing.T) {
+		p := newClusterWith(t, 3, func(c Config) Config { c.Auth.AccessControl = true; return c })
+		defer p.closeAll()
+		p.await("access control is on", func() bool { return p.any().meta.Image().Access.On })
+		p.closeAll()
+		p.open(p.founder(1))
+		p.open(p.founder(2))
+		p.editIdentity(3, func(id map[string]any) {
+			id["to_govern"] = true
+			delete(id, "governed")
+			delete(id, "governed_version")
+		})
+		require.NoError(t, p.any().meta.SwitchAccess(t.Context(), false))
+		p.open(p.founder(3))
+		p.await("it lets clients in", func() bool { _, err := p.login(3, nil); return err == nil })
+		require.NoError(t, p.brokers[3].meta.Sync(t.Context()))
+		require.False(t, p.brokers[3].meta.Image().Access.On)
 	})
-	require.NoError(t, p.any().meta.SwitchAccess(t.Context(), false))
-	p.open(p.founder(3))
-	p.await("it lets clients in", func() bool { _, err := p.login(3, nil); return err == nil })
-	require.NoError(t, p.brokers[3].meta.Sync(t.Context()))
-	require.False(t, p.brokers[3].meta.Image().Access.On)
 }
 
 // recordsOf returns how many records the leader of a partition has.
@@ -230,77 +240,99 @@ func (p *testCluster) recordsOf(tp protocol.TopicPartition) protocol.Offset {
 
 // TestNewClustersAreNotOpen: one that others can reach says who may come in, or that all may; one that runs already goes on with a warning.
 func TestNewClustersAreNotOpen(t *testing.T) {
-	reachable := func(dir string) Config {
-		c := alone(dir)
-		c.Listen = "0.0.0.0:0"
-		c.Members = []Member{{ID: 1, Listen: "127.0.0.1:0", Raft: "127.0.0.1:0", Admin: "127.0.0.1:0"}}
-		return c
-	}
-	_, err := Open(t.Context(), reachable(t.TempDir()))
-	require.ErrorContains(t, err, "auth.access_control: true")
-	require.ErrorContains(t, err, "auth.anonymous: true")
+	simulate(t, func(t *testing.T) {
+		reachable := func(dir string) Config {
+			c := alone(dir)
+			c.Listen = "0.0.0.0:0"
+			c.Members = []Member{{ID: 1, Listen: "127.0.0.1:0", Raft: "127.0.0.1:0", Admin: "127.0.0.1:0"}}
+			return c
+		}
+		_, err := Open(t.Context(), reachable(tempDir(t)))
+		require.ErrorContains(t, err, "auth.access_control: true")
+		require.ErrorContains(t, err, "auth.anonymous: true")
 
-	cfg := reachable(t.TempDir())
-	cfg.Auth.Anonymous = true
-	b := open(t, cfg)
-	require.False(t, b.openToAll())
-	require.NoError(t, b.Close())
-	cfg.Auth.Anonymous = false
-	b = open(t, cfg)
-	require.True(t, b.openToAll())
-	_, metrics := get(t, b, "/metrics")
-	require.Contains(t, metrics, "trunkline_open_to_all 1")
-	_, err = b.members.RaiseLevel(t.Context(), meta.LevelAccessControl)
-	require.NoError(t, err)
-	require.NoError(t, b.Close())
+		cfg := reachable(tempDir(t))
+		cfg.Auth.Anonymous = true
+		b := open(t, cfg)
+		require.False(t, b.openToAll())
+		require.NoError(t, b.Close())
+		cfg.Auth.Anonymous = false
+		b = open(t, cfg)
+		require.True(t, b.openToAll())
+		_, metrics := get(t, b, "/metrics")
+		require.Contains(t, metrics, "trunkline_open_to_all 1")
+		_, err = b.members.RaiseLevel(t.Context(), meta.LevelAccessControl)
+		require.NoError(t, err)
+		require.NoError(t, b.Close())
 
-	cfg.Auth.AccessControl = true
-	b = open(t, cfg)
-	require.False(t, b.openToAll())
-	require.NoError(t, b.Close())
-	for addr, want := range map[string]bool{"127.0.0.1:1": true, "[::1]:1": true, "localhost:1": true, "[fe80::1%lo]:1": false, "0.0.0.0:1": false, ":1": false, "b1.example:1": false} {
-		require.Equal(t, want, loopback(addr), addr)
-	}
+		cfg.Auth.AccessControl = true
+		b = open(t, cfg)
+		require.False(t, b.openToAll())
+		require.NoError(t, b.Close())
+		for addr, want := range map[string]bool{"127.0.0.1:1": true, "[::1]:1": true, "localhost:1": true, "[fe80::1%lo]:1": false, "0.0.0.0:1": false, ":1": false, "b1.example:1": false} {
+			require.Equal(t, want, loopback(addr), addr)
+		}
+	})
 }
 
 // TestTokensAreReadAgain: who has a new one is let in, and who has one that is gone is sent away, without a restart.
 func TestTokensAreReadAgain(t *testing.T) {
 	skipIfShort(t)
-	file := filepath.Join(t.TempDir(), "tokens")
-	write := func(tokens ...string) {
-		require.NoError(t, os.WriteFile(file, []byte(strings.Join(tokens, "\r\n")), 0o600))
-	}
-	write("old")
-	p := newClusterWith(t, 1, func(c Config) Config { c.Auth.TokensFile = file; return c })
-	defer p.closeAll()
-	old, err := p.login(1, []byte("old"))
-	require.NoError(t, err)
-	_, err = p.login(1, []byte("new"))
-	require.ErrorIs(t, err, protocol.ErrUnauthorized)
-	write("# rotated", "new")
-	p.await("the new token is known", func() bool { _, err := p.login(1, []byte("new")); return err == nil })
-	select {
-	case <-old.Context().Done():
-	case <-time.After(5 * time.Second):
-		require.Fail(t, "a client whose token is gone is still there")
-	}
-	write("")
-	time.Sleep(2 * access.TokenFilePoll)
-	_, err = p.login(1, []byte("new"))
-	require.NoError(t, err, "an empty file leaves the tokens as they are")
-	require.Len(t, p.any().status().RefusedFiles, 1)
+	simulate(t, func(t *testing.T) {
+		file := filepath.Join(tempDir(t), "tokens")
+		write := func(tokens ...string) {
+			require.NoError(t, writeFile(file, []byte(strings.Join(tokens, "\r\n"))))
+		}
+		write("old")
+		p := newClusterWith(t, 1, func(c Config) Config { c.Auth.TokensFile = file; return c })
+		defer p.closeAll()
+		old, err := p.login(1, []byte("old"))
+		require.NoError(t, err)
+		_, err = p.login(1, []byte("new"))
+		require.ErrorIs(t, err, protocol.ErrUnauthorized)
+		write("# rotated", "new")
+		p.await("the new token is known", func() bool { _, err := p.login(1, []byte("new")); return err == nil })
+		select {
+		case <-old.Context().Done():
+		case <-time.After(5 * time.Second):
+			require.Fail(t, "a client whose token is gone is still there")
+		}
+		write("")
+		time.Sleep(2 * access.TokenFilePoll)
+		_, err = p.login(1, []byte("new"))
+		require.NoError(t, err, "an empty file leaves the tokens as they are")
+		require.Len(t, p.any().status().RefusedFiles, 1)
+	})
 }
 
 // TestOpenToAll: what others reach and what asks for nothing is told, unless it is meant or access control is on.
 func TestOpenToAll(t *testing.T) {
-	b := open(t, alone(t.TempDir()))
-	require.False(t, b.status().Open, "nobody else reaches it")
-	elsewhere := &Broker{cfg: b.cfg, meta: b.meta, members: b.members}
-	elsewhere.cfg.Listen = "192.0.2.1:7400"
-	require.True(t, elsewhere.openToAll())
-	elsewhere.cfg.Auth.Anonymous = true
-	require.False(t, elsewhere.openToAll())
-	elsewhere.cfg.Auth.Anonymous = false
-	require.Eventually(t, func() bool { return b.meta.SwitchAccess(t.Context(), true) == nil }, 10*time.Second, 5*time.Millisecond)
-	require.False(t, elsewhere.openToAll())
+	simulate(t, func(t *testing.T) {
+		b := open(t, alone(tempDir(t)))
+		require.False(t, b.status().Open, "nobody else reaches it")
+		elsewhere := &Broker{cfg: b.cfg, meta: b.meta, members: b.members}
+		elsewhere.cfg.Listen = "192.0.2.1:7400"
+		require.True(t, elsewhere.openToAll())
+		elsewhere.cfg.Auth.Anonymous = true
+		require.False(t, elsewhere.openToAll())
+		elsewhere.cfg.Auth.Anonymous = false
+		require.Eventually(t, func() bool { return b.meta.SwitchAccess(t.Context(), true) == nil }, 10*time.Second, 5*time.Millisecond)
+		require.False(t, elsewhere.openToAll())
+	})
+}
+
+func TestTheIdentityProviderIsReachedOnTheConfiguredNetwork(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		port, err := host.Network.Listen("tcp", free(t))
+		require.NoError(t, err)
+		provider := http.Server{Handler: http.NotFoundHandler()}
+		go provider.Serve(port)
+		defer provider.Close()
+		cfg := alone(tempDir(t))
+		cfg.Auth.OIDCIssuer, cfg.Auth.OIDCAudience = "http://"+port.Addr().String(), "trunkline"
+		resp, err := open(t, cfg).ProviderClient().Get(cfg.Auth.OIDCIssuer)
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+		require.Equal(t, http.StatusNotFound, resp.StatusCode)
+	})
 }

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"net/http"
-	"os"
 	"path/filepath"
 	"testing"
 
@@ -26,7 +25,7 @@ func (p *testCluster) servedAnonymously(b *Broker) (listeners []string) {
 	if _, err := p.login(b.cfg.Broker, nil); err == nil {
 		listeners = append(listeners, "native")
 	}
-	kafka, err := kgo.NewClient(kgo.SeedBrokers(b.KafkaAddr()))
+	kafka, err := kafkaClient(kgo.SeedBrokers(b.KafkaAddr()))
 	require.NoError(p.t, err)
 	defer kafka.Close()
 	if _, err := kafka.SeedBrokers()[0].Request(p.t.Context(), kmsg.NewPtrMetadataRequest()); err == nil {
@@ -44,80 +43,88 @@ func (p *testCluster) servedAnonymously(b *Broker) (listeners []string) {
 }
 
 func TestAccessSettingClosesAnExistingCluster(t *testing.T) {
-	listeners := func(c Config) Config {
-		c.Kafka.Listen, c.MQTT.Listen = "127.0.0.1:0", "127.0.0.1:0"
-		return c
-	}
-	p := newClusterWith(t, 2, listeners)
-	require.Equal(t, []string{"native", "kafka", "mqtt", "admin"}, p.servedAnonymously(p.brokers[1]))
-	p.closeAll()
+	simulateKafka(t, func(t *testing.T) {
+		listeners := func(c Config) Config {
+			c.Kafka.Listen, c.MQTT.Listen = "127.0.0.1:0", "127.0.0.1:0"
+			return c
+		}
+		p := newClusterWith(t, 2, listeners)
+		require.Equal(t, []string{"native", "kafka", "mqtt", "admin"}, p.servedAnonymously(p.brokers[1]))
+		p.closeAll()
 
-	p.open(withAccessControl(listeners(p.founder(1))))
-	require.Empty(t, p.servedAnonymously(p.brokers[1]), "the broker is closed before the metadata has a majority")
-	p.open(listeners(p.founder(2)))
-	p.awaitIdentities(2)
-	p.await("ready", p.ready)
-	switchOff := func(at protocol.BrokerID) *wire.Error {
-		operator, err := p.login(at, p.localTokenOf(1))
-		require.NoError(t, err)
-		return operator.demand(&wire.Request{ChangeAccess: &wire.ChangeAccess{Switch: new(false)}}).Error
-	}
-	p.await("broker 2 hears broker 1", func() bool { return p.brokers[2].detector.Alive(1) })
-	for id, b := range p.brokers {
-		require.Empty(t, p.servedAnonymously(b))
-		refusal := switchOff(id)
-		require.NotNil(t, refusal)
-		require.Contains(t, refusal.Message, "broker 1 has auth.access_control")
-	}
+		p.open(withAccessControl(listeners(p.founder(1))))
+		require.Empty(t, p.servedAnonymously(p.brokers[1]), "the broker is closed before the metadata has a majority")
+		p.open(listeners(p.founder(2)))
+		p.awaitIdentities(2)
+		p.await("ready", p.ready)
+		switchOff := func(at protocol.BrokerID) *wire.Error {
+			operator, err := p.login(at, p.localTokenOf(1))
+			require.NoError(t, err)
+			return operator.demand(&wire.Request{ChangeAccess: &wire.ChangeAccess{Switch: new(false)}}).Error
+		}
+		p.await("broker 2 hears broker 1", func() bool { return p.brokers[2].detector.Alive(1) })
+		for id, b := range p.brokers {
+			require.Empty(t, p.servedAnonymously(b))
+			refusal := switchOff(id)
+			require.NotNil(t, refusal)
+			require.Contains(t, refusal.Message, "broker 1 has auth.access_control")
+		}
 
-	require.NoError(t, p.brokers[2].meta.SwitchAccess(t.Context(), false), "as a broker of an older release would")
-	p.await("both changes are audited", func() bool { return p.log.count(`reason="auth.access_control is set"`) == 2 })
-	p.awaitIdentities(2)
+		require.NoError(t, p.brokers[2].meta.SwitchAccess(t.Context(), false), "as a broker of an older release would")
+		p.await("both changes are audited", func() bool { return p.log.count(`reason="auth.access_control is set"`) == 2 })
+		p.awaitIdentities(2)
 
-	p.close(1)
-	p.open(p.founder(1))
-	p.await("ready", p.ready)
-	require.True(t, p.brokers[1].meta.Image().Access.On, "removing the setting opens nothing")
-	require.Nil(t, switchOff(1))
-	p.await("the cluster is open", func() bool { _, err := p.login(1, nil); return err == nil })
+		p.close(1)
+		p.open(p.founder(1))
+		p.await("ready", p.ready)
+		require.True(t, p.brokers[1].meta.Image().Access.On, "removing the setting opens nothing")
+		require.Nil(t, switchOff(1))
+		p.await("the cluster is open", func() bool { _, err := p.login(1, nil); return err == nil })
+	})
 }
 
 func TestAccessSettingBelowItsLevel(t *testing.T) {
-	p := newClusterWith(t, 1, func(c Config) Config { return of(c, meta.LevelFirst, meta.LevelWorkQueues) })
-	p.closeAll()
-	cfg := withAccessControl(p.founder(1))
-	require.ErrorContains(t, p.refusedUnchanged(cfg), "auth.access_control requires level 6")
+	simulate(t, func(t *testing.T) {
+		p := newClusterWith(t, 1, func(c Config) Config { return of(c, meta.LevelFirst, meta.LevelWorkQueues) })
+		p.closeAll()
+		cfg := withAccessControl(p.founder(1))
+		require.ErrorContains(t, p.refusedUnchanged(cfg), "auth.access_control requires level 6")
 
-	cfg.Auth.TokensFile = filepath.Join(p.dir, "tokens")
-	require.NoError(t, os.WriteFile(cfg.Auth.TokensFile, []byte("secret"), 0o600))
-	b := p.open(cfg)
-	p.await("ready", p.ready)
-	_, err := p.login(1, nil)
-	require.ErrorIs(t, err, protocol.ErrUnauthorized)
-	_, err = p.login(1, []byte("secret"))
-	require.NoError(t, err)
-	_, err = b.members.RaiseLevel(t.Context(), meta.LevelAccessControl)
-	require.NoError(t, err)
-	p.awaitIdentities(1)
+		cfg.Auth.TokensFile = filepath.Join(p.dir, "tokens")
+		require.NoError(t, writeFile(cfg.Auth.TokensFile, []byte("secret")))
+		b := p.open(cfg)
+		p.await("ready", p.ready)
+		_, err := p.login(1, nil)
+		require.ErrorIs(t, err, protocol.ErrUnauthorized)
+		_, err = p.login(1, []byte("secret"))
+		require.NoError(t, err)
+		_, err = b.members.RaiseLevel(t.Context(), meta.LevelAccessControl)
+		require.NoError(t, err)
+		p.awaitIdentities(1)
+	})
 }
 
 func TestAccessSettingOfAJoiningBroker(t *testing.T) {
-	p := newCluster(t, 1)
-	p.open(withAccessControl(p.joiner(2)))
-	p.awaitIdentities(2)
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 1)
+		p.open(withAccessControl(p.joiner(2)))
+		p.awaitIdentities(2)
 
-	cutOff := p.joiner(3)
-	cutOff.RaftListen = free(t) // the others dial its advertised address in vain, so it receives no metadata
-	p.open(cutOff)
-	_, err := p.login(3, nil)
-	require.ErrorIs(t, err, protocol.ErrUnavailable, "a broker without the setting must not assume an open cluster")
+		cutOff := p.joiner(3)
+		cutOff.RaftListen = free(t) // the others dial its advertised address in vain, so it receives no metadata
+		p.open(cutOff)
+		_, err := p.login(3, nil)
+		require.ErrorIs(t, err, protocol.ErrUnavailable, "a broker without the setting must not assume an open cluster")
+	})
 }
 
 func TestLoginWaitsForTheCurrentRightsAfterARestart(t *testing.T) {
-	p := newCluster(t, 2)
-	p.closeAll()
-	p.open(p.founder(1))
-	_, err := p.login(1, nil)
-	require.NoError(t, err, "the survivor of an open cluster must remain accessible")
-	require.Equal(t, 1, p.log.count("access rights that this broker last knew"), "it has tried to catch up first")
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 2)
+		p.closeAll()
+		p.open(p.founder(1))
+		_, err := p.login(1, nil)
+		require.NoError(t, err, "the survivor of an open cluster must remain accessible")
+		require.Equal(t, 1, p.log.count("access rights that this broker last knew"), "it has tried to catch up first")
+	})
 }

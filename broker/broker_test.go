@@ -20,6 +20,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -35,10 +36,10 @@ func skipIfShort(t *testing.T) {
 
 // alone is the configuration of a single broker on ports that the system chooses.
 func alone(dir string) Config {
-	return Config{
+	return onHost(Config{
 		DataDir: dir, Listen: "127.0.0.1:0", RaftListen: "127.0.0.1:0", AdminListen: "127.0.0.1:0",
 		Limits: LimitsConfig{DiskReserve: 1}, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-	}
+	})
 }
 
 func open(t *testing.T, cfg Config) *Broker {
@@ -54,7 +55,8 @@ func get(t *testing.T, b *Broker, path string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+b.AdminAddr()+path, nil)
 	require.NoError(t, err)
-	c := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	dial := sockets.Or(host.Network, sockets.Kernel{}).DialContext
+	c := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 	r, err := c.Do(req)
 	require.NoError(t, err)
 	defer r.Body.Close()
@@ -126,21 +128,23 @@ func TestBrokerServesAndComesBack(t *testing.T) {
 }
 
 func TestRunDrainsAndCloses(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	b := open(t, alone(t.TempDir()))
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- b.Run(ctx) }()
-	cancel()
-	require.NoError(t, <-ended)
-	require.Error(t, b.Ready())
+	simulate(t, func(t *testing.T) {
+		b := open(t, alone(tempDir(t)))
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- b.Run(ctx) }()
+		cancel()
+		require.NoError(t, <-ended)
+		require.Error(t, b.Ready())
+	})
 }
 
 func TestRunEndsWhenTheBrokerCannotGoOn(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	b := open(t, alone(t.TempDir()))
-	b.fail(os.ErrInvalid)
-	require.ErrorIs(t, b.Run(t.Context()), os.ErrInvalid)
+	simulate(t, func(t *testing.T) {
+		b := open(t, alone(tempDir(t)))
+		b.fail(os.ErrInvalid)
+		require.ErrorIs(t, b.Run(t.Context()), os.ErrInvalid)
+	})
 }
 
 // A start that fails, at whatever step, leaves no goroutine, no lock, no port and no metric behind.
@@ -215,22 +219,23 @@ func layout(t *testing.T, c *Config, version int) {
 
 // Peers announce leaders as soon as Raft is started, long before the broker serves.
 func TestAnnouncementsMayComeEarly(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	b := &Broker{cfg: alone(t.TempDir()).WithDefaults(), reg: &scopedRegisterer{Registerer: prometheus.NewRegistry()}, log: slog.New(slog.DiscardHandler)}
-	b.ctx, b.cancel = context.WithCancel(t.Context())
-	b.self, _ = b.cfg.Self()
-	b.boot[0] = 1
-	for _, step := range []func(context.Context) error{b.openDir, b.openCertificates, b.openNetwork, b.openLiveness} {
-		require.NoError(t, step(t.Context()))
-	}
-	tp := protocol.TopicPartition{Topic: 1}
-	b.onPayload(2, meta.EncodeLeaders([]wire.Leader{{Topic: 1, Leader: 2, Epoch: 3}})[0])
-	l, ok := b.meta.Leaders().Get(tp)
-	require.True(t, ok)
-	require.Equal(t, protocol.BrokerID(2), l.Leader)
-	b.onPayload(2, []byte("nonsense"))
-	require.Equal(t, int64(1), b.refused.count.Load())
-	require.NoError(t, b.Close())
+	simulate(t, func(t *testing.T) {
+		b := &Broker{cfg: alone(tempDir(t)).WithDefaults(), reg: &scopedRegisterer{Registerer: prometheus.NewRegistry()}, log: slog.New(slog.DiscardHandler)}
+		b.ctx, b.cancel = context.WithCancel(t.Context())
+		b.self, _ = b.cfg.Self()
+		b.boot[0] = 1
+		for _, step := range []func(context.Context) error{b.openDir, b.openCertificates, b.openNetwork, b.openLiveness} {
+			require.NoError(t, step(t.Context()))
+		}
+		tp := protocol.TopicPartition{Topic: 1}
+		b.onPayload(2, meta.EncodeLeaders([]wire.Leader{{Topic: 1, Leader: 2, Epoch: 3}})[0])
+		l, ok := b.meta.Leaders().Get(tp)
+		require.True(t, ok)
+		require.Equal(t, protocol.BrokerID(2), l.Leader)
+		b.onPayload(2, []byte("nonsense"))
+		require.Equal(t, int64(1), b.refused.count.Load())
+		require.NoError(t, b.Close())
+	})
 }
 
 func TestFullDiskIsADiskFullError(t *testing.T) {

@@ -1,9 +1,7 @@
 package broker
 
 import (
-	"crypto/tls"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
-	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -24,7 +21,7 @@ type rotatingCluster struct {
 }
 
 func newRotatingCluster(t *testing.T, n int) *rotatingCluster {
-	r := &rotatingCluster{files: t.TempDir(), old: newIssuer(t), next: newIssuer(t)}
+	r := &rotatingCluster{files: tempDir(t), old: newIssuer(t), next: newIssuer(t)}
 	r.testCluster = newClusterWith(t, n, func(c Config) Config {
 		c.TLS = r.install(c.Broker, r.old, r.old)
 		return c
@@ -35,12 +32,12 @@ func newRotatingCluster(t *testing.T, n int) *rotatingCluster {
 func (r *rotatingCluster) put(name string, id protocol.BrokerID, from ...string) string {
 	var all []byte
 	for _, file := range from {
-		text, err := os.ReadFile(file)
+		text, err := host.FS.ReadAll(file)
 		require.NoError(r.old.t, err)
 		all = append(all, text...)
 	}
 	file := filepath.Join(r.files, fmt.Sprint(name, id))
-	require.NoError(r.old.t, storefs.ReplaceFile(storefs.OS, file, all, 0o600))
+	require.NoError(r.old.t, writeFile(file, all))
 	return file
 }
 
@@ -72,7 +69,7 @@ func (r *rotatingCluster) awaitRotated() {
 	r.t.Helper()
 	roots := r.next.client("any", r.next).RootCAs
 	for _, b := range r.brokers {
-		want, err := tls.LoadX509KeyPair(b.cfg.TLS.Cert, b.cfg.TLS.Key)
+		want, err := loadKeyPair(b.cfg.TLS.Cert, b.cfg.TLS.Key)
 		require.NoError(r.t, err)
 		r.await("the old CA is gone", func() bool {
 			c, _ := b.certs.Source.Server()
@@ -83,46 +80,49 @@ func (r *rotatingCluster) awaitRotated() {
 }
 
 func TestACertificateThatPeersRefuseIsNeverUsed(t *testing.T) {
-	t.Parallel()
-	r := newRotatingCluster(t, 2)
-	serverOnly := func(id protocol.BrokerID) {
-		require.NoError(t, os.Remove(filepath.Join(r.old.dir, pki.BrokerName(id)+".pem")))
-		r.put("cert", id, r.old.issue(pki.BrokerName(id), pki.Server, time.Now()))
-	}
-	serverOnly(1)
-	r.awaitRefusal(1, "clientAuth")
-	_, metrics := get(t, r.brokers[1], "/metrics")
-	require.Contains(t, metrics, "trunkline_refused_files 1")
+	simulate(t, func(t *testing.T) {
+		r := newRotatingCluster(t, 2)
+		serverOnly := func(id protocol.BrokerID) {
+			require.NoError(t, host.FS.Remove(filepath.Join(r.old.dir, pki.BrokerName(id)+".pem")))
+			r.put("cert", id, r.old.issue(pki.BrokerName(id), pki.Server, time.Now()))
+		}
+		serverOnly(1)
+		r.awaitRefusal(1, "clientAuth")
+		_, metrics := get(t, r.brokers[1], "/metrics")
+		require.Contains(t, metrics, "trunkline_refused_files 1")
 
-	joiner, restarted := r.joiner(3), r.brokers[1].cfg
-	joiner.TLS = r.install(3, r.old, r.old)
-	serverOnly(3)
-	require.ErrorContains(t, r.refused(joiner), "clientAuth")
-	r.close(1)
-	require.ErrorContains(t, r.refused(restarted), "clientAuth")
+		joiner, restarted := r.joiner(3), r.brokers[1].cfg
+		joiner.TLS = r.install(3, r.old, r.old)
+		serverOnly(3)
+		require.ErrorContains(t, r.refused(joiner), "clientAuth")
+		r.close(1)
+		require.ErrorContains(t, r.refused(restarted), "clientAuth")
+	})
 }
 
 func TestCARotationInTheWrongOrder(t *testing.T) {
-	t.Parallel()
-	r := newRotatingCluster(t, 3)
-	r.install(1, r.next, r.next)
-	r.install(2, r.next, r.next)
-	r.awaitRefusal(1, "must trust first: the change would break connections with broker 3")
-	r.install(3, r.old, r.old, r.next)
-	r.awaitRefusal(1, "are still trusted: the change would break connections with broker 3")
-	r.install(3, r.next, r.next)
-	r.awaitRotated()
+	simulate(t, func(t *testing.T) {
+		r := newRotatingCluster(t, 3)
+		r.install(1, r.next, r.next)
+		r.install(2, r.next, r.next)
+		r.awaitRefusal(1, "must trust first: the change would break connections with broker 3")
+		r.install(3, r.old, r.old, r.next)
+		r.awaitRefusal(1, "are still trusted: the change would break connections with broker 3")
+		r.install(3, r.next, r.next)
+		r.awaitRotated()
+	})
 }
 
 func TestCARotationNeedsOnlyAMajority(t *testing.T) {
-	t.Parallel()
-	r := newRotatingCluster(t, 3)
-	r.close(2, 3)
-	r.install(1, r.next, r.next)
-	r.awaitRefusal(1, "brokers [2 3] do not answer")
-	second := r.founder(2)
-	second.TLS = r.install(2, r.next, r.next)
-	r.open(second)
-	r.awaitRotated()
-	r.await("ready", r.ready)
+	simulate(t, func(t *testing.T) {
+		r := newRotatingCluster(t, 3)
+		r.close(2, 3)
+		r.install(1, r.next, r.next)
+		r.awaitRefusal(1, "brokers [2 3] do not answer")
+		second := r.founder(2)
+		second.TLS = r.install(2, r.next, r.next)
+		r.open(second)
+		r.awaitRotated()
+		r.await("ready", r.ready)
+	})
 }

@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"math/big"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,7 +19,6 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
-	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -46,8 +44,8 @@ type issuer struct {
 
 func newIssuer(t *testing.T) issuer {
 	t.Helper()
-	dir := t.TempDir()
-	ca, err := pki.EnsureCA(dir)
+	dir := tempDir(t)
+	ca, err := pki.EnsureCAAt(host.FS, dir, time.Now())
 	require.NoError(t, err)
 	return issuer{t, dir, ca}
 }
@@ -55,7 +53,7 @@ func newIssuer(t *testing.T) issuer {
 // issue makes a certificate at a time; a key is in the same file.
 func (i issuer) issue(name string, usage pki.Usage, at time.Time) string {
 	i.t.Helper()
-	files, err := pki.IssueAt(storefs.OS, i.dir, name, []string{"localhost", "127.0.0.1"}, usage, at)
+	files, err := pki.IssueAt(host.FS, i.dir, name, []string{"localhost", "127.0.0.1"}, usage, at)
 	require.NoError(i.t, err)
 	return files.Cert
 }
@@ -67,9 +65,9 @@ func (i issuer) broker(file string) TLSConfig { return TLSConfig{CA: i.ca, Cert:
 func (i issuer) client(name string, brokers issuer) *tls.Config {
 	i.t.Helper()
 	file := i.issue(name, pki.Client, time.Now())
-	pair, err := tls.LoadX509KeyPair(file, file)
+	pair, err := loadKeyPair(file, file)
 	require.NoError(i.t, err)
-	text, err := os.ReadFile(brokers.ca)
+	text, err := host.FS.ReadAll(brokers.ca)
 	require.NoError(i.t, err)
 	roots := x509.NewCertPool()
 	require.True(i.t, roots.AppendCertsFromPEM(text))
@@ -79,7 +77,7 @@ func (i issuer) client(name string, brokers issuer) *tls.Config {
 // revoke writes a revocation list.
 func (i issuer) revoke(file string, certs ...tls.Certificate) {
 	i.t.Helper()
-	ca, err := tls.LoadX509KeyPair(i.ca, filepath.Join(i.dir, "ca-key.pem"))
+	ca, err := loadKeyPair(i.ca, filepath.Join(i.dir, "ca-key.pem"))
 	require.NoError(i.t, err)
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(time.Hour)}
 	for _, c := range certs {
@@ -87,12 +85,12 @@ func (i issuer) revoke(file string, certs ...tls.Certificate) {
 	}
 	der, err := x509.CreateRevocationList(rand.Reader, list, ca.Leaf, ca.PrivateKey.(crypto.Signer))
 	require.NoError(i.t, err)
-	require.NoError(i.t, os.WriteFile(file, der, 0o600))
+	require.NoError(i.t, writeFile(file, der))
 }
 
 // admits reports whether a client is let in. Its certificate is judged after its part of the handshake, so only an answer tells.
-func admits(b *Broker, client *tls.Config) bool {
-	c, err := transporttest.TryDial(b.listener.Addr(), client)
+func admits(t *testing.T, b *Broker, client *tls.Config) bool {
+	c, err := transporttest.TryDialFrom(udpSocket(t), b.listener.Addr(), client)
 	if err != nil {
 		return false
 	}
@@ -103,73 +101,77 @@ func admits(b *Broker, client *tls.Config) bool {
 
 // TestClientCAIsReadAgain while the broker runs, and clients stay connected as long as their CA is in it.
 func TestClientCAIsReadAgain(t *testing.T) {
-	old, next := newIssuer(t), newIssuer(t)
-	file := filepath.Join(t.TempDir(), "clients.pem")
-	put := func(files ...string) {
-		var text []byte
-		for _, f := range files {
-			b, err := os.ReadFile(f)
-			require.NoError(t, err)
-			text = append(text, b...)
+	simulate(t, func(t *testing.T) {
+		old, next := newIssuer(t), newIssuer(t)
+		file := filepath.Join(tempDir(t), "clients.pem")
+		put := func(files ...string) {
+			var text []byte
+			for _, f := range files {
+				b, err := host.FS.ReadAll(f)
+				require.NoError(t, err)
+				text = append(text, b...)
+			}
+			require.NoError(t, writeFile(file, text))
 		}
-		require.NoError(t, os.WriteFile(file, text, 0o600))
-	}
-	put(old.ca)
-	cfg := alone(t.TempDir())
-	cfg.TLS = old.broker(old.issue(pki.BrokerName(1), pki.Peer, time.Now()))
-	cfg.TLS.ClientCA = file
-	var log lines
-	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	b := open(t, cfg)
-	first, second := old.client("first", old), next.client("second", old)
-	open := transporttest.Dial(t, b.listener.Addr(), first)
-	require.False(t, admits(b, second))
-	put(old.ca, next.ca)
-	require.True(t, admits(b, first) && admits(b, second), "an extended file")
-	require.NoError(t, os.WriteFile(file, []byte("nonsense"), 0o600))
-	require.True(t, admits(b, first) && admits(b, second), "an unusable file")
-	require.Equal(t, 1, log.count("changed certificate files are not usable"))
-	require.Len(t, b.status().RefusedFiles, 1)
-	b.listener.Recheck()
-	require.NoError(t, open.Context().Err(), "its CA is still there")
-	stays := transporttest.Dial(t, b.listener.Addr(), second)
-	put(next.ca)
-	require.False(t, admits(b, first), "a replaced file")
-	require.True(t, admits(b, second))
-	select { // no revocation list could end it now: those of its CA do not count any more
-	case <-open.Context().Done():
-	case <-time.After(10 * time.Second):
-		t.Fatal("a client of a CA that was removed is still connected")
-	}
-	require.NoError(t, stays.Context().Err())
+		put(old.ca)
+		cfg := alone(tempDir(t))
+		cfg.TLS = old.broker(old.issue(pki.BrokerName(1), pki.Peer, time.Now()))
+		cfg.TLS.ClientCA = file
+		var log lines
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		b := open(t, cfg)
+		first, second := old.client("first", old), next.client("second", old)
+		open := transporttest.DialFrom(t, udpSocket(t), b.listener.Addr(), first)
+		require.False(t, admits(t, b, second))
+		put(old.ca, next.ca)
+		require.True(t, admits(t, b, first) && admits(t, b, second), "an extended file")
+		require.NoError(t, writeFile(file, []byte("nonsense")))
+		require.True(t, admits(t, b, first) && admits(t, b, second), "an unusable file")
+		require.Equal(t, 1, log.count("changed certificate files are not usable"))
+		require.Len(t, b.status().RefusedFiles, 1)
+		b.listener.Recheck()
+		require.NoError(t, open.Context().Err(), "its CA is still there")
+		stays := transporttest.DialFrom(t, udpSocket(t), b.listener.Addr(), second)
+		put(next.ca)
+		require.False(t, admits(t, b, first), "a replaced file")
+		require.True(t, admits(t, b, second))
+		select { // no revocation list could end it now: those of its CA do not count any more
+		case <-open.Context().Done():
+		case <-time.After(10 * time.Second):
+			t.Fatal("a client of a CA that was removed is still connected")
+		}
+		require.NoError(t, stays.Context().Err())
+	})
 }
 
 // TestARevokedClientIsDisconnected, and no other. In a new cluster a broker's certificate lets no client in either.
 func TestARevokedClientIsDisconnected(t *testing.T) {
-	ca := newIssuer(t)
-	list := filepath.Join(t.TempDir(), "revoked.crl")
-	ca.revoke(list)
-	cfg := alone(t.TempDir())
-	cfg.TLS = ca.broker(ca.issue(pki.BrokerName(1), pki.Peer, time.Now()))
-	cfg.TLS.ClientCA, cfg.TLS.CRL = ca.ca, list
-	var log lines
-	cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError})) // which does not silence the audit
-	b := open(t, cfg)
-	billing, rating := ca.client("billing", ca), ca.client("rating", ca)
-	one, other := transporttest.Dial(t, b.listener.Addr(), billing), transporttest.Dial(t, b.listener.Addr(), rating)
-	require.False(t, admits(b, ca.client(pki.BrokerName(2), ca)), "a broker's certificate")
+	simulate(t, func(t *testing.T) {
+		ca := newIssuer(t)
+		list := filepath.Join(tempDir(t), "revoked.crl")
+		ca.revoke(list)
+		cfg := alone(tempDir(t))
+		cfg.TLS = ca.broker(ca.issue(pki.BrokerName(1), pki.Peer, time.Now()))
+		cfg.TLS.ClientCA, cfg.TLS.CRL = ca.ca, list
+		var log lines
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError})) // which does not silence the audit
+		b := open(t, cfg)
+		billing, rating := ca.client("billing", ca), ca.client("rating", ca)
+		one, other := transporttest.DialFrom(t, udpSocket(t), b.listener.Addr(), billing), transporttest.DialFrom(t, udpSocket(t), b.listener.Addr(), rating)
+		require.False(t, admits(t, b, ca.client(pki.BrokerName(2), ca)), "a broker's certificate")
 
-	ca.revoke(list, billing.Certificates[0])
-	select {
-	case <-one.Context().Done():
-	case <-time.After(10 * time.Second):
-		t.Fatal("a revoked client is still connected")
-	}
-	require.False(t, admits(b, billing))
-	require.NoError(t, other.Context().Err())
-	require.True(t, admits(b, rating))
-	require.Equal(t, float64(rating.Certificates[0].Leaf.NotAfter.Unix()), b.certs.FirstClientExpiry())
-	require.Positive(t, log.count(`action=connect target="" result=`+protocol.CodeUnauthorized.String()+` reason="certificate \"billing\" was revoked`))
+		ca.revoke(list, billing.Certificates[0])
+		select {
+		case <-one.Context().Done():
+		case <-time.After(10 * time.Second):
+			t.Fatal("a revoked client is still connected")
+		}
+		require.False(t, admits(t, b, billing))
+		require.NoError(t, other.Context().Err())
+		require.True(t, admits(t, b, rating))
+		require.Equal(t, float64(rating.Certificates[0].Leaf.NotAfter.Unix()), b.certs.FirstClientExpiry())
+		require.Positive(t, log.count(`action=connect target="" result=`+protocol.CodeUnauthorized.String()+` reason="certificate \"billing\" was revoked`))
+	})
 }
 
 // own has the brokers of a testCluster use certificates of a CA, that of broker N with the name that name returns.
@@ -182,23 +184,25 @@ func (p *testCluster) own(ca issuer, at time.Time, name func(protocol.BrokerID) 
 
 // TestAnApplicationCannotJoin a new cluster, nor can such brokers found one.
 func TestAnApplicationCannotJoin(t *testing.T) {
-	ca := newIssuer(t)
-	own := (*testCluster)(nil).own(ca, time.Now(), pki.BrokerName)
-	p := newClusterWith(t, 2, own)
-	cfg := p.joiner(3)
-	cfg.TLS = ca.broker(ca.issue("billing", pki.Peer, time.Now()))
-	_, err := Open(t.Context(), cfg)
-	require.ErrorContains(t, err, `certificate "billing" does not say that it is a broker's: that of broker 3 needs the URI trunkline://broker-3`)
-	cfg.TLS = own(cfg).TLS
-	three := p.open(cfg)
-	p.await("ready", p.ready)
-	require.Equal(t, datadir.SeparateAll, three.dir.Identity().Certificates, "it learns what counts in the cluster")
+	simulate(t, func(t *testing.T) {
+		ca := newIssuer(t)
+		own := (*testCluster)(nil).own(ca, time.Now(), pki.BrokerName)
+		p := newClusterWith(t, 2, own)
+		cfg := p.joiner(3)
+		cfg.TLS = ca.broker(ca.issue("billing", pki.Peer, time.Now()))
+		_, err := Open(t.Context(), cfg)
+		require.ErrorContains(t, err, `certificate "billing" does not say that it is a broker's: that of broker 3 needs the URI trunkline://broker-3`)
+		cfg.TLS = own(cfg).TLS
+		three := p.open(cfg)
+		p.await("ready", p.ready)
+		require.Equal(t, datadir.SeparateAll, three.dir.Identity().Certificates, "it learns what counts in the cluster")
 
-	founder := p.founder(1)
-	founder.DataDir = t.TempDir()
-	founder.TLS = ca.broker(ca.issue("billing", pki.Peer, time.Now()))
-	_, err = Open(t.Context(), founder)
-	require.ErrorContains(t, err, "billing.pem: certificate \"billing\" does not say that it is a broker's")
+		founder := p.founder(1)
+		founder.DataDir = tempDir(t)
+		founder.TLS = ca.broker(ca.issue("billing", pki.Peer, time.Now()))
+		_, err = Open(t.Context(), founder)
+		require.ErrorContains(t, err, "billing.pem: certificate \"billing\" does not say that it is a broker's")
+	})
 }
 
 // forgetSeparation makes data directories those of a cluster that a release founded which did not tell certificates apart.
@@ -213,78 +217,82 @@ func (p *testCluster) forgetSeparation() {
 func (p *testCluster) editIdentity(broker protocol.BrokerID, edit func(map[string]any)) {
 	p.t.Helper()
 	file := filepath.Join(p.config(broker).DataDir, "identity.json")
-	text, err := os.ReadFile(file)
+	text, err := host.FS.ReadAll(file)
 	require.NoError(p.t, err)
 	var id map[string]any
 	require.NoError(p.t, json.Unmarshal(text, &id))
 	edit(id)
 	text, err = json.Marshal(id)
 	require.NoError(p.t, err)
-	require.NoError(p.t, os.WriteFile(file, text, 0o600))
+	require.NoError(p.t, writeFile(file, text))
 }
 
 // TestAnOldClusterKeepsItsCertificates, although they do not name the brokers, and says which they are.
 func TestAnOldClusterKeepsItsCertificates(t *testing.T) {
-	ca := newIssuer(t)
-	p := newClusterWith(t, 3, (*testCluster)(nil).own(ca, time.Now(), pki.BrokerName))
-	p.closeAll()
-	p.forgetSeparation()
-	names := map[protocol.BrokerID]string{1: "b1", 2: "b2", 3: pki.BrokerName(3)}
-	own := p.own(ca, time.Now(), func(id protocol.BrokerID) string { return names[id] })
-	for _, m := range p.members {
-		p.open(own(p.founder(m.ID)))
-	}
-	p.await("ready", p.ready)
-	p.await("everybody knows", func() bool {
-		for _, b := range p.brokers {
-			b.certs.FetchPeerCertificates(t.Context())
-			if s := b.status(); fmt.Sprint(s.Unnamed) != "[1 2]" {
-				return false
-			}
+	simulate(t, func(t *testing.T) {
+		ca := newIssuer(t)
+		p := newClusterWith(t, 3, (*testCluster)(nil).own(ca, time.Now(), pki.BrokerName))
+		p.closeAll()
+		p.forgetSeparation()
+		names := map[protocol.BrokerID]string{1: "b1", 2: "b2", 3: pki.BrokerName(3)}
+		own := p.own(ca, time.Now(), func(id protocol.BrokerID) string { return names[id] })
+		for _, m := range p.members {
+			p.open(own(p.founder(m.ID)))
 		}
-		return true
-	})
-	require.Positive(t, p.log.count("certificates of brokers do not name them"))
+		p.await("ready", p.ready)
+		p.await("everybody knows", func() bool {
+			for _, b := range p.brokers {
+				b.certs.FetchPeerCertificates(t.Context())
+				if s := b.status(); fmt.Sprint(s.Unnamed) != "[1 2]" {
+					return false
+				}
+			}
+			return true
+		})
+		require.Positive(t, p.log.count("certificates of brokers do not name them"))
 
-	b := p.brokers[3]
-	for _, id := range []protocol.BrokerID{1, 2} { // the brokers run, and take the new ones
-		text, err := os.ReadFile(ca.issue(pki.BrokerName(id), pki.Peer, time.Now()))
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(filepath.Join(ca.dir, names[id]+".pem"), text, 0o600))
-	}
-	b.certs.FetchPeerCertificates(t.Context())
-	require.Empty(t, b.status().Unnamed)
+		b := p.brokers[3]
+		for _, id := range []protocol.BrokerID{1, 2} { // the brokers run, and take the new ones
+			text, err := host.FS.ReadAll(ca.issue(pki.BrokerName(id), pki.Peer, time.Now()))
+			require.NoError(t, err)
+			require.NoError(t, writeFile(filepath.Join(ca.dir, names[id]+".pem"), text))
+		}
+		b.certs.FetchPeerCertificates(t.Context())
+		require.Empty(t, b.status().Unnamed)
+	})
 }
 
 // TestAClusterOutlivesItsCertificates: all of them have expired, and all brokers are restarted.
 func TestAClusterOutlivesItsCertificates(t *testing.T) {
-	ca := newIssuer(t)
-	p := newClusterWith(t, 3, (*testCluster)(nil).own(ca, time.Now(), pki.BrokerName))
-	p.topic("calls", 1, 3)
-	p.publish(1)
-	p.closeAll()
-	expired := filepath.Join(ca.dir, "expired")
-	require.NoError(t, os.Mkdir(expired, 0o700))
-	for _, name := range []string{"ca.pem", "ca-key.pem"} {
-		require.NoError(t, os.Link(filepath.Join(ca.dir, name), filepath.Join(expired, name)))
-	}
-	old := issuer{t, expired, ca.ca}
-	for _, m := range p.members {
-		cfg := p.founder(m.ID)
-		cfg.TLS = old.broker(old.issue(pki.BrokerName(m.ID), pki.Peer, time.Now().AddDate(-1, 0, -9)))
-		p.open(cfg)
-	}
-	p.publish(1)
-	require.Equal(t, 3, p.log.count(`msg="the certificate of this broker has expired: no client can connect until it is replaced`))
-	b := p.any()
-	p.await("it is not ready for that reason", func() bool {
-		code, body := get(t, b, "/readyz")
-		return code == http.StatusServiceUnavailable && strings.Contains(body, "expired on")
-	})
+	simulate(t, func(t *testing.T) {
+		ca := newIssuer(t)
+		p := newClusterWith(t, 3, (*testCluster)(nil).own(ca, time.Now(), pki.BrokerName))
+		p.topic("calls", 1, 3)
+		p.publish(1)
+		p.closeAll()
+		expired := filepath.Join(ca.dir, "expired")
+		require.NoError(t, host.FS.MkdirAll(expired))
+		for _, name := range []string{"ca.pem", "ca-key.pem"} {
+			require.NoError(t, host.FS.Link(filepath.Join(ca.dir, name), filepath.Join(expired, name)))
+		}
+		old := issuer{t, expired, ca.ca}
+		for _, m := range p.members {
+			cfg := p.founder(m.ID)
+			cfg.TLS = old.broker(old.issue(pki.BrokerName(m.ID), pki.Peer, time.Now().AddDate(-1, 0, -9)))
+			p.open(cfg)
+		}
+		p.publish(1)
+		require.Equal(t, 3, p.log.count(`msg="the certificate of this broker has expired: no client can connect until it is replaced`))
+		b := p.any()
+		p.await("it is not ready for that reason", func() bool {
+			code, body := get(t, b, "/readyz")
+			return code == http.StatusServiceUnavailable && strings.Contains(body, "expired on")
+		})
 
-	good, err := os.ReadFile(filepath.Join(ca.dir, pki.BrokerName(b.cfg.Broker)+".pem"))
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(b.cfg.TLS.Cert, good, 0o600))
-	code, body := get(t, b, "/readyz")
-	require.Equal(t, http.StatusOK, code, strings.TrimSpace(body))
+		good, err := host.FS.ReadAll(filepath.Join(ca.dir, pki.BrokerName(b.cfg.Broker)+".pem"))
+		require.NoError(t, err)
+		require.NoError(t, writeFile(b.cfg.TLS.Cert, good))
+		code, body := get(t, b, "/readyz")
+		require.Equal(t, http.StatusOK, code, strings.TrimSpace(body))
+	})
 }

@@ -14,12 +14,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
-	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -65,7 +63,7 @@ func newCluster(t *testing.T, n int) *testCluster {
 // newClusterWith starts n founders, each with its configuration changed.
 func newClusterWith(t *testing.T, n int, change func(Config) Config) *testCluster {
 	p := &testCluster{
-		t: t, dir: t.TempDir(), brokers: map[protocol.BrokerID]*Broker{}, sent: map[protocol.TopicPartition]protocol.Sequence{},
+		t: t, dir: tempDir(t), brokers: map[protocol.BrokerID]*Broker{}, sent: map[protocol.TopicPartition]protocol.Sequence{},
 	}
 	t.Cleanup(func() {
 		for _, b := range p.brokers {
@@ -90,20 +88,12 @@ func (p *testCluster) found(n int) {
 	}
 }
 
-// free returns an address that nobody else uses as long as the test runs.
-func free(t *testing.T) string {
-	t.Helper()
-	addrs, err := ports.Reserve(t.TempDir(), 1)
-	require.NoError(t, err)
-	return addrs[0].String()
-}
-
 func (p *testCluster) config(id protocol.BrokerID) Config {
-	return Config{
+	return onHost(Config{
 		Broker: id, DataDir: filepath.Join(p.dir, fmt.Sprint("b", id)), TLS: TLSConfig{DevDir: filepath.Join(p.dir, "ca")},
 		Limits: LimitsConfig{DiskReserve: 1}, Moves: MovesConfig{CalmAfter: time.Millisecond},
 		Logger: slog.New(slog.NewTextHandler(&p.log, nil)),
-	}
+	})
 }
 
 func (p *testCluster) founder(id protocol.BrokerID) Config {
@@ -309,29 +299,30 @@ func (p *testCluster) retire(id protocol.BrokerID) {
 // replicas, also to one and back. Partitions of one replica are there all the time: their only leader is moved.
 func TestMembershipChanges(t *testing.T) {
 	skipIfShort(t)
-	defer goleak.VerifyNone(t)
-	p := newCluster(t, 3)
-	p.topic("calls", 3, 3)
-	p.topic("solo", 3, 1)
-	p.publish(5)
-	p.await("settled", p.settled)
-
-	p.open(p.joiner(4))
-	p.await("balanced", func() bool { return p.even() && p.settled() })
-	p.publish(5)
-
-	leader := p.any().meta.Leader()
-	p.retire(leader) // of the metadata
-	p.await("the leader of the metadata has left", p.settled)
-	p.publish(5)
-
-	for _, n := range []uint32{1, 3} {
-		_, err := p.any().meta.AlterTopic(t.Context(), wire.AlterTopic{Name: "calls", Replicas: &n})
-		require.NoError(t, err)
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 3)
+		p.topic("calls", 3, 3)
+		p.topic("solo", 3, 1)
 		p.publish(5)
-		p.await(fmt.Sprintf("%d replicas", n), p.settled)
-	}
-	p.publish(5)
-	p.await("replicas are equal", p.settled)
-	p.closeAll()
+		p.await("settled", p.settled)
+
+		p.open(p.joiner(4))
+		p.await("balanced", func() bool { return p.even() && p.settled() })
+		p.publish(5)
+
+		leader := p.any().meta.Leader()
+		p.retire(leader) // of the metadata
+		p.await("the leader of the metadata has left", p.settled)
+		p.publish(5)
+
+		for _, n := range []uint32{1, 3} {
+			_, err := p.any().meta.AlterTopic(t.Context(), wire.AlterTopic{Name: "calls", Replicas: &n})
+			require.NoError(t, err)
+			p.publish(5)
+			p.await(fmt.Sprintf("%d replicas", n), p.settled)
+		}
+		p.publish(5)
+		p.await("replicas are equal", p.settled)
+		p.closeAll()
+	})
 }

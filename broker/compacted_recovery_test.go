@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -41,29 +40,31 @@ const blobFiles = "partitions/*/data/keys.*/*.blob"
 
 func TestDamagedKeyIndexIsRebuilt(t *testing.T) {
 	skipIfShort(t)
-	p := newCluster(t, 3)
-	defer p.closeAll()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*soon)
-	defer cancel()
-	c := p.sdk(ctx)
-	defer c.Close(ctx)
-	_, tp := p.compactedBucket(ctx, c)
-	scrub := func() error {
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 3)
+		defer p.closeAll()
+		ctx, cancel := context.WithTimeout(t.Context(), 2*soon)
+		defer cancel()
+		c := p.sdk(ctx)
+		defer c.Close(ctx)
+		_, tp := p.compactedBucket(ctx, c)
+		scrub := func() error {
+			replica, _ := p.brokers[3].controller.Get(tp)
+			return replica.FSM().Scrub(ctx, func(int) error { return nil })
+		}
+		p.corrupt(3, blobFiles)
+		require.ErrorContains(t, scrub(), "the key index is damaged")
+		p.await("recovered", func() bool { return p.log.count("replica has recovered") == 1 && p.recovered() })
+		require.NoError(t, scrub())
 		replica, _ := p.brokers[3].controller.Get(tp)
-		return replica.FSM().Scrub(ctx, func(int) error { return nil })
-	}
-	p.corrupt(3, blobFiles)
-	require.ErrorContains(t, scrub(), "the key index is damaged")
-	p.await("recovered", func() bool { return p.log.count("replica has recovered") == 1 && p.recovered() })
-	require.NoError(t, scrub())
-	replica, _ := p.brokers[3].controller.Get(tp)
-	require.EqualValues(t, 3, replica.FSM().KeySummary().Keys)
-	require.Empty(t, p.brokers[3].fatal)
+		require.EqualValues(t, 3, replica.FSM().KeySummary().Keys)
+		require.Empty(t, p.brokers[3].fatal)
+	})
 }
 
 // salvaged returns the records that a directory yields, and whether their topic is known to be compacted.
 func salvaged(t *testing.T, dir string) (records []string, compacted bool) {
-	source, err := salvage.Open(dir, func(err error) { t.Log(err) })
+	source, err := salvage.Open(realCopy(t, dir), func(err error) { t.Log(err) })
 	require.NoError(t, err)
 	defer source.Close()
 	res, err := source.Topics[0].Replicas[0].Read(func(_ *batch.Header, b []byte) error {
@@ -83,36 +84,38 @@ func salvaged(t *testing.T, dir string) (records []string, compacted bool) {
 
 func TestSalvageReadsTheKeyIndex(t *testing.T) {
 	skipIfShort(t)
-	p := newCluster(t, 1)
-	defer p.closeAll()
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
-	defer cancel()
-	c := p.sdk(ctx)
-	defer c.Close(ctx)
-	kv, _ := p.compactedBucket(ctx, c)
-	cfg := p.founder(1)
-	p.closeAll()
-	data, old := p.glob(1, "partitions/*/data")[0], filepath.Join(t.TempDir(), "data")
-	require.NoError(t, os.CopyFS(old, os.DirFS(data)))
-	p.open(cfg)
-	_, err := kv.Create(ctx, "k0", []byte("rejected"))
-	require.ErrorIs(t, err, client.ErrKeyExists)
-	_, err = kv.Update(ctx, "k1", []byte("new"), 5)
-	require.NoError(t, err)
-	p.closeAll()
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 1)
+		defer p.closeAll()
+		ctx, cancel := context.WithTimeout(t.Context(), soon)
+		defer cancel()
+		c := p.sdk(ctx)
+		defer c.Close(ctx)
+		kv, _ := p.compactedBucket(ctx, c)
+		cfg := p.founder(1)
+		p.closeAll()
+		data, old := p.glob(1, "partitions/*/data")[0], filepath.Join(tempDir(t), "data")
+		copyDir(t, data, host.FS, old)
+		p.open(cfg)
+		_, err := kv.Create(ctx, "k0", []byte("rejected"))
+		require.ErrorIs(t, err, client.ErrKeyExists)
+		_, err = kv.Update(ctx, "k1", []byte("new"), 5)
+		require.NoError(t, err)
+		p.closeAll()
 
-	// With the old files, only a replay of the Raft log on the old index yields the last record.
-	require.NoError(t, os.RemoveAll(data))
-	require.NoError(t, os.CopyFS(data, os.DirFS(old)))
-	records, _ := salvaged(t, p.config(1).DataDir)
-	require.Equal(t, []string{"3 k0", "4 k1", "5 k2", "6 k1"}, records)
+		// With the old files, only a replay of the Raft log on the old index yields the last record.
+		require.NoError(t, host.FS.RemoveAll(data))
+		copyDir(t, old, host.FS, data)
+		records, _ := salvaged(t, p.config(1).DataDir)
+		require.Equal(t, []string{"3 k0", "4 k1", "5 k2", "6 k1"}, records)
 
-	p.corrupt(1, blobFiles)
-	records, _ = salvaged(t, p.config(1).DataDir)
-	require.Contains(t, records, "6 k1")
+		p.corrupt(1, blobFiles)
+		records, _ = salvaged(t, p.config(1).DataDir)
+		require.Contains(t, records, "6 k1")
 
-	require.NoError(t, os.Remove(filepath.Join(old, "checkpoint")))
-	records, compacted := salvaged(t, filepath.Dir(old))
-	require.True(t, compacted)
-	require.Subset(t, records, []string{"3 k0", "4 k1", "5 k2"})
+		require.NoError(t, host.FS.Remove(filepath.Join(old, "checkpoint")))
+		records, compacted := salvaged(t, filepath.Dir(old))
+		require.True(t, compacted)
+		require.Subset(t, records, []string{"3 k0", "4 k1", "5 k2"})
+	})
 }

@@ -224,14 +224,16 @@ func TestZeroNeedsNoUnit(t *testing.T) {
 }
 
 func TestIgnoredKeysAreLogged(t *testing.T) {
-	p := newCluster(t, 1)
-	p.closeAll()
-	require.Zero(t, p.log.count("has no effect")+p.log.count("not in the cluster:"))
-	cfg := p.founder(1)
-	cfg.Auth.OIDCAudience, cfg.MQTT.WebSocketTLS = "trunkline", true
-	cfg.Members = append(cfg.Members, Member{ID: 2, Listen: free(t), Raft: free(t), Admin: free(t)})
-	p.open(cfg)
-	for _, text := range []string{"key=auth.oidc_audience", "key=mqtt.websocket_tls", "not in the cluster:"} {
-		require.Equal(t, 1, p.log.count(text), text)
-	}
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 1)
+		p.closeAll()
+		require.Zero(t, p.log.count("has no effect")+p.log.count("not in the cluster:"))
+		cfg := p.founder(1)
+		cfg.Auth.OIDCAudience, cfg.MQTT.WebSocketTLS = "trunkline", true
+		cfg.Members = append(cfg.Members, Member{ID: 2, Listen: free(t), Raft: free(t), Admin: free(t)})
+		p.open(cfg)
+		for _, text := range []string{"key=auth.oidc_audience", "key=mqtt.websocket_tls", "not in the cluster:"} {
+			require.Equal(t, 1, p.log.count(text), text)
+		}
+	})
 }

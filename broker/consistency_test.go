@@ -3,7 +3,6 @@ package broker
 import (
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -20,9 +19,9 @@ import (
 func (p *testCluster) forkMajority(lost func()) {
 	p.await("settled", p.settled)
 	p.closeAll()
-	old, sent := p.t.TempDir(), maps.Clone(p.sent)
+	old, sent := tempDir(p.t), maps.Clone(p.sent)
 	for _, m := range p.members {
-		require.NoError(p.t, os.CopyFS(filepath.Join(old, fmt.Sprint(m.ID)), os.DirFS(p.config(m.ID).DataDir)))
+		copyDir(p.t, p.config(m.ID).DataDir, host.FS, filepath.Join(old, fmt.Sprint(m.ID)))
 		p.open(p.founder(m.ID))
 	}
 	p.await("ready", p.ready)
@@ -31,8 +30,8 @@ func (p *testCluster) forkMajority(lost func()) {
 	p.closeAll()
 	p.sent = sent
 	for id := protocol.BrokerID(2); id <= 3; id++ {
-		require.NoError(p.t, os.RemoveAll(p.config(id).DataDir))
-		require.NoError(p.t, os.Rename(filepath.Join(old, fmt.Sprint(id)), p.config(id).DataDir))
+		require.NoError(p.t, host.FS.RemoveAll(p.config(id).DataDir))
+		require.NoError(p.t, host.FS.Rename(filepath.Join(old, fmt.Sprint(id)), p.config(id).DataDir))
 		p.open(p.founder(id))
 	}
 	p.await("ready", p.ready)
@@ -47,45 +46,49 @@ func (p *testCluster) allHold(tp protocol.TopicPartition) func() bool {
 // TestASnapshotNeverReplacesTheIntactCopy: the restored majority has compacted its log, so Raft has only a snapshot for broker 1.
 func TestASnapshotNeverReplacesTheIntactCopy(t *testing.T) {
 	skipIfShort(t)
-	p := newCluster(t, 3)
-	p.topic("calls", 1, 3)
-	p.publish(2)
-	p.forkMajority(func() { p.publish(3) })
-	p.publish(20)
-	tp := protocol.TopicPartition{Topic: 1}
-	placed, _ := p.any().meta.Image().Partition(tp)
-	for _, b := range p.brokers {
-		replica, _ := b.controller.Get(tp)
-		p.await("applied", func() bool { _, next := replica.FSM().Bounds(); return next == 22 })
-		require.NoError(t, b.node.Compact(t.Context(), placed.Shard, replica.FSM().Applied()-1))
-	}
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 3)
+		p.topic("calls", 1, 3)
+		p.publish(2)
+		p.forkMajority(func() { p.publish(3) })
+		p.publish(20)
+		tp := protocol.TopicPartition{Topic: 1}
+		placed, _ := p.any().meta.Image().Partition(tp)
+		for _, b := range p.brokers {
+			replica, _ := b.controller.Get(tp)
+			p.await("applied", func() bool { _, next := replica.FSM().Bounds(); return next == 22 })
+			require.NoError(t, b.node.Compact(t.Context(), placed.Shard, replica.FSM().Applied()-1))
+		}
 
-	one := p.open(p.founder(1))
-	require.False(t, one.comparer.MayInstall(placed.Shard, 2), "whether or not a round came first")
-	p.await("all know", p.allHold(tp))
-	require.False(t, p.brokers[2].comparer.MaySend(placed.Shard))
-	require.ErrorIs(t, p.brokers[2].comparer.confirm(t.Context(), placed.Shard, 1), consistency.ErrDiverged, "it would not be promoted")
-	p.publish(5)
-	p.closeAll()
+		one := p.open(p.founder(1))
+		require.False(t, one.comparer.MayInstall(placed.Shard, 2), "whether or not a round came first")
+		p.await("all know", p.allHold(tp))
+		require.False(t, p.brokers[2].comparer.MaySend(placed.Shard))
+		require.ErrorIs(t, p.brokers[2].comparer.confirm(t.Context(), placed.Shard, 1), consistency.ErrDiverged, "it would not be promoted")
+		p.publish(5)
+		p.closeAll()
 
-	one = p.open(p.founder(1))
-	require.True(t, one.comparer.Diverged(tp), "no peer runs that could tell it again")
-	p.await("its replica runs", func() bool { return one.comparer.Replica(tp) != nil })
-	reports, err := one.verifyReplicas(t.Context(), "calls")
-	require.NoError(t, err)
-	require.EqualValues(t, 5, reports.Replicas[0].Next)
+		one = p.open(p.founder(1))
+		require.True(t, one.comparer.Diverged(tp), "no peer runs that could tell it again")
+		p.await("its replica runs", func() bool { return one.comparer.Replica(tp) != nil })
+		reports, err := one.verifyReplicas(t.Context(), "calls")
+		require.NoError(t, err)
+		require.EqualValues(t, 5, reports.Replicas[0].Next)
+	})
 }
 
 func TestDivergedMetadataFreezesEveryPartition(t *testing.T) {
 	skipIfShort(t)
-	p := newCluster(t, 3)
-	p.topic("calls", 1, 3)
-	p.forkMajority(func() { p.topic("lost", 1, 3) })
-	p.topic("new", 1, 3)
-	one := p.open(p.founder(1))
-	p.await("all know", p.allHold(meta.Metadata))
-	require.False(t, one.comparer.MayInstall(raftnode.MetaShard, 2))
-	require.True(t, p.brokers[3].comparer.frozen(protocol.TopicPartition{Topic: 1}))
-	_, kept := one.meta.Image().TopicNamed("lost")
-	require.True(t, kept)
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 3)
+		p.topic("calls", 1, 3)
+		p.forkMajority(func() { p.topic("lost", 1, 3) })
+		p.topic("new", 1, 3)
+		one := p.open(p.founder(1))
+		p.await("all know", p.allHold(meta.Metadata))
+		require.False(t, one.comparer.MayInstall(raftnode.MetaShard, 2))
+		require.True(t, p.brokers[3].comparer.frozen(protocol.TopicPartition{Topic: 1}))
+		_, kept := one.meta.Image().TopicNamed("lost")
+		require.True(t, kept)
+	})
 }

@@ -34,39 +34,38 @@ const backlogBytes = 4 << 20
 
 func TestAFullDiskCanBeEmptied(t *testing.T) {
 	skipIfShort(t)
-	p := newClusterWith(t, 3, func(cfg Config) Config {
-		cfg.Kafka.Listen, cfg.Moves.CalmAfter = "127.0.0.1:0", time.Hour
-		cfg.MQTT = MQTTConfig{Listen: "127.0.0.1:0", Rules: []string{"meters/{key}=readings"}}
-		return cfg
+	simulateKafka(t, func(t *testing.T) {
+		p := newClusterWith(t, 3, func(cfg Config) Config {
+			cfg.Kafka.Listen, cfg.Moves.CalmAfter = "127.0.0.1:0", time.Hour
+			cfg.MQTT = MQTTConfig{Listen: "127.0.0.1:0", Rules: []string{"meters/{key}=readings"}}
+			return cfg
+		})
+		defer p.closeAll()
+		ctx, cancel := context.WithTimeout(t.Context(), 4*soon)
+		defer cancel()
+		x := fullDiskTest{p, ctx, p.sdk(ctx)}
+		defer x.c.Close(ctx)
+		removals := []func(){x.queue(), x.bucket(), x.topics(), x.kafka(), x.retained()}
+		require.Greater(t, x.storedBytes(), int64(5*backlogBytes))
+		for _, b := range p.brokers {
+			b.controller.SetDiskReserve(true)
+		}
+		for _, remove := range removals {
+			remove()
+		}
+		p.await("the space is free", func() bool { return x.storedBytes() < backlogBytes/2 })
 	})
-	defer p.closeAll()
-	ctx, cancel := context.WithTimeout(t.Context(), 4*soon)
-	defer cancel()
-	x := fullDiskTest{p, ctx, p.sdk(ctx)}
-	defer x.c.Close(ctx)
-	removals := []func(){x.queue(), x.bucket(), x.topics(), x.kafka(), x.retained()}
-	require.Greater(t, x.storedBytes(), int64(5*backlogBytes))
-	for _, b := range p.brokers {
-		b.controller.SetDiskReserve(true)
-	}
-	for _, remove := range removals {
-		remove()
-	}
-	p.await("the space is free", func() bool { return x.storedBytes() < backlogBytes/2 })
 }
 
 // storedBytes returns the size of the records on the fullest broker, including the copies in bulk files.
 func (x fullDiskTest) storedBytes() (most int64) {
 	for _, b := range x.brokers {
 		var sum int64
-		filepath.WalkDir(b.cfg.DataDir, func(path string, e fs.DirEntry, _ error) error {
+		walk(b.cfg.DataDir, func(path string, info fs.FileInfo) {
 			switch filepath.Ext(path) {
 			case ".log", ".bulk", ".sst", ".blob":
-				if info, err := e.Info(); err == nil {
-					sum += info.Size()
-				}
+				sum += info.Size()
 			}
-			return nil
 		})
 		most = max(most, sum)
 	}

@@ -56,13 +56,15 @@ func TestLivenessProbeStopsAtTheFirstFailure(t *testing.T) {
 
 // TestABrokerIsAlive asks a real one, by itself and over HTTP; then one of which a part is ill.
 func TestABrokerIsAlive(t *testing.T) {
-	b := open(t, alone(t.TempDir()))
-	require.NoError(t, b.Alive(t.Context()))
-	code, body := get(t, b, "/livez")
-	require.Equal(t, http.StatusOK, code, body)
+	simulate(t, func(t *testing.T) {
+		b := open(t, alone(tempDir(t)))
+		require.NoError(t, b.Alive(t.Context()))
+		code, body := get(t, b, "/livez")
+		require.Equal(t, http.StatusOK, code, body)
 
-	b.probe.parts = append([]probeTarget{{"liveness", func() error { return notOlder("ping", 11*time.Second, pingsLate) }}}, b.probe.parts...)
-	code, body = get(t, b, "/livez")
-	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Equal(t, "liveness: its ping is 11s old, and 10s is the limit\n", body)
+		b.probe.parts = append([]probeTarget{{"liveness", func() error { return notOlder("ping", 11*time.Second, pingsLate) }}}, b.probe.parts...)
+		code, body = get(t, b, "/livez")
+		require.Equal(t, http.StatusServiceUnavailable, code)
+		require.Equal(t, "liveness: its ping is 11s old, and 10s is the limit\n", body)
+	})
 }

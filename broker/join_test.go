@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
@@ -47,38 +46,39 @@ func (p *testCluster) refused(cfg Config) error {
 // TestWhoMayNotJoin: each refusal says why, at once, and changes nothing.
 func TestWhoMayNotJoin(t *testing.T) {
 	skipIfShort(t)
-	defer goleak.VerifyNone(t)
-	p := newCluster(t, 1)
-	p.open(p.joiner(2))
-	p.await("settled", p.settled)
-	p.retire(2)
-	p.open(p.joiner(3))
-	p.await("settled", p.settled)
-	before := p.any().meta.Image().Brokers()
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 1)
+		p.open(p.joiner(2))
+		p.await("settled", p.settled)
+		p.retire(2)
+		p.open(p.joiner(3))
+		p.await("settled", p.settled)
+		before := p.any().meta.Image().Brokers()
 
-	elsewhere := func(cfg Config) Config { // and it asks broker 1
-		cfg.DataDir += "-other"
-		cfg.Join = []string{p.brokers[1].self.Raft}
-		return cfg
-	}
-	require.ErrorContains(t, p.refused(elsewhere(p.joiner(2))), "was retired")
-	require.ErrorContains(t, p.refused(elsewhere(p.joiner(3))), "with another data directory")
-	require.ErrorContains(t, p.refused(elsewhere(p.joiner(1))), "two brokers use one ID")
-	other := p.joiner(4)
-	other.Cluster = "other"
-	require.ErrorContains(t, p.refused(other), "belongs to cluster")
-	require.ErrorContains(t, p.refused(p.impostor(5)), "certificate")
-	require.Equal(t, before, p.any().meta.Image().Brokers())
-	p.closeAll()
+		elsewhere := func(cfg Config) Config { // and it asks broker 1
+			cfg.DataDir += "-other"
+			cfg.Join = []string{p.brokers[1].self.Raft}
+			return cfg
+		}
+		require.ErrorContains(t, p.refused(elsewhere(p.joiner(2))), "was retired")
+		require.ErrorContains(t, p.refused(elsewhere(p.joiner(3))), "with another data directory")
+		require.ErrorContains(t, p.refused(elsewhere(p.joiner(1))), "two brokers use one ID")
+		other := p.joiner(4)
+		other.Cluster = "other"
+		require.ErrorContains(t, p.refused(other), "belongs to cluster")
+		require.ErrorContains(t, p.refused(p.impostor(5)), "certificate")
+		require.Equal(t, before, p.any().meta.Image().Brokers())
+		p.closeAll()
+	})
 }
 
 // impostor is the configuration of a broker whose certificate names another one.
 func (p *testCluster) impostor(id protocol.BrokerID) Config {
 	p.t.Helper()
 	cfg := p.joiner(id)
-	ca, err := pki.EnsureCA(cfg.TLS.DevDir)
+	ca, err := pki.EnsureCAAt(host.FS, cfg.TLS.DevDir, time.Now())
 	require.NoError(p.t, err)
-	files, err := pki.Issue(cfg.TLS.DevDir, pki.BrokerName(id+1), []string{"127.0.0.1"}, pki.Peer)
+	files, err := pki.IssueAt(host.FS, cfg.TLS.DevDir, pki.BrokerName(id+1), []string{"127.0.0.1"}, pki.Peer, time.Now())
 	require.NoError(p.t, err)
 	cfg.TLS = TLSConfig{CA: ca, Cert: files.Cert, Key: files.Key}
 	return cfg
@@ -87,121 +87,126 @@ func (p *testCluster) impostor(id protocol.BrokerID) Config {
 // TestJoinWithoutAnAnswerEndsWithItsContext, and a later try, of the same directory, joins.
 func TestJoinWithoutAnAnswerEndsWithItsContext(t *testing.T) {
 	skipIfShort(t)
-	defer goleak.VerifyNone(t)
-	p := newCluster(t, 1)
-	cfg := p.joiner(2)
-	there := cfg.Join
-	cfg.Join = []string{free(t)}
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer cancel()
-	_, err := Open(ctx, cfg)
-	require.ErrorContains(t, err, `answered as a broker of cluster "trunkline"`)
-	require.ErrorContains(t, err, cfg.Join[0])
-	cfg.Join = append(cfg.Join, there...)
-	p.open(cfg)
-	p.await("joined", p.settled)
-	p.closeAll()
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 1)
+		cfg := p.joiner(2)
+		there := cfg.Join
+		cfg.Join = []string{free(t)}
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		_, err := Open(ctx, cfg)
+		require.ErrorContains(t, err, `answered as a broker of cluster "trunkline"`)
+		require.ErrorContains(t, err, cfg.Join[0])
+		cfg.Join = append(cfg.Join, there...)
+		p.open(cfg)
+		p.await("joined", p.settled)
+		p.closeAll()
+	})
 }
 
 // TestJoinAfterACrash: the broker was registered, and died before it had written that down.
 func TestJoinAfterACrash(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	p := newCluster(t, 1)
-	cfg := p.joiner(2)
-	dir, err := datadir.Open(cfg.WithDefaults().dataDirConfig())
-	require.NoError(t, err)
-	require.NoError(t, p.any().meta.RegisterBroker(t.Context(), meta.Broker{
-		ID: 2, Listen: "127.0.0.1:1", Admin: "127.0.0.1:2", RaftAddr: "127.0.0.1:3", DirID: meta.DirID(dir.ID), State: meta.Active,
-		Levels: meta.Understood(), // or it would be refused by a founder that has finalised itself already
-	}))
-	require.False(t, dir.Identity().Registered())
-	require.NoError(t, dir.Close())
-	p.open(cfg)
-	p.await("joined", p.settled)
-	now, _ := p.any().meta.Image().Broker(2)
-	require.Equal(t, cfg.Members[0].Raft, now.RaftAddr)
-	p.closeAll()
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 1)
+		cfg := p.joiner(2)
+		dir, err := datadir.Open(cfg.WithDefaults().dataDirConfig())
+		require.NoError(t, err)
+		require.NoError(t, p.any().meta.RegisterBroker(t.Context(), meta.Broker{
+			ID: 2, Listen: "127.0.0.1:1", Admin: "127.0.0.1:2", RaftAddr: "127.0.0.1:3", DirID: meta.DirID(dir.ID), State: meta.Active,
+			Levels: meta.Understood(), // or it would be refused by a founder that has finalised itself already
+		}))
+		require.False(t, dir.Identity().Registered())
+		require.NoError(t, dir.Close())
+		p.open(cfg)
+		p.await("joined", p.settled)
+		now, _ := p.any().meta.Image().Broker(2)
+		require.Equal(t, cfg.Members[0].Raft, now.RaftAddr)
+		p.closeAll()
+	})
 }
 
 // TestABrokerKnowsTheClusterByItself: after it has joined, or founded it, the configuration of the others does not count.
 func TestABrokerKnowsTheClusterByItself(t *testing.T) {
 	skipIfShort(t)
-	defer goleak.VerifyNone(t)
-	p := newCluster(t, 2)
-	joiner, founder := p.joiner(3), p.founder(1)
-	p.open(joiner)
-	p.topic("calls", 1, 3)
-	p.publish(3)
-	p.await("settled", p.settled)
-	book := p.brokers[3].dir.Addresses()
-	p.close(3)
-	joiner.Join = []string{free(t)} // nobody is there
-	p.open(joiner)
-	p.publish(3)
-	p.await("it is back", p.settled)
-	require.Equal(t, book, p.brokers[3].dir.Addresses())
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 2)
+		joiner, founder := p.joiner(3), p.founder(1)
+		p.open(joiner)
+		p.topic("calls", 1, 3)
+		p.publish(3)
+		p.await("settled", p.settled)
+		book := p.brokers[3].dir.Addresses()
+		p.close(3)
+		joiner.Join = []string{free(t)} // nobody is there
+		p.open(joiner)
+		p.publish(3)
+		p.await("it is back", p.settled)
+		require.Equal(t, book, p.brokers[3].dir.Addresses())
 
-	p.close(1)
-	founder.Members = founder.Members[:1] // it forgets the other founder
-	p.open(founder)
-	p.publish(3)
-	p.await("it is back", p.settled)
-	p.closeAll()
+		p.close(1)
+		founder.Members = founder.Members[:1] // it forgets the other founder
+		p.open(founder)
+		p.publish(3)
+		p.await("it is back", p.settled)
+		p.closeAll()
+	})
 }
 
 // TestABrokerMoves: all others learn where it is from its handshakes, also when the metadata has no majority without those that moved.
 func TestABrokerMoves(t *testing.T) {
 	skipIfShort(t)
-	defer goleak.VerifyNone(t)
-	p := newCluster(t, 3)
-	p.topic("calls", 1, 3)
-	p.publish(3)
-	p.await("settled", p.settled)
-	for _, all := range [][]protocol.BrokerID{{3}, {1, 2}} { // one of them, and so many that the rest is no majority
-		configs := map[protocol.BrokerID]Config{}
-		for _, id := range all {
-			configs[id] = p.brokers[id].cfg
-			p.close(id)
-		}
-		for _, id := range all {
-			cfg := configs[id]
-			p.members[id-1].Raft = free(t)
-			cfg.Members = []Member{p.members[id-1]} // it finds the others where they were
-			cfg.RaftListen = p.members[id-1].Raft
-			p.open(cfg)
-		}
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 3)
+		p.topic("calls", 1, 3)
 		p.publish(3)
-		p.await("it is back", p.settled)
-		for _, id := range all {
-			m, _ := p.any().meta.Image().Broker(id)
-			require.Equal(t, p.members[id-1].Raft, m.RaftAddr)
+		p.await("settled", p.settled)
+		for _, all := range [][]protocol.BrokerID{{3}, {1, 2}} { // one of them, and so many that the rest is no majority
+			configs := map[protocol.BrokerID]Config{}
+			for _, id := range all {
+				configs[id] = p.brokers[id].cfg
+				p.close(id)
+			}
+			for _, id := range all {
+				cfg := configs[id]
+				p.members[id-1].Raft = free(t)
+				cfg.Members = []Member{p.members[id-1]} // it finds the others where they were
+				cfg.RaftListen = p.members[id-1].Raft
+				p.open(cfg)
+			}
+			p.publish(3)
+			p.await("it is back", p.settled)
+			for _, id := range all {
+				m, _ := p.any().meta.Image().Broker(id)
+				require.Equal(t, p.members[id-1].Raft, m.RaftAddr)
+			}
 		}
-	}
-	p.closeAll()
+		p.closeAll()
+	})
 }
 
 // TestABrokerMovesAfterTheLeaderHas: neither knows where the other one is.
 func TestABrokerMovesAfterTheLeaderHas(t *testing.T) {
 	skipIfShort(t)
-	defer goleak.VerifyNone(t)
-	p := newCluster(t, 3)
-	p.await("settled", p.settled)
-	move := func(id protocol.BrokerID) *Broker {
-		p.members[id-1].Raft = free(t)
-		cfg := p.config(id)
-		cfg.Members = []Member{p.members[id-1]}
-		return p.open(cfg)
-	}
-	p.close(1, 2)
-	two := move(2)
-	p.await("2 is registered", p.ready)
-	p.await("2 leads", func() bool {
-		_ = p.brokers[3].node.Transfer(t.Context(), raftnode.MetaShard, 2, raftnode.Handover{}) // refused unless 3 leads
-		return two.meta.Leader() == 2
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 3)
+		p.await("settled", p.settled)
+		move := func(id protocol.BrokerID) *Broker {
+			p.members[id-1].Raft = free(t)
+			cfg := p.config(id)
+			cfg.Members = []Member{p.members[id-1]}
+			return p.open(cfg)
+		}
+		p.close(1, 2)
+		two := move(2)
+		p.await("2 is registered", p.ready)
+		p.await("2 leads", func() bool {
+			_ = p.brokers[3].node.Transfer(t.Context(), raftnode.MetaShard, 2, raftnode.Handover{}) // refused unless 3 leads
+			return two.meta.Leader() == 2
+		})
+		move(1)
+		p.await("1 is back", p.settled)
+		p.closeAll()
 	})
-	move(1)
-	p.await("1 is back", p.settled)
-	p.closeAll()
 }
 
 // requireRunning checks that no broker has found that it cannot go on.
@@ -220,74 +225,78 @@ func (p *testCluster) requireRunning() {
 // it is missed nor, at a start with the configuration of long ago, when it has left for good.
 func TestANewBrokerWhereADeadOneWas(t *testing.T) {
 	skipIfShort(t)
-	defer goleak.VerifyNone(t)
-	p := newCluster(t, 3)
-	p.topic("calls", 1, 3)
-	p.publish(3)
-	p.await("settled", p.settled)
-	p.close(2)
-	canLead := p.joiner(4)
-	canLead.Members = []Member{{ID: 4, Listen: p.members[1].Listen, Raft: p.members[1].Raft, Admin: p.members[1].Admin}}
-	p.open(canLead)
-	require.NoError(t, p.brokers[1].meta.SetBrokerState(t.Context(), 2, 0, meta.Leaving))
-	p.await("2 is replaced", func() bool { return p.any().meta.Image().Retired(2) && p.settled() })
-	p.publish(3)
-	p.requireRunning()
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 3)
+		p.topic("calls", 1, 3)
+		p.publish(3)
+		p.await("settled", p.settled)
+		p.close(2)
+		canLead := p.joiner(4)
+		canLead.Members = []Member{{ID: 4, Listen: p.members[1].Listen, Raft: p.members[1].Raft, Admin: p.members[1].Admin}}
+		p.open(canLead)
+		require.NoError(t, p.brokers[1].meta.SetBrokerState(t.Context(), 2, 0, meta.Leaving))
+		p.await("2 is replaced", func() bool { return p.any().meta.Image().Retired(2) && p.settled() })
+		p.publish(3)
+		p.requireRunning()
 
-	p.close(1)
-	again := p.open(p.founder(1)) // whose members still name 2
-	p.await("it is back", p.settled)
-	require.NotContains(t, again.dir.Addresses(), protocol.BrokerID(2))
-	p.publish(3)
-	p.requireRunning()
-	p.closeAll()
+		p.close(1)
+		again := p.open(p.founder(1)) // whose members still name 2
+		p.await("it is back", p.settled)
+		require.NotContains(t, again.dir.Addresses(), protocol.BrokerID(2))
+		p.publish(3)
+		p.requireRunning()
+		p.closeAll()
+	})
 }
 
 // TestARetiredBrokerStops, when it happens and at every start after it.
 func TestARetiredBrokerStops(t *testing.T) {
 	skipIfShort(t)
-	defer goleak.VerifyNone(t)
-	p := newCluster(t, 1)
-	cfg := p.joiner(2)
-	p.open(cfg)
-	p.await("settled", p.settled)
-	p.retire(2)
-	for range 2 {
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 1)
+		cfg := p.joiner(2)
+		p.open(cfg)
+		p.await("settled", p.settled)
+		p.retire(2)
+		for range 2 {
+			b, err := Open(t.Context(), cfg)
+			require.NoError(t, err, "what it remembers is older")
+			err = ended(t, b)
+			require.ErrorContains(t, err, "data_dir")
+			require.ErrorContains(t, err, "can be deleted")
+		}
+		// One that was down meanwhile learns it as well.
+		cfg = p.joiner(3)
+		p.open(cfg)
+		p.await("settled", p.settled)
+		p.close(3)
+		require.NoError(t, p.any().meta.SetBrokerState(t.Context(), 3, 0, meta.Leaving))
+		p.await("retired", func() bool { return p.any().meta.Image().Retired(3) })
 		b, err := Open(t.Context(), cfg)
-		require.NoError(t, err, "what it remembers is older")
-		err = ended(t, b)
-		require.ErrorContains(t, err, "data_dir")
-		require.ErrorContains(t, err, "can be deleted")
-	}
-	// One that was down meanwhile learns it as well.
-	cfg = p.joiner(3)
-	p.open(cfg)
-	p.await("settled", p.settled)
-	p.close(3)
-	require.NoError(t, p.any().meta.SetBrokerState(t.Context(), 3, 0, meta.Leaving))
-	p.await("retired", func() bool { return p.any().meta.Image().Retired(3) })
-	b, err := Open(t.Context(), cfg)
-	require.NoError(t, err)
-	require.ErrorContains(t, ended(t, b), "can be deleted")
-	p.closeAll()
+		require.NoError(t, err)
+		require.ErrorContains(t, ended(t, b), "can be deleted")
+		p.closeAll()
+	})
 }
 
 // TestABrokerThatStopsRemembersWhatItKnew, also if it was still busy writing down something older.
 func TestABrokerThatStopsRemembersWhatItKnew(t *testing.T) {
-	b := open(t, alone(t.TempDir()))
-	require.Eventually(t, func() bool { return !b.members.Finalising() }, soon, time.Millisecond)
-	require.NoError(t, b.dir.Update(func(*datadir.Identity) bool { // holds the lock, as a slow write does
-		for id := protocol.BrokerID(2); id <= 3; id++ {
-			require.NoError(t, b.meta.RegisterBroker(t.Context(), meta.Broker{
-				ID: id, Listen: free(t), Admin: free(t), RaftAddr: free(t), DirID: meta.DirID{byte(id)}, State: meta.Active, Levels: meta.Understood(),
-			}))
-		}
-		b.cancel()
-		return false
-	}))
-	require.NoError(t, b.Close())
-	dir, err := datadir.Open(b.cfg.dataDirConfig())
-	require.NoError(t, err)
-	require.NoError(t, dir.Close())
-	require.Len(t, dir.Identity().Peers, 3)
+	simulate(t, func(t *testing.T) {
+		b := open(t, alone(tempDir(t)))
+		require.Eventually(t, func() bool { return !b.members.Finalising() }, soon, time.Millisecond)
+		require.NoError(t, b.dir.Update(func(*datadir.Identity) bool { // holds the lock, as a slow write does
+			for id := protocol.BrokerID(2); id <= 3; id++ {
+				require.NoError(t, b.meta.RegisterBroker(t.Context(), meta.Broker{
+					ID: id, Listen: free(t), Admin: free(t), RaftAddr: free(t), DirID: meta.DirID{byte(id)}, State: meta.Active, Levels: meta.Understood(),
+				}))
+			}
+			b.cancel()
+			return false
+		}))
+		require.NoError(t, b.Close())
+		dir, err := datadir.Open(b.cfg.dataDirConfig())
+		require.NoError(t, err)
+		require.NoError(t, dir.Close())
+		require.Len(t, dir.Identity().Peers, 3)
+	})
 }

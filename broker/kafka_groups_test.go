@@ -15,54 +15,56 @@ import (
 )
 
 func TestAKafkaGroupSurvivesItsCoordinator(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts three brokers")
-	}
-	p := newClusterWith(t, 3, func(c Config) Config {
-		c.Kafka.Listen = "127.0.0.1:0"
-		return c
-	})
-	defer p.closeAll()
-	p.topic("orders", 1, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*soon)
-	defer cancel()
-	var seeds []string
-	for _, b := range p.brokers {
-		seeds = append(seeds, b.KafkaAddr())
-	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.DefaultProduceTopic("orders"), kgo.ConsumeTopics("orders"), kgo.ConsumerGroup("g"),
-		kgo.DisableAutoCommit(), kgo.MetadataMinAge(50*time.Millisecond), kgo.RetryTimeout(soon))
-	require.NoError(t, err)
-	defer cl.Close()
-	admin := kadm.NewClient(cl)
-	wantCommitted := func(want int64) {
-		// franz-go does not retry this request if its cached coordinator refuses the connection. The next heartbeat
-		// replaces that coordinator.
-		var offsets kadm.OffsetResponses
-		var err error
-		p.await("the client looks for the new coordinator", func() bool {
-			offsets, err = admin.FetchOffsets(ctx, "g")
-			return !errors.Is(err, syscall.ECONNREFUSED)
+	simulateKafka(t, func(t *testing.T) {
+		if testing.Short() {
+			t.Skip("it starts three brokers")
+		}
+		p := newClusterWith(t, 3, func(c Config) Config {
+			c.Kafka.Listen = "127.0.0.1:0"
+			return c
 		})
+		defer p.closeAll()
+		p.topic("orders", 1, 3)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*soon)
+		defer cancel()
+		var seeds []string
+		for _, b := range p.brokers {
+			seeds = append(seeds, b.KafkaAddr())
+		}
+		cl, err := kafkaClient(kgo.SeedBrokers(seeds...), kgo.DefaultProduceTopic("orders"), kgo.ConsumeTopics("orders"), kgo.ConsumerGroup("g"),
+			kgo.DisableAutoCommit(), kgo.MetadataMinAge(50*time.Millisecond), kgo.RetryTimeout(soon))
 		require.NoError(t, err)
-		require.Equal(t, want, offsets["orders"][0].At)
-	}
-	consumeOne := func() {
-		require.NoError(t, cl.ProduceSync(ctx, kgo.StringRecord("v")).FirstErr())
-		require.Equal(t, 1, cl.PollFetches(ctx).NumRecords())
-		require.NoError(t, cl.CommitUncommittedOffsets(ctx))
-	}
-	consumeOne()
-	member, generation := cl.GroupMetadata()
-	topic, _ := p.any().meta.Image().TopicNamed(protocol.GroupsTopic)
-	require.Equal(t, 3, topic.Replicas)
+		defer cl.Close()
+		admin := kadm.NewClient(cl)
+		wantCommitted := func(want int64) {
+			// franz-go does not retry this request if its cached coordinator refuses the connection. The next heartbeat
+			// replaces that coordinator.
+			var offsets kadm.OffsetResponses
+			var err error
+			p.await("the client looks for the new coordinator", func() bool {
+				offsets, err = admin.FetchOffsets(ctx, "g")
+				return !errors.Is(err, syscall.ECONNREFUSED)
+			})
+			require.NoError(t, err)
+			require.Equal(t, want, offsets["orders"][0].At)
+		}
+		consumeOne := func() {
+			require.NoError(t, cl.ProduceSync(ctx, kgo.StringRecord("v")).FirstErr())
+			require.Equal(t, 1, cl.PollFetches(ctx).NumRecords())
+			require.NoError(t, cl.CommitUncommittedOffsets(ctx))
+		}
+		consumeOne()
+		member, generation := cl.GroupMetadata()
+		topic, _ := p.any().meta.Image().TopicNamed(protocol.GroupsTopic)
+		require.Equal(t, 3, topic.Replicas)
 
-	coordinator := admin.FindGroupCoordinators(ctx, "g")["g"]
-	require.NoError(t, coordinator.Err)
-	p.close(protocol.BrokerID(coordinator.NodeID))
-	wantCommitted(1)
-	consumeOne()
-	wantCommitted(2)
-	sameMember, sameGeneration := cl.GroupMetadata()
-	require.Equal(t, []any{member, generation}, []any{sameMember, sameGeneration})
+		coordinator := admin.FindGroupCoordinators(ctx, "g")["g"]
+		require.NoError(t, coordinator.Err)
+		p.close(protocol.BrokerID(coordinator.NodeID))
+		wantCommitted(1)
+		consumeOne()
+		wantCommitted(2)
+		sameMember, sameGeneration := cl.GroupMetadata()
+		require.Equal(t, []any{member, generation}, []any{sameMember, sameGeneration})
+	})
 }

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"crypto/tls"
 	"io"
 	"log/slog"
 	"net"
@@ -49,78 +48,85 @@ func TestKafkaConfiguration(t *testing.T) {
 }
 
 func TestKafkaClientsNeedTheLevel(t *testing.T) {
-	cfg := of(alone(t.TempDir()), 1, meta.LevelPolicies-1)
-	var log lines
-	cfg.Kafka.Listen, cfg.Logger = "127.0.0.1:0", slog.New(slog.NewTextHandler(&log, nil))
-	b := open(t, cfg)
-	c, err := net.Dial("tcp", b.KafkaAddr())
-	require.NoError(t, err)
-	defer c.Close()
-	_, err = c.Read(make([]byte, 1))
-	require.ErrorIs(t, err, io.EOF)
-	require.NoError(t, b.Close())
-	require.Equal(t, 1, log.count("Kafka clients need level 8"))
+	simulate(t, func(t *testing.T) {
+		cfg := of(alone(tempDir(t)), 1, meta.LevelPolicies-1)
+		var log lines
+		cfg.Kafka.Listen, cfg.Logger = "127.0.0.1:0", slog.New(slog.NewTextHandler(&log, nil))
+		b := open(t, cfg)
+		c, err := dialTCP(b.KafkaAddr())
+		require.NoError(t, err)
+		defer c.Close()
+		_, err = c.Read(make([]byte, 1))
+		require.ErrorIs(t, err, io.EOF)
+		require.NoError(t, b.Close())
+		require.Equal(t, 1, log.count("Kafka clients need level 8"))
+	})
 }
 
 func TestKafkaWarnsOfAHostThatTheCertificateLacks(t *testing.T) {
-	ca, cfg := newIssuer(t), alone(t.TempDir())
-	cfg.TLS = ca.broker(ca.issue(pki.BrokerName(1), pki.Peer, time.Now()))
-	var log lines
-	cfg.Kafka, cfg.Logger = KafkaConfig{Listen: "127.0.0.1:0", Advertise: "b1.example:9092", TLS: true}, slog.New(slog.NewTextHandler(&log, nil))
-	require.NoError(t, open(t, cfg).Close())
-	require.Equal(t, 1, log.count("will refuse this broker's certificate"))
+	simulate(t, func(t *testing.T) {
+		ca, cfg := newIssuer(t), alone(tempDir(t))
+		cfg.TLS = ca.broker(ca.issue(pki.BrokerName(1), pki.Peer, time.Now()))
+		var log lines
+		cfg.Kafka, cfg.Logger = KafkaConfig{Listen: "127.0.0.1:0", Advertise: "b1.example:9092", TLS: true}, slog.New(slog.NewTextHandler(&log, nil))
+		require.NoError(t, open(t, cfg).Close())
+		require.Equal(t, 1, log.count("will refuse this broker's certificate"))
+	})
 }
 
 // TestKafkaOverTLS also checks that the broker's totals include the records of Kafka clients.
 func TestKafkaOverTLS(t *testing.T) {
 	skipIfShort(t)
-	ca, list := newIssuer(t), filepath.Join(t.TempDir(), "revoked.crl")
-	ca.revoke(list)
-	cfg := alone(t.TempDir())
-	cfg.TLS = ca.broker(ca.issue(pki.BrokerName(1), pki.Peer, time.Now()))
-	cfg.TLS.ClientCA, cfg.TLS.CRL, cfg.Kafka = ca.ca, list, KafkaConfig{Listen: "127.0.0.1:0", TLS: true}
-	var log lines
-	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	b := open(t, cfg)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+	simulateKafka(t, func(t *testing.T) {
+		ca, list := newIssuer(t), filepath.Join(tempDir(t), "revoked.crl")
+		ca.revoke(list)
+		cfg := alone(tempDir(t))
+		cfg.TLS = ca.broker(ca.issue(pki.BrokerName(1), pki.Peer, time.Now()))
+		cfg.TLS.ClientCA, cfg.TLS.CRL, cfg.Kafka = ca.ca, list, KafkaConfig{Listen: "127.0.0.1:0", TLS: true}
+		var log lines
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		b := open(t, cfg)
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
 
-	billing := ca.client("billing", ca)
-	cl, err := kgo.NewClient(kgo.SeedBrokers(b.KafkaAddr()), kgo.DialTLSConfig(billing), kgo.ConsumeTopics("t"), kgo.DefaultProduceTopic("t"),
-		kgo.MetadataMinAge(10*time.Millisecond))
-	require.NoError(t, err)
-	defer cl.Close()
-	_, err = kadm.NewClient(cl).CreateTopic(ctx, 1, 1, nil, "t")
-	require.NoError(t, err)
-	require.NoError(t, cl.ProduceSync(ctx, kgo.StringRecord("one"), kgo.StringRecord("two")).FirstErr())
-	for read := 0; read < 2; read += cl.PollFetches(ctx).NumRecords() {
-		require.NoError(t, ctx.Err())
-	}
-	traffic, quarter := b.status().Traffic, intervalstats.Totals(b.metrics, b.log)
-	require.Equal(t, []uint64{2, 2, 2, 2}, []uint64{traffic.Published, traffic.Delivered, quarter.Published, quarter.Delivered})
-	require.Equal(t, float64(billing.Certificates[0].Leaf.NotAfter.Unix()), b.certs.FirstClientExpiry())
-
-	// served reports whether a request is answered. A client's certificate is judged after its part of the handshake.
-	served := func(c net.Conn, err error) bool {
+		billing := ca.client("billing", ca)
+		secure := kgo.Dialer(func(_ context.Context, _, addr string) (net.Conn, error) { return dialTLS(addr, billing) })
+		cl, err := kafkaClient(kgo.SeedBrokers(b.KafkaAddr()), secure, kgo.ConsumeTopics("t"), kgo.DefaultProduceTopic("t"),
+			kgo.MetadataMinAge(10*time.Millisecond))
 		require.NoError(t, err)
-		t.Cleanup(func() { c.Close() })
-		c.Write(new(kmsg.RequestFormatter).AppendRequest(nil, new(kmsg.ApiVersionsRequest), 1))
-		_, err = c.Read(make([]byte, 1))
-		return err == nil
-	}
-	anonymous := billing.Clone()
-	anonymous.Certificates = nil
-	require.False(t, served(tls.Dial("tcp", b.KafkaAddr(), anonymous)))
-	require.False(t, served(net.Dial("tcp", b.KafkaAddr())))
-	connected, err := tls.Dial("tcp", b.KafkaAddr(), billing)
-	require.True(t, served(connected, err))
-	ca.revoke(list, billing.Certificates[0])
-	connected.SetDeadline(time.Now().Add(30 * time.Second))
-	_, err = io.Copy(io.Discard, connected)
-	require.NoError(t, err, "a revoked client is still connected")
-	require.False(t, served(tls.Dial("tcp", b.KafkaAddr(), billing)))
-	require.NoError(t, b.Close())
-	require.Positive(t, log.count("the client does not speak TLS"))
-	require.Zero(t, log.count("will refuse this broker's certificate"))
-	require.Positive(t, log.count(`action=connect target="" result=`+protocol.CodeUnauthorized.String()+` reason="certificate \"billing\" was revoked`))
+		defer cl.Close()
+		_, err = kadm.NewClient(cl).CreateTopic(ctx, 1, 1, nil, "t")
+		require.NoError(t, err)
+		require.NoError(t, cl.ProduceSync(ctx, kgo.StringRecord("one"), kgo.StringRecord("two")).FirstErr())
+		for read := 0; read < 2; read += cl.PollFetches(ctx).NumRecords() {
+			require.NoError(t, ctx.Err())
+		}
+		traffic, quarter := b.status().Traffic, intervalstats.Totals(b.metrics, b.log)
+		require.Equal(t, []uint64{2, 2, 2, 2}, []uint64{traffic.Published, traffic.Delivered, quarter.Published, quarter.Delivered})
+		require.Equal(t, float64(billing.Certificates[0].Leaf.NotAfter.Unix()), b.certs.FirstClientExpiry())
+
+		// served reports whether a request is answered. A client's certificate is judged after its part of the handshake.
+		served := func(c net.Conn, err error) bool {
+			require.NoError(t, err)
+			t.Cleanup(func() { c.Close() })
+			c.Write(new(kmsg.RequestFormatter).AppendRequest(nil, new(kmsg.ApiVersionsRequest), 1))
+			_, err = c.Read(make([]byte, 1))
+			return err == nil
+		}
+		anonymous := billing.Clone()
+		anonymous.Certificates = nil
+		require.False(t, served(dialTLS(b.KafkaAddr(), anonymous)))
+		require.False(t, served(dialTCP(b.KafkaAddr())))
+		connected, err := dialTLS(b.KafkaAddr(), billing)
+		require.True(t, served(connected, err))
+		ca.revoke(list, billing.Certificates[0])
+		connected.SetDeadline(time.Now().Add(30 * time.Second))
+		_, err = io.Copy(io.Discard, connected)
+		require.NoError(t, err, "a revoked client is still connected")
+		require.False(t, served(dialTLS(b.KafkaAddr(), billing)))
+		require.NoError(t, b.Close())
+		require.Positive(t, log.count("the client does not speak TLS"))
+		require.Zero(t, log.count("will refuse this broker's certificate"))
+		require.Positive(t, log.count(`action=connect target="" result=`+protocol.CodeUnauthorized.String()+` reason="certificate \"billing\" was revoked`))
+	})
 }

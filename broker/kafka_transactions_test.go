@@ -22,7 +22,7 @@ type transactionTest struct {
 }
 
 func (x *transactionTest) client(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append(opts, x.opts...)...)
+	cl, err := kafkaClient(append(opts, x.opts...)...)
 	require.NoError(x, err)
 	x.Cleanup(cl.Close)
 	return cl
@@ -47,17 +47,19 @@ func (x *transactionTest) read(level kgo.IsolationLevel, last string) (values []
 
 func TestKafkaTransactions(t *testing.T) {
 	skipIfShort(t)
-	p := newClusterWith(t, 3, func(cfg Config) Config {
-		cfg.Kafka.Listen = "127.0.0.1:0"
-		return cfg
-	})
-	for protocol, versions := range map[string]*kversion.Versions{"kip98": kversion.V3_7_0(), "kip890": kversion.Stable()} {
-		for _, policy := range []string{"delete", "compact"} {
-			t.Run(protocol+"-"+policy, func(t *testing.T) {
+	simulateKafka(t, func(t *testing.T) {
+		p := newClusterWith(t, 3, func(cfg Config) Config {
+			cfg.Kafka.Listen = "127.0.0.1:0"
+			return cfg
+		})
+		for protocol, versions := range map[string]*kversion.Versions{"kip98": kversion.V3_7_0(), "kip890": kversion.Stable()} {
+			for _, policy := range []string{"delete", "compact"} {
+				t.Log(protocol, policy)
 				ctx, cancel := context.WithTimeout(t.Context(), soon)
-				defer cancel()
+				t.Cleanup(cancel)
 				x := &transactionTest{t, ctx, protocol + "-" + policy, []kgo.Opt{
 					kgo.SeedBrokers(p.any().KafkaAddr()), kgo.MaxVersions(versions), kgo.ProducerLinger(0), kgo.MetadataMinAge(10 * time.Millisecond),
+					kgo.Dialer(host.Network.DialContext),
 					kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }),
 				}}
 				_, err := kadm.NewClient(x.client()).CreateTopic(ctx, 1, 3, map[string]*string{"cleanup.policy": &policy}, x.name)
@@ -66,9 +68,9 @@ func TestKafkaTransactions(t *testing.T) {
 				if policy == "delete" {
 					x.commitOffsets()
 				}
-			})
+			}
 		}
-	}
+	})
 }
 
 func (x *transactionTest) commitAbortAndFence(compacted, bumps bool) {

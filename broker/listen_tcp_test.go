@@ -1,33 +1,31 @@
 package broker
 
 import (
-	"net"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/trunkline/trunkline/internal/ports"
 )
 
 func TestTheTCPPortMayBelongToAnotherListener(t *testing.T) {
-	addrs, err := ports.Reserve(t.TempDir(), 1)
-	require.NoError(t, err)
-	cfg := alone(t.TempDir())
-	cfg.Listen, cfg.MQTT.Listen, cfg.ListenTCP = addrs[0].String(), addrs[0].String(), tcpOn
-	_, err = Open(t.Context(), cfg)
-	require.ErrorContains(t, err, "listen_tcp")
+	simulate(t, func(t *testing.T) {
+		addr := free(t)
+		cfg := alone(tempDir(t))
+		cfg.Listen, cfg.MQTT.Listen, cfg.ListenTCP = addr, addr, tcpOn
+		_, err := Open(t.Context(), cfg)
+		require.ErrorContains(t, err, "listen_tcp")
 
-	cfg.ListenTCP = ""
-	b := open(t, cfg)
-	require.Error(t, b.listener.TCPError())
-	require.NoError(t, b.Close())
+		cfg.ListenTCP = ""
+		b := open(t, cfg)
+		require.Error(t, b.listener.TCPError())
+		require.NoError(t, b.Close())
 
-	cfg.MQTT.Listen, cfg.ListenTCP = "", tcpOff
-	b = open(t, cfg)
-	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", cfg.Listen)
-	require.NoError(t, err, "the port stays free")
-	require.NoError(t, l.Close())
-	require.NoError(t, b.Close())
+		cfg.MQTT.Listen, cfg.ListenTCP = "", tcpOff
+		b = open(t, cfg)
+		l, err := host.Network.Listen("tcp", cfg.Listen)
+		require.NoError(t, err, "the port stays free")
+		require.NoError(t, l.Close())
+		require.NoError(t, b.Close())
+	})
 }
 
 func TestTheTCPPortMayBelongToAnotherMember(t *testing.T) {

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
@@ -79,24 +78,25 @@ var points = []string{"beforeMoveStep", "afterMoveStep"}
 // TestLeadersEndAtEveryStepOfAMove ends the broker that does a step, before and after it, for each step of moves that go on and of moves that
 // are undone: the move ends, and Raft's members are those of the metadata.
 func TestLeadersEndAtEveryStepOfAMove(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	p := newClusterWith(t, 3, idle)
-	p.open(idle(p.joiner(4)))
-	p.topic("calls", 1, 3)
-	p.topic("solo", 1, 1)
-	p.await("settled", p.settled)
-	for _, topic := range []string{"calls", "solo"} {
-		for _, kind := range []string{"add", "promote", "yield", "remove", "finish", "bar", "undone"} {
-			for _, point := range points {
-				t.Logf("%s %s of %s", point, kind, topic)
-				p.publish(1)
-				p.moveLeader(topic, point, kind)
+	simulate(t, func(t *testing.T) {
+		p := newClusterWith(t, 3, idle)
+		p.open(idle(p.joiner(4)))
+		p.topic("calls", 1, 3)
+		p.topic("solo", 1, 1)
+		p.await("settled", p.settled)
+		for _, topic := range []string{"calls", "solo"} {
+			for _, kind := range []string{"add", "promote", "yield", "remove", "finish", "bar", "undone"} {
+				for _, point := range points {
+					t.Logf("%s %s of %s", point, kind, topic)
+					p.publish(1)
+					p.moveLeader(topic, point, kind)
+				}
 			}
 		}
-	}
-	p.publish(1)
-	p.await("settled", p.settled)
-	p.closeAll()
+		p.publish(1)
+		p.await("settled", p.settled)
+		p.closeAll()
+	})
 }
 
 // moveLeader begins to move the leading replica of a topic's only partition to a broker that has none, ends the leader at a step, and checks.
@@ -140,28 +140,29 @@ func (p *testCluster) moveLeader(topic, point, kind string) {
 // TestLeadersEndAtEveryStepOfADecommission does the same to the leader of the metadata while one of its voters is replaced and retired, by
 // the planner.
 func TestLeadersEndAtEveryStepOfADecommission(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	p := newClusterWith(t, 3, idle)
-	next := protocol.BrokerID(4)
-	for _, c := range []struct{ point, kind string }{
-		{"beforePlanStep", "begin"},
-		{"afterPlanStep", "begin"},
-		{"beforeMoveStep", "promote"},
-		{"afterMoveStep", "promote"},
-		{"beforeMoveStep", "yield"},
-		{"afterMoveStep", "remove"},
-		{"beforeMoveStep", "finish"},
-		{"afterMoveStep", "finish"},
-		{"beforePlanStep", "retire"},
-		{"afterPlanStep", "retire"},
-	} {
-		t.Logf("%s %s", c.point, c.kind)
-		p.open(idle(p.joiner(next)))
-		next++
-		p.await("settled", p.settled)
-		p.replaceVoter(c.point, c.kind)
-	}
-	p.closeAll()
+	simulate(t, func(t *testing.T) {
+		p := newClusterWith(t, 3, idle)
+		next := protocol.BrokerID(4)
+		for _, c := range []struct{ point, kind string }{
+			{"beforePlanStep", "begin"},
+			{"afterPlanStep", "begin"},
+			{"beforeMoveStep", "promote"},
+			{"afterMoveStep", "promote"},
+			{"beforeMoveStep", "yield"},
+			{"afterMoveStep", "remove"},
+			{"beforeMoveStep", "finish"},
+			{"afterMoveStep", "finish"},
+			{"beforePlanStep", "retire"},
+			{"afterPlanStep", "retire"},
+		} {
+			t.Logf("%s %s", c.point, c.kind)
+			p.open(idle(p.joiner(next)))
+			next++
+			p.await("settled", p.settled)
+			p.replaceVoter(c.point, c.kind)
+		}
+		p.closeAll()
+	})
 }
 
 // replaceVoter decommissions a voter of the metadata, the leader where it has to hand over, and ends the leader at a step.

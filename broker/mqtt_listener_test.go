@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -68,19 +67,20 @@ func (d mqttDialer) client(conn net.Conn, err error) *mqtttest.Client {
 }
 
 func (d mqttDialer) tcp(b *Broker) *mqtttest.Client {
-	return d.client(net.Dial("tcp", b.MQTTAddrs().TCP))
+	return d.client(dialTCP(b.MQTTAddrs().TCP))
 }
 
 func (d mqttDialer) tls12(b *Broker) *mqtttest.Client {
 	old := d.tls.Clone()
 	old.MaxVersion = tls.VersionTLS12
-	return d.client(tls.Dial("tcp", b.MQTTAddrs().TLS, old))
+	return d.client(dialTLS(b.MQTTAddrs().TLS, old))
 }
 
 func (d mqttDialer) webSocket(b *Broker) *mqtttest.Client {
 	scheme := map[bool]string{false: "ws://", true: "wss://"}[b.cfg.MQTT.WebSocketTLS]
 	ws, _, err := websocket.Dial(d.ctx, scheme+b.MQTTAddrs().WebSocket+"/mqtt", &websocket.DialOptions{
-		Subprotocols: []string{"mqtt"}, HTTPClient: &http.Client{Transport: &http.Transport{TLSClientConfig: d.tls}},
+		Subprotocols: []string{"mqtt"},
+		HTTPClient:   &http.Client{Transport: &http.Transport{DialContext: host.Network.DialContext, TLSClientConfig: d.tls}},
 	})
 	require.NoError(d.t, err)
 	return d.client(websocket.NetConn(d.ctx, ws, websocket.MessageBinary), nil)
@@ -98,7 +98,7 @@ func (s quicStream) Close() error         { return s.conn.CloseWithError(0, "") 
 func (d mqttDialer) quic(b *Broker) *mqtttest.Client {
 	cfg := d.tls.Clone()
 	cfg.NextProtos = []string{"mqtt"}
-	conn, err := quic.DialAddr(d.ctx, b.MQTTAddrs().QUIC, cfg, nil)
+	conn, err := quic.Dial(d.ctx, udpSocket(d.t), b.mqttQUIC.Addr(), cfg, nil)
 	require.NoError(d.t, err)
 	stream, err := conn.OpenStream()
 	return d.client(quicStream{stream, conn}, err)
@@ -107,105 +107,109 @@ func (d mqttDialer) quic(b *Broker) *mqtttest.Client {
 // TestMQTTSessionMovesBetweenBrokers takes one session through all transports and brokers.
 func TestMQTTSessionMovesBetweenBrokers(t *testing.T) {
 	skipIfShort(t)
-	const port = "127.0.0.1:0"
-	p := newClusterWith(t, 3, func(cfg Config) Config {
-		cfg.MQTT = MQTTConfig{
-			Listen: port, TLSListen: port, WebSocketListen: port, WebSocketTLS: cfg.Broker == 1, QUICListen: port,
-			Rules: []string{"meters/{key}/reading=readings"},
-		}
-		return cfg
-	})
-	defer p.closeAll()
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
-	defer cancel()
-	ca, err := os.ReadFile(p.any().CAFile())
-	require.NoError(t, err)
-	dial := mqttDialer{t, ctx, &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost"}}
-	require.True(t, dial.tls.RootCAs.AppendCertsFromPEM(ca))
-
-	sdk := p.sdk(ctx)
-	defer sdk.Close(ctx)
-	_, err = sdk.Admin().CreateTopic(ctx, "readings", client.TopicSpec{Partitions: 1})
-	require.NoError(t, err)
-	login, expiry := packet.Login{ClientID: []byte("display")}, packet.Property{ID: packet.SessionExpiry, Number: 60}
-	display, meter := dial.tcp(p.brokers[1]), dial.tcp(p.brokers[2])
-	require.False(t, display.Connect(login, expiry).SessionPresent)
-	display.Subscribe("meters/7/reading", 2)
-	meter.Connect(packet.Login{})
-
-	large := strings.Repeat("x", 100<<10)
-	for i, over := range []func(*Broker) *mqtttest.Client{dial.tls12, dial.webSocket, dial.webSocket, dial.quic} {
-		meter.Publish(mqtttest.Message("meters/7/reading", large, 1))
-		display.ExpectMessage("meters/7/reading", large)
-		old := display
-		display = over(p.brokers[p.members[(i+1)%3].ID])
-		require.True(t, display.Connect(login, expiry).SessionPresent)
-		old.ExpectEnd(packet.SessionTakenOver)
-		again := display.ExpectMessage("meters/7/reading", large)
-		require.True(t, again.Duplicate)
-		display.Acknowledge(again)
-		display.Publish(mqtttest.Message("meters/8/reading", large, 2))
-	}
-
-	reader, err := sdk.Reader(ctx, "readings")
-	require.NoError(t, err)
-	for _, key := range "78787878" {
-		m, err := reader.Receive(ctx)
+	simulate(t, func(t *testing.T) {
+		const port = "127.0.0.1:0"
+		p := newClusterWith(t, 3, func(cfg Config) Config {
+			cfg.MQTT = MQTTConfig{
+				Listen: port, TLSListen: port, WebSocketListen: port, WebSocketTLS: cfg.Broker == 1, QUICListen: port,
+				Rules: []string{"meters/{key}/reading=readings"},
+			}
+			return cfg
+		})
+		defer p.closeAll()
+		ctx, cancel := context.WithTimeout(t.Context(), soon)
+		defer cancel()
+		ca, err := host.FS.ReadAll(p.any().CAFile())
 		require.NoError(t, err)
-		require.Equal(t, []string{string(key), large}, []string{string(m.Key), string(m.Value)})
-	}
+		dial := mqttDialer{t, ctx, &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost"}}
+		require.True(t, dial.tls.RootCAs.AppendCertsFromPEM(ca))
 
-	drained := make(chan error)
-	go func() { drained <- p.brokers[2].Drain(ctx) }()
-	display.ExpectEnd(packet.ServerShuttingDown)
-	meter.ExpectEnd(packet.ServerShuttingDown)
-	require.NoError(t, <-drained)
-	producer, err := sdk.Producer(ctx, "readings")
-	require.NoError(t, err)
-	require.NoError(t, producer.Send(ctx, client.Record{Key: []byte("7"), Value: []byte("from Go")}, nil))
-	require.NoError(t, producer.Flush(ctx))
-	display = dial.tcp(p.brokers[3])
-	require.True(t, display.Connect(login, expiry).SessionPresent)
-	display.Acknowledge(display.ExpectMessage("meters/7/reading", "from Go"))
-	require.NoError(t, sdk.Close(ctx))
+		sdk := p.sdk(ctx)
+		defer sdk.Close(ctx)
+		_, err = sdk.Admin().CreateTopic(ctx, "readings", client.TopicSpec{Partitions: 1})
+		require.NoError(t, err)
+		login, expiry := packet.Login{ClientID: []byte("display")}, packet.Property{ID: packet.SessionExpiry, Number: 60}
+		display, meter := dial.tcp(p.brokers[1]), dial.tcp(p.brokers[2])
+		require.False(t, display.Connect(login, expiry).SessionPresent)
+		display.Subscribe("meters/7/reading", 2)
+		meter.Connect(packet.Login{})
 
-	p.close(1, 2)
-	begun := time.Now()
-	p.close(3)
-	require.Less(t, time.Since(begun), 6*time.Second, "Close has waited for a coordinator that is gone")
-	display.ExpectEnd(packet.ServerShuttingDown)
+		large := strings.Repeat("x", 100<<10)
+		for i, over := range []func(*Broker) *mqtttest.Client{dial.tls12, dial.webSocket, dial.webSocket, dial.quic} {
+			meter.Publish(mqtttest.Message("meters/7/reading", large, 1))
+			display.ExpectMessage("meters/7/reading", large)
+			old := display
+			display = over(p.brokers[p.members[(i+1)%3].ID])
+			require.True(t, display.Connect(login, expiry).SessionPresent)
+			old.ExpectEnd(packet.SessionTakenOver)
+			again := display.ExpectMessage("meters/7/reading", large)
+			require.True(t, again.Duplicate)
+			display.Acknowledge(again)
+			display.Publish(mqtttest.Message("meters/8/reading", large, 2))
+		}
+
+		reader, err := sdk.Reader(ctx, "readings")
+		require.NoError(t, err)
+		for _, key := range "78787878" {
+			m, err := reader.Receive(ctx)
+			require.NoError(t, err)
+			require.Equal(t, []string{string(key), large}, []string{string(m.Key), string(m.Value)})
+		}
+
+		drained := make(chan error)
+		go func() { drained <- p.brokers[2].Drain(ctx) }()
+		display.ExpectEnd(packet.ServerShuttingDown)
+		meter.ExpectEnd(packet.ServerShuttingDown)
+		require.NoError(t, <-drained)
+		producer, err := sdk.Producer(ctx, "readings")
+		require.NoError(t, err)
+		require.NoError(t, producer.Send(ctx, client.Record{Key: []byte("7"), Value: []byte("from Go")}, nil))
+		require.NoError(t, producer.Flush(ctx))
+		display = dial.tcp(p.brokers[3])
+		require.True(t, display.Connect(login, expiry).SessionPresent)
+		display.Acknowledge(display.ExpectMessage("meters/7/reading", "from Go"))
+		require.NoError(t, sdk.Close(ctx))
+
+		p.close(1, 2)
+		begun := time.Now()
+		p.close(3)
+		require.Less(t, time.Since(begun), 6*time.Second, "Close has waited for a coordinator that is gone")
+		display.ExpectEnd(packet.ServerShuttingDown)
+	})
 }
 
 func TestMQTTClientCertificates(t *testing.T) {
 	skipIfShort(t)
-	const port = "127.0.0.1:0"
-	ca, list := newIssuer(t), filepath.Join(t.TempDir(), "revoked.crl")
-	ca.revoke(list)
-	cfg := alone(t.TempDir())
-	cfg.TLS = ca.broker(ca.issue(pki.BrokerName(1), pki.Peer, time.Now()))
-	cfg.TLS.ClientCA, cfg.TLS.CRL = ca.ca, list
-	cfg.MQTT = MQTTConfig{TLSListen: port, WebSocketListen: port, WebSocketTLS: true, QUICListen: port}
-	var log lines
-	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	b := open(t, cfg)
-	require.Eventually(t, func() bool { return b.Ready() == nil }, soon, 10*time.Millisecond)
+	simulate(t, func(t *testing.T) {
+		const port = "127.0.0.1:0"
+		ca, list := newIssuer(t), filepath.Join(tempDir(t), "revoked.crl")
+		ca.revoke(list)
+		cfg := alone(tempDir(t))
+		cfg.TLS = ca.broker(ca.issue(pki.BrokerName(1), pki.Peer, time.Now()))
+		cfg.TLS.ClientCA, cfg.TLS.CRL = ca.ca, list
+		cfg.MQTT = MQTTConfig{TLSListen: port, WebSocketListen: port, WebSocketTLS: true, QUICListen: port}
+		var log lines
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		b := open(t, cfg)
+		require.Eventually(t, func() bool { return b.Ready() == nil }, soon, 10*time.Millisecond)
 
-	dial := mqttDialer{t, t.Context(), ca.client("meter", ca)}
-	dial.tls.NextProtos = nil
-	secure, ws, overQUIC := dial.tls12(b), dial.webSocket(b), dial.quic(b)
-	for _, c := range []*mqtttest.Client{secure, ws, overQUIC} {
-		c.Connect(packet.Login{})
-	}
-	require.Len(t, b.mqtt.Certificates(), 3)
-	_, err := tls.Dial("tcp", b.MQTTAddrs().TLS, &tls.Config{RootCAs: dial.tls.RootCAs, ServerName: "localhost", MaxVersion: tls.VersionTLS12})
-	require.Error(t, err, "a client without a certificate")
+		dial := mqttDialer{t, t.Context(), ca.client("meter", ca)}
+		dial.tls.NextProtos = nil
+		secure, ws, overQUIC := dial.tls12(b), dial.webSocket(b), dial.quic(b)
+		for _, c := range []*mqtttest.Client{secure, ws, overQUIC} {
+			c.Connect(packet.Login{})
+		}
+		require.Len(t, b.mqtt.Certificates(), 3)
+		_, err := dialTLS(b.MQTTAddrs().TLS, &tls.Config{RootCAs: dial.tls.RootCAs, ServerName: "localhost", MaxVersion: tls.VersionTLS12})
+		require.Error(t, err, "a client without a certificate")
 
-	ca.revoke(list, dial.tls.Certificates[0])
-	secure.ExpectEnd(packet.NotAuthorised)
-	ws.ExpectEnd(packet.NotAuthorised)
-	_, err = overQUIC.Read(make([]byte, 1))
-	require.ErrorContains(t, err, "was revoked")
-	dial.tls12(b).ExpectEnd(packet.Success)
-	require.NoError(t, b.Close())
-	require.Positive(t, log.count(`reason="certificate \"meter\" was revoked`))
+		ca.revoke(list, dial.tls.Certificates[0])
+		secure.ExpectEnd(packet.NotAuthorised)
+		ws.ExpectEnd(packet.NotAuthorised)
+		_, err = overQUIC.Read(make([]byte, 1))
+		require.ErrorContains(t, err, "was revoked")
+		dial.tls12(b).ExpectEnd(packet.Success)
+		require.NoError(t, b.Close())
+		require.Positive(t, log.count(`reason="certificate \"meter\" was revoked`))
+	})
 }

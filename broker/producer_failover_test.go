@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
@@ -35,11 +34,11 @@ func newProducerGroup(ctx context.Context, t *testing.T, b *Broker, topic string
 	c := &producerGroup{t: t, topic: topic, sent: map[protocol.Partition]int{}}
 	t.Cleanup(func() { c.close(ctx) })
 	// The clients trust only this broker, or they would move their streams to standby connections.
-	only := client.WithTLSConfig(&tls.Config{VerifyConnection: func(s tls.ConnectionState) error {
+	only := client.WithTLSConfig(&tls.Config{RootCAs: trusting(b).RootCAs, VerifyConnection: func(s tls.ConnectionState) error {
 		return pki.CheckBroker(s.PeerCertificates[0], b.self.ID, true)
 	}})
 	c.each(func(i int) (err error) {
-		if c.clients[i], err = client.Connect(ctx, []string{b.Addr()}, only, client.WithCA(b.CAFile())); err == nil {
+		if c.clients[i], err = connect(ctx, []string{b.Addr()}, only); err == nil {
 			c.producers[i], err = c.clients[i].Producer(ctx, topic)
 		}
 		return err
@@ -120,45 +119,46 @@ func toldUnknown(t *testing.T, b *Broker) float64 {
 // TestManyProducersSurviveALeaderFailure: a broker with so many clients holds news back, and their idle streams find the next leader without them.
 func TestManyProducersSurviveALeaderFailure(t *testing.T) {
 	skipIfShort(t)
-	defer goleak.VerifyNone(t)
-	p := newCluster(t, 3)
-	p.topic("calls", 1, 3)
-	leads := func(id protocol.BrokerID) bool { return p.brokers[id] != nil && p.leading(id) == 1 }
-	var victim protocol.BrokerID
-	p.await("a leader", func() bool {
-		victim = protocol.BrokerID(1 + slices.IndexFunc([]protocol.BrokerID{1, 2, 3}, leads))
-		return victim != 0
-	})
-	home := p.brokers[(victim+1)%3+1] // not the next to lead, as a rule
-	p.await("their broker knows the topic", func() bool { _, known := home.meta.Image().TopicNamed("calls"); return known })
-	ctx, cancel := context.WithTimeout(t.Context(), 2*soon)
-	defer cancel()
-	c := newProducerGroup(ctx, t, home, "calls")
-	c.publish(ctx, 0)
-	require.GreaterOrEqual(t, home.server.Connections(), producerCount)
-
-	before := toldUnknown(t, home)
-	require.NoError(t, p.brokers[victim].net.Close()) // first, or it would end the relayed streams in good order
-	p.close(victim)
-	p.await("another one leads", func() bool { return leads(1) || leads(2) || leads(3) })
-	require.Equal(t, before, toldUnknown(t, home), "a stream that is owed nothing is not ended")
-	c.publish(ctx, 0)
-	p.await("all have heard of the leader", func() bool {
-		return !slices.ContainsFunc(c.clients[:], func(one *client.Client) bool {
-			leader, _ := one.Leader("calls", 0)
-			return leader == victim || leader == 0
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 3)
+		p.topic("calls", 1, 3)
+		leads := func(id protocol.BrokerID) bool { return p.brokers[id] != nil && p.leading(id) == 1 }
+		var victim protocol.BrokerID
+		p.await("a leader", func() bool {
+			victim = protocol.BrokerID(1 + slices.IndexFunc([]protocol.BrokerID{1, 2, 3}, leads))
+			return victim != 0
 		})
-	})
-	c.publish(ctx, 0)
+		home := p.brokers[(victim+1)%3+1] // not the next to lead, as a rule
+		p.await("their broker knows the topic", func() bool { _, known := home.meta.Image().TopicNamed("calls"); return known })
+		ctx, cancel := context.WithTimeout(t.Context(), 2*soon)
+		defer cancel()
+		c := newProducerGroup(ctx, t, home, "calls")
+		c.publish(ctx, 0)
+		require.GreaterOrEqual(t, home.server.Connections(), producerCount)
 
-	_, err := home.meta.AlterTopic(ctx, wire.AlterTopic{Name: "calls", Partitions: new(uint32(2))})
-	require.NoError(t, err)
-	p.await("all have heard of the partition", func() bool {
-		return !slices.ContainsFunc(c.producers[:], func(one *client.Producer) bool { return one.Partitions() != 2 })
+		before := toldUnknown(t, home)
+		require.NoError(t, p.brokers[victim].net.Close()) // first, or it would end the relayed streams in good order
+		p.close(victim)
+		p.await("another one leads", func() bool { return leads(1) || leads(2) || leads(3) })
+		require.Equal(t, before, toldUnknown(t, home), "a stream that is owed nothing is not ended")
+		c.publish(ctx, 0)
+		p.await("all have heard of the leader", func() bool {
+			return !slices.ContainsFunc(c.clients[:], func(one *client.Client) bool {
+				leader, _ := one.Leader("calls", 0)
+				return leader == victim || leader == 0
+			})
+		})
+		c.publish(ctx, 0)
+
+		_, err := home.meta.AlterTopic(ctx, wire.AlterTopic{Name: "calls", Partitions: new(uint32(2))})
+		require.NoError(t, err)
+		p.await("all have heard of the partition", func() bool {
+			return !slices.ContainsFunc(c.producers[:], func(one *client.Producer) bool { return one.Partitions() != 2 })
+		})
+		c.publish(ctx, 1)
+		c.requireLog(ctx, 0)
+		c.requireLog(ctx, 1)
+		c.close(ctx)
+		p.closeAll()
 	})
-	c.publish(ctx, 1)
-	c.requireLog(ctx, 0)
-	c.requireLog(ctx, 1)
-	c.close(ctx)
-	p.closeAll()
 }

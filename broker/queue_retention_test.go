@@ -5,8 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"maps"
-	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,6 +17,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
 	"github.com/trunkline/trunkline/protocol"
@@ -101,9 +100,9 @@ func (q *retainedQueue) work(subscription string, keys []string) {
 func (q *retainedQueue) freed() bool {
 	for id := range q.brokers {
 		var size int64
-		names, _ := filepath.Glob(filepath.Join(q.config(id).DataDir, "partitions/*/data/log.*/*"))
+		names := storefs.Glob(host.FS, q.config(id).DataDir, "partitions/*/data/log.*/*")
 		for _, name := range names {
-			if info, err := os.Stat(name); err == nil {
+			if info, err := host.FS.Stat(name); err == nil {
 				size += info.Size()
 			}
 		}
@@ -115,189 +114,201 @@ func (q *retainedQueue) freed() bool {
 }
 
 func TestQueueRetentionFreesTheDiskBehindOpenMessages(t *testing.T) {
-	q := newRetainedQueue(t, 3)
-	q.work("a", nil)
-	q.work("b", nil)
-	var waiting []string
-	for round := range 3 {
-		old := client.Record{Key: fmt.Append(nil, "old", round), Value: fmt.Append(nil, "old", round), DeliverAfter: 24 * time.Hour}
-		_, err := q.c.Publish(q.ctx, "jobs", old)
-		require.NoError(t, err)
-		q.sent[q.tp]++
-		waiting = append(waiting, string(old.Key))
-		keys := q.fill(fmt.Sprint("round", round, "-"))
-		require.Greater(t, len(keys), 10)
-		q.work("a", keys)
+	simulate(t, func(t *testing.T) {
+		q := newRetainedQueue(t, 3)
+		q.work("a", nil)
+		q.work("b", nil)
+		var waiting []string
+		for round := range 3 {
+			old := client.Record{Key: fmt.Append(nil, "old", round), Value: fmt.Append(nil, "old", round), DeliverAfter: 24 * time.Hour}
+			_, err := q.c.Publish(q.ctx, "jobs", old)
+			require.NoError(t, err)
+			q.sent[q.tp]++
+			waiting = append(waiting, string(old.Key))
+			keys := q.fill(fmt.Sprint("round", round, "-"))
+			require.Greater(t, len(keys), 10)
+			q.work("a", keys)
 
-		var leader protocol.BrokerID
-		for id, b := range q.brokers {
-			replica, _ := b.controller.Get(q.tp)
-			if _, _, leads := replica.Leading(); leads {
-				leader = id
+			var leader protocol.BrokerID
+			for id, b := range q.brokers {
+				replica, _ := b.controller.Get(q.tp)
+				if _, _, leads := replica.Leading(); leads {
+					leader = id
+				}
+			}
+			q.close(leader)
+			require.Empty(t, q.fill("refused"), "the second subscription still needs everything")
+			q.work("b", keys)
+			q.open(retainingOften(q.founder(leader)))
+			q.await("freed", q.freed)
+		}
+
+		// Every replica must have the old messages on its disk, including a new one.
+		q.open(retainingOften(q.joiner(4)))
+		q.await("joined", q.settled)
+		_, err := q.c.Admin().AlterTopic(q.ctx, "jobs", client.TopicChange{Replicas: new(4)})
+		require.NoError(t, err)
+		q.await("replicated", q.settled)
+		q.await("freed", q.freed)
+		for _, id := range slices.Sorted(maps.Keys(q.brokers)) {
+			q.close(id)
+			records, _ := salvaged(t, q.config(id).DataDir)
+			for _, key := range waiting {
+				require.True(t, slices.ContainsFunc(records, func(r string) bool { return strings.HasSuffix(r, " "+key) }), "%s on broker %d", key, id)
 			}
 		}
-		q.close(leader)
-		require.Empty(t, q.fill("refused"), "the second subscription still needs everything")
-		q.work("b", keys)
-		q.open(retainingOften(q.founder(leader)))
-		q.await("freed", q.freed)
-	}
-
-	// Every replica must have the old messages on its disk, including a new one.
-	q.open(retainingOften(q.joiner(4)))
-	q.await("joined", q.settled)
-	_, err := q.c.Admin().AlterTopic(q.ctx, "jobs", client.TopicChange{Replicas: new(4)})
-	require.NoError(t, err)
-	q.await("replicated", q.settled)
-	q.await("freed", q.freed)
-	for _, id := range slices.Sorted(maps.Keys(q.brokers)) {
-		q.close(id)
-		records, _ := salvaged(t, q.config(id).DataDir)
-		for _, key := range waiting {
-			require.True(t, slices.ContainsFunc(records, func(r string) bool { return strings.HasSuffix(r, " "+key) }), "%s on broker %d", key, id)
-		}
-	}
+	})
 }
 
 func TestQueueRetentionRefusesEveryProtocolAtTheLimit(t *testing.T) {
-	q := newRetainedQueue(t, 1)
-	keys := q.fill("native")
+	simulateKafka(t, func(t *testing.T) {
+		q := newRetainedQueue(t, 1)
+		keys := q.fill("native")
 
-	kafka, err := kgo.NewClient(kgo.SeedBrokers(q.any().KafkaAddr()), kgo.DefaultProduceTopic("jobs"), kgo.ConsumeTopics("jobs"))
-	require.NoError(t, err)
-	defer kafka.Close()
-	require.ErrorIs(t, kafka.ProduceSync(q.ctx, kgo.KeyStringRecord("kafka", "kafka")).FirstErr(), kerr.PolicyViolation)
+		kafka, err := kafkaClient(kgo.SeedBrokers(q.any().KafkaAddr()), kgo.DefaultProduceTopic("jobs"), kgo.ConsumeTopics("jobs"))
+		require.NoError(t, err)
+		defer kafka.Close()
+		require.ErrorIs(t, kafka.ProduceSync(q.ctx, kgo.KeyStringRecord("kafka", "kafka")).FirstErr(), kerr.PolicyViolation)
 
-	conn, err := net.Dial("tcp", q.any().MQTTAddrs().TCP)
-	require.NoError(t, err)
-	defer conn.Close()
-	mqtt := mqtttest.New(t, conn, packet.V5)
-	mqtt.Connect(packet.Login{ClientID: []byte("device")}, packet.Property{ID: packet.SessionExpiry, Number: 600})
-	mqtt.Send(mqtttest.Message("jobs/once", "once", 1))
-	mqtt.Expect(packet.PubAck, packet.QuotaExceeded)
-	stored := mqtttest.Message("jobs/stored", "stored", 2)
-	mqtt.Send(stored)
-	mqtt.Expect(packet.PubRec, packet.Success)
-	mqtt.Send(packet.Packet{Type: packet.PubRel, ID: stored.ID})
+		conn, err := dialTCP(q.any().MQTTAddrs().TCP)
+		require.NoError(t, err)
+		defer conn.Close()
+		mqtt := mqtttest.New(t, conn, packet.V5)
+		mqtt.Connect(packet.Login{ClientID: []byte("device")}, packet.Property{ID: packet.SessionExpiry, Number: 600})
+		mqtt.Send(mqtttest.Message("jobs/once", "once", 1))
+		mqtt.Expect(packet.PubAck, packet.QuotaExceeded)
+		stored := mqtttest.Message("jobs/stored", "stored", 2)
+		mqtt.Send(stored)
+		mqtt.Expect(packet.PubRec, packet.Success)
+		mqtt.Send(packet.Packet{Type: packet.PubRel, ID: stored.ID})
 
-	require.Empty(t, q.fill("refused"), "a topic without a subscription keeps everything")
-	q.work("a", append(keys, "stored"))
-	q.await("freed", func() bool { return q.any().led()[0].Queue.Bytes < queueLimit/3 })
-	require.NoError(t, kafka.ProduceSync(q.ctx, kgo.KeyStringRecord("kafka", "kafka")).FirstErr())
-	q.work("a", []string{"kafka"})
+		require.Empty(t, q.fill("refused"), "a topic without a subscription keeps everything")
+		q.work("a", append(keys, "stored"))
+		q.await("freed", func() bool { return q.any().led()[0].Queue.Bytes < queueLimit/3 })
+		require.NoError(t, kafka.ProduceSync(q.ctx, kgo.KeyStringRecord("kafka", "kafka")).FirstErr())
+		q.work("a", []string{"kafka"})
+	})
 }
 
 func TestRemovedRangesAreSkippedByReadersAndExports(t *testing.T) {
-	q := newRetainedQueue(t, 1)
-	q.work("a", nil)
-	_, err := q.c.Publish(q.ctx, "jobs", client.Record{Key: []byte("old"), DeliverAfter: 24 * time.Hour})
-	require.NoError(t, err)
-	q.work("a", q.fill("done"))
-	q.await("freed", q.freed)
-	_, err = q.c.Publish(q.ctx, "jobs", largeJob("new"))
-	require.NoError(t, err)
-	q.work("late", []string{"new"})
+	simulateKafka(t, func(t *testing.T) {
+		q := newRetainedQueue(t, 1)
+		q.work("a", nil)
+		_, err := q.c.Publish(q.ctx, "jobs", client.Record{Key: []byte("old"), DeliverAfter: 24 * time.Hour})
+		require.NoError(t, err)
+		q.work("a", q.fill("done"))
+		q.await("freed", q.freed)
+		_, err = q.c.Publish(q.ctx, "jobs", largeJob("new"))
+		require.NoError(t, err)
+		q.work("late", []string{"new"})
 
-	kafka, err := kgo.NewClient(kgo.SeedBrokers(q.any().KafkaAddr()), kgo.ConsumeTopics("jobs"))
-	require.NoError(t, err)
-	defer kafka.Close()
-	var keys []string
-	for len(keys) < 2 {
-		fetches := kafka.PollFetches(q.ctx)
-		require.NoError(t, fetches.Err())
-		fetches.EachRecord(func(r *kgo.Record) { keys = append(keys, string(r.Key)) })
-	}
-	require.Equal(t, []string{"old", "new"}, keys)
+		kafka, err := kafkaClient(kgo.SeedBrokers(q.any().KafkaAddr()), kgo.ConsumeTopics("jobs"))
+		require.NoError(t, err)
+		defer kafka.Close()
+		var keys []string
+		for len(keys) < 2 {
+			fetches := kafka.PollFetches(q.ctx)
+			require.NoError(t, fetches.Err())
+			fetches.EachRecord(func(r *kgo.Record) { keys = append(keys, string(r.Key)) })
+		}
+		require.Equal(t, []string{"old", "new"}, keys)
 
-	dir := filepath.Join(t.TempDir(), "export")
-	_, err = archive.Export(q.ctx, q.c, "jobs", dir, archive.ExportOptions{})
-	require.NoError(t, err)
-	imported, err := archive.Import(q.ctx, q.c, dir, archive.ImportOptions{Topic: "copy", Subscriptions: true})
-	require.NoError(t, err)
-	require.EqualValues(t, 2, imported.Records)
-	copied, err := q.c.Admin().DescribeTopic(q.ctx, "copy")
-	require.NoError(t, err)
-	require.True(t, copied.Config.QueueRetention)
-	subscriptions, err := q.c.Admin().Subscriptions(q.ctx, "copy")
-	require.NoError(t, err)
-	require.Len(t, subscriptions, 2)
+		dir := filepath.Join(t.TempDir(), "export")
+		_, err = archive.Export(q.ctx, q.c, "jobs", dir, archive.ExportOptions{})
+		require.NoError(t, err)
+		imported, err := archive.Import(q.ctx, q.c, dir, archive.ImportOptions{Topic: "copy", Subscriptions: true})
+		require.NoError(t, err)
+		require.EqualValues(t, 2, imported.Records)
+		copied, err := q.c.Admin().DescribeTopic(q.ctx, "copy")
+		require.NoError(t, err)
+		require.True(t, copied.Config.QueueRetention)
+		subscriptions, err := q.c.Admin().Subscriptions(q.ctx, "copy")
+		require.NoError(t, err)
+		require.Len(t, subscriptions, 2)
+	})
 }
 
 func TestTheQuotaCoversSegmentsThatAreHalfRemoved(t *testing.T) {
-	var b Broker
-	b.cfg.Raft.CompactBytes = 64 << 20
-	c := wire.TopicConfig{RetentionBytes: 1 << 30, SegmentBytes: 64 << 20}
-	require.InDelta(t, 1348<<20, b.footprint(c), 1)
-	c.QueueRetention = true
-	require.InDelta(t, 2504<<20, b.footprint(c), 1)
+	simulate(t, func(t *testing.T) {
+		var b Broker
+		b.cfg.Raft.CompactBytes = 64 << 20
+		c := wire.TopicConfig{RetentionBytes: 1 << 30, SegmentBytes: 64 << 20}
+		require.InDelta(t, 1348<<20, b.footprint(c), 1)
+		c.QueueRetention = true
+		require.InDelta(t, 2504<<20, b.footprint(c), 1)
+	})
 }
 
 func TestTheImportOfAFullQueueCanBeFinished(t *testing.T) {
-	q := newRetainedQueue(t, 1)
-	keys := q.fill("job")
-	dir := filepath.Join(t.TempDir(), "export")
-	_, err := archive.Export(q.ctx, q.c, "jobs", dir, archive.ExportOptions{})
-	require.NoError(t, err)
-	require.NoError(t, q.c.Admin().DeleteTopic(q.ctx, "jobs"))
-	_, err = q.c.Admin().CreateTopic(q.ctx, "jobs", client.TopicSpec{
-		Partitions: 1, TopicConfig: client.TopicConfig{QueueRetention: true, RetentionBytes: queueLimit / 8},
+	simulate(t, func(t *testing.T) {
+		q := newRetainedQueue(t, 1)
+		keys := q.fill("job")
+		dir := filepath.Join(t.TempDir(), "export")
+		_, err := archive.Export(q.ctx, q.c, "jobs", dir, archive.ExportOptions{})
+		require.NoError(t, err)
+		require.NoError(t, q.c.Admin().DeleteTopic(q.ctx, "jobs"))
+		_, err = q.c.Admin().CreateTopic(q.ctx, "jobs", client.TopicSpec{
+			Partitions: 1, TopicConfig: client.TopicConfig{QueueRetention: true, RetentionBytes: queueLimit / 8},
+		})
+		require.NoError(t, err)
+		_, err = archive.Import(q.ctx, q.c, dir, archive.ImportOptions{BytesPerSecond: queueLimit / 2})
+		require.ErrorContains(t, err, "run the same import again")
+		_, err = q.c.Admin().AlterTopic(q.ctx, "jobs", client.TopicChange{RetentionBytes: new(uint64(2 * queueLimit))})
+		require.NoError(t, err)
+		q.await("resized", func() bool { return q.any().led()[0].Queue.Limit == 2*queueLimit })
+		_, err = archive.Import(q.ctx, q.c, dir, archive.ImportOptions{})
+		require.NoError(t, err)
+		q.work("a", keys)
 	})
-	require.NoError(t, err)
-	_, err = archive.Import(q.ctx, q.c, dir, archive.ImportOptions{BytesPerSecond: queueLimit / 2})
-	require.ErrorContains(t, err, "run the same import again")
-	_, err = q.c.Admin().AlterTopic(q.ctx, "jobs", client.TopicChange{RetentionBytes: new(uint64(2 * queueLimit))})
-	require.NoError(t, err)
-	q.await("resized", func() bool { return q.any().led()[0].Queue.Limit == 2*queueLimit })
-	_, err = archive.Import(q.ctx, q.c, dir, archive.ImportOptions{})
-	require.NoError(t, err)
-	q.work("a", keys)
 }
 
 func TestQueueRetentionWithAddedPartitionsAndSeeks(t *testing.T) {
-	q := newRetainedQueue(t, 1)
-	q.work("a", nil)
-	later := client.Record{Key: []byte("old"), DeliverAfter: 24 * time.Hour}
-	old, err := q.c.Publish(q.ctx, "jobs", later)
-	require.NoError(t, err)
-	q.work("a", q.fill("done"))
-	q.await("freed", q.freed)
+	simulate(t, func(t *testing.T) {
+		q := newRetainedQueue(t, 1)
+		q.work("a", nil)
+		later := client.Record{Key: []byte("old"), DeliverAfter: 24 * time.Hour}
+		old, err := q.c.Publish(q.ctx, "jobs", later)
+		require.NoError(t, err)
+		q.work("a", q.fill("done"))
+		q.await("freed", q.freed)
 
-	// A seek must neither bring back what is removed nor lose what is open.
-	_, err = q.c.Admin().SeekSubscription(q.ctx, "jobs", "a", client.Seek{To: client.Earliest()})
-	require.NoError(t, err)
-	require.NoError(t, q.c.RescheduleMessage(q.ctx, "jobs", old.ID(), time.Now()))
-	w, err := q.c.Worker(q.ctx, "jobs", "a")
-	require.NoError(t, err)
-	j, err := w.Receive(q.ctx)
-	require.NoError(t, err)
-	require.Equal(t, "old", string(j.Key))
-	require.NoError(t, w.Close(q.ctx))
+		// A seek must neither bring back what is removed nor lose what is open.
+		_, err = q.c.Admin().SeekSubscription(q.ctx, "jobs", "a", client.Seek{To: client.Earliest()})
+		require.NoError(t, err)
+		require.NoError(t, q.c.RescheduleMessage(q.ctx, "jobs", old.ID(), time.Now()))
+		w, err := q.c.Worker(q.ctx, "jobs", "a")
+		require.NoError(t, err)
+		j, err := w.Receive(q.ctx)
+		require.NoError(t, err)
+		require.Equal(t, "old", string(j.Key))
+		require.NoError(t, w.Close(q.ctx))
 
-	// An exclusive consumer must move its cursor across the removed offsets.
-	_, err = q.c.Admin().UnshareSubscription(q.ctx, "jobs", "a", false)
-	require.NoError(t, err)
-	s, err := q.c.Subscribe(q.ctx, "jobs", "a")
-	require.NoError(t, err)
-	m, err := s.Receive(q.ctx)
-	require.NoError(t, err)
-	require.Equal(t, "old", string(m.Key))
-	require.NoError(t, s.Ack(m))
-	q.await("emptied", func() bool {
-		briefly, cancel := context.WithTimeout(q.ctx, 50*time.Millisecond)
-		defer cancel()
-		if m, err := s.Receive(briefly); err == nil { // the cache of the log's tail may still have removed records
-			_ = s.Ack(m)
-		}
-		start, next := q.any().led()[0].Log.Bounds()
-		return start == next
+		// An exclusive consumer must move its cursor across the removed offsets.
+		_, err = q.c.Admin().UnshareSubscription(q.ctx, "jobs", "a", false)
+		require.NoError(t, err)
+		s, err := q.c.Subscribe(q.ctx, "jobs", "a")
+		require.NoError(t, err)
+		m, err := s.Receive(q.ctx)
+		require.NoError(t, err)
+		require.Equal(t, "old", string(m.Key))
+		require.NoError(t, s.Ack(m))
+		q.await("emptied", func() bool {
+			briefly, cancel := context.WithTimeout(q.ctx, 50*time.Millisecond)
+			defer cancel()
+			if m, err := s.Receive(briefly); err == nil { // the cache of the log's tail may still have removed records
+				_ = s.Ack(m)
+			}
+			start, next := q.any().led()[0].Log.Bounds()
+			return start == next
+		})
+		require.NoError(t, s.Close(q.ctx))
+
+		q.work("a", nil)
+		_, err = q.c.Admin().AlterTopic(q.ctx, "jobs", client.TopicChange{Partitions: new(2)})
+		require.NoError(t, err)
+		later.Partition = new(protocol.Partition(1))
+		added, err := q.c.Publish(q.ctx, "jobs", later)
+		require.NoError(t, err)
+		require.NoError(t, q.c.CancelMessage(q.ctx, "jobs", added.ID()))
 	})
-	require.NoError(t, s.Close(q.ctx))
-
-	q.work("a", nil)
-	_, err = q.c.Admin().AlterTopic(q.ctx, "jobs", client.TopicChange{Partitions: new(2)})
-	require.NoError(t, err)
-	later.Partition = new(protocol.Partition(1))
-	added, err := q.c.Publish(q.ctx, "jobs", later)
-	require.NoError(t, err)
-	require.NoError(t, q.c.CancelMessage(q.ctx, "jobs", added.ID()))
 }

@@ -8,13 +8,11 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
@@ -44,13 +42,13 @@ func (p *testCluster) connect(id protocol.BrokerID, features ...string) *lineCli
 // dial connects to one broker, which is told nothing yet.
 func (p *testCluster) dial(id protocol.BrokerID) *lineClient {
 	p.t.Helper()
-	pem, err := os.ReadFile(filepath.Join(p.dir, "ca", "ca.pem"))
+	pem, err := host.FS.ReadAll(filepath.Join(p.dir, "ca", "ca.pem"))
 	require.NoError(p.t, err)
 	roots := x509.NewCertPool()
 	require.True(p.t, roots.AppendCertsFromPEM(pem))
 	addr, err := net.ResolveUDPAddr("udp", p.brokers[id].self.Listen)
 	require.NoError(p.t, err)
-	c := &lineClient{t: p.t, Client: transporttest.Dial(p.t, addr, &tls.Config{RootCAs: roots, ServerName: "localhost", NextProtos: []string{protocol.ALPN}})}
+	c := &lineClient{t: p.t, Client: transporttest.DialFrom(p.t, udpSocket(p.t), addr, &tls.Config{RootCAs: roots, ServerName: "localhost", NextProtos: []string{protocol.ALPN}})}
 	c.control = c.Open(p.t)
 	return c
 }
@@ -223,35 +221,36 @@ func read(batches []byte, at *protocol.Offset) error {
 // TestOneConnectionReachesAllPartitions: through one broker, while the leaders behind it die.
 func TestOneConnectionReachesAllPartitions(t *testing.T) {
 	skipIfShort(t)
-	defer goleak.VerifyNone(t)
-	const partitions, records = 6, 1500
-	p := newCluster(t, 3)
-	p.topic("calls", partitions, 3)
-	p.await("leaders spread", func() bool { return p.leading(1) == 2 && p.leading(2) == 2 && p.leading(3) == 2 })
-	c := p.connect(1, protocol.FeatureRelay, protocol.FeatureShares)
-	defer c.Hangup()
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
-	defer cancel()
-	go c.ping(ctx)
-	topic, _ := p.any().meta.Image().TopicNamed("calls")
-	for id := range protocol.BrokerID(3) {
-		c.join(topic.ID, id+1, partitions/3)
-	}
-	var work errgroup.Group
-	for i := range protocol.Partition(partitions) {
-		tp := protocol.TopicPartition{Topic: topic.ID, Partition: i}
-		work.Go(func() error { return c.publish(ctx, tp, records) })
-		work.Go(func() error { return c.receive(ctx, tp, records) })
-	}
-	for _, id := range []protocol.BrokerID{2, 3} {
-		time.Sleep(200 * time.Millisecond)
-		p.close(id)
-		p.await("the others lead", func() bool { return p.leading(1)+p.leading(5-id) == partitions })
-		p.open(p.founder(id))
-		p.await("ready", p.ready)
-	}
-	require.NoError(t, work.Wait())
-	cancel()
-	c.Hangup()
-	p.closeAll()
+	simulate(t, func(t *testing.T) {
+		const partitions, records = 6, 1500
+		p := newCluster(t, 3)
+		p.topic("calls", partitions, 3)
+		p.await("leaders spread", func() bool { return p.leading(1) == 2 && p.leading(2) == 2 && p.leading(3) == 2 })
+		c := p.connect(1, protocol.FeatureRelay, protocol.FeatureShares)
+		defer c.Hangup()
+		ctx, cancel := context.WithTimeout(t.Context(), soon)
+		defer cancel()
+		go c.ping(ctx)
+		topic, _ := p.any().meta.Image().TopicNamed("calls")
+		for id := range protocol.BrokerID(3) {
+			c.join(topic.ID, id+1, partitions/3)
+		}
+		var work errgroup.Group
+		for i := range protocol.Partition(partitions) {
+			tp := protocol.TopicPartition{Topic: topic.ID, Partition: i}
+			work.Go(func() error { return c.publish(ctx, tp, records) })
+			work.Go(func() error { return c.receive(ctx, tp, records) })
+		}
+		for _, id := range []protocol.BrokerID{2, 3} {
+			time.Sleep(200 * time.Millisecond)
+			p.close(id)
+			p.await("the others lead", func() bool { return p.leading(1)+p.leading(5-id) == partitions })
+			p.open(p.founder(id))
+			p.await("ready", p.ready)
+		}
+		require.NoError(t, work.Wait())
+		cancel()
+		c.Hangup()
+		p.closeAll()
+	})
 }

@@ -34,43 +34,47 @@ func withBucketAtLevel(t *testing.T, level protocol.Level, test func(context.Con
 }
 
 func TestSDKWritesThatRequireALock(t *testing.T) {
-	withBucketAtLevel(t, meta.LevelPolicies, func(ctx context.Context, kv *client.Bucket) {
-		l, err := kv.Lock(ctx, "lock", client.WithSessionTTL(time.Hour))
-		require.NoError(t, err)
-		require.ErrorIs(t, l.Put(ctx, kv, "k", nil), client.ErrUnsupported)
-	})
-	withBucketAtLevel(t, meta.LevelSafeguards, func(ctx context.Context, kv *client.Bucket) {
-		l, err := kv.Lock(ctx, "lock", client.WithSessionTTL(time.Hour))
-		require.NoError(t, err)
-		for i := range 4 {
-			require.NoError(t, l.Put(ctx, kv, strconv.Itoa(i), nil))
-		}
-		require.NoError(t, kv.Delete(ctx, "lock"))
-		require.ErrorIs(t, l.Delete(ctx, kv, "0"), client.ErrLockLost)
-		_, err = kv.Get(ctx, "0")
-		require.NoError(t, err)
+	simulate(t, func(t *testing.T) {
+		withBucketAtLevel(t, meta.LevelPolicies, func(ctx context.Context, kv *client.Bucket) {
+			l, err := kv.Lock(ctx, "lock", client.WithSessionTTL(time.Hour))
+			require.NoError(t, err)
+			require.ErrorIs(t, l.Put(ctx, kv, "k", nil), client.ErrUnsupported)
+		})
+		withBucketAtLevel(t, meta.LevelSafeguards, func(ctx context.Context, kv *client.Bucket) {
+			l, err := kv.Lock(ctx, "lock", client.WithSessionTTL(time.Hour))
+			require.NoError(t, err)
+			for i := range 4 {
+				require.NoError(t, l.Put(ctx, kv, strconv.Itoa(i), nil))
+			}
+			require.NoError(t, kv.Delete(ctx, "lock"))
+			require.ErrorIs(t, l.Delete(ctx, kv, "0"), client.ErrLockLost)
+			_, err = kv.Get(ctx, "0")
+			require.NoError(t, err)
+		})
 	})
 }
 
 // Withdrawing a write needs nothing of level 9.
 func TestSDKWritesAfterAbandonedOnes(t *testing.T) {
-	withBucketAtLevel(t, meta.LevelPolicies, func(ctx context.Context, kv *client.Bucket) {
-		var callers sync.WaitGroup
-		for caller := range 6 {
-			callers.Go(func() {
-				key := strconv.Itoa(caller)
-				for n := range 20 {
-					hasty, cancel := context.WithTimeout(ctx, time.Duration(n*200)*time.Microsecond)
-					_, _ = kv.Put(hasty, key, []byte("abandoned"))
-					cancel()
-					revision, err := kv.Put(ctx, key, nil)
-					if err == nil { // this fails if either put has taken effect again
-						_, err = kv.Update(ctx, key, nil, revision)
+	simulate(t, func(t *testing.T) {
+		withBucketAtLevel(t, meta.LevelPolicies, func(ctx context.Context, kv *client.Bucket) {
+			var callers sync.WaitGroup
+			for caller := range 6 {
+				callers.Go(func() {
+					key := strconv.Itoa(caller)
+					for n := range 20 {
+						hasty, cancel := context.WithTimeout(ctx, time.Duration(n*200)*time.Microsecond)
+						_, _ = kv.Put(hasty, key, []byte("abandoned"))
+						cancel()
+						revision, err := kv.Put(ctx, key, nil)
+						if err == nil { // this fails if either put has taken effect again
+							_, err = kv.Update(ctx, key, nil, revision)
+						}
+						assert.NoError(t, err)
 					}
-					assert.NoError(t, err)
-				}
-			})
-		}
-		callers.Wait()
+				})
+			}
+			callers.Wait()
+		})
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
@@ -65,49 +64,50 @@ func joinGroup(ctx context.Context, t *testing.T, b *Broker, receive func(*sessi
 // TestGroupSurvivesABroker has a member on each broker. The one on broker 3 acknowledges nothing, and stops with its broker.
 func TestGroupSurvivesABroker(t *testing.T) {
 	skipIfShort(t)
-	defer goleak.VerifyNone(t)
-	p := newCluster(t, 3)
-	defer p.closeAll()
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
-	defer cancel()
-	var mu sync.Mutex
-	sent, acknowledged, members := map[protocol.BrokerID]int{}, map[string]bool{}, map[protocol.BrokerID]*sessionClient{}
-	for id, b := range p.brokers {
-		p.await("the level is raised", func() bool { return b.meta.Require(meta.LevelPolicies, "sessions") == nil })
-		members[id] = joinGroup(ctx, t, b, func(c *sessionClient, d backend.Delivery) {
-			mu.Lock()
-			defer mu.Unlock()
-			if sent[id]++; id != 3 {
-				acknowledged[string(d.Record.Key)] = true
-				c.Ack(d.ID)
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 3)
+		defer p.closeAll()
+		ctx, cancel := context.WithTimeout(t.Context(), soon)
+		defer cancel()
+		var mu sync.Mutex
+		sent, acknowledged, members := map[protocol.BrokerID]int{}, map[string]bool{}, map[protocol.BrokerID]*sessionClient{}
+		for id, b := range p.brokers {
+			p.await("the level is raised", func() bool { return b.meta.Require(meta.LevelPolicies, "sessions") == nil })
+			members[id] = joinGroup(ctx, t, b, func(c *sessionClient, d backend.Delivery) {
+				mu.Lock()
+				defer mu.Unlock()
+				if sent[id]++; id != 3 {
+					acknowledged[string(d.Record.Key)] = true
+					c.Ack(d.ID)
+				}
+			})
+			defer members[id].close()
+		}
+		publish := func(from, to int) {
+			results := make(chan error, to-from)
+			for i := from; i < to; i++ {
+				r := batch.Record{Key: fmt.Append(nil, "jobs/", i), Value: []byte("work")}
+				require.NoError(t, members[1].Publish(ctx, "mqtt", r, 0, func(err error) { results <- err }))
 			}
-		})
-		defer members[id].close()
-	}
-	publish := func(from, to int) {
-		results := make(chan error, to-from)
-		for i := from; i < to; i++ {
-			r := batch.Record{Key: fmt.Append(nil, "jobs/", i), Value: []byte("work")}
-			require.NoError(t, members[1].Publish(ctx, "mqtt", r, 0, func(err error) { results <- err }))
+			for range to - from {
+				require.NoError(t, <-results)
+			}
 		}
-		for range to - from {
-			require.NoError(t, <-results)
+		locked := func(ok func() bool) func() bool {
+			return func() bool {
+				mu.Lock()
+				defer mu.Unlock()
+				return ok()
+			}
 		}
-	}
-	locked := func(ok func() bool) func() bool {
-		return func() bool {
-			mu.Lock()
-			defer mu.Unlock()
-			return ok()
+		published := 0
+		for !locked(func() bool { return len(sent) == 3 })() {
+			publish(published, published+20)
+			published += 20
 		}
-	}
-	published := 0
-	for !locked(func() bool { return len(sent) == 3 })() {
-		publish(published, published+20)
-		published += 20
-	}
-	members[3].close()
-	p.close(3)
-	publish(published, published+50)
-	p.await("all jobs are acknowledged", locked(func() bool { return len(acknowledged) == published+50 }))
+		members[3].close()
+		p.close(3)
+		publish(published, published+50)
+		p.await("all jobs are acknowledged", locked(func() bool { return len(acknowledged) == published+50 }))
+	})
 }

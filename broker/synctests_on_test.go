@@ -1,0 +1,5 @@
+//go:build synctests
+
+package broker
+
+const franzSupportsSynctest = true
