@@ -51,7 +51,7 @@ func (m *Manager) load() error {
 		m.isolateAll(file.All)
 	}
 	for _, k := range file.Replicas {
-		m.replicas[k.Shard] = &replica{fenceRecord: k, fenced: true}
+		m.replicas[k.Shard] = &replica{work: make(chan struct{}, 1), fenceRecord: k, fenced: true}
 		m.fences.Set(k.Shard, raftnode.Fence{})
 	}
 	return nil

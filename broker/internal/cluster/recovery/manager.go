@@ -67,8 +67,9 @@ type Manager struct {
 
 // replica is one replica that is stopped for a fault or fenced.
 type replica struct {
-	// work is held for one attempt, and by Keep. It is taken before Manager.mu.
-	work      sync.Mutex
+	// work holds a token during one attempt, and during Keep. It is taken before Manager.mu. Both wait for other
+	// brokers meanwhile, so a mutex would stop a simulated clock.
+	work      chan struct{}
 	terms     map[protocol.BrokerID]uint64 // the term that each other replica must exceed as a leader; guarded by work
 	incapable []protocol.BrokerID          // brokers of a release that cannot readmit it; guarded by work
 	moved     time.Time                    // when its files last went into quarantine; guarded by work
@@ -218,7 +219,7 @@ func (m *Manager) forget(r *replica) bool {
 func (m *Manager) replica(shard uint64, tp protocol.TopicPartition, reason string) *replica {
 	r := m.replicas[shard]
 	if r == nil {
-		r = &replica{fenceRecord: fenceRecord{Shard: shard, TP: tp}}
+		r = &replica{work: make(chan struct{}, 1), fenceRecord: fenceRecord{Shard: shard, TP: tp}}
 		m.replicas[shard] = r
 	}
 	r.Reason = cmp.Or(reason, r.Reason)
@@ -247,8 +248,8 @@ func (m *Manager) Keep(ctx context.Context, tp protocol.TopicPartition, keep pro
 	r := m.replica(shard, tp, "")
 	m.mu.Unlock()
 	defer m.Wake()
-	r.work.Lock()
-	defer r.work.Unlock()
+	r.work <- struct{}{}
+	defer func() { <-r.work }()
 	if keep == m.cfg.Self {
 		return false, m.keepOwn(ctx, r)
 	}

@@ -182,8 +182,8 @@ func (m *Manager) schedule(r *replica, problem error) {
 // attempt takes a replica through as many of the steps in the package documentation as it can. It returns why the replica has
 // no leader to follow, and nil if it has one or only waits for this broker.
 func (m *Manager) attempt(ctx context.Context, r *replica) error {
-	r.work.Lock()
-	defer r.work.Unlock()
+	r.work <- struct{}{}
+	defer func() { <-r.work }()
 	m.mu.Lock()
 	k, fenced, fault, current := r.fenceRecord, r.fenced, r.fault, m.replicas[r.Shard] == r
 	if r.stale {
