@@ -71,6 +71,8 @@ var keepers = map[string][]string{
 	"github.com/libp2p/go-yamux": {"protocol/mux"},
 	"gonum.org":                  {"bench/report", "bench/chaos/report", "bench/fleet/report"},
 	"github.com/anishathalye":    {"bench/verify/linear"},
+	// No program links the simulated network.
+	module + "internal/simnet": {"client/internal/fakebroker"},
 	// Whoever does not ask for traces does not get OpenTelemetry.
 	"go.opentelemetry.io":     {"client/tracing"},
 	module + "client/tracing": nil,

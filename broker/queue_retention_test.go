@@ -229,14 +229,12 @@ func TestRemovedRangesAreSkippedByReadersAndExports(t *testing.T) {
 }
 
 func TestTheQuotaCoversSegmentsThatAreHalfRemoved(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		var b Broker
-		b.cfg.Raft.CompactBytes = 64 << 20
-		c := wire.TopicConfig{RetentionBytes: 1 << 30, SegmentBytes: 64 << 20}
-		require.InDelta(t, 1348<<20, b.footprint(c), 1)
-		c.QueueRetention = true
-		require.InDelta(t, 2504<<20, b.footprint(c), 1)
-	})
+	var b Broker
+	b.cfg.Raft.CompactBytes = 64 << 20
+	c := wire.TopicConfig{RetentionBytes: 1 << 30, SegmentBytes: 64 << 20}
+	require.InDelta(t, 1348<<20, b.footprint(c), 1)
+	c.QueueRetention = true
+	require.InDelta(t, 2504<<20, b.footprint(c), 1)
 }
 
 func TestTheImportOfAFullQueueCanBeFinished(t *testing.T) {

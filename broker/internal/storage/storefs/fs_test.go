@@ -274,3 +274,16 @@ func TestWriteFileAtomicFails(t *testing.T) {
 		require.Equal(t, want, content(t, m, "f"))
 	}
 }
+
+func TestLock(t *testing.T) {
+	each(t, func(t *testing.T, fsys FS, dir string) {
+		first, err := fsys.Lock(dir+"/lock", false)
+		require.NoError(t, err)
+		_, err = fsys.Lock(dir+"/lock", false)
+		require.ErrorIs(t, err, ErrLocked)
+		go first.Close()
+		second, err := fsys.Lock(dir+"/lock", true)
+		require.NoError(t, err)
+		require.NoError(t, second.Close())
+	})
+}

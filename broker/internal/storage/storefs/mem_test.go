@@ -2,6 +2,7 @@ package storefs
 
 import (
 	"bytes"
+	"errors"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -197,4 +198,14 @@ func TestDatasyncSurvivesCrashes(t *testing.T) {
 	require.Equal(t, "0123", content(t, m.CrashClone(nil), "f"))
 	require.NoError(t, f.Datasync())
 	require.Equal(t, "ab23\x00\x00", content(t, m.CrashClone(nil), "f"))
+}
+
+func TestARenamedDirectoryKeepsItsDurableEntries(t *testing.T) {
+	m := NewMem()
+	require.NoError(t, errors.Join(m.MkdirAll("old"), m.SyncDir("."), ReplaceFile(m, "old/f", []byte("kept"), 0o600)))
+	require.NoError(t, m.Rename("old", "new"))
+	require.Equal(t, []string{"old/f"}, Glob(m.CrashClone(nil), ".", "*/*"))
+	require.NoError(t, errors.Join(m.SyncDir("."), m.MkdirAll("old"), m.SyncDir(".")))
+	require.Equal(t, []string{"new/f"}, Glob(m.CrashClone(nil), ".", "*/*"))
+	require.Equal(t, "kept", content(t, m.CrashClone(nil), "new/f"))
 }
