@@ -219,6 +219,7 @@ func TestAFounderThatWasAway(t *testing.T) {
 			delete(id, "governed")
 			delete(id, "governed_version")
 		})
+		p.await("the metadata is replayed", func() bool { return p.any().meta.Image().Access.On })
 		require.NoError(t, p.any().meta.SwitchAccess(t.Context(), false))
 		p.open(p.founder(3))
 		p.await("it lets clients in", func() bool { _, err := p.login(3, nil); return err == nil })

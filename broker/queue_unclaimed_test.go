@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -156,10 +155,8 @@ func TestDeletingTheLastQueueKeepsJobsThatWereOnlyAudited(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, audit.Ack(m))
 		require.NoError(t, audit.Close(q.ctx))
-		q.await("the deletion", func() bool {
-			_, err := q.c.Admin().DeleteSubscription(q.ctx, "jobs", "a")
-			return err == nil
-		})
+		_, err = q.c.Admin().DeleteSubscription(q.ctx, "jobs", "a")
+		require.NoError(t, err)
 		q.awaitKept(0, 1)
 		q.work("a", []string{"job"})
 		q.awaitKept(1, 0)
@@ -185,10 +182,7 @@ func TestUnsentDeadLettersStopADeletionOnAllPartitions(t *testing.T) {
 		require.NoError(t, w.Reject("invalid", job))
 		require.NoError(t, w.Close(q.ctx))
 
-		q.await("the worker to leave", func() bool {
-			_, err = admin.DeleteSubscription(q.ctx, "texts", "a")
-			return !errors.Is(err, client.ErrInUse)
-		})
+		_, err = admin.DeleteSubscription(q.ctx, "texts", "a")
 		require.ErrorContains(t, err, "would be lost")
 		moves, err := admin.DropSubscription(q.ctx, "texts", "a")
 		require.NoError(t, err)

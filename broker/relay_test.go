@@ -108,10 +108,9 @@ func (c *lineClient) stream(ctx context.Context, f func(*transporttest.Stream) (
 	}
 }
 
-// publish appends n records, of which several are on the way at once, each with its sequence as value.
-func (c *lineClient) publish(ctx context.Context, tp protocol.TopicPartition, n int) error {
+// publish appends the records from acked up to n, several at a time. The value of each is its sequence number.
+func (c *lineClient) publish(ctx context.Context, tp protocol.TopicPartition, acked, n int) error {
 	id := protocol.ProducerID(100 + tp.Partition)
-	acked := 0
 	return c.stream(ctx, func(s *transporttest.Stream) (bool, error) {
 		open := wire.ProduceOpen{Topic: tp.Topic, Partition: tp.Partition, Producer: id}
 		if _, err := s.Write(wire.AppendFrame(nil, protocol.KindProduceOpen, &open)); err != nil {
@@ -222,7 +221,7 @@ func read(batches []byte, at *protocol.Offset) error {
 func TestOneConnectionReachesAllPartitions(t *testing.T) {
 	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
-		const partitions, records = 6, 1500
+		const partitions, records = 6, 800
 		p := newCluster(t, 3)
 		p.topic("calls", partitions, 3)
 		p.await("leaders spread", func() bool { return p.leading(1) == 2 && p.leading(2) == 2 && p.leading(3) == 2 })
@@ -238,15 +237,23 @@ func TestOneConnectionReachesAllPartitions(t *testing.T) {
 		var work errgroup.Group
 		for i := range protocol.Partition(partitions) {
 			tp := protocol.TopicPartition{Topic: topic.ID, Partition: i}
-			work.Go(func() error { return c.publish(ctx, tp, records) })
 			work.Go(func() error { return c.receive(ctx, tp, records) })
 		}
-		for _, id := range []protocol.BrokerID{2, 3} {
-			time.Sleep(200 * time.Millisecond)
+		for round, id := range []protocol.BrokerID{2, 3} {
+			var publishers errgroup.Group
+			from, to := round*records/2, (round+1)*records/2
+			for i := range protocol.Partition(partitions) {
+				tp := protocol.TopicPartition{Topic: topic.ID, Partition: i}
+				publishers.Go(func() error { return c.publish(ctx, tp, from, to) })
+			}
+			stored := func() int { return int(p.recordsOf(protocol.TopicPartition{Topic: topic.ID})) }
+			p.await("the first records", func() bool { return stored() > from })
+			require.Less(t, stored(), to, "the broker must stop while records are in flight")
 			p.close(id)
 			p.await("the others lead", func() bool { return p.leading(1)+p.leading(5-id) == partitions })
 			p.open(p.founder(id))
 			p.await("ready", p.ready)
+			require.NoError(t, publishers.Wait())
 		}
 		require.NoError(t, work.Wait())
 		cancel()

@@ -61,10 +61,8 @@ func TestSubscriptionsExtendToAddedPartitions(t *testing.T) {
 		require.Equal(t, policy, info.JobPolicy)
 
 		for _, name := range []string{"shared", "exclusive"} {
-			p.await("the deletion", func() bool {
-				_, err := admin.DeleteSubscription(ctx, "jobs", name)
-				return err == nil
-			})
+			_, err = admin.DeleteSubscription(ctx, "jobs", name)
+			require.NoError(t, err)
 		}
 		p.await("no records", func() bool { return len(records()) == 0 })
 	})
