@@ -88,7 +88,8 @@ func (s *session) subscriptions(m *managers, topic protocol.TopicID) *wire.Subsc
 		if sub := &out.Subscriptions[i]; sub.Queue != nil {
 			sub.Consumers = m.queues.Workers(topic, sub.Subscription)
 		} else {
-			sub.Active, sub.Consumers = m.consumers.Consumers(protocol.TopicPartition{Topic: topic, Partition: sub.Partition}, sub.Subscription)
+			tp := protocol.TopicPartition{Topic: topic, Partition: sub.Partition}
+			sub.Active, sub.Consumers = m.consumers.Consumers(tp, sub.Subscription)
 		}
 	}
 	return out
