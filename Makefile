@@ -18,6 +18,10 @@ export CGO_ENABLED := 0
 # Property tests draw the same cases in every run. SEED=0 makes them draw new ones.
 export RAPID_SEED ?= $(SEED)
 
+# The compiler, the linker and tests are short-lived, so they save much time if they collect garbage less often and keep
+# their pages. Benchmarks and black-box tests run brokers with Go's defaults.
+LESS_GC := GOGC=400 GODEBUG=madvdontneed=0
+GO_BUILD = $(LESS_GC) $(GO) build -ldflags '$(LDFLAGS)'
 # Other projects' programs are built with Go's defaults.
 GO_INSTALL = CGO_ENABLED= GOFLAGS='$(USER_GOFLAGS)' $(GO) install
 # Tests run the programs in bin/ instead of linking their own.
@@ -42,12 +46,12 @@ help-all: ## list all targets
 
 demo: ## stream a file through three brokers while leaders are killed, and check every line (INPUT=file)
 	@echo 'Compiling the broker and the demo. The first time, this takes a few minutes.'
-	@$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/trunklined
-	@$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/demo ./bench/demo/cmd
+	@$(GO_BUILD) -o $(BIN)/ ./cmd/trunklined
+	@$(GO_BUILD) -o $(BIN)/demo ./bench/demo/cmd
 	@$(BIN)/demo $(if $(INPUT),--input '$(INPUT)') $(DEMO_FLAGS)
 
 build: ## build trunklined, trunkline and trunkbench into bin/
-	$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/ $(addprefix ./cmd/,$(COMMANDS))
+	$(GO_BUILD) -o $(BIN)/ $(addprefix ./cmd/,$(COMMANDS))
 
 tool-everywhere: ## check that the CLI, the client library and its test kit compile for macOS and Windows
 	GOOS=darwin $(GO) build ./client/examples/hello ./client/clienttest ./client/conformance ./cmd/trunkline
@@ -55,12 +59,12 @@ tool-everywhere: ## check that the CLI, the client library and its test kit comp
 
 faults: ## build bin/faults/trunklined, with failpoints that tests can set (build tag faults)
 	@mkdir -p $(BIN)/faults
-	$(GO) build -tags faults -ldflags '$(LDFLAGS)' -o $(BIN)/faults/ ./cmd/trunklined
+	$(GO_BUILD) -tags faults -o $(BIN)/faults/ ./cmd/trunklined
 
 TEST_LENGTH := -short -timeout 6m
 
 test: build ## run the short tests of every package, with three real brokers whose leader is killed (PKGS)
-	$(GO_TEST) -tags $(TEST_TAGS) -p 3 $(TEST_LENGTH) $(TEST_FLAGS) $(PKGS)
+	$(LESS_GC) $(GO_TEST) -tags $(TEST_TAGS) -p 3 $(TEST_LENGTH) $(TEST_FLAGS) $(PKGS)
 
 test-all: build faults ## run the short and the long tests (PKGS)
 	$(MAKE) -o build test TEST_LENGTH='-parallel 3 -timeout 15m'
@@ -72,7 +76,8 @@ RACE       := ./broker/... ./client/... ./internal/...
 RACE_FLAGS := -short
 
 race: build ## run the short tests of the broker and the SDK with the race detector; needs a C compiler (RACE)
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO_TEST) -tags $(TEST_TAGS) -race -timeout 30m $(RACE_FLAGS) $(TEST_FLAGS) $(RACE)
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(LESS_GC) $(GO_TEST) -tags $(TEST_TAGS) -race \
+	  -timeout 30m $(RACE_FLAGS) $(TEST_FLAGS) $(RACE)
 
 steps: ## stop the leader at every step of a replica move and of a decommission, with real Raft; two minutes
 	$(GO) test -tags faults,$(TEST_TAGS) -count 1 -timeout 10m -v -run TestLeadersEnd ./broker

@@ -45,6 +45,9 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+	// Make tunes the garbage collector for tests, but these brokers must run as those of users do.
+	os.Unsetenv("GOGC")
+	os.Unsetenv("GODEBUG")
 	return m.Run()
 }
 
