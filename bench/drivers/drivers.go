@@ -17,10 +17,16 @@ func All() []driver.Driver {
 	return []driver.Driver{trunkline.Driver{}, jetstream.Driver{}, kafka.Driver{}, rabbitmq.Driver{}, etcd.Driver{}, mosquitto.Driver{}, planted.Driver{}}
 }
 
-// ParseAll calls [driver.Parse] for each spec and concatenates the results.
+// Selection is a driver with one of its profiles.
+type Selection = driver.Selection
+
+// Parse calls [driver.Parse] with all drivers.
+func Parse(spec string) ([]Selection, error) { return driver.Parse(spec, All()...) }
+
+// ParseAll calls [Parse] for each spec and concatenates the results.
 func ParseAll(specs []string) (all []driver.Selection, err error) {
 	for _, spec := range specs {
-		found, err := driver.Parse(spec, All()...)
+		found, err := Parse(spec)
 		if err != nil {
 			return nil, err
 		}
