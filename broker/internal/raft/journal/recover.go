@@ -38,7 +38,7 @@ type foundFile struct {
 
 // run does all of it. found says whether the directory is that of a journal.
 func (r *recovery) run(isJournal bool) error {
-	r.buf = make([]byte, 0, scanBytes)
+	r.buf = make([]byte, 0, min(scanBytes, r.w.j.opts.FileBytes))
 	if err := r.list(); err != nil {
 		return err
 	}
