@@ -114,7 +114,9 @@ func (c *cluster) publish(partition int, records ...batch.Record) {
 func (c *cluster) publishAs(compression batch.Compression, partition int, records ...batch.Record) {
 	b := batch.NewBuilder(compression)
 	for _, r := range records {
-		require.NoError(c.t, b.Add(r))
+		if err := b.Add(r); err != nil { // require would cost more than Add
+			c.t.Fatal(err)
+		}
 	}
 	raw, err := b.Build(nil, 1, 0, c.sequence[partition])
 	require.NoError(c.t, err)

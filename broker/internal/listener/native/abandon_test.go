@@ -54,7 +54,9 @@ func TestAbandonedStreamsMakeRoom(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				w := newWorldBehind(t, transport.Config{MaxStreams: streams}, nil)
-				w.Partitions[tp0].Fill(40, 1, 256<<10)
+				if name == "consumer that is delivered to" || name == "reader" {
+					w.Partitions[tp0].Fill(40, 1, 256<<10)
+				}
 				c, _ := w.connect()
 				for n := range rounds {
 					l := open(w, c)

@@ -64,6 +64,7 @@ func TestRetentionAfterAStart(t *testing.T) {
 	var cfg Config
 	change := func(c *Config) {
 		clocked(&off)(c)
+		c.RetentionEvery, c.MaintenanceEvery = 20*time.Second, 20*time.Second // the test lasts a week
 		c.TimeKnown = func() bool { return !apart.Load() }
 		cfg = *c
 	}

@@ -83,9 +83,14 @@ func TestRandomCrash(t *testing.T) {
 		require.GreaterOrEqual(t, len(b), len(old))
 		require.LessOrEqual(t, len(b), len(young))
 		for i, v := range b {
-			require.Contains(t, "oy\x00", string(v))
-			require.False(t, v == 0 && i < len(old), "old bytes are never lost")
-			require.Equal(t, b[i/sectorSize*sectorSize], v, "sectors are written whole")
+			switch {
+			case v != 'o' && v != 'y' && v != 0:
+				t.Fatalf("seed %d: byte %d is %q, which was never written", seed, i, v)
+			case v == 0 && i < len(old):
+				t.Fatalf("seed %d: the synced byte %d is lost", seed, i)
+			case v != b[i/sectorSize*sectorSize]:
+				t.Fatalf("seed %d: the sector of byte %d is torn", seed, i)
+			}
 		}
 		outcomes[string(b)] = true
 		if _, err := c.Stat("new"); err == nil {

@@ -5,6 +5,7 @@
 package consumetest
 
 import (
+	"bytes"
 	"context"
 	"math"
 	"slices"
@@ -160,10 +161,11 @@ func (p *Partition) Fill(n, count, size int) {
 func MakeBatch(id protocol.ProducerID, base protocol.Sequence, count, size int) []byte {
 	b := batch.NewBuilder(batch.None)
 	for i := range count {
-		v := make([]byte, size)
-		for j := range v {
-			v[j] = byte(int(base) + i + j)
+		period := make([]byte, min(size, 256))
+		for j := range period {
+			period[j] = byte(int(base) + i + j)
 		}
+		v := bytes.Repeat(period, size/256+1)[:size]
 		if err := b.Add(batch.Record{Value: v, Timestamp: 1}); err != nil {
 			panic(err)
 		}

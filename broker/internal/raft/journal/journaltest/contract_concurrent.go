@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"runtime"
 	"sync"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
@@ -147,9 +148,16 @@ func (r *rig) observe(info raftio.NodeInfo, before uint64) (uint64, error) {
 	return last, differEntries(entries(low, last, info.ShardID), ents)
 }
 
+// stopped yields the processor and reports whether stop is closed. The loops that call it never block, so each would
+// otherwise use a whole time slice whenever a step worker waits.
+func stopped(stop <-chan struct{}) bool {
+	runtime.Gosched()
+	return wait.IsClosed(stop)
+}
+
 func (r *rig) keepReading(info raftio.NodeInfo, stop <-chan struct{}) error {
 	for last := uint64(0); ; {
-		if wait.IsClosed(stop) {
+		if stopped(stop) {
 			return nil
 		}
 		var err error
@@ -162,7 +170,7 @@ func (r *rig) keepReading(info raftio.NodeInfo, stop <-chan struct{}) error {
 // keepSnapshotting does what a snapshot worker does: it saves what is applied, which is less than what is there.
 func (r *rig) keepSnapshotting(info raftio.NodeInfo, stop <-chan struct{}) error {
 	for last, taken := uint64(0), uint64(0); ; {
-		if wait.IsClosed(stop) {
+		if stopped(stop) {
 			return nil
 		}
 		var err error
@@ -188,7 +196,7 @@ func (r *rig) keepSnapshotting(info raftio.NodeInfo, stop <-chan struct{}) error
 func (r *rig) comeAndGo(stop <-chan struct{}) error {
 	info := raftio.GetNodeInfo(2, 77)
 	for {
-		if wait.IsClosed(stop) {
+		if stopped(stop) {
 			return r.db.RemoveNodeData(info.ShardID, info.ReplicaID)
 		}
 		if err := r.db.SaveBootstrapInfo(info.ShardID, info.ReplicaID, pb.Bootstrap{Join: true}); err != nil {
