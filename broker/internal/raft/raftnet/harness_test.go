@@ -22,6 +22,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/internal/ports"
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -267,8 +268,8 @@ func (s *spySource) Server() (*tls.Config, error) {
 }
 
 // hole is an address that accepts and never answers, like a stopped process.
-func hole(t *testing.T) net.Listener {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+func hole(t *testing.T, network sockets.Network) net.Listener {
+	l, err := network.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	var wg sync.WaitGroup
 	wg.Go(func() {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
+	"github.com/trunkline/trunkline/internal/simnet"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -278,12 +280,14 @@ func (f writerFunc) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestABlackHoleBlocksNothingAndIsNoDeath(t *testing.T) {
-	c := newCluster(t, 2)
-	require.NoError(t, c.first[2].Close())
-	c.addrs[2] = hole(t).Addr().String()
+func TestABlackHoleBlocksNothingAndIsNoDeath(t *testing.T) { synctest.Test(t, testBlackHole) }
+
+func testBlackHole(t *testing.T) {
+	network := new(simnet.Network)
+	c := &cluster{t: t, dir: t.TempDir(), addrs: map[protocol.BrokerID]string{1: "127.0.0.1:1"}}
+	c.addrs[2] = hole(t, network).Addr().String()
 	cfg := c.config(1, 1)
-	cfg.QueueBytes = 1 << 20
+	cfg.Network, cfg.QueueBytes = network, 1<<20
 	one := c.start(cfg)
 	conn := one.conn(t, Target(2))
 	began := time.Now()
