@@ -20,6 +20,7 @@ import (
 	"github.com/trunkline/trunkline/client/internal/conn"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
 	"github.com/trunkline/trunkline/internal/simnet"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -146,7 +147,7 @@ func TestAbandonedWriteIsNotSentAfterAnOutage(t *testing.T) {
 // The broker delays the abandoned write, and for a shorter time the request that withdraws it.
 func TestAbandonedWriteDoesNotOvertakeALaterOne(t *testing.T) {
 	for _, first := range []string{"put", "publish", "transaction"} {
-		for _, second := range []string{"put", "publish", "transaction"} {
+		for _, second := range testsize.Pick([]string{"put", "publish", "transaction"}, []string{"put"}) {
 			for _, withdrawal := range []time.Duration{0, 2 * time.Second} {
 				runSimulated(t, fmt.Sprint(first, " ", second, " ", withdrawal), func(t *testing.T) {
 					testOvertaking(t, keyWriters[first], keyWriters[second], withdrawal)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -49,6 +50,7 @@ func TestRoll(t *testing.T) {
 						for old := longest.Load(); took > old && !longest.CompareAndSwap(old, took); old = longest.Load() {
 							continue
 						}
+						time.Sleep(testsize.Pick(0, 2*time.Millisecond))
 					}
 				})
 			}

@@ -3,6 +3,7 @@ package client_test
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"flag"
 	"fmt"
 	"runtime"
@@ -93,7 +94,11 @@ func connect(t tb, fc *fakebroker.Cluster, opts ...client.Option) *client.Client
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	c, err := client.Connect(ctx, fc.Addrs(), append([]client.Option{client.WithTLSConfig(fc.TLS())}, opts...)...)
+	secure := fc.TLS()
+	if testing.Short() { // the default, post-quantum key exchange is more than half of a handshake's cost
+		secure.CurvePreferences = []tls.CurveID{tls.CurveP256}
+	}
+	c, err := client.Connect(ctx, fc.Addrs(), append([]client.Option{client.WithTLSConfig(secure)}, opts...)...)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)

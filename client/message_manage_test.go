@@ -198,6 +198,9 @@ func TestCancellationAppliesToTheSubscriptionsThatWorkOnTheMessage(t *testing.T)
 
 // TestManyMessagesAreCancelledInOneCall needs several requests, each of which has more statuses than fit one response.
 func TestManyMessagesAreCancelledInOneCall(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it exceeds the limits of a request and of a response")
+	}
 	const messages, subscriptions = 4200, 5
 	simulate(t, func(t *testing.T) {
 		_, c := works(t, fakebroker.Config{}, 1, 0)

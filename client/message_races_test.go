@@ -12,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
@@ -34,7 +35,7 @@ type messageModel struct {
 
 // TestChangedMessagesAreNeverEarlyLostOrRepeated mixes cancelling and rescheduling with retries, parking, expiry and failovers.
 func TestChangedMessagesAreNeverEarlyLostOrRepeated(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range testsize.Seeds(30, 2) {
 		runSimulated(t, fmt.Sprint("seed=", seed), func(t *testing.T) {
 			fc, c := works(t, fakebroker.Config{}, 1, 0)
 			fc.CreateTopic("receipts", 1)

@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
 	"github.com/trunkline/trunkline/internal/simnet"
+	"github.com/trunkline/trunkline/internal/testsize"
 )
 
 // TestPublishSurvivesShrinkingMTU shrinks the MTU towards all brokers after path MTU discovery has finished. A record of
@@ -20,7 +21,7 @@ import (
 func TestPublishSurvivesShrinkingMTU(t *testing.T) {
 	t.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "true")
 	for name, fate := range map[string]simnet.Fate{"silently": simnet.Dropped, "with ICMP": simnet.TooBig} {
-		for _, nodes := range []int{1, 3} {
+		for _, nodes := range testsize.Pick([]int{1, 3}, []int{1}) {
 			for _, size := range []int{2000, 200_000} {
 				runSimulated(t, fmt.Sprintf("%s, %d brokers, %d bytes", name, nodes, size), func(t *testing.T) {
 					publishWhileMTUShrinks(t, fate, nodes, size)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
@@ -36,7 +37,7 @@ func respond(t *testing.T, c *client.Client, topic string) {
 // TestRequestsOfManyClients: each of 200 requests at once gets its own reply, also while brokers die.
 func TestRequestsOfManyClients(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		const clients, each = 4, 200
+		clients, each := testsize.Pick(4, 2), 200
 		fc := start(t, fakebroker.Config{})
 		fc.CreateTopic("work", 4)
 		respond(t, connect(t, fc), "work")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
+	"github.com/trunkline/trunkline/internal/testsize"
 )
 
 const (
@@ -170,7 +171,8 @@ func TestStalledBrokerDelaysOtherJobsOnce(t *testing.T) {
 // TestUrgentTrickleKeepsHandlersBusy checks that a worker does not idle while it expects urgent jobs.
 func TestUrgentTrickleKeepsHandlersBusy(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		const handlers, bulkJobs, jobTime = 8, 3000, time.Millisecond
+		const handlers, jobTime = 8, time.Millisecond
+		bulkJobs := testsize.Pick(3000, 1500)
 		_, c := works(t, fakebroker.Config{}, 3, 0)
 		publishAt(t, c, bulkLevel, bulkJobs, 3)
 		p, err := c.Producer(t.Context(), "jobs")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
@@ -99,7 +100,9 @@ func (x *tally) requireOnce(t testing.TB) {
 
 func TestWorkersShareMessages(t *testing.T) { requireShared(t, 4, client.WithConcurrency(3)) }
 
-func TestHundredsOfWorkers(t *testing.T) { requireShared(t, 200, client.WithPrefetch(0)) }
+func TestHundredsOfWorkers(t *testing.T) {
+	simulate(t, func(t *testing.T) { requireShared(t, testsize.Pick(200, 40), client.WithPrefetch(0)) })
+}
 
 // requireShared: each message goes to one worker, and none comes again once it is done.
 func requireShared(t *testing.T, workers int, opt client.WorkerOption) {

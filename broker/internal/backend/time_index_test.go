@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -37,7 +38,7 @@ func scanTimestamps(t *testing.T, part *consumetest.Partition, ms int64, greates
 
 // TestTimeIndexAgreesWithAScan mixes searches with appends, retention, compaction and merges of blocks.
 func TestTimeIndexAgreesWithAScan(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range testsize.Seeds(20, 4) {
 		rng, part := rand.New(rand.NewPCG(seed, 0)), consumetest.New()
 		if seed%2 == 0 {
 			part = consumetest.NewCompacted(keyindex.Config{})

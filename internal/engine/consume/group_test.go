@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -473,7 +474,7 @@ func TestCloseEndsAllStreams(t *testing.T) {
 // TestRandomHistories lets consumers come, go, die, acknowledge and release at random and checks that no two
 // of them are ever active, that the cursor never goes back, and that in the end the right one is active.
 func TestRandomHistories(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range testsize.Seeds(60, 8) {
 		bubble(t, 3, func(t *testing.T, m *consume.Manager, p *consumetest.Partition) {
 			rnd := rand.New(rand.NewPCG(seed, 1))
 			peers := map[string]*peer{}

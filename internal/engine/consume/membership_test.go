@@ -18,6 +18,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/framesink"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -290,7 +291,7 @@ func TestStreamsGrowWithTheShare(t *testing.T) {
 // TestShares: whoever joins, leaves, comes back and leads in whatever order, the shares are even in the end and no record is left over. Some consumers are
 // of an older release.
 func TestShares(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range testsize.Seeds(20, 4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := rand.New(rand.NewPCG(seed, 1))

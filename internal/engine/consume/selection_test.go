@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -195,7 +196,7 @@ func (s *modelStream) check(t *testing.T, log []keyed, tail protocol.Offset, com
 }
 
 func TestSelectionsAgreeWithAModel(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range testsize.Seeds(40, 8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { runSelectionModel(t, rand.New(rand.NewPCG(seed, 1)), seed%4 > 0) })
 		})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -67,7 +68,7 @@ func requireModel(t *testing.T, s *Set, model []bool) {
 }
 
 func TestSetFollowsAModel(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range testsize.Seeds(30, 4) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		var a, b Set
 		inA, inB := make([]bool, modelSize), make([]bool, modelSize)

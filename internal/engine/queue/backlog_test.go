@@ -15,6 +15,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/queueindex"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -155,6 +156,9 @@ func TestRetentionWaitsForOutputs(t *testing.T) {
 
 // TestRetentionWaitsWhileOutputsFlow publishes receipts so slowly that they take longer than RemovalGrace.
 func TestRetentionWaitsWhileOutputsFlow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it fills the outbox eight times")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		p := slowPublisher{&fakePublisher{topics: map[string]*consumetest.Partition{"receipts": consumetest.New()}}}
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
@@ -206,7 +210,7 @@ func (r *countingReplica) Read(from protocol.Offset, most int, dst []byte) ([]by
 // scheduled messages.
 func TestNewLeaderReadsNoHistory(t *testing.T) {
 	var read []int64
-	for _, rounds := range []int{4, 40} {
+	for _, rounds := range testsize.Pick([]int{4, 40}, []int{1, 10}) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1, failOnErrorLog(t))
 			w := c.worker(500, nil)
@@ -340,11 +344,7 @@ func (m *backlogModel) work(w *worker, faults bool) {
 // on a backlog that exceeds the read-ahead. Every message must end once, none may be early, and keys must keep their
 // order. Some seeds change the policy, and some run below the level that replicates the lists of held messages.
 func TestBacklogAgainstModel(t *testing.T) {
-	seeds := 24
-	if testing.Short() {
-		seeds = 4
-	}
-	for seed := range uint64(seeds) {
+	for seed := range testsize.Seeds(24, 1) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { runBacklogModel(t, seed) })
 		})

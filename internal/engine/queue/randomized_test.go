@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -42,7 +43,7 @@ type history struct {
 // done, none was with two workers in one lease, no attempt was forgotten, and messages of a key went out in their order. With a key pattern, no
 // other message went out at all.
 func TestHistory(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range testsize.Seeds(40, 4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runHistory(t, seed) }) })
 	}
 }
@@ -255,7 +256,9 @@ func (h *history) recordDelivery(j job) {
 	}
 	h.busy[r.key] = j.offset
 	for o := range j.offset {
-		require.False(h.t, h.all[o].key == r.key && !h.all[o].done && !h.all[o].later && !r.later, "message %d overtook %d", j.offset, o)
+		if h.all[o].key == r.key && !h.all[o].done && !h.all[o].later && !r.later {
+			h.t.Fatalf("message %d overtook %d", j.offset, o)
+		}
 	}
 }
 

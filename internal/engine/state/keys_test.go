@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -51,8 +52,9 @@ func (p *compacted) apply(o Op) (Result, map[string]string) {
 	it, err := batch.Records(tombstones, batch.ReadOptions{})
 	require.NoError(p.t, err)
 	for record, ok := it.Next(); ok; record, ok = it.Next() {
-		require.Nil(p.t, record.Value)
-		require.NotContains(p.t, deleted, string(record.Key))
+		if _, twice := deleted[string(record.Key)]; twice || record.Value != nil {
+			p.t.Fatalf("the tombstone of %q is repeated or has the value %q", record.Key, record.Value)
+		}
 		deleted[string(record.Key)] = string(record.Headers[0].Value)
 	}
 	require.Equal(p.t, p.s.Next, it.Header().BaseOffset+protocol.Offset(len(deleted)))
@@ -313,7 +315,7 @@ func (m *keyModel) check() {
 
 func TestKeysAgainstAModel(t *testing.T) {
 	seen := map[string]int{}
-	for seed := range uint64(10) {
+	for seed := range testsize.Seeds(10, 2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			config := keyindex.Config{MaxKeys: 8, MaxLeases: 3, TTLMillis: seed % 2 * 200, TombstoneMillis: 60}
 			m := &keyModel{

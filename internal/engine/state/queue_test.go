@@ -323,6 +323,9 @@ func FuzzStep(f *testing.F) {
 
 // TestQueuesAreBoundedTogether: more could not be read from a checkpoint. What makes room is always possible.
 func TestQueuesAreBoundedTogether(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it opens as many jobs as a partition can have")
+	}
 	s := New(4, 100)
 	s.Next = MaxOpenJobs
 	grant := Step{Number: 1, Changes: []Change{{Kind: Grant, Count: MaxOpenJobs / 2}, {Kind: Grant, From: MaxOpenJobs / 2, Count: MaxOpenJobs / 2}}}
@@ -347,6 +350,9 @@ func TestQueuesAreBoundedTogether(t *testing.T) {
 
 // TestCheckpointsHoldFullQueues: a replica could not start from a checkpoint that is larger than what is read.
 func TestCheckpointsHoldFullQueues(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it encodes the largest possible queue")
+	}
 	q := newQueue(0)
 	text := strings.Repeat("x", MaxReasonBytes-6)
 	for o := range protocol.Offset(MaxOpenJobs) {

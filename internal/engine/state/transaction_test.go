@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -89,7 +90,7 @@ func (p *participant) committedKeys() (keys []string) {
 
 // TestReadersSeeExactlyTheCommittedRecords interleaves transactions, and repeats earlier operations at random.
 func TestReadersSeeExactlyTheCommittedRecords(t *testing.T) {
-	for seed := range uint64(5) {
+	for seed := range testsize.Seeds(5, 2) {
 		random, p := rand.New(rand.NewPCG(seed, 0)), newParticipant(t, false)
 		var written, ends []Transaction
 		var parts [3]uint64

@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/ops/health"
 	"github.com/trunkline/trunkline/internal/ops/health/healthtest"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -200,7 +201,7 @@ func TestActiveAlarmsOutliveRetention(t *testing.T) {
 // TestAnySequence: whatever comes and goes, and however often the watcher is replaced, nothing is raised that stands, and in the end exactly that
 // stands which is true.
 func TestAnySequence(t *testing.T) {
-	for seed := range uint64(50) {
+	for seed := range testsize.Seeds(50, 8) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		p := newScenario(t)
 		var now []health.Finding

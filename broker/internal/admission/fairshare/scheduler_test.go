@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -16,7 +17,7 @@ import (
 const guaranteed = publishShare * capacity * 0.8
 
 func TestReaderCatchesUpWithSaturatingPublishers(t *testing.T) {
-	for _, publishers := range []int{2, 8} {
+	for _, publishers := range testsize.Pick([]int{2, 8}, []int{8}) {
 		simulate(t, 400*megabyte, func(t *testing.T, b *broker) {
 			b.saturate(publishers)
 			urgent, reader := b.publish(UrgentClasses-1, megabyte), b.read(0, 0)
@@ -60,6 +61,9 @@ func TestSlowApplicationPacesNobody(t *testing.T) {
 
 // The broker spends all its time sending to this reader, so only a trial can show that publishers are not the reason.
 func TestReaderOnASlowLinkCostsOnlyItsTrials(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it simulates up to 20 minutes of saturation")
+	}
 	simulate(t, 400*megabyte, func(t *testing.T, b *broker) {
 		b.saturate(2)
 		b.readWithoutProcessor(func() float64 { return capacity / 3 })
@@ -76,6 +80,9 @@ func TestReaderOnASlowLinkCostsOnlyItsTrials(t *testing.T) {
 }
 
 func TestReaderThatKeepsRewindingPacesNobody(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it simulates over 20 minutes of saturation")
+	}
 	name := Name{Subscription: "replay"}
 	for how, rewind := range map[string]func(*broker, *client) *client{
 		"on its stream":     func(_ *broker, c *client) *client { c.bytes.Store(0); return c },

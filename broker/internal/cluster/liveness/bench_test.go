@@ -7,14 +7,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 // TestPingOfALargeClusterIsOnePiece: each broker gets one from each other one in each interval, and each is about all of them. So what is done
 // for every broker in it is done as often as the square of their number.
 func TestPingOfALargeClusterIsOnePiece(t *testing.T) {
-	const n = 128
-	s := newSim(n)
+	n := testsize.Pick[protocol.BrokerID](128, 32)
+	s := newSim(int(n))
 	s.run(2 * testInterval)
 	m := s.cores[2].next(s.now)
 	b, seq := m.append(nil), m.seq

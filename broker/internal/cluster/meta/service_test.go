@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -131,7 +132,7 @@ func register(t *testing.T, ctx context.Context, s *Service, n int) {
 
 // Whatever happens to proposals, every call takes effect exactly once and is visible when it returns.
 func TestServiceOverALossyShard(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range testsize.Seeds(20, 4) {
 		synctest.Test(t, func(t *testing.T) {
 			t.Logf("seed %d", seed)
 			ctx := t.Context()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+	"github.com/trunkline/trunkline/internal/testsize"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
@@ -236,10 +237,7 @@ func mutate(rnd *rand.Rand, b []byte) []byte {
 func TestHostileFrames(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		srv := hostileServer(t)
-		rounds := 40_000
-		if testing.Short() {
-			rounds = 2000
-		}
+		rounds := testsize.Pick(40_000, 500)
 		rnd := rand.New(rand.NewPCG(1, 2))
 		good := honest()
 		for range rounds {

@@ -19,6 +19,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -108,7 +109,7 @@ func TestLargeBatches(t *testing.T) {
 		w := newWorld(t, nil)
 		c, _ := w.connect()
 		l := w.produce(c, tp0, 7)
-		for i := range 8 {
+		for i := range testsize.Pick(8, 2) {
 			l.batch(7, protocol.Sequence(i*3), 3, 1<<20)
 			require.Zero(t, l.wantAck().Code)
 		}

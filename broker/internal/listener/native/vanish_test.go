@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -20,7 +21,7 @@ func TestNothingStaysOfClients(t *testing.T) {
 		p := newPair(t, func(c *config) { c.Limits.BodyTimeout = time.Second })
 		p.led.Fill(20, 1, 100<<10)
 		var all sync.WaitGroup
-		for seed := range uint64(24) {
+		for seed := range testsize.Seeds(24, 8) {
 			r := rand.New(rand.NewPCG(seed, 1))
 			c := p.connect()
 			all.Go(func() {

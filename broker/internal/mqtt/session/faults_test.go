@@ -18,13 +18,14 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-var seeds = flag.Uint64("seeds", 4, "how many fault schedules TestFaults tries")
+var seeds = flag.Uint64("seeds", 4, "how many fault schedules TestFaults tries without -short")
 
 const (
 	faultDevices  = 4
@@ -126,7 +127,7 @@ func (c *client) receive(conn *conn, d backend.Delivery, answerLost bool) bool {
 // TestFaults breaks connections, kills the clients' brokers, replaces leaders and repeats requests. Every device must
 // receive every message in order, and one with QoS 2 exactly once.
 func TestFaults(t *testing.T) {
-	for seed := range *seeds {
+	for seed := range testsize.Seeds(*seeds, 1) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { simulate(t, func(_ *testing.T, w *world) { runFaults(w, seed) }) })
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -43,7 +44,7 @@ func TestFind(t *testing.T) {
 
 // TestOnceWhateverHappens: leaders change and die, and answers are lost, before, between and while batches are sent.
 func TestOnceWhateverHappens(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range testsize.Seeds(20, 3) {
 		run(t, func(t *testing.T, c *cluster) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			from := c.brokers[1]

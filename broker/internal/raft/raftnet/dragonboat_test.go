@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/liveness"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -200,7 +201,7 @@ func (b *raftBroker) count(shard uint64) uint64 {
 func TestDragonboatFailsOverOnRaftnet(t *testing.T) {
 	quietOnce.Do(func() { dblog.SetLoggerFactory(func(string) dblog.ILogger { return quietLogger{} }) })
 	c := newCluster(t, 3)
-	shards := []uint64{16, 17, 18, 19}
+	shards := testsize.Pick([]uint64{16, 17, 18, 19}, []uint64{16})
 	bs := map[protocol.BrokerID]*raftBroker{}
 	var running sync.Map
 	for id := protocol.BrokerID(1); id <= 3; id++ {

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"net"
@@ -23,6 +24,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/ports"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -103,16 +105,34 @@ func newClusterOf(t testT, dir string, brokers, founders protocol.BrokerID) *clu
 	return c
 }
 
+// certificates holds the CA and the certificates that all clusters share.
+var certificates = storefs.NewMem()
+
+// peerTLS avoids the post-quantum key exchange, because each cluster makes dozens of handshakes.
+type peerTLS struct{ *pki.Source }
+
+func newPeerTLS(t testT, id protocol.BrokerID) peerTLS {
+	_, err := pki.EnsureCAAt(certificates, "/pki", time.Now())
+	require.NoError(t, err)
+	files, err := pki.IssueAt(certificates, "/pki", pki.BrokerName(id), []string{"127.0.0.1"}, pki.Peer, time.Now())
+	require.NoError(t, err)
+	source, err := pki.NewSource(pki.SourceConfig{FS: certificates, Files: files})
+	require.NoError(t, err)
+	return peerTLS{source}
+}
+
+func (p peerTLS) Client(serverName string) (*tls.Config, error) {
+	cfg, err := p.Source.Client(serverName)
+	if err == nil {
+		cfg.CurvePreferences = []tls.CurveID{tls.CurveP256}
+	}
+	return cfg, err
+}
+
 // open starts a broker without shards.
 func (c *cluster) open(id protocol.BrokerID) *testBroker {
 	t := c.t
-	pkiDir := filepath.Join(c.dir, "pki")
-	_, err := pki.EnsureCA(pkiDir)
-	require.NoError(t, err)
-	files, err := pki.Issue(pkiDir, pki.BrokerName(id), []string{"127.0.0.1"}, pki.Peer)
-	require.NoError(t, err)
-	source, err := pki.NewSource(pki.SourceConfig{Files: files})
-	require.NoError(t, err)
+	source := newPeerTLS(t, id)
 	log := slog.New(slog.DiscardHandler)
 	if os.Getenv("RAFTNODE_TEST_LOG") != "" {
 		log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("broker", id)
@@ -126,9 +146,10 @@ func (c *cluster) open(id protocol.BrokerID) *testBroker {
 	cfg := Config{
 		ClusterID: testCluster, Self: id, Dir: filepath.Join(c.dir, fmt.Sprint("raft", id)), Net: network,
 		Log: log, Registerer: prometheus.NewRegistry(), ElectionTicks: neverTicks, HeartbeatTicks: c.beats,
+		JournalFileBytes: testsize.Pick[int64](0, 256<<10),
 	}
 	if c.disks != nil {
-		cfg.LogDB = journal.Factory{Options: journal.Options{FS: c.disk(id), FileBytes: 1 << 20}}
+		cfg.LogDB = journal.Factory{Options: journal.Options{FS: c.disk(id), FileBytes: 256 << 10}}
 	}
 	if c.adjust != nil {
 		c.adjust(&cfg)

@@ -15,6 +15,7 @@ import (
 // TestIdleReplicasReserveNoDisk: a broker hosts hundreds of them, and restarts.
 func TestIdleReplicasReserveNoDisk(t *testing.T) {
 	c := newCluster(t)
+	c.adjust = func(cfg *Config) { cfg.JournalFileBytes = 0 } // the default
 	b := c.open(1)
 	m := fsm.New(fsm.Config{FS: storefs.OS, Dir: filepath.Join(c.dir, "p"), Partition: testTP})
 	require.NoError(t, b.node.StartPartition(Start{Shard: testShard, Replica: 1, Replicas: c.replicas}, m))

@@ -7,12 +7,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 // TestAReplicaThatStartsIsToldOfItsLeader and gets what it lacks, without one of Raft's own heartbeats.
 func TestAReplicaThatStartsIsToldOfItsLeader(t *testing.T) {
-	const rounds = 5
+	rounds := testsize.Pick(5, 2)
 	c := newCluster(t)
 	c.beats = neverTicks/2 - 1
 	one := c.start(1)

@@ -41,6 +41,9 @@ func heap() int64 {
 
 // TestABacklogIsNotKept: a follower that was away applies much at once, and little at a time from then on.
 func TestABacklogIsNotKept(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it writes 19 MiB to each of three replicas")
+	}
 	const commands, each = 75, 256 << 10 // each waits for a disk
 	c := newCluster(t)
 	one, _ := c.start(1), c.start(2)

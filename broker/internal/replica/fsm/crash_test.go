@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/testsize"
 )
 
 // The tests of this file cut the power, kill the process, or make the disk fail, before the n-th file operation of a call, for every n.
@@ -81,7 +82,7 @@ func reopenAndFinish(t *testing.T, disk *storefs.Mem, log []logged, indexes ...u
 func crashDuring(t *testing.T, call func(r *replica, stream []byte) error, indexes ...uint64) {
 	source, _ := tell(t, story()[:11])
 	stream := source.snapshot()
-	for seed := range uint64(4) {
+	for seed := range testsize.Seeds(4, 2) {
 		var rng *rand.Rand // the first time nothing unsynced survives
 		if seed > 0 {
 			rng = rand.New(rand.NewPCG(seed, seed))
@@ -136,7 +137,7 @@ func TestCrashDuringUpdate(t *testing.T) {
 // TestCrashDuringOpen opens a directory that has an old generation and more log than the checkpoint vouches for.
 func TestCrashDuringOpen(t *testing.T) {
 	source, _ := tell(t, story()[:6])
-	for seed := range uint64(3) {
+	for seed := range testsize.Seeds(3, 1) {
 		eachPoint(t, func(t *testing.T, n int) bool {
 			w := &watched{at: n}
 			r, log := halfway(t, w)

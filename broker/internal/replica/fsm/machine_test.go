@@ -20,6 +20,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -423,7 +424,7 @@ func TestDamagedStream(t *testing.T) {
 	stream := source.snapshot()
 	r, log := tell(t, story()[:4])
 	r.sync()
-	for at := 0; at < len(stream); at += 7 {
+	for at := 0; at < len(stream); at += testsize.Pick(7, 41) {
 		bad := bytes.Clone(stream)
 		bad[at] ^= 0x10
 		err := r.m.RecoverFromSnapshot(bytes.NewReader(bad), nil)

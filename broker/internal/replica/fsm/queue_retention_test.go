@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/offsetset"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -129,11 +130,11 @@ func (r *retentionRun) check(x *replica) {
 	require.Equal(r.t, r.next, next)
 	stored := map[protocol.Offset][]byte{}
 	for o := start; o < next; {
-		b, err := x.m.ReadOwn(o, 1, nil)
-		require.NoError(r.t, err)
+		b, readErr := x.m.ReadOwn(o, 1, nil)
 		h, err := batch.Check(b, protocol.MaxBatchBytesLimit)
-		require.NoError(r.t, err)
-		require.True(r.t, h.BaseOffset == o || o == start)
+		if readErr != nil || err != nil || h.BaseOffset != o && o != start {
+			r.t.Fatalf("offset %d is in a batch that begins at %d; read: %v; check: %v", o, h.BaseOffset, readErr, err)
+		}
 		for ; o < h.Next(); o++ {
 			stored[o] = b
 		}
@@ -180,11 +181,7 @@ func (r *retentionRun) step() {
 }
 
 func TestQueueRetentionNeverLosesAnOpenMessage(t *testing.T) {
-	seeds := uint64(300)
-	if testing.Short() {
-		seeds = 20
-	}
-	for seed := range seeds {
+	for seed := range testsize.Seeds(300, 3) {
 		r := &retentionRun{
 			t: t, rng: rand.New(rand.NewPCG(seed, 47)), replicas: [2]*replica{newReplica(t, storefs.NewMem()), newReplica(t, storefs.NewMem())},
 			batches: map[protocol.Offset][]byte{}, open: map[string]map[protocol.Offset]bool{},

@@ -20,6 +20,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
 	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/internal/testsize"
 )
 
 // of tells whether a file operation is one on a path that contains something.
@@ -174,7 +175,7 @@ func TestRecoveryFromCrashImages(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 23, options{compactEntries: 50, segmentBytes: 8 << 10})
-		const wanted = 200
+		wanted := testsize.Pick(200, 25)
 		var mu sync.Mutex
 		var images []image
 		random := rand.New(rand.NewPCG(c.seed, 23))

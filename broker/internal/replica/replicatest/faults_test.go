@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -34,7 +35,7 @@ func TestPowerCutOfAllBrokers(t *testing.T) {
 
 func (c *cluster) allEnd(how func(int) crashMode) {
 	u := c.publish(100)
-	for i := range 6 {
+	for i := range testsize.Pick(6, 2) {
 		u.progress(40)
 		c.pause(0, 20*time.Millisecond)
 		var left []diskImage

@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/testsize"
 )
 
 // damagedCopies yields descriptions and damaged versions of a file; nil stands for a deleted file. The flips are closer
@@ -23,10 +24,7 @@ func damagedCopies(intact []byte) iter.Seq2[string, []byte] {
 		for _, size := range []int{0, 10, len(intact) / 2, len(intact) - 1} {
 			more = more && yield(fmt.Sprint("truncated to ", size), intact[:size])
 		}
-		density := 50
-		if testing.Short() {
-			density = 6
-		}
+		density := testsize.Pick(50, 1)
 		for back := 1; more && back <= len(intact); back += 1 + back/density {
 			flipped := bytes.Clone(intact)
 			flipped[len(intact)-back] ^= 1 << (back % 8)

@@ -9,12 +9,13 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/testsize"
 )
 
 // TestStoreSurvivesAnyOrderOfEvents mixes writes, checkpoints, idle periods and power cuts. Most steps write nothing,
 // because a database that is reopened and left unchanged takes other paths through Pebble than a busy one.
 func TestStoreSurvivesAnyOrderOfEvents(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range testsize.Seeds(12, 2) {
 		random, mem := rand.New(rand.NewPCG(seed, 0)), storefs.NewMem()
 		shared := NewShared(Options{IdleAfter: -1})
 		w := newWriter(t, Config{FS: mem, Dir: testDir, Shared: shared})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
@@ -323,7 +324,7 @@ func (*fullDisk) Return(uint64)              {}
 
 // TestReclaimOnAFullDisk deletes too little for a reclaim on any other disk.
 func TestReclaimOnAFullDisk(t *testing.T) {
-	for _, size := range []int{4 << 10, 256 << 10} {
+	for _, size := range testsize.Pick([]int{4 << 10, 256 << 10}, []int{256 << 10}) {
 		mem, disk, keys := storefs.NewMem(), &fullDisk{}, 10<<20/size
 		w := newWriter(t, Config{FS: mem, Dir: testDir, Shared: NewShared(Options{ReclaimAfter: time.Hour, Disk: disk})})
 		disk.room.Store(1 << 30)

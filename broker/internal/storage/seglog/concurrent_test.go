@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -72,7 +73,7 @@ func TestReadersBesideTheWriter(t *testing.T) {
 	var group errgroup.Group
 	for _, l := range logs {
 		var done atomic.Bool
-		group.Go(func() error { defer done.Store(true); return writeAll(l, raws, 1000) })
+		group.Go(func() error { defer done.Store(true); return writeAll(l, raws, testsize.Pick(1000, 300)) })
 		for _, step := range []int{0, 3000, 50_000} {
 			group.Go(func() error { return follow(l.Read, l.Start, l.Next, &done, step) })
 		}

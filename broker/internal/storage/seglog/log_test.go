@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -416,7 +417,7 @@ func TestReadAllocatesNothing(t *testing.T) {
 
 // TestIdleLogIsSmall checks the memory bound of the package doc, after use and with the tail given up.
 func TestIdleLogIsSmall(t *testing.T) {
-	const count = 200
+	count := testsize.Pick[uint64](200, 100)
 	heap := func() uint64 {
 		var s runtime.MemStats
 		runtime.GC()

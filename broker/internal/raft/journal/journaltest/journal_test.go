@@ -8,6 +8,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raft/journal"
 	"github.com/trunkline/trunkline/broker/internal/raft/journal/journaltest"
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/internal/testsize"
 )
 
 // small is a journal whose files and caches are so small that tests fill them.
@@ -27,6 +28,8 @@ func TestJournalKeepsTheContract(t *testing.T) {
 	t.Parallel()
 	t.Run("small", func(t *testing.T) { journaltest.Run(t, onMem(small)) })
 	t.Run("roomy", func(t *testing.T) {
-		journaltest.Run(t, onMem(func(fs storefs.FS) journal.Options { return journal.Options{FS: fs, FileBytes: 1 << 20} }))
+		size := testsize.Pick[int64](1<<20, 256<<10)
+		roomy := func(fs storefs.FS) journal.Options { return journal.Options{FS: fs, FileBytes: size} }
+		journaltest.Run(t, onMem(roomy))
 	})
 }
