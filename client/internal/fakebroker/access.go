@@ -288,15 +288,15 @@ func (g *governance) change(who *access.Caller, r *wire.ChangeAccess) (*wire.Acc
 func (n *node) clients(after uint64) *wire.Clients {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	all := slices.SortedFunc(maps.Keys(n.open), func(a, b *session) int { return strings.Compare(a.name, b.name) })
+	all := slices.SortedFunc(maps.Keys(n.open), func(a, b *session) int { return cmp.Compare(a.number, b.number) })
 	out := &wire.Clients{}
-	for i, s := range all {
-		switch number := uint64(i + 1); {
-		case number <= after:
+	for _, s := range all {
+		switch {
+		case s.number <= after:
 		case len(out.Clients) == 1:
 			out.More = true
 		default:
-			client := wire.ConnectedClient{Number: number, Name: s.name, Address: s.qc.RemoteAddr().String(), SinceMillis: 1}
+			client := wire.ConnectedClient{Number: s.number, Name: s.name, Address: s.qc.RemoteAddr().String(), SinceMillis: 1}
 			if who := s.caller(); who.Identity != access.Anybody {
 				client.Identity, client.Credential = who.Name(), who.Credential
 			}

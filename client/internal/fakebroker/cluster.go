@@ -127,7 +127,8 @@ type Config struct {
 
 // Cluster is a set of nodes and what they share.
 type Cluster struct {
-	udpBlocked atomic.Bool
+	udpBlocked  atomic.Bool
+	connections atomic.Uint64 // accepted so far
 
 	cfg    Config
 	ca     []byte

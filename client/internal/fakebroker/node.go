@@ -202,6 +202,8 @@ func push(to map[*session]struct{}, frame func(*session) []byte) {
 
 // session is one client's connection.
 type session struct {
+	number uint64 // orders the pages of a list of clients
+
 	n   *node
 	qc  netConn
 	out chan []byte            // control frames
@@ -217,6 +219,7 @@ type session struct {
 
 func (n *node) serve(ctx context.Context, qc netConn) {
 	s := &session{n: n, qc: qc, out: make(chan []byte, 4096), pongs: make(chan struct{}, 1)}
+	s.number = n.c.connections.Add(1)
 	n.mu.Lock()
 	n.open[s] = struct{}{}
 	n.mu.Unlock()
