@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/internal/testsize"
 )
 
 // helperEnv names the directory for which a process of this test reserves ports.
@@ -46,7 +48,8 @@ func TestNobodyGetsAPortTwice(t *testing.T) {
 	}
 	var others []*exec.Cmd
 	var outputs []*bufio.Scanner
-	for range 20 {
+	processes, calls := testsize.Pick(20, 6), testsize.Pick(10, 3)
+	for range processes {
 		cmd := exec.CommandContext(t.Context(), os.Args[0])
 		cmd.Env = append(os.Environ(), helperEnv+"="+t.TempDir())
 		out, err := cmd.StdoutPipe()
@@ -54,7 +57,7 @@ func TestNobodyGetsAPortTwice(t *testing.T) {
 		require.NoError(t, cmd.Start())
 		others, outputs = append(others, cmd), append(outputs, bufio.NewScanner(out))
 	}
-	for range 10 {
+	for range calls {
 		mine, err := Reserve(t.TempDir(), 100)
 		require.NoError(t, err)
 		for _, a := range mine {
@@ -67,7 +70,7 @@ func TestNobodyGetsAPortTwice(t *testing.T) {
 		}
 		require.NoError(t, others[i].Wait())
 	}
-	require.Len(t, seen, 3000)
+	require.Len(t, seen, 100*(processes+calls))
 }
 
 // TestAPortBelongsToItsDirectory, also to one that is made anew at the same place.
@@ -176,7 +179,7 @@ func TestReservedWhileProcessesStart(t *testing.T) {
 // TestReservedWhileTheFirstProcessStarts: before the first one of a program, Go starts another to try the kernel out.
 func TestReservedWhileTheFirstProcessStarts(t *testing.T) {
 	if os.Getenv(firstEnv) == "" {
-		for range 40 {
+		for range testsize.Pick(40, 8) {
 			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 			cmd.Env = append(os.Environ(), firstEnv+"=1")
 			out, err := cmd.CombinedOutput()

@@ -15,6 +15,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 	"pgregory.net/rapid"
 
+	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/internal/mpack"
@@ -174,6 +175,7 @@ func TestHostileLengths(t *testing.T) {
 		"\xc6\xff\xff\xff\xff", "\xdb\xff\xff\xff\xff", "\xdd\xff\xff\xff\xff", "\xdf\xff\xff\xff\xff",
 		"\xc9\xff\xff\xff\xff\x01", "\xdd\x00\x00\x00\x20", "\xdc\xff\xff", "\xc5\xff\xff",
 	}
+	measureEvery := testsize.Pick(8, 64)
 	for _, s := range samples() {
 		whole := s.value.Append(nil)
 		for _, claim := range claims {
@@ -181,11 +183,11 @@ func TestHostileLengths(t *testing.T) {
 			for i := range whole {
 				in := append(append(bytes.Clone(whole[:i]), claim...), whole[i:]...)
 				var before, after runtime.MemStats
-				if i%8 == 0 { // reading the statistics stops the world
+				if i%measureEvery == 0 { // reading the statistics stops the world
 					runtime.ReadMemStats(&before)
 				}
 				_ = m.Decode(in)
-				if i%8 == 0 {
+				if i%measureEvery == 0 {
 					runtime.ReadMemStats(&after)
 					require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(bound(in)), "%s: %x", s.name, in)
 				}
