@@ -99,6 +99,7 @@ func (p *testCluster) writeThroughAllListeners(ctx context.Context) (values []st
 			meter := over(b)
 			meter.Connect(packet.Login{})
 			meter.Publish(mqtttest.Message("meters/7", next(), 1))
+			meter.Close()
 		}
 	}
 	return values
