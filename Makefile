@@ -61,10 +61,13 @@ faults: ## build bin/faults/trunklined, with failpoints that tests can set (buil
 	@mkdir -p $(BIN)/faults
 	$(GO_BUILD) -tags faults -o $(BIN)/faults/ ./cmd/trunklined
 
-TEST_LENGTH := -short -timeout 6m
+# Packages run side by side, so the short tests take one processor each, which spares them Go's spinning threads.
+# The long tests and the race tests use all processors.
+TEST_LENGTH := -short -cpu 1 -parallel 2 -timeout 6m
+TEST_JOBS   := $(shell echo $$(($$(nproc) + 1)))
 
 test: build ## run the short tests of every package, with three real brokers whose leader is killed (PKGS)
-	$(LESS_GC) $(GO_TEST) -tags $(TEST_TAGS) -p 3 $(TEST_LENGTH) $(TEST_FLAGS) $(PKGS)
+	$(LESS_GC) $(GO_TEST) -tags $(TEST_TAGS) -p $(TEST_JOBS) $(TEST_LENGTH) $(TEST_FLAGS) $(PKGS)
 
 test-all: build faults ## run the short and the long tests (PKGS)
 	$(MAKE) -o build test TEST_LENGTH='-parallel 3 -timeout 15m'
