@@ -7,6 +7,7 @@ linters:
     - asciicheck
     - bodyclose
     - copyloopvar
+    - depguard
     - durationcheck
     - errcheck
     - errorlint
@@ -41,6 +42,19 @@ linters:
       ignore-rules: [color, finalize, levle, mosquitto]
     staticcheck:
       checks: [all, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -QF1001, -QF1008]
+    # architecture_test.go checks the imports of source files. These rules hold for tests too.
+    depguard:
+      rules:
+        protocol:
+          files: ["**/protocol/**"]
+          deny:
+            - {pkg: github.com/trunkline/trunkline/broker, desc: protocol imports nothing of ours}
+            - {pkg: github.com/trunkline/trunkline/client, desc: protocol imports nothing of ours}
+            - {pkg: github.com/trunkline/trunkline/bench, desc: protocol imports nothing of ours}
+        client:
+          files: ["**/client/**"]
+          deny:
+            - {pkg: github.com/trunkline/trunkline/broker, desc: the SDK never imports the broker}
   exclusions:
     rules:
       - path: _test\.go

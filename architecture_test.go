@@ -38,6 +38,7 @@ var allowed = []struct {
 	{"internal/engine", []string{"protocol", "internal/engine", utilities}},
 	{"internal/ops", []string{"protocol", "client", "internal/ops", utilities}},
 	{"internal/forwarded", nil},
+	{"internal/program", nil},
 	{"internal", []string{"protocol", utilities}},
 	// A listener only translates. It imports none of the layers that hold data, so it cannot bypass a check.
 	{"broker/internal/listener/native", []string{
@@ -61,18 +62,21 @@ const utilities = "internal/*"
 
 // keepers say which packages alone may import a dependency.
 var keepers = map[string][]string{
-	"github.com/lni/dragonboat":  {"broker/internal/raft", "broker/internal/replica/fsm", "broker/internal/cluster/meta"},
-	"github.com/eclipse":         {"bench/chaos/devices", "bench/fleet"},
-	"github.com/nats-io":         {"bench/driver/jetstream"},
-	"github.com/twmb/franz-go":   {"bench/driver/kafka", "bench/kafkaclients/franz", "bench/chaos", "broker/internal/listener/kafka"},
-	"go.etcd.io":                 {"bench/driver/etcd"},
-	"go.uber.org/zap":            {"bench/driver/etcd"},
-	"github.com/rabbitmq":        {"bench/driver/rabbitmq"},
-	"github.com/libp2p/go-yamux": {"protocol/mux"},
-	"gonum.org":                  {"bench/report", "bench/chaos/report", "bench/fleet/report"},
-	"github.com/anishathalye":    {"bench/verify/linear"},
-	// No program links the simulated network.
-	module + "internal/simnet": {"client/internal/fakebroker"},
+	"github.com/lni/dragonboat":      {"broker/internal/raft", "broker/internal/replica/fsm", "broker/internal/cluster/meta"},
+	"github.com/eclipse":             {"bench/chaos/devices", "bench/fleet"},
+	"github.com/nats-io":             {"bench/driver/jetstream"},
+	"github.com/twmb/franz-go":       {"bench/driver/kafka", "bench/kafkaclients/franz", "bench/chaos", "broker/internal/listener/kafka"},
+	"go.etcd.io":                     {"bench/driver/etcd"},
+	"go.uber.org/zap":                {"bench/driver/etcd"},
+	"github.com/rabbitmq":            {"bench/driver/rabbitmq"},
+	"github.com/libp2p/go-yamux":     {"protocol/mux"},
+	"gonum.org":                      {"bench/report", "bench/chaos/report", "bench/fleet/report"},
+	"github.com/anishathalye":        {"bench/verify/linear"},
+	module + "internal/localcluster": {"bench", "cmd/trunkline"},
+	// No program links what supports tests.
+	module + "internal/commands": nil,
+	module + "internal/testsize": nil,
+	module + "internal/simnet":   {"client/internal/fakebroker"},
 	// Whoever does not ask for traces does not get OpenTelemetry.
 	"go.opentelemetry.io":     {"client/tracing"},
 	module + "client/tracing": nil,
@@ -85,7 +89,7 @@ func eachImport(t *testing.T, visit func(from, imp string)) {
 	eachGoFile(t, func(path string, _ []byte, _ *token.FileSet, file *ast.File) {
 		dir := filepath.Dir(path)
 		_, err := os.Stat(filepath.Join(dir, "go.mod"))
-		if otherModule := err == nil; otherModule || strings.Contains(path, "/testdata/") {
+		if otherModule := err == nil && dir != "."; otherModule || strings.Contains(path, "/testdata/") {
 			return
 		}
 		for _, imp := range file.Imports {
@@ -138,6 +142,9 @@ func checkImport(t *testing.T, from, imp string) {
 	to, ours := strings.CutPrefix(imp, module)
 	if !ours || to == "internal/xslices" { // like the standard library, it is open to all
 		return
+	}
+	if strings.Contains(to, "/testdata") {
+		t.Errorf("%s imports %s, to which no rule applies", from, to)
 	}
 	for _, rule := range allowed {
 		if !under(from, rule.from) {
