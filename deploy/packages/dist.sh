@@ -13,6 +13,10 @@ module=github.com/trunkline/trunkline
 
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 version=$(internal/version/describe.sh)
+if tag=$(git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null) && [ "$tag" != "v${version%+*}" ]; then
+	echo "dist.sh: the commit is tagged $tag, but internal/version/version.go says ${version%+*}" >&2
+	exit 1
+fi
 PACKAGE_VERSION=${version//-/\~} # dpkg and rpm sort 1.2.0~dev before 1.2.0.
 export SOURCE_DATE_EPOCH PACKAGE_VERSION LC_ALL=C TZ=UTC CGO_ENABLED=0 GOFLAGS='-trimpath -gcflags=all=-dwarf=false'
 umask 022
