@@ -36,7 +36,7 @@ MAIN_TARGETS := demo build test test-all race lint ci check-release chaos bench 
 DESCRIBE     := awk -F ':.*\#\# ' '/^[a-z-]+:.*\#\# / { printf "  make %-19s %s\n", $$1, $$2 }'
 
 .DEFAULT_GOAL := help
-.PHONY: $(MAIN_TARGETS) help faults tool-everywhere test-long steps fuzz
+.PHONY: $(MAIN_TARGETS) help faults tool-everywhere test-long race-all steps fuzz
 
 help:
 	@for target in $(MAIN_TARGETS); do grep -h "^$$target:" $(MAKEFILE_LIST); done | $(DESCRIBE)
@@ -81,6 +81,9 @@ RACE_FLAGS := -short
 race: build ## run the short tests of the broker and the SDK with the race detector; needs a C compiler (RACE)
 	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(LESS_GC) $(GO_TEST) -tags $(TEST_TAGS) -race \
 	  -timeout 30m $(RACE_FLAGS) $(TEST_FLAGS) $(RACE)
+
+race-all: build faults ## run the long tests too with the race detector
+	$(MAKE) -o build race RACE_FLAGS=
 
 steps: ## stop the leader at every step of a replica move and of a decommission, with real Raft; two minutes
 	$(GO) test -tags faults,$(TEST_TAGS) -count 1 -timeout 10m -v -run TestLeadersEnd ./broker

@@ -8,7 +8,7 @@ CI_TESTS  := test-all mix deploy-if-changed compat conformance kafka-clients-sho
 # These run one at a time, because many of them judge how long a recovery takes.
 RELEASE_CHECKS := deploy-test planted chaos-smoke procedures steps sweep hostile fuzz demo kafka-clients kafka-exactly-once \
 	mqtt-clients mqtt-conformance keycloak console-incidents chat-test chaos-matrix chaos-power chaos-kafka \
-	chaos-transactions chaos-mqtt members peers test-peers dist-verify
+	chaos-transactions chaos-mqtt members peers test-peers test race-all dist-verify image-rootfs
 
 # The deployment tests depend on these files, and on the behaviour of brokers, which the other tests cover.
 DEPLOY_INPUTS := deploy Makefile go.mod docs/security.md 'broker/config*' cmd/trunklined 'cmd/trunkline/broker*' \

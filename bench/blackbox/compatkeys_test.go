@@ -67,7 +67,7 @@ func TestReleasedEnvironment(t *testing.T) {
 func variablesIn(t *testing.T, root string) map[string]bool {
 	t.Helper()
 	all := map[string]bool{}
-	for _, tree := range []string{"broker", "cmd"} {
+	for _, tree := range []string{"broker", "cmd", "internal"} {
 		require.NoError(t, filepath.WalkDir(filepath.Join(root, tree), func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") {
 				return err

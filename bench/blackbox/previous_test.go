@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -38,10 +39,15 @@ func release(t *testing.T, commit string) (bin, src string) {
 	require.NoError(t, err)
 	dir := filepath.Join(cache, "trunkline-previous", commit)
 	bin, src = filepath.Join(dir, "bin"), filepath.Join(dir, "src")
+	// Tests in this and other processes need the same release at the same time.
+	require.NoError(t, os.MkdirAll(filepath.Dir(dir), 0o700))
+	lock, err := os.Create(dir + ".lock")
+	require.NoError(t, err)
+	defer lock.Close()
+	require.NoError(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
 	if _, err := os.Stat(filepath.Join(bin, "done")); err == nil {
 		return bin, src
 	}
-	require.NoError(t, os.MkdirAll(filepath.Dir(dir), 0o700))
 	work, err := os.MkdirTemp(filepath.Dir(dir), "new-") //nolint:usetesting // it is renamed, so it must be in the same file system
 	require.NoError(t, err)
 	defer os.RemoveAll(work)
@@ -49,6 +55,7 @@ func release(t *testing.T, commit string) (bin, src string) {
 	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags", "-X github.com/trunkline/trunkline/broker.Version=previous",
 		"-o", filepath.Join(work, "bin")+"/", "./cmd/trunklined", "./cmd/trunkline", "./cmd/trunkbench")
 	build.Dir = filepath.Join(work, "src")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as its packages were built
 	out, err := build.CombinedOutput()
 	require.NoError(t, err, "build release %s: %s", commit, out)
 	require.NoError(t, os.WriteFile(filepath.Join(work, "bin", "done"), nil, 0o600))
