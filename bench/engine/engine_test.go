@@ -12,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/workload"
+	"github.com/trunkline/trunkline/internal/testsize"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -101,7 +102,7 @@ func TestPrimingIsNotMeasured(t *testing.T) {
 // With few messages in flight all are under way before the time that counts; with many some are sent in it, too.
 func TestNothingMeasuredIsInconclusive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, inFlight := range []int{10, 2000} {
+		for _, inFlight := range []int{10, testsize.Pick(200_000, 2000)} {
 			f := newFake()
 			f.halt = 100 // while it warms up
 			r := mustRun(t, f, small(func(w *workload.Workload) { w.ProducerRate, w.Loop, w.MaxInFlight = 0, workload.Closed, inFlight }))

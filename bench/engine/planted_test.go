@@ -24,7 +24,7 @@ func newBursts() (sleeper, error) {
 	return bursts{s}, err
 }
 
-// onPlanted runs a workload, in simulated time, on a system that misbehaves as its profile says.
+// onPlanted runs a workload on a system that misbehaves as its profile says.
 func onPlanted(t *testing.T, profile string, w *workload.Workload) *results.Run {
 	t.Helper()
 	sys, err := planted.Driver{}.Open(t.Context(), driver.Options{Profile: profile, Nodes: 3, Dir: t.TempDir()})
@@ -58,6 +58,15 @@ func TestEveryBrokenPromiseFailsTheRun(t *testing.T) {
 				require.Equal(t, results.Failed, got.Verdict)
 				require.Positive(t, broken(got.Checked))
 			})
+			if testing.Short() {
+				return
+			}
+			// A closed loop never waits, so it needs real time.
+			got := onPlanted(t, profile, small(func(w *workload.Workload) { w.ProducerRate, w.Loop = 0, workload.Closed }))
+			require.Equal(t, broken != nil, got.Verdict == results.Failed, got.Reasons)
+			if broken != nil {
+				require.Positive(t, broken(got.Checked))
+			}
 		})
 	}
 }
