@@ -311,3 +311,43 @@ func TestAnAssignmentIsNotPendingAfterTheLeadership(t *testing.T) {
 		require.Equal(t, want, got)
 	})
 }
+
+// shareSink keeps the shares that a member is sent.
+type shareSink struct {
+	framesink.Sink
+	shares []wire.Share
+}
+
+func (s *shareSink) Share(m *wire.Share) { s.shares = append(s.shares, *m) }
+
+// A third consumer joins while the first is slow to hand over to the second. The names decide who gets the partition,
+// so the test tries every order.
+func TestAnAssignmentIsPendingDuringARevocation(t *testing.T) {
+	assigned := 0
+	for _, names := range []string{"abc", "acb", "bac", "bca", "cab", "cba"} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t, 1, 1)
+			for _, name := range names[:2] {
+				c, _, err := f.managers[0].Open(t.Context(), f.replica(0, 0), &wire.ConsumeOpen{
+					Topic: tp.Topic, Subscription: "sub", Consumer: string(name), GraceMillis: 1000,
+				})
+				require.NoError(t, err)
+				defer c.Close()
+				time.Sleep(300 * time.Millisecond)
+			}
+			c, err := f.managers[0].Join(&wire.Join{Topic: tp.Topic, Subscription: "sub", Consumer: names[2:]})
+			require.NoError(t, err)
+			defer c.Close()
+			var got shareSink
+			for range 15 {
+				time.Sleep(100 * time.Millisecond)
+				require.NoError(t, c.Fill(&got))
+			}
+			for i, s := range got.shares {
+				require.Equal(t, i < len(got.shares)-1, s.Pending, "%s: %v", names, got.shares)
+				assigned += len(s.Partitions)
+			}
+		})
+	}
+	require.Positive(t, assigned)
+}

@@ -167,7 +167,8 @@ func (g *group) next(now time.Time) step {
 	} else {
 		s = g.nextWhileInactive(now)
 	}
-	if s.kind == stepWait && !g.changed { // the owner has been asked for its stream
+	// By now the owner has been asked for its stream, unless an earlier revocation must end first.
+	if s.kind == stepWait && !g.changed && (g.releaseDeadline.IsZero() || g.streams[g.owner] != nil) {
 		g.releaseNewcomers()
 	}
 	if s.kind == stepWait && g.changed {
