@@ -39,7 +39,7 @@ linters:
       require-specific: true
     misspell:
       locale: UK
-      ignore-rules: [color, finalize, levle, mosquitto]
+      ignore-rules: [analyze, color, colors, finalize, levle, mosquitto]
     staticcheck:
       checks: [all, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -QF1001, -QF1008]
     # architecture_test.go checks the imports of source files. These rules hold for tests too.
