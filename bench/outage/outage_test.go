@@ -21,7 +21,7 @@ func TestStepsFollowTheScheduleUntilOneFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		at := func(s int) time.Time { return begin.Add(time.Duration(s) * time.Second) }
-		from := func(s time.Duration) Times { return Times{at(s), at(s + 1), at(s + 2), at(s + 3)} }
+		from := func(s int) Times { return Times{at(s), at(s + 1), at(s + 2), at(s + 3)} }
 		steps := []Step{slowStep(), slowStep(), slowStep(), slowStep(), slowStep()}
 		steps[0].At, steps[0].Every = at(5), time.Hour
 		steps[1].Wait = 2 * time.Second
