@@ -37,6 +37,7 @@ var points = []string{
 	// of the file system: an operation on a path (storefs.Op)
 	"fs.open", "fs.mkdir", "fs.remove", "fs.rename", "fs.link", "fs.readdir", "fs.stat", "fs.syncdir", "fs.read", "fs.write",
 	"fs.truncate", "fs.sync", "fs.datasync", "fs.reserve", "fs.writeback", "fs.close",
+	"fs.readall", "fs.replace", "fs.lock", "fs.space",
 
 	clockPoint, // a look at the wall clock
 
