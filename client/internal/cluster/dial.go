@@ -50,6 +50,7 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []dialFunc,
 	failed := ErrNoBroker // nothing is left to be tried
 	var again []dialFunc
 	var b backoff
+	var answeredAt time.Time
 	trying := make(dialAttempts)
 	defer func() {
 		cancel(conn.ErrReplaced)
@@ -58,7 +59,12 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []dialFunc,
 	for untried := len(left); untried > 0 || trying.undecided(); {
 		select {
 		case <-next.C:
-			if len(left) == 0 && !trying.answered() {
+			if len(left) == 0 {
+				// A broker that dies after the handshake falls silent, so its answers count only for a while.
+				if busy := busyStart - time.Since(answeredAt); busy > 0 && trying.answered() {
+					next.Reset(busy)
+					continue
+				}
 				left, again = again, nil
 			}
 			if len(left) == 0 {
@@ -77,6 +83,7 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []dialFunc,
 			next.Reset(head << min(len(trying)-1, 6))
 		case <-answers:
 			heard()
+			answeredAt = time.Now()
 			next.Reset(busyStart)
 		case t := <-results:
 			delete(trying, t)
