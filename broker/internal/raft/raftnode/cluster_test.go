@@ -232,9 +232,10 @@ func (c *cluster) kill(id protocol.BrokerID) {
 // elections are those until one is won. Each gets twice the time of the one before: asked again and again, a candidate begins the next term
 // before a busy disk has its votes for this one.
 type elections struct {
-	begun int
-	pause time.Duration
-	next  time.Time
+	candidates int // that stand in turn; only one of them may have the whole log, so the time doubles once per round
+	begun      int
+	pause      time.Duration
+	next       time.Time
 }
 
 // stand has a broker stand for election, unless one is under way.
@@ -243,8 +244,10 @@ func (e *elections) stand(b *testBroker, shard uint64) {
 	if now.Before(e.next) {
 		return
 	}
+	if e.begun%max(e.candidates, 1) == 0 {
+		e.pause = max(2*e.pause, campaignWindow)
+	}
 	e.begun++
-	e.pause = max(2*e.pause, campaignWindow)
 	e.next = now.Add(e.pause)
 	b.node.Campaign(shard)
 }

@@ -43,11 +43,16 @@ func (c *cluster) leader() *testBroker {
 		require.Less(c.t, time.Since(begun), soon, "nobody leads")
 		var leaderless []*testBroker
 		for _, id := range slices.Sorted(maps.Keys(c.brokers)) {
-			if l, known := c.brokers[id].node.Leader(testShard); !known || c.brokers[l.Leader] == nil {
+			node := c.brokers[id].node
+			if _, runs := node.shard(testShard); !runs || node.isLearner(testShard) {
+				continue
+			}
+			if l, known := node.Leader(testShard); !known || c.brokers[l.Leader] == nil {
 				leaderless = append(leaderless, c.brokers[id])
 			}
 		}
 		if n := len(leaderless); n > 0 {
+			e.candidates = n
 			e.stand(leaderless[e.begun%n], testShard)
 		}
 		time.Sleep(campaignEvery)
