@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/internal/commands"
 )
 
 var (
@@ -44,16 +45,12 @@ func TestNormalBuildHoldsNoFailpoint(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test")
 	}
-	dir := t.TempDir()
-	build := func(name string, args ...string) []byte {
-		out, err := exec.CommandContext(t.Context(), "go", append(append([]string{"build", "-ldflags", "-s -w", "-o", filepath.Join(dir, name)}, args...),
-			"../../cmd/trunklined")...).CombinedOutput()
-		require.NoError(t, err, "%s", out)
-		binary, err := os.ReadFile(filepath.Join(dir, name))
-		require.NoError(t, err)
-		return binary
-	}
-	normal, faulty := build("normal"), build("faulty", "-tags", "faults")
+	dir, err := commands.Build(t.TempDir(), "trunklined", commands.Faulty)
+	require.NoError(t, err)
+	normal, err := os.ReadFile(filepath.Join(dir, "trunklined"))
+	require.NoError(t, err)
+	faulty, err := os.ReadFile(filepath.Join(dir, commands.Faulty))
+	require.NoError(t, err)
 	for _, name := range append(table(t), "TRUNKLINE_FAILPOINTS", "/debug/failpoints", "injectedReuse", "injectedOldEpoch") {
 		require.False(t, bytes.Contains(normal, []byte(name)), "%s is in the normal build", name)
 		require.True(t, bytes.Contains(faulty, []byte(name)), "%s is not in the build with failpoints", name)
