@@ -1,9 +1,10 @@
 # The steps of CI, and the checks that a release needs beyond them.
 
-# CI runs CI_JOBS steps at a time, the longest first, because many tests mostly wait.
+# Each step of CI_ALONE fills the machine. The others often wait, so CI_JOBS of them run at a time, the longest first.
 CI_JOBS   ?= 2
 CI_STATIC := lint tool-everywhere console-check chat-check
-CI_TESTS  := test-all mix deploy-if-changed compat conformance kafka-clients-short mqtt-clients-short console-test race
+CI_ALONE  := test-all race
+CI_TESTS  := deploy-if-changed mix compat conformance kafka-clients-short mqtt-clients-short console-test
 
 # These run one at a time, because many of them judge how long a recovery takes.
 RELEASE_CHECKS := deploy-test planted chaos-smoke procedures steps sweep hostile fuzz demo kafka-clients kafka-exactly-once \
@@ -19,7 +20,7 @@ STEPS = MAKE='$(MAKE_COMMAND)' .ci/steps $(BIN)/steps
 .PHONY: ci-prepare ci-static ci-tests race-build deploy-test deploy-if-changed
 
 ci: ## run what CI runs, and print the time of each step
-	@$(STEPS) $(CI_JOBS) $(CI_TESTS) $(CI_STATIC)
+	@$(STEPS) $(CI_JOBS) $(CI_ALONE) '$(CI_TESTS) $(CI_STATIC)'
 
 check-release: ## run every check that CI leaves out; needs root, and takes several hours
 	@$(STEPS) 1 $(RELEASE_CHECKS)
@@ -28,7 +29,7 @@ check-release: ## run every check that CI leaves out; needs root, and takes seve
 ci-prepare: build faults $(CONSOLE_KIT)
 
 ci-static: $(CI_STATIC)
-ci-tests: $(CI_TESTS)
+ci-tests: $(CI_ALONE) $(CI_TESTS)
 
 race-build:
 	CGO_ENABLED=1 $(GO) list -tags $(TEST_TAGS) -race -test -export $(RACE) >/dev/null
