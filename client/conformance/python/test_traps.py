@@ -9,6 +9,7 @@ import asyncio
 import subprocess
 import sys
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from aioquic.quic import events
@@ -83,24 +84,22 @@ TRAPS: dict[str, tuple[type, str, str, str]] = {
 }
 
 
+def play(name: str) -> subprocess.CompletedProcess[str]:
+    """Runs the kit against the client with one trap."""
+    command = [str(KIT), "-patience", "8s", "-only", TRAPS[name][2], sys.executable, __file__, name]
+    return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+
+
 class Traps(unittest.TestCase):
-    """Plays the scenarios at once."""
+    """Plays two scenarios at a time, because a client's start counts against the kit's patience."""
 
     def test_all(self) -> None:
         """Each trap is found out, and named."""
-        runs = {
-            name: subprocess.Popen(
-                [KIT, "-patience", "8s", "-only", scenario, sys.executable, __file__, name],
-                stdout=subprocess.PIPE,
-                text=True,
-            )
-            for name, (_, _, scenario, _) in TRAPS.items()
-        }
-        for name, run in runs.items():
-            said, _ = run.communicate()
-            with self.subTest(name):
-                self.assertEqual(1, run.returncode, said)
-                self.assertIn(TRAPS[name][3], said)
+        with ThreadPoolExecutor(2) as pool:
+            for name, run in zip(TRAPS, pool.map(play, TRAPS)):
+                with self.subTest(name):
+                    self.assertEqual(1, run.returncode, run.stdout)
+                    self.assertIn(TRAPS[name][3], run.stdout)
 
 
 if __name__ == "__main__":
