@@ -121,7 +121,7 @@ func (c *cluster) config(id protocol.BrokerID, boot byte) Config {
 func (c *cluster) start(cfg Config) *testBroker {
 	c.t.Helper()
 	b := &testBroker{
-		id: cfg.Self, events: make(chan string, 100), rejected: make(chan Reject, 100),
+		id: cfg.Self, events: make(chan string, 4*MaxPeers), rejected: make(chan Reject, 100),
 		messages: make(chan pb.MessageBatch, 1000), chunks: make(chan pb.Chunk, 1000), payloads: make(chan string, 1000),
 	}
 	cfg.OnPeerDown = func(p protocol.BrokerID, boot [16]byte, cause string) {
