@@ -24,7 +24,12 @@ const bootstrapRetry = time.Second
 // to switch it on, or if the broker has just joined. No client may be admitted meanwhile.
 func (m *Manager) AccessUnknown() bool {
 	im := m.Meta.Image()
-	return !im.Access.On && (m.requiresAccess(im.Level) || m.accessPending.Load() || m.dir.Identity().AccessOn)
+	if im.Access.On {
+		return false
+	}
+	// The data directory learns of a change after the image does, so it counts only until the image has passed it.
+	id := m.dir.Identity()
+	return m.requiresAccess(im.Level) || m.accessPending.Load() || id.AccessOn && im.Version <= id.AccessVersion
 }
 
 // requiresAccess reports whether the configuration forbids serving clients without access control. At a level that has
