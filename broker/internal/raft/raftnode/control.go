@@ -159,12 +159,10 @@ func (n *Node) Compact(ctx context.Context, id, keepFrom uint64) error {
 	if err != nil {
 		return fmt.Errorf("raftnode: compact shard %d: %w", id, refusal(err))
 	}
-	begun := time.Now()
 	select {
-	case r := <-rs.AppliedC():
+	case r := <-n.observeCompaction(rs):
 		switch {
 		case r.Completed():
-			n.metrics.compacted(time.Since(begun))
 			return nil
 		case r.Rejected():
 			return fmt.Errorf("raftnode: compact shard %d: %w", id, n.ignored(id, keepFrom))
@@ -173,6 +171,23 @@ func (n *Node) Compact(ctx context.Context, id, keepFrom uint64) error {
 	case <-ctx.Done():
 		return fmt.Errorf("raftnode: compact shard %d: %w", id, ctx.Err())
 	}
+}
+
+// observeCompaction passes on the result of a compaction, and records its duration even if the caller has stopped
+// waiting. The metric would otherwise miss exactly the slow compactions.
+func (n *Node) observeCompaction(rs *dragonboat.RequestState) <-chan dragonboat.RequestResult {
+	begun, result := time.Now(), make(chan dragonboat.RequestResult, 1)
+	n.wg.Go(func() {
+		select {
+		case r := <-rs.AppliedC():
+			if r.Completed() {
+				n.metrics.compacted(time.Since(begun))
+			}
+			result <- r
+		case <-n.stop:
+		}
+	})
+	return result
 }
 
 // ignored returns why Dragonboat ignored the request for a snapshot with which the entries below keepFrom were to be dropped. It

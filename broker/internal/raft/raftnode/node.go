@@ -178,7 +178,7 @@ type Node struct {
 	muted    failedShards
 
 	stop    chan struct{}
-	wg      sync.WaitGroup // dispatch, campaign, ticker and retire goroutines
+	wg      sync.WaitGroup // the goroutines of the node
 	closing sync.Once
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lni/dragonboat/v4"
 	sm "github.com/lni/dragonboat/v4/statemachine"
+	dto "github.com/prometheus/client_model/go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
@@ -24,6 +25,7 @@ type slow struct {
 	send    chan struct{}
 	held    atomic.Bool
 	sync    chan struct{} // ends the waits of syncs
+	onHeld  func()        // if it is set, each sync that has to wait calls it
 	shard   uint64
 }
 
@@ -38,6 +40,9 @@ func (s *slow) SaveSnapshot(frozen any, w io.Writer, stopc <-chan struct{}) erro
 
 func (s *slow) Sync() error {
 	if s.held.Load() {
+		if s.onHeld != nil {
+			s.onHeld()
+		}
 		<-s.sync
 	}
 	return s.Machine.Sync()
@@ -160,6 +165,25 @@ func TestIgnoredCompactions(t *testing.T) {
 	release()
 	require.Eventually(t, func() bool { return b.node.ForgetBeginning(c.context(), testShard) == nil }, soon, 5*time.Millisecond)
 	require.ErrorIs(t, b.node.Compact(c.context(), testShard, 2), ErrNothingToCompact)
+}
+
+func TestACompactionIsMeasuredAfterItsCallerHasLeft(t *testing.T) {
+	c := newClusterOf(t, t.TempDir(), 1, 1)
+	b := c.open(1)
+	ctx, leave := context.WithCancel(c.context())
+	defer leave()
+	s := &slow{shard: testShard, sync: make(chan struct{}), onHeld: leave}
+	release := sync.OnceFunc(func() { close(s.sync) })
+	t.Cleanup(release)
+	c.host(b, s, 1)
+	c.touch(b, testShard)
+	s.held.Store(true)
+	require.ErrorIs(t, b.node.Compact(ctx, testShard, 2), context.Canceled)
+	release()
+	require.Eventually(t, func() bool {
+		var m dto.Metric
+		return b.node.metrics.snapshots.Write(&m) == nil && m.GetHistogram().GetSampleCount() == 1
+	}, soon, 5*time.Millisecond)
 }
 
 var _ sm.IOnDiskStateMachine = (*slow)(nil)
