@@ -152,10 +152,14 @@ func (e *env) leader(t testing.TB, topic string, p protocol.Partition) int {
 		if err != nil {
 			return err
 		}
-		if leader = d.Partitions[p].Leader; leader == 0 {
-			return fmt.Errorf("no leader")
+		// Followers name a broker that was just killed until they have a successor, so the leader itself must confirm.
+		leader = d.Partitions[p].Leader
+		for _, r := range d.Partitions[p].States {
+			if r.Broker == leader && r.Leading {
+				return nil
+			}
 		}
-		return nil
+		return fmt.Errorf("no leader")
 	})
 	return int(leader)
 }
