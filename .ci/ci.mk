@@ -4,7 +4,7 @@
 CI_JOBS   ?= 2
 CI_STATIC := lint tool-everywhere console-check chat-check
 CI_ALONE  := test-all race
-CI_TESTS  := deploy-if-changed mix compat conformance kafka-clients-short mqtt-clients-short console-test
+CI_TESTS  := deploy-if-changed mix console-test compat conformance mqtt-clients-short kafka-clients-short
 
 # These run one at a time, because many of them judge how long a recovery takes.
 RELEASE_CHECKS := deploy-test planted chaos-smoke procedures steps sweep hostile fuzz demo kafka-clients kafka-exactly-once \
