@@ -54,7 +54,7 @@ type commits struct {
 // startCommits makes the topic and begins. It is ended by close, also if startCommits failed.
 func startCommits(ctx context.Context, c *client.Client, o *Options, h *health, p *positions) (*commits, error) {
 	m := &commits{
-		begun: h.begun, live: h.live, part: int32(o.Partitions), ledger: verify.NewLedger(1, committers), pauses: pause.New(1),
+		begun: h.begun, live: h.live, part: int32(o.Partitions), ledger: verify.NewLedger(1, committers), pauses: pause.New(),
 		taken: make([]atomic.Int64, committers), alone: newOneSided(committers), client: c, Tally: fault.Tally{Name: commitTopic},
 	}
 	producing, stop := context.WithCancel(ctx)

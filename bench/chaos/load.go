@@ -88,7 +88,7 @@ func newLoad(o *Options, h *health) *load {
 		window:     o.InFlight,
 		ledger:     verify.NewLedger(o.Producers*o.Partitions, o.Subscriptions),
 		trail:      verify.NewTrail(o.Partitions),
-		pauses:     pause.New(o.Partitions),
+		pauses:     pause.New(),
 		quiet:      newDelays(),
 		grown:      newDelays(),
 		changing:   newDelays(),
@@ -341,3 +341,8 @@ func (l *load) close(ctx context.Context) error {
 	l.consumers.Wait()
 	return errors.Join(errs...)
 }
+
+// Counts holds one counter for each partition.
+//
+// Deprecated: Use [verify.Counts].
+type Counts = verify.Counts

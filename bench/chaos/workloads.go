@@ -8,14 +8,11 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/keyvalue"
 	"github.com/trunkline/trunkline/bench/chaos/transactions"
 	"github.com/trunkline/trunkline/bench/verify"
-	"github.com/trunkline/trunkline/internal/localcluster"
 )
 
 // workload is a set of clients and checkers that runs beside the load of messages. The run's goroutine calls its
 // methods in this order, and calls FaultBegins and AwaitProgress repeatedly.
 type workload interface {
-	// Start starts the clients, which run until ctx ends.
-	Start(ctx context.Context, c *localcluster.Cluster) error
 	// FaultBegins announces that brokers may fail until AwaitProgress returns.
 	FaultBegins()
 	// AwaitProgress waits until the clients work again, because the next fault could end a hang and so hide it.
@@ -24,7 +21,7 @@ type workload interface {
 	Finish(ctx context.Context) error
 	// Findings stops the clients, even without Finish, and returns what each checker has found.
 	Findings() map[string]verify.Findings
-	// Close releases everything, even if Start failed.
+	// Close releases everything, even if the start has failed.
 	Close(ctx context.Context) error
 }
 
@@ -36,22 +33,34 @@ type namedWorkload struct {
 
 // startWorkloads starts the workloads that the options and scenarios ask for.
 func (r *run) startWorkloads(ctx context.Context) error {
-	var wanted []namedWorkload
 	if r.opts.Keys {
-		r.keys = keyvalue.New(&r.stage)
-		wanted = append(wanted, namedWorkload{"keys", r.keys})
+		var err error
+		r.keys, err = keyvalue.Start(ctx, keyvalue.Config{
+			ContextFile: r.cluster.Context(), Dir: r.cluster.Dir(),
+			Replicas: r.stage.Replicas, Seed: r.stage.Seed, Tally: r.stage.Tally("keys"),
+		})
+		if err := r.addWorkload("keys", r.keys, err); err != nil {
+			return err
+		}
 	}
 	if r.opts.usesTransactions() {
-		wanted = append(wanted, namedWorkload{"transactions", transactions.Of(&r.stage)})
+		w := transactions.Of(&r.stage)
+		if err := r.addWorkload("transactions", w, w.Start(ctx, r.cluster)); err != nil {
+			return err
+		}
 	}
 	if r.opts.usesMQTT() {
-		wanted = append(wanted, namedWorkload{"MQTT workload", devices.New(&r.stage, r.opts.Devices)})
+		w := devices.New(&r.stage, r.cluster, r.opts.Devices)
+		return r.addWorkload("MQTT workload", w, w.Start(ctx))
 	}
-	for _, w := range wanted {
-		r.workloads = append(r.workloads, w)
-		if err := w.Start(ctx, r.cluster); err != nil {
-			return fmt.Errorf("%s: %w", w.name, err)
-		}
+	return nil
+}
+
+// addWorkload keeps a workload even if its start has failed, because it must be closed.
+func (r *run) addWorkload(name string, w workload, startErr error) error {
+	r.workloads = append(r.workloads, namedWorkload{name, w})
+	if startErr != nil {
+		return fmt.Errorf("%s: %w", name, startErr)
 	}
 	return nil
 }

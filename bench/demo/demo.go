@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -106,12 +107,12 @@ func (r *run) demonstrate(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	stopProgress := background.Go(ctx, t.Progress)
-	err = r.injectFaults(ctx, t)
+	kills, err := r.injectFaults(ctx, t)
 	stopProgress()
 	if err != nil {
 		return nil, errors.Join(err, t.Abandon(ctx))
 	}
-	v, err := t.Judge(ctx)
+	v, err := t.Judge(ctx, kills)
 	if err != nil {
 		return nil, err
 	}
@@ -126,24 +127,27 @@ func (r *run) record(n int) client.Record {
 
 // injectFaults kills (or stops) the busiest leader opts.Kills times, one at a time, and goes on until the whole input was published
 // once.
-func (r *run) injectFaults(ctx context.Context, t *trial.Trial) error {
+func (r *run) injectFaults(ctx context.Context, t *trial.Trial) ([]trial.Kill, error) {
 	what := "kill"
 	if r.opts.Hang {
 		what = "hang"
 	}
-	err := t.Strike(ctx, r.opts.Kills, func(n int, k trial.Kill) {
-		r.Say("%s %d of %d: broker %d led %d partitions; publish pause %v", what, n, r.opts.Kills, k.Broker, len(k.Partitions),
+	var kills []trial.Kill
+	for len(kills) < r.opts.Kills {
+		k, err := t.Strike(ctx)
+		if err != nil {
+			return kills, fmt.Errorf("%s %d: %w", what, len(kills)+1, err)
+		}
+		kills = append(kills, k)
+		r.Say("%s %d of %d: broker %d led %d partitions; publish pause %v", what, len(kills), r.opts.Kills, k.Broker, len(k.Partitions),
 			k.Pause.Round(100*time.Microsecond))
-	})
-	if err != nil {
-		return err
 	}
 	for {
 		if !wait.For(ctx, trial.Settle) {
-			return ctx.Err()
+			return kills, ctx.Err()
 		}
 		if t.Sent() >= len(r.input.lines) {
-			return nil
+			return kills, nil
 		}
 	}
 }

@@ -17,9 +17,9 @@ type pauses struct {
 }
 
 func newPauses(subscriptions, partitions int) *pauses {
-	p := &pauses{publish: pause.New(partitions)}
+	p := &pauses{publish: pause.New()}
 	for range subscriptions {
-		p.deliver = append(p.deliver, pause.New(partitions))
+		p.deliver = append(p.deliver, pause.New())
 		p.next = append(p.next, make([]atomic.Int64, partitions))
 	}
 	return p

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/drivers"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -45,8 +46,7 @@ type process struct {
 }
 
 // Main is a client process: it reads its Task and then Orders from in until that ends, and reports to out.
-// The task may name any of the known drivers.
-func Main(ctx context.Context, in io.Reader, out io.Writer, known ...driver.Driver) error {
+func Main(ctx context.Context, in io.Reader, out io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p := &process{out: gob.NewEncoder(out)}
@@ -55,7 +55,7 @@ func Main(ctx context.Context, in io.Reader, out io.Writer, known ...driver.Driv
 		return fmt.Errorf("task: %w", err)
 	}
 	if p.task.Driver != "" {
-		found, err := driver.Parse(p.task.Driver, known...)
+		found, err := drivers.Parse(p.task.Driver)
 		if err != nil {
 			return err
 		}

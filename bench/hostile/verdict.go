@@ -35,7 +35,7 @@ func (r *run) attack(ctx context.Context) error {
 	if err := r.fire(ctx, t); err != nil {
 		return errors.Join(err, t.Abandon(ctx))
 	}
-	v, err := t.Judge(ctx)
+	v, err := t.Judge(ctx, nil)
 	if err != nil {
 		r.violation("the checked traffic cannot be judged: %v", err)
 	} else {

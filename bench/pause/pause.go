@@ -20,7 +20,9 @@ type Gap struct {
 }
 
 // Meter records the gaps of each partition. Its queries see only gaps that have ended; use At to include the others.
-type Meter struct{ partitions []partition }
+type Meter struct {
+	partitions sync.Map // from int32 to *partition, so that the senders of different partitions share no lock
+}
 
 type partition struct {
 	mu          sync.Mutex
@@ -29,12 +31,20 @@ type partition struct {
 	gaps        []Gap     // append-only
 }
 
-// New returns a meter for partitions that are numbered from 0.
-func New(partitions int) *Meter { return &Meter{make([]partition, partitions)} }
+// New returns a meter that has seen nothing.
+func New() *Meter { return &Meter{} }
+
+func (m *Meter) partition(part int32) *partition {
+	p, ok := m.partitions.Load(part)
+	if !ok {
+		p, _ = m.partitions.LoadOrStore(part, &partition{})
+	}
+	return p.(*partition)
+}
 
 // Sent notes that a record waits on a partition.
 func (m *Meter) Sent(part int32, now time.Time) {
-	p := &m.partitions[part]
+	p := m.partition(part)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.outstanding <= 0 && now.After(p.last) {
@@ -45,7 +55,7 @@ func (m *Meter) Sent(part int32, now time.Time) {
 
 // Answered notes an answer. It may come before its Sent, where two observers report.
 func (m *Meter) Answered(part int32, now time.Time) {
-	p := &m.partitions[part]
+	p := m.partition(part)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.outstanding > 0 && now.Sub(p.last) >= minGap {
@@ -59,7 +69,7 @@ func (m *Meter) Answered(part int32, now time.Time) {
 
 // Abandoned notes that a record no longer waits. The gap continues for the other records.
 func (m *Meter) Abandoned(part int32) {
-	p := &m.partitions[part]
+	p := m.partition(part)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.outstanding--
@@ -67,32 +77,31 @@ func (m *Meter) Abandoned(part int32) {
 
 // At returns a snapshot for queries, in which the gaps that are still open end now.
 func (m *Meter) At(now time.Time) *Meter {
-	snapshot := New(len(m.partitions))
-	for i := range m.partitions {
-		p := &m.partitions[i]
+	snapshot := New()
+	for _, part := range m.Partitions() {
+		p := m.partition(part)
 		p.mu.Lock()
 		gaps := slices.Clip(p.gaps)
 		if p.outstanding > 0 {
-			gaps = append(gaps, Gap{int32(i), p.last, now})
+			gaps = append(gaps, Gap{part, p.last, now})
 		}
 		p.mu.Unlock()
-		snapshot.partitions[i].gaps = gaps
+		snapshot.partition(part).gaps = gaps
 	}
 	return snapshot
 }
 
-// Partitions returns the numbers of all partitions.
-func (m *Meter) Partitions() []int32 {
-	all := make([]int32, len(m.partitions))
-	for i := range all {
-		all[i] = int32(i)
+// Partitions returns the numbers of the partitions that the meter has seen, in no order.
+func (m *Meter) Partitions() (all []int32) {
+	for part := range m.partitions.Range {
+		all = append(all, part.(int32))
 	}
 	return all
 }
 
 func (m *Meter) each(parts []int32, visit func(Gap)) {
 	for _, part := range parts {
-		p := &m.partitions[part]
+		p := m.partition(part)
 		p.mu.Lock()
 		gaps := p.gaps
 		p.mu.Unlock()

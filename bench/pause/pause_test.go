@@ -8,7 +8,7 @@ import (
 )
 
 func TestPauseIsTheLongestTimeWithoutAnAnswerWhileRecordsWait(t *testing.T) {
-	p := New(2)
+	p := New()
 	t0 := time.Unix(1000, 0)
 	at := func(ms int) time.Time { return t0.Add(time.Duration(ms) * time.Millisecond) }
 	p.Sent(0, at(0))
@@ -26,7 +26,7 @@ func TestPauseIsTheLongestTimeWithoutAnAnswerWhileRecordsWait(t *testing.T) {
 }
 
 func TestLongestGapsByTheirBeginning(t *testing.T) {
-	p := New(2)
+	p := New()
 	at := func(ms int) time.Time { return time.Unix(1000, 0).Add(time.Duration(ms) * time.Millisecond) }
 	for i, long := range []int{10, 300, 50, 200} {
 		p.Sent(int32(i%2), at(1000*i))

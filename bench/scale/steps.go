@@ -147,18 +147,21 @@ func (r *run) kill(ctx context.Context, res *Result) error {
 	if err != nil {
 		return err
 	}
-	err = t.Strike(ctx, r.opts.Kills, func(n int, k trial.Kill) {
+	var kills []trial.Kill
+	for len(kills) < r.opts.Kills {
+		k, err := t.Strike(ctx)
+		if err != nil {
+			return errors.Join(fmt.Errorf("kill %d: %w", len(kills)+1, err), t.Abandon(ctx))
+		}
+		kills = append(kills, k)
 		pause := float64(k.Pause.Microseconds()) / 1000
 		res.Kills = append(res.Kills, pause)
-		r.Say("kill %d of %d: broker %d led %d partitions; publish pause %.1f ms", n, r.opts.Kills, k.Broker, len(k.Partitions), pause)
+		r.Say("kill %d of %d: broker %d led %d partitions; publish pause %.1f ms", len(kills), r.opts.Kills, k.Broker, len(k.Partitions), pause)
 		if k.Pause > r.opts.MaxPause {
-			r.miss(res, "kill %d cost %v, more than %v", n, k.Pause.Round(time.Millisecond), r.opts.MaxPause)
+			r.miss(res, "kill %d cost %v, more than %v", len(kills), k.Pause.Round(time.Millisecond), r.opts.MaxPause)
 		}
-	})
-	if err != nil {
-		return errors.Join(err, t.Abandon(ctx))
 	}
-	v, err := t.Judge(ctx)
+	v, err := t.Judge(ctx, kills)
 	if err != nil {
 		return err
 	}

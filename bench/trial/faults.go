@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
@@ -36,16 +35,15 @@ type Kill struct {
 
 func (k *Kill) end() time.Time { return k.at.Add(watch) }
 
-// Strike takes the busiest leader out n times. Before each fault it lets the traffic settle. After each it waits until
-// the victim has caught up, and calls report with the number of the fault, counted from 1.
-func (t *Trial) Strike(ctx context.Context, n int, report func(int, Kill)) error {
-	var k Kill // the current one
-	what, step := "kill", outage.Step{
+// Strike lets the traffic settle, takes the busiest leader out and brings it back, and waits until it has caught up.
+func (t *Trial) Strike(ctx context.Context) (Kill, error) {
+	var k Kill
+	step := outage.Step{
 		Wait: Settle, Hit: outage.Each(t.cluster.Kill), Hold: t.opts.Hold,
 		Restore: outage.Each(t.cluster.Start).Within(recoverLimit),
 	}
 	if t.opts.Hang {
-		what, step.AlwaysRestore = "hang", true
+		step.AlwaysRestore = true
 		step.Hit = func(context.Context, []int) error { return t.cluster.Pause(k.Broker) }
 		step.Restore = func(context.Context, []int) error { return t.cluster.Resume(k.Broker) }
 	}
@@ -62,14 +60,10 @@ func (t *Trial) Strike(ctx context.Context, n int, report func(int, Kill)) error
 		}
 		k.at, k.back, k.recovered = times.Began, times.Back, time.Now()
 		k.Pause = t.load.Pauses.Longest(k.Partitions, k.at, k.end())
-		t.kills = append(t.kills, k)
-		report(len(t.kills), k)
 		return nil
 	}
-	if _, err := outage.Run(ctx, slices.Repeat([]outage.Step{step}, max(n, 0))...); err != nil {
-		return fmt.Errorf("%s %d: %w", what, len(t.kills)+1, err)
-	}
-	return nil
+	_, err := outage.Run(ctx, step)
+	return k, err
 }
 
 // busiest returns the broker that leads the most partitions, and those partitions.

@@ -35,7 +35,7 @@ type Load struct {
 
 // NewLoad returns a load that has not begun.
 func NewLoad(partitions int) *Load {
-	return &Load{Pauses: pause.New(partitions), Acked: make(verify.Counts, partitions), stop: func() {}}
+	return &Load{Pauses: pause.New(), Acked: make(verify.Counts, partitions), stop: func() {}}
 }
 
 // Add hands a producer to a load that has not begun. Close closes it.

@@ -39,7 +39,6 @@ type Trial struct {
 	opts    Options
 	cluster *localcluster.Cluster
 	client  *client.Client
-	kills   []Kill
 
 	producer       *client.Producer
 	sub            *client.Subscription
@@ -58,7 +57,7 @@ type Trial struct {
 func Start(ctx context.Context, cl *localcluster.Cluster, c *client.Client, opts Options) (*Trial, error) {
 	t := &Trial{
 		opts: opts, cluster: cl, client: c,
-		load: NewLoad(opts.Partitions), deliveryPauses: pause.New(opts.Partitions), delivered: map[int32][]verify.Entry{},
+		load: NewLoad(opts.Partitions), deliveryPauses: pause.New(), delivered: map[int32][]verify.Entry{},
 	}
 	open, cancel := context.WithTimeout(ctx, openLimit)
 	defer cancel()

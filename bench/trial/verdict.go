@@ -42,7 +42,7 @@ func (v *Verdict) OK() bool {
 
 // Judge ends publishing, reads everything back and compares it with what senders and consumers were told. An error means that this could
 // not be done; whether the promises held is in the Verdict.
-func (t *Trial) Judge(ctx context.Context) (*Verdict, error) {
+func (t *Trial) Judge(ctx context.Context, kills []Kill) (*Verdict, error) {
 	if err := t.closeProducer(ctx); err != nil {
 		return nil, errors.Join(err, t.closeSubscription(ctx))
 	}
@@ -73,13 +73,13 @@ func (t *Trial) Judge(ctx context.Context) (*Verdict, error) {
 	if err := t.load.FirstError(); err != nil {
 		t.opts.Say("first publish that failed: %v", err)
 	}
-	return t.verdict(stored, delivered), nil
+	return t.verdict(kills, stored, delivered), nil
 }
 
-func (t *Trial) verdict(stored, delivered *verify.Report) *Verdict {
+func (t *Trial) verdict(kills []Kill, stored, delivered *verify.Report) *Verdict {
 	var publish, delivery, back []time.Duration
 	every := t.load.Pauses.Partitions()
-	for _, k := range t.kills {
+	for _, k := range kills {
 		back = append(back, t.load.Pauses.Longest(every, k.back, k.recovered))
 		publish = append(publish, t.load.Pauses.Longest(k.Partitions, k.at, k.end()))
 		delivery = append(delivery, t.deliveryPauses.Longest(k.Partitions, k.at, k.end()))
@@ -88,7 +88,7 @@ func (t *Trial) verdict(stored, delivered *verify.Report) *Verdict {
 		Published: len(t.history), Acked: t.Acked(), Delivered: t.received, Failed: int(t.load.Failed.Load()),
 		Lost: stored.Lost + delivered.Lost, Duplicated: stored.Duplicated + delivered.Duplicated,
 		Reordered: stored.Reordered + delivered.Reordered, Phantom: stored.Phantom, Diverged: stored.Diverged + stored.Gaps,
-		LeaderKills: len(t.kills), PublishPause: pause.Of(publish), DeliveryPause: pause.Of(delivery), ReturnPause: pause.Of(back),
+		LeaderKills: len(kills), PublishPause: pause.Of(publish), DeliveryPause: pause.Of(delivery), ReturnPause: pause.Of(back),
 	}
 	for p := range t.opts.Partitions {
 		_, epoch := t.client.Leader(t.opts.Topic, protocol.Partition(p))

@@ -134,7 +134,7 @@ func fleetClientCommand() *cobra.Command {
 		Use: "fleet-client", Hidden: true, Args: cobra.NoArgs,
 		Short: "Run clients for the fleet command, which read commands from standard input and report on standard output",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return fleet.Main(cmd.Context(), os.Stdin, os.Stdout, drivers.All()...)
+			return fleet.Main(cmd.Context(), os.Stdin, os.Stdout)
 		},
 	}
 }

@@ -62,9 +62,9 @@ type Workload struct {
 }
 
 // New returns a workload with at least two devices. The caller must close it.
-func New(s *fault.Stage, devices int) *Workload {
+func New(s *fault.Stage, c *localcluster.Cluster, devices int) *Workload {
 	w := &Workload{
-		tally: s.Tally(Name), random: rand.New(rand.NewPCG(s.Seed, 0)), stopDevices: func() {}, stopReader: func() {},
+		tally: s.Tally(Name), cluster: c, random: rand.New(rand.NewPCG(s.Seed, 0)), stopDevices: func() {}, stopReader: func() {},
 		burstInterval: time.Duration(devices) * time.Second * (1 + maxBurst) / 2 / messageRate, slack: min(s.Slack, maxSlack),
 	}
 	var topics []*topic
@@ -80,8 +80,7 @@ func New(s *fault.Stage, devices int) *Workload {
 }
 
 // Start connects the devices, and lets them publish once all have subscribed. The cluster needs MQTT listeners.
-func (w *Workload) Start(ctx context.Context, c *localcluster.Cluster) (err error) {
-	w.cluster = c
+func (w *Workload) Start(ctx context.Context) (err error) {
 	var running, reading context.Context
 	running, w.stopDevices = context.WithCancel(ctx)
 	reading, w.stopReader = context.WithCancel(ctx)

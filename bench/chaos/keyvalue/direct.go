@@ -99,7 +99,7 @@ func (d *directReader) read(ctx context.Context, stream *quic.Stream) error {
 		if err = getDirectly(stream, frames, &wire.KeyRequest{ID: id, Op: wire.KeyGet, Key: []byte(r.key)}, &op); err != nil {
 			op.Class = history.Fail
 		} else {
-			d.w.tally.Count("direct_gets", 1)
+			d.w.cfg.Tally.Count("direct_gets", 1)
 		}
 		d.end(r, op)
 	}

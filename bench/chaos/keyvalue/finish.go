@@ -25,8 +25,8 @@ const (
 // the bucket's final contents, and every replica has been compacted.
 func (w *Workload) Finish(ctx context.Context) error {
 	w.stop()
-	if w.tally.Counted()["direct_gets"] == 0 {
-		w.tally.Violation("no broker answered a direct reader, so the run has not tested deposed leaders")
+	if w.cfg.Tally.Counted()["direct_gets"] == 0 {
+		w.cfg.Tally.Violation("no broker answered a direct reader, so the run has not tested deposed leaders")
 	}
 	err := fault.Poll(ctx, finishLimit, finishPoll, func(ctx context.Context) error {
 		began := w.lifetimes.Now()
@@ -51,18 +51,19 @@ func (w *Workload) Finish(ctx context.Context) error {
 // countSnapshots counts the snapshots that replicas have installed. A replica's key index begins with generation 1,
 // and each snapshot starts the next.
 func (w *Workload) countSnapshots() error {
-	for _, b := range w.cluster.Brokers() {
-		indexes, err := filepath.Glob(filepath.Join(fault.Data(w.cluster.Dir(), b.ID), "partitions/*/data/keys.*"))
+	if w.cfg.Dir == "" {
+		return nil
+	}
+	indexes, err := filepath.Glob(filepath.Join(w.cfg.Dir, "broker-*/data/partitions/*/data/keys.*"))
+	if err != nil {
+		return err
+	}
+	for _, index := range indexes {
+		generation, err := strconv.ParseInt(strings.TrimPrefix(filepath.Ext(index), "."), 10, 64)
 		if err != nil {
-			return err
+			return fmt.Errorf("key index %s: %w", index, err)
 		}
-		for _, index := range indexes {
-			generation, err := strconv.ParseInt(strings.TrimPrefix(filepath.Ext(index), "."), 10, 64)
-			if err != nil {
-				return fmt.Errorf("key index %s: %w", index, err)
-			}
-			w.tally.Count("snapshots_installed", generation-1)
-		}
+		w.cfg.Tally.Count("snapshots_installed", generation-1)
 	}
 	return nil
 }
@@ -111,8 +112,8 @@ func (w *Workload) compareReplicas(ctx context.Context, final verify.KeyContents
 				want[key] = v
 			}
 		}
-		if len(p.States) != w.stage.Replicas {
-			return fmt.Errorf("partition %d has %d replicas instead of %d", p.Partition, len(p.States), w.stage.Replicas)
+		if len(p.States) != w.cfg.Replicas {
+			return fmt.Errorf("partition %d has %d replicas instead of %d", p.Partition, len(p.States), w.cfg.Replicas)
 		}
 		for _, s := range p.States {
 			if err := w.compareReplica(ctx, &p, s, want); err != nil {
@@ -124,7 +125,7 @@ func (w *Workload) compareReplicas(ctx context.Context, final verify.KeyContents
 	if removed == 0 {
 		return errors.New("no record was superseded, so the run has not tested compaction")
 	}
-	w.tally.Most("records_compacted", removed)
+	w.cfg.Tally.Most("records_compacted", removed)
 	return nil
 }
 

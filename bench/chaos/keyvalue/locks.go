@@ -49,7 +49,7 @@ func (w *Workload) startLocks(ctx context.Context) {
 func (w *Workload) holdLock(ctx context.Context, id int, key string, d time.Duration) {
 	lock, err := w.buckets[id].Lock(ctx, key, client.WithSessionTTL(sessionTTL))
 	if err != nil {
-		_ = w.tally.Blame(ctx, err)
+		_ = w.cfg.Tally.Blame(ctx, err)
 		return
 	}
 	hold := verify.Hold{Lock: key, Client: id, Token: uint64(lock.Token()), From: time.Since(w.begun)}
@@ -69,7 +69,7 @@ func (w *Workload) holdLock(ctx context.Context, id int, key string, d time.Dura
 		if !errors.Is(err, client.ErrLockLost) {
 			return nil // if the release has failed, the lease expires
 		}
-		w.tally.Count("locks_lost", 1)
+		w.cfg.Tally.Count("locks_lost", 1)
 		if w.checkExpiry(key, err); errors.Is(err, client.ErrSessionEnded) {
 			return nil
 		}
@@ -80,14 +80,14 @@ func (w *Workload) holdLock(ctx context.Context, id int, key string, d time.Dura
 // checkExpiry reports a session that the brokers ended. Its client must always give it up first.
 func (w *Workload) checkExpiry(key string, cause error) {
 	if errors.Is(cause, protocol.ErrLeaseNotFound) {
-		w.tally.Violation("the lease of key %q expired while its client relied on it: %v", key, cause)
+		w.cfg.Tally.Violation("the lease of key %q expired while its client relied on it: %v", key, cause)
 	}
 }
 
 // holdSession binds one key in each partition to a session, and checks that they exist for exactly as long as it does.
 func (w *Workload) holdSession(ctx context.Context, b *client.Bucket, prefix string, d time.Duration) {
 	s, err := b.NewSession(client.WithSessionTTL(sessionTTL))
-	if w.tally.Blame(ctx, err) != nil {
+	if w.cfg.Tally.Blame(ctx, err) != nil {
 		return
 	}
 	var keys []string
@@ -99,7 +99,7 @@ func (w *Workload) holdSession(ctx context.Context, b *client.Bucket, prefix str
 	for i, end := 0, time.Now().Add(d); len(keys) > 0 && time.Now().Before(end) && s.Err() == nil; i++ {
 		key := keys[i%len(keys)]
 		if found, answered := w.exists(ctx, b, key); answered && !found && s.Err() == nil {
-			w.tally.Violation("key %q was deleted while its session lived", key)
+			w.cfg.Tally.Violation("key %q was deleted while its session lived", key)
 			break
 		}
 		if testbed.Sleep(ctx, sessionPoll) != nil {
@@ -107,7 +107,7 @@ func (w *Workload) holdSession(ctx context.Context, b *client.Bucket, prefix str
 		}
 	}
 	if err := s.Err(); err != nil {
-		w.tally.Count("sessions_expired", 1)
+		w.cfg.Tally.Count("sessions_expired", 1)
 		w.checkExpiry(prefix, err)
 	}
 	w.closeSession(ctx, b, s, keys)
@@ -119,10 +119,10 @@ func (w *Workload) closeSession(ctx context.Context, b *client.Bucket, s *client
 	if s.Close(closing) != nil {
 		return // the leases expire, which Finish checks
 	}
-	w.tally.Count("sessions_closed", 1)
+	w.cfg.Tally.Count("sessions_closed", 1)
 	for _, key := range keys {
 		if found, _ := w.exists(ctx, b, key); found {
-			w.tally.Violation("key %q exists after its session was closed", key)
+			w.cfg.Tally.Violation("key %q exists after its session was closed", key)
 		}
 	}
 }

@@ -206,9 +206,9 @@ func (c *registerClient) write(ctx context.Context, r *register, op history.Op) 
 	})
 	if op.Class, op.Rejected = payload.Class(err), rejected(err); op.Rejected {
 		op.Class = history.OK
-		c.w.tally.Count("writes_rejected", 1)
+		c.w.cfg.Tally.Count("writes_rejected", 1)
 	} else if op.Class == history.Unknown {
-		c.w.tally.Count("writes_unknown", 1)
+		c.w.cfg.Tally.Count("writes_unknown", 1)
 	}
 	c.end(r, op)
 }

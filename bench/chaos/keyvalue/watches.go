@@ -43,7 +43,7 @@ func (w *Workload) startWatches(ctx context.Context, stopped <-chan struct{}) {
 		w.watchers.Go(func() {
 			for ctx.Err() == nil {
 				if err := w.follow(ctx, watch, stopped); err != nil && ctx.Err() == nil {
-					w.tally.Violation("%s failed: %v", watch.name, err)
+					w.cfg.Tally.Violation("%s failed: %v", watch.name, err)
 					return
 				}
 			}
@@ -88,7 +88,7 @@ func (w *Workload) record(watch *watch, e *client.WatchEvent, began verify.Momen
 		watch.Delete(e.Key, uint64(e.Revision))
 	case client.WatchReset:
 		watch.Reset()
-		w.tally.Count("watch_resets", 1)
+		w.cfg.Tally.Count("watch_resets", 1)
 	case client.WatchCaughtUp:
 		if watch.bucket == w.buckets[0] { // only the client that wrote the keys is certain to see its writes
 			w.lifetimes.ReadAll(watch.name, began, watch.Contents())

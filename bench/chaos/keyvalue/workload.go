@@ -12,7 +12,6 @@ import (
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -27,11 +26,18 @@ const (
 	callTimeout = 1500 * time.Millisecond
 )
 
+// Config describes a workload.
+type Config struct {
+	ContextFile string // of the cluster
+	Dir         string // of the cluster; if it is set, Finish counts the snapshots that replicas have installed
+	Replicas    int
+	Seed        uint64
+	Tally       *fault.Tally // receives the counts, and the violations that no checker reports
+}
+
 // Workload is a running key/value workload. Its methods belong to one goroutine.
 type Workload struct {
-	stage   *fault.Stage
-	tally   *fault.Tally // receives the counts, and the violations that no checker reports
-	cluster *localcluster.Cluster
+	cfg     Config
 	begun   time.Time
 	clients []*client.Client
 	buckets []*client.Bucket // by client
@@ -49,33 +55,30 @@ type Workload struct {
 	workers, watchers        sync.WaitGroup
 }
 
-// New returns the workload of a run.
-func New(s *fault.Stage) *Workload { return &Workload{stage: s, tally: s.Tally("keys")} }
-
 // Start creates the bucket and starts the clients, which run until ctx ends. The caller must call Close, even if Start
 // fails.
-func (w *Workload) Start(ctx context.Context, c *localcluster.Cluster) error {
-	w.cluster, w.begun = c, time.Now()
+func Start(ctx context.Context, cfg Config) (*Workload, error) {
+	w := &Workload{cfg: cfg, begun: time.Now()}
 	var working, watching context.Context
 	working, w.stopWorkers = context.WithCancel(ctx)
 	watching, w.stopWatches = context.WithCancel(ctx)
-	file, err := client.LoadContext(c.Context())
+	file, err := client.LoadContext(cfg.ContextFile)
 	if err != nil {
-		return err
+		return w, err
 	}
 	topic, err := w.open(ctx, file)
 	if err == nil {
 		err = w.startDirectReaders(working, file, topic)
 	}
 	if err != nil {
-		return err
+		return w, err
 	}
 	w.startRegisters(working)
 	w.startLocks(working)
 	w.startLifetimes(working)
 	w.startFiller(working)
 	w.startWatches(watching, working.Done())
-	return nil
+	return w, nil
 }
 
 // FaultBegins does nothing, because keys give the same guarantees during a fault.
@@ -100,7 +103,7 @@ func (w *Workload) open(ctx context.Context, file *client.ContextFile) (protocol
 		}
 		w.clients = append(w.clients, c)
 	}
-	spec := client.TopicSpec{Partitions: Partitions, Replicas: w.stage.Replicas, TopicConfig: client.TopicConfig{
+	spec := client.TopicSpec{Partitions: Partitions, Replicas: w.cfg.Replicas, TopicConfig: client.TopicConfig{
 		Compacted: true, CompactionLag: compactionLag, TombstoneRetention: tombstoneRetention, SegmentBytes: segmentBytes,
 	}}
 	if err := fault.CreateTopic(ctx, w.clients[0].Admin(), fault.Bucket, spec); err != nil {
@@ -123,7 +126,7 @@ func (w *Workload) open(ctx context.Context, file *client.ContextFile) (protocol
 // repeat calls step on a goroutine of its own until ctx ends, with a pause before each call.
 func (w *Workload) repeat(ctx context.Context, pause time.Duration, step func(*rand.Rand)) {
 	w.streams++
-	random := rand.New(rand.NewPCG(w.stage.Seed, w.streams))
+	random := rand.New(rand.NewPCG(w.cfg.Seed, w.streams))
 	w.workers.Go(func() {
 		for testbed.Sleep(ctx, pause) == nil {
 			step(random)
@@ -140,9 +143,9 @@ func (w *Workload) call(ctx context.Context, do func(context.Context) error) err
 	switch {
 	case err == nil, rejected(err), errors.Is(err, client.ErrKeyNotFound), errors.Is(err, client.ErrSessionEnded):
 	case ctx.Err() != nil:
-		w.tally.Count("timeouts", 1)
+		w.cfg.Tally.Count("timeouts", 1)
 	default:
-		w.tally.Violation("%v", err)
+		w.cfg.Tally.Violation("%v", err)
 	}
 	return err
 }

@@ -58,7 +58,7 @@ func (w *Workload) deleteOnce(ctx context.Context, b *client.Bucket, key string)
 	w.lifetimes.Deleting(key)
 	if w.call(ctx, func(ctx context.Context) error { return b.Delete(ctx, key) }) == nil {
 		w.lifetimes.Deleted(key)
-		w.tally.Count("deleted", 1)
+		w.cfg.Tally.Count("deleted", 1)
 	}
 }
 
