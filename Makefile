@@ -62,7 +62,7 @@ faults: ## build bin/faults/trunklined, with failpoints that tests can set (buil
 	$(GO_BUILD) -tags faults -o $(BIN)/faults/ ./cmd/trunklined
 
 # Packages run side by side, so the short tests take one processor each, which spares them Go's spinning threads.
-# The long tests and the race tests use all processors.
+# The long tests use all processors.
 TEST_LENGTH := -short -cpu 1 -parallel 2 -timeout 6m
 TEST_JOBS   := $(shell echo $$(($$(nproc) + 1)))
 
@@ -78,9 +78,11 @@ test-long: test-all
 RACE       := ./broker/... ./client/... ./internal/...
 RACE_FLAGS := -short
 
+# Each package gets one processor, because all timers of a synctest bubble share one context of the race detector, which
+# crashes if two threads fire timers at once (go.dev/issue/78156). It finds races without parallel execution.
 race: build ## run the short tests of the broker and the SDK with the race detector; needs a C compiler (RACE)
 	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(LESS_GC) $(GO_TEST) -tags $(TEST_TAGS) -race \
-	  -timeout 30m $(RACE_FLAGS) $(TEST_FLAGS) $(RACE)
+	  -p $(TEST_JOBS) -cpu 1 -parallel 2 -timeout 30m $(RACE_FLAGS) $(TEST_FLAGS) $(RACE)
 
 race-all: build faults ## run the long tests too with the race detector
 	$(MAKE) -o build race RACE_FLAGS=
