@@ -4,6 +4,8 @@
 // The network behaves like a loopback interface: packets arrive in order, a full receive queue drops them, and a
 // connected socket learns that nobody listens at its peer's address. The simulator in quic-go's testutils has neither
 // connected sockets nor refusals, and the SDK relies on both to detect a killed broker.
+//
+// A [Process] has an address of its own and can be killed. [Network.SetLinks] cuts or delays the traffic between addresses.
 package simnet
 
 import (
@@ -14,6 +16,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -42,6 +45,7 @@ type Network struct {
 	streams   int // how many stream connections have been made
 	assigned  int // how many ports have been assigned; a port is reused as late as possible
 	path      Path
+	links     Links
 }
 
 // Path decides the fate of a packet with a payload of size bytes. It is called with the network's lock held.
@@ -79,14 +83,19 @@ func (n *Network) ListenPacket(_, addr string) (net.PacketConn, error) {
 // DialContext opens a socket at a free port and connects it to addr, which must be an IP address with a port. It has
 // the signature of [net.Dialer.DialContext].
 func (n *Network) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	return n.dial(ctx, netip.Addr{}, network, addr)
+}
+
+// dial connects from the address source, or from a loopback address if that is zero.
+func (n *Network) dial(ctx context.Context, source netip.Addr, network, addr string) (net.Conn, error) {
 	remote, err := netip.ParseAddrPort(addr)
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return nil, err
 	}
 	if network == "tcp" {
-		return n.dialStream(remote)
+		return n.dialStream(ctx, cmp.Or(source, remote.Addr()), remote)
 	}
-	return n.open(netip.AddrPort{}, remote)
+	return n.open(netip.AddrPortFrom(source, 0), remote)
 }
 
 // socket is what [Network.ListenPacket] and [Network.DialContext] return.
@@ -220,25 +229,31 @@ func (c *Conn) WriteTo(b []byte, addr net.Addr) (int, error) {
 	if c.network.path != nil {
 		fate = c.network.path(c.local, to, len(b))
 	}
+	link := c.network.link(c.local, to)
 	switch peer := cmp.Or(c.network.sockets[to], c.network.sockets[wildcard(to)]); {
+	case link.Down:
 	case fate == Delivered && peer != nil:
-		peer.enqueue(packet{data: bytes.Clone(b), from: c.local})
-	case fate == Delivered && c.remote.IsValid():
-		c.enqueue(packet{icmp: syscall.ECONNREFUSED})
+		peer.enqueue(packet{data: bytes.Clone(b), from: c.local}, link.Delay)
+	case fate == Delivered && c.remote.IsValid() && !c.network.link(to, c.local).Down:
+		c.enqueue(packet{icmp: syscall.ECONNREFUSED}, link.Delay)
 	case fate == TooBig && c.remote.IsValid():
-		c.enqueue(packet{icmp: syscall.EMSGSIZE})
+		c.enqueue(packet{icmp: syscall.EMSGSIZE}, link.Delay)
 	}
 	return len(b), nil
 }
 
-// enqueue is called with the network's lock held.
-func (c *Conn) enqueue(p packet) {
+// enqueue lets a packet overtake those that other senders' links delay. It is called with the network's lock held.
+func (c *Conn) enqueue(p packet, delay time.Duration) {
 	if len(c.queue) == maxQueued {
 		return
 	}
 	now := time.Now()
-	p.arrival = now.Add(latency(now))
-	if c.queue = append(c.queue, p); len(c.queue) == 1 {
+	p.arrival = now.Add(latency(now) + delay)
+	i := len(c.queue)
+	for i > 0 && c.queue[i-1].from != p.from && c.queue[i-1].arrival.Sub(p.arrival) > minLatency {
+		i--
+	}
+	if c.queue = slices.Insert(c.queue, i, p); i == 0 {
 		c.changed.Broadcast()
 	}
 }

@@ -3,6 +3,7 @@ package simnet
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"io"
 	"net"
 	"net/netip"
@@ -37,18 +38,22 @@ func (n *Network) Listen(_, addr string) (net.Listener, error) {
 }
 
 // dialStream succeeds whether or not the listener calls Accept, as it does with a kernel.
-func (n *Network) dialStream(remote netip.AddrPort) (net.Conn, error) {
-	time.Sleep(2 * minLatency)
+func (n *Network) dialStream(ctx context.Context, source netip.Addr, remote netip.AddrPort) (net.Conn, error) {
+	n.mu.Lock()
+	n.streams++
+	local := netip.AddrPortFrom(source, uint16(firstPort+n.streams%(1<<16-firstPort)))
+	n.mu.Unlock()
+	if err := n.awaitRoundTrip(ctx, local, remote); err != nil {
+		return nil, err
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := cmp.Or(n.listeners[remote], n.listeners[wildcard(remote)])
 	if l == nil {
 		return nil, syscall.ECONNREFUSED
 	}
-	n.streams++
-	local := netip.AddrPortFrom(remote.Addr(), uint16(firstPort+n.streams%(1<<16-firstPort)))
 	changed := sync.NewCond(&n.mu)
-	near, far := &stream{local: local, changed: changed}, &stream{local: remote, changed: changed}
+	near, far := &stream{network: n, local: local, changed: changed}, &stream{network: n, local: remote, changed: changed}
 	near.peer, far.peer = far, near
 	l.backlog = append(l.backlog, far)
 	l.changed.Broadcast()
@@ -97,6 +102,7 @@ func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.local) }
 
 // stream is one end of a stream connection. The network's lock guards it.
 type stream struct {
+	network *Network
 	local   netip.AddrPort
 	peer    *stream
 	changed *sync.Cond // shared with the peer
@@ -117,9 +123,13 @@ func (s *stream) Read(b []byte) (int, error) {
 			return 0, net.ErrClosed
 		case !wake.IsZero() && !now.Before(wake):
 			return 0, os.ErrDeadlineExceeded
-		case len(s.queue) == 0 && s.peer.closed:
-			return 0, io.EOF
+		case len(s.queue) == 0 && !s.peer.closed:
+		case s.network.link(s.peer.local, s.local).Down:
+			if retry := now.Add(retransmitAfter); wake.IsZero() || retry.Before(wake) {
+				wake = retry
+			}
 		case len(s.queue) == 0:
+			return 0, io.EOF
 		case !now.Before(s.queue[0].arrival):
 			n := copy(b, s.queue[0].data)
 			if s.queue[0].data = s.queue[0].data[n:]; len(s.queue[0].data) == 0 {
@@ -139,18 +149,21 @@ func (s *stream) Write(b []byte) (n int, err error) {
 	s.changed.L.Lock()
 	defer s.changed.L.Unlock()
 	for to := s.peer; n < len(b); {
-		switch now := time.Now(); {
+		now, link := time.Now(), s.network.link(s.local, to.local)
+		switch {
 		case s.closed:
 			return n, net.ErrClosed
-		case to.closed:
+		case to.closed && !link.Down && !s.network.link(to.local, s.local).Down:
 			return n, syscall.EPIPE
 		case !s.writeBy.IsZero() && !now.Before(s.writeBy):
 			return n, os.ErrDeadlineExceeded
 		case to.queued < streamBuffer:
 			size := min(len(b)-n, streamBuffer-to.queued)
-			to.queue = append(to.queue, packet{data: bytes.Clone(b[n : n+size]), arrival: now.Add(minLatency)})
+			to.queue = append(to.queue, packet{data: bytes.Clone(b[n : n+size]), arrival: now.Add(minLatency + link.Delay)})
 			to.queued, n = to.queued+size, n+size
 			s.changed.Broadcast()
+		case to.closed && s.writeBy.IsZero(): // Nothing signals that the link is up again.
+			waitUntil(s.changed, now.Add(retransmitAfter))
 		default:
 			waitUntil(s.changed, s.writeBy)
 		}

@@ -1,0 +1,74 @@
+package simnet
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+)
+
+// Process opens the sockets of one simulated program, whose connections come from its own address.
+type Process struct {
+	network *Network
+	addr    netip.Addr
+
+	mu      sync.Mutex  // guards the following
+	sockets []io.Closer // all that it has ever opened
+	killed  bool
+}
+
+// Process starts a process on the machine that has an address.
+func (n *Network) Process(addr netip.Addr) *Process { return &Process{network: n, addr: addr} }
+
+// Kill closes all sockets of the process, as the kernel does when a process ends. It cannot open further ones.
+func (p *Process) Kill() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, s := range p.sockets {
+		_ = s.Close() // The process may have closed it.
+	}
+	p.sockets, p.killed = nil, true
+}
+
+// Listen is [Network.Listen].
+func (p *Process) Listen(network, addr string) (net.Listener, error) {
+	l, err := open(p, func() (net.Listener, error) { return p.network.Listen(network, addr) })
+	if err != nil {
+		return nil, err
+	}
+	return processListener{l, p}, nil
+}
+
+// ListenPacket is [Network.ListenPacket].
+func (p *Process) ListenPacket(network, addr string) (net.PacketConn, error) {
+	return open(p, func() (net.PacketConn, error) { return p.network.ListenPacket(network, addr) })
+}
+
+// DialContext is [Network.DialContext].
+func (p *Process) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	return open(p, func() (net.Conn, error) { return p.network.dial(ctx, p.addr, network, addr) })
+}
+
+// open creates a socket that ends with the process.
+func open[S io.Closer](p *Process, create func() (S, error)) (none S, err error) {
+	s, err := create()
+	if err != nil {
+		return none, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.killed {
+		_ = s.Close()
+		return none, net.ErrClosed
+	}
+	p.sockets = append(p.sockets, s)
+	return s, nil
+}
+
+type processListener struct {
+	net.Listener
+	process *Process
+}
+
+func (l processListener) Accept() (net.Conn, error) { return open(l.process, l.Listener.Accept) }
