@@ -20,7 +20,7 @@ type Kind string
 //	describe  Key is the topic; ok: ID, 0 if there is none of that name
 //	get       Key is the key of a bucket; ok: ID is its value and Offset its revision, both 0 if it has none
 //	put       Key, the value ID, and Conditional with Expected; ok: Rejected, or else Offset is the revision
-//	remove    Key, and Conditional with Expected; ok: Rejected
+//	remove    Key, the value ID if only that is removed, and Conditional with Expected; ok: Rejected
 const (
 	Publish  Kind = "publish"
 	Deliver  Kind = "deliver"

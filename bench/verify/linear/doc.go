@@ -35,5 +35,7 @@
 //
 // The state of a key is its value and its revision, and revisions only grow. A history must write each value once, and a
 // condition must name a revision that an earlier operation on that key returned. A write with an unknown outcome leaves a
-// revision that is not known until a get returns it. If that write never took effect, the search places it last.
+// revision that is not known until a get returns it. If that write never took effect, the search places it last. A put
+// in a transaction is not told its revision either, and has the revision 0. The expiry of a value is a remove with that
+// value and an unknown outcome.
 package linear

@@ -51,13 +51,15 @@ func keyStep(r register, o history.Op) (bool, register) {
 		return o.ID == r.value && o.Offset > r.top, learned
 	case o.Kind == history.Get:
 		return o.ID == r.value && o.Offset == r.revision, r
+	case o.Kind == history.Remove && o.ID != 0 && o.ID != r.value: // The value that would have expired is gone.
+		return true, r
 	case !r.meets(o):
 		return o.Rejected || o.Class == history.Unknown, r
 	case o.Rejected:
 		return false, r
 	case o.Kind == history.Remove:
 		return true, register{top: r.top}
-	case o.Class == history.Unknown:
+	case o.Class == history.Unknown, o.Offset == 0:
 		return true, register{value: o.ID, top: r.top}
 	}
 	return o.Offset > r.top, learned

@@ -40,12 +40,17 @@ func overlapping(o history.Op) history.Op {
 func TestKeys(t *testing.T) {
 	del, none := history.Op{Kind: history.Remove, Class: history.OK}, get(0, 0)
 	lost := withClass(unknown, put(2, 0))
+	expiry := history.Op{Kind: history.Remove, Class: unknown, ID: 1}
 	type ops = []history.Op
 	for name, c := range map[string]struct {
 		ops   ops // one after the other
 		sound bool
 	}{
 		"every operation":                {ops{none, onlyIf(0, put(1, 5)), get(1, 5), onlyIf(5, put(2, 6)), onlyIf(6, del), none, del, put(3, 9)}, true},
+		"write without a revision":       {ops{put(1, 5), put(2, 0), get(2, 6)}, true},
+		"lost write without a revision":  {ops{put(1, 5), put(2, 0), get(1, 5)}, false},
+		"expiry":                         {ops{put(1, 5), expiry, get(1, 5), none}, true},
+		"expiry of an overwritten value": {ops{put(1, 5), expiry, put(2, 6), none}, false},
 		"stale read":                     {ops{put(1, 5), put(2, 6), get(1, 5)}, false},
 		"read during a write":            {ops{put(1, 5), overlapping(put(2, 6)), get(1, 5), get(2, 6)}, true},
 		"read goes back during a write":  {ops{put(1, 5), overlapping(put(2, 6)), get(2, 6), get(1, 5)}, false},
