@@ -32,7 +32,6 @@ func TestAcknowledgedWritesOfAllListenersSurviveAPowerLoss(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*soon)
 		defer cancel()
 		p := newClusterWith(t, 3, withAllListeners)
-		require.NoError(t, host.FS.SyncDir(p.dir)) // The parent of the data directories belongs to the operator.
 		p.topic("records", 1, 3)
 		c := p.sdk(ctx)
 		defer c.Close(ctx)

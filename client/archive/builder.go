@@ -37,7 +37,7 @@ func NewBuilder(dir, cluster string, topic Shape) (*Builder, error) {
 	case m.Topic.ID != topic.ID || topic.ID == 0 || cluster != "" && m.Cluster != "" && m.Cluster != cluster:
 		return nil, fmt.Errorf("%s: %w: it is for topic %q with ID %d in cluster %q", dir, ErrOtherExport, m.Topic.Name, m.Topic.ID, m.Cluster)
 	}
-	return &Builder{dir: dir, Manifest: m}, os.MkdirAll(dir, 0o700)
+	return &Builder{dir: dir, Manifest: m}, createDir(dir)
 }
 
 func exists(path string) bool {

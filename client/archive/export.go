@@ -99,7 +99,7 @@ func begin(ctx context.Context, c *client.Client, topic, dir string, o ExportOpt
 	if m, err = plan(ctx, c, topic, o); err != nil {
 		return nil, false, err
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil { // not sooner: a mistyped topic leaves nothing behind
+	if err := createDir(dir); err != nil { // not sooner: a mistyped topic leaves nothing behind
 		return nil, false, err
 	}
 	return m, false, writeSealed(filepath.Join(dir, planFile), topicFormat, m)

@@ -158,6 +158,24 @@ func damagedJSON(path string, err error) error {
 	return d
 }
 
+// createDir creates a directory and its missing parents, and makes their names durable.
+func createDir(dir string) error {
+	var parents []string
+	for d := filepath.Clean(dir); d != filepath.Dir(d) && !exists(d); d = filepath.Dir(d) {
+		parents = append(parents, filepath.Dir(d))
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	for _, parent := range parents {
+		// A directory that may be written but not read cannot be synced.
+		if err := syncDir(parent); err != nil && !errors.Is(err, os.ErrPermission) {
+			return err
+		}
+	}
+	return nil
+}
+
 func syncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

@@ -224,7 +224,7 @@ func caPaths(dir string) (caFile, keyFile string) {
 // lockDir creates dir if need be and takes its lock. The kernel releases a flock when its process dies, so that
 // a crash never leaves the directory locked.
 func lockDir(fsys storefs.FS, dir string) (unlock func(), err error) {
-	if err := fsys.MkdirMode(dir, 0o755); err != nil {
+	if err := storefs.CreateDir(fsys, dir, 0o755); err != nil {
 		return nil, fmt.Errorf("pki: create directory: %w", err)
 	}
 	f, err := fsys.Lock(filepath.Join(dir, ".lock"), true)

@@ -72,7 +72,7 @@ type Dir struct {
 // Open creates or opens a data directory, locks it and checks that it belongs to the broker.
 func Open(cfg Config) (*Dir, error) {
 	cfg.FS = cmp.Or(cfg.FS, storefs.OS)
-	if err := cfg.FS.MkdirMode(cfg.Path, 0o700); err != nil {
+	if err := storefs.CreateDir(cfg.FS, cfg.Path, 0o700); err != nil {
 		return nil, fmt.Errorf("data_dir: %w", err)
 	}
 	lock, err := cfg.FS.Lock(filepath.Join(cfg.Path, "lock"), false)

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -58,6 +59,16 @@ func TestForeignDataDirectoryIsRefused(t *testing.T) {
 	require.NoError(t, os.Remove(filepath.Join(c.Path, "identity.json")))
 	_, err = Open(c)
 	require.ErrorContains(t, err, "no identity.json")
+}
+
+func TestANewDirectorySurvivesAPowerLoss(t *testing.T) {
+	disk, c := storefs.NewMem(), single(t)
+	c.FS, c.Path = disk, "/var/lib/trunkline"
+	d := open(t, c)
+	require.NoError(t, d.WriteFile("vote", []byte("2")))
+	vote, err := disk.CrashClone(nil).ReadAll(d.File("vote"))
+	require.NoError(t, err)
+	require.Equal(t, "2", string(vote))
 }
 
 func TestAnEmptyMountPointIsRefused(t *testing.T) {

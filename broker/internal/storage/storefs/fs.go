@@ -140,6 +140,28 @@ func ReplaceFile(fsys FS, name string, data []byte, mode fs.FileMode) error {
 	return fsys.SyncDir(filepath.Dir(name))
 }
 
+// CreateDir is [FS.MkdirMode], and also makes the new names durable. Without that, a power cut could remove a new
+// directory with all the files that were synced in it.
+func CreateDir(fsys FS, dir string, mode fs.FileMode) error {
+	var parents []string
+	for d := filepath.Clean(dir); d != filepath.Dir(d); d = filepath.Dir(d) {
+		if _, err := fsys.Stat(d); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		parents = append(parents, filepath.Dir(d))
+	}
+	if err := fsys.MkdirMode(dir, mode); err != nil {
+		return err
+	}
+	for _, parent := range parents {
+		// A directory that may be written but not read cannot be synced.
+		if err := fsys.SyncDir(parent); err != nil && !errors.Is(err, fs.ErrPermission) {
+			return err
+		}
+	}
+	return nil
+}
+
 // ReadText is [textfile.Read] on a file system.
 func ReadText(fsys FS, name string) ([]byte, error) {
 	text, err := fsys.ReadAll(name)
