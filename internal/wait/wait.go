@@ -4,6 +4,7 @@ package wait
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 )
 
@@ -71,4 +72,20 @@ func Aligned(period time.Duration) time.Duration {
 		d += period
 	}
 	return d
+}
+
+// Once returns a function that calls f the first time, and returns its error every time. Unlike [sync.OnceValue], it
+// lets other callers wait without a mutex, which would stop the simulated clock while f waits for the network.
+func Once(f func() error) func() error {
+	var started atomic.Bool
+	var err error
+	done := make(chan struct{})
+	return func() error {
+		if started.CompareAndSwap(false, true) {
+			err = f()
+			close(done)
+		}
+		<-done
+		return err
+	}
 }

@@ -2,13 +2,13 @@ package backend
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -37,8 +37,8 @@ func (b *Backend) alterSubscription(ctx context.Context, r *wire.AlterSubscripti
 		defer b.registry.Check(r.Topic) // a seek may create cursors
 	}
 	record := queue.RecordChanges{
-		Remove:  sync.OnceValue(func() error { return b.registry.Remove(ctx, r.Topic, r.Subscription) }),
-		Unshare: sync.OnceValue(func() error { return b.registry.Unshare(ctx, r.Topic, r.Subscription) }),
+		Remove:  wait.Once(func() error { return b.registry.Remove(ctx, r.Topic, r.Subscription) }),
+		Unshare: wait.Once(func() error { return b.registry.Unshare(ctx, r.Topic, r.Subscription) }),
 	}
 	out := &wire.AlteredSubscription{Cursors: make([]wire.AlteredCursor, len(r.Cursors))}
 	var g errgroup.Group

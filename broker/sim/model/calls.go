@@ -1,0 +1,184 @@
+package model
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Call is a step of a plan, with its result.
+type Call struct {
+	Client
+	Span
+	Verb, Topic string
+	Also        string        // a second topic
+	Compressed  bool          // its records exceed the limit only before compression
+	Size        int           // of its largest record, as it was sent
+	Delay       time.Duration // of its jobs
+	Takeover    bool          // it replaces an MQTT connection that the broker still has
+	Final       bool          // it ran after the plan
+	Failure     Failure
+	Error       string
+}
+
+func (c *Call) String() string {
+	return fmt.Sprintf("%s by %s on %s at %v failed with %s (%s)", c.Verb, c.App, c.Topic, c.Span, c.Failure, c.Error)
+}
+
+// Failure classifies the errors of all protocols. An answer such as "the key exists" is not a failure.
+type Failure string
+
+// The failures. A call that succeeds has none.
+const (
+	Timeout    Failure = "timeout"
+	Forbidden  Failure = "forbidden"
+	NoTopic    Failure = "no topic"
+	Full       Failure = "limit"
+	TooLarge   Failure = "too large"
+	FewBrokers Failure = "too few brokers"
+	Aborted    Failure = "aborted"
+	Closed     Failure = "closed connection"
+	Wrong      Failure = "wrong answer" // the answer contradicts the request
+	Other      Failure = "error"
+)
+
+// checkCalls checks that every call returns, and fails only because of a fault or of something that its own tenant or the
+// operator has done. No other tenant can therefore be the cause.
+func (c *checker) checkCalls() {
+	for _, call := range c.Calls {
+		switch {
+		case call.To == Never:
+			c.report("call-hangs", "%s by %s on %s at %v has not returned", call.Verb, call.App, call.Topic, call.Span)
+		case call.Failure == Wrong:
+			c.report("wrong-answer", "%v", call)
+		case call.Failure != "" && !c.explains(call, call.Topic) && (call.Also == "" || !c.explains(call, call.Also)):
+			c.report("call-failed", "%v%s%s%s", call, tag(call.Compressed, "compressed"),
+				c.circumstances(call.Span, call.Tenant, ByteQuota, RecordQuota, ConnectionQuota, PartitionQuota, StorageQuota),
+				c.circumstances(call.Span, call.App, ManyWatches))
+		}
+	}
+}
+
+// explains reports whether the state of the cluster or of a topic is a reason for a call's failure.
+func (c *checker) explains(call *Call, topic string) bool {
+	t := c.topic(topic)
+	switch {
+	case !c.Calm(call.Span) && (call.Via != Native || call.Tenant == "" || call.Failure != Other): // Applications carry on through faults.
+		return true
+	case c.mayLackRight(call.Client, topic, call.Span) || c.during(call.Span, call.App, Vanished, Disconnected):
+		return true
+	case topic != "" && (t == nil || call.From < t.Settings[0].To || c.during(call.Span, topic, Recreated)):
+		return true
+	case call.Delay > 0 && t.ever(call.Span, func(s Settings) bool { return s.Retention > 0 && s.Retention <= call.Delay+propagation }):
+		return true // Retention would remove the job before it is due.
+	case call.Verb == "mqtt-ping": // Control packets are never held back.
+		return false
+	}
+	switch call.Failure {
+	case Timeout:
+		return c.throttled(call.Client, call.Span) || topic != "" && c.during(call.Span, topic, Open)
+	case NoTopic: // A handle belongs to the topic that it was opened on.
+		return t != nil && t.deleted > 0
+	case FewBrokers:
+		return c.during(call.Span, "", Inactive)
+	case TooLarge:
+		return call.Size > c.MaxRecord-overhead
+	case Aborted:
+		return c.during(call.Span, "", AbortedByCommand) || c.throttled(call.Client, call.Span)
+	case Closed: // An MQTT broker closes the connection if it cannot refuse a message otherwise.
+		return c.throttled(call.Client, call.Span) || c.refusesDevice(call.App, Span{call.From - Recovery, call.To})
+	case Full:
+		if call.Verb == "create-own" {
+			return c.during(call.Span, call.Tenant, PartitionQuota, StorageQuota, ConnectionQuota)
+		}
+		if call.Verb == Count || call.Verb == "window" { // A processor creates a topic for its state.
+			return c.during(call.Span, call.Tenant, PartitionQuota, ConnectionQuota)
+		}
+		if call.Tenant == "" && t != nil && c.during(call.Span, t.Tenant, PartitionQuota, StorageQuota) {
+			return true
+		}
+		if t != nil && t.mayBeFull(call.Span) {
+			t.checkRoom(call)
+			return true
+		}
+		return c.during(call.Span, call.Tenant, ConnectionQuota) && !call.Takeover
+	}
+	return false
+}
+
+// refusesDevice reports whether the brokers may have closed a device's connection during a span.
+func (c *checker) refusesDevice(app string, s Span) bool {
+	return c.during(s, "", Recreated, Granted) || slices.ContainsFunc(c.Messages, func(m *Message) bool {
+		return m.App == app && m.Via == MQTT && s.overlaps(m.Span) &&
+			(m.Size > c.MaxRecord-overhead || c.topic(m.Topic).mayBeFull(s) || c.mayLackRight(m.Client, m.Topic, m.Span))
+	})
+}
+
+// Harmless reports whether a device has given the brokers no reason to close its connection since a time.
+func (h *History) Harmless(app string, since time.Duration) bool {
+	return !newChecker(h).refusesDevice(app, Span{since, Never})
+}
+
+// mayLackRight reports whether a client may be refused. An empty topic stands for its tenant's own topics.
+func (h *History) mayLackRight(c Client, topic string, s Span) bool {
+	foreign := slices.ContainsFunc(h.Topics, func(t *Topic) bool { return t.Name == topic && t.Tenant != c.Tenant })
+	return h.AccessControl && c.Tenant != "" && (foreign || h.during(s, c.Tenant, Revoked))
+}
+
+// lacksRight reports whether a client certainly did not have a role on a topic.
+func (t *topicChecker) lacksRight(c Client, role string, s Span) bool {
+	granted := slices.ContainsFunc(t.events(t.Name, Granted), func(e *Event) bool {
+		return e.Group == role && s.overlaps(Span{e.From, t.settled(e.To)})
+	})
+	revoked := slices.ContainsFunc(t.events(c.Tenant, Revoked), func(e *Event) bool { return t.certainly(e, s) })
+	return t.AccessControl && c.Tenant != "" && !granted && (c.Tenant != t.Tenant || revoked)
+}
+
+// checkQuotas checks that nothing is written or read without the right to it, and that quotas hold.
+func (c *checker) checkQuotas() {
+	for _, t := range c.topics {
+		for _, m := range t.messages {
+			if m.Outcome == Accepted && t.lacksRight(m.Client, "publish", m.Span) {
+				c.report("unauthorised", "%v was accepted", m)
+			}
+		}
+		for _, d := range t.deliveries(func(*Consumer) bool { return true }) {
+			if m := c.message(d.Delivery); m != nil && t.lacksRight(d.by.Client, "consume", Span{m.From, d.From}) {
+				c.report("unauthorised", "%v got %v", d.by, m)
+			}
+		}
+	}
+	for _, quota := range c.events("", ByteQuota, RecordQuota) {
+		c.checkRate(quota)
+	}
+	for _, quota := range c.events("", PartitionQuota) {
+		for _, e := range c.events(quota.Target, CreatedOwn) {
+			if c.certainly(quota, e.Span) && e.Value > quota.Value {
+				c.report("quota-exceeded", "%s created %d partitions at %v with a quota of %d", e.Target, e.Value, e.Span, quota.Value)
+			}
+		}
+	}
+}
+
+// checkRate allows each broker a burst, and each producer the batch that a broker accepts before it pauses it.
+func (c *checker) checkRate(quota *Event) {
+	const burst = 2 * time.Second
+	used := map[int]int64{}
+	for _, m := range c.Messages {
+		if m.Tenant == quota.Target && m.Outcome == Accepted && c.certainly(quota, m.Span) && c.Calm(quota.Span) {
+			cost := int64(1)
+			if quota.Kind == ByteQuota {
+				cost = int64(m.Size / 2) // Payloads compress by less than half.
+			}
+			used[m.Sequence] += cost
+		}
+	}
+	var total, largest int64
+	for _, n := range used {
+		total, largest = total+n, max(largest, n)
+	}
+	allowed := int64(c.Brokers) * (quota.Value*int64(quota.Sure.To-quota.Sure.From+burst)/int64(time.Second) + largest)
+	if total > allowed {
+		c.report("quota-exceeded", "%s published %d under a %s of %d a second at %v", quota.Target, total, quota.Kind, quota.Value, quota.Sure)
+	}
+}

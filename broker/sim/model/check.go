@@ -1,0 +1,209 @@
+package model
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Violation is a broken promise.
+type Violation struct {
+	Rule   string
+	Detail string
+}
+
+func (v Violation) String() string { return v.Rule + ": " + v.Detail }
+
+// pending reports whether the violation concerns work that the cluster might still do if it had more time.
+func (v Violation) pending() bool { return strings.HasPrefix(v.Rule, "pending-") }
+
+// Check returns the promises that a history breaks.
+func Check(h *History) []Violation {
+	c := newChecker(h)
+	c.checkAll()
+	for _, t := range c.topics {
+		if t.Compacted && t.born < Never {
+			t.checkLinearizable()
+		}
+	}
+	c.checkCalls()
+	return c.found
+}
+
+// Pending returns the work that the cluster has yet to do. It suits a history that is still growing.
+func Pending(h *History) []Violation {
+	c := newChecker(h)
+	c.checkAll()
+	return slices.DeleteFunc(c.found, func(v Violation) bool { return !v.pending() })
+}
+
+func newChecker(h *History) *checker {
+	c := &checker{History: h}
+	for _, t := range h.Topics {
+		c.topics = append(c.topics, newTopicChecker(c, t))
+	}
+	return c
+}
+
+func (c *checker) checkAll() {
+	for _, t := range c.topics {
+		t.checkDeliveries()
+		if t.born == Never {
+			continue
+		}
+		t.checkSubscriptions()
+		t.checkProcessors()
+		if t.Compacted {
+			t.checkKeys()
+			t.checkWatches()
+			continue
+		}
+		t.checkScans()
+		t.checkRetention()
+		t.checkJobs()
+		t.checkDevices()
+	}
+	c.checkTransactions()
+	c.checkQuotas()
+	c.checkHealth()
+}
+
+type checker struct {
+	*History
+	topics []*topicChecker
+	found  []Violation
+}
+
+func (c *checker) report(rule, format string, args ...any) {
+	c.found = append(c.found, Violation{rule, fmt.Sprintf(format, args...)})
+}
+
+// topic returns nil for a topic that was never created.
+func (c *checker) topic(name string) *topicChecker {
+	if i := slices.IndexFunc(c.topics, func(t *topicChecker) bool { return t.Name == name }); i >= 0 {
+		return c.topics[i]
+	}
+	return nil
+}
+
+// topicChecker has the part of the history that concerns one topic.
+type topicChecker struct {
+	*checker
+	*Topic
+	// deleted is when the topic's last deletion began, and born when all brokers knew its successor. Most rules ignore
+	// what happened before born.
+	deleted, born time.Duration
+	messages      []*Message
+	consumers     []*Consumer // those that began after born
+}
+
+func newTopicChecker(c *checker, topic *Topic) *topicChecker {
+	t := &topicChecker{checker: c, Topic: topic, born: topic.Settings[0].To}
+	for _, e := range c.events(t.Name, Recreated) {
+		t.deleted, t.born = e.From, min(c.settled(e.To), Never)
+	}
+	for _, m := range c.Messages {
+		if m.Topic == t.Name {
+			t.messages = append(t.messages, m)
+		}
+	}
+	for _, r := range c.Consumers {
+		if r.Topic == t.Name && r.From > t.born {
+			t.consumers = append(t.consumers, r)
+		}
+	}
+	return t
+}
+
+// message returns the message that a delivery carries, or nil.
+func (c *checker) message(d *Delivery) *Message {
+	if d.Message < 1 || d.Message > len(c.Messages) {
+		return nil
+	}
+	return c.Messages[d.Message-1]
+}
+
+// accepted returns the messages that the current topic of this name has acknowledged.
+func (t *topicChecker) accepted() (found []*Message) {
+	for _, m := range t.messages {
+		if m.Outcome == Accepted && m.From > t.born {
+			found = append(found, m)
+		}
+	}
+	return found
+}
+
+// Current returns the messages that the current topic of a name has acknowledged with their places.
+func (h *History) Current(topic string) []*Message {
+	return slices.DeleteFunc(newChecker(h).topic(topic).accepted(), func(m *Message) bool { return m.Place == nil })
+}
+
+// received is a delivery with its consumer.
+type received struct {
+	*Delivery
+	by *Consumer
+}
+
+// deliveries returns what some consumers have received, in the order of time. It includes consumers that began before
+// born, because they may have used the current topic.
+func (t *topicChecker) deliveries(match func(*Consumer) bool) (all []received) {
+	for _, r := range t.Consumers {
+		if r.Topic == t.Name && match(r) {
+			for _, d := range r.Deliveries {
+				all = append(all, received{d, r})
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b received) int { return int(a.From - b.From) })
+	return all
+}
+
+func inGroup(group string) func(*Consumer) bool {
+	return func(r *Consumer) bool { return r.Group == group }
+}
+
+func only(m *Message, all []received) []received {
+	return slices.DeleteFunc(slices.Clone(all), func(d received) bool { return d.Message != m.ID })
+}
+
+// finalScan returns the last complete scan through a protocol, or nil.
+func (t *topicChecker) finalScan(via Protocol) (last *Consumer) {
+	for _, r := range t.consumers {
+		if r.Role == Scan && r.Final && r.Complete && r.Via == via {
+			last = r
+		}
+	}
+	return last
+}
+
+// circumstances names the events that may explain a violation, so that expected.txt can tell defects apart.
+func (c *checker) circumstances(s Span, target string, kinds ...Kind) (text string) {
+	for _, kind := range kinds {
+		text += tag(c.during(s, target, kind), string(kind))
+	}
+	return text
+}
+
+// tag returns a circumstance if it applies.
+func tag(applies bool, circumstance string) string {
+	if applies {
+		return " [" + circumstance + "]"
+	}
+	return ""
+}
+
+func (m *Message) String() string {
+	return fmt.Sprintf("message %d (%s by %s to %s key %s at %v)", m.ID, m.Via, m.App, m.Topic, m.Key, m.Span)
+}
+
+func (r *Consumer) String() string {
+	return strings.Join(strings.Fields(fmt.Sprintf("%s %s %s of %s on %s at %v", r.Via, r.Role, r.Group, r.App, r.Topic, r.Span)), " ")
+}
+
+func (s Span) String() string {
+	if s.To >= Never {
+		return fmt.Sprintf("%.3fs-", s.From.Seconds())
+	}
+	return fmt.Sprintf("%.3f-%.3fs", s.From.Seconds(), s.To.Seconds())
+}

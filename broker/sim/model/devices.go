@@ -1,0 +1,145 @@
+package model
+
+import "slices"
+
+// checkDevices checks the MQTT sessions, retained messages and wills of a log.
+func (t *topicChecker) checkDevices() {
+	var devices []string
+	for _, r := range t.consumers {
+		if r.Role == Device && r.App != Newcomer && !slices.Contains(devices, r.App) {
+			devices = append(devices, r.App)
+		}
+	}
+	for _, app := range devices {
+		all := t.deliveries(func(r *Consumer) bool { return r.Role == Device && r.App == app })
+		t.checkTimes(all)
+		t.checkDeviceOrder(all)
+		t.checkBacklog(app, all)
+	}
+	if final := t.finalScan(Native); final != nil {
+		t.checkWills(final)
+		t.checkRetained(final)
+	}
+}
+
+// Newcomer is the device that subscribes at the very end, and so gets only the retained messages.
+const Newcomer = "newcomer"
+
+func (t *topicChecker) checkTimes(all []received) {
+	for _, d := range all {
+		switch m := t.message(d.Delivery); {
+		case m == nil:
+		case d.From < m.Due-clockError:
+			t.report("early", "%v got %v at %v, but it is due at %v", d.by, m, d.From, m.Due)
+		// MQTT counts in whole seconds, and from the time at which the broker has the message.
+		case m.Expires > 0 && d.From > m.Expires+2*propagation && m.To < Never && t.Calm(Span{m.From, d.From}) &&
+			!t.hindered(m.Client, t.Name, m.Span) && !t.hindered(d.by.Client, t.Name, d.by.Span):
+			again := ""
+			if d.Attempt > 1 {
+				again = " [sent again]"
+			}
+			t.report("expired-but-delivered", "%v got %v at %v, but it expired at %v%s", d.by, m, d.From, m.Expires, again)
+		}
+	}
+}
+
+// checkDeviceOrder checks that a name's messages arrive in order, as do all messages of one publisher, and that a
+// message with QoS 2 arrives once.
+func (t *topicChecker) checkDeviceOrder(all []received) {
+	first := map[int]received{}
+	var earlier []received
+	for _, d := range all {
+		b := t.message(d.Delivery)
+		if b == nil || b.From < t.born {
+			continue
+		}
+		if before, repeated := first[b.ID]; repeated || d.Retained {
+			if !d.Retained && d.QoS == 2 && before.QoS == 2 {
+				t.report("duplicated", "%v got %v twice with QoS 2", d.by, b)
+			}
+			earlier = append(earlier, d)
+			continue
+		}
+		for _, e := range earlier {
+			switch a := t.message(e.Delivery); {
+			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
+				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)
+			case a.Key == b.Key && t.precedes(b, a):
+				t.report("device-reordered", "%v got %v before %v%s", d.by, a, b, t.circumstances(Span{b.From, a.To}, t.Name, Grown))
+			case a.Via == MQTT && a.Sequence == b.Sequence && b.ID < a.ID && !e.Retained && !a.Will && !b.Will:
+				t.report("publisher-reordered", "%v got %v before %v", d.by, a, b)
+			}
+		}
+		first[b.ID], earlier = d, append(earlier, d)
+	}
+}
+
+// checkBacklog checks that a session gets every message that was accepted while it was subscribed.
+func (t *topicChecker) checkBacklog(app string, all []received) {
+	for _, s := range t.Subscriptions {
+		if s.App != app || s.Topic != t.Name || s.From < t.born || s.To < Never || t.mayLackRight(s.Client, t.Name, s.Span) {
+			continue
+		}
+		for _, m := range t.accepted() {
+			if m.From > s.From && (s.Key == "" || s.Key == m.Key) && m.Expires == 0 && m.Due < t.End && t.visible(m) < t.End &&
+				len(only(m, all)) == 0 && !t.mayBeRemoved(m, t.End) {
+				t.report("pending-delivery", "the device %s, subscribed at %v, never got %v", app, s.Span, m)
+			}
+		}
+	}
+}
+
+// checkWills checks that a will is published, and before all that its device publishes on a later connection.
+func (t *topicChecker) checkWills(final *Consumer) {
+	for i, d := range final.Deliveries {
+		will := t.message(d)
+		for _, e := range final.Deliveries[:i] {
+			if m := t.message(e); will != nil && will.Will && m != nil && m.App == will.App && m.Via == MQTT && m.Key == will.Key &&
+				!m.Will && m.From > will.To && e.Place.Partition == d.Place.Partition {
+				t.report("will-late", "the will, %v, is stored after %v of a later connection", will, m)
+			}
+		}
+	}
+	for _, m := range t.messages {
+		life := Span{m.From, Never}
+		if m.Owed && m.From > t.born && !final.has(m) && !t.mayBeRemoved(m, final.To) && !t.mayBeFull(life) && !t.mayLackRight(m.Client, t.Name, life) {
+			t.report("pending-will", "%v was not published", m)
+		}
+	}
+}
+
+// checkRetained checks that the retained value of a name is the last retained message in the log.
+func (t *topicChecker) checkRetained(final *Consumer) {
+	var newcomer *Consumer
+	for _, r := range t.consumers {
+		if r.App == Newcomer && r.Complete {
+			newcomer = r
+		}
+	}
+	if newcomer == nil || t.during(always, t.Name, Grown) || t.ever(always, func(s Settings) bool { return s.Queue }) {
+		return
+	}
+	last := map[string]*Message{}
+	for _, d := range final.Deliveries {
+		if m := t.message(d); m != nil && m.Retain {
+			last[m.Key] = m
+		}
+	}
+	for key, m := range last {
+		switch got := newcomer.latest(key); {
+		case m.From < t.born || m.Expires > 0:
+		case got == nil || got.Message != m.ID:
+			t.report("retained-not-last", "the retained value of %v is %v%s", m, got, t.rivals(m))
+		}
+	}
+}
+
+// rivals returns a circumstance if another retained message of the same name may have been under way beside m.
+func (t *topicChecker) rivals(m *Message) string {
+	if m.Outcome == Unknown || slices.ContainsFunc(t.messages, func(o *Message) bool {
+		return o != m && o.Retain && o.Key == m.Key && o.Sequence != m.Sequence && t.mayFollow(o, m, always)
+	}) {
+		return " [concurrent or unanswered]"
+	}
+	return ""
+}

@@ -1,0 +1,19 @@
+// Package model states what Trunkline promises its users, as rules over the [History] of a simulated world.
+//
+// The rules describe what a user expects, and share no code with the broker or the SDK. Where the product falls short,
+// the rule stays, and the defect is listed in broker/sim/expected.txt.
+//
+//	messages.go       Only what was accepted is delivered, in one place and in order, and a transaction whole.
+//	retention.go      A message is kept for as long as its topic's settings say, and no longer.
+//	subscriptions.go  A subscription gets every message, and nothing again that it has committed.
+//	jobs.go           A job runs when it is due, in one worker at a time, and ends once, with a true receipt.
+//	keys.go           Keys and objects are linearizable and expire on time, and a lock has one holder.
+//	watches.go        Watches and listings agree with the keys.
+//	streams.go        A processor handles each record once, with the right state.
+//	devices.go        An MQTT session gets its messages in order, and retained values and wills are true.
+//	calls.go          A call fails only for a reason, and rights and quotas hold.
+//	health.go         The health check tells the truth, and resources are released.
+//
+// An operation takes effect at some moment of its [Span], or at any later time if its outcome is unknown. A rule
+// therefore asks what may have happened, and reports only what no order of the events explains.
+package model

@@ -1,0 +1,238 @@
+package model
+
+import (
+	"math"
+	"time"
+)
+
+// History is all that the applications and the operator of a world have done and seen.
+type History struct {
+	Brokers       int // the most that the cluster has had
+	MaxRecord     int
+	AccessControl bool
+
+	Topics        []*Topic
+	Messages      []*Message // in the order of their IDs, which begin at 1
+	Consumers     []*Consumer
+	Events        []*Event
+	Calls         []*Call
+	Subscriptions []*DeviceSubscription
+	Holds         []*Hold
+	Health        []*Health
+
+	// The following are read at the end.
+	Receipts    []Receipt
+	DeadLetters []Receipt
+	Results     []Result
+	End         time.Duration
+}
+
+// Never is later than all other times.
+const Never = time.Duration(math.MaxInt64 / 4)
+
+// Span is a period of time since the beginning of the world. The clock never returns the same time twice.
+type Span struct{ From, To time.Duration }
+
+func (s Span) overlaps(o Span) bool { return s.From <= o.To && o.From <= s.To }
+func (s Span) contains(o Span) bool { return s.From <= o.From && o.To <= s.To }
+
+// Outcome is what the writer of a message was told.
+type Outcome int
+
+// The outcomes.
+const (
+	Unknown Outcome = iota
+	Accepted
+	Refused
+	Rejected // its condition failed
+)
+
+// Protocol is how a client talks to the brokers.
+type Protocol string
+
+// The protocols.
+const (
+	Native Protocol = "native"
+	Kafka  Protocol = "Kafka"
+	MQTT   Protocol = "MQTT"
+)
+
+// Client is an application. It has the rights and the quota of its tenant.
+type Client struct {
+	App, Tenant string
+	Via         Protocol
+}
+
+// Topic is a name that may be deleted and created again, always with the same kind of settings.
+type Topic struct {
+	Name, Tenant string
+	Compacted    bool
+	Table        bool // it is compacted, and Kafka's rules apply to it
+	Policy
+	Settings []Settings // in the order of the changes
+}
+
+// Policy is that of the topic's shared subscription.
+type Policy struct {
+	Ordered, DeadLetters bool
+	MaxAttempts          int
+}
+
+// Settings are those of a topic after a change.
+type Settings struct {
+	Span           // of the change
+	Partitions     int
+	Retention      time.Duration
+	Limit, Segment int           // bytes per partition
+	SegmentAge     time.Duration // Kafka's segment.ms
+	Lag            time.Duration // of compaction
+	Queue          bool
+}
+
+// Place is the position of a record.
+type Place struct {
+	Partition int
+	Offset    int64
+}
+
+// Message is a record, or a write of a key or an object. Its payload contains its ID.
+type Message struct {
+	ID int
+	Client
+	Span
+	Outcome    Outcome
+	Topic, Key string
+	Size       int
+	Place      *Place // nil unless the answer has one
+	// Messages with the same Sequence, which is not 0, were sent by one producer in the order of their IDs.
+	Sequence    int
+	Transaction int           // 0 outside a transaction
+	Appended    time.Duration // when a Kafka transaction's produce request was answered
+
+	Due, Expires time.Duration // 0 if it has none
+	WantsReceipt bool
+	Malformed    bool
+
+	Delete      bool
+	Conditional bool
+	Expected    int64 // the revision that a conditional write requires, where 0 means no value
+	Revision    int64 // 0 unless the answer has one
+	Expiry      Span  // when the value's own time to live or session ends; zero if it has none
+
+	InSession bool
+
+	// A Deferred message is acknowledged when the brokers have stored it elsewhere, and reaches its topic a little later.
+	Deferred bool
+	QoS      int
+	Retain   bool
+	Will     bool // Span.To is when the device had connected again
+	Owed     bool // it is a will, and its connection has ended without a DISCONNECT
+}
+
+// Role is the way in which a consumer reads.
+type Role string
+
+// The roles.
+const (
+	Scan       Role = "scan" // reads a topic from its start to its end
+	Subscriber Role = "subscriber"
+	Worker     Role = "worker"
+	Leaser     Role = "leaser" // a worker whose leases are not renewed, and outlast its jobs
+	Member     Role = "member" // of an MQTT shared subscription
+	Processor  Role = "processor"
+	Getter     Role = "get"
+	Lister     Role = "listing"
+	Watcher    Role = "watcher"
+	Device     Role = "device"
+)
+
+// Consumer is one uninterrupted use of a topic by one reader of any kind.
+type Consumer struct {
+	Client
+	Span
+	Role       Role
+	Topic      string
+	Group      string        // the name of its subscription or consumer group
+	Key        string        // its filter; empty for all keys
+	Opened     time.Duration // when the brokers had accepted it; 0 if they did not
+	Complete   bool          // it has read all that it meant to
+	Nearest    bool          // it may read a replica that lags
+	Slow       bool
+	Final      bool          // it ran after all other activity
+	Committing time.Duration // for a get in a transaction that has committed: when the commit began
+	Deliveries []*Delivery
+}
+
+// Delivery is a record or a value that a consumer has received.
+type Delivery struct {
+	Span         // of its handling
+	Message  int // Empty, Garbage or an ID
+	Key      string
+	Place    *Place
+	Revision int64
+
+	Attempt   int
+	Verdict   Verdict
+	Committed time.Duration // when the brokers confirmed the acknowledgement; 0 if they did not
+
+	QoS      int
+	Retained bool
+	Expired  bool // it is a deletion by the time to live
+	Reset    bool // it is not a record: the watch starts again
+}
+
+// Deliveries that carry no message.
+const (
+	Empty   = 0  // a tombstone, a key without a value, or a key of a listing
+	Garbage = -1 // a payload that is no message's
+)
+
+// Verdict is a worker's answer to a job.
+type Verdict string
+
+// The verdicts. A job that was interrupted has none.
+const (
+	Done   Verdict = "done"
+	Failed Verdict = "failed"
+	Reject Verdict = "rejected"
+	Parked Verdict = "parked"
+	// Uncertain is the verdict of a job whose transaction has an unknown outcome.
+	Uncertain Verdict = "uncertain"
+)
+
+// Receipt is the report of how a job has ended, or its dead letter.
+type Receipt struct {
+	Topic, Group string
+	Place        Place
+	Outcome      string
+}
+
+// Result is the output of a stream processor, or of a job's transaction, for one input.
+type Result struct {
+	Topic, Group string
+	Message      int
+	Key          string
+	Count        int  // the number of inputs with this key so far, if the processor counts them
+	Skipped      bool // the library did not pass the input to the processor
+}
+
+// DeviceSubscription lasts from its acknowledgement until the device unsubscribes or starts a clean session.
+type DeviceSubscription struct {
+	Client
+	Span
+	Topic, Key string
+}
+
+// Hold is a period in which an application was certain that it held a lock.
+type Hold struct {
+	Span
+	Topic string
+	Token uint64
+}
+
+// Health is one result of the health check.
+type Health struct {
+	Span
+	Problems map[string]string // the texts of the warnings and critical findings, by code
+	Final    bool
+}

@@ -1,0 +1,187 @@
+package model
+
+import (
+	"slices"
+	"time"
+)
+
+// Work is the name of the shared subscription that has the topic's [Policy] and sends receipts.
+const Work = "work"
+
+// clockError covers the rounding of times to milliseconds.
+const clockError = 5 * time.Millisecond
+
+func isWorker(r *Consumer) bool { return r.Role == Worker || r.Role == Leaser || r.Role == Member }
+
+// checkJobs follows each message through the shared subscription.
+func (t *topicChecker) checkJobs() {
+	for _, d := range t.deliveries(isWorker) {
+		if m := t.message(d.Delivery); m != nil && m.From > t.born {
+			t.checkStart(m, d)
+		}
+	}
+	if !slices.ContainsFunc(t.consumers, func(r *Consumer) bool { return r.Group == Work && r.Final }) {
+		return
+	}
+	all := t.deliveries(inGroup(Work))
+	for _, m := range t.accepted() {
+		attempts := only(m, all)
+		t.checkAttempts(m, attempts)
+		t.checkEnding(m, attempts)
+	}
+	if t.Ordered && !t.during(always, t.Name, Grown) && !t.happened(Work, Replayed, Unsubscribed) {
+		t.checkKeyOrder(all)
+	}
+}
+
+// changed returns the cancellations or reschedulings of a message that may have succeeded.
+func (t *topicChecker) changed(m *Message, kind Kind) (found []*Event) {
+	for _, e := range t.events(t.Name, kind) {
+		if e.Message == m.ID {
+			found = append(found, e)
+		}
+	}
+	return found
+}
+
+// dueTimes returns the times at which a message may be due, as seen at a given time.
+func (t *topicChecker) dueTimes(m *Message, at time.Duration) []time.Duration {
+	times := []time.Duration{m.Due}
+	changes := t.changed(m, Rescheduled)
+	for _, e := range changes {
+		if len(changes) == 1 && e.Sure.From > 0 && e.Sure.From < at && !t.happened(Work, Replayed, Unsubscribed) {
+			times = nil
+		}
+		times = append(times, time.Duration(e.Value))
+	}
+	return times
+}
+
+// checkStart checks that a job was due, and had neither expired nor been cancelled.
+func (t *topicChecker) checkStart(m *Message, d received) {
+	// A worker that has lost its lease in a fault may not know that yet.
+	life := Span{d.by.From, d.From}
+	current := t.Calm(life) && !t.hindered(d.by.Client, t.Name, life)
+	due := m.Due
+	if d.by.Group == Work {
+		due = slices.Min(t.dueTimes(m, d.From))
+	}
+	switch {
+	case d.From < due-clockError && (current || due == m.Due):
+		t.report("early", "%v got %v at %v, but it is due at %v", d.by, m, d.From, due)
+	case m.Expires > 0 && d.From > m.Expires+propagation && current:
+		t.report("expired-but-delivered", "%v got %v at %v, but it expired at %v", d.by, m, d.From, m.Expires)
+	case d.by.Group != Work || t.happened(Work, Unsubscribed):
+	case t.MaxAttempts > 0 && d.Attempt > t.MaxAttempts:
+		t.report("too-many-attempts", "%v got %v for attempt %d", d.by, m, d.Attempt)
+	case current && slices.ContainsFunc(t.changed(m, Cancelled), func(e *Event) bool { return e.Sure.From > 0 && e.Sure.From < d.From }):
+		t.report("cancelled-but-delivered", "%v got %v at %v", d.by, m, d.From)
+	}
+}
+
+// checkAttempts checks that a job runs again only after it has failed, unless its worker has lost the lease.
+func (t *topicChecker) checkAttempts(m *Message, attempts []received) {
+	if t.moved(m, Work, Replayed, Unsubscribed) {
+		return
+	}
+	for i := 1; i < len(attempts); i++ {
+		previous, next := attempts[i-1], attempts[i]
+		between := Span{min(previous.by.From, next.by.From), next.From}
+		switch {
+		case previous.by.Role == Leaser && next.by.Role == Leaser && previous.From > next.by.From:
+		case previous.by.Role == Leaser && next.From < previous.To && next.by.From > previous.From:
+			t.report("lease-cut", "%v got %v at %v, while %v had it%s", next.by, m, next.From, previous.by,
+				t.circumstances(between, "", Down, Partition, Fault))
+		case !t.Calm(between) || t.hindered(previous.by.Client, t.Name, between) || t.hindered(next.by.Client, t.Name, between):
+		case next.From < previous.To || previous.Verdict == Done || previous.Verdict == Reject:
+			t.report("job-repeated", "%v got %v at %v, after %v had it at %v with the verdict %q", next.by, m, next.From,
+				previous.by, previous.Span, previous.Verdict)
+		}
+	}
+}
+
+// endings returns the outcomes that a job may have, and whether it must have reached one.
+func (t *topicChecker) endings(m *Message, attempts []received) (possible map[string]bool, due bool) {
+	possible = map[string]bool{
+		"cancelled": t.changed(m, Cancelled) != nil,
+		"expired":   m.Expires > 0 && m.Expires < t.End || t.mayBeDropped(m, t.End),
+		"discarded": t.moved(m, Work, Skipped) || t.during(Span{m.From, Never}, t.Name, Purged),
+		"exhausted": slices.ContainsFunc(t.Consumers, func(r *Consumer) bool { return r.Group == Work && t.mayLose(r, m) }),
+	}
+	for _, d := range attempts {
+		switch {
+		case d.Verdict == Done || d.Verdict == Reject:
+			possible[string(d.Verdict)] = true
+		case d.Verdict == Uncertain:
+			possible["done"] = true
+			fallthrough
+		case t.MaxAttempts > 0 && d.Attempt >= t.MaxAttempts:
+			possible["exhausted"] = true
+		}
+	}
+	return possible, slices.Max(t.dueTimes(m, t.End)) < t.End && t.visible(m) < t.End
+}
+
+// checkEnding checks that a job has ended, with one true receipt and one dead letter if it needs them.
+func (t *topicChecker) checkEnding(m *Message, attempts []received) {
+	possible, due := t.endings(m, attempts)
+	ended := false
+	for _, ok := range possible {
+		ended = ended || ok
+	}
+	if due && !ended && !t.mayMiss(m, Work, Native) {
+		t.report("pending-job", "%v has not ended after %d attempts", m, len(attempts))
+	}
+	place := m.Place
+	if place == nil && len(attempts) > 0 {
+		place = attempts[0].Place
+	}
+	if place == nil {
+		return
+	}
+	receipts, letters := t.reports(t.Receipts, *place), t.reports(t.History.DeadLetters, *place)
+	for _, outcome := range slices.Concat(receipts, letters) {
+		if !possible[outcome] {
+			t.report("false-receipt", "%v is reported as %s", m, outcome)
+		}
+	}
+	repeatable := t.moved(m, Work, Replayed, Unsubscribed)
+	// Receipts are dropped while their publisher has no rights, and with a subscription that is deleted.
+	owed := due && !t.mayLackRight(m.Client, t.Name, Span{m.From, Never}) && !t.happened(Work, Unsubscribed) &&
+		(len(attempts) > 0 || t.subscribed(Work, m) || !t.mayBeRemoved(m, t.End) && !t.moved(m, Work, Skipped))
+	switch {
+	case !repeatable && (len(receipts) > 1 || len(letters) > 1) || !m.WantsReceipt && len(receipts) > 0:
+		t.report("two-endings", "%v has the receipts %v and the dead letters %v", m, receipts, letters)
+	case m.WantsReceipt && owed && len(receipts) == 0:
+		t.report("pending-receipt", "%v has no receipt", m)
+	case t.Policy.DeadLetters && owed && len(letters) == 0 && (slices.Contains(receipts, "rejected") || slices.Contains(receipts, "exhausted")):
+		t.report("pending-dead-letter", "%v is %v, but has no dead letter", m, receipts)
+	}
+}
+
+func (t *topicChecker) reports(all []Receipt, at Place) (outcomes []string) {
+	for _, r := range all {
+		if r.Topic == t.Name && r.Group == Work && r.Place == at {
+			outcomes = append(outcomes, r.Outcome)
+		}
+	}
+	return outcomes
+}
+
+// checkKeyOrder checks that a job starts only when the earlier jobs of its key, unless they are scheduled, have ended.
+func (t *topicChecker) checkKeyOrder(all []received) {
+	for i, late := range all {
+		a := t.message(late.Delivery)
+		if a == nil || a.From < t.born || slices.Max(t.dueTimes(a, 0)) > 0 {
+			continue
+		}
+		for _, early := range all[:i] {
+			between := Span{min(early.by.From, late.by.From), late.From}
+			if early.Key == late.Key && early.by.From > t.born && early.Place.Partition == late.Place.Partition &&
+				early.Place.Offset > late.Place.Offset && t.Calm(between) && !t.hindered(late.by.Client, t.Name, between) {
+				t.report("reordered", "%v got %v after message %d of the same key had started", late.by, a, early.Message)
+				return
+			}
+		}
+	}
+}

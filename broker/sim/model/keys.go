@@ -1,0 +1,211 @@
+package model
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trunkline/trunkline/bench/verify"
+	"github.com/trunkline/trunkline/bench/verify/history"
+	"github.com/trunkline/trunkline/bench/verify/linear"
+)
+
+// Object is the key under which the history has a bucket's object.
+const Object = "$object"
+
+func (t *topicChecker) checkKeys() {
+	t.checkExpiry()
+	t.checkLocks()
+	if t.Table {
+		t.checkTable()
+	}
+}
+
+// checkLinearizable checks that each read of a key returns the latest write. Once any effect of a transaction has been
+// seen, that includes the transaction's other writes.
+func (t *topicChecker) checkLinearizable() {
+	keys := map[string]bool{}
+	for _, m := range t.messages {
+		keys[m.Key] = true
+	}
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		if broken := t.linearize(key, nil); broken != "" {
+			t.report("not-linearizable", "%s: %s%s", t.Name, broken, t.foreignWriters(key))
+		} else if broken := t.linearize(key, t.firstEffects()); broken != "" {
+			t.report("transaction-seen-in-part", "%s: %s%s", t.Name, broken, t.foreignWriters(key))
+		}
+	}
+}
+
+// foreignWriters returns a circumstance if Kafka's partitioner may have given a key a second place.
+func (t *topicChecker) foreignWriters(key string) string {
+	if t.Compacted && !t.Table && t.Settings[0].Partitions > 1 && slices.ContainsFunc(t.messages, func(m *Message) bool { return m.Via == Kafka && m.Key == key }) {
+		return " [written through Kafka]"
+	}
+	return ""
+}
+
+func (t *topicChecker) linearize(key string, seen map[int]time.Duration) (broken string) {
+	var ops []history.Op
+	add := func(s Span, op history.Op) {
+		op.Key, op.Worker, op.Invoke, op.Return = key, len(ops), int64(s.From), int64(s.To)
+		ops = append(ops, op)
+	}
+	observed := map[int]bool{}
+	for _, d := range t.deliveries(func(r *Consumer) bool { return r.Role == Getter && r.Complete && r.From > t.born }) {
+		if d.Key == key {
+			observed[d.Message] = true
+			add(Span{d.by.From, d.From}, history.Op{Kind: history.Get, Class: history.OK, ID: uint64(d.Message), Offset: d.Revision})
+		}
+	}
+	for _, m := range t.messages {
+		op, span := t.write(m, seen)
+		// A put that may not have happened matters only if it was read, or if it may have made a condition fail or expired.
+		irrelevant := op.Class == history.Unknown && !m.Delete && !observed[m.ID] && t.expiry(m).From >= Never && !t.anyRejected(key)
+		if m.Key != key || m.Outcome == Refused || m.Outcome != Unknown && t.applied(m) < t.deleted || irrelevant {
+			continue
+		}
+		add(span, op)
+		if expiry := t.expiry(m); expiry.From < Never && !op.Rejected {
+			add(expiry, history.Op{Kind: history.Remove, Class: history.Unknown, ID: uint64(m.ID)})
+		}
+	}
+	result, err := linear.Keys(ops, linear.Options{Cap: 2 * time.Second})
+	if err != nil {
+		return err.Error()
+	}
+	return strings.Join(result.Broken, "; ")
+}
+
+func (t *topicChecker) anyRejected(key string) bool {
+	return slices.ContainsFunc(t.messages, func(m *Message) bool { return m.Key == key && m.Outcome == Rejected })
+}
+
+// write translates a message into an operation of package linear.
+func (t *topicChecker) write(m *Message, seen map[int]time.Duration) (history.Op, Span) {
+	op := history.Op{Kind: history.Put, Class: history.Unknown, ID: uint64(m.ID)}
+	if m.Delete {
+		op.Kind, op.ID = history.Remove, 0
+	}
+	span := Span{m.From, t.applied(m)}
+	if m.From < t.born { // It may have gone to either topic of this name.
+		return op, span
+	}
+	op.Conditional, op.Expected = m.Conditional, m.Expected
+	if m.Outcome != Unknown && span.To < Never {
+		op.Class, op.Rejected, op.Offset = history.OK, m.Outcome == Rejected, m.Revision
+	}
+	if first, ok := seen[m.Transaction]; ok {
+		op.Class, span.To = history.OK, min(span.To, first)
+	}
+	return op, span
+}
+
+// applied returns the time by which a write has taken effect. Kafka acknowledges a commit once it is decided.
+func (t *topicChecker) applied(m *Message) time.Duration {
+	switch {
+	case m.Outcome == Unknown:
+		return Never
+	case m.Via == Kafka && m.Transaction != 0:
+		return t.settled(m.To)
+	}
+	return t.visible(m)
+}
+
+// expiry returns the span in which a value's time to live ends. Both of its times are at least Never if it has none.
+func (t *topicChecker) expiry(m *Message) Span {
+	if m.InSession { // Each new leader restarts the session's time to live.
+		return Span{m.Expiry.From, t.settled(m.Expiry.To)}
+	}
+	if m.Expiry != (Span{}) {
+		return m.Expiry
+	}
+	written := Span{m.From, t.applied(m)}
+	expiry := Span{Never, 0}
+	for _, s := range t.settings(written) {
+		if s.Retention == 0 || m.Delete {
+			expiry.To = Never
+		} else {
+			expiry = Span{min(expiry.From, written.From+s.Retention-clockError), max(expiry.To, written.To+s.Retention+clockError)}
+		}
+	}
+	return expiry
+}
+
+// stable reports whether a message was certainly its key's value from its acknowledgement to the end of a span.
+func (t *topicChecker) stable(m *Message, s Span) bool {
+	return t.expiry(m).From > min(s.To, t.End) && !slices.ContainsFunc(t.messages, func(o *Message) bool {
+		return o != m && o.Key == m.Key && t.mayFollow(o, m, s)
+	})
+}
+
+// mayFollow reports whether the write o may have taken effect after m, and by the end of a span.
+func (t *topicChecker) mayFollow(o, m *Message, s Span) bool {
+	return (o.Outcome == Accepted || o.Outcome == Unknown) && o.From < s.To && t.applied(o) > m.From
+}
+
+// checkExpiry checks that a value is gone when its time to live has ended, for reads and for transactions.
+func (t *topicChecker) checkExpiry() {
+	for _, d := range t.deliveries(func(r *Consumer) bool { return r.Role == Getter && r.From > t.born }) {
+		m := t.message(d.Delivery)
+		if m == nil || t.Table { // Kafka promises no time at which retention acts.
+			continue
+		}
+		switch end := t.expiry(m).To; {
+		case d.by.From > t.settled(end)+cleanUp && !t.during(Span{end, d.by.From}, t.Name, Open):
+			t.report("pending-expiry", "%v read %v, which expired at %v", d.by, m, end)
+		case d.by.From > end:
+			t.report("expired-key-read", "%v read %v, which expired at %v", d.by, m, end)
+		case d.by.Committing > end:
+			t.report("expired-key-confirmed", "%v read %v, which expired at %v, and committed at %v", d.by, m, end, d.by.Committing)
+		}
+	}
+}
+
+func (t *topicChecker) checkLocks() {
+	var holds []verify.Hold
+	for i, h := range t.Holds {
+		if h.Topic == t.Name && h.From > t.born {
+			holds = append(holds, verify.Hold{Lock: t.Name, Client: i, Token: h.Token, From: h.From, To: h.To})
+		}
+	}
+	if found := verify.Locks(holds); !found.OK() {
+		t.report("two-holders", "%s", found.Examples[0])
+	}
+}
+
+// checkTable checks what Kafka's applications expect of a compacted topic beyond the rules for keys.
+func (t *topicChecker) checkTable() {
+	for _, d := range t.deliveries(func(r *Consumer) bool { return r.Via == Kafka && r.From > t.born }) {
+		if d.Message == Empty && !slices.ContainsFunc(t.messages, func(m *Message) bool {
+			return m.Key == d.Key && (m.Delete || m.Expiry != Span{})
+		}) {
+			t.report("unwritten-tombstone", "%v got a tombstone for key %s, which no client has deleted", d.by, d.Key)
+		}
+	}
+	for _, d := range t.deliveries(func(r *Consumer) bool { return r.Role == Getter && r.Complete && r.From > t.born }) {
+		for _, m := range t.accepted() {
+			value := t.message(d.Delivery)
+			switch {
+			case m.Key != d.Key || t.applied(m) > d.by.From:
+			case value != nil && value.Appended > 0 && value.Appended < m.From && m.Transaction != value.Transaction:
+				t.report("older-write-wins", "%v read %v, which was appended before %v", d.by, value, m)
+			case value == nil && !m.Delete && t.mustRemain(m, d.From):
+				t.report("retention-not-current", "%v found no value, although the current retention keeps %v", d.by, m)
+			}
+		}
+	}
+}
+
+// mustRemain reports whether a value was the last one, and never older than the retention that applied at that moment.
+func (t *topicChecker) mustRemain(m *Message, until time.Duration) bool {
+	for _, s := range t.settings(Span{m.From, until}) {
+		if s.Retention > 0 && m.From+s.Retention < until+clockError && slices.Contains(t.settings(Span{m.From + s.Retention - clockError, until}), s) {
+			return false
+		}
+	}
+	return m.Expiry == Span{} && !slices.ContainsFunc(t.messages, func(o *Message) bool {
+		return o != m && o.Key == m.Key && t.mayFollow(o, m, Span{0, until})
+	})
+}

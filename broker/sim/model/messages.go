@@ -1,0 +1,140 @@
+package model
+
+import (
+	"slices"
+	"time"
+)
+
+// checkDeliveries checks what holds for every consumer: it gets only messages that were sent to its topic and not
+// refused, and each message has one place.
+func (t *topicChecker) checkDeliveries() {
+	places, occupants := map[int]Place{}, map[Place]int{}
+	locate := func(m *Message, at *Place, who any) {
+		if at == nil {
+			return
+		}
+		if other, ok := places[m.ID]; ok && other != *at {
+			t.report("two-places", "%v is at %v, but at %v for %v", m, other, *at, who)
+		} else if other, ok := occupants[*at]; ok && other != m.ID {
+			t.report("two-places", "%v has message %d, but %v for %v", *at, other, m, who)
+		}
+		places[m.ID], occupants[*at] = *at, m.ID
+	}
+	for _, m := range t.accepted() {
+		locate(m, m.Place, "its producer")
+	}
+	for _, d := range t.deliveries(func(*Consumer) bool { return true }) {
+		m := t.message(d.Delivery)
+		switch {
+		case d.Message == Empty && t.Compacted:
+		case m == nil || m.Topic != t.Name || m.Key != d.Key || d.From < m.From:
+			t.report("phantom", "%v got message %d with key %q, which was not sent there", d.by, d.Message, d.Key)
+		case d.by.Key != "" && d.Key != d.by.Key:
+			t.report("unwanted", "%v got %v, although it asked for key %s", d.by, m, d.by.Key)
+		case m.Outcome == Refused || m.Outcome == Rejected:
+			t.report("refused-but-visible", "%v got %v, which was refused or aborted", d.by, m)
+		case d.by.From < t.born:
+		case m.Outcome == Accepted && m.To < t.deleted && !d.Retained && !m.Deferred && d.by.Role != Device:
+			t.report("deleted-but-visible", "%v got %v, whose topic was deleted", d.by, m)
+		default:
+			locate(m, d.Place, d.by)
+		}
+	}
+}
+
+// precedes reports whether a must come before b in a partition.
+func (h *History) precedes(a, b *Message) bool {
+	if a.Sequence != 0 && a.Sequence == b.Sequence {
+		return a.ID < b.ID && (a.Via != MQTT || a.Key == b.Key)
+	}
+	return a.Outcome == Accepted && a.To < b.From && (!a.Deferred || a.QoS == 2 && b.QoS == 2 && a.App == b.App && a.Key == b.Key)
+}
+
+// visible returns the time from which readers must see an accepted message.
+func (t *topicChecker) visible(m *Message) time.Duration {
+	switch {
+	case !m.Deferred:
+		return m.To
+	case t.mayBeFull(Span{m.From, Never}) || t.during(Span{m.From, t.settled(m.To)}, m.Tenant, Revoked):
+		return Never
+	case t.throttled(m.Client, m.Span):
+		return t.End
+	}
+	return t.settled(m.To)
+}
+
+// checkScans checks that whoever reads a log to its end finds every accepted message once and in order.
+func (t *topicChecker) checkScans() {
+	for _, r := range t.consumers {
+		if r.Role != Scan {
+			continue
+		}
+		t.checkOrder(r)
+		if !r.Complete || r.Nearest || !r.Final && t.during(r.Span, t.Name, Open, Grown) {
+			continue
+		}
+		for _, m := range t.accepted() {
+			if t.visible(m) < r.From && (r.Key == "" || r.Key == m.Key) && !r.has(m) && !t.mayBeRemoved(m, r.To) {
+				t.report("lost", "%v lacks %v", r, m)
+			}
+		}
+	}
+	native, kafka := t.finalScan(Native), t.finalScan(Kafka)
+	if native == nil || kafka == nil {
+		return
+	}
+	for _, m := range t.messages {
+		if native.has(m) != kafka.has(m) && !t.mayBeRemoved(m, t.End) {
+			t.report("pending-agreement", "only one of %v and %v has %v", native, kafka, m)
+		}
+	}
+}
+
+func (r *Consumer) has(m *Message) bool {
+	return slices.ContainsFunc(r.Deliveries, func(d *Delivery) bool { return d.Message == m.ID })
+}
+
+func (t *topicChecker) checkOrder(r *Consumer) {
+	for i, later := range r.Deliveries {
+		for _, earlier := range r.Deliveries[:i] {
+			a, b := t.message(earlier), t.message(later)
+			switch {
+			case a == nil || b == nil:
+			case a == b:
+				t.report("duplicated", "%v got %v twice", r, a)
+				return
+			case earlier.Place == nil || earlier.Place.Partition != later.Place.Partition:
+			case earlier.Place.Offset >= later.Place.Offset || t.precedes(b, a):
+				t.report("reordered", "%v got %v before %v", r, a, b)
+				return
+			}
+		}
+	}
+}
+
+// checkTransactions checks that a transaction with an unknown outcome has taken effect whole if any part has.
+func (c *checker) checkTransactions() {
+	seen := c.firstEffects()
+	for _, t := range c.topics {
+		final := t.finalScan(Native)
+		for _, m := range t.messages {
+			_, tookEffect := seen[m.Transaction]
+			if tookEffect && !t.Compacted && m.From > t.born && final != nil && !final.has(m) && !t.mayBeRemoved(m, final.To) {
+				c.report("pending-transaction", "%v is missing, although another part of its transaction was seen", m)
+			}
+		}
+	}
+}
+
+// firstEffects returns when each transaction was first seen.
+func (c *checker) firstEffects() map[int]time.Duration {
+	first := map[int]time.Duration{}
+	for _, r := range c.Consumers {
+		for _, d := range r.Deliveries {
+			if m := c.message(d); m != nil && m.Transaction != 0 && (first[m.Transaction] == 0 || d.From < first[m.Transaction]) {
+				first[m.Transaction] = d.From
+			}
+		}
+	}
+	return first
+}

@@ -1,0 +1,164 @@
+package model
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// overhead is the most that a record takes besides its payload.
+	overhead = 300
+	// cleanUp is how long a working cluster may take to remove what is due.
+	cleanUp = 10 * time.Second
+	// inFlight is by how much the batches that are on their way may exceed a size limit.
+	inFlight = 256 << 10
+)
+
+// settings returns all settings that some broker may have applied during a span.
+func (t *topicChecker) settings(s Span) (possible []Settings) {
+	for i, version := range t.Settings {
+		until := Never
+		if i+1 < len(t.Settings) {
+			until = t.settled(t.Settings[i+1].To)
+		}
+		if s.overlaps(Span{version.From, until}) {
+			possible = append(possible, version)
+		}
+	}
+	return possible
+}
+
+func (t *topicChecker) ever(s Span, match func(Settings) bool) bool {
+	return slices.ContainsFunc(t.settings(s), match)
+}
+
+// bytes adds up the messages that may have been stored by a time.
+func (t *topicChecker) bytes(by time.Duration, counts func(*Message) bool) (sum int) {
+	for _, m := range t.messages {
+		if m.From < by && counts(m) {
+			sum += m.Size + overhead
+		}
+	}
+	return sum
+}
+
+func anyMessage(*Message) bool { return true }
+
+// mayBeRemoved reports whether a user has allowed the brokers to remove a message from a log by a time.
+func (t *topicChecker) mayBeRemoved(m *Message, by time.Duration) bool {
+	return t.mayBeDropped(m, by) || t.ever(Span{m.From, by}, func(s Settings) bool { return s.Queue }) &&
+		slices.ContainsFunc(t.groups(), func(group string) bool { return t.mayBeFinished(m, group, by) })
+}
+
+// mayBeDropped is mayBeRemoved for the rules that do not wait for subscriptions.
+func (t *topicChecker) mayBeDropped(m *Message, by time.Duration) bool {
+	life := Span{m.From, by}
+	return t.during(life, t.Name, Purged) || t.ever(life, func(s Settings) bool {
+		return s.Retention > 0 && by-m.From >= s.Retention || s.Limit > 0 && !s.Queue && t.bytes(by, anyMessage) > s.Limit
+	})
+}
+
+// groups returns the subscriptions that the topic may have. Kafka's groups are not subscriptions.
+func (t *topicChecker) groups() (names []string) {
+	for _, r := range t.Consumers {
+		if r.Topic == t.Name && r.Group != "" && r.Via != Kafka && !slices.Contains(names, r.Group) {
+			names = append(names, r.Group)
+		}
+	}
+	return names
+}
+
+func (t *topicChecker) mayBeFinished(m *Message, group string, by time.Duration) bool {
+	return slices.ContainsFunc(only(m, t.deliveries(inGroup(group))), func(d received) bool { return d.From < by }) ||
+		t.moved(m, group, Skipped) || m.Expires > 0 && m.Expires < by || t.changed(m, Cancelled) != nil ||
+		slices.ContainsFunc(t.Consumers, func(r *Consumer) bool { return r.Group == group && t.mayLose(r, m) })
+}
+
+// mayLose reports whether a consumer may have used up a message without the history showing it.
+func (t *topicChecker) mayLose(r *Consumer, m *Message) bool {
+	return r.Topic == t.Name && m.From < t.settled(r.To) &&
+		(r.Role == Processor || t.MaxAttempts > 0 && r.Role != Subscriber && (!t.Calm(r.Span) || t.hindered(r.Client, t.Name, r.Span)))
+}
+
+// mayBeFull reports whether enough was written for a partition to refuse more.
+func (t *topicChecker) mayBeFull(s Span) bool {
+	return t.ever(s, func(v Settings) bool {
+		return v.Limit > 0 && (v.Queue || t.Compacted) && t.bytes(s.To, anyMessage) > v.Limit*3/4
+	})
+}
+
+// checkRoom checks that a topic that refuses a call as full has enough live data for that.
+func (t *topicChecker) checkRoom(call *Call) {
+	past := Span{call.From - cleanUp, call.To}
+	if t.Compacted {
+		past.From = call.From
+	}
+	live := t.bytes(call.To, func(m *Message) bool { return m.To > call.From || m.Outcome != Refused && !t.obsolete(m, past.From) })
+	if t.Calm(past) && !t.during(past, t.Name, Open) && !t.ever(past, func(s Settings) bool { return s.Limit > 0 && live > s.Limit*7/8 }) {
+		t.report("full-without-data", "%v, although only %d bytes are live%s", call, live, tag(!t.Compacted, "queue"))
+	}
+}
+
+// obsolete reports whether a message was certainly overwritten, or finished by all subscriptions, before a time.
+func (t *topicChecker) obsolete(m *Message, by time.Duration) bool {
+	if t.Compacted {
+		return slices.ContainsFunc(t.accepted(), func(o *Message) bool { return o.Key == m.Key && t.precedes(m, o) && o.To < by })
+	}
+	groups := t.groups()
+	for _, group := range groups {
+		finished := slices.ContainsFunc(only(m, t.deliveries(inGroup(group))), func(d received) bool {
+			life := Span{d.From, d.by.To}
+			return d.To < by && (d.Committed > 0 && d.Committed < by || d.Verdict == Done && t.Calm(life) && !t.hindered(d.by.Client, t.Name, life))
+		})
+		if !finished || t.moved(m, group, Replayed, Unsubscribed) {
+			return false
+		}
+	}
+	return len(groups) > 0
+}
+
+// checkRetention checks that old records are removed, and that a log stays within its size.
+func (t *topicChecker) checkRetention() {
+	for _, e := range t.events(t.Name, Measured) {
+		past := Span{e.From - cleanUp, e.To}
+		recent := t.bytes(e.To, func(m *Message) bool { return m.To > past.From })
+		if t.Calm(past) && !t.during(past, t.Name, Open, Recreated) && !t.ever(past, func(s Settings) bool {
+			return s.Limit == 0 || s.Queue || int(e.Value) <= s.Limit+2*s.Segment+inFlight+recent
+		}) {
+			t.report("too-large", "a partition of %s has %d bytes at %v%s", t.Name, e.Value, e.Span, t.working(past))
+		}
+	}
+	for _, r := range t.consumers {
+		for _, d := range r.Deliveries {
+			if m := t.message(d); r.Role == Scan && m != nil && m.Outcome == Accepted {
+				t.checkAge(m, r)
+			}
+		}
+	}
+}
+
+func (t *topicChecker) checkAge(m *Message, r *Consumer) {
+	past := Span{r.From - cleanUp, r.To}
+	if r.Nearest || !t.Calm(past) || t.during(past, t.Name, Open) || t.working(past) != "" {
+		return
+	}
+	age := past.From - t.visible(m)
+	life := Span{m.From, r.To}
+	switch {
+	case !t.ever(life, func(s Settings) bool { return s.Retention == 0 || age < 2*s.Retention }):
+		t.report("too-old", "%v still has %v", r, m)
+	case !t.ever(life, func(s Settings) bool { return s.Retention == 0 || s.SegmentAge == 0 || age < s.Retention+s.SegmentAge }):
+		t.report("too-old", "%v still has %v [segment.ms]", r, m)
+	}
+}
+
+// working returns a circumstance if a worker held a job during a span.
+func (t *topicChecker) working(s Span) string {
+	for _, d := range t.deliveries(isWorker) {
+		// The lease of a worker that has vanished, or has lost its connection, outlasts the job.
+		if s.overlaps(Span{d.From, d.To + time.Minute}) {
+			return " [a job was running]"
+		}
+	}
+	return ""
+}

@@ -1,0 +1,111 @@
+package model
+
+import (
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/bench/verify"
+)
+
+// watchDelay is how far a watch may be behind while its client can reach all brokers.
+const watchDelay = 15 * time.Second
+
+// checkWatches checks all that read many keys of a compacted topic.
+func (t *topicChecker) checkWatches() {
+	for _, r := range t.consumers {
+		switch {
+		case r.Role == Watcher:
+			t.checkWatch(r)
+		case (r.Role == Scan || r.Role == Lister) && r.Complete && !r.Nearest:
+			t.checkListing(r)
+		}
+	}
+}
+
+// latest returns the last record of a key that a consumer has received since it last started again, or nil.
+func (r *Consumer) latest(key string) (last *Delivery) {
+	for _, d := range r.Deliveries {
+		if d.Reset {
+			last = nil
+		} else if d.Key == key {
+			last = d
+		}
+	}
+	return last
+}
+
+// checkListing checks that a scan or a listing has every key that had a value all the time, and no deleted one.
+func (t *topicChecker) checkListing(r *Consumer) {
+	for _, m := range t.accepted() {
+		if m.Key == Object || t.applied(m) > r.From || r.Key != "" && r.Key != m.Key {
+			continue
+		}
+		got := r.latest(m.Key)
+		hasValue := got != nil && (r.Role == Lister || got.Message != Empty)
+		switch {
+		case t.stable(m, r.Span) && (m.Delete == hasValue || hasValue && r.Role == Scan && got.Message != m.ID):
+			t.report("wrong-listing", "%v does not end with %v%s", r, m, t.foreignWriters(m.Key))
+		case got == nil && t.keepsValue(m, r) && !(r.Via == Kafka && t.ever(r.Span, func(s Settings) bool { return s.Lag <= r.To-r.From })):
+			t.report("key-missing", "%v lacks the key of %v, which was only overwritten", r, m)
+		}
+	}
+}
+
+// keepsValue reports whether a key certainly had some value from a write until the end of a consumer.
+func (t *topicChecker) keepsValue(m *Message, r *Consumer) bool {
+	return !slices.ContainsFunc(t.messages, func(o *Message) bool {
+		return o.Key == m.Key && t.mayFollow(o, m, r.Span) && (o.Delete || t.expiry(o).From < r.To)
+	})
+}
+
+// checkWatch checks that a watch reports each key's changes in order and keeps up with them. A value that it reports as
+// expired cannot be the one that a later write was conditional on.
+func (t *topicChecker) checkWatch(r *Consumer) {
+	var order verify.Watch
+	previous := map[string]*Delivery{}
+	for _, d := range r.Deliveries {
+		switch {
+		case d.Reset:
+			order.Reset()
+			clear(previous)
+		case t.foreignWriters(d.Key) != "": // not-linearizable covers a key that has two places.
+		case d.Message == Empty:
+			order.Delete(d.Key, uint64(d.Revision))
+		default:
+			order.Put(d.Key, verify.KeyVersion{Revision: uint64(d.Revision)})
+		}
+		if last := previous[d.Key]; d.Expired && last != nil && last.Message != Empty {
+			t.checkUnused(t.message(last), last.Revision, d.Revision)
+		}
+		previous[d.Key] = d
+	}
+	if found := order.Findings(); !found.OK() {
+		t.report("watch-reordered", "%v: %s", r, found.Examples[0])
+	}
+	if !r.Complete || r.Slow || t.hindered(r.Client, t.Name, r.Span) || t.disturbed(r.Span, Down, Fault) {
+		return
+	}
+	for _, m := range t.accepted() {
+		since, delay := max(t.applied(m), r.Opened), watchDelay
+		if t.Calm(r.Span) {
+			delay = propagation
+		} else if t.disturbed(Span{r.From, r.Opened + propagation}, Partition) { // It may never have caught up.
+			continue
+		}
+		got := r.latest(m.Key)
+		if m.Key != Object && since+delay < r.To && t.stable(m, r.Span) && (got == nil && !m.Delete || got != nil && !m.Delete && got.Message != m.ID ||
+			got != nil && m.Delete && got.Message != Empty) {
+			t.report("watch-stale", "%v does not end with %v%s%s%s%s", r, m, t.foreignWriters(m.Key), tag(r.Nearest, "nearest"),
+				t.circumstances(r.Span, "", Partition), t.circumstances(r.Span, r.App, ManyWatches))
+		}
+	}
+}
+
+func (t *topicChecker) checkUnused(expired *Message, revision, deletedAt int64) {
+	for _, d := range t.deliveries(func(r *Consumer) bool { return r.From > t.born }) {
+		if m := t.message(d.Delivery); m != nil && m.Key == expired.Key && m.Conditional && m.Expected == revision && d.Revision > deletedAt {
+			t.report("expired-and-updated", "%v was reported as expired, but %v required it", expired, m)
+			return
+		}
+	}
+}

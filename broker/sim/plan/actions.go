@@ -1,0 +1,137 @@
+package plan
+
+// action is the template of a step. Its words after the verb are:
+//
+//	name=a|b     an argument with one of these values
+//	name?=a|b    the same, but optional
+//	name?        an optional flag
+//	&            the step always runs in the background
+//
+// The values $app, $tenant, $key and $broker stand for one of the world's. A value such as $log,queue stands for a topic
+// of one of these kinds.
+type action struct {
+	area     string
+	weight   int
+	template string
+}
+
+// The kinds of topics are log, queue (a log with queue retention), bucket, and table (a compacted topic that was
+// created through Kafka's protocol).
+const (
+	onLog   = " app=$app topic=$log,queue"
+	onKeys  = " app=$app topic=$bucket,table"
+	onAny   = " app=$app topic=$log,queue,bucket,table"
+	anyOne  = " topic=$log,queue,bucket,table"
+	burst   = " key=$key spread? count?=2|5|20 pause?=10ms|300ms size?=500|8K|30K|max"
+	running = " for=2s|10s|30s"
+	lasting = " for=300ms|3s|8s|25s"
+)
+
+// clusterTemplate has the settings of the brokers. The generator adds the listeners that the world needs.
+const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 tcp? zones? large-records? small-caches? streams?=64 " +
+	"repair-after?=2s|10s access? kafka? mqtt?"
+
+// topicTemplates create the topics, by kind.
+var topicTemplates = map[string]string{
+	"log":    "create" + shape + policy + " retention?=3s|20s limit?=128K|512K murmur2? append-time?",
+	"queue":  "create" + shape + policy + " limit?=128K|512K murmur2?",
+	"bucket": "create" + shape + " retention?=3s|20s limit?=128K|512K lag?=100ms|2s tombstones?=1s|10s murmur2?",
+	"table":  "create" + shape + " retention?=3s|20s lag?=100ms|2s",
+}
+
+const (
+	shape  = " topic=$log kind=log|queue|bucket|table partitions=1|1|2|3 replicas?=1|2|3 segment?=64K"
+	policy = " ordered? attempts?=1|3 dead-letters? lease?=1s|5s"
+)
+
+// actions lists all that can happen in a world. Package world has the function for each verb.
+var actions = []action{
+	{"", 12, "wait for=1ms|50ms|300ms|1s|4s"},
+	{"", 14, "publish" + onLog + burst + " delay?=1s|8s|1h delay-first? expires?=1s|6s priority?=0|31 receipt? " +
+		"job?=fail|poison|reject|park|slow|stuck|transact malformed? named?"},
+
+	{"log", 3, "read" + onAny + " key?=$key nearest?"},
+	{"log", 4, "subscribe" + onAny + running + " slow?=200ms|1h &"},
+	{"log", 1, "seek topic=$log,queue group=audit to=earliest|latest|time|forward|back force?"},
+	{"log", 1, "unsubscribe topic=$log,queue group=audit"},
+
+	{"queue", 6, "work" + onLog + running + " concurrency?=2|8 prefetch?=1|4 &"},
+	{"queue", 2, "lease" + onLog + " hold=100ms|12s &"},
+	{"queue", 2, "cancel" + onLog + " back=0|1|3"},
+	{"queue", 2, "reschedule" + onLog + " back=0|1|3 delay=100ms|5s|1h"},
+	{"queue", 1, "wake" + onLog + " key=$key"},
+	{"queue", 1, "resend app=$app"},
+	{"queue", 2, "seek topic=$log,queue group=work to=earliest|latest|time|forward|back force?"},
+	{"queue", 1, "unsubscribe topic=$log,queue group=work"},
+
+	{"keys", 10, "put" + onKeys + burst + " ttl?=1s|5s if?=absent|unchanged"},
+	{"keys", 3, "delete" + onKeys + " key=$key if?=unchanged"},
+	{"keys", 6, "get" + onKeys + " key=$key at-expiry?"},
+	{"keys", 1, "list" + onKeys},
+	{"keys", 3, "watch" + onKeys + running + " count?=3|70 nearest? slow?=3s &"},
+	{"keys", 2, "session" + onKeys + " key=$key hold=100ms|6s &"},
+	{"keys", 3, "lock" + onKeys + " hold=10ms|2s key?=$key &"},
+	{"keys", 3, "put-object app=$app topic=$bucket size=10|50K|200K count?=2|5"},
+	{"keys", 2, "get-object app=$app topic=$bucket"},
+	{"keys", 1, "delete-object app=$app topic=$bucket"},
+
+	{"transactions", 8, "transact" + onAny + " key=$key also?=$log,queue,bucket,table read? at-expiry?=1ms|30ms|70ms hold?=10ms|2s " +
+		"count?=2|10 abort?"},
+
+	{"streams", 4, "count" + onAny + running + " &"},
+	{"streams", 2, "window" + onLog + running + " &"},
+
+	{"kafka", 8, "kafka-produce" + onAny + burst + " tombstone? codec?=gzip|lz4|snappy compressible?=100K"},
+	{"kafka", 3, "kafka-transact" + onAny + " key=$key also?=$log,queue,bucket,table count?=2|10 hold?=100ms|3s abort? classic?"},
+	{"kafka", 2, "kafka-copy" + onLog + running + " classic? &"},
+	{"kafka", 3, "kafka-consume" + onAny + running + " &"},
+	{"kafka", 3, "kafka-read" + onAny + " pause?=50ms|1s"},
+	{"kafka", 2, "kafka-configure topic=$log,table set=" + kafkaSettings},
+	{"kafka", 1, "kafka-forget" + onAny + " offsets?"},
+	{"kafka", 1, "purge topic=$log,queue"},
+	{"kafka", 1, "kafka-inspect" + anyOne},
+
+	{"mqtt", 3, "mqtt-connect" + onLog + " key=$key broker=$broker will? clean? v3? resubscribe?"},
+	{"mqtt", 4, "mqtt-subscribe" + onLog + " key?=$key qos=1|1|2"},
+	{"mqtt", 1, "mqtt-unsubscribe" + onLog},
+	{"mqtt", 8, "mqtt-publish app=$app topic=$log,queue,bucket" + burst + " qos=0|1|1|2 retain? expires?=2s"},
+	{"mqtt", 2, "mqtt-drop app=$app"},
+	{"mqtt", 2, "mqtt-close app=$app"},
+	{"mqtt", 1, "mqtt-share" + onLog + running + " &"},
+	{"mqtt", 1, "mqtt-visit app=$app id=gateway delete?"},
+
+	{"operator", 2, "grow topic=$log,queue kafka?"},
+	{"operator", 3, "alter" + anyOne + " retention?=0s|3s|20s limit?=0|128K|512K segment?=64K|256K replicas?=1|3 queue?=on|off " +
+		"lag?=100ms|2s tombstones?=1s|10s append-time? kafka-batch?=64K"},
+	{"operator", 1, "recreate" + anyOne},
+	{"operator", 1, "export" + anyOne + " subscriptions?"},
+	{"operator", 2, "inspect" + anyOne},
+	{"operator", 1, "disconnect app=$app"},
+	{"operator", 1, "abort-transactions"},
+
+	{"brokers", 1, "drain broker=$broker" + lasting + " &"},
+	{"brokers", 2, "restart broker=$broker" + lasting + " &"},
+	{"brokers", 1, "join &"},
+	{"brokers", 1, "decommission broker=$broker &"},
+
+	{"tenants", 2, "revoke tenant=$tenant" + lasting + " suspend? &"},
+	{"tenants", 2, "grant" + anyOne + " role=publish|consume" + lasting + " &"},
+	{"tenants", 3, "quota tenant=$tenant for=8s|25s bytes?=2K|64K records?=5|50 connections?=1|3 partitions?=4 stored?=1000000K &"},
+	{"tenants", 1, "create-own app=$app partitions=1|5"},
+	{"tenants", 1, "vanish app=$app silently?"},
+
+	{"faults", 3, "crash broker=$broker|$broker|all" + lasting + " power? writes?=1|2|5|20 &"},
+	{"faults", 3, "cut broker=$broker" + lasting + " what=in|out|both|port|clients peer?=$broker &"},
+	{"faults", 2, "delay broker=$broker" + lasting + " by=2ms|20ms|150ms loss?=2|20 &"},
+	{"faults", 1, "fill broker=$broker|all" + lasting + " completely? &"},
+	{"faults", 1, "vanish app=$app silently?"},
+	{"faults", 1, "health"},
+
+	{"idle", 1, "wait for=35s|70s"},
+}
+
+// kafkaSettings are everyday values of Kafka's topic settings.
+const kafkaSettings = "retention.ms:-1|retention.ms:-1|retention.ms:20000|retention.ms:604800000|retention.bytes:-1|" +
+	"segment.bytes:1048576|segment.ms:1000|min.compaction.lag.ms:2000|max.compaction.lag.ms:604800000|delete.retention.ms:10000|" +
+	"message.timestamp.type:LogAppendTime|max.message.bytes:131072|min.insync.replicas:1|compression.type:lz4|" +
+	"min.cleanable.dirty.ratio:0.1"

@@ -1,0 +1,162 @@
+package plan
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+)
+
+// Tenants are the owners of a world's topics and applications. An application's name is its tenant's and a digit.
+var Tenants = []string{"acme", "bolt"}
+
+// Generate returns the plan of a seed.
+//
+// A world uses only some of the areas, actions and optional arguments ("swarm testing"). Those that it has meet each
+// other often, and nothing that would hide a defect is in every world.
+func Generate(seed uint64) Plan {
+	g := newGenerator(seed)
+	var chosen []action
+	for _, a := range actions {
+		if a.area == "" || g.enabled(a.area, 45) && g.enabled(a.template, 75) {
+			chosen = append(chosen, a)
+		}
+	}
+	p := Plan{g.cluster()}
+	for range 1 + g.IntN(3) {
+		p = append(p, g.create(g.kindFor(chosen)))
+	}
+	var weighted []action
+	for _, a := range chosen {
+		weighted = append(weighted, slices.Repeat([]action{a}, a.weight)...)
+	}
+	background := pick(g, 0, 30, 70)
+	for steps := 20 + g.IntN(80); len(p) < steps; {
+		if s, ok := g.step(pick(g, weighted...).template); ok {
+			s.Background = s.Background || s.Verb != "wait" && g.chance(background)
+			p = append(p, s)
+		}
+	}
+	return p
+}
+
+type generator struct {
+	*rand.Rand
+	switches map[string]bool   // what this world uses
+	last     map[string]string // the latest value of a placeholder
+	topics   []Step
+	brokers  int
+}
+
+func newGenerator(seed uint64) *generator {
+	return &generator{Rand: rand.New(rand.NewPCG(seed, 0)), switches: map[string]bool{}, last: map[string]string{}}
+}
+
+func (g *generator) chance(percent int) bool { return g.IntN(100) < percent }
+
+func pick[T any](g *generator, from ...T) T { return from[g.IntN(len(from))] }
+
+// enabled decides once for the whole world.
+func (g *generator) enabled(name string, percent int) bool {
+	if _, decided := g.switches[name]; !decided {
+		g.switches[name] = g.chance(percent)
+	}
+	return g.switches[name]
+}
+
+func (g *generator) cluster() Step {
+	s, _ := g.step(clusterTemplate)
+	for _, need := range [][2]string{{"tenants", "access"}, {"kafka", "kafka"}, {"mqtt", "mqtt"}} {
+		if s = s.without(need[1]); g.switches[need[0]] {
+			s.Args = append(s.Args, need[1])
+		}
+	}
+	g.brokers = s.Int("brokers")
+	return s
+}
+
+// kindFor returns a kind of topic that one of the actions can use.
+func (g *generator) kindFor(chosen []action) string {
+	var kinds []string
+	for _, a := range chosen {
+		kinds = append(kinds, kindsOf(a.template)...)
+	}
+	if !g.switches["kafka"] {
+		kinds = slices.DeleteFunc(kinds, func(kind string) bool { return kind == "table" })
+	}
+	return pick(g, kinds...)
+}
+
+func (g *generator) create(kind string) Step {
+	tenant := Tenants[0]
+	if len(g.topics) > 0 && g.chance(25) {
+		tenant = Tenants[1]
+	}
+	s, _ := g.step(strings.Replace(topicTemplates[kind], " topic=$log kind=log|queue|bucket|table",
+		fmt.Sprintf(" topic=%s.t%d kind=%s", tenant, len(g.topics)+1, kind), 1))
+	g.topics = append(g.topics, s)
+	return s
+}
+
+// step fills in a template. It fails if the world has no suitable topic.
+func (g *generator) step(template string) (Step, bool) {
+	verb, params, background := parseTemplate(template)
+	s := Step{Verb: verb, Background: background}
+	topic := g.topic(kindsOf(template))
+	for _, p := range params {
+		switch {
+		case p.optional && !(g.enabled(verb+" "+p.name, 60) && g.chance(45)):
+		case p.values == nil:
+			s.Args = append(s.Args, p.name)
+		case p.name == "topic" && verb != "create":
+			if topic == "" {
+				return s, false
+			}
+			s.Args = append(s.Args, "topic="+topic)
+		default:
+			s.Args = append(s.Args, p.name+"="+g.value(pick(g, p.values...), topic))
+		}
+	}
+	return s, true
+}
+
+func (g *generator) value(v, topic string) string {
+	tenant, _, _ := strings.Cut(topic, ".")
+	if tenant == "" || g.switches["tenants"] && g.chance(8) { // The application may have no right to the topic.
+		tenant = pick(g, Tenants[0], Tenants[0], Tenants[1])
+	}
+	switch {
+	case v == "$tenant":
+		return tenant
+	case v == "$app":
+		return tenant + g.recent(v, "1", "2", "3")
+	case v == "$key":
+		return g.recent(v, "k1", "k2", "k3")
+	case v == "$broker":
+		return fmt.Sprint(1 + g.IntN(g.brokers))
+	case strings.HasPrefix(v, "$"):
+		return pick(g, g.topics...).Text("topic")
+	}
+	return v
+}
+
+func (g *generator) topic(kinds []string) string {
+	var names []string
+	for _, t := range g.topics {
+		if slices.Contains(kinds, t.Text("kind")) {
+			names = append(names, t.Text("topic"))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return g.recent("$topic", names...)
+}
+
+// recent prefers the value that it returned last, so that neighbouring steps affect each other.
+func (g *generator) recent(placeholder string, values ...string) string {
+	if !slices.Contains(values, g.last[placeholder]) || g.chance(50) {
+		g.last[placeholder] = pick(g, values...)
+	}
+	return g.last[placeholder]
+}

@@ -1,0 +1,141 @@
+package sim
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/sim/plan"
+	"github.com/trunkline/trunkline/broker/sim/world"
+)
+
+// The flags of `make sim` and `make sim-replay`.
+var (
+	firstSeed  = flag.Uint64("seed", 0, "the seed to replay, or the first one to search; 0 chooses one at random")
+	searchTime = flag.Duration("time", 0, "how long to search")
+	planFile   = flag.String("plan", "", "a plan to replay instead of a seed")
+	target     = flag.String("failure", "", "the rule or known defect to shrink for; default: the first unexpected failure")
+	shrinkTime = flag.Duration("shrink", 3*time.Minute, "how long to shrink each failure")
+	outDir     = flag.String("out", "", "the directory for plans and traces")
+	coverDir   = flag.String("cover-dir", "", "the directory for the worlds' coverage data")
+	trace      = flag.Bool("trace", false, "print the steps and logs of the world")
+)
+
+// TestWorld is the process that runner starts for each world.
+func TestWorld(t *testing.T) {
+	dir := os.Getenv(worldDir)
+	if dir == "" {
+		return
+	}
+	out := io.Discard
+	if *trace {
+		out = os.Stdout
+	}
+	var report world.Report
+	synctest.Test(t, func(t *testing.T) {
+		var err error
+		report, err = world.Run(readPlan(t, filepath.Join(dir, "plan")), dir, out)
+		require.NoError(t, err)
+	})
+	text, err := json.Marshal(judge(report))
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "result"), text, 0o600))
+}
+
+func readPlan(t *testing.T, file string) plan.Plan {
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	p, err := plan.Parse(string(text))
+	require.NoError(t, err, file)
+	return p
+}
+
+// TestSearch is `make sim`.
+func TestSearch(t *testing.T) {
+	if *searchTime == 0 {
+		return
+	}
+	seed := *firstSeed
+	if seed == 0 {
+		seed = 1 + rand.Uint64N(1e12)
+	}
+	fmt.Printf("Searching from seed %d for %v.\n", seed, *searchTime)
+	deadline := time.Now().Add(*searchTime)
+	s, err := runner{coverDir: *coverDir}.search(func(yield func(uint64) bool) {
+		for ; time.Now().Before(deadline) && yield(seed); seed++ {
+		}
+	}, runtime.GOMAXPROCS(0), os.Stdout)
+	require.NoError(t, err)
+	s.print(os.Stdout)
+	shrunk := map[string]bool{}
+	for _, f := range s.failures {
+		t.Fail()
+		name := fmt.Sprint(f.seed, "-", f.Rule)
+		save(t, name+".txt", f.String()+"\n")
+		if !shrunk[f.Rule] && *shrinkTime > 0 {
+			shrunk[f.Rule] = true
+			shrinkAndSave(t, plan.Generate(f.seed), f.Rule, name)
+		}
+	}
+}
+
+// TestReplay is `make sim-replay`. It repeats a plan until it fails, keeps the trace of the last run, and shrinks the plan.
+func TestReplay(t *testing.T) {
+	if *searchTime != 0 || *firstSeed == 0 && *planFile == "" {
+		return
+	}
+	p, name := plan.Generate(*firstSeed), fmt.Sprint(*firstSeed)
+	if *planFile != "" {
+		p, name = readPlan(t, *planFile), "replay"
+	}
+	save(t, name+".plan", p.String())
+	for run := 1; run <= repetitions; run++ {
+		log, err := os.Create(filepath.Join(*outDir, name+".log"))
+		require.NoError(t, err)
+		res, err := runner{trace: log}.run(p)
+		require.NoError(t, err)
+		require.NoError(t, log.Close())
+		failure := *target
+		if found := res.unexpected(); failure == "" && len(found) > 0 {
+			failure = found[0].Rule
+		}
+		if _, shown := res.shows(failure); !shown {
+			continue
+		}
+		for _, v := range res.Violations {
+			if known, ok := classify(v); !ok || known == failure {
+				fmt.Println(firstLine(v))
+			}
+		}
+		t.Errorf("Run %d has failed. Its trace is %s.", run, log.Name())
+		if *shrinkTime > 0 {
+			shrinkAndSave(t, p, failure, name+"-"+filepath.Base(failure))
+		}
+		return
+	}
+	fmt.Printf("None of %d runs has failed.\n", repetitions)
+}
+
+func shrinkAndSave(t *testing.T, p plan.Plan, failure, name string) {
+	fmt.Printf("\nShrinking %d steps for %s.\n", len(p), failure)
+	text, err := runner{}.shrink(p, failure, time.Now().Add(*shrinkTime))
+	require.NoError(t, err)
+	fmt.Printf("%s:\n%s", save(t, name+".plan", text), text)
+}
+
+func save(t *testing.T, name, text string) (file string) {
+	file = filepath.Join(*outDir, name)
+	require.NoError(t, os.MkdirAll(*outDir, 0o750))
+	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+	return file
+}

@@ -1,0 +1,171 @@
+package world
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/broker"
+	"github.com/trunkline/trunkline/broker/internal/auth/pki"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/simnet"
+	"github.com/trunkline/trunkline/internal/sockets"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	clientPort, raftPort, adminPort, kafkaPort, mqttPort = 400, 401, 402, 403, 404 // below the ports that simnet assigns
+
+	dataDir, caDir, tokensFile = "/var/lib/trunkline", "/ca", "/tokens"
+
+	// smallRecord is limits.max_record, unless the cluster has large records.
+	smallRecord  = 32 << 10
+	segmentBytes = 128 << 10
+	diskReserve  = 64 << 20
+)
+
+// cluster is the brokers and their network. The world's mutex guards nodes and requests.
+type cluster struct {
+	network  simnet.Network
+	links    links
+	image    *storefs.Mem // the disk of a new machine
+	tls      *tls.Config
+	founders []broker.Member
+	nodes    []*node // in the order of their IDs, which begin at 1
+	requests map[string]bool
+}
+
+func brokerAddr(id int) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, byte(id)}) }
+
+func endpoint(id int, port uint16) string { return netip.AddrPortFrom(brokerAddr(id), port).String() }
+
+func member(id int) broker.Member {
+	return broker.Member{ID: protocol.BrokerID(id), Listen: endpoint(id, clientPort), Raft: endpoint(id, raftPort), Admin: endpoint(id, adminPort)}
+}
+
+// setUp starts the founders, and creates the identities and topics that the applications take for granted.
+func (w *world) setUp() error {
+	w.cluster = &cluster{image: storefs.NewMem(), requests: map[string]bool{}}
+	w.network.SetLinks(w.links.condition)
+	caFile, err := pki.EnsureCAAt(w.image, caDir, time.Now())
+	if err != nil {
+		return err
+	}
+	ca, err := w.image.ReadAll(caFile)
+	if err = errors.Join(err, storefs.ReplaceFile(w.image, tokensFile, token("operator"), 0o600)); err != nil {
+		return err
+	}
+	w.tls = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost"}
+	w.tls.RootCAs.AppendCertsFromPEM(ca)
+	for id := 1; id <= w.config.Int("brokers"); id++ {
+		w.founders = append(w.founders, member(id))
+	}
+	w.history.AccessControl, w.history.MaxRecord = w.config.Has("access"), int(w.brokerConfig(1).Limits.MaxRecord)
+	for range w.founders {
+		w.addNode()
+	}
+	ctx, cancel := context.WithTimeout(w.ctx, time.Minute)
+	defer cancel()
+	for slices.ContainsFunc(w.liveNodes(), func(n *node) bool { return !n.ready() }) && ctx.Err() == nil {
+		time.Sleep(50 * time.Millisecond)
+	}
+	if w.operator, err = w.connect(ctx, w.network.Process(operatorAddr), "operator", "operator"); err != nil {
+		return fmt.Errorf("the cluster does not form: %w", err)
+	}
+	w.running.Go(func() { <-w.ctx.Done(); closing(w.operator) })
+	return errors.Join(w.createIdentities(ctx), w.createOutputs(ctx))
+}
+
+// brokerConfig makes limits and intervals so small that a few steps reach them.
+func (w *world) brokerConfig(id int) broker.Config {
+	cfg := broker.Config{
+		Broker: protocol.BrokerID(id), DataDir: dataDir, Members: w.founders, TLS: broker.TLSConfig{DevDir: caDir},
+		Limits: broker.LimitsConfig{
+			MaxRecord: smallRecord, MaxBatch: segmentBytes, MaxStreams: w.config.Int("streams"), DiskReserve: diskReserve,
+		},
+		Raft:   broker.RaftConfig{BulkBytes: 16 << 10, CompactBytes: 1 << 20, CompactAfter: 5 * time.Second},
+		Topics: broker.TopicsConfig{SegmentBytes: segmentBytes, RetainEvery: time.Second, ScrubEvery: time.Minute},
+		Moves:  broker.MovesConfig{CalmAfter: time.Second, RepairAfter: w.config.Duration("repair-after")},
+	}
+	if id > len(w.founders) {
+		cfg.Members = []broker.Member{member(id)}
+		for other := 1; other < id; other++ {
+			cfg.Join = append(cfg.Join, endpoint(other, raftPort))
+		}
+	}
+	if w.config.Has("large-records") {
+		cfg.Limits.MaxRecord, cfg.Limits.MaxBatch, cfg.Topics.SegmentBytes = 512<<10, 1<<20, 1<<20
+	}
+	if w.config.Has("small-caches") {
+		cfg.Limits.TailCache, cfg.Limits.KeyCache = 16<<10, 1<<20
+		cfg.Limits.ConnInFlight, cfg.Limits.PartitionPending = cfg.Limits.MaxBatch, cfg.Limits.MaxBatch
+	}
+	if w.config.Has("zones") {
+		cfg.Zone = zone(id)
+	}
+	if w.config.Has("access") {
+		cfg.Auth = broker.AuthConfig{AccessControl: true, TokensFile: tokensFile}
+	}
+	if w.config.Has("kafka") {
+		cfg.Kafka.Listen = endpoint(id, kafkaPort)
+	}
+	if w.config.Has("mqtt") {
+		cfg.MQTT.Listen = endpoint(id, mqttPort)
+		for _, s := range w.planned("create") {
+			cfg.MQTT.Rules = append(cfg.MQTT.Rules, s.Text("topic")+"/{key}="+s.Text("topic"))
+		}
+	}
+	return cfg
+}
+
+func zone(n int) string { return fmt.Sprint("zone", n%3) }
+
+func token(identity string) []byte { return []byte(identity + "-0123456789abcdefghijklmnopqrstuv") }
+
+// connect returns a native client.
+func (w *world) connect(ctx context.Context, network sockets.Network, name, identity string) (*client.Client, error) {
+	opts := []client.Option{
+		client.WithTLSConfig(w.tls), client.WithName(name), client.WithZone(zone(int(name[len(name)-1]))),
+		client.WithLogger(w.logger(name, nil)), sockets.ClientOption(network).(client.Option),
+	}
+	if w.config.Has("access") {
+		opts = append(opts, client.WithToken(token(identity)))
+	}
+	if w.config.Has("tcp") {
+		opts = append(opts, client.WithTransport(client.TransportTCP))
+	}
+	return client.Connect(ctx, w.endpoints(clientPort), opts...)
+}
+
+// liveNodes returns the brokers that have not been retired.
+func (w *world) liveNodes() []*node {
+	return locked(w, func() []*node {
+		return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n.retired })
+	})
+}
+
+// endpoints returns the addresses that an administrator would give to applications: those of the cluster's members.
+func (w *world) endpoints(port uint16) (addrs []string) {
+	for _, n := range w.liveNodes() {
+		if locked(w, func() bool { return n.joined }) {
+			addrs = append(addrs, endpoint(n.id, port))
+		}
+	}
+	return addrs
+}
+
+// targets returns the brokers that an argument names.
+func (c *call) targets(arg string) []*node {
+	live := c.liveNodes()
+	if c.Text(arg) == "all" {
+		return live
+	}
+	return []*node{live[(cmp.Or(c.Int(arg), 1)-1)%len(live)]}
+}

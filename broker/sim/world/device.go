@@ -1,0 +1,252 @@
+package world
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+// keepAlive is in seconds.
+const keepAlive = 10
+
+var errConnectionClosed = errors.New("the MQTT connection has ended")
+
+// refusal is an MQTT reason code as an error.
+type refusal packet.Code
+
+func (r refusal) Error() string { return packet.Code(r).String() }
+
+// device is the client's side of an MQTT session, which outlasts its connections. Unlike a library, it can lose its link
+// without noticing. The world's mutex guards its fields and those of its connections.
+type device struct {
+	model.Client
+	id            string
+	role          model.Role
+	group         string
+	connecting    chan struct{} // is held while it connects or disconnects
+	conn          *connection
+	lastID        uint16
+	unreleased    map[uint16]bool                      // the messages with QoS 2 that it has received
+	subscriptions map[string]*model.DeviceSubscription // by filter
+}
+
+func newDevice(c model.Client, id string) *device {
+	return &device{
+		Client: c, id: id, role: model.Device, connecting: make(chan struct{}, 1), unreleased: map[uint16]bool{},
+		subscriptions: map[string]*model.DeviceSubscription{},
+	}
+}
+
+// connection is one connection of a device.
+type connection struct {
+	*world
+	device    *device
+	version   packet.Version
+	socket    net.Conn
+	ctx       context.Context // ends when the device no longer uses the connection
+	abandon   context.CancelCauseFunc
+	out       chan []byte
+	began     time.Duration
+	will      *model.Message
+	awaited   map[uint16]chan packet.Packet // by packet ID; CONNACK and PINGRESP have 0
+	consumers map[string]*model.Consumer    // by topic
+}
+
+// dial opens a connection, and returns the CONNACK.
+func (c *call) dial(ctx context.Context, d *device, login packet.Login, expiry uint32) (*connection, packet.Packet, error) {
+	addrs := c.endpoints(mqttPort)
+	socket, err := c.app.sockets.DialContext(ctx, "tcp", addrs[(c.Int("broker")+int(d.id[len(d.id)-1]))%len(addrs)])
+	if err != nil {
+		return nil, packet.Packet{}, fmt.Errorf("%w: %w", errConnectionClosed, err)
+	}
+	conn := &connection{
+		world: c.world, device: d, version: packet.V5, socket: socket, out: make(chan []byte, 1<<14), began: c.now(),
+		awaited: map[uint16]chan packet.Packet{}, consumers: map[string]*model.Consumer{},
+	}
+	if c.Has("v3") && !login.Clean { // In version 3.1.1, a clean session would end with its connection.
+		conn.version = packet.V311
+	}
+	conn.ctx, conn.abandon = context.WithCancelCause(c.app.ctx)
+	if login.ClientID, login.KeepAlive = []byte(d.id), keepAlive; c.config.Has("access") {
+		login.UserName, login.Password = []byte(d.Tenant), token(d.Tenant)
+	}
+	c.running.Go(conn.read)
+	c.running.Go(conn.write)
+	ack, err := conn.exchange(packet.Packet{
+		Type: packet.Connect, Login: &login, Properties: packet.Properties{{ID: packet.SessionExpiry, Number: expiry}},
+	})(ctx)
+	if err != nil {
+		conn.close(err)
+		return nil, ack, err
+	}
+	c.running.Go(conn.ping)
+	return conn, ack, nil
+}
+
+func (c *connection) close(cause error) {
+	c.abandon(fmt.Errorf("%w: %w", errConnectionClosed, cause))
+	c.socket.Close()
+}
+
+func (c *connection) send(p packet.Packet) { c.out <- p.Append(nil, c.version) }
+
+// exchange sends a packet, and returns a function that waits for the answer.
+func (c *connection) exchange(p packet.Packet) func(context.Context) (packet.Packet, error) {
+	answer := make(chan packet.Packet, 1)
+	c.update(func() {
+		if p.Type != packet.Connect && p.Type != packet.PingReq {
+			c.device.lastID++
+			p.ID = c.device.lastID
+		}
+		c.awaited[p.ID] = answer
+	})
+	c.send(p)
+	return func(ctx context.Context) (packet.Packet, error) {
+		select {
+		case <-ctx.Done():
+		case <-c.ctx.Done():
+		case got := <-answer:
+			answer <- got
+		}
+		select {
+		case got := <-answer:
+			for _, code := range append(got.Codes, got.Code) {
+				if code.Failed() {
+					return got, refusal(code)
+				}
+			}
+			return got, nil
+		default:
+			if c.ctx.Err() != nil {
+				return packet.Packet{}, context.Cause(c.ctx)
+			}
+			return packet.Packet{}, ctx.Err()
+		}
+	}
+}
+
+func (c *connection) write() {
+	for {
+		select {
+		case <-c.ctx.Done():
+			return
+		case b := <-c.out:
+			if _, err := c.socket.Write(b); err != nil {
+				return // The reader reports it, after the packets that the broker has sent before.
+			}
+		}
+	}
+}
+
+// ping hangs up if the broker does not answer in time, as client libraries do.
+func (c *connection) ping() {
+	for wait.For(c.ctx, keepAlive*time.Second/2) {
+		call := model.Call{Client: c.device.Client, Span: c.open(), Verb: "mqtt-ping"}
+		ctx, cancel := context.WithTimeout(c.ctx, keepAlive*time.Second)
+		_, err := c.exchange(packet.Packet{Type: packet.PingReq})(ctx)
+		if cancel(); errors.Is(err, context.DeadlineExceeded) {
+			call.To, call.Failure, call.Error = c.now(), model.Timeout, err.Error()
+			c.update(func() { c.history.Calls = append(c.history.Calls, &call) })
+			c.close(err)
+		}
+	}
+}
+
+// read handles the broker's packets. Those that arrive after the link has died are lost.
+func (c *connection) read() {
+	for in := bufio.NewReader(c.socket); ; {
+		p, err := readPacket(in, c.version)
+		switch {
+		case err != nil:
+			c.close(err)
+			return
+		case c.ctx.Err() != nil:
+		case p.Type == packet.Disconnect:
+			c.close(refusal(p.Code))
+		case p.Type == packet.Publish:
+			c.onPublish(p)
+		case p.Type == packet.PubRel:
+			c.update(func() { delete(c.device.unreleased, p.ID) })
+			c.send(packet.Packet{Type: packet.PubComp, ID: p.ID})
+		case p.Type == packet.PubRec && !p.Code.Failed():
+			c.send(packet.Packet{Type: packet.PubRel, ID: p.ID})
+		default:
+			c.update(func() {
+				if p.Type == packet.ConnAck && !p.Code.Failed() && !p.SessionPresent {
+					clear(c.device.unreleased)
+				}
+				if answer := c.awaited[p.ID]; answer != nil {
+					delete(c.awaited, p.ID)
+					answer <- p
+				}
+			})
+		}
+	}
+}
+
+func readPacket(in *bufio.Reader, v packet.Version) (p packet.Packet, err error) {
+	var h packet.Header
+	for head := []byte(nil); h.Size == 0; {
+		b, err := in.ReadByte()
+		if err != nil {
+			return p, err
+		}
+		head = append(head, b)
+		if h, err = packet.ParseHeader(head); err != nil {
+			return p, fmt.Errorf("%w: %w", errWrong, err)
+		}
+	}
+	body := make([]byte, h.Length)
+	if _, err := io.ReadFull(in, body); err != nil {
+		return p, err
+	}
+	if err := p.Decode(h, body, v); err != nil {
+		return p, fmt.Errorf("%w: %w", errWrong, err)
+	}
+	return p, nil
+}
+
+func (c *connection) onPublish(p packet.Packet) {
+	repeated := p.QoS == 2 && locked(c.world, func() bool {
+		had := c.device.unreleased[p.ID]
+		c.device.unreleased[p.ID] = true
+		return had
+	})
+	if topic, key, _ := strings.Cut(string(p.Topic), "/"); !repeated {
+		d := model.Delivery{Message: c.identify(p.Payload, false), Key: key, QoS: int(p.QoS), Retained: p.Retain, Attempt: 1}
+		if p.Duplicate {
+			d.Attempt++
+		}
+		delivery := c.deliver(c.consumer(topic), d)
+		c.update(func() { delivery.To = c.now() })
+	}
+	switch p.QoS {
+	case 1:
+		c.send(packet.Packet{Type: packet.PubAck, ID: p.ID})
+	case 2:
+		c.send(packet.Packet{Type: packet.PubRec, ID: p.ID})
+	}
+}
+
+// consumer returns the history's record of what the connection receives from a topic.
+func (c *connection) consumer(topic string) *model.Consumer {
+	return locked(c.world, func() *model.Consumer {
+		if c.consumers[topic] == nil {
+			r := &model.Consumer{
+				Client: c.device.Client, Span: model.Span{From: c.began, To: model.Never}, Role: c.device.role, Group: c.device.group, Topic: topic,
+			}
+			c.consumers[topic], c.history.Consumers = r, append(c.history.Consumers, r)
+			context.AfterFunc(c.ctx, func() { c.update(func() { r.To = c.now() }) })
+		}
+		return c.consumers[topic]
+	})
+}

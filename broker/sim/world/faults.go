@@ -1,0 +1,240 @@
+package world
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/internal/simnet"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// links holds the faults of the network.
+type links struct {
+	mu     sync.Mutex
+	faults []*simnet.Links
+}
+
+func (l *links) condition(from, to netip.AddrPort) (link simnet.Link) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, fault := range l.faults {
+		f := (*fault)(from, to)
+		link = simnet.Link{Down: link.Down || f.Down, Delay: link.Delay + f.Delay}
+	}
+	return link
+}
+
+func (l *links) add(fault simnet.Links) (heal func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.faults = append(l.faults, &fault)
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.faults = slices.DeleteFunc(l.faults, func(other *simnet.Links) bool { return other == &fault })
+	}
+}
+
+// unplug cuts all traffic of a machine.
+func (l *links) unplug(addr netip.Addr) (heal func()) {
+	return l.add(func(from, to netip.AddrPort) simnet.Link {
+		return simnet.Link{Down: from.Addr() == addr || to.Addr() == addr}
+	})
+}
+
+// crash kills brokers or cuts their power, either at once or in the middle of their next writes.
+func (c *call) crash() error {
+	var all sync.WaitGroup
+	for _, n := range c.targets("broker") {
+		all.Go(func() { c.crashNode(n) })
+	}
+	all.Wait()
+	return nil
+}
+
+func (c *call) crashNode(n *node) {
+	p := n.process.Load()
+	if p == nil || wait.IsClosed(p.ended) {
+		return
+	}
+	e := c.begin(model.Event{Kind: model.Down})
+	defer c.end(e, 0)
+	survivors, heal := (*storefs.Mem).Clone, func() {}
+	crash := sync.OnceFunc(func() {
+		if c.Has("power") {
+			survivors, heal = losePower(len(c.plan)+n.id), c.links.unplug(brokerAddr(n.id))
+		}
+		c.keepOff(n, c.Duration("for"))
+		c.kill(n, p, survivors)
+	})
+	if c.Has("writes") {
+		var writes atomic.Int64
+		p.onChange.Store(new(func() {
+			if writes.Add(1) == int64(c.Int("writes")) {
+				crash()
+			}
+		}))
+		await(p.ended, 3*time.Second)
+	}
+	crash()
+	if locked(c.world, func() bool { return n.joined }) {
+		c.update(func() { e.Sure = model.Span{From: c.now(), To: n.offUntil.Sub(c.began)} })
+	}
+	time.Sleep(c.Duration("for"))
+	heal()
+}
+
+// restart stops a broker in good order, and starts it after a while.
+func (c *call) restart() error {
+	n := c.targets("broker")[0]
+	p := n.process.Load()
+	if p == nil || wait.IsClosed(p.ended) {
+		return errNothingToDo
+	}
+	defer c.end(c.begin(model.Event{Kind: model.Down}), 0)
+	c.keepOff(n, c.Duration("for"))
+	if p.stop(); !await(p.ended, 2*time.Minute) {
+		return fmt.Errorf("%w: broker %d does not stop", errWrong, n.id)
+	}
+	time.Sleep(c.Duration("for"))
+	return nil
+}
+
+// cut breaks links of one broker. The operator always reaches it.
+func (c *call) cut() error {
+	self, what := brokerAddr(c.targets("broker")[0].id), c.Text("what")
+	isPeer := func(a netip.Addr) bool { return a != self && a.As4()[2] == 0 && a != operatorAddr }
+	if c.Has("peer") {
+		peer := brokerAddr(c.targets("peer")[0].id)
+		isPeer = func(a netip.Addr) bool { return a != self && a == peer }
+	}
+	blocked := func(mine, other netip.AddrPort, inbound bool) bool {
+		switch {
+		case mine.Addr() != self:
+			return false
+		case what == "clients":
+			return isApplication(other.Addr())
+		case what == "port":
+			return isPeer(other.Addr()) && mine.Port() == raftPort
+		}
+		return isPeer(other.Addr()) && (what == "both" || inbound == (what == "in"))
+	}
+	kind := model.Partition
+	if what == "clients" {
+		kind = model.Fault
+	}
+	return c.impair(kind, func(from, to netip.AddrPort) simnet.Link {
+		return simnet.Link{Down: blocked(to, from, true) || blocked(from, to, false)}
+	})
+}
+
+// delay makes all links of one broker slow and lossy.
+func (c *call) delay() error {
+	self, by, loss := brokerAddr(c.targets("broker")[0].id), c.Duration("by"), c.Int("loss")
+	random := rand.New(rand.NewPCG(uint64(len(c.plan)), 0))
+	return c.impair(model.Fault, func(from, to netip.AddrPort) simnet.Link {
+		if (from.Addr() == self) == (to.Addr() == self) {
+			return simnet.Link{}
+		}
+		return simnet.Link{Down: random.IntN(100) < loss, Delay: by}
+	})
+}
+
+func (c *call) impair(kind model.Kind, fault simnet.Links) error {
+	defer c.end(c.begin(model.Event{Kind: kind}), 0)
+	defer c.links.add(fault)()
+	time.Sleep(c.Duration("for"))
+	return nil
+}
+
+// fill takes disks below the reserve, or below the level at which a broker exits.
+func (c *call) fill() error {
+	return c.exclusively("fill", func() error {
+		defer c.end(c.begin(model.Event{Kind: model.Fault}), 0)
+		free := uint64(diskReserve / 2)
+		if c.Has("completely") {
+			free = diskReserve / 8
+		}
+		for _, n := range c.targets("broker") {
+			n.free.Store(free)
+			defer n.free.Store(0)
+		}
+		time.Sleep(c.Duration("for"))
+		return nil
+	})
+}
+
+func (c *call) setState(n *node, state protocol.BrokerState) error {
+	return c.administer(func(ctx context.Context) error {
+		return c.operator.Admin().SetBrokerState(ctx, protocol.BrokerID(n.id), state)
+	})
+}
+
+// changeBroker takes a broker out of service, unless it is the last one in service.
+func (c *call) changeBroker(change func(*node) error) error {
+	n := c.targets("broker")[0]
+	if !locked(c.world, func() bool {
+		ok := n.inService() && slices.ContainsFunc(c.nodes, func(other *node) bool { return other != n && other.inService() })
+		n.inactive = n.inactive || ok
+		return ok
+	}) {
+		return errNothingToDo
+	}
+	defer c.update(func() { n.inactive = false })
+	defer c.end(c.begin(model.Event{Kind: model.Inactive}), 0)
+	return change(n)
+}
+
+func (c *call) drain() error {
+	return c.changeBroker(func(n *node) error {
+		if err := c.setState(n, protocol.BrokerDrained); err != nil {
+			return err
+		}
+		time.Sleep(c.Duration("for"))
+		return c.setState(n, protocol.BrokerActive)
+	})
+}
+
+func (c *call) join() error {
+	if len(c.liveNodes()) >= 6 {
+		return errNothingToDo
+	}
+	n := c.addNode()
+	if err := c.eventually("the new broker is ready", n.ready); err != nil {
+		return err
+	}
+	c.update(func() { n.joined = true })
+	return nil
+}
+
+func (c *call) decommission() error {
+	return c.changeBroker(func(n *node) error {
+		if err := c.setState(n, protocol.BrokerLeaving); errors.Is(err, code(protocol.CodeTooManyReplicas)) {
+			return errNothingToDo
+		} else if err != nil {
+			return err
+		}
+		return c.eventually("the broker is retired", func() bool { return locked(c.world, func() bool { return n.retired }) })
+	})
+}
+
+// eventually waits for something that must happen once the faults have ended.
+func (w *world) eventually(what string, happened func() bool) error {
+	const limit = 2 * time.Minute
+	for began := w.now(); !happened(); time.Sleep(100 * time.Millisecond) {
+		if past := (model.Span{From: w.now() - limit, To: w.now()}); past.From > began && locked(w, func() bool { return w.history.Calm(past) }) {
+			return fmt.Errorf("%w: after %v without faults, it is not true that %s", errWrong, limit, what)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,138 @@
+package world
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/trunkline/trunkline/broker/sim/model"
+)
+
+// withKafkaAdmin calls f as the operator.
+func (c *call) withKafkaAdmin(f func(context.Context, *kadm.Client) error) error {
+	if !c.config.Has("kafka") {
+		return errNothingToDo
+	}
+	return c.withKafka(func(kc *kgo.Client) error {
+		ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
+		defer cancel()
+		return f(ctx, kadm.NewClient(kc))
+	})
+}
+
+func (c *call) createTable(t *topic, s model.Settings, replicas int) error {
+	millis := func(d time.Duration) *string { return new(fmt.Sprint(d.Milliseconds())) }
+	configs := map[string]*string{"cleanup.policy": new("compact"), "min.compaction.lag.ms": millis(s.Lag)}
+	if s.Retention > 0 {
+		configs["cleanup.policy"], configs["retention.ms"] = new("compact,delete"), millis(s.Retention)
+	}
+	return c.withKafkaAdmin(func(ctx context.Context, admin *kadm.Client) error {
+		_, err := admin.CreateTopic(ctx, int32(s.Partitions), int16(cmp.Or(replicas, -1)), configs, t.Name)
+		return err
+	})
+}
+
+// kafkaConfigure sets one of Kafka's topic settings, and reads it back.
+func (c *call) kafkaConfigure() error {
+	key, value, _ := strings.Cut(c.Text("set"), ":")
+	n, _ := strconv.Atoi(value) // Only numbers matter to the model.
+	millis := time.Duration(max(n, 0)) * time.Millisecond
+	return c.withKafkaAdmin(func(ctx context.Context, admin *kadm.Client) error {
+		return c.exclusively(c.topic.Name, func() error {
+			current := c.settings(c.topic)
+			if current.Queue || c.topic.Table && key == "retention.ms" && n > 0 && current.Retention == 0 {
+				return errNothingToDo // Kafka has no queue retention, and ignores retention.ms without the policy delete.
+			}
+			err := c.configure(func(s *model.Settings) {
+				switch key {
+				case "retention.ms":
+					s.Retention = millis
+				case "retention.bytes":
+					s.Limit = max(n, 0)
+				case "segment.bytes":
+					s.Segment = n
+				case "segment.ms":
+					s.SegmentAge = millis
+				case "min.compaction.lag.ms":
+					s.Lag = millis
+				}
+			}, func() error {
+				answers, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: key, Value: &value}}, c.topic.Name)
+				for _, a := range answers {
+					err = cmp.Or(err, a.Err)
+				}
+				return err
+			})
+			if err != nil {
+				return fmt.Errorf("%s=%s is refused: %w", key, value, err)
+			}
+			time.Sleep(time.Second)
+			return c.readBack(ctx, admin, key, value)
+		})
+	})
+}
+
+func (c *call) readBack(ctx context.Context, admin *kadm.Client, key, value string) error {
+	described, err := admin.DescribeTopicConfigs(ctx, c.topic.Name)
+	for _, topic := range described {
+		err = cmp.Or(err, topic.Err)
+		for _, got := range topic.Configs {
+			if got.Key == key && (got.MaybeValue() != value || got.Source != kmsg.ConfigSourceDynamicTopicConfig) {
+				return fmt.Errorf("%s=%s reads back as %s from %v", key, value, got.MaybeValue(), got.Source)
+			}
+		}
+	}
+	return err
+}
+
+// purge deletes all records of a topic.
+func (c *call) purge() error {
+	return c.withKafkaAdmin(func(ctx context.Context, admin *kadm.Client) error {
+		ends, err := admin.ListCommittedOffsets(ctx, c.topic.Name)
+		if err = cmp.Or(err, ends.Error()); err != nil {
+			return err
+		}
+		// The offsets are those of now, so a request that arrives late removes no more.
+		c.end(c.begin(model.Event{Kind: model.Purged, Target: c.topic.Name}), 0)
+		answers, err := admin.DeleteRecords(ctx, ends.Offsets())
+		return cmp.Or(err, answers.Error())
+	})
+}
+
+// kafkaInspect asks what a monitoring tool asks, with the role observe.
+func (c *call) kafkaInspect() error {
+	kc, err := kgo.NewClient(c.kafkaOptions("monitor")...)
+	if err != nil {
+		return err
+	}
+	defer kc.Close()
+	ctx, cancel := c.request()
+	defer cancel()
+	admin, partitions := kadm.NewClient(kc), kadm.TopicsSet{c.topic.Name: {0: {}}}
+	groups, err := admin.DescribeGroups(ctx)
+	err = errors.Join(err,
+		errorOf(kmsg.NewPtrDescribeClusterRequest().RequestWith(ctx, kc)), errorOf(admin.ListEndOffsets(ctx, c.topic.Name)),
+		errorOf(admin.DescribeAllLogDirs(ctx, partitions)), errorOf(admin.ListPartitionReassignments(ctx, partitions)),
+		unless(errorOf(admin.DescribeProducers(ctx, partitions)), kerr.TopicAuthorizationFailed), // Kafka too asks for the right to read.
+		errorOf(admin.ListTransactions(ctx, nil, nil)),
+		errorOf(admin.DescribeTransactions(ctx, "none")),
+		errorOf(admin.OffsetForLeaderEpoch(ctx, kadm.OffsetForLeaderEpochRequest{c.topic.Name: {0: 1}})))
+	for _, group := range groups.Names() {
+		offsets, fetchErr := admin.FetchOffsets(ctx, group)
+		if fetchErr = cmp.Or(fetchErr, offsets.Error()); err == nil && fetchErr != nil {
+			return fmt.Errorf("the offsets of a group: %w", fetchErr)
+		}
+	}
+	return err
+}
+
+func errorOf[T any](_ T, err error) error { return err }

@@ -1,0 +1,183 @@
+package world
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"sync"
+
+	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+// audit is the name of the exclusive subscription.
+const audit = "audit"
+
+// publish sends messages without waiting for each answer.
+func (c *call) publish() error {
+	return c.withClient(func(ctx context.Context, nc *client.Client) error {
+		var opts []client.ProducerOption
+		if c.Has("named") {
+			opts = append(opts, client.WithProducerName(c.record.App+"."+c.topic.Name))
+		}
+		p, err := nc.Producer(ctx, c.topic.Name, opts...)
+		if err != nil {
+			return unless(err, client.ErrFenced)
+		}
+		defer closing(p)
+		return c.sendAll(func(ctx context.Context, i, sequence int) func() error {
+			m, r := c.newRecord(c.topic, i, sequence)
+			result := make(chan error, 1)
+			done := func(at client.Receipt, err error) {
+				if c.answer(outcomeOf(err), m); err == nil {
+					c.update(func() { m.Place = &model.Place{Partition: int(at.Partition), Offset: int64(at.Offset)} })
+				}
+				if c.Has("named") { // A later step with the same name fences this one.
+					err = unless(err, client.ErrFenced)
+				}
+				result <- err
+			}
+			if err := p.Send(ctx, r, done); err != nil {
+				done(client.Receipt{}, err)
+			}
+			return func() error { return <-result }
+		})
+	})
+}
+
+// sendAll calls send for each message of a step, and returns the first error of the functions that await the answers.
+func (c *call) sendAll(send func(ctx context.Context, i, sequence int) (await func() error)) error {
+	var answered sync.WaitGroup
+	sequence, errs := c.unique(), make([]error, c.messages())
+	for i := range errs {
+		ctx, cancel := c.request()
+		await := send(ctx, i, sequence)
+		answered.Go(func() {
+			defer cancel()
+			errs[i] = await()
+		})
+		if !c.pause("pause") {
+			break
+		}
+	}
+	answered.Wait()
+	return cmp.Or(errs...)
+}
+
+func (c *call) newRecord(t *topic, i, sequence int) (*model.Message, client.Record) {
+	m, value := c.newMessage(t, i, sequence)
+	r := client.Record{Key: []byte(m.Key), Value: value}
+	c.update(func() {
+		if c.Has("delay") && (i == 0 || !c.Has("delay-first")) {
+			m.Due = m.From + c.Duration("delay")
+			r.DeliverAt = c.began.Add(m.Due)
+		}
+		if c.Has("expires") {
+			m.Expires = max(m.From, m.Due) + c.Duration("expires")
+			r.ExpiresAt = c.began.Add(m.Expires)
+		}
+		if c.Has("receipt") && t.Tenant == m.Tenant {
+			m.WantsReceipt, r.ReceiptTo = true, t.output()
+		}
+		c.record.Delay = c.Duration("delay")
+	})
+	if c.Has("priority") {
+		r.Priority = client.AtPriority(uint8(c.Int("priority")))
+	}
+	return m, r
+}
+
+// outcomeOf interprets the error of a native write.
+func outcomeOf(err error) model.Outcome {
+	failed, ok := errors.AsType[*client.PublishError](err)
+	switch {
+	case err == nil:
+		return model.Accepted
+	case isAny(err, client.ErrKeyExists, client.ErrRevisionMismatch):
+		return model.Rejected
+	case ok && failed.Outcome == client.NotAppended:
+		return model.Refused
+	}
+	return model.Unknown
+}
+
+func (c *call) read() error {
+	return c.withClient(func(_ context.Context, nc *client.Client) error {
+		r := c.newConsumer(model.Scan, "")
+		var opts []client.ReaderOption
+		if c.Has("key") {
+			c.update(func() { r.Key = c.Text("key") })
+			opts = append(opts, client.WithKeys(client.Key(r.Key)))
+		}
+		if c.Has("nearest") {
+			opts = append(opts, client.FromNearestReplica())
+		}
+		if c.topic.Compacted {
+			opts = append(opts, client.StartAt(client.LatestPerKey()))
+		}
+		err := c.scan(nc, c.topic.Name, func(m *client.Message) { c.receive(r, m, 0) }, opts...)
+		c.stop(r, err == nil)
+		return err
+	})
+}
+
+// scan reads a topic from its start to its end.
+func (c *call) scan(nc *client.Client, topic string, visit func(*client.Message), opts ...client.ReaderOption) error {
+	ctx, cancel := c.request()
+	defer cancel()
+	reader, err := nc.Reader(ctx, topic, append([]client.ReaderOption{client.StartAt(client.Earliest()), client.StopAtEnd()}, opts...)...)
+	if err != nil {
+		return err
+	}
+	defer closing(reader)
+	for {
+		m, err := reader.Receive(ctx)
+		if err != nil {
+			return unless(err, io.EOF)
+		}
+		visit(m)
+	}
+}
+
+// subscribe acknowledges and commits each message.
+func (c *call) subscribe() error {
+	return c.withClient(func(opening context.Context, nc *client.Client) error {
+		r := c.newConsumer(model.Subscriber, audit)
+		defer c.stop(r, false)
+		s, err := nc.Subscribe(opening, c.topic.Name, audit, client.StartAt(client.Earliest()))
+		if err != nil {
+			return err
+		}
+		defer closing(s)
+		c.opened(r)
+		ctx, cancel := c.lifetime()
+		defer cancel()
+		for {
+			m, err := s.Receive(ctx)
+			if err != nil {
+				return untilEnd(ctx, err)
+			}
+			d := c.receive(r, m, 0)
+			if c.followUp(d); c.Has("slow") && !wait.For(ctx, c.Duration("slow")) {
+				return nil
+			}
+			if err = s.Ack(m); err == nil {
+				err = s.Commit(ctx)
+			}
+			if c.committed(d, err); unless(err, client.ErrPartitionLost) != nil {
+				return untilEnd(ctx, err)
+			}
+		}
+	})
+}
+
+// committed records the result of a commit.
+func (w *world) committed(d *model.Delivery, err error) {
+	w.update(func() {
+		if d.To = w.now(); err == nil {
+			d.Committed = d.To
+		}
+	})
+}

@@ -1,0 +1,199 @@
+package world
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/bench/verify"
+	"github.com/trunkline/trunkline/broker"
+	"github.com/trunkline/trunkline/broker/internal/cluster/machine"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/internal/simnet"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+// node is a machine whose supervisor keeps a broker running. The world's mutex guards its plain fields.
+type node struct {
+	id      int
+	free    atomic.Uint64 // the free bytes of its disk while it is full, and otherwise 0
+	process atomic.Pointer[process]
+
+	disk                      *storefs.Mem
+	offUntil                  time.Time
+	joined, inactive, retired bool
+}
+
+func (n *node) inService() bool { return n.joined && !n.inactive && !n.retired }
+
+// process is one run of a broker.
+type process struct {
+	sockets  *simnet.Process
+	disk     *storefs.Mem
+	metrics  *prometheus.Registry
+	broker   atomic.Pointer[broker.Broker] // nil while it starts
+	stop     context.CancelFunc            // is SIGTERM
+	ended    chan struct{}
+	endOnce  sync.Once
+	onChange atomic.Pointer[func()] // is called before each change of the disk
+}
+
+func (n *node) ready() bool {
+	p := n.process.Load()
+	return p != nil && !wait.IsClosed(p.ended) && p.broker.Load() != nil && p.broker.Load().Ready() == nil
+}
+
+func (w *world) addNode() *node {
+	n := &node{disk: w.image.Clone()}
+	w.update(func() {
+		w.nodes = append(w.nodes, n)
+		n.id, n.joined, w.history.Brokers = len(w.nodes), len(w.nodes) <= len(w.founders), len(w.nodes)
+	})
+	w.running.Go(func() { w.supervise(n) })
+	return n
+}
+
+func (w *world) supervise(n *node) {
+	for w.ctx.Err() == nil && !locked(w, func() bool { return n.retired }) {
+		if off := locked(w, func() time.Duration { return time.Until(n.offUntil) }); off > 0 {
+			wait.For(w.ctx, off)
+			continue
+		}
+		ctx, stop := context.WithCancel(w.ctx)
+		p := &process{
+			sockets: w.network.Process(brokerAddr(n.id)), disk: locked(w, func() *storefs.Mem { return n.disk }),
+			metrics: prometheus.NewRegistry(), stop: stop, ended: make(chan struct{}),
+		}
+		n.process.Store(p)
+		w.running.Go(func() {
+			err := w.runBroker(ctx, n, p)
+			if ctx.Err() == nil && !wait.IsClosed(p.ended) {
+				w.exited(n, err)
+			}
+			w.kill(n, p, (*storefs.Mem).Clone)
+		})
+		<-p.ended
+	}
+}
+
+func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
+	cfg := w.brokerConfig(n.id)
+	cfg.Logger, cfg.Registerer = w.logger("broker", p.ended), p.metrics
+	watched := storefs.Faulty(p.disk, func(op storefs.Op, _ string) error {
+		changes := op == storefs.OpWrite || op == storefs.OpSync || op == storefs.OpDatasync || op == storefs.OpSyncDir ||
+			op == storefs.OpRename || op == storefs.OpRemove
+		if f := p.onChange.Load(); f != nil && changes {
+			(*f)()
+		}
+		return nil
+	})
+	machine.Configure(&cfg, machine.Machine{
+		Network: p.sockets, FS: fillable{watched, &n.free}, JournalFileBytes: 256 << 10, ProcessorTime: func() time.Duration { return 0 },
+	})
+	b, err := broker.Open(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	p.broker.Store(b)
+	defer context.AfterFunc(w.ctx, p.sockets.Kill)() // The end of the world needs no orderly handover.
+	return b.Run(ctx)
+}
+
+// exited handles a broker that has stopped by itself.
+func (w *world) exited(n *node, err error) {
+	w.tracef("broker %d exits: %v", n.id, err)
+	_, full := errors.AsType[*broker.DiskFullError](err)
+	joining := locked(w, func() bool { return !n.joined && !w.history.Calm(model.Span{From: w.now() - time.Minute, To: w.now()}) })
+	switch {
+	case errors.Is(err, broker.ErrDecommissioned):
+		w.update(func() { n.retired = true })
+	case !full && !joining:
+		w.report("broker-exits", "broker %d at %v: %v", n.id, w.now(), err)
+	}
+	w.end(w.begin(model.Event{Kind: model.Down}), time.Second)
+	w.keepOff(n, time.Second)
+}
+
+// keepOff delays the next start of a broker.
+func (w *world) keepOff(n *node, d time.Duration) {
+	w.update(func() {
+		if until := time.Now().Add(d); until.After(n.offUntil) {
+			n.offUntil = until
+		}
+	})
+}
+
+// kill ends a process at once, and keeps what survives of its disk. The broker itself shuts down unnoticed, without a
+// network and on a disk that is no longer the machine's.
+func (w *world) kill(n *node, p *process, survivors func(*storefs.Mem) *storefs.Mem) {
+	p.endOnce.Do(func() {
+		p.sockets.Kill()
+		disk := survivors(p.disk)
+		w.update(func() { n.disk = disk })
+		close(p.ended)
+		p.stop()
+	})
+}
+
+// losePower returns what a power cut leaves of a disk: nothing that was not synced, or a random part of that.
+func losePower(seed int) func(*storefs.Mem) *storefs.Mem {
+	return func(disk *storefs.Mem) *storefs.Mem {
+		if seed%3 == 0 {
+			return disk.CrashClone(nil)
+		}
+		return disk.CrashClone(rand.New(rand.NewPCG(uint64(seed), 0)))
+	}
+}
+
+// fillable is a disk that reports little free space on demand.
+type fillable struct {
+	storefs.FS
+	free *atomic.Uint64
+}
+
+func (f fillable) Space(name string) (storefs.Volume, error) {
+	v, err := f.FS.Space(name)
+	if free := f.free.Load(); free > 0 {
+		v.Free = free
+	}
+	return v, err
+}
+
+// logger returns the logger of a program, which falls silent when the program is killed.
+func (w *world) logger(program string, killed <-chan struct{}) *slog.Logger {
+	withoutTime := func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == slog.TimeKey {
+			return slog.Attr{}
+		}
+		return a
+	}
+	return slog.New(slog.NewTextHandler(logWriter{w, program, killed}, &slog.HandlerOptions{ReplaceAttr: withoutTime}))
+}
+
+type logWriter struct {
+	*world
+	program string
+	killed  <-chan struct{}
+}
+
+func (l logWriter) Write(line []byte) (int, error) {
+	if wait.IsClosed(l.killed) || l.ctx.Err() != nil {
+		return len(line), nil
+	}
+	text := string(bytes.TrimSpace(line))
+	l.tracef("    %s: %s", l.program, text)
+	// No fault of the simulator damages what was synced.
+	if !strings.HasPrefix(text, "level=INFO") && (verify.DefaultAlarm.MatchString(text) || strings.Contains(text, "damaged")) {
+		l.report("alarming-log", "%s at %v: %s", l.program, l.now(), text)
+	}
+	return len(line), nil
+}

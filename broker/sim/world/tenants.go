@@ -1,0 +1,126 @@
+package world
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/broker/sim/plan"
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+func ownTopics(tenant string) []client.Rule {
+	return []client.Rule{{Role: protocol.RoleManage, Topics: tenant + ".*"}}
+}
+
+func (w *world) createIdentities(ctx context.Context) (err error) {
+	if !w.config.Has("access") {
+		return nil
+	}
+	rules := map[string][]client.Rule{
+		"quiet": ownTopics("quiet"), "monitor": {{Role: protocol.RoleObserve}}, protocol.Receipts: {{Role: protocol.RolePublish, Topics: "*"}},
+	}
+	for _, tenant := range plan.Tenants {
+		rules[tenant] = ownTopics(tenant)
+	}
+	admin := w.operator.Admin()
+	for name, granted := range rules {
+		err = errors.Join(err, errorOf(admin.ChangeIdentity(ctx, name, client.IdentityChange{Create: true, Grant: granted})),
+			errorOf(admin.AddToken(ctx, name, client.TokenSpec{Name: "token", Token: token(name)})))
+	}
+	return err
+}
+
+// restrict changes an identity for the time in the step, and records that as events.
+func (c *call) restrict(tenant string, change, undo client.IdentityChange, events ...model.Event) error {
+	if !c.config.Has("access") || len(events) == 0 {
+		return errNothingToDo
+	}
+	apply := func(change client.IdentityChange) error {
+		return c.administer(func(ctx context.Context) error {
+			return errorOf(c.operator.Admin().ChangeIdentity(ctx, tenant, change))
+		})
+	}
+	return c.exclusively(c.Verb+tenant, func() error {
+		var begun []*model.Event
+		for _, e := range events {
+			begun = append(begun, c.begin(e))
+		}
+		if err := apply(change); err != nil {
+			return err
+		}
+		sure := c.open()
+		time.Sleep(c.Duration("for"))
+		sure.To = c.now()
+		// If the answer to a revocation is lost, its repetition finds no such rule.
+		if err := unless(apply(undo), client.ErrNotFound); err != nil {
+			return err
+		}
+		c.update(func() {
+			for _, e := range begun {
+				e.Sure, e.To = sure, c.now()
+			}
+		})
+		return nil
+	})
+}
+
+func (c *call) revoke() error {
+	tenant := c.Text("tenant")
+	change, undo := client.IdentityChange{Revoke: ownTopics(tenant)}, client.IdentityChange{Grant: ownTopics(tenant)}
+	if c.Has("suspend") {
+		change, undo = client.IdentityChange{Suspended: new(true)}, client.IdentityChange{Suspended: new(false)}
+	}
+	return c.restrict(tenant, change, undo, model.Event{Kind: model.Revoked, Target: tenant})
+}
+
+// grant opens a topic to the other tenant.
+func (c *call) grant() error {
+	other := plan.Tenants[0]
+	if other == c.topic.Tenant {
+		other = plan.Tenants[1]
+	}
+	rules := []client.Rule{{Role: protocol.RoleConsume, Topics: c.topic.Name}}
+	if c.Text("role") == "publish" {
+		rules[0].Role = protocol.RolePublish
+	}
+	return c.restrict(other, client.IdentityChange{Grant: rules}, client.IdentityChange{Revoke: rules},
+		model.Event{Kind: model.Granted, Target: c.topic.Name, Group: c.Text("role")})
+}
+
+func (c *call) quota() error {
+	var events []model.Event
+	for arg, kind := range map[string]model.Kind{
+		"bytes": model.ByteQuota, "records": model.RecordQuota, "connections": model.ConnectionQuota,
+		"partitions": model.PartitionQuota, "stored": model.StorageQuota,
+	} {
+		if c.Has(arg) {
+			events = append(events, model.Event{Kind: kind, Target: c.Text("tenant"), Value: int64(c.Int(arg))})
+		}
+	}
+	quota := func(s plan.Step) client.IdentityChange {
+		return client.IdentityChange{Quota: &client.QuotaChange{
+			BytesPerSecond: new(uint64(s.Int("bytes"))), RecordsPerSecond: new(uint64(s.Int("records"))),
+			Connections: new(uint32(s.Int("connections"))), Partitions: new(uint32(s.Int("partitions"))), StoredBytes: new(uint64(s.Int("stored"))),
+		}}
+	}
+	return c.restrict(c.Text("tenant"), quota(c.Step), quota(plan.Step{}), events...)
+}
+
+// createOwn creates and deletes a topic with the rights of a tenant.
+func (c *call) createOwn() error {
+	return c.withClient(func(ctx context.Context, nc *client.Client) error {
+		name := fmt.Sprint(c.record.Tenant, ".own", c.unique())
+		e := c.begin(model.Event{Kind: model.CreatedOwn, Target: c.record.Tenant, Value: int64(c.Int("partitions"))})
+		spec := client.TopicSpec{Partitions: c.Int("partitions"), Replicas: 1, TopicConfig: client.TopicConfig{RetentionBytes: 1 << 20}}
+		if _, err := nc.Admin().CreateTopic(ctx, name, spec); err != nil {
+			c.retract(e)
+			return err
+		}
+		c.end(e, 0)
+		return nc.Admin().DeleteTopic(ctx, name)
+	})
+}
