@@ -48,7 +48,7 @@ func (c *Controller) Drain(ctx context.Context) error {
 
 // left says what is led here though another broker could lead it.
 func (c *Controller) left() (all []string) {
-	if c.leadsMeta() {
+	if c.leadsMeta() && len(c.eligibleMetaLeaders()) > 0 {
 		all = append(all, "the metadata shard is still led here")
 	}
 	if left := c.transferable(c.cfg.CanLead); len(left) > 0 {
@@ -215,16 +215,14 @@ var (
 )
 
 func (c *Controller) leadsMeta() bool {
-	if !c.hasMeta() || len(c.eligibleMetaLeaders()) == 0 {
-		return false
-	}
 	l, _ := c.host.leader(raftnode.MetaShard)
-	return l.Self
+	return l.Self && c.hasMeta()
 }
 
 // handOverMeta hands the metadata shard to one of the brokers, the first that takes it, within transferWait for each.
+// During a move, a target may vote before the metadata names it as a voter.
 func (c *Controller) handOverMeta(ctx context.Context, targets []protocol.BrokerID) error {
-	if !c.leadsMeta() {
+	if !c.leadsMeta() || len(targets) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(len(targets))*transferWait)
