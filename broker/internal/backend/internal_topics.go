@@ -97,7 +97,7 @@ func (b *Backend) ensureTopic(ctx context.Context, name string, partitions uint3
 		err = b.cfg.Meta.Sync(ctx)
 	}
 	if err == nil && find() == nil {
-		_, err = b.cfg.Meta.CreateTopic(ctx, wire.CreateTopic{Name: name, Partitions: partitions, Replicas: b.wantedInternalReplicas(), Config: config})
+		err = b.createOnActiveBrokers(ctx, wire.CreateTopic{Name: name, Partitions: partitions, Config: config})
 	}
 	if errors.Is(err, protocol.ErrTopicExists) {
 		err = b.cfg.Meta.Sync(ctx)
@@ -113,6 +113,17 @@ func (b *Backend) ensureTopic(ctx context.Context, name string, partitions uint3
 		}
 	}
 	return nil, protocol.Errorf(code, "the topic %s cannot be created: %s", name, why)
+}
+
+// createOnActiveBrokers chooses a topic's number of replicas, and chooses again if a broker was drained meanwhile.
+func (b *Backend) createOnActiveBrokers(ctx context.Context, r wire.CreateTopic) error {
+	for {
+		r.Replicas = b.wantedInternalReplicas()
+		_, err := b.cfg.Meta.CreateTopic(ctx, r)
+		if err == nil || AsError(err).Code != protocol.CodeTooManyReplicas || b.wantedInternalReplicas() >= r.Replicas {
+			return err
+		}
+	}
 }
 
 // ensureInternalTopic is ensureTopic for an internal topic.
