@@ -24,8 +24,10 @@
 //
 // A stream that matches nothing receives a batch without records every ProgressInterval in which the log has grown.
 // The reports of many streams are spread over that interval, so the first one can take twice as long.
-// Filtered streams skip a batch whose records are malformed, because nobody can tell which filters it would match. A
-// reader that resumes with Latest waits for a Raft read index, on any replica, so it needs a majority.
+// Filtered streams skip a batch whose records are malformed, because nobody can tell which filters it would match.
+//
+// A reader of the leader with StopAtEnd or Latest waits for a Raft read index, so it needs a majority. So does one that
+// resumes with Latest on any replica.
 //
 // # Transactions
 //

@@ -62,12 +62,12 @@ func (m *Manager) Open(ctx context.Context, p Partition, o *wire.ConsumeOpen) (*
 		joined: o.Joined, sparse: o.Sparse || o.Keys != nil, end: noEnd, credit: int64(min(o.CreditBytes, maxCredit)),
 	}
 	var ok wire.ConsumeOpenOK
-	err := m.openSelection(ctx, c, o)
+	err := m.openSelection(c, o)
 	if err != nil {
 		return nil, ok, err
 	}
 	if o.Subscription == "" {
-		ok, err = m.openReader(c, o)
+		ok, err = m.openReader(ctx, c, o)
 	} else {
 		ok, err = m.openMember(ctx, c, o)
 	}

@@ -1,8 +1,6 @@
 package consume
 
 import (
-	"context"
-	"fmt"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
@@ -56,20 +54,10 @@ func (m *Manager) checkSelection(k *wire.KeySelection, compacted bool) error {
 }
 
 // openSelection gives the consumer a selection, unless it receives the log as it is.
-func (m *Manager) openSelection(ctx context.Context, c *Consumer, o *wire.ConsumeOpen) error {
+func (m *Manager) openSelection(c *Consumer, o *wire.ConsumeOpen) error {
 	compacted := c.p.Compacted()
 	if err := m.checkSelection(o.Keys, compacted); err != nil || !compacted && (o.Keys == nil || len(o.Keys.Filters) == 0) {
 		return err
-	}
-	// An earlier stream may have skipped a record because of a newer one that only a fresher replica has. Without the
-	// barrier, this replica could send CaughtUp before either. A subscription's activation has the same effect.
-	if o.Subscription == "" && o.Keys.Latest && (o.Keys.Since > 0 || o.From.Kind == wire.FromOffset && o.From.Value > 0) {
-		if _, _, leads := c.p.Leading(); !leads && !o.AnyReplica {
-			return errNotLeading()
-		}
-		if err := c.p.Barrier(ctx); err != nil {
-			return fmt.Errorf("resume reading the latest values: %w", err)
-		}
 	}
 	s := &selection{KeySelection: *o.Keys, c: c, compacted: compacted, stopAtEnd: o.StopAtEnd, snapshot: o.Keys.Latest}
 	if len(s.Filters) > 0 {
