@@ -32,7 +32,7 @@ TEST_TAGS := synctests
 APT_LOCK    := flock /var/lib/apt
 APT_INSTALL := $(APT_LOCK) sh -c 'apt-get update -qq && apt-get install -y -qq --no-install-recommends "$$@"' apt
 
-MAIN_TARGETS := demo build test test-all race lint ci check-release chaos bench dist clean help-all
+MAIN_TARGETS := demo build test test-all race lint ci check-release sim chaos bench dist clean help-all
 DESCRIBE     := awk -F ':.*\#\# ' '/^[a-z-]+:.*\#\# / { printf "  make %-19s %s\n", $$1, $$2 }'
 
 .DEFAULT_GOAL := help
@@ -106,6 +106,7 @@ fuzz: ## run every fuzz test for TIME (default 10s)
 clean: ## remove bin/
 	rm -rf $(BIN)
 
+include broker/sim/sim.mk
 include bench/bench.mk
 include bench/blackbox/blackbox.mk
 include bench/chaos/chaos.mk

@@ -50,6 +50,10 @@ var allowed = []struct {
 		"broker/internal/transport", utilities,
 	}},
 	{"broker/internal/listener", []string{"protocol", "broker/internal/backend", "broker/internal/listener/accept", utilities}},
+	// The model states the promises independently, so it shares no code with the product.
+	{"broker/sim/model", []string{"bench/verify"}},
+	{"broker/sim/plan", nil},
+	{"broker/sim", []string{"protocol", "broker", "client", "bench/verify", "internal/ops/health", utilities}},
 	{"broker", []string{"protocol", "broker", "internal/engine", utilities}},
 	{"bench", []string{"protocol", "client", "bench", utilities}},
 	{"cmd/trunkline", []string{"protocol", "client", "internal/ops", utilities}},
@@ -65,7 +69,7 @@ var keepers = map[string][]string{
 	"github.com/lni/dragonboat":      {"broker/internal/raft", "broker/internal/replica/fsm", "broker/internal/cluster/meta"},
 	"github.com/eclipse":             {"bench/chaos/devices", "bench/fleet"},
 	"github.com/nats-io":             {"bench/driver/jetstream"},
-	"github.com/twmb/franz-go":       {"bench/driver/kafka", "bench/kafkaclients/franz", "bench/chaos", "broker/internal/listener/kafka"},
+	"github.com/twmb/franz-go":       {"bench/driver/kafka", "bench/kafkaclients/franz", "bench/chaos", "broker/internal/listener/kafka", "broker/sim/world"},
 	"go.etcd.io":                     {"bench/driver/etcd"},
 	"go.uber.org/zap":                {"bench/driver/etcd"},
 	"github.com/rabbitmq":            {"bench/driver/rabbitmq"},
@@ -76,7 +80,8 @@ var keepers = map[string][]string{
 	// No program links what supports tests.
 	module + "internal/commands": nil,
 	module + "internal/testsize": nil,
-	module + "internal/simnet":   {"client/internal/fakebroker"},
+	module + "internal/simnet":   {"client/internal/fakebroker", "broker/sim/world"},
+	module + "broker/sim": {"broker/sim"},
 	// Whoever does not ask for traces does not get OpenTelemetry.
 	"go.opentelemetry.io":     {"client/tracing"},
 	module + "client/tracing": nil,

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,6 +25,7 @@ type result struct {
 	Seconds    float64  // of simulated time
 	Requests   []string // the kinds that the brokers have served
 	Features   []feature
+	trace      []byte // the steps, the deliveries and the logs
 }
 
 // feature is a verb that has succeeded on a topic, or on none.
@@ -33,8 +33,7 @@ type feature struct{ Verb, Topic string }
 
 // runner runs each world in a process of its own, so that a broker that panics or hangs is a result like any other.
 type runner struct {
-	coverDir string    // receives the coverage data, if the test binary collects any
-	trace    io.Writer // receives the steps and logs; may be nil
+	coverDir string // receives the coverage data, if the test binary collects any
 }
 
 func (r runner) run(p plan.Plan) (res result, err error) {
@@ -54,20 +53,17 @@ func (r runner) run(p plan.Plan) (res result, err error) {
 	if r.coverDir != "" {
 		cmd.Args = append(cmd.Args, "-test.gocoverdir="+r.coverDir)
 	}
-	var output bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &output, &output
+	var trace bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &trace, &trace
 	// One thread is fastest, and makes runs as similar as Go allows.
 	cmd.Env = append(os.Environ(), worldDir+"="+dir, "GOMAXPROCS=1", "GOGC=300")
-	if r.trace != nil {
-		cmd.Args, cmd.Stdout = append(cmd.Args, "-trace"), r.trace
-		cmd.Stderr = io.MultiWriter(&output, r.trace)
-	}
 	if err := cmd.Start(); err != nil {
 		return res, err
 	}
 	if err := cmd.Wait(); err != nil {
-		return result{Violations: []model.Violation{crash(output.String(), err)}}, nil
+		return result{Violations: []model.Violation{crash(trace.Bytes(), err)}, trace: trace.Bytes()}, nil
 	}
+	res.trace = trace.Bytes()
 	text, err := os.ReadFile(filepath.Join(dir, "result"))
 	if err != nil {
 		return res, err
@@ -75,17 +71,15 @@ func (r runner) run(p plan.Plan) (res result, err error) {
 	return res, json.Unmarshal(text, &res)
 }
 
-var crashReason = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
+var crashReason = regexp.MustCompile(`(?m)^(panic|fatal error|\s+Error):\s.*(\n\s+\S.*)?`)
 
-// crash describes a process that has failed. The detail is the reason, followed by all that the process has printed.
-func crash(output string, err error) model.Violation {
-	v := model.Violation{Rule: "crash", Detail: fmt.Sprintf("%v\n%s", err, output)}
-	if reason := crashReason.FindString(output); strings.Contains(reason, "test timed out") {
-		v.Rule = "frozen" // The simulated clock stands still, or the brokers spin.
-	} else if reason != "" {
-		v.Detail = reason + "\n" + output
+// crash describes a process that has failed.
+func crash(trace []byte, err error) model.Violation {
+	reason := strings.Join(strings.Fields(string(crashReason.Find(trace))), " ")
+	if strings.Contains(reason, "test timed out") {
+		return model.Violation{Rule: "frozen", Detail: "a goroutine spins, or waits for a mutex whose holder waits for the clock"}
 	}
-	return v
+	return model.Violation{Rule: "crash", Detail: fmt.Sprint(err, ": ", reason)}
 }
 
 // judge checks a world's history.

@@ -54,5 +54,5 @@ func (r runner) shrink(p plan.Plan, name string, deadline time.Time) (text strin
 	if count == 0 {
 		example.Rule = name
 	}
-	return fmt.Sprintf("# %s\n# It recurred in %d of %d runs.\n%v", firstLine(example), count, repetitions, p), err
+	return fmt.Sprintf("# %s\n# It recurred in %d of %d runs.\n%v", example, count, repetitions, p), err
 }

@@ -20,6 +20,7 @@ import (
 type failure struct {
 	seed uint64
 	model.Violation
+	trace []byte
 }
 
 // summary adds up the results of many worlds.
@@ -33,8 +34,8 @@ type summary struct {
 	requests           map[string]bool
 }
 
-// search runs the worlds of some seeds, several at a time, and prints each failure when it is found.
-func (r runner) search(seeds iter.Seq[uint64], parallel int, out io.Writer) (*summary, error) {
+// search runs the worlds of some seeds, several at a time, and reports each failure when it is found.
+func (r runner) search(seeds iter.Seq[uint64], parallel int, found func(failure)) (*summary, error) {
 	s := &summary{began: time.Now(), known: map[string][]uint64{}, combined: map[[2]string]bool{}, requests: map[string]bool{}}
 	var mu sync.Mutex
 	var group errgroup.Group
@@ -45,7 +46,7 @@ func (r runner) search(seeds iter.Seq[uint64], parallel int, out io.Writer) (*su
 			mu.Lock()
 			defer mu.Unlock()
 			for _, v := range res.unexpected() {
-				fmt.Fprintf(out, "seed %d: %s\n", seed, firstLine(v))
+				found(failure{seed, v, res.trace})
 			}
 			s.add(seed, res)
 			return err
@@ -54,15 +55,10 @@ func (r runner) search(seeds iter.Seq[uint64], parallel int, out io.Writer) (*su
 	return s, group.Wait()
 }
 
-func firstLine(v model.Violation) string {
-	line, _, _ := strings.Cut(v.String(), "\n")
-	return line
-}
-
 func (s *summary) add(seed uint64, res result) {
 	s.worlds, s.operations, s.seconds = s.worlds+1, s.operations+res.Operations, s.seconds+res.Seconds
 	for _, v := range res.unexpected() {
-		s.failures = append(s.failures, failure{seed, v})
+		s.failures = append(s.failures, failure{seed: seed, Violation: v})
 	}
 	for _, v := range res.Violations {
 		if name, known := classify(v); known && !slices.Contains(s.known[name], seed) {

@@ -2,9 +2,9 @@ package sim
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/sim/plan"
@@ -28,7 +29,6 @@ var (
 	shrinkTime = flag.Duration("shrink", 3*time.Minute, "how long to shrink each failure")
 	outDir     = flag.String("out", "", "the directory for plans and traces")
 	coverDir   = flag.String("cover-dir", "", "the directory for the worlds' coverage data")
-	trace      = flag.Bool("trace", false, "print the steps and logs of the world")
 )
 
 // TestWorld is the process that runner starts for each world.
@@ -37,14 +37,10 @@ func TestWorld(t *testing.T) {
 	if dir == "" {
 		return
 	}
-	out := io.Discard
-	if *trace {
-		out = os.Stdout
-	}
 	var report world.Report
 	synctest.Test(t, func(t *testing.T) {
 		var err error
-		report, err = world.Run(readPlan(t, filepath.Join(dir, "plan")), dir, out)
+		report, err = world.Run(readPlan(t, filepath.Join(dir, "plan")), dir, os.Stdout)
 		require.NoError(t, err)
 	})
 	text, err := json.Marshal(judge(report))
@@ -74,14 +70,16 @@ func TestSearch(t *testing.T) {
 	s, err := runner{coverDir: *coverDir}.search(func(yield func(uint64) bool) {
 		for ; time.Now().Before(deadline) && yield(seed); seed++ {
 		}
-	}, runtime.GOMAXPROCS(0), os.Stdout)
+	}, runtime.GOMAXPROCS(0), func(f failure) {
+		fmt.Printf("seed %d: %v\n", f.seed, f.Violation)
+		assert.NoError(t, write(fmt.Sprint(f.seed, ".log"), string(f.trace)))
+	})
 	require.NoError(t, err)
 	s.print(os.Stdout)
 	shrunk := map[string]bool{}
 	for _, f := range s.failures {
 		t.Fail()
 		name := fmt.Sprint(f.seed, "-", f.Rule)
-		save(t, name+".txt", f.String()+"\n")
 		if !shrunk[f.Rule] && *shrinkTime > 0 {
 			shrunk[f.Rule] = true
 			shrinkAndSave(t, plan.Generate(f.seed), f.Rule, name)
@@ -100,11 +98,9 @@ func TestReplay(t *testing.T) {
 	}
 	save(t, name+".plan", p.String())
 	for run := 1; run <= repetitions; run++ {
-		log, err := os.Create(filepath.Join(*outDir, name+".log"))
+		res, err := runner{}.run(p)
 		require.NoError(t, err)
-		res, err := runner{trace: log}.run(p)
-		require.NoError(t, err)
-		require.NoError(t, log.Close())
+		log := save(t, name+".log", string(res.trace))
 		failure := *target
 		if found := res.unexpected(); failure == "" && len(found) > 0 {
 			failure = found[0].Rule
@@ -114,10 +110,10 @@ func TestReplay(t *testing.T) {
 		}
 		for _, v := range res.Violations {
 			if known, ok := classify(v); !ok || known == failure {
-				fmt.Println(firstLine(v))
+				fmt.Println(v)
 			}
 		}
-		t.Errorf("Run %d has failed. Its trace is %s.", run, log.Name())
+		t.Errorf("Run %d has failed. Its trace is %s.", run, log)
 		if *shrinkTime > 0 {
 			shrinkAndSave(t, p, failure, name+"-"+filepath.Base(failure))
 		}
@@ -134,8 +130,10 @@ func shrinkAndSave(t *testing.T, p plan.Plan, failure, name string) {
 }
 
 func save(t *testing.T, name, text string) (file string) {
-	file = filepath.Join(*outDir, name)
-	require.NoError(t, os.MkdirAll(*outDir, 0o750))
-	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
-	return file
+	require.NoError(t, write(name, text))
+	return filepath.Join(*outDir, name)
+}
+
+func write(name, text string) error {
+	return errors.Join(os.MkdirAll(*outDir, 0o750), os.WriteFile(filepath.Join(*outDir, name), []byte(text), 0o600))
 }

@@ -32,7 +32,7 @@ func (t *topicChecker) checkDeliveries() {
 		case d.by.Key != "" && d.Key != d.by.Key:
 			t.report("unwanted", "%v got %v, although it asked for key %s", d.by, m, d.by.Key)
 		case m.Outcome == Refused || m.Outcome == Rejected:
-			t.report("refused-but-visible", "%v got %v, which was refused or aborted", d.by, m)
+			t.report("refused-but-visible", "%v got %v, which was refused or aborted%s", d.by, m, tag(d.Retained, "retained"))
 		case d.by.From < t.born:
 		case m.Outcome == Accepted && m.To < t.deleted && !d.Retained && !m.Deferred && d.by.Role != Device:
 			t.report("deleted-but-visible", "%v got %v, whose topic was deleted", d.by, m)

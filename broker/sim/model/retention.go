@@ -95,7 +95,8 @@ func (t *topicChecker) checkRoom(call *Call) {
 	}
 	live := t.bytes(call.To, func(m *Message) bool { return m.To > call.From || m.Outcome != Refused && !t.obsolete(m, past.From) })
 	if t.Calm(past) && !t.during(past, t.Name, Open) && !t.ever(past, func(s Settings) bool { return s.Limit > 0 && live > s.Limit*7/8 }) {
-		t.report("full-without-data", "%v, although only %d bytes are live%s", call, live, tag(!t.Compacted, "queue"))
+		t.report("full-without-data", "%v, although only %d bytes are live%s", call, live, tag(!t.Compacted, "queue")+
+			tag(t.bytes(call.To, func(m *Message) bool { return m.Key == Object && t.obsolete(m, call.From) }) > 0, "replaced object"))
 	}
 }
 

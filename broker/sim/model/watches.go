@@ -37,7 +37,7 @@ func (r *Consumer) latest(key string) (last *Delivery) {
 // checkListing checks that a scan or a listing has every key that had a value all the time, and no deleted one.
 func (t *topicChecker) checkListing(r *Consumer) {
 	for _, m := range t.accepted() {
-		if m.Key == Object || t.applied(m) > r.From || r.Key != "" && r.Key != m.Key {
+		if exported := r.Tenant == ""; m.Key == Object || exported && m.InSession || t.applied(m) > r.From || r.Key != "" && r.Key != m.Key {
 			continue
 		}
 		got := r.latest(m.Key)

@@ -40,7 +40,7 @@ var topicTemplates = map[string]string{
 }
 
 const (
-	shape  = " topic=$log kind=log|queue|bucket|table partitions=1|1|2|3 replicas?=1|2|3 segment?=64K"
+	shape  = " topic=$log kind=log|queue|bucket|table partitions=1|1|2|3 replicas?=1|2|3 segment?=64K kafka-batch?=64K"
 	policy = " ordered? attempts?=1|3 dead-letters? lease?=1s|5s"
 )
 

@@ -17,13 +17,14 @@ var Tenants = []string{"acme", "bolt"}
 func Generate(seed uint64) Plan {
 	g := newGenerator(seed)
 	var chosen []action
+	breadth := pick(g, 20, 30, 40, 65)
 	for _, a := range actions {
-		if a.area == "" || g.enabled(a.area, 45) && g.enabled(a.template, 75) {
+		if a.area == "" || g.enabled(a.area, breadth) && g.enabled(a.template, 75) {
 			chosen = append(chosen, a)
 		}
 	}
 	p := Plan{g.cluster()}
-	for range 1 + g.IntN(3) {
+	for range pick(g, 1, 1, 2, 3) {
 		p = append(p, g.create(g.kindFor(chosen)))
 	}
 	var weighted []action

@@ -7,11 +7,13 @@
 //	work app=acme1 topic=acme.t1 for=10s &
 //	publish app=acme2 topic=acme.t1 key=k1 delay=2s
 //
-// As in a shell, a step that ends in & runs in the background. No step depends on another: one that finds nothing to do
-// does nothing, and a fault or a restriction ends by itself. Any subset of a plan is therefore a plan.
+// As in a shell, a step that ends in & runs in the background. A step depends only on the cluster and on its topics.
+// One that finds nothing to do does nothing, and a fault or a restriction ends by itself, so any step can be left out.
 package plan
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -40,18 +42,54 @@ func Parse(text string) (Plan, error) {
 			continue
 		}
 		s := Step{Verb: words[0], Args: words[1:], Background: background}
-		if err := s.validate(); err != nil {
+		if err := cmp.Or(s.validate(), p.admits(s)); err != nil {
 			return nil, fmt.Errorf("line %d: %w", i+1, err)
-		}
-		if (s.Verb == "cluster") != (len(p) == 0) {
-			return nil, fmt.Errorf("line %d: the first step, and no other, must be cluster", i+1)
 		}
 		p = append(p, s)
 	}
 	if len(p) == 0 {
-		return nil, fmt.Errorf("the plan has no steps")
+		return nil, errors.New("the plan has no steps")
 	}
 	return p, nil
+}
+
+// admits checks that the steps so far provide what another one needs.
+func (p Plan) admits(s Step) error {
+	if (s.Verb == "cluster") != (len(p) == 0) {
+		return errors.New("the first step, and no other, must be cluster")
+	}
+	if len(p) == 0 && (s.Int("brokers") < 1 || s.Int("brokers") > 7) {
+		return errors.New("brokers must be from 1 to 7")
+	}
+	if need := s.Needs(); need != "" && !p[0].Has(need) {
+		return fmt.Errorf("%s needs the flag %s of cluster", s.Verb, need)
+	}
+	for _, topic := range []string{s.Text("topic"), s.Text("also")} {
+		i := slices.IndexFunc(p, func(earlier Step) bool { return earlier.Verb == "create" && earlier.Text("topic") == topic })
+		switch kinds := kindsOfVerb(s.Verb); {
+		case topic == "":
+		case s.Verb == "create" && i >= 0:
+			return fmt.Errorf("an earlier step creates %s", topic)
+		case s.Verb != "create" && i < 0:
+			return fmt.Errorf("no earlier step creates %s", topic)
+		case i >= 0 && !slices.Contains(kinds, p[i].Text("kind")):
+			return fmt.Errorf("%s needs a topic of the kind %s", s.Verb, strings.Join(kinds, " or "))
+		}
+	}
+	return nil
+}
+
+// Needs returns the flag that the cluster must have for a step, or "".
+func (s Step) Needs() string {
+	switch {
+	case strings.HasPrefix(s.Verb, "kafka-"), s.Verb == "purge", s.Text("kind") == "table":
+		return "kafka"
+	case strings.HasPrefix(s.Verb, "mqtt-"):
+		return "mqtt"
+	case slices.Contains([]string{"revoke", "grant", "quota"}, s.Verb):
+		return "access"
+	}
+	return ""
 }
 
 func (p Plan) String() string {

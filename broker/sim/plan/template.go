@@ -78,15 +78,21 @@ func Values(verb, name string) ([]string, bool) {
 	return p.values, ok
 }
 
+// kindsOfVerb returns the kinds of topics that a verb acts on.
+func kindsOfVerb(verb string) (kinds []string) {
+	for _, a := range actions {
+		if strings.HasPrefix(a.template+" ", verb+" ") {
+			kinds = append(kinds, kindsOf(a.template)...)
+		}
+	}
+	slices.Sort(kinds)
+	return slices.Compact(kinds)
+}
+
 // CanMeet reports whether the steps of two verbs can affect the same topic.
 func CanMeet(a, b string) bool {
-	kinds := map[string][]string{}
-	for _, action := range actions {
-		verb := strings.Fields(action.template)[0]
-		kinds[verb] = append(kinds[verb], kindsOf(action.template)...)
-	}
-	return kinds[a] == nil || kinds[b] == nil ||
-		slices.ContainsFunc(kinds[a], func(kind string) bool { return slices.Contains(kinds[b], kind) })
+	first, second := kindsOfVerb(a), kindsOfVerb(b)
+	return first == nil || second == nil || slices.ContainsFunc(first, func(kind string) bool { return slices.Contains(second, kind) })
 }
 
 // validate checks a step that was written by hand. Numbers and durations may have other values than the generator's.

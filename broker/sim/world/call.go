@@ -56,6 +56,9 @@ func init() { // The functions refer to the table.
 	}
 }
 
+// Performs reports whether a verb has a function.
+func Performs(verb string) bool { return verbs[verb] != nil }
+
 // call is a step that is being performed.
 type call struct {
 	*world
@@ -78,8 +81,7 @@ var (
 func (w *world) perform(ctx context.Context, s plan.Step, final bool) {
 	c := &call{world: w, Step: s, ctx: ctx, final: final, topic: w.topic(s.Text("topic"))}
 	c.record = &model.Call{Client: clientOf(s), Span: w.open(), Verb: s.Verb, Topic: s.Text("topic"), Also: s.Text("also"), Final: final}
-	listener, _, _ := strings.Cut(s.Verb, "-")
-	if s.Has("topic") && c.topic == nil && s.Verb != "create" || (listener == "kafka" || listener == "mqtt") && !w.config.Has(listener) {
+	if s.Has("topic") && c.topic == nil && s.Verb != "create" || s.Needs() != "" && !w.config.Has(s.Needs()) {
 		return
 	}
 	if s.Has("app") {
@@ -175,7 +177,7 @@ var failures = []struct {
 	}},
 	{model.NoTopic, []error{client.ErrTopicNotFound, kerr.UnknownTopicOrPartition, kerr.UnknownTopicID}},
 	{model.Full, []error{client.ErrLimitExceeded, code(protocol.CodeTooManyConns), kerr.PolicyViolation, refusal(packet.QuotaExceeded)}},
-	{model.TooLarge, []error{client.ErrRecordTooLarge, kerr.MessageTooLarge, refusal(packet.PacketTooLarge)}},
+	{model.TooLarge, []error{client.ErrRecordTooLarge, kerr.MessageTooLarge, refusal(packet.PacketTooLarge), refusal(packet.ImplementationError)}},
 	{model.Aborted, []error{
 		code(protocol.CodeTransactionAborted), client.ErrSessionEnded, client.ErrLockLost, kerr.ProducerFenced, kerr.InvalidProducerEpoch,
 		kerr.InvalidTxnState,

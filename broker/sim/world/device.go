@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
@@ -55,6 +56,7 @@ type connection struct {
 	ctx       context.Context // ends when the device no longer uses the connection
 	abandon   context.CancelCauseFunc
 	out       chan []byte
+	leaving   atomic.Bool // the device has sent DISCONNECT
 	began     time.Duration
 	will      *model.Message
 	awaited   map[uint16]chan packet.Packet // by packet ID; CONNACK and PINGRESP have 0
@@ -93,6 +95,9 @@ func (c *call) dial(ctx context.Context, d *device, login packet.Login, expiry u
 }
 
 func (c *connection) close(cause error) {
+	if c.leaving.Load() {
+		cause = errLinkDead
+	}
 	c.abandon(fmt.Errorf("%w: %w", errConnectionClosed, cause))
 	c.socket.Close()
 }

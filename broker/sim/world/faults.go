@@ -67,6 +67,7 @@ func (c *call) crashNode(n *node) {
 	if p == nil || wait.IsClosed(p.ended) {
 		return
 	}
+	c.gather(p)
 	e := c.begin(model.Event{Kind: model.Down})
 	defer c.end(e, 0)
 	survivors, heal := (*storefs.Mem).Clone, func() {}
@@ -101,6 +102,7 @@ func (c *call) restart() error {
 	if p == nil || wait.IsClosed(p.ended) {
 		return errNothingToDo
 	}
+	c.gather(p)
 	defer c.end(c.begin(model.Event{Kind: model.Down}), 0)
 	c.keepOff(n, c.Duration("for"))
 	if p.stop(); !await(p.ended, 2*time.Minute) {

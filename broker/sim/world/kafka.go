@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
@@ -41,6 +42,7 @@ func (c *call) kafkaOptions(identity string, opts ...kgo.Opt) []kgo.Opt {
 		kgo.ProducerBatchMaxBytes(int32(max(60<<10, c.Int("compressible")+4<<10))),
 		kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(6*time.Second),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.TransactionTimeout(transactionTimeout))
+	opts = append(opts, kgo.RecordPartitioner(kgo.BasicConsistentPartitioner(c.partitioner)))
 	if c.config.Has("access") {
 		opts = append(opts, kgo.SASL(plain.Auth{User: identity, Pass: string(token(identity))}.AsMechanism()))
 	}
@@ -48,6 +50,15 @@ func (c *call) kafkaOptions(identity string, opts ...kgo.Opt) []kgo.Opt {
 		opts = append(opts, kgo.MaxVersions(kversion.V3_7_0()))
 	}
 	return opts
+}
+
+// partitioner is that of Kafka's Java client, unless the topic is a log whose other producers place keys differently.
+func (w *world) partitioner(topic string) func(*kgo.Record, int) int {
+	place := client.Murmur2Partition
+	if t := w.topic(topic); t != nil && !t.Compacted && !t.created.Has("murmur2") {
+		place = client.HashPartition
+	}
+	return func(r *kgo.Record, partitions int) int { return place(r.Key, partitions) }
 }
 
 func (c *call) withKafka(f func(*kgo.Client) error, opts ...kgo.Opt) error {

@@ -19,9 +19,6 @@ import (
 
 // withKafkaAdmin calls f as the operator.
 func (c *call) withKafkaAdmin(f func(context.Context, *kadm.Client) error) error {
-	if !c.config.Has("kafka") {
-		return errNothingToDo
-	}
 	return c.withKafka(func(kc *kgo.Client) error {
 		ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
 		defer cancel()

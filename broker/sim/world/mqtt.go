@@ -211,6 +211,7 @@ func (c *call) mqttClose() error {
 
 // leave sends DISCONNECT, and waits until the broker has closed the connection.
 func (c *connection) leave(ctx context.Context) {
+	c.leaving.Store(true)
 	c.send(packet.Packet{Type: packet.Disconnect})
 	select {
 	case <-c.ctx.Done():

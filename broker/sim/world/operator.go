@@ -109,7 +109,12 @@ func (c *call) inspect() error {
 		errorOf(admin.Lag(ctx, name)), errorOf(admin.Producers(ctx)), errorOf(admin.ClusterPlan(ctx)), errorOf(admin.Quarters(ctx)),
 		errorOf(admin.TopicStats(ctx)), errorOf(admin.History(ctx, client.HistoryQuery{Topic: name})), errorOf(admin.Access(ctx)),
 		errorOf(admin.Permissions(ctx, name, audit)), unless(errorOf(admin.Usage(ctx, c.topic.Tenant)), client.ErrNotFound),
-		errorOf(admin.Sessions(ctx, client.SessionQuery{})), errorOf(admin.GroupOffsets(ctx, name)))
+		errorOf(admin.Sessions(ctx, client.SessionQuery{})))
+	groups, groupsErr := admin.GroupOffsets(ctx, name)
+	err = errors.Join(err, groupsErr)
+	for _, offsets := range groups {
+		err = errors.Join(err, errorOf(admin.GroupLag(ctx, name, offsets)))
+	}
 	if c.topic.Compacted {
 		return err
 	}

@@ -36,7 +36,7 @@ func (w *world) createIdentities(ctx context.Context) (err error) {
 
 // restrict changes an identity for the time in the step, and records that as events.
 func (c *call) restrict(tenant string, change, undo client.IdentityChange, events ...model.Event) error {
-	if !c.config.Has("access") || len(events) == 0 {
+	if len(events) == 0 {
 		return errNothingToDo
 	}
 	apply := func(change client.IdentityChange) error {

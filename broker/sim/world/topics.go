@@ -70,9 +70,6 @@ func (c *call) administer(f func(context.Context) error) error {
 
 func (c *call) create() error {
 	name, kind := c.Text("topic"), c.Text("kind")
-	if c.topic != nil || kind == "table" && !c.config.Has("kafka") {
-		return errNothingToDo
-	}
 	t := &topic{created: c.Step, Topic: &model.Topic{
 		Name: name, Tenant: tenantOf(name), Compacted: kind == "bucket" || kind == "table", Table: kind == "table",
 		Policy: model.Policy{Ordered: c.Has("ordered"), DeadLetters: c.Has("dead-letters"), MaxAttempts: c.Int("attempts")},
@@ -109,7 +106,7 @@ func (c *call) createTopic(t *topic, s model.Settings) error {
 	spec := client.TopicSpec{Partitions: s.Partitions, Replicas: replicas, TopicConfig: client.TopicConfig{
 		Retention: s.Retention, RetentionBytes: uint64(s.Limit), SegmentBytes: uint64(t.created.Int("segment")), Compacted: t.Compacted,
 		CompactionLag: t.created.Duration("lag"), TombstoneRetention: t.created.Duration("tombstones"),
-		LogAppendTime: t.created.Has("append-time"), QueueRetention: s.Queue,
+		LogAppendTime: t.created.Has("append-time"), QueueRetention: s.Queue, MaxKafkaBatchBytes: uint64(t.created.Int("kafka-batch")),
 	}}
 	if t.created.Has("murmur2") {
 		spec.Partitioner = protocol.PartitionerMurmur2

@@ -65,6 +65,7 @@ func Run(p plan.Plan, scratch string, trace io.Writer) (Report, error) {
 		ctx: ctx, began: time.Now(), config: p[0], plan: p, trace: trace, scratch: scratch, payloads: map[int]payload{},
 		topics: map[string]*topic{}, apps: map[string]*app{}, devices: map[string]*device{}, busy: map[string]bool{},
 	}
+	w.tracef("%v", w.config)
 	err := w.setUp()
 	if err == nil {
 		w.play(p[1:])

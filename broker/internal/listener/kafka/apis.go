@@ -59,6 +59,14 @@ func apis() []*api {
 	}
 }
 
+// RequestNames returns the kinds of requests that the listener serves, as its metrics name them.
+func RequestNames() (names []string) {
+	for _, a := range apis() {
+		names = append(names, a.name)
+	}
+	return names
+}
+
 // api is one kind of request. It has either handle or start.
 type api struct {
 	key      int16

@@ -109,6 +109,14 @@ var topicKeys = slices.Concat([]topicKey{
 	inertKeys(noTiers, kmsg.ConfigTypeBoolean, "remote.log.copy.disable=false", "remote.log.delete.on.disable=false"),
 )
 
+// TopicSettingNames returns the keys that a topic's configuration accepts.
+func TopicSettingNames() (names []string) {
+	for _, key := range topicKeys {
+		names = append(names, key.name)
+	}
+	return names
+}
+
 const (
 	maxLong        = "9223372036854775807"
 	noTiers        = "There is no tiered storage."

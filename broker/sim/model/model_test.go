@@ -1,0 +1,246 @@
+package model
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// story builds a history in which each event takes a millisecond.
+type story struct {
+	History
+	now   time.Duration
+	topic *Topic
+	next  int64 // offset
+}
+
+var acme = Client{App: "acme1", Tenant: "acme", Via: Native}
+
+func newStory(topic Topic, s Settings) *story {
+	topic.Name, topic.Tenant, topic.Settings = "acme.t", "acme", []Settings{s}
+	return &story{History: History{Brokers: 1, MaxRecord: 1 << 20, AccessControl: true, Topics: []*Topic{&topic}}, topic: &topic, now: time.Second}
+}
+
+func (s *story) tick() Span {
+	s.now += 2 * time.Millisecond
+	return Span{s.now - time.Millisecond, s.now}
+}
+
+func (s *story) send(m Message) *Message {
+	m.ID, m.Span, m.Topic, m.Key, m.Outcome = len(s.Messages)+1, s.tick(), "acme.t", "k", Accepted
+	m.Place, m.Revision = &Place{Offset: s.next}, s.next+1
+	if s.next++; m.App == "" {
+		m.Client = acme
+	}
+	s.Messages = append(s.Messages, &m)
+	return &m
+}
+
+// consume records a consumer that gets some messages, where nil stands for a key without a value.
+func (s *story) consume(role Role, group string, messages ...*Message) *Consumer {
+	r := &Consumer{Client: acme, Span: s.tick(), Role: role, Topic: "acme.t", Group: group, Complete: true, Final: true}
+	r.Opened = r.To
+	for _, m := range messages {
+		d := &Delivery{Span: s.tick(), Key: "k", Attempt: 1, Verdict: Done}
+		if m != nil {
+			d.Message, d.Place, d.Revision = m.ID, new(*m.Place), m.Revision
+		}
+		r.Deliveries = append(r.Deliveries, d)
+	}
+	r.To = s.tick().To
+	s.Consumers = append(s.Consumers, r)
+	return r
+}
+
+func (s *story) event(e Event, lasts time.Duration) {
+	e.Span = Span{s.now, s.now + lasts}
+	e.Sure = e.Span
+	s.Events = append(s.Events, &e)
+}
+
+func (s *story) rules() (rules []string) {
+	s.End = s.tick().To
+	for _, v := range Check(&s.History) {
+		rules = append(rules, v.Rule)
+	}
+	return slices.Compact(rules)
+}
+
+func choose[T any](bad bool, wrong, right T) T {
+	if bad {
+		return wrong
+	}
+	return right
+}
+
+// rule is a story that breaks a rule if bad is set, and otherwise differs only in that point.
+type rule struct {
+	name  string
+	topic Topic
+	Settings
+	tell func(s *story, bad bool)
+}
+
+func check(t *testing.T, rules []rule) {
+	for _, r := range rules {
+		for _, bad := range []bool{false, true} {
+			s := newStory(r.topic, r.Settings)
+			r.tell(s, bad)
+			require.Equal(t, choose(bad, []string{r.name}, nil), s.rules(), "%s, bad: %v", r.name, bad)
+		}
+	}
+}
+
+func TestRulesOfLogs(t *testing.T) {
+	check(t, []rule{
+		{name: "lost", tell: func(s *story, bad bool) {
+			s.send(Message{}).Outcome = choose(bad, Accepted, Unknown)
+			s.consume(Scan, "")
+		}},
+		{name: "lost", Settings: Settings{Retention: time.Minute}, tell: func(s *story, bad bool) {
+			s.send(Message{})
+			s.now += choose(bad, 59*time.Second, time.Minute)
+			s.consume(Scan, "")
+		}},
+		{name: "lost", Settings: Settings{Queue: true}, tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			s.consume(Subscriber, "audit", choose(bad, nil, []*Message{m})...).Final = false
+			s.consume(Scan, "")
+		}},
+		{name: "refused-but-visible", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			m.Outcome = choose(bad, Refused, Unknown)
+			s.consume(Scan, "", m)
+		}},
+		{name: "phantom", tell: func(s *story, bad bool) {
+			s.consume(Device, "", s.send(Message{})).Deliveries[0].Message = choose(bad, Garbage, 1)
+		}},
+		{name: "two-places", tell: func(s *story, bad bool) {
+			s.consume(Scan, "", s.send(Message{})).Deliveries[0].Place.Offset = choose[int64](bad, 7, 0)
+		}},
+		{name: "reordered", tell: func(s *story, bad bool) {
+			a, b := s.send(Message{}), s.send(Message{})
+			a.Place, b.Place, a.To = b.Place, a.Place, choose(bad, a.To, b.To)
+			s.consume(Scan, "", b, a)
+		}},
+		{name: "too-old", Settings: Settings{Retention: time.Minute}, tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			s.now += choose(bad, 3*time.Minute, 2*time.Minute)
+			s.consume(Scan, "", m)
+		}},
+		{name: "pending-transaction", tell: func(s *story, bad bool) {
+			a, b := s.send(Message{Transaction: 1}), s.send(Message{Transaction: choose(bad, 1, 2)})
+			a.Outcome, b.Outcome = Unknown, Unknown
+			s.consume(Scan, "", a)
+		}},
+		{name: "redelivered", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			first := s.consume(Subscriber, "audit", m)
+			first.Deliveries[0].Committed = choose(bad, first.To, 0)
+			s.consume(Subscriber, "audit", m)
+		}},
+		{name: "pending-delivery", tell: func(s *story, bad bool) {
+			s.send(Message{})
+			s.event(Event{Kind: choose(bad, Replayed, Skipped), Target: "acme.t", Group: "audit"}, 0)
+			s.consume(Subscriber, "audit")
+		}},
+	})
+}
+
+func TestRulesOfJobs(t *testing.T) {
+	receipt := func(outcome string) Receipt { return Receipt{Topic: "acme.t", Group: Work, Outcome: outcome} }
+	check(t, []rule{
+		{name: "early", tell: func(s *story, bad bool) {
+			s.consume(Worker, Work, s.send(Message{Due: choose(bad, time.Hour, time.Second)}))
+		}},
+		{name: "job-repeated", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			s.consume(Worker, Work, m, m).Deliveries[0].Verdict = choose(bad, Done, Failed)
+		}},
+		{name: "pending-job", topic: Topic{Policy: Policy{MaxAttempts: 2}}, tell: func(s *story, bad bool) {
+			d := s.consume(Worker, Work, s.send(Message{})).Deliveries[0]
+			d.Verdict, d.Attempt = Failed, choose(bad, 1, 2)
+		}},
+		{name: "cancelled-but-delivered", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			s.event(Event{Kind: Cancelled, Target: "acme.t", Message: m.ID}, 0)
+			s.consume(Worker, Work, choose(bad, []*Message{m}, nil)...)
+		}},
+		{name: "false-receipt", tell: func(s *story, bad bool) {
+			s.consume(Worker, Work, s.send(Message{WantsReceipt: true}))
+			s.Receipts = []Receipt{receipt(choose(bad, "expired", "done"))}
+		}},
+		{name: "two-endings", tell: func(s *story, bad bool) {
+			s.consume(Worker, Work, s.send(Message{WantsReceipt: true}))
+			s.Receipts = slices.Repeat([]Receipt{receipt("done")}, choose(bad, 2, 1))
+		}},
+		{name: "pending-receipt", tell: func(s *story, bad bool) { s.consume(Worker, Work, s.send(Message{WantsReceipt: bad})) }},
+		{name: "wrong-state", tell: func(s *story, bad bool) {
+			a, b := s.send(Message{}), s.send(Message{})
+			s.Results = []Result{{"acme.t", Count, a.ID, "k", 1, false}, {"acme.t", Count, b.ID, "k", choose(bad, 1, 2), false}}
+		}},
+	})
+}
+
+func TestRulesOfKeys(t *testing.T) {
+	bucket := Topic{Compacted: true}
+	check(t, []rule{
+		{name: "not-linearizable", topic: bucket, tell: func(s *story, bad bool) {
+			a, b := s.send(Message{}), s.send(Message{})
+			s.consume(Getter, "", choose(bad, a, b))
+		}},
+		{name: "not-linearizable", topic: bucket, tell: func(s *story, bad bool) {
+			s.send(Message{Expiry: Span{choose(bad, time.Hour, time.Second), time.Hour}})
+			s.consume(Getter, "", nil)
+		}},
+		{name: "expired-key-read", topic: bucket, tell: func(s *story, bad bool) {
+			s.consume(Getter, "", s.send(Message{Expiry: Span{time.Second, choose(bad, time.Second, time.Hour)}}))
+		}},
+		{name: "wrong-listing", topic: bucket, tell: func(s *story, bad bool) {
+			s.send(Message{Delete: !bad})
+			s.consume(Lister, "")
+		}},
+		{name: "watch-stale", topic: bucket, tell: func(s *story, bad bool) {
+			s.send(Message{})
+			s.consume(Watcher, "").To += choose(bad, 2*time.Second, 0)
+		}},
+		{name: "two-holders", topic: bucket, tell: func(s *story, bad bool) {
+			s.Holds = []*Hold{{Span{1, choose[time.Duration](bad, 4, 2)}, "acme.t", 1}, {Span{3, 5}, "acme.t", 2}}
+		}},
+	})
+}
+
+func TestRulesOfTenantsAndHealth(t *testing.T) {
+	check(t, []rule{
+		{name: "unauthorised", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: Granted, Target: "acme.t", Group: choose(bad, "consume", "publish")}, time.Second)
+			s.send(Message{Client: Client{App: "bolt1", Tenant: "bolt"}})
+		}},
+		{name: "call-failed", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: ByteQuota, Target: choose(bad, "bolt", "acme"), Value: 1}, time.Second)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Topic: "acme.t", Failure: Timeout}}
+		}},
+		{name: "call-failed", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: Down}, 0)
+			s.now += choose(bad, Recovery, 0)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Topic: "acme.t", Failure: Timeout}}
+		}},
+		{name: "quota-exceeded", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: RecordQuota, Target: "acme", Value: 1}, 3*time.Second)
+			s.now += 2 * time.Second
+			for i := range choose(bad, 7, 6) {
+				s.send(Message{Sequence: 1 + i})
+			}
+		}},
+		{name: "falsely-healthy", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: Down}, time.Minute)
+			s.now += 5 * time.Second
+			s.Health = []*Health{{Span: s.tick(), Problems: choose(bad, nil, map[string]string{"broker_dead": ""})}}
+		}},
+		{name: "pending-health", tell: func(s *story, bad bool) {
+			s.Health = []*Health{{Span: s.tick(), Final: true, Problems: map[string]string{choose(bad, "broker_dead", "fragile_topics"): ""}}}
+		}},
+	})
+}

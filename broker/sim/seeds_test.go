@@ -1,0 +1,78 @@
+package sim
+
+import (
+	"fmt"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/sim/plan"
+	"github.com/trunkline/trunkline/broker/sim/world"
+)
+
+func needsWorlds(t *testing.T) {
+	if testing.Short() || !franzSupportsSynctest {
+		t.Skip("worlds are long tests, and need the build tag synctests; use `make test-all`")
+	}
+}
+
+// TestFixedSeeds takes about a minute of processor time.
+func TestFixedSeeds(t *testing.T) {
+	needsWorlds(t)
+	seeds := func(yield func(uint64) bool) {
+		for seed := uint64(1); seed <= 40 && yield(seed); seed++ {
+		}
+	}
+	s, err := runner{}.search(seeds, runtime.GOMAXPROCS(0), func(f failure) {
+		t.Errorf("%v\nRepeat it with `make sim-replay SEED=%d`. The trace is:\n%s", f.Violation, f.seed, f.trace)
+	})
+	require.NoError(t, err)
+	require.Greater(t, s.operations, 100*s.worlds, "the worlds are nearly idle")
+}
+
+func eachPlan(t *testing.T, pattern string, test func(t *testing.T, name string, p plan.Plan)) {
+	needsWorlds(t)
+	files, err := filepath.Glob(filepath.Join("testdata", pattern+".plan"))
+	require.NoError(t, err)
+	for _, file := range files {
+		_, name, _ := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(file, "testdata/"), ".plan"), "/")
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, name, readPlan(t, file))
+		})
+	}
+}
+
+// TestFixedDefects runs the plans of defects that the simulator has found, and that are fixed.
+func TestFixedDefects(t *testing.T) {
+	eachPlan(t, "fixed/*", func(t *testing.T, _ string, p plan.Plan) {
+		res, err := runner{}.run(p)
+		require.NoError(t, err)
+		require.Empty(t, res.Violations, "%s", res.trace)
+	})
+}
+
+// TestKnownDefects fails when a defect is fixed. Then remove its line from expected.txt, and move its plan to fixed/.
+func TestKnownDefects(t *testing.T) {
+	eachPlan(t, "known/*/*", func(t *testing.T, name string, p plan.Plan) {
+		recurs, err := runner{}.recurs(p, name, 5*repetitions)
+		require.NoError(t, err)
+		require.True(t, recurs, "the plan does not show this line of expected.txt")
+	})
+}
+
+func TestEachKnownDefectHasAPlan(t *testing.T) {
+	for _, name := range knownNames() {
+		assert.FileExists(t, fmt.Sprintf("testdata/known/%s.plan", name))
+	}
+}
+
+// TestEachVerbHasAFunction keeps the tables of packages plan and world together.
+func TestEachVerbHasAFunction(t *testing.T) {
+	require.Empty(t, slices.DeleteFunc(plan.Verbs(), func(verb string) bool { return verb == "cluster" || world.Performs(verb) }))
+}
