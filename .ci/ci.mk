@@ -7,7 +7,7 @@ CI_ALONE  := test-all race
 CI_TESTS  := deploy-if-changed mix console-test compat conformance mqtt-clients-short kafka-clients-short
 
 # These run one at a time, because many of them judge how long a recovery takes.
-RELEASE_CHECKS := deploy-test planted chaos-smoke procedures steps sweep hostile fuzz demo kafka-clients kafka-exactly-once \
+RELEASE_CHECKS := deploy-test sim planted chaos-smoke procedures steps sweep hostile fuzz demo kafka-clients kafka-exactly-once \
 	mqtt-clients mqtt-conformance keycloak console-incidents chat-test chaos-matrix chaos-power chaos-kafka \
 	chaos-transactions chaos-mqtt members peers test-peers test race-all dist-verify image-rootfs
 
