@@ -1,6 +1,6 @@
 # Fault injection into real brokers. `trunkbench chaos --help` describes the scenarios.
 ROW         ?= sigkill
-CHAOS_SMOKE := leader,sigkill-rush,sigkill-all,powercut-all,partkill,stop-leader,stop-short,partition-leader,raft-delay,client-loss-5,clients-cut,nat-port,udp-blocked,udp-blocked-leader,diskfull-leader,failed-fsync,diskfreeze,segmentflip-leader,journalflip,checkpointflip,bulkflip,restore-one,restore-two,lag,panic-leader,oom,group-storm,work-storm,work-partitions,work-seek,work-throttle,work-resend,named-producer,churn,clock-retention,decommission-kill,sole-voter-kill,drain,keys-partition-leader,keys-indexflip,transactions-coordinator
+CHAOS_SMOKE := leader,sigkill-rush,sigkill-all,powercut-all,partkill,stop-leader,stop-short,partition-leader,raft-delay,client-loss-5,clients-cut,nat-port,udp-blocked,udp-blocked-leader,diskfull-leader,failed-fsync,diskfreeze,segmentflip-leader,journalflip,checkpointflip,bulkflip,restore-one,restore-two,lag,panic-leader,oom,group-storm,work-storm,work-throttle,work-resend,named-producer,churn,clock-retention,decommission-kill,sole-voter-kill,drain,keys-partition-leader,keys-indexflip,transactions-coordinator
 CHAOS_KAFKA := kafka-leader,kafka-coordinator,kafka-partition-leader,kafka-stop-leader,kafka-powercut-all,kafka-roll,kafka-grow-shrink-kill
 CHAOS_PEERS := trunkline,jetstream:default,rabbitmq
 

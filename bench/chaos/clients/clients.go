@@ -21,7 +21,6 @@ import (
 type clients struct {
 	*fault.Errand
 	partitions int
-	deferred   int    // of the partitions: so many are added to the topic later
 	retention  uint64 // bytes of a partition; 0: everything
 
 	queueRetention bool // of the next injection's topic
@@ -75,7 +74,7 @@ func (c *clients) begin(ctx context.Context, cl *localcluster.Cluster, on func(w
 	if err != nil {
 		return nil, err
 	}
-	spec := client.TopicSpec{Partitions: c.partitions - c.deferred, Replicas: len(cl.Brokers())}
+	spec := client.TopicSpec{Partitions: c.partitions, Replicas: len(cl.Brokers())}
 	spec.RetentionBytes, spec.QueueRetention = c.retention, c.queueRetention
 	if err := fault.CreateTopic(ctx, c.Admin(), c.topic, spec); err != nil {
 		return nil, err

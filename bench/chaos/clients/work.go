@@ -7,7 +7,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -57,13 +56,10 @@ type work struct {
 	limits   idleLimits
 	recorder *recorder // only with queue retention
 
-	operation  operation      // nil: the storm
-	operated   chan error     // gets the result of operation.run
-	token      string         // of the workers; "": the operator's
-	keepParked atomic.Bool    // wakeUp pauses
-	inherit    bool           // see worker.Work.Inherit
-	skipped    map[spot]int64 // see workEnd
-	resent     map[spot]bool  // messages whose dead letters were chosen to be resent
+	operation operation     // nil: the storm
+	operated  chan error    // gets the result of operation.run
+	token     string        // of the workers; "": the operator's
+	resent    map[spot]bool // messages whose dead letters were chosen to be resent
 }
 
 // newWork returns the fault. What it does follows from the seed, when depends on the machine.
@@ -94,8 +90,8 @@ func (w *work) Inject(ctx context.Context, cl *localcluster.Cluster, _ []int) er
 			return err
 		}
 	}
-	w.teams, w.inherit, w.skipped, w.resent = nil, false, map[spot]int64{}, map[spot]bool{}
-	publish := &worker.Publish{Rate: workRate, InFlight: workWindow, Partitions: w.partitions, Wishes: worker.Wishes{Keys: workKeys, Receipts: w.receipts()}}
+	w.teams, w.resent = nil, map[spot]bool{}
+	publish := &worker.Publish{Rate: workRate, InFlight: workWindow, Wishes: worker.Wishes{Keys: workKeys, Receipts: w.receipts()}}
 	if w.operation.run != nil {
 		publish.Rate = operationRate
 	}
@@ -189,7 +185,7 @@ func (w *work) underWay() error {
 // join starts a process with workers.
 func (w *work) join() error {
 	c, err := w.start(worker.Task{Token: w.token, Work: &worker.Work{
-		Subscription: "work", Workers: workersEach, Batch: []int{1, 4, 8}[w.random.IntN(3)], Inherit: w.inherit,
+		Subscription: "work", Workers: workersEach, Batch: []int{1, 4, 8}[w.random.IntN(3)],
 		Policy: client.JobPolicy{
 			Lease: workLease, Ordered: w.ordered, MaxAttempts: workAttempts, MinDelay: 50 * time.Millisecond, MaxDelay: workMaxDelay,
 			DeadLetterTopic: w.deadLetters(),
@@ -244,9 +240,7 @@ func (w *work) standStill(ctx context.Context, team *worker.Client) error {
 // wakeUp wakes each key that was parked, once, until ctx ends.
 func (w *work) wakeUp(ctx context.Context) {
 	for testbed.Sleep(ctx, wakeEach) == nil {
-		if !w.keepParked.Load() {
-			w.wake(ctx)
-		}
+		w.wake(ctx)
 	}
 }
 
@@ -351,7 +345,7 @@ func (w *work) judge(ctx context.Context) error {
 	for _, wrong := range wrongResends(log, w.resent) {
 		w.Violation("%s", wrong)
 	}
-	end := &workEnd{log: log, attempts: workAttempts, ordered: w.ordered, skipped: w.skipped}
+	end := &workEnd{log: log, attempts: workAttempts, ordered: w.ordered}
 	for topic, letters := range map[string]*map[spot][]letter{w.deadLetters(): &end.dead, w.receipts(): &end.receipts} {
 		all, err := everythingOf(ctx, w.Client, topic)
 		if err == nil {

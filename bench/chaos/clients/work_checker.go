@@ -192,15 +192,3 @@ func (b *workChecker) history(at spot) string {
 	}
 	return "it was handed to nobody"
 }
-
-// rejectedOn returns how many messages of a partition workers have rejected.
-func (b *workChecker) rejectedOn(partition int32) (n int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for at, c := range b.messages {
-		if at.partition == partition && slices.ContainsFunc(c.stints, func(s *stint) bool { return s.verdict == worker.Reject }) {
-			n++
-		}
-	}
-	return n
-}

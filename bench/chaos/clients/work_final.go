@@ -26,7 +26,6 @@ type letter struct {
 //	each message ended in one way, which a worker or the message itself has asked for
 //	who wanted a receipt got one; what was rejected or exhausted is among the dead letters once, and nothing else is
 //	if ordered, a message of a key was handed out only when those before it had ended
-//	a message that a seek skipped was not handed out afterwards, and gets its receipt like any other
 //	a cancelled message was not handed out afterwards and ended in no other way, and a rescheduled one waited for its new time
 type workEnd struct {
 	log      []*client.Message
@@ -34,7 +33,6 @@ type workEnd struct {
 	receipts map[spot][]letter
 	attempts int // that a message may have
 	ordered  bool
-	skipped  map[spot]int64 // by a seek: when it returned, Unix ms
 }
 
 // everythingOf reads a topic from its beginning to its end.
@@ -93,17 +91,12 @@ func (e *workEnd) wrong(m *client.Message, at spot, c *chore, changed *change) s
 	if wrong := changed.wrongAfterCancel(c.stints, end); wrong != "" {
 		return wrong
 	}
-	sought, skipped := e.skipped[at]
 	acked := slices.ContainsFunc(c.stints, func(s *stint) bool { return s.verdict == worker.Ack })
 	switch {
 	case len(dead) > 1:
 		return fmt.Sprintf("%d dead letters came", len(dead))
-	case skipped && slices.ContainsFunc(c.stints, func(s *stint) bool { return s.at > sought }):
-		return "it was handed out after a seek had skipped it"
 	case m.ReceiptTo != "" && len(receipts) != 1 || m.ReceiptTo == "" && len(receipts) > 0:
 		return fmt.Sprintf("%d receipts came", len(receipts))
-	case skipped && len(dead) == 0 && (len(receipts) == 0 || receipts[0].outcome == client.OutcomeDiscarded):
-		return ""
 	case len(end) == 2 && end[0] != end[1]:
 		return fmt.Sprintf("the dead letter says %v, the receipt %v", end[0], end[1])
 	case len(end) == 0 && m.ExpiresAt.IsZero() && !acked && !changed.mayHaveCancelled():

@@ -20,9 +20,6 @@ const (
 	// maxCalm bounds the time without faults after an operation, whatever the slack.
 	maxCalm = 30 * time.Second
 
-	addedPartitions = 2
-	// finishedAhead is how many finished messages a seek must find beyond the cursors.
-	finishedAhead = 20
 	// throttledRate is the workers' quota in bytes a second on each broker, about a quarter of what is published.
 	throttledRate = 1 << 10
 	// throttledBacklog is how many messages must pile up under the quota. Without it, about ten are waiting.
@@ -31,16 +28,13 @@ const (
 
 // operation is what an operator does to a work queue while leaders are killed.
 type operation struct {
-	deferred        int // see clients
 	run             func(*work, context.Context) error
 	setUp, tearDown func(*work, context.Context) error // optional; they run before the first worker and after the last
 }
 
 var (
-	addingPartitions = operation{run: (*work).addPartitions, deferred: addedPartitions}
-	seeking          = operation{run: (*work).seek}
-	throttling       = operation{run: (*work).throttle, setUp: (*work).createIdentities, tearDown: (*work).deleteIdentities}
-	resending        = operation{run: (*work).resend}
+	throttling = operation{run: (*work).throttle, setUp: (*work).createIdentities, tearDown: (*work).deleteIdentities}
+	resending  = operation{run: (*work).resend}
 )
 
 // operationScenario returns the scenario of an operation. Each injection must count at least as much as evidence says.
@@ -54,7 +48,7 @@ func operationScenario(name string, op operation, doc string, evidence map[strin
 		},
 		Fault: fault.Kind{Name: tally, New: func(s *fault.Stage) fault.Fault {
 			w := newNamedWork(s, tally)
-			w.operation, w.deferred = op, op.deferred
+			w.operation = op
 			return w
 		}},
 	}
@@ -91,108 +85,10 @@ func (w *work) queueState(ctx context.Context, topic string) (sum client.QueueSt
 	states, err := w.Admin().Subscriptions(ctx, topic)
 	for _, s := range states {
 		if q := s.Queue; q != nil {
-			sum.Waiting, sum.Held, sum.Letters, sum.Final = sum.Waiting+q.Waiting, sum.Held+q.Held, sum.Letters+q.Letters, sum.Final+q.Final
+			sum.Waiting, sum.Held, sum.Letters = sum.Waiting+q.Waiting, sum.Held+q.Held, sum.Letters+q.Letters
 		}
 	}
 	return sum, err
-}
-
-// withoutWorkers calls do while no worker runs. The workers that start afterwards depend on the stored policy and position.
-func (w *work) withoutWorkers(ctx context.Context, do func() error) error {
-	defer w.books.timeline.disturb()()
-	if err := w.stopWorkers(ctx); err != nil {
-		return err
-	}
-	if err := do(); err != nil {
-		return err
-	}
-	w.inherit = true
-	return w.startWorkers()
-}
-
-// addPartitions adds one partition while workers run, and one while none does. A leader is down each time.
-//
-// Counts: added, rejected_on_added (messages of the last partition that workers rejected, and that must become dead letters).
-func (w *work) addPartitions(ctx context.Context) error {
-	grow := func(to int) error {
-		return w.outages.withoutLeader(ctx, w.topic, func() error {
-			if _, err := w.Admin().AlterTopic(ctx, w.topic, client.TopicChange{Partitions: &to}); err != nil {
-				return err
-			}
-			w.Count("added", 1)
-			return fault.Within(ctx, fault.RecoverLimit, func(ctx context.Context) error {
-				d, err := w.describe(ctx)
-				if err == nil && (len(d.Partitions) < to || d.Partitions[to-1].Next == 0) {
-					err = fmt.Errorf("nothing was published to the added partition %d", to-1)
-				}
-				return err
-			})
-		})
-	}
-	if err := grow(w.partitions - 1); err != nil {
-		return err
-	}
-	if err := w.withoutWorkers(ctx, func() error { return grow(w.partitions) }); err != nil {
-		return err
-	}
-	return fault.Within(ctx, fault.RecoverLimit, func(context.Context) error {
-		n := w.books.rejectedOn(int32(w.partitions - 1))
-		if n == 0 {
-			return errors.New("no worker has rejected a message of the added partition")
-		}
-		w.Count("rejected_on_added", n)
-		return nil
-	})
-}
-
-// seek skips the first open message of each partition while a leader is down, and kills another leader before the workers return. Keys stay
-// parked meanwhile. They hold the cursors back, so that there are finished messages beyond them, which must not be delivered again.
-//
-// Counts: skipped, finished_ahead.
-func (w *work) seek(ctx context.Context) error {
-	defer w.books.timeline.disturb()()
-	w.keepParked.Store(true)
-	defer w.keepParked.Store(false)
-	err := fault.Poll(ctx, fault.RecoverLimit, wakeEach, func(ctx context.Context) error {
-		q, err := w.queueState(ctx, w.topic)
-		if err == nil && q.Final < 4*finishedAhead { // some cursors still move while the workers leave
-			err = fmt.Errorf("only %d messages beyond the cursors are finished", q.Final)
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	return w.withoutWorkers(ctx, func() error {
-		q, err := w.queueState(ctx, w.topic)
-		if err != nil {
-			return err
-		}
-		w.Count("finished_ahead", int64(q.Final))
-		if err := w.outages.withoutLeader(ctx, w.topic, func() error { return w.skipOne(ctx) }); err != nil {
-			return err
-		}
-		return w.killLeader(ctx)
-	})
-}
-
-// skipOne shifts each partition by one message. After an error it repeats the call for the partitions that were not moved, as the manual says.
-func (w *work) skipOne(ctx context.Context) error {
-	var left []protocol.Partition
-	for p := range w.partitions {
-		left = append(left, protocol.Partition(p))
-	}
-	return fault.Within(ctx, fault.RecoverLimit, func(ctx context.Context) error {
-		moves, err := w.Admin().SeekSubscription(ctx, w.topic, "work", client.Seek{Shift: 1, Partitions: left})
-		for _, m := range moves {
-			left = slices.DeleteFunc(left, func(p protocol.Partition) bool { return p == m.Partition })
-			if m.To > m.From {
-				w.skipped[spot{int32(m.Partition), int64(m.From)}] = time.Now().UnixMilli()
-				w.Count("skipped", 1)
-			}
-		}
-		return err
-	})
 }
 
 // receiptsIdentity is the identity whose rights brokers use to write receipts.

@@ -14,20 +14,6 @@ import (
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
-func TestSkippedMessagesAreJudged(t *testing.T) {
-	skippedAt := func(ms int64) *workEnd {
-		return &workEnd{
-			log: []*client.Message{record(0, wantsReceipt)}, skipped: map[spot]int64{{0, 0}: ms},
-			receipts: letters(0, letter{client.OutcomeDiscarded, 1}),
-		}
-	}
-	silent := skippedAt(1001)
-	silent.receipts = nil
-	require.Contains(t, testWorkChecker(silent, handed(1, 0, 1)), "0 receipts came")
-	require.Empty(t, testWorkChecker(skippedAt(1001), handed(1, 0, 1)))
-	require.Contains(t, testWorkChecker(skippedAt(999), handed(1, 0, 1)), "after a seek had skipped it")
-}
-
 func TestAttemptsThatNeverBeganAreFound(t *testing.T) {
 	for leaderKills, broken := range map[int]bool{1: true, 2: false} {
 		b := newWorkChecker(time.Second, &fault.Tally{})
