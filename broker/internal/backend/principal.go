@@ -45,6 +45,10 @@ type Credentials struct {
 	// Optional is set if the client can do without this connection, which then gives way to others at its account's quota.
 	Optional bool
 
+	// Silent is set if the client has not tried to log in, perhaps because it was cut off. If it needs a credential, that
+	// is not a failed login.
+	Silent bool
+
 	// Opened is when the connection was accepted, which may be long before the login. It orders the connections of a
 	// Kafka producer; see [ErrStaleConnection].
 	Opened time.Time
@@ -107,6 +111,9 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 	}
 	if c.Optional && err != nil && AsError(err).Code == protocol.CodeTooManyConns {
 		return nil, err // nobody is kept out, so there is nothing to audit
+	}
+	if c.Silent && errors.Is(err, protocol.ErrUnauthorized) {
+		return nil, err
 	}
 	if err != nil {
 		return nil, p.refuseLogin(err)

@@ -52,7 +52,7 @@ func (c *conn) awaitRequest() error {
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return err
 		case c.principal == nil: // clients open connections before they need them
-			if err := c.loginWithoutSASL(); err != nil {
+			if err := c.loginWithoutSASL(true); err != nil {
 				return err
 			}
 		case time.Since(c.idleSince()) >= idleTimeout:
@@ -131,7 +131,7 @@ func (c *conn) admit(a *api, size int) error {
 		c.peekClientID(size)
 	}
 	if !a.login && (c.principal == nil || c.sasl.exchange != nil) {
-		if err := c.loginWithoutSASL(); err != nil {
+		if err := c.loginWithoutSASL(false); err != nil {
 			return err
 		}
 	}

@@ -116,15 +116,16 @@ func (c *conn) readRawSASL() error {
 	return nil
 }
 
-// loginWithoutSASL authenticates the client by its certificate, or as anonymous.
-func (c *conn) loginWithoutSASL() error {
+// loginWithoutSASL authenticates the client by its certificate, or as anonymous. A silent client has sent no request
+// that needs a login.
+func (c *conn) loginWithoutSASL(silent bool) error {
 	if c.sasl.exchange != nil {
 		return failf(reasonLogin, "the client did not finish SASL %s", c.sasl.name)
 	}
 	if err := c.waitFor(c.last); err != nil {
 		return err
 	}
-	if err := c.login(c.ctx, backend.Credentials{}); err != nil {
+	if err := c.login(c.ctx, backend.Credentials{Silent: silent}); err != nil {
 		return failf(reasonLogin, "the client did not use SASL: %w", err)
 	}
 	return nil
