@@ -42,13 +42,11 @@ const (
 	Other      Failure = "error"
 )
 
-// checkCalls checks that every call returns, and fails only because of a fault or of something that its own tenant or the
+// checkCalls checks that a call fails only because of a fault or of something that its own tenant or the
 // operator has done. No other tenant can therefore be the cause.
 func (c *checker) checkCalls() {
 	for _, call := range c.Calls {
 		switch {
-		case call.To == Never:
-			c.report("call-hangs", "%s by %s on %s at %v has not returned", call.Verb, call.App, call.Topic, call.Span)
 		case call.Failure == Wrong:
 			c.report("wrong-answer", "%v", call)
 		case call.Failure != "" && !c.explains(call, call.Topic) && (call.Also == "" || !c.explains(call, call.Also)):
@@ -65,7 +63,7 @@ func (c *checker) explains(call *Call, topic string) bool {
 	switch {
 	case !c.Calm(call.Span) && (call.Via != Native || call.Tenant == "" || call.Failure != Other): // Applications carry on through faults.
 		return true
-	case c.mayLackRight(call.Client, topic, call.Span) || c.during(call.Span, call.App, Vanished, Disconnected):
+	case c.mayLackRight(call.Client, topic, call.Span) && !c.granted(call) || c.during(call.Span, call.App, Vanished, Disconnected):
 		return true
 	case topic != "" && (t == nil || call.From < t.Settings[0].To || c.during(call.Span, topic, Recreated)):
 		return true
@@ -77,8 +75,6 @@ func (c *checker) explains(call *Call, topic string) bool {
 	switch call.Failure {
 	case Timeout:
 		return c.throttled(call.Client, call.Span) || topic != "" && c.during(call.Span, topic, Open)
-	case NoTopic: // A handle belongs to the topic that it was opened on.
-		return t != nil && t.deleted > 0
 	case FewBrokers:
 		return c.during(call.Span, "", Inactive)
 	case TooLarge:
@@ -125,6 +121,13 @@ func (h *History) mayLackRight(c Client, topic string, s Span) bool {
 	return h.AccessControl && c.Tenant != "" && (foreign || h.during(s, c.Tenant, Revoked))
 }
 
+// granted reports whether a call certainly had the right that it needs from another tenant.
+func (h *History) granted(call *Call) bool {
+	role := map[string]string{"publish": "publish", "read": "consume", "get": "consume"}[call.Verb]
+	return !h.during(call.Span, call.Tenant, Revoked) &&
+		slices.ContainsFunc(h.events(call.Topic, Granted), func(e *Event) bool { return e.Group == role && h.certainly(e, call.Span) })
+}
+
 // lacksRight reports whether a client certainly did not have a role on a topic.
 func (t *topicChecker) lacksRight(c Client, role string, s Span) bool {
 	granted := slices.ContainsFunc(t.events(t.Name, Granted), func(e *Event) bool {
@@ -142,9 +145,21 @@ func (c *checker) checkQuotas() {
 				c.report("unauthorised", "%v was accepted", m)
 			}
 		}
+		for _, e := range t.events(t.Name, Cancelled, Rescheduled) {
+			if by := (Client{Tenant: e.Group}); e.Sure.From > 0 && t.lacksRight(by, "consume", e.Span) && t.lacksRight(by, "publish", e.Span) {
+				c.report("unauthorised", "message %d was %s by %s at %v", e.Message, e.Kind, e.Group, e.Span)
+			}
+		}
 		for _, d := range t.deliveries(func(*Consumer) bool { return true }) {
-			if m := c.message(d.Delivery); m != nil && t.lacksRight(d.by.Client, "consume", Span{m.From, d.From}) {
-				c.report("unauthorised", "%v got %v", d.by, m)
+			m, since := c.message(d.Delivery), d.by.From
+			if m != nil {
+				since = max(since, m.From)
+			}
+			if t.lacksRight(d.by.Client, "consume", Span{since, d.From}) {
+				c.report("unauthorised", "%v got key %s at %v", d.by, d.Key, d.From)
+			}
+			if m != nil && t.lacksRight(m.Client, "publish", Span{m.From, d.From}) {
+				c.report("unauthorised", "%v was stored", m)
 			}
 		}
 	}
@@ -165,7 +180,7 @@ func (c *checker) checkRate(quota *Event) {
 	const burst = 2 * time.Second
 	used := map[int]int64{}
 	for _, m := range c.Messages {
-		if m.Tenant == quota.Target && m.Outcome == Accepted && c.certainly(quota, m.Span) && c.Calm(quota.Span) {
+		if m.Tenant == quota.Target && m.Outcome == Accepted && !m.Compressible && c.certainly(quota, m.Span) && c.Calm(quota.Span) {
 			cost := int64(1)
 			if quota.Kind == ByteQuota {
 				cost = int64(m.Size / 2) // Payloads compress by less than half.

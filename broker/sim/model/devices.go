@@ -29,6 +29,10 @@ func (t *topicChecker) checkTimes(all []received) {
 	for _, d := range all {
 		switch m := t.message(d.Delivery); {
 		case m == nil:
+		case !slices.ContainsFunc(t.events(t.Name, Filtered), func(e *Event) bool {
+			return e.From < d.From && (e.Group == d.by.App+"/" || e.Group == d.by.App+"/"+d.Key)
+		}):
+			t.report("unwanted", "%v got %v, to which it has never subscribed", d.by, m)
 		case d.From < m.Due-clockError:
 			t.report("early", "%v got %v at %v, but it is due at %v", d.by, m, d.From, m.Due)
 		// MQTT counts in whole seconds, and from the time at which the broker has the message.
@@ -116,7 +120,7 @@ func (t *topicChecker) checkRetained(final *Consumer) {
 			newcomer = r
 		}
 	}
-	if newcomer == nil || t.during(always, t.Name, Grown) || t.ever(always, func(s Settings) bool { return s.Queue }) {
+	if newcomer == nil || t.during(always, t.Name, Grown) || t.ever(always, isQueue) {
 		return
 	}
 	last := map[string]*Message{}
@@ -129,17 +133,14 @@ func (t *topicChecker) checkRetained(final *Consumer) {
 		switch got := newcomer.latest(key); {
 		case m.From < t.born || m.Expires > 0:
 		case got == nil || got.Message != m.ID:
-			t.report("retained-not-last", "the retained value of %v is %v%s", m, got, t.rivals(m))
+			t.report("retained-not-last", "the retained value of %v is %v%s", m, got, tag(m.Outcome == Unknown || got != nil && t.hasRival(m), "concurrent or unanswered"))
 		}
 	}
 }
 
-// rivals returns a circumstance if another retained message of the same name may have been under way beside m.
-func (t *topicChecker) rivals(m *Message) string {
-	if m.Outcome == Unknown || slices.ContainsFunc(t.messages, func(o *Message) bool {
+// hasRival reports whether another retained message of the same name may have been under way beside m.
+func (t *topicChecker) hasRival(m *Message) bool {
+	return slices.ContainsFunc(t.messages, func(o *Message) bool {
 		return o != m && o.Retain && o.Key == m.Key && o.Sequence != m.Sequence && t.mayFollow(o, m, always)
-	}) {
-		return " [concurrent or unanswered]"
-	}
-	return ""
+	})
 }

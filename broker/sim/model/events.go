@@ -13,7 +13,7 @@ type Event struct {
 	Sure Span
 	// Target is a topic, or else the tenant or application that the kind names.
 	Target  string
-	Group   string // a subscription of the topic, or the role that was granted
+	Group   string // a subscription of the topic, the role that was granted, or the tenant that changed a message
 	Message int
 	Value   int64
 }
@@ -47,11 +47,13 @@ const (
 
 // Events of a topic.
 const (
-	Recreated    Kind = "re-created"
-	Grown        Kind = "partitions added"
-	Purged       Kind = "purged"
-	Open         Kind = "open transaction"
-	Measured     Kind = "measured" // its largest partition had Value bytes
+	Recreated Kind = "re-created"
+	Grown     Kind = "partitions added"
+	Purged    Kind = "purged"
+	Open      Kind = "open transaction"
+	Filtered  Kind = "filtered" // a device asked for a key, or for all: Group is APP/KEY
+	Measured  Kind = "measured" // its largest partition had Value bytes
+	// The Sure span of a seek is set only if the seek went to an end of the log.
 	Replayed     Kind = "replayed"
 	Skipped      Kind = "skipped"
 	Unsubscribed Kind = "unsubscribed"

@@ -9,12 +9,19 @@ import (
 // detection is how long the health check may take to notice that a broker is down.
 const detection = 2 * time.Second
 
+// layoutWarnings say that the world has too few replicas, which is no sign of a fault.
+var layoutWarnings = []string{"fragile_topics", "metadata_single_voter", "metadata_last_straw"}
+
+func (h *Health) healthy() bool {
+	return !slices.ContainsFunc(slices.Collect(maps.Keys(h.Problems)), func(code string) bool { return !slices.Contains(layoutWarnings, code) })
+}
+
 // checkHealth checks that the cluster is not called healthy while a broker is down or work is stuck, and that every
 // problem that is reported at the end has a cause.
 func (c *checker) checkHealth() {
 	for _, h := range c.Health {
 		for _, e := range c.events("", Down) {
-			if len(h.Problems) == 0 && e.Sure.From > 0 && (Span{e.Sure.From + detection, e.Sure.To}).contains(h.Span) {
+			if h.healthy() && e.Sure.From > 0 && (Span{e.Sure.From + detection, e.Sure.To}).contains(h.Span) {
 				c.report("falsely-healthy", "the cluster is healthy at %v, but a broker is down at %v", h.Span, e.Sure)
 			}
 		}
@@ -23,7 +30,7 @@ func (c *checker) checkHealth() {
 		return
 	}
 	last := c.Health[len(c.Health)-1]
-	if i := slices.IndexFunc(c.found, Violation.pending); i >= 0 && len(last.Problems) == 0 {
+	if i := slices.IndexFunc(c.found, Violation.pending); i >= 0 && last.healthy() {
 		c.report("falsely-healthy", "the cluster is healthy at %v, despite %v", last.Span, c.found[i])
 	}
 	for _, code := range slices.Sorted(maps.Keys(last.Problems)) {
@@ -37,8 +44,6 @@ func (c *checker) checkHealth() {
 func (c *checker) justifies(code string) bool {
 	anyTopic := func(match func(*topicChecker) bool) bool { return slices.ContainsFunc(c.topics, match) }
 	switch code {
-	case "fragile_topics", "metadata_single_voter", "metadata_last_straw":
-		return true
 	case "clients_wrong_token":
 		return len(c.events("", Revoked)) > 0
 	case "broker_restarts":
@@ -50,11 +55,11 @@ func (c *checker) justifies(code string) bool {
 	case "queue_full", "partition_full":
 		return anyTopic(func(t *topicChecker) bool { return t.mayBeFull(always) })
 	case "unclaimed_messages":
-		return anyTopic(func(t *topicChecker) bool { return t.ever(always, func(s Settings) bool { return s.Queue }) })
+		return anyTopic(func(t *topicChecker) bool { return t.ever(always, isQueue) })
 	case "receipts_dropped", "mqtt_messages_dropped":
 		return len(c.events("", Revoked, Granted, Recreated)) > 0 || anyTopic(func(t *topicChecker) bool { return t.mayBeFull(always) })
 	}
-	return false
+	return slices.Contains(layoutWarnings, code)
 }
 
 // Resources are what the brokers hold when no client is connected and the world's topics have been deleted.

@@ -111,6 +111,7 @@ type Message struct {
 
 	Due, Expires time.Duration // 0 if it has none
 	WantsReceipt bool
+	Compressible bool
 	Malformed    bool
 
 	Delete      bool

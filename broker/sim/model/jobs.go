@@ -29,7 +29,7 @@ func (t *topicChecker) checkJobs() {
 		t.checkAttempts(m, attempts)
 		t.checkEnding(m, attempts)
 	}
-	if t.Ordered && !t.during(always, t.Name, Grown) && !t.happened(Work, Replayed, Unsubscribed) {
+	if t.Ordered && !t.during(always, t.Name, Grown) && !t.everMoved(Work, Replayed, Unsubscribed) {
 		t.checkKeyOrder(all)
 	}
 }
@@ -49,7 +49,7 @@ func (t *topicChecker) dueTimes(m *Message, at time.Duration) []time.Duration {
 	times := []time.Duration{m.Due}
 	changes := t.changed(m, Rescheduled)
 	for _, e := range changes {
-		if len(changes) == 1 && e.Sure.From > 0 && e.Sure.From < at && !t.happened(Work, Replayed, Unsubscribed) {
+		if len(changes) == 1 && e.Sure.From > 0 && e.Sure.From < at && !t.everMoved(Work, Replayed, Unsubscribed) {
 			times = nil
 		}
 		times = append(times, time.Duration(e.Value))
@@ -71,7 +71,7 @@ func (t *topicChecker) checkStart(m *Message, d received) {
 		t.report("early", "%v got %v at %v, but it is due at %v", d.by, m, d.From, due)
 	case m.Expires > 0 && d.From > m.Expires+propagation && current:
 		t.report("expired-but-delivered", "%v got %v at %v, but it expired at %v", d.by, m, d.From, m.Expires)
-	case d.by.Group != Work || t.happened(Work, Unsubscribed):
+	case d.by.Group != Work || t.everMoved(Work, Unsubscribed):
 	case t.MaxAttempts > 0 && d.Attempt > t.MaxAttempts:
 		t.report("too-many-attempts", "%v got %v for attempt %d", d.by, m, d.Attempt)
 	case current && slices.ContainsFunc(t.changed(m, Cancelled), func(e *Event) bool { return e.Sure.From > 0 && e.Sure.From < d.From }):
@@ -81,7 +81,7 @@ func (t *topicChecker) checkStart(m *Message, d received) {
 
 // checkAttempts checks that a job runs again only after it has failed, unless its worker has lost the lease.
 func (t *topicChecker) checkAttempts(m *Message, attempts []received) {
-	if t.moved(m, Work, Replayed, Unsubscribed) {
+	if t.wasMoved(m, Work, Replayed, Unsubscribed) {
 		return
 	}
 	for i := 1; i < len(attempts); i++ {
@@ -104,9 +104,9 @@ func (t *topicChecker) checkAttempts(m *Message, attempts []received) {
 func (t *topicChecker) endings(m *Message, attempts []received) (possible map[string]bool, due bool) {
 	possible = map[string]bool{
 		"cancelled": t.changed(m, Cancelled) != nil,
-		"expired":   m.Expires > 0 && m.Expires < t.End || t.mayBeDropped(m, t.End),
-		"discarded": t.moved(m, Work, Skipped) || t.during(Span{m.From, Never}, t.Name, Purged),
-		"exhausted": slices.ContainsFunc(t.Consumers, func(r *Consumer) bool { return r.Group == Work && t.mayLose(r, m) }),
+		"expired":   m.Expires > 0 && m.Expires < t.End || t.mayBeTrimmed(m, t.End),
+		"discarded": t.wasMoved(m, Work, Skipped) || t.during(Span{m.From, Never}, t.Name, Purged),
+		"exhausted": slices.ContainsFunc(t.Consumers, func(r *Consumer) bool { return r.Group == Work && t.mayConsumeUnseen(r, m) }),
 	}
 	for _, d := range attempts {
 		switch {
@@ -129,7 +129,7 @@ func (t *topicChecker) checkEnding(m *Message, attempts []received) {
 	for _, ok := range possible {
 		ended = ended || ok
 	}
-	if due && !ended && !t.mayMiss(m, Work, Native) {
+	if due && !ended && !t.mayMiss(m, Work, Native, t.End) {
 		t.report("pending-job", "%v has not ended after %d attempts", m, len(attempts))
 	}
 	place := m.Place
@@ -145,17 +145,23 @@ func (t *topicChecker) checkEnding(m *Message, attempts []received) {
 			t.report("false-receipt", "%v is reported as %s", m, outcome)
 		}
 	}
-	repeatable := t.moved(m, Work, Replayed, Unsubscribed)
+	repeatable := t.wasMoved(m, Work, Replayed, Unsubscribed)
 	// Receipts are dropped while their publisher has no rights, and with a subscription that is deleted.
-	owed := due && !t.mayLackRight(m.Client, t.Name, Span{m.From, Never}) && !t.happened(Work, Unsubscribed) &&
-		(len(attempts) > 0 || t.subscribed(Work, m) || !t.mayBeRemoved(m, t.End) && !t.moved(m, Work, Skipped))
+	owed := due && !t.mayLackRight(m.Client, t.Name, Span{m.From, Never}) && !t.everMoved(Work, Unsubscribed) &&
+		(len(attempts) > 0 || t.subscribed(Work, m) || !t.mayBeRemoved(m, t.End) && !t.wasMoved(m, Work, Skipped))
+	failed := slices.Contains(receipts, "rejected") || slices.Contains(receipts, "exhausted") ||
+		ended && !possible["done"] && !possible["cancelled"] && !possible["expired"] && !possible["discarded"] && len(attempts) > 0
 	switch {
 	case !repeatable && (len(receipts) > 1 || len(letters) > 1) || !m.WantsReceipt && len(receipts) > 0:
 		t.report("two-endings", "%v has the receipts %v and the dead letters %v", m, receipts, letters)
 	case m.WantsReceipt && owed && len(receipts) == 0:
 		t.report("pending-receipt", "%v has no receipt", m)
-	case t.Policy.DeadLetters && owed && len(letters) == 0 && (slices.Contains(receipts, "rejected") || slices.Contains(receipts, "exhausted")):
-		t.report("pending-dead-letter", "%v is %v, but has no dead letter", m, receipts)
+	case t.Policy.DeadLetters && owed && len(letters) == 0 && failed:
+		t.report("pending-dead-letter", "%v has failed, but has no dead letter", m)
+	}
+	committed := slices.ContainsFunc(attempts, func(d received) bool { return d.Committed > 0 })
+	if committed && t.deleted == 0 && !slices.ContainsFunc(t.Results, func(r Result) bool { return r.Group == Work && r.Message == m.ID }) {
+		t.report("pending-result", "the transaction that acknowledged %v has no result", m)
 	}
 }
 

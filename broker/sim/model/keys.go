@@ -25,14 +25,18 @@ func (t *topicChecker) checkKeys() {
 // checkLinearizable checks that each read of a key returns the latest write. Once any effect of a transaction has been
 // seen, that includes the transaction's other writes.
 func (t *topicChecker) checkLinearizable() {
+	seen, applied := t.firstEffects(), map[int]time.Duration{}
+	for transaction, first := range seen {
+		applied[transaction] = t.settled(first)
+	}
 	keys := map[string]bool{}
 	for _, m := range t.messages {
 		keys[m.Key] = true
 	}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
-		if broken := t.linearize(key, nil); broken != "" {
+		if broken := t.linearize(key, applied); broken != "" {
 			t.report("not-linearizable", "%s: %s%s", t.Name, broken, t.foreignWriters(key))
-		} else if broken := t.linearize(key, t.firstEffects()); broken != "" {
+		} else if broken := t.linearize(key, seen); broken != "" {
 			t.report("transaction-seen-in-part", "%s: %s%s", t.Name, broken, t.foreignWriters(key))
 		}
 	}
@@ -153,8 +157,8 @@ func (t *topicChecker) checkExpiry() {
 			continue
 		}
 		switch end := t.expiry(m).To; {
-		case d.by.From > t.settled(end)+cleanUp && !t.during(Span{end, d.by.From}, t.Name, Open):
-			t.report("pending-expiry", "%v read %v, which expired at %v", d.by, m, end)
+		case d.by.From > t.settled(end) && !t.during(Span{end, d.by.From}, t.Name, Open):
+			t.report("not-expired", "%v read %v, which expired at %v", d.by, m, end)
 		case d.by.From > end:
 			t.report("expired-key-read", "%v read %v, which expired at %v", d.by, m, end)
 		case d.by.Committing > end:

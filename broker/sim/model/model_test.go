@@ -115,7 +115,7 @@ func TestRulesOfLogs(t *testing.T) {
 			s.consume(Scan, "", m)
 		}},
 		{name: "phantom", tell: func(s *story, bad bool) {
-			s.consume(Device, "", s.send(Message{})).Deliveries[0].Message = choose(bad, Garbage, 1)
+			s.consume(Subscriber, "audit", s.send(Message{})).Deliveries[0].Key = choose(bad, "other", "k")
 		}},
 		{name: "two-places", tell: func(s *story, bad bool) {
 			s.consume(Scan, "", s.send(Message{})).Deliveries[0].Place.Offset = choose[int64](bad, 7, 0)

@@ -42,20 +42,27 @@ func (t *topicChecker) bytes(by time.Duration, counts func(*Message) bool) (sum 
 	return sum
 }
 
+func isQueue(s Settings) bool { return s.Queue }
+
 func anyMessage(*Message) bool { return true }
 
 // mayBeRemoved reports whether a user has allowed the brokers to remove a message from a log by a time.
 func (t *topicChecker) mayBeRemoved(m *Message, by time.Duration) bool {
-	return t.mayBeDropped(m, by) || t.ever(Span{m.From, by}, func(s Settings) bool { return s.Queue }) &&
+	return t.mayBeTrimmed(m, by) || t.ever(Span{m.From, by}, isQueue) &&
 		slices.ContainsFunc(t.groups(), func(group string) bool { return t.mayBeFinished(m, group, by) })
 }
 
-// mayBeDropped is mayBeRemoved for the rules that do not wait for subscriptions.
-func (t *topicChecker) mayBeDropped(m *Message, by time.Duration) bool {
+// mayBeTrimmed is mayBeRemoved for the rules that do not wait for subscriptions.
+func (t *topicChecker) mayBeTrimmed(m *Message, by time.Duration) bool {
 	life := Span{m.From, by}
-	return t.during(life, t.Name, Purged) || t.ever(life, func(s Settings) bool {
-		return s.Retention > 0 && by-m.From >= s.Retention || s.Limit > 0 && !s.Queue && t.bytes(by, anyMessage) > s.Limit
+	newer := t.bytes(by, func(o *Message) bool {
+		elsewhere := o.Place != nil && m.Place != nil && o.Place.Partition != m.Place.Partition
+		return !elsewhere && !t.precedes(o, m) && (o.Outcome != Refused || o.Transaction != 0)
 	})
+	return slices.ContainsFunc(t.events(t.Name, Purged), func(e *Event) bool { return life.overlaps(e.Span) }) ||
+		t.ever(life, func(s Settings) bool {
+			return s.Retention > 0 && by-m.From >= s.Retention || s.Limit > 0 && !s.Queue && newer >= s.Limit
+		})
 }
 
 // groups returns the subscriptions that the topic may have. Kafka's groups are not subscriptions.
@@ -70,14 +77,14 @@ func (t *topicChecker) groups() (names []string) {
 
 func (t *topicChecker) mayBeFinished(m *Message, group string, by time.Duration) bool {
 	return slices.ContainsFunc(only(m, t.deliveries(inGroup(group))), func(d received) bool { return d.From < by }) ||
-		t.moved(m, group, Skipped) || m.Expires > 0 && m.Expires < by || t.changed(m, Cancelled) != nil ||
-		slices.ContainsFunc(t.Consumers, func(r *Consumer) bool { return r.Group == group && t.mayLose(r, m) })
+		t.wasMoved(m, group, Skipped) || m.Expires > 0 && m.Expires < by || t.changed(m, Cancelled) != nil ||
+		slices.ContainsFunc(t.Consumers, func(r *Consumer) bool { return r.Group == group && t.mayConsumeUnseen(r, m) })
 }
 
-// mayLose reports whether a consumer may have used up a message without the history showing it.
-func (t *topicChecker) mayLose(r *Consumer, m *Message) bool {
+// mayConsumeUnseen reports whether a consumer may have used up a message without the history showing it.
+func (t *topicChecker) mayConsumeUnseen(r *Consumer, m *Message) bool {
 	return r.Topic == t.Name && m.From < t.settled(r.To) &&
-		(r.Role == Processor || t.MaxAttempts > 0 && r.Role != Subscriber && (!t.Calm(r.Span) || t.hindered(r.Client, t.Name, r.Span)))
+		(r.Role == Processor || r.Role == Member || r.Role == Leaser && t.MaxAttempts > 0 && !t.Undisturbed(r.Client, t.Name, r.Span))
 }
 
 // mayBeFull reports whether enough was written for a partition to refuse more.
@@ -93,9 +100,12 @@ func (t *topicChecker) checkRoom(call *Call) {
 	if t.Compacted {
 		past.From = call.From
 	}
-	live := t.bytes(call.To, func(m *Message) bool { return m.To > call.From || m.Outcome != Refused && !t.obsolete(m, past.From) })
+	unfinished := func(m *Message) bool { return m.From < past.From && m.Outcome != Refused && !t.obsolete(m, past.From) }
+	live := t.bytes(call.To, func(m *Message) bool {
+		return unfinished(m) || m.To > past.From && (m.Outcome != Refused || m.To > call.From)
+	})
 	if t.Calm(past) && !t.during(past, t.Name, Open) && !t.ever(past, func(s Settings) bool { return s.Limit > 0 && live > s.Limit*7/8 }) {
-		t.report("full-without-data", "%v, although only %d bytes are live%s", call, live, tag(!t.Compacted, "queue")+
+		t.report("full-without-data", "%v, although only %d bytes are live%s", call, live, tag(!t.Compacted && slices.ContainsFunc(t.messages, unfinished), "beside unfinished messages")+
 			tag(t.bytes(call.To, func(m *Message) bool { return m.Key == Object && t.obsolete(m, call.From) }) > 0, "replaced object"))
 	}
 }
@@ -111,7 +121,7 @@ func (t *topicChecker) obsolete(m *Message, by time.Duration) bool {
 			life := Span{d.From, d.by.To}
 			return d.To < by && (d.Committed > 0 && d.Committed < by || d.Verdict == Done && t.Calm(life) && !t.hindered(d.by.Client, t.Name, life))
 		})
-		if !finished || t.moved(m, group, Replayed, Unsubscribed) {
+		if !finished || t.wasMoved(m, group, Replayed, Unsubscribed) {
 			return false
 		}
 	}
@@ -124,8 +134,11 @@ func (t *topicChecker) checkRetention() {
 		past := Span{e.From - cleanUp, e.To}
 		recent := t.bytes(e.To, func(m *Message) bool { return m.To > past.From })
 		if t.Calm(past) && !t.during(past, t.Name, Open, Recreated) && !t.ever(past, func(s Settings) bool {
-			return s.Limit == 0 || s.Queue || int(e.Value) <= s.Limit+2*s.Segment+inFlight+recent
-		}) {
+			return s.Limit == 0 || int(e.Value) <= s.Limit+2*s.Segment+inFlight+recent
+		}) && !(t.ever(past, isQueue) && t.ever(always, func(s Settings) bool {
+			// A queue keeps what it has accepted under an earlier limit, and rewrites a segment only when half of it is removed.
+			return s.Limit == 0 || !s.Queue || int(e.Value) <= 2*s.Limit+2*s.Segment+inFlight+recent
+		})) {
 			t.report("too-large", "a partition of %s has %d bytes at %v%s", t.Name, e.Value, e.Span, t.working(past))
 		}
 	}
@@ -139,6 +152,11 @@ func (t *topicChecker) checkRetention() {
 }
 
 func (t *topicChecker) checkAge(m *Message, r *Consumer) {
+	for _, e := range t.events(t.Name, Purged) {
+		if e.Sure.From > 0 && e.Sure.From < r.From && t.visible(m) < e.From && !r.Nearest && !t.during(e.Span, t.Name, Open, Grown, Recreated) {
+			t.report("deleted-but-visible", "%v got %v, which was purged at %v", r, m, e.Span)
+		}
+	}
 	past := Span{r.From - cleanUp, r.To}
 	if r.Nearest || !t.Calm(past) || t.during(past, t.Name, Open) || t.working(past) != "" {
 		return

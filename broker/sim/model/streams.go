@@ -1,6 +1,9 @@
 package model
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // Count is the name of the processor that counts the inputs of each key.
 const Count = "count"
@@ -36,9 +39,9 @@ func (t *topicChecker) checkResults(group string, all []Result) {
 		case m == nil:
 		case m.Outcome == Refused || m.Outcome == Rejected:
 			t.report("refused-but-visible", "the processor %s got %v", group, m)
-		case seen[m.ID] && !t.moved(m, group, Replayed, Unsubscribed):
+		case seen[m.ID] && !t.wasMoved(m, group, Replayed, Unsubscribed):
 			t.report("processed-twice", "%s has two results of %v", group, m)
-		case r.Skipped && group == Count && !m.Malformed:
+		case r.Skipped && !m.Malformed && (group == Count || !t.mayBeLate(m)):
 			t.report("input-skipped", "the processor %s skipped %v", group, m)
 		}
 		if seen[r.Message] = true; r.Count > 0 {
@@ -57,10 +60,15 @@ func (t *topicChecker) checkResults(group string, all []Result) {
 	}
 	via := t.consumers[i].Via
 	for _, m := range t.accepted() {
-		if !seen[m.ID] && !m.Delete && !t.mayMiss(m, group, via) {
+		if !seen[m.ID] && !m.Delete && !t.mayMiss(m, group, via, t.End) {
 			t.report("pending-result", "the processor %s has no result of %v%s", group, m, t.poisoned())
 		}
 	}
+}
+
+// mayBeLate reports whether a record may have reached the processor after the second of grace that its windows have.
+func (t *topicChecker) mayBeLate(m *Message) bool {
+	return m.Outcome != Accepted || m.Deferred || m.To-m.From > time.Second/2 || t.during(m.Span, t.Name, Open)
 }
 
 // poisoned returns a circumstance if the topic has a malformed record that has no room for a further header.

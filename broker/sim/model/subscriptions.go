@@ -1,6 +1,9 @@
 package model
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // checkSubscriptions checks the exclusive subscriptions and the Kafka groups of a topic.
 func (t *topicChecker) checkSubscriptions() {
@@ -10,62 +13,116 @@ func (t *topicChecker) checkSubscriptions() {
 			checked = append(checked, r.Group)
 			t.checkSubscription(r.Group, r.Via)
 		}
+		if (r.Role == Subscriber || r.Role == Worker) && r.Opened > 0 && !t.Compacted {
+			t.checkProgress(r)
+			t.checkSeeks(r)
+		}
 	}
 }
 
 func (t *topicChecker) checkSubscription(group string, via Protocol) {
 	all := t.deliveries(inGroup(group))
-	seen, committed, highest := map[int]bool{}, map[int]*Delivery{}, map[int]int64{}
+	seen, committed, highest := map[int]bool{}, map[int]received{}, map[int]int64{}
 	for _, d := range all {
 		m := t.message(d.Delivery)
 		if m == nil || d.by.From < t.born {
 			seen[d.Message] = true
 			continue
 		}
-		moved := t.moved(m, group, Replayed, Unsubscribed)
-		if earlier := committed[m.ID]; earlier != nil && earlier.Committed < d.by.From && !moved {
+		moved := t.wasMoved(m, group, Replayed, Unsubscribed)
+		if earlier, ok := committed[m.ID]; ok && (earlier.Committed < d.by.From || earlier.by == d.by) && !moved {
 			t.report("redelivered", "%v got %v, which was committed at %v", d.by, m, earlier.Committed)
 		}
 		if !seen[m.ID] && d.Place.Offset < highest[d.Place.Partition] && !moved {
 			t.report("reordered", "%v first got %v after offset %d", d.by, m, highest[d.Place.Partition])
 		}
 		seen[m.ID], highest[d.Place.Partition] = true, max(d.Place.Offset, highest[d.Place.Partition])
-		if d.Committed > 0 && committed[m.ID] == nil {
-			committed[m.ID] = d.Delivery
+		if _, ok := committed[m.ID]; d.Committed > 0 && !ok {
+			committed[m.ID] = d
 		}
 	}
 	for _, m := range t.accepted() {
-		if !seen[m.ID] && !m.Delete && !t.mayMiss(m, group, via) {
+		if !seen[m.ID] && !m.Delete && !t.mayMiss(m, group, via, t.End) {
 			t.report("pending-delivery", "the %s subscription %s never got %v", via, group, m)
 		}
 	}
 }
 
-// mayMiss reports whether a subscription need not get a message.
-func (t *topicChecker) mayMiss(m *Message, group string, via Protocol) bool {
+// checkProgress checks that a running consumer gets a message promptly, or once the cluster has recovered from a fault.
+func (t *topicChecker) checkProgress(r *Consumer) {
+	const lease = 35 * time.Second // how long a job may stay with a worker that is gone
+	all := t.deliveries(inGroup(r.Group))
+	for _, m := range t.accepted() {
+		from := t.settled(max(t.visible(m), r.Opened))
+		if r.Role == Worker {
+			from = t.settled(max(t.visible(m), r.Opened, slices.Max(t.dueTimes(m, 0))))
+		}
+		wait, got := Span{from, from + propagation}, only(m, all)
+		past := Span{from - lease - propagation, wait.To}
+		switch {
+		case wait.To+propagation > r.To || wait.To > t.End || len(got) > 0 && got[0].From < wait.To:
+		case !t.Calm(wait) || t.mayMiss(m, r.Group, r.Via, wait.To) || t.during(wait, t.Name, Open, Grown, Replayed, Skipped, Unsubscribed):
+		case slices.ContainsFunc(t.Consumers, func(o *Consumer) bool {
+			return o.Topic == t.Name && o.Group == r.Group && past.overlaps(o.Span) && (o.Slow || t.hindered(o.Client, t.Name, o.Span))
+		}):
+		case r.Role == Worker && (!t.Calm(past) || m.Expires > 0 || t.changed(m, Cancelled) != nil ||
+			slices.ContainsFunc(all, func(d received) bool { return d.overlaps(Span{from - 3*time.Second, wait.To}) })): // Other jobs hold it up.
+		default:
+			t.report("stalled", "%v did not get %v by %v", r, m, wait.To)
+		}
+	}
+}
+
+// checkSeeks checks the last seek of a subscription to either end of the log.
+func (t *topicChecker) checkSeeks(r *Consumer) {
+	var last *Event
+	for _, e := range t.events(t.Name, Replayed, Skipped, Unsubscribed) {
+		if e.Group == r.Group && (last == nil || e.To > last.To) {
+			last = e
+		}
+	}
+	if last == nil || last.Sure.From == 0 || r.From < last.To || last.From < t.born || t.during(last.Span, t.Name, Open, Grown) ||
+		slices.ContainsFunc(t.events(t.Name, Replayed, Skipped, Unsubscribed), func(e *Event) bool { return e != last && e.overlaps(last.Span) }) {
+		return
+	}
+	all := t.deliveries(inGroup(r.Group))
+	for _, m := range t.accepted() {
+		again := slices.ContainsFunc(only(m, all), func(d received) bool { return d.To > last.From })
+		switch {
+		case t.visible(m) > last.From:
+		case last.Kind == Skipped && r.has(m):
+			t.report("skipped-but-delivered", "%v got %v after a seek to the end at %v", r, m, last.Span)
+		case last.Kind == Replayed && r.Final && r.Role == Subscriber && !again && !t.mayBeRemoved(m, t.End):
+			t.report("pending-delivery", "%v did not get %v after a seek to the start at %v", r, m, last.Span)
+		}
+	}
+}
+
+// mayMiss reports whether a subscription need not get a message by a time.
+func (t *topicChecker) mayMiss(m *Message, group string, via Protocol, by time.Duration) bool {
 	switch {
-	case t.visible(m) >= t.End || m.Key == Object || t.moved(m, group, Skipped):
+	case t.visible(m) >= t.End || m.Key == Object || t.wasMoved(m, group, Skipped):
 		return true
 	case t.Compacted:
 		return !t.stable(m, always)
 	case via == Native && t.subscribed(group, m):
-		return t.mayBeDropped(m, t.End) // Queue retention waits for the subscription.
+		return t.mayBeTrimmed(m, by) // Queue retention waits for the subscription.
 	}
-	return t.mayBeRemoved(m, t.End)
+	return t.mayBeRemoved(m, by)
 }
 
 // subscribed reports whether a subscription existed when a message was sent, and ever since.
 func (t *topicChecker) subscribed(group string, m *Message) bool {
-	return !t.happened(group, Unsubscribed) && slices.ContainsFunc(t.consumers, func(r *Consumer) bool {
+	return !t.everMoved(group, Unsubscribed) && slices.ContainsFunc(t.consumers, func(r *Consumer) bool {
 		return r.Group == group && r.Opened > 0 && r.Opened < m.From && t.Calm(Span{r.From, r.Opened + propagation})
 	})
 }
 
-// moved reports whether the operator has done something to a subscription that may affect a message.
-func (t *topicChecker) moved(m *Message, group string, kinds ...Kind) bool {
+// wasMoved reports whether the operator has done something to a subscription that may affect a message.
+func (t *topicChecker) wasMoved(m *Message, group string, kinds ...Kind) bool {
 	return slices.ContainsFunc(t.events(t.Name, kinds...), func(e *Event) bool { return e.Group == group && m.From < e.To })
 }
 
-func (t *topicChecker) happened(group string, kinds ...Kind) bool {
-	return t.moved(&Message{}, group, kinds...)
+func (t *topicChecker) everMoved(group string, kinds ...Kind) bool {
+	return t.wasMoved(&Message{}, group, kinds...)
 }

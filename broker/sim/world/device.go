@@ -86,6 +86,9 @@ func (c *call) dial(ctx context.Context, d *device, login packet.Login, expiry u
 	ack, err := conn.exchange(packet.Packet{
 		Type: packet.Connect, Login: &login, Properties: packet.Properties{{ID: packet.SessionExpiry, Number: expiry}},
 	})(ctx)
+	if conn.version == packet.V311 && errors.Is(err, refusal(packet.ServerUnavailable)) { // It has no code for a quota.
+		err = fmt.Errorf("%w or %w", err, refusal(packet.QuotaExceeded))
+	}
 	if err != nil {
 		conn.close(err)
 		return nil, ack, err

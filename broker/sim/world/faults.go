@@ -88,11 +88,14 @@ func (c *call) crashNode(n *node) {
 		await(p.ended, 3*time.Second)
 	}
 	crash()
-	if locked(c.world, func() bool { return n.joined }) {
-		c.update(func() { e.Sure = model.Span{From: c.now(), To: n.offUntil.Sub(c.began)} })
-	}
+	down, wasMember := model.Span{From: c.now(), To: locked(c.world, func() time.Duration { return n.offUntil.Sub(c.began) })}, locked(c.world, n.inService)
 	time.Sleep(c.Duration("for"))
 	heal()
+	c.update(func() {
+		if wasMember && n.inService() { // A broker that leaves may be retired while it is down.
+			e.Sure = down
+		}
+	})
 }
 
 // restart stops a broker in good order, and starts it after a while.

@@ -76,7 +76,7 @@ func (w *world) knownTopics() []*topic {
 func (w *world) probes() (steps plan.Plan) {
 	for _, t := range w.knownTopics() {
 		if t.Compacted {
-			steps = append(steps, finalStep("put", t.Name, "key=k4"))
+			steps = append(steps, finalStep("put", t.Name, "key=k4"), finalStep("lock", t.Name))
 			continue
 		}
 		steps = append(steps, finalStep("publish", t.Name, "key=k4"), finalStep("kafka-produce", t.Name, "key=k5"))

@@ -34,7 +34,7 @@ func (c *call) work() error {
 		return untilEnd(ctx, worker.Run(ctx, func(ctx context.Context, j *client.Job) error {
 			d := c.receive(r, &j.Message, j.Attempt)
 			c.followUp(d)
-			verdict, err := c.runJob(ctx, worker, j, d.Message)
+			verdict, err := c.runJob(ctx, worker, j, d)
 			c.update(func() { d.To, d.Verdict = c.now(), verdict })
 			return err
 		}))
@@ -42,8 +42,8 @@ func (c *call) work() error {
 }
 
 // runJob does what the message's publisher has asked for. Every job ends after a few attempts.
-func (c *call) runJob(ctx context.Context, worker *client.Worker, j *client.Job, id int) (model.Verdict, error) {
-	attempts := 0
+func (c *call) runJob(ctx context.Context, worker *client.Worker, j *client.Job, d *model.Delivery) (model.Verdict, error) {
+	id, attempts := d.Message, 0
 	job := locked(c.world, func() string {
 		p := c.payloads[id]
 		p.attempts++
@@ -70,6 +70,7 @@ func (c *call) runJob(ctx context.Context, worker *client.Worker, j *client.Job,
 		} else if err != nil {
 			return model.Uncertain, err
 		}
+		c.committed(d, nil)
 	}
 	return model.Done, nil
 }
@@ -110,7 +111,7 @@ func (c *call) changeJob() error {
 		return errNothingToDo
 	}
 	return c.withClient(func(ctx context.Context, nc *client.Client) (err error) {
-		e := model.Event{Kind: model.Cancelled, Target: c.topic.Name, Message: m.ID}
+		e := model.Event{Kind: model.Cancelled, Target: c.topic.Name, Group: c.record.Tenant, Message: m.ID}
 		var change *model.Event
 		if c.Verb == "cancel" {
 			change = c.begin(e)

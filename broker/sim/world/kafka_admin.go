@@ -94,14 +94,17 @@ func (c *call) readBack(ctx context.Context, admin *kadm.Client, key, value stri
 // purge deletes all records of a topic.
 func (c *call) purge() error {
 	return c.withKafkaAdmin(func(ctx context.Context, admin *kadm.Client) error {
+		e := c.begin(model.Event{Kind: model.Purged, Target: c.topic.Name})
 		ends, err := admin.ListCommittedOffsets(ctx, c.topic.Name)
+		c.end(e, 0) // The offsets are those of now, so a request that arrives late removes no more.
 		if err = cmp.Or(err, ends.Error()); err != nil {
 			return err
 		}
-		// The offsets are those of now, so a request that arrives late removes no more.
-		c.end(c.begin(model.Event{Kind: model.Purged, Target: c.topic.Name}), 0)
 		answers, err := admin.DeleteRecords(ctx, ends.Offsets())
-		return cmp.Or(err, answers.Error())
+		if err = cmp.Or(err, answers.Error()); err == nil {
+			c.update(func() { e.Sure = c.open() })
+		}
+		return err
 	})
 }
 

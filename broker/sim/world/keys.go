@@ -213,8 +213,10 @@ func (c *call) lock() error {
 		waiting, cancel := context.WithTimeout(ctx, patience/2)
 		defer cancel()
 		l, err := b.Lock(waiting, lockKey, client.WithSessionTTL(sessionTTL))
-		if err != nil {
+		if err != nil && !c.final {
 			return untilEnd(waiting, err) // Others may hold the lock all the time.
+		} else if err != nil {
+			return err
 		}
 		h := &model.Hold{Span: c.open(), Topic: c.topic.Name, Token: uint64(l.Token())}
 		released := make(chan struct{})

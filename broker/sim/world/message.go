@@ -26,7 +26,8 @@ type payload struct {
 func (c *call) newMessage(t *topic, i, sequence int) (*model.Message, []byte) {
 	m := &model.Message{
 		Client: c.record.Client, Span: c.open(), Topic: t.Name, Key: c.key(i), Sequence: sequence, Malformed: c.Has("malformed"),
-		Delete: strings.HasPrefix(c.Verb, "delete") || c.Has("tombstone") && t.Compacted,
+		Compressible: c.Has("compressible"),
+		Delete:       strings.HasPrefix(c.Verb, "delete") || c.Has("tombstone") && t.Compacted,
 	}
 	size := cmp.Or(c.Int("compressible"), c.Int("size"))
 	if c.Text("size") == "max" && size == 0 {

@@ -120,7 +120,7 @@ func (c *connection) subscribe(ctx context.Context, filter string, qos int) erro
 func (c *call) mqttSubscribe() error {
 	return c.withConnection(func(ctx context.Context, conn *connection) error {
 		filter := string(c.mqttName(c.Text("key")))
-		conn.consumer(c.topic.Name)
+		c.begin(model.Event{Kind: model.Filtered, Target: c.topic.Name, Group: c.record.App + "/" + c.Text("key")})
 		if err := conn.subscribe(ctx, filter, c.Int("qos")); err != nil {
 			return err
 		}

@@ -58,6 +58,9 @@ func (c *call) move(kinds []model.Kind, request func(context.Context) ([]client.
 		} else if answered || err == nil {
 			c.end(e, 0)
 		}
+		if to := c.Text("to"); err == nil && (to == "earliest" || to == "latest") {
+			c.update(func() { e.Sure = c.open() })
+		}
 	}
 	return unless(err, client.ErrInUse, client.ErrNotFound)
 }

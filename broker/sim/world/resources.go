@@ -21,7 +21,7 @@ var clientGauges = []string{
 }
 
 // servesClient matches the stack of a goroutine that exists for a connection of Kafka or MQTT, or for a native stream.
-var servesClient = regexp.MustCompile(`listener/(kafka|mqtt)\.\(\*conn\)|listener/native\.\(\*(producer|consumer|worker)|backend\.\(\*(Producer|Consumer|Worker)`)
+var servesClient = regexp.MustCompile(`listener/(kafka|mqtt)\.\(\*conn\)|listener/native\.\(\*(produceStream|\w+Recipient)\)|backend\.\(\*(Producer|Consumer|Worker)`)
 
 // checkReleased ends all applications and deletes all topics, after which the brokers must hold nothing for them.
 func (w *world) checkReleased() {
@@ -65,7 +65,7 @@ func (w *world) resources() model.Resources {
 	stacks := make([]byte, 16<<20)
 	for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
 		if servesClient.MatchString(stack) {
-			r.Goroutines = append(r.Goroutines, stack)
+			r.Goroutines = append(r.Goroutines, strings.Join(strings.Fields(stack), " "))
 		}
 	}
 	return r

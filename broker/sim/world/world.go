@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -98,8 +99,11 @@ func (w *world) play(steps plan.Plan) {
 		}
 	}
 	deadline := time.Now().Add(operatorPatience + time.Minute)
-	for _, done := range started {
-		await(done, time.Until(deadline))
+	for i, done := range started {
+		if !await(done, time.Until(deadline)+steps[i].Duration("for")) {
+			debug.SetTraceback("all")
+			panic(fmt.Sprintf("the step %q does not return", steps[i])) // The world cannot end without it.
+		}
 	}
 }
 
