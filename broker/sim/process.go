@@ -49,7 +49,7 @@ func (r runner) run(p plan.Plan) (res result, err error) {
 	if err != nil {
 		return res, err
 	}
-	cmd := exec.Command(self, "-test.run=^TestWorld$", "-test.timeout=20s")
+	cmd := exec.Command(self, "-test.run=^TestWorld$", "-test.timeout=3m")
 	if r.coverDir != "" {
 		cmd.Args = append(cmd.Args, "-test.gocoverdir="+r.coverDir)
 	}

@@ -10,6 +10,11 @@ func (t *topicChecker) checkDevices() {
 			devices = append(devices, r.App)
 		}
 	}
+	for _, s := range t.Subscriptions { // A device that gets nothing has no consumer.
+		if !slices.Contains(devices, s.App) {
+			devices = append(devices, s.App)
+		}
+	}
 	for _, app := range devices {
 		all := t.deliveries(func(r *Consumer) bool { return r.Role == Device && r.App == app })
 		t.checkTimes(all)

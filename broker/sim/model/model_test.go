@@ -149,6 +149,71 @@ func TestRulesOfLogs(t *testing.T) {
 	})
 }
 
+func TestRulesOfProgressAndRemoval(t *testing.T) {
+	check(t, []rule{
+		{name: "stalled", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			idle := s.consume(Subscriber, "audit")
+			s.now += 5 * time.Second
+			idle.To, idle.Final, idle.Slow = s.now, false, !bad
+			s.consume(Subscriber, "audit", m)
+		}},
+		{name: "skipped-but-delivered", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			s.tick()
+			s.event(Event{Kind: choose(bad, Skipped, Replayed), Target: "acme.t", Group: "audit"}, 0)
+			s.consume(Subscriber, "audit", m)
+		}},
+		{name: "lost", Settings: Settings{Limit: 1000}, tell: func(s *story, bad bool) {
+			a, b := s.send(Message{Size: 2000}), s.send(Message{Size: choose(bad, 10, 2000)})
+			s.consume(Scan, "", choose(bad, a, b))
+		}},
+		{name: "deleted-but-visible", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			s.tick()
+			s.event(Event{Kind: Purged, Target: "acme.t"}, 0)
+			s.consume(Scan, "", choose(bad, []*Message{m}, nil)...)
+		}},
+		{name: "unauthorised", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			s.event(Event{Kind: Revoked, Target: "acme"}, time.Minute)
+			s.now += choose(bad, 2*time.Second, 0)
+			s.consume(Scan, "", m)
+		}},
+	})
+}
+
+func TestRulesOfDevices(t *testing.T) {
+	device := Client{App: "acme1", Tenant: "acme", Via: MQTT}
+	subscribe := func(s *story) {
+		s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
+		s.Subscriptions = []*DeviceSubscription{{Client: device, Span: Span{s.tick().From, Never}, Topic: "acme.t"}}
+	}
+	check(t, []rule{
+		{name: "pending-delivery", tell: func(s *story, bad bool) {
+			subscribe(s)
+			s.send(Message{}).Outcome = choose(bad, Accepted, Unknown)
+			s.consume(Device, "")
+		}},
+		{name: "device-reordered", tell: func(s *story, bad bool) {
+			subscribe(s)
+			a, b := s.send(Message{}), s.send(Message{})
+			s.consume(Device, "", choose(bad, []*Message{b, a}, []*Message{a, b, a})...)
+		}},
+		{name: "duplicated", tell: func(s *story, bad bool) {
+			subscribe(s)
+			m := s.send(Message{})
+			for _, d := range s.consume(Device, "", m, m).Deliveries {
+				d.QoS = choose(bad, 2, 1)
+			}
+		}},
+		{name: "pending-will", tell: func(s *story, bad bool) {
+			s.send(Message{Client: device, Will: true, Owed: bad}).Outcome = Unknown
+			s.consume(Scan, "")
+		}},
+	})
+}
+
 func TestRulesOfJobs(t *testing.T) {
 	receipt := func(outcome string) Receipt { return Receipt{Topic: "acme.t", Group: Work, Outcome: outcome} }
 	check(t, []rule{

@@ -8,8 +8,8 @@ import (
 const (
 	// overhead is the most that a record takes besides its payload.
 	overhead = 300
-	// cleanUp is how long a working cluster may take to remove what is due.
-	cleanUp = 10 * time.Second
+	// CleanUp is how long a working cluster may take to remove what is due.
+	CleanUp = 5 * time.Second
 	// inFlight is by how much the batches that are on their way may exceed a size limit.
 	inFlight = 256 << 10
 )
@@ -96,7 +96,7 @@ func (t *topicChecker) mayBeFull(s Span) bool {
 
 // checkRoom checks that a topic that refuses a call as full has enough live data for that.
 func (t *topicChecker) checkRoom(call *Call) {
-	past := Span{call.From - cleanUp, call.To}
+	past := Span{call.From - CleanUp, call.To}
 	if t.Compacted {
 		past.From = call.From
 	}
@@ -131,7 +131,7 @@ func (t *topicChecker) obsolete(m *Message, by time.Duration) bool {
 // checkRetention checks that old records are removed, and that a log stays within its size.
 func (t *topicChecker) checkRetention() {
 	for _, e := range t.events(t.Name, Measured) {
-		past := Span{e.From - cleanUp, e.To}
+		past := Span{e.From - CleanUp, e.To}
 		recent := t.bytes(e.To, func(m *Message) bool { return m.To > past.From })
 		if t.Calm(past) && !t.during(past, t.Name, Open, Recreated) && !t.ever(past, func(s Settings) bool {
 			return s.Limit == 0 || int(e.Value) <= s.Limit+2*s.Segment+inFlight+recent
@@ -157,7 +157,7 @@ func (t *topicChecker) checkAge(m *Message, r *Consumer) {
 			t.report("deleted-but-visible", "%v got %v, which was purged at %v", r, m, e.Span)
 		}
 	}
-	past := Span{r.From - cleanUp, r.To}
+	past := Span{r.From - CleanUp, r.To}
 	if r.Nearest || !t.Calm(past) || t.during(past, t.Name, Open) || t.working(past) != "" {
 		return
 	}

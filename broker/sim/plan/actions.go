@@ -34,7 +34,7 @@ const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 tcp? zones? large-recor
 // topicTemplates create the topics, by kind.
 var topicTemplates = map[string]string{
 	"log":    "create" + shape + policy + " retention?=3s|20s limit?=128K|512K murmur2? append-time?",
-	"queue":  "create" + shape + policy + " limit?=128K|512K murmur2?",
+	"queue":  "create" + shape + policy + " limit=0|128K|128K|512K murmur2?",
 	"bucket": "create" + shape + " retention?=3s|20s limit?=128K|512K lag?=100ms|2s tombstones?=1s|10s murmur2?",
 	"table":  "create" + shape + " retention?=3s|20s lag?=100ms|2s",
 }
@@ -47,7 +47,7 @@ const (
 // actions lists all that can happen in a world. Package world has the function for each verb.
 var actions = []action{
 	{"", 12, "wait for=1ms|50ms|300ms|1s|4s"},
-	{"", 14, "publish" + onLog + burst + " delay?=1s|8s|1h delay-first? expires?=1s|6s priority?=0|31 receipt? " +
+	{"", 14, "publish" + onLog + burst + " delay?=1s|8s|1h only-first? expires?=1s|6s priority?=0|31 receipt? " +
 		"job?=fail|poison|reject|park|slow|stuck|transact malformed? named?"},
 
 	{"log", 3, "read" + onAny + " key?=$key nearest?"},
@@ -56,7 +56,8 @@ var actions = []action{
 	{"log", 1, "unsubscribe topic=$log,queue group=audit"},
 
 	{"queue", 6, "work" + onLog + running + " concurrency?=2|8 prefetch?=1|4 &"},
-	{"queue", 2, "lease" + onLog + " hold=100ms|12s &"},
+	{"queue", 4, "publish" + onLog + " key=$key count=20 size=500|8K|30K delay?=1h job?=stuck only-first"},
+	{"queue", 3, "lease" + onLog + " hold=100ms|12s|40s existing? &"},
 	{"queue", 2, "cancel" + onLog + " back=0|1|3"},
 	{"queue", 2, "reschedule" + onLog + " back=0|1|3 delay=100ms|5s|1h"},
 	{"queue", 1, "wake" + onLog + " key=$key"},
@@ -65,6 +66,7 @@ var actions = []action{
 	{"queue", 1, "unsubscribe topic=$log,queue group=work"},
 
 	{"keys", 10, "put" + onKeys + burst + " ttl?=1s|5s if?=absent|unchanged"},
+	{"keys", 3, "put" + onKeys + " key=$key ttl=1s"},
 	{"keys", 3, "delete" + onKeys + " key=$key if?=unchanged"},
 	{"keys", 6, "get" + onKeys + " key=$key at-expiry?"},
 	{"keys", 1, "list" + onKeys},
@@ -83,6 +85,7 @@ var actions = []action{
 
 	{"kafka", 8, "kafka-produce" + onAny + burst + " tombstone? codec?=gzip|lz4|snappy compressible?=100K"},
 	{"kafka", 3, "kafka-transact" + onAny + " key=$key also?=$log,queue,bucket,table count?=2|10 hold?=100ms|3s abort? classic?"},
+	{"kafka", 2, "kafka-transact" + onAny + " key=$key hold=3s &"},
 	{"kafka", 2, "kafka-copy" + onLog + running + " classic? &"},
 	{"kafka", 3, "kafka-consume" + onAny + running + " &"},
 	{"kafka", 3, "kafka-read" + onAny + " pause?=50ms|1s"},
@@ -92,15 +95,16 @@ var actions = []action{
 	{"kafka", 1, "kafka-inspect" + anyOne},
 
 	{"mqtt", 3, "mqtt-connect" + onLog + " key=$key broker=$broker will? clean? v3? resubscribe?"},
-	{"mqtt", 4, "mqtt-subscribe" + onLog + " key?=$key qos=1|1|2"},
+	{"mqtt", 6, "mqtt-subscribe" + onLog + " key?=$key qos=1|1|2"},
 	{"mqtt", 1, "mqtt-unsubscribe" + onLog},
 	{"mqtt", 8, "mqtt-publish app=$app topic=$log,queue,bucket" + burst + " qos=0|1|1|2 retain? expires?=2s"},
+	{"mqtt", 5, "mqtt-publish" + onLog + " key=$key count?=5 qos=1 retain &"},
 	{"mqtt", 2, "mqtt-drop app=$app"},
 	{"mqtt", 2, "mqtt-close app=$app"},
 	{"mqtt", 1, "mqtt-share" + onLog + running + " &"},
 	{"mqtt", 1, "mqtt-visit app=$app id=gateway delete?"},
 
-	{"operator", 2, "grow topic=$log,queue kafka?"},
+	{"operator", 3, "grow topic=$log,queue kafka?"},
 	{"operator", 3, "alter" + anyOne + " retention?=0s|3s|20s limit?=0|128K|512K segment?=64K|256K replicas?=1|3 queue?=on|off " +
 		"lag?=100ms|2s tombstones?=1s|10s append-time? kafka-batch?=64K"},
 	{"operator", 1, "recreate" + anyOne},

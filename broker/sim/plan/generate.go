@@ -43,14 +43,17 @@ func Generate(seed uint64) Plan {
 
 type generator struct {
 	*rand.Rand
-	switches map[string]bool   // what this world uses
-	last     map[string]string // the latest value of a placeholder
-	topics   []Step
-	brokers  int
+	switches    map[string]bool // what this world uses
+	frequencies map[string]int
+	last        map[string]string // the latest value of a placeholder
+	topics      []Step
+	brokers     int
 }
 
 func newGenerator(seed uint64) *generator {
-	return &generator{Rand: rand.New(rand.NewPCG(seed, 0)), switches: map[string]bool{}, last: map[string]string{}}
+	return &generator{
+		Rand: rand.New(rand.NewPCG(seed, 0)), switches: map[string]bool{}, frequencies: map[string]int{}, last: map[string]string{},
+	}
 }
 
 func (g *generator) chance(percent int) bool { return g.IntN(100) < percent }
@@ -63,6 +66,14 @@ func (g *generator) enabled(name string, percent int) bool {
 		g.switches[name] = g.chance(percent)
 	}
 	return g.switches[name]
+}
+
+// frequency returns the percentage of this world's steps that have an optional argument.
+func (g *generator) frequency(name string) int {
+	if _, decided := g.frequencies[name]; !decided {
+		g.frequencies[name] = pick(g, 0, 0, 25, 50, 90)
+	}
+	return g.frequencies[name]
 }
 
 func (g *generator) cluster() Step {
@@ -106,7 +117,7 @@ func (g *generator) step(template string) (Step, bool) {
 	topic := g.topic(kindsOf(template))
 	for _, p := range params {
 		switch {
-		case p.optional && !(g.enabled(verb+" "+p.name, 60) && g.chance(45)):
+		case p.optional && !g.chance(g.frequency(verb+" "+p.name)):
 		case p.values == nil:
 			s.Args = append(s.Args, p.name)
 		case p.name == "topic" && verb != "create":

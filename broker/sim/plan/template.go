@@ -53,7 +53,7 @@ func paramsOf(verb string) (merged map[string]param, known bool) {
 		if v, params, _ := parseTemplate(template); v == verb {
 			known = true
 			for _, p := range params {
-				p.values = append(merged[p.name].values, p.values...)
+				p.values, p.optional = append(merged[p.name].values, p.values...), p.optional || merged[p.name].optional
 				merged[p.name] = p
 			}
 		}

@@ -21,6 +21,9 @@ func (w *world) finish() {
 	for _, s := range w.finalConsumers() {
 		consumers.Go(func() { w.perform(ctx, s, true) })
 	}
+	if slices.ContainsFunc(w.knownTopics(), func(t *topic) bool { return w.settings(t).Limit > 0 }) {
+		time.Sleep(2 * model.CleanUp) // A topic that was full must have room again.
+	}
 	w.performAll(w.probes())
 	// The longest wait outlasts the lease of a worker that has vanished.
 	for _, pause := range []time.Duration{2 * time.Second, 8 * time.Second, 25 * time.Second, 70 * time.Second} {
@@ -58,10 +61,10 @@ func finalStep(verb, topic string, args ...string) plan.Step {
 // finalConsumers returns a consumer for each subscription that the plan may have created.
 func (w *world) finalConsumers() plan.Plan {
 	steps := map[string]plan.Step{}
-	for _, s := range w.planned("subscribe", "work", "count", "window", "kafka-consume", "kafka-copy") {
+	for _, s := range w.planned("subscribe", "work", "lease", "count", "window", "kafka-consume", "kafka-copy") {
 		final := finalStep(s.Verb, s.Text("topic"))
-		if s.Verb == "work" {
-			final.Args = append(final.Args, "concurrency=4")
+		if s.Verb == "work" || s.Verb == "lease" {
+			final = finalStep("work", s.Text("topic"), "concurrency=4")
 		}
 		steps[final.String()] = final
 	}

@@ -77,10 +77,13 @@ func (c *call) runJob(ctx context.Context, worker *client.Worker, j *client.Job,
 
 // lease works as an HTTP worker does: it takes a job for a minute, and does not renew the lease.
 func (c *call) lease() error {
+	if !c.Has("existing") { // A worker creates the subscription.
+		c.perform(c.ctx, step("work", "app="+c.record.App, "topic="+c.topic.Name, "for=1ms"), false)
+	}
 	return c.withClient(func(ctx context.Context, nc *client.Client) error {
 		r := c.newConsumer(model.Leaser, model.Work)
 		defer c.stop(r, false)
-		jobs, err := nc.LeaseJobs(ctx, c.topic.Name, model.Work, client.LeaseOptions{Duration: time.Minute})
+		jobs, err := nc.LeaseJobs(ctx, c.topic.Name, model.Work, client.LeaseOptions{Duration: time.Minute, Wait: patience / 2})
 		if len(jobs) == 0 {
 			return cmp.Or(unless(err, client.ErrNotFound), errNothingToDo)
 		}

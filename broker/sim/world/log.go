@@ -70,7 +70,7 @@ func (c *call) newRecord(t *topic, i, sequence int) (*model.Message, client.Reco
 	m, value := c.newMessage(t, i, sequence)
 	r := client.Record{Key: []byte(m.Key), Value: value}
 	c.update(func() {
-		if c.Has("delay") && (i == 0 || !c.Has("delay-first")) {
+		if c.Has("delay") && (i == 0 || !c.Has("only-first")) {
 			m.Due = m.From + c.Duration("delay")
 			r.DeliverAt = c.began.Add(m.Due)
 		}

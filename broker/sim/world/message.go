@@ -34,13 +34,17 @@ func (c *call) newMessage(t *topic, i, sequence int) (*model.Message, []byte) {
 		size = smallRecord - 64
 	}
 	var value []byte
+	job := c.Text("job")
+	if i > 0 && c.Has("only-first") {
+		job = ""
+	}
 	c.update(func() {
 		m.ID = len(c.history.Messages) + 1
 		if !m.Delete {
 			value = newValue(m, size, c.Has("compressible"))
 		}
 		m.Size = len(value)
-		c.history.Messages, c.payloads[m.ID] = append(c.history.Messages, m), payload{value: value, job: c.Text("job")}
+		c.history.Messages, c.payloads[m.ID] = append(c.history.Messages, m), payload{value: value, job: job}
 		if c.record.Compressed = c.Has("compressible"); !c.record.Compressed { // Kafka limits only the compressed size.
 			c.record.Size = max(c.record.Size, m.Size)
 		}

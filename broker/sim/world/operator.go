@@ -94,21 +94,30 @@ func (c *call) export() error {
 	})
 }
 
-// inspect asks what the console asks, and measures the topic.
+// measureLimited records the size of the logs that have a limit.
+func (w *world) measureLimited() {
+	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
+	defer cancel()
+	for _, t := range w.knownTopics() {
+		if t.Compacted || w.settings(t).Limit == 0 {
+			continue
+		}
+		if described, err := w.operator.Admin().DescribeTopic(ctx, t.Name); err == nil {
+			measured := model.Event{Kind: model.Measured, Target: t.Name}
+			for _, p := range described.Partitions {
+				measured.Value = max(measured.Value, int64(p.Bytes))
+			}
+			w.end(w.begin(measured), 0)
+		}
+	}
+}
+
+// inspect asks what the console asks.
 func (c *call) inspect() error {
 	ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
 	defer cancel()
 	admin, name := c.operator.Admin(), c.topic.Name
-	measured := model.Event{Kind: model.Measured, Target: name}
-	described, err := admin.DescribeTopic(ctx, name)
-	if err != nil {
-		return err
-	}
-	for _, p := range described.Partitions {
-		measured.Value = max(measured.Value, int64(p.Bytes))
-	}
-	c.end(c.begin(measured), 0)
-	err = errors.Join(
+	err := errors.Join(errorOf(admin.DescribeTopic(ctx, name)),
 		errorOf(admin.Lag(ctx, name)), errorOf(admin.Producers(ctx)), errorOf(admin.ClusterPlan(ctx)), errorOf(admin.Quarters(ctx)),
 		errorOf(admin.TopicStats(ctx)), errorOf(admin.History(ctx, client.HistoryQuery{Topic: name})), errorOf(admin.Access(ctx)),
 		errorOf(admin.Permissions(ctx, name, audit)), unless(errorOf(admin.Usage(ctx, c.topic.Tenant)), client.ErrNotFound),

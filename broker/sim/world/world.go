@@ -86,6 +86,7 @@ func (w *world) play(steps plan.Plan) {
 	if w.config.Has("access") {
 		w.running.Go(func() { w.runBystander(ctx) })
 	}
+	w.running.Go(func() { wait.Every(ctx, 5*time.Second, w.measureLimited) })
 	var started []chan struct{}
 	for _, s := range steps {
 		done := make(chan struct{})
