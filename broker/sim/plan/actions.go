@@ -33,7 +33,7 @@ const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 tcp? zones? large-recor
 
 // topicTemplates create the topics, by kind.
 var topicTemplates = map[string]string{
-	"log":    "create" + shape + policy + " retention?=3s|20s limit?=128K|512K murmur2? append-time?",
+	"log":    "create" + shape + policy + " retention?=3s|20s limit=0|0|128K|512K murmur2? append-time?",
 	"queue":  "create" + shape + policy + " limit=0|128K|128K|512K murmur2?",
 	"bucket": "create" + shape + " retention?=3s|20s limit?=128K|512K lag?=100ms|2s tombstones?=1s|10s murmur2?",
 	"table":  "create" + shape + " retention?=3s|20s lag?=100ms|2s",
@@ -48,7 +48,7 @@ const (
 var actions = []action{
 	{"", 12, "wait for=1ms|50ms|300ms|1s|4s"},
 	{"", 14, "publish" + onLog + burst + " delay?=1s|8s|1h only-first? expires?=1s|6s priority?=0|31 receipt? " +
-		"job?=fail|poison|reject|park|slow|stuck|transact malformed? named?"},
+		"job?=fail|poison|reject|park|slow|stuck|transact malformed? named? linger?"},
 
 	{"log", 3, "read" + onAny + " key?=$key nearest?"},
 	{"log", 4, "subscribe" + onAny + running + " slow?=200ms|1h &"},
@@ -56,7 +56,8 @@ var actions = []action{
 	{"log", 1, "unsubscribe topic=$log,queue group=audit"},
 
 	{"queue", 6, "work" + onLog + running + " concurrency?=2|8 prefetch?=1|4 &"},
-	{"queue", 4, "publish" + onLog + " key=$key count=20 size=500|8K|30K delay?=1h job?=stuck only-first"},
+	{"queue", 3, "publish" + onLog + " key=$key count=5|20 size=8K delay=1h only-first linger"},
+	{"queue", 3, "publish" + onLog + " key=$key count=20 size=30K job=stuck only-first"},
 	{"queue", 3, "lease" + onLog + " hold=100ms|12s|40s existing? &"},
 	{"queue", 2, "cancel" + onLog + " back=0|1|3"},
 	{"queue", 2, "reschedule" + onLog + " back=0|1|3 delay=100ms|5s|1h"},

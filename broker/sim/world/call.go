@@ -171,6 +171,7 @@ var failures = []struct {
 }{
 	{model.Wrong, []error{errWrong}},
 	{model.Timeout, []error{context.DeadlineExceeded, context.Canceled, kgo.ErrRecordTimeout, kerr.RequestTimedOut, client.ErrBusy}},
+	{model.Closed, []error{errConnectionClosed, io.EOF}},
 	{model.Forbidden, []error{
 		client.ErrForbidden, client.ErrUnauthorized, kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed,
 		kerr.ClusterAuthorizationFailed, refusal(packet.NotAuthorised),
@@ -182,7 +183,6 @@ var failures = []struct {
 		code(protocol.CodeTransactionAborted), client.ErrSessionEnded, client.ErrLockLost, kerr.ProducerFenced, kerr.InvalidProducerEpoch,
 		kerr.InvalidTxnState,
 	}},
-	{model.Closed, []error{errConnectionClosed, io.EOF}},
 	{model.FewBrokers, []error{code(protocol.CodeTooManyReplicas), kerr.InvalidReplicationFactor}},
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/trunkline/trunkline/broker/sim/model"
 	"github.com/trunkline/trunkline/client"
@@ -21,6 +22,9 @@ func (c *call) publish() error {
 		var opts []client.ProducerOption
 		if c.Has("named") {
 			opts = append(opts, client.WithProducerName(c.record.App+"."+c.topic.Name))
+		}
+		if c.Has("linger") {
+			opts = append(opts, client.WithLinger(10*time.Millisecond))
 		}
 		p, err := nc.Producer(ctx, c.topic.Name, opts...)
 		if err != nil {

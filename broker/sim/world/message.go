@@ -108,7 +108,7 @@ func (w *world) identify(value []byte, resent bool) int {
 }
 
 func (w *world) identifyRecord(r *client.Record) int {
-	return w.identify(r.Value, slices.ContainsFunc(r.Headers, func(h client.Header) bool { return string(h.Key) == attr.Forwarded }))
+	return w.identify(r.Value, slices.ContainsFunc(r.Headers, func(h client.Header) bool { return h.Key == attr.Forwarded }))
 }
 
 // newConsumer records that a step begins to read its topic.
