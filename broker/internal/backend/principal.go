@@ -112,7 +112,7 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 	if c.Optional && err != nil && AsError(err).Code == protocol.CodeTooManyConns {
 		return nil, err // nobody is kept out, so there is nothing to audit
 	}
-	if c.Silent && errors.Is(err, protocol.ErrUnauthorized) {
+	if c.Silent && len(c.Certificates) == 0 && errors.Is(err, protocol.ErrUnauthorized) {
 		return nil, err
 	}
 	if err != nil {

@@ -85,6 +85,10 @@ func (b *Backend) alterCursor(ctx context.Context, r *wire.AlterSubscription, re
 	if err := checkSettledLeader(part); err != nil {
 		return err
 	}
+	// A leader that has been replaced without knowing it would resolve the position from an old log.
+	if err := part.ReadIndex(ctx); err != nil {
+		return err
+	}
 	return b.queues.AlterCursor(ctx, part, r, record, change, done)
 }
 
