@@ -242,7 +242,8 @@ func FromViewOf(b protocol.BrokerID) ReaderOption {
 	return readerOption(func(c *consumeConfig) { c.replica, c.view = b, b })
 }
 
-// StopAtEnd makes a reader return [io.EOF] after the last record that existed when it was opened. On a compacted topic,
+// StopAtEnd makes a reader return [io.EOF] after the last record that existed when it was opened. A majority of the
+// replicas confirms that end, unless the reader uses [FromReplica] or [FromNearestReplica]. On a compacted topic,
 // a key that is written again in the meantime may be missing, unless the reader starts at [LatestPerKey].
 func StopAtEnd() ReaderOption { return readerOption(func(c *consumeConfig) { c.stopAtEnd = true }) }
 

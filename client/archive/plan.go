@@ -169,13 +169,13 @@ func (m *Manifest) asked(o ExportOptions) error {
 	return nil
 }
 
-// extent is what a partition holds now. Its leader must have answered: only a leader has applied all that was acknowledged. What
-// any replica has applied is committed, so the highest end counts, in case the leader was deposed and has not noticed. Without a
+// extent is what a partition holds now. Its leader must have answered: only a leader has applied all that was acknowledged. A
+// deposed leader may not have noticed yet, so a majority must have answered too, and none of them may know a later epoch. Without a
 // leader a salvage takes the replica that has the highest end, and none as long as one that is starting might have a higher one.
 func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
 	p := Partition{Partition: d.Partition, File: fileName(d.Partition)}
-	led, silent := false, 0
-	var best, starting *client.ReplicaState
+	silent, epoch := 0, protocol.Epoch(0)
+	var leader, best, starting *client.ReplicaState
 	for i := range d.States {
 		s := &d.States[i]
 		if errors.Is(s.Err, client.ErrReplicaNotReady) {
@@ -186,8 +186,8 @@ func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
 		if s.Err != nil {
 			continue
 		}
-		if s.Leading {
-			led, p.Start = true, s.Start
+		if epoch = max(epoch, s.Epoch); s.Leading && s.Epoch == epoch {
+			leader, p.Start = s, s.Start
 		}
 		if best == nil || s.Next > best.Next {
 			best = s
@@ -195,7 +195,7 @@ func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
 		p.End = max(p.End, s.Next)
 	}
 	switch {
-	case led && (!salvage || 2*silent < len(d.States)): // who has lost its majority leads for some seconds more, but not until all is read
+	case leader != nil && leader.Epoch == epoch && 2*silent < len(d.States):
 		return p, nil
 	case salvage && starting != nil:
 		return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d: the replica on broker %d is not ready and may have the "+
@@ -207,7 +207,7 @@ func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
 	case salvage:
 		return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d: no replica answers", d.Partition)
 	}
-	return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d has no reachable leader", d.Partition)
+	return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d has no reachable leader that a majority confirms", d.Partition)
 }
 
 // replicaExtent is what the replica on one broker holds now.

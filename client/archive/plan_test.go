@@ -38,6 +38,20 @@ func TestSalvageTakesWhatIsReady(t *testing.T) {
 	require.NotNil(t, p.Salvaged, "it is about to step down")
 }
 
+func TestAnExportDoesNotTrustADeposedLeader(t *testing.T) {
+	deposed := client.ReplicaState{Broker: 1, Leading: true, Next: 90, Epoch: 3}
+	follower := client.ReplicaState{Broker: 2, Next: 90, Epoch: 4}
+	leader := client.ReplicaState{Broker: 3, Leading: true, Next: 100, Epoch: 4}
+	silent := client.ReplicaState{Err: errors.New("no answer")}
+	for _, states := range [][]client.ReplicaState{{deposed, silent, silent}, {deposed, follower, silent}, {follower, deposed, silent}} {
+		_, err := extent(&client.PartitionDescription{States: states}, false)
+		require.ErrorIs(t, err, &protocol.Error{Code: protocol.CodeUnavailable})
+	}
+	p, err := extent(&client.PartitionDescription{States: []client.ReplicaState{leader, deposed, silent}}, false)
+	require.NoError(t, err)
+	require.EqualValues(t, 100, p.End)
+}
+
 func TestAnExportOfOneReplicaIgnoresTheLeader(t *testing.T) {
 	d := &client.PartitionDescription{States: []client.ReplicaState{
 		{Broker: 1, Start: 5, Next: 90}, {Broker: 2, Leading: true, Next: 100}, {Broker: 3, Err: client.ErrReplicaNotReady},
