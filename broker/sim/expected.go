@@ -3,6 +3,7 @@ package sim
 import (
 	_ "embed"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/trunkline/trunkline/broker/sim/model"
@@ -55,4 +56,14 @@ func (r result) shows(name string) (model.Violation, bool) {
 		}
 	}
 	return model.Violation{}, false
+}
+
+// names returns what classify calls the violations, each once.
+func (r result) names() (names []string) {
+	for _, v := range r.Violations {
+		if name, _ := classify(v); !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }

@@ -60,8 +60,8 @@ func (s *summary) add(seed uint64, res result) {
 	for _, v := range res.unexpected() {
 		s.failures = append(s.failures, failure{seed: seed, Violation: v})
 	}
-	for _, v := range res.Violations {
-		if name, known := classify(v); known && !slices.Contains(s.known[name], seed) {
+	for _, name := range res.names() {
+		if slices.Contains(knownNames(), name) {
 			s.known[name] = append(s.known[name], seed)
 		}
 	}
@@ -85,15 +85,29 @@ func (s *summary) print(out io.Writer) {
 	for _, name := range slices.Sorted(maps.Keys(s.known)) {
 		fmt.Fprintf(out, "  %-56s in %d worlds, such as %d\n", name, len(s.known[name]), s.known[name][0])
 	}
-	fmt.Fprintln(out, "\nVerbs that never both succeeded in one world and on one topic:")
-	verbs := slices.DeleteFunc(plan.Verbs(), func(verb string) bool { return verb == "cluster" })
-	for i, a := range verbs {
-		missing := slices.DeleteFunc(slices.Clone(verbs[i+1:]), func(b string) bool { return s.combined[[2]string{a, b}] || !plan.CanMeet(a, b) })
-		if len(missing) > 0 {
-			fmt.Fprintf(out, "  %s: %s\n", a, strings.Join(missing, " "))
-		}
+	pairs := s.uncombined()
+	fmt.Fprintf(out, "\n%d pairs of verbs never both succeeded in one world and on one topic:\n", len(pairs))
+	const shown = 40
+	for line := range slices.Chunk(pairs[:min(len(pairs), shown)], 4) {
+		fmt.Fprintln(out, " ", strings.Join(line, " "))
+	}
+	if len(pairs) > shown {
+		fmt.Fprintln(out, "  The file uncombined.txt has them all.")
 	}
 	fmt.Fprintf(out, "\n%d unexpected failures\n", len(s.failures))
+}
+
+// uncombined returns the pairs of verbs that could have met, but have not.
+func (s *summary) uncombined() (pairs []string) {
+	verbs := slices.DeleteFunc(plan.Verbs(), func(verb string) bool { return verb == "cluster" })
+	for i, a := range verbs {
+		for _, b := range verbs[i+1:] {
+			if !s.combined[[2]string{a, b}] && plan.CanMeet(a, b) {
+				pairs = append(pairs, a+"+"+b)
+			}
+		}
+	}
+	return pairs
 }
 
 func knownNames() (names []string) {

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,9 +21,10 @@ import (
 
 	"github.com/trunkline/trunkline/broker/sim/plan"
 	"github.com/trunkline/trunkline/broker/sim/world"
+	"github.com/trunkline/trunkline/internal/textfile"
 )
 
-// The flags of `make sim` and `make sim-replay`.
+// The flags of `make sim` and `make sim-replay`. Without -out, their tests do nothing.
 var (
 	firstSeed  = flag.Uint64("seed", 0, "the seed to replay, or the first one to search; 0 chooses one at random")
 	searchTime = flag.Duration("time", 0, "how long to search")
@@ -49,17 +53,23 @@ func TestWorld(t *testing.T) {
 }
 
 func readPlan(t *testing.T, file string) plan.Plan {
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
+	text, err := textfile.Read(file)
+	if err != nil {
+		t.Fatal(err)
+	}
 	p, err := plan.Parse(string(text))
-	require.NoError(t, err, file)
+	if err != nil {
+		t.Fatalf("%s: %v", file, err)
+	}
 	return p
 }
 
 // TestSearch is `make sim`.
 func TestSearch(t *testing.T) {
-	if *searchTime == 0 {
+	if *outDir == "" {
 		return
+	} else if *searchTime <= 0 {
+		t.Fatal("A search needs a TIME above 0.")
 	}
 	seed := *firstSeed
 	if seed == 0 {
@@ -76,11 +86,12 @@ func TestSearch(t *testing.T) {
 	})
 	require.NoError(t, err)
 	s.print(os.Stdout)
+	save(t, "uncombined.txt", strings.Join(append(s.uncombined(), ""), "\n"))
 	shrunk := map[string]bool{}
 	for _, f := range s.failures {
 		t.Fail()
 		name := fmt.Sprint(f.seed, "-", f.Rule)
-		if !shrunk[f.Rule] && *shrinkTime > 0 {
+		if !shrunk[f.Rule] {
 			shrunk[f.Rule] = true
 			shrinkAndSave(t, plan.Generate(f.seed), f.Rule, name)
 		}
@@ -89,40 +100,46 @@ func TestSearch(t *testing.T) {
 
 // TestReplay is `make sim-replay`. It repeats a plan until it fails, keeps the trace of the last run, and shrinks the plan.
 func TestReplay(t *testing.T) {
-	if *searchTime != 0 || *firstSeed == 0 && *planFile == "" {
+	if *outDir == "" {
 		return
 	}
 	p, name := plan.Generate(*firstSeed), fmt.Sprint(*firstSeed)
 	if *planFile != "" {
 		p, name = readPlan(t, *planFile), "replay"
+	} else if *firstSeed == 0 {
+		t.Fatal("A replay needs a PLAN, or a SEED above 0.")
 	}
 	save(t, name+".plan", p.String())
+	seen := map[string]int{}
 	for run := 1; run <= repetitions; run++ {
 		res, err := runner{}.run(p)
 		require.NoError(t, err)
-		log := save(t, name+".log", string(res.trace))
-		failure := *target
+		log, failure := save(t, name+".log", string(res.trace)), *target
 		if found := res.unexpected(); failure == "" && len(found) > 0 {
 			failure = found[0].Rule
 		}
-		if _, shown := res.shows(failure); !shown {
-			continue
-		}
-		for _, v := range res.Violations {
-			if known, ok := classify(v); !ok || known == failure {
-				fmt.Println(v)
-			}
-		}
-		t.Errorf("Run %d has failed. Its trace is %s.", run, log)
-		if *shrinkTime > 0 {
+		if v, shown := res.shows(failure); shown {
+			t.Errorf("Run %d has failed, and its trace is %s:\n%v", run, log, v)
 			shrinkAndSave(t, p, failure, name+"-"+filepath.Base(failure))
+			return
 		}
-		return
+		for _, other := range res.names() {
+			seen[other]++
+		}
 	}
-	fmt.Printf("None of %d runs has failed.\n", repetitions)
+	for _, other := range slices.Sorted(maps.Keys(seen)) {
+		fmt.Printf("%d of %d runs have shown %s. To shrink the plan for that, pass it as FAILURE.\n", seen[other], repetitions, other)
+	}
+	if *target != "" {
+		t.Fatalf("No run has shown %q.", *target)
+	}
+	fmt.Printf("None of %d runs has had an unexpected failure.\n", repetitions)
 }
 
 func shrinkAndSave(t *testing.T, p plan.Plan, failure, name string) {
+	if *shrinkTime <= 0 {
+		return
+	}
 	fmt.Printf("\nShrinking %d steps for %s.\n", len(p), failure)
 	text, err := runner{}.shrink(p, failure, time.Now().Add(*shrinkTime))
 	require.NoError(t, err)

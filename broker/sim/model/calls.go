@@ -75,6 +75,10 @@ func (c *checker) explains(call *Call, topic string) bool {
 	switch call.Failure {
 	case Timeout:
 		return c.throttled(call.Client, call.Span) || topic != "" && c.during(call.Span, topic, Open)
+	case NoTopic: // A client that had no connection during a re-creation still knows the deleted topic.
+		return !call.Final && slices.ContainsFunc(c.events(topic, Recreated), func(e *Event) bool {
+			return e.From < call.From && (!c.Calm(e.Span) || c.hindered(call.Client, topic, e.Span))
+		})
 	case FewBrokers:
 		return c.during(call.Span, "", Inactive)
 	case TooLarge:

@@ -8,7 +8,9 @@ package plan
 //	&            the step always runs in the background
 //
 // The values $app, $tenant, $key and $broker stand for one of the world's. A value such as $log,queue stands for a topic
-// of one of these kinds.
+// of one of these kinds. The tenants are acme and bolt, their applications have names such as acme1, and their topics
+// such as acme.t1. A step that names a retired broker applies to the next one, and a topic gets at most as many replicas
+// as there are brokers.
 type action struct {
 	area     string
 	weight   int

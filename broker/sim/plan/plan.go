@@ -61,6 +61,15 @@ func (p Plan) admits(s Step) error {
 	if len(p) == 0 && (s.Int("brokers") < 1 || s.Int("brokers") > 7) {
 		return errors.New("brokers must be from 1 to 7")
 	}
+	joins := len(slices.DeleteFunc(slices.Clone(p), func(earlier Step) bool { return earlier.Verb != "join" }))
+	for _, arg := range []string{"broker", "peer"} {
+		if s.Has(arg) && s.Text(arg) != "all" && (s.Int(arg) < 1 || s.Int(arg) > p[0].Int("brokers")+joins) {
+			return fmt.Errorf("there is no broker %s", s.Text(arg))
+		}
+	}
+	if s.Verb == "create" && s.Int("partitions") < 1 {
+		return errors.New("a topic needs a partition")
+	}
 	if need := s.Needs(); need != "" && !p[0].Has(need) {
 		return fmt.Errorf("%s needs the flag %s of cluster", s.Verb, need)
 	}

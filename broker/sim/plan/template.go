@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -110,7 +111,7 @@ func (s Step) validate() error {
 		case p.values == nil && arg != name:
 			return fmt.Errorf("%s is a flag, and has no value", name)
 		case p.values != nil && !slices.ContainsFunc(p.values, func(v string) bool { return resembles(value, v) }):
-			return fmt.Errorf("%q is not a value like %s", arg, strings.Join(p.values, " or "))
+			return fmt.Errorf("%q is not a value like %s", arg, examples(p.values))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(params)) {
@@ -119,6 +120,21 @@ func (s Step) validate() error {
 		}
 	}
 	return nil
+}
+
+// examples describes the values of an argument.
+func examples(values []string) string {
+	placeholders := map[string]string{"$broker": "1", "$tenant": "acme or bolt", "$app": "acme1 or bolt1", "$key": "k1"}
+	var texts []string
+	for _, v := range values {
+		if strings.HasPrefix(v, "$") {
+			v = cmp.Or(placeholders[v], "acme.t1 or bolt.t1")
+		}
+		if !slices.Contains(texts, v) {
+			texts = append(texts, v)
+		}
+	}
+	return strings.Join(texts, " or ")
 }
 
 func resembles(value, example string) bool {

@@ -1,7 +1,6 @@
 package world
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -167,5 +166,6 @@ func (c *call) targets(arg string) []*node {
 	if c.Text(arg) == "all" {
 		return live
 	}
-	return []*node{live[(cmp.Or(c.Int(arg), 1)-1)%len(live)]}
+	next := slices.IndexFunc(live, func(n *node) bool { return n.id >= c.Int(arg) })
+	return []*node{live[max(next, 0)]}
 }
