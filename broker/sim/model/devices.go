@@ -138,14 +138,15 @@ func (t *topicChecker) checkRetained(final *Consumer) {
 		switch got := newcomer.latest(key); {
 		case m.From < t.born || m.Expires > 0:
 		case got == nil || got.Message != m.ID:
-			t.report("retained-not-last", "the retained value of %v is %v%s", m, got, tag(m.Outcome == Unknown || got != nil && t.hasRival(m), "concurrent or unanswered"))
+			t.report("retained-not-last", "the retained value of %v is %v%s", m, got, tag(m.Outcome == Unknown || t.hasRival(m, got == nil), "concurrent or unanswered"))
 		}
 	}
 }
 
-// hasRival reports whether another retained message of the same name may have been under way beside m.
-func (t *topicChecker) hasRival(m *Message) bool {
+// hasRival reports whether another retained message of the same name may have been under way beside m. Only one
+// that expires can leave the name without a value.
+func (t *topicChecker) hasRival(m *Message, expiring bool) bool {
 	return slices.ContainsFunc(t.messages, func(o *Message) bool {
-		return o != m && o.Retain && o.Key == m.Key && o.Sequence != m.Sequence && t.mayFollow(o, m, always)
+		return o != m && o.Retain && o.Key == m.Key && o.Sequence != m.Sequence && (!expiring || o.Expires > 0) && (t.mayFollow(o, m, always) || o.Outcome == Refused && o.To > m.From)
 	})
 }

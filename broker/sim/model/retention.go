@@ -97,8 +97,11 @@ func (t *topicChecker) mayBeFull(s Span) bool {
 // checkRoom checks that a topic that refuses a call as full has enough live data for that.
 func (t *topicChecker) checkRoom(call *Call) {
 	past := Span{call.From - CleanUp, call.To}
-	if t.Compacted {
+	if t.Compacted { // An overwritten value frees its room at once.
 		past.From = call.From
+		if i := slices.IndexFunc(t.messages, func(m *Message) bool { return m.App == call.App && m.From > call.From && m.Outcome != Accepted }); i >= 0 {
+			past.From = min(t.messages[i].From, call.To)
+		}
 	}
 	unfinished := func(m *Message) bool { return m.From < past.From && m.Outcome != Refused && !t.obsolete(m, past.From) }
 	live := t.bytes(call.To, func(m *Message) bool {
@@ -106,7 +109,7 @@ func (t *topicChecker) checkRoom(call *Call) {
 	})
 	if t.Calm(past) && !t.during(past, t.Name, Open) && !t.ever(past, func(s Settings) bool { return s.Limit > 0 && live > s.Limit*7/8 }) {
 		t.report("full-without-data", "%v, although only %d bytes are live%s", call, live, tag(!t.Compacted && slices.ContainsFunc(t.messages, unfinished), "beside unfinished messages")+
-			tag(t.bytes(call.To, func(m *Message) bool { return m.Key == Object && t.obsolete(m, call.From) }) > 0, "replaced object"))
+			tag(t.bytes(call.To, func(m *Message) bool { return m.Key == Object && t.obsolete(m, call.To) }) > 0, "replaced object"))
 	}
 }
 

@@ -80,7 +80,7 @@ var actions = []action{
 	{"keys", 2, "get-object app=$app topic=$bucket"},
 	{"keys", 1, "delete-object app=$app topic=$bucket"},
 
-	{"transactions", 8, "transact" + onAny + " key=$key also?=$log,queue,bucket,table read? at-expiry?=1ms|30ms|70ms hold?=10ms|2s " +
+	{"transactions", 8, "transact" + onAny + " key=$key also?=$log,queue,bucket,table read? before-expiry?=0s|1ms|50ms hold?=10ms|2s " +
 		"count?=2|10 abort?"},
 
 	{"streams", 4, "count" + onAny + running + " &"},

@@ -95,16 +95,16 @@ func (c *call) getKey(t *topic, key string) (e *client.Entry, err error) {
 
 func (c *call) get() error {
 	e, err := c.getKey(c.topic, c.Text("key"))
-	if err == nil && c.Has("at-expiry") && c.awaitExpiry(e, 20*time.Millisecond) {
+	if err == nil && c.Has("at-expiry") && c.awaitExpiry(e, rounding) {
 		_, err = c.getKey(c.topic, c.Text("key"))
 	}
 	return err
 }
 
-// awaitExpiry waits until a value has been expired for a while, and reports whether that is soon.
-func (c *call) awaitExpiry(e *client.Entry, by time.Duration) bool {
+// awaitExpiry waits until the expiry of a value, plus an offset, and reports whether that is soon.
+func (c *call) awaitExpiry(e *client.Entry, offset time.Duration) bool {
 	left := time.Until(e.ExpiresAt)
-	return !e.ExpiresAt.IsZero() && left < patience/2 && wait.For(c.ctx, left+by)
+	return !e.ExpiresAt.IsZero() && left < patience/2 && wait.For(c.ctx, left+offset)
 }
 
 func (c *call) list() error {

@@ -71,15 +71,15 @@ func (c *call) transact() error {
 // prepare is one run of a transaction's function. It returns its reads.
 func (c *call) prepare(ctx context.Context, tx *client.Transaction, writes []write) (reads []*model.Consumer, err error) {
 	for _, w := range writes {
-		if w.bucket != nil && (c.Has("read") || c.Has("at-expiry")) {
+		if w.bucket != nil && (c.Has("read") || c.Has("before-expiry")) {
 			e, r, err := c.observe(c.world.topic(w.Topic), w.Key, func() (*client.Entry, error) { return tx.Get(ctx, w.bucket, w.Key) })
 			if err != nil {
 				return nil, err
 			}
 			reads = append(reads, r)
 			c.update(func() { w.Conditional, w.Expected = true, int64(e.Revision) })
-			if c.Has("at-expiry") && len(reads) == 1 {
-				c.awaitExpiry(e, c.Duration("at-expiry"))
+			if c.Has("before-expiry") && len(reads) == 1 {
+				c.awaitExpiry(e, -c.Duration("before-expiry"))
 			}
 		}
 		if w.bucket != nil {
