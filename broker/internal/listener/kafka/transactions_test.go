@@ -139,6 +139,7 @@ func TestAStalledBatchDoesNotJoinTheNextTransaction(t *testing.T) {
 		require.Equal(t, []int16{0}, x.add(0))
 		requireKafkaError(t, kerr.RequestTimedOut, x.code(x.batchRequest("b")))
 		release()
+		synctest.Wait() // Both requests have timed out, but their batches are still on their way to being refused.
 		require.NotZero(t, producedBy(old.receive(stalled)).ErrorCode)
 		x.write("b")
 		require.Zero(t, x.end(true))
