@@ -35,6 +35,8 @@ const (
 	NoTopic    Failure = "no topic"
 	Full       Failure = "limit"
 	TooLarge   Failure = "too large"
+	DiskFull   Failure = "disk full"
+	BeyondEnd  Failure = "offset beyond the end"
 	FewBrokers Failure = "too few brokers"
 	Aborted    Failure = "aborted"
 	Closed     Failure = "closed connection"
@@ -79,6 +81,8 @@ func (c *checker) explains(call *Call, topic string) bool {
 		return !call.Final && slices.ContainsFunc(c.events(topic, Recreated), func(e *Event) bool {
 			return e.From < call.From && (!c.Calm(e.Span) || c.hindered(call.Client, topic, e.Span))
 		})
+	case BeyondEnd:
+		return t.mayHaveOldOffsets()
 	case FewBrokers:
 		return c.during(call.Span, "", Inactive)
 	case TooLarge:

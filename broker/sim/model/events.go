@@ -42,6 +42,7 @@ const (
 	Disconnected     Kind = "disconnected"    // an application, by the operator
 	ManyWatches      Kind = "many watches"    // an application has more watches than its connection has streams
 	Inactive         Kind = "broker drained or leaving"
+	Rebalanced       Kind = "replicas moved" // because a broker has joined, or a topic has another number of them
 	AbortedByCommand Kind = "transactions aborted"
 )
 
@@ -130,7 +131,7 @@ func (h *History) settled(t time.Duration) time.Duration {
 
 // hindered reports whether something that was done to a client may have stopped or delayed it.
 func (h *History) hindered(c Client, topic string, s Span) bool {
-	return h.mayLackRight(c, topic, s) || h.throttled(c, s) || h.during(s, c.App, Vanished, Disconnected)
+	return h.mayLackRight(c, topic, s) || h.throttled(c, s) || h.during(s, c.App, Vanished, Disconnected, ManyWatches)
 }
 
 func (h *History) throttled(c Client, s Span) bool {

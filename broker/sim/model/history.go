@@ -197,6 +197,8 @@ const (
 	Failed Verdict = "failed"
 	Reject Verdict = "rejected"
 	Parked Verdict = "parked"
+	// Stale is the verdict of a job whose lease had ended when it was settled.
+	Stale Verdict = "stale"
 	// Uncertain is the verdict of a job whose transaction has an unknown outcome.
 	Uncertain Verdict = "uncertain"
 )

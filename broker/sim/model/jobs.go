@@ -89,9 +89,9 @@ func (t *topicChecker) checkAttempts(m *Message, attempts []received) {
 		between := Span{min(previous.by.From, next.by.From), next.From}
 		switch {
 		case previous.by.Role == Leaser && next.by.Role == Leaser && previous.From > next.by.From:
-		case previous.by.Role == Leaser && next.From < previous.To && next.by.From > previous.From:
+		case previous.by.Role == Leaser && (next.From < previous.To && next.by.From > previous.From || previous.Verdict == Stale):
 			t.report("lease-cut", "%v got %v at %v, while %v had it%s", next.by, m, next.From, previous.by,
-				t.circumstances(between, "", Down, Partition, Fault))
+				tag(t.during(Span{previous.From - time.Minute, next.From}, "", Down, Partition, Fault, Inactive, Rebalanced), "leaders have moved"))
 		case !t.Calm(between) || t.hindered(previous.by.Client, t.Name, between) || t.hindered(next.by.Client, t.Name, between):
 		case next.From < previous.To || previous.Verdict == Done || previous.Verdict == Reject:
 			t.report("job-repeated", "%v got %v at %v, after %v had it at %v with the verdict %q", next.by, m, next.From,
@@ -112,7 +112,7 @@ func (t *topicChecker) endings(m *Message, attempts []received) (possible map[st
 		switch {
 		case d.Verdict == Done || d.Verdict == Reject:
 			possible[string(d.Verdict)] = true
-		case d.Verdict == Uncertain:
+		case d.Verdict == Uncertain || d.Verdict == Stale: // The answer may be that to a repetition.
 			possible["done"] = true
 			fallthrough
 		case t.MaxAttempts > 0 && d.Attempt >= t.MaxAttempts:

@@ -101,7 +101,7 @@ func (t *topicChecker) checkSeeks(r *Consumer) {
 // mayMiss reports whether a subscription need not get a message by a time.
 func (t *topicChecker) mayMiss(m *Message, group string, via Protocol, by time.Duration) bool {
 	switch {
-	case t.visible(m) >= t.End || m.Key == Object || t.wasMoved(m, group, Skipped):
+	case t.visible(m) >= t.End || m.Key == Object || t.wasMoved(m, group, Skipped) || via == Kafka && t.mayHaveOldOffsets():
 		return true
 	case t.Compacted:
 		return !t.stable(m, always)
@@ -109,6 +109,14 @@ func (t *topicChecker) mayMiss(m *Message, group string, via Protocol, by time.D
 		return t.mayBeTrimmed(m, by) // Queue retention waits for the subscription.
 	}
 	return t.mayBeRemoved(m, by)
+}
+
+// mayHaveOldOffsets reports whether a member of a Kafka group was running when the topic was re-created. It commits by
+// name, so it can give the new topic an offset of the old one, as in Kafka.
+func (t *topicChecker) mayHaveOldOffsets() bool {
+	return slices.ContainsFunc(t.Consumers, func(r *Consumer) bool {
+		return r.Topic == t.Name && r.Via == Kafka && r.Group != "" && t.during(r.Span, t.Name, Recreated)
+	})
 }
 
 // subscribed reports whether a subscription existed when a message was sent, and ever since.

@@ -95,8 +95,8 @@ func (t *topicChecker) checkWatch(r *Consumer) {
 		got := r.latest(m.Key)
 		if m.Key != Object && since+delay < r.To && t.stable(m, r.Span) && (got == nil && !m.Delete || got != nil && !m.Delete && got.Message != m.ID ||
 			got != nil && m.Delete && got.Message != Empty) {
-			t.report("watch-stale", "%v does not end with %v%s%s%s%s", r, m, t.foreignWriters(m.Key), tag(r.Nearest, "nearest"),
-				t.circumstances(r.Span, "", Partition), t.circumstances(r.Span, r.App, ManyWatches))
+			t.report("watch-stale", "%v does not end with %v%s%s%s", r, m, t.foreignWriters(m.Key), tag(r.Nearest, "nearest"),
+				t.circumstances(r.Span, "", Partition))
 		}
 	}
 }

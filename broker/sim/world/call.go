@@ -183,6 +183,7 @@ var failures = []struct {
 		code(protocol.CodeTransactionAborted), client.ErrSessionEnded, client.ErrLockLost, kerr.ProducerFenced, kerr.InvalidProducerEpoch,
 		kerr.InvalidTxnState,
 	}},
+	{model.DiskFull, []error{code(protocol.CodeDiskReserve)}},
 	{model.FewBrokers, []error{code(protocol.CodeTooManyReplicas), kerr.InvalidReplicationFactor}},
 }
 
@@ -191,6 +192,9 @@ func classify(err error) model.Failure {
 		if isAny(err, f.errors...) {
 			return f.Failure
 		}
+	}
+	if _, ok := errors.AsType[*kgo.ErrDataLoss](err); ok {
+		return model.BeyondEnd
 	}
 	return model.Other
 }

@@ -214,6 +214,7 @@ func (c *call) join() error {
 	if len(c.liveNodes()) >= 6 {
 		return errNothingToDo
 	}
+	defer c.end(c.begin(model.Event{Kind: model.Rebalanced}), 0)
 	n := c.addNode()
 	if err := c.eventually("the new broker is ready", n.ready); err != nil {
 		return err

@@ -95,7 +95,10 @@ func (c *call) lease() error {
 		c.update(func() { d.To, d.Verdict = c.now(), model.Done })
 		ctx, cancel := c.request()
 		defer cancel()
-		_, err = nc.SettleLeases(ctx, c.topic.Name, model.Work, client.AckLease(), jobs[0].Lease)
+		stale, err := nc.SettleLeases(ctx, c.topic.Name, model.Work, client.AckLease(), jobs[0].Lease)
+		if len(stale) > 0 {
+			c.update(func() { d.Verdict = model.Stale })
+		}
 		return unless(err, client.ErrNotFound)
 	})
 }

@@ -213,6 +213,7 @@ func (c *call) topicChange(s *model.Settings) (change client.TopicChange) {
 		change.TombstoneRetention = new(c.Duration("tombstones"))
 	}
 	if c.Has("replicas") {
+		c.end(c.begin(model.Event{Kind: model.Rebalanced}), 0)
 		change.Replicas = new(min(c.Int("replicas"), len(c.liveNodes())))
 	}
 	if c.Has("kafka-batch") {
