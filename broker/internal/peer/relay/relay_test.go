@@ -192,7 +192,12 @@ func TestBrokersThatCannotServe(t *testing.T) {
 		b.alive.Store(false)
 		begun = time.Now()
 		_, err = io.ReadAll(s)
-		require.ErrorIs(t, err, ErrLost)
+		// Both ends give up at the same moment, so the other one's reset of its streams may arrive first.
+		if reset, ok := errors.AsType[*mux.ResetError](err); ok {
+			require.Equal(t, protocol.CodeClosing, reset.Code)
+		} else {
+			require.ErrorIs(t, err, ErrLost)
+		}
 		require.LessOrEqual(t, time.Since(begun), lostAfter+livenessInterval)
 		s.Release()
 		synctest.Wait()
