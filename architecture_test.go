@@ -81,7 +81,7 @@ var keepers = map[string][]string{
 	module + "internal/commands": nil,
 	module + "internal/testsize": nil,
 	module + "internal/simnet":   {"client/internal/fakebroker", "broker/sim/world"},
-	module + "broker/sim": {"broker/sim"},
+	module + "broker/sim":        {"broker/sim"},
 	// Whoever does not ask for traces does not get OpenTelemetry.
 	"go.opentelemetry.io":     {"client/tracing"},
 	module + "client/tracing": nil,
