@@ -62,8 +62,10 @@ func (c *checker) checkCalls() {
 // explains reports whether the state of the cluster or of a topic is a reason for a call's failure.
 func (c *checker) explains(call *Call, topic string) bool {
 	t := c.topic(topic)
+	// The SDK waits until a fault has ended, except that an administrative call may report what is unavailable.
+	administrative := call.Tenant == "" || call.Verb == "resend"
 	switch {
-	case !c.Calm(call.Span) && (call.Via != Native || call.Tenant == "" || call.Failure != Other): // Applications carry on through faults.
+	case !c.Calm(call.Span) && (call.Via != Native || administrative || call.Failure != Other):
 		return true
 	case c.mayLackRight(call.Client, topic, call.Span) && !c.granted(call) || c.during(call.Span, call.App, Vanished, Disconnected):
 		return true

@@ -292,6 +292,10 @@ func TestRulesOfTenantsAndHealth(t *testing.T) {
 			s.now += choose(bad, Recovery, 0)
 			s.Calls = []*Call{{Client: acme, Span: s.tick(), Topic: "acme.t", Failure: Timeout}}
 		}},
+		{name: "call-failed", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: Down}, time.Second)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: choose(bad, "publish", "resend"), Failure: Other}}
+		}},
 		{name: "quota-exceeded", tell: func(s *story, bad bool) {
 			s.event(Event{Kind: RecordQuota, Target: "acme", Value: 1}, 3*time.Second)
 			s.now += 2 * time.Second
