@@ -76,6 +76,14 @@ type TopicConfig struct {
 	// QueueRetention keeps each record until every subscription is done with it. At its RetentionBytes a partition then
 	// refuses batches. The topic cannot have a RetentionMillis, or be compacted.
 	QueueRetention bool
+
+	// LogCompaction makes a Compacted topic follow Kafka's rules instead of those of a bucket. RetentionMillis and
+	// RetentionBytes then remove the oldest records without tombstones, as in an ordinary topic. Only records in closed
+	// segments that are older than CompactionLagMillis supersede others, and TombstoneMillis counts from then. Zero
+	// means no lag, and a zero SegmentBytes or SegmentMillis means Kafka's default.
+	LogCompaction bool
+	// SegmentMillis is the age at which a segment is closed although it is not full; 0 means the default.
+	SegmentMillis uint64
 }
 
 // PartitionInfo describes the replicas and leader of one partition.

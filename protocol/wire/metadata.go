@@ -26,6 +26,8 @@ func (m *TopicConfig) fields(c *mpack.Codec) {
 	c.Bool(&m.LogAppendTime)
 	mpack.Uint(c, &m.MaxKafkaBatchBytes)
 	c.Bool(&m.QueueRetention)
+	c.Bool(&m.LogCompaction)
+	mpack.Uint(c, &m.SegmentMillis)
 }
 
 func (m *PartitionInfo) fields(c *mpack.Codec) {
