@@ -65,6 +65,14 @@ func (p *Principal) groupUser(name string) (kafkagroup.Caller, error) {
 	return by, nil
 }
 
+// groupReader is groupUser for a call that changes nothing, which an observer may make for any group.
+func (p *Principal) groupReader(name string) (kafkagroup.Caller, error) {
+	if p.who.Load().Rights.Observes() {
+		return kafkagroup.Caller{}, p.revokedErr()
+	}
+	return p.groupUser(name)
+}
+
 // groupRule returns the check of an existing group. All topics share one namespace of groups, so a rule that covers the
 // name is not enough: the group must belong to the client's account, or use only topics that the client may consume.
 func groupRule(who *access.Caller) func(name, owner string, topics iter.Seq[string]) error {

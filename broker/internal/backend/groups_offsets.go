@@ -56,7 +56,8 @@ func (p *Principal) commitOffsets(ctx context.Context, r GroupCommit, join func(
 }
 
 // FetchOffsets returns the group's offsets on the wanted partitions, as far as it has any, and fills in the topic IDs of
-// wanted. If wanted is nil, it returns those on all topics that the client may consume as the group.
+// wanted. If wanted is nil, it returns those on all topics that the client may consume as the group. An observer may read
+// all offsets of all groups.
 func (p *Principal) FetchOffsets(ctx context.Context, name string, wanted []GroupOffset) (found []GroupOffset, each []error, err error) {
 	return p.fetchOffsets(ctx, name, wanted, p.b.groups.Offsets)
 }
@@ -93,7 +94,7 @@ func (p *Principal) fetchOffsets(ctx context.Context, name string, wanted []Grou
 	read func(context.Context, kafkagroup.Caller, string, []protocol.TopicPartition) ([]GroupOffset, error),
 ) (found []GroupOffset, each []error, err error) {
 	defer p.auditGroupRefusal("offset_fetch", name, &err)
-	by, err := p.groupUser(name)
+	by, err := p.groupReader(name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -109,7 +110,7 @@ func (p *Principal) fetchOffsets(ctx context.Context, name string, wanted []Grou
 	}
 	rights := p.who.Load().Rights
 	return slices.DeleteFunc(found, func(o GroupOffset) bool {
-		return p.b.cfg.Meta.Deleted(o.Partition.Topic) || !rights.MayConsumeAs(o.Topic, name)
+		return p.b.cfg.Meta.Deleted(o.Partition.Topic) || !rights.Observes() && !rights.MayConsumeAs(o.Topic, name)
 	}), each, nil
 }
 
@@ -161,8 +162,8 @@ var errNoPartition = protocol.Errorf(protocol.CodePartitionUnknown, "the topic h
 // resolveOffsets completes the topic of each offset, checks the client's right to it, and audits the first refusal.
 //
 // It reports a partition as missing only from current metadata, because a consumer that gets no offset starts
-// over. If fresh is set, it also tries not to mistake a re-created topic for its predecessor.
-func (p *Principal) resolveOffsets(ctx context.Context, action, name string, offsets []GroupOffset, fresh bool) ([]error, error) {
+// over. If the offsets are only read, it also tries not to mistake a re-created topic for its predecessor.
+func (p *Principal) resolveOffsets(ctx context.Context, action, name string, offsets []GroupOffset, read bool) ([]error, error) {
 	each := make([]error, len(offsets))
 	resolve := func(offsets []GroupOffset) (missing bool) {
 		var t wire.TopicInfo
@@ -172,7 +173,7 @@ func (p *Principal) resolveOffsets(ctx context.Context, action, name string, off
 			o := &offsets[i]
 			if i == 0 || o.Topic != previous.Topic || o.Partition.Topic != previous.Partition.Topic {
 				previous = *o
-				t, err = p.groupTopic(name, o)
+				t, err = p.groupTopic(name, o, read)
 			}
 			if o.Topic, o.Partition.Topic, each[i] = t.Name, t.ID, err; err == nil && int64(o.Partition.Partition) >= int64(len(t.Partitions)) {
 				each[i] = errNoPartition
@@ -182,7 +183,7 @@ func (p *Principal) resolveOffsets(ctx context.Context, action, name string, off
 		return missing
 	}
 	resolved := slices.Clone(offsets)
-	if missing := resolve(resolved); missing || fresh && len(offsets) > 0 {
+	if missing := resolve(resolved); missing || read && len(offsets) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 		defer cancel()
 		if p.b.cfg.Meta.Sync(ctx) != nil && missing {
@@ -198,8 +199,8 @@ func (p *Principal) resolveOffsets(ctx context.Context, action, name string, off
 	return each, nil
 }
 
-// groupTopic returns the topic of an offset, if the client may consume it as the group.
-func (p *Principal) groupTopic(name string, o *GroupOffset) (wire.TopicInfo, error) {
+// groupTopic returns the topic of an offset, if the client may consume it as the group, or observes and only reads.
+func (p *Principal) groupTopic(name string, o *GroupOffset, read bool) (wire.TopicInfo, error) {
 	who, topic, shown := p.who.Load(), o.Topic, o.Topic
 	t := p.b.findTopic(TopicRef{Name: o.Topic, ID: o.Partition.Topic})
 	if id := o.Partition.Topic; id != 0 {
@@ -209,7 +210,7 @@ func (p *Principal) groupTopic(name string, o *GroupOffset) (wire.TopicInfo, err
 		topic, shown = t.Name, placeholderName(id)
 	}
 	switch {
-	case !who.Rights.MayConsumeAs(topic, name):
+	case !who.Rights.MayConsumeAs(topic, name) && (!read || !who.Rights.Observes()):
 		return wire.TopicInfo{}, protocol.Errorf(protocol.CodeForbidden, "%s may not consume topic %.255q as this group", who.Identity, shown)
 	case t == nil:
 		return wire.TopicInfo{}, errNoSuchTopic

@@ -98,7 +98,10 @@ func groupRows() map[string]map[string]row {
 			switch method {
 			case "FindCoordinator", "DescribeGroup":
 				by = append(slices.Clone(by), "observe")
-			case "CommitOffsets", "FetchOffsets", "FetchStableOffsets", "DeleteOffsets":
+			case "FetchOffsets", "FetchStableOffsets":
+				by = append(slices.Clone(by), "observe")
+				fallthrough
+			case "CommitOffsets", "DeleteOffsets":
 				by = slices.DeleteFunc(slices.Clone(by), func(who string) bool { return who == "stranger" })
 			}
 			all[method][prefix] = row{func(ctx context.Context, p *backend.Principal) error {
@@ -122,9 +125,26 @@ func newTenants(t *testing.T) *world {
 		"t1": {{Role: protocol.RoleConsume, Topics: "t", Subscription: "*"}}, "t2": {{Role: protocol.RoleConsume, Topics: "t"}},
 		"u1": {{Role: protocol.RoleManage, Topics: "u*"}}, "named": {{Role: protocol.RoleConsume, Topics: "t", Subscription: "a"}},
 		"star": {{Role: protocol.RoleManage, Topics: "*"}, {Role: protocol.RoleConsume, Topics: "*", KeyPrefix: "g"}},
-		"root": {{Role: protocol.RoleAdminister}},
+		"root": {{Role: protocol.RoleAdminister}}, "monitor": {{Role: protocol.RoleObserve}},
 	})
 	return w
+}
+
+func TestAnObserverReadsTheOffsetsOfAnyGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, ctx, calls := newTenants(t), t.Context(), groupCalls("t")
+		monitor := w.connect("monitor").Principal
+		require.NoError(t, calls["CommitOffsets"](ctx, w.connect("t1").Principal, "g"))
+		for _, wanted := range [][]backend.GroupOffset{nil, onTopic("t")} {
+			found, _, err := monitor.FetchOffsets(ctx, "g", wanted)
+			require.NoError(t, err)
+			require.Len(t, found, 1)
+			require.EqualValues(t, 7, found[0].Offset.Offset)
+		}
+		for _, change := range []string{"CommitOffsets", "DeleteOffsets", "DeleteGroup", "JoinGroup"} {
+			require.ErrorIs(t, calls[change](ctx, monitor, "g"), protocol.ErrForbidden, change)
+		}
+	})
 }
 
 func TestATenantCannotReachTheGroupOfAnother(t *testing.T) {

@@ -29,7 +29,7 @@ func (c *Config) groupsTopic() *wire.TopicInfo { return c.InternalTopic(protocol
 // waits briefly for an election.
 func (p *Principal) FindCoordinator(ctx context.Context, name string) (_ wire.BrokerInfo, err error) {
 	defer p.auditGroupRefusal("find_coordinator", name, &err)
-	if _, err := p.groupUser(name); err != nil && !(isRefusal(err) && p.who.Load().Rights.Observes()) {
+	if _, err := p.groupReader(name); err != nil {
 		return wire.BrokerInfo{}, err
 	}
 	return p.b.findCoordinator(ctx, protocol.GroupsTopic, grouprecord.PartitionOf(name))
