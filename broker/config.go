@@ -250,7 +250,7 @@ func (c *Config) setNumbers() {
 	c.Raft.CompactBytes = cmp.Or(c.Raft.CompactBytes, 64<<20)
 	c.Raft.CompactAfter = cmp.Or(c.Raft.CompactAfter, 10*time.Minute)
 	c.Raft.SnapshotRate = cmp.Or(c.Raft.SnapshotRate, 64<<20)
-	c.Kafka.DefaultPartitions = cmp.Or(c.Kafka.DefaultPartitions, 1)
+	c.Kafka.setNumbers()
 	c.MQTT.MaxSessionExpiry = cmp.Or(c.MQTT.MaxSessionExpiry, 7*24*time.Hour)
 	c.MQTT.MaxConnections = cmp.Or(c.MQTT.MaxConnections, 100_000)
 	c.Topics.SegmentBytes = cmp.Or(c.Topics.SegmentBytes, 64<<20)

@@ -1,11 +1,15 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"net"
+	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/internal/engine/transaction"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -17,6 +21,46 @@ type KafkaConfig struct {
 	AllowPlaintext    bool   `yaml:"allow_plaintext" doc:"confirm that Kafka clients on other machines may send tokens and records without TLS"`
 	AutoCreateTopics  bool   `yaml:"auto_create_topics" doc:"create a missing topic when a Kafka client asks for it and may manage it"`
 	DefaultPartitions int    `yaml:"default_partitions" doc:"partitions of a topic that a Kafka client creates without naming a number"`
+
+	MaxTransactionTimeout time.Duration `yaml:"max_transaction_timeout" doc:"longest transaction.timeout.ms that a Kafka producer may ask for"`
+	OffsetRetention       time.Duration `yaml:"offset_retention" doc:"how long a consumer group keeps an offset that it does not use"`
+	MinSessionTimeout     time.Duration `yaml:"min_session_timeout" doc:"shortest session.timeout.ms that a member of a group may ask for"`
+	MaxSessionTimeout     time.Duration `yaml:"max_session_timeout" doc:"longest session.timeout.ms that a member of a group may ask for"`
+	InitialRebalanceDelay time.Duration `yaml:"initial_rebalance_delay" doc:"how long the first rebalance of a group waits for further members"`
+}
+
+func (k *KafkaConfig) setNumbers() {
+	groups := kafkagroup.DefaultTimeouts()
+	k.DefaultPartitions = cmp.Or(k.DefaultPartitions, 1)
+	k.MaxTransactionTimeout = cmp.Or(k.MaxTransactionTimeout, transaction.DefaultMaxTimeout)
+	k.OffsetRetention = cmp.Or(k.OffsetRetention, groups.Retention)
+	k.MinSessionTimeout = cmp.Or(k.MinSessionTimeout, groups.MinSession)
+	k.MaxSessionTimeout = cmp.Or(k.MaxSessionTimeout, groups.MaxSession)
+	k.InitialRebalanceDelay = cmp.Or(k.InitialRebalanceDelay, groups.InitialDelay)
+}
+
+func (k *KafkaConfig) groupTimeouts() kafkagroup.Timeouts {
+	return kafkagroup.Timeouts{
+		MinSession: k.MinSessionTimeout, MaxSession: k.MaxSessionTimeout,
+		InitialDelay: k.InitialRebalanceDelay, Retention: k.OffsetRetention,
+	}
+}
+
+// validateTimeouts applies without a listener too, because such a broker may still coordinate groups.
+func (k *KafkaConfig) validateTimeouts() error {
+	const longest = 24 * 24 * time.Hour // Kafka's protocol has milliseconds in 31 bits
+	var errs []error
+	within := func(key string, d, least, most time.Duration) {
+		if d < least || d > most {
+			errs = append(errs, keyErrorf(key, "must be from %v to %v", least, most))
+		}
+	}
+	within("kafka.max_transaction_timeout", k.MaxTransactionTimeout, time.Second, longest)
+	within("kafka.offset_retention", k.OffsetRetention, time.Minute, 100*365*24*time.Hour)
+	within("kafka.min_session_timeout", k.MinSessionTimeout, time.Millisecond, longest)
+	within("kafka.max_session_timeout", k.MaxSessionTimeout, k.MinSessionTimeout, longest)
+	within("kafka.initial_rebalance_delay", k.InitialRebalanceDelay, time.Millisecond, time.Hour)
+	return errors.Join(errs...)
 }
 
 func (c *Config) validateKafka() error {

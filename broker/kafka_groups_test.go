@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -66,5 +67,38 @@ func TestAKafkaGroupSurvivesItsCoordinator(t *testing.T) {
 		wantCommitted(2)
 		sameMember, sameGeneration := cl.GroupMetadata()
 		require.Equal(t, []any{member, generation}, []any{sameMember, sameGeneration})
+	})
+}
+
+func TestKafkaTimeoutsAreConfigured(t *testing.T) {
+	simulateKafka(t, func(t *testing.T) {
+		p := newClusterWith(t, 1, func(c Config) Config {
+			c.Kafka = KafkaConfig{
+				Listen: "127.0.0.1:0", MaxTransactionTimeout: time.Hour, OffsetRetention: 2 * time.Minute,
+				MinSessionTimeout: time.Second, MaxSessionTimeout: time.Minute, InitialRebalanceDelay: 3 * time.Second,
+			}
+			return c
+		})
+		defer p.closeAll()
+		cl, err := kafkaClient(kgo.SeedBrokers(p.any().KafkaAddr()))
+		require.NoError(t, err)
+		defer cl.Close()
+		described, err := kadm.NewClient(cl).DescribeBrokerConfigs(t.Context(), 1)
+		require.NoError(t, err)
+		values := map[string]string{}
+		for _, c := range described[0].Configs {
+			values[c.Key] = c.MaybeValue()
+		}
+		require.Subset(t, values, map[string]string{
+			"transaction.max.timeout.ms": "3600000", "offsets.retention.minutes": "2", "group.min.session.timeout.ms": "1000",
+			"group.max.session.timeout.ms": "60000", "group.initial.rebalance.delay.ms": "3000",
+		})
+		for timeout, want := range map[time.Duration]error{time.Hour: nil, time.Hour + time.Second: kerr.InvalidTransactionTimeout} {
+			producer, err := kafkaClient(kgo.SeedBrokers(p.any().KafkaAddr()), kgo.TransactionalID("flink"), kgo.TransactionTimeout(timeout))
+			require.NoError(t, err)
+			_, _, err = producer.ProducerID(t.Context())
+			producer.Close()
+			require.ErrorIs(t, err, want)
+		}
 	})
 }

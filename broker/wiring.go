@@ -299,6 +299,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 			CheckEnabled: b.members.CheckWorkQueues, OnReceiptsDropped: b.receiptsDropped,
 			CheckExtended: func() error { return b.meta.Require(meta.LevelPolicies, "cancelling and rescheduling messages") },
 		},
+		GroupTimeouts: b.cfg.Kafka.groupTimeouts(), MaxTransactionTimeout: b.cfg.Kafka.MaxTransactionTimeout,
 		Overload: b.overloadConfig(), Shares: b.shares,
 		Sessions: backend.SessionsConfig{OnProblem: b.sessionProblem, QueueBytes: int64(capToMemory(16, 128<<20))},
 		Log:      b.log, Registerer: b.reg,

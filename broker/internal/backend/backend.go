@@ -76,6 +76,9 @@ type Config struct {
 	MaxBatchBytes  int // default protocol.DefaultMaxBatchBytes
 	MaxInFlight    int // bytes in [API.InFlight]; default 256 MiB
 
+	GroupTimeouts         GroupTimeouts // default kafkagroup.DefaultTimeouts
+	MaxTransactionTimeout time.Duration // default transaction.DefaultMaxTimeout
+
 	// Overload configures admission. New sets MaxBytes and Registerer, and detects by itself that memory is scarce.
 	Overload overload.Config
 
@@ -96,6 +99,8 @@ func (c Config) withDefaults() Config {
 	c.MaxRecordBytes = cmp.Or(c.MaxRecordBytes, protocol.DefaultMaxRecordBytes)
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
 	c.MaxInFlight = max(cmp.Or(c.MaxInFlight, 256<<20), c.MaxBatchBytes)
+	c.GroupTimeouts = cmp.Or(c.GroupTimeouts, kafkagroup.DefaultTimeouts())
+	c.MaxTransactionTimeout = cmp.Or(c.MaxTransactionTimeout, transaction.DefaultMaxTimeout)
 	c.Consume.ChunkBytes = cmp.Or(c.Consume.ChunkBytes, 128<<10)
 	c.Sessions.Partitions = cmp.Or(c.Sessions.Partitions, 4)
 	c.Sessions.Retention = cmp.Or(c.Sessions.Retention, 7*24*time.Hour)
@@ -220,6 +225,9 @@ type API struct {
 	MaxRecordBytes, MaxBatchBytes int // enforced by [Producer.Check]
 	ChunkBytes                    int // about how much one Fill delivers
 
+	GroupTimeouts         GroupTimeouts
+	MaxTransactionTimeout time.Duration
+
 	// InFlight bounds the batches of all listeners that are being read or not yet acknowledged. A listener acquires the
 	// size of a batch before it reads the batch.
 	InFlight *budget.Budget
@@ -255,6 +263,7 @@ func (b *Backend) API() API {
 		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Consume.ChunkBytes,
 		InFlight: b.inFlight, Published: b.published, Overload: b.admission.Notice, Leaders: c.Leaders, Watcher: b.watcher, b: b,
 		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp, AwaitLeaders: b.awaitLeaders,
+		GroupTimeouts: c.GroupTimeouts, MaxTransactionTimeout: c.MaxTransactionTimeout,
 		UsesTransactions: func() bool { return c.transactionsTopic() != nil }, AbandonSessions: b.sessions.Manager.Abandon,
 	}
 }

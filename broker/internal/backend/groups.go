@@ -23,6 +23,7 @@ type (
 	GroupIdentity    = kafkagroup.Identity
 	GroupDescription = kafkagroup.Description
 	GroupError       = kafkagroup.Error
+	GroupTimeouts    = kafkagroup.Timeouts
 	GroupMember      = grouprecord.Member
 	GroupProtocol    = grouprecord.Protocol
 )

@@ -18,7 +18,7 @@ const orphanInterval = 10 * time.Second
 
 func (b *Backend) newTransactions() *transaction.Coordinator {
 	return transaction.New(transaction.Config{
-		Now: b.cfg.Now, Log: b.cfg.Log, Registerer: b.cfg.Registerer, Offline: b.offline,
+		Now: b.cfg.Now, Log: b.cfg.Log, Registerer: b.cfg.Registerer, Offline: b.offline, MaxTimeout: b.cfg.MaxTransactionTimeout,
 		Partition: b.cfg.InternalReplicas(protocol.TransactionsTopic),
 		Apply: func(ctx context.Context, to protocol.TopicPartition, o state.Op) error {
 			r := &wire.ApplyTransaction{Topic: to.Topic, Partition: to.Partition, Operation: o.Encode()}

@@ -24,6 +24,7 @@ type Config struct {
 	TopicName func(protocol.TopicID) string
 	Now       func() time.Time // for stored times; sessions use the monotonic clock
 	Log       *slog.Logger
+	Timeouts
 }
 
 // Caller is the client on whose behalf a call is made. The zero value may use every group.

@@ -22,7 +22,7 @@ func New(cfg Config) *Coordinator {
 		Producer: protocol.InternalProducer("groups"), Partition: cfg.Partition, Now: cfg.Now, Log: cfg.Log,
 	}, c.newStore)
 	c.stores.Every(unloadInterval, func(s *store) { s.eachGroup((*group).unloadIfIdle) })
-	c.stores.Every(expiryInterval, func(s *store) {
+	c.stores.Every(cfg.ExpiryInterval(), func(s *store) {
 		if err := s.expire(); err != nil && !s.Stopped() {
 			cfg.Log.Warn("expiring the offsets of consumer groups failed", "partition", s.Number, "err", err)
 		}

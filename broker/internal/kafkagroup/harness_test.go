@@ -23,6 +23,11 @@ const (
 	testRebalance = time.Minute
 )
 
+// testTimeouts differ from the defaults.
+var testTimeouts = Timeouts{
+	MinSession: 2 * time.Second, MaxSession: time.Hour, InitialDelay: 100 * time.Millisecond, Retention: 24 * time.Hour,
+}
+
 // partition stores the group "g".
 type partition struct {
 	*consumetest.Partition
@@ -48,7 +53,7 @@ func simulate(t *testing.T, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, part: &partition{Partition: consumetest.NewCompacted(keyindex.Config{})}}
 		w.Coordinator = New(Config{
-			Now: time.Now, Log: slog.New(slog.DiscardHandler),
+			Now: time.Now, Log: slog.New(slog.DiscardHandler), Timeouts: testTimeouts,
 			Partition: func(p protocol.Partition) (Partition, bool) { return w.part, p == grouprecord.PartitionOf(name) },
 			TopicName: func(id protocol.TopicID) string {
 				if uint64(id) == w.deleted.Load() {

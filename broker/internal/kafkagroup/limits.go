@@ -10,17 +10,29 @@ import (
 // MaxOffsetMetadata bounds the text that is committed with an offset. It is Kafka's default.
 const MaxOffsetMetadata = 4096
 
-// These times are Kafka's defaults, except for the initial delay.
+// Timeouts are the times of the group protocol that an operator can configure.
+type Timeouts struct {
+	MinSession, MaxSession time.Duration // the session timeouts that a member may ask for
+	// The first rebalance of an empty group waits until no member has arrived for InitialDelay, so that clients that start
+	// together share a generation. It waits for at most maxInitialDelays times as long.
+	InitialDelay time.Duration
+	// Retention is how long a group keeps an offset that it does not use.
+	Retention time.Duration
+}
+
+// DefaultTimeouts returns Kafka's defaults, except for a shorter initial delay.
+func DefaultTimeouts() Timeouts {
+	return Timeouts{
+		MinSession: 6 * time.Second, MaxSession: 30 * time.Minute,
+		InitialDelay: 250 * time.Millisecond, Retention: 7 * 24 * time.Hour,
+	}
+}
+
+// ExpiryInterval returns how often offsets are checked against the retention.
+func (t Timeouts) ExpiryInterval() time.Duration { return min(10*time.Minute, t.Retention/2) }
+
 const (
-	minSession = 6 * time.Second
-	maxSession = 30 * time.Minute
-	// The first rebalance of an empty group waits until no member has arrived for initialDelay, so that clients that start
-	// together share a generation. It waits for at most maxInitialDelay.
-	initialDelay    = 250 * time.Millisecond
-	maxInitialDelay = 3 * time.Second
-	// retention is how long an empty group keeps an offset. The expiry runs every expiryInterval.
-	retention      = 7 * 24 * time.Hour
-	expiryInterval = 10 * time.Minute
+	maxInitialDelays = 12
 	// unloadInterval is how often groups without members are removed from memory.
 	unloadInterval = time.Minute
 )

@@ -97,24 +97,27 @@ func TestDeleting(t *testing.T) {
 func TestExpiry(t *testing.T) {
 	simulate(t, func(w *world) {
 		a, short := w.client(""), at(4, 4)
-		a.Member.SessionMillis, short.ExpireTime = int32(maxSession.Milliseconds()), 1
+		a.Member.SessionMillis, short.ExpireTime = int32(w.cfg.MaxSession.Milliseconds()), 1
+		a.Member.Topics = []string{"a", "d"}
 		w.settle(a)
-		require.NoError(w, a.commit(at(1, 1), at(2, 2), short))
+		require.NoError(w, a.commit(at(1, 1), at(2, 2), short, at(5, 5)))
 		w.deleted.Store(2)
-		for range retention/(20*time.Minute) + 1 {
+		for range w.cfg.Retention / (20 * time.Minute) {
+			require.Contains(w, w.committed(), "e")
 			time.Sleep(20 * time.Minute)
 			require.NoError(w, a.heartbeat())
 		}
-		require.Equal(w, map[string]int64{"a": 1, "d": 4}, w.committed())
+		time.Sleep(20 * time.Minute)
+		require.Equal(w, map[string]int64{"a": 1, "d": 4}, w.committed(), "nobody subscribes to e")
 
 		require.NoError(w, a.leave())
-		time.Sleep(retention - time.Hour)
+		time.Sleep(w.cfg.Retention - time.Hour)
 		w.failover()
 		require.NoError(w, w.outsider(name).commit(at(3, 3)))
 		require.Equal(w, map[string]int64{"a": 1, "c": 3}, w.committed())
 		time.Sleep(2 * time.Hour)
 		require.Equal(w, map[string]int64{"c": 3}, w.committed())
-		time.Sleep(retention)
+		time.Sleep(w.cfg.Retention)
 		_, err := w.Describe(w.Context(), Caller{}, name)
 		require.ErrorIs(w, err, ErrNotFound)
 	})

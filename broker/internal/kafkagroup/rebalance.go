@@ -20,7 +20,7 @@ func (g *group) rebalance() {
 			}
 		}
 		if before == grouprecord.Empty {
-			g.delay(min(g.rebalanceTimeout(), maxInitialDelay))
+			g.delay(min(g.rebalanceTimeout(), maxInitialDelays*g.s.c.cfg.InitialDelay))
 		} else {
 			g.schedule(&g.timer, g.rebalanceTimeout(), g.completeJoin)
 		}
@@ -32,6 +32,7 @@ func (g *group) rebalance() {
 
 // delay holds the first rebalance back while members keep arriving, for at most left.
 func (g *group) delay(left time.Duration) {
+	initialDelay := g.s.c.cfg.InitialDelay
 	g.initial, g.arrived = true, false
 	g.schedule(&g.timer, min(left, initialDelay), func() {
 		if g.arrived && left > initialDelay {
@@ -71,7 +72,7 @@ func (g *group) completeJoin() {
 	if leader := find(g.members, g.Leader); leader == nil || leader.join == nil {
 		i := slices.IndexFunc(g.members, func(m *member) bool { return m.join != nil })
 		if i < 0 {
-			g.schedule(&g.timer, max(g.rebalanceTimeout(), minSession), g.completeJoin)
+			g.schedule(&g.timer, max(g.rebalanceTimeout(), g.s.c.cfg.MinSession), g.completeJoin)
 			return
 		}
 		g.Leader = g.members[i].ID

@@ -23,10 +23,10 @@ func TestMembersThatStartTogetherShareAGeneration(t *testing.T) {
 		a.join().fails(ErrMemberIDRequired)
 		w.want(empty, 0, 0)
 		ja := a.join()
-		time.Sleep(initialDelay - time.Millisecond)
+		time.Sleep(w.cfg.InitialDelay - time.Millisecond)
 		jb := b.join()
 		w.client("", "own").join().fails(ErrInconsistentProtocol)
-		time.Sleep(initialDelay - time.Millisecond)
+		time.Sleep(w.cfg.InitialDelay - time.Millisecond)
 		require.Empty(w, c.join().ok().Members)
 		require.Equal(w, "sticky", ja.ok().Protocol)
 		require.Len(w, ja.result.Members, 3)
@@ -49,7 +49,7 @@ func TestInvalidJoins(t *testing.T) {
 		w.settle(w.client(""))
 		for want, change := range map[error]func(*client){
 			ErrInvalidName:          func(c *client) { c.Group = "" },
-			ErrSessionTimeout:       func(c *client) { c.Member.SessionMillis = 5999 },
+			ErrSessionTimeout:       func(c *client) { c.Member.SessionMillis = 1999 },
 			ErrInconsistentProtocol: func(c *client) { c.ProtocolType = "connect" },
 			ErrUnknownMember:        func(c *client) { c.Member.ID = "invented" },
 			ErrGroupFull:            func(c *client) { c.Member.Protocols[0].Metadata = make([]byte, maxMemberBytes) },

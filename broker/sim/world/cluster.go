@@ -113,7 +113,7 @@ func (w *world) brokerConfig(id int) broker.Config {
 		cfg.Auth = broker.AuthConfig{AccessControl: true, TokensFile: tokensFile}
 	}
 	if w.config.Has("kafka") {
-		cfg.Kafka.Listen = endpoint(id, kafkaPort)
+		cfg.Kafka.Listen, cfg.Kafka.InitialRebalanceDelay = endpoint(id, kafkaPort), w.config.Duration("rebalance-delay")
 	}
 	if w.config.Has("mqtt") {
 		cfg.MQTT.Listen = endpoint(id, mqttPort)

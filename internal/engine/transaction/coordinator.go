@@ -1,6 +1,7 @@
 package transaction
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -16,7 +17,7 @@ import (
 // Partition is a replica of the transactions topic.
 type Partition = coordinator.Partition
 
-// Config connects a Coordinator to the broker. All fields but Registerer are required.
+// Config connects a Coordinator to the broker. All fields but MaxTimeout and Registerer are required.
 type Config struct {
 	// Partition returns the local replica of a partition of the transactions topic, if there is one.
 	Partition func(protocol.Partition) (Partition, bool)
@@ -26,6 +27,7 @@ type Config struct {
 	// Offline returns an error if a partition cannot have a leader until a broker returns. It must not block.
 	Offline    func(protocol.TopicPartition) error
 	Now        func() time.Time // the time that the brokers agree on; timeouts use the monotonic clock
+	MaxTimeout time.Duration    // bounds the timeout of a Kafka transaction
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -49,6 +51,7 @@ type Coordinator struct {
 
 // New returns a coordinator. The caller must close it.
 func New(cfg Config) *Coordinator {
+	cfg.MaxTimeout = cmp.Or(cfg.MaxTimeout, DefaultMaxTimeout)
 	c := &Coordinator{cfg: cfg}
 	c.stores = coordinator.NewManager(coordinator.Config{
 		Topic: protocol.TransactionsTopic, Contents: "transactions", Partitions: Partitions,

@@ -64,8 +64,9 @@ func (t *entry) checkConnection(by Caller) error {
 // Init gives a producer its identity, aborts the ID's open transaction and fences its earlier producers. A producer that
 // recovers from an error passes the identity that it has. An invalid timeout is CodeInvalidConfig.
 func (c *Coordinator) Init(ctx context.Context, by Caller, id string, timeout time.Duration, has Producer) (p Producer, err error) {
-	if timeout < time.Millisecond || timeout > MaxTimeout {
-		return p, protocol.Errorf(protocol.CodeInvalidConfig, "the transaction timeout is %v, but must be positive and at most %v", timeout, MaxTimeout)
+	if limit := c.cfg.MaxTimeout; timeout < time.Millisecond || timeout > limit {
+		return p, protocol.Errorf(protocol.CodeInvalidConfig,
+			"the transaction timeout is %v, but must be positive and at most kafka.max_transaction_timeout, which is %v", timeout, limit)
 	}
 	err = c.update(ctx, by, id, func(t *entry) error {
 		known, repeated := t.exists(), t.isPrevious(has)

@@ -14,8 +14,8 @@ const (
 	Partitions = 8
 	// MaxIDBytes bounds a transactional ID, which may otherwise be any string.
 	MaxIDBytes = 1024
-	// MaxTimeout bounds the timeout of a Kafka transaction. It is Kafka's default.
-	MaxTimeout = 15 * time.Minute
+	// DefaultMaxTimeout is the default of Config.MaxTimeout, as in Kafka.
+	DefaultMaxTimeout = 15 * time.Minute
 
 	// prepareTimeout is the timeout of a native transaction. It leaves time for a failover of its partitions.
 	prepareTimeout = 8 * time.Second

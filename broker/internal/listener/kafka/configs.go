@@ -106,6 +106,13 @@ func (c *conn) brokerConfig(ctx context.Context, name string) ([]configEntry, er
 	add("num.partitions", kmsg.ConfigTypeInt, decimal(cfg.DefaultPartitions))
 	add("default.replication.factor", kmsg.ConfigTypeInt, decimal(replicas))
 	add("max.connections", kmsg.ConfigTypeInt, decimal(cfg.MaxConnections))
+	groups := cfg.GroupTimeouts
+	add("transaction.max.timeout.ms", kmsg.ConfigTypeInt, decimal(uint64(cfg.MaxTransactionTimeout.Milliseconds())))
+	add("offsets.retention.minutes", kmsg.ConfigTypeInt, decimal(uint64(groups.Retention.Minutes())))
+	add("offsets.retention.check.interval.ms", kmsg.ConfigTypeLong, decimal(uint64(groups.ExpiryInterval().Milliseconds())))
+	add("group.min.session.timeout.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.MinSession.Milliseconds())))
+	add("group.max.session.timeout.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.MaxSession.Milliseconds())))
+	add("group.initial.rebalance.delay.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.InitialDelay.Milliseconds())))
 	for _, b := range cfg.Brokers() {
 		if b.ID == cfg.Self && b.Zone != "" {
 			add("broker.rack", kmsg.ConfigTypeString, b.Zone)
