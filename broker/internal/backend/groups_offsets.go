@@ -1,11 +1,9 @@
 package backend
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
@@ -63,17 +61,14 @@ func (p *Principal) FetchOffsets(ctx context.Context, name string, wanted []Grou
 }
 
 // FetchStableOffsets is FetchOffsets for a consumer that must not start before an offset that a transaction may yet
-// commit. Such partitions are among those found, even if they have no offset yet, and are marked as pending.
+// commit. Such partitions are marked as pending. If they are wanted, they are among those found even without an offset.
 func (p *Principal) FetchStableOffsets(ctx context.Context, name string, wanted []GroupOffset) (
 	found []GroupOffset, pending map[protocol.TopicPartition]bool, each []error, err error) {
 	read := func(ctx context.Context, by kafkagroup.Caller, name string, partitions []protocol.TopicPartition) (found []GroupOffset, err error) {
-		if found, pending, err = p.b.groups.StableOffsets(ctx, by, name, partitions); err != nil || len(pending) == 0 {
+		if found, pending, err = p.b.groups.StableOffsets(ctx, by, name, partitions); err != nil || partitions == nil {
 			return found, err
 		}
 		found = slices.DeleteFunc(found, func(o GroupOffset) bool { return pending[o.Partition] })
-		if partitions == nil {
-			partitions = slices.Collect(maps.Keys(pending))
-		}
 		for _, tp := range partitions {
 			if t := p.b.findTopic(TopicRef{ID: tp.Topic}); pending[tp] && t != nil {
 				o := GroupOffset{Partition: tp}
@@ -81,9 +76,6 @@ func (p *Principal) FetchStableOffsets(ctx context.Context, name string, wanted 
 				found = append(found, o)
 			}
 		}
-		slices.SortFunc(found, func(a, b GroupOffset) int {
-			return cmp.Or(cmp.Compare(a.Partition.Topic, b.Partition.Topic), cmp.Compare(a.Partition.Partition, b.Partition.Partition))
-		})
 		return found, nil
 	}
 	found, each, err = p.fetchOffsets(ctx, name, wanted, read)

@@ -24,6 +24,8 @@ type Config struct {
 	TopicName func(protocol.TopicID) string
 	Now       func() time.Time // for stored times; sessions use the monotonic clock
 	Log       *slog.Logger
+	// CheckSafeguards returns an error until the partitions that are led here write state.VersionSafeguards.
+	CheckSafeguards func() error
 	Timeouts
 }
 

@@ -2,6 +2,7 @@ package kafkagroup
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/internal/engine/coordinator"
@@ -12,6 +13,7 @@ import (
 type Coordinator struct {
 	cfg    Config
 	stores *coordinator.Manager[*store]
+	writes atomic.Uint64 // see group.order; it outlives a store, which may be loaded again within an epoch
 }
 
 // New starts a coordinator. The caller must close it.

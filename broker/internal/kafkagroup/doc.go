@@ -12,8 +12,8 @@
 //
 // A store is the coordinator's memory of one partition during one leadership. A call changes a group in memory, queues
 // the records of the change, and answers once they are committed. The offsets of a transaction wait in the key index
-// until it ends (package state). Package coordinator loads a new store after a failed append or a change of leader,
-// which restarts all sessions.
+// until it ends (package state), and then replace only those that were written before them. Package coordinator loads a
+// new store after a failed append or a change of leader, which restarts all sessions.
 //
 // Invariants:
 //

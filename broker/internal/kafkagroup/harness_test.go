@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -46,14 +47,17 @@ type world struct {
 	*Coordinator
 	part    *partition
 	deleted atomic.Uint64 // the ID of a topic
+	level   error         // the result of CheckSafeguards
 }
 
 // simulate runs a test in simulated time. Topic 1 is named "a", topic 2 "b", and so on.
 func simulate(t *testing.T, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, part: &partition{Partition: consumetest.NewCompacted(keyindex.Config{})}}
+		w.part.SetVersion(state.VersionSafeguards, time.Now().UnixMilli())
 		w.Coordinator = New(Config{
-			Now: time.Now, Log: slog.New(slog.DiscardHandler), Timeouts: testTimeouts,
+			CheckSafeguards: func() error { return w.level },
+			Now:             time.Now, Log: slog.New(slog.DiscardHandler), Timeouts: testTimeouts,
 			Partition: func(p protocol.Partition) (Partition, bool) { return w.part, p == grouprecord.PartitionOf(name) },
 			TopicName: func(id protocol.TopicID) string {
 				if uint64(id) == w.deleted.Load() {
@@ -82,10 +86,10 @@ func (w *world) describe() Description {
 	return d
 }
 
-func (w *world) want(state grouprecord.State, generation int32, members int) {
+func (w *world) want(s grouprecord.State, generation int32, members int) {
 	w.Helper()
 	d := w.describe()
-	require.Equal(w, []any{state, generation, members}, []any{d.State, d.Generation, len(d.Members)})
+	require.Equal(w, []any{s, generation, members}, []any{d.State, d.Generation, len(d.Members)})
 }
 
 // call is a request that may be waiting.

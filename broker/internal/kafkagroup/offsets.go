@@ -10,7 +10,6 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
-	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -34,13 +33,7 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) er
 			return ErrTooManyOffsets
 		}
 	}
-	var prepare state.Op
 	var refused error
-	if r.Transaction != nil && len(records) > 0 {
-		if prepare, refused = prepareOffsets(*r.Transaction, records, now); refused != nil {
-			return refused
-		}
-	}
 	_, err := c.update(ctx, by, r.Group, func(g *group) error {
 		if err := g.checkCommitter(&r); err != nil || len(records) == 0 {
 			return err
@@ -52,6 +45,7 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) er
 		if err != nil {
 			return err
 		}
+		g.order(records)
 		changed, err := g.claim(by.Account)
 		if err != nil {
 			return err
@@ -66,7 +60,7 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) er
 				g.save()
 			}
 			// The queue keeps its order, so the next generation finds the offsets pending.
-			g.written = g.s.Writer.EnqueueOp(prepare, &refused)
+			return g.prepare(*r.Transaction, records, &refused)
 		case changed:
 			g.save(records...)
 		default:
@@ -193,8 +187,8 @@ func (g *group) updateTopics() bool {
 	return !slices.Equal(before, g.Topics)
 }
 
-// DeleteOffsets deletes offsets, and returns ErrSubscribed or nil for each partition. An offset that a transaction may
-// yet commit counts as subscribed.
+// DeleteOffsets deletes offsets, and returns ErrSubscribed or nil for each partition. It also deletes the offsets that
+// transactions have not committed yet.
 func (c *Coordinator) DeleteOffsets(ctx context.Context, by Caller, name string, partitions []protocol.TopicPartition) ([]error, error) {
 	each := make([]error, len(partitions))
 	_, err := c.update(ctx, by, name, func(g *group) error {
@@ -204,7 +198,7 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, by Caller, name string,
 		case g.State != grouprecord.Empty && g.ProtocolType != ConsumerProtocol:
 			return ErrNotEmpty
 		}
-		pending, err := g.pendingOffsets()
+		pending, err := g.undeletableOffsets()
 		if err != nil {
 			return err
 		}
@@ -228,14 +222,18 @@ func (g *group) deleteOffsets(match func(protocol.TopicPartition) bool) error {
 	if err := g.loadOffsets(); err != nil {
 		return err
 	}
+	if err := g.withdraw(match); err != nil {
+		return err
+	}
 	var tombstones []batch.Record
 	for tp, size := range g.offsets {
 		if match(tp) {
 			g.offsetBytes -= size
 			delete(g.offsets, tp)
-			tombstones = append(tombstones, batch.Record{Key: grouprecord.OffsetKey(g.name, tp)})
+			tombstones = append(tombstones, g.tombstone(tp))
 		}
 	}
+	g.order(tombstones)
 	for chunk := range slices.Chunk(tombstones, coordinator.BatchRecords) {
 		g.written = g.s.Writer.Enqueue(chunk...)
 	}
@@ -245,7 +243,11 @@ func (g *group) deleteOffsets(match func(protocol.TopicPartition) bool) error {
 	return nil
 }
 
-// Delete deletes a group without members, and its offsets.
+func (g *group) tombstone(tp protocol.TopicPartition) batch.Record {
+	return batch.Record{Key: grouprecord.OffsetKey(g.name, tp)}
+}
+
+// Delete deletes a group without members, and its offsets, including those that transactions have not committed yet.
 func (c *Coordinator) Delete(ctx context.Context, by Caller, name string) error {
 	_, err := c.update(ctx, by, name, func(g *group) error {
 		switch {
@@ -254,7 +256,7 @@ func (c *Coordinator) Delete(ctx context.Context, by Caller, name string) error 
 		case g.State != grouprecord.Empty:
 			return ErrNotEmpty
 		}
-		if pending, err := g.pendingOffsets(); len(pending) > 0 || err != nil {
+		if pending, err := g.undeletableOffsets(); len(pending) > 0 || err != nil {
 			return cmp.Or[error](err, ErrNotEmpty)
 		}
 		return g.delete()

@@ -123,8 +123,9 @@ func TestExpiry(t *testing.T) {
 	})
 }
 
-func TestAPendingOffsetDoesNotOutliveItsGroup(t *testing.T) {
+func TestAPendingOffsetCannotBeDeletedBelowTheLevel(t *testing.T) {
 	simulate(t, func(w *world) {
+		w.level = protocol.Errorf(protocol.CodeUnsupported, "the level is too low")
 		open, pending := state.Transaction{Producer: 1, Number: 1, Deadline: math.MaxInt64}, at(1, 7)
 		require.NoError(w, w.Commit(w.Context(), Caller{}, CommitRequest{Group: name, Generation: -1, Offsets: []Offset{pending}, Transaction: &open}))
 		w.failover()

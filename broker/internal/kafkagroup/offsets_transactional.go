@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -13,38 +15,117 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// prepareOffsets returns the operation that adds the records of offsets to a transaction.
-func prepareOffsets(t state.Transaction, records []batch.Record, now int64) (state.Op, error) {
-	builder := batch.NewBuilder(batch.None)
+// order numbers records of offsets, so that a transaction's commit does not undo a later write. As in Kafka, what counts
+// is when the offsets were sent, and not when their transaction ends.
+func (g *group) order(records []batch.Record) {
+	if g.s.c.cfg.CheckSafeguards() != nil {
+		return
+	}
+	epoch, _, _ := g.s.Partition.Leading() // the writer fails unless this is still its epoch
+	headers := []batch.HeaderField{keyindex.Order(epoch, g.s.c.writes.Add(1))}
+	for i := range records {
+		records[i].Headers = headers
+	}
+}
+
+// prepare queues the operation that adds records to a transaction; see [coordinator.Writer.EnqueueOp].
+func (g *group) prepare(t state.Transaction, records []batch.Record, refused *error) error {
+	builder, now := batch.NewBuilder(batch.None), g.s.c.cfg.Now().UnixMilli()
 	for _, r := range records {
 		r.Timestamp = now
 		if err := builder.Add(r); err != nil {
-			return state.Op{}, err
+			return err
 		}
 	}
 	b, err := builder.Build(nil, 0, 0, 0)
+	if err != nil {
+		return err
+	}
 	number := rand.Uint64() | 2 // neither 0 nor state.OnlyPart
-	return state.TransactionPrepare(t, number, &wire.TransactionPart{Batches: [][]byte{b}}), err
+	op := state.TransactionPrepare(t, number, &wire.TransactionPart{Batches: [][]byte{b}})
+	g.written = g.s.Writer.EnqueueOp(op, refused)
+	return nil
 }
 
-// pendingOffsets returns the partitions on which open transactions commit offsets for a group.
-func pendingOffsets(v *keyindex.View, name string) (map[protocol.TopicPartition]bool, error) {
-	pending, prefix := map[protocol.TopicPartition]bool{}, grouprecord.OffsetPrefix(name)
-	err := v.Intents(func(w *keyindex.Write) {
-		if key, ok := grouprecord.ParseKey(w.Key); ok && bytes.HasPrefix(w.Key, prefix) {
-			pending[key.Partition] = true
+// withdraw adds a tombstone to the transaction of each pending offset that matches. The offset then no longer holds up
+// consumers, and stays deleted even if the transaction outlasts the ordinary tombstone. A refusal does no harm: either
+// the transaction has ended, or the ordinary tombstone supersedes the offset.
+func (g *group) withdraw(match func(protocol.TopicPartition) bool) error {
+	var pending map[intent]bool
+	err := g.s.Partition.ViewKeys(func(v *keyindex.View) (err error) {
+		pending, err = pendingIntents(v, g.name)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	tombstones := map[protocol.ProducerID][]batch.Record{}
+	for in := range pending {
+		if match(in.partition) {
+			tombstones[in.producer] = append(tombstones[in.producer], g.tombstone(in.partition))
+		}
+	}
+	for producer, records := range tombstones {
+		t, open := g.s.Partition.OpenTransaction(producer)
+		if !open {
+			continue
+		}
+		g.order(records)
+		for chunk := range slices.Chunk(records, coordinator.BatchRecords) {
+			if err := g.prepare(t.Transaction, chunk, new(error)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// intent identifies an offset that a producer's open transaction commits.
+type intent struct {
+	producer  protocol.ProducerID
+	partition protocol.TopicPartition
+}
+
+func pendingIntents(v *keyindex.View, name string) (map[intent]bool, error) {
+	pending, prefix := map[intent]bool{}, grouprecord.OffsetPrefix(name)
+	err := v.Intents(func(producer protocol.ProducerID, w *keyindex.Write) {
+		key, ok := grouprecord.ParseKey(w.Key)
+		switch {
+		case !ok || !bytes.HasPrefix(w.Key, prefix):
+		case w.Value == nil:
+			delete(pending, intent{producer, key.Partition})
+		default:
+			pending[intent{producer, key.Partition}] = true
 		}
 	})
 	return pending, err
 }
 
-// pendingOffsets returns the partitions on which open transactions commit offsets. While it has any, the group must be kept.
+// pendingOffsets returns the partitions on which open transactions commit offsets for a group.
+func pendingOffsets(v *keyindex.View, name string) (map[protocol.TopicPartition]bool, error) {
+	intents, err := pendingIntents(v, name)
+	pending := map[protocol.TopicPartition]bool{}
+	for in := range intents {
+		pending[in.partition] = true
+	}
+	return pending, err
+}
+
+// pendingOffsets returns the partitions on which open transactions commit offsets. While it has any, the group does not expire.
 func (g *group) pendingOffsets() (pending map[protocol.TopicPartition]bool, err error) {
 	err = g.s.Partition.ViewKeys(func(v *keyindex.View) (err error) {
 		pending, err = pendingOffsets(v, g.name)
 		return err
 	})
 	return pending, err
+}
+
+// undeletableOffsets returns the pending offsets while the cluster's level is too low to order their deletion.
+func (g *group) undeletableOffsets() (map[protocol.TopicPartition]bool, error) {
+	if g.s.c.cfg.CheckSafeguards() == nil {
+		return nil, nil
+	}
+	return g.pendingOffsets()
 }
 
 // StableOffsets is Offsets for a consumer that must not start before an offset that a transaction may yet commit. It also

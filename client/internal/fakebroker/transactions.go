@@ -168,3 +168,9 @@ func (c *Cluster) listTransactions(ctx context.Context) (*wire.Transactions, err
 	slices.SortFunc(out.Transactions, func(a, b wire.TransactionInfo) int { return int(a.StartMillis - b.StartMillis) })
 	return out, nil
 }
+
+// OpenTransaction implements transaction.Partition.
+func (r coordinatorReplica) OpenTransaction(id protocol.ProducerID) (state.OpenTransaction, bool) {
+	defer r.lock()()
+	return r.p.st.OpenTransaction(id)
+}

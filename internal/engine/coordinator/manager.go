@@ -26,6 +26,7 @@ type Partition interface {
 	ReadIndex(context.Context) error
 	ProposeIn(lost <-chan struct{}, o state.Op, patient bool, done func(state.Result, error))
 	ViewKeys(f func(*keyindex.View) error) error
+	OpenTransaction(protocol.ProducerID) (state.OpenTransaction, bool)
 }
 
 // State is a coordinator's memory of one partition. It belongs to one Instance.

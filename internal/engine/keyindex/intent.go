@@ -26,12 +26,13 @@ func (x *Index) RemoveIntent(producer protocol.ProducerID, number uint32) []byte
 	return b
 }
 
-// Intents visits the records that open transactions will write if they commit. A record is valid only during the call.
-func (v *View) Intents(visit func(*Write)) error {
-	return v.scan(row(rowIntent), after(row(rowIntent)), func(_, b []byte) (bool, error) {
+// Intents visits the records that open transactions will write if they commit, in each transaction's order.
+// A record is valid only during the call.
+func (v *View) Intents(visit func(protocol.ProducerID, *Write)) error {
+	return v.scan(row(rowIntent), after(row(rowIntent)), func(key, b []byte) (bool, error) {
 		writes, err := Decode(b, nil)
 		for i := range writes {
-			visit(&writes[i])
+			visit(protocol.ProducerID(be.Uint64(key[1:])), &writes[i])
 		}
 		return true, err
 	})

@@ -248,14 +248,17 @@ func (s *State) endIntents(store keyindex.Store, t *openTransaction, commit bool
 		if b == nil || !commit {
 			continue
 		}
-		h, damaged := batch.Check(b, protocol.MaxBatchBytesLimit)
-		if damaged != nil {
+		if _, damaged := batch.Check(b, protocol.MaxBatchBytesLimit); damaged != nil {
 			return nil, keyindex.ErrDamaged
 		}
 		writes, err := keyindex.Decode(b, nil)
 		if err != nil {
 			return nil, keyindex.ErrDamaged
 		}
+		if b, writes = s.dropSuperseded(x, b, writes); b == nil {
+			continue
+		}
+		h, _ := batch.ParseHeader(b) // it has been checked or built
 		batches = s.appendStamped(batches, b, &h, leaderMs)
 		x.Append(&h, writes)
 	}

@@ -285,7 +285,8 @@ func TestPendingOffsetsHoldUpTheNextOwner(t *testing.T) {
 		require.EqualValues(t, 0, roundTrip[*kmsg.ListOffsetsResponse](next, list).Topics[0].Partitions[0].Offset)
 
 		require.Zero(t, x.commitOffset(-1))
-		requireKafkaError(t, kerr.UnstableOffsetCommit, committed(nil).ErrorCode)
+		all := &kmsg.OffsetFetchRequest{Version: 7, Group: "g", RequireStable: true}
+		require.Empty(t, roundTrip[*kmsg.OffsetFetchResponse](next, all).Topics, "as in Kafka, it lists only committed offsets")
 		requireKafkaError(t, kerr.UnstableOffsetCommit, committed([]kmsg.OffsetFetchRequestTopic{{Topic: "t", Partitions: []int32{0}}}).ErrorCode)
 		next.send(list)
 		synctest.Wait()
