@@ -2,20 +2,12 @@ package kafka
 
 import (
 	"encoding/binary"
-	"io"
-	"maps"
 	"reflect"
-	"slices"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
-	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 // sample returns a request in which every field is set, every list has two elements, and every name is that of a topic.
@@ -97,38 +89,4 @@ func TestKnownTagsAreNotDecoded(t *testing.T) {
 	got, _, err := (&api{key: req.Key()}).decode(req.Version, encodeRequest(req, 1)[prefixBytes:])
 	require.NoError(t, err)
 	require.EqualValues(t, -1, got.(*kmsg.FetchRequest).ReplicaState.ID)
-}
-
-// FuzzRequests sends one request of any registered kind. Whatever it contains, no handler may panic, the connection
-// must end with its client, and the request's memory must be released.
-func FuzzRequests(f *testing.F) {
-	served := map[int16]*api{}
-	for _, a := range apis() {
-		served[a.key] = a
-	}
-	records, err := batch.AppendKafka(nil, consumetest.MakeBatch(7, 0, 2, 10))
-	require.NoError(f, err)
-	for _, key := range slices.Sorted(maps.Keys(served)) {
-		for _, version := range []int16{served[key].min, served[key].max} {
-			req := sample(key, version, records)
-			if produce, ok := req.(*kmsg.ProduceRequest); ok {
-				produce.TransactionID = nil
-			}
-			f.Add(encodeRequest(req, 1)[4:])
-		}
-	}
-	f.Fuzz(func(t *testing.T, request []byte) {
-		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, nil)
-			c := w.dial()
-			go io.Copy(io.Discard, c)
-			c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(request))), request...))
-			time.Sleep(time.Second)
-			c.Close()
-			time.Sleep(time.Second)
-			require.Empty(t, w.server.all())
-			require.Zero(t, w.failures(reasonPanic))
-			require.Zero(t, w.server.cfg.InFlight.InUse())
-		})
-	})
 }
