@@ -53,6 +53,8 @@ func (c *Coordinator) Join(ctx context.Context, by Caller, r JoinRequest) (JoinR
 	m := &r.Member
 	long := func(p grouprecord.Protocol) bool { return len(p.Name) > maxTextBytes }
 	switch {
+	case r.Group == "": // Kafka checks the name first
+		return JoinResult{}, ErrInvalidName
 	case millis(m.SessionMillis) < c.cfg.MinSession || millis(m.SessionMillis) > c.cfg.MaxSession:
 		return JoinResult{}, ErrSessionTimeout
 	case r.ProtocolType == "" || len(r.ProtocolType) > maxTextBytes || len(m.Protocols) == 0 || len(m.Protocols) > maxProtocols ||

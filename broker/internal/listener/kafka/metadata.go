@@ -164,7 +164,8 @@ func (c *conn) topicNamed(ctx context.Context, name string) (*wire.TopicInfo, er
 	return one[0].info, one[0].err
 }
 
-// autoCreate creates the missing topics with the client's rights and the default settings.
+// autoCreate creates the missing topics with the client's rights and the default settings. As in Kafka, this response
+// still reports them as unknown, which is how a client learns that they did not exist.
 func (c *conn) autoCreate(ctx context.Context, topics []topicLookup) {
 	ctx, cancel := context.WithTimeout(ctx, minAdminTimeout)
 	defer cancel()
@@ -178,12 +179,13 @@ func (c *conn) autoCreate(ctx context.Context, topics []topicLookup) {
 			t.err = kerr.LeaderNotAvailable
 			continue
 		}
-		t.info, t.err = c.createTopic(ctx, &kmsg.CreateTopicsRequestTopic{Topic: *t.name, NumPartitions: -1, ReplicationFactor: -1}, false)
+		_, err := c.createTopic(ctx, &kmsg.CreateTopicsRequestTopic{Topic: *t.name, NumPartitions: -1, ReplicationFactor: -1}, false)
 		switch {
-		case errors.Is(t.err, protocol.ErrTopicExists): // another client was faster
-			t.info, t.err = c.topicNamed(ctx, *t.name)
-		case t.err != nil && kerr.IsRetriable(kerr.ErrorForCode(errorCode(t.err))):
+		case err == nil, errors.Is(err, protocol.ErrTopicExists): // another client may have been faster
+		case kerr.IsRetriable(kerr.ErrorForCode(errorCode(err))):
 			t.err = kerr.LeaderNotAvailable
+		default:
+			t.err = err
 		}
 	}
 }
