@@ -31,7 +31,8 @@ var allowed = []struct {
 	{"client", []string{"protocol", "client", "internal/pathmtu", "internal/sockets", "internal/textfile", "internal/wait"}},
 	// The replicated state must be deterministic, so it has no clocks, metrics or failpoints.
 	{"internal/engine/keyindex", []string{"protocol"}},
-	{"internal/engine/topicrules", []string{"protocol"}},
+	{"internal/engine/topicrules", []string{"protocol", "internal/kafkasettings"}},
+	{"internal/kafkasettings", []string{"protocol"}},
 	{"internal/engine/state", []string{
 		"protocol", "internal/engine/keyindex", "internal/engine/offsetset", "internal/engine/queuesnapshot",
 	}},

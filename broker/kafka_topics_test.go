@@ -111,7 +111,6 @@ func TestKafkaAltersConfigs(t *testing.T) {
 		}
 		check(nil)(admin.ValidateAlterTopicConfigs(ctx, set("delete.retention.ms", "5"), "table"))
 		check(kerr.InvalidConfig)(admin.ValidateAlterTopicConfigs(ctx, set("segment.bytes", "5"), "table"))
-		check(kerr.InvalidConfig)(admin.AlterTopicConfigs(ctx, set("cleanup.policy", "delete"), "table"))
 		check(kerr.UnknownTopicOrPartition)(admin.AlterTopicConfigs(ctx, set("retention.ms", "5"), "missing"))
 		check(kerr.InvalidRequest)(admin.AlterBrokerConfigs(ctx, set("num.partitions", "5"), 1))
 		check(nil)(admin.AlterTopicConfigs(ctx, set("message.timestamp.type", "LogAppendTime"), "table"))
@@ -120,7 +119,6 @@ func TestKafkaAltersConfigs(t *testing.T) {
 		require.Equal(t, map[string]string{"cleanup.policy": "compact,delete"}, explicit())
 		require.EqualValues(t, 604_800_000, b.meta.Image().Topics()[0].Config.RetentionMillis)
 
-		// The listener has its own copies of the highest limits that the metadata accepts.
 		forever := map[string]*string{
 			"retention.ms":    new(fmt.Sprint(topicrules.MaxRetentionMillis + 1)),
 			"retention.bytes": new(fmt.Sprint(topicrules.MaxRetentionBytes + 1)),

@@ -51,3 +51,7 @@ func (b *Broker) openKafka(context.Context) error {
 	b.log.Info("broker listens for Kafka clients", "listen", b.kafkaPort.Addr(), "advertise", b.kafkaAddr, "tls", k.TLS)
 	return nil
 }
+
+func (b *Broker) storesKafkaSettings() error {
+	return b.meta.Require(meta.LevelSafeguards, "stored Kafka settings")
+}

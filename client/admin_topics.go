@@ -33,8 +33,8 @@ type TopicSpec struct {
 	TopicConfig
 }
 
-// TopicConfig holds the settings of a topic. All but Compacted and Partitioner can be changed later. Zero means no
-// limit, or the broker's default.
+// TopicConfig holds the settings of a topic. All but Partitioner can be changed later, and Compacted only together
+// with LogCompaction. Zero means no limit, or the broker's default.
 type TopicConfig struct {
 	// Retention removes records older than this. In a compacted topic it is the time to live of keys that set none, and
 	// a change applies only to later writes.
@@ -46,8 +46,8 @@ type TopicConfig struct {
 	SegmentBytes   uint64
 
 	// Compacted keeps the latest record of each key, and removes those that it has superseded. Every record needs a key,
-	// and a nil value deletes the key. The topic cannot get more partitions or shared subscriptions. Creating it fails
-	// with [ErrUnsupported] until all brokers support it and the cluster has been finalised.
+	// and a nil value deletes the key. The topic cannot get shared subscriptions, nor, without LogCompaction, more
+	// partitions. Creating it fails with [ErrUnsupported] until all brokers support it and the cluster has been finalised.
 	Compacted bool
 	// CompactionLag is how long a compacted topic keeps superseded records, so that a reader that lags by less sees
 	// every change. The default is one minute. They are removed sooner if a partition's recent records exceed 1 GiB or,
@@ -72,14 +72,25 @@ type TopicConfig struct {
 	// [ErrLimitExceeded] until its subscriptions catch up. The topic cannot have a Retention or be compacted, and the
 	// setting needs a finalised cluster.
 	QueueRetention bool
+
+	// LogCompaction makes a Compacted topic follow Kafka's rules instead of those of a bucket. Retention and
+	// RetentionBytes then remove the oldest records, as in an ordinary topic, and only records in closed segments
+	// supersede others. CompactionLag has no default. This and the next two settings need a finalised cluster.
+	LogCompaction bool
+	// SegmentAge closes a segment that is not full, as Kafka's segment.ms does.
+	SegmentAge time.Duration
+	// KafkaSettings holds the keys of Kafka's topic configuration that clients have set, as name=value, separated by
+	// spaces. The brokers drop a key that contradicts another field. [TopicChange] sets keys together with their fields.
+	KafkaSettings string
 }
 
 func (c *TopicConfig) toWire() (w wire.TopicConfig, err error) {
 	w = wire.TopicConfig{
 		RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, Compacted: c.Compacted,
 		Partitioner: c.Partitioner, LogAppendTime: c.LogAppendTime, MaxKafkaBatchBytes: c.MaxKafkaBatchBytes,
-		QueueRetention: c.QueueRetention,
+		QueueRetention: c.QueueRetention, LogCompaction: c.LogCompaction, KafkaSettings: c.KafkaSettings,
 	}
+	w.SegmentMillis = *settingMillis("segment age", &c.SegmentAge, &err)
 	w.RetentionMillis = *settingMillis("retention", &c.Retention, &err)
 	w.CompactionLagMillis = *settingMillis("compaction lag", &c.CompactionLag, &err)
 	w.TombstoneMillis = *settingMillis("tombstone retention", &c.TombstoneRetention, &err)
@@ -100,7 +111,7 @@ func settingMillis(name string, d *time.Duration, err *error) *uint64 {
 
 // TopicChange describes an update to a topic. Nil fields are left unchanged.
 type TopicChange struct {
-	Partitions     *int // can only be increased, and only if the topic is not compacted
+	Partitions     *int // can only be increased, and only if the topic is not a bucket
 	Retention      *time.Duration
 	RetentionBytes *uint64
 	SegmentBytes   *uint64
@@ -115,6 +126,12 @@ type TopicChange struct {
 	// QueueRetention removes the topic's Retention when it is turned on. When it is turned off, RetentionBytes removes
 	// the oldest records again, whether or not they are done.
 	QueueRetention *bool
+	// LogCompaction turns compaction by Kafka's rules on or off. A bucket refuses it.
+	LogCompaction *bool
+	SegmentAge    *time.Duration
+	// KafkaSettings holds edits of Kafka's topic configuration, separated by spaces: name=value sets a key, and a name
+	// alone resets it. They are applied last, and change the fields that their keys stand for.
+	KafkaSettings string
 }
 
 // Topic is a topic's metadata.
@@ -226,6 +243,7 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange)
 	req := &wire.AlterTopic{
 		Name: name, RetentionBytes: change.RetentionBytes, SegmentBytes: change.SegmentBytes,
 		LogAppendTime: change.LogAppendTime, MaxKafkaBatchBytes: change.MaxKafkaBatchBytes, QueueRetention: change.QueueRetention,
+		LogCompaction: change.LogCompaction, KafkaSettings: change.KafkaSettings,
 	}
 	if n := change.Partitions; n != nil {
 		if *n < 1 || *n > protocol.MaxPartitions {
@@ -243,6 +261,7 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange)
 	}
 	var err error
 	req.RetentionMillis = settingMillis("retention", change.Retention, &err)
+	req.SegmentMillis = settingMillis("segment age", change.SegmentAge, &err)
 	req.CompactionLagMillis = settingMillis("compaction lag", change.CompactionLag, &err)
 	req.TombstoneMillis = settingMillis("tombstone retention", change.TombstoneRetention, &err)
 	if err != nil {
@@ -291,7 +310,8 @@ func (a *Admin) topic(t *wire.TopicInfo) Topic {
 		CompactionLag:      time.Duration(t.Config.CompactionLagMillis) * time.Millisecond,
 		TombstoneRetention: time.Duration(t.Config.TombstoneMillis) * time.Millisecond,
 		Partitioner:        t.Config.Partitioner, LogAppendTime: t.Config.LogAppendTime, MaxKafkaBatchBytes: t.Config.MaxKafkaBatchBytes,
-		QueueRetention: t.Config.QueueRetention,
+		QueueRetention: t.Config.QueueRetention, LogCompaction: t.Config.LogCompaction, KafkaSettings: t.Config.KafkaSettings,
+		SegmentAge: time.Duration(t.Config.SegmentMillis) * time.Millisecond,
 	}, Replicas: int(t.Replicas)}
 	for _, p := range t.Partitions {
 		tp := protocol.TopicPartition{Topic: t.ID, Partition: p.Partition}
@@ -413,7 +433,7 @@ func (a *Admin) EnsureTopic(ctx context.Context, name string, spec TopicSpec) (*
 		kind = "compacted"
 	}
 	return nil, fmt.Errorf("trunkline: ensure topic %q: %w", name, protocol.Errorf(protocol.CodeTopicExists,
-		"the topic exists and is %s, which cannot be changed: use another name, or delete it first", kind))
+		"the topic exists and is %s: use another name, or delete it first", kind))
 }
 
 func (a *Admin) existing(ctx context.Context, name string) (*Topic, error) {

@@ -9,7 +9,7 @@ const FeatureShares = "shares"
 // without it go on working.
 var features = []string{
 	FeatureMetadataChanges, FeatureRelay, FeatureShares, FeatureRest, FeatureHandover, FeatureQueues, FeatureHeartbeat, FeatureKeys,
-	FeatureTransactions, FeatureOverload, FeatureLockGuards,
+	FeatureTransactions, FeatureOverload, FeatureLockGuards, FeatureTopicSettings,
 }
 
 // FeatureMetadataChanges lets a client name the topics that it uses. It then receives metadata only for those and,
@@ -53,3 +53,6 @@ func SharedFeatures(named []string) []string {
 	shared := Features()
 	return slices.DeleteFunc(shared, func(f string) bool { return !slices.Contains(named, f) })
 }
+
+// FeatureTopicSettings lets a client set a topic's LogCompaction, SegmentMillis and KafkaSettings, and assign replicas.
+const FeatureTopicSettings = "topic-settings"

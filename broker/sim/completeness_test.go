@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/listener/kafka"
 	"github.com/trunkline/trunkline/broker/sim/plan"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -65,16 +66,21 @@ var settingArguments = map[string]string{
 	"TopicSpec.MaxKafkaBatchBytes": "create kafka-batch", "TopicChange.MaxKafkaBatchBytes": "alter kafka-batch",
 	"TopicSpec.QueueRetention": "create kind", "TopicChange.QueueRetention": "alter queue",
 	"TopicSpec.Compacted": "create kind", "TopicSpec.Partitioner": "create murmur2",
+	"TopicSpec.LogCompaction": "create native", "TopicChange.LogCompaction": "kafka-configure native",
+	"TopicSpec.SegmentAge": "create segment-age", "TopicChange.SegmentAge": "alter segment-age",
+	"TopicSpec.KafkaSettings": "create codec", "TopicChange.KafkaSettings": "kafka-configure native",
 }
 
 // ungeneratedKafkaSettings gives the reason for each group of Kafka's topic settings that kafka-configure does not set.
 var ungeneratedKafkaSettings = map[string]string{
 	"cleanup.policy": "Only the step create sets it, because a topic of the model is compacted or not for all its life.",
 	"unclean.leader.election.enable remote.storage.enable leader.replication.throttled.replicas " +
-		"follower.replication.throttled.replicas": "They can only be off.",
+		"follower.replication.throttled.replicas errors.deadletterqueue.group.enable": "They concern features that do not exist.",
+	"max.decompressed.message.bytes": "The model has one limit on the size of a record.",
 	"message.timestamp.before.max.ms message.timestamp.after.max.ms message.timestamp.difference.max.ms": "The model has no timestamps.",
 	"flush.messages flush.ms segment.jitter.ms segment.index.bytes index.interval.bytes file.delete.delay.ms preallocate " +
 		"compression.gzip.level compression.lz4.level compression.zstd.level message.format.version message.downconversion.enable " +
+		"internal.segment.bytes remote.copy.lag.ms remote.copy.lag.bytes " +
 		"local.retention.ms local.retention.bytes remote.log.copy.disable remote.log.delete.on.disable": "They tune Kafka's own storage.",
 }
 
@@ -95,5 +101,9 @@ func TestEveryTopicSettingIsGenerated(t *testing.T) {
 		covered = append(covered, strings.Fields(names)...)
 	}
 	slices.Sort(covered)
-	assert.ElementsMatch(t, kafka.TopicSettingNames(), slices.Compact(covered), "generate each of Kafka's settings, or give a reason")
+	var accepted []string
+	for _, key := range kafkasettings.Keys {
+		accepted = append(accepted, key.Name)
+	}
+	assert.ElementsMatch(t, accepted, slices.Compact(covered), "generate each of Kafka's settings, or give a reason")
 }

@@ -63,6 +63,10 @@ type Shape struct {
 	MaxKafkaBatchBytes uint64               `json:"max_kafka_batch_bytes,omitempty"`
 
 	QueueRetention bool `json:"queue_retention,omitempty"`
+
+	LogCompaction bool          `json:"log_compaction,omitempty"`
+	SegmentAge    time.Duration `json:"segment_age_ns,omitempty"`
+	KafkaSettings string        `json:"kafka_settings,omitempty"`
 }
 
 func shapeOf(t *client.Topic) Shape {
@@ -72,6 +76,7 @@ func shapeOf(t *client.Topic) Shape {
 		Compacted: t.Config.Compacted, CompactionLag: t.Config.CompactionLag, TombstoneRetention: t.Config.TombstoneRetention,
 		Partitioner: t.Config.Partitioner, LogAppendTime: t.Config.LogAppendTime, MaxKafkaBatchBytes: t.Config.MaxKafkaBatchBytes,
 		QueueRetention: t.Config.QueueRetention,
+		LogCompaction:  t.Config.LogCompaction, SegmentAge: t.Config.SegmentAge, KafkaSettings: t.Config.KafkaSettings,
 	}
 }
 
@@ -81,6 +86,15 @@ func (s *Shape) String() string {
 		s.Partitions, s.Replicas, s.Retention, s.RetentionBytes, s.SegmentBytes)
 	if s.Compacted {
 		text += fmt.Sprintf(", compaction with a lag of %v and tombstones kept for %v", s.CompactionLag, s.TombstoneRetention)
+	}
+	if s.LogCompaction {
+		text += ", Kafka's rules of compaction"
+	}
+	if s.SegmentAge != 0 {
+		text += fmt.Sprintf(", segments closed after %v", s.SegmentAge)
+	}
+	if s.KafkaSettings != "" {
+		text += ", the Kafka settings " + s.KafkaSettings
 	}
 	if s.Partitioner != protocol.PartitionerFNV1a {
 		text += fmt.Sprintf(", the partitioner %v", s.Partitioner)
@@ -99,7 +113,8 @@ func (s *Shape) String() string {
 
 // hasNewSettings reports whether the topic has settings that releases which read only sealedVersion would drop.
 func (s *Shape) hasNewSettings() bool {
-	return s.Compacted || s.Partitioner != protocol.PartitionerFNV1a || s.LogAppendTime || s.MaxKafkaBatchBytes != 0 || s.QueueRetention
+	return s.Compacted || s.Partitioner != protocol.PartitionerFNV1a || s.LogAppendTime || s.MaxKafkaBatchBytes != 0 || s.QueueRetention ||
+		s.SegmentAge != 0 || s.KafkaSettings != ""
 }
 
 func (s *Shape) spec() client.TopicSpec {
@@ -107,7 +122,7 @@ func (s *Shape) spec() client.TopicSpec {
 		Retention: s.Retention, RetentionBytes: s.RetentionBytes, SegmentBytes: s.SegmentBytes,
 		Compacted: s.Compacted, CompactionLag: s.CompactionLag, TombstoneRetention: s.TombstoneRetention,
 		Partitioner: s.Partitioner, LogAppendTime: s.LogAppendTime, MaxKafkaBatchBytes: s.MaxKafkaBatchBytes,
-		QueueRetention: s.QueueRetention,
+		QueueRetention: s.QueueRetention, LogCompaction: s.LogCompaction, SegmentAge: s.SegmentAge, KafkaSettings: s.KafkaSettings,
 	}}
 }
 

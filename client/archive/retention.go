@@ -15,12 +15,14 @@ const recordOverhead = 1 << 10
 
 // sizeGuard keeps retention by size from removing records while they are imported. They are batched and compressed
 // again, so they can exceed a limit that the originals met. The guard raises the limit for the import, and then lowers
-// it as far as the records allow. Compacted topics and queue retention need no guard, because they refuse records.
+// it as far as the records allow. Buckets and queue retention need no guard, because they refuse records.
 type sizeGuard struct {
 	limit uint64 // to return to; 0 if it was not raised
 }
 
-func removesOldest(c *client.TopicConfig) bool { return !c.Compacted && !c.QueueRetention }
+func removesOldest(c *client.TopicConfig) bool {
+	return (!c.Compacted || c.LogCompaction) && !c.QueueRetention
+}
 
 // sizes returns the size of the largest partition as it was stored, and a bound of its size after an import.
 func (m *Manifest) sizes(dir string) (stored, bound uint64, err error) {

@@ -129,7 +129,8 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 		CompactionLag:      time.Duration(t.Config.CompactionLagMillis) * time.Millisecond,
 		TombstoneRetention: time.Duration(t.Config.TombstoneMillis) * time.Millisecond,
 		Partitioner:        t.Config.Partitioner, LogAppendTime: t.Config.LogAppendTime, MaxKafkaBatchBytes: t.Config.MaxKafkaBatchBytes,
-		QueueRetention: t.Config.QueueRetention,
+		QueueRetention: t.Config.QueueRetention, LogCompaction: t.Config.LogCompaction, KafkaSettings: t.Config.KafkaSettings,
+		SegmentAge: time.Duration(t.Config.SegmentMillis) * time.Millisecond,
 	})
 	if err != nil {
 		return err

@@ -60,7 +60,7 @@ type TopicConfig struct {
 	RetentionMillis uint64
 	RetentionBytes  uint64 // per partition
 	SegmentBytes    uint64 // 0 means the broker's default
-	// Compacted is set when the topic is created, and cannot be changed. The next two fields apply only if it is set.
+	// Compacted can be changed only together with LogCompaction. The next two fields apply only if it is set.
 	Compacted           bool
 	CompactionLagMillis uint64 // how long superseded records are kept while space allows; 0 means the default
 	TombstoneMillis     uint64 // how long a deletion is kept; 0 means the default
@@ -69,8 +69,8 @@ type TopicConfig struct {
 	Partitioner protocol.Partitioner
 	// LogAppendTime replaces the timestamps of published records with the time at which they reach the leader.
 	LogAppendTime bool
-	// MaxKafkaBatchBytes bounds a batch from a Kafka producer as it is sent, which is Kafka's max.message.bytes. The
-	// broker's own limits apply in any case, and 0 adds none.
+	// MaxKafkaBatchBytes bounds a batch from a Kafka producer as it is sent, which is Kafka's max.message.bytes;
+	// 0 means the broker's default.
 	MaxKafkaBatchBytes uint64
 
 	// QueueRetention keeps each record until every subscription is done with it. At its RetentionBytes a partition then
@@ -84,6 +84,9 @@ type TopicConfig struct {
 	LogCompaction bool
 	// SegmentMillis is the age at which a segment is closed although it is not full; 0 means the default.
 	SegmentMillis uint64
+	// KafkaSettings holds the keys of Kafka's topic configuration that clients have set, as name=value, sorted and
+	// separated by spaces. Brokers drop a key that contradicts one of the other fields.
+	KafkaSettings string
 }
 
 // PartitionInfo describes the replicas and leader of one partition.
@@ -383,6 +386,12 @@ type CreateTopic struct {
 	Replicas   uint32
 	Config     TopicConfig
 	RequestID  uint64
+	Assignment *Assignment // nil lets the brokers choose
+}
+
+// Assignment places new partitions. The brokers may move their replicas later.
+type Assignment struct {
+	Partitions [][]protocol.BrokerID // the brokers of each new partition; the first is its preferred leader
 }
 
 // DeleteTopic deletes a topic and its data.
@@ -404,6 +413,12 @@ type AlterTopic struct {
 	LogAppendTime       *bool
 	MaxKafkaBatchBytes  *uint64
 	QueueRetention      *bool // true also sets RetentionMillis to 0, if that is nil
+	LogCompaction       *bool // also sets Compacted; a bucket refuses it
+	SegmentMillis       *uint64
+	// KafkaSettings holds edits, separated by spaces: name=value, name+=items, name-=items, a name to reset that key, or
+	// * to reset all. They are applied after the other fields, and change the fields that their keys stand for.
+	KafkaSettings string
+	Assignment    *Assignment // of the partitions that are added; nil lets the brokers choose
 }
 
 // MetadataRequest requests one image. Brokers without [protocol.FeatureMetadataChanges] return an image of the whole

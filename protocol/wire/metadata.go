@@ -28,6 +28,7 @@ func (m *TopicConfig) fields(c *mpack.Codec) {
 	c.Bool(&m.QueueRetention)
 	c.Bool(&m.LogCompaction)
 	mpack.Uint(c, &m.SegmentMillis)
+	c.String(&m.KafkaSettings)
 }
 
 func (m *PartitionInfo) fields(c *mpack.Codec) {

@@ -1,6 +1,9 @@
 package wire
 
-import "github.com/trunkline/trunkline/protocol/internal/mpack"
+import (
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/internal/mpack"
+)
 
 func (m *InitProducer) fields(c *mpack.Codec) {
 	c.String(&m.Name)
@@ -12,6 +15,13 @@ func (m *CreateTopic) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Replicas)
 	c.Message(m.Config.fields)
 	mpack.Uint(c, &m.RequestID)
+	mpack.Optional(c, &m.Assignment, nested)
+}
+
+func (m *Assignment) fields(c *mpack.Codec) {
+	mpack.Slice(c, &m.Partitions, protocol.MaxPartitions, func(c *mpack.Codec, brokers *[]protocol.BrokerID) {
+		mpack.Slice(c, brokers, protocol.MaxReplicas, mpack.Uint)
+	})
 }
 
 func (m *DeleteTopic) fields(c *mpack.Codec) {
@@ -31,6 +41,10 @@ func (m *AlterTopic) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.LogAppendTime, (*mpack.Codec).Bool)
 	mpack.Optional(c, &m.MaxKafkaBatchBytes, mpack.Uint)
 	mpack.Optional(c, &m.QueueRetention, (*mpack.Codec).Bool)
+	mpack.Optional(c, &m.LogCompaction, (*mpack.Codec).Bool)
+	mpack.Optional(c, &m.SegmentMillis, mpack.Uint)
+	c.String(&m.KafkaSettings)
+	mpack.Optional(c, &m.Assignment, nested)
 }
 
 func (m *MetadataRequest) fields(c *mpack.Codec) {

@@ -58,15 +58,17 @@ func describeTopic(topic, subscription string) string {
 }
 
 // describeNumbers lists the numeric fields of a message that are set: pointers that are not nil, and numbers that are
-// not 0. It lists a topic's LogAppendTime and QueueRetention likewise.
+// not 0. It lists a topic's switches and Kafka settings likewise.
 func describeNumbers(message any) (text string) {
 	for f, v := range reflect.ValueOf(message).Fields() {
 		switch n := reflect.Indirect(v); {
 		case v.IsZero():
 		case n.CanUint() && f.Name != "RequestID":
 			text += fmt.Sprintf(" %s=%d", f.Name, n.Uint())
-		case f.Name == "LogAppendTime", f.Name == "QueueRetention":
+		case f.Name == "LogAppendTime", f.Name == "QueueRetention", f.Name == "LogCompaction":
 			text += fmt.Sprintf(" %s=%t", f.Name, n.Bool())
+		case f.Name == "KafkaSettings":
+			text += fmt.Sprintf(" %s=%.1000q", f.Name, n.String())
 		}
 	}
 	return text

@@ -53,12 +53,17 @@ type Config struct {
 	CheckAccessOff func(context.Context) error
 	// CheckSafeguards returns an error until the partitions that are led here write state.VersionSafeguards.
 	CheckSafeguards func() error
+	// StoresSettings returns an error while the cluster's level is too low to store Kafka's topic settings. By default
+	// it never does.
+	StoresSettings func() error
 	// OnWrongToken is called for each client that fails to authenticate. It must not block.
 	OnWrongToken func()
 	// Audit receives every change that a client makes to the cluster, and every refusal. It must not block.
 	Audit func(*audit.Event)
 	// AuditTopic is the topic that only brokers may write to.
 	AuditTopic string
+	// SystemTopics receive the brokers' audit events and alarms, and so must not become compacted.
+	SystemTopics []string
 	// Footprint is [access.Inventory.Footprint]. By default only the retention bytes count.
 	Footprint func(wire.TopicConfig) float64
 
@@ -108,6 +113,9 @@ func (c Config) withDefaults() Config {
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Audit == nil {
 		c.Audit = func(*audit.Event) {}
+	}
+	if c.StoresSettings == nil {
+		c.StoresSettings = func() error { return nil }
 	}
 	if c.Now == nil {
 		c.Now = time.Now
@@ -247,6 +255,10 @@ type API struct {
 	AwaitLeaders func(ctx context.Context, limit time.Duration, partitions ...protocol.TopicPartition)
 	// CatchUp waits up to a second until this broker has the changes to the metadata that any broker has acknowledged.
 	CatchUp func(context.Context)
+	// StoresSettings is [Config.StoresSettings].
+	StoresSettings func() error
+	// DefaultKafkaBatchBytes returns the max.message.bytes of a topic that sets none.
+	DefaultKafkaBatchBytes func() int
 	// UsesTransactions reports whether any client has ever used a transaction in the cluster.
 	UsesTransactions func() bool
 	// AbandonSessions makes all sessions fail instead of waiting for the cluster, so that they close at once. Their
@@ -265,5 +277,6 @@ func (b *Backend) API() API {
 		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp, AwaitLeaders: b.awaitLeaders,
 		GroupTimeouts: c.GroupTimeouts, MaxTransactionTimeout: c.MaxTransactionTimeout,
 		UsesTransactions: func() bool { return c.transactionsTopic() != nil }, AbandonSessions: b.sessions.Manager.Abandon,
+		StoresSettings: c.StoresSettings, DefaultKafkaBatchBytes: b.defaultKafkaBatchBytes,
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -94,13 +95,13 @@ func (p *Principal) DeleteRecords(ctx context.Context, ref TopicRef) (*TopicTrun
 	return &TopicTruncator{p, t}, nil
 }
 
-// DeleteBefore deletes the records below an offset, and returns the first offset that is left. A compacted topic is
-// refused with CodeUnsupported, because its key index would keep the records. It waits for the open transactions that
+// DeleteBefore deletes the records below an offset, and returns the first offset that is left. It fails with
+// CodeUnsupported unless [topicrules.AllowsDeleteRecords]. It waits for the open transactions that
 // have records below the offset, because the partition would keep those and all later ones. Shared subscriptions
 // first discard their unfinished messages there, with receipts.
 func (t *TopicTruncator) DeleteBefore(ctx context.Context, partition protocol.Partition, offset protocol.Offset) (_ protocol.Offset, err error) {
-	if t.topic.Config.Compacted {
-		return 0, protocol.Errorf(protocol.CodeUnsupported, "topic %q is compacted, so its records can only be deleted by key", t.topic.Name)
+	if !topicrules.AllowsDeleteRecords(t.topic.Config) {
+		return 0, protocol.Errorf(protocol.CodeUnsupported, "topic %q is a bucket or lacks the cleanup.policy delete, so its records can only be deleted by key", t.topic.Name)
 	}
 	l, err := t.p.b.leadership(t.topic, partition)
 	if err != nil {

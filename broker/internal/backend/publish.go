@@ -133,6 +133,16 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 	return q, nil
 }
 
+// defaultKafkaBatchBytes makes limits.max_record the counterpart of Kafka's message.max.bytes, whose default is 12 bytes
+// more. Clusters that cannot store Kafka's settings yet keep the limit that they had.
+func (b *Backend) defaultKafkaBatchBytes() int {
+	const offsetAndLength = 12
+	if b.cfg.StoresSettings() != nil {
+		return b.cfg.MaxBatchBytes
+	}
+	return b.cfg.MaxRecordBytes + offsetAndLength
+}
+
 // check validates a Kafka batch as [Producer.Check] does a native one, and returns its stored form.
 func (w *TopicWriter) check(pr *Producer, raw []byte, logAppendTime int64) (batch.Header, []byte, error) {
 	cfg := &pr.p.b.cfg

@@ -1,6 +1,9 @@
 package backend
 
 import (
+	"slices"
+
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -32,18 +35,16 @@ func (p *Principal) checkAlterTopic(r *wire.AlterTopic) error {
 	if t == nil {
 		return nil
 	}
-	partitions, config := len(t.Partitions), t.Config
+	partitions := len(t.Partitions)
 	if r.Partitions != nil {
 		partitions = max(partitions, int(*r.Partitions))
 	}
-	if r.RetentionBytes != nil {
-		config.RetentionBytes = *r.RetentionBytes
+	config, err := topicrules.Alter(t.Config, r)
+	if err != nil {
+		return err
 	}
-	if r.SegmentBytes != nil {
-		config.SegmentBytes = *r.SegmentBytes
-	}
-	if r.QueueRetention != nil {
-		config.QueueRetention = *r.QueueRetention
+	if config.Compacted && !t.Config.Compacted && slices.Contains(p.b.cfg.SystemTopics, r.Name) {
+		return topicrules.CannotCompact(r.Name, "the brokers write audit events or alarms to it")
 	}
 	return p.checkStorageQuota(r.Name, all, t, partitions, config)
 }

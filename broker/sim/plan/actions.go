@@ -35,10 +35,10 @@ const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 tcp? zones? large-recor
 
 // topicTemplates create the topics, by kind.
 var topicTemplates = map[string]string{
-	"log":    "create" + shape + policy + " retention?=3s|20s limit=0|0|128K|512K murmur2? append-time?",
+	"log":    "create" + shape + policy + " retention?=3s|20s limit=0|0|128K|512K murmur2? append-time? segment-age?=1s codec?=gzip|snappy|uncompressed",
 	"queue":  "create" + shape + policy + " limit=0|128K|128K|512K murmur2?",
 	"bucket": "create" + shape + " retention?=3s|20s limit?=128K|512K lag?=100ms|2s tombstones?=1s|10s murmur2?",
-	"table":  "create" + shape + " retention?=3s|20s lag?=100ms|2s",
+	"table":  "create" + shape + " retention?=3s|20s lag?=100ms|2s native?",
 }
 
 const (
@@ -92,7 +92,7 @@ var actions = []action{
 	{"kafka", 2, "kafka-copy" + onLog + running + " classic? &"},
 	{"kafka", 3, "kafka-consume" + onAny + running + " &"},
 	{"kafka", 3, "kafka-read" + onAny + " pause?=50ms|1s"},
-	{"kafka", 2, "kafka-configure topic=$log,table set=" + kafkaSettings},
+	{"kafka", 2, "kafka-configure topic=$log,table native? set=" + kafkaSettings},
 	{"kafka", 1, "kafka-forget" + onAny + " offsets?"},
 	{"kafka", 1, "purge topic=$log,queue"},
 	{"kafka", 1, "kafka-inspect" + anyOne},
@@ -109,7 +109,7 @@ var actions = []action{
 
 	{"operator", 3, "grow topic=$log,queue kafka?"},
 	{"operator", 3, "alter" + anyOne + " retention?=0s|3s|20s limit?=0|128K|512K segment?=64K|256K replicas?=1|3 queue?=on|off " +
-		"lag?=100ms|2s tombstones?=1s|10s append-time? kafka-batch?=64K"},
+		"lag?=100ms|2s tombstones?=1s|10s append-time? kafka-batch?=64K segment-age?=0s|1s"},
 	{"operator", 1, "recreate" + anyOne},
 	{"operator", 1, "export" + anyOne + " subscriptions?"},
 	{"operator", 2, "inspect" + anyOne},
@@ -140,5 +140,5 @@ var actions = []action{
 // kafkaSettings are everyday values of Kafka's topic settings.
 const kafkaSettings = "retention.ms:-1|retention.ms:-1|retention.ms:20000|retention.ms:604800000|retention.bytes:-1|" +
 	"segment.bytes:1048576|segment.ms:1000|min.compaction.lag.ms:2000|max.compaction.lag.ms:604800000|delete.retention.ms:10000|" +
-	"message.timestamp.type:LogAppendTime|max.message.bytes:131072|min.insync.replicas:1|compression.type:lz4|" +
+	"message.timestamp.type:LogAppendTime|max.message.bytes:131072|min.insync.replicas:1|compression.type:lz4|compression.type:zstd|" +
 	"min.cleanable.dirty.ratio:0.1"

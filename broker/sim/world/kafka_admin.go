@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/client"
 )
 
 // withKafkaAdmin calls f as the operator.
@@ -63,6 +64,9 @@ func (c *call) kafkaConfigure() error {
 					s.Lag = millis
 				}
 			}, func() error {
+				if c.Has("native") {
+					return c.alterTopic(client.TopicChange{KafkaSettings: key + "=" + value, LogCompaction: new(c.topic.Table)})
+				}
 				answers, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: key, Value: &value}}, c.topic.Name)
 				for _, a := range answers {
 					err = cmp.Or(err, a.Err)

@@ -97,7 +97,7 @@ func (w *world) initialSettings(t *topic) model.Settings {
 	return model.Settings{
 		Span: w.open(), Partitions: s.Int("partitions"), Retention: s.Duration("retention"), Limit: s.Int("limit"),
 		Segment: cmp.Or(s.Int("segment"), int(w.brokerConfig(1).Topics.SegmentBytes)), Lag: cmp.Or(s.Duration("lag"), time.Minute),
-		Queue: s.Text("kind") == "queue",
+		Queue: s.Text("kind") == "queue", SegmentAge: s.Duration("segment-age"),
 	}
 }
 
@@ -107,12 +107,16 @@ func (c *call) createTopic(t *topic, s model.Settings) error {
 		Retention: s.Retention, RetentionBytes: uint64(s.Limit), SegmentBytes: uint64(t.created.Int("segment")), Compacted: t.Compacted,
 		CompactionLag: t.created.Duration("lag"), TombstoneRetention: t.created.Duration("tombstones"),
 		LogAppendTime: t.created.Has("append-time"), QueueRetention: s.Queue, MaxKafkaBatchBytes: uint64(t.created.Int("kafka-batch")),
+		LogCompaction: t.Table, SegmentAge: s.SegmentAge,
 	}}
-	if t.created.Has("murmur2") {
+	if t.created.Has("codec") {
+		spec.KafkaSettings = "compression.type=" + t.created.Text("codec")
+	}
+	if t.created.Has("murmur2") || t.Table {
 		spec.Partitioner = protocol.PartitionerMurmur2
 	}
 	return c.administer(func(ctx context.Context) (err error) {
-		if t.Table {
+		if t.Table && !t.created.Has("native") {
 			c.update(func() { c.record.Via = model.Kafka })
 			err = c.createTable(t, s, replicas)
 		} else {
@@ -205,6 +209,9 @@ func (c *call) topicChange(s *model.Settings) (change client.TopicChange) {
 	}
 	if c.Has("segment") {
 		s.Segment, change.SegmentBytes = c.Int("segment"), new(uint64(c.Int("segment")))
+	}
+	if c.Has("segment-age") && (!compacted || c.topic.Table) {
+		s.SegmentAge, change.SegmentAge = c.Duration("segment-age"), new(c.Duration("segment-age"))
 	}
 	if c.Has("lag") && compacted {
 		s.Lag, change.CompactionLag = c.Duration("lag"), new(c.Duration("lag"))

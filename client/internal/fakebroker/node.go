@@ -136,7 +136,7 @@ func (n *node) features(named []string) []string {
 	}
 	speaks := []string{
 		protocol.FeatureMetadataChanges, protocol.FeatureShares, protocol.FeatureHandover, protocol.FeatureQueues, protocol.FeatureKeys,
-		protocol.FeatureTransactions, protocol.FeatureOverload, protocol.FeatureLockGuards,
+		protocol.FeatureTransactions, protocol.FeatureOverload, protocol.FeatureLockGuards, protocol.FeatureTopicSettings,
 	}
 	if n.c.cfg.Relays {
 		speaks = append(speaks, protocol.FeatureRelay)

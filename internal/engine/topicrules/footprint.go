@@ -11,6 +11,8 @@ import (
 func Footprint(c wire.TopicConfig, segmentBytes, compactBytes uint64) float64 {
 	footprint := logFootprint
 	switch {
+	case c.LogCompaction:
+		footprint = compactedLogFootprint
 	case c.Compacted:
 		footprint = compactedFootprint
 	case c.QueueRetention:
@@ -55,6 +57,12 @@ func queueFootprint(retentionBytes, segmentBytes, compactBytes uint64) float64 {
 // not reclaimed yet.
 func compactedFootprint(maxKeyBytes, segmentBytes, compactBytes uint64) float64 {
 	return 4*float64(maxKeyBytes) + logFootprint(TailLimit(maxKeyBytes), segmentBytes, compactBytes)
+}
+
+// compactedLogFootprint is logFootprint for a partition with log compaction. Its size limit applies to the log and the
+// cleaned records together, and the latter count twice, like the values of a bucket.
+func compactedLogFootprint(retentionBytes, segmentBytes, compactBytes uint64) float64 {
+	return float64(retentionBytes) + logFootprint(retentionBytes, segmentBytes, compactBytes)
 }
 
 // maxTailBytes bounds the segments of a compacted partition, so that a fast writer cannot fill the disk within the lag.

@@ -3,19 +3,21 @@ package topicrules
 import (
 	"cmp"
 	"math"
+	"slices"
 
+	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
 	// MinSegmentBytes and MaxSegmentBytes bound a topic's segment size when one is set.
-	MinSegmentBytes = 64 << 10
-	MaxSegmentBytes = 1 << 30
+	MinSegmentBytes = kafkasettings.MinSegmentBytes
+	MaxSegmentBytes = kafkasettings.MaxSegmentBytes
 	// MaxRetentionMillis bounds a retention time (about 100 years) so that arithmetic on it cannot overflow.
-	MaxRetentionMillis = 100 * 365 * 24 * 3600 * 1000
+	MaxRetentionMillis = kafkasettings.MaxMillis
 	// MaxRetentionBytes bounds a retention size for the same reason.
-	MaxRetentionBytes = 1 << 60
+	MaxRetentionBytes = kafkasettings.MaxLimitBytes
 )
 
 // CheckName checks the name of a topic, a producer or an identity.
@@ -50,7 +52,8 @@ func CheckCreate(r *wire.CreateTopic) *protocol.Error {
 	if err := checkReplicas(r.Replicas); err != nil {
 		return err
 	}
-	return checkConfig(r.Config)
+	return cmp.Or(checkConfig(r.Config), kafkasettings.CheckStored(r.Config.KafkaSettings),
+		CheckAssignment(r.Assignment, int(r.Partitions), int(r.Replicas)))
 }
 
 func checkReplicas(n uint32) *protocol.Error {
@@ -74,6 +77,10 @@ func checkConfig(c wire.TopicConfig) *protocol.Error {
 		return protocol.Errorf(protocol.CodeInvalidConfig,
 			"segment size is %d bytes: %d to %d, or 0 for the broker's default", s, MinSegmentBytes, MaxSegmentBytes)
 	}
+	if c.SegmentMillis > MaxRetentionMillis {
+		return protocol.Errorf(protocol.CodeInvalidConfig,
+			"segment age is %d ms: at most %d, or 0 for the default", c.SegmentMillis, uint64(MaxRetentionMillis))
+	}
 	if err := checkKafkaSettings(c); err != nil {
 		return err
 	}
@@ -95,19 +102,40 @@ func CheckAlter(r *wire.AlterTopic) *protocol.Error {
 			return err
 		}
 	}
+	if a := r.Assignment; a != nil {
+		if r.Partitions == nil || len(a.Partitions) == 0 || len(a.Partitions) > int(*r.Partitions) {
+			return protocol.Errorf(protocol.CodeInvalidConfig, "an assignment must place the partitions that the request adds")
+		}
+		if err := cmp.Or(checkReplicas(uint32(len(a.Partitions[0]))), CheckAssignment(a, len(a.Partitions), len(a.Partitions[0]))); err != nil {
+			return err
+		}
+	}
 	c := altered(wire.TopicConfig{}, r)
-	c.Compacted = !c.QueueRetention // the kind of the topic is checked when the command is applied
-	return checkConfig(c)
+	c.Compacted, c.LogCompaction = !c.QueueRetention, false // the kind of the topic is checked when the command is applied
+	return cmp.Or(checkConfig(c), kafkasettings.CheckEdits(r.KafkaSettings))
 }
 
 // Alter returns the settings that a topic with c has after r, or why it cannot have them.
 func Alter(c wire.TopicConfig, r *wire.AlterTopic) (wire.TopicConfig, *protocol.Error) {
-	c = WithDefaults(altered(c, r))
-	return c, checkConfig(c)
+	if r.LogCompaction != nil && kafkasettings.IsBucket(c) {
+		return c, protocol.Errorf(protocol.CodeInvalidConfig, "topic %q is a bucket, whose kind of compaction cannot be changed", r.Name)
+	}
+	next := WithDefaults(altered(c, r))
+	err := checkConfig(next)
+	if err == nil && r.KafkaSettings != "" {
+		next, err = kafkasettings.Edit(next, r.KafkaSettings)
+	}
+	if err == nil && !c.Compacted && protocol.InternalTopic(r.Name, next.Compacted) {
+		err = protocol.Errorf(protocol.CodeInvalidConfig, "topic %q cannot be compacted, because the brokers would take it for their own", r.Name)
+	}
+	return next, err
 }
 
 // altered returns c with the fields that r sets.
 func altered(c wire.TopicConfig, r *wire.AlterTopic) wire.TopicConfig {
+	if on := r.LogCompaction; on != nil && *on != c.LogCompaction {
+		c.Compacted, c.LogCompaction, c.CompactionLagMillis, c.TombstoneMillis = *on, *on, 0, 0
+	}
 	for _, f := range []struct {
 		to   *uint64
 		from *uint64
@@ -115,6 +143,7 @@ func altered(c wire.TopicConfig, r *wire.AlterTopic) wire.TopicConfig {
 		{&c.RetentionMillis, r.RetentionMillis},
 		{&c.RetentionBytes, r.RetentionBytes},
 		{&c.SegmentBytes, r.SegmentBytes},
+		{&c.SegmentMillis, r.SegmentMillis},
 		{&c.CompactionLagMillis, r.CompactionLagMillis},
 		{&c.TombstoneMillis, r.TombstoneMillis},
 		{&c.MaxKafkaBatchBytes, r.MaxKafkaBatchBytes},
@@ -142,26 +171,28 @@ func CheckDelete(r *wire.DeleteTopic) *protocol.Error {
 	return CheckName("topic", r.Name)
 }
 
-// The defaults of a compacted topic. The state machine fills them in, so they cannot change without a new level. The
-// segments are small because a superseded record stays on disk until its whole segment is deleted.
-const (
-	defaultCompactionLagMillis = 60_000
-	defaultTombstoneMillis     = 24 * 3_600_000
-	defaultCompactedSegment    = 16 << 20
-)
-
 // WithDefaults returns the settings that a topic gets if c is requested.
 func WithDefaults(c wire.TopicConfig) wire.TopicConfig {
-	if c.Compacted {
-		c.CompactionLagMillis = cmp.Or(c.CompactionLagMillis, defaultCompactionLagMillis)
-		c.TombstoneMillis = cmp.Or(c.TombstoneMillis, defaultTombstoneMillis)
-		c.SegmentBytes = cmp.Or(c.SegmentBytes, defaultCompactedSegment)
-	}
+	return kafkasettings.Reconcile(kafkasettings.WithDefaults(c))
+}
+
+// AllowsDeleteRecords reports whether a client may delete the records below an offset. As in Kafka, a compacted topic
+// needs delete in its cleanup.policy. A bucket would keep the records in its key index.
+func AllowsDeleteRecords(c wire.TopicConfig) bool {
+	return !c.Compacted || c.LogCompaction && kafkasettings.Of(c).Deletes()
+}
+
+// WithLogCompaction returns the settings that a topic from before log compaction gets once the cluster supports it. Kafka
+// clients have created the compacted topics that have their partitioner and no size limit, which they could not set.
+func WithLogCompaction(name string, c wire.TopicConfig) wire.TopicConfig {
+	c.LogCompaction = c.Compacted && c.Partitioner == protocol.PartitionerMurmur2 && c.RetentionBytes == 0 && !protocol.InternalTopic(name, true)
 	return c
 }
 
 func checkCompaction(c wire.TopicConfig) *protocol.Error {
 	switch longest := max(c.CompactionLagMillis, c.TombstoneMillis); {
+	case c.LogCompaction && !c.Compacted:
+		return protocol.Errorf(protocol.CodeInvalidConfig, "a topic with log compaction must also be marked as compacted")
 	case longest > 0 && !c.Compacted:
 		return protocol.Errorf(protocol.CodeInvalidConfig,
 			"only a compacted topic has a compaction lag and a tombstone retention, and a topic can be made compacted only when it is created")
@@ -202,9 +233,25 @@ func CheckResize(topic string, c wire.TopicConfig, from, to int) *protocol.Error
 			"topic %q has %d partitions and cannot have fewer: records would be lost; asked for %d",
 			topic, from, to)
 	}
-	if to > from && c.Compacted {
+	if to > from && kafkasettings.IsBucket(c) {
 		return protocol.Errorf(protocol.CodeInvalidConfig,
 			"topic %q is compacted and cannot get more partitions: keys would map to partitions that do not hold their values", topic)
+	}
+	return nil
+}
+
+// CheckAssignment checks that an assignment, unless it is nil, gives each new partition its number of distinct brokers.
+func CheckAssignment(a *wire.Assignment, partitions, replicas int) *protocol.Error {
+	if a == nil {
+		return nil
+	}
+	if len(a.Partitions) != partitions {
+		return protocol.Errorf(protocol.CodeInvalidConfig, "the assignment places %d partitions, but %d are added", len(a.Partitions), partitions)
+	}
+	for _, brokers := range a.Partitions {
+		if len(brokers) != replicas || len(slices.Compact(slices.Sorted(slices.Values(brokers)))) != replicas {
+			return protocol.Errorf(protocol.CodeInvalidConfig, "the assignment must name %d different brokers for each partition", replicas)
+		}
 	}
 	return nil
 }

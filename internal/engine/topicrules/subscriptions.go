@@ -33,3 +33,9 @@ func RequireDeadLetterTopic(p *wire.Policy, t *wire.TopicInfo) error {
 	}
 	return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q for the dead letters", p.DeadLetterTo)
 }
+
+// CannotCompact refuses to turn compaction on for a topic that has a use which [CheckShared] or [CheckDestination]
+// would refuse.
+func CannotCompact(topic, why string) error {
+	return protocol.Errorf(protocol.CodeInvalidConfig, "topic %q cannot be compacted, because %s", topic, why)
+}

@@ -41,6 +41,18 @@ func (e *encoder) optional(v *uint64) {
 	e.uint(*v)
 }
 
+// optionalFlag writes nil, 0 or 1.
+func (e *encoder) optionalFlag(v *bool) {
+	switch {
+	case v == nil:
+		e.optional(nil)
+	case *v:
+		e.uint(1)
+	default:
+		e.uint(0)
+	}
+}
+
 // decoder reads msgpack and remembers the first error; after it, every read returns zero. Lengths are checked against
 // the caller's bound before anything is allocated.
 type decoder struct {
@@ -160,6 +172,13 @@ func (d *decoder) optional() *uint64 {
 	}
 	v := d.uint()
 	return &v
+}
+
+func (d *decoder) optionalFlag() *bool {
+	if on := d.narrow(1); on != nil {
+		return new(*on == 1)
+	}
+	return nil
 }
 
 func (d *decoder) blob(max int) []byte {

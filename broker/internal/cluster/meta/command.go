@@ -19,9 +19,9 @@ const commandVersion = 2
 type commandKind uint8
 
 const (
-	kindCreateTopic     commandKind = 1  // request, name, partitions, replicas, retention ms, retention bytes, segment bytes, [avoid, [lag ms, tombstone ms, [kafkaConfig]]]
+	kindCreateTopic     commandKind = 1  // request, name, partitions, replicas, retention ms, retention bytes, segment bytes, [avoid, [lag ms, tombstone ms, [kafkaConfig, [queue retention, [settings]]]]]
 	kindDeleteTopic     commandKind = 2  // request, name, topic id
-	kindAlterTopic      commandKind = 3  // request, name, partitions?, retention ms?, retention bytes?, segment bytes?, replicas?, [avoid, [lag ms?, tombstone ms?, [kafkaAlter]]]
+	kindAlterTopic      commandKind = 3  // request, name, partitions?, retention ms?, retention bytes?, segment bytes?, replicas?, [avoid, [lag ms?, tombstone ms?, [kafkaAlter, [queue retention?, [settings]]]]]
 	kindInitProducer    commandKind = 4  // nonce, name, [now ms, forget before ms, [owner]]
 	kindRegisterBroker  commandKind = 5  // id, listen, admin, raft address, directory id, zone, founder, lowest, highest level, [Kafka address]
 	kindSetBrokerState  commandKind = 6  // request, broker, from (0: any), to
@@ -141,6 +141,8 @@ const (
 // LevelPolicies at most the brokers to avoid.
 func (c *command) optionalFields() int {
 	switch {
+	case c.setsSettings():
+		return 1 + compactionFields + c.kafkaFields() + queueRetentionFields + settingsFields + assignmentFields
 	case c.setsQueueRetention():
 		return 1 + compactionFields + c.kafkaFields() + queueRetentionFields
 	case c.setsKafka():
@@ -170,7 +172,10 @@ func (c *command) encodeOptional(e *encoder) {
 	default:
 		e.kafkaAlter(&c.alter.AlterTopic)
 	}
-	if c.setsQueueRetention() {
+	switch {
+	case c.setsSettings():
+		c.encodeSettings(e)
+	case c.setsQueueRetention():
 		e.bool(c.create != nil || *c.alter.QueueRetention)
 	}
 }
@@ -411,6 +416,9 @@ func (c *command) decodeOptional(d *decoder, before, n int) int {
 	switch {
 	case n < read+queueRetentionFields:
 		return read
+	case n >= read+queueRetentionFields+settingsFields+assignmentFields:
+		c.decodeSettings(d)
+		return read + queueRetentionFields + settingsFields + assignmentFields
 	case c.create != nil:
 		c.create.Config.QueueRetention = d.bool()
 	default:

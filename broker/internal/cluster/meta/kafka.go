@@ -46,20 +46,10 @@ func (d *decoder) kafkaConfig(c *wire.TopicConfig) {
 }
 
 func (e *encoder) kafkaAlter(r *wire.AlterTopic) {
-	switch {
-	case r.LogAppendTime == nil:
-		e.optional(nil)
-	case *r.LogAppendTime:
-		e.uint(1)
-	default:
-		e.uint(0)
-	}
+	e.optionalFlag(r.LogAppendTime)
 	e.optional(r.MaxKafkaBatchBytes)
 }
 
 func (d *decoder) kafkaAlter(r *wire.AlterTopic) {
-	if on := d.narrow(1); on != nil {
-		r.LogAppendTime = new(*on == 1)
-	}
-	r.MaxKafkaBatchBytes = d.optional()
+	r.LogAppendTime, r.MaxKafkaBatchBytes = d.optionalFlag(), d.optional()
 }

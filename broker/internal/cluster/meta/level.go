@@ -43,6 +43,8 @@ const (
 	LevelPolicies protocol.Level = 8
 	// LevelSafeguards lets partitions track which records a subscription has handled, and replay or import the state
 	// of a queue: commands of version 6, checkpoints and snapshots of version 8. Transactions can require a lock.
+	// Topics have log compaction, a segment age and Kafka's keys, and their replicas can be assigned: more fields in
+	// kindCreateTopic and kindAlterTopic, and snapshots of version 7. Reaching it changes topics; see adoptLogCompaction.
 	LevelSafeguards protocol.Level = 9
 )
 
@@ -125,6 +127,9 @@ func (im *Image) withLevel(r *raiseLevel) *Image {
 	if r.level >= LevelPolicies {
 		c.Access = im.Access.With(im.Access.Records)
 		c.Access.Delegation = true
+	}
+	if im.Level < LevelSafeguards && r.level >= LevelSafeguards {
+		c.adoptLogCompaction()
 	}
 	c.brokers = make([]Broker, len(im.brokers))
 	copy(c.brokers, im.brokers)

@@ -37,6 +37,8 @@ func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, 
 // requireSettings refuses a command with settings of a topic that some broker may still skip.
 func (s *Service) requireSettings(c *command) error {
 	switch {
+	case c.setsSettings():
+		return s.Require(LevelSafeguards, "log compaction, a segment age, Kafka's topic settings and replica assignments")
 	case c.setsQueueRetention():
 		return s.Require(LevelPolicies, "topics with queue retention")
 	case c.setsCompaction():
@@ -58,6 +60,11 @@ func (s *Service) ValidateTopic(req *wire.Request) (wire.TopicConfig, error) {
 		return wire.TopicConfig{}, err
 	}
 	im := s.Image()
+	if req.AlterTopic != nil {
+		if err := im.checkCompactable(req.AlterTopic); err != nil {
+			return wire.TopicConfig{}, err
+		}
+	}
 	trial := &state{image: im, loads: loadsOf(im)}
 	res := trial.apply(c)
 	if err := res.err(); err != nil {
@@ -98,6 +105,14 @@ func (s *Service) AlterTopic(ctx context.Context, r wire.AlterTopic) (*Topic, er
 	c := &command{alter: &alterTopic{request: randomID(), AlterTopic: r}, avoid: s.avoid()}
 	if err := s.requireSettings(c); err != nil {
 		return nil, err
+	}
+	if r.LogCompaction != nil || r.KafkaSettings != "" {
+		if err := s.Sync(ctx); err != nil { // a subscription may just have been made through another broker
+			return nil, err
+		}
+		if err := s.Image().checkCompactable(&r); err != nil {
+			return nil, err
+		}
 	}
 	res, err := s.change(ctx, c)
 	if err != nil {

@@ -27,6 +27,7 @@ const (
 	snapshotOpened   = 4 // has when producers were opened
 	snapshotGoverned = 5 // has identities, and who owns producers
 	snapshotPolicies = 6 // from LevelPolicies on: has compacted topics, Kafka's addresses and settings, the adopters of producers, strict mode and, at its end, subscriptions and sessions
+	snapshotSettings = 7 // from LevelSafeguards on: has log compaction, the segment age and Kafka's keys
 	snapshotHeader   = len(snapshotMagic) + 1
 )
 
@@ -118,8 +119,10 @@ func versionAt(level protocol.Level) byte {
 		return snapshotOpened
 	case level < LevelPolicies:
 		return snapshotGoverned
+	case level < LevelSafeguards:
+		return snapshotPolicies
 	}
-	return snapshotPolicies
+	return snapshotSettings
 }
 
 // more is added if the snapshot is of snapshotStated, 0 otherwise.
@@ -180,6 +183,13 @@ func (e *encoder) topic(t *Topic) {
 	e.uint(t.CreateRequestID)
 	e.uint(uint64(t.Replicas))
 	switch {
+	case hasSettings(t.Config):
+		e.array(configFields + compactionFields + kafkaConfigFields + queueRetentionFields + settingsFields)
+		e.config(t.Config)
+		e.compaction(t.Config)
+		e.kafkaConfig(t.Config)
+		e.bool(t.Config.QueueRetention)
+		e.settings(t.Config)
 	case t.Config.QueueRetention:
 		e.array(configFields + compactionFields + kafkaConfigFields + queueRetentionFields)
 		e.config(t.Config)

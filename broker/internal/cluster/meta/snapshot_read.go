@@ -51,9 +51,9 @@ func loadSnapshot(r io.Reader, stop <-chan struct{}) (*state, error) {
 		return nil, fmt.Errorf("read metadata snapshot: it begins with %q: not a metadata snapshot", head[:])
 	}
 	version := head[len(snapshotMagic)]
-	if version < snapshotFirst || version > snapshotPolicies {
+	if version < snapshotFirst || version > snapshotSettings {
 		return nil, fmt.Errorf("read metadata snapshot: version %d, this broker reads %d to %d: start the broker version that "+
-			"wrote it, or begin with an empty data_dir", version, snapshotFirst, snapshotPolicies)
+			"wrote it, or begin with an empty data_dir", version, snapshotFirst, snapshotSettings)
 	}
 	d := &snapshotReader{decoder: newDecoder(in), version: version, stop: stop}
 	s := d.state()
@@ -190,6 +190,10 @@ func (d *snapshotReader) addTopic(im *Image) {
 		if more >= queueRetentionFields {
 			t.Config.QueueRetention = d.bool()
 			more -= queueRetentionFields
+		}
+		if d.version >= snapshotSettings && more >= settingsFields {
+			d.settings(&t.Config)
+			more -= settingsFields
 		}
 	}
 	d.rest(more)

@@ -23,17 +23,17 @@ func (s *state) createTopic(r *wire.CreateTopic, avoid []protocol.BrokerID) resu
 		return refuse(protocol.Errorf(protocol.CodeLimitExceeded,
 			"the cluster has %d topics, the maximum: delete some", MaxTopics))
 	}
-	if err := s.roomFor(int(r.Partitions)); err != nil {
+	if err := cmp.Or(s.roomFor(int(r.Partitions)), s.image.roomForSettings(len(r.Config.KafkaSettings))); err != nil {
 		return refuse(err)
 	}
-	if err := s.enough(int(r.Replicas)); err != nil {
+	if err := cmp.Or(s.enough(int(r.Replicas)), s.checkAssigned(r.Assignment)); err != nil {
 		return refuse(err)
 	}
 	t := &Topic{
 		ID: s.image.NextTopic, Name: r.Name, Config: topicrules.WithDefaults(r.Config), Replicas: int(r.Replicas),
 		CreateRequestID: r.RequestID,
 	}
-	t.Partitions = s.place(nil, int(r.Partitions), t.Replicas, avoid)
+	t.Partitions = s.place(nil, int(r.Partitions), t.Replicas, avoid, r.Assignment)
 	s.image = s.image.withTopic(t)
 	return s.done(uint64(t.ID), 0)
 }
@@ -58,8 +58,21 @@ func (s *state) enough(replicas int) *protocol.Error {
 			"brokers or make drained ones active", replicas, active, len(s.image.brokers))
 }
 
-// place returns existing with partitions more, and counts their load.
-func (s *state) place(existing []Partition, partitions, replicas int, avoid []protocol.BrokerID) []Partition {
+// checkAssigned refuses an assignment that names a broker which may not get replicas.
+func (s *state) checkAssigned(a *wire.Assignment) *protocol.Error {
+	if a == nil {
+		return nil
+	}
+	for _, id := range slices.Concat(a.Partitions...) {
+		if b, ok := s.image.Broker(id); !ok || b.State != Active {
+			return protocol.Errorf(protocol.CodeInvalidConfig, "the assignment names broker %d, which is not an active broker of the cluster", id)
+		}
+	}
+	return nil
+}
+
+// choose returns the brokers of new partitions.
+func (s *state) choose(existing []Partition, partitions, replicas int, avoid []protocol.BrokerID) [][]protocol.BrokerID {
 	topic := make(map[protocol.BrokerID]*Load, len(s.image.brokers))
 	for _, b := range s.image.brokers {
 		topic[b.ID] = &Load{}
@@ -75,9 +88,16 @@ func (s *state) place(existing []Partition, partitions, replicas int, avoid []pr
 			})
 		}
 	}
-	loads = without(loads, avoid, replicas)
+	return Place(without(loads, avoid, replicas), partitions, replicas)
+}
+
+// place returns existing with partitions more, and counts their load.
+func (s *state) place(existing []Partition, partitions, replicas int, avoid []protocol.BrokerID, a *wire.Assignment) []Partition {
+	if a == nil {
+		a = &wire.Assignment{Partitions: s.choose(existing, partitions, replicas, avoid)}
+	}
 	added := make([]Partition, 0, partitions)
-	for i, brokers := range Place(loads, partitions, replicas) {
+	for i, brokers := range a.Partitions {
 		p := Partition{Shard: s.image.NextShard + uint64(i), Replicas: make([]Replica, len(brokers)), Founders: brokers}
 		for k, b := range brokers {
 			p.Replicas[k] = Replica{Broker: b, ReplicaID: uint64(b)}
@@ -141,7 +161,7 @@ func (s *state) alterTopic(r *alterTopic, avoid []protocol.BrokerID) result {
 		return refuse(noTopic(r.Name))
 	}
 	config, err := topicrules.Alter(t.Config, &r.AlterTopic)
-	if err != nil {
+	if err = cmp.Or(err, s.image.roomForSettings(len(config.KafkaSettings)-len(t.Config.KafkaSettings))); err != nil {
 		return refuse(err)
 	}
 	c := *t
@@ -153,7 +173,7 @@ func (s *state) alterTopic(r *alterTopic, avoid []protocol.BrokerID) result {
 		}
 	}
 	if r.Partitions != nil {
-		if err := s.grow(&c, int(*r.Partitions), avoid); err != nil {
+		if err := s.grow(&c, int(*r.Partitions), avoid, r.Assignment); err != nil {
 			return refuse(err)
 		}
 	}
@@ -164,7 +184,7 @@ func (s *state) alterTopic(r *alterTopic, avoid []protocol.BrokerID) result {
 }
 
 // grow gives t, a copy that is not yet in the image, as many partitions as are wanted.
-func (s *state) grow(t *Topic, partitions int, avoid []protocol.BrokerID) *protocol.Error {
+func (s *state) grow(t *Topic, partitions int, avoid []protocol.BrokerID, a *wire.Assignment) *protocol.Error {
 	add := partitions - len(t.Partitions)
 	if add == 0 {
 		return nil
@@ -175,10 +195,10 @@ func (s *state) grow(t *Topic, partitions int, avoid []protocol.BrokerID) *proto
 	if err := s.roomFor(add); err != nil {
 		return err
 	}
-	if err := s.enough(t.Replicas); err != nil {
+	if err := cmp.Or(s.enough(t.Replicas), topicrules.CheckAssignment(a, add, t.Replicas), s.checkAssigned(a)); err != nil {
 		return err
 	}
-	t.Partitions = s.place(t.Partitions, add, t.Replicas, avoid)
+	t.Partitions = s.place(t.Partitions, add, t.Replicas, avoid, a)
 	return nil
 }
 

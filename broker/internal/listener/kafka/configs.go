@@ -4,11 +4,11 @@ import (
 	"context"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -38,7 +38,7 @@ func (c *conn) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsReq
 		switch r.ResourceType {
 		case kmsg.ConfigResourceTypeTopic:
 			if err = topics[0].err; err == nil {
-				entries = c.server.settingsOf(topics[0].info).describe()
+				entries = c.server.describeTopic(topics[0].info.Config)
 			}
 			topics = topics[1:]
 		case kmsg.ConfigResourceTypeBroker:
@@ -64,8 +64,12 @@ func describeEntry(e configEntry, req *kmsg.DescribeConfigsRequest) kmsg.Describ
 		Name: e.name, Value: &e.value, Source: e.source, ConfigType: e.kind,
 		IsDefault: e.source == kmsg.ConfigSourceDefaultConfig, ReadOnly: e.source == kmsg.ConfigSourceStaticBrokerConfig,
 	}
-	if req.IncludeSynonyms {
-		out.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{{Name: e.name, Value: &e.value, Source: e.source}}
+	type synonym = kmsg.DescribeConfigsResponseResourceConfigConfigSynonym
+	if req.IncludeSynonyms && !out.IsDefault {
+		out.ConfigSynonyms = []synonym{{Name: e.name, Value: &e.value, Source: e.source}}
+	}
+	if req.IncludeSynonyms && e.brokerKey != "" {
+		out.ConfigSynonyms = append(out.ConfigSynonyms, synonym{Name: e.brokerKey, Value: &e.fallback, Source: kmsg.ConfigSourceDefaultConfig})
 	}
 	if req.IncludeDocumentation && e.doc != "" {
 		out.Documentation = &e.doc
@@ -73,14 +77,7 @@ func describeEntry(e configEntry, req *kmsg.DescribeConfigsRequest) kmsg.Describ
 	return out
 }
 
-// topicDefaults maps the topic keys to the broker keys that hold their defaults.
-var topicDefaults = map[string]string{
-	keyPolicy: "log.cleanup.policy", keyRetention: "log.retention.ms", "retention.bytes": "log.retention.bytes",
-	"segment.bytes": "log.segment.bytes", "min.compaction.lag.ms": "log.cleaner.min.compaction.lag.ms",
-	"delete.retention.ms": "log.cleaner.delete.retention.ms", "message.timestamp.type": "log.message.timestamp.type",
-	"max.message.bytes": "message.max.bytes", "min.insync.replicas": "min.insync.replicas", "compression.type": "compression.type",
-	"unclean.leader.election.enable": "unclean.leader.election.enable",
-}
+func decimal[N int | int64 | uint32 | uint64](n N) string { return strconv.FormatInt(int64(n), 10) }
 
 // brokerConfig describes this broker by those of Kafka's keys that have a counterpart. The empty name asks for the
 // dynamic defaults of all brokers, of which there are none.
@@ -118,11 +115,12 @@ func (c *conn) brokerConfig(ctx context.Context, name string) ([]configEntry, er
 			add("broker.rack", kmsg.ConfigTypeString, b.Zone)
 		}
 	}
-	settings := c.server.settingsOf(&wire.TopicInfo{Replicas: replicas})
-	for _, key := range topicKeys {
-		if name, ok := topicDefaults[key.name]; ok {
-			_, fallback := key.get(settings)
-			add(name, key.kind, fallback)
+	for _, e := range c.server.describeTopic(wire.TopicConfig{}) {
+		if e.name == kafkasettings.SegmentBytes {
+			e.fallback = decimal(cfg.SegmentBytes)
+		}
+		if e.brokerKey != "" {
+			add(e.brokerKey, e.kind, e.fallback)
 		}
 	}
 	return entries, nil
@@ -137,14 +135,14 @@ func (c *conn) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) 
 	}
 	eachOnce(req.Resources, key, func(r *kmsg.AlterConfigsRequestResource, repeated bool) {
 		out := kmsg.AlterConfigsResponseResource{ResourceType: r.ResourceType, ResourceName: r.ResourceName}
-		out.ErrorCode, out.ErrorMessage = adminResult(c.alterConfig(ctx, key(r), repeated, req.ValidateOnly, func(t *topicSettings) error {
-			values := configValues{}
+		out.ErrorCode, out.ErrorMessage = adminResult(c.alterConfig(ctx, key(r), repeated, req.ValidateOnly, func(edits *configEdits) error {
+			edits.list = []string{kafkasettings.ResetAll}
 			for _, e := range r.Configs {
-				if err := values.add(e.Name, e.Value); err != nil {
+				if err := edits.alter(kmsg.IncrementalAlterConfigOpSet, e.Name, e.Value); err != nil {
 					return err
 				}
 			}
-			return t.replaceExisting(values)
+			return nil
 		}))
 		resp.Resources = append(resp.Resources, out)
 	})
@@ -160,108 +158,42 @@ func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.Incrementa
 	}
 	eachOnce(req.Resources, key, func(r *kmsg.IncrementalAlterConfigsRequestResource, repeated bool) {
 		out := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: r.ResourceType, ResourceName: r.ResourceName}
-		out.ErrorCode, out.ErrorMessage = adminResult(c.alterConfig(ctx, key(r), repeated, req.ValidateOnly, func(t *topicSettings) error {
-			return t.applyOperations(r.Configs)
+		out.ErrorCode, out.ErrorMessage = adminResult(c.alterConfig(ctx, key(r), repeated, req.ValidateOnly, func(edits *configEdits) error {
+			for _, e := range r.Configs {
+				if err := edits.alter(e.Op, e.Name, e.Value); err != nil {
+					return err
+				}
+			}
+			return nil
 		}))
 		resp.Resources = append(resp.Resources, out)
 	})
 	return resp
 }
 
-// replaceExisting is replace for a topic that exists, but keeps an unlimited retention unless the request names one. That
-// is the default of a native topic, whose owner would not expect a change of another key to delete its old records.
-func (t *topicSettings) replaceExisting(values configValues) error {
-	if !values[keyRetention].given && !t.Compacted && t.RetentionMillis == 0 {
-		values[keyRetention] = configValue{given: true, number: -1}
-	}
-	return t.replace(values)
-}
-
-// applyOperations applies the operations of an incremental change.
-func (t *topicSettings) applyOperations(operations []kmsg.IncrementalAlterConfigsRequestResourceConfig) (err error) {
-	values := configValues{}
-	for _, op := range operations {
-		switch op.Op {
-		case kmsg.IncrementalAlterConfigOpSet:
-			err = values.add(op.Name, op.Value)
-		case kmsg.IncrementalAlterConfigOpDelete:
-			_, err = values.reset(op.Name)
-		case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
-			err = t.editList(values, op)
-		default:
-			err = refusef(kerr.InvalidRequest, "there is no operation %d", op.Op)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	onlyCompacted := !t.deletes
-	if err := t.update(values); err != nil {
-		return err
-	}
-	// A topic that is only compacted has no retention to fall back on, so either key alone would silently do nothing.
-	retention, named := values[keyRetention]
-	if onlyCompacted && t.Compacted && (t.deletes && !named || !t.deletes && retention.number > 0 && !values[keyPolicy].given) {
-		return refusef(kerr.InvalidConfig, "to expire the keys of a compacted topic, set both %s=compact,delete and %s in one request", keyPolicy, keyRetention)
-	}
-	return nil
-}
-
-// editList adds the result of appending to or subtracting from a list to values.
-func (t *topicSettings) editList(values configValues, op kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
-	key, err := findTopicKey(op.Name)
-	if err != nil {
-		return err
-	}
-	if key.kind != kmsg.ConfigTypeList || op.Value == nil {
-		return refusef(kerr.InvalidConfig, "appending and subtracting need a value, and a key that holds a list; this is %s", op.Name)
-	}
-	current, _ := key.get(t)
-	items := splitList(*op.Value)
-	list := slices.DeleteFunc(splitList(current), func(item string) bool { return slices.Contains(items, item) })
-	if op.Op == kmsg.IncrementalAlterConfigOpAppend {
-		list = append(list, items...)
-	}
-	return values.add(op.Name, new(strings.Join(list, ",")))
-}
-
-// alterConfig changes a topic's settings by edit. It sends only the settings that differ, so that it does not undo a
-// concurrent change of others.
-func (c *conn) alterConfig(ctx context.Context, r configResource, repeated, validateOnly bool, edit func(*topicSettings) error) error {
+// alterConfig makes the edits that collect gathers.
+func (c *conn) alterConfig(ctx context.Context, r configResource, repeated, validateOnly bool, collect func(*configEdits) error) error {
 	switch {
 	case r.kind != kmsg.ConfigResourceTypeTopic:
 		return refusef(kerr.InvalidRequest, "only the configuration of topics can be changed; a broker reads its own from its file")
 	case repeated:
 		return errRepeatedTopic
 	}
+	var edits configEdits
+	if err := collect(&edits); err != nil {
+		return err
+	}
 	c.server.cfg.CatchUp(ctx)
 	topic, err := c.topicToAlter(ctx, r.name)
+	if errorCode(err) == kerr.UnknownTopicOrPartition.Code && edits.err != nil { // Kafka checks the values first
+		return edits.err
+	}
 	if err != nil {
 		return err
 	}
-	old, next := topic.Config, c.server.settingsOf(topic)
-	if err := edit(next); err != nil {
-		return err
+	req, err := c.server.alterRequest(topic, &edits)
+	if err == nil {
+		_, err = c.alterTopic(ctx, req, validateOnly)
 	}
-	if next.Compacted != old.Compacted {
-		return refusef(kerr.InvalidConfig, "%s cannot gain or lose compact once the topic exists: create another topic and copy the records", keyPolicy)
-	}
-	_, err = c.alterTopic(ctx, &wire.AlterTopic{
-		Name:                r.name,
-		RetentionMillis:     ifChanged(old.RetentionMillis, next.RetentionMillis),
-		RetentionBytes:      ifChanged(old.RetentionBytes, next.RetentionBytes),
-		SegmentBytes:        ifChanged(old.SegmentBytes, next.SegmentBytes),
-		CompactionLagMillis: ifChanged(old.CompactionLagMillis, next.CompactionLagMillis),
-		TombstoneMillis:     ifChanged(old.TombstoneMillis, next.TombstoneMillis),
-		LogAppendTime:       ifChanged(old.LogAppendTime, next.LogAppendTime),
-		MaxKafkaBatchBytes:  ifChanged(old.MaxKafkaBatchBytes, next.MaxKafkaBatchBytes),
-	}, validateOnly)
 	return err
-}
-
-func ifChanged[T comparable](old, next T) *T {
-	if old == next {
-		return nil
-	}
-	return &next
 }

@@ -25,10 +25,7 @@ const (
 	defaultReplicas = 3
 )
 
-var (
-	errRepeatedTopic = refusef(kerr.InvalidRequest, "the request names the topic more than once")
-	errAssignment    = refusef(kerr.InvalidReplicaAssignment, "Trunkline places replicas itself: leave out the replica assignment")
-)
+var errRepeatedTopic = refusef(kerr.InvalidRequest, "the request names the topic more than once")
 
 func withAdminTimeout(ctx context.Context, millis int32) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, min(max(time.Duration(millis)*time.Millisecond, minAdminTimeout), maxAdminTimeout))
@@ -78,7 +75,7 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 		}
 		if out.ErrorCode, out.ErrorMessage = adminResult(err); err == nil {
 			out.NumPartitions, out.ReplicationFactor = int32(len(info.Partitions)), int16(info.Replicas)
-			for _, e := range c.server.settingsOf(info).describe() {
+			for _, e := range c.server.describeTopic(info.Config) {
 				out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: e.name, Value: &e.value, Source: int8(e.source)})
 			}
 			if !req.ValidateOnly {
@@ -100,25 +97,22 @@ func (c *conn) createTopic(ctx context.Context, t *kmsg.CreateTopicsRequestTopic
 	if t.ReplicationFactor == -1 {
 		r.Replicas = c.server.defaultReplicas()
 	}
+	var err error
+	if len(t.ReplicaAssignment) > 0 {
+		if r.Assignment, err = c.server.topicAssignment(t); err != nil {
+			return nil, err
+		}
+		r.Partitions, r.Replicas = uint32(len(r.Assignment.Partitions)), uint32(len(r.Assignment.Partitions[0]))
+	}
+	if r.Config, err = c.server.newTopicConfig(t.Configs, r.Replicas); err != nil {
+		return nil, err
+	}
 	switch {
-	case len(t.ReplicaAssignment) > 0:
-		return nil, errAssignment
 	case r.Partitions < 1 || r.Partitions > protocol.MaxPartitions:
 		return nil, refusef(kerr.InvalidPartitions, "a topic has 1 to %d partitions, not %d", protocol.MaxPartitions, t.NumPartitions)
 	case r.Replicas < 1 || r.Replicas > protocol.MaxReplicas:
 		return nil, refusef(kerr.InvalidReplicationFactor, "a partition has 1 to %d replicas, not %d", protocol.MaxReplicas, t.ReplicationFactor)
 	}
-	values := configValues{}
-	for _, e := range t.Configs {
-		if err := values.add(e.Name, e.Value); err != nil {
-			return nil, err
-		}
-	}
-	settings := c.server.settingsOf(&wire.TopicInfo{Replicas: r.Replicas, Config: wire.TopicConfig{Partitioner: protocol.PartitionerMurmur2}})
-	if err := settings.replace(values); err != nil {
-		return nil, err
-	}
-	r.Config = settings.TopicConfig
 	req := &wire.Request{CreateTopic: &r}
 	if validateOnly {
 		config, err := c.principal.ValidateTopic(ctx, req)
@@ -197,14 +191,15 @@ func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsR
 		case repeated:
 			err = errRepeatedTopic
 		case err != nil:
-		case len(t.Assignment) > 0:
-			err = errAssignment
 		case int(t.Count) <= len(before.Partitions) || t.Count > protocol.MaxPartitions:
 			err = refusef(kerr.InvalidPartitions, "topic %q has %d partitions: the new number must be higher, and at most %d",
 				t.Topic, len(before.Partitions), protocol.MaxPartitions)
 		default:
-			after, err = c.alterTopic(ctx, &wire.AlterTopic{Name: t.Topic, Partitions: new(uint32(t.Count))}, req.ValidateOnly)
-			if errorCode(err) == kerr.InvalidConfig.Code { // the topic is compacted, or has grown further meanwhile
+			r := &wire.AlterTopic{Name: t.Topic, Partitions: new(uint32(t.Count))}
+			if r.Assignment, err = c.server.growthAssignment(t, before); err == nil {
+				after, err = c.alterTopic(ctx, r, req.ValidateOnly)
+			}
+			if errorCode(err) == kerr.InvalidConfig.Code { // the topic is a bucket, or has grown further meanwhile
 				err = refusef(kerr.InvalidPartitions, "%s", *errorMessage(err))
 			}
 		}

@@ -48,7 +48,7 @@ func streamFeatures(all []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(f string) bool {
 		return f == protocol.FeatureRelay || f == protocol.FeatureMetadataChanges || f == protocol.FeatureRest || f == protocol.FeatureHandover ||
 			f == protocol.FeatureQueues || f == protocol.FeatureHeartbeat || f == protocol.FeatureKeys || f == protocol.FeatureTransactions ||
-			f == protocol.FeatureOverload || f == protocol.FeatureLockGuards
+			f == protocol.FeatureOverload || f == protocol.FeatureLockGuards || f == protocol.FeatureTopicSettings
 	})
 }
 

@@ -1,0 +1,139 @@
+package meta
+
+import (
+	"slices"
+
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
+	"github.com/trunkline/trunkline/internal/kafkasettings"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// These are the numbers of fields that follow queue retention if a topic has, or a command alters, a setting of
+// LevelSafeguards. Only commands have an assignment.
+const (
+	settingsFields   = 3
+	assignmentFields = 1
+)
+
+func hasSettings(c wire.TopicConfig) bool {
+	return c.LogCompaction || c.SegmentMillis != 0 || c.KafkaSettings != ""
+}
+
+func (c *command) setsSettings() bool {
+	if c.create != nil {
+		return hasSettings(c.create.Config) || c.create.Assignment != nil
+	}
+	r := c.alter
+	return r != nil && (r.LogCompaction != nil || r.SegmentMillis != nil || r.KafkaSettings != "" || r.Assignment != nil)
+}
+
+// encodeSettings writes queue retention and all fields after it.
+func (c *command) encodeSettings(e *encoder) {
+	if r := c.create; r != nil {
+		e.bool(r.Config.QueueRetention)
+		e.settings(r.Config)
+		e.assignment(r.Assignment)
+		return
+	}
+	e.optionalFlag(c.alter.QueueRetention)
+	e.optionalFlag(c.alter.LogCompaction)
+	e.optional(c.alter.SegmentMillis)
+	e.str(c.alter.KafkaSettings)
+	e.assignment(c.alter.Assignment)
+}
+
+func (c *command) decodeSettings(d *decoder) {
+	if r := c.create; r != nil {
+		r.Config.QueueRetention = d.bool()
+		d.settings(&r.Config)
+		r.Assignment = d.assignment()
+		return
+	}
+	r := c.alter
+	r.QueueRetention, r.LogCompaction, r.SegmentMillis = d.optionalFlag(), d.optionalFlag(), d.optional()
+	r.KafkaSettings, r.Assignment = d.str(kafkasettings.MaxBytes), d.assignment()
+}
+
+func (e *encoder) settings(c wire.TopicConfig) {
+	e.bool(c.LogCompaction)
+	e.uint(c.SegmentMillis)
+	e.str(c.KafkaSettings)
+}
+
+func (d *decoder) settings(c *wire.TopicConfig) {
+	c.LogCompaction, c.SegmentMillis, c.KafkaSettings = d.bool(), d.uint(), d.str(kafkasettings.MaxBytes)
+}
+
+// assignment writes the brokers of each partition, or an empty array for nil.
+func (e *encoder) assignment(a *wire.Assignment) {
+	if a == nil {
+		a = &wire.Assignment{}
+	}
+	e.array(len(a.Partitions))
+	for _, brokers := range a.Partitions {
+		e.brokers(brokers)
+	}
+}
+
+func (d *decoder) assignment() *wire.Assignment {
+	var a wire.Assignment
+	for range d.array(protocol.MaxPartitions) {
+		a.Partitions = append(a.Partitions, d.brokers())
+	}
+	if a.Partitions == nil {
+		return nil
+	}
+	return &a
+}
+
+// roomForSettings refuses to let the Kafka settings of a topic grow by some bytes.
+func (im *Image) roomForSettings(added int) *protocol.Error {
+	if added <= 0 {
+		return nil
+	}
+	for _, t := range im.byID {
+		added += len(t.Config.KafkaSettings)
+	}
+	if added > maxAllSettingsBytes {
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the Kafka settings of all topics may have %d bytes together: reset some", maxAllSettingsBytes)
+	}
+	return nil
+}
+
+// adoptLogCompaction gives the compacted topics of Kafka clients Kafka's rules, in an image that is not published yet.
+func (im *Image) adoptLogCompaction() {
+	im.byID, im.byName = slices.Clone(im.byID), slices.Clone(im.byName)
+	for i, t := range im.byID {
+		if config := topicrules.WithLogCompaction(t.Name, t.Config); config != t.Config {
+			c := *t
+			c.Config = config
+			n, _ := im.findName(t.Name)
+			im.byID[i], im.byName[n] = c.withInfo(), &c
+		}
+	}
+}
+
+// checkCompactable refuses to turn compaction on for a topic whose use rules that out. It precedes the proposal, because
+// replicas do not interpret policies. A use that begins meanwhile fails as it does for any compacted topic.
+func (im *Image) checkCompactable(r *wire.AlterTopic) error {
+	t, ok := im.TopicNamed(r.Name)
+	if !ok || t.Config.Compacted {
+		return nil
+	}
+	if next, _ := topicrules.Alter(t.Config, r); !next.Compacted {
+		return nil
+	}
+	for _, source := range im.Topics() {
+		for _, s := range im.subscriptions[source.ID] {
+			if source == t && s.Shared {
+				return topicrules.CannotCompact(t.Name, "it has the shared subscription "+s.Name)
+			}
+			var p wire.Policy
+			if s.Policy != "" && p.Decode([]byte(s.Policy)) == nil && p.DeadLetterTo == t.Name {
+				return topicrules.CannotCompact(t.Name, "a subscription sends its dead letters there")
+			}
+		}
+	}
+	return nil
+}
