@@ -183,7 +183,14 @@ func (n *Node) members() {
 	removed, changed := n.inbox.takeMembers()
 	for _, r := range removed {
 		n.wg.Go(func() { n.retire(r) })
-		if s, ok := n.shard(r.ShardID); ok && s.self == r.ReplicaID && s.onRemoved != nil {
+		s, ok := n.shard(r.ShardID)
+		if !ok || s.self != r.ReplicaID {
+			continue
+		}
+		if e, ok := n.inbox.newest(s.id); ok {
+			n.wg.Go(func() { n.resign(s, e.Term) })
+		}
+		if s.onRemoved != nil {
 			s.onRemoved()
 		}
 	}

@@ -428,6 +428,19 @@ func TestRemovedReplicaIsStopped(t *testing.T) {
 	c.erase(b, uint64(b.id))
 }
 
+// TestRemovedLeaderResigns checks that the followers of a leader that has applied its own removal elect another one
+// without waiting for their election timeout.
+func TestRemovedLeaderResigns(t *testing.T) {
+	c := newCluster(t)
+	for id := protocol.BrokerID(1); id <= 3; id++ {
+		c.start(id)
+	}
+	removed := c.write(1, 5)
+	_, err := removed.node.nh.RequestDeleteReplica(testShard, uint64(removed.id), c.membership(removed).ConfigChangeID, soon)
+	require.NoError(t, err)
+	c.brokers[removed.id%3+1].await(t, "a successor", func(l Leadership) bool { return l.Leader != 0 && l.Leader != removed.id })
+}
+
 // TestProgressOfALearner: its answers are counted while it is no voter.
 func TestProgressOfALearner(t *testing.T) {
 	c := newClusterOf(t, t.TempDir(), 2, 1)

@@ -1,7 +1,9 @@
 package raftnode
 
 import (
+	"cmp"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -140,6 +142,19 @@ func (p *peers) progress(replica, term uint64) (match uint64, at time.Time, ok b
 		return 0, time.Time{}, false
 	}
 	return peer.match, peer.at, true
+}
+
+// followers returns the replicas that have answered the leader of a term, by descending length of their logs.
+func (p *peers) followers(term uint64) (replicas []uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for replica, peer := range p.of {
+		if peer.term == term && peer.match > 0 {
+			replicas = append(replicas, replica)
+		}
+	}
+	slices.SortFunc(replicas, func(a, b uint64) int { return cmp.Or(cmp.Compare(p.of[b].match, p.of[a].match), cmp.Compare(a, b)) })
+	return replicas
 }
 
 // hear notes what a batch of incoming messages says of its senders, wakes their recipients, and takes the Quiesce messages out of

@@ -10,6 +10,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -105,6 +106,21 @@ func (n *Node) Transfer(ctx context.Context, id uint64, to protocol.BrokerID, h 
 		}
 	}
 	return fmt.Errorf("raftnode: transfer shard %d to broker %d: %w", id, to, err)
+}
+
+// resign tells the followers of a removed replica to stand for election, if it led a term. No leader proposes its own
+// removal, but it can win an election while that is in the log. Its broker lives on, so only Raft's election timeout
+// would end the term. The replica has stopped and cannot see the outcome, so it tells each follower in turn, beginning
+// with the longest log. They ignore the message once the term is over.
+func (n *Node) resign(s *shard, term uint64) {
+	for _, replica := range s.peers.followers(term) {
+		m := pb.Message{Type: pb.TimeoutNow, ShardID: s.id, From: s.self, To: replica, Term: term}
+		for range transferWindow / transferEvery {
+			if n.send(n.gate.ctx, s.peers.broker(replica), m) != nil || !wait.For(n.gate.ctx, transferEvery) {
+				break
+			}
+		}
+	}
 }
 
 // awaitSuccessor returns when somebody leads after a term, after successorLimit, or when ctx ends. A target that dies while it stands has cost this
