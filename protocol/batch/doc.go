@@ -31,9 +31,10 @@
 //	1  sparse: the count is that of the offsets covered, and each record has its offset delta as a fifth field
 //	2  Kafka: the u32 uncompressed size of the records, and a Kafka record batch as it came; the compression bits are 0
 //
-// Bit 4 marks a Kafka batch that belongs to a transaction. In every format the batches of a partition cover its offsets
-// without holes, so code that moves batches needs only the header. Readers refuse all other values. Only brokers write
-// sparse batches, to deliver compacted or filtered records, and in place of aborted batches.
+// Bit 4 marks a Kafka batch that belongs to a transaction, and bit 5 with it the marker that ends one. In every format
+// the batches of a partition cover its offsets without holes, so code that moves batches needs only the header. Readers
+// refuse all other values. Only brokers write sparse batches, to deliver compacted or filtered records, and in place of
+// markers and aborted batches.
 //
 // Only brokers write and read the Kafka format. [FromKafka] checks and wraps what a Kafka producer sent, [AppendNative]
 // converts it for a native client, and [AppendKafka] gives any batch to a Kafka consumer. [Records] reads all formats.

@@ -24,8 +24,11 @@ const (
 	formatMask = 3 << 2
 )
 
-// attrTransactional marks a batch in the Kafka format that belongs to a transaction.
-const attrTransactional = 1 << 4
+// These attributes mark a batch in the Kafka format that belongs to a transaction, and one that ends it.
+const (
+	attrTransactional = 1 << 4
+	attrControl       = 1 << 5
+)
 
 // Positions of the header's fields.
 const (
@@ -91,6 +94,7 @@ type Header struct {
 	BaseSequence   protocol.Sequence
 	FirstTimestamp int64 // timestamp of records[0], Unix milliseconds
 	MaxTimestamp   int64 // greatest timestamp, Unix milliseconds
+	Control        bool  `json:",omitempty"` // the Kafka batch is the marker that ends its producer's transaction
 }
 
 // Next returns the offset after the last one that the batch covers.
@@ -123,7 +127,8 @@ func ParseHeader(b []byte) (Header, error) {
 		Compression:    Compression(b[posAttributes] & compressionMask),
 		Sparse:         b[posVersion] == versionExtended && b[posAttributes]&formatMask == attrSparse,
 		Kafka:          b[posVersion] == versionExtended && b[posAttributes]&formatMask == attrKafka,
-		Transactional:  b[posVersion] == versionExtended && b[posAttributes] == attrKafka|attrTransactional,
+		Transactional:  b[posVersion] == versionExtended && b[posAttributes]&^attrControl == attrKafka|attrTransactional,
+		Control:        b[posVersion] == versionExtended && b[posAttributes] == attrKafka|attrTransactional|attrControl,
 		BaseOffset:     protocol.Offset(be.Uint64(b[posBaseOffset:])),
 		Epoch:          protocol.Epoch(be.Uint64(b[posEpoch:])),
 		AppendTime:     int64(be.Uint64(b[posAppendTime:])),
@@ -142,6 +147,8 @@ func (h *Header) format() (version, attributes byte) {
 	switch {
 	case h.Sparse:
 		return versionExtended, attrSparse | byte(h.Compression)
+	case h.Control:
+		return versionExtended, attrKafka | attrTransactional | attrControl
 	case h.Kafka && h.Transactional:
 		return versionExtended, attrKafka | attrTransactional
 	case h.Kafka:

@@ -14,7 +14,7 @@ var nativeBuilders = sync.Pool{New: func() any { return NewBuilder(None) }}
 
 // AppendNative appends the version 1 form of the batch b to dst, with the same stamp, producer and sequence. It is
 // compressed with S2 if the Kafka batch was compressed, and may be much larger than b. A batch that is not in the Kafka
-// format is appended as it is. An error means that b is damaged.
+// format is appended as it is, and a marker becomes a sparse batch without records. An error means that b is damaged.
 func AppendNative(dst, b []byte) ([]byte, error) {
 	h, err := Check(b, protocol.MaxBatchBytesLimit)
 	if err != nil {
@@ -22,6 +22,9 @@ func AppendNative(dst, b []byte) ([]byte, error) {
 	}
 	if !h.Kafka {
 		return append(dst, b...), nil
+	}
+	if h.Control {
+		return AppendEmpty(dst, &h), nil
 	}
 	buf := recordBuffers.Get().(*[]byte)
 	defer recordBuffers.Put(buf)

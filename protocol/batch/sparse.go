@@ -90,7 +90,7 @@ func sequenceAt(h *Header, offset protocol.Offset) protocol.Sequence {
 
 func (w *SparseWriter) begin(h Header) {
 	h.BaseSequence, h.BaseOffset = sequenceAt(&h, w.next), w.next
-	h.Sparse, h.Kafka, h.Transactional, h.Compression = true, false, false, None
+	h.Sparse, h.Kafka, h.Transactional, h.Control, h.Compression = true, false, false, false, None
 	w.header, w.start, w.open = h, len(w.buf), true
 	w.buf = append(w.buf, make([]byte, HeaderSize)...)
 }
