@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/storage/keystore"
 	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -60,7 +61,7 @@ type batches = iter.Seq2[batch.Header, []byte]
 // Start returns the offset below which records were deleted. The first batch may begin earlier.
 func (r *Replica) Start() protocol.Offset {
 	if st := r.newest(); st != nil {
-		return st.Start
+		return st.First()
 	}
 	return 0
 }
@@ -85,7 +86,10 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 	}
 	compacted := r.isCompacted()
 	outcomes := r.outcomes()
-	res.Start = max(res.Start, r.Start()) // the segments still have the records that were deleted since the checkpoint
+	logStart := res.Start
+	if res.Start = max(res.Start, r.Start()); compacted { // the segments still have what was deleted since the checkpoint
+		res.Start = r.Start()
+	}
 	res.End = max(res.End, res.Start)
 	var fresh *state.State
 	if whole { // such a log also has the records that are damaged below the checkpoint
@@ -99,10 +103,7 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 	}
 	all = withTails(all, logs, st, &res)
 	if keys != nil {
-		all = r.withKeys(all, res.Start)
-	}
-	if compacted {
-		res.Start = 0
+		all = r.withKeys(all, logStart)
 	}
 	for h, b := range r.withoutAborted(all, outcomes) {
 		if h.Next() <= res.Start {
@@ -122,8 +123,8 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 			return res, err
 		}
 	}
-	res.Compacted = compacted || st != nil && st.Keys.Compacted
-	if st != nil {
+	if res.Compacted = compacted; st != nil {
+		res.Compacted = st.Keys.Compacted && st.Keys.Mode != keyindex.Paused
 		r.loseIntents(st)
 		res.Epoch = st.Epoch
 	}

@@ -4,17 +4,15 @@ import (
 	"path/filepath"
 
 	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
+	"github.com/trunkline/trunkline/broker/internal/storage/keystore"
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// replayNewest returns the newest state of the partition, or nil if it is compacted or its state is lost. Deletions and
+// replayNewest returns the newest state of the partition, or nil if it is a bucket or its state is lost. Deletions and
 // the outcomes of transactions follow their records, so this takes a replay of its own.
 func (r *Replica) replayNewest() *state.State {
-	if r.isCompacted() {
-		return nil
-	}
 	st, _, err := fsm.ReadCheckpoint(storefs.OS, filepath.Join(r.Dir, "data")) // a copy, because a replay changes it
 	if err != nil {
 		if r.log == nil || !r.log.Has(1) {
@@ -22,12 +20,19 @@ func (r *Replica) replayNewest() *state.State {
 		}
 		st = fsm.EmptyState()
 	}
-	if r.log != nil {
-		quiet := *r
-		quiet.warn = func(error) {} // the main replay reports the same
-		quiet.replay(st, nil, &Result{})(func(batch.Header, []byte) bool { return true })
-	}
+	st.KeepAborted()
+	quiet := *r
+	quiet.warn = func(error) {} // the main replay reports the same
+	var keys *keystore.Store
 	if st.Keys.Compacted {
+		if keys = quiet.openKeys(); keys != nil {
+			defer keys.Close() //nolint:errcheck // it is read-only
+		}
+	}
+	if r.log != nil && (keys != nil || !st.Keys.Compacted) {
+		quiet.replay(st, keys, &Result{})(func(batch.Header, []byte) bool { return true })
+	}
+	if st.Keys.IsBucket() {
 		return nil
 	}
 	return st
@@ -46,8 +51,8 @@ func (r *Replica) outcomes() *state.State {
 		} else {
 			r.lose("the transaction of producer %s has no known outcome, so its acknowledgements are left out", t.Producer)
 		}
-		_, _, _ = st.ApplyTransaction(nil, state.TransactionEnd(t.Transaction, false), st.LastAppend) // only a key index can fail
 	}
+	st.AbortOpen()
 	return st
 }
 
@@ -64,7 +69,7 @@ func (r *Replica) withoutAborted(all batches, outcomes *state.State) batches {
 				warned = true
 				r.lose("the records from offset %d on may include some of transactions that did not commit", h.BaseOffset)
 			}
-			if h.Next() <= outcomes.Start || outcomes.Aborted(h.Next()-1) {
+			if !h.Sparse && (h.Next() <= outcomes.First() || outcomes.Aborted(h.Next()-1)) {
 				b = batch.AppendEmpty(nil, &h)
 				h, _ = batch.ParseHeader(b) // it was just built
 			}
@@ -75,9 +80,9 @@ func (r *Replica) withoutAborted(all batches, outcomes *state.State) batches {
 	}
 }
 
-// loseIntents reports the open transactions of a compacted partition, whose writes have not entered its log.
+// loseIntents reports the open transactions of a bucket, whose writes have not entered its log.
 func (r *Replica) loseIntents(st *state.State) {
-	if n := len(st.OpenTransactions()); n > 0 && st.Keys.Compacted {
+	if n := len(st.OpenTransactions()); n > 0 && st.Keys.IsBucket() {
 		r.lose("%d transactions have no known outcome, so their writes are left out", n)
 	}
 }

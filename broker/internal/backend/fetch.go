@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/access"
@@ -84,6 +85,7 @@ type PartitionReader struct {
 	partition protocol.Partition
 	position  protocol.Offset // where the first Read began, which is how far the client is
 	begun     bool
+	aborted   []protocol.Offset // see Aborted
 }
 
 // Partition returns a reader if this broker leads the partition.
@@ -129,23 +131,26 @@ func (r *PartitionReader) read(from protocol.Offset, maxBytes int, dst []byte) (
 	if r.topic.request.Uncommitted {
 		return r.part.ReadUncommitted(from, maxBytes, dst)
 	}
-	if end := r.part.SkipAborted(from); end > from {
-		return r.readAborted(from, min(end, r.Stable()), dst)
-	}
-	return r.part.Read(from, maxBytes, dst)
-}
-
-// readAborted appends one batch without records for the aborted offsets from from to end. Reading them all could take
-// longer than the client waits for its fetch, which it would then repeat for ever.
-func (r *PartitionReader) readAborted(from, end protocol.Offset, dst []byte) ([]byte, error) {
-	out, err := r.part.Read(from, 1, dst)
-	if err != nil || len(out) == len(dst) {
+	var out []byte
+	var err error
+	if out, r.aborted, err = r.part.ReadStable(from, maxBytes, dst); err != nil || len(out) == len(dst) {
 		return out, err
 	}
 	h, err := batch.ParseHeader(out[len(dst):])
-	if err != nil {
-		return dst, err
+	if err != nil || h.Length > batch.HeaderSize {
+		return out, err
 	}
-	h.Count = uint32(min(max(end, h.Next())-h.BaseOffset, math.MaxInt32))
-	return batch.AppendEmpty(out[:len(dst)], &h), nil
+	// The first batch is empty, perhaps in place of an aborted one without a marker. Reading all of those could take longer
+	// than the client waits for its fetch, which it would then repeat for ever.
+	if end := min(r.part.SkipAborted(from), r.Stable()); end > h.Next() {
+		h.Count = uint32(min(end-h.BaseOffset, math.MaxInt32))
+		return batch.AppendEmpty(out[:len(dst)], &h), nil
+	}
+	return out, nil
+}
+
+// Aborted reports whether a batch of the last Read belongs to an aborted transaction that the client must be told about.
+func (r *PartitionReader) Aborted(h *batch.Header) bool {
+	_, found := slices.BinarySearch(r.aborted, h.BaseOffset)
+	return found
 }

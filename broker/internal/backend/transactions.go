@@ -127,7 +127,7 @@ func (b *Backend) abortOrphansOf(ctx context.Context, tp protocol.TopicPartition
 		check := &wire.Request{CheckTransaction: &wire.CheckTransaction{Producer: t.Producer, Number: t.Number}}
 		resp, err := b.askCoordinator(ctx, transaction.PartitionOfProducer(t.Producer), check)
 		if err == nil && !resp.CheckTransaction.Open {
-			_, err = part.Do(ctx, state.TransactionEnd(t.Transaction, false))
+			_, err = part.Do(ctx, state.TransactionEndMarked(t.Transaction, false))
 			b.cfg.Log.Warn("aborting a transaction that its coordinator does not know", "partition", tp, "producer", t.Producer, "err", err)
 		}
 	}

@@ -302,14 +302,14 @@ func (r *PartitionReader) OpenTransactions() (all []OpenTransaction) {
 // AwaitCommits moves Next past the records of the transactions that may commit without another request to a group.
 //
 // Kafka's end offset covers open transactions, and Streams and Connect rely on that when they restore their state: they
-// read up to it, and so wait for the outcomes. A compacted partition gives records their offsets only at the commit, so
+// read up to it, and so wait for the outcomes. A bucket gives records their offsets only at the commit, so
 // the wait must happen here. It leaves out ongoing transactions without offsets, which may last for minutes. A reader
 // that takes over from their producer fences it by its transactional ID or by the group's generation.
 func (o *PartitionOffsets) AwaitCommits(ctx context.Context) error {
 	if !o.l.part.Compacted() {
 		return nil
 	}
-	open := o.l.part.OpenTransactions()
+	open := slices.DeleteFunc(o.l.part.OpenTransactions(), func(t state.OpenTransaction) bool { return !t.HasIntents })
 	undecided, err := o.b.undecidedProducers(ctx, open)
 	if err != nil {
 		return err

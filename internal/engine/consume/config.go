@@ -33,14 +33,14 @@ type Partition interface {
 	// End returns the offset of the next record. It is beyond Bounds while a transaction is open.
 	End() protocol.Offset
 	// Read appends to dst whole batches from the one that holds from on: at least one, if there is
-	// one, and else no more than maxBytes. A sparse batch without records replaces each aborted one.
+	// one, and else no more than maxBytes. A sparse batch without records replaces each marker and aborted batch.
 	Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error)
 	// OffsetForTime returns the first offset appended at or after ms.
 	OffsetForTime(ms int64) (protocol.Offset, error)
 	// Appended returns a channel that is closed when the log has grown after the call.
 	Appended() <-chan struct{}
-	// Compacted reports whether the partition keeps the latest record of each key. If so, Bounds starts at 0, and Read
-	// returns sparse batches for the offsets below the tail.
+	// Compacted reports whether the partition has a key index, which it can get at any time. If so, Read returns sparse
+	// batches for the offsets below the tail.
 	Compacted() bool
 	// TailStart returns the first offset from which the log has every record. It is the start of Bounds unless the
 	// partition is compacted.

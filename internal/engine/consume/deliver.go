@@ -36,6 +36,9 @@ func (c *Consumer) deliver(sink Sink, d delivery) error {
 	if err != nil {
 		return c.readFailed(from, err)
 	}
+	if c.keys == nil && !c.sparse && from < c.p.TailStart() && c.p.Compacted() {
+		return errClientTooOld // it would take the sparse batches for aborted ones
+	}
 	if c.keys != nil && from < c.p.TailStart() {
 		return nil // compaction overtook the read, and the selection must check for expired tombstones
 	}
@@ -116,7 +119,7 @@ func (c *Consumer) advance(d delivery, to protocol.Offset, size int) bool {
 // readFailed turns an error of the log into the end of the stream, unless retention has passed the position meanwhile: then the next Fill
 // tells the gap, whatever was wrong with the records.
 func (c *Consumer) readFailed(from protocol.Offset, err error) error {
-	if from < c.p.TailStart() {
+	if start, _ := c.p.Bounds(); from < start || c.keys != nil && from < c.p.TailStart() {
 		return nil
 	}
 	return readError(from, err)

@@ -171,7 +171,7 @@ func (c *runCache) load(o, until protocol.Offset) (*run, error) {
 		switch {
 		case err != nil:
 			return nil, protocol.Errorf(protocol.CodeCorruptLog, "batch at offset %d of the log: %v", r.next, err)
-		case h.Sparse && c.p.Compacted(): // it comes from the key index, whose contents change
+		case h.Sparse && c.p.Compacted() && r.next < c.p.TailStart(): // it comes from the key index, whose contents change
 			return nil, protocol.Errorf(protocol.CodeUnavailable, "offset %d has been compacted", r.next)
 		}
 		c.m.metrics.decoded.Inc()

@@ -18,7 +18,7 @@ type selection struct {
 	wire.KeySelection
 
 	c         *Consumer
-	compacted bool
+	compacted bool // when the stream opened
 	stopAtEnd bool
 	matcher   keyfilter.Matcher[struct{}]
 	queue     *streamQueue // nil without filters
@@ -34,12 +34,14 @@ type selection struct {
 	plan       keyPlan
 }
 
+var errClientTooOld = protocol.Errorf(protocol.CodeUnsupported,
+	"the topic is compacted, and this client is too old to read it: upgrade the client to a release that supports compacted topics")
+
 // checkSelection refuses a stream that the partition cannot serve as it asks.
 func (m *Manager) checkSelection(k *wire.KeySelection, compacted bool) error {
 	switch {
 	case k == nil && compacted:
-		return protocol.Errorf(protocol.CodeUnsupported,
-			"the topic is compacted, and this client is too old to read it: upgrade the client to a release that supports compacted topics")
+		return errClientTooOld
 	case k == nil:
 		return nil
 	case !compacted && (k.Latest || k.NeedsTombstones):
@@ -54,7 +56,15 @@ func (m *Manager) checkSelection(k *wire.KeySelection, compacted bool) error {
 
 // openSelection gives the consumer a selection, unless it receives the log as it is.
 func (m *Manager) openSelection(c *Consumer, o *wire.ConsumeOpen) error {
-	compacted := c.p.Compacted()
+	var compacted bool
+	if c.p.Compacted() {
+		if err := c.p.ViewKeys(func(v *keyindex.View) error { compacted = v.Mode != keyindex.Paused; return nil }); err != nil {
+			return err
+		}
+	}
+	if o.Keys == nil && o.Sparse { // the client may not know yet that compaction was turned on
+		return nil
+	}
 	if err := m.checkSelection(o.Keys, compacted); err != nil || !compacted && (o.Keys == nil || len(o.Keys.Filters) == 0) {
 		return err
 	}
@@ -77,7 +87,13 @@ func (s *selection) opened(ok *wire.ConsumeOpenOK, first bool) error {
 		return nil
 	}
 	if s.Latest {
-		if err := s.c.p.ViewKeys(func(v *keyindex.View) error { s.viewed = v.Next; return nil }); err != nil {
+		err := s.c.p.ViewKeys(func(v *keyindex.View) error {
+			if s.viewed = v.Next; v.Behind() {
+				return errIndexBehind
+			}
+			return nil
+		})
+		if err != nil {
 			return err
 		}
 		// Bounds may be ahead of the index. A key that was deleted in between could be delivered, and its tombstone not.
@@ -119,15 +135,16 @@ func (s *selection) deliver(sink Sink, d delivery) error {
 	}
 	s.scanned = max(s.scanned, d.from)
 	tail := s.c.p.TailStart()
-	if s.snapshot || s.compacted && s.scanned < tail {
-		return s.deliverIndex(sink, d, tail)
+	start, _ := s.c.p.Bounds()
+	if s.snapshot || start <= s.scanned && s.scanned < tail {
+		return s.deliverIndex(sink, d, start, tail)
 	}
 	s.plan = keyPlan{}
 	switch {
 	case s.queue == nil:
 		return s.c.deliver(sink, d)
-	case s.scanned < tail && s.scanned == d.from:
-		s.c.reportGap(sink, d, tail)
+	case s.scanned < start && s.scanned == d.from:
+		s.c.reportGap(sink, d, start)
 		return nil
 	}
 	return s.deliverLog(sink, d)

@@ -21,6 +21,8 @@ const (
 	seekCost = 4
 )
 
+var errIndexBehind = protocol.Errorf(protocol.CodeUnavailable, "the key index of this replica is catching up")
+
 // keyPlan lists the offsets below next that may have a record for the stream. It stays valid in later views, because
 // an offset can lose its record but never gain one.
 type keyPlan struct {
@@ -32,9 +34,10 @@ type keyPlan struct {
 // deliverIndex delivers from one view of the key index: during a snapshot up to the view's end, and otherwise up to
 // the tail. Once a view has been read to its end, the stream has had the latest record of each key in that view, because
 // such a record was also the latest in the earlier view in which its offset was passed.
-func (s *selection) deliverIndex(sink Sink, d delivery, tail protocol.Offset) error {
+func (s *selection) deliverIndex(sink Sink, d delivery, start, tail protocol.Offset) error {
 	var caughtUp bool
 	s.begin(sink, d)
+	s.scanned = max(s.scanned, start) // only in a snapshot: the keys that retention has removed have no value
 	err := s.c.p.ViewKeys(func(v *keyindex.View) error {
 		until := v.Next
 		if !s.snapshot {
@@ -45,7 +48,7 @@ func (s *selection) deliverIndex(sink Sink, d delivery, tail protocol.Offset) er
 			return protocol.Errorf(protocol.CodeOffsetOutOfRange,
 				"deletions between offsets %d and %d have expired, so the consumer must read the keys again from the beginning", needed, v.Purged)
 		case v.Next < s.viewed || !s.snapshot && v.Next <= s.scanned:
-			return protocol.Errorf(protocol.CodeUnavailable, "the key index of this replica is catching up")
+			return errIndexBehind
 		}
 		s.viewed = v.Next
 		err := s.readIndex(v, until)
@@ -92,9 +95,13 @@ func (s *selection) readIndex(v *keyindex.View, until protocol.Offset) error {
 
 // scanIndex examines the records in a range of offsets while the output has room.
 func (s *selection) scanIndex(v *keyindex.View, from, until protocol.Offset) error {
+	var failed error
 	err := v.Records(from, until, func(r *keyindex.Record) bool {
-		if !s.out.hasRoom() || s.wants(r.Offset, r.Value == nil, &r.Record) &&
-			!s.out.add(&batch.Header{Epoch: r.Epoch, AppendTime: r.AppendTime}, r.Offset, &r.Record) {
+		wanted := s.wants(r.Offset, r.Value == nil, &r.Record)
+		if wanted && s.snapshot {
+			wanted, failed = v.IsLatest(r)
+		}
+		if failed != nil || !s.out.hasRoom() || wanted && !s.out.add(&batch.Header{Epoch: r.Epoch, AppendTime: r.AppendTime}, r.Offset, &r.Record) {
 			until = r.Offset
 			return false
 		}
@@ -102,7 +109,7 @@ func (s *selection) scanIndex(v *keyindex.View, from, until protocol.Offset) err
 		s.scanned = r.Offset + 1
 		return true
 	})
-	if err == nil {
+	if err = cmp.Or(err, failed); err == nil {
 		s.scanned = until
 	}
 	return err
@@ -116,6 +123,9 @@ func (s *selection) wants(offset protocol.Offset, deleted bool, r *batch.Record)
 // makePlan looks up the keys that the filters cover, unless scanning the offsets below until is about as cheap.
 func (s *selection) makePlan(v *keyindex.View, until protocol.Offset) error {
 	budget := int(min(maxPlanKeys, uint64(until-s.scanned)/2, (v.Keys+v.Tombstones)/2))
+	if !s.snapshot && v.Mode != keyindex.Bucket { // the keys do not lead to the superseded records that are kept
+		return nil
+	}
 	if s.plan.tooWide || len(s.Filters) == 0 || budget < seekCost*len(s.Filters) {
 		return nil
 	}

@@ -19,6 +19,8 @@ type Index struct {
 	summary *Summary
 	err     error
 	buf     []byte
+
+	enqueued int // bytes that this operation has given to Enqueue
 }
 
 // Begin returns an Index for one operation. The caller must call Finish.
@@ -163,12 +165,22 @@ func (r *Record) addTTL(ms int64) {
 // Append makes the records of a batch the latest of their keys. The header has their place in the log.
 func (x *Index) Append(h *batch.Header, writes []Write) {
 	tombstoneLimit := max(x.summary.MaxBytes, x.summary.TombstoneBytes) // after MaxBytes was lowered, they only stop growing
+	s := x.summary
+	if s.Mode != Bucket {
+		x.roll(h)
+	}
 	for i := range writes {
 		w, offset := &writes[i], h.BaseOffset+protocol.Offset(i)
+		if w.Key == nil || offset < s.Next { // compaction drops the former, and retention has removed the latter
+			continue
+		}
 		e := x.encode(h, offset, w)
 		x.set(row(rowRecord, uint64(offset)), x.buf)
+		if s.Mode != Bucket {
+			s.segmentRowBytes, s.dirtyRowBytes = s.segmentRowBytes+e.size, s.dirtyRowBytes+e.size
+		}
 		if old := x.entry(w.Key); old != nil {
-			x.remove(old)
+			x.supersede(old, offset)
 			if old.owns != nil && !bytes.Equal(old.owns, e.owns) {
 				x.enqueue(pending{prefix: old.owns, below: offset})
 			}
@@ -178,8 +190,7 @@ func (x *Index) Append(h *batch.Header, writes []Write) {
 			x.endLease(w.ReleaseLease)
 		}
 	}
-	x.summary.Next = h.Next()
-	if x.summary.MaxBytes != 0 {
+	if s.Next = h.Next(); s.MaxBytes != 0 {
 		x.trimTombstones(tombstoneLimit)
 	}
 }
@@ -204,6 +215,19 @@ func (x *Index) insert(key []byte, e *Entry) {
 // remove deletes the rows of an entry, apart from its k row.
 func (x *Index) remove(e *Entry) {
 	x.fail(x.store.DeleteSized(row(rowRecord, uint64(e.Offset)), e.size))
+	x.unlink(e)
+}
+
+// drop deletes all rows of an entry, without a tombstone.
+func (x *Index) drop(key []byte, e *Entry) {
+	x.remove(e)
+	if x.delete(keyRow(key)); e.Deleted {
+		x.summary.Purged = e.Offset + 1
+	}
+}
+
+// unlink deletes the rows of an entry, apart from its k row and its record.
+func (x *Index) unlink(e *Entry) {
 	x.summary.count(e, -1)
 	if e.Deleted {
 		x.delete(row(rowTombstone, uint64(e.Offset)))

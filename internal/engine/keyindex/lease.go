@@ -32,13 +32,13 @@ func (x *Index) Grant(l Lease) protocol.Code {
 }
 
 // Revoke ends a lease, and returns tombstones for its keys, which the caller must append. If there are too many keys,
-// later sweeps delete the rest.
+// or the index is not current, later sweeps delete the rest.
 func (x *Index) Revoke(id protocol.LeaseID, nowMs int64) []Write {
 	if !x.endLease(id) {
 		return nil
 	}
 	s, p := sweep{now: nowMs}, pending{lease: id, below: x.summary.Next}
-	if !x.advance(&s, &p) {
+	if !x.summary.Current() || !x.advance(&s, &p) {
 		x.enqueue(p)
 	}
 	return s.tombstones

@@ -21,6 +21,11 @@ const (
 	rowBinding   = 'b'
 	rowPending   = 'p'
 	rowIntent    = 'i'
+
+	rowQueued     = 'q'
+	rowSegment    = 'r'
+	rowSuperseded = 's'
+	rowPass       = 'c'
 )
 
 var (

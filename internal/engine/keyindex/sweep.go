@@ -60,6 +60,11 @@ func (x *Index) scan(s *sweep, from, to []byte, visit func(key, value []byte) bo
 // append. [View.NextSweep] says when to call it again.
 func (x *Index) Sweep(nowMs int64) []Write {
 	x.purge(nowMs)
+	return x.expire(nowMs)
+}
+
+// expire returns tombstones for keys whose time to live, lease or owner has ended.
+func (x *Index) expire(nowMs int64) []Write {
 	s, sum := sweep{now: nowMs}, x.summary
 	if now := uint64(max(nowMs, 0)); sum.expiredTo <= now {
 		rest := x.scan(&s, row(rowExpiry, sum.expiredTo), row(rowExpiry, now+1), func(_, value []byte) bool {
@@ -139,9 +144,7 @@ func (x *Index) dropTombstones(drop func(*Entry) bool) {
 		return true
 	}))
 	for i, e := range entries {
-		x.remove(e)
-		x.delete(keyRow(keys[i]))
-		x.summary.Purged = e.Offset + 1
+		x.drop(keys[i], e)
 	}
 }
 

@@ -98,8 +98,8 @@ func (v *View) Entries(prefix, from []byte, visit func(key []byte, e Entry) bool
 	})
 }
 
-// Records visits the latest records and tombstones with offsets from from up to, but excluding, until, in order, until
-// visit returns false. The record is valid only during the call.
+// Records visits the records and tombstones with offsets from from up to, but excluding, until, in order, until visit
+// returns false. The record is valid only during the call. In a bucket, each is the latest of its key.
 func (v *View) Records(from, until protocol.Offset, visit func(*Record) bool) error {
 	if from >= until {
 		return nil
@@ -150,21 +150,26 @@ const Never = math.MaxInt64
 
 // NextSweep returns the earliest time, in Unix milliseconds, at which [Index.Sweep] has something to do.
 func (v *View) NextSweep() (int64, error) {
-	if v.pendingFirst < v.pendingEnd {
-		return 0, nil
-	}
-	due := int64(Never)
-	err := v.r.Scan(row(rowExpiry, v.expiredTo), after(row(rowExpiry)), func(key, _ []byte) bool {
-		due = int64(be.Uint64(key[1:]))
-		return false
-	})
-	if err != nil || v.TombstoneMillis == 0 || v.Tombstones == 0 {
+	due, err := v.nextExpiry()
+	if err != nil || due == 0 || v.TombstoneMillis == 0 || v.Tombstones == 0 {
 		return due, err
 	}
 	err = v.scan(row(rowTombstone, uint64(v.Purged)), after(row(rowTombstone)), func(_, value []byte) (bool, error) {
 		d := decoder{b: value}
 		due = min(due, v.purgeTime(int64(d.varint())))
 		return false, d.err
+	})
+	return due, err
+}
+
+func (v *View) nextExpiry() (due int64, err error) {
+	if v.pendingFirst < v.pendingEnd {
+		return 0, nil
+	}
+	due = Never
+	err = v.r.Scan(row(rowExpiry, v.expiredTo), after(row(rowExpiry)), func(key, _ []byte) bool {
+		due = int64(be.Uint64(key[1:]))
+		return false
 	})
 	return due, err
 }
@@ -222,15 +227,21 @@ func (v *View) Verify(progress func(bytes int) error) error {
 			if err := r.parse(protocol.Offset(be.Uint64(key[1:])), value); err != nil {
 				return false, err
 			}
-			copies -= valueDigest(r.Offset, inline(r.Value))
+			if latest, err := v.IsLatest(&r); err != nil {
+				return false, err
+			} else if latest {
+				copies -= valueDigest(r.Offset, inline(r.Value))
+			}
 			byOffset.count(&Entry{Offset: r.Offset, size: uint64(len(value)), crc: crc32.Checksum(value, castagnoli)}, 1)
 		}
 		return true, progress(len(key) + len(value))
 	})
-	want[rowKey], want[rowRecord], want[rowTombstone] = v.Keys+v.Tombstones, v.Keys+v.Tombstones, v.Tombstones
+	want[rowKey], want[rowRecord], want[rowTombstone] = v.Keys+v.Tombstones, v.Keys+v.Tombstones+v.superseded, v.Tombstones
 	want[rowLease], want[rowPending], want[rowSummary] = v.Leases, v.pendingEnd-v.pendingFirst, rows[rowSummary]
-	want[rowIntent] = rows[rowIntent] // the partition's state counts these
-	if err == nil && (rows != want || copies != 0 || byKey.Digest != v.Digest || byOffset.Digest != v.Digest || byKey.Keys != v.Keys ||
+	for _, uncounted := range []byte{rowIntent, rowQueued, rowSegment, rowSuperseded, rowPass} {
+		want[uncounted] = rows[uncounted]
+	}
+	if err == nil && (rows != want || copies != 0 || byKey.Digest != v.Digest || byOffset.Digest != v.Digest+v.supersededDigest || byKey.Keys != v.Keys ||
 		byKey.Bytes != v.Bytes || byKey.TombstoneBytes != v.TombstoneBytes) {
 		return ErrDamaged
 	}

@@ -16,6 +16,9 @@ import (
 // maxRevisionWait is how long a replica waits for the MinRevision of a read.
 const maxRevisionWait = time.Second
 
+// errCompactionOff makes the client open its stream again, and so learn that the topic is no longer compacted.
+var errCompactionOff = protocol.Errorf(protocol.CodeUnavailable, "the partition's compaction is off")
+
 // Sink receives the output of [Stream.Fill].
 type Sink interface {
 	// KeyResponse must not block or call the Stream. The message is valid only during the call.
@@ -62,14 +65,21 @@ func (s *Stream) Fill(sink Sink) error {
 	}
 	var answered load
 	if mayRead := len(s.due) > 0 && s.withinQuota(); mayRead || len(others) > 0 {
-		if s.leader == nil && len(s.behind) == 0 {
+		if (s.leader == nil || s.mayWait) && len(s.behind) == 0 {
 			s.appended = s.p.Appended() // before the view, so that no change is missed
 		}
 		err = s.p.ViewKeys(func(v *keyindex.View) error {
 			if err := s.answerOthers(v, sink, others, &answered); err != nil || !mayRead {
 				return err
 			}
-			return s.answerReads(v, sink, &answered)
+			if v.Mode == keyindex.Paused {
+				return errCompactionOff
+			}
+			committed, err := v.Committed()
+			if err != nil {
+				return err
+			}
+			return s.answerReads(committed, sink, &answered)
 		})
 	}
 	if err != nil {
@@ -160,7 +170,13 @@ func (s *Stream) answerReads(v *keyindex.View, sink Sink, answered *load) error 
 	var n, bytes, rows int
 	for ; n < len(s.due) && bytes < s.m.cfg.ChunkBytes && rows < maxListRows; n++ {
 		r := &s.due[n]
-		if s.leader == nil && r.MinRevision > protocol.Revision(v.Next) && s.postpone(v, r) {
+		if r.deadline.IsZero() { // under log compaction, the index may lack records that were committed before the read
+			if s.leader != nil {
+				r.MinRevision = 0
+			}
+			r.MinRevision = max(r.MinRevision, protocol.Revision(v.CommittedEnd))
+		}
+		if r.MinRevision > protocol.Revision(v.Next) && s.postpone(v, r) {
 			continue
 		}
 		read, err := s.read(v, r)
@@ -215,11 +231,14 @@ func (s *Stream) postpone(v *keyindex.View, r *request) bool {
 		r.deadline = now.Add(maxRevisionWait)
 	}
 	if !now.Before(r.deadline) {
-		r.err = protocol.Errorf(protocol.CodeUnavailable, "this replica has revision %d, but the read needs %d", v.Next, r.MinRevision)
+		r.err = protocol.Errorf(protocol.CodeUnavailable, "the key index has revision %d, but the read needs %d", v.Next, r.MinRevision)
 		return false
 	}
 	if len(s.behind) == 0 || r.deadline.Before(s.retryAt) {
 		s.retryAt = r.deadline
+	}
+	if s.leader != nil && !s.mayWait { // the next Fill watches the replica before it looks again
+		s.mayWait, s.retryAt = true, now
 	}
 	s.behind = append(s.behind, *r)
 	return true

@@ -31,7 +31,7 @@ type request struct {
 	wire.KeyRequest
 	read     bool      // it counts against maxReads, and otherwise against maxOthers
 	err      error     // why it fails, if that is known before Fill
-	deadline time.Time // when a read stops waiting for its MinRevision
+	deadline time.Time // when a read stops waiting for its MinRevision; zero until it waits
 	limited  bool      // the client is limited to prefixes; set only for operations on leases
 }
 
@@ -61,6 +61,7 @@ type Stream struct {
 	behind      []request       // reads that wait for their MinRevision
 	retryAt     time.Time       // the earliest deadline in behind
 	appended    <-chan struct{} // closed when the replica has changed since those were tried
+	mayWait     bool            // reads may wait for the replica, so appended is kept up to date
 	indebted    bool            // the quota must be checked before the next read
 	pausedUntil time.Time
 	response    wire.KeyResponse

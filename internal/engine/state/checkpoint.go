@@ -26,13 +26,15 @@ import (
 //	     version 6: u8 1 if the partition is compacted, followed by that summary, else 0; the transactions (appendTransactions)
 //	     version 7: the removed offsets (appendSet); u8 1 if the fields of version 6 follow, else 0
 //	     version 8: as version 7, but always with the u8 for a compacted partition; then appendSafeguards
+//	     version 9: as version 8; then appendCompaction
 //	 ... u32 CRC32C over all before
 //
 // The layouts are frozen: a change is a new version. Version 2 is written once the use of producers is tracked (producerTable): then
 // every broker reads it. The same goes for version 3 and the cursors
 // (cursorTable). Version 4 is written while a subscription is shared, version 5 if the partition is compacted,
 // version 6 once it has seen a transaction, and version 7 while queue retention has removed ranges above the start.
-// Version 8 is written from the first command of VersionSafeguards on.
+// Version 8 is written from the first command of VersionSafeguards on, and version 9 once the partition has had a marker
+// or log compaction.
 const (
 	CheckpointMagic              = 0x544c4350 // "TLCP"
 	SnapshotMagic                = 0x544c5353 // "TLSS"
@@ -44,6 +46,7 @@ const (
 	checkpointTransactions       = 6
 	checkpointRemovedRanges      = 7
 	checkpointSafeguards         = 8
+	checkpointMarkers            = 9
 
 	CheckpointPrefix = 12
 	minCheckpoint    = 148 // no producers, no cursors
@@ -59,27 +62,34 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// checkpointVersion returns the oldest version that can hold s.
+func (s *State) checkpointVersion() uint16 {
+	switch {
+	case s.markers.tracked:
+		return checkpointMarkers
+	case s.safeguards:
+		return checkpointSafeguards
+	case s.HasRemovedRanges(): // both tables track their use, or removeFinished would have refused
+		return checkpointRemovedRanges
+	case s.transactions.used: // useTransactions has made both tables track their use
+		return checkpointTransactions
+	case s.Keys.Compacted: // KeysConfigure has made both tables track their use
+		return checkpointKeys
+	case len(s.cursors.queues) > 0:
+		return checkpointWorkQueues
+	case s.cursors.tracksUse: // the producers are, too
+		return checkpointSubscriptionExpiry
+	case s.producers.tracksUse:
+		return checkpointProducerExpiry
+	}
+	return checkpointFirst
+}
+
 // AppendCheckpoint encodes s. The result depends on nothing but its arguments.
 func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPartition, generation uint64) []byte {
 	be, at := binary.BigEndian, len(dst)
 	dst = be.AppendUint32(dst, magic)
-	version := uint16(checkpointFirst)
-	switch {
-	case s.safeguards:
-		version = checkpointSafeguards
-	case s.HasRemovedRanges(): // both tables track their use, or removeFinished would have refused
-		version = checkpointRemovedRanges
-	case s.transactions.used: // useTransactions has made both tables track their use
-		version = checkpointTransactions
-	case s.Keys.Compacted: // KeysConfigure has made both tables track their use
-		version = checkpointKeys
-	case len(s.cursors.queues) > 0:
-		version = checkpointWorkQueues
-	case s.cursors.tracksUse: // the producers are, too
-		version = checkpointSubscriptionExpiry
-	case s.producers.tracksUse:
-		version = checkpointProducerExpiry
-	}
+	version := s.checkpointVersion()
 	dst = be.AppendUint16(dst, version)
 	dst = be.AppendUint16(dst, 0)
 	dst = be.AppendUint32(dst, 0) // the length, below
@@ -102,13 +112,16 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 		dst = appendBool(dst, s.Keys.Compacted)
 	}
 	if s.Keys.Compacted {
-		dst = s.Keys.Append(dst)
+		dst = s.Keys.AppendCommon(dst)
 	}
 	if s.transactions.used {
 		dst = s.appendTransactions(dst)
 	}
 	if s.safeguards {
 		dst = s.appendSafeguards(dst)
+	}
+	if s.markers.tracked {
+		dst = s.appendCompaction(dst)
 	}
 	be.PutUint32(dst[at+8:], uint32(len(dst)-at+4))
 	return be.AppendUint32(dst, crc32.Checksum(dst[at:], castagnoli))
@@ -167,14 +180,14 @@ func (d *Damage) Error() string { return fmt.Sprintf("at byte %d: %s", d.Positio
 // CheckpointLength checks the first CheckpointPrefix bytes and returns the length of the whole.
 func CheckpointLength(b []byte, magic uint32) (int, error) {
 	be := binary.BigEndian
-	known := func(version uint16) bool { return checkpointFirst <= version && version <= checkpointSafeguards }
+	known := func(version uint16) bool { return checkpointFirst <= version && version <= checkpointMarkers }
 	switch {
 	case len(b) < CheckpointPrefix:
 		return 0, &Damage{len(b), "shorter than its prefix"}
 	case be.Uint32(b) != magic:
 		return 0, &Damage{0, fmt.Sprintf("magic is %08x, not %08x", be.Uint32(b), magic)}
 	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:]) != 0:
-		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointSafeguards)}
+		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointMarkers)}
 	}
 	n := be.Uint32(b[8:])
 	if n < minCheckpoint || n > MaxCheckpointBytes {
@@ -211,7 +224,18 @@ func (s *State) DecodeCheckpoint(b []byte, magic uint32, tp protocol.TopicPartit
 	if s.Start > s.Next {
 		d.fail("start %d is above next %d", s.Start, s.Next)
 	}
-	version := binary.BigEndian.Uint16(b[4:])
+	d.tables(s, binary.BigEndian.Uint16(b[4:]))
+	if d.err == nil && d.at != len(d.b) {
+		d.fail("%d bytes too many", len(d.b)-d.at)
+	}
+	if d.err != nil {
+		return 0, d.err
+	}
+	return generation, nil
+}
+
+// tables reads what follows the fixed fields of a checkpoint.
+func (d *decoder) tables(s *State, version uint16) {
 	s.producers.tracksUse, s.cursors.tracksUse = version >= checkpointProducerExpiry, version >= checkpointSubscriptionExpiry
 	s.safeguards = version >= checkpointSafeguards
 	d.producers(s)
@@ -221,10 +245,9 @@ func (s *State) DecodeCheckpoint(b []byte, magic uint32, tp protocol.TopicPartit
 		d.removedRanges(s)
 		transactions = d.u8() != 0
 	}
+	var err error
 	if version == checkpointKeys || (transactions || s.safeguards) && d.u8() != 0 {
-		if s.Keys, err = keyindex.ParseSummary(d.bytes(keyindex.SummarySize)); err != nil || s.Keys.Next != s.Next {
-			d.fail("the summary of the key index is impossible")
-		}
+		s.Keys, err = keyindex.ParseSummary(d.bytes(keyindex.SummarySize))
 	}
 	if transactions {
 		d.transactions(s)
@@ -232,13 +255,12 @@ func (s *State) DecodeCheckpoint(b []byte, magic uint32, tp protocol.TopicPartit
 	if s.safeguards {
 		d.safeguards(s)
 	}
-	if d.err == nil && d.at != len(d.b) {
-		d.fail("%d bytes too many", len(d.b)-d.at)
+	if version >= checkpointMarkers {
+		d.compaction(s)
 	}
-	if d.err != nil {
-		return 0, d.err
+	if err != nil || s.Keys.Next > s.Next || s.Keys.IsBucket() && s.Keys.Next != s.Next {
+		d.fail("the summary of the key index is impossible")
 	}
-	return generation, nil
 }
 
 // decoder reads fields one after the other. After the first error all of them read as zero.

@@ -114,10 +114,7 @@ func (s *State) cursorOpen(payload []byte) Result {
 	if len(t.byName) >= t.limit {
 		return Result{Code: protocol.CodeLimitExceeded}
 	}
-	if !s.Keys.Compacted { // the key index serves the offsets below Start
-		ifNew = max(ifNew, s.Start)
-	}
-	c := &Cursor{Offset: min(ifNew, s.Next), Activation: t.maxDeletedActivation}
+	c := &Cursor{Offset: min(max(ifNew, s.First()), s.Next), Activation: t.maxDeletedActivation}
 	t.touch(c)
 	t.byName[name] = c
 	return Result{A: uint64(c.Offset), B: uint64(c.Activation)}

@@ -19,13 +19,13 @@
 // # Transactions
 //
 // A transaction is open in a partition from its begin or its first prepare until its coordinator (package transaction)
-// ends it. These operations take no offsets, so the log has no markers. They carry the transaction's number, and one
-// that is repeated or delayed therefore never affects another transaction.
+// ends it. These operations carry the transaction's number, and one that is repeated or delayed therefore never affects
+// another transaction. The end of a Kafka producer's transaction appends a marker, which takes an offset.
 //
-// In an ordinary partition the batches enter the log at once. The state keeps their offsets, from which follow the last
-// stable offset and the aborted ranges that [State.FilterCommitted] hides. In a compacted partition they wait in the key
-// index as intents, and enter the log at the commit. The keys that a native transaction checks or writes are locked
-// until then. Conflicts are refused and never wait, so there are no deadlocks.
+// Batches enter the log at once. The state keeps their offsets, from which follow the last stable offset and the aborted
+// ranges that [State.FilterCommitted] hides. In a bucket, and for a native transaction in any compacted partition, they
+// instead wait in the key index as intents, and enter the log at the commit. The keys that a native transaction checks
+// or writes are locked until then. Conflicts are refused and never wait, so there are no deadlocks.
 //
 // # Bounds
 //

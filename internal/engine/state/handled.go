@@ -29,7 +29,7 @@ func (s *State) enableSafeguards() {
 // handle records that the offsets [from, to) are handled.
 func (s *State) handle(from, to protocol.Offset) {
 	from, to = max(from, s.Start), min(to, s.Next)
-	if s.safeguards && !s.Keys.Compacted && from < to {
+	if s.safeguards && !s.compacts() && from < to {
 		s.handled.AddRange(from, to)
 	}
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// KeysConfigure makes an empty partition a compacted one, or changes the settings of a compacted one. From then on its
-// batches go to [State.AppendKeys]. Like the other operations in this file, it needs VersionKeys.
+// KeysConfigure gives a partition a key index, or changes its settings. From then on its batches go to
+// [State.AppendKeys]. Only an empty partition can become a bucket. Any can change to the other modes, which need
+// VersionSafeguards. The operations in this file otherwise need VersionKeys.
 func KeysConfigure(c keyindex.Config) Op { return Op{codeKeysConfigure, c.Append(nil)} }
 
 // KeysExpire deletes some of the keys and tombstones that are due at the leader's time; see [keyindex.Index.Sweep].
@@ -28,7 +29,9 @@ func LeaseRevoke(id protocol.LeaseID) Op {
 }
 
 // ChangesKeys reports whether the operation is for [State.ApplyKeys].
-func (o Op) ChangesKeys() bool { return o.code >= codeKeysConfigure && o.code <= codeLeaseRevoke }
+func (o Op) ChangesKeys() bool {
+	return o.code >= codeKeysConfigure && o.code <= codeLeaseRevoke || o.code == codeKeysBackfill
+}
 
 // DeletesKeys reports whether the operation may append tombstones.
 func (o Op) DeletesKeys() bool { return o.code == codeKeysExpire || o.code == codeLeaseRevoke }
@@ -37,21 +40,25 @@ func (o Op) DeletesKeys() bool { return o.code == codeKeysExpire || o.code == co
 // stamped batch, which the caller must append to the log. An error comes from the store, and is final for the replica.
 func (s *State) ApplyKeys(store keyindex.Store, o Op, leaderMs int64) (r Result, tombstones []byte, err error) {
 	be, b := binary.BigEndian, o.payload
-	if o.code == codeKeysConfigure && len(b) == keyindex.ConfigSize && (s.Keys.Compacted || s.Next == 0) {
-		s.Keys.Compacted, s.Keys.Config = true, keyindex.ParseConfig(b)
-		s.producers.startTrackingUse()
-		s.cursors.startTrackingUse()
-		return Result{}, nil, keyindex.Begin(store, &s.Keys).Finish()
+	x := keyindex.Begin(store, &s.Keys)
+	if o.code == codeKeysConfigure {
+		if c, ok := keyindex.ParseConfig(b); ok && s.configureKeys(x, c) {
+			return Result{}, nil, x.Finish()
+		}
 	}
 	if !s.Keys.Compacted {
 		return Result{Code: protocol.CodeInvalidRequest}, nil, nil
 	}
-	x := keyindex.Begin(store, &s.Keys)
 	var deleted []keyindex.Write
 	switch {
-	case o.code == codeKeysExpire:
+	case o.code == codeKeysExpire && s.Keys.IsBucket():
 		deleted = x.Sweep(leaderMs)
 		r.A = uint64(len(deleted))
+	case o.code == codeKeysExpire:
+		deleted = s.sweepLog(x, leaderMs)
+		r.A = uint64(len(deleted))
+	case o.code == codeKeysBackfill && s.Keys.Mode == keyindex.Log:
+		x.Backfill(b, s.logPosition())
 	case o.code == codeLeaseGrant && len(b) >= 12 && be.Uint64(b) != 0:
 		r.Code = x.Grant(keyindex.Lease{ID: protocol.LeaseID(be.Uint64(b)), TTLMillis: be.Uint32(b[8:]), Owner: string(b[12:])})
 	case o.code == codeLeaseRevoke && len(b) == 8:
@@ -79,8 +86,9 @@ func (s *State) appendTombstones(x *keyindex.Index, deleted []keyindex.Write, le
 	if err != nil {
 		return nil, err
 	}
-	h := batch.Header{Count: uint32(len(deleted))}
+	h := batch.Header{Length: uint32(len(b)), Count: uint32(len(deleted))}
 	s.place(&h, leaderMs)
+	s.noteCommitted(s.Next)
 	batch.Stamp(b, h.BaseOffset, h.Epoch, h.AppendTime)
 	x.Append(&h, deleted)
 	return b, nil
@@ -93,10 +101,18 @@ func (s *State) appendTombstones(x *keyindex.Index, deleted []keyindex.Write, le
 // repeat gets the same answer. A batch that is malformed or does not fit is refused like any other, and so
 // is one that writes a key on which an open transaction depends.
 func (s *State) AppendKeys(store keyindex.Store, b []byte, h *batch.Header, leaderMs int64) (Result, bool, error) {
+	if !s.Keys.IsBucket() {
+		return s.appendToLog(store, b, h, leaderMs)
+	}
 	if s.concernsTransaction(h) {
 		r, err := s.appendIntent(store, b, h, leaderMs)
 		return r, false, err
 	}
+	return s.appendIndexed(store, b, h, leaderMs)
+}
+
+// appendIndexed is AppendKeys for a batch outside any transaction, while the index is current.
+func (s *State) appendIndexed(store keyindex.Store, b []byte, h *batch.Header, leaderMs int64) (Result, bool, error) {
 	// A client takes a new identity after each refusal. A new producer is therefore admitted last, or the refusals of a
 	// full partition would evict the producers that are in use.
 	var p *producer
@@ -106,7 +122,7 @@ func (s *State) AppendKeys(store keyindex.Store, b []byte, h *batch.Header, lead
 			return r, false, nil
 		}
 	}
-	writes, invalid := keyindex.Decode(b, nil)
+	writes, invalid := s.decodeWrites(b)
 	if invalid != nil {
 		return Result{Code: protocol.CodeInvalidRequest, B: refusedByIndex}, false, nil //nolint:nilerr // the replica can continue
 	}
@@ -128,10 +144,16 @@ func (s *State) AppendKeys(store keyindex.Store, b []byte, h *batch.Header, lead
 		p.record(rejectedBit+protocol.Offset(code), uint64(h.Count))
 		return rejection(code), false, x.Finish()
 	}
-	p.record(s.Next, uint64(h.Count))
-	r = s.place(h, leaderMs)
+	r = s.placeCommitted(p, h, leaderMs)
 	x.Append(h, writes)
 	return r, true, x.Finish()
+}
+
+func (s *State) decodeWrites(b []byte) ([]keyindex.Write, error) {
+	if s.Keys.IsBucket() {
+		return keyindex.Decode(b, nil)
+	}
+	return keyindex.DecodeLog(b), nil
 }
 
 // Values of Result.B for an append.

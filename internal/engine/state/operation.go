@@ -39,7 +39,8 @@ const (
 	codeCursorAckFiltered = 28
 	codeQueueReplay       = 29
 
-	codeQueueImport = 30 // from VersionSafeguards on
+	codeQueueImport  = 30 // these from VersionSafeguards on
+	codeKeysBackfill = 31
 )
 
 // OpHeaderSize is what one operation takes in a command beside its payload.
@@ -76,7 +77,7 @@ func (o Op) String() string {
 		codeTransactionCommit: "transaction-commit", codeTransactionAbort: "transaction-abort",
 		codeRemoveFinished: "remove-finished", codeRefuseAppend: "refuse-append", codeQueueImport: "queue-import",
 		codeMarkHandled: "mark-handled", codeForgetHandled: "forget-handled",
-		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay",
+		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay", codeKeysBackfill: "keys-backfill",
 	}
 	if int(o.code) < len(names) && names[o.code] != "" {
 		return names[o.code]

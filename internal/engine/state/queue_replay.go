@@ -33,7 +33,7 @@ func (s *State) queueReplay(payload []byte) Result {
 	if len(from) == 0 {
 		wanted = s.unhandled()
 	} else {
-		wanted = offsetset.Range(max(s.Start, protocol.Offset(binary.BigEndian.Uint64(from))), s.Next)
+		wanted = offsetset.Range(max(s.First(), protocol.Offset(binary.BigEndian.Uint64(from))), s.Next)
 		wanted = wanted.Without(&s.removed)
 	}
 	again := q.Replay(wanted)

@@ -91,7 +91,7 @@ func RemoveFinished(below protocol.Offset, ranges offsetset.Set) Op {
 
 func (s *State) removeFinished(payload []byte) Result {
 	var ranges offsetset.Set
-	if len(payload) < 8 || ranges.UnmarshalBinary(payload[8:]) != nil || s.Keys.Compacted || !s.cursors.tracksUse {
+	if len(payload) < 8 || ranges.UnmarshalBinary(payload[8:]) != nil || s.compacts() || !s.cursors.tracksUse {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
 	if !ranges.Empty() {

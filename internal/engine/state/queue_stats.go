@@ -46,5 +46,5 @@ func (s *State) QueueStats(subscription string) (QueueStats, bool) {
 	if !ok {
 		return QueueStats{}, false
 	}
-	return q.QueueStats(s.Start, s.Stable()), true // no worker can receive the messages beyond it yet
+	return q.QueueStats(s.First(), s.Stable()), true // no worker can receive the messages beyond it yet
 }

@@ -25,8 +25,10 @@ type State struct {
 
 	// Keys summarises the key index. It is zero unless the partition is compacted, and Start is then the offset below
 	// which only the index has records.
-	Keys keyindex.Summary
+	Keys  keyindex.Summary
+	first protocol.Offset // see First
 
+	markers      markers
 	producers    producerTable
 	cursors      cursorTable
 	transactions transactionTable
@@ -115,8 +117,14 @@ func (s *State) Append(h *batch.Header, leaderMs int64) (Result, bool) {
 	if !ok {
 		return r, false
 	}
+	return s.placeCommitted(p, h, leaderMs), true
+}
+
+// placeCommitted is place for a producer's batch outside any transaction.
+func (s *State) placeCommitted(p *producer, h *batch.Header, leaderMs int64) Result {
 	p.record(s.Next, uint64(h.Count))
-	return s.place(h, leaderMs), true
+	s.noteCommitted(s.Next + protocol.Offset(h.Count))
+	return s.place(h, leaderMs)
 }
 
 // place gives a batch the next offsets of the log.
@@ -126,7 +134,8 @@ func (s *State) place(h *batch.Header, leaderMs int64) Result {
 	return Result{A: uint64(h.BaseOffset)}
 }
 
-// SetStart makes offset the first one that is kept, unless an open transaction has an earlier record. Result: the start | 0.
+// SetStart makes offset the first one that is kept, unless an open transaction has an earlier record. A bucket keeps the
+// latest records below it in its key index. Result: the start | 0.
 func SetStart(offset protocol.Offset) Op {
 	return Op{codeSetStart, binary.BigEndian.AppendUint64(nil, uint64(offset))}
 }
@@ -141,12 +150,23 @@ func (s *State) setStart(payload []byte) Result {
 	if o > s.Next {
 		return Result{Code: protocol.CodeOffsetOutOfRange, A: uint64(s.Start)}
 	}
-	s.Start = max(s.Start, min(o, s.transactions.firstOpen))
-	s.transactions.aborted.removeBelow(s.Start)
+	o = min(o, s.transactions.firstOpen)
+	if s.dropBelow(o); s.Keys.Mode != keyindex.Bucket {
+		s.first = max(s.first, o)
+		return Result{A: uint64(s.first)}
+	}
+	return Result{A: uint64(s.Start)}
+}
+
+// dropBelow moves the start of the log forward to a stable offset.
+func (s *State) dropBelow(o protocol.Offset) {
+	s.Start = max(s.Start, o)
+	if !s.transactions.keepsAborted {
+		s.transactions.aborted.removeBelow(s.Start)
+	}
 	s.removed.RemoveBelow(s.Start)
 	s.handled.RemoveBelow(s.Start)
 	for _, q := range s.cursors.queues {
 		q.cancelled.RemoveBelow(s.Start - min(s.Start, CancelMemory))
 	}
-	return Result{A: uint64(s.Start)}
 }

@@ -48,7 +48,7 @@ type openTransaction struct {
 	Transaction
 	part      uint64 // the last one that was prepared
 	sequences uint64 // how many of its producer's sequence numbers it has used
-	offsets   spans  // of its batches in the log; a compacted partition has intents instead
+	offsets   spans  // of its batches in the log; a bucket has intents instead
 	intents   intents
 }
 
@@ -58,6 +58,8 @@ type transactionTable struct {
 	open    map[protocol.ProducerID]*openTransaction
 	ended   map[protocol.ProducerID]Transaction // the latest of each producer, until its deadline
 	aborted spans
+
+	keepsAborted bool // see State.KeepAborted
 
 	// The remaining fields follow from open.
 	firstOpen  protocol.Offset // math.MaxUint64 if no open transaction has a batch in the log
@@ -86,6 +88,7 @@ type OpenTransaction struct {
 	Transaction
 	First      protocol.Offset // of its records; valid only if HasRecords is set
 	HasRecords bool            // it has records in the log, which hold up readers
+	HasIntents bool            // it has records that get their offsets at the commit
 }
 
 // OpenTransaction returns the open transaction of a producer.
@@ -94,9 +97,9 @@ func (s *State) OpenTransaction(id protocol.ProducerID) (OpenTransaction, bool) 
 	case t == nil:
 		return OpenTransaction{}, false
 	case len(t.offsets) == 0:
-		return OpenTransaction{Transaction: t.Transaction}, true
+		return OpenTransaction{Transaction: t.Transaction, HasIntents: t.intents.batches > 0}, true
 	default:
-		return OpenTransaction{t.Transaction, t.offsets[0].from, true}, true
+		return OpenTransaction{t.Transaction, t.offsets[0].from, true, t.intents.batches > 0}, true
 	}
 }
 
@@ -181,8 +184,17 @@ func (s *State) ApplyTransaction(store keyindex.Store, o Op, leaderMs int64) (r 
 		}
 		return Result{Code: protocol.CodeInvalidRequest}, nil, nil
 	}
-	batches, err = s.endTransaction(store, t, o.Commits(), leaderMs)
-	return Result{}, batches, err
+	marked := s.needsMarker(o, t)
+	if marked {
+		s.trackMarkers()
+	}
+	if batches, err = s.endTransaction(store, t, o.Commits(), leaderMs); err != nil {
+		return Result{}, nil, err
+	}
+	if marked {
+		batches = s.appendMarker(batches, t, o.Commits(), leaderMs)
+	}
+	return Result{}, batches, s.followLog(store, batches)
 }
 
 // findOrCreate returns an open transaction, or a new one that the caller must add to the table, or else the refusal.
@@ -212,14 +224,32 @@ func (s *State) endTransaction(store keyindex.Store, t Transaction, commit bool,
 	}
 	delete(table.open, t.Producer)
 	s.endAcks(t.Producer, commit)
-	if s.Keys.Compacted {
-		return s.endIntents(store, open, commit, leaderMs)
+	if n := len(open.offsets); commit && n > 0 {
+		s.noteCommitted(open.offsets[n-1].to)
 	}
 	if !commit && (!bug("bug.forgotten-abort") || t.Number%8 != 0) {
 		table.aborted.merge(open.offsets)
 	}
 	table.summarise()
+	if s.Keys.Compacted {
+		return s.endIntents(store, open, commit, leaderMs)
+	}
 	return nil, nil
+}
+
+// KeepAborted makes a copy of a state remember the aborted ranges that leave the log. It cannot be checkpointed then.
+func (s *State) KeepAborted() { s.transactions.keepsAborted = true }
+
+// AbortOpen treats the records and acknowledgements of all open transactions as aborted. It is for a copy of a state
+// that is only read from then on.
+func (s *State) AbortOpen() {
+	table := &s.transactions
+	for _, id := range slices.Sorted(maps.Keys(table.open)) {
+		table.aborted.merge(table.open[id].offsets)
+		delete(table.open, id)
+		s.endAcks(id, false)
+	}
+	table.summarise()
 }
 
 // remember records that a transaction has ended.

@@ -85,7 +85,7 @@ func (s *State) prepare(store keyindex.Store, id Transaction, number uint64, par
 		return r, nil, nil
 	}
 	switch {
-	case s.Keys.Compacted:
+	case s.compacts():
 		r, err = s.prepareIntents(store, t, number, part, leaderMs)
 	case len(part.Checks) > 0:
 		r = refusal(protocol.CodeInvalidRequest, notCompacted)

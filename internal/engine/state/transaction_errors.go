@@ -25,6 +25,7 @@ const (
 	jobLost
 	jobPending
 	sequenceReused
+	indexBehind
 )
 
 var transactionRefusals = map[uint64]string{
@@ -48,6 +49,7 @@ var transactionRefusals = map[uint64]string{
 	jobLost:        "the worker no longer holds the job",
 	jobPending:     "another transaction is finishing the job",
 	sequenceReused: "the batch has a sequence number that an earlier transaction has used",
+	indexBehind:    "conditions and leases must wait until the partition's open Kafka transactions have ended and its keys are indexed",
 }
 
 func refusal(code protocol.Code, why uint64) Result { return Result{Code: code, B: why} }

@@ -158,6 +158,9 @@ func (s *State) checkIntents(store keyindex.Store, t *openTransaction, q *intent
 	if !t.intents.size.plus(q.size).within(1) || !locks.size.plus(q.size).within(intentsPerPartition) {
 		return refusal(protocol.CodeLimitExceeded, tooManyIntents), nil
 	}
+	if !s.indexIsCurrent() && (len(q.checks) > 0 || keyindex.DependOnIndex(q.writes)) {
+		return refusal(protocol.CodeTransactionConflict, indexBehind), nil
+	}
 	for key, m := range q.keys {
 		if locks.conflicts(&t.intents, key, m) {
 			return refusal(protocol.CodeTransactionConflict, keyLocked), nil
@@ -260,7 +263,9 @@ func (s *State) endIntents(store keyindex.Store, t *openTransaction, commit bool
 		}
 		h, _ := batch.ParseHeader(b) // it has been checked or built
 		batches = s.appendStamped(batches, b, &h, leaderMs)
-		x.Append(&h, writes)
+		if s.noteCommitted(s.Next); s.Keys.IsBucket() { // otherwise followLog indexes it
+			x.Append(&h, writes)
+		}
 	}
 	return batches, x.Finish()
 }

@@ -143,6 +143,9 @@ func (t *entry) decide(commit bool) {
 func (t *entry) finish() {
 	close(t.decided)
 	s, written, partitions, end := t.s, t.written, t.Partitions, state.TransactionEnd(t.transaction(), t.committed())
+	if !t.Native {
+		end = state.TransactionEndMarked(t.transaction(), t.committed())
+	}
 	s.Go(func() {
 		if s.Await(context.Background(), written) != nil {
 			return

@@ -298,19 +298,27 @@ func (r *raftReplica) newest() (protocol.Epoch, protocol.BrokerID) { return r.p.
 
 func (r *raftReplica) applied() uint64 { return r.p.FSM().Applied() }
 
+// The size and the age at which log compaction begins a new segment, unless the topic sets them, are Kafka's defaults.
+const defaultCleanerBytes, defaultCleanerMillis = 1 << 30, 7 * 24 * 3_600_000
+
 func (r *raftReplica) configure(c wire.TopicConfig) {
-	if c.QueueRetention {
+	r.p.SetSegmentAge(c.SegmentMillis)
+	switch {
+	case c.QueueRetention:
 		r.p.SetQueueRetention(c.RetentionBytes)
-		return
-	}
-	if !c.Compacted {
+	case !c.Compacted:
 		r.p.SetRetention(c.RetentionMillis, c.RetentionBytes)
-		return
+	case c.LogCompaction:
+		r.p.SetLogCompaction(keyindex.Config{
+			Mode: keyindex.Log, MaxLeases: protocol.MaxLeases, TombstoneMillis: c.TombstoneMillis, LagMillis: c.CompactionLagMillis,
+			SegmentBytes: cmp.Or(c.SegmentBytes, defaultCleanerBytes), SegmentMillis: cmp.Or(c.SegmentMillis, defaultCleanerMillis),
+		}, c.RetentionMillis, c.RetentionBytes)
+	default:
+		r.p.SetCompaction(keyindex.Config{
+			MaxBytes: c.RetentionBytes, MaxKeys: protocol.MaxKeys, MaxLeases: protocol.MaxLeases,
+			TTLMillis: c.RetentionMillis, TombstoneMillis: c.TombstoneMillis,
+		}, c.CompactionLagMillis)
 	}
-	r.p.SetCompaction(keyindex.Config{
-		MaxBytes: c.RetentionBytes, MaxKeys: protocol.MaxKeys, MaxLeases: protocol.MaxLeases,
-		TTLMillis: c.RetentionMillis, TombstoneMillis: c.TombstoneMillis,
-	}, c.CompactionLagMillis)
 }
 
 func (r *raftReplica) place(s *spec) { r.placed.Store(s) }

@@ -27,17 +27,16 @@ type fetchPartition struct {
 	maxBytes int
 
 	gapEnd       protocol.Offset // the offsets from offset to here are known to have no records
+	awaited      protocol.Offset // the gapEnd at the last wait
 	counted      protocol.Offset // the batches from gapEnd to here have countedBytes
 	countedBytes int
 	records      uint64 // in the response
 	from, to     int    // where its batches are in the buffer of the response
 	needs        int    // the size of the batch at to, if too little memory was reserved to convert it
+	aborted      abortedList
 }
 
 // fetch keeps no sessions: the session ID 0 tells a client to name all its partitions in every request.
-//
-// With read_committed, it returns a batch without records in place of each aborted one. A client drops a transactional
-// batch only if the response lists its transaction as aborted, so that list is empty and clients need no markers.
 func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchResponse {
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
 	if req.SessionEpoch > 0 {
@@ -55,10 +54,12 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 		minBytes := min(int(req.MinBytes), request.MaxBytes, maxFetchBytes)
 		c.awaitRecords(waiting, partitions, minBytes)
 		records = c.readRecords(ctx, partitions, int(req.MaxBytes), request.MaxBytes)
-		if len(records) > 0 && !slices.ContainsFunc(partitions, func(p fetchPartition) bool { return p.records > 0 }) {
+		for len(records) > 0 && foundOnlyGaps(partitions) {
 			c.releaseFetched()
 			c.awaitPastGaps(ctx, deadline, partitions, minBytes)
-			records = c.readRecords(ctx, partitions, int(req.MaxBytes), request.MaxBytes)
+			if records = c.readRecords(ctx, partitions, int(req.MaxBytes), request.MaxBytes); waiting.Err() != nil {
+				break
+			}
 		}
 	}
 
@@ -93,6 +94,12 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 
 const readCommitted = 1
 
+// foundOnlyGaps reports whether a read has found no records, but further offsets that have none.
+func foundOnlyGaps(partitions []fetchPartition) bool {
+	return !slices.ContainsFunc(partitions, func(p fetchPartition) bool { return p.records > 0 || p.err != nil }) &&
+		slices.ContainsFunc(partitions, func(p fetchPartition) bool { return p.gapEnd > p.awaited })
+}
+
 // minEmptyBatchVersion is the first version of Fetch that gets a batch without records by itself. Release 2.0.2 of
 // kafka-python uses version 4, and raises an exception at such a batch.
 const minEmptyBatchVersion = 5
@@ -109,7 +116,7 @@ func (c *conn) openPartitions(ctx context.Context, request *backend.Fetch, req *
 			results[i].Partition = asked.Partition
 			offset := protocol.Offset(asked.FetchOffset)
 			p := fetchPartition{topic: ref, result: &results[i], err: err, maxBytes: int(asked.PartitionMaxBytes)}
-			p.offset, p.gapEnd, p.counted = offset, offset, offset
+			p.offset, p.gapEnd, p.awaited, p.counted = offset, offset, offset, offset
 			if err == nil {
 				p.err = p.open(ctx, topic, asked)
 			}
@@ -173,7 +180,7 @@ func (c *conn) awaitPastGaps(ctx context.Context, deadline time.Time, partitions
 	defer cancel()
 	for i := range partitions {
 		p := &partitions[i]
-		p.counted, p.countedBytes, p.from, p.to = p.gapEnd, 0, 0, 0
+		p.awaited, p.counted, p.countedBytes, p.from, p.to = p.gapEnd, p.gapEnd, 0, 0, 0
 	}
 	c.awaitRecords(ctx, partitions, minBytes)
 }
@@ -216,6 +223,6 @@ func (p *fetchPartition) finish(records []byte, committed bool) {
 		r.RecordBatches = records[p.from:p.to]
 	}
 	if committed {
-		r.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
+		r.AbortedTransactions = append([]kmsg.FetchResponseTopicPartitionAbortedTransaction{}, p.aborted.transactions...)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -158,7 +160,7 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 // A batch without records is returned only as the partition's last, where it moves the client's position. Elsewhere it
 // is of no use, and kafka-go cannot read two in a row.
 func (p *fetchPartition) read(records []byte, limit, reserved int, hasRecords bool) []byte {
-	p.from, p.to, p.needs = len(records), len(records), 0
+	p.from, p.to, p.needs, p.aborted = len(records), len(records), 0, abortedList{}
 	next, _ := p.reader.Readable() // finish reports a lost leadership
 	var damage error
 	kept, skippedBytes := p.from, 0 // kept is the end of the last batch with records
@@ -189,6 +191,7 @@ func (p *fetchPartition) read(records []byte, limit, reserved int, hasRecords bo
 			return skippedBytes < maxWastedBytes
 		}
 		kept = p.to
+		p.aborted.add(h, p.reader.Aborted(h))
 		expected := minBatchBytes
 		if last { // the next batch is probably of the same size, and is not read in vain
 			expected = added
@@ -199,6 +202,28 @@ func (p *fetchPartition) read(records []byte, limit, reserved int, hasRecords bo
 		p.err = cmp.Or(err, damage)
 	}
 	return records
+}
+
+// abortedList collects the aborted transactions of one partition in a response. A client drops a producer's batches from
+// the listed offset up to its next marker, so the transaction's first batch in the response serves as its beginning.
+type abortedList struct {
+	transactions []kmsg.FetchResponseTopicPartitionAbortedTransaction
+	open         map[protocol.ProducerID]bool // listed, and their markers have not followed yet
+}
+
+func (l *abortedList) add(h *batch.Header, aborted bool) {
+	switch {
+	case h.Control:
+		delete(l.open, h.Producer)
+	case aborted && !l.open[h.Producer]:
+		if l.open == nil {
+			l.open = map[protocol.ProducerID]bool{}
+		}
+		l.open[h.Producer] = true
+		l.transactions = append(l.transactions, kmsg.FetchResponseTopicPartitionAbortedTransaction{
+			ProducerID: int64(h.Producer), FirstOffset: int64(h.BaseOffset),
+		})
+	}
 }
 
 // countRecords returns the number of records in Kafka batches. It is the last field of each header.

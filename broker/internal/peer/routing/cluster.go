@@ -159,9 +159,9 @@ type Partitions interface {
 // Ack is how an append ended.
 type Ack = partition.Ack
 
-// Partition is one replica on this broker, as readers see it. If it is compacted, its Bounds start at 0, and its reads
-// cover the key index as well as the segments. Bounds and Read cover only committed records: they end at the last
-// stable offset, and a sparse batch without records stands for each aborted one.
+// Partition is one replica on this broker, as readers see it. If it is compacted, its Bounds and its reads cover
+// the key index as well as the segments. Bounds and Read cover only committed records: they end at the last stable
+// offset, and a sparse batch without records stands for each marker and aborted batch.
 type Partition interface {
 	consume.Partition
 	queue.AtomicPartition
@@ -179,11 +179,13 @@ type Partition interface {
 	// OpenTransaction returns the open transaction of a producer, and OpenTransactions all of them.
 	OpenTransaction(protocol.ProducerID) (state.OpenTransaction, bool)
 	OpenTransactions() []state.OpenTransaction
-	// SkipAborted returns the first offset from the given one on that does not belong to an aborted transaction.
+	// SkipAborted is state.State.SkipAborted.
 	SkipAborted(protocol.Offset) protocol.Offset
 	// End and ReadUncommitted are the end of Bounds and Read with the records of open and aborted transactions.
 	End() protocol.Offset
 	ReadUncommitted(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error)
+	// ReadStable is Read with the markers and the aborted batches that have one. It returns the base offsets of the latter.
+	ReadStable(from protocol.Offset, maxBytes int, dst []byte) (batches []byte, aborted []protocol.Offset, err error)
 	// State describes the replica. Its Partition is filled in by the caller.
 	State() wire.PartitionState
 	// LedFor returns how long this broker has led the partition, 0 if it does not.

@@ -121,7 +121,7 @@ func (a *applier) ops(c *state.Command, disk storefs.Extent) (sm.Result, error) 
 		a.m.chain.Write(head)
 		a.m.chain.Write(chained[:min(len(chained), batch.HeaderSize)])
 		data, a.scratch.results = r.AppendTo(data), r.Chained().AppendTo(a.scratch.results)
-		if a.st.Start != start {
+		if a.m.first.Store(uint64(a.st.First())); a.st.Start != start { // readers must not take a deletion for compaction
 			start = a.st.Start
 			if err := a.log.SetStart(start); err != nil {
 				return sm.Result{}, err

@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 // The names in a machine's directory.
@@ -97,7 +98,7 @@ func (m *Machine) inspect() (inspection, error) {
 // checkRaftLog makes sure that Raft can continue from the checkpoint. Open cuts off the tail bytes above the checkpoint. If no
 // other replica has them, the Raft log must hold at least as many bytes of batches to replay.
 func (m *Machine) checkRaftLog(st *state.State, tail int64, checkpoint string) error {
-	applied, compacted := st.Applied, st.Keys.Compacted || st.Next == 0 // an empty partition may become compacted
+	applied, compacted := st.Applied, st.Keys.Compacted || st.Next == 0 // an empty partition may become a bucket
 	if m.cfg.RaftLog == nil {
 		return nil
 	}
@@ -123,12 +124,15 @@ func (m *Machine) checkRaftLog(st *state.State, tail int64, checkpoint string) e
 // maxAppendedBytes consumes the operations of a command, and returns how much they can add to the log.
 func maxAppendedBytes(c *state.Command, compacted bool) (bytes int64) {
 	for o, _, ok := c.Next(); ok; o, _, ok = c.Next() {
+		if o.Marks() {
+			bytes += batch.MarkerSize
+		}
 		switch {
 		case o.IsAppend(), o.Prepares():
 			bytes += int64(len(o.Payload()))
 		case o.DeletesKeys():
 			bytes += keyindex.MaxTombstoneBytes
-		case o.Commits() && compacted:
+		case o.Commits() && compacted: // otherwise its intents come from the same commands
 			bytes += state.MaxIntentBytes
 		}
 	}

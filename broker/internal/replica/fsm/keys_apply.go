@@ -62,5 +62,8 @@ func (a *applier) changeKeys(o state.Op, leaderMs int64) (state.Result, error) {
 	if err != nil {
 		return r, a.m.keys.Load().describe(err)
 	}
+	if a.m.isBucket() && !a.st.Keys.IsBucket() { // readers must filter the log before it has an uncommitted record
+		a.m.keySummary.Store(&keyindex.Summary{Compacted: true, Config: a.st.Keys.Config})
+	}
 	return r, a.appendStamped(tombstones, leaderMs)
 }

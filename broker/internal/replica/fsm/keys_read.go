@@ -1,9 +1,9 @@
 package fsm
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/keystore"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
@@ -56,42 +56,46 @@ func (m *Machine) ViewKeys(read func(*keyindex.View) error) error {
 	}
 }
 
-// AwaitKeys waits until views of the key index cover the offsets below next. For offsets within Bounds that takes until
-// the end of the running Update at most.
-func (m *Machine) AwaitKeys(ctx context.Context, next protocol.Offset) error {
-	for m.KeySummary().Next < next {
+// awaitKeys waits until views of the key index can replace the log below start, which is the start of Bounds. That takes
+// until the end of the running Update at most.
+func (m *Machine) awaitKeys(start protocol.Offset) error {
+	ready := func() bool {
+		s := m.KeySummary()
+		return s.Replaces() >= start || protocol.Offset(m.first.Load()) >= start
+	}
+	if ready() {
+		return nil
+	}
+	timeout := time.NewTimer(repairWait)
+	defer timeout.Stop()
+	for {
 		appended := m.Appended()
 		switch {
-		case m.KeySummary().Next >= next:
+		case ready():
 			return nil
 		case m.log.Load() == nil:
 			return ErrClosed
 		}
 		select {
 		case <-appended:
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", errIndexUnreadable, ctx.Err())
+		case <-timeout.C:
+			return errIndexUnreadable
 		}
 	}
-	return nil
 }
 
-// viewBelow is ViewKeys with a view that covers the offsets below next, which is within Bounds.
-func (m *Machine) viewBelow(next protocol.Offset, read func(*keyindex.View) error) error {
-	if m.KeySummary().Next < next {
-		ctx, cancel := context.WithTimeout(context.Background(), repairWait)
-		defer cancel()
-		if err := m.AwaitKeys(ctx, next); err != nil {
-			return err
-		}
+// viewBelow is ViewKeys with a view that can replace the log below start.
+func (m *Machine) viewBelow(start protocol.Offset, read func(*keyindex.View) error) error {
+	if err := m.awaitKeys(start); err != nil {
+		return err
 	}
 	return m.ViewKeys(read)
 }
 
-// LogicalBounds is Bounds for readers: a compacted partition starts at offset 0.
+// LogicalBounds is Bounds for readers: a compacted partition starts where its key index does.
 func (m *Machine) LogicalBounds() (start, next protocol.Offset) {
 	if start, next = m.Bounds(); m.Compacted() {
-		return 0, next
+		return min(start, protocol.Offset(m.first.Load())), next
 	}
 	return start, next
 }
@@ -102,14 +106,19 @@ func (m *Machine) compactedAt(o protocol.Offset) (protocol.Offset, bool) {
 		return 0, false
 	}
 	start, _ := m.Bounds()
-	return start, o < start
+	return start, o < start && o >= protocol.Offset(m.first.Load())
 }
 
 // LogicalRead is Read for readers: below the start of the log it returns sparse batches from the key index.
 func (m *Machine) LogicalRead(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+	return m.readLogical(from, maxBytes, dst, m.Read)
+}
+
+// readLogical reads the key index if that has replaced the log at from, and otherwise calls readLog.
+func (m *Machine) readLogical(from protocol.Offset, maxBytes int, dst []byte, readLog func(protocol.Offset, int, []byte) ([]byte, error)) ([]byte, error) {
 	start, compacted := m.compactedAt(from)
 	if !compacted {
-		out, err := m.Read(from, maxBytes, dst)
+		out, err := readLog(from, maxBytes, dst)
 		if err == nil {
 			return out, nil
 		}
@@ -122,6 +131,9 @@ func (m *Machine) LogicalRead(from protocol.Offset, maxBytes int, dst []byte) ([
 		out, err = v.Read(from, start, maxBytes, dst)
 		return err
 	})
+	if first := protocol.Offset(m.first.Load()); err == nil && from < first { // the view may lack what retention has removed
+		err = protocol.Errorf(protocol.CodeOffsetOutOfRange, "offset %d is below the start of the log, %d", from, first)
+	}
 	if err != nil {
 		return dst, err
 	}
@@ -141,7 +153,7 @@ func (m *Machine) LogicalOffsetForTime(ms int64) (protocol.Offset, error) {
 		o, err = v.OffsetForTime(ms, o)
 		return err
 	})
-	return o, err
+	return max(o, protocol.Offset(m.first.Load())), err
 }
 
 // LogicalAppendTime is AppendTime for readers: it covers the key index too. For an offset that compaction has removed,

@@ -153,7 +153,7 @@ func TestCompactedPartition(t *testing.T) {
 	require.Equal(t, a.m.Summary(true).Tables, b.m.Summary(true).Tables)
 	closeReplica(t, b)
 	require.ErrorIs(t, b.m.ViewKeys(nil), ErrClosed)
-	require.ErrorIs(t, b.m.AwaitKeys(t.Context(), 13), ErrClosed)
+	require.ErrorIs(t, b.m.awaitKeys(13), ErrClosed)
 
 	b.open(12) // a restart replays nothing
 	requireWholeStory(t, b.m)

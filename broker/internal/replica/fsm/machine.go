@@ -149,6 +149,8 @@ type Machine struct {
 
 	appendedRecords, appendedBytes atomic.Uint64 // see AppendedTotals
 
+	first atomic.Uint64 // state.State.First
+
 	replaysTo atomic.Uint64          // see ReplaysTo
 	last      atomic.Pointer[extent] // of the log that Close closed
 
@@ -229,8 +231,9 @@ func (m *Machine) install(st state.State, generation uint64, log *seglog.Log, ke
 	m.generation, m.synced = generation, st.Applied
 	// Readers must know that the partition is compacted before they see the log's start, and a view must never be ahead
 	// of the log.
+	m.first.Store(uint64(st.First()))
 	if keys != nil {
-		m.keySummary.CompareAndSwap(nil, &keyindex.Summary{Compacted: true})
+		m.keySummary.Store(&keyindex.Summary{Compacted: true, Config: st.Keys.Config})
 	}
 	m.queueFiles.Swap(&queueFiles{fs: m.cfg.FS, dir: m.queuesDir(generation)}).close()
 	log.SetRemoved(st.Removed())
@@ -356,6 +359,7 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		scratches.Put(a.scratch)
 	}()
 	failpoint.Hit("beforeApply")
+	keys := m.st.Keys
 	start, before, queues, bytes := m.st.Start, m.st.Next, m.st.SharedSubscriptions(), uint64(0)
 	for i := range entries {
 		if err := a.apply(&entries[i]); err != nil {
@@ -368,7 +372,7 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	}
 	m.appliedBytes.Add(bytes)
 	m.publish()
-	if m.st.Next != before || a.transacted {
+	if m.st.Next != before || a.transacted || m.st.Keys != keys {
 		m.appended.notify()
 	}
 	m.checkGrowth(m.st.Start != start || m.st.SharedSubscriptions() > queues)

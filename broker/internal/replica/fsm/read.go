@@ -111,7 +111,7 @@ func (m *Machine) AppendedTotals() (records, bytes uint64) {
 	return m.appendedRecords.Load(), m.appendedBytes.Load()
 }
 
-// Appended returns a channel that is closed when Bounds' next has grown after the call, or a transaction has changed.
+// Appended returns a channel that is closed when Bounds' next has grown after the call, or a transaction or the key index has changed.
 // Get it first, then look. After Close it is closed at once.
 func (m *Machine) Appended() <-chan struct{} { return m.appended.wait() }
 

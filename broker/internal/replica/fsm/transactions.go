@@ -35,22 +35,47 @@ func (m *Machine) Transactional() bool { return m.transactional.Load() }
 // CommittedBounds is LogicalBounds with the last stable offset as the end. It never waits.
 func (m *Machine) CommittedBounds() (start, stable protocol.Offset) {
 	start, next := m.LogicalBounds() // first: if it covers a record of a transaction, the flag is set
-	if !m.transactional.Load() || m.Compacted() {
+	if !m.transactional.Load() || m.isBucket() {
 		return start, next
 	}
 	return start, max(start, min(next, protocol.Offset(m.stable.Load())))
 }
 
+// isBucket reports whether only committed records enter the log. A bucket may cease to be one within an Update, but it
+// publishes that first; see changeKeys.
+func (m *Machine) isBucket() bool {
+	s := m.keySummary.Load()
+	return s != nil && s.IsBucket()
+}
+
 // ReadCommitted is LogicalRead for readers of committed records; see state.State.FilterCommitted. It returns nothing
 // from the last stable offset on.
 func (m *Machine) ReadCommitted(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
-	out, err := m.LogicalRead(from, maxBytes, dst)
-	if err != nil || !m.transactional.Load() || m.Compacted() {
-		return out, err
-	}
-	m.mu.RLock() // the state now covers whatever the log has returned
-	defer m.mu.RUnlock()
-	return m.st.FilterCommitted(out, len(dst), from)
+	return m.readFiltered(from, maxBytes, dst, (*state.State).FilterCommitted)
+}
+
+// ReadStable is ReadCommitted for Kafka consumers; see state.State.FilterStable.
+func (m *Machine) ReadStable(from protocol.Offset, maxBytes int, dst []byte) (out []byte, aborted []protocol.Offset, err error) {
+	out, err = m.readFiltered(from, maxBytes, dst, func(s *state.State, buf []byte, first int, from protocol.Offset) (_ []byte, err error) {
+		buf, aborted, err = s.FilterStable(buf, first, from)
+		return buf, err
+	})
+	return out, aborted, err
+}
+
+// readFiltered is LogicalRead with a filter for the batches of the log. The key index has only committed records.
+func (m *Machine) readFiltered(from protocol.Offset, maxBytes int, dst []byte,
+	filter func(s *state.State, buf []byte, first int, from protocol.Offset) ([]byte, error),
+) ([]byte, error) {
+	return m.readLogical(from, maxBytes, dst, func(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+		out, err := m.Read(from, maxBytes, dst)
+		if err != nil || !m.transactional.Load() || m.isBucket() {
+			return out, err
+		}
+		m.mu.RLock() // the state now covers whatever the log has returned
+		defer m.mu.RUnlock()
+		return filter(&m.st, out, len(dst), from)
+	})
 }
 
 // SkipAborted is state.State.SkipAborted.

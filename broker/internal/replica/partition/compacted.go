@@ -28,18 +28,17 @@ const (
 	noSweep time.Duration = -1
 )
 
-// SetCompaction takes the place of SetRetention if the topic is compacted. It must be called before the replica first
+// SetCompaction takes the place of SetRetention if the topic is a bucket. It must be called before the replica first
 // leads, and again when the settings change. The leader replicates keys, and drops segments that are older than lagMs.
 func (p *Partition) SetCompaction(keys keyindex.Config, lagMs uint64) {
-	p.SetRetention(lagMs, topicrules.TailLimit(keys.MaxBytes))
 	p.keys.Store(&keys)
-	p.endRest()
+	p.setLimits(lagMs, topicrules.TailLimit(keys.MaxBytes))
 	p.wakeSweeper()
 }
 
-// compactionLag returns the lag of a compacted partition, and 0 for any other.
+// compactionLag returns the lag of a bucket, and 0 for any other partition.
 func (p *Partition) compactionLag() time.Duration {
-	if p.keys.Load() == nil {
+	if keys := p.keys.Load(); keys == nil || keys.Mode != keyindex.Bucket {
 		return 0
 	}
 	return time.Duration(p.maintenance.maxAgeMs.Load()) * time.Millisecond
@@ -47,16 +46,21 @@ func (p *Partition) compactionLag() time.Duration {
 
 // keysChange returns the operation that gives the key index its current settings, if it needs one.
 func (p *Partition) keysChange() (state.Op, bool) {
-	want := p.keys.Load()
-	if want == nil {
+	want, has := p.keys.Load(), p.fsm.KeySummary()
+	switch {
+	case want == nil && has.Mode == keyindex.Log:
+		has.Mode = keyindex.Paused
+		return state.KeysConfigure(has.Config), true
+	case want == nil, want.Mode == keyindex.Bucket && has.Mode != keyindex.Bucket: // this broker's metadata is behind
+		return state.Op{}, false
+	case want.Mode != keyindex.Bucket && p.cfg.Version() < state.VersionSafeguards: // sweep tries again
 		return state.Op{}, false
 	}
-	has := p.fsm.KeySummary()
 	return state.KeysConfigure(*want), !has.Compacted || has.Config != *want
 }
 
 // configureKeys brings the settings of the key index up to date in an epoch that does not serve yet, and reports
-// whether that succeeded. A single append before it would leave the partition without an index for ever.
+// whether that succeeded. A single append before it would leave a bucket without an index for ever.
 func (p *Partition) configureKeys(epoch protocol.Epoch, halt <-chan struct{}) bool {
 	o, needed := p.keysChange()
 	if !needed {
@@ -82,7 +86,7 @@ func (p *Partition) configureKeys(epoch protocol.Epoch, halt <-chan struct{}) bo
 	return true
 }
 
-// sweeper schedules the leader's work on the key index: deleting what has expired, and applying new settings. It runs
+// sweeper schedules the leader's work on the key index: cleaning, deleting what has expired, and applying new settings. It runs
 // after commands were applied and when a deletion is due. Otherwise it has neither a timer nor a goroutine.
 // Partition.mu guards it, and its times are values of Partition.age.
 type sweeper struct {
@@ -101,7 +105,7 @@ func (s *sweeper) stop() {
 
 // wakeSweeper makes the sweeper run as soon as its throttle allows, if this replica leads a compacted partition.
 func (p *Partition) wakeSweeper() {
-	if p.keys.Load() == nil {
+	if p.keys.Load() == nil && !p.fsm.Compacted() {
 		return
 	}
 	p.mu.Lock()
@@ -149,7 +153,7 @@ func (p *Partition) runSweeper(t *term) {
 		return
 	}
 	if err != nil && !errors.Is(err, protocol.ErrNoQuorum) {
-		p.log.Warn("deleting expired keys failed", "err", err)
+		p.log.Warn("compacting the partition failed", "err", err)
 	}
 	if s.again {
 		wait = 0
@@ -167,6 +171,16 @@ func (p *Partition) sweep() (wait, pause time.Duration, err error) {
 	if o, needed := p.keysChange(); needed {
 		if _, err := p.Do(ctx, o); err != nil {
 			return 0, 0, err
+		}
+	}
+	switch mode := p.fsm.KeySummary().Mode; {
+	case p.changesMode():
+		return 0, sweepRetry, nil
+	case !p.fsm.Compacted():
+		return noSweep, sweepInterval, nil
+	case mode == keyindex.Log:
+		if sent, err := p.backfill(ctx); sent || err != nil {
+			return 0, backlogInterval, err
 		}
 	}
 	begun, now := p.age(), p.cfg.Now().UnixMilli()
@@ -192,8 +206,13 @@ func (p *Partition) sweep() (wait, pause time.Duration, err error) {
 }
 
 func (p *Partition) nextSweep() (due int64, err error) {
+	first, _ := p.fsm.LogicalBounds()
 	err = p.fsm.ViewKeys(func(v *keyindex.View) (err error) {
-		due, err = v.NextSweep()
+		if v.Mode == keyindex.Bucket {
+			due, err = v.NextSweep()
+		} else {
+			due, err = v.NextLogSweep(first)
+		}
 		return err
 	})
 	return due, err

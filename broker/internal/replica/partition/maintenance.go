@@ -34,6 +34,8 @@ type maintenance struct {
 	maxAgeMs atomic.Uint64 // retention, 0: no limit
 	maxBytes atomic.Uint64
 
+	segmentAgeMs atomic.Uint64 // see SetSegmentAge
+
 	timer   *time.Timer                     // guarded by Partition.mu
 	resting bool                            // the timer is set for a distant turn; guarded by Partition.mu
 	changed bool                            // something that the next turn must see has happened since this one began; guarded by Partition.mu

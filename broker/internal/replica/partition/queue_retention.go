@@ -31,6 +31,7 @@ type queueRetention struct {
 // every subscription is done with, and refuses appends while the rest takes maxBytes or more. 0 is no limit.
 func (p *Partition) SetQueueRetention(maxBytes uint64) {
 	p.queueRetention.on.Store(true)
+	defer p.stopCompaction()
 	defer p.endRest()
 	p.maintenance.maxAgeMs.Store(0)
 	p.maintenance.maxBytes.Store(maxBytes)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -64,6 +65,15 @@ func (p *Partition) settled() bool {
 // SetRetention says what the leader drops: records older than maxAge milliseconds and those beyond the newest maxBytes
 // bytes. 0 is no limit. It takes effect at the next turn.
 func (p *Partition) SetRetention(maxAgeMs, maxBytes uint64) {
+	p.setLimits(maxAgeMs, maxBytes)
+	p.stopCompaction()
+}
+
+// SetSegmentAge sets the age in milliseconds at which a segment is closed for retention. With 0, or a shorter retention,
+// it is the retention.
+func (p *Partition) SetSegmentAge(ms uint64) { p.maintenance.segmentAgeMs.Store(ms) }
+
+func (p *Partition) setLimits(maxAgeMs, maxBytes uint64) {
 	p.maintenance.maxAgeMs.Store(maxAgeMs)
 	p.maintenance.maxBytes.Store(maxBytes)
 	p.queueRetention.on.Store(false)
@@ -83,7 +93,7 @@ func (p *Partition) retentionEvery() time.Duration {
 }
 
 // seal closes a newest segment that holds records beyond the retention: in a quiet partition it would never fill. Followers do it too, or
-// they could not delete the file. A record is thus kept for at most twice the retention.
+// they could not delete the file. A record is thus kept for at most the retention and the age of a segment.
 //
 // The start can then reach the end of the log. Releases that do not know state.VersionWorkQueues count the size of such a log too low once it
 // grows again, and retention by size would take fresh records. So nothing is sealed while one of them may still run here.
@@ -91,7 +101,11 @@ func (p *Partition) seal() {
 	if p.cfg.Version() < state.VersionWorkQueues {
 		return
 	}
-	sealed, err := p.fsm.SealOld(p.age().Milliseconds(), p.maintenance.maxAgeMs.Load())
+	age := p.maintenance.maxAgeMs.Load()
+	if ms := p.maintenance.segmentAgeMs.Load(); ms > 0 && (ms < age || age == 0 && p.maintenance.maxBytes.Load() > 0) {
+		age = ms
+	}
+	sealed, err := p.fsm.SealOld(p.age().Milliseconds(), age)
 	if !sealed && err == nil && p.diskLow.Load() { // no publish will fill the segment
 		sealed, err = p.fsm.SealDeleted()
 	}
@@ -106,7 +120,7 @@ func (p *Partition) seal() {
 // retain proposes a new start if this replica leads and whole segments are beyond the size limit, or older than maxAge milliseconds.
 func (p *Partition) retain(maxAge uint64) {
 	maxBytes := p.maintenance.maxBytes.Load() // before the mode, which SetQueueRetention stores first
-	if _, _, leading := p.Leading(); !leading || maxAge == 0 && maxBytes == 0 || p.queueRetention.on.Load() {
+	if _, _, leading := p.Leading(); !leading || maxAge == 0 && maxBytes == 0 || p.queueRetention.on.Load() || p.changesMode() {
 		return
 	}
 	start, _ := p.fsm.Bounds()
@@ -115,6 +129,12 @@ func (p *Partition) retain(maxAge uint64) {
 	}
 	_, stable := p.fsm.CommittedBounds() // an open transaction keeps its records
 	to := min(stable, p.fsm.RetentionPoint(p.age().Milliseconds(), maxAge, maxBytes))
+	if p.fsm.KeySummary().Mode != keyindex.Bucket {
+		if to <= start {
+			to = p.cleanedRetentionPoint(maxAge, maxBytes)
+		}
+		start, _ = p.fsm.LogicalBounds()
+	}
 	if to > start {
 		to = p.releaseQueues(to)
 	}

@@ -404,10 +404,7 @@ func (p *Partition) Ready() error {
 func (p *Partition) Bounds() (start, next protocol.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.st.Keys.Compacted {
-		return 0, p.st.Next
-	}
-	return p.st.Start, p.st.Stable()
+	return p.st.First(), p.st.Stable()
 }
 
 // Read implements consume.Partition.
@@ -415,10 +412,21 @@ func (p *Partition) Read(from protocol.Offset, most int, dst []byte) ([]byte, er
 	out, err := p.ReadUncommitted(from, most, dst)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err != nil || !p.st.UsesTransactions() {
+	if err != nil || !p.st.UsesTransactions() || from < p.st.Start {
 		return out, err
 	}
 	return p.st.FilterCommitted(out, len(dst), from)
+}
+
+// ReadStable is Read for Kafka consumers; see state.State.FilterStable.
+func (p *Partition) ReadStable(from protocol.Offset, most int, dst []byte) ([]byte, []protocol.Offset, error) {
+	out, err := p.ReadUncommitted(from, most, dst)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err != nil || from < p.st.Start {
+		return out, nil, err
+	}
+	return p.st.FilterStable(out, len(dst), from)
 }
 
 // ReadUncommitted is Read with the records of open and aborted transactions.

@@ -1,0 +1,93 @@
+package partition
+
+import (
+	"context"
+
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// backfillBytes is how much of the log one operation gives the key index after compaction was turned on.
+const backfillBytes = 512 << 10
+
+// SetLogCompaction is [Partition.SetCompaction] for the mode keyindex.Log, which can begin and end at any time. Retention
+// applies to the cleaned part of the log as it does to the rest.
+func (p *Partition) SetLogCompaction(keys keyindex.Config, maxAgeMs, maxBytes uint64) {
+	p.keys.Store(&keys) // first, so that a bucket never takes the retention for its lag
+	p.setLimits(maxAgeMs, maxBytes)
+	p.wakeSweeper()
+}
+
+// stopCompaction makes the leader pause the key index, if the partition has one.
+func (p *Partition) stopCompaction() {
+	p.keys.Store(nil)
+	p.wakeSweeper()
+}
+
+// changesMode reports whether the partition has yet to adopt log compaction. Its start may not move meanwhile, because
+// that means compaction to a bucket, but deletion to any other partition.
+func (p *Partition) changesMode() bool {
+	want, has := p.keys.Load(), p.fsm.KeySummary()
+	return want != nil && (want.Mode == keyindex.Bucket) != has.IsBucket()
+}
+
+// backfill sends the key index the next batches that entered the log while compaction was off, if it needs any.
+func (p *Partition) backfill(ctx context.Context) (sent bool, err error) {
+	var needed bool
+	var from protocol.Offset
+	err = p.fsm.ViewKeys(func(v *keyindex.View) (err error) {
+		from = v.Next
+		needed, err = v.NeedsBackfill()
+		return err
+	})
+	if first, _ := p.fsm.LogicalBounds(); err != nil || !needed || from < first { // a sweep skips what retention has removed
+		return false, err
+	}
+	batches, err := p.fsm.ReadCommitted(from, backfillBytes, nil)
+	if err != nil {
+		return false, err
+	}
+	p.warnUndecodable(batches)
+	_, err = p.Do(ctx, state.KeysBackfill(batches))
+	return true, err
+}
+
+// warnUndecodable reports batches that compaction will drop because their records cannot be read. Only a topic that is
+// not compacted stores them unchecked.
+func (p *Partition) warnUndecodable(batches []byte) {
+	for b, rest, err := batch.Split(batches); err == nil; b, rest, err = batch.Split(rest) {
+		if h, _ := batch.ParseHeader(b); !h.Kafka && !h.Sparse && keyindex.DecodeLog(b) == nil {
+			p.log.Warn("compaction will drop a batch that cannot be decoded", "offset", h.BaseOffset, "producer", h.Producer)
+		}
+	}
+}
+
+// cleanedRetentionPoint returns the offset in the cleaned part of the log below which retention removes the records. That
+// part has no segments, so it goes by the records' append times and sizes.
+func (p *Partition) cleanedRetentionPoint(maxAgeMs, maxBytes uint64) (point protocol.Offset) {
+	first, _ := p.fsm.LogicalBounds()
+	start, _ := p.fsm.Bounds()
+	if first >= start {
+		return first
+	}
+	// The oldest segment may hold up to its size of records that are cleaned too.
+	logBytes := uint64(p.fsm.LogBytes())
+	logBytes -= min(logBytes, p.fsm.SegmentBytes())
+	err := p.fsm.ViewKeys(func(v *keyindex.View) (err error) {
+		if maxBytes > 0 {
+			point, err = v.SizePoint(first, maxBytes-min(maxBytes, logBytes))
+		}
+		if maxAgeMs == 0 || err != nil || v.Cleaned < start || !p.cfg.TimeKnown() {
+			return err
+		}
+		byAge, err := v.OffsetForTime(p.cfg.Now().UnixMilli()-int64(maxAgeMs), start)
+		point = max(point, byAge)
+		return err
+	})
+	if err != nil {
+		return first
+	}
+	return max(first, point)
+}
