@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -55,6 +56,7 @@ func TestExactlyOnce(t *testing.T) {
 			s.checkExactlyOnce(c.build(s, output), output)
 		})
 	}
+	t.Run("streams-moving-tasks", checkMovingTasks)
 }
 
 // copying returns the pipeline of a client library's read-process-write loop.
@@ -69,11 +71,55 @@ func copying(program []string) func(*session, string) pipeline {
 // streamsPipeline counts the rounds. The second instance starts without local state, and must restore the committed counts.
 func (s *session) streamsPipeline(output string) pipeline {
 	p, input := s.inputTopic(func(key string, _ int) string { return key })
-	p.start = func() *process {
-		return s.start("", java("java", "WordCount"), target.bootstrap, s.name, input, output, s.TempDir(),
-			"processing.guarantee=exactly_once_v2", "statestore.cache.max.bytes=0", "session.timeout.ms=6000", "heartbeat.interval.ms=1000")
-	}
+	p.start = func() *process { return s.startExactWordCount("java", input, output, s.TempDir(), "statestore.cache.max.bytes=0") }
 	return p
+}
+
+func (s *session) startExactWordCount(classPath, input, output, stateDir string, settings ...string) *process {
+	return s.start("", java(classPath, "WordCount"), append([]string{
+		target.bootstrap, s.name, input, output, stateDir,
+		"processing.guarantee=exactly_once_v2", "session.timeout.ms=6000", "heartbeat.interval.ms=1000",
+	}, settings...)...)
+}
+
+// checkMovingTasks lets Streams tasks move between two instances that keep their local state. In Streams 4.3, an instance
+// to which a task returns restores only the changelog after the last offset that its producer was told.
+func checkMovingTasks(t *testing.T) {
+	s := newSession(t)
+	input, output := s.createTopic("input", 2, nil), s.createTopic("output", 2, nil)
+	results := &tally{s: s, last: map[string]int{}}
+	results.reader = s.connect(kgo.ConsumeTopics(output), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	for i := range 100 {
+		results.keys = append(results.keys, fmt.Sprint("word-", i))
+	}
+	round := 0
+	count := func(instance *process, after string) {
+		s.Helper()
+		round++
+		s.produce(s.client, record(input, int32(round%2), nil, []byte(strings.Join(results.keys, " "))))
+		results.await(instance, round, after)
+	}
+	start := func(stateDir string) *process { return s.startExactWordCount("connect", input, output, stateDir) }
+	dirA, dirB := t.TempDir(), t.TempDir()
+	for turn, dir := range []string{dirA, dirB, dirA, dirA} {
+		instance := start(dir)
+		count(instance, fmt.Sprintf("%d clean stops", turn))
+		require.NoError(t, instance.Stop())
+	}
+
+	a, b := start(dirA), start(dirB)
+	s.eventually(func(ctx context.Context) error {
+		groups, err := s.admin.DescribeGroups(ctx, s.name)
+		if g := groups[s.name]; g.State != "Stable" || len(g.Members) != 2 {
+			return errors.Join(err, fmt.Errorf("the group is %s, and has %d members", g.State, len(g.Members)))
+		}
+		return nil
+	})
+	count(a, "the start of both instances")
+	require.NoError(t, b.Stop())
+	count(a, "the return of all tasks to a running instance")
+	require.NoError(t, a.Signal(syscall.SIGKILL))
+	count(start(dirB), "a crash")
 }
 
 // flinkPipeline copies the input. The second job starts from the last checkpoint of the first.

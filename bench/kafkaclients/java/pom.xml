@@ -24,11 +24,12 @@
         <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-tools</artifactId><version>4.4.0</version></dependency>
       </dependencies>
     </profile>
-    <profile> <!-- Kafka Connect. Its jars must all be of one release. -->
+    <profile> <!-- Kafka Connect and the previous Kafka Streams. Their jars must all be of one release. -->
       <id>connect</id>
       <dependencies>
         <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-runtime</artifactId><version>4.3.1</version></dependency>
         <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-file</artifactId><version>4.3.1</version></dependency>
+        <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-streams</artifactId><version>4.3.1</version></dependency>
       </dependencies>
     </profile>
     <profile> <!-- Flink's mini cluster and its Kafka connector, which brings its own release of the client. -->
