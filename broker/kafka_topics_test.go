@@ -66,11 +66,10 @@ func TestKafkaCreatesAndDeletesTopics(t *testing.T) {
 		require.Len(t, dirs[b.cfg.DataDir].Topics["orders"], 3, "the request waited for the new partition")
 
 		first := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("auto")}}}
-		for i, partitions := range []int{0, 0, 2} { // the response to the request that creates the topic lacks it
-			first.AllowAutoTopicCreation = i == 1
+		for _, first.AllowAutoTopicCreation = range []bool{false, true} {
 			resp, err := first.RequestWith(ctx, cl)
 			require.NoError(t, err)
-			require.Len(t, resp.Topics[0].Partitions, partitions)
+			require.Equal(t, first.AllowAutoTopicCreation, len(resp.Topics[0].Partitions) == 2)
 		}
 
 		deleted, err := (&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{

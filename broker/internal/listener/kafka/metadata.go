@@ -164,11 +164,12 @@ func (c *conn) topicNamed(ctx context.Context, name string) (*wire.TopicInfo, er
 	return one[0].info, one[0].err
 }
 
-// autoCreate creates the missing topics with the client's rights and the default settings. As in Kafka, this response
-// still reports them as unknown, which is how a client learns that they did not exist.
+// autoCreate creates the missing topics with the client's rights and the default settings, and waits for their leaders.
+// Kafka would still report them as unknown, which leaves a kafka-go consumer without an assignment.
 func (c *conn) autoCreate(ctx context.Context, topics []topicLookup) {
 	ctx, cancel := context.WithTimeout(ctx, minAdminTimeout)
 	defer cancel()
+	var added []wire.TopicInfo
 	created := 0
 	for i := range topics {
 		t := &topics[i]
@@ -179,15 +180,18 @@ func (c *conn) autoCreate(ctx context.Context, topics []topicLookup) {
 			t.err = kerr.LeaderNotAvailable
 			continue
 		}
-		_, err := c.createTopic(ctx, &kmsg.CreateTopicsRequestTopic{Topic: *t.name, NumPartitions: -1, ReplicationFactor: -1}, false)
+		t.info, t.err = c.createTopic(ctx, &kmsg.CreateTopicsRequestTopic{Topic: *t.name, NumPartitions: -1, ReplicationFactor: -1}, false)
 		switch {
-		case err == nil, errors.Is(err, protocol.ErrTopicExists): // another client may have been faster
-		case kerr.IsRetriable(kerr.ErrorForCode(errorCode(err))):
+		case errors.Is(t.err, protocol.ErrTopicExists): // another client was faster
+			t.info, t.err = c.topicNamed(ctx, *t.name)
+		case t.err != nil && kerr.IsRetriable(kerr.ErrorForCode(errorCode(t.err))):
 			t.err = kerr.LeaderNotAvailable
-		default:
-			t.err = err
+		}
+		if t.info != nil {
+			added = append(added, *t.info)
 		}
 	}
+	c.server.awaitNewLeaders(ctx, int32(minAdminTimeout.Milliseconds()), added)
 }
 
 // partitionMetadata describes a partition with its current leader. Raft has no set of in-sync replicas, so the replicas
