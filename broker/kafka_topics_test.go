@@ -132,6 +132,7 @@ func TestKafkaAltersConfigs(t *testing.T) {
 			values[c.Key] = c.MaybeValue()
 		}
 		require.Subset(t, values, map[string]string{"num.partitions": "2", "default.replication.factor": "1", "log.segment.bytes": "67108864"})
+		require.Equal(t, "PLAINTEXT://"+b.KafkaAddr(), values["advertised.listeners"])
 	})
 }
 

@@ -79,6 +79,19 @@ func describeEntry(e configEntry, req *kmsg.DescribeConfigsRequest) kmsg.Describ
 
 func decimal[N int | int64 | uint32 | uint64](n N) string { return strconv.FormatInt(int64(n), 10) }
 
+// brokerKeyDocs tell an operator where a value comes from, since it cannot be changed through Kafka's protocol.
+var brokerKeyDocs = map[string]string{
+	"advertised.listeners":             "Set by kafka.advertise. The same listener also serves SASL.",
+	"log.dirs":                         "Set by data_dir.",
+	"auto.create.topics.enable":        "Set by kafka.auto_create_topics.",
+	"num.partitions":                   "Set by kafka.default_partitions.",
+	"transaction.max.timeout.ms":       "Set by kafka.max_transaction_timeout.",
+	"offsets.retention.minutes":        "Set by kafka.offset_retention.",
+	"group.min.session.timeout.ms":     "Set by kafka.min_session_timeout.",
+	"group.max.session.timeout.ms":     "Set by kafka.max_session_timeout.",
+	"group.initial.rebalance.delay.ms": "Set by kafka.initial_rebalance_delay.",
+}
+
 // brokerConfig describes this broker by those of Kafka's keys that have a counterpart. The empty name asks for the
 // dynamic defaults of all brokers, of which there are none.
 func (c *conn) brokerConfig(ctx context.Context, name string) ([]configEntry, error) {
@@ -92,7 +105,9 @@ func (c *conn) brokerConfig(ctx context.Context, name string) ([]configEntry, er
 	}
 	var entries []configEntry
 	add := func(name string, kind kmsg.ConfigType, value string) {
-		entries = append(entries, configEntry{name: name, kind: kind, value: value, source: kmsg.ConfigSourceStaticBrokerConfig})
+		entries = append(entries, configEntry{
+			name: name, kind: kind, value: value, doc: brokerKeyDocs[name], source: kmsg.ConfigSourceStaticBrokerConfig,
+		})
 	}
 	replicas := c.server.defaultReplicas()
 	add("broker.id", kmsg.ConfigTypeInt, self)
@@ -110,7 +125,14 @@ func (c *conn) brokerConfig(ctx context.Context, name string) ([]configEntry, er
 	add("group.min.session.timeout.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.MinSession.Milliseconds())))
 	add("group.max.session.timeout.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.MaxSession.Milliseconds())))
 	add("group.initial.rebalance.delay.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.InitialDelay.Milliseconds())))
+	scheme := "PLAINTEXT://"
+	if cfg.TLS != nil {
+		scheme = "SSL://"
+	}
 	for _, b := range cfg.Brokers() {
+		if b.ID == cfg.Self {
+			add("advertised.listeners", kmsg.ConfigTypeList, scheme+b.Kafka)
+		}
 		if b.ID == cfg.Self && b.Zone != "" {
 			add("broker.rack", kmsg.ConfigTypeString, b.Zone)
 		}
