@@ -23,6 +23,8 @@ type conn struct {
 	clientID  string             // of the first request
 	rdkafka   bool               // ApiVersions has named librdkafka or one of its bindings
 	principal *backend.Principal // nil until the client has authenticated
+	// deleted has the topics of the last DeleteTopics that no Metadata request has asked to create since.
+	deleted map[string]bool
 
 	ctx  context.Context         // ends with the connection
 	stop context.CancelCauseFunc // closes the connection; only the first cause counts

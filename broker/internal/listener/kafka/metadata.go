@@ -165,7 +165,8 @@ func (c *conn) topicNamed(ctx context.Context, name string) (*wire.TopicInfo, er
 }
 
 // autoCreate creates the missing topics with the client's rights and the default settings, and waits for their leaders.
-// Kafka would still report them as unknown, which leaves a kafka-go consumer without an assignment.
+// Kafka creates them in the background and reports them as unknown, which can leave a kafka-go consumer without an
+// assignment. But a client that checks its own deletion must see that the topic is gone, as it would in Kafka.
 func (c *conn) autoCreate(ctx context.Context, topics []topicLookup) {
 	ctx, cancel := context.WithTimeout(ctx, minAdminTimeout)
 	defer cancel()
@@ -174,6 +175,10 @@ func (c *conn) autoCreate(ctx context.Context, topics []topicLookup) {
 	for i := range topics {
 		t := &topics[i]
 		if t.name == nil || protocol.InternalTopic(*t.name, true) || !errors.Is(t.err, protocol.ErrTopicNotFound) {
+			continue
+		}
+		if c.deleted[*t.name] {
+			delete(c.deleted, *t.name)
 			continue
 		}
 		if created++; created > maxAutoCreated {

@@ -174,3 +174,16 @@ func TestMovesAreListedAsReassignments(t *testing.T) {
 	other := &kmsg.ListPartitionReassignmentsRequest{Topics: []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: "t", Partitions: []int32{0}}}}
 	require.Empty(t, roundTrip[*kmsg.ListPartitionReassignmentsResponse](c, other).Topics)
 }
+
+func TestAClientSeesItsOwnDeletionDespiteCreationOnFirstUse(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t, func(c *config) { c.Kafka.AutoCreateTopics = true })
+		c, req := w.dial(), metadataOf(12, "t")
+		req.AllowAutoTopicCreation = true
+		require.Zero(t, roundTrip[*kmsg.DeleteTopicsResponse](c, &kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}}).Topics[0].ErrorCode)
+		w.Meta.Edit(func([]wire.TopicInfo) []wire.TopicInfo { return nil })
+		for _, want := range []error{kerr.UnknownTopicOrPartition, nil} {
+			requireKafkaError(t, want, roundTrip[*kmsg.MetadataResponse](c, req).Topics[0].ErrorCode)
+		}
+	})
+}

@@ -151,6 +151,7 @@ func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) 
 	for _, t := range req.Topics {
 		topics = append(topics, topicLookup{name: t.Topic, uuid: t.TopicID})
 	}
+	c.deleted = map[string]bool{}
 	c.server.cfg.CatchUp(ctx) // a name may belong to another topic by now
 	c.lookUpTopics(ctx, topics)
 	key := func(t *topicLookup) any {
@@ -169,6 +170,7 @@ func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) 
 		case err == nil:
 			out.Topic, out.TopicID = &t.info.Name, c.server.topicUUID(t.info.ID)
 			_, err = c.principal.Do(ctx, &wire.Request{DeleteTopic: &wire.DeleteTopic{Name: t.info.Name, ID: t.info.ID}})
+			c.deleted[t.info.Name] = err == nil
 		case t.name != nil && errors.Is(err, kerr.TopicAuthorizationFailed): // the backend refuses it too, and audits that
 			_, err = c.principal.Do(ctx, &wire.Request{DeleteTopic: &wire.DeleteTopic{Name: *t.name}})
 		}
