@@ -81,12 +81,36 @@ func (w *TopicWriter) Name() string { return w.topic.Name }
 type Queued struct {
 	Start         protocol.Offset // the partition's first offset
 	LogAppendTime int64           // replaces the timestamps of the records; 0 if they keep theirs
+
+	header batch.Header
+	part   Partition
+	// unknown is nil unless the batch has a producer, and the cluster's level lets that continue at any sequence.
+	unknown *unknownProducers
+}
+
+// Finish takes the partition's answer to the batch, and returns the error for the client, which may be ErrResend. For
+// a duplicate, it sets LogAppendTime to that of the original.
+func (q *Queued) Finish(a Ack) error {
+	switch {
+	case a.Err == nil:
+		if a.Duplicate && q.LogAppendTime != 0 {
+			b, _ := q.part.ReadUncommitted(a.Offset, 1, nil) // the original may have been deleted
+			if h, err := batch.ParseHeader(b); err == nil && h.Kafka && h.Producer == q.header.Producer {
+				q.LogAppendTime = h.MaxTimestamp
+			}
+		}
+		return nil
+	case a.Err.Code == protocol.CodeOutOfSequence && q.unknown != nil && !q.part.KnowsProducer(q.header.Producer):
+		q.unknown.refused(a.Epoch, &q.header)
+		return ErrResend
+	}
+	return a.Err
 }
 
 // AppendKafka checks a batch in Kafka's format and queues a copy of it. It blocks while the partition has too much to do,
 // and while overload holds the batch back.
-// An error means that nothing was queued. Otherwise done is called once, and must not block. The listener
-// must not call it while the cluster's level is too low for Kafka's batches.
+// An error means that nothing was queued. Otherwise done is called once, and must not block; its
+// argument is for [Queued.Finish]. The listener must not call it while the cluster's level is too low for Kafka's batches.
 func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partition, raw []byte, done func(Ack)) (q Queued, err error) {
 	p, begun := w.request.p, time.Now()
 	pr := Producer{
@@ -101,6 +125,12 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 	h, b, err := w.check(&pr, raw, q.LogAppendTime)
 	if err != nil {
 		return q, err
+	}
+	if q.header, q.part = h, pr.part; h.Producer != 0 && p.b.checkSafeguards() == nil {
+		q.unknown = &p.b.replicaState(pr.tp, pr.part).unknown
+		if err := q.unknown.arrived(ctx, pr.part, &h); err != nil {
+			return q, err
+		}
 	}
 	ticket, err := p.admitBatches(ctx, &p.requests, pr.tp, b)
 	if err != nil {

@@ -16,6 +16,7 @@ type replicaState struct {
 	sequencer sequencer
 	times     timeIndex
 	gate      transactionGate
+	unknown   unknownProducers
 	start     atomic.Pointer[TimedOffset] // caches the epoch at the start of the log, which lag monitors keep asking for
 }
 

@@ -281,24 +281,6 @@ func (p *Principal) ListTransactionalIDs(ctx context.Context) (all []wire.Transa
 	return all, nil
 }
 
-// OpenTransaction describes a transaction that has not ended in a partition.
-type OpenTransaction struct {
-	state.OpenTransaction
-	FirstAppend int64 // Unix ms; 0 unless HasRecords is set
-}
-
-// OpenTransactions returns the transactions that are open in the partition.
-func (r *PartitionReader) OpenTransactions() (all []OpenTransaction) {
-	for _, t := range r.part.OpenTransactions() {
-		open := OpenTransaction{OpenTransaction: t}
-		if t.HasRecords {
-			open.FirstAppend, _ = r.part.AppendTime(t.First) // the records may have been deleted
-		}
-		all = append(all, open)
-	}
-	return all
-}
-
 // AwaitCommits moves Next past the records of the transactions that may commit without another request to a group.
 //
 // Kafka's end offset covers open transactions, and Streams and Connect rely on that when they restore their state: they

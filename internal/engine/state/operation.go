@@ -39,8 +39,9 @@ const (
 	codeCursorAckFiltered = 28
 	codeQueueReplay       = 29
 
-	codeQueueImport  = 30 // these from VersionSafeguards on
-	codeKeysBackfill = 31
+	codeQueueImport    = 30 // these from VersionSafeguards on
+	codeKeysBackfill   = 31
+	codeProducerResume = 32
 )
 
 // OpHeaderSize is what one operation takes in a command beside its payload.
@@ -76,7 +77,7 @@ func (o Op) String() string {
 		codeTransactionBegin: "transaction-begin", codeTransactionPrepare: "transaction-prepare",
 		codeTransactionCommit: "transaction-commit", codeTransactionAbort: "transaction-abort",
 		codeRemoveFinished: "remove-finished", codeRefuseAppend: "refuse-append", codeQueueImport: "queue-import",
-		codeMarkHandled: "mark-handled", codeForgetHandled: "forget-handled",
+		codeMarkHandled: "mark-handled", codeForgetHandled: "forget-handled", codeProducerResume: "producer-resume",
 		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay", codeKeysBackfill: "keys-backfill",
 	}
 	if int(o.code) < len(names) && names[o.code] != "" {
@@ -90,6 +91,8 @@ func (s *State) Apply(o Op) Result {
 	switch o.code {
 	case codeProducerOpen:
 		return s.producerOpen(o.payload)
+	case codeProducerResume:
+		return s.producerResume(o.payload)
 	case codeCursorOpen:
 		return s.cursorOpen(o.payload)
 	case codeCursorActivate:

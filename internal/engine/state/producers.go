@@ -132,7 +132,7 @@ func (s *State) admit(h *batch.Header) (*producer, Result, bool) {
 // duplicate returns the answer to a batch whose sequences the producer has used before.
 func (p *producer) duplicate(seq protocol.Sequence, count uint32) Result {
 	switch offset, ok := p.find(seq, uint64(count)); {
-	case !ok:
+	case !ok || offset == unknownRun:
 		return Result{Code: protocol.CodeProducerUnknown}
 	case offset >= rejectedBit:
 		return rejection(protocol.Code(offset - rejectedBit))

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"encoding/binary"
+
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -34,12 +36,12 @@ func (s *State) admitKafka(h *batch.Header) (*producer, Result, bool) {
 	return nil, p.duplicate(p.next-behind, h.Count), false
 }
 
-// admitNewKafka admits a producer that is not in the table. A first sequence other than 0 means that the batch has
-// overtaken an earlier one, which accepting it would lose. But a producer that was evicted must be able to continue,
-// because some clients cannot recover from a refusal. The caller must record the batch: a checkpoint cannot hold a
-// producer that has a sequence but no run.
+// admitNewKafka admits a producer that is not in the table. A first sequence other than 0 may mean that the batch has
+// overtaken an earlier one, which accepting it would lose, so it needs a ProducerResume. Earlier versions lack that
+// operation, and let any producer continue that may have been evicted. The caller must record the batch: a checkpoint
+// cannot hold a producer that has a sequence but no run.
 func (s *State) admitNewKafka(h *batch.Header) (*producer, Result, bool) {
-	if h.BaseSequence != 0 && !s.producers.mayHaveForgotten() {
+	if h.BaseSequence != 0 && (s.cursors.version >= VersionSafeguards || !s.producers.mayHaveForgotten()) {
 		return nil, Result{Code: protocol.CodeOutOfSequence}, false
 	}
 	p := s.producers.admit(h.Producer, h.ProducerEpoch)
@@ -48,4 +50,51 @@ func (s *State) admitNewKafka(h *batch.Header) (*producer, Result, bool) {
 	}
 	p.next = h.BaseSequence
 	return p, Result{}, true
+}
+
+// unknownRun is the offset of a run whose fate the partition does not know.
+const unknownRun = rejectedBit + protocol.Offset(protocol.CodeProducerUnknown)
+
+// ProducerResume lets a Kafka producer that the partition does not know continue at a sequence other than 0. It does
+// not affect a producer that is known. It needs VersionSafeguards.
+func ProducerResume(id protocol.ProducerID, epoch protocol.ProducerEpoch, next protocol.Sequence) Op {
+	return Op{codeProducerResume, binary.BigEndian.AppendUint64(ProducerOpen(id, epoch).payload, uint64(next))}
+}
+
+func (s *State) producerResume(payload []byte) Result {
+	d := decoder{b: payload}
+	id, epoch, next := protocol.ProducerID(d.u64()), protocol.ProducerEpoch(d.u32()), protocol.Sequence(d.u64())
+	switch {
+	case s.cursors.version < VersionSafeguards || d.err != nil || id == 0 || id.Named() || next == 0 || next >= batch.KafkaSequences:
+		return Result{Code: protocol.CodeInvalidRequest}
+	case s.producers.byID[id] != nil:
+		return Result{}
+	}
+	p := s.producers.admit(id, epoch)
+	if p == nil {
+		return Result{Code: protocol.CodeLimitExceeded}
+	}
+	p.next = next - 1
+	p.record(unknownRun, 1)
+	return Result{}
+}
+
+// ActiveProducer describes a producer without a name that has written to a partition.
+type ActiveProducer struct {
+	ID           protocol.ProducerID
+	Epoch        protocol.ProducerEpoch
+	LastSequence int32 // as Kafka counts; -1 if the epoch has none yet
+	LastUsed     int64 // Unix ms
+}
+
+// ActiveProducers returns the producers without a name, the least recently used first.
+func (s *State) ActiveProducers() (all []ActiveProducer) {
+	for p := s.producers.anonymous.oldest; p != nil; p = p.newer {
+		last := int32(-1)
+		if p.next > 0 {
+			last = int32((p.next - 1) % batch.KafkaSequences)
+		}
+		all = append(all, ActiveProducer{p.id, p.epoch, last, p.used})
+	}
+	return all
 }

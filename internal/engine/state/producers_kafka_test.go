@@ -72,6 +72,26 @@ func TestEvictedKafkaProducerContinuesAndWraps(t *testing.T) {
 	}...))
 }
 
+func TestAnEvictedKafkaProducerMustBeResumed(t *testing.T) {
+	p := &compacted{t: t, s: New(10, 10)}
+	send := func(id protocol.ProducerID, sequence protocol.Sequence) Result {
+		p.restart()
+		p.s.BeginOps(&Command{version: VersionSafeguards})
+		r, _ := p.s.Append(&batch.Header{Kafka: true, Producer: id, BaseSequence: sequence, Count: 1}, 1)
+		return r
+	}
+	require.Equal(t, protocol.CodeInvalidRequest, p.s.Apply(ProducerResume(1, 0, 9)).Code, "the version is too low")
+	for id := range protocol.ProducerID(11) {
+		require.Zero(t, send(id+1, 0).Code)
+	}
+	require.Equal(t, outOfSequence(0), send(1, 9), "it may have overtaken another batch")
+	require.Zero(t, p.s.Apply(ProducerResume(1, 0, 9)))
+	require.Equal(t, Result{Code: protocol.CodeProducerUnknown}, send(1, 8))
+	require.Zero(t, p.s.Apply(ProducerResume(1, 0, 20)), "it is known now")
+	require.Equal(t, Result{A: 11}, send(1, 9))
+	require.Equal(t, Result{A: 11, B: 1}, send(1, 9))
+}
+
 func TestKafkaBatchesInACompactedPartition(t *testing.T) {
 	p := newCompacted(t, keyindex.Config{MaxKeys: 1})
 	send := func(key string, id protocol.ProducerID, epoch protocol.ProducerEpoch, sequence protocol.Sequence) Result {

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -190,8 +191,8 @@ func (b *pendingBatch) await(ctx context.Context) error {
 			return protocol.Errorf(protocol.CodeTimeout, "the batch was not committed within the request's timeout, but may still be")
 		}
 	}
-	if ack.Err != nil {
-		return ack.Err
+	if err := b.queued.Finish(ack); err != nil {
+		return err
 	}
 	b.result.BaseOffset, b.result.LogStartOffset = int64(ack.Offset), int64(b.queued.Start)
 	if ms := b.queued.LogAppendTime; ms != 0 {
@@ -203,6 +204,9 @@ func (b *pendingBatch) await(ctx context.Context) error {
 func produceErrorCode(err error, version int16) int16 {
 	if fromCoordinator(err) { // as in Kafka, because every client retries that code, and knows that nothing was appended
 		return joinErrorCode(err, version >= 11, kerr.NotEnoughReplicas)
+	}
+	if errors.Is(err, backend.ErrResend) { // for the same reason
+		return kerr.NotEnoughReplicas.Code
 	}
 	switch backend.AsError(err).Code {
 	case protocol.CodeInvalidRequest, protocol.CodeUnsupported:

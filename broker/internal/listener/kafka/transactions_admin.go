@@ -89,7 +89,6 @@ func compileIDPattern(pattern string) (re *regexp.Regexp, ok bool) {
 	return re, err == nil
 }
 
-// describeProducers lists the producers that have an open transaction, which is what tools use it for.
 func (c *conn) describeProducers(ctx context.Context, req *kmsg.DescribeProducersRequest) *kmsg.DescribeProducersResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
 	request := c.principal.Fetch(ctx)
@@ -114,14 +113,11 @@ func activeProducers(topic *backend.TopicReader, partition int32) (all []kmsg.De
 	if err != nil {
 		return nil, err
 	}
-	for _, t := range reader.OpenTransactions() {
-		p := kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
-			ProducerID: int64(t.Producer), ProducerEpoch: int32(t.Epoch), LastSequence: -1, LastTimestamp: -1, CoordinatorEpoch: -1, CurrentTxnStartOffset: -1,
-		}
-		if t.HasRecords {
-			p.CurrentTxnStartOffset, p.LastTimestamp = int64(t.First), t.FirstAppend
-		}
-		all = append(all, p)
+	for _, p := range reader.ActiveProducers() {
+		all = append(all, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
+			ProducerID: int64(p.ID), ProducerEpoch: int32(p.Epoch), LastSequence: p.LastSequence, LastTimestamp: p.LastUsed,
+			CoordinatorEpoch: -1, CurrentTxnStartOffset: p.TransactionStart,
+		})
 	}
 	return all, nil
 }

@@ -174,6 +174,10 @@ type Partition interface {
 	Append(ctx context.Context, b []byte, done func(Ack)) error
 	// OpenProducer makes the producer known and returns the sequence it goes on with.
 	OpenProducer(context.Context, protocol.ProducerID, protocol.ProducerEpoch) (protocol.Sequence, protocol.Epoch, error)
+	// KnowsProducer reports whether the partition has the sequence of a producer.
+	KnowsProducer(protocol.ProducerID) bool
+	// ActiveProducers returns the producers without a name.
+	ActiveProducers() []state.ActiveProducer
 	// Prepare is Do for a state.TransactionPrepare. Like Append, it blocks while the partition has too much to do.
 	Prepare(context.Context, state.Op) error
 	// OpenTransaction returns the open transaction of a producer, and OpenTransactions all of them.

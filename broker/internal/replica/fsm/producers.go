@@ -1,0 +1,21 @@
+package fsm
+
+import (
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// KnowsProducer reports whether the partition has the sequence of a producer.
+func (m *Machine) KnowsProducer(id protocol.ProducerID) bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	_, _, known := m.st.Producer(id)
+	return known
+}
+
+// ActiveProducers is state.State.ActiveProducers.
+func (m *Machine) ActiveProducers() []state.ActiveProducer {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.st.ActiveProducers()
+}
