@@ -89,6 +89,7 @@ var fileKinds = []fileKind{
 	{name: "last-index", path: inLog + `/\d+\.idx last`},
 	{name: "last-refs", path: inLog + `/\d+\.ref last`},
 	{name: "last-bulk", path: inLog + `/\d+\.\d+\.bulk last`},
+	{name: "time-blocks", path: inLog + `/(\d+|dropped)\.tix( \w+)?`},
 	{name: "temporary", path: `.*\.(tmp|new)`, optional: true},
 
 	{name: "keys-dir", path: inKeys, index: true},

@@ -3,11 +3,10 @@ package backend
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"sort"
 
-	"github.com/trunkline/trunkline/internal/engine/consume"
+	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -20,17 +19,24 @@ const (
 	// timeScanBytes is how much of the log a search reads at once.
 	timeScanBytes = 256 << 10
 
-	noTimestamp = math.MinInt64
+	noTimestamp = seglog.NoTimestamp
 )
 
+// timedLog is what a timeIndex reads.
+type timedLog interface {
+	Bounds() (start, next protocol.Offset)
+	Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error)
+	TimeBlocks(from protocol.Offset) ([]seglog.TimeBlock, error)
+}
+
 // timeIndex finds the records of one replica by their timestamps, which are in no order. It divides the log into blocks,
-// and keeps the running maximum of their timestamps. Searches build it as far as they need it, so appends do no work for
-// it, and a search in the part that it covers reads one block.
+// and keeps the running maximum of their timestamps. Searches load it from the maxima that are stored with the segments,
+// as far as they need it, and then read one block. They scan only the compacted records that came with a snapshot.
 //
 // Retention and compaction remove records without its knowledge, so a block's maximum is only an upper bound. A search
 // that reads a block in vain corrects it.
 type timeIndex struct {
-	part  consume.Partition
+	part  timedLog
 	slots chan struct{} // Backend.timeScanSlots
 	turn  chan struct{} // holds a token during a search, which owns the following
 
@@ -69,7 +75,7 @@ func (x *timeIndex) search(ctx context.Context, end protocol.Offset, ms int64, g
 		var err error
 		switch {
 		case covered < end && (greatest || highest < ms):
-			err = x.read(ctx, covered, x.add)
+			err = x.extend(ctx, covered)
 		case highest < ms:
 			return nil, nil
 		case greatest:
@@ -91,7 +97,7 @@ func (x *timeIndex) search(ctx context.Context, end protocol.Offset, ms int64, g
 var errSearchTimeout = protocol.Errorf(protocol.CodeTimeout, "the search by timestamp has not finished; the next one continues it")
 
 // read visits some batches, beginning with the one that holds from, until visit returns false.
-func (x *timeIndex) read(ctx context.Context, from protocol.Offset, visit func(*batch.Header, []byte) bool) (err error) {
+func (x *timeIndex) read(ctx context.Context, from protocol.Offset, visit func(seglog.TimeBlock, []byte) bool) (err error) {
 	if ctx.Err() != nil {
 		return errSearchTimeout
 	}
@@ -108,10 +114,9 @@ func (x *timeIndex) read(ctx context.Context, from protocol.Offset, visit func(*
 		if err != nil {
 			return err
 		}
-		if h.Length == batch.HeaderSize { // a sparse batch without records
-			h.MaxTimestamp = noTimestamp
-		}
-		if !visit(&h, rest[:h.Length]) {
+		var summary seglog.TimeBlock
+		summary.Add(&h)
+		if !visit(summary, rest[:h.Length]) {
 			break
 		}
 		rest = rest[h.Length:]
@@ -119,8 +124,25 @@ func (x *timeIndex) read(ctx context.Context, from protocol.Offset, visit func(*
 	return nil
 }
 
-// add extends the index by the next batch of the log.
-func (x *timeIndex) add(h *batch.Header, _ []byte) bool {
+// extend adds some of the offsets from from on, where the index ends.
+func (x *timeIndex) extend(ctx context.Context, from protocol.Offset) error {
+	if ctx.Err() != nil {
+		return errSearchTimeout
+	}
+	x.slots <- struct{}{}
+	stored, err := x.part.TimeBlocks(from)
+	<-x.slots
+	if len(stored) == 0 && err == nil {
+		return x.read(ctx, from, x.add)
+	}
+	for _, b := range stored {
+		x.add(b, nil)
+	}
+	return err
+}
+
+// add extends the index by the next batches of the log.
+func (x *timeIndex) add(h seglog.TimeBlock, _ []byte) bool {
 	if n := len(x.blocks); n == 0 {
 		x.blocks = append(x.blocks, timeBlock{max: noTimestamp, running: noTimestamp})
 	} else if last := x.blocks[n-1]; last.bytes >= x.blockBytes {
@@ -130,7 +152,7 @@ func (x *timeIndex) add(h *batch.Header, _ []byte) bool {
 		x.blocks = append(x.blocks, timeBlock{max: noTimestamp, running: last.running})
 	}
 	b := &x.blocks[len(x.blocks)-1]
-	*b = timeBlock{h.Next(), max(b.max, h.MaxTimestamp), max(b.running, h.MaxTimestamp), b.bytes + int(h.Length)}
+	*b = timeBlock{h.Next, max(b.max, h.MaxTimestamp), max(b.running, h.MaxTimestamp), b.bytes + int(h.Bytes)}
 	return true
 }
 
@@ -173,12 +195,12 @@ func (x *timeIndex) searchBlock(ctx context.Context, start protocol.Offset, ms i
 	if i > 0 {
 		from = x.blocks[i-1].next
 	}
-	visit := func(h *batch.Header, b []byte) bool {
+	visit := func(h seglog.TimeBlock, b []byte) bool {
 		below := h.MaxTimestamp
 		if below >= ms {
 			found, below = searchBatch(b, from, ms)
 		}
-		from, highest = h.Next(), max(highest, below)
+		from, highest = h.Next, max(highest, below)
 		return found == nil && from < x.blocks[i].next
 	}
 	for from < x.blocks[i].next {
@@ -192,21 +214,25 @@ func (x *timeIndex) searchBlock(ctx context.Context, start protocol.Offset, ms i
 }
 
 // searchBatch returns the first record at or after from with a timestamp of at least ms, or else the greatest timestamp of
-// those records. It skips what it cannot decode, because the records of native batches are stored unchecked.
+// those records. The records of native batches are stored unchecked. If they cannot be decoded, it returns the first
+// offset that may match, where a consumer is told so.
 func searchBatch(b []byte, from protocol.Offset, ms int64) (found *TimedOffset, highest int64) {
 	highest = noTimestamp
 	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
-	if err != nil {
-		return nil, highest
-	}
-	for r, ok := it.Next(); ok; r, ok = it.Next() {
-		switch {
-		case it.Offset() < from:
-		case r.Timestamp >= ms:
-			return &TimedOffset{it.Offset(), it.Header().Epoch, r.Timestamp}, highest
-		default:
-			highest = max(highest, r.Timestamp)
+	if err == nil {
+		for r, ok := it.Next(); ok; r, ok = it.Next() {
+			switch {
+			case it.Offset() < from:
+			case r.Timestamp >= ms:
+				return &TimedOffset{it.Offset(), it.Header().Epoch, r.Timestamp}, highest
+			default:
+				highest = max(highest, r.Timestamp)
+			}
+		}
+		if err = it.Err(); err == nil {
+			return nil, highest
 		}
 	}
-	return nil, highest
+	h, _ := batch.ParseHeader(b) // the read has checked it
+	return &TimedOffset{max(from, h.BaseOffset), h.Epoch, h.MaxTimestamp}, highest
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/testsize"
@@ -36,6 +37,32 @@ func scanTimestamps(t *testing.T, part *consumetest.Partition, ms int64, greates
 	return found
 }
 
+// storedTimes is a partition that has stored blocks for some of its offsets.
+type storedTimes struct {
+	*consumetest.Partition
+	blocks []seglog.TimeBlock
+}
+
+func (s *storedTimes) TimeBlocks(from protocol.Offset) ([]seglog.TimeBlock, error) {
+	for i, b := range s.blocks {
+		if b.From <= from && from < b.Next {
+			return s.blocks[i : i+1], nil
+		}
+	}
+	return nil, nil
+}
+
+// store adds a block for the batch at an offset.
+func (s *storedTimes) store(t *testing.T, at protocol.Offset) {
+	b, err := s.Read(at, 1, nil)
+	require.NoError(t, err)
+	h, err := batch.ParseHeader(b)
+	require.NoError(t, err)
+	var block seglog.TimeBlock
+	block.Add(&h)
+	s.blocks = append(s.blocks, block)
+}
+
 // TestTimeIndexAgreesWithAScan mixes searches with appends, retention, compaction and merges of blocks.
 func TestTimeIndexAgreesWithAScan(t *testing.T) {
 	for seed := range testsize.Seeds(20, 4) {
@@ -43,7 +70,8 @@ func TestTimeIndexAgreesWithAScan(t *testing.T) {
 		if seed%2 == 0 {
 			part = consumetest.NewCompacted(keyindex.Config{})
 		}
-		x := timeIndex{part: part, slots: make(chan struct{}, 1), turn: make(chan struct{}, 1), blockBytes: 200}
+		stored := &storedTimes{Partition: part}
+		x := timeIndex{part: stored, slots: make(chan struct{}, 1), turn: make(chan struct{}, 1), blockBytes: 200}
 		var ends []protocol.Offset
 		for step := range int64(100) {
 			records := make([]batch.Record, 1+rng.IntN(3))
@@ -51,7 +79,9 @@ func TestTimeIndexAgreesWithAScan(t *testing.T) {
 				records[i] = batch.Record{Key: fmt.Append(nil, rng.IntN(20)), Value: []byte("v"), Timestamp: step + rng.Int64N(60) - 10}
 			}
 			next := part.Write(records...) + protocol.Offset(len(records))
-			ends = append(ends, next)
+			if ends = append(ends, next); rng.IntN(3) > 0 {
+				stored.store(t, next-1)
+			}
 			switch action := rng.IntN(20); {
 			case action == 0 && part.Compacted():
 				part.SetStart(ends[rng.IntN(len(ends))])
@@ -73,7 +103,7 @@ func TestTimeIndexAgreesWithAScan(t *testing.T) {
 
 // countedReads counts the reads of a partition, and calls onRead for each.
 type countedReads struct {
-	*consumetest.Partition
+	storedTimes
 	reads  int
 	onRead func()
 }
@@ -87,7 +117,7 @@ func (c *countedReads) Read(from protocol.Offset, _ int, dst []byte) ([]byte, er
 func TestTimeIndexReadsTheLogOnce(t *testing.T) {
 	const n = 100
 	ctx, cancel := context.WithCancel(t.Context())
-	part := &countedReads{Partition: consumetest.New()}
+	part := &countedReads{storedTimes: storedTimes{Partition: consumetest.New()}}
 	part.onRead = func() {
 		if part.reads == n/2 {
 			cancel()
@@ -105,4 +135,33 @@ func TestTimeIndexReadsTheLogOnce(t *testing.T) {
 		require.EqualValues(t, ms, found.Offset)
 	}
 	require.Equal(t, 2*n, part.reads, "each batch is read once for the index, and once as a result")
+}
+
+func TestTheFirstSearchReadsOneBlock(t *testing.T) {
+	const n = 100
+	part := &countedReads{storedTimes: storedTimes{Partition: consumetest.New()}, onRead: func() {}}
+	for i := range int64(n) {
+		part.store(t, part.Write(batch.Record{Timestamp: i}))
+	}
+	x := timeIndex{part: part, slots: make(chan struct{}, 1), turn: make(chan struct{}, 1), blockBytes: 1}
+	found, err := x.search(t.Context(), n, 0, true)
+	require.NoError(t, err)
+	require.EqualValues(t, n-1, found.Offset)
+	require.Equal(t, 1, part.reads)
+}
+
+func TestASearchStopsAtABatchThatCannotBeDecoded(t *testing.T) {
+	part := &storedTimes{Partition: consumetest.New()}
+	b := consumetest.MakeBatch(1, 0, 1, 10)
+	b[batch.HeaderSize] = 0xc1
+	batch.SetProducer(b, 1, 0, 0)
+	_, _, err := part.Put(b)
+	require.NoError(t, err)
+	h, err := batch.ParseHeader(b)
+	require.NoError(t, err)
+	part.Write(batch.Record{Timestamp: h.MaxTimestamp})
+	x := timeIndex{part: part, slots: make(chan struct{}, 1), turn: make(chan struct{}, 1), blockBytes: 1}
+	found, err := x.search(t.Context(), 2, h.MaxTimestamp, false)
+	require.NoError(t, err)
+	require.Zero(t, found.Offset)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
+	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
@@ -218,6 +219,9 @@ func (p *Partition) OpenProducer(ctx context.Context, id protocol.ProducerID, e 
 	r, err := p.Do(ctx, state.ProducerOpen(id, e))
 	return protocol.Sequence(r.A), p.Epoch(), err
 }
+
+// TimeBlocks returns none, because the partition has no segments.
+func (*Partition) TimeBlocks(protocol.Offset) ([]seglog.TimeBlock, error) { return nil, nil }
 
 // ReadIndex succeeds while the partition is led here.
 func (p *Partition) ReadIndex(context.Context) error {

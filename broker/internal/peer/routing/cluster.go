@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
+	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
@@ -196,6 +197,8 @@ type Partition interface {
 	LedFor() time.Duration
 	// AppendTime returns when the record at an offset was appended, Unix ms.
 	AppendTime(protocol.Offset) (int64, error)
+	// TimeBlocks returns the stored maxima of the records' timestamps from an offset on. It may return none.
+	TimeBlocks(from protocol.Offset) ([]seglog.TimeBlock, error)
 	// Compacted reports whether the replica has a key index. A leader that serves has one if its topic is compacted.
 	Compacted() bool
 	// ViewKeys calls read with a consistent view of the key index, which covers every append that was acknowledged.

@@ -128,7 +128,7 @@ func (l *Log) rewrite(old []*segment, fetch Fetch) (Repaired, error) {
 	c := copier{l: l, seg: seg, removed: l.discardable(), fetch: fetch, at: seg.base, index: indexBuilder{every: l.opts.IndexEveryBytes, last: -1}}
 	err := c.writeFile()
 	if err == nil {
-		err = l.replace(old, seg, c.index.entries)
+		err = l.replace(old, seg, c.index.entries, c.times)
 	}
 	if err != nil {
 		_ = l.whileOpen(func() error { return l.remove(filepath.Join(l.dir, rewriteName)) }) // or Open removes it
@@ -148,7 +148,7 @@ func (l *Log) whileOpen(f func() error) error {
 }
 
 // replace puts the rewritten file in the place of the old segments. It excludes all reads, which open files by name.
-func (l *Log) replace(old []*segment, seg *segment, index []entry) error {
+func (l *Log) replace(old []*segment, seg *segment, index []entry, times []TimeBlock) error {
 	l.measuring.Lock()
 	defer l.measuring.Unlock()
 	l.writer.Lock()
@@ -166,6 +166,7 @@ func (l *Log) replace(old []*segment, seg *segment, index []entry) error {
 		return l.fail("swap segments", err)
 	}
 	_, _ = writeIndex(l.fs, fileName(l.dir, seg.base, indexSuffix), 0, index, nil, false) // Inv5
+	l.saveTimes(seg, times)
 	l.measured = l.measured.Without(new(offsetset.Range(seg.base, seg.next)))
 	l.hints.clear()
 	l.mu.Lock()
@@ -189,6 +190,7 @@ type copier struct {
 	at       protocol.Offset
 	last     batch.Header // of the newest batch that was written
 	index    indexBuilder
+	times    timeBlocks
 	copied   Repaired // all batches with records
 	repaired Repaired // those among them that were fetched
 }
@@ -279,6 +281,7 @@ func (c *copier) skipTo(end protocol.Offset, epoch protocol.Epoch, time int64) {
 
 func (c *copier) write(b []byte, h *batch.Header) {
 	c.index.add(c.seg.size, h.BaseOffset, h.AppendTime)
+	c.times.add(h)
 	_, _ = c.out.Write(b)
 	c.seg.size += int64(len(b))
 	c.at, c.last = h.Next(), *h

@@ -7,8 +7,10 @@
 //	00000000000000000000.idx   sealed     entry | entry | ...
 //	00000000000000052107.log   active     batch | batch | ... (torn tail)    receives the appends
 //	00000000000000052107.idx   active     entry | ...                        the newest entries are still in memory
+//	00000000000000052107.tix   either     block | block | ...                the newest blocks are still in memory
 //	00000000000000052107.ref   either     ref | ref | ...                    exists only if batches are linked
 //	00000000000000052107.0.bulk           a hard link to a file of the Raft log; numbered from 0
+//	dropped.tix                           block | block | ...                those of deleted segments
 //
 // The index has an entry for the segment's first batch, and for each first batch that is at least
 // Options.IndexEveryBytes after the previous entry. An entry is 24 bytes, big-endian. A different layout would need a
@@ -19,6 +21,17 @@
 //	|  8  i64| append time of the batch, Unix milliseconds   |
 //	| 16  u32| position of the batch in the .log file        |
 //	| 20  u32| CRC32C over [0:20)                            |
+//	+--------+-----------------------------------------------+
+//
+// A [TimeBlock] has the greatest timestamp of the records in about 1 MiB of batches, so that a search by these
+// timestamps reads one block. The blocks of a file may be in any order, overlap, and leave gaps:
+//
+//	+--------+-----------------------------------------------+
+//	|  0  u64| first offset                                  |
+//	|  8  u64| offset after the last                         |
+//	| 16  i64| greatest timestamp, Unix milliseconds         |
+//	| 24  u32| size of the batches                           |
+//	| 28  u32| CRC32C over [0:28)                            |
 //	+--------+-----------------------------------------------+
 //
 // [Log.Link] adds a batch that the Raft log already has in a bulk file. The batch leaves a hole in the .log file, so
@@ -60,6 +73,7 @@
 //	Inv10 Sync writes the refs, and Open truncates them with the segment. A lost ref or linked file reads as zeros,
 //	      which damages exactly its own batches.
 //	Inv11 Inspect changes nothing. Open never deletes a file with records below keepBelow because another is missing.
+//	Inv12 Time blocks are only hints, and are never fsynced. A missing or damaged one is rebuilt when it is needed.
 //
 // Open finds damage at the end of each segment, a read finds it in what it returns, and Verify finds it anywhere. Reads
 // of other ranges are unaffected. Repair works in place, because all replicas have the same bytes at the same offsets.

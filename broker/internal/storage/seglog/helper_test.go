@@ -2,6 +2,7 @@ package seglog
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -86,14 +87,16 @@ func open(t testing.TB, fs storefs.FS, keepBelow protocol.Offset, o Options) *Lo
 	return l
 }
 
-// names returns the files of a log's directory.
+// names returns the files of a log's directory, apart from the time blocks.
 func names(t testing.TB, fs storefs.FS) []string {
 	t.Helper()
 	entries, err := fs.ReadDir(testDir)
 	require.NoError(t, err)
 	var out []string
 	for _, e := range entries {
-		out = append(out, e.Name())
+		if !strings.HasSuffix(e.Name(), timesSuffix) {
+			out = append(out, e.Name())
+		}
 	}
 	return out
 }

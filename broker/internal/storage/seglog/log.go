@@ -18,6 +18,9 @@ import (
 // maxPendingEntries is how many index entries wait in memory before they are written in one go.
 const maxPendingEntries = 64
 
+// maxPendingTimes is the same for time blocks.
+const maxPendingTimes = 8
+
 // Log is one partition's records on disk. Make one with Open or Create.
 //
 // Lock order: rewriting, measuring, writer, life, mu, then those of segment, hints and Cache.
@@ -46,6 +49,7 @@ type Log struct {
 	segments []*segment // by offset, dense; the last one is active; never empty
 	pending  []entry    // newest index entries of the active segment
 	flushed  int64      // number of its entries in the .idx file
+	times    timeBlocks // of the active segment
 	tail     tail
 	views    []*View
 
@@ -195,6 +199,9 @@ func (l *Log) write(b []byte) error {
 // publish ends an append. staged is the batch's place in the tail, nil for none. writer is held.
 func (l *Log) publish(staged *chunk, h *batch.Header, time int64) error {
 	l.show(staged, h, time)
+	if len(l.times) > maxPendingTimes {
+		l.flushTimes(false)
+	}
 	if len(l.pending) >= maxPendingEntries {
 		if err := l.flushIndex(false); err != nil {
 			return l.fail("write index", err)
@@ -223,6 +230,7 @@ func (l *Log) show(staged *chunk, h *batch.Header, time int64) {
 	}
 	a.size += int64(h.Length)
 	a.next, a.lastTime = h.Next(), time
+	l.times.add(h)
 	l.tail.publish(staged, h, int(h.Length))
 	l.bytes.Add(int64(h.Length))
 	l.next.Store(uint64(h.Next()))
@@ -250,6 +258,7 @@ func (l *Log) flushIndex(sync bool) error {
 
 // syncActive makes the active segment durable: data, refs, index and names.
 func (l *Log) syncActive() error {
+	l.flushTimes(false)
 	if err := l.flushIndex(true); err != nil {
 		return err
 	}
@@ -296,6 +305,7 @@ func (l *Log) checkName(f *segmentFile) error {
 // roll seals the active segment and begins the next one: Inv3.
 func (l *Log) roll() error {
 	failpoint.Hit("beforeRoll")
+	l.flushTimes(true)
 	if err := l.syncActive(); err != nil {
 		return err
 	}
@@ -351,6 +361,7 @@ func (l *Log) Close() error {
 	}
 	var first error
 	if l.failed == nil {
+		l.flushTimes(true)
 		first = l.flushIndex(false)
 	}
 	l.life.Lock()

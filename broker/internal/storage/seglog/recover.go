@@ -18,7 +18,7 @@ type files struct {
 	companions []sidecarFile
 }
 
-// sidecarFile is a file that is of use only beside its segment's .log file: an index, refs or a linked file.
+// sidecarFile is a file that is of use only beside its segment's .log file: an index, time blocks, refs or a linked file.
 type sidecarFile struct {
 	name  string
 	base  protocol.Offset
@@ -29,11 +29,12 @@ func parseSidecar(name string) (sidecarFile, bool) {
 	if base, link, ok := parseLinkName(name); ok {
 		return sidecarFile{name, base, link + 1}, true
 	}
-	base, ok := parseFileName(name, indexSuffix)
-	if !ok {
-		base, ok = parseFileName(name, refSuffix)
+	for _, suffix := range []string{indexSuffix, timesSuffix, refSuffix} {
+		if base, ok := parseFileName(name, suffix); ok {
+			return sidecarFile{name: name, base: base}, true
+		}
 	}
-	return sidecarFile{name: name, base: base}, ok
+	return sidecarFile{}, false
 }
 
 type foundSegment struct {
@@ -180,6 +181,9 @@ func (in *Inspection) Open() (*Log, error) {
 	err := r.remove(in.cut, in.orphans)
 	if err == nil {
 		err = r.cut(last)
+	}
+	if err == nil {
+		err = l.cutTimes()
 	}
 	if err == nil && in.rewrite {
 		err = r.rewrite(last.seg)

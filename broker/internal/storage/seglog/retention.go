@@ -83,13 +83,14 @@ func (l *Log) detachBelow(o protocol.Offset) *segment {
 // deleteFiles removes a segment for good before it returns, so that after a crash no later segment can be gone while
 // this one is back. Its links go after that: back without them, it would be damaged. Open removes those that a crash leaves.
 func (l *Log) deleteFiles(s *segment) error {
+	l.dropTimes(s)
 	if err := l.remove(fileName(l.dir, s.base, logSuffix), fileName(l.dir, s.base, indexSuffix)); err != nil {
 		return err
 	}
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return err
 	}
-	names := append(s.strays, fileName(l.dir, s.base, refSuffix))
+	names := append(s.strays, fileName(l.dir, s.base, timesSuffix), fileName(l.dir, s.base, refSuffix))
 	for link := range s.links {
 		names = append(names, linkName(l.dir, s.base, link))
 	}

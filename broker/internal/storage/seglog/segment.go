@@ -16,6 +16,7 @@ import (
 const (
 	logSuffix   = ".log"
 	indexSuffix = ".idx"
+	timesSuffix = ".tix"
 	refSuffix   = ".ref"
 	linkSuffix  = ".bulk"
 	nameDigits  = 20
@@ -49,6 +50,7 @@ type segment struct {
 	file   *segmentFile // nil until used; guarded by fileMu; the pointed-to file is valid while pinned
 
 	indexMu sync.RWMutex // searching the .idx file, against rewriting it
+	timesMu sync.Mutex   // serialises additions to the .tix file
 }
 
 func fileName(dir string, base protocol.Offset, suffix string) string {
