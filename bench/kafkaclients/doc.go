@@ -19,6 +19,10 @@
 // milliseconds since 1970, and a null key or value is NULL. The programs keep their library's defaults, except that a
 // new group starts at the earliest offset.
 //
+// The programs for Java, confluent-kafka, franz-go and sarama can run an idempotent producer:
+//
+//	count BOOTSTRAP TOPIC  Send the values 0, 1, 2 and so on, 2 ms apart, until killed. Print those that are acknowledged.
+//
 // The programs for Java, confluent-kafka and franz-go have one more command:
 //
 //	copy BOOTSTRAP TOPIC OUTPUT NAME  Copy keys and values in transactions until killed, and abort every fifth one.

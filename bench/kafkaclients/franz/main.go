@@ -4,15 +4,18 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
 	"os/signal"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -22,7 +25,9 @@ var codecs = map[string]kgo.CompressionCodec{
 }
 
 func main() {
-	commands := map[string]func(seeds kgo.Opt, topic string, args []string){"produce": produce, "consume": consume, "seek": seek, "copy": copyTopic}
+	commands := map[string]func(seeds kgo.Opt, topic string, args []string){
+		"produce": produce, "consume": consume, "seek": seek, "copy": copyTopic, "count": count,
+	}
 	commands[os.Args[1]](kgo.SeedBrokers(strings.Split(os.Args[2], ",")...), os.Args[3], os.Args[4:])
 }
 
@@ -41,6 +46,26 @@ func produce(seeds kgo.Opt, topic string, args []string) {
 		client := connect(seeds, kgo.ProducerBatchCompression(codecs[codec]))
 		check(client.ProduceSync(context.Background(), records...).FirstErr())
 		client.Close()
+	}
+}
+
+func count(seeds kgo.Opt, topic string, _ []string) {
+	client := connect(seeds)
+	var recreated atomic.Bool
+	for n := 0; ; n++ {
+		if recreated.Swap(false) { // The library leaves it to the application to follow a topic to its new ID.
+			client.PurgeTopicsFromProducing(topic)
+		}
+		client.Produce(context.Background(), &kgo.Record{Topic: topic, Value: fmt.Append(nil, n)}, func(_ *kgo.Record, err error) {
+			if err == nil {
+				fmt.Println(n)
+				return
+			}
+			if log.Print(err); errors.Is(err, kerr.UnknownTopicID) {
+				recreated.Store(true)
+			}
+		})
+		time.Sleep(2 * time.Millisecond)
 	}
 }
 

@@ -30,6 +30,7 @@ public final class Client {
             case "consume" -> consume(bootstrap, topic, args[3]);
             case "seek" -> seek(bootstrap, topic, Long.parseLong(args[3]), Long.parseLong(args[4]));
             case "copy" -> copy(bootstrap, topic, args[3], args[4]);
+            case "count" -> count(bootstrap, topic);
             case "pace" -> pace(bootstrap, topic);
             default -> throw new IllegalArgumentException("unknown command " + args[0]);
         }
@@ -49,6 +50,22 @@ public final class Client {
                 for (var result : results) {
                     result.get();
                 }
+            }
+        }
+    }
+
+    private static void count(String bootstrap, String topic) throws InterruptedException {
+        try (var producer = producer(Map.of("bootstrap.servers", bootstrap))) {
+            for (int n = 0; ; n++) {
+                String value = Integer.toString(n);
+                producer.send(new ProducerRecord<>(topic, value), (metadata, error) -> {
+                    if (error == null) {
+                        System.out.println(value);
+                    } else {
+                        System.err.println(value + ": " + error);
+                    }
+                });
+                Thread.sleep(2);
             }
         }
     }

@@ -19,6 +19,7 @@ def run(
     consume: Callable[[str, str, str, threading.Event], None],
     seek: Callable[[str, str, int, int], None],
     copy: Callable[[str, str, str, str], None] | None = None,
+    count: Callable[[str, str], None] | None = None,
 ) -> None:
     command, bootstrap, topic, *args = sys.argv[1:]
     if command == "produce":
@@ -33,5 +34,7 @@ def run(
         seek(bootstrap, topic, int(args[0]), int(args[1]))
     elif command == "copy" and copy is not None:
         copy(bootstrap, topic, args[0], args[1])
+    elif command == "count" and count is not None:
+        count(bootstrap, topic)
     else:
         sys.exit(f"unknown command {command}")

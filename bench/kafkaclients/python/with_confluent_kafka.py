@@ -86,4 +86,23 @@ def copy(bootstrap: str, topic: str, output: str, name: str) -> None:
             consumer.seek(TopicPartition(topic, partition, first))
 
 
-program.run(produce, consume, seek, copy)
+def count(bootstrap: str, topic: str) -> None:
+    def delivered(error: KafkaError | None, message: Message) -> None:
+        if error is None:
+            print(cast(bytes, message.value()).decode(), flush=True)
+        else:
+            print(error, file=sys.stderr)
+
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True})
+    for n in itertools.count():
+        try:
+            producer.produce(topic, value=str(n).encode(), on_delivery=delivered)
+        except KafkaException as failure:
+            if failure.args[0].code() == KafkaError._FATAL:
+                raise
+            print(failure, file=sys.stderr)
+        producer.poll(0)
+        sleep(0.002)
+
+
+program.run(produce, consume, seek, copy, count)

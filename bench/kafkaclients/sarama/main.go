@@ -19,7 +19,9 @@ import (
 
 func main() {
 	sarama.Logger = log.Default()
-	commands := map[string]func(seeds []string, topic string, args []string){"produce": produce, "consume": consume, "seek": seek}
+	commands := map[string]func(seeds []string, topic string, args []string){
+		"produce": produce, "consume": consume, "seek": seek, "count": count,
+	}
 	commands[os.Args[1]](strings.Split(os.Args[2], ","), os.Args[3], os.Args[4:])
 }
 
@@ -44,6 +46,23 @@ func produce(seeds []string, topic string, args []string) {
 		check(err)
 		check(producer.SendMessages(messages))
 		check(producer.Close())
+	}
+}
+
+func count(seeds []string, topic string, _ []string) {
+	config := sarama.NewConfig()
+	config.Producer.Idempotent, config.Producer.RequiredAcks, config.Net.MaxOpenRequests = true, sarama.WaitForAll, 1
+	config.Producer.Return.Successes = true
+	config.Producer.Retry.Max = 100 // By default, it gives a batch up before the topic exists again.
+	producer, err := sarama.NewSyncProducer(seeds, config)
+	check(err)
+	for n := 0; ; n++ {
+		if _, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder(strconv.Itoa(n))}); err == nil {
+			fmt.Println(n)
+		} else {
+			log.Print(err)
+		}
+		time.Sleep(2 * time.Millisecond)
 	}
 }
 
