@@ -101,6 +101,9 @@ func (h *History) Undisturbed(c Client, topic string, s Span) bool {
 	return h.Calm(s) && !h.hindered(c, topic, s) && !h.during(s, topic, Recreated)
 }
 
+// RecreatedDuring reports whether a client may have seen two topics of one name during a span.
+func (h *History) RecreatedDuring(topic string, s Span) bool { return h.during(s, topic, Recreated) }
+
 // Recovered returns the time from which no event that has ended has any effect.
 func (h *History) Recovered() (t time.Duration) {
 	for _, e := range h.Events {

@@ -38,6 +38,7 @@ func init() { // The functions refer to the table.
 		"kafka-produce": (*call).kafkaProduce, "kafka-transact": (*call).kafkaTransact, "kafka-copy": (*call).kafkaCopy,
 		"kafka-consume": (*call).kafkaConsume, "kafka-read": (*call).kafkaRead, "kafka-configure": (*call).kafkaConfigure,
 		"kafka-inspect": (*call).kafkaInspect, "kafka-forget": (*call).kafkaForget, "purge": (*call).purge,
+		"kafka-overtake": (*call).kafkaOvertake, "kafka-search": (*call).kafkaSearch,
 
 		"mqtt-connect": (*call).mqttConnect, "mqtt-subscribe": (*call).mqttSubscribe, "mqtt-unsubscribe": (*call).mqttUnsubscribe,
 		"mqtt-publish": (*call).mqttPublish, "mqtt-drop": (*call).mqttDrop, "mqtt-close": (*call).mqttClose,

@@ -1,0 +1,128 @@
+package world
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/trunkline/trunkline/broker/sim/model"
+)
+
+// kafkaOvertake changes a group's offset while a transaction has sent an older one, which must then not take effect.
+func (c *call) kafkaOvertake() error {
+	group := c.group(fmt.Sprint("overtake", c.unique()))
+	return c.withKafka(func(kc *kgo.Client) error {
+		ctx, cancel := context.WithTimeout(c.ctx, patience+c.Duration("hold"))
+		defer cancel()
+		commit, err := c.sendOffset(ctx, kc, group)
+		if err != nil {
+			return err
+		}
+		want, err := c.overtake(ctx, kadm.NewClient(kc), group)
+		c.pause("hold")
+		if err = cmp.Or(err, commit()); err != nil {
+			return err
+		}
+		offsets, err := kadm.NewClient(kc).FetchOffsets(kadm.RequireStable(ctx), group)
+		if err = unless(cmp.Or(err, offsets.Error()), kerr.GroupIDNotFound); err != nil {
+			return err
+		}
+		got := int64(-1)
+		if o, ok := offsets.Lookup(c.topic.Name, 0); ok {
+			got = o.At
+		}
+		if got != want && c.undisturbedSince(c.record.From) { // In a fault, the transaction's request may arrive again.
+			return fmt.Errorf("%w: the group is at offset %d, not at %d", errWrong, got, want)
+		}
+		return nil
+	}, kgo.TransactionalID(group), kgo.MaxVersions(kversion.V3_7_0()))
+}
+
+// sendOffset begins a transaction that commits offset 1 for a group, and returns the function that commits it.
+func (c *call) sendOffset(ctx context.Context, kc *kgo.Client, group string) (commit func() error, err error) {
+	id, epoch, err := kc.ProducerID(ctx)
+	if err != nil {
+		return nil, err
+	}
+	add := kmsg.AddOffsetsToTxnRequest{TransactionalID: group, ProducerID: id, ProducerEpoch: epoch, Group: group}
+	if added, err := add.RequestWith(ctx, kc); err != nil {
+		return nil, err
+	} else if added.ErrorCode != 0 {
+		return nil, kerr.ErrorForCode(added.ErrorCode)
+	}
+	send := kmsg.TxnOffsetCommitRequest{
+		TransactionalID: group, ProducerID: id, ProducerEpoch: epoch, Group: group, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{
+			Topic: c.topic.Name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}},
+		}},
+	}
+	sent, err := send.RequestWith(ctx, kc)
+	if err != nil {
+		return nil, err
+	}
+	return func() error {
+		end := kmsg.EndTxnRequest{TransactionalID: group, ProducerID: id, ProducerEpoch: epoch, Commit: true}
+		ended, err := end.RequestWith(ctx, kc)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(ended.ErrorCode)
+	}, kerr.ErrorForCode(sent.Topics[0].Partitions[0].ErrorCode)
+}
+
+// overtake makes the change that the step names, and returns the group's offset after it.
+func (c *call) overtake(ctx context.Context, admin *kadm.Client, group string) (int64, error) {
+	switch c.Text("by") {
+	case "delete-offset":
+		answers, err := admin.DeleteOffsets(ctx, group, kadm.TopicsSet{c.topic.Name: {0: {}}})
+		return -1, cmp.Or(err, answers.Error())
+	case "delete-group":
+		return -1, errorOf(admin.DeleteGroup(ctx, group))
+	}
+	return 0, admin.CommitAllOffsets(ctx, group, kadm.Offsets{c.topic.Name: {0: {Topic: c.topic.Name, LeaderEpoch: -1}}})
+}
+
+// kafkaSearch searches the first partition by time, and then reads it to check that the search has passed no match.
+func (c *call) kafkaSearch() error {
+	since := time.Now().Add(-c.Duration("ago")).UnixMilli()
+	return c.withKafka(func(kc *kgo.Client) error {
+		ctx, cancel := c.request()
+		defer cancel()
+		admin := kadm.NewClient(kc)
+		ends, err := admin.ListEndOffsets(ctx, c.topic.Name)
+		if err = cmp.Or(err, ends.Error()); err != nil {
+			return err
+		}
+		found, err := admin.ListOffsetsAfterMilli(ctx, since, c.topic.Name)
+		if err = cmp.Or(err, found.Error()); err != nil {
+			return err
+		}
+		limit, passed := min(ends[c.topic.Name][0].Offset, found[c.topic.Name][0].Offset), int64(math.MaxInt64)
+		kc.AddConsumePartitions(map[string]map[int32]kgo.Offset{c.topic.Name: {0: kgo.NewOffset().AtStart()}})
+		poll, stop := context.WithTimeout(ctx, time.Second)
+		defer stop()
+		for fetched := kc.PollFetches(poll); fetched.Err() == nil; fetched = kc.PollFetches(poll) {
+			fetched.EachRecord(func(r *kgo.Record) {
+				if r.Timestamp.UnixMilli() >= since {
+					passed = min(passed, r.Offset)
+				}
+			})
+		}
+		if passed < limit && !c.recreatedSince(c.record.From) {
+			return fmt.Errorf("%w: the search by time has passed offset %d, and found %d", errWrong, passed, limit)
+		}
+		return nil
+	})
+}
+
+func (c *call) recreatedSince(t time.Duration) bool {
+	return locked(c.world, func() bool { return c.history.RecreatedDuring(c.topic.Name, model.Span{From: t, To: c.now()}) })
+}
