@@ -37,7 +37,7 @@ func (b *Broker) openBacklog() {
 	b.backlog = backlog.New(backlog.Config{
 		Led: b.led, Consumers: b.backend.Consumers, Queue: b.backend.QueueStatus, Now: b.detector.Now, Registerer: b.reg, Problems: &b.problems,
 		ForgetAfter: b.cfg.Topics.ForgetSubscriptions, Use: b.backend.UseSubscription, Forget: b.backend.ForgetSubscription,
-		GroupOffsets: b.topicStats.ObserveGroups(b.groupOffsets),
+		GroupOffsets: b.topicStats.ObserveGroups(b.groupOffsets), Rebalancing: b.rebalancingGroups,
 	})
 }
 
@@ -68,6 +68,13 @@ func (b *Broker) groupOffsets(ctx context.Context, visit func([]wire.GroupOffset
 		})
 	}
 	reads.Wait()
+}
+
+func (b *Broker) rebalancingGroups() (all []backlog.Rebalancing) {
+	for _, g := range b.backend.UnsettledGroups() {
+		all = append(all, backlog.Rebalancing(g))
+	}
+	return all
 }
 
 func (b *Broker) receiptsDropped(tp protocol.TopicPartition, subscription string, receipts int, why string) {

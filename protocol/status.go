@@ -21,6 +21,11 @@ const (
 	// ProblemUnclaimed means that queue retention keeps messages that no subscription will deliver, because each has
 	// started after them or filters them out.
 	ProblemUnclaimed Problem = "unclaimed_messages"
+	// ProblemGroupStalled means that a Kafka consumer group has a member for a partition, and records to consume there,
+	// but has not advanced its offset for a long time.
+	ProblemGroupStalled Problem = "group_stalled"
+	// ProblemGroupRebalancing means that a Kafka group has not been stable for a long time.
+	ProblemGroupRebalancing Problem = "group_rebalancing"
 	// ProblemMQTTMessagesDropped means that wills, or QoS 2 messages that a session had stored, could not be published.
 	ProblemMQTTMessagesDropped Problem = "mqtt_messages_dropped"
 	// ProblemMQTTRecordsMissed means that retention removed records before an MQTT session reached them.

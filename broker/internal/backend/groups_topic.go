@@ -34,3 +34,6 @@ func (p *Principal) FindCoordinator(ctx context.Context, name string) (_ wire.Br
 	}
 	return p.b.findCoordinator(ctx, protocol.GroupsTopic, grouprecord.PartitionOf(name))
 }
+
+// UnsettledGroups is [kafkagroup.Coordinator.Unsettled].
+func (b *Backend) UnsettledGroups() []kafkagroup.Unsettled { return b.groups.Unsettled() }

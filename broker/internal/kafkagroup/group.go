@@ -29,6 +29,7 @@ type group struct {
 	timer   *time.Timer // ends the initial delay, the wait for joins or the wait for syncs
 	initial bool        // the initial delay is running
 	arrived bool        // a member has joined since its timer was set
+	series  rebalances
 
 	offsets     map[protocol.TopicPartition]int // the offsetSize of each; nil until they are needed
 	offsetBytes int                             // their sum
@@ -74,9 +75,11 @@ func (g *group) load() error {
 	g.recharge()
 	switch g.State {
 	case grouprecord.PreparingRebalance:
+		g.beginSeries()
 		g.schedule(&g.timer, g.rebalanceTimeout(), g.completeJoin)
 		g.tryCompleteJoin()
 	case grouprecord.CompletingRebalance:
+		g.beginSeries()
 		g.schedule(&g.timer, g.rebalanceTimeout(), g.removeUnsynced)
 	}
 	return nil

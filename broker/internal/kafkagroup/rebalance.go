@@ -10,6 +10,9 @@ import (
 
 // rebalance begins a rebalance unless one is being prepared, and completes its joins if no member is missing.
 func (g *group) rebalance() {
+	if g.settled() {
+		g.beginSeries()
+	}
 	before := g.State
 	if before != grouprecord.PreparingRebalance {
 		g.setState(grouprecord.PreparingRebalance)

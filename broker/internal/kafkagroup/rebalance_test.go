@@ -192,3 +192,23 @@ func TestStaticMembersDuringARebalance(t *testing.T) {
 		require.Equal(w, "other", w.client("b", "other").join().ok().Protocol)
 	})
 }
+
+func TestASeriesOfRebalancesEndsWhenTheGroupStaysStable(t *testing.T) {
+	simulate(t, func(w *world) {
+		a := w.client("")
+		w.settle(a)
+		a.beat(settledAfter)
+		require.Empty(w, w.Unsettled())
+		for range 3 {
+			w.settle(a)
+			a.beat(settledAfter - time.Second)
+		}
+		require.Equal(w, []Unsettled{{name, 3 * (settledAfter - time.Second), 3, 1}}, w.Unsettled())
+		a.beat(time.Second)
+		require.Empty(w, w.Unsettled())
+
+		w.settle(a)
+		require.NoError(w, a.leave())
+		require.Empty(w, w.Unsettled())
+	})
+}

@@ -46,6 +46,15 @@ var problemTexts = map[protocol.Problem]problemText{
 		"Create a subscription for their keys, widen a key pattern, or move a subscription back to them. " +
 			"To discard them, then run `trunkline subscription seek --to-latest` on a subscription that has no other messages.", "",
 	},
+	protocol.ProblemGroupStalled: {
+		Warning, "A Kafka consumer group has members and lag, but its offset does not advance: ",
+		"Check how the member handles the record at that offset, and whether its commits fail. To skip the record, stop the members and run " +
+			"`kafka-consumer-groups.sh --reset-offsets --shift-by 1`.", "",
+	},
+	protocol.ProblemGroupRebalancing: {
+		Warning, "A Kafka group keeps rebalancing: ",
+		"Look for members that restart, or that exceed max.poll.interval.ms or session.timeout.ms. The coordinator logs the sessions that expire.", "",
+	},
 	protocol.ProblemMQTTMessagesDropped: {
 		Warning, "Wills or QoS 2 messages of MQTT clients were dropped: ",
 		"Check that their topic exists and has room, and that their author may publish to it. Dropped messages are not sent later.", "message",
@@ -58,6 +67,11 @@ var problemTexts = map[protocol.Problem]problemText{
 		Info, "A shared subscription has ready messages and no workers: ",
 		"Start its workers, unless they run on a schedule. Delete the subscription if nobody uses it.", "",
 	},
+}
+
+// concernsGroup reports whether the subscriptions of a finding are Kafka groups, whose names may be any text.
+func concernsGroup(code string) bool {
+	return code == string(protocol.ProblemGroupStalled) || code == string(protocol.ProblemGroupRebalancing)
 }
 
 // fullSessionsToDo replaces the advice for a full partition of the sessions topic, which cannot be altered.
@@ -81,6 +95,11 @@ func (c *Snapshot) problems() []Finding {
 		}
 		found = append(found, c.perSubscription(cases[kind], clusterFinding(t.severity, string(kind), t.text, t.toDo), func(h client.StalledSubscription) string {
 			place := strings.TrimPrefix(h.Subscription+" on "+c.placeOf(h), " on ")
+			if concernsGroup(string(kind)) {
+				if place = phrase.EscapeID(h.Subscription); kind == protocol.ProblemGroupStalled {
+					place += " on " + c.placeOf(h)
+				}
+			}
 			if t.counted != "" {
 				return fmt.Sprintf("%s, %s in %v, most recently %s", place, phrase.Plural(int(h.Records), t.counted), h.For.Round(time.Second), h.Why)
 			}

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -63,7 +64,9 @@ func (c *Snapshot) perSubscription(all []client.StalledSubscription, template Fi
 	groups := map[string][]client.StalledSubscription{}
 	for _, h := range all {
 		resource := "subscription/" + cmp.Or(topics[h.Topic], fmt.Sprint(h.Topic)) + "/" + h.Subscription
-		if h.Subscription == "" {
+		if concernsGroup(template.Code) {
+			resource = "group/" + url.PathEscape(h.Subscription)
+		} else if h.Subscription == "" {
 			resource = "topic/" + cmp.Or(topics[h.Topic], fmt.Sprint(h.Topic))
 		}
 		if groups[resource] == nil && len(order) >= maxSubscriptions {

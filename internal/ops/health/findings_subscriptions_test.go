@@ -61,6 +61,20 @@ func TestProblemsOfMQTTSessionsBecomeFindings(t *testing.T) {
 	require.Contains(t, found[2].ToDo, "trunkline session list")
 }
 
+func TestEachKafkaGroupHasAFinding(t *testing.T) {
+	const name = "a/b\x1b"
+	b := client.BrokerStatus{Problems: []client.ProblemList{
+		{Kind: protocol.ProblemGroupStalled, Cases: []client.StalledSubscription{{Topic: 1, Subscription: name}, {Topic: 2, Subscription: name}}, Total: 2},
+		{Kind: protocol.ProblemGroupRebalancing, Cases: []client.StalledSubscription{{Subscription: "billing", Why: "why"}}, Total: 1},
+	}}
+	found := (&Snapshot{Brokers: []client.BrokerStatus{b}, Topics: []client.Topic{{ID: 1, Name: "calls"}, {ID: 2, Name: "pay"}}}).problems()
+	require.Len(t, found, 2)
+	require.Equal(t, []string{"group/billing", "group/a%2Fb%1B"}, []string{found[0].Resource, found[1].Resource})
+	require.Equal(t, "A Kafka group keeps rebalancing: billing for 0s: why.", found[0].Text)
+	require.Contains(t, found[1].Text, " on pay/0")
+	require.NotContains(t, found[1].Text, "\x1b")
+}
+
 func TestASecondDrainedBrokerIsNamed(t *testing.T) {
 	c := &Snapshot{Brokers: make([]client.BrokerStatus, 3)}
 	for i := range c.Brokers {

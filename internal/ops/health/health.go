@@ -37,7 +37,7 @@ type Finding struct {
 	Code     string   `json:"code"` // for programs; does not change
 	Text     string   `json:"text"`
 	ToDo     string   `json:"to_do,omitempty"`
-	Resource string   `json:"resource"` // what it is about: "cluster", "broker/N", "identity/NAME", "topic/NAME" or "subscription/TOPIC/NAME"
+	Resource string   `json:"resource"` // what it is about: "cluster", "broker/N", "identity/NAME", "topic/NAME", "group/NAME" or "subscription/TOPIC/NAME"
 	// CausedBy are the brokers whose trouble, if they have any, explains all of this.
 	CausedBy []protocol.BrokerID `json:"-"`
 	// Affected names the topics or credentials that one finding covers together, so that its alarm can report a new one.

@@ -8,6 +8,7 @@
 // events and missing workers.
 //
 // Kafka consumer groups appear in the lag metrics too. Their offsets come from their coordinators at every poll.
+// [Problems] reports the groups that are stalled or rebalance without end.
 //
 // Bounds: there is one entry per cursor, at most MaxSeries subscriptions and as many groups in metrics, and maxListed in
 // Watcher.Stalled.

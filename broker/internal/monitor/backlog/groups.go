@@ -50,15 +50,16 @@ func (w *Watcher) pollGroups(ctx context.Context) {
 	}
 	type log struct {
 		Log
+		tp    protocol.TopicPartition
 		dates AppendTimes
 	}
 	var led map[place]*log // built at the first offset, so that a cluster without groups pays nothing
-	sums := make(lagTotals)
+	sums, positions, now := make(lagTotals), map[cursorKey]*groupPosition{}, time.Now()
 	w.cfg.GroupOffsets(ctx, func(page []wire.GroupOffset) {
 		if led == nil {
 			led = map[place]*log{}
 			for _, p := range w.cfg.Led() {
-				led[place{p.Topic, p.TP.Partition}] = &log{p.Log, AppendTimes{Log: p.Log}}
+				led[place{p.Topic, p.TP.Partition}] = &log{p.Log, p.TP, AppendTimes{Log: p.Log}}
 			}
 		}
 		for _, o := range page {
@@ -70,12 +71,18 @@ func (w *Watcher) pollGroups(ctx context.Context) {
 			// Most clients commit only after a record, so a group that has caught up stays before aborted ones at the end.
 			if from := l.SkipAborted(max(o.Offset, start)); from < next {
 				sums.add(o.Topic, groupLabel(o.Group), uint64(next-from), l.dates.Of(from))
+				key := cursorKey{l.tp, groupLabel(o.Group)}
+				positions[key] = w.watchGroup(key, l.Log, &o, from, next, now)
 			} else {
 				sums.add(o.Topic, groupLabel(o.Group), 0, 0)
 			}
 		}
 	})
 	w.groups.totals.Store(new(sums.worst(MaxSeries)))
+	w.positions, w.lastGroupPoll = positions, now
+	w.cfg.Problems.expire(now, func(k problemKey) bool {
+		return k.kind == protocol.ProblemGroupStalled && !positions[k.cursorKey].stalled()
+	})
 }
 
 // groupLabel returns a group's name as a label value, which must be UTF-8 and should be short.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -41,4 +43,59 @@ func TestGroupsShareTheLagMetrics(t *testing.T) {
 `+nameRecords+`{kind="group",subscription="expired",topic="calls"} 80
 `+nameRecords+`{kind="group",subscription="\"\\xff\"#ff000000",topic="calls"} 0
 `), nameRecords))
+}
+
+func TestStalledGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newWorld()
+		x.log.markers, x.log.aborted = map[protocol.Offset]bool{90: true, 99: true}, map[protocol.Offset]protocol.Offset{91: 99}
+		groups := map[string]*wire.GroupOffset{
+			"stuck": {Offset: 50, Consumer: "m"}, "slow": {Consumer: "m"}, "stopped": {Offset: 50},
+			"idle": {Offset: 100, Consumer: "m"}, "before-markers": {Offset: 90, Consumer: "m"},
+		}
+		x.w.cfg.GroupOffsets = func(_ context.Context, visit func([]wire.GroupOffset)) {
+			for name, o := range groups {
+				o.Group, o.Topic, o.Partition = name, "calls", 3
+				visit([]wire.GroupOffset{*o})
+			}
+		}
+		after := func(d time.Duration) (stalled []string) {
+			for range d / x.w.cfg.Every {
+				time.Sleep(x.w.cfg.Every)
+				x.w.pollGroups(t.Context())
+			}
+			for _, l := range x.w.cfg.Problems.List(time.Now()) {
+				require.Equal(t, protocol.ProblemGroupStalled, l.Kind)
+				for _, c := range l.Cases {
+					stalled = append(stalled, c.Subscription)
+				}
+			}
+			groups["slow"].Offset++
+			return stalled
+		}
+		require.Empty(t, after(4*time.Minute))
+		require.Equal(t, []string{"stuck"}, after(4*time.Minute))
+
+		x.log.next++
+		groups["stuck"].Consumer = ""
+		require.Equal(t, []string{"stuck"}, after(unassignedAfter/2), "a rebalance does not end a stall, and the record is new")
+		require.Empty(t, after(4*time.Minute))
+		groups["idle"].Offset++
+		require.Equal(t, []string{"before-markers"}, after(time.Minute))
+		groups["before-markers"].Offset = 101
+		require.Empty(t, after(x.w.cfg.Every))
+	})
+}
+
+func TestEndlessRebalances(t *testing.T) {
+	x := newWorld()
+	groups := []Rebalancing{{Name: "deploying", For: rebalancingAfter - time.Second}, {Name: "endless", For: rebalancingAfter}}
+	x.w.cfg.Rebalancing = func() []Rebalancing { return groups }
+	x.w.watchRebalances(x.now)
+	require.Equal(t, []ProblemList{{protocol.ProblemGroupRebalancing, []Stall{
+		{Subscription: "endless", For: rebalancingAfter, Why: "generations in that time: 0; members now: 0"},
+	}, 1}}, x.w.cfg.Problems.List(x.now))
+	groups = nil
+	x.w.watchRebalances(x.now)
+	require.Empty(t, x.w.cfg.Problems.List(x.now))
 }

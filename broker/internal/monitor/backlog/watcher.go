@@ -27,6 +27,8 @@ const (
 type Log interface {
 	Bounds() (start, next protocol.Offset)
 	SkipAborted(protocol.Offset) protocol.Offset
+	// Read appends committed batches, of which those without records have only a header.
+	Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error)
 	Cursors() map[string]state.Cursor
 	QueueStats(subscription string) (state.QueueStats, bool)
 	AppendTime(protocol.Offset) (int64, error)
@@ -50,6 +52,8 @@ type Config struct {
 	Queue func(tp protocol.TopicPartition, subscription string) (queue.Status, bool)
 	// GroupOffsets visits the committed offsets of all consumer groups whose coordinator answers in time. It may be nil.
 	GroupOffsets func(ctx context.Context, visit func([]wire.GroupOffset))
+	// Rebalancing returns the groups that are coordinated here and are in a series of rebalances. It may be nil.
+	Rebalancing func() []Rebalancing
 	// Problems gets the losses and the missing workers that the Watcher finds.
 	Problems *Problems
 	Now      func() time.Time // that the brokers agree on
@@ -96,9 +100,11 @@ type cursorLag struct {
 
 // Watcher looks at all cursors now and then.
 type Watcher struct {
-	cfg       Config
-	startTime time.Time // what the wall clock showed when Run began, according to trustedNow; owned by Run
-	groups    groupLags
+	cfg           Config
+	startTime     time.Time // what the wall clock showed when Run began, according to trustedNow; owned by Run
+	groups        groupLags
+	positions     map[cursorKey]*groupPosition // of the groups that have lag; owned by Run
+	lastGroupPoll time.Time                    // owned by Run
 
 	mu       sync.Mutex // guards the following; what they point to does not change
 	lastPoll time.Time
@@ -125,6 +131,9 @@ func (w *Watcher) Run(ctx context.Context) {
 		w.expireIdle(ctx, time.Since(began))
 		if w.cfg.GroupOffsets != nil {
 			w.pollGroups(ctx)
+		}
+		if w.cfg.Rebalancing != nil {
+			w.watchRebalances(time.Now())
 		}
 		select {
 		case <-ctx.Done():

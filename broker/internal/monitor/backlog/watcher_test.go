@@ -11,14 +11,17 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 // fakeLog has a record each second from start to next.
 type fakeLog struct {
 	aborted     map[protocol.Offset]protocol.Offset // where the aborted records from an offset on end
+	markers     map[protocol.Offset]bool
 	start, next protocol.Offset
 	cursors     map[string]state.Cursor
 	queues      map[string]state.QueueStats // of those that are shared
@@ -32,6 +35,13 @@ func (l *fakeLog) QueueStats(s string) (state.QueueStats, bool) {
 	return t, ok
 }
 func (l *fakeLog) SkipAborted(o protocol.Offset) protocol.Offset { return max(o, l.aborted[o]) }
+
+func (l *fakeLog) Read(from protocol.Offset, _ int, dst []byte) ([]byte, error) {
+	if l.markers[from] {
+		return batch.AppendEmpty(dst, &batch.Header{BaseOffset: from, Count: 1}), nil
+	}
+	return append(dst, consumetest.MakeBatch(1, 0, 1, 10)...), nil
+}
 
 func (l *fakeLog) AppendTime(o protocol.Offset) (int64, error) {
 	l.asked++
