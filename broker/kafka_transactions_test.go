@@ -125,7 +125,8 @@ func (x *transactionTest) commitOffsets() {
 		require.EqualValues(x, commit, committed)
 	}
 	for {
-		resp, err := (&kmsg.OffsetFetchRequest{Group: x.name, RequireStable: true}).RequestWith(x.ctx, session.Client())
+		topics := []kmsg.OffsetFetchRequestTopic{{Topic: x.name, Partitions: []int32{0}}}
+		resp, err := (&kmsg.OffsetFetchRequest{Group: x.name, Topics: topics, RequireStable: true}).RequestWith(x.ctx, session.Client())
 		require.NoError(x, err)
 		if p := resp.Topics[0].Partitions[0]; p.ErrorCode != kerr.UnstableOffsetCommit.Code {
 			require.EqualValues(x, 4, p.Offset)
