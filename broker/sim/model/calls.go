@@ -71,6 +71,8 @@ func (c *checker) explains(call *Call, topic string) bool {
 		return true
 	case topic != "" && (t == nil || call.From < t.Settings[0].To || c.during(call.Span, topic, Recreated)):
 		return true
+	case call.Via == Native && call.Failure == Other && c.during(call.Span, topic, Switched) && topic != "":
+		return true // Only a compacted topic has keys, and only another has workers.
 	case call.Delay > 0 && t.ever(call.Span, func(s Settings) bool { return s.Retention > 0 && s.Retention <= call.Delay+propagation }):
 		return true // Retention would remove the job before it is due.
 	case call.Verb == "mqtt-ping": // Control packets are never held back.

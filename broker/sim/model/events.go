@@ -51,6 +51,7 @@ const (
 	Recreated Kind = "re-created"
 	Grown     Kind = "partitions added"
 	Purged    Kind = "purged"
+	Switched  Kind = "compaction switched" // a table had no compaction, or a log had it
 	Open      Kind = "open transaction"
 	Filtered  Kind = "filtered" // a device asked for a key, or for all: Group is APP/KEY
 	Measured  Kind = "measured" // its largest partition had Value bytes

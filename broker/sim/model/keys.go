@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -119,6 +120,9 @@ func (t *topicChecker) applied(m *Message) time.Duration {
 
 // expiry returns the span in which a value's time to live ends. Both of its times are at least Never if it has none.
 func (t *topicChecker) expiry(m *Message) Span {
+	if t.Table { // Kafka promises no time at which retention acts.
+		return Span{min(t.removableFrom(m), cmp.Or(m.Expiry.From, Never)), Never}
+	}
 	if m.InSession { // Each new leader restarts the session's time to live.
 		return Span{m.Expiry.From, t.settled(m.Expiry.To)}
 	}
@@ -137,6 +141,22 @@ func (t *topicChecker) expiry(m *Message) Span {
 	return expiry
 }
 
+// removableFrom returns when a purge, or the retention that applies at that moment, may first remove a table's record.
+func (t *topicChecker) removableFrom(m *Message) time.Duration {
+	from := Never
+	for _, e := range t.events(t.Name, Purged) {
+		if m.From < e.To {
+			from = min(from, e.From)
+		}
+	}
+	for _, s := range t.settings(Span{m.From, Never}) {
+		if due := max(s.From, m.From+s.Retention-clockError); s.Retention > 0 && slices.Contains(t.settings(Span{due, Never}), s) {
+			from = min(from, due)
+		}
+	}
+	return from
+}
+
 // stable reports whether a message was certainly its key's value from its acknowledgement to the end of a span.
 func (t *topicChecker) stable(m *Message, s Span) bool {
 	return t.expiry(m).From > min(s.To, t.End) && !slices.ContainsFunc(t.messages, func(o *Message) bool {
@@ -153,7 +173,7 @@ func (t *topicChecker) mayFollow(o, m *Message, s Span) bool {
 func (t *topicChecker) checkExpiry() {
 	for _, d := range t.deliveries(func(r *Consumer) bool { return r.Role == Getter && r.From > t.born }) {
 		m := t.message(d.Delivery)
-		if m == nil || t.Table { // Kafka promises no time at which retention acts.
+		if m == nil {
 			continue
 		}
 		switch end := t.expiry(m).To; {
@@ -195,21 +215,17 @@ func (t *topicChecker) checkTable() {
 			case m.Key != d.Key || t.applied(m) > d.by.From:
 			case value != nil && value.Appended > 0 && value.Appended < m.From && m.Transaction != value.Transaction:
 				t.report("older-write-wins", "%v read %v, which was appended before %v", d.by, value, m)
-			case value == nil && !m.Delete && t.mustRemain(m, d.From):
+			case value == nil && !m.Delete && t.stable(m, Span{0, d.From}):
 				t.report("retention-not-current", "%v found no value, although the current retention keeps %v", d.by, m)
 			}
 		}
 	}
 }
 
-// mustRemain reports whether a value was the last one, and never older than the retention that applied at that moment.
-func (t *topicChecker) mustRemain(m *Message, until time.Duration) bool {
-	for _, s := range t.settings(Span{m.From, until}) {
-		if s.Retention > 0 && m.From+s.Retention < until+clockError && slices.Contains(t.settings(Span{m.From + s.Retention - clockError, until}), s) {
-			return false
-		}
-	}
-	return m.Expiry == Span{} && !slices.ContainsFunc(t.messages, func(o *Message) bool {
-		return o != m && o.Key == m.Key && t.mayFollow(o, m, Span{0, until})
-	})
+// mayClean reports whether a table's record may be removed during a span because of a write within that span. Kafka
+// cleans only closed segments that are older than the lag.
+func (t *topicChecker) mayClean(during Span) bool {
+	return t.ever(during, func(s Settings) bool { return s.Lag <= during.To-during.From }) && (!t.Table || t.ever(always, func(s Settings) bool {
+		return s.SegmentAge > 0 || s.Segment < t.bytes(during.To, anyMessage)
+	}))
 }

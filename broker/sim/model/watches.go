@@ -16,6 +16,7 @@ func (t *topicChecker) checkWatches() {
 		switch {
 		case r.Role == Watcher:
 			t.checkWatch(r)
+		case r.Role == Scan && t.Table && !r.Final && t.during(r.Span, t.Name, Open): // It ends at the open transaction.
 		case (r.Role == Scan || r.Role == Lister) && r.Complete && !r.Nearest:
 			t.checkListing(r)
 		}
@@ -45,7 +46,7 @@ func (t *topicChecker) checkListing(r *Consumer) {
 		switch {
 		case t.stable(m, r.Span) && (m.Delete == hasValue || hasValue && r.Role == Scan && got.Message != m.ID):
 			t.report("wrong-listing", "%v does not end with %v%s", r, m, t.foreignWriters(m.Key))
-		case got == nil && t.keepsValue(m, r) && !(r.Via == Kafka && t.ever(r.Span, func(s Settings) bool { return s.Lag <= r.To-r.From })):
+		case got == nil && t.keepsValue(m, r) && !(r.Via == Kafka && t.mayClean(r.Span)):
 			t.report("key-missing", "%v lacks the key of %v, which was only overwritten", r, m)
 		}
 	}

@@ -38,7 +38,7 @@ var topicTemplates = map[string]string{
 	"log":    "create" + shape + policy + " retention?=3s|20s limit=0|0|128K|512K murmur2? append-time? segment-age?=1s codec?=gzip|snappy|uncompressed",
 	"queue":  "create" + shape + policy + " limit=0|128K|128K|512K murmur2?",
 	"bucket": "create" + shape + " retention?=3s|20s limit?=128K|512K lag?=100ms|2s tombstones?=1s|10s murmur2?",
-	"table":  "create" + shape + " retention?=3s|20s lag?=100ms|2s native?",
+	"table":  "create" + shape + " retention?=3s|20s lag?=100ms|2s tombstones?=1s|10s segment-age=0s|100ms|1s|1s native?",
 }
 
 const (
@@ -96,7 +96,8 @@ var actions = []action{
 	{"kafka", 1, "kafka-forget" + onAny + " offsets?"},
 	{"kafka", 1, "kafka-overtake" + onAny + " by=commit|delete-offset|delete-group hold?=100ms|3s"},
 	{"kafka", 2, "kafka-search" + onAny + " ago=100ms|2s|10s|1h"},
-	{"kafka", 1, "purge topic=$log,queue"},
+	{"kafka", 1, "purge topic=$log,queue,table"},
+	{"kafka", 2, "kafka-switch-compaction topic=$log,table for=100ms|3s &"},
 	{"kafka", 1, "kafka-inspect" + anyOne},
 
 	{"mqtt", 3, "mqtt-connect" + onLog + " key=$key broker=$broker will? clean? v3? resubscribe?"},

@@ -39,6 +39,7 @@ func init() { // The functions refer to the table.
 		"kafka-consume": (*call).kafkaConsume, "kafka-read": (*call).kafkaRead, "kafka-configure": (*call).kafkaConfigure,
 		"kafka-inspect": (*call).kafkaInspect, "kafka-forget": (*call).kafkaForget, "purge": (*call).purge,
 		"kafka-overtake": (*call).kafkaOvertake, "kafka-search": (*call).kafkaSearch,
+		"kafka-switch-compaction": (*call).switchCompaction,
 
 		"mqtt-connect": (*call).mqttConnect, "mqtt-subscribe": (*call).mqttSubscribe, "mqtt-unsubscribe": (*call).mqttUnsubscribe,
 		"mqtt-publish": (*call).mqttPublish, "mqtt-drop": (*call).mqttDrop, "mqtt-close": (*call).mqttClose,

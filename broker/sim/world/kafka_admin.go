@@ -27,11 +27,29 @@ func (c *call) withKafkaAdmin(f func(context.Context, *kadm.Client) error) error
 	})
 }
 
-func (c *call) createTable(t *topic, s model.Settings, replicas int) error {
-	millis := func(d time.Duration) *string { return new(fmt.Sprint(d.Milliseconds())) }
-	configs := map[string]*string{"cleanup.policy": new("compact"), "min.compaction.lag.ms": millis(s.Lag)}
+func millis(d time.Duration) *string { return new(fmt.Sprint(d.Milliseconds())) }
+
+// cleanupSettings returns Kafka's settings for a topic with or without compaction.
+func cleanupSettings(s model.Settings, compact bool) map[string]*string {
+	configs := map[string]*string{"cleanup.policy": new("delete"), "min.compaction.lag.ms": millis(s.Lag), "retention.ms": new("-1")}
 	if s.Retention > 0 {
-		configs["cleanup.policy"], configs["retention.ms"] = new("compact,delete"), millis(s.Retention)
+		configs["retention.ms"] = millis(s.Retention)
+	}
+	if compact {
+		if configs["cleanup.policy"] = new("compact"); s.Retention > 0 || s.Limit > 0 {
+			configs["cleanup.policy"] = new("compact,delete")
+		}
+	}
+	return configs
+}
+
+func (c *call) createTable(t *topic, s model.Settings, replicas int) error {
+	configs := cleanupSettings(s, true)
+	if s.SegmentAge > 0 {
+		configs["segment.ms"] = millis(s.SegmentAge)
+	}
+	if t.created.Has("tombstones") {
+		configs["delete.retention.ms"] = millis(t.created.Duration("tombstones"))
 	}
 	return c.withKafkaAdmin(func(ctx context.Context, admin *kadm.Client) error {
 		_, err := admin.CreateTopic(ctx, int32(s.Partitions), int16(cmp.Or(replicas, -1)), configs, t.Name)
@@ -95,6 +113,43 @@ func (c *call) readBack(ctx context.Context, admin *kadm.Client, key, value stri
 	return err
 }
 
+// switchCompaction turns the compaction of a table off for a while, or that of a log on. The log gets a lag that keeps
+// all its records, so the rules for its kind still hold.
+func (c *call) switchCompaction() error {
+	return c.withKafkaAdmin(func(ctx context.Context, admin *kadm.Client) error {
+		return c.exclusively(c.topic.Name, func() error {
+			s := c.settings(c.topic)
+			if !c.topic.Table {
+				if s.Lag = 24 * time.Hour; s.Queue || c.config.Has("mqtt") { // MQTT retains the messages of a compacted topic in it.
+					return errNothingToDo
+				}
+			}
+			set := func(compact bool) error {
+				var changes []kadm.AlterConfig
+				for key, value := range cleanupSettings(s, compact) {
+					changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: key, Value: value})
+				}
+				answers, err := admin.AlterTopicConfigs(ctx, changes, c.topic.Name)
+				for _, a := range answers {
+					err = cmp.Or(err, a.Err)
+				}
+				return err
+			}
+			e := c.begin(model.Event{Kind: model.Switched, Target: c.topic.Name})
+			err := set(!c.topic.Table)
+			if !c.topic.Table { // A work queue cannot be compacted.
+				err = unless(err, kerr.InvalidConfig)
+			}
+			c.pause("for")
+			back := set(c.topic.Table)
+			if back == nil {
+				c.end(e, 0)
+			}
+			return cmp.Or(back, err)
+		})
+	})
+}
+
 // purge deletes all records of a topic.
 func (c *call) purge() error {
 	return c.withKafkaAdmin(func(ctx context.Context, admin *kadm.Client) error {
@@ -107,6 +162,9 @@ func (c *call) purge() error {
 		answers, err := admin.DeleteRecords(ctx, ends.Offsets())
 		if err = cmp.Or(err, answers.Error()); err == nil {
 			c.update(func() { e.Sure = c.open() })
+		}
+		if c.topic.Table { // Its policy may lack delete.
+			return unless(err, kerr.PolicyViolation)
 		}
 		return err
 	})

@@ -94,9 +94,13 @@ func (c *call) create() error {
 
 func (w *world) initialSettings(t *topic) model.Settings {
 	s := t.created
+	lag := s.Duration("lag")
+	if !t.Table {
+		lag = cmp.Or(lag, time.Minute)
+	}
 	return model.Settings{
 		Span: w.open(), Partitions: s.Int("partitions"), Retention: s.Duration("retention"), Limit: s.Int("limit"),
-		Segment: cmp.Or(s.Int("segment"), int(w.brokerConfig(1).Topics.SegmentBytes)), Lag: cmp.Or(s.Duration("lag"), time.Minute),
+		Segment: cmp.Or(s.Int("segment"), int(w.brokerConfig(1).Topics.SegmentBytes)), Lag: lag,
 		Queue: s.Text("kind") == "queue", SegmentAge: s.Duration("segment-age"),
 	}
 }
