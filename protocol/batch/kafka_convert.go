@@ -60,8 +60,8 @@ func AppendNative(dst, b []byte) ([]byte, error) {
 //
 // A Kafka batch gets its base offset and leader epoch, and is decompressed if some clients could not do that. Any other
 // batch is converted, and has no producer. It is not compressed, because several Kafka clients need an extra library
-// for every codec but gzip, so it may be much larger than b; see [Header.KafkaSize]. If its producer wrote records that
-// cannot be decoded, it becomes a batch without records, which consumers skip.
+// for every codec but gzip, so it may be much larger than b; see [Header.KafkaSize]. Brokers store native batches
+// without decoding them, so the error may also say that the producer wrote records that cannot be decoded.
 func AppendKafka(dst, b []byte) ([]byte, error) {
 	h, err := Check(b, protocol.MaxBatchBytesLimit)
 	if err != nil {
@@ -79,17 +79,17 @@ func AppendKafka(dst, b []byte) ([]byte, error) {
 	if h.Compression != None {
 		*buf = slices.Grow((*buf)[:0], int(h.Unpacked(b)))
 	}
-	if it, err := Records(b, ReadOptions{Checked: true, Buffer: *buf}); err == nil {
+	it, err := Records(b, ReadOptions{Checked: true, Buffer: *buf})
+	if err == nil {
 		w := newKafkaWriter(slices.Grow(dst, kafkaHeaderSize+int(h.Unpacked(b))), &h)
 		for r, ok := it.Next(); ok; r, ok = it.Next() {
 			w.add(it.Offset(), &r)
 		}
-		if it.Err() == nil {
+		if err = it.Err(); err == nil {
 			return w.finish(h.Next()), nil
 		}
 	}
-	w := newKafkaWriter(dst, &h)
-	return w.finish(h.Next()), nil
+	return dst, corrupt("the records at offsets %d to %d cannot be decoded: %v", h.BaseOffset, h.Next()-1, err)
 }
 
 // KafkaSize returns how many bytes [AppendKafka] appends for the batch b, whose header is h. For a native batch, that

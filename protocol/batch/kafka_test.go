@@ -277,7 +277,7 @@ func TestKafkaCheckAllocatesNothingPerRecord(t *testing.T) {
 	}))
 }
 
-func TestSparseAndUnreadableBatchesKeepTheirRange(t *testing.T) {
+func TestSparseBatchesKeepTheirRange(t *testing.T) {
 	const end = 100 + math.MaxUint32
 	for _, want := range [][]int64{nil, {102, 105}, {100 + math.MaxInt32 - 1, 100 + math.MaxInt32, end - 1}} {
 		var w SparseWriter
@@ -290,9 +290,13 @@ func TestSparseAndUnreadableBatchesKeepTheirRange(t *testing.T) {
 		require.Equal(t, sampleRecords()[:len(want)], append([]Record{}, records...))
 		require.EqualValues(t, int64(end), next)
 	}
-	records, _, next := consumeKafka(t, wrap([]byte("\x94\xc0\xc0\xc0\x01"), None, 2))
-	require.Empty(t, records)
-	require.EqualValues(t, 2, next)
+}
+
+func TestUndecodableRecordsAreAnError(t *testing.T) {
+	out, err := AppendKafka([]byte("head"), wrap([]byte("\x94\xc0\xc0\xc0\x01"), None, 2))
+	require.ErrorIs(t, err, protocol.ErrCorruptBatch)
+	require.ErrorContains(t, err, "offsets 0 to 1")
+	require.Equal(t, "head", string(out))
 }
 
 // FuzzFromKafka checks that whatever is accepted has the same records for both kinds of reader.

@@ -94,6 +94,9 @@ func (r *TopicReader) Partition(partition protocol.Partition) (PartitionReader, 
 	return PartitionReader{Leadership: l, topic: r, partition: partition}, err
 }
 
+// TopicName returns the name of the partition's topic.
+func (r *PartitionReader) TopicName() string { return r.topic.topic.Name }
+
 // Appended returns a channel that is closed when the log has grown or a transaction has changed after the call.
 func (r *PartitionReader) Appended() <-chan struct{} { return r.part.Appended() }
 

@@ -76,6 +76,11 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 		}
 		p.finish(records, req.IsolationLevel == readCommitted)
 		r := p.result
+		if r.ErrorCode == kerr.CorruptMessage.Code { // the response has no room for the reason
+			c.server.metrics.undecodable.Inc()
+			c.server.warn("a Kafka consumer is stuck at a batch that cannot be decoded, and must seek past it", "remote", c.remote,
+				"client", c.clientID, "topic", p.reader.TopicName(), "partition", r.Partition, "error", p.err)
+		}
 		// Versions 12 to 15 have room for the leader, but not for its address. kafka-python crashes if it is given a
 		// leader that its metadata lacks, such as a broker that has just restarted. Older clients still gain from the wait.
 		if id, epoch := redirect.leader(p.topic, r.Partition, r.ErrorCode); req.Version >= 16 {

@@ -1,11 +1,13 @@
 package kafka
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -186,14 +188,13 @@ func TestFetchAvoidsBatchesWithoutRecords(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		c, producer, begun := w.dial(), w.dial(), time.Now()
-		for i := range 4 { // like the gaps of a compacted topic, batches that cannot be decoded have no records
-			b := consumetest.MakeBatch(1, 0, 1, 10)
-			b[batch.HeaderSize] = 0xc1
-			batch.SetProducer(b, 1, 0, protocol.Sequence(i/2))
-			_, _, err := w.replica(protocol.Partition(i % 2)).Put(b)
-			require.NoError(t, err)
+		for i := range protocol.ProducerID(4) { // like the gaps of a compacted topic, aborted native batches have no records
+			replica := w.replica(protocol.Partition(i % 2))
+			require.NoError(t, replica.Begin(i+1, wire.TransactionPart{}, batch.Record{Value: []byte("aborted")}))
+			require.NoError(t, replica.Finish(i+1, false))
 		}
 		req := w.fetchRequest(0)
+		req.IsolationLevel = readCommitted
 		p := fetchedBy(roundTrip[kmsg.Response](c, req))[0]
 		_, next := decodeFetched(t, p, 0)
 		require.EqualValues(t, 2, next, "the client reaches the end")
@@ -204,7 +205,7 @@ func TestFetchAvoidsBatchesWithoutRecords(t *testing.T) {
 		require.Empty(t, fetchedBy(roundTrip[kmsg.Response](c, req))[0].RecordBatches)
 
 		req, begun = w.fetchRequest(0, 0), time.Now()
-		req.Topics[0].Partitions[1].PartitionMaxBytes = 100
+		req.IsolationLevel, req.Topics[0].Partitions[1].PartitionMaxBytes = readCommitted, 100
 		c.send(req)
 		time.Sleep(time.Second)
 		large := valueBatch(strings.Repeat("v", 1000))
@@ -214,4 +215,25 @@ func TestFetchAvoidsBatchesWithoutRecords(t *testing.T) {
 		require.EqualValues(t, 1, countRecords(p.RecordBatches))
 		require.Equal(t, time.Second, time.Since(begun))
 	})
+}
+
+func TestAConsumerIsToldOfABatchThatCannotBeDecoded(t *testing.T) {
+	var log strings.Builder
+	w := newWorld(t, func(c *config) { c.Kafka.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	c := w.dial()
+	w.mustProduce(c, 0, valueBatch("before"))
+	b := consumetest.MakeBatch(1, 0, 2, 10)
+	b[batch.HeaderSize] = 0xc1
+	batch.SetProducer(b, 1, 0, 0)
+	_, _, err := w.replica(0).Put(b)
+	require.NoError(t, err)
+	w.mustProduce(c, 0, valueBatch("after"))
+
+	for offset, want := range map[int64]string{0: "before", 3: "after"} {
+		records, next := decodeFetched(t, fetchedBy(roundTrip[kmsg.Response](c, w.fetchRequest(offset)))[0], offset)
+		require.Equal(t, []any{want, offset + 1}, []any{string(records[0].Value), next})
+	}
+	requireKafkaError(t, kerr.CorruptMessage, fetchedBy(roundTrip[kmsg.Response](c, w.fetchRequest(1)))[0].ErrorCode)
+	require.EqualValues(t, 1, testutil.ToFloat64(w.server.metrics.undecodable))
+	require.Regexp(t, "topic=t partition=0 .*offsets 1 to 2", log.String())
 }

@@ -16,6 +16,8 @@ type metrics struct {
 	requests *prometheus.HistogramVec
 	errors   *prometheus.CounterVec
 	failures *prometheus.CounterVec
+
+	undecodable prometheus.Counter
 }
 
 func newMetrics(s *Server) *metrics {
@@ -26,6 +28,8 @@ func newMetrics(s *Server) *metrics {
 			prometheus.ExponentialBuckets(0.0005, 4, 9), "request"),
 		errors:   set.CounterVec("errors_total", "Error codes in responses to Kafka clients, by request and error.", "request", "error"),
 		failures: set.CounterVec("connection_failures_total", "Connections of Kafka clients that the broker refused or closed, by reason.", "reason"),
+
+		undecodable: set.Counter("undecodable_batches_total", "Fetches of Kafka consumers that failed at a native batch whose records cannot be decoded."),
 	}
 	set.Register(s.cfg.Registerer)
 	return m
