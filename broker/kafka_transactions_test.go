@@ -64,7 +64,7 @@ func TestKafkaTransactions(t *testing.T) {
 				}}
 				_, err := kadm.NewClient(x.client()).CreateTopic(ctx, 1, 3, map[string]*string{"cleanup.policy": &policy}, x.name)
 				require.NoError(t, err)
-				x.commitAbortAndFence(policy == "compact", protocol == "kip890")
+				x.commitAbortAndFence(protocol == "kip890")
 				if policy == "delete" {
 					x.commitOffsets()
 				}
@@ -73,7 +73,7 @@ func TestKafkaTransactions(t *testing.T) {
 	})
 }
 
-func (x *transactionTest) commitAbortAndFence(compacted, bumps bool) {
+func (x *transactionTest) commitAbortAndFence(bumps bool) {
 	first, admin := x.client(kgo.TransactionalID(x.name)), kadm.NewClient(x.client())
 	x.begin(first, "committed")
 	require.NoError(x, first.EndTransaction(x.ctx, kgo.TryCommit))
@@ -97,18 +97,14 @@ func (x *transactionTest) commitAbortAndFence(compacted, bumps bool) {
 	require.NoError(x, err)
 	end, err := admin.ListEndOffsets(x.ctx, x.name)
 	require.NoError(x, err)
-	offsets, all := []int64{2, 3}, []string{"committed", "aborted", "fenced", "last"}
-	if compacted {
-		offsets, all = []int64{1, 1}, []string{"committed", "last"}
-	}
-	require.Equal(x, offsets, []int64{stable[x.name][0].Offset, end[x.name][0].Offset})
+	require.Equal(x, []int64{4, 5}, []int64{stable[x.name][0].Offset, end[x.name][0].Offset})
 
 	second := x.client(kgo.TransactionalID(x.name))
 	x.begin(second, "last")
 	require.ErrorIs(x, first.EndTransaction(x.ctx, kgo.TryCommit), kerr.ProducerFenced)
 	require.NoError(x, second.EndTransaction(x.ctx, kgo.TryCommit))
 	require.Equal(x, []string{"committed", "last"}, x.read(kgo.ReadCommitted(), "last"))
-	require.Equal(x, all, x.read(kgo.ReadUncommitted(), "last"))
+	require.Equal(x, []string{"committed", "aborted", "fenced", "last"}, x.read(kgo.ReadUncommitted(), "last"))
 }
 
 // commitOffsets consumes the topic in a transaction that aborts, and again in one that commits.
@@ -129,7 +125,7 @@ func (x *transactionTest) commitOffsets() {
 		resp, err := (&kmsg.OffsetFetchRequest{Group: x.name, Topics: topics, RequireStable: true}).RequestWith(x.ctx, session.Client())
 		require.NoError(x, err)
 		if p := resp.Topics[0].Partitions[0]; p.ErrorCode != kerr.UnstableOffsetCommit.Code {
-			require.EqualValues(x, 4, p.Offset)
+			require.EqualValues(x, 7, p.Offset)
 			return
 		}
 	}

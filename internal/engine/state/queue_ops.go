@@ -109,7 +109,7 @@ func (s *State) queueOpen(payload []byte) Result {
 		return r
 	}
 	name, rest, ok := splitName(payload)
-	if !ok || len(rest) < 8 || len(rest) > 9+maxPolicyBytes || s.Keys.Compacted {
+	if !ok || len(rest) < 8 || len(rest) > 9+maxPolicyBytes || s.compacts() {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
 	if r, waits := s.cursors.awaitsTransaction(name); waits {
