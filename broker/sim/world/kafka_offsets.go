@@ -3,6 +3,7 @@ package world
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // kafkaOvertake changes a group's offset while a transaction has sent an older one, which must then not take effect.
@@ -31,19 +33,29 @@ func (c *call) kafkaOvertake() error {
 		if err = cmp.Or(err, commit()); err != nil {
 			return err
 		}
-		offsets, err := kadm.NewClient(kc).FetchOffsets(kadm.RequireStable(ctx), group)
-		if err = unless(cmp.Or(err, offsets.Error()), kerr.GroupIDNotFound); err != nil {
+		got, err := c.stableOffset(ctx, kadm.NewClient(kc), group)
+		if err != nil {
 			return err
-		}
-		got := int64(-1)
-		if o, ok := offsets.Lookup(c.topic.Name, 0); ok {
-			got = o.At
 		}
 		if got != want && c.undisturbedSince(c.record.From) { // In a fault, the transaction's request may arrive again.
 			return fmt.Errorf("%w: the group is at offset %d, not at %d", errWrong, got, want)
 		}
 		return nil
 	}, kgo.TransactionalID(group), kgo.MaxVersions(kversion.V3_7_0()))
+}
+
+// stableOffset returns a group's offset in the first partition, or -1, once no transaction has a pending one.
+func (c *call) stableOffset(ctx context.Context, admin *kadm.Client, group string) (int64, error) {
+	for {
+		offsets, err := admin.FetchOffsets(kadm.RequireStable(ctx), group)
+		if err = cmp.Or(err, offsets.Error()); errors.Is(err, kerr.UnstableOffsetCommit) && wait.For(ctx, 50*time.Millisecond) {
+			continue
+		}
+		if o, ok := offsets.Lookup(c.topic.Name, 0); ok {
+			return o.At, cmp.Or(ctx.Err(), err)
+		}
+		return -1, cmp.Or(ctx.Err(), unless(err, kerr.GroupIDNotFound))
+	}
 }
 
 // sendOffset begins a transaction that commits offset 1 for a group, and returns the function that commits it.
