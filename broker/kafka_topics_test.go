@@ -97,25 +97,14 @@ func TestKafkaAltersConfigs(t *testing.T) {
 			}
 		}
 		set := func(name, value string) []kadm.AlterConfig { return []kadm.AlterConfig{{Name: name, Value: &value}} }
-		explicit := func() map[string]string {
-			resp, err := admin.DescribeTopicConfigs(ctx, "table")
-			require.NoError(t, err)
-			values := map[string]string{}
-			for _, c := range resp[0].Configs {
-				if c.Source == kmsg.ConfigSourceDynamicTopicConfig {
-					values[c.Key] = c.MaybeValue()
-				}
-			}
-			return values
-		}
 		check(nil)(admin.ValidateAlterTopicConfigs(ctx, set("delete.retention.ms", "5"), "table"))
 		check(kerr.InvalidConfig)(admin.ValidateAlterTopicConfigs(ctx, set("segment.bytes", "5"), "table"))
 		check(kerr.UnknownTopicOrPartition)(admin.AlterTopicConfigs(ctx, set("retention.ms", "5"), "missing"))
 		check(kerr.InvalidRequest)(admin.AlterBrokerConfigs(ctx, set("num.partitions", "5"), 1))
 		check(nil)(admin.AlterTopicConfigs(ctx, set("message.timestamp.type", "LogAppendTime"), "table"))
-		require.Equal(t, map[string]string{"cleanup.policy": "compact", "message.timestamp.type": "LogAppendTime"}, explicit())
+		require.Equal(t, map[string]string{"cleanup.policy": "compact", "message.timestamp.type": "LogAppendTime"}, keysSetOn(t, admin, "table"))
 		check(nil)(admin.AlterTopicConfigsState(ctx, set("cleanup.policy", "compact,delete"), "table"))
-		require.Equal(t, map[string]string{"cleanup.policy": "compact,delete"}, explicit())
+		require.Equal(t, map[string]string{"cleanup.policy": "compact,delete"}, keysSetOn(t, admin, "table"))
 		require.EqualValues(t, 604_800_000, b.meta.Image().Topics()[0].Config.RetentionMillis)
 
 		forever := map[string]*string{

@@ -291,7 +291,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Tokens: b.tokenFile.Tokens, Verifier: verifier, Ready: b.members.CheckFounded, Unsure: b.members.AccessUnknown,
 		CheckAccessOff: b.checkAccessOff, AwaitRights: b.members.AwaitRights, CheckSafeguards: b.members.CheckSafeguards,
 		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Audit: b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic,
-		SystemTopics: []string{b.cfg.Auth.AuditTopic, b.cfg.Alarms.Topic}, StoresSettings: b.storesKafkaSettings,
+		SystemTopics: []string{b.cfg.Auth.AuditTopic, b.cfg.Alarms.Topic}, StoresSettings: b.storesKafkaSettings, Replication: b.controller,
 		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica, TopicStats: b.topicStats.List, History: b.topicStats.History,
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(capToMemory(16, serverInFlight), capToMemory(16, l.ConnInFlight))),

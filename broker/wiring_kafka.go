@@ -53,5 +53,8 @@ func (b *Broker) openKafka(context.Context) error {
 }
 
 func (b *Broker) storesKafkaSettings() error {
+	if b.meta.Image().Level >= meta.LevelSafeguards { // every batch asks, and Require does more
+		return nil
+	}
 	return b.meta.Require(meta.LevelSafeguards, "stored Kafka settings")
 }

@@ -26,6 +26,7 @@ type Producer struct {
 	topic      string
 	topicID    protocol.TopicID
 	compacted  bool
+	longKeys   bool // the topic has log compaction, which does not limit their length
 	cfg        producerConfig
 	id         protocol.ProducerID
 	epoch      protocol.ProducerEpoch
@@ -77,7 +78,7 @@ func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOpt
 		return nil, fmt.Errorf("trunkline: producer: %w", c.explainNotFound(ctx, err, protocol.RolePublish, topic, ""))
 	}
 	defer c.cluster.Release(topic)
-	p := &Producer{c: c, topic: topic, topicID: t.ID, compacted: t.Config.Compacted, cfg: cfg, id: randomID()}
+	p := &Producer{c: c, topic: topic, topicID: t.ID, compacted: t.Config.Compacted, longKeys: t.Config.LogCompaction, cfg: cfg, id: randomID()}
 	if p.byKey, err = keyPartitionerOf(t); err != nil && cfg.partitioner == nil {
 		return nil, fmt.Errorf("trunkline: producer: %w", err)
 	}
@@ -356,18 +357,18 @@ func (p *Producer) admit(ctx context.Context, it *outbox.Item) error {
 			n, protocol.MaxRecordHeaders)
 	}
 	if p.compacted {
-		return admitKeyed(it)
+		return admitKeyed(it, p.longKeys)
 	}
 	return nil
 }
 
 // admitKeyed refuses a record that a compacted topic cannot take, and marks one that may be rejected, because a
 // rejection applies to its whole batch.
-func admitKeyed(it *outbox.Item) error {
+func admitKeyed(it *outbox.Item, longKeys bool) error {
 	switch key := it.Record.Key; {
 	case key == nil:
 		return protocol.Errorf(protocol.CodeInvalidRequest, "the topic is compacted, so every record needs a key")
-	case len(key) > protocol.MaxKeyBytes:
+	case len(key) > protocol.MaxKeyBytes && !longKeys:
 		return protocol.Errorf(protocol.CodeInvalidRequest,
 			"the key has %d bytes, but a compacted topic allows at most %d", len(key), protocol.MaxKeyBytes)
 	case it.Size > batch.MaxSparseRecordBytes:

@@ -50,8 +50,12 @@ func (m *Manifest) requireEmpty(ctx context.Context, a *client.Admin, topic stri
 	return nil
 }
 
-// explainFull says how to finish an import that has filled a topic, even if that has the original's size limit.
+// explainFull says how to finish an import that has met a limit, even if the original had the same.
 func explainFull(err error, t *client.Topic) error {
+	if errors.Is(err, protocol.ErrRecordTooLarge) { // max.message.bytes lets Kafka producers exceed the limits of native ones
+		return fmt.Errorf("%w: raise the brokers' limits.max_record and limits.max_batch, and run the same import again, "+
+			"which continues where it stopped", err)
+	}
 	if !t.Config.Compacted && !t.Config.QueueRetention || t.Config.RetentionBytes == 0 || !errors.Is(err, client.ErrLimitExceeded) {
 		return err
 	}
@@ -77,6 +81,9 @@ type keyRestorer struct {
 // newKeyRestorer reads a partition's file to find the released leases, since a release follows the keys that it keeps.
 func (m *Manifest) newKeyRestorer(ctx context.Context, dir string, part *Partition) (*keyRestorer, error) {
 	k := &keyRestorer{released: map[protocol.LeaseID]bool{}, defaultTTL: m.Topic.Retention.Milliseconds(), salvaged: part.Salvaged != nil}
+	if m.Topic.LogCompaction { // its retention is no time to live
+		k.defaultTTL = 0
+	}
 	for _, c := range m.Subscriptions {
 		if c.Partition == part.Partition {
 			k.acknowledged = max(k.acknowledged, c.Offset)

@@ -113,8 +113,12 @@ func (s *Shape) String() string {
 
 // hasNewSettings reports whether the topic has settings that releases which read only sealedVersion would drop.
 func (s *Shape) hasNewSettings() bool {
-	return s.Compacted || s.Partitioner != protocol.PartitionerFNV1a || s.LogAppendTime || s.MaxKafkaBatchBytes != 0 || s.QueueRetention ||
-		s.SegmentAge != 0 || s.KafkaSettings != ""
+	return s.Compacted || s.Partitioner != protocol.PartitionerFNV1a || s.LogAppendTime || s.MaxKafkaBatchBytes != 0 || s.QueueRetention
+}
+
+// hasKafkaSettings is hasNewSettings for releases which read only compactedVersion.
+func (s *Shape) hasKafkaSettings() bool {
+	return s.LogCompaction || s.SegmentAge != 0 || s.KafkaSettings != ""
 }
 
 func (s *Shape) spec() client.TopicSpec {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -44,16 +45,20 @@ type topicFlags struct {
 	tombstones     longDuration
 	logAppendTime  bool
 	queueRetention bool
+	logCompaction  bool
+	segmentAge     longDuration
 }
 
 func (f *topicFlags) add(cmd *cobra.Command) {
-	cmd.Flags().Var(&f.retention, "retention", "remove segments whose records are all older than this, like 12h or 7d; in a compacted topic, the default time to live of keys (0: keep)")
-	cmd.Flags().StringVar(&f.retentionBytes, "retention-bytes", "0", "remove the oldest segments when a partition exceeds this size; a topic that is compacted or has queue retention refuses to grow instead (0: keep)")
+	cmd.Flags().Var(&f.retention, "retention", "remove segments whose records are all older than this, like 12h or 7d; in a bucket, the default time to live of keys (0: keep)")
+	cmd.Flags().StringVar(&f.retentionBytes, "retention-bytes", "0", "remove the oldest segments when a partition exceeds this size; a bucket or a topic with queue retention refuses to grow instead (0: keep)")
 	cmd.Flags().BoolVar(&f.queueRetention, "queue-retention", false, "keep each record until every subscription is done with it, and then remove it; this replaces --retention")
 	cmd.Flags().StringVar(&f.segmentBytes, "segment-bytes", "0", "size of a segment file; retention removes whole segments (0: the broker's default)")
-	cmd.Flags().Var(&f.compactionLag, "compaction-lag", "how long a compacted topic keeps superseded records (default 1m)")
+	cmd.Flags().Var(&f.compactionLag, "compaction-lag", "how long a compacted topic keeps superseded records (default 1m; none with --log-compaction)")
 	cmd.Flags().Var(&f.tombstones, "tombstone-retention", "how long a compacted topic remembers that a key was deleted (default 24h)")
 	cmd.Flags().BoolVar(&f.logAppendTime, "log-append-time", false, "replace the timestamp of each published record with the time of its arrival at the broker")
+	cmd.Flags().BoolVar(&f.logCompaction, "log-compaction", false, "compact by Kafka's rules; unlike --compacted, it can be turned on and off, and the topic can get more partitions")
+	cmd.Flags().Var(&f.segmentAge, "segment-age", "close a segment at this age although it is not full (0: the default)")
 }
 
 func (f *topicFlags) parse() (client.TopicConfig, error) {
@@ -71,7 +76,7 @@ func (f *topicFlags) parse() (client.TopicConfig, error) {
 	return client.TopicConfig{
 		Retention: time.Duration(f.retention), RetentionBytes: uint64(size), SegmentBytes: uint64(segment),
 		CompactionLag: time.Duration(f.compactionLag), TombstoneRetention: time.Duration(f.tombstones), LogAppendTime: f.logAppendTime,
-		QueueRetention: f.queueRetention,
+		QueueRetention: f.queueRetention, LogCompaction: f.logCompaction, SegmentAge: time.Duration(f.segmentAge),
 	}, nil
 }
 
@@ -96,9 +101,9 @@ func topicCreate(contextFile *string) *cobra.Command {
 	var flags topicFlags
 	cmd := createCommand(contextFile, func() (client.TopicConfig, error) {
 		config, err := flags.parse()
-		config.Compacted, config.Partitioner = compacted, partitioner.Partitioner
-		if err == nil && !compacted && (flags.compactionLag != 0 || flags.tombstones != 0) {
-			err = errors.New("--compaction-lag and --tombstone-retention need --compacted")
+		config.Compacted, config.Partitioner = compacted || config.LogCompaction, partitioner.Partitioner
+		if err == nil && !config.Compacted && (flags.compactionLag != 0 || flags.tombstones != 0) {
+			err = errors.New("--compaction-lag and --tombstone-retention need --compacted or --log-compaction")
 		}
 		return config, err
 	})
@@ -132,7 +137,9 @@ func createCommand(contextFile *string, settings func() (client.TopicConfig, err
 					return err
 				}
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "created %s: %s, %s of each\n", t.Name, phrase.Plural(len(t.Partitions), "partition"), phrase.Plural(replicas, "replica"))
-				if err == nil && !chosen && replicas == 2 {
+				if chosen {
+					warnOfTwoReplicas(cmd, t)
+				} else if err == nil && replicas == 2 {
 					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: only 2 brokers are active, so %s is unavailable if either stops. Once there are 3, run "+
 						"trunkline topic alter %[1]s --replicas 3\n", t.Name)
 				}
@@ -145,8 +152,16 @@ func createCommand(contextFile *string, settings func() (client.TopicConfig, err
 	return cmd
 }
 
+func warnOfTwoReplicas(cmd *cobra.Command, t *client.Topic) {
+	if t.Replicas == 2 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: two replicas tolerate no failure, because every write needs both, so %s is unavailable "+
+			"if either broker stops. Run trunkline topic alter %[1]s --replicas 3\n", t.Name)
+	}
+}
+
 func topicAlter(contextFile *string) *cobra.Command {
 	var partitions, replicas int
+	var kafkaSettings []string
 	var flags topicFlags
 	cmd := &cobra.Command{
 		Use: "alter NAME", Short: "Add partitions, change the number of replicas, retention or compaction", Args: cobra.ExactArgs(1),
@@ -155,7 +170,7 @@ func topicAlter(contextFile *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var change client.TopicChange
+			change := client.TopicChange{KafkaSettings: strings.Join(kafkaSettings, " ")}
 			for flag, set := range map[string]func(){
 				"partitions":          func() { change.Partitions = &partitions },
 				"replicas":            func() { change.Replicas = &replicas },
@@ -166,6 +181,8 @@ func topicAlter(contextFile *string) *cobra.Command {
 				"tombstone-retention": func() { change.TombstoneRetention = &config.TombstoneRetention },
 				"queue-retention":     func() { change.QueueRetention = &config.QueueRetention },
 				"log-append-time":     func() { change.LogAppendTime = &config.LogAppendTime },
+				"log-compaction":      func() { change.LogCompaction = &config.LogCompaction },
+				"segment-age":         func() { change.SegmentAge = &config.SegmentAge },
 			} {
 				if cmd.Flags().Changed(flag) {
 					set()
@@ -173,7 +190,7 @@ func topicAlter(contextFile *string) *cobra.Command {
 			}
 			if change == (client.TopicChange{}) {
 				return fmt.Errorf("nothing to alter: give --partitions, --replicas, --retention, --retention-bytes, --segment-bytes, " +
-					"--queue-retention, --compaction-lag, --tombstone-retention or --log-append-time")
+					"--queue-retention, --compaction-lag, --tombstone-retention, --log-append-time, --log-compaction, --segment-age or --kafka-setting")
 			}
 			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
 				before, err := partitionsOf(ctx, a, args[0])
@@ -187,6 +204,9 @@ func topicAlter(contextFile *string) *cobra.Command {
 				if len(t.Partitions) > before {
 					fmt.Fprintln(cmd.ErrOrStderr(), "keys have moved to other partitions: newer records of a key may be received before older ones until those are consumed")
 				}
+				if change.Replicas != nil {
+					warnOfTwoReplicas(cmd, t)
+				}
 				_, err = io.WriteString(cmd.OutOrStdout(), altered(t))
 				return err
 			})
@@ -194,6 +214,7 @@ func topicAlter(contextFile *string) *cobra.Command {
 	}
 	cmd.Flags().IntVar(&partitions, "partitions", 0, "new number of partitions, which can only increase; keys move, so their newer records may overtake older ones")
 	cmd.Flags().IntVar(&replicas, "replicas", 0, "new number of replicas per partition; they are added or removed one by one (see 'trunkline cluster plan')")
+	cmd.Flags().StringArrayVar(&kafkaSettings, "kafka-setting", nil, "set a key of Kafka's topic configuration, like compression.type=lz4, or reset it by giving only its name; may be repeated")
 	flags.add(cmd)
 	return cmd
 }
@@ -299,10 +320,10 @@ func printCompaction(w io.Writer, t *client.TopicDescription) error {
 	}
 	text := fmt.Sprintf("\nThe topic is compacted, and has %s with %s.\nIt keeps superseded records for %s, and tombstones for %s.\n",
 		phrase.Plural(int(keys), "key"), phrase.Size(size), c.CompactionLag, c.TombstoneRetention)
-	if t.Config.Retention != 0 {
+	if t.Config.Retention != 0 && !t.Config.LogCompaction {
 		text += fmt.Sprintf("Keys expire after %v by default.\n", t.Config.Retention)
 	}
-	if t.Config.RetentionBytes != 0 {
+	if t.Config.RetentionBytes != 0 && !t.Config.LogCompaction {
 		text += fmt.Sprintf("A partition refuses to grow beyond %s.\n", phrase.Size(t.Config.RetentionBytes))
 	}
 	_, err := io.WriteString(w, text)
@@ -333,6 +354,15 @@ func addKafkaSettings(all map[string]any, c client.TopicConfig) {
 	if c.MaxKafkaBatchBytes != 0 {
 		all["max_kafka_batch_bytes"] = c.MaxKafkaBatchBytes
 	}
+	if c.LogCompaction {
+		all["log_compaction"] = true
+	}
+	if c.SegmentAge != 0 {
+		all["segment_age"] = c.SegmentAge.String()
+	}
+	if c.KafkaSettings != "" {
+		all["kafka_settings"] = strings.Fields(c.KafkaSettings)
+	}
 }
 
 // printKafkaSettings prints the same settings as text.
@@ -346,6 +376,15 @@ func printKafkaSettings(w io.Writer, c client.TopicConfig) error {
 	}
 	if c.MaxKafkaBatchBytes != 0 {
 		text += fmt.Sprintf("A batch from a Kafka producer may have at most %s.\n", phrase.Size(c.MaxKafkaBatchBytes))
+	}
+	if c.LogCompaction {
+		text += "Compaction follows Kafka's rules, and retention removes the oldest records.\n"
+	}
+	if c.SegmentAge != 0 {
+		text += fmt.Sprintf("A segment is closed after %v.\n", c.SegmentAge)
+	}
+	if c.KafkaSettings != "" {
+		text += fmt.Sprintf("Kafka settings: %s\n", c.KafkaSettings)
 	}
 	if text == "" {
 		return nil

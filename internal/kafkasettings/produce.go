@@ -1,6 +1,7 @@
 package kafkasettings
 
 import (
+	"cmp"
 	"math"
 	"strconv"
 	"strings"
@@ -11,12 +12,13 @@ import (
 // DefaultAfterMillis is the default of message.timestamp.after.max.ms.
 const DefaultAfterMillis = 3_600_000
 
-// ProduceRules holds the keys that have no field, and apply when a batch from a Kafka producer arrives.
+// ProduceRules holds the keys that apply only when a batch from a Kafka producer arrives.
 type ProduceRules struct {
 	Compression string // compression.type; empty for producer
 	// BeforeMillis and AfterMillis bound how far a timestamp may be from the broker's clock.
 	BeforeMillis, AfterMillis int64
 	MaxRecordBytes            int // in a compressed batch; 0 if it is not set
+	SegmentBytes              int // which no batch may exceed; 0 if it is not set
 	MinInSync                 int
 }
 
@@ -40,6 +42,8 @@ func ProduceRulesOf(c wire.TopicConfig) ProduceRules {
 			before, after = number(), number()
 		case MaxDecompressedBytes:
 			r.MaxRecordBytes = int(number())
+		case InternalSegmentBytes, SegmentBytes: // the former wins, and is sorted first
+			r.SegmentBytes = cmp.Or(r.SegmentBytes, int(number()))
 		case MinInSyncReplicas:
 			r.MinInSync = int(number())
 		}

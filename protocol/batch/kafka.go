@@ -3,6 +3,7 @@ package batch
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"math"
 	"slices"
@@ -59,12 +60,26 @@ type KafkaOptions struct {
 	MaxRecordBytes int
 	// LogAppendTime, unless it is zero, becomes the timestamp of every record. It is in Unix milliseconds.
 	LogAppendTime int64
+	// MaxCompressedRecordBytes limits the encoded size of one record of a compressed batch, as Kafka's
+	// max.decompressed.message.bytes does. Zero means no limit.
+	MaxCompressedRecordBytes int
+	// Compression is the codec in which the batch is stored: uncompressed, gzip, snappy, lz4 or zstd. Any other value
+	// keeps that of the producer.
+	Compression string
+	// Timestamps, unless it is nil or LogAppendTime is set, bounds the timestamps of the records that have one.
+	Timestamps *TimeRange
 }
+
+// TimeRange is a range of timestamps in Unix milliseconds, including both ends.
+type TimeRange struct{ Earliest, Latest int64 }
+
+// ErrTimestampOutOfRange is wrapped by the error for a record outside [KafkaOptions.Timestamps].
+var ErrTimestampOutOfRange = errors.New("the timestamp is out of range")
 
 // FromKafka checks one Kafka record batch completely, and appends it to dst behind our header. The header has Kafka's
 // producer ID, epoch and sequence, or zeros if the batch has no producer. Like Kafka's broker, it corrects the batch's
 // maximum timestamp, and keeps a record's timestamp of -1, which means none. If some Kafka clients could not
-// decompress the records, it compresses them again with gzip. The code of an error tells what is wrong:
+// decompress the records, it compresses them again, by default with gzip. The code of an error tells what is wrong:
 //
 //   - CodeCorruptBatch: the length or the checksum, so the batch may have been damaged on its way.
 //   - CodeInvalidRequest: anything else about the batch or its records. Sending it again does not help.
@@ -167,7 +182,10 @@ func checkKafkaHeader(k []byte, logAppendTime bool) (Header, error) {
 // that is portable, and the records' uncompressed size.
 func checkKafkaPayload(h *Header, k []byte, opts *KafkaOptions) (_ []byte, size int, err error) {
 	records := k[kafkaHeaderSize:]
-	if codec := kafkaAttributes(k) & kafkaCodecMask; codec != codecNone {
+	codec := kafkaAttributes(k) & kafkaCodecMask
+	if codec == codecNone {
+		opts.MaxCompressedRecordBytes = 0
+	} else {
 		buf := recordBuffers.Get().(*[]byte)
 		defer recordBuffers.Put(buf)
 		switch records, err = decompress(*buf, codec, records, protocol.MaxBatchBytesLimit); {
@@ -182,25 +200,42 @@ func checkKafkaPayload(h *Header, k []byte, opts *KafkaOptions) (_ []byte, size 
 	if opts.LogAppendTime != 0 {
 		r.baseTime, r.fixedTime = opts.LogAppendTime, true
 	}
-	if err := checkKafkaRecords(h, &r, opts.MaxRecordBytes); err != nil || portable(k, len(records)) {
+	if err := checkKafkaRecords(h, &r, opts); err != nil {
 		return k, len(records), err
 	}
-	k = appendRecoded(nil, k, records, codecGzip)
+	wanted, prescribed := codecsByName[opts.Compression]
+	switch {
+	case (!prescribed || wanted == codec) && portable(k, len(records)):
+		return k, len(records), nil
+	case !prescribed:
+		wanted = codecGzip
+	}
+	k = appendRecoded(nil, k, records, wanted)
 	return k, len(records), checkKafkaFraming(k) // it may have grown
 }
 
 // checkKafkaRecords reads all records without allocating, and sets the timestamps of h.
-func checkKafkaRecords(h *Header, r *kafkaReader, maxRecordBytes int) error {
+func checkKafkaRecords(h *Header, r *kafkaReader, opts *KafkaOptions) error {
 	h.MaxTimestamp = math.MinInt64
 	total := 0
 	for i := range h.Count {
 		var record Record
+		encoded := r.rest
 		content, headersSize, err := r.read(&record, i, false)
 		if err != nil {
 			return invalid("record %d of %d: %v", i, h.Count, err)
 		}
-		if maxRecordBytes > 0 && content > maxRecordBytes {
-			return protocol.Errorf(protocol.CodeRecordTooLarge, "record %d has %d bytes, at most %d are allowed", i, content, maxRecordBytes)
+		if most := opts.MaxRecordBytes; most > 0 && content > most {
+			return protocol.Errorf(protocol.CodeRecordTooLarge, "record %d has %d bytes, at most %d are allowed", i, content, most)
+		}
+		if most := opts.MaxCompressedRecordBytes; most > 0 {
+			if size, _ := binary.Varint(encoded); size > int64(most) {
+				return invalid("record %d decompresses to %d bytes, and max.decompressed.message.bytes allows %d", i, size, most)
+			}
+		}
+		if t, within := record.Timestamp, opts.Timestamps; within != nil && !r.fixedTime && t != kafkaNone && (t < within.Earliest || t > within.Latest) {
+			return fmt.Errorf("%w: %w", ErrTimestampOutOfRange,
+				invalid("the timestamp %d of record %d is out of range: it should be within [%d, %d]", t, i, within.Earliest, within.Latest))
 		}
 		if i == 0 {
 			h.FirstTimestamp = record.Timestamp

@@ -24,6 +24,9 @@ const (
 	codecZstd
 )
 
+// codecsByName has the values of Kafka's compression.type that prescribe a codec.
+var codecsByName = map[string]uint16{"uncompressed": codecNone, "gzip": codecGzip, "snappy": codecSnappy, "lz4": codecLZ4, "zstd": codecZstd}
+
 const (
 	// xerialMagic begins the framing that Java puts around snappy blocks. Two 32-bit version numbers follow it.
 	xerialMagic      = "\x82SNAPPY\x00"
@@ -161,11 +164,41 @@ func decompressZstd(buf, src []byte, limit int) ([]byte, error) {
 	return out, err
 }
 
-var gzipEncoders = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+// streamEncoder is the writer of gzip or LZ4.
+type streamEncoder interface {
+	io.WriteCloser
+	Reset(io.Writer)
+}
 
-func appendGzip(dst, src []byte) []byte {
-	w := gzipEncoders.Get().(*gzip.Writer)
-	defer gzipEncoders.Put(w)
+var (
+	gzipEncoders = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+	lz4Encoders  = sync.Pool{New: func() any {
+		w := lz4.NewWriter(nil)
+		_ = w.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.ChecksumOption(false)) // as Kafka writes it; both are valid
+		return w
+	}}
+)
+
+// appendCompressed appends the compressed form of src, which is portable.
+func appendCompressed(dst []byte, codec uint16, src []byte) []byte {
+	switch codec {
+	case codecGzip:
+		return appendStream(dst, &gzipEncoders, src)
+	case codecLZ4:
+		return appendStream(dst, &lz4Encoders, src)
+	case codecSnappy:
+		return append(dst, snappy.Encode(nil, src)...)
+	case codecZstd:
+		w := zstdEncoders.Get().(*zstd.Encoder)
+		defer zstdEncoders.Put(w)
+		return w.EncodeAll(src, dst)
+	}
+	return append(dst, src...)
+}
+
+func appendStream(dst []byte, encoders *sync.Pool, src []byte) []byte {
+	w := encoders.Get().(streamEncoder)
+	defer encoders.Put(w)
 	out := bytes.NewBuffer(dst)
 	w.Reset(out)
 	_, _ = w.Write(src) // a bytes.Buffer never fails

@@ -62,7 +62,11 @@ func AppendNative(dst, b []byte) ([]byte, error) {
 // batch is converted, and has no producer. It is not compressed, because several Kafka clients need an extra library
 // for every codec but gzip, so it may be much larger than b; see [Header.KafkaSize]. Brokers store native batches
 // without decoding them, so the error may also say that the producer wrote records that cannot be decoded.
-func AppendKafka(dst, b []byte) ([]byte, error) {
+func AppendKafka(dst, b []byte) ([]byte, error) { return AppendKafkaTyped(dst, b, false) }
+
+// AppendKafkaTyped is [AppendKafka], but can give converted records the timestamp type LogAppendTime, which they do not
+// store. A Kafka batch of that type has only one timestamp, so each change of the timestamp begins another batch.
+func AppendKafkaTyped(dst, b []byte, logAppendTime bool) ([]byte, error) {
 	h, err := Check(b, protocol.MaxBatchBytesLimit)
 	if err != nil {
 		return dst, err
@@ -82,6 +86,7 @@ func AppendKafka(dst, b []byte) ([]byte, error) {
 	it, err := Records(b, ReadOptions{Checked: true, Buffer: *buf})
 	if err == nil {
 		w := newKafkaWriter(slices.Grow(dst, kafkaHeaderSize+int(h.Unpacked(b))), &h)
+		w.logAppendTime = logAppendTime
 		for r, ok := it.Next(); ok; r, ok = it.Next() {
 			w.add(it.Offset(), &r)
 		}
@@ -153,8 +158,9 @@ const maxKafkaOffsets = math.MaxInt32
 
 // kafkaWriter encodes records as uncompressed Kafka batches that cover a range of offsets without holes.
 type kafkaWriter struct {
-	buf   []byte
-	epoch protocol.Epoch
+	buf           []byte
+	epoch         protocol.Epoch
+	logAppendTime bool
 
 	// These describe the open batch.
 	start             int // in buf
@@ -184,6 +190,10 @@ func (w *kafkaWriter) reach(offset protocol.Offset) {
 
 func (w *kafkaWriter) add(offset protocol.Offset, r *Record) {
 	w.reach(offset)
+	if w.logAppendTime && w.count > 0 && r.Timestamp != w.baseTime {
+		w.close(offset)
+		w.begin(offset)
+	}
 	if w.count == 0 {
 		w.baseTime, w.maxTime = r.Timestamp, r.Timestamp
 	}
@@ -202,6 +212,9 @@ func (w *kafkaWriter) close(next protocol.Offset) {
 	be, k := binary.BigEndian, w.buf[w.start:]
 	stampKafka(k, w.base, w.epoch)
 	k[kafkaPosMagic] = kafkaMagic
+	if w.logAppendTime && w.baseTime != kafkaNone {
+		be.PutUint16(k[kafkaPosAttributes:], kafkaLogAppendTime)
+	}
 	be.PutUint32(k[kafkaPosLastDelta:], uint32(next-w.base-1))
 	be.PutUint64(k[kafkaPosBaseTime:], uint64(w.baseTime))
 	be.PutUint64(k[kafkaPosMaxTime:], uint64(w.maxTime))

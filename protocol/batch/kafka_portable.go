@@ -129,15 +129,11 @@ func lz4Length(block []byte, at int, nibble byte) (length, end int) {
 	return length, at
 }
 
-// appendRecoded appends the Kafka batch k to dst with the given uncompressed records, in codecNone or codecGzip.
+// appendRecoded appends the Kafka batch k to dst with the given uncompressed records, compressed with a codec.
 func appendRecoded(dst, k, records []byte, codec uint16) []byte {
 	start := len(dst)
 	dst = append(dst, k[:kafkaHeaderSize]...)
-	if codec == codecGzip {
-		dst = appendGzip(dst, records)
-	} else {
-		dst = append(dst, records...)
-	}
+	dst = appendCompressed(dst, codec, records)
 	binary.BigEndian.PutUint16(dst[start+kafkaPosAttributes:], kafkaAttributes(k)&^kafkaCodecMask|codec)
 	sealKafka(dst[start:])
 	return dst

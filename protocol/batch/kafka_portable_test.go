@@ -8,6 +8,7 @@ import (
 
 	"github.com/pierrec/lz4/v4"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -91,7 +92,7 @@ var unportableBlocks = []kafkaCodec{
 func inTransaction(b *kmsg.RecordBatch) { b.Attributes |= kafkaTransactional }
 
 func TestUnportableCompressionIsReplaced(t *testing.T) {
-	gzip := kafkaCodec{"gzip", codecGzip, func(b []byte) []byte { return appendGzip(nil, b) }}
+	gzip := kafkaCodec{"gzip", codecGzip, func(b []byte) []byte { return appendCompressed(nil, codecGzip, b) }}
 	want := encodeKafka(gzip, inTransaction, zeros)
 	for _, codec := range slices.Concat(unportableFrames, unportableBlocks) {
 		t.Run(codec.name, func(t *testing.T) {
@@ -100,6 +101,37 @@ func TestUnportableCompressionIsReplaced(t *testing.T) {
 			require.Equal(t, []Record{zeros}, readAll(t, b, ReadOptions{}))
 		})
 	}
+}
+
+func TestPrescribedCodecsArePortable(t *testing.T) {
+	records := append(sampleRecords(), Record{Value: make([]byte, 300_000)})
+	for name, wanted := range codecsByName {
+		for _, codec := range kafkaCodecs {
+			k := encodeKafka(codec, inTransaction, records...)
+			b := fromKafka(t, k, KafkaOptions{Compression: name})
+			require.Equal(t, wanted|kafkaTransactional, kafkaAttributes(b[kafkaStart:]), codec.name)
+			require.Equal(t, readAll(t, fromKafka(t, k, KafkaOptions{}), ReadOptions{}), readAll(t, b, ReadOptions{}), codec.name)
+			require.Equal(t, b, fromKafka(t, b[kafkaStart:], KafkaOptions{}), "an unportable result would be replaced")
+		}
+	}
+}
+
+func TestConvertedRecordsKeepTheirLogAppendTimes(t *testing.T) {
+	var w SparseWriter
+	w.Reset(nil, 10)
+	for i, timestamp := range []int64{5, 5, 9, 7} {
+		require.NoError(t, w.Add(&Header{}, protocol.Offset(11+2*i), &Record{Timestamp: timestamp}))
+	}
+	k, err := AppendKafkaTyped(nil, w.Finish(20), true)
+	require.NoError(t, err)
+	fetched, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{}, &kmsg.FetchResponseTopicPartition{RecordBatches: k}, nil, nil)
+	require.NoError(t, fetched.Err)
+	require.EqualValues(t, 20, next)
+	var got [][3]int64
+	for _, r := range fetched.Records {
+		got = append(got, [3]int64{r.Offset, r.Timestamp.UnixMilli(), int64(r.Attrs.TimestampType())})
+	}
+	require.Equal(t, [][3]int64{{11, 5, 1}, {13, 5, 1}, {15, 9, 1}, {17, 7, 1}}, got)
 }
 
 func TestStoredUnportableBatchesAreServedUncompressed(t *testing.T) {

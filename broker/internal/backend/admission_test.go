@@ -83,7 +83,7 @@ func TestALeaderHoldsBackItsPublishersForUrgentMessagesFromAnotherBroker(t *test
 // Kafka Streams and MirrorMaker keep the timestamps of their input, which age while the application falls behind.
 func TestTheTimestampsOfAKafkaClientAreNoSignOfAQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, func(c *backend.Config) { c.Overload.Busy = func() bool { return true } })
+		w := newWorld(t, func(c *backend.Config) { c.Now, c.Overload.Busy = time.Now, func() bool { return true } })
 		c, begun := w.connect(""), time.Now()
 		for i := range protocol.Sequence(100) {
 			b := batch.NewBuilder(batch.None)

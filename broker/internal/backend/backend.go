@@ -56,6 +56,8 @@ type Config struct {
 	// StoresSettings returns an error while the cluster's level is too low to store Kafka's topic settings. By default
 	// it never does.
 	StoresSettings func() error
+	// Replication is needed for a min.insync.replicas above the majority.
+	Replication Replication
 	// OnWrongToken is called for each client that fails to authenticate. It must not block.
 	OnWrongToken func()
 	// Audit receives every change that a client makes to the cluster, and every refusal. It must not block.

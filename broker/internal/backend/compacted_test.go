@@ -41,30 +41,32 @@ func checkAfterValid(t *testing.T, p *backend.Producer, r batch.Record) error {
 func TestCompactedTopicChecksRecords(t *testing.T) {
 	w := newWorld(t, nil)
 	c := w.connect("")
-	_, err := c.conditionalProducer()
-	require.ErrorContains(t, err, `topic "t" is not compacted`)
-	ordinary := c.producer()
-
-	w.compactTopic()
 	plain := c.producer()
 	conditional, err := c.conditionalProducer()
 	require.NoError(t, err)
 	with := func(header, value string) batch.Record {
 		return batch.Record{Key: []byte("k"), Headers: []batch.HeaderField{{Key: header, Value: []byte(value)}}}
 	}
-	for why, r := range map[string]batch.Record{
-		"every record needs a key": {Value: []byte("v")},
-		"a key has 8193 bytes":     {Key: []byte(strings.Repeat("k", protocol.MaxKeyBytes+1))},
-		`is "soon"`:                with(attr.TTL, "soon"),
-	} {
-		require.ErrorContains(t, checkAfterValid(t, conditional, r), why)
-		require.NoError(t, checkAfterValid(t, ordinary, r))
+	longKey := batch.Record{Key: []byte(strings.Repeat("k", protocol.MaxKeyBytes+1))}
+	refused := map[string]batch.Record{"every record needs a key": {Value: []byte("v")}, "a key has 8193 bytes": longKey, `is "soon"`: with(attr.TTL, "soon")}
+	for _, r := range refused {
+		require.NoError(t, checkAfterValid(t, plain, r))
+	}
+	require.ErrorContains(t, checkAfterValid(t, conditional, with(attr.IfRevision, "1")), "the topic is not compacted")
+
+	w.compactTopic() // the streams stay open
+	for why, r := range refused {
+		require.ErrorContains(t, checkAfterValid(t, plain, r), why)
 	}
 	for _, header := range []string{attr.IfRevision, attr.Lease, attr.ReleaseLease} {
 		require.ErrorContains(t, checkAfterValid(t, plain, with(header, "1")), "not opened as conditional")
 		require.NoError(t, checkAfterValid(t, conditional, with(header, "1")))
 	}
 	require.NoError(t, checkAfterValid(t, plain, with(attr.TTL, "1")))
+
+	w.Meta.Edit(func(topics []wire.TopicInfo) []wire.TopicInfo { topics[0].Config.LogCompaction = true; return topics })
+	require.NoError(t, checkAfterValid(t, plain, longKey))
+	require.ErrorContains(t, checkAfterValid(t, plain, batch.Record{}), "needs a key")
 }
 
 func TestSparseBatchesCannotBePublished(t *testing.T) {

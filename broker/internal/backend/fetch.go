@@ -97,6 +97,9 @@ func (r *TopicReader) Partition(partition protocol.Partition) (PartitionReader, 
 // TopicName returns the name of the partition's topic.
 func (r *PartitionReader) TopicName() string { return r.topic.topic.Name }
 
+// LogAppendTime reports whether the broker sets the timestamps of the topic's records.
+func (r *PartitionReader) LogAppendTime() bool { return r.topic.topic.Config.LogAppendTime }
+
 // Appended returns a channel that is closed when the log has grown or a transaction has changed after the call.
 func (r *PartitionReader) Appended() <-chan struct{} { return r.part.Appended() }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/internal/engine/transaction"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -52,6 +53,19 @@ func (b *Backend) checkInternalTopicChange(req *wire.Request) error {
 		if refused {
 			return protocol.Errorf(protocol.CodeForbidden,
 				"the brokers keep %s in the topic %s; only its number of replicas can be changed", about.holds, name)
+		}
+	}
+	return b.checkSystemTopicChange(req.AlterTopic)
+}
+
+// checkSystemTopicChange refuses to turn compaction on for a topic whose records the brokers write without keys.
+func (b *Backend) checkSystemTopicChange(r *wire.AlterTopic) error {
+	if r == nil || !slices.Contains(b.cfg.SystemTopics, r.Name) {
+		return nil
+	}
+	if t := FindTopic(b.cfg.Meta.Metadata().Topics, r.Name); t != nil && !t.Config.Compacted {
+		if next, _ := topicrules.Alter(t.Config, r); next.Compacted {
+			return topicrules.CannotCompact(r.Name, "the brokers write audit events or alarms to it")
 		}
 	}
 	return nil

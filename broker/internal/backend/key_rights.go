@@ -35,16 +35,20 @@ type keyRight struct {
 }
 
 type cachedScope struct {
-	of    *access.Rights
-	scope *keyscope.Scope
+	of        *access.Rights
+	compacted bool // a reply prefix must not let a client replace the values of a topic that has become compacted
+	scope     *keyscope.Scope
 }
 
 // check returns an error if the client lacks the role now. Otherwise it returns the client's prefixes, or nil for all.
 func (k *keyRight) check() (*keyscope.Scope, error) {
-	rights := k.p.who.Load().Rights
+	rights, use := k.p.who.Load().Rights, keyUse(k.role, k.topic, "")
+	if now, ok := k.p.b.cfg.Meta.Topic(k.topic.ID); ok {
+		use.Compacted = now.Config.Compacted
+	}
 	c := k.cached.Load()
-	if c == nil || c.of != rights {
-		c = &cachedScope{rights, limitedScope(rights, keyUse(k.role, k.topic, ""))}
+	if c == nil || c.of != rights || c.compacted != use.Compacted {
+		c = &cachedScope{rights, use.Compacted, limitedScope(rights, use)}
 		k.cached.Store(c)
 	}
 	if c.scope != nil {

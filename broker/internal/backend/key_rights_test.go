@@ -288,6 +288,7 @@ func TestReplyPrefixes(t *testing.T) {
 	w.compactTopic()
 	_, err := ann.Produce(t.Context(), wire.ProduceOpen{Topic: 1, Producer: 7})
 	require.ErrorIs(t, err, protocol.ErrForbidden, "a correlation ID would let it overwrite any key")
+	require.ErrorIs(t, checkBatchOf(t, p, recordWith("bob/1", attr.CorrelationID, "ann/1")), protocol.ErrForbidden, "also on an open stream")
 }
 
 func TestBrokersWriteNothingForALimitedRule(t *testing.T) {

@@ -26,7 +26,6 @@ type Producer struct {
 	started bool // AwaitQuota has run
 	flow    overload.Flow
 
-	compacted   bool // the topic is compacted
 	conditional bool // the client can handle rejected batches
 
 	limit *keyRight // nil if the client had the whole topic when the stream opened; losing that ends the stream
@@ -45,9 +44,7 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 		if err != nil {
 			return nil, err
 		}
-		if pr.compacted, pr.conditional = topic.Config.Compacted, o.Conditional; pr.conditional && !pr.compacted {
-			return nil, protocol.Errorf(protocol.CodeInvalidRequest, "topic %q is not compacted, so it cannot check conditions or leases", topic.Name)
-		}
+		pr.conditional = o.Conditional // the topic may have been compacted when the client looked it up
 		if g.scope != nil {
 			pr.limit = &keyRight{p: p, role: protocol.RolePublish, topic: new(topic)}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // inspectBuffers holds the buffers into which batches are decompressed for inspection.
@@ -20,14 +21,16 @@ var inspectBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // inspect makes every check that needs the records of a batch, and returns the batch to append. It decompresses the
 // batch once, and not at all if no check applies.
 func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
-	who := pr.p.who.Load()
+	who, config := pr.p.who.Load(), pr.p.b.topic(pr.tp.Topic).Config // both can change while a stream is open
 	v := headerVetter{who: who, checksTopics: !who.Rights.All() && pr.p.b.tables.Table().Strict, priorities: who.Priorities}
-	if pr.compacted { // it has no workers, and admission needs no header to know the default
+	if config.Compacted { // it has no workers, and admission needs no header to know the default
 		v.priorities.Default = attr.DefaultPriority
 	}
 	vetsHeaders := v.checksTopics || v.priorities != access.Unrestricted
-	setsTime := !h.Kafka && pr.usesLogAppendTime() // batch.FromKafka has done it for a Kafka batch
-	if !pr.compacted && !vetsHeaders && pr.limit == nil && !setsTime {
+	// batch.FromKafka has set the time of a Kafka batch. Records that brokers pass on, such as dead letters, keep theirs.
+	setsTime := config.LogAppendTime && !h.Kafka && !pr.id.Internal()
+	checksRecords := config.Compacted || pr.limit != nil || pr.isConditionalStream()
+	if !checksRecords && !vetsHeaders && !setsTime {
 		return b, nil
 	}
 	pr.p.b.inspectSlots <- struct{}{}
@@ -41,8 +44,8 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if pr.compacted || pr.limit != nil {
-		if err := pr.checkRecords(it); err != nil {
+	if checksRecords {
+		if err := pr.checkRecords(it, &config); err != nil {
 			if isRefusal(err) && pr.part != nil { // it travels in an ack, so the grant does not see it
 				pr.p.audit("publish", pr.p.describeTopicID(pr.tp.Topic, ""), err)
 			}
@@ -63,11 +66,9 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// usesLogAppendTime reports whether the broker sets the timestamps of the producer's records. The setting can change
-// while a stream is open. Records that brokers pass on, such as dead letters, keep their timestamps.
-func (pr *Producer) usesLogAppendTime() bool {
-	return pr.p.b.topic(pr.tp.Topic).Config.LogAppendTime && !pr.id.Internal()
-}
+// isConditionalStream reports whether the client relies on the conditions of its records. A transaction has no replica
+// at hand, and is conditional whatever its topic is.
+func (pr *Producer) isConditionalStream() bool { return pr.conditional && pr.part != nil }
 
 // rewriteRecords builds the batch b again from its iterator, which is at the first record. A timestamp other than 0
 // replaces those of all records, and vetter, unless it is nil, changes their headers. If nothing changes, it returns b.
@@ -93,7 +94,7 @@ func rewriteRecords(it *batch.Iterator, b []byte, maxBytes int, timestamp int64,
 	}
 	rewritten, err := out.Build(nil, h.Producer, h.ProducerEpoch, h.BaseSequence)
 	if err == nil && h.Kafka { // the format decides by which rules the partition judges the sequence
-		rewritten, err = batch.ReplaceKafkaRecords(b, rewritten)
+		return batch.ReplaceKafkaRecords(b, rewritten) // its size has been checked as it was sent
 	}
 	if err == nil {
 		_, err = batch.Check(rewritten, maxBytes)
@@ -103,7 +104,7 @@ func rewriteRecords(it *batch.Iterator, b []byte, maxBytes int, timestamp int64,
 
 // checkRecords refuses a batch if the client may not publish one of its records, or a compacted topic cannot take one.
 // The state machine would refuse the latter too, but only after replicating it, and without saying which rule it breaks.
-func (pr *Producer) checkRecords(it *batch.Iterator) (err error) {
+func (pr *Producer) checkRecords(it *batch.Iterator, config *wire.TopicConfig) (err error) {
 	var scope *keyscope.Scope
 	if pr.limit != nil {
 		if scope, err = pr.limit.check(); err != nil {
@@ -117,8 +118,14 @@ func (pr *Producer) checkRecords(it *batch.Iterator) (err error) {
 				return err
 			}
 		}
-		if !pr.compacted {
+		if !config.Compacted {
+			if o, _ := attr.ParseKeyOptions(r.Headers); pr.isConditionalStream() && o.MayBeRejected() {
+				return protocol.Errorf(protocol.CodeInvalidRequest, "the topic is not compacted, so it cannot check conditions or leases")
+			}
 			continue
+		}
+		if config.LogCompaction { // as in Kafka, a key may have any length
+			r.Key = r.Key[:min(len(r.Key), protocol.MaxKeyBytes)]
 		}
 		w, err := keyindex.NewWrite(r)
 		if err == nil && pr.part == nil && (w.Lease != 0 || w.ReleaseLease != 0) { // only a transaction has no replica at hand

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -29,6 +30,8 @@ func (p *Principal) NewProducerID() (protocol.ProducerID, error) {
 type Publication struct {
 	// Pause is how long the client's quota will delay its next request.
 	Pause time.Duration
+	// AllInSync makes the topics' min.insync.replicas apply, as acks=all does.
+	AllInSync bool
 
 	p            *Principal
 	transactions map[protocol.TopicPartition]membership // see Join
@@ -86,6 +89,10 @@ type Queued struct {
 	part   Partition
 	// unknown is nil unless the batch has a producer, and the cluster's level lets that continue at any sequence.
 	unknown *unknownProducers
+
+	replication Replication
+	tp          protocol.TopicPartition
+	copies      int // that the batch needs beyond its ack; 0 if a majority is enough
 }
 
 // Finish takes the partition's answer to the batch, and returns the error for the client, which may be ErrResend. For
@@ -114,15 +121,22 @@ func (q *Queued) Finish(a Ack) error {
 func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partition, raw []byte, done func(Ack)) (q Queued, err error) {
 	p, begun := w.request.p, time.Now()
 	pr := Producer{
-		p: p, tp: protocol.TopicPartition{Topic: w.topic.ID, Partition: partition}, compacted: w.topic.Config.Compacted, limit: w.limit,
+		p: p, tp: protocol.TopicPartition{Topic: w.topic.ID, Partition: partition}, limit: w.limit,
 	}
 	if pr.part, err = p.b.localReplica(w.topic, partition); err != nil {
 		return q, err
 	}
+	q.replication, q.tp = p.b.cfg.Replication, pr.tp
+	rules := kafkasettings.ProduceRulesOf(w.topic.Config)
+	if w.request.AllInSync {
+		if err := q.requireInSync(rules.MinInSync); err != nil {
+			return q, err
+		}
+	}
 	if w.topic.Config.LogAppendTime {
 		q.LogAppendTime = p.b.cfg.Now().UnixMilli()
 	}
-	h, b, err := w.check(&pr, raw, q.LogAppendTime)
+	h, b, err := w.check(&pr, raw, &rules, q.LogAppendTime)
 	if err != nil {
 		return q, err
 	}
@@ -161,51 +175,4 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 	w.request.Pause = p.meter.Published(p.who.Load().Quota, size, int(h.Count), time.Now())
 	q.Start, _ = pr.part.Bounds()
 	return q, nil
-}
-
-// defaultKafkaBatchBytes makes limits.max_record the counterpart of Kafka's message.max.bytes, whose default is 12 bytes
-// more. Clusters that cannot store Kafka's settings yet keep the limit that they had.
-func (b *Backend) defaultKafkaBatchBytes() int {
-	const offsetAndLength = 12
-	if b.cfg.StoresSettings() != nil {
-		return b.cfg.MaxBatchBytes
-	}
-	return b.cfg.MaxRecordBytes + offsetAndLength
-}
-
-// check validates a Kafka batch as [Producer.Check] does a native one, and returns its stored form.
-func (w *TopicWriter) check(pr *Producer, raw []byte, logAppendTime int64) (batch.Header, []byte, error) {
-	cfg := &pr.p.b.cfg
-	limit, setting := uint64(cfg.MaxBatchBytes), "limits.max_batch"
-	if own := w.topic.Config.MaxKafkaBatchBytes; own > 0 && own < limit {
-		limit, setting = own, "the topic's max.message.bytes"
-	}
-	if uint64(len(raw)) > limit {
-		return batch.Header{}, nil, protocol.Errorf(protocol.CodeBatchTooLarge, "the batch has %d bytes, and %s allows %d", len(raw), setting, limit)
-	}
-	h, b, err := pr.p.b.wrapKafka(raw, batch.KafkaOptions{MaxRecordBytes: cfg.MaxRecordBytes, LogAppendTime: logAppendTime})
-	if err != nil {
-		if e := AsError(err); e.Code == protocol.CodeRecordTooLarge { // Kafka has no such limit, so its users would blame max.message.bytes
-			err = protocol.Errorf(e.Code, "%s by the broker's limits.max_record, before compression", e.Message)
-		}
-		return h, nil, err
-	}
-	if size := h.KafkaSize(b); uint64(size) > limit {
-		return h, nil, protocol.Errorf(protocol.CodeBatchTooLarge,
-			"the batch has %d bytes when compressed so that all clients can read it, and %s allows %d", size, setting, limit)
-	}
-	b, err = pr.inspect(&h, b)
-	return h, b, err
-}
-
-// wrapKafka is [batch.FromKafka] within the bound on batches that are being decompressed.
-func (b *Backend) wrapKafka(raw []byte, opts batch.KafkaOptions) (batch.Header, []byte, error) {
-	b.inspectSlots <- struct{}{}
-	defer func() { <-b.inspectSlots }()
-	data, err := batch.FromKafka(nil, raw, opts)
-	if err != nil {
-		return batch.Header{}, nil, err
-	}
-	h, err := batch.ParseHeader(data)
-	return h, data, err
 }

@@ -1,8 +1,6 @@
 package backend
 
 import (
-	"slices"
-
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -42,9 +40,6 @@ func (p *Principal) checkAlterTopic(r *wire.AlterTopic) error {
 	config, err := topicrules.Alter(t.Config, r)
 	if err != nil {
 		return err
-	}
-	if config.Compacted && !t.Config.Compacted && slices.Contains(p.b.cfg.SystemTopics, r.Name) {
-		return topicrules.CannotCompact(r.Name, "the brokers write audit events or alarms to it")
 	}
 	return p.checkStorageQuota(r.Name, all, t, partitions, config)
 }

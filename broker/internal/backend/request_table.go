@@ -29,7 +29,9 @@ var requestTable = []requestRow{
 			return "topic " + r.Name + ":" + describeNumbers(*r) + describeTopicConfig(r.Config), true
 		},
 		serve: func(b *Backend, ctx context.Context, r *wire.CreateTopic) (*wire.TopicInfo, error) {
-			return pointerTo(b.cfg.Meta.CreateTopic(ctx, *r))
+			t, err := b.cfg.Meta.CreateTopic(ctx, *r)
+			b.warnOfTwoReplicas(&t)
+			return pointerTo(t, err)
 		},
 	},
 	row[*wire.AlterTopic, *wire.TopicInfo]{
@@ -40,7 +42,11 @@ var requestTable = []requestRow{
 			return "topic " + r.Name + ":" + describeNumbers(*r), true
 		},
 		serve: func(b *Backend, ctx context.Context, r *wire.AlterTopic) (*wire.TopicInfo, error) {
-			return pointerTo(b.cfg.Meta.AlterTopic(ctx, *r))
+			t, err := b.cfg.Meta.AlterTopic(ctx, *r)
+			if r.Replicas != nil {
+				b.warnOfTwoReplicas(&t)
+			}
+			return pointerTo(t, err)
 		},
 	},
 	row[*wire.DeleteTopic, *wire.DeleteTopicOK]{

@@ -25,6 +25,14 @@ func (p *Principal) ValidateTopic(ctx context.Context, req *wire.Request) (wire.
 	return p.b.cfg.Meta.ValidateTopic(req)
 }
 
+// warnOfTwoReplicas is for those who come from Kafka, where two replicas survive the loss of a broker. Its protocol has
+// no way to warn them.
+func (b *Backend) warnOfTwoReplicas(t *wire.TopicInfo) {
+	if t.Replicas == 2 {
+		b.cfg.Log.Warn("a topic with two replicas tolerates no failure, because every write needs both; use three", "topic", t.Name)
+	}
+}
+
 // HasRole reports whether the client has a role on a whole topic, or on the cluster if it is a role of the cluster. The
 // answer is for display: it grants nothing, and ignores rights that are limited to a prefix.
 func (p *Principal) HasRole(role protocol.Role, topic string) bool {

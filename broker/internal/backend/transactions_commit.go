@@ -83,7 +83,7 @@ func (p *Principal) checkPart(part *wire.TransactionPart) (records int, err erro
 		return 0, protocol.Errorf(protocol.CodeUnavailable, "this broker knows only %d partitions of topic %d", len(t.Partitions), t.ID)
 	}
 	pr := Producer{
-		p: p, tp: protocol.TopicPartition{Topic: t.ID, Partition: part.Partition}, compacted: t.Config.Compacted, conditional: true,
+		p: p, tp: protocol.TopicPartition{Topic: t.ID, Partition: part.Partition}, conditional: true,
 	}
 	if limitedScope(p.who.Load().Rights, keyUse(protocol.RolePublish, t, "")) != nil {
 		pr.limit = &keyRight{p: p, role: protocol.RolePublish, topic: t}

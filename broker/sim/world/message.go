@@ -45,7 +45,7 @@ func (c *call) newMessage(t *topic, i, sequence int) (*model.Message, []byte) {
 		}
 		m.Size = len(value)
 		c.history.Messages, c.payloads[m.ID] = append(c.history.Messages, m), payload{value: value, job: job}
-		if c.record.Compressed = c.Has("compressible"); !c.record.Compressed { // Kafka limits only the compressed size.
+		if c.record.Compressed = c.Has("compressible") && c.topic.created.Text("codec") != "uncompressed"; !c.record.Compressed { // Kafka limits only the compressed size.
 			c.record.Size = max(c.record.Size, m.Size)
 		}
 	})

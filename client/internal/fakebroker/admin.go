@@ -182,6 +182,9 @@ func (s *session) alterTopic(m *wire.AlterTopic) (*wire.Response, error) {
 	if err == nil && m.Partitions != nil {
 		err = topicrules.CheckResize(t.name, config, before, int(*m.Partitions))
 	}
+	if err == nil && config.Compacted != t.config.Compacted {
+		err = protocol.Errorf(protocol.CodeUnsupported, "the fake cluster cannot turn compaction on or off")
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -191,6 +194,7 @@ func (s *session) alterTopic(m *wire.AlterTopic) (*wire.Response, error) {
 	}
 	if m.Partitions != nil {
 		c.grow(t, int(*m.Partitions))
+		t.configure(config)
 		t.extendSubscriptions(before)
 	}
 	c.publish()

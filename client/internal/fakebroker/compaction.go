@@ -57,6 +57,9 @@ func (t *topic) configure(config wire.TopicConfig) {
 	if !config.Compacted {
 		return
 	}
+	if config.LogCompaction { // its retention is that of an ordinary topic, and neither expires keys nor refuses them
+		config.RetentionMillis, config.RetentionBytes = 0, 0
+	}
 	for _, p := range t.parts {
 		if p.keys == nil {
 			p.keys = &keyStore{rows: &keyindex.Memory{}}

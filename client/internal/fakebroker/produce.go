@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/quic-go/quic-go"
 
@@ -46,9 +47,6 @@ func (s *session) produce(ctx context.Context, st netStream, r *frame.Reader, bo
 	}
 	c.mu.Lock()
 	p, err := s.led(tp)
-	if err == nil && open.Conditional && p.keys == nil && !s.n.older() {
-		err = protocol.Errorf(protocol.CodeInvalidRequest, "the topic is not compacted, so it cannot check conditions or leases")
-	}
 	if err != nil {
 		c.mu.Unlock()
 		return err
@@ -176,14 +174,18 @@ func (s *session) apply(
 
 // checkKeyOptions refuses a batch whose keys or conditions a compacted topic or the stream does not allow.
 func (p *partition) checkKeyOptions(b []byte, conditional bool) error {
-	if p.keys == nil {
+	if p.keys == nil && !conditional {
 		return nil
 	}
 	writes, err := keyindex.Decode(b, nil)
-	for i := range writes {
-		if writes[i].MayBeRejected() && !conditional {
-			return protocol.Errorf(protocol.CodeInvalidRequest, "a record has a condition or a lease, but its stream was not opened as conditional")
-		}
+	rejectable := slices.ContainsFunc(writes, func(w keyindex.Write) bool { return w.MayBeRejected() })
+	switch {
+	case p.keys == nil && rejectable:
+		return protocol.Errorf(protocol.CodeInvalidRequest, "the topic is not compacted, so it cannot check conditions or leases")
+	case p.keys == nil:
+		return nil
+	case rejectable && !conditional:
+		return protocol.Errorf(protocol.CodeInvalidRequest, "a record has a condition or a lease, but its stream was not opened as conditional")
 	}
 	return err
 }

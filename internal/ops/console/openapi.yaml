@@ -1466,7 +1466,8 @@ components:
     Topic:
       type: object
       required: [name, partitions, replicas, retention_ms, retention_bytes, queue_retention, segment_bytes, leaderless,
-        degraded, records, bytes, records_in_s, bytes_in_s, compacted, keys, key_bytes, compaction_lag_ms, tombstone_retention_ms]
+        degraded, records, bytes, records_in_s, bytes_in_s, compacted, keys, key_bytes, compaction_lag_ms, tombstone_retention_ms,
+        log_compaction, segment_ms, kafka_settings]
       properties:
         name: {type: string}
         partitions: {type: integer}
@@ -1474,11 +1475,11 @@ components:
         retention_ms:
           type: integer
           format: int64
-          description: In a compacted topic, the default TTL. 0 means no limit.
+          description: In a compacted topic without log_compaction, the default TTL. 0 means no limit.
         retention_bytes:
           type: integer
           format: int64
-          description: Per partition. In a compacted topic, it limits key_bytes.
+          description: Per partition. In a compacted topic without log_compaction, it limits key_bytes.
         queue_retention: {type: boolean}
         segment_bytes: {type: integer, format: int64}
         leaderless: {type: integer, description: Partitions without a leader.}
@@ -1492,6 +1493,9 @@ components:
         key_bytes: {type: integer, format: int64}
         compaction_lag_ms: {type: integer, format: int64}
         tombstone_retention_ms: {type: integer, format: int64}
+        log_compaction: {type: boolean, description: The topic is compacted by Kafka's rules.}
+        segment_ms: {type: integer, format: int64, description: The age at which a segment is closed. 0 means the default.}
+        kafka_settings: {type: string, description: "The keys of Kafka's topic configuration as name=value, separated by spaces."}
     TopicDetails:
       allOf:
       - {$ref: '#/components/schemas/Topic'}

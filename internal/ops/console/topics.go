@@ -34,12 +34,16 @@ type topicRow struct {
 	RecordsInSecond *float64 `json:"records_in_s"`    // published a second; null: not known yet
 	BytesInSecond   *float64 `json:"bytes_in_s"`
 
-	// In a compacted topic, RetentionMS is the default time to live, and RetentionBytes limits a partition's key bytes.
+	// In a compacted topic without LogCompaction, RetentionMS is the default time to live, and RetentionBytes limits a partition's key bytes.
 	Compacted            bool   `json:"compacted"`
 	Keys                 uint64 `json:"keys"`      // that have a value, including those that store objects
 	KeyBytes             uint64 `json:"key_bytes"` // of their latest records
 	CompactionLagMS      int64  `json:"compaction_lag_ms"`
 	TombstoneRetentionMS int64  `json:"tombstone_retention_ms"`
+	LogCompaction        bool   `json:"log_compaction"` // it is compacted by Kafka's rules
+
+	SegmentMS     int64  `json:"segment_ms"`     // 0: the default
+	KafkaSettings string `json:"kafka_settings"` // name=value, separated by spaces
 }
 
 type partitionRow struct {
@@ -140,7 +144,8 @@ func (s *pooledClient) topic(ctx context.Context, name string) (*topicView, erro
 func settings(name string, partitions, replicas int, c client.TopicConfig) topicRow {
 	return topicRow{Name: name, Partitions: partitions, Replicas: replicas,
 		RetentionMS: c.Retention.Milliseconds(), RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, QueueRetention: c.QueueRetention,
-		Compacted: c.Compacted, CompactionLagMS: c.CompactionLag.Milliseconds(), TombstoneRetentionMS: c.TombstoneRetention.Milliseconds()}
+		Compacted: c.Compacted, CompactionLagMS: c.CompactionLag.Milliseconds(), TombstoneRetentionMS: c.TombstoneRetention.Milliseconds(),
+		LogCompaction: c.LogCompaction, SegmentMS: c.SegmentAge.Milliseconds(), KafkaSettings: c.KafkaSettings}
 }
 
 func (v *topicView) add(p *client.PartitionDescription) {

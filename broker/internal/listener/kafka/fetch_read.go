@@ -169,7 +169,7 @@ func (p *fetchPartition) read(records []byte, limit, reserved int, hasRecords bo
 			p.needs = size
 			return false
 		}
-		if records, damage = batch.AppendKafka(records, b); damage != nil {
+		if records, damage = batch.AppendKafkaTyped(records, b, p.reader.LogAppendTime()); damage != nil {
 			return false
 		}
 		added, count := len(records)-p.to, countRecords(records[p.to:])

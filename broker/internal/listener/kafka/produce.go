@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 // initProducerID gives an idempotent producer its ID. As in Kafka, a producer that has one already gets a new one.
@@ -30,6 +32,9 @@ func (c *conn) initProducerID(ctx context.Context, req *kmsg.InitProducerIDReque
 	return resp
 }
 
+// loggedRefusals are the codes whose reason the broker logs, because librdkafka discards the message.
+var loggedRefusals = []int16{kerr.MessageTooLarge.Code, kerr.RecordListTooLarge.Code, kerr.InvalidRecord.Code, kerr.InvalidTimestamp.Code}
+
 // pendingBatch is one partition of a Produce request.
 type pendingBatch struct {
 	topic   backend.TopicRef
@@ -41,7 +46,8 @@ type pendingBatch struct {
 	ack     chan backend.Ack
 }
 
-// produce queues the batches of a request. Every value of acks waits for a majority of the replicas.
+// produce queues the batches of a request. Every value of acks waits for a majority of the replicas, and acks=all for
+// the topic's min.insync.replicas too.
 func (c *conn) produce(ctx context.Context, req *kmsg.ProduceRequest) (await func() *kmsg.ProduceResponse) {
 	resp, acks, version := req.ResponseKind().(*kmsg.ProduceResponse), req.Acks, req.Version
 	timeout := recordsTimeout(req.TimeoutMillis)
@@ -64,7 +70,7 @@ func (c *conn) produce(ctx context.Context, req *kmsg.ProduceRequest) (await fun
 			r := b.result
 			r.ErrorCode, r.ErrorMessage = produceErrorCode(err, version), errorMessage(err)
 			r.CurrentLeader.LeaderID, r.CurrentLeader.LeaderEpoch = redirect.leader(b.topic, r.Partition, r.ErrorCode)
-			if r.ErrorCode == kerr.MessageTooLarge.Code || r.ErrorCode == kerr.InvalidRecord.Code { // librdkafka discards the message
+			if slices.Contains(loggedRefusals, r.ErrorCode) {
 				c.server.warn("refused a batch of a Kafka client", "remote", c.remote, "client", c.clientID, "topic", b.topic.Name, "error", err)
 			}
 			if acks == 0 { // only this makes the client ask for metadata
@@ -92,6 +98,7 @@ func (c *conn) queueBatches(ctx context.Context, req *kmsg.ProduceRequest, resp 
 	if refusal != nil {
 		return batches
 	}
+	publication.AllInSync = req.Acks == -1
 	if id := nullToEmpty(req.TransactionID); id != "" {
 		joinTransaction(ctx, publication, id, req.Version >= produceAddsVersion, batches)
 	}
@@ -171,9 +178,9 @@ func checkProduce(req *kmsg.ProduceRequest) error {
 const posMagic, posAttributes = 16, 22
 
 // isZstd reports whether a record batch claims to be compressed with zstd.
-func isZstd(batch []byte) bool {
+func isZstd(k []byte) bool {
 	const codecMask, zstd = 7, 4
-	return len(batch) > posAttributes && batch[posMagic] == 2 && batch[posAttributes]&codecMask == zstd
+	return len(k) > posAttributes && k[posMagic] == 2 && k[posAttributes]&codecMask == zstd
 }
 
 // await waits for the partition's answer, and fills in the result if the batch is in the log.
@@ -194,6 +201,11 @@ func (b *pendingBatch) await(ctx context.Context) error {
 	if err := b.queued.Finish(ack); err != nil {
 		return err
 	}
+	if err := b.queued.AwaitCopies(ctx); errors.Is(err, backend.ErrNotEnoughReplicas) {
+		return refusef(kerr.NotEnoughReplicasAfterAppend, "%v", err)
+	} else if err != nil {
+		return err
+	}
 	b.result.BaseOffset, b.result.LogStartOffset = int64(ack.Offset), int64(b.queued.Start)
 	if ms := b.queued.LogAppendTime; ms != 0 {
 		b.result.LogAppendTime = ms
@@ -205,8 +217,13 @@ func produceErrorCode(err error, version int16) int16 {
 	if fromCoordinator(err) { // as in Kafka, because every client retries that code, and knows that nothing was appended
 		return joinErrorCode(err, version >= 11, kerr.NotEnoughReplicas)
 	}
-	if errors.Is(err, backend.ErrResend) { // for the same reason
+	switch {
+	case errors.Is(err, backend.ErrResend), errors.Is(err, backend.ErrNotEnoughReplicas): // the former for the same reason
 		return kerr.NotEnoughReplicas.Code
+	case errors.Is(err, batch.ErrTimestampOutOfRange):
+		return kerr.InvalidTimestamp.Code
+	case errors.Is(err, backend.ErrExceedsSegment):
+		return kerr.RecordListTooLarge.Code
 	}
 	switch backend.AsError(err).Code {
 	case protocol.CodeInvalidRequest, protocol.CodeUnsupported:

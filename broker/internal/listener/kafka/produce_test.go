@@ -81,17 +81,6 @@ func TestProduceRefusals(t *testing.T) {
 	require.Zero(t, w.server.cfg.InFlight.InUse())
 }
 
-func TestSizeRefusalsNameTheSetting(t *testing.T) {
-	w := newWorld(t, nil)
-	w.configureTopic(wire.TopicConfig{MaxKafkaBatchBytes: 3 << 19})
-	c := w.dial()
-	for size, setting := range map[int]string{5 << 18: "limits.max_record", 2 << 20: "max.message.bytes"} {
-		r := producedBy(roundTrip[kmsg.Response](c, w.produceRequest(0, valueBatch(strings.Repeat("v", size)))))
-		requireKafkaError(t, kerr.MessageTooLarge, r.ErrorCode, setting)
-		require.Contains(t, *r.ErrorMessage, setting)
-	}
-}
-
 func TestIdempotentProducer(t *testing.T) {
 	w := newWorld(t, nil)
 	c := w.dial()

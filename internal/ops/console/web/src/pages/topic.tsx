@@ -48,6 +48,7 @@ export function TopicPage({ name }: { name: string }) {
             <div><dt>Partitions</dt><dd>{count(data.partitions)}</dd></div>
             <div><dt>Replicas</dt><dd>{data.replicas}</dd></div>
             {data.compacted ? <Compaction topic={data} /> : <div><dt>Retention</dt><dd>{kept(data)}</dd></div>}
+            {data.kafka_settings && <div><dt>Kafka settings</dt><dd>{data.kafka_settings}</dd></div>}
           </dl>
           <TopicHistory topic={data} />
           <div class="views" role="group" aria-label="Views of the topic">
@@ -73,9 +74,13 @@ function Compaction({ topic: t }: { topic: TopicView }) {
   const fullest = Math.max(...t.partition_list.map((p) => p.key_bytes))
   return (
     <>
-      <div><dt>Limit per partition</dt><dd>{t.retention_bytes ? `${bytes(t.retention_bytes)}, ${Math.floor((100 * fullest) / t.retention_bytes)} % used` : "none"}</dd></div>
-      <div><dt>Default TTL</dt><dd>{t.retention_ms ? span(t.retention_ms) : "none"}</dd></div>
-      <div><dt>Compaction lag</dt><dd>{span(t.compaction_lag_ms)}</dd></div>
+      {t.log_compaction ? <div><dt>Retention</dt><dd>{kept(t)}</dd></div> : (
+        <>
+          <div><dt>Limit per partition</dt><dd>{t.retention_bytes ? `${bytes(t.retention_bytes)}, ${Math.floor((100 * fullest) / t.retention_bytes)} % used` : "none"}</dd></div>
+          <div><dt>Default TTL</dt><dd>{t.retention_ms ? span(t.retention_ms) : "none"}</dd></div>
+        </>
+      )}
+      <div><dt>Compaction lag</dt><dd>{t.compaction_lag_ms ? span(t.compaction_lag_ms) : "none"}</dd></div>
       <div><dt>Tombstones kept</dt><dd>{span(t.tombstone_retention_ms)}</dd></div>
     </>
   )

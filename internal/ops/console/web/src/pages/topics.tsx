@@ -29,7 +29,7 @@ export function TopicsPage() {
           { name: "Records", sort: "records", number: true, of: (t) => (t.compacted ? `${short(t.keys)} ${t.keys === 1 ? "key" : "keys"}` : short(t.records)) },
           { name: "Bytes/s", sort: "bytes_in_s", number: true, minor: true, of: (t) => bytes(t.bytes_in_s ?? 0) },
           { name: "Size", sort: "bytes", hint: "of one replica of each partition", number: true, of: (t) => bytes(t.bytes) },
-          { name: "Limits", hint: "retention or, if compacted, the default TTL and the size limit per partition", number: true, minor: true, of: (t) => (t.compacted ? keyLimits(t) : kept(t)) },
+          { name: "Limits", hint: "retention or, in a bucket, the default TTL and the size limit per partition", number: true, minor: true, of: (t) => (t.compacted && !t.log_compaction ? keyLimits(t) : kept(t)) },
         ]} />
         {data && <Pager total={data.total} {...listing} />}
       </Section>
@@ -63,6 +63,7 @@ export function TopicForm({ topic, close, done }: { topic?: Topic; close: () => 
   const [wasQueue] = useState(topic?.queue_retention ?? false)
   const [wantsQueue, setQueue] = useState(wasQueue)
   const queue = wantsQueue && !compacted
+  const bucket = compacted && !topic?.log_compaction
   const [form, set] = useForm(before)
   const shrinks = (field: "hours" | "size") => Number(form[field]) > 0 && Number(form[field]) < (Number(before[field]) || Infinity)
   const run = async () => {
@@ -83,24 +84,24 @@ export function TopicForm({ topic, close, done }: { topic?: Topic; close: () => 
       {!compacted && <label class="check"><input type="checkbox" checked={queue} onChange={(e) => setQueue(e.currentTarget.checked)} /> Queue: keep each record until every subscription is done with it</label>}
       <div class="pair">
         <Field label="Partitions" type="number" min={topic?.partitions ?? 1} max={4096} value={form.partitions} onInput={set("partitions")} required
-          disabled={topic?.compacted} hint={compacted ? "Cannot be changed later." : "Can be increased later, but not decreased."} />
+          disabled={topic && bucket} hint={bucket ? "Cannot be changed later." : "Can be increased later, but not decreased."} />
         <Field label="Replicas" type="number" min={1} max={7} value={form.replicas} onInput={set("replicas")} placeholder="3, or one for each broker" required={!!topic} />
       </div>
       <div class="pair">
-        <Field label={compacted ? "Default TTL (hours)" : "Retention (hours)"} type="number" min={0} step="any" value={queue ? "" : form.hours} onInput={set("hours")} placeholder="unlimited" disabled={queue} />
-        <Field label={`${compacted || queue ? "Limit" : "Retention"} per partition (MiB)`} type="number" min={0} step="any" value={form.size} onInput={set("size")} placeholder="unlimited" />
+        <Field label={bucket ? "Default TTL (hours)" : "Retention (hours)"} type="number" min={0} step="any" value={queue ? "" : form.hours} onInput={set("hours")} placeholder="unlimited" disabled={queue} />
+        <Field label={`${bucket || queue ? "Limit" : "Retention"} per partition (MiB)`} type="number" min={0} step="any" value={form.size} onInput={set("size")} placeholder="unlimited" />
       </div>
       {compacted && (
         <div class="pair">
-          <Field label="Compaction lag (seconds)" type="number" min={0} step="any" value={form.lag} onInput={set("lag")} placeholder="60" />
+          <Field label="Compaction lag (seconds)" type="number" min={0} step="any" value={form.lag} onInput={set("lag")} placeholder={bucket ? "60" : "0"} />
           <Field label="Keep tombstones (hours)" type="number" min={0} step="any" value={form.tombstones} onInput={set("tombstones")} placeholder="24" />
         </div>
       )}
-      {topic?.compacted && form.hours !== before.hours && <p class="notice">The new TTL applies only to later writes.</p>}
-      {topic?.compacted && shrinks("size") && <p class="notice">A partition at the limit keeps its keys, but refuses writes that would make it grow.</p>}
+      {topic && bucket && form.hours !== before.hours && <p class="notice">The new TTL applies only to later writes.</p>}
+      {topic && bucket && shrinks("size") && <p class="notice">A partition at the limit keeps its keys, but refuses writes that would make it grow.</p>}
       {topic && Number(form.partitions) > topic.partitions && <p class="notice">Keys move to other partitions: their new records may be read before their old ones.</p>}
       {queue && Number(form.size) > 0 && <p class="notice">A partition at the limit keeps its records, but refuses publishes.</p>}
-      {topic && !compacted && !queue && (shrinks("hours") || shrinks("size") || (wasQueue && Number(form.size) > 0)) && <p class="notice">Records beyond the new limit are permanently deleted, even if they are unread.</p>}
+      {topic && !bucket && !queue && (shrinks("hours") || shrinks("size") || (wasQueue && Number(form.size) > 0)) && <p class="notice">Records beyond the new limit are permanently deleted, even if they are unread.</p>}
     </Dialog>
   )
 }

@@ -1,0 +1,132 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/kafkasettings"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// These refusals of Kafka batches have no native code.
+var (
+	// ErrNotEnoughReplicas means that fewer replicas are in sync than the topic's min.insync.replicas.
+	ErrNotEnoughReplicas = errors.New("too few replicas are in sync")
+	// ErrExceedsSegment means that a batch is larger than the topic's segment.bytes.
+	ErrExceedsSegment = errors.New("the batch does not fit in a segment")
+)
+
+// Replication reports how far the replicas of a partition follow its leader. Both methods return ok == false unless
+// this broker leads the partition.
+type Replication interface {
+	// InSync counts the voters, and those of them that respond and are not behind.
+	InSync(tp protocol.TopicPartition) (inSync, voters int, ok bool)
+	// Copies returns a function that counts the voters that have stored everything that is committed now.
+	Copies(tp protocol.TopicPartition) (count func() int, ok bool)
+}
+
+// defaultKafkaBatchBytes makes limits.max_record the counterpart of Kafka's message.max.bytes, whose default is 12 bytes
+// more. Clusters that cannot store Kafka's settings yet keep the limit that they had.
+func (b *Backend) defaultKafkaBatchBytes() int {
+	const offsetAndLength = 12
+	if b.cfg.StoresSettings() != nil {
+		return b.cfg.MaxBatchBytes
+	}
+	return b.cfg.MaxRecordBytes + offsetAndLength
+}
+
+// check validates a Kafka batch as [Producer.Check] does a native one, and returns its stored form. As in Kafka, the
+// limit on its size applies to what is sent and to what the topic's codec makes of that. The protocol's limit on a batch
+// bounds what it may decompress to.
+func (w *TopicWriter) check(pr *Producer, raw []byte, rules *kafkasettings.ProduceRules, logAppendTime int64) (batch.Header, []byte, error) {
+	b := pr.p.b
+	limit := cmp.Or(int(w.topic.Config.MaxKafkaBatchBytes), b.defaultKafkaBatchBytes())
+	now := b.cfg.Now().UnixMilli()
+	opts := batch.KafkaOptions{
+		LogAppendTime: logAppendTime, Compression: rules.Compression, MaxCompressedRecordBytes: rules.MaxRecordBytes,
+		Timestamps: &batch.TimeRange{Earliest: now - rules.BeforeMillis, Latest: now + min(rules.AfterMillis, math.MaxInt64-now)},
+	}
+	if b.cfg.StoresSettings() != nil { // nobody could raise these limits
+		limit, opts.MaxRecordBytes, opts.Timestamps = min(limit, b.cfg.MaxBatchBytes), b.cfg.MaxRecordBytes, nil
+	}
+	if len(raw) > limit {
+		return batch.Header{}, nil, protocol.Errorf(protocol.CodeBatchTooLarge, "the batch has %d bytes, and the topic's max.message.bytes allows %d", len(raw), limit)
+	}
+	h, data, err := b.wrapKafka(raw, opts)
+	if err != nil {
+		if e := AsError(err); e.Code == protocol.CodeRecordTooLarge { // Kafka has no such limit, so its users would blame max.message.bytes
+			err = protocol.Errorf(e.Code, "%s by the broker's limits.max_record, before compression", e.Message)
+		}
+		return h, nil, err
+	}
+	size := len(raw)
+	if rules.Compression != "" {
+		size = h.KafkaSize(data)
+	}
+	if size > limit {
+		return h, nil, protocol.Errorf(protocol.CodeBatchTooLarge,
+			"the batch has %d bytes with compression.type=%s, and the topic's max.message.bytes allows %d", size, rules.Compression, limit)
+	}
+	if data, err = pr.inspect(&h, data); err == nil && rules.SegmentBytes > 0 && size > rules.SegmentBytes {
+		err = fmt.Errorf("%w: it has %d bytes, and the topic's segment.bytes is %d", ErrExceedsSegment, size, rules.SegmentBytes)
+	}
+	return h, data, err
+}
+
+// wrapKafka is [batch.FromKafka] within the bound on batches that are being decompressed.
+func (b *Backend) wrapKafka(raw []byte, opts batch.KafkaOptions) (batch.Header, []byte, error) {
+	b.inspectSlots <- struct{}{}
+	defer func() { <-b.inspectSlots }()
+	data, err := batch.FromKafka(nil, raw, opts)
+	if err != nil {
+		return batch.Header{}, nil, err
+	}
+	h, err := batch.ParseHeader(data)
+	return h, data, err
+}
+
+// requireInSync refuses a batch while too few replicas are in sync. As in Kafka, a minimum above the number of replicas
+// asks for all of them. Raft itself ensures a minimum of up to a majority.
+func (q *Queued) requireInSync(minimum int) error {
+	if minimum <= 1 || q.replication == nil {
+		return nil
+	}
+	inSync, voters, leads := q.replication.InSync(q.tp)
+	if minimum = min(minimum, voters); !leads || minimum <= voters/2+1 {
+		return nil
+	}
+	if q.copies = minimum; inSync < minimum {
+		return fmt.Errorf("%w: %d of %d, and the topic's min.insync.replicas needs %d", ErrNotEnoughReplicas, inSync, voters, minimum)
+	}
+	return nil
+}
+
+// AwaitCopies waits until as many replicas have stored an acknowledged batch as the topic's min.insync.replicas needs.
+// The batch stays in the log if that fails.
+func (q *Queued) AwaitCopies(ctx context.Context) error {
+	if q.copies == 0 {
+		return nil
+	}
+	// Raft reports only the majority's progress, so this polls. The other followers are usually a moment behind it.
+	const firstPause, longestPause = 200 * time.Microsecond, 50 * time.Millisecond
+	count, leads := q.replication.Copies(q.tp)
+	for pause := firstPause; leads; pause = min(2*pause, longestPause) {
+		if count() >= q.copies {
+			return nil
+		}
+		var inSync int
+		if inSync, _, leads = q.replication.InSync(q.tp); leads && inSync < q.copies {
+			return fmt.Errorf("%w: the batch was appended, but fewer than %d replicas have it", ErrNotEnoughReplicas, q.copies)
+		}
+		if !wait.For(ctx, pause) {
+			return protocol.Errorf(protocol.CodeTimeout, "the batch was appended, but fewer than %d replicas have it yet", q.copies)
+		}
+	}
+	return protocol.Errorf(protocol.CodeNotLeader, "the batch was appended, but the leader changed before %d replicas had it", q.copies)
+}
