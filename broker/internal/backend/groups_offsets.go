@@ -36,21 +36,29 @@ func (p *Principal) commitOffsets(ctx context.Context, r GroupCommit, join func(
 	}
 	all := r.Offsets
 	r.Offsets = nil
+	var tooLarge []int
 	for i, o := range all {
-		if each[i] == nil && len(o.Metadata) > kafkagroup.MaxOffsetMetadata {
-			each[i] = kafkagroup.ErrMetadataTooLarge
-		}
-		if each[i] == nil {
+		switch {
+		case each[i] != nil:
+		case len(o.Metadata) > kafkagroup.MaxOffsetMetadata:
+			tooLarge = append(tooLarge, i)
+		default:
 			r.Offsets = append(r.Offsets, o)
 		}
 	}
-	if len(r.Offsets) == 0 {
+	if len(r.Offsets)+len(tooLarge) == 0 {
 		return each, nil
 	}
 	if r.Transaction, err = join(); err != nil {
 		return each, err
 	}
-	return each, p.b.groups.Commit(ctx, by, r)
+	if err := p.b.groups.Commit(ctx, by, r); err != nil { // as in Kafka, a fenced client learns that first
+		return each, err
+	}
+	for _, i := range tooLarge {
+		each[i] = kafkagroup.ErrMetadataTooLarge
+	}
+	return each, nil
 }
 
 // FetchOffsets returns the group's offsets on the wanted partitions, as far as it has any, and fills in the topic IDs of

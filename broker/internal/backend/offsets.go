@@ -100,12 +100,12 @@ func (p *Principal) DeleteRecords(ctx context.Context, ref TopicRef) (*TopicTrun
 // have records below the offset, because the partition would keep those and all later ones. Shared subscriptions
 // first discard their unfinished messages there, with receipts.
 func (t *TopicTruncator) DeleteBefore(ctx context.Context, partition protocol.Partition, offset protocol.Offset) (_ protocol.Offset, err error) {
-	if !topicrules.AllowsDeleteRecords(t.topic.Config) {
-		return 0, protocol.Errorf(protocol.CodeUnsupported, "topic %q is a bucket or lacks the cleanup.policy delete, so its records can only be deleted by key", t.topic.Name)
-	}
 	l, err := t.p.b.leadership(t.topic, partition)
 	if err != nil {
 		return 0, err
+	}
+	if !topicrules.AllowsDeleteRecords(t.topic.Config) {
+		return 0, protocol.Errorf(protocol.CodeUnsupported, "topic %q is a bucket or lacks the cleanup.policy delete, so its records can only be deleted by key", t.topic.Name)
 	}
 	start, next, err := l.ConfirmedBounds(ctx)
 	if offset == EndOfLog {

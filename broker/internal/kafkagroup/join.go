@@ -72,6 +72,9 @@ func (c *Coordinator) Join(ctx context.Context, by Caller, r JoinRequest) (JoinR
 }
 
 func (g *group) join(account string, r *JoinRequest, replies chan reply[JoinResult]) (err error) {
+	if !g.accepts(r) {
+		return ErrInconsistentProtocol
+	}
 	var old *member // whose place the request takes
 	first := r.Member.ID == ""
 	if first {
@@ -81,9 +84,6 @@ func (g *group) join(account string, r *JoinRequest, replies chan reply[JoinResu
 			return err
 		}
 		r.Member.InstanceID = old.InstanceID
-	}
-	if !g.accepts(r, old) {
-		return ErrInconsistentProtocol
 	}
 	if err := g.checkMember(account, &r.Member, old); err != nil {
 		return err
@@ -123,7 +123,11 @@ func newMemberID(m *grouprecord.Member) string {
 }
 
 // accepts reports whether a joining member has a protocol that all others support.
-func (g *group) accepts(r *JoinRequest, self *member) bool {
+func (g *group) accepts(r *JoinRequest) bool {
+	self := find(g.members, r.Member.ID)
+	if r.Member.ID == "" {
+		self = g.static(r.Member.InstanceID)
+	}
 	return len(g.members) == 0 || r.ProtocolType == g.ProtocolType &&
 		slices.ContainsFunc(r.Member.Protocols, func(p grouprecord.Protocol) bool { return g.allSupport(p.Name, self) })
 }

@@ -17,6 +17,9 @@ func (g *group) rebalance() {
 	if before != grouprecord.PreparingRebalance {
 		g.setState(grouprecord.PreparingRebalance)
 		for _, m := range g.members {
+			if before == grouprecord.CompletingRebalance {
+				m.Assignment = nil
+			}
 			if m.sync != nil {
 				g.touch(m)
 				answer(g, &m.sync, SyncResult{}, ErrRebalancing)
@@ -83,7 +86,7 @@ func (g *group) completeJoin() {
 	g.Generation, g.Protocol = g.Generation+1, g.selectProtocol()
 	g.setState(grouprecord.CompletingRebalance)
 	for _, m := range g.members {
-		m.isNew, m.unsynced, m.Assignment = false, true, nil
+		m.isNew, m.unsynced = false, true
 	}
 	g.save()
 	for _, m := range g.members {

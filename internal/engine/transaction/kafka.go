@@ -90,9 +90,7 @@ func (c *Coordinator) Init(ctx context.Context, by Caller, id string, timeout ti
 		if known && !repeated {
 			t.bumpEpoch()
 		}
-		if !repeated {
-			t.State, t.Reason, t.PreviousProducer, t.PreviousEpoch = wire.TransactionEmpty, nil, has.ID, has.Epoch
-		}
+		t.State, t.Reason, t.PreviousProducer, t.PreviousEpoch = wire.TransactionEmpty, nil, has.ID, has.Epoch
 		t.TimeoutMillis, t.connected, p = uint32(timeout.Milliseconds()), by.Connected, t.producer()
 		t.saveIdle()
 		return nil
@@ -176,11 +174,11 @@ func (t *entry) end(by Caller, commit, bump bool) error {
 		t.decide(commit)
 	case !bump && t.State != wire.TransactionEmpty:
 		return t.checkOutcome(commit)
-	case commit:
-		return protocol.Errorf(protocol.CodeInvalidTransactionState, "there is no transaction to commit")
+	case commit || !bump:
+		return protocol.Errorf(protocol.CodeInvalidTransactionState, "there is no transaction to end")
 	case t.completing():
 		return errCompleting
-	case bump: // a write of this epoch may still be on its way
+	default: // a write of this epoch may still be on its way
 		t.bumpEpoch()
 		t.State, t.Reason = wire.TransactionCompleteAbort, nil
 		t.saveIdle()

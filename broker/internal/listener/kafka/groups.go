@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -181,6 +182,9 @@ func (c *conn) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) *kms
 		ids[i] = groupIdentity(m.MemberID, m.InstanceID)
 	}
 	each, err := c.principal.LeaveGroup(ctx, req.Group, ids)
+	if errors.Is(err, backend.ErrUnknownMember) { // the group does not exist
+		each, err = slices.Repeat([]error{err}, len(ids)), nil
+	}
 	if err == nil && req.Version < 3 {
 		err = each[0]
 	}

@@ -64,15 +64,16 @@ func (c *conn) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsReque
 	return resp
 }
 
-// fillGroup shows the protocol, metadata and assignments only while the group is stable, as Kafka does.
+// fillGroup shows the protocol and its metadata only while the group is stable, as Kafka does.
 func fillGroup(out *kmsg.DescribeGroupsResponseGroup, g *backend.GroupDescription) {
 	out.State, out.ProtocolType = g.State.String(), g.ProtocolType
 	for _, m := range g.Members {
 		member := kmsg.DescribeGroupsResponseGroupMember{
 			MemberID: m.ID, InstanceID: emptyToNull(m.InstanceID), ClientID: m.ClientID, ClientHost: m.ClientHost,
+			MemberAssignment: m.Assignment,
 		}
 		if g.State == backend.GroupStable {
-			out.Protocol, member.ProtocolMetadata, member.MemberAssignment = g.Protocol, m.Metadata(g.Protocol), m.Assignment
+			out.Protocol, member.ProtocolMetadata = g.Protocol, m.Metadata(g.Protocol)
 		}
 		out.Members = append(out.Members, member)
 	}

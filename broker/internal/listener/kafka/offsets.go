@@ -79,7 +79,6 @@ func (c *conn) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) *k
 			r.Default()
 			r.Partition = p.Partition
 			switch since, special := timestampVersions[p.Timestamp]; {
-			case refusal != nil:
 			case times[key{t.Topic, p.Partition}] > 1:
 				refusal = kerr.InvalidRequest
 			case p.Timestamp < 0 && (!special || req.Version < since):

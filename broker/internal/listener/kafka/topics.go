@@ -72,6 +72,7 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 		err := errRepeatedTopic
 		if !repeated {
 			info, err = c.createTopic(ctx, t, req.ValidateOnly)
+			err = c.existenceFirst(ctx, t.Topic, err)
 		}
 		if out.ErrorCode, out.ErrorMessage = adminResult(err); err == nil {
 			out.NumPartitions, out.ReplicationFactor = int32(len(info.Partitions)), int16(info.Replicas)
@@ -86,6 +87,18 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 	})
 	c.server.awaitNewLeaders(ctx, req.TimeoutMillis, created)
 	return resp
+}
+
+// existenceFirst replaces the refusal of a topic's definition if the topic exists, as Kafka does. Applications create their
+// topics at every start, and rely on TOPIC_ALREADY_EXISTS even if their definition does not suit the cluster.
+func (c *conn) existenceFirst(ctx context.Context, name string, err error) error {
+	switch errorCode(err) {
+	case kerr.InvalidConfig.Code, kerr.InvalidPartitions.Code, kerr.InvalidReplicationFactor.Code, kerr.InvalidReplicaAssignment.Code:
+		if _, unknown := c.topicNamed(ctx, name); unknown == nil {
+			return refusef(kerr.TopicAlreadyExists, "topic %q already exists", name)
+		}
+	}
+	return err
 }
 
 // createTopic returns the new topic. If it only validates, the topic has no ID and its partitions are empty.
