@@ -112,6 +112,7 @@ include bench/blackbox/blackbox.mk
 include bench/chaos/chaos.mk
 include client/conformance/conformance.mk
 include bench/kafkaclients/kafkaclients.mk
+include bench/kafkadiff/kafkadiff.mk
 include bench/mqttclients/mqttclients.mk
 include internal/ops/console/console.mk
 include client/examples/chat/chat.mk

@@ -70,7 +70,7 @@ var keepers = map[string][]string{
 	"github.com/lni/dragonboat":      {"broker/internal/raft", "broker/internal/replica/fsm", "broker/internal/cluster/meta"},
 	"github.com/eclipse":             {"bench/chaos/devices", "bench/fleet"},
 	"github.com/nats-io":             {"bench/driver/jetstream"},
-	"github.com/twmb/franz-go":       {"bench/driver/kafka", "bench/kafkaclients/franz", "bench/chaos", "broker/internal/listener/kafka", "broker/sim/world"},
+	"github.com/twmb/franz-go":       {"bench/driver/kafka", "bench/kafkaclients/franz", "bench/kafkadiff", "bench/chaos", "broker/internal/listener/kafka", "broker/sim/world"},
 	"go.etcd.io":                     {"bench/driver/etcd"},
 	"go.uber.org/zap":                {"bench/driver/etcd"},
 	"github.com/rabbitmq":            {"bench/driver/rabbitmq"},

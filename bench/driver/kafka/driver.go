@@ -62,6 +62,19 @@ func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, err
 	return connect(ctx, opts, nil)
 }
 
+// StartSmall starts one node in dir, for tests of behaviour rather than speed. It logs only warnings. Only ctx bounds the
+// start, which can be slow on a busy machine.
+func StartSmall(ctx context.Context, dir string, settings []driver.Setting) (driver.System, error) {
+	s := &system{profile: profiles[0]}
+	if err := s.boot(ctx, driver.Options{Nodes: 1, Dir: dir}, tuning{append([]string{"-Dlevel=warn"}, smallJVM...), settings}); err != nil {
+		return nil, err
+	}
+	if err := s.connect(ctx); err != nil {
+		return nil, errors.Join(err, s.Close(ctx))
+	}
+	return s, nil
+}
+
 // Connect runs the clients of a profile against any cluster that speaks Kafka's protocol. If the profile uses TLS, roots
 // are the CAs to trust.
 func Connect(ctx context.Context, addrs []string, profile string, roots *x509.CertPool) (driver.System, error) {
@@ -80,7 +93,7 @@ func connect(ctx context.Context, opts driver.Options, roots *x509.CertPool) (dr
 		s.tls = &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots} // nil means the CAs of this machine
 	}
 	if len(opts.Addrs) == 0 {
-		if err := s.boot(ctx, opts); err != nil {
+		if err := s.boot(ctx, opts, tuning{jvm: jvm}); err != nil {
 			return nil, err
 		}
 	}
@@ -91,12 +104,12 @@ func connect(ctx context.Context, opts driver.Options, roots *x509.CertPool) (dr
 }
 
 // boot starts own nodes.
-func (s *system) boot(ctx context.Context, opts driver.Options) error {
+func (s *system) boot(ctx context.Context, opts driver.Options, t tuning) error {
 	jars := jarDir(opts.Binary)
 	if err := installed(jars); err != nil {
 		return err
 	}
-	c, err := newCluster(opts.Dir, jars, opts.Nodes, s.tls)
+	c, err := newCluster(opts.Dir, jars, opts.Nodes, s.tls, t)
 	if err != nil {
 		return err
 	}

@@ -29,8 +29,11 @@ var jvm = []string{
 	"-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true",
 }
 
+// smallJVM spends little processor time on compilation and garbage collection, at the expense of throughput.
+var smallJVM = []string{"-Xmx512m", "-Xmn64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.awt.headless=true"}
+
 // logging sends what the distribution writes to files to standard output, which is the node's log.
-const logging = `rootLogger.level = info
+const logging = `rootLogger.level = ${sys:level:-info}
 rootLogger.appenderRef.out.ref = out
 appender.out.type = Console
 appender.out.name = out
@@ -45,6 +48,13 @@ type cluster struct {
 	id    string
 	nodes []node
 	tls   *tls.Config // of clients; nil: nothing is encrypted
+	tuning
+}
+
+// tuning is what a user of the driver changes in its nodes.
+type tuning struct {
+	jvm   []string
+	extra []driver.Setting // these override the driver's settings
 }
 
 // node is one combined broker and controller.
@@ -60,12 +70,12 @@ func (n node) addr() string { return "127.0.0.1:" + strconv.Itoa(n.broker) }
 func (n node) file() string { return filepath.Join(n.dir, "server.properties") }
 
 // newCluster finds ports and writes the configurations. With clients, it makes a certificate and has them trust it.
-func newCluster(dir, jars string, size int, clients *tls.Config) (*cluster, error) {
+func newCluster(dir, jars string, size int, clients *tls.Config, t tuning) (*cluster, error) {
 	ports, err := nodes.Ports(filepath.Join(dir, "ports"), 2*size)
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{dir: dir, jars: jars, id: newID(), tls: clients}
+	c := &cluster{dir: dir, jars: jars, id: newID(), tls: clients, tuning: t}
 	if clients != nil {
 		if clients.RootCAs, err = nodes.WriteCertificate(c.certificate()); err != nil {
 			return nil, err
@@ -113,7 +123,7 @@ func (c *cluster) settings() []driver.Setting {
 		{Key: "group.initial.rebalance.delay.ms", Value: "0", Why: "consumers start at once, as in the shipped server.properties"},
 		{Key: "log.segment.delete.delay.ms", Value: "1000", Why: "a deleted topic is off the disk before the next measurement"},
 	}
-	if c.tls == nil {
+	if set = append(set, c.extra...); c.tls == nil {
 		return set
 	}
 	return append(set,
@@ -151,8 +161,8 @@ func (c *cluster) format(ctx context.Context) error {
 	done := make(chan error, len(c.nodes))
 	for _, n := range c.nodes {
 		go func() {
-			cmd := exec.CommandContext(ctx, "java", "-Xmx256m", "-cp", filepath.Join(c.jars, "*"), "kafka.tools.StorageTool",
-				"format", "--cluster-id", c.id, "--config", n.file(), "--initial-controllers", strings.Join(voters, ","))
+			cmd := exec.CommandContext(ctx, "java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(c.jars, "*"),
+				"kafka.tools.StorageTool", "format", "--cluster-id", c.id, "--config", n.file(), "--initial-controllers", strings.Join(voters, ","))
 			out, err := cmd.CombinedOutput()
 			if err != nil {
 				err = fmt.Errorf("format the storage of kafka node %d: %w: %s", n.id, err, out)
@@ -170,7 +180,7 @@ func (c *cluster) format(ctx context.Context) error {
 func (c *cluster) specs() []nodes.Spec {
 	var specs []nodes.Spec
 	for _, n := range c.nodes {
-		args := slices.Concat([]string{"java"}, jvm, []string{
+		args := slices.Concat([]string{"java"}, c.jvm, []string{
 			"-Dlog4j2.configurationFile=" + c.logging(), "-cp", filepath.Join(c.jars, "*"), "kafka.Kafka", n.file(),
 		})
 		specs = append(specs, nodes.Spec{

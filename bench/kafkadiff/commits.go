@@ -1,0 +1,60 @@
+package kafkadiff
+
+import (
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// commitOffsets: group, member (by default none), generation, at (a list), offset, epoch, metadata (its length).
+func (s *session) commitOffsets(step Step) { s.show(s.ask(s.commitRequest(step))) }
+
+func (s *session) commitRequest(step Step) *kmsg.OffsetCommitRequest {
+	g := s.group(step)
+	req := &kmsg.OffsetCommitRequest{Version: step.version(10), Group: g.name, Generation: -1, RetentionTimeMillis: -1}
+	if _, ok := step.lookup("member"); ok {
+		m := g.member(step)
+		req.MemberID, req.InstanceID, req.Generation = m.id, m.instance, m.claimedGeneration(step)
+	}
+	offset := kmsg.OffsetCommitRequestTopicPartition{Offset: step.number("offset", 1), LeaderEpoch: int32(step.number("epoch", -1))}
+	if n := step.number("metadata", -1); n >= 0 {
+		offset.Metadata = new(strings.Repeat("m", int(n)))
+	}
+	for topic, partitions := range step.placesByTopic {
+		t := kmsg.OffsetCommitRequestTopic{Topic: s.prefix + topic, TopicID: s.topicID(topic)}
+		for _, offset.Partition = range partitions {
+			t.Partitions = append(t.Partitions, offset)
+		}
+		req.Topics = append(req.Topics, t)
+	}
+	return req
+}
+
+// fetchOffsets: group, stable, at (a list; by default all).
+func (s *session) fetchOffsets(step Step) { s.show(s.ask(s.offsetsRequest(step))) }
+
+func (s *session) offsetsRequest(step Step) *kmsg.OffsetFetchRequest {
+	g := kmsg.OffsetFetchRequestGroup{Group: s.group(step).name, MemberEpoch: -1}
+	req := &kmsg.OffsetFetchRequest{Version: step.version(10), Group: g.Group, RequireStable: step.has("stable")}
+	if _, some := step.lookup("at"); some || req.Version < 2 {
+		for topic, partitions := range step.placesByTopic {
+			req.Topics = append(req.Topics, kmsg.OffsetFetchRequestTopic{Topic: s.prefix + topic, Partitions: partitions})
+			g.Topics = append(g.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: s.prefix + topic, TopicID: s.topicID(topic), Partitions: partitions})
+		}
+	}
+	req.Groups = []kmsg.OffsetFetchRequestGroup{g}
+	return req
+}
+
+// deleteOffsets: group, at (a list).
+func (s *session) deleteOffsets(step Step) {
+	req := &kmsg.OffsetDeleteRequest{Group: s.group(step).name}
+	for topic, partitions := range step.placesByTopic {
+		t := kmsg.OffsetDeleteRequestTopic{Topic: s.prefix + topic}
+		for _, p := range partitions {
+			t.Partitions = append(t.Partitions, kmsg.OffsetDeleteRequestTopicPartition{Partition: p})
+		}
+		req.Topics = append(req.Topics, t)
+	}
+	s.show(s.ask(req))
+}
