@@ -73,6 +73,11 @@ type KafkaOptions struct {
 // TimeRange is a range of timestamps in Unix milliseconds, including both ends.
 type TimeRange struct{ Earliest, Latest int64 }
 
+// Excludes reports whether a record has a timestamp, and that is outside the range.
+func (r *TimeRange) Excludes(timestamp int64) bool {
+	return timestamp != kafkaNone && (timestamp < r.Earliest || timestamp > r.Latest)
+}
+
 // ErrTimestampOutOfRange is wrapped by the error for a record outside [KafkaOptions.Timestamps].
 var ErrTimestampOutOfRange = errors.New("the timestamp is out of range")
 
@@ -233,7 +238,7 @@ func checkKafkaRecords(h *Header, r *kafkaReader, opts *KafkaOptions) error {
 				return invalid("record %d decompresses to %d bytes, and max.decompressed.message.bytes allows %d", i, size, most)
 			}
 		}
-		if t, within := record.Timestamp, opts.Timestamps; within != nil && !r.fixedTime && t != kafkaNone && (t < within.Earliest || t > within.Latest) {
+		if t, within := record.Timestamp, opts.Timestamps; within != nil && !r.fixedTime && within.Excludes(t) {
 			return fmt.Errorf("%w: %w", ErrTimestampOutOfRange,
 				invalid("the timestamp %d of record %d is out of range: it should be within [%d, %d]", t, i, within.Earliest, within.Latest))
 		}

@@ -128,11 +128,6 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 	}
 	q.replication, q.tp = p.b.cfg.Replication, pr.tp
 	rules := kafkasettings.ProduceRulesOf(w.topic.Config)
-	if w.request.AllInSync {
-		if err := q.requireInSync(rules.MinInSync); err != nil {
-			return q, err
-		}
-	}
 	if w.topic.Config.LogAppendTime {
 		q.LogAppendTime = p.b.cfg.Now().UnixMilli()
 	}
@@ -143,6 +138,11 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 	if q.header, q.part = h, pr.part; h.Producer != 0 && p.b.checkSafeguards() == nil {
 		q.unknown = &p.b.replicaState(pr.tp, pr.part).unknown
 		if err := q.unknown.arrived(ctx, pr.part, &h); err != nil {
+			return q, err
+		}
+	}
+	if w.request.AllInSync {
+		if err := q.requireInSync(rules.MinInSync); err != nil {
 			return q, err
 		}
 	}

@@ -62,6 +62,8 @@ func (w *TopicWriter) check(pr *Producer, raw []byte, rules *kafkasettings.Produ
 	if err != nil {
 		if e := AsError(err); e.Code == protocol.CodeRecordTooLarge { // Kafka has no such limit, so its users would blame max.message.bytes
 			err = protocol.Errorf(e.Code, "%s by the broker's limits.max_record, before compression", e.Message)
+		} else if errors.Is(err, batch.ErrTimestampOutOfRange) {
+			err = w.blameRecords(raw, opts, err)
 		}
 		return h, nil, err
 	}
@@ -73,7 +75,9 @@ func (w *TopicWriter) check(pr *Producer, raw []byte, rules *kafkasettings.Produ
 		return h, nil, protocol.Errorf(protocol.CodeBatchTooLarge,
 			"the batch has %d bytes with compression.type=%s, and the topic's max.message.bytes allows %d", size, rules.Compression, limit)
 	}
-	if data, err = pr.inspect(&h, data); err == nil && rules.SegmentBytes > 0 && size > rules.SegmentBytes {
+	if data, err = pr.inspect(&h, data); err != nil && w.topic.Config.Compacted && AsError(err).Code == protocol.CodeInvalidRequest {
+		err = w.blameRecords(raw, opts, err)
+	} else if err == nil && rules.SegmentBytes > 0 && size > rules.SegmentBytes {
 		err = fmt.Errorf("%w: it has %d bytes, and the topic's segment.bytes is %d", ErrExceedsSegment, size, rules.SegmentBytes)
 	}
 	return h, data, err

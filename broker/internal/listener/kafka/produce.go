@@ -69,6 +69,7 @@ func (c *conn) produce(ctx context.Context, req *kmsg.ProduceRequest) (await fun
 			}
 			r := b.result
 			r.ErrorCode, r.ErrorMessage = produceErrorCode(err, version), errorMessage(err)
+			r.ErrorRecords = errorRecords(err)
 			r.CurrentLeader.LeaderID, r.CurrentLeader.LeaderEpoch = redirect.leader(b.topic, r.Partition, r.ErrorCode)
 			if slices.Contains(loggedRefusals, r.ErrorCode) {
 				c.server.warn("refused a batch of a Kafka client", "remote", c.remote, "client", c.clientID, "topic", b.topic.Name, "error", err)
@@ -232,4 +233,15 @@ func produceErrorCode(err error, version int16) int16 {
 		return kerr.OutOfOrderSequenceNumber.Code
 	}
 	return errorCode(err)
+}
+
+// errorRecords lists the records that have caused a refusal, as far as they are known.
+func errorRecords(err error) (all []kmsg.ProduceResponseTopicPartitionErrorRecord) {
+	if blamed, ok := errors.AsType[*backend.RecordsError](err); ok {
+		for i := range blamed.Records {
+			r := &blamed.Records[i]
+			all = append(all, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: r.Index, ErrorMessage: &r.Message})
+		}
+	}
+	return all
 }

@@ -356,3 +356,26 @@ func TestQuotasThrottleAndAreEnforced(t *testing.T) {
 		require.NotEmpty(t, fetchedBy(roundTrip[kmsg.Response](c, fetch))[0].RecordBatches)
 	})
 }
+
+func TestARefusalListsTheRecordsAtFault(t *testing.T) {
+	w := newWorld(t, nil)
+	w.configureTopic(wire.TopicConfig{Compacted: true})
+	c, key, future := w.dial(), []byte("k"), 24*time.Hour.Milliseconds()
+	for _, tc := range []struct {
+		records []kmsg.Record
+		want    error
+		indexes []int32
+	}{
+		{[]kmsg.Record{{Key: key}, {}, {Key: key}, {}}, kerr.InvalidRecord, []int32{1, 3}},
+		{[]kmsg.Record{{}, {Key: key}, {Key: key, TimestampDelta64: future}}, kerr.InvalidTimestamp, []int32{0, 2}},
+		{[]kmsg.Record{{Key: key}, {TimestampDelta64: future}}, kerr.InvalidRecord, []int32{1}},
+	} {
+		r := producedBy(roundTrip[kmsg.Response](c, w.produceRequest(0, kafkaBatch(noProducer, tc.records...))))
+		requireKafkaError(t, tc.want, r.ErrorCode)
+		var indexes []int32
+		for _, e := range r.ErrorRecords {
+			indexes = append(indexes, e.RelativeOffset)
+		}
+		require.Equal(t, tc.indexes, indexes)
+	}
+}
