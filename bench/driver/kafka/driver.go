@@ -65,8 +65,19 @@ func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, err
 // StartSmall starts one node in dir, for tests of behaviour rather than speed. It logs only warnings. Only ctx bounds the
 // start, which can be slow on a busy machine.
 func StartSmall(ctx context.Context, dir string, settings []driver.Setting) (driver.System, error) {
+	return startSmall(ctx, driver.Options{Nodes: 1, Dir: dir}, tuning{extra: settings})
+}
+
+// StartSmallCluster is StartSmall for several nodes. The function edit may change the server.properties of each, in which
+// a later line overrides an earlier one.
+func StartSmallCluster(ctx context.Context, dir string, size int, edit func(node int, properties string) string) (driver.System, error) {
+	return startSmall(ctx, driver.Options{Nodes: size, Dir: dir}, tuning{edit: edit})
+}
+
+func startSmall(ctx context.Context, opts driver.Options, t tuning) (driver.System, error) {
 	s := &system{profile: profiles[0]}
-	if err := s.boot(ctx, driver.Options{Nodes: 1, Dir: dir}, tuning{append([]string{"-Dlevel=warn"}, smallJVM...), settings}); err != nil {
+	t.jvm = append([]string{"-Dlevel=warn"}, smallJVM...)
+	if err := s.boot(ctx, opts, t); err != nil {
 		return nil, err
 	}
 	if err := s.connect(ctx); err != nil {

@@ -54,7 +54,8 @@ type cluster struct {
 // tuning is what a user of the driver changes in its nodes.
 type tuning struct {
 	jvm   []string
-	extra []driver.Setting // these override the driver's settings
+	extra []driver.Setting                         // these override the driver's settings
+	edit  func(node int, properties string) string // may be nil
 }
 
 // node is one combined broker and controller.
@@ -89,7 +90,11 @@ func newCluster(dir, jars string, size int, clients *tls.Config, t tuning) (*clu
 		if err := os.MkdirAll(n.dir, 0o700); err != nil {
 			return nil, fmt.Errorf("kafka node %d: %w", n.id, err)
 		}
-		if err := os.WriteFile(n.file(), []byte(c.properties(n)), 0o600); err != nil {
+		properties := c.properties(n)
+		if t.edit != nil {
+			properties = t.edit(n.id, properties)
+		}
+		if err := os.WriteFile(n.file(), []byte(properties), 0o600); err != nil {
 			return nil, fmt.Errorf("kafka node %d: %w", n.id, err)
 		}
 	}
