@@ -113,6 +113,7 @@ include bench/chaos/chaos.mk
 include client/conformance/conformance.mk
 include bench/kafkaclients/kafkaclients.mk
 include bench/kafkadiff/kafkadiff.mk
+include bench/kafkaclients/suites/suites.mk
 include bench/mqttclients/mqttclients.mk
 include internal/ops/console/console.mk
 include client/examples/chat/chat.mk

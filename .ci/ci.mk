@@ -8,7 +8,7 @@ CI_TESTS  := deploy-if-changed mix console-test compat conformance mqtt-clients-
 
 # These run one at a time, because many of them judge how long a recovery takes.
 RELEASE_CHECKS := deploy-test sim planted chaos-smoke procedures steps sweep hostile fuzz demo kafka-clients kafka-exactly-once \
-	mqtt-clients mqtt-conformance keycloak console-incidents chat-test chaos-matrix chaos-power chaos-kafka \
+	kafka-suites mqtt-clients mqtt-conformance keycloak console-incidents chat-test chaos-matrix chaos-power chaos-kafka \
 	chaos-transactions chaos-mqtt members peers test-peers test race-all dist-verify image-rootfs
 
 # The deployment tests depend on these files, and on the behaviour of brokers, which the other tests cover.

@@ -9,6 +9,8 @@
 //	KAFKA_BOOTSTRAP  the addresses of a running cluster of three or more brokers, separated by commas
 //	KAFKA_PEER       a profile of bench/driver/kafka without TLS, such as "default": start Apache Kafka instead
 //
+// The libraries' own test suites run in the package suites.
+//
 // Each client library has one short program here, and all programs have the same commands:
 //
 //	produce BOOTSTRAP TOPIC CODEC...  With each codec, send each input line "KEY VALUE" with the header codec=CODEC.
