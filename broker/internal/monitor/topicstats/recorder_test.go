@@ -28,8 +28,9 @@ type fakeLog struct {
 func (l *fakeLog) next() protocol.Offset {
 	return protocol.Offset(l.rate * int(time.Since(l.began).Seconds()))
 }
-func (l *fakeLog) Bounds() (_, _ protocol.Offset)                { return 0, l.next() }
-func (l *fakeLog) SkipAborted(o protocol.Offset) protocol.Offset { return o }
+func (l *fakeLog) Bounds() (_, _ protocol.Offset)                            { return 0, l.next() }
+func (l *fakeLog) SkipAborted(o protocol.Offset) protocol.Offset             { return o }
+func (l *fakeLog) Read(_ protocol.Offset, _ int, dst []byte) ([]byte, error) { return dst, nil }
 func (l *fakeLog) Cursors() map[string]state.Cursor {
 	return map[string]state.Cursor{"billing": {Offset: l.next() / 2}}
 }

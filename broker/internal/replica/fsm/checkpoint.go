@@ -185,7 +185,7 @@ func (m *Machine) openLog(in *inspection) (*seglog.Log, error) {
 		return nil, err
 	}
 	if err = log.SetStart(in.st.Start); err == nil {
-		err = log.DropBelow(in.st.Start)
+		err = dropSegments(log, &in.st)
 	}
 	if err != nil {
 		_ = log.Close() // the first error counts

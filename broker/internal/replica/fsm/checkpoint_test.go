@@ -67,7 +67,7 @@ func TestOpenWithAMissingFile(t *testing.T) {
 
 	refused := 0
 	for name, text := range contents(t, r.mem, testDir) {
-		mem := r.mem.CrashClone(nil)
+		mem := r.mem.Clone() // a crash would have removed the hints that are not synced
 		require.NoError(t, mem.Remove(name))
 		before := contents(t, mem, testDir)
 		cfg := testConfig(mem)

@@ -302,7 +302,7 @@ func (m *Machine) sync() error {
 		m.synced = m.st.Applied
 		log.SetRemoved(m.st.Removed())
 	}
-	if err := log.DropBelow(m.st.Start); err != nil {
+	if err := dropSegments(log, &m.st); err != nil {
 		return m.fail("deleting old segments of", err)
 	}
 	if keys != nil {

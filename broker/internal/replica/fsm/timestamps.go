@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -12,4 +13,13 @@ func (m *Machine) TimeBlocks(from protocol.Offset) (blocks []seglog.TimeBlock, e
 		return err
 	})
 	return blocks, err
+}
+
+// dropSegments deletes the segments below the start of the log. A search by time still needs the maxima of those whose
+// records are in the key index.
+func dropSegments(l *seglog.Log, st *state.State) error {
+	if st.Keys.Compacted {
+		return l.DropCompacted(st.Start)
+	}
+	return l.DropBelow(st.Start)
 }

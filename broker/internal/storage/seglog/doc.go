@@ -10,7 +10,7 @@
 //	00000000000000052107.tix   either     block | block | ...                the newest blocks are still in memory
 //	00000000000000052107.ref   either     ref | ref | ...                    exists only if batches are linked
 //	00000000000000052107.0.bulk           a hard link to a file of the Raft log; numbered from 0
-//	dropped.tix                           block | block | ...                those of deleted segments
+//	dropped.tix                           block | block | ...                those of compacted segments
 //
 // The index has an entry for the segment's first batch, and for each first batch that is at least
 // Options.IndexEveryBytes after the previous entry. An entry is 24 bytes, big-endian. A different layout would need a

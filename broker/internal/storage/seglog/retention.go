@@ -46,7 +46,12 @@ func (l *Log) countBytes() {
 // Call it when a checkpoint that holds a start of at least o is durable, never before: after a crash Open is given
 // that checkpoint's end as keepBelow, and a log whose files begin above it could not be told from one that has lost
 // files.
-func (l *Log) DropBelow(o protocol.Offset) error {
+func (l *Log) DropBelow(o protocol.Offset) error { return l.dropBelow(o, false) }
+
+// DropCompacted is DropBelow for segments whose latest records remain readable elsewhere. It keeps their time blocks.
+func (l *Log) DropCompacted(o protocol.Offset) error { return l.dropBelow(o, true) }
+
+func (l *Log) dropBelow(o protocol.Offset, keepTimes bool) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.usable(); err != nil {
@@ -56,6 +61,9 @@ func (l *Log) DropBelow(o protocol.Offset) error {
 		s := l.detachBelow(o)
 		if s == nil {
 			return nil
+		}
+		if keepTimes {
+			l.dropTimes(s)
 		}
 		if err := l.deleteFiles(s); err != nil {
 			return l.fail("drop segment", err)
@@ -83,7 +91,6 @@ func (l *Log) detachBelow(o protocol.Offset) *segment {
 // deleteFiles removes a segment for good before it returns, so that after a crash no later segment can be gone while
 // this one is back. Its links go after that: back without them, it would be damaged. Open removes those that a crash leaves.
 func (l *Log) deleteFiles(s *segment) error {
-	l.dropTimes(s)
 	if err := l.remove(fileName(l.dir, s.base, logSuffix), fileName(l.dir, s.base, indexSuffix)); err != nil {
 		return err
 	}

@@ -101,7 +101,7 @@ func TestTimeBlocksOutliveTheirSegments(t *testing.T) {
 		addTimed(t, l, 1, timestamps[i])
 		require.NoError(t, l.sealIf(func(*segment) bool { return true }))
 		require.NoError(t, l.SetStart(l.Next()))
-		require.NoError(t, l.DropBelow(l.Next()))
+		require.NoError(t, l.DropCompacted(l.Next()))
 	}
 	checkTimeBlocks(t, l, timestamps)
 	eachFile(t, m, timesSuffix, func(name string) {
