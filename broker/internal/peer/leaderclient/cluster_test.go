@@ -19,6 +19,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
 	"github.com/trunkline/trunkline/broker/internal/peer/relay"
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
+	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/state"
@@ -237,3 +238,5 @@ func sealed(t *testing.T, id protocol.ProducerID, epoch protocol.ProducerEpoch, 
 	require.NoError(t, err)
 	return out
 }
+
+func (replica) TimeBlocks(protocol.Offset) ([]seglog.TimeBlock, error) { return nil, nil }

@@ -66,8 +66,8 @@ func TestOpenWithAMissingFile(t *testing.T) {
 	closeReplica(t, r)
 
 	refused := 0
-	for name, text := range contents(t, r.mem, testDir) {
-		mem := r.mem.Clone() // a crash would have removed the hints that are not synced
+	for name, text := range contents(t, r.mem.CrashClone(nil), testDir) {
+		mem := r.mem.CrashClone(nil)
 		require.NoError(t, mem.Remove(name))
 		before := contents(t, mem, testDir)
 		cfg := testConfig(mem)
