@@ -47,6 +47,33 @@ func valuesOf(t *testing.T, b *client.Bucket) map[string]string {
 	return values
 }
 
+func TestLogCompactionRoundTrip(t *testing.T) {
+	c, dir := connect(t, cluster(t)), t.TempDir()
+	original, err := c.Admin().CreateTopic(within(t), "t", client.TopicSpec{TopicConfig: client.TopicConfig{
+		Compacted: true, LogCompaction: true, Retention: time.Hour, SegmentAge: time.Minute, KafkaSettings: "compression.type=lz4",
+	}})
+	require.NoError(t, err)
+	put(t, openBucket(t, c, "t"), "k", "v")
+	_, err = Export(within(t), c, "t", dir, ExportOptions{})
+	require.NoError(t, err)
+	text, err := os.ReadFile(filepath.Join(dir, manifestFile))
+	require.NoError(t, err)
+	require.Contains(t, string(text), `"version":3`, "earlier releases would restore a bucket")
+
+	_, err = Import(within(t), c, dir, ImportOptions{Topic: "u"})
+	require.NoError(t, err)
+	restored, err := c.Admin().DescribeTopic(within(t), "u")
+	require.NoError(t, err)
+	require.Equal(t, original.Config, restored.Config)
+	r, err := c.Reader(within(t), "u", client.StartAt(client.Earliest()))
+	require.NoError(t, err)
+	defer r.Close(within(t))
+	m, err := r.Receive(within(t))
+	require.NoError(t, err)
+	require.Equal(t, "v", string(m.Value))
+	require.Empty(t, m.Headers, "the retention is no time to live")
+}
+
 func TestCompactedRoundTrip(t *testing.T) {
 	fc := cluster(t)
 	c, dir := connect(t, fc), t.TempDir()

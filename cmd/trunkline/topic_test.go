@@ -2,8 +2,12 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
@@ -22,4 +26,21 @@ func TestDescribeWaitsForTheFirstElectionOnly(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 3, asked)
 	require.Zero(t, d.Partitions[0].Leader)
+}
+
+func TestTopicsWithKafkaSettingsAndTwoReplicas(t *testing.T) {
+	var warning strings.Builder
+	cmd := &cobra.Command{}
+	cmd.SetErr(&warning)
+	for replicas := range 4 {
+		warnOfTwoReplicas(cmd, &client.Topic{Name: fmt.Sprint("of", replicas), Replicas: replicas})
+	}
+	require.Regexp(t, `^warning: two replicas tolerate no failure.* of2 --replicas 3\n$`, warning.String())
+
+	var text strings.Builder
+	config := client.TopicConfig{Compacted: true, LogCompaction: true, Retention: time.Hour, KafkaSettings: "flush.ms=1"}
+	require.NoError(t, printCompaction(&text, &client.TopicDescription{Config: config}))
+	require.NoError(t, printKafkaSettings(&text, config))
+	require.Contains(t, text.String(), "Kafka settings: flush.ms=1")
+	require.NotContains(t, text.String(), "Keys expire")
 }
