@@ -35,14 +35,7 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) er
 	}
 	var refused error
 	_, err := c.update(ctx, by, r.Group, func(g *group) error {
-		if err := g.checkCommitter(&r); err != nil {
-			return err
-		}
-		if len(records) == 0 { // as in Kafka, the group exists afterwards
-			claimed, err := g.claim(by.Account)
-			if claimed {
-				g.save()
-			}
+		if err := g.checkCommitter(&r); err != nil || len(records) == 0 {
 			return err
 		}
 		if err := g.checkConnection(&r, now); err != nil {

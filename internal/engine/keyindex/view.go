@@ -177,8 +177,20 @@ func (v *View) nextExpiry() (due int64, err error) {
 // OffsetForTime returns the offset of the first record below until that was appended at ms or later, or until if there
 // is none.
 func (v *View) OffsetForTime(ms int64, until protocol.Offset) (protocol.Offset, error) {
-	found := until
-	for low, high := protocol.Offset(0), until; low < high; {
+	_, found, err := v.searchTime(ms, until)
+	return found, err
+}
+
+// AgePoint returns the offset after the last record below until that was appended before ms, or 0. Retention must not go
+// further: the offsets that compaction has emptied may be young, and a consumer there must not find itself out of range.
+func (v *View) AgePoint(ms int64, until protocol.Offset) (protocol.Offset, error) {
+	point, _, err := v.searchTime(ms, until)
+	return point, err
+}
+
+func (v *View) searchTime(ms int64, until protocol.Offset) (low, found protocol.Offset, err error) {
+	found = until
+	for high := until; low < high; {
 		middle, end := low+(high-low)/2, high
 		high = middle
 		err := v.Records(middle, end, func(r *Record) bool {
@@ -190,10 +202,10 @@ func (v *View) OffsetForTime(ms int64, until protocol.Offset) (protocol.Offset, 
 			return false
 		})
 		if err != nil {
-			return 0, err
+			return 0, 0, err
 		}
 	}
-	return found, nil
+	return low, found, nil
 }
 
 // Rows visits the rows from the given row key on, in order, until visit returns false. Setting them all in an empty

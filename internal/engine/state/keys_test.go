@@ -302,15 +302,20 @@ func (m *keyModel) check() {
 	require.Equal(m.t, want, got)
 	require.Equal(m.t, []int{int(m.next), m.values(), len(m.leases)}, []int{int(v.Next), int(v.Keys), int(v.Leases)})
 
-	ms, first := m.now-m.rng.Int64N(100), m.next
+	ms, first, afterOld := m.now-m.rng.Int64N(100), m.next, protocol.Offset(0)
 	for _, k := range m.keys {
 		if k.appended >= ms {
 			first = min(first, k.offset)
+		} else {
+			afterOld = max(afterOld, k.offset+1)
 		}
 	}
 	found, err := v.OffsetForTime(ms, m.next)
 	require.NoError(m.t, err)
 	require.Equal(m.t, first, found)
+	found, err = v.AgePoint(ms, m.next)
+	require.NoError(m.t, err)
+	require.Equal(m.t, afterOld, found)
 }
 
 func TestKeysAgainstAModel(t *testing.T) {

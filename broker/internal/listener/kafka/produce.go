@@ -152,11 +152,12 @@ func (c *conn) openBatches(publication *backend.Publication, refusal error, req 
 // joinTransaction looks up the transaction of the batches that claim to be transactional. The reader waits for that,
 // because later requests must not overtake them.
 func joinTransaction(ctx context.Context, publication *backend.Publication, id string, add bool, batches []pendingBatch) {
-	const posProducer, posEpoch, transactional = 43, 51, 1 << 4
+	const posLength, posProducer, posEpoch, transactional = 8, 43, 51, 1 << 4
 	var producer backend.TransactionalProducer
 	var to []backend.Destination
 	for i := range batches {
-		if k := batches[i].records; len(k) >= minBatchBytes && k[posMagic] == 2 && k[posAttributes]&transactional != 0 {
+		if k := batches[i].records; len(k) >= minBatchBytes && k[posMagic] == 2 && k[posAttributes]&transactional != 0 &&
+			int(binary.BigEndian.Uint32(k[posLength:])) == len(k)-posLength-4 { // Kafka refuses several batches before it adds the partition
 			producer = transactionalProducer(id, int64(binary.BigEndian.Uint64(k[posProducer:])), int16(binary.BigEndian.Uint16(k[posEpoch:])))
 			to = append(to, batches[i].to)
 		}

@@ -82,7 +82,7 @@ func (p *Partition) cleanedRetentionPoint(maxAgeMs, maxBytes uint64) (point prot
 		if maxAgeMs == 0 || err != nil || v.Cleaned < start || !p.cfg.TimeKnown() {
 			return err
 		}
-		byAge, err := v.OffsetForTime(p.cfg.Now().UnixMilli()-int64(maxAgeMs), start)
+		byAge, err := v.AgePoint(p.cfg.Now().UnixMilli()-int64(maxAgeMs), start)
 		point = max(point, byAge)
 		return err
 	})
