@@ -146,11 +146,3 @@ func describe(r *kgo.Record) string {
 	}
 	return text
 }
-
-// describeAt adds the time of a record and its type.
-func describeAt(r *kgo.Record, timestamp int64, logAppendTime bool) string {
-	if logAppendTime {
-		return fmt.Sprintf("%s appended at %d", describe(r), timestamp)
-	}
-	return fmt.Sprintf("%s created at %d", describe(r), timestamp)
-}

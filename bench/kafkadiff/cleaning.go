@@ -29,7 +29,7 @@ func (s *session) roll(at place, after int64) *record {
 	return p.records[before]
 }
 
-// awaitRetention waits until a brief retention.ms has removed everything, or a tiny retention.bytes all closed segments: at.
+// awaitRetention waits until a brief retention.ms has removed everything, or a tiny retention.bytes a full segment: at.
 func (s *session) awaitRetention(step Step) {
 	at := step.place()
 	c, end := s.settled(at), int64(0)
@@ -37,9 +37,13 @@ func (s *session) awaitRetention(step Step) {
 	case !c.deletes():
 	case c.limit("retention.ms") < brief:
 		end = s.askOffset(step, latest).Offset
-	case c.limit("retention.bytes") <= 1 && c.limit("segment.ms") < brief:
-		if r := s.roll(at, 0); r != nil {
-			end = r.offset
+	case c.limit("retention.bytes") <= 1 && c.limit("segment.bytes") <= 1<<20:
+		old := s.askOffset(step, latest).Offset
+		for range 3 { // the last batch begins a segment, whether one is closed before or after it is full
+			s.produce(Step{"produce", "at=" + at.String(), "size=600000"})
+		}
+		if s.askOffset(step, latest).Offset == old+3 {
+			end = old
 		}
 	}
 	s.until("retention", func() bool { return end == 0 || s.start(at) >= end })

@@ -6,6 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// maxMetadata is the longest metadata of an offset.
+const maxMetadata = 4096
+
 // commitOffsets: group, member (by default none), generation, at (a list), offset, epoch, metadata (its length).
 func (s *session) commitOffsets(step Step) { s.show(s.ask(s.commitRequest(step))) }
 
@@ -18,6 +21,9 @@ func (s *session) commitRequest(step Step) *kmsg.OffsetCommitRequest {
 	}
 	offset := kmsg.OffsetCommitRequestTopicPartition{Offset: step.number("offset", 1), LeaderEpoch: int32(step.number("epoch", -1))}
 	if n := step.number("metadata", -1); n >= 0 {
+		if n > maxMetadata && s.view(g).state == "Dead" {
+			n = maxMetadata // otherwise Kafka creates the group only in memory, and loses it later
+		}
 		offset.Metadata = new(strings.Repeat("m", int(n)))
 	}
 	for topic, partitions := range step.placesByTopic {

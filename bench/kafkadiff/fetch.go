@@ -119,8 +119,11 @@ func (s *session) violated(offset int64, format string, args ...any) {
 	s.note(fmt.Sprintf("%s[%d]", violationField, offset), fmt.Sprintf(format, args...))
 }
 
-// fromTheFuture marks the loss of a record whose timestamp has not come yet.
-const fromTheFuture = "from the future"
+// These parts of violations are recognised by the permitted differences.
+const (
+	fromTheFuture      = "from the future"
+	otherTimestampType = "has the other type of timestamp"
+)
 
 func (s *session) lost(r *record, how string) {
 	if r.timestamp > s.now+brief {
@@ -140,10 +143,12 @@ func (s *session) checkReading(step Step, from int64, r *reading) {
 		case got.Attrs.IsControl() && want == nil:
 		case want == nil:
 			s.violated(got.Offset, "holds %s, which nobody wrote", describe(got))
-		case want.text != describeAt(got, got.Timestamp.UnixMilli(), got.Attrs.TimestampType() == 1):
-			s.violated(got.Offset, "holds %s instead of %s", describeAt(got, got.Timestamp.UnixMilli(), got.Attrs.TimestampType() == 1), want.text)
+		case want.text != describe(got) || want.timestamp != got.Timestamp.UnixMilli():
+			s.violated(got.Offset, "holds %s at %d instead of %s at %d", describe(got), got.Timestamp.UnixMilli(), want.text, want.timestamp)
 		case committed && !want.committed():
 			s.violated(got.Offset, "is not committed")
+		case want.logAppendTime != (got.Attrs.TimestampType() == 1):
+			s.violated(got.Offset, otherTimestampType)
 		}
 		next = got.Offset + 1
 	}

@@ -45,7 +45,7 @@ var themes = []theme{
 	{[]string{"", "cleanup.policy=compact"}, []func(*generator){(*generator).configure, (*generator).changeTopic, (*generator).produce}},
 	{[]string{
 		compacted, compacted + " delete.retention.ms=50", compacted + " min.compaction.lag.ms=86400000", expiring,
-		"cleanup.policy=compact,delete segment.ms=20 min.cleanable.dirty.ratio=0", "retention.bytes=1 segment.ms=20",
+		"cleanup.policy=compact,delete segment.ms=20 min.cleanable.dirty.ratio=0", "retention.bytes=1 segment.bytes=1048576",
 	}, []func(*generator){(*generator).produce, (*generator).produce, (*generator).produce, (*generator).fetch, (*generator).clean}},
 }
 
@@ -170,7 +170,7 @@ func (g *generator) idempotent() {
 		g.producers[name] = ""
 		g.add("init by="+name, g.maybe(50, "resume"), g.version(0, 5))
 	}
-	g.add("produce by="+name, g.at(), g.batch(), g.maybe(30, "retry=1", g.number("retry", 1, 7), g.number("gap", -2, 2)))
+	g.add("produce by="+name, g.at(), g.batch(), g.maybe(30, "retry=1", g.number("retry", 1, 5), g.number("gap", 1, 2), g.odd("retry=6", "gap=-1")))
 	if g.chance(5) {
 		g.add("producers", g.at())
 	}

@@ -104,7 +104,8 @@ func harmlessRequests(o observation) verdict {
 		return unlisted
 	}
 	old := o.step.number("retry", 0) > 5 || o.step.number("gap", 0) < 0
-	return when(o.kafka == kerr.OutOfOrderSequenceNumber.Message && old || o.step.text("flaw", "") == "base-offset", diverged)
+	unknown := o.producer() != nil && !o.state.partition(o.step.place()).writers[o.producer().id]
+	return when(o.kafka == kerr.OutOfOrderSequenceNumber.Message && (old || unknown) || o.step.text("flaw", "") == "base-offset", diverged)
 }
 
 // othersShareAProtocol reports whether only the joining member's own earlier request conflicts with its new one.
@@ -143,14 +144,20 @@ func retentionFromAppend(o observation) verdict {
 	return when(o.kafka == absent && strings.Contains(o.trunkline, fromTheFuture) && o.state.partition(o.step.place()).trims, tolerated)
 }
 
+func storedBatches(o observation) verdict {
+	cleaned := o.kafka == absent && o.trunkline == otherTimestampType && o.state.partition(o.step.place()).cleans
+	return when(cleaned || o.is(".Compression") && o.inBoth(), tolerated)
+}
+
 func settingsAsStored(o observation) verdict {
 	respelt := strings.EqualFold(o.kafka, o.trunkline) || strings.TrimSuffix(o.kafka, `"`)+`.0"` == o.trunkline
 	return when(o.step.verb() == "create" && o.is(".Value") && respelt, tolerated)
 }
 
 func diagnostics(o observation) verdict {
-	idle := o.kafkaAnswer[o.sibling("CurrentTxnStartOffset")] == "-1" && o.trunkline == absent
-	return when(o.step.verb() == "producers" && (idle || o.is(".LastSequence", ".CoordinatorEpoch")) ||
+	idle := o.kafkaAnswer[o.sibling("CurrentTxnStartOffset")] == "-1"
+	marker := idle && (o.trunkline == absent || o.is(".ProducerEpoch", ".LastSequence"))
+	return when(o.step.verb() == "producers" && (marker || o.is(".CoordinatorEpoch")) ||
 		o.is(".StartTimestamp") && o.kafkaAnswer[o.sibling("State")] != `"Ongoing"`, tolerated)
 }
 

@@ -46,10 +46,11 @@ type topic struct {
 }
 
 type partition struct {
-	records []*record // by offset
-	bytes   int64     // of all batches
-	deleted int64     // DeleteRecords has removed the offsets below this one
-	closed  int64     // offsets from this one on are in the active segment
+	records []*record      // by offset
+	writers map[int64]bool // by producer ID
+	bytes   int64          // of all batches
+	deleted int64          // DeleteRecords has removed the offsets below this one
+	closed  int64          // offsets from this one on are in the active segment
 
 	rolls          bool // an append may have closed a segment
 	trims          bool // retention may have moved the start
@@ -60,8 +61,9 @@ type partition struct {
 type record struct {
 	offset, timestamp int64
 	key               []byte
+	logAppendTime     bool
 	tombstone         bool
-	text              string       // everything that a consumer sees
+	text              string       // the key, the value and the headers
 	transaction       *transaction // nil if there is none
 
 	expirable bool // retention may have removed it
@@ -82,10 +84,10 @@ func (r *record) open() bool      { return !r.aborted() && !r.committed() }
 func (s *session) partition(at place) *partition {
 	t := s.topics[at.topic]
 	if t == nil {
-		return &partition{}
+		return &partition{writers: map[int64]bool{}}
 	}
 	if t.partitions[at.partition] == nil {
-		t.partitions[at.partition] = &partition{}
+		t.partitions[at.partition] = &partition{writers: map[int64]bool{}}
 		t.loosen(s.now)
 	}
 	return t.partitions[at.partition]

@@ -44,6 +44,7 @@ func (s *session) listOffsets(step Step) {
 				s.lost(want, "lies below the start")
 			}
 		}
+	case timestamp == maxTimestamp && p.deleted > 0: // Kafka also finds deleted records, until it has removed their segment
 	case search && !p.exact():
 		s.checkSearch(step, timestamp, r.Offset)
 	default:

@@ -18,7 +18,7 @@ var Permitted = []Permission{
 	{Name: "Deleted topics", judge: func(o observation) verdict { return when(o.state.orphaned, diverged) }},
 	{Name: "DeleteRecords", judge: deleteRecordsWaits},
 	{Name: "Retention", judge: retentionFromAppend},
-	{Name: "Compression", judge: func(o observation) verdict { return when(o.is(".Compression") && o.inBoth(), tolerated) }},
+	{Name: "Compression", judge: storedBatches},
 	{Name: "Settings", judge: settingsAsStored},
 	{Name: "Diagnostics", judge: diagnostics},
 	{Name: "Internal topics", judge: internalTopics},

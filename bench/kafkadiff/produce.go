@@ -82,14 +82,14 @@ func (s *session) acknowledged(at place, by *producer, b *batch, r *kmsg.Produce
 	}
 	var open *transaction
 	if by != nil {
-		open = s.transactions[by.transactional]
+		open, p.writers[by.id] = s.transactions[by.transactional], true
 	}
 	for i := range b.records {
 		in := &b.records[i]
 		timestamp := cmp.Or(max(r.LogAppendTime, 0), in.Timestamp.UnixMilli())
 		p.records = append(p.records, &record{
 			offset: r.BaseOffset + int64(i), timestamp: timestamp, key: in.Key, tombstone: in.Value == nil,
-			text: describeAt(in, timestamp, r.LogAppendTime > 0), transaction: open,
+			text: describe(in), logAppendTime: r.LogAppendTime > 0, transaction: open,
 		})
 	}
 	if p.bytes += int64(max(size, len(b.encodeRecords()))); t != nil {

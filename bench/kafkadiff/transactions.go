@@ -155,6 +155,7 @@ func (s *session) endTransaction(step Step) {
 	}
 	resp := s.ask(p.lastEnd).(*kmsg.EndTxnResponse)
 	if resp.ErrorCode == 0 {
+		clear(p.sent) // no client waits for the answer to a batch of a transaction that has ended
 		if clear(p.added); p.kip890 && resp.ProducerEpoch > p.epoch {
 			p.setEpoch(resp.ProducerID, resp.ProducerEpoch)
 		}
