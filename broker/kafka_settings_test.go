@@ -187,12 +187,12 @@ func TestKafkaSettingsBeforeAndAfterFinalising(t *testing.T) {
 
 		_, err = b.members.RaiseLevel(ctx, meta.LevelSafeguards)
 		require.NoError(t, err)
-		want.LogCompaction = true
+		want.LogCompaction, want.MaxKafkaBatchBytes, want.KafkaSettings = true, 4<<20, "message.timestamp.after.max.ms=9223372036854775807"
 		require.Equal(t, want, b.meta.Image().Topics()[0].Config)
 		require.NoError(t, setKeys(ctx, admin, "table", "compression.type", "lz4"))
 		require.Equal(t, map[string]string{
 			"cleanup.policy": "compact,delete", "retention.ms": "5000", "segment.bytes": "16777216", "min.compaction.lag.ms": "60000",
-			"compression.type": "lz4",
+			"compression.type": "lz4", "max.message.bytes": "4194304", "message.timestamp.after.max.ms": "9223372036854775807",
 		}, keysSetOn(t, admin, "table"))
 	})
 }

@@ -36,7 +36,8 @@ func (m *mix) newKafkaTable(t *testing.T) *kafkaTable {
 
 func (k *kafkaTable) write(t *testing.T, c *kgo.Client, key, value string) {
 	t.Helper()
-	r := &kgo.Record{Topic: statusTopic, Key: []byte(key), Value: []byte(value)}
+	// New topics refuse such a timestamp, but one of the release before must still take it.
+	r := &kgo.Record{Topic: statusTopic, Key: []byte(key), Value: []byte(value), Timestamp: time.Now().Add(24 * time.Hour)}
 	require.NoError(t, c.ProduceSync(deadline(t, time.Minute), r).FirstErr())
 }
 

@@ -91,7 +91,7 @@ func TestRefusedEdits(t *testing.T) {
 		{config{}, "retention.ms=soon", "whole number"},
 		{config{}, "retention.ms=-2", "from -1"},
 		{config{}, "retention.ms+=1", "not LIST"},
-		{config{}, "segment.bytes=1048575", "from 1048576"},
+		{config{}, "segment.bytes=65535", "from 65536"},
 		{config{}, "max.message.bytes=2147483648", "to 2147483647"},
 		{config{}, "preallocate=maybe", "true, false"},
 		{config{}, "cleanup.policy=compact,", "compact, delete"},

@@ -78,7 +78,7 @@ var Keys = []Key{
 	{CleanupPolicy, List, "delete", "log.cleanup.policy", "Whether old records are deleted, compacted, or both.", false, policies},
 	long(RetentionMillis, "604800000", -1, "log.retention.ms", "How long records are kept if the policy has delete; -1 keeps them for ever."),
 	long(RetentionBytes, "-1", math.MinInt64, "log.retention.bytes", "The size of a partition above which the policy delete removes its oldest records."),
-	integer(SegmentBytes, "1073741824", 1<<20, math.MaxInt32, "log.segment.bytes", "The size at which a segment is closed at the latest."),
+	integer(SegmentBytes, "1073741824", MinSegmentBytes, math.MaxInt32, "log.segment.bytes", "The size at which a segment is closed at the latest."),
 	hidden(integer(InternalSegmentBytes, "", math.MinInt32, math.MaxInt32, "", "It replaces segment.bytes in tests, down to 64 KiB.")),
 	long(SegmentMillis, "604800000", 1, "log.roll.ms", "The age at which a segment is closed although it is not full."),
 	long(MinCompactionLag, "0", 0, "log.cleaner.min.compaction.lag.ms", "How long a record is safe from compaction."),

@@ -56,3 +56,14 @@ func ProduceRulesOf(c wire.TopicConfig) ProduceRules {
 	}
 	return r
 }
+
+// formerBatchBytes is the default limit on a batch in the releases that did not store Kafka's keys.
+const formerBatchBytes = 4 << 20
+
+// WithFormerLimits returns the settings of a topic from those releases, with which its producers are refused nothing
+// that they could write there.
+func WithFormerLimits(c wire.TopicConfig) wire.TopicConfig {
+	c.MaxKafkaBatchBytes = cmp.Or(c.MaxKafkaBatchBytes, formerBatchBytes)
+	c.KafkaSettings = Values{TimestampAfter: decimal(math.MaxInt64)}.String()
+	return c
+}

@@ -44,7 +44,7 @@ const (
 	// LevelSafeguards lets partitions track which records a subscription has handled, and replay or import the state
 	// of a queue: commands of version 6, checkpoints and snapshots of version 8. Transactions can require a lock.
 	// Topics have log compaction, a segment age and Kafka's keys, and their replicas can be assigned: more fields in
-	// kindCreateTopic and kindAlterTopic, and snapshots of version 7. Reaching it changes topics; see adoptLogCompaction.
+	// kindCreateTopic and kindAlterTopic, and snapshots of version 7. Reaching it changes topics; see migrateKafkaTopics.
 	LevelSafeguards protocol.Level = 9
 )
 
@@ -129,7 +129,7 @@ func (im *Image) withLevel(r *raiseLevel) *Image {
 		c.Access.Delegation = true
 	}
 	if im.Level < LevelSafeguards && r.level >= LevelSafeguards {
-		c.adoptLogCompaction()
+		c.migrateKafkaTopics()
 	}
 	c.brokers = make([]Broker, len(im.brokers))
 	copy(c.brokers, im.brokers)

@@ -101,11 +101,17 @@ func (im *Image) roomForSettings(added int) *protocol.Error {
 	return nil
 }
 
-// adoptLogCompaction gives the compacted topics of Kafka clients Kafka's rules, in an image that is not published yet.
-func (im *Image) adoptLogCompaction() {
+// migrateKafkaTopics gives the compacted topics of Kafka clients Kafka's rules, in an image that is not published yet.
+// If the cluster serves such clients, its topics also keep the limits that they had before Kafka's defaults applied.
+func (im *Image) migrateKafkaTopics() {
+	servesKafka := slices.ContainsFunc(im.brokers, func(b Broker) bool { return b.Kafka != "" })
 	im.byID, im.byName = slices.Clone(im.byID), slices.Clone(im.byName)
 	for i, t := range im.byID {
-		if config := topicrules.WithLogCompaction(t.Name, t.Config); config != t.Config {
+		config := topicrules.WithLogCompaction(t.Name, t.Config)
+		if servesKafka && !protocol.InternalTopic(t.Name, config.Compacted) {
+			config = kafkasettings.WithFormerLimits(config)
+		}
+		if config != t.Config {
 			c := *t
 			c.Config = config
 			n, _ := im.findName(t.Name)
