@@ -87,6 +87,7 @@ var actions = []action{
 	{"streams", 2, "window" + onLog + running + " &"},
 
 	{"kafka", 8, "kafka-produce" + onAny + burst + " tombstone? codec?=gzip|lz4|snappy compressible?=100K"},
+	{"kafka", 1, "kafka-produce" + onAny + " key=$key count=20 pause=300ms by-name? &"},
 	{"kafka", 3, "kafka-transact" + onAny + " key=$key also?=$log,queue,bucket,table count?=2|10 hold?=100ms|3s abort? classic?"},
 	{"kafka", 2, "kafka-transact" + onAny + " key=$key hold=3s &"},
 	{"kafka", 2, "kafka-copy" + onLog + running + " classic? &"},

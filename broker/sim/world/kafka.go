@@ -46,6 +46,9 @@ func (c *call) kafkaOptions(identity string, opts ...kgo.Opt) []kgo.Opt {
 	if c.config.Has("access") {
 		opts = append(opts, kgo.SASL(plain.Auth{User: identity, Pass: string(token(identity))}.AsMechanism()))
 	}
+	if c.Has("by-name") { // Without topic IDs, a producer keeps its sequences when its topic is re-created.
+		opts = append(opts, kgo.MaxVersions(kversion.V2_7_0()), kgo.StopProducerOnDataLossDetected())
+	}
 	if c.Has("classic") { // The transaction protocol before KIP-890
 		opts = append(opts, kgo.MaxVersions(kversion.V3_7_0()))
 	}
@@ -86,7 +89,7 @@ func produce(ctx context.Context, kc *kgo.Client, r *kgo.Record) func() error {
 }
 
 func (c *call) kafkaProduce() error {
-	return c.withKafka(func(kc *kgo.Client) error {
+	err := c.withKafka(func(kc *kgo.Client) error {
 		return c.sendAll(func(ctx context.Context, i, sequence int) func() error {
 			m, value := c.newMessage(c.topic, i, sequence)
 			r := &kgo.Record{Topic: m.Topic, Key: []byte(m.Key), Value: value}
@@ -107,6 +110,10 @@ func (c *call) kafkaProduce() error {
 			}
 		})
 	})
+	if errors.Is(err, kerr.OutOfOrderSequenceNumber) && c.Has("by-name") && c.calmSince(c.record.From) && c.recreatedSince(c.record.From) {
+		return fmt.Errorf("%w: the producer cannot continue: %w", errWrong, err)
+	}
+	return err
 }
 
 func (c *call) kafkaTransact() error {
