@@ -71,7 +71,9 @@ func copying(program []string) func(*session, string) pipeline {
 // streamsPipeline counts the rounds. The second instance starts without local state, and must restore the committed counts.
 func (s *session) streamsPipeline(output string) pipeline {
 	p, input := s.inputTopic(func(key string, _ int) string { return key })
-	p.start = func() *process { return s.startExactWordCount("java", input, output, s.TempDir(), "statestore.cache.max.bytes=0") }
+	p.start = func() *process {
+		return s.startExactWordCount("java", input, output, s.TempDir(), "statestore.cache.max.bytes=0")
+	}
 	return p
 }
 
