@@ -167,20 +167,12 @@ func (e *exporter) partition(ctx context.Context, p *Partition) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
+	read := e.readLog
 	if e.m.Topic.Compacted {
-		return e.readCompacted(ctx, w, p)
+		read = e.readCompacted
 	}
-	return e.readLog(ctx, w, p)
-}
-
-// readLog copies a partition that is not compacted. It waits for open transactions, which hide the later records.
-func (e *exporter) readLog(ctx context.Context, w *writer, p *Partition) error {
-	for retries := 0; w.next < p.End; retries++ {
-		err := e.read(ctx, w, p, client.AtOffset(w.next))
-		if errors.Is(err, client.ErrOffsetOutOfRange) { // retention went past it
-			err = e.read(ctx, w, p, client.Earliest())
-		}
-		switch {
+	for retries := 0; ; retries++ { // open transactions hide the later records
+		switch err := read(ctx, w, p); {
 		case !errors.Is(err, errHeldUp):
 			return err
 		case retries == transactionRetries:
@@ -192,7 +184,18 @@ func (e *exporter) readLog(ctx context.Context, w *writer, p *Partition) error {
 			return context.Cause(ctx)
 		}
 	}
-	return nil
+}
+
+// readLog copies a partition that is not compacted.
+func (e *exporter) readLog(ctx context.Context, w *writer, p *Partition) error {
+	if w.next >= p.End {
+		return nil
+	}
+	err := e.read(ctx, w, p, client.AtOffset(w.next))
+	if errors.Is(err, client.ErrOffsetOutOfRange) { // retention went past it
+		err = e.read(ctx, w, p, client.Earliest())
+	}
+	return err
 }
 
 // readCompacted copies the latest values of a partition until it has caught up. It needs the tombstones from the planned
@@ -311,7 +314,7 @@ func (e *exporter) shortened(ctx context.Context, next protocol.Offset, p *Parti
 		}
 		from := source(p, d)
 		reaches := func(s client.ReplicaState) bool { return s.Broker == from && s.Next >= p.End }
-		if !e.m.Topic.Compacted && slices.ContainsFunc(d.States, reaches) {
+		if (!e.m.Topic.Compacted || e.m.Topic.LogCompaction) && slices.ContainsFunc(d.States, reaches) {
 			return errHeldUp
 		}
 	}

@@ -102,7 +102,7 @@ func (s *selection) opened(ok *wire.ConsumeOpenOK, first bool) error {
 	if first {
 		s.Since = ok.Next
 	}
-	if end := max(s.viewed, ok.From); s.Latest && s.Since > end {
+	if end := max(s.viewed, ok.From); s.Latest && s.Since > end && s.Since > s.c.p.End() { // an open transaction holds the view back
 		return protocol.Errorf(protocol.CodeOffsetOutOfRange, "the consumer began at offset %d, but the log ends at %d", s.Since, end)
 	}
 	return nil
