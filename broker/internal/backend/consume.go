@@ -120,7 +120,7 @@ func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 		if err != nil {
 			return nil, err
 		}
-		if b.topic(o.Topic).Config.Compacted && !part.Compacted() {
+		if c := b.topic(o.Topic).Config; c.Compacted && !part.Compacted() || c.LogCompaction && !compacts(part) {
 			return nil, protocol.Errorf(protocol.CodeUnavailable, "partition %s has not created its key index yet", tp)
 		}
 		open := o

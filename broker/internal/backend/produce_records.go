@@ -102,6 +102,17 @@ func rewriteRecords(it *batch.Iterator, b []byte, maxBytes int, timestamp int64,
 	return rewritten, err
 }
 
+// errCompactionPending refuses a use of keys in the moment after compaction was turned on. The partition would ignore it.
+var errCompactionPending = protocol.Errorf(protocol.CodeUnavailable, "the partition has not begun to compact yet")
+
+// compacts reports whether a replica has a key index that takes its batches.
+func compacts(part Partition) (active bool) {
+	return part.Compacted() && part.ViewKeys(func(v *keyindex.View) error {
+		active = v.Mode != keyindex.Paused
+		return nil
+	}) == nil && active
+}
+
 // checkRecords refuses a batch if the client may not publish one of its records, or a compacted topic cannot take one.
 // The state machine would refuse the latter too, but only after replicating it, and without saying which rule it breaks.
 func (pr *Producer) checkRecords(it *batch.Iterator, config *wire.TopicConfig) (err error) {
@@ -140,6 +151,9 @@ func (pr *Producer) checkRecords(it *batch.Iterator, config *wire.TopicConfig) (
 		if w.MayBeRejected() && !pr.conditional {
 			return protocol.Errorf(protocol.CodeInvalidRequest, "the record with the key %.64q has a condition or a lease, "+
 				"but its stream was not opened as conditional, so the client would not notice a rejection", r.Key)
+		}
+		if w.MayBeRejected() && config.LogCompaction && pr.part != nil && !compacts(pr.part) {
+			return errCompactionPending
 		}
 	}
 	return it.Err()

@@ -9,13 +9,14 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionservice"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // RetainedSuffix follows the name of a topic in that of its bucket of retained messages.
-const RetainedSuffix = ".retained"
+const RetainedSuffix = topicrules.RetainedSuffix
 
 // MaxSessionKeys is the number of keys at which a partition of the sessions topic refuses new sessions.
 const MaxSessionKeys = sessionstore.MaxKeys

@@ -34,6 +34,10 @@ func RequireDeadLetterTopic(p *wire.Policy, t *wire.TopicInfo) error {
 	return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q for the dead letters", p.DeadLetterTo)
 }
 
+// RetainedSuffix follows a topic's name in that of the bucket with its retained MQTT messages. A compacted topic has no
+// such bucket, because it retains its own records.
+const RetainedSuffix = ".retained"
+
 // CannotCompact refuses to turn compaction on for a topic that has a use which [CheckShared] or [CheckDestination]
 // would refuse.
 func CannotCompact(topic, why string) error {

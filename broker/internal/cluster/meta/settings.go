@@ -130,6 +130,9 @@ func (im *Image) checkCompactable(r *wire.AlterTopic) error {
 	if next, _ := topicrules.Alter(t.Config, r); !next.Compacted {
 		return nil
 	}
+	if retained, ok := im.TopicNamed(t.Name + topicrules.RetainedSuffix); ok && retained.Config.Compacted {
+		return topicrules.CannotCompact(t.Name, "that would hide its retained MQTT messages in "+retained.Name)
+	}
 	for _, source := range im.Topics() {
 		for _, s := range im.subscriptions[source.ID] {
 			if source == t && s.Shared {
