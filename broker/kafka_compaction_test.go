@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/archive"
 )
 
 // tableTest uses the topic "records" through both protocols. It writes a record as "key=value", a tombstone as "key",
@@ -222,5 +224,42 @@ func TestCompactionIsTurnedOnAndOff(t *testing.T) {
 			values = append(values, string(m.Value))
 		}
 		require.Equal(x, []string{"1", "2", "3"}, values)
+	})
+}
+
+func TestAnExportOfACompactedTopicWaitsForATransaction(t *testing.T) {
+	runTableTest(t, 1, "cleanup.policy=compact", func(x *tableTest) {
+		x.write(x.kafka, "a=1")
+		job := x.client(kgo.TransactionalID("job"))
+		require.NoError(x, job.BeginTransaction())
+		x.write(job, "b=1")
+		committed := make(chan error)
+		time.AfterFunc(2*time.Second, func() { committed <- job.EndTransaction(x.ctx, kgo.TryCommit) })
+		m, err := archive.Export(x.ctx, x.native, "records", x.TempDir(), archive.ExportOptions{})
+		require.NoError(x, errors.Join(err, <-committed))
+		require.EqualValues(x, 2, m.Records())
+	})
+}
+
+func TestRetentionBySizeCountsCleanedRecordsAsCompressed(t *testing.T) {
+	runTableTest(t, 1, "cleanup.policy=compact,delete retention.bytes=100000 segment.ms=1000", func(x *tableTest) {
+		const keys = 400
+		write := func(prefix string, value func() []byte) {
+			var records []*kgo.Record
+			for i := range keys {
+				records = append(records, &kgo.Record{Key: fmt.Append(nil, prefix, i), Value: value()})
+			}
+			require.NoError(x, x.kafka.ProduceSync(x.ctx, records...).FirstErr())
+			time.Sleep(2 * time.Second)
+			x.write(x.kafka, "last=1")
+			time.Sleep(5 * time.Second)
+		}
+		write("a", func() []byte { return make([]byte, 1000) })
+		require.NotEmpty(x, x.get("a0"))
+		write("b", func() []byte { return []byte(strings.Repeat("x", 500) + rand.Text() + rand.Text()) })
+		x.configure("retention.bytes=10000")
+		time.Sleep(2 * time.Second)
+		require.Empty(x, x.get("a0"))
+		require.NotEmpty(x, x.get(fmt.Sprint("b", keys-1)))
 	})
 }

@@ -121,8 +121,11 @@ func (t *TopicTruncator) DeleteBefore(ctx context.Context, partition protocol.Pa
 		err = t.p.b.queues.DiscardAll(ctx, protocol.TopicPartition{Topic: t.topic.ID, Partition: partition}, offset)
 	}
 	var r state.Result
-	if err == nil {
-		r, err = l.part.Do(ctx, state.SetStart(offset))
+	if o := state.DeleteBelow(offset); err == nil {
+		if t.p.b.checkSafeguards() != nil {
+			o = state.SetStart(offset)
+		}
+		r, err = l.part.Do(ctx, o)
 	}
 	t.p.audit("delete_records", fmt.Sprintf("%s: partition %d before offset %d", describeTopic(t.topic.Name, ""), partition, offset), err)
 	return protocol.Offset(r.A), err

@@ -206,8 +206,11 @@ func (x *Index) clearExpiry(key []byte) int {
 
 // NextLogSweep is [View.NextSweep] for [Index.SweepLog], if retention has removed the records below first.
 func (v *View) NextLogSweep(first protocol.Offset) (int64, error) {
-	if v.trimmed < first || v.collected < v.Cleaned || v.bucketEnd != 0 || v.Mode == Log && v.Behind() {
+	if v.trimmed < first || v.collected < v.Cleaned || v.bucketEnd != 0 {
 		return 0, nil
+	}
+	if needed, err := v.NeedsBackfill(); err != nil || v.Mode == Log && v.Behind() && !needed {
+		return 0, err
 	}
 	due := int64(Never)
 	if v.Mode == Log && v.Current() {
@@ -230,9 +233,13 @@ func (v *View) NextLogSweep(first protocol.Offset) (int64, error) {
 }
 
 // SizePoint returns the highest offset from first on that leaves at least keep bytes of the cleaned part of the log.
-// It returns first while a sweep has yet to delete records there.
+// It returns first while a sweep has yet to delete records there. Kafka counts compressed bytes, whereas rows are not
+// compressed, so keep is scaled by the ratio of the two in all batches so far.
 func (v *View) SizePoint(first protocol.Offset, keep uint64) (protocol.Offset, error) {
-	all := v.Bytes + v.TombstoneBytes + v.supersededBytes
+	if v.rowTotal > v.sentTotal {
+		keep = uint64(min(float64(keep)*float64(v.rowTotal)/float64(max(v.sentTotal, 1)), 1<<62))
+	}
+	all := v.recordBytes()
 	if v.trimmed < first || v.collected < v.Cleaned || all <= v.dirtyRowBytes+keep || first >= v.Cleaned {
 		return first, nil
 	}

@@ -167,7 +167,9 @@ func (x *Index) Append(h *batch.Header, writes []Write) {
 	tombstoneLimit := max(x.summary.MaxBytes, x.summary.TombstoneBytes) // after MaxBytes was lowered, they only stop growing
 	s := x.summary
 	if s.Mode != Bucket {
-		x.roll(h)
+		if x.roll(h); len(writes) > 0 {
+			s.sentTotal += h.SentSize()
+		}
 	}
 	for i := range writes {
 		w, offset := &writes[i], h.BaseOffset+protocol.Offset(i)
@@ -177,7 +179,7 @@ func (x *Index) Append(h *batch.Header, writes []Write) {
 		e := x.encode(h, offset, w)
 		x.set(row(rowRecord, uint64(offset)), x.buf)
 		if s.Mode != Bucket {
-			s.segmentRowBytes, s.dirtyRowBytes = s.segmentRowBytes+e.size, s.dirtyRowBytes+e.size
+			s.segmentRowBytes, s.dirtyRowBytes, s.rowTotal = s.segmentRowBytes+e.size, s.dirtyRowBytes+e.size, s.rowTotal+e.size
 		}
 		if old := x.entry(w.Key); old != nil {
 			x.supersede(old, offset)

@@ -112,6 +112,7 @@ type logSummary struct {
 	segmentBegan, segmentEnded uint64          // the append times of its first and last batch
 	segmentRowBytes            uint64          // the size of its o rows
 	dirtyRowBytes              uint64          // the size of the o rows from Cleaned on, or more after a trim there
+	sentTotal, rowTotal        uint64          // the size of all batches that were indexed, and of their o rows
 
 	superseded, supersededBytes, supersededDigest uint64 // of the o rows that are not the latest of their keys
 
@@ -130,6 +131,12 @@ func (s *Summary) Behind() bool { return s.Next < s.stable }
 // Current reports whether the index reflects the whole log, so that it may decide which keys to delete.
 func (s *Summary) Current() bool { return s.Mode != Paused && s.Next >= s.end }
 
+// recordBytes returns the size of all o rows.
+func (s *Summary) recordBytes() uint64 { return s.Bytes + s.TombstoneBytes + s.supersededBytes }
+
+// ValueBytes returns the size of the records with values that the index keeps, whether they are superseded or not.
+func (s *Summary) ValueBytes() uint64 { return s.Bytes + s.supersededBytes }
+
 // Replaces returns the offset below which the index can stand in for the log.
 func (s *Summary) Replaces() protocol.Offset {
 	if s.Mode == Bucket {
@@ -139,7 +146,7 @@ func (s *Summary) Replaces() protocol.Offset {
 }
 
 // SummarySize is the size of what AppendCommon appends, and LogSummarySize of what AppendLog appends.
-const SummarySize, LogSummarySize = configSize + 11*8, logConfigSize + 20*8
+const SummarySize, LogSummarySize = configSize + 11*8, logConfigSize + 22*8
 
 func (s *Summary) commonFields() []*uint64 {
 	return []*uint64{(*uint64)(&s.Next), (*uint64)(&s.Purged), &s.Keys, &s.Tombstones, &s.Leases, &s.Bytes, &s.Digest,
@@ -150,7 +157,7 @@ func (s *logSummary) summaryFields() []*uint64 {
 	return []*uint64{(*uint64)(&s.Cleaned), (*uint64)(&s.CommittedEnd), (*uint64)(&s.stable), (*uint64)(&s.end),
 		(*uint64)(&s.trimmed), (*uint64)(&s.collected), (*uint64)(&s.purgedPass),
 		(*uint64)(&s.rolled), &s.rollNext, &s.segmentSize, &s.segmentBegan, &s.segmentEnded, &s.segmentRowBytes, &s.dirtyRowBytes,
-		&s.superseded, &s.supersededBytes, &s.supersededDigest, (*uint64)(&s.bucketEnd), &s.clearedTime, (*uint64)(&s.clearedOffset)}
+		&s.sentTotal, &s.rowTotal, &s.superseded, &s.supersededBytes, &s.supersededDigest, (*uint64)(&s.bucketEnd), &s.clearedTime, (*uint64)(&s.clearedOffset)}
 }
 
 // Append appends the encoding of s.

@@ -313,7 +313,7 @@ func (p *compactedLog) randomStep(random *rand.Rand) {
 	case n < 93:
 		p.now += random.Int64N(40)
 	case n < 95:
-		p.apply(SetStart(p.s.First() + protocol.Offset(random.Uint64N(uint64(p.s.Next-p.s.First())+1))))
+		p.apply(DeleteBelow(p.s.First() + protocol.Offset(random.Uint64N(uint64(p.s.Next-p.s.First())+1))))
 	default:
 		c := logConfig
 		if p.s.Keys.Compacted && random.IntN(3) == 0 {
@@ -346,7 +346,7 @@ func TestLogCompactionLeavesWhatKafkaLeaves(t *testing.T) {
 			p.write(10, batch.Record{Key: []byte("last")})
 			p.sweep()
 			require.Equal(t, p.s.Next-1, p.s.Start, "all but the active segment is cleaned")
-			p.apply(SetStart(p.s.Next))
+			p.apply(DeleteBelow(p.s.Next))
 			p.write(10, batch.Record{Key: []byte("last")})
 			p.sweep()
 			require.EqualValues(t, 1, p.s.Keys.Keys+p.s.Keys.Tombstones)
@@ -366,7 +366,9 @@ func TestABucketBecomesALog(t *testing.T) {
 	p.write(10, put("a", "old", attr.KeyOptions{}), put("b", "old", attr.KeyOptions{}))
 	p.apply(SetStart(1))
 	p.write(1, put("c", "intent", attr.KeyOptions{}))
+	require.Equal(t, protocol.CodeUnavailable, p.apply(DeleteBelow(2)).Code)
 	require.Zero(t, p.apply(KeysConfigure(logConfig)).Code)
+	require.Equal(t, protocol.CodeUnavailable, p.apply(SetStart(2)).Code, "the bucket's compaction must not delete its keys")
 	p.write(1, put("d", "intent", attr.KeyOptions{}))
 	p.write(10, put("a", "new", attr.KeyOptions{}), put("e", "brief", attr.KeyOptions{TTLMillis: 500}))
 	p.end(1, true)

@@ -41,6 +41,7 @@ const (
 
 	codeQueueImport    = 30 // these from VersionSafeguards on
 	codeKeysBackfill   = 31
+	codeDeleteBelow    = 33
 	codeProducerResume = 32
 )
 
@@ -78,7 +79,8 @@ func (o Op) String() string {
 		codeTransactionCommit: "transaction-commit", codeTransactionAbort: "transaction-abort",
 		codeRemoveFinished: "remove-finished", codeRefuseAppend: "refuse-append", codeQueueImport: "queue-import",
 		codeMarkHandled: "mark-handled", codeForgetHandled: "forget-handled", codeProducerResume: "producer-resume",
-		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay", codeKeysBackfill: "keys-backfill",
+		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay",
+		codeKeysBackfill: "keys-backfill", codeDeleteBelow: "delete-below",
 	}
 	if int(o.code) < len(names) && names[o.code] != "" {
 		return names[o.code]
@@ -101,8 +103,8 @@ func (s *State) Apply(o Op) Result {
 		return s.cursorAck(o.payload, false)
 	case codeCursorDelete:
 		return s.cursorDelete(o.payload)
-	case codeSetStart:
-		return s.setStart(o.payload)
+	case codeSetStart, codeDeleteBelow:
+		return s.moveStart(o)
 	case codeCursorForget:
 		return s.cursorForget(o.payload)
 	case codeQueueOpen:

@@ -135,9 +135,21 @@ func (s *State) place(h *batch.Header, leaderMs int64) Result {
 }
 
 // SetStart makes offset the first one that is kept, unless an open transaction has an earlier record. A bucket keeps the
-// latest records below it in its key index. Result: the start | 0.
+// latest records below it in its key index. A partition under log compaction refuses the operation, because it may have
+// been a bucket when that was proposed. Result: the start | 0.
 func SetStart(offset protocol.Offset) Op {
 	return Op{codeSetStart, binary.BigEndian.AppendUint64(nil, uint64(offset))}
+}
+
+// DeleteBelow is [SetStart] for a caller that means deletion, so only a bucket refuses it. It needs VersionSafeguards.
+func DeleteBelow(offset protocol.Offset) Op { return Op{codeDeleteBelow, SetStart(offset).payload} }
+
+// moveStart applies a SetStart or a DeleteBelow.
+func (s *State) moveStart(o Op) Result {
+	if o.code == codeSetStart && s.Keys.Mode != keyindex.Bucket || o.code == codeDeleteBelow && s.Keys.IsBucket() {
+		return refusal(protocol.CodeUnavailable, compactionChanging)
+	}
+	return s.setStart(o.payload)
 }
 
 // setStart moves the start forward. Cursors stay where they are: that a subscription missed records is told to its consumer, not

@@ -26,6 +26,7 @@ const (
 	jobPending
 	sequenceReused
 	indexBehind
+	compactionChanging
 )
 
 var transactionRefusals = map[uint64]string{
@@ -41,15 +42,16 @@ var transactionRefusals = map[uint64]string{
 	keyChanged:      "a key does not have the revision that the transaction requires",
 	keysInvalid: fmt.Sprintf("the topic is compacted, so every record of a transaction needs a key of at most %d bytes and valid key options "+
 		"without a lease", protocol.MaxKeyBytes),
-	keysFull:       "the partition is full: delete keys, or raise the topic's size limit",
-	notCompacted:   "the topic is not compacted, so it cannot check the revision of a key",
-	cursorLost:     "the consumer is no longer the active one of its subscription",
-	cursorPassed:   "a message has already been acknowledged",
-	cursorPending:  "a transaction that acknowledges messages of the subscription has not ended yet",
-	jobLost:        "the worker no longer holds the job",
-	jobPending:     "another transaction is finishing the job",
-	sequenceReused: "the batch has a sequence number that an earlier transaction has used",
-	indexBehind:    "conditions and leases must wait until the partition's open Kafka transactions have ended and its keys are indexed",
+	keysFull:           "the partition is full: delete keys, or raise the topic's size limit",
+	notCompacted:       "the topic is not compacted, so it cannot check the revision of a key",
+	cursorLost:         "the consumer is no longer the active one of its subscription",
+	cursorPassed:       "a message has already been acknowledged",
+	cursorPending:      "a transaction that acknowledges messages of the subscription has not ended yet",
+	jobLost:            "the worker no longer holds the job",
+	jobPending:         "another transaction is finishing the job",
+	sequenceReused:     "the batch has a sequence number that an earlier transaction has used",
+	indexBehind:        "conditions and leases must wait until the partition's open Kafka transactions have ended and its keys are indexed",
+	compactionChanging: "the partition is changing its kind of compaction",
 }
 
 func refusal(code protocol.Code, why uint64) Result { return Result{Code: code, B: why} }

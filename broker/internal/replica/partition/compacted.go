@@ -173,16 +173,27 @@ func (p *Partition) sweep() (wait, pause time.Duration, err error) {
 			return 0, 0, err
 		}
 	}
-	switch mode := p.fsm.KeySummary().Mode; {
+	switch {
 	case p.changesMode():
 		return 0, sweepRetry, nil
 	case !p.fsm.Compacted():
 		return noSweep, sweepInterval, nil
-	case mode == keyindex.Log:
-		if sent, err := p.backfill(ctx); sent || err != nil {
-			return 0, backlogInterval, err
-		}
 	}
+	more, err := p.backfill(ctx)
+	if err == nil {
+		wait, pause, err = p.sweepIfDue(ctx)
+	}
+	switch {
+	case more && p.diskLow.Load():
+		wait, pause = 0, min(pause, sweepRetry)
+	case more:
+		wait, pause = 0, backlogInterval
+	}
+	return wait, pause, err
+}
+
+// sweepIfDue is sweep for an index that has its settings.
+func (p *Partition) sweepIfDue(ctx context.Context) (wait, pause time.Duration, err error) {
 	begun, now := p.age(), p.cfg.Now().UnixMilli()
 	due, err := p.nextSweep()
 	pause = max(sweepInterval, scanPause*(p.age()-begun))

@@ -9,14 +9,14 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// backfillBytes is how much of the log one operation gives the key index after compaction was turned on.
-const backfillBytes = 512 << 10
+// These bound how much of the log one operation gives the key index after compaction was turned on.
+const backfillBytes, maxUnpackedBackfill = 512 << 10, 1 << 20
 
 // SetLogCompaction is [Partition.SetCompaction] for the mode keyindex.Log, which can begin and end at any time. Retention
 // applies to the cleaned part of the log as it does to the rest.
 func (p *Partition) SetLogCompaction(keys keyindex.Config, maxAgeMs, maxBytes uint64) {
-	p.keys.Store(&keys) // first, so that a bucket never takes the retention for its lag
-	p.setLimits(maxAgeMs, maxBytes)
+	p.setLimits(maxAgeMs, maxBytes) // first, so that retain never takes a bucket's lag for the retention
+	p.keys.Store(&keys)
 	p.wakeSweeper()
 }
 
@@ -26,15 +26,18 @@ func (p *Partition) stopCompaction() {
 	p.wakeSweeper()
 }
 
-// changesMode reports whether the partition has yet to adopt log compaction. Its start may not move meanwhile, because
-// that means compaction to a bucket, but deletion to any other partition.
+// changesMode reports whether the partition has yet to become a bucket, or to cease being one.
 func (p *Partition) changesMode() bool {
 	want, has := p.keys.Load(), p.fsm.KeySummary()
 	return want != nil && (want.Mode == keyindex.Bucket) != has.IsBucket()
 }
 
-// backfill sends the key index the next batches that entered the log while compaction was off, if it needs any.
-func (p *Partition) backfill(ctx context.Context) (sent bool, err error) {
+// backfill sends the key index the next batches that entered the log while compaction was off, and reports whether it
+// needed any.
+func (p *Partition) backfill(ctx context.Context) (more bool, err error) {
+	if p.fsm.KeySummary().Mode != keyindex.Log {
+		return false, nil
+	}
 	var needed bool
 	var from protocol.Offset
 	err = p.fsm.ViewKeys(func(v *keyindex.View) (err error) {
@@ -45,23 +48,29 @@ func (p *Partition) backfill(ctx context.Context) (sent bool, err error) {
 	if first, _ := p.fsm.LogicalBounds(); err != nil || !needed || from < first { // a sweep skips what retention has removed
 		return false, err
 	}
+	if p.diskLow.Load() { // the index takes space before cleaning frees any
+		return true, nil
+	}
 	batches, err := p.fsm.ReadCommitted(from, backfillBytes, nil)
 	if err != nil {
 		return false, err
 	}
-	p.warnUndecodable(batches)
-	_, err = p.Do(ctx, state.KeysBackfill(batches))
+	_, err = p.Do(ctx, state.KeysBackfill(p.limitBackfill(batches)))
 	return true, err
 }
 
-// warnUndecodable reports batches that compaction will drop because their records cannot be read. Only a topic that is
-// not compacted stores them unchecked.
-func (p *Partition) warnUndecodable(batches []byte) {
-	for b, rest, err := batch.Split(batches); err == nil; b, rest, err = batch.Split(rest) {
-		if h, _ := batch.ParseHeader(b); !h.Kafka && !h.Sparse && keyindex.DecodeLog(b) == nil {
+// limitBackfill returns the first batches that decompress to about maxUnpackedBackfill. It warns of those whose records
+// cannot be read, which compaction will drop. Only a topic that is not compacted stores them unchecked.
+func (p *Partition) limitBackfill(batches []byte) []byte {
+	size, unpacked := 0, uint64(0)
+	for b, rest, err := batch.Split(batches); err == nil && unpacked < maxUnpackedBackfill; b, rest, err = batch.Split(rest) {
+		h, _ := batch.ParseHeader(b) // Split has done it too
+		if !h.Kafka && !h.Sparse && keyindex.DecodeLog(b) == nil {
 			p.log.Warn("compaction will drop a batch that cannot be decoded", "offset", h.BaseOffset, "producer", h.Producer)
 		}
+		size, unpacked = size+len(b), unpacked+h.Unpacked(b)
 	}
+	return batches[:size]
 }
 
 // cleanedRetentionPoint returns the offset in the cleaned part of the log below which retention removes the records. That

@@ -97,9 +97,9 @@ func (p *Partition) maintain() {
 		p.maintenance.retained = p.age()
 		p.date()
 		p.seal()
-		p.retain(p.maintenance.maxAgeMs.Load())
+		p.retain(true)
 	} else {
-		p.retain(0) // ages are not up to date
+		p.retain(false) // ages are not up to date
 	}
 	p.followQueues()
 	p.removeFinished(periodic)

@@ -102,7 +102,11 @@ func (p *Partition) seal() {
 		return
 	}
 	age := p.maintenance.maxAgeMs.Load()
-	if ms := p.maintenance.segmentAgeMs.Load(); ms > 0 && (ms < age || age == 0 && p.maintenance.maxBytes.Load() > 0) {
+	ms, drops := p.maintenance.segmentAgeMs.Load(), p.maintenance.maxBytes.Load() > 0
+	if keys := p.fsm.KeySummary(); keys.Mode == keyindex.Log { // what the cleaner removes must leave the disk too
+		ms, drops = keys.SegmentMillis, true
+	}
+	if ms > 0 && (ms < age || age == 0 && drops) {
 		age = ms
 	}
 	sealed, err := p.fsm.SealOld(p.age().Milliseconds(), age)
@@ -117,9 +121,16 @@ func (p *Partition) seal() {
 	}
 }
 
-// retain proposes a new start if this replica leads and whole segments are beyond the size limit, or older than maxAge milliseconds.
-func (p *Partition) retain(maxAge uint64) {
-	maxBytes := p.maintenance.maxBytes.Load() // before the mode, which SetQueueRetention stores first
+// retain proposes a new start if this replica leads and whole segments are beyond the size limit, or with byAge, too old.
+func (p *Partition) retain(byAge bool) {
+	move := state.DeleteBelow
+	if keys := p.keys.Load(); keys != nil && keys.Mode == keyindex.Bucket || p.cfg.Version() < state.VersionSafeguards {
+		move = state.SetStart // this precedes the limits, which SetLogCompaction stores first
+	}
+	maxAge, maxBytes := p.maintenance.maxAgeMs.Load(), p.maintenance.maxBytes.Load() // before the mode, which SetQueueRetention stores first
+	if !byAge {
+		maxAge = 0
+	}
 	if _, _, leading := p.Leading(); !leading || maxAge == 0 && maxBytes == 0 || p.queueRetention.on.Load() || p.changesMode() {
 		return
 	}
@@ -143,7 +154,7 @@ func (p *Partition) retain(maxAge uint64) {
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, p.cfg.PendingTimeout)
 	defer cancel()
-	if _, err := p.Do(ctx, state.SetStart(to)); errors.Is(err, protocol.ErrNotLeader) {
+	if _, err := p.Do(ctx, move(to)); errors.Is(err, protocol.ErrNotLeader) {
 		return // whoever leads now does it
 	} else if err != nil {
 		p.log.Warn("retention failed", "start", start, "to", to, "err", err)

@@ -138,7 +138,7 @@ func (s *Store) compactAll(db *pebble.DB) error {
 			continue
 		}
 		var live uint64
-		if err := s.View(func(v *keyindex.View) error { live = v.Bytes; return nil }); err != nil {
+		if err := s.View(func(v *keyindex.View) error { live = v.ValueBytes(); return nil }); err != nil {
 			return err
 		}
 		tolerated := live / 2
@@ -163,8 +163,12 @@ func (s *Store) compactAll(db *pebble.DB) error {
 func (s *Store) rewriteBlobs(db *pebble.DB, first []byte) error {
 	s.reclaimer.rewritesBlobs.Store(true)
 	defer s.reclaimer.rewritesBlobs.Store(false)
-	// Pebble rewrites a table of the last level only to merge something into it. No row has so long a key.
+	// Pebble rewrites a table of the last level only to merge something into it. Only under log compaction can a row have
+	// so long a key, and it would have to end in that many zeros.
 	unused := slices.Concat(first, make([]byte, protocol.MaxKeyBytes+1))
+	if value, err := (reader{s, db}).Get(unused); value != nil || err != nil {
+		return err
+	}
 	if err := db.Delete(unused, pebble.NoSync); err != nil {
 		return err
 	}
