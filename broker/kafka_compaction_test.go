@@ -263,3 +263,37 @@ func TestRetentionBySizeCountsCleanedRecordsAsCompressed(t *testing.T) {
 		require.NotEmpty(x, x.get(fmt.Sprint("b", keys-1)))
 	})
 }
+
+func TestRetentionWaitsForATimestampFromTheFuture(t *testing.T) {
+	for _, policy := range []string{"delete", "compact,delete"} {
+		runTableTest(t, 1, "retention.ms=10000 segment.ms=1000 cleanup.policy="+policy, func(x *tableTest) {
+			x.write(x.kafka, "a=1")
+			time.Sleep(2 * time.Second)
+			early := &kgo.Record{Key: []byte("b"), Value: []byte("1"), Timestamp: time.Now().Add(time.Minute)}
+			require.NoError(x, x.kafka.ProduceSync(x.ctx, early).FirstErr())
+			time.Sleep(2 * time.Second)
+			x.write(x.kafka, "c=1")
+			time.Sleep(time.Minute)
+			x.has("1:b=1 2:c=1")
+			time.Sleep(15 * time.Second)
+			x.has("")
+		})
+	}
+}
+
+func TestDeleteRecordsPassesAnOpenTransaction(t *testing.T) {
+	runTableTest(t, 1, "cleanup.policy=compact,delete", func(x *tableTest) {
+		job := x.client(kgo.TransactionalID("job"), kgo.ProducerLinger(time.Second))
+		require.NoError(x, job.BeginTransaction())
+		require.NoError(x, job.ProduceSync(x.ctx, kgo.KeyStringRecord("a", "1"), kgo.KeyStringRecord("b", "1")).FirstErr())
+		deleted, err := kadm.NewClient(x.kafka).DeleteRecords(x.ctx, kadm.Offsets{"records": {0: {Topic: "records", At: 1}}})
+		require.NoError(x, errors.Join(err, deleted.Error()))
+		time.Sleep(time.Second)
+		x.has("")
+		require.Empty(x, x.get("b"))
+		require.NoError(x, job.EndTransaction(x.ctx, kgo.TryCommit))
+		time.Sleep(time.Second)
+		x.has("1:b=1")
+		require.Equal(x, []string{"", "1"}, []string{x.get("a"), x.get("b")})
+	})
+}

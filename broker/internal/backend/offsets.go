@@ -3,6 +3,8 @@ package backend
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
@@ -96,9 +98,9 @@ func (p *Principal) DeleteRecords(ctx context.Context, ref TopicRef) (*TopicTrun
 }
 
 // DeleteBefore deletes the records below an offset, and returns the first offset that is left. It fails with
-// CodeUnsupported unless [topicrules.AllowsDeleteRecords]. It waits for the open transactions that
-// have records below the offset, because the partition would keep those and all later ones. Shared subscriptions
-// first discard their unfinished messages there, with receipts.
+// CodeUnsupported unless [topicrules.AllowsDeleteRecords]. Shared subscriptions first discard their unfinished messages
+// there, with receipts. They must know which are committed, so the call then waits for open transactions, as it always
+// does below the level of safeguards.
 func (t *TopicTruncator) DeleteBefore(ctx context.Context, partition protocol.Partition, offset protocol.Offset) (_ protocol.Offset, err error) {
 	l, err := t.p.b.leadership(t.topic, partition)
 	if err != nil {
@@ -114,17 +116,20 @@ func (t *TopicTruncator) DeleteBefore(ctx context.Context, partition protocol.Pa
 	if err != nil || offset <= start {
 		return start, err
 	}
+	o, waits := state.DeleteBelow(offset), false
+	if t.p.b.checkSafeguards() != nil {
+		o, waits = state.SetStart(offset), true
+	}
 	if offset <= next { // the partition refuses any other
-		if err := l.awaitStable(ctx, offset); err != nil {
-			return start, err
+		if waits || slices.ContainsFunc(slices.Collect(maps.Values(l.part.Cursors())), func(c state.Cursor) bool { return c.Shared }) {
+			if err := l.awaitStable(ctx, offset); err != nil {
+				return start, err
+			}
 		}
 		err = t.p.b.queues.DiscardAll(ctx, protocol.TopicPartition{Topic: t.topic.ID, Partition: partition}, offset)
 	}
 	var r state.Result
-	if o := state.DeleteBelow(offset); err == nil {
-		if t.p.b.checkSafeguards() != nil {
-			o = state.SetStart(offset)
-		}
+	if err == nil {
 		r, err = l.part.Do(ctx, o)
 	}
 	t.p.audit("delete_records", fmt.Sprintf("%s: partition %d before offset %d", describeTopic(t.topic.Name, ""), partition, offset), err)

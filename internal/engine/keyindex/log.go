@@ -13,6 +13,9 @@ import (
 // what the operation does, so it is part of the format.
 const maxFollowBytes = 1 << 20
 
+// maxAheadMillis bounds how long a timestamp from the future delays cleaning. By default Kafka accepts none further ahead.
+const maxAheadMillis = 3_600_000
+
 // Position describes the log that an index follows.
 type Position struct {
 	First        protocol.Offset // retention has removed the records below it
@@ -90,6 +93,8 @@ func (x *Index) Follow(p *Position) {
 		h, b, err := nextQueued(x.store, s.Next)
 		x.fail(err)
 		switch {
+		case b != nil && h.BaseOffset <= s.Next && h.Next() > p.Stable: // the first records of an open batch were deleted
+			s.Next = p.Stable
 		case b != nil && h.BaseOffset <= s.Next:
 			var writes []Write
 			if h.Next() > p.First && !p.Aborted(h.Next()-1) {
@@ -174,6 +179,9 @@ func (x *Index) roll(h *batch.Header) {
 		s.segmentBegan = now
 	}
 	s.segmentSize, s.segmentEnded = s.segmentSize+size, max(s.segmentEnded, now)
+	if s.LagMillis > 0 && h.MaxTimestamp > h.AppendTime { // Kafka counts the lag from the timestamps
+		s.segmentEnded = max(s.segmentEnded, min(uint64(h.MaxTimestamp), now+maxAheadMillis))
+	}
 }
 
 // supersede removes the entry that the record at an offset replaces. A reader of the cleaned part of the log needs the

@@ -141,13 +141,19 @@ func SetStart(offset protocol.Offset) Op {
 	return Op{codeSetStart, binary.BigEndian.AppendUint64(nil, uint64(offset))}
 }
 
-// DeleteBelow is [SetStart] for a caller that means deletion, so only a bucket refuses it. It needs VersionSafeguards.
+// DeleteBelow is [SetStart] for a caller that means deletion, so only a bucket refuses it. As in Kafka, it deletes the
+// records of open transactions too. It needs VersionSafeguards.
 func DeleteBelow(offset protocol.Offset) Op { return Op{codeDeleteBelow, SetStart(offset).payload} }
 
 // moveStart applies a SetStart or a DeleteBelow.
 func (s *State) moveStart(o Op) Result {
 	if o.code == codeSetStart && s.Keys.Mode != keyindex.Bucket || o.code == codeDeleteBelow && s.Keys.IsBucket() {
 		return refusal(protocol.CodeUnavailable, compactionChanging)
+	}
+	if o.code == codeDeleteBelow && len(o.payload) == 8 {
+		if below := protocol.Offset(binary.BigEndian.Uint64(o.payload)); below <= s.Next {
+			s.transactions.forgetOpenBelow(below)
+		}
 	}
 	return s.setStart(o.payload)
 }

@@ -274,6 +274,16 @@ func (table *transactionTable) summarise() {
 	}
 }
 
+// forgetOpenBelow removes deleted records from the open transactions.
+func (table *transactionTable) forgetOpenBelow(o protocol.Offset) {
+	if o > table.firstOpen {
+		for _, t := range table.open {
+			t.offsets.removeBelow(o)
+		}
+		table.summarise()
+	}
+}
+
 // full reports whether a transaction may not add another range of offsets.
 func (table *transactionTable) full() bool {
 	return len(table.aborted)+table.openRanges >= MaxAbortedRanges

@@ -61,7 +61,7 @@ func (s *State) filter(buf []byte, first int, from protocol.Offset, keep func(h 
 		switch {
 		case err != nil:
 			return buf[:first], protocol.Errorf(protocol.CodeCorruptLog, "a batch from offset %d of the log on: %v", from, err)
-		case h.BaseOffset >= stable:
+		case max(h.BaseOffset, s.Start) >= stable:
 			return out, nil
 		case !keep(&h, s.Aborted(h.Next()-1)): // the start of the log may lie inside the batch
 			out = batch.AppendEmpty(out, &h)

@@ -303,6 +303,7 @@ const defaultCleanerBytes, defaultCleanerMillis = 1 << 30, 7 * 24 * 3_600_000
 
 func (r *raftReplica) configure(c wire.TopicConfig) {
 	r.p.SetSegmentAge(c.SegmentMillis)
+	r.p.SetRetentionByTimestamp(c.Partitioner == protocol.PartitionerMurmur2 && (c.LogCompaction || !c.Compacted)) // Kafka's topics
 	switch {
 	case c.QueueRetention:
 		r.p.SetQueueRetention(c.RetentionBytes)

@@ -359,7 +359,7 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		scratches.Put(a.scratch)
 	}()
 	failpoint.Hit("beforeApply")
-	keys := m.st.Keys
+	keys, stable := m.st.Keys, m.st.Stable()
 	start, before, queues, bytes := m.st.Start, m.st.Next, m.st.SharedSubscriptions(), uint64(0)
 	for i := range entries {
 		if err := a.apply(&entries[i]); err != nil {
@@ -372,7 +372,7 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	}
 	m.appliedBytes.Add(bytes)
 	m.publish()
-	if m.st.Next != before || a.transacted || m.st.Keys != keys {
+	if m.st.Next != before || a.transacted || m.st.Keys != keys || m.st.Stable() != stable {
 		m.appended.notify()
 	}
 	m.checkGrowth(m.st.Start != start || m.st.SharedSubscriptions() > queues)

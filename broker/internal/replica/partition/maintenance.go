@@ -35,6 +35,7 @@ type maintenance struct {
 	maxBytes atomic.Uint64
 
 	segmentAgeMs atomic.Uint64 // see SetSegmentAge
+	byTimestamp  atomic.Bool   // see SetRetentionByTimestamp
 
 	timer   *time.Timer                     // guarded by Partition.mu
 	resting bool                            // the timer is set for a distant turn; guarded by Partition.mu

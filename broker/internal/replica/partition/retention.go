@@ -8,6 +8,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 const (
@@ -72,6 +73,9 @@ func (p *Partition) SetRetention(maxAgeMs, maxBytes uint64) {
 // SetSegmentAge sets the age in milliseconds at which a segment is closed for retention. With 0, or a shorter retention,
 // it is the retention.
 func (p *Partition) SetSegmentAge(ms uint64) { p.maintenance.segmentAgeMs.Store(ms) }
+
+// SetRetentionByTimestamp says whether a record's timestamp must be older than the retention too, as in Kafka.
+func (p *Partition) SetRetentionByTimestamp(on bool) { p.maintenance.byTimestamp.Store(on) }
 
 func (p *Partition) setLimits(maxAgeMs, maxBytes uint64) {
 	p.maintenance.maxAgeMs.Store(maxAgeMs)
@@ -138,13 +142,12 @@ func (p *Partition) retain(byAge bool) {
 	if d := &p.maintenance.dates; !d.final && start < d.found || !d.open {
 		maxAge = 0
 	}
-	_, stable := p.fsm.CommittedBounds() // an open transaction keeps its records
-	to := min(stable, p.fsm.RetentionPoint(p.age().Milliseconds(), maxAge, maxBytes))
+	to := p.retentionPoint(maxAge, maxBytes)
 	if p.fsm.KeySummary().Mode != keyindex.Bucket {
-		if to <= start {
-			to = p.cleanedRetentionPoint(maxAge, maxBytes)
-		}
 		start, _ = p.fsm.LogicalBounds()
+	}
+	if to > start && maxAge > 0 && p.maintenance.byTimestamp.Load() {
+		to = p.firstStampedAfter(p.cfg.Now().UnixMilli()-int64(maxAge), max(start, p.retentionPoint(0, maxBytes)), to)
 	}
 	if to > start {
 		to = p.releaseQueues(to)
@@ -161,4 +164,43 @@ func (p *Partition) retain(byAge bool) {
 		return
 	}
 	p.log.Debug("retention", "start", start, "to", to)
+}
+
+// retentionPoint returns the offset below which records were appended too long ago, or exceed the size limit.
+func (p *Partition) retentionPoint(maxAge, maxBytes uint64) protocol.Offset {
+	start, _ := p.fsm.Bounds()
+	_, stable := p.fsm.CommittedBounds() // an open transaction keeps its records
+	to := min(stable, p.fsm.RetentionPoint(p.age().Milliseconds(), maxAge, maxBytes))
+	if to <= start && p.fsm.KeySummary().Mode != keyindex.Bucket {
+		return p.cleanedRetentionPoint(maxAge, maxBytes)
+	}
+	return to
+}
+
+// firstStampedAfter returns where the first batch in a range of offsets begins that has a timestamp after ms, or else the
+// end of the range. It stops early if it cannot read the log.
+func (p *Partition) firstStampedAfter(ms int64, from, until protocol.Offset) protocol.Offset {
+	const readBytes = 1 << 20
+	for from < until && p.ctx.Err() == nil {
+		blocks, _ := p.fsm.TimeBlocks(from) // without them, the batches are read
+		began := from
+		for i := 0; i < len(blocks) && blocks[i].MaxTimestamp <= ms; i++ {
+			from = blocks[i].Next
+		}
+		if from > began {
+			continue
+		}
+		batches, _ := p.fsm.LogicalRead(from, readBytes, nil)
+		for b, rest, err := batch.Split(batches); err == nil; b, rest, err = batch.Split(rest) {
+			h, _ := batch.ParseHeader(b) // Split has done it too
+			if h.MaxTimestamp > ms {
+				return min(from, until)
+			}
+			from = h.Next()
+		}
+		if from == began {
+			break
+		}
+	}
+	return min(from, until)
 }
