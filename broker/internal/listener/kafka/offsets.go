@@ -97,7 +97,7 @@ func listOffset(ctx context.Context, topic *backend.TopicOffsets, committed bool
 	if err != nil {
 		return err
 	}
-	if committed {
+	if committed && p.Timestamp != maxTimestamp { // as in Kafka, nothing is found if the greatest is not committed
 		o.Next = o.Stable()
 	} else if p.Timestamp == latestTimestamp {
 		if err := o.AwaitCommits(ctx); err != nil {
