@@ -87,7 +87,8 @@ func (c *campaign) run(name string, seq Sequence) {
 		d = again.Difference
 		return again.Compared + 1
 	}
-	if seq = seq[:r.Compared+1]; recurs(seq) == 0 && recurs(seq) == 0 {
+	seq = seq[:r.Compared+1]
+	if !slices.ContainsFunc([]Sequence{seq, seq}, func(replay Sequence) bool { return recurs(replay) > 0 }) {
 		c.reportRace(name, seq, d)
 		return
 	}

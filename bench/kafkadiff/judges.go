@@ -135,6 +135,8 @@ func fencing(o observation) verdict {
 	return when(o.kafka == kerr.InvalidTxnState.Message || o.kafka == kerr.ProducerFenced.Message && o.producer().timeout < brief, tolerated)
 }
 
+func deletedTopics(o observation) verdict { return when(o.state.orphaned, diverged) }
+
 func deleteRecordsWaits(o observation) verdict {
 	return when(o.step.verb() == "delete-records" && o.trunkline == kerr.RequestTimedOut.Message &&
 		o.state.partition(o.step.place()).opensBelow(o.step.number("before", latest)), diverged)
@@ -145,8 +147,13 @@ func retentionFromAppend(o observation) verdict {
 }
 
 func storedBatches(o observation) verdict {
-	cleaned := o.kafka == absent && o.trunkline == otherTimestampType && o.state.partition(o.step.place()).cleans
-	return when(cleaned || o.is(".Compression") && o.inBoth(), tolerated)
+	return when(o.kafka == absent && o.trunkline == otherTimestampType && o.state.partition(o.step.place()).cleans, tolerated)
+}
+
+func rebalances(o observation) verdict {
+	subscribed := kerr.GroupSubscribedToTopic.Message
+	return when(o.step.verb() == "delete-offsets" && o.state.group(o.step).last.state == preparing &&
+		(o.kafka == subscribed || o.trunkline == subscribed), diverged)
 }
 
 func settingsAsStored(o observation) verdict {
@@ -157,7 +164,7 @@ func settingsAsStored(o observation) verdict {
 func diagnostics(o observation) verdict {
 	idle := o.kafkaAnswer[o.sibling("CurrentTxnStartOffset")] == "-1"
 	marker := idle && (o.trunkline == absent || o.is(".ProducerEpoch", ".LastSequence"))
-	return when(o.step.verb() == "producers" && (marker || o.is(".CoordinatorEpoch")) ||
+	return when(o.step.verb() == "producers" && (marker || o.is(".CoordinatorEpoch", ".LastTimestamp") && o.inBoth()) ||
 		o.is(".StartTimestamp") && o.kafkaAnswer[o.sibling("State")] != `"Ongoing"`, tolerated)
 }
 

@@ -50,6 +50,7 @@ type partition struct {
 	writers map[int64]bool // by producer ID
 	bytes   int64          // of all batches
 	deleted int64          // DeleteRecords has removed the offsets below this one
+	latest  int64          // the offset of the last batch or marker
 	closed  int64          // offsets from this one on are in the active segment
 
 	rolls          bool // an append may have closed a segment
@@ -95,6 +96,14 @@ func (s *session) partition(at place) *partition {
 
 func (p *partition) exact() bool { return !p.trims && !p.cleans }
 
+// end returns the offset after the last record.
+func (p *partition) end() int64 {
+	if len(p.records) == 0 {
+		return 0
+	}
+	return p.records[len(p.records)-1].offset + 1
+}
+
 func (p *partition) find(offset int64) *record {
 	if i := slices.IndexFunc(p.records, func(r *record) bool { return r.offset == offset }); i >= 0 {
 		return p.records[i]
@@ -112,8 +121,8 @@ func (t *topic) appended(p *partition, offset, now int64) {
 	c := t.settings
 	p.rolls = p.rolls || c.limit("segment.ms") < brief || c.limit("max.compaction.lag.ms") < brief || p.bytes > c.limit("segment.bytes")/2 ||
 		slices.ContainsFunc(p.records, func(r *record) bool { return r.timestamp < now-day/2 })
-	if p.rolls {
-		p.closed = max(p.closed, offset)
+	if p.latest = max(p.latest, offset); p.rolls {
+		p.closed = p.latest
 	}
 	t.loosen(now)
 }

@@ -11,15 +11,91 @@ type Permission struct {
 
 // Permitted is the complete list. No entry may change the results of an application.
 var Permitted = []Permission{
-	{Name: "Identifiers", judge: identifiers},
-	{Name: "Error details", judge: severalFaults},
-	{Name: "Harmless requests", judge: harmlessRequests},
-	{Name: "Fencing", judge: fencing},
-	{Name: "Deleted topics", judge: func(o observation) verdict { return when(o.state.orphaned, diverged) }},
-	{Name: "DeleteRecords", judge: deleteRecordsWaits},
-	{Name: "Retention", judge: retentionFromAppend},
-	{Name: "Compression", judge: storedBatches},
-	{Name: "Settings", judge: settingsAsStored},
-	{Name: "Diagnostics", judge: diagnostics},
-	{Name: "Internal topics", judge: internalTopics},
+	{
+		Name: "Identifiers", judge: identifiers,
+		Text: "The cluster ID is the cluster's name, a broker's rack is its zone, and leader epochs begin at 1. They come from " +
+			"the native cluster, and clients only compare them.",
+	},
+	{
+		Name: "Durability",
+		Text: "Every write waits until a majority has fsynced it, whatever `acks` says, because partitions are replicated by " +
+			"Raft. Two replicas therefore tolerate no failure, and the broker logs a warning if a topic asks for two.",
+	},
+	{
+		Name: "Temporary errors",
+		Text: "Without a majority, a write gets `NOT_LEADER_OR_FOLLOWER`, and every temporary failure of a group is " +
+			"`NOT_COORDINATOR`, because all clients retry these. If a partition does not know a producer, a first sequence " +
+			"other than 0 gets `NOT_ENOUGH_REPLICAS` once. The client then retries from its oldest batch, which cannot get " +
+			"lost (KAFKA-15591).",
+	},
+	{
+		Name: "Several faults", judge: severalFaults,
+		Text: "A batch with several faults may get the error of another one, because the checks run in another order. Both " +
+			"systems refuse it.",
+	},
+	{
+		Name: "Harmless requests", judge: harmlessRequests,
+		Text: "Some requests that Kafka refuses succeed, because nothing is at risk: a retry of a batch older than the last " +
+			"five, a base offset other than 0, a first sequence other than 0 in a transaction, a member that replaces all its " +
+			"assignors with one that the others support, and topic names that differ only in `.` and `_`.",
+	},
+	{
+		Name: "Fencing", judge: fencing,
+		Text: "A fenced producer is always told so, and cannot abort its successor's transaction. After a timeout the error is " +
+			"`INVALID_PRODUCER_EPOCH`, from which clients recover. Without KIP-890, a connection is closed if it sends EndTxn " +
+			"or TxnOffsetCommit after the producer has used a newer one, so that a delayed request cannot end the next " +
+			"transaction (KAFKA-17754).",
+	},
+	{
+		Name: "Deleted topics", judge: deletedTopics,
+		Text: "An open transaction does not carry over to a new topic with the name of a deleted one, because it holds topics " +
+			"by ID. The new topic gets no marker, and must be added again.",
+	},
+	{
+		Name: "Open transactions", judge: deleteRecordsWaits,
+		Text: "Retention and DeleteRecords wait for a transaction whose records they would remove, so that it is never " +
+			"committed in part. DeleteRecords may time out meanwhile, and can be repeated.",
+	},
+	{
+		Name: "Age of records", judge: retentionFromAppend,
+		Text: "Retention, the compaction lag and segment.ms count from the append, not from a record's timestamp, so that a " +
+			"producer's clock cannot delete data or fill a disk. A record with an old timestamp stays longer than in Kafka, " +
+			"and one from the future does not.",
+	},
+	{
+		Name: "Stored batches", judge: storedBatches,
+		Text: "Consumers may get the same records in other batches, with another compression. Compacted and native records are " +
+			"not stored as Kafka's batches, so they have no producer ID and report the topic's current timestamp type. A " +
+			"batch that some clients could not decompress, such as LZ4 with linked blocks, is stored with gzip.",
+	},
+	{
+		Name: "Fetching",
+		Text: "Only leaders serve fetches, and there are no fetch sessions. Both are optimisations that a broker may decline. " +
+			"OffsetForLeaderEpoch counts aborted and removed records after the end of an epoch as part of it, so that a " +
+			"consumer that has passed them sees no truncation.",
+	},
+	{
+		Name: "Rebalances", judge: rebalances,
+		Text: "By default, a new group waits 250 ms for more members instead of 3 s, so that it starts sooner. A stable group " +
+			"does not rebalance when its coordinator fails, because its members are replicated. During a rebalance, " +
+			"OffsetDelete goes by the members that are left or have joined, not by the last generation.",
+	},
+	{
+		Name: "Settings", judge: settingsAsStored,
+		Text: "Broker configurations are read-only, because they come from a file. Topics are created on first use only with " +
+			"`kafka.auto_create_topics`, and have 3 replicas by default, or one on each broker if there are fewer. " +
+			"CreateTopics reports values as they are stored, such as 0.0 for 0.",
+	},
+	{
+		Name: "Diagnostics", judge: diagnostics,
+		Text: "The ISR lists all replicas on live brokers, even those that lag. Log directory sizes exclude the Raft journal. " +
+			"DescribeProducers shows a producer's last write by the broker's clock, and nothing of markers or coordinators. A " +
+			"transactional ID without an open transaction may have another start time. Only tools read these.",
+	},
+	{
+		Name: "Internal topics", judge: internalTopics,
+		Text: "`__consumer_offsets` and `__transaction_state` have Trunkline's own format and number of partitions, so tools " +
+			"that parse them, such as Burrow, do not work. Only administrators can read them, and nobody can write or delete " +
+			"them.",
+	},
 }

@@ -62,6 +62,9 @@ func (s *session) produce(step Step) {
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: at.partition, Records: encoded}},
 	}}
 	resp := s.ask(req).(*kmsg.ProduceResponse)
+	if t := s.topics[at.topic]; t != nil { // Kafka closes a segment before it checks the sequence, so a refused batch counts
+		t.appended(s.partition(at), s.partition(at).end(), s.now)
+	}
 	if results := first(resp.Topics).Partitions; len(results) > 0 && results[0].ErrorCode == 0 {
 		if s.acknowledged(at, p, b, &results[0], len(encoded)); !s.partition(at).exact() {
 			results[0].LogStartOffset = 0

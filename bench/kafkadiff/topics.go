@@ -35,7 +35,9 @@ func (s *session) topicChanged(name string) {
 		described := first(s.askMetadata(name, 12).Topics)
 		t.id, t.size, t.settings = described.TopicID, int32(len(described.Partitions)), s.readSettings(name, modelSettings...)
 		s.name(t.id, name)
-		t.loosen(s.now)
+		for _, p := range t.partitions { // where segments end is no guarantee, so new limits may apply to earlier appends
+			t.appended(p, p.latest, s.now)
+		}
 	}
 }
 

@@ -80,9 +80,7 @@ func (s *session) awaitMarkers(id string) {
 	open.committed, open.aborted = state == "CompleteCommit", state != "CompleteCommit"
 	for _, t := range s.topics {
 		for _, p := range t.partitions {
-			if n := len(p.records); n > 0 {
-				t.appended(p, p.records[n-1].offset+1, s.now)
-			}
+			t.appended(p, p.end(), s.now)
 		}
 	}
 }
