@@ -227,17 +227,23 @@ func TestCompactionIsTurnedOnAndOff(t *testing.T) {
 	})
 }
 
-func TestAnExportOfACompactedTopicWaitsForATransaction(t *testing.T) {
-	runTableTest(t, 1, "cleanup.policy=compact", func(x *tableTest) {
-		x.write(x.kafka, "a=1")
+func TestAnExportOfACompactedTopicHasItsHistory(t *testing.T) {
+	runTableTest(t, 1, "cleanup.policy=delete", func(x *tableTest) {
+		x.write(x.kafka, "=keyless")
+		x.configure("cleanup.policy=compact")
+		x.write(x.kafka, "a=1 a=2 a")
 		job := x.client(kgo.TransactionalID("job"))
 		require.NoError(x, job.BeginTransaction())
 		x.write(job, "b=1")
 		committed := make(chan error)
 		time.AfterFunc(2*time.Second, func() { committed <- job.EndTransaction(x.ctx, kgo.TryCommit) })
-		m, err := archive.Export(x.ctx, x.native, "records", x.TempDir(), archive.ExportOptions{})
+		dir := x.TempDir()
+		_, err := archive.Export(x.ctx, x.native, "records", dir, archive.ExportOptions{})
 		require.NoError(x, errors.Join(err, <-committed))
-		require.EqualValues(x, 2, m.Records())
+		require.NoError(x, x.native.Admin().DeleteTopic(x.ctx, "records"))
+		_, err = archive.Import(x.ctx, x.native, dir, archive.ImportOptions{})
+		require.NoError(x, err)
+		x.has("0:=keyless 1:a=1 2:a=2 3:a 4:b=1")
 	})
 }
 

@@ -114,6 +114,9 @@ func (m *Manifest) newKeyRestorer(ctx context.Context, dir string, part *Partiti
 // rewrite removes a record's condition and lease, and shortens its time to live to what is left of it. A value that
 // must not be restored becomes a tombstone, because the export may also hold an older value of the same key.
 func (k *keyRestorer) rewrite(r *batch.Record, appendTime, now int64) error {
+	if r.Key == nil { // it was written before compaction was turned on
+		r.Key = []byte{}
+	}
 	old, err := attr.ParseKeyOptions(r.Headers)
 	if err != nil {
 		return fmt.Errorf("key %.64q: %w", r.Key, err)

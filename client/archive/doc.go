@@ -28,8 +28,9 @@
 // The export of a compacted topic holds the latest value of each key, in sparse batches. It continues beyond the planned
 // end offset until it has caught up, so each partition is exported as it was at one moment, which the manifest's end
 // offset identifies: no key is missing that had a value then, and no key returns that had been deleted. A key that
-// changed during the export appears more than once. Tombstones are included if a subscription has yet to receive them,
-// except with ExportOptions.Replica. A salvaged partition also has the superseded records that were not yet compacted.
+// changed during the export appears more than once. Tombstones are included if a subscription or group has yet to receive
+// them, except with ExportOptions.Replica. A salvaged partition, or one under log compaction, also has the superseded
+// records that were not yet compacted.
 //
 // [Import] needs partitions that have never been written to, and restores the records as follows:
 //

@@ -168,7 +168,10 @@ func (e *exporter) partition(ctx context.Context, p *Partition) (err error) {
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	read := e.readLog
-	if e.m.Topic.Compacted {
+	switch {
+	case e.m.Topic.LogCompaction && p.Salvaged == nil:
+		read = e.readCompactedLog
+	case e.m.Topic.Compacted:
 		read = e.readCompacted
 	}
 	for retries := 0; ; retries++ { // open transactions hide the later records
@@ -198,8 +201,17 @@ func (e *exporter) readLog(ctx context.Context, w *writer, p *Partition) error {
 	return err
 }
 
+// readCompactedLog copies a partition under log compaction, with the superseded records that it still has. Cleaning may
+// meanwhile remove a key's record because of a later one, so the latest values from the planned end on follow.
+func (e *exporter) readCompactedLog(ctx context.Context, w *writer, p *Partition) error {
+	if err := e.readLog(ctx, w, p); err != nil {
+		return err
+	}
+	return e.readCompacted(ctx, w, p)
+}
+
 // readCompacted copies the latest values of a partition until it has caught up. It needs the tombstones from the planned
-// end on, since those may delete keys that it has copied, and includes earlier ones for subscriptions if they still exist.
+// end on, since those may delete keys that it has copied, and includes earlier ones for consumers if they still exist.
 func (e *exporter) readCompacted(ctx context.Context, w *writer, p *Partition) error {
 	switch { // a replica resumes reading the latest values only with the help of a leader
 	case p.Salvaged != nil && !p.Salvaged.Selected: // without a leader nothing changes, so the plain log is consistent
@@ -211,6 +223,11 @@ func (e *exporter) readCompacted(ctx context.Context, w *writer, p *Partition) e
 	for _, c := range e.m.Subscriptions {
 		if c.Partition == p.Partition {
 			since = min(since, c.Offset)
+		}
+	}
+	for _, g := range e.m.Groups {
+		if g.Partition == p.Partition {
+			since = min(since, g.Offset)
 		}
 	}
 	err := e.read(ctx, w, p, client.ResumeLatestPerKey(w.next, since))
