@@ -49,6 +49,9 @@ func createSubscription(ctx context.Context, c *client.Client, topic, name strin
 	if err != nil {
 		return "", err
 	}
+	if shared && t.Config.Compacted { // the brokers would refuse only after the cursors have been created
+		return "", fmt.Errorf("topic %s is compacted, so it cannot have shared subscriptions", topic)
+	}
 	states, err := c.Admin().Subscriptions(ctx, topic)
 	if err != nil {
 		return "", err
