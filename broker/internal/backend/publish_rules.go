@@ -119,13 +119,17 @@ func (q *Queued) AwaitCopies(ctx context.Context) error {
 	}
 	// Raft reports only the majority's progress, so this polls. The other followers are usually a moment behind it.
 	const firstPause, longestPause = 200 * time.Microsecond, 50 * time.Millisecond
+	// A producer without an ID would write the batch twice after a refusal, so a follower gets as long as Kafka's
+	// replica.lag.time.max.ms gives it.
+	const patience = 30 * time.Second
+	begun := time.Now()
 	count, leads := q.replication.Copies(q.tp)
 	for pause := firstPause; leads; pause = min(2*pause, longestPause) {
 		if count() >= q.copies {
 			return nil
 		}
 		var inSync int
-		if inSync, _, leads = q.replication.InSync(q.tp); leads && inSync < q.copies {
+		if inSync, _, leads = q.replication.InSync(q.tp); leads && inSync < q.copies && time.Since(begun) >= patience {
 			return fmt.Errorf("%w: the batch was appended, but fewer than %d replicas have it", ErrNotEnoughReplicas, q.copies)
 		}
 		if !wait.For(ctx, pause) {

@@ -136,7 +136,10 @@ func TestAcksAllWaitsForMinInSyncReplicas(t *testing.T) {
 		c := w.dial()
 		requireKafkaError(t, kerr.RequestTimedOut, w.produce(c, valueBatch("a")).ErrorCode)
 		time.AfterFunc(time.Second, func() { third.lost.Store(true) })
-		requireKafkaError(t, kerr.NotEnoughReplicasAfterAppend, w.produce(c, valueBatch("b")).ErrorCode)
+		patient, sent := w.produceRequest(0, valueBatch("b")), time.Now()
+		patient.TimeoutMillis = 60_000
+		requireKafkaError(t, kerr.NotEnoughReplicasAfterAppend, producedBy(roundTrip[kmsg.Response](c, patient)).ErrorCode)
+		require.GreaterOrEqual(t, time.Since(sent), 30*time.Second)
 		requireKafkaError(t, kerr.NotEnoughReplicas, w.produce(c, valueBatch("c")).ErrorCode)
 		third.lost.Store(false)
 		time.AfterFunc(time.Second, func() { third.stored.Store(true) })
