@@ -111,7 +111,7 @@ func (s *session) fetch(step Step) {
 
 // stableIsExact is false if retention may have moved the last stable offset, by removing records of an open transaction.
 func (p *partition) stableIsExact() bool {
-	return !p.trims || !p.opensBelow(latest)
+	return !p.trims || !p.hasOpenRecords()
 }
 
 // violated notes that the broker has broken a guarantee. The comparison reports it even if both have.
@@ -119,19 +119,8 @@ func (s *session) violated(offset int64, format string, args ...any) {
 	s.note(fmt.Sprintf("%s[%d]", violationField, offset), fmt.Sprintf(format, args...))
 }
 
-// These parts of violations are recognised by the permitted differences.
-const (
-	fromTheFuture      = "from the future"
-	otherTimestampType = "has the other type of timestamp"
-)
-
-func (s *session) lost(r *record, how string) {
-	if r.timestamp > s.now+brief {
-		s.violated(r.offset, "%s %s %s", r.text, fromTheFuture, how)
-	} else {
-		s.violated(r.offset, "%s %s", r.text, how)
-	}
-}
+// otherTimestampType is a violation that is permitted after compaction.
+const otherTimestampType = "has the other type of timestamp"
 
 // checkReading checks that a consumer has got what was written, in order, and has missed only what Kafka may remove.
 func (s *session) checkReading(step Step, from int64, r *reading) {
@@ -160,7 +149,7 @@ func (s *session) checkReading(step Step, from int64, r *reading) {
 		switch {
 		case want.offset < from || want.offset >= r.position || r.has(want.offset) || committed && want.aborted():
 		case !p.mayLack(want, start):
-			s.lost(want, "is missing")
+			s.violated(want.offset, "lacks %s", want.text)
 		case want.tombstone && want.key != nil && want.committed() && want.offset >= start:
 			s.checkDeleted(step.place(), want, r)
 		}

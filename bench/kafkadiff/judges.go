@@ -137,17 +137,17 @@ func fencing(o observation) verdict {
 
 func deletedTopics(o observation) verdict { return when(o.state.orphaned, diverged) }
 
-func deleteRecordsWaits(o observation) verdict {
-	return when(o.step.verb() == "delete-records" && o.trunkline == kerr.RequestTimedOut.Message &&
-		o.state.partition(o.step.place()).opensBelow(o.step.number("before", latest)), diverged)
-}
-
-func retentionFromAppend(o observation) verdict {
-	return when(o.kafka == absent && strings.Contains(o.trunkline, fromTheFuture) && o.state.partition(o.step.place()).trims, tolerated)
-}
-
 func storedBatches(o observation) verdict {
 	return when(o.kafka == absent && o.trunkline == otherTimestampType && o.state.partition(o.step.place()).cleans, tolerated)
+}
+
+// deletedOpenRecords lets Trunkline's consumers read further. checkReading still refuses records that are not committed.
+func deletedOpenRecords(o observation) verdict {
+	p := o.state.partition(o.step.place())
+	further := o.is(".Position") || o.kafka == absent && strings.HasPrefix(o.field, "Fetch.Records") ||
+		strings.HasPrefix(o.field, "ListOffsets.") && !o.is(".ErrorCode")
+	return when((o.is(".LastStableOffset", ".CurrentTxnStartOffset") || further && o.step.has("committed")) &&
+		slices.ContainsFunc(p.records, func(r *record) bool { return r.open() && r.offset < p.deleted }), tolerated)
 }
 
 func rebalances(o observation) verdict {

@@ -111,10 +111,7 @@ func (p *partition) find(offset int64) *record {
 	return nil
 }
 
-// opensBelow reports whether an open transaction has a record below an offset, which may be latest.
-func (p *partition) opensBelow(offset int64) bool {
-	return slices.ContainsFunc(p.records, func(r *record) bool { return r.open() && (r.offset < offset || offset == latest) })
-}
+func (p *partition) hasOpenRecords() bool { return slices.ContainsFunc(p.records, (*record).open) }
 
 // appended notes that a batch or a marker may have closed the segment that holds the offsets below its own.
 func (t *topic) appended(p *partition, offset, now int64) {

@@ -41,7 +41,7 @@ func (s *session) listOffsets(step Step) {
 	case (timestamp == earliest || timestamp == earliestLocal) && p.trims:
 		for _, want := range p.records {
 			if want.offset < r.Offset && !p.mayLack(want, r.Offset) {
-				s.lost(want, "lies below the start")
+				s.violated(want.offset, "lies below the start, %d", r.Offset)
 			}
 		}
 	case timestamp == maxTimestamp && p.deleted > 0: // Kafka also finds deleted records, until it has removed their segment
@@ -61,7 +61,7 @@ func (s *session) listOffsets(step Step) {
 // checkSearch checks that a consumer that starts at the offset found for a time misses no record from that time on.
 func (s *session) checkSearch(step Step, timestamp, found int64) {
 	p, start := s.partition(step.place()), s.start(step.place())
-	if timestamp < 0 || step.has("committed") && p.opensBelow(latest) {
+	if timestamp < 0 || step.has("committed") && p.hasOpenRecords() {
 		return
 	}
 	for _, r := range p.records {
@@ -71,7 +71,7 @@ func (s *session) checkSearch(step Step, timestamp, found int64) {
 		if r.offset == found && r.timestamp < timestamp {
 			s.violated(r.offset, "was found for a later time")
 		} else if (r.offset < found || found < 0) && r.timestamp >= timestamp && !p.mayLack(r, start) {
-			s.lost(r, "was skipped by the search")
+			s.violated(r.offset, "was skipped by a search that found %d", found)
 		}
 	}
 }
@@ -98,17 +98,13 @@ func (s *session) epochEnd(step Step) {
 // deleteRecords: at, before (an offset; by default -1, the end).
 func (s *session) deleteRecords(step Step) {
 	at, before := step.place(), step.number("before", -1)
-	p, timeout := s.partition(at), s.timeout()
-	if p.opensBelow(before) {
-		timeout = 1000 // Trunkline waits for the transaction, which only a later step can end
-	}
 	resp := s.ask(&kmsg.DeleteRecordsRequest{
-		Version: step.version(2), TimeoutMillis: timeout,
+		Version: step.version(2), TimeoutMillis: s.timeout(),
 		Topics: []kmsg.DeleteRecordsRequestTopic{{
 			Topic: s.prefix + at.topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: at.partition, Offset: before}},
 		}},
 	}).(*kmsg.DeleteRecordsResponse)
-	r := first(first(resp.Topics).Partitions)
+	r, p := first(first(resp.Topics).Partitions), s.partition(at)
 	if p.trims && before >= 0 {
 		r.LowWatermark = min(r.LowWatermark, before)
 	}

@@ -52,27 +52,23 @@ var Permitted = []Permission{
 			"by ID. The new topic gets no marker, and must be added again.",
 	},
 	{
-		Name: "Open transactions", judge: deleteRecordsWaits,
-		Text: "Retention and DeleteRecords wait for a transaction whose records they would remove, so that it is never " +
-			"committed in part. DeleteRecords may time out meanwhile, and can be repeated.",
-	},
-	{
-		Name: "Age of records", judge: retentionFromAppend,
-		Text: "Retention, the compaction lag and segment.ms count from the append, not from a record's timestamp, so that a " +
-			"producer's clock cannot delete data or fill a disk. A record with an old timestamp stays longer than in Kafka, " +
-			"and one from the future does not.",
+		Name: "Later removal",
+		Text: "A record can stay longer than in Kafka, which promises no time of removal either. Its age counts from the append " +
+			"unless its timestamp is later, so that a slow clock cannot delete it. Retention waits for open transactions. So " +
+			"does DeleteRecords on a topic with a work queue, where it may time out.",
 	},
 	{
 		Name: "Stored batches", judge: storedBatches,
-		Text: "Consumers may get the same records in other batches, with another compression. Compacted and native records are " +
-			"not stored as Kafka's batches, so they have no producer ID and report the topic's current timestamp type. A " +
+		Text: "Consumers may get the same records in other batches. Compacted and native records are not stored as Kafka's " +
+			"batches, so they arrive uncompressed and without a producer ID, and report the topic's current timestamp type. A " +
 			"batch that some clients could not decompress, such as LZ4 with linked blocks, is stored with gzip.",
 	},
 	{
-		Name: "Fetching",
+		Name: "Fetching", judge: deletedOpenRecords,
 		Text: "Only leaders serve fetches, and there are no fetch sessions. Both are optimisations that a broker may decline. " +
 			"OffsetForLeaderEpoch counts aborted and removed records after the end of an epoch as part of it, so that a " +
-			"consumer that has passed them sees no truncation.",
+			"consumer that has passed them sees no truncation. A deleted record of an open transaction no longer holds back " +
+			"the last stable offset.",
 	},
 	{
 		Name: "Rebalances", judge: rebalances,
