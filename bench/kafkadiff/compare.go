@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -71,6 +73,14 @@ func (m mismatch) decisive() bool {
 	return m.field == failureField || strings.HasSuffix(m.field, ".ErrorCode")
 }
 
+// unverified reports whether both brokers have refused a write outside a transaction. Which of two errors Kafka gives
+// depends on the other clients whose writes it verifies at the same time.
+func (m mismatch) unverified() bool {
+	either := []string{kerr.InvalidTxnState.Message, kerr.TransactionAbortable.Message}
+	return (strings.HasPrefix(m.field, "Produce.") || strings.HasPrefix(m.field, "TxnOffsetCommit.")) &&
+		slices.Contains(either, m.kafka) && slices.Contains(either, m.trunkline)
+}
+
 // stepGap separates the times of steps, so that a search by time cannot fall between the two brokers' clocks.
 const stepGap = 5 * time.Millisecond
 
@@ -115,7 +125,7 @@ func compare(step Step, kafka *session, want, got answer) (*Difference, error) {
 	d := &Difference{Step: step}
 	for _, field := range slices.Sorted(maps.Keys(fields)) {
 		m := mismatch{field, cmp.Or(want[field], absent), cmp.Or(got[field], absent)}
-		if m.kafka == m.trunkline && !strings.HasPrefix(field, violationField) {
+		if m.kafka == m.trunkline && !strings.HasPrefix(field, violationField) || m.unverified() {
 			continue
 		}
 		switch rule, v := permit(observation{m, step, want, kafka}); v {
