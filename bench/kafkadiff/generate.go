@@ -273,7 +273,8 @@ func (g *generator) membership() {
 	}
 }
 
-// settingValues holds valid and invalid values. Each duration is either brief or at least a day.
+// settingValues holds valid and invalid values. Each duration is either brief or at least a day. Kafka cannot
+// end a transaction in a topic whose max.message.bytes is below the size of a marker.
 var settingValues = []string{
 	"cleanup.policy=compact", "cleanup.policy=delete", "cleanup.policy=compact,delete", "cleanup.policy=delete,compact", "cleanup.policy=shred",
 	"retention.ms=-1", "retention.ms=0", "retention.ms=100", "retention.ms=86400000", "retention.ms=-2", "retention.ms=soon",
@@ -283,7 +284,7 @@ var settingValues = []string{
 	"min.compaction.lag.ms=0", "min.compaction.lag.ms=50", "min.compaction.lag.ms=86400000",
 	"max.compaction.lag.ms=100", "max.compaction.lag.ms=172800000", "max.compaction.lag.ms=0",
 	"min.cleanable.dirty.ratio=0", "min.cleanable.dirty.ratio=0.01", "min.cleanable.dirty.ratio=1.5",
-	"max.message.bytes=2000", "max.message.bytes=0", "max.message.bytes=2097152", "max.message.bytes=52428800", "max.message.bytes=-1",
+	"max.message.bytes=2000", "max.message.bytes=100", "max.message.bytes=2097152", "max.message.bytes=52428800", "max.message.bytes=-1",
 	"message.timestamp.type=LogAppendTime", "message.timestamp.type=CreateTime", "message.timestamp.type=createtime",
 	"message.timestamp.before.max.ms=86400000", "message.timestamp.after.max.ms=86400000", "message.timestamp.after.max.ms=600000",
 	"compression.type=producer", "compression.type=uncompressed", "compression.type=gzip", "compression.type=zstd", "compression.type=rar",

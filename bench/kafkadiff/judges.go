@@ -65,10 +65,10 @@ func (o observation) faults() (n int) {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
 	}
 	for _, fault := range []bool{
-		t == nil || at.partition >= t.size,
+		t == nil || int(at.partition) >= len(t.partitions),
 		mentions("flaw="), mentions("acks=2"), mentions("@"), mentions("gap=", "retry="), mentions("unadded"),
 		mentions("codec=zstd") && o.step.version(13) < 7,
-		mentions("size=", "pad=") || t != nil && t.settings.limit("max.message.bytes") == 0,
+		mentions("size=", "pad=") || t != nil && t.settings.limit("max.message.bytes") < 2000,
 		mentions("null:") && t != nil && t.settings.compacts(),
 		p != nil && p.superseded,
 	} {

@@ -77,7 +77,7 @@ func TestReadingsAreCheckedAgainstKafkasGuarantees(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := newSession(t.Context(), "", "", 0)
 			s.now, s.answer = day, answer{}
-			s.topics["a"] = &topic{settings: settings{"min.compaction.lag.ms": "0"}, partitions: map[int32]*partition{}}
+			s.topics["a"] = &topic{settings: settings{"min.compaction.lag.ms": "0"}, partitions: []*partition{newPartition()}}
 			for name, value := range Step(strings.Fields("create " + c.settings)).configs {
 				s.topics["a"].settings[name] = value
 			}

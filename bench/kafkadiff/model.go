@@ -40,9 +40,8 @@ func (c settings) compacts() bool { return strings.Contains(c["cleanup.policy"],
 // something from a partition, the answers of both brokers must be equal. Afterwards each is checked against this model.
 type topic struct {
 	id         [16]byte
-	size       int32 // the number of partitions
 	settings   settings
-	partitions map[int32]*partition
+	partitions []*partition
 }
 
 type partition struct {
@@ -81,17 +80,14 @@ func (r *record) aborted() bool   { return r.transaction != nil && r.transaction
 func (r *record) committed() bool { return r.transaction == nil || r.transaction.committed }
 func (r *record) open() bool      { return !r.aborted() && !r.committed() }
 
-// partition returns an empty model if the topic does not exist.
+func newPartition() *partition { return &partition{writers: map[int64]bool{}} }
+
+// partition returns an empty model if the partition does not exist.
 func (s *session) partition(at place) *partition {
-	t := s.topics[at.topic]
-	if t == nil {
-		return &partition{writers: map[int64]bool{}}
+	if t := s.topics[at.topic]; t != nil && int(at.partition) < len(t.partitions) {
+		return t.partitions[at.partition]
 	}
-	if t.partitions[at.partition] == nil {
-		t.partitions[at.partition] = &partition{writers: map[int64]bool{}}
-		t.loosen(s.now)
-	}
-	return t.partitions[at.partition]
+	return newPartition()
 }
 
 func (p *partition) exact() bool { return !p.trims && !p.cleans }

@@ -36,7 +36,7 @@ func TestOnlyListedDifferencesArePermitted(t *testing.T) {
 		{"fetch", "Guarantee[1]", "is missing", "is missing", unlisted},
 	} {
 		kafka := newSession(t.Context(), "", "", 0)
-		kafka.topics["a"] = &topic{size: 1, partitions: map[int32]*partition{}}
+		kafka.topics["a"] = &topic{partitions: []*partition{newPartition()}}
 		d, stopped := compare(strings.Fields(c.step), kafka, answer{c.field: c.kafka}, answer{c.field: c.trunkline})
 		require.Equal(t, c.want == unlisted, d != nil, c)
 		require.Equal(t, c.want == diverged, stopped != nil, c)

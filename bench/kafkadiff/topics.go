@@ -33,7 +33,10 @@ func (s *session) topicChanged(name string) {
 	s.awaitMetadata()
 	if t := s.topics[name]; t != nil {
 		described := first(s.askMetadata(name, 12).Topics)
-		t.id, t.size, t.settings = described.TopicID, int32(len(described.Partitions)), s.readSettings(name, modelSettings...)
+		t.id, t.settings = described.TopicID, s.readSettings(name, modelSettings...)
+		for len(t.partitions) < len(described.Partitions) {
+			t.partitions = append(t.partitions, newPartition())
+		}
 		s.name(t.id, name)
 		for _, p := range t.partitions { // where segments end is no guarantee, so new limits may apply to earlier appends
 			t.appended(p, p.latest, s.now)
@@ -54,7 +57,7 @@ func (s *session) createTopic(step Step) {
 	name, req := step.text("topic", "a"), s.createRequest(step)
 	resp := s.ask(req).(*kmsg.CreateTopicsResponse)
 	if r := first(resp.Topics); r.ErrorCode == 0 && !req.ValidateOnly {
-		s.topics[name] = &topic{partitions: map[int32]*partition{}}
+		s.topics[name] = &topic{}
 		s.topicChanged(name)
 	}
 	if req.ValidateOnly && len(resp.Topics) > 0 { // the ID is that of no topic

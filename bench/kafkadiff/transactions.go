@@ -101,9 +101,7 @@ func (s *session) addPartitions(step Step) {
 	resp := s.ask(req).(*kmsg.AddPartitionsToTxnResponse)
 	for _, t := range resp.Topics {
 		for _, r := range t.Partitions {
-			at := place{strings.TrimPrefix(t.Topic, s.prefix), r.Partition}
-			p.added[at] = r.ErrorCode == 0
-			s.partition(at)
+			p.added[place{strings.TrimPrefix(t.Topic, s.prefix), r.Partition}] = r.ErrorCode == 0
 		}
 	}
 	s.show(resp)
