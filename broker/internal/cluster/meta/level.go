@@ -45,6 +45,7 @@ const (
 	// of a queue: commands of version 6, checkpoints and snapshots of version 8. Transactions can require a lock.
 	// Topics have log compaction, a segment age and Kafka's keys, and their replicas can be assigned: more fields in
 	// kindCreateTopic and kindAlterTopic, and snapshots of version 7. Reaching it changes topics; see migrateKafkaTopics.
+	// Partitions have markers and log compaction: control batches, more rows in a key index, and checkpoints of version 9.
 	LevelSafeguards protocol.Level = 9
 )
 
