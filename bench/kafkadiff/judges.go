@@ -102,6 +102,9 @@ func harmlessRequests(o observation) verdict {
 		return when(o.othersShareAProtocol(), diverged)
 	case verb != "produce" || !o.is(".ErrorCode") || o.trunkline != errorName(0):
 		return unlisted
+	case o.kafka == kerr.MessageTooLarge.Message:
+		t := o.state.topics[o.step.place().topic]
+		return when(t != nil && slices.Contains([]string{"gzip", "snappy", "lz4", "zstd"}, t.settings["compression.type"]), diverged)
 	}
 	old := o.step.number("retry", 0) > 5 || o.step.number("gap", 0) < 0
 	unknown := o.producer() != nil && !o.state.partition(o.step.place()).writers[o.producer().id]

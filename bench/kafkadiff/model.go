@@ -22,7 +22,7 @@ type settings map[string]string
 // modelSettings are those that the model reads.
 var modelSettings = []string{
 	"cleanup.policy", "retention.ms", "retention.bytes", "segment.ms", "segment.bytes", "delete.retention.ms",
-	"min.compaction.lag.ms", "max.compaction.lag.ms", "min.cleanable.dirty.ratio", "max.message.bytes",
+	"min.compaction.lag.ms", "max.compaction.lag.ms", "min.cleanable.dirty.ratio", "max.message.bytes", "compression.type",
 }
 
 // limit returns a setting in which a negative value means no limit.

@@ -36,8 +36,9 @@ var Permitted = []Permission{
 	{
 		Name: "Harmless requests", judge: harmlessRequests,
 		Text: "Some requests that Kafka refuses succeed, because nothing is at risk: a retry of a batch older than the last " +
-			"five, a base offset other than 0, a first sequence other than 0 in a transaction, a member that replaces all its " +
-			"assignors with one that the others support, and topic names that differ only in `.` and `_`.",
+			"five, a base offset other than 0, a first sequence other than 0 in a transaction, a batch that exceeds " +
+			"max.message.bytes a little after the broker has compressed it, a member that replaces all its assignors with one " +
+			"that the others support, and topic names that differ only in `.` and `_`.",
 	},
 	{
 		Name: "Fencing", judge: fencing,

@@ -71,7 +71,11 @@ func (w *TopicWriter) check(pr *Producer, raw []byte, rules *kafkasettings.Produ
 	if rules.Compression != "" {
 		size = h.KafkaSize(data)
 	}
-	if size > limit {
+	var margin int
+	if rules.Compression != "uncompressed" { // Kafka's compressor may need fewer bytes, and what it accepts must be accepted
+		margin = limit/4 + 64
+	}
+	if size > limit+margin {
 		return h, nil, protocol.Errorf(protocol.CodeBatchTooLarge,
 			"the batch has %d bytes with compression.type=%s, and the topic's max.message.bytes allows %d", size, rules.Compression, limit)
 	}

@@ -56,6 +56,7 @@ func TestSizesCountAsInKafka(t *testing.T) {
 		{wire.TopicConfig{}, zipped(tenMiB), nil, ""},
 		{wire.TopicConfig{}, zipped(protocol.MaxBatchBytesLimit + 100), kerr.MessageTooLarge, "decompresses to more"},
 		{wire.TopicConfig{KafkaSettings: "compression.type=uncompressed"}, zipped(2 << 20), kerr.MessageTooLarge, "compression.type=uncompressed"},
+		{wire.TopicConfig{MaxKafkaBatchBytes: 70, KafkaSettings: "compression.type=gzip"}, valueBatch("v"), nil, ""},
 		{wire.TopicConfig{KafkaSettings: "max.decompressed.message.bytes=500"}, zipped(1000), kerr.InvalidRecord, "max.decompressed"},
 		{wire.TopicConfig{KafkaSettings: "max.decompressed.message.bytes=500"}, ofSize(1000), nil, ""},
 		{wire.TopicConfig{KafkaSettings: "segment.bytes=1048576"}, ofSize(kafkaDefault), kerr.RecordListTooLarge, "segment.bytes"},
