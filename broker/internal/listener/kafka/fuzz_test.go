@@ -75,6 +75,7 @@ func fuzzConversation(t *testing.T, compacted bool, requests [][]byte) kmsg.Fetc
 	}
 	go c.Write(stream)
 	time.Sleep(time.Second)
+	synctest.Wait() // Closing would cut off a response that is due at this moment.
 	c.Close()
 	requireResponsesDecode(t, requests, <-received)
 
