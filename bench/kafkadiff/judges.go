@@ -155,8 +155,18 @@ func deletedOpenRecords(o observation) verdict {
 
 func rebalances(o observation) verdict {
 	subscribed := kerr.GroupSubscribedToTopic.Message
-	return when(o.step.verb() == "delete-offsets" && o.state.group(o.step).last.state == preparing &&
-		(o.kafka == subscribed || o.trunkline == subscribed), diverged)
+	if o.step.verb() != "delete-offsets" || o.kafka != subscribed && o.trunkline != subscribed {
+		return unlisted
+	}
+	g := o.state.group(o.step)
+	return when(g.last.state == preparing || slices.ContainsFunc(g.sorted(), g.sharesInstance), diverged)
+}
+
+// sharesInstance reports whether a static member has replaced another, or was replaced, which needs no rebalance.
+func (g *group) sharesInstance(m *member) bool {
+	return m.instance != nil && slices.ContainsFunc(g.sorted(), func(other *member) bool {
+		return other != m && other.instance != nil && *other.instance == *m.instance
+	})
 }
 
 func settingsAsStored(o observation) verdict {

@@ -74,8 +74,8 @@ var Permitted = []Permission{
 	{
 		Name: "Rebalances", judge: rebalances,
 		Text: "By default, a new group waits 250 ms for more members instead of 3 s, so that it starts sooner. A stable group " +
-			"does not rebalance when its coordinator fails, because its members are replicated. During a rebalance, " +
-			"OffsetDelete goes by the members that are left or have joined, not by the last generation.",
+			"does not rebalance when its coordinator fails, because its members are replicated. OffsetDelete goes by " +
+			"the subscriptions of the current members, not by those of the last generation.",
 	},
 	{
 		Name: "Settings", judge: settingsAsStored,
