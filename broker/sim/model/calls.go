@@ -90,7 +90,7 @@ func (c *checker) explains(call *Call, topic string) bool {
 	case FewBrokers:
 		return c.during(call.Span, "", Inactive)
 	case TooLarge:
-		return call.Size > c.MaxRecord-overhead
+		return call.Size > c.MaxRecord-overhead || call.Compressed && t.Uncompressed // The limit then applies after decompression.
 	case Aborted:
 		return c.during(call.Span, "", AbortedByCommand) || c.throttled(call.Client, call.Span)
 	case Closed: // An MQTT broker closes the connection if it cannot refuse a message otherwise.

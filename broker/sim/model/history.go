@@ -67,6 +67,7 @@ type Client struct {
 type Topic struct {
 	Name, Tenant string
 	Compacted    bool
+	Uncompressed bool // it was created with Kafka's compression.type=uncompressed
 	Table        bool // it is compacted, and Kafka's rules apply to it
 	Policy
 	Settings []Settings // in the order of the changes

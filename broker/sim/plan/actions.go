@@ -144,5 +144,5 @@ var actions = []action{
 // kafkaSettings are everyday values of Kafka's topic settings.
 const kafkaSettings = "retention.ms:-1|retention.ms:-1|retention.ms:20000|retention.ms:604800000|retention.bytes:-1|" +
 	"segment.bytes:1048576|segment.ms:1000|min.compaction.lag.ms:2000|max.compaction.lag.ms:604800000|delete.retention.ms:10000|" +
-	"message.timestamp.type:LogAppendTime|max.message.bytes:131072|min.insync.replicas:1|compression.type:lz4|compression.type:zstd|" +
+	"message.timestamp.type:LogAppendTime|max.message.bytes:131072|min.insync.replicas:1|compression.type:lz4|compression.type:gzip|" +
 	"min.cleanable.dirty.ratio:0.1"
