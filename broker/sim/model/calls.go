@@ -90,7 +90,7 @@ func (c *checker) explains(call *Call, topic string) bool {
 	case FewBrokers:
 		return c.during(call.Span, "", Inactive)
 	case TooLarge:
-		return call.Size > c.MaxRecord-overhead || call.Compressed && t.Uncompressed // The limit then applies after decompression.
+		return call.Size > c.MaxRecord-overhead || call.Via == Kafka && t != nil && t.KafkaBatch > 0 && call.Size > t.KafkaBatch
 	case Aborted:
 		return c.during(call.Span, "", AbortedByCommand) || c.throttled(call.Client, call.Span)
 	case Closed: // An MQTT broker closes the connection if it cannot refuse a message otherwise.

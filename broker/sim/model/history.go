@@ -67,7 +67,7 @@ type Client struct {
 type Topic struct {
 	Name, Tenant string
 	Compacted    bool
-	Uncompressed bool // it was created with Kafka's compression.type=uncompressed
+	KafkaBatch   int  // the max.message.bytes with which it was created, or 0
 	Table        bool // it is compacted, and Kafka's rules apply to it
 	Policy
 	Settings []Settings // in the order of the changes

@@ -72,8 +72,8 @@ func (c *call) create() error {
 	name, kind := c.Text("topic"), c.Text("kind")
 	t := &topic{created: c.Step, Topic: &model.Topic{
 		Name: name, Tenant: tenantOf(name), Compacted: kind == "bucket" || kind == "table", Table: kind == "table",
-		Uncompressed: c.Text("codec") == "uncompressed",
-		Policy:       model.Policy{Ordered: c.Has("ordered"), DeadLetters: c.Has("dead-letters"), MaxAttempts: c.Int("attempts")},
+		KafkaBatch: c.Int("kafka-batch"),
+		Policy:     model.Policy{Ordered: c.Has("ordered"), DeadLetters: c.Has("dead-letters"), MaxAttempts: c.Int("attempts")},
 	}}
 	t.policy = client.JobPolicy{
 		Ordered: t.Ordered, MaxAttempts: t.MaxAttempts, Lease: c.Duration("lease"), MinDelay: 100 * time.Millisecond, MaxDelay: time.Second,
