@@ -66,7 +66,8 @@ func AppendKafka(dst, b []byte) ([]byte, error) { return AppendKafkaTyped(dst, b
 
 // AppendKafkaTyped is [AppendKafka], but can give converted records the timestamp type LogAppendTime, which they do not
 // store. A Kafka batch of that type has only one timestamp, so each change of the timestamp begins another batch.
-func AppendKafkaTyped(dst, b []byte, logAppendTime bool) ([]byte, error) {
+// Converted records lose the headers that omit names.
+func AppendKafkaTyped(dst, b []byte, logAppendTime bool, omit ...string) ([]byte, error) {
 	h, err := Check(b, protocol.MaxBatchBytesLimit)
 	if err != nil {
 		return dst, err
@@ -88,6 +89,7 @@ func AppendKafkaTyped(dst, b []byte, logAppendTime bool) ([]byte, error) {
 		w := newKafkaWriter(slices.Grow(dst, kafkaHeaderSize+int(h.Unpacked(b))), &h)
 		w.logAppendTime = logAppendTime
 		for r, ok := it.Next(); ok; r, ok = it.Next() {
+			r.Headers = slices.DeleteFunc(r.Headers, func(h HeaderField) bool { return slices.Contains(omit, h.Key) })
 			w.add(it.Offset(), &r)
 		}
 		if err = it.Err(); err == nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
@@ -169,7 +170,7 @@ func (p *fetchPartition) read(records []byte, limit, reserved int, hasRecords bo
 			p.needs = size
 			return false
 		}
-		if records, damage = batch.AppendKafkaTyped(records, b, p.reader.LogAppendTime()); damage != nil {
+		if records, damage = batch.AppendKafkaTyped(records, b, p.reader.LogAppendTime(), conditionHeaders...); damage != nil {
 			return false
 		}
 		added, count := len(records)-p.to, countRecords(records[p.to:])
@@ -234,3 +235,7 @@ func countRecords(batches []byte) (count uint64) {
 	}
 	return count
 }
+
+// conditionHeaders concerned only the original write of a key. Consumers do not get them, because a bucket would refuse
+// them in a copy of the record.
+var conditionHeaders = []string{attr.IfRevision, attr.Lease, attr.ReleaseLease}
