@@ -21,7 +21,8 @@ var inspectBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // inspect makes every check that needs the records of a batch, and returns the batch to append. It decompresses the
 // batch once, and not at all if no check applies.
 func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
-	who, config := pr.p.who.Load(), pr.p.b.topic(pr.tp.Topic).Config // both can change while a stream is open
+	who, topic := pr.p.who.Load(), pr.p.b.topic(pr.tp.Topic) // both can change while a stream is open
+	config := &topic.Config
 	v := headerVetter{who: who, checksTopics: !who.Rights.All() && pr.p.b.tables.Table().Strict, priorities: who.Priorities}
 	if config.Compacted { // it has no workers, and admission needs no header to know the default
 		v.priorities.Default = attr.DefaultPriority
@@ -45,7 +46,7 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 		return nil, err
 	}
 	if checksRecords {
-		if err := pr.checkRecords(it, &config); err != nil {
+		if err := pr.checkRecords(it, &topic); err != nil {
 			if isRefusal(err) && pr.part != nil { // it travels in an ack, so the grant does not see it
 				pr.p.audit("publish", pr.p.describeTopicID(pr.tp.Topic, ""), err)
 			}
@@ -114,8 +115,9 @@ func compacts(part Partition) (active bool) {
 }
 
 // checkRecords refuses a batch if the client may not publish one of its records, or a compacted topic cannot take one.
-// The state machine would refuse the latter too, but only after replicating it, and without saying which rule it breaks.
-func (pr *Producer) checkRecords(it *batch.Iterator, config *wire.TopicConfig) (err error) {
+// The state machine would refuse a malformed one too, but only after replicating it, and without naming the rule.
+func (pr *Producer) checkRecords(it *batch.Iterator, topic *wire.TopicInfo) (err error) {
+	config := &topic.Config
 	var scope *keyscope.Scope
 	if pr.limit != nil {
 		if scope, err = pr.limit.check(); err != nil {
@@ -141,6 +143,9 @@ func (pr *Producer) checkRecords(it *batch.Iterator, config *wire.TopicConfig) (
 		w, err := keyindex.NewWrite(r)
 		if err == nil && pr.part == nil && (w.Lease != 0 || w.ReleaseLease != 0) { // only a transaction has no replica at hand
 			err = protocol.Errorf(protocol.CodeInvalidRequest, "the record with the key %.64q has a lease, which a transaction cannot use", r.Key)
+		}
+		if err == nil {
+			err = pr.checkPlacement(topic, &r)
 		}
 		if err == nil && scope != nil {
 			err = pr.checkLeases(&w, ownLeases)

@@ -135,3 +135,19 @@ func (p *partition) maintain() {
 		p.applyKeys(state.KeysExpire())
 	}
 }
+
+// checkPlacement refuses a batch with a key that belongs in another partition of a bucket. The caller holds mu.
+func (c *Cluster) checkPlacement(tp protocol.TopicPartition, b []byte) error {
+	for _, t := range c.topics {
+		if t.id != tp.Topic || !t.config.Compacted || c.level < levelSafeguards {
+			continue
+		}
+		writes, _ := keyindex.Decode(b, nil) // the partition refuses a malformed batch
+		for i := range writes {
+			if err := topicrules.CheckPlacement(t.name, &t.config, len(t.parts), tp.Partition, writes[i].Key); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

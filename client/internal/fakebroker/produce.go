@@ -141,6 +141,9 @@ func (s *session) apply(
 			err = p.checkKeyOptions(b, conditional)
 		}
 		if err == nil {
+			err = p.c.checkPlacement(tp, b)
+		}
+		if err == nil {
 			*ack, err = p.append(b, h)
 		}
 		s.n.c.mu.Unlock()

@@ -1,6 +1,7 @@
 package fakebroker
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math"
@@ -148,7 +149,10 @@ func (c *Cluster) checkTransaction(r *wire.CommitTransaction) error {
 			if _, err := c.authorize(protocol.RolePublish, part.Topic, ""); err != nil {
 				return err
 			}
-			if err := c.authorizeBatch(part.Topic, b); err != nil {
+			c.mu.Lock()
+			misplaced := c.checkPlacement(protocol.TopicPartition{Topic: part.Topic, Partition: part.Partition}, b)
+			c.mu.Unlock()
+			if err := cmp.Or(c.authorizeBatch(part.Topic, b), misplaced); err != nil {
 				return err
 			}
 		}
