@@ -134,6 +134,7 @@ func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 		if c.uncheckedConsumer, c.Opened, err = b.consumers.Open(ctx, part, &open); err != nil {
 			return nil, b.cfg.Hinted(tp, err)
 		}
+		c.Account = c.name.Account
 		return c, nil
 	}
 	err := g.authorize()

@@ -26,6 +26,9 @@ const (
 
 // Consumer is one stream of a consumer: on a partition, of a subscription or of a reader without a cursor, or a membership.
 type Consumer struct {
+	// Account is charged for the stream's snapshot of a key index. It may be set before the first Fill.
+	Account string
+
 	m      *Manager
 	p      Partition // nil for a membership
 	mode   mode

@@ -15,8 +15,9 @@
 // A stream with a [wire.KeySelection] receives sparse batches that cover every offset but hold only the records that it
 // selects. Each Fill takes one bounded step in one of three ways:
 //
-//   - Below the tail of a compacted partition, and with Latest until CaughtUp, it reads a new view of the key index.
-//     Narrow filters look up their keys, and wide ones scan by offset. No view is held between steps.
+//   - Below the tail of a compacted partition, and with Latest until CaughtUp, it reads a view of the key index.
+//     Narrow filters look up their keys, and wide ones scan by offset. With Latest, the stream keeps its first view
+//     until CaughtUp, within the bounds of package keysnapshot.
 //   - Behind the end of the log, it matches records from a cache of decoded batches that all streams share.
 //   - At the end, it takes what the partition's dispatcher has queued. The dispatcher decodes each batch once, matches it
 //     against all filters at once, and wakes only the streams that match. A stream that is slow or out of credit loses

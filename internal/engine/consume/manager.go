@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/keysnapshot"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -27,6 +28,8 @@ type Manager struct {
 	cached  cachedRuns
 	queued  atomic.Int64 // bytes in all streamQueues
 
+	snapshots keysnapshot.Pool
+
 	mu          sync.Mutex
 	closed      bool                                        // guarded by mu
 	groups      map[groupKey]*group                         // guarded by mu
@@ -43,7 +46,7 @@ func New(cfg Config) *Manager {
 	return &Manager{
 		cfg: cfg, metrics: newMetrics(cfg.Registerer), ctx: ctx, cancel: cancel,
 		groups: make(map[groupKey]*group), memberLists: make(map[protocol.TopicID]map[string]*memberList), reserved: make(map[groupKey]struct{}),
-		dispatchers: make(map[Partition]*dispatcher),
+		dispatchers: make(map[Partition]*dispatcher), snapshots: keysnapshot.Pool{MaxAge: maxSnapshotAge},
 	}
 }
 

@@ -1,7 +1,10 @@
 package consume
 
 import (
+	"sync/atomic"
+
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keysnapshot"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
@@ -25,6 +28,9 @@ type selection struct {
 	out       output
 	viewed    protocol.Offset // the end of the last view of the index
 	readBytes int             // see Consumer.TakeScanned
+
+	// held is the view whose latest values are being delivered, if they take more than one step.
+	held atomic.Pointer[keysnapshot.Snapshot]
 
 	// The following fields begin again with each activation.
 	activation protocol.Activation
@@ -108,9 +114,13 @@ func (s *selection) opened(ok *wire.ConsumeOpenOK, first bool) error {
 	return nil
 }
 
-// close releases the stream's place in the dispatcher. It is safe to call while Fill runs.
+// close releases the stream's snapshot and its place in the dispatcher. It is safe to call while Fill runs.
 func (s *selection) close() {
-	if s != nil && s.queue != nil {
+	if s == nil {
+		return
+	}
+	s.held.Swap(nil).Release()
+	if s.queue != nil {
 		s.queue.close()
 	}
 }
@@ -128,6 +138,7 @@ func (s *selection) deliver(sink Sink, d delivery) error {
 		if s.dispatched {
 			s.queue.detach()
 		}
+		s.held.Swap(nil).Release()
 		s.activation, s.snapshot, s.scanned, s.dispatched, s.plan = d.activation, s.Latest, d.from, false, keyPlan{}
 	}
 	if s.dispatched && s.deliverQueued(sink, d) {

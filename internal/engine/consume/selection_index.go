@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
@@ -19,6 +20,8 @@ const (
 	maxPlanOffsets = 8 << 10
 	// seekCost is the number of rows that a scan reads in the time of one seek.
 	seekCost = 4
+	// maxSnapshotAge leaves time for a throttled export of a large partition.
+	maxSnapshotAge = 24 * time.Hour
 )
 
 var errIndexBehind = protocol.Errorf(protocol.CodeUnavailable, "the key index of this replica is catching up")
@@ -34,11 +37,13 @@ type keyPlan struct {
 // deliverIndex delivers from one view of the key index: during a snapshot up to the view's end, and otherwise up to
 // the tail. Once a view has been read to its end, the stream has had the latest record of each key in that view, because
 // such a record was also the latest in the earlier view in which its offset was passed.
+//
+// A snapshot keeps its view between the steps, because writers could move the end of the current one away for ever. If
+// it loses that view, it continues correctly with the current one.
 func (s *selection) deliverIndex(sink Sink, d delivery, start, tail protocol.Offset) error {
 	var caughtUp bool
 	s.begin(sink, d)
-	s.scanned = max(s.scanned, start) // only in a snapshot: the keys that retention has removed have no value
-	err := s.c.p.ViewKeys(func(v *keyindex.View) error {
+	read := func(v *keyindex.View) error {
 		until := v.Next
 		if !s.snapshot {
 			until = min(until, tail, d.until)
@@ -54,12 +59,24 @@ func (s *selection) deliverIndex(sink Sink, d delivery, start, tail protocol.Off
 		err := s.readIndex(v, until)
 		caughtUp = s.snapshot && s.scanned >= until
 		return err
-	})
+	}
+	held, err := s.held.Load().View(read)
+	if !held {
+		s.scanned = max(s.scanned, start) // only in a snapshot: the keys that retention has removed have no value
+		err = s.c.p.ViewKeys(func(v *keyindex.View) error {
+			err := read(v)
+			if err == nil && s.snapshot && !caughtUp {
+				s.held.Store(s.c.m.snapshots.Hold(s.c.Account, v))
+			}
+			return err
+		})
+	}
 	s.readBytes += s.out.scanned
 	if _, active := s.finish(sink, d); !active || err != nil || s.out.err != nil || !caughtUp {
 		return streamError(err, s.out.err)
 	}
 	s.snapshot = false
+	s.held.Swap(nil).Release()
 	sink.CaughtUp(&wire.CaughtUp{Next: s.scanned})
 	if s.stopAtEnd {
 		s.c.stopAt(s.scanned)

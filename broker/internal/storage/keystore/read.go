@@ -66,7 +66,7 @@ type Snapshot struct {
 func (s *Store) refLatest() (*Snapshot, error) {
 	if s.latest == nil {
 		snapshot := &Snapshot{s: s, pebble: s.db.NewSnapshot(), refs: 1}
-		v, err := keyindex.NewView(reader{s, snapshot.pebble})
+		v, err := keyindex.NewView(snapshotReader{reader{s, snapshot.pebble}, snapshot})
 		if err != nil {
 			return nil, errors.Join(s.readFailed(err), snapshot.pebble.Close())
 		}

@@ -1,0 +1,18 @@
+package keystore
+
+import "github.com/trunkline/trunkline/internal/engine/keyindex"
+
+// snapshotReader is the reader of a snapshot's view.
+type snapshotReader struct {
+	reader
+	snapshot *Snapshot
+}
+
+// Pin implements keyindex.Pinner.
+func (r snapshotReader) Pin() keyindex.Pin {
+	r.s.mu.Lock()
+	defer r.s.mu.Unlock()
+	r.snapshot.refs++
+	r.s.reclaimer.held++
+	return r.snapshot
+}
