@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // Revision identifies one version of a key. It grows with every change of the key, even if the key is deleted and
@@ -74,6 +75,9 @@ func (a *Admin) EnsureBucket(ctx context.Context, name string, spec BucketSpec) 
 // objects. A key and its value together must fit in a record. Operations on one key are linearizable, and
 // each write takes effect exactly once, even if the partition's leader fails. Every call retries transient failures
 // until its context is done.
+//
+// In a topic with log compaction, producers may put a key in any partition. Reads and writes then ask every partition
+// for the key, and its newest record counts.
 type Bucket struct {
 	c        *Client
 	name     string
@@ -81,6 +85,8 @@ type Bucket struct {
 	reads    readConfig
 	producer *Producer
 	seen     []atomic.Uint64 // by partition; see Client.revisionsOf
+
+	lastSnapshot atomic.Uint64 // numbers the listings
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelCauseFunc
@@ -114,7 +120,7 @@ func (c *Client) Bucket(ctx context.Context, name string, opts ...ReadOption) (*
 		return nil, fmt.Errorf("trunkline: bucket %q: %w", name, ErrNotBucket)
 	}
 	b := &Bucket{
-		c: c, name: name, topicID: t.ID, reads: readConfig{}.with(opts), seen: c.revisionsOf(name, t.ID, len(t.Partitions)),
+		c: c, name: name, topicID: t.ID, reads: readConfig{}.with(opts), seen: c.revisionsOf(name, t.ID, mostPartitions(t)),
 		streams: make(map[keyStreamID]*keyStream), sessions: make(map[*Session]struct{}),
 	}
 	// A low limit in flight makes plain writes share batches. Conditional ones, and full batches, would gain nothing by waiting.
@@ -188,7 +194,16 @@ func (b *Bucket) spawn(f func()) bool {
 	return true
 }
 
-func (b *Bucket) partitions() int { return len(b.seen) }
+func (b *Bucket) partitions() int { return min(len(*b.producer.partitions.Load()), len(b.seen)) }
+
+// mostPartitions returns how many partitions a compacted topic can come to have. Finalising an upgrade can give log
+// compaction to one with Kafka's partitioner.
+func mostPartitions(t *wire.TopicInfo) int {
+	if t.Config.LogCompaction || t.Config.Partitioner == protocol.PartitionerMurmur2 {
+		return protocol.MaxPartitions
+	}
+	return len(t.Partitions)
+}
 
 func (b *Bucket) partitionOf(key string) protocol.Partition {
 	return protocol.Partition(b.producer.byKey([]byte(key), b.partitions()))

@@ -207,7 +207,7 @@ func (l *Lock) awaitChange() error {
 
 // lockState returns the holder of a lock, or the zero value if it is free.
 func (b *Bucket) lockState(ctx context.Context, key string) (ElectedLeader, error) {
-	e, err := b.get(ctx, b.partitionOf(key), key, Linearizable)
+	e, _, err := b.find(ctx, key, Linearizable)
 	switch {
 	case errors.Is(err, ErrKeyNotFound):
 		return ElectedLeader{}, nil

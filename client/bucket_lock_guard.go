@@ -41,6 +41,9 @@ func (t *Transaction) requireLock(l *Lock) error {
 		return err
 	}
 	i := slices.Index(t.order, t.parts[protocol.TopicPartition{Topic: b.topicID, Partition: b.partitionOf(l.key)}])
+	if i < 0 {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "the lock's topic has grown, so its key belongs in another partition now")
+	}
 	t.order[0], t.order[i] = t.order[i], t.order[0] // see wire.CommitTransaction.Guarded
 	t.lock = l
 	return nil

@@ -1,13 +1,7 @@
 package client
 
 import (
-	"bytes"
-	"container/heap"
 	"context"
-	"iter"
-	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -57,7 +51,7 @@ type readConfig struct {
 // WithConsistency sets which replica answers.
 func WithConsistency(c Consistency) ReadOption { return func(r *readConfig) { r.consistency = c } }
 
-// ListFrom makes [Bucket.Keys] or [Bucket.Objects] omit the keys or names that sort before first, so that a listing can
+// ListFrom makes [Bucket.Entries], [Bucket.Keys] or [Bucket.Objects] omit what sorts before first, so that a listing can
 // continue where an earlier one stopped. Other reads ignore it.
 func ListFrom(first string) ReadOption { return func(r *readConfig) { r.from = first } }
 
@@ -77,7 +71,7 @@ func (b *Bucket) Get(ctx context.Context, key string, opts ...ReadOption) (*Entr
 	if err := checkKey(key); err != nil {
 		return nil, b.keyError("get", key, err)
 	}
-	e, err := b.get(ctx, b.partitionOf(key), key, b.reads.with(opts).consistency)
+	e, _, err := b.find(ctx, key, b.reads.with(opts).consistency)
 	if err != nil {
 		return nil, b.keyError("get", key, err)
 	}
@@ -106,124 +100,4 @@ func (b *Bucket) read(ctx context.Context, p protocol.Partition, c Consistency, 
 		b.observe(p, resp.Revision)
 	}
 	return resp, err
-}
-
-// Keys returns an iterator over the keys that begin with prefix and have a value, in bytewise order. It omits the keys
-// under which objects are stored, and stops after yielding an error.
-//
-// Keys are fetched in pages as the loop advances, so the result is not a snapshot. A key that exists during the whole
-// loop appears exactly once, and one that is created or deleted meanwhile may or may not appear.
-func (b *Bucket) Keys(ctx context.Context, prefix string, opts ...ReadOption) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		for key, err := range b.list(ctx, prefix, b.reads.with(opts), false) {
-			if err != nil {
-				err = b.keyError("list", prefix, err)
-			}
-			if !yield(key, err) {
-				return
-			}
-		}
-	}
-}
-
-// A listing holds one page of each partition. The pages share listKeys keys, but each may have at least minPageKeys.
-const (
-	listKeys    = 4096
-	minPageKeys = 16
-)
-
-// list merges the keys of all partitions. It includes the reserved keys only if asked to.
-func (b *Bucket) list(ctx context.Context, prefix string, c readConfig, reserved bool) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		for _, key := range [...]string{prefix, c.from} {
-			if len(key) > protocol.MaxKeyBytes {
-				yield("", errKeyTooLong(key))
-				return
-			}
-		}
-		next := func(page *keyPage) error { return b.nextPage(ctx, page, prefix, c.consistency, reserved) }
-		pages, err := b.firstPages(c.from, next)
-		for heap.Init(&pages); err == nil && len(pages) > 0; {
-			page := pages[0]
-			if !yield(string(page.entries[0].Key), nil) {
-				return
-			}
-			page.entries = page.entries[1:]
-			if err = next(page); len(page.entries) == 0 {
-				heap.Pop(&pages)
-			} else {
-				heap.Fix(&pages, 0)
-			}
-		}
-		if err != nil {
-			yield("", err)
-		}
-	}
-}
-
-// firstPages fills a page for every partition concurrently, and returns those that have keys.
-func (b *Bucket) firstPages(from string, fill func(*keyPage) error) (keyPages, error) {
-	all, errs := make([]keyPage, b.partitions()), make([]error, b.partitions())
-	var wg sync.WaitGroup
-	for i := range all {
-		all[i] = keyPage{partition: protocol.Partition(i), from: []byte(from), more: true}
-		wg.Go(func() { errs[i] = fill(&all[i]) })
-	}
-	wg.Wait()
-	var pages keyPages
-	for i := range all {
-		if errs[i] != nil {
-			return nil, errs[i]
-		}
-		if len(all[i].entries) > 0 {
-			pages = append(pages, &all[i])
-		}
-	}
-	return pages, nil
-}
-
-// nextPage refills an empty page, unless its partition has no more keys.
-func (b *Bucket) nextPage(ctx context.Context, page *keyPage, prefix string, c Consistency, reserved bool) error {
-	for len(page.entries) == 0 && page.more {
-		resp, err := b.read(ctx, page.partition, c, wire.KeyRequest{
-			Op: wire.KeyList, Key: []byte(prefix), From: page.from, Limit: uint32(max(listKeys/b.partitions(), minPageKeys)),
-		})
-		if err != nil {
-			return err
-		}
-		page.entries, page.from, page.more = resp.Entries, resp.Resume, resp.More
-		if reserved {
-			continue
-		}
-		page.entries = slices.DeleteFunc(page.entries, func(e wire.KeyEntry) bool { return reservedPrefix(string(e.Key)) != "" })
-		if hidden := reservedPrefix(string(page.from)); hidden != "" {
-			page.from = []byte(strings.TrimSuffix(hidden, "/") + "0") // "0" follows "/", so this skips the whole range
-		}
-	}
-	return nil
-}
-
-// keyPage holds the next keys of one partition.
-type keyPage struct {
-	partition protocol.Partition
-	entries   []wire.KeyEntry
-	from      []byte // where the following page begins
-	more      bool
-}
-
-// keyPages is a heap of pages that are not empty, ordered by their first keys.
-type keyPages []*keyPage
-
-func (h *keyPages) Len() int      { return len(*h) }
-func (h *keyPages) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
-func (h *keyPages) Push(x any)    { *h = append(*h, x.(*keyPage)) }
-
-func (h *keyPages) Less(i, j int) bool {
-	return bytes.Compare((*h)[i].entries[0].Key, (*h)[j].entries[0].Key) < 0
-}
-
-func (h *keyPages) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
 }

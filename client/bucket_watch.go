@@ -134,7 +134,7 @@ func (b *Bucket) watchConfig(opts []WatchOption) consumeConfig {
 	if !cfg.filtered {
 		cfg.filters = []wire.KeyFilter{{Kind: wire.FilterPrefix}}
 	}
-	exact := true
+	exact := !b.producer.longKeys && !b.scattered() // under log compaction, a key may be in any partition
 	for i, f := range cfg.filters {
 		if f.Kind == wire.FilterPrefix && len(f.Text) == 0 {
 			cfg.filters[i] = wire.KeyFilter{Kind: wire.FilterPattern, Text: []byte("#")} // which omits the reserved keys

@@ -141,14 +141,21 @@ func nonNil(value []byte) []byte {
 // change makes a write for the application. If its condition fails, the cause of the error is conflict.
 func (b *Bucket) change(ctx context.Context, key string, value []byte, cfg writeConfig, conflict error) (Revision, error) {
 	p := b.partitionOf(key)
+	var older []protocol.Partition
 	err := checkKey(key)
+	if err == nil {
+		p, older, err = b.placeWrite(ctx, key)
+	}
 	if err == nil {
 		err = b.prepare(ctx, p, &cfg)
 	}
 	outcome := NotAppended
 	if err == nil {
 		var revision Revision
-		if revision, err = b.write(ctx, p, key, value, cfg.KeyOptions); err == nil {
+		if revision, err = b.write(ctx, p, key, value, cfg.KeyOptions); err == nil && value == nil {
+			err = b.deleteCopies(ctx, key, older)
+		}
+		if err == nil {
 			return revision, nil
 		}
 		if pe, ok := errors.AsType[*PublishError](err); ok {

@@ -51,8 +51,8 @@ func Earliest() Start { return Start{kind: startEarliest} }
 func Latest() Start { return Start{kind: startLatest} }
 
 // LatestPerKey starts with the latest record of each key, in offset order, and continues with all later records. It needs
-// a compacted topic. A key that changes in the meantime may appear more than once. With [StopAtEnd], a reader ends as
-// soon as it has delivered the latest record of every key.
+// a compacted topic. The latest records of a partition come from a snapshot, and with [StopAtEnd] a reader ends after
+// them. If the snapshot is lost, as in a failover, a newer one follows, so a key that has changed may appear again.
 //
 // Keys that were deleted before the reader or subscription began are skipped. An existing subscription resumes at its
 // cursor as usual, but a consumer with this option skips superseded records whenever it takes over a partition, and

@@ -14,7 +14,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/attr"
 )
 
 // The limits of an object.
@@ -151,8 +150,7 @@ func (b *Bucket) findObject(ctx context.Context, name string, c Consistency) (*s
 	if err := checkObjectName(name); err != nil {
 		return nil, err
 	}
-	p := b.partitionOf(objectKeyPrefix + name)
-	e, err := b.get(ctx, p, objectKeyPrefix+name, c)
+	e, p, err := b.find(ctx, objectKeyPrefix+name, c)
 	if errors.Is(err, ErrKeyNotFound) {
 		return nil, ErrObjectNotFound
 	}
@@ -183,7 +181,7 @@ func (b *Bucket) findObject(ctx context.Context, name string, c Consistency) (*s
 func (b *Bucket) DeleteObject(ctx context.Context, name string) error {
 	err := checkObjectName(name)
 	if err == nil {
-		_, err = b.write(ctx, b.partitionOf(objectKeyPrefix+name), objectKeyPrefix+name, nil, attr.KeyOptions{})
+		err = b.deleteEverywhere(ctx, objectKeyPrefix+name)
 	}
 	if err != nil {
 		return b.keyError("delete object", name, err)
@@ -194,8 +192,8 @@ func (b *Bucket) DeleteObject(ctx context.Context, name string) error {
 // objectsPerRound is how many descriptions a listing fetches concurrently.
 const objectsPerRound = 128
 
-// Objects returns an iterator over the objects whose names begin with prefix, in bytewise order. Like [Bucket.Keys], it
-// is not a snapshot. It continues after yielding [ErrObjectCorrupt] for one object, and stops after any other error.
+// Objects returns an iterator over the objects whose names begin with prefix, in bytewise order. The descriptions
+// are not a snapshot. It continues after yielding [ErrObjectCorrupt] for one object, and stops after any other error.
 func (b *Bucket) Objects(ctx context.Context, prefix string, opts ...ReadOption) iter.Seq2[*ObjectInfo, error] {
 	cfg := b.reads.with(opts)
 	cfg.from = objectKeyPrefix + cfg.from

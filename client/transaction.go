@@ -272,6 +272,9 @@ func currentEntry(ctx context.Context, b *Bucket, key string) (Entry, error) {
 
 // require makes the commit depend on the revision of a key.
 func (t *Transaction) require(b *Bucket, key string, r Revision) error {
+	if err := b.requireHome(t.ctx, key); err != nil {
+		return err
+	}
 	part, err := t.part(protocol.TopicPartition{Topic: b.topicID, Partition: b.partitionOf(key)}, len(key)+elementOverhead)
 	if err == nil {
 		part.Checks = append(part.Checks, wire.KeyCheck{Key: []byte(key), Revision: r})
@@ -312,6 +315,8 @@ func (t *Transaction) write(op string, b *Bucket, key string, value []byte, cfg 
 		case cfg.Conditional:
 			t.conditions, err = true, t.require(b, key, cfg.IfRevision)
 			cfg.Conditional, cfg.IfRevision = false, 0
+		default:
+			err = b.requireHome(t.ctx, key)
 		}
 		if err == nil {
 			err = t.add(b.producer, keyRecord(b.partitionOf(key), key, value, cfg.KeyOptions))

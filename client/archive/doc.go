@@ -25,10 +25,10 @@
 //
 // # Compacted topics
 //
-// The export of a compacted topic holds the latest value of each key, in sparse batches. It continues beyond the planned
-// end offset until it has caught up, so each partition is exported as it was at one moment, which the manifest's end
+// The export of a compacted topic holds the latest value of each key, in sparse batches. It reads a snapshot, which may be
+// newer than the planned end, so each partition is exported as it was at one moment, which the manifest's end
 // offset identifies: no key is missing that had a value then, and no key returns that had been deleted. A key that
-// changed during the export appears more than once. Tombstones are included if a subscription or group has yet to receive
+// changed before a resumption may appear twice. Tombstones are included if a subscription or group has yet to receive
 // them, except with ExportOptions.Replica. A salvaged partition, or one under log compaction, also has the superseded
 // records that were not yet compacted.
 //

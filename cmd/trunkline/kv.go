@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -303,19 +304,27 @@ func optionalArg(args []string, i int) string {
 }
 
 func kvKeys(contextFile *string) *cobra.Command {
-	return withNearest(withJSON(&cobra.Command{
+	var values bool
+	cmd := withNearest(withJSON(&cobra.Command{
 		Use: "keys BUCKET [PREFIX]", Short: "List the keys that have a value", Args: cobra.RangeArgs(1, 2),
-		Long: `List the keys that have a value, in order, one per line. Control characters in a key are shown as escapes
-like \n. With --json, each line is a JSON object that holds the exact key.`,
+		Long: `List the keys that have a value, in order, one per line. Control characters are shown as escapes like \n.
+With --json, each line is a JSON object that holds the exact key.
+
+With --values, each line is "KEY VALUE", and each partition is read from one snapshot. The command fails if it loses
+a snapshot, as in a failover, and the partition has changed since.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withBucket(cmd, *contextFile, args[0], func(ctx context.Context, b *client.Bucket, stall *stallTimer) error {
 				out, inJSON := bufio.NewWriter(pausingWriter{cmd.OutOrStdout(), stall}), wantsJSON(cmd)
-				for key, err := range b.Keys(ctx, optionalArg(args, 1)) {
+				for e, err := range listEntries(ctx, b, optionalArg(args, 1), values) {
 					stall.restart()
 					if err != nil {
 						return errors.Join(err, out.Flush())
 					}
-					if err := printLine(out, inJSON, newEntryRow(&client.Entry{Key: key}, false), key); err != nil {
+					text := e.Key
+					if values {
+						text += " " + string(e.Value)
+					}
+					if err := printLine(out, inJSON, newEntryRow(e, values), text); err != nil {
 						return err
 					}
 				}
@@ -323,6 +332,22 @@ like \n. With --json, each line is a JSON object that holds the exact key.`,
 			})
 		},
 	}))
+	cmd.Flags().BoolVar(&values, "values", false, "also print the values, from one snapshot of each partition")
+	return cmd
+}
+
+// listEntries lists a bucket. Without values, the entries have only their keys.
+func listEntries(ctx context.Context, b *client.Bucket, prefix string, values bool) iter.Seq2[*client.Entry, error] {
+	if values {
+		return b.Entries(ctx, prefix)
+	}
+	return func(yield func(*client.Entry, error) bool) {
+		for key, err := range b.Keys(ctx, prefix) {
+			if !yield(&client.Entry{Key: key}, err) {
+				return
+			}
+		}
+	}
 }
 
 func kvWatch(contextFile *string) *cobra.Command {

@@ -49,6 +49,8 @@ func TestKVCommands(t *testing.T) {
 	require.Contains(t, binary, `"value_base64": "/w0K"`)
 	require.NotContains(t, binary, "expires_at")
 	require.Equal(t, "bin\ndb/host\n", outputOf(t, "", "kv keys b"))
+	require.Equal(t, "bin \\xff\\r\\n\ndb/host two\n", outputOf(t, "", "kv keys b --values"))
+	require.Contains(t, outputOf(t, "", "kv keys b db/ --values --json"), `{"key":"db/host","value":"two","revision":2`)
 	require.JSONEq(t, `{"key":"db/host"}`, outputOf(t, "", "kv keys b db/ --json"))
 	require.Equal(t, "put db/host two\nput bin \\xff\\r\\n\n", outputOf(t, "", "kv watch b --count 2"))
 	require.Contains(t, outputOf(t, "", "kv watch b +/host --count 1 --json"), `{"event":"put","key":"db/host","value":"two","revision":2`)

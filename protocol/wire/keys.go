@@ -26,7 +26,7 @@ type KeyOp uint8
 // The operations of a key stream. All of them may be repeated safely.
 const (
 	KeyGet      KeyOp = 1 // the entry of Key, or none if the key has no value
-	KeyList     KeyOp = 2 // the entries, without values, whose keys have the prefix Key and are at least From
+	KeyList     KeyOp = 2 // the entries whose keys have the prefix Key and are at least From
 	LeaseGrant  KeyOp = 3 // create Lease with TTLMillis
 	LeaseRenew  KeyOp = 4 // restart the time to live of Lease
 	LeaseRevoke KeyOp = 5 // end Lease and delete its keys
@@ -43,6 +43,12 @@ type KeyRequest struct {
 	MinRevision protocol.Revision
 	Lease       protocol.LeaseID
 	TTLMillis   uint32
+	// Snapshot names a list on its stream, so that all its pages show the state of the first. A page with another
+	// KeyResponse.Revision means that the broker has lost that state. With 0, each page shows the current state.
+	Snapshot   uint64
+	Release    bool // give up Snapshot before its last page, and list nothing
+	Values     bool // a list includes the values
+	Tombstones bool // a get or a list includes the deleted keys that still have a tombstone
 }
 
 // KeyResponse answers the [KeyRequest] with the same ID. Responses may arrive in any order.
@@ -56,6 +62,8 @@ type KeyResponse struct {
 	// none, because the broker passes over a bounded number of deleted keys.
 	More   bool
 	Resume []byte
+	// Snapshots is set if the request had a Snapshot, unless the broker is too old to know it and the fields after it.
+	Snapshots bool
 }
 
 // KeyEntry is the latest value of a key.
@@ -66,6 +74,7 @@ type KeyEntry struct {
 	AppendTime uint64           // Unix milliseconds
 	ExpiresAt  uint64           // Unix milliseconds; 0 means never
 	Lease      protocol.LeaseID // the key is deleted when this lease ends
+	Deleted    bool             // the entry is a tombstone
 }
 
 // Append appends the encoded message to dst.
@@ -114,6 +123,10 @@ func (m *KeyRequest) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.MinRevision)
 	mpack.Uint(c, &m.Lease)
 	mpack.Uint(c, &m.TTLMillis)
+	mpack.Uint(c, &m.Snapshot)
+	c.Bool(&m.Release)
+	c.Bool(&m.Values)
+	c.Bool(&m.Tombstones)
 }
 
 // Append appends the encoded message to dst.
@@ -133,6 +146,7 @@ func (m *KeyResponse) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Entries, unlimited, nested)
 	c.Bool(&m.More)
 	c.Bytes(&m.Resume)
+	c.Bool(&m.Snapshots)
 }
 
 func (m *KeyEntry) fields(c *mpack.Codec) {
@@ -142,4 +156,5 @@ func (m *KeyEntry) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.AppendTime)
 	mpack.Uint(c, &m.ExpiresAt)
 	mpack.Uint(c, &m.Lease)
+	c.Bool(&m.Deleted)
 }

@@ -197,7 +197,7 @@ func TestGetsAndListsWithinPrefixes(t *testing.T) {
 		var keys []string
 		for page := (wire.KeyResponse{More: true, Resume: []byte(from)}); page.More; {
 			require.NotContains(t, []string{"anna/1", "bob/1", "secret"}, string(page.Resume))
-			page = ask(wire.KeyRequest{Op: wire.KeyList, From: page.Resume, Limit: 1})
+			page = ask(wire.KeyRequest{Op: wire.KeyList, From: page.Resume, Limit: 1, Snapshot: 1, Values: true})
 			require.Zero(t, page.Code)
 			for _, e := range page.Entries {
 				keys = append(keys, string(e.Key))

@@ -30,5 +30,5 @@
 // ones fail with CodeOverloaded, so that they do not hold up renewals. At maxOthers unanswered lease operations and
 // refusals, Request waits. One Fill produces at most ChunkBytes of reads and one more. A list returns at most
 // maxListEntries and maxListBytes, and reads at most maxListRows. A lease table holds at most maxTableSize leases
-// (CodeOverloaded), and revokes maxRevocations at a time.
+// (CodeOverloaded), and revokes maxRevocations at a time. Package keysnapshot bounds the snapshots of unfinished lists.
 package keyserver

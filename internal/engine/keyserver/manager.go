@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
+	"github.com/trunkline/trunkline/internal/engine/keysnapshot"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -53,6 +54,8 @@ type Manager struct {
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 
+	snapshots keysnapshot.Pool
+
 	mu      sync.Mutex
 	leaders map[protocol.TopicPartition]*leader // guarded by mu
 }
@@ -62,6 +65,7 @@ func New(cfg Config) *Manager {
 	cfg.ChunkBytes = cmp.Or(cfg.ChunkBytes, 128<<10)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	m := &Manager{cfg: cfg, metrics: newMetrics(cfg.Registerer), leaders: map[protocol.TopicPartition]*leader{}}
+	m.snapshots.MaxAge = maxSnapshotAge
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// The bounds on one list. Tombstones count only as rows.
+// The bounds on one list. Omitted tombstones count only as rows, and the first entry may exceed maxListBytes.
 const (
 	maxListEntries = 1000
 	maxListBytes   = 256 << 10
@@ -30,12 +30,17 @@ func responseSize(m *wire.KeyResponse) int {
 }
 
 func describe(key []byte, e *keyindex.Entry) wire.KeyEntry {
-	return wire.KeyEntry{Key: key, Revision: e.Revision(), AppendTime: uint64(e.AppendTime), ExpiresAt: uint64(e.ExpiresAt), Lease: e.Lease}
+	return wire.KeyEntry{
+		Key: key, Revision: e.Revision(), AppendTime: uint64(e.AppendTime), ExpiresAt: uint64(e.ExpiresAt), Lease: e.Lease, Deleted: e.Deleted,
+	}
 }
 
-// get adds the entry of a key to m, if the key has a value.
-func get(v *keyindex.View, key []byte, m *wire.KeyResponse) error {
-	e, err := v.Entry(key)
+// get adds the entry of a key to m, if the key has a value or the request asks for its tombstone.
+func get(v *keyindex.View, r *wire.KeyRequest, m *wire.KeyResponse) error {
+	e, err := v.Entry(r.Key)
+	if err == nil && e != nil && e.Deleted && r.Tombstones {
+		m.Entries = append(m.Entries, describe(r.Key, e))
+	}
 	if err != nil || e.Revision() == 0 {
 		return err
 	}
@@ -43,7 +48,7 @@ func get(v *keyindex.View, key []byte, m *wire.KeyResponse) error {
 	if err != nil {
 		return err
 	}
-	m.Entries = append(m.Entries, describe(key, e))
+	m.Entries = append(m.Entries, describe(r.Key, e))
 	m.Entries[0].Value = value
 	return hideEndedLeases(v, m.Entries)
 }
@@ -56,6 +61,7 @@ var errTooManyHidden = fmt.Errorf("the list would have to skip %d keys in a row,
 func list(v *keyindex.View, r *wire.KeyRequest, part *keyscope.Range, scope *keyscope.Scope, m *wire.KeyResponse) (rows int, err error) {
 	limit, size := int(min(cmp.Or(r.Limit, maxListEntries), maxListEntries)), 0
 	var last []byte // the last key in scope
+	var failed error
 	m.More, m.Resume = part.Next != nil, part.Next
 	err = v.Entries(part.Prefix, r.From, func(key []byte, e keyindex.Entry) bool {
 		switch {
@@ -68,18 +74,28 @@ func list(v *keyindex.View, r *wire.KeyRequest, part *keyscope.Range, scope *key
 			}
 			rows++
 			return true
-		case rows == maxListRows || !e.Deleted && (len(m.Entries) == limit || size+overhead+len(key) > maxListBytes):
+		}
+		listed, entry := !e.Deleted || r.Tombstones, describe(key, &e)
+		if r.Values && !e.Deleted {
+			if entry.Value, failed = v.Value(&e); failed != nil {
+				return false
+			}
+		}
+		grown := size + overhead + len(key) + len(entry.Value)
+		if rows == maxListRows || listed && (len(m.Entries) == limit || size > 0 && grown > maxListBytes) {
 			m.More, m.Resume = true, bytes.Clone(key)
 			return false
-		case scope != nil:
+		}
+		if scope != nil {
 			last = append(last[:0], key...)
 		}
-		if rows++; !e.Deleted {
-			m.Entries = append(m.Entries, describe(bytes.Clone(key), &e))
-			size += overhead + len(key)
+		if rows++; listed {
+			entry.Key, entry.Value = bytes.Clone(key), bytes.Clone(entry.Value) // a short value is part of the scanned row
+			m.Entries, size = append(m.Entries, entry), grown
 		}
 		return true
 	})
+	err = cmp.Or(err, failed)
 	if err == nil && scope != nil && last == nil && rows == maxListRows {
 		m.More, m.Resume, err = false, nil, errTooManyHidden
 	}

@@ -179,7 +179,7 @@ func (s *Stream) answerReads(v *keyindex.View, sink Sink, answered *load) error 
 		if r.MinRevision > protocol.Revision(v.Next) && s.postpone(v, r) {
 			continue
 		}
-		read, err := s.read(v, r)
+		read, err := s.readSnapshot(v, r)
 		if err != nil {
 			return err
 		}
@@ -214,7 +214,7 @@ func (s *Stream) read(v *keyindex.View, r *request) (rows int, err error) {
 	switch rows = 1; {
 	case r.err != nil:
 	case r.Op == wire.KeyGet:
-		err = get(v, r.Key, &s.response)
+		err = get(v, &r.KeyRequest, &s.response)
 	default:
 		if rows, err = list(v, &r.KeyRequest, &part, scope, &s.response); errors.Is(err, errTooManyHidden) {
 			r.err, err = scope.Refuse(err.Error()), nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
+	"github.com/trunkline/trunkline/internal/engine/keysnapshot"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -65,6 +66,7 @@ type Stream struct {
 	indebted    bool            // the quota must be checked before the next read
 	pausedUntil time.Time
 	response    wire.KeyResponse
+	snapshots   map[uint64]*keysnapshot.Snapshot // of unfinished lists
 }
 
 // load counts requests against the bounds of a stream.
@@ -259,5 +261,8 @@ func (s *Stream) end(why error) {
 func (s *Stream) Close() {
 	s.end(errClosed)
 	s.client.Budget.bytes.Add(-int64(s.unanswered.readBytes))
+	for _, snapshot := range s.snapshots {
+		snapshot.Release()
+	}
 	s.m.metrics.streams.Dec()
 }

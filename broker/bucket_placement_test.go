@@ -1,0 +1,122 @@
+package broker
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+func (x *tableTest) newBucket(name string, partitions int) *client.Bucket {
+	_, err := x.native.Admin().CreateBucket(x.ctx, name, client.BucketSpec{Partitions: partitions})
+	require.NoError(x, err)
+	b, err := x.native.Bucket(x.ctx, name)
+	require.NoError(x, err)
+	return b
+}
+
+// entries lists a bucket as "key=value".
+func (x *tableTest) entries(b *client.Bucket) (all []string) {
+	for e, err := range b.Entries(x.ctx, "") {
+		require.NoError(x, err)
+		all = append(all, e.Key+"="+string(e.Value))
+	}
+	return all
+}
+
+func TestBucketRefusesAKeyInAnotherPartition(t *testing.T) {
+	runTableTest(t, 1, "cleanup.policy=compact", func(x *tableTest) {
+		b, key := x.newBucket("b", 2), []byte("k")
+		home := int32(client.HashPartition(key, 2))
+		other := protocol.Partition(1 - home)
+		kafka := x.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		require.NoError(x, kafka.ProduceSync(x.ctx, &kgo.Record{Topic: "b", Partition: home, Key: key, Value: []byte("1")}).FirstErr())
+		for _, value := range [][]byte{[]byte("2"), nil} {
+			err := kafka.ProduceSync(x.ctx, &kgo.Record{Topic: "b", Partition: 1 - home, Key: key, Value: value}).FirstErr()
+			require.ErrorIs(x, err, kerr.InvalidRecord)
+			r := client.Record{Key: key, Value: value, Partition: &other}
+			_, err = x.native.Publish(x.ctx, "b", r)
+			require.ErrorContains(x, err, "belongs in partition")
+			err = x.native.Transact(x.ctx, func(tx *client.Transaction) error { return tx.PublishTo("b", other, r) })
+			require.ErrorContains(x, err, "belongs in partition")
+		}
+		require.Equal(x, []string{"k=1"}, x.entries(b))
+	})
+}
+
+func TestKeysAreFoundInAnyPartitionUnderLogCompaction(t *testing.T) {
+	runTableTest(t, 1, "cleanup.policy=compact", func(x *tableTest) {
+		b, err := x.native.Bucket(x.ctx, "records") // before the topic grows
+		require.NoError(x, err)
+		_, err = kadm.NewClient(x.kafka).UpdatePartitions(x.ctx, 3, "records")
+		require.NoError(x, err)
+		kafka, key := x.client(kgo.RecordPartitioner(kgo.ManualPartitioner())), []byte("k")
+		write := func(afterHome int, value []byte) {
+			time.Sleep(time.Second)
+			p := int32(client.Murmur2Partition(key, 3)+afterHome) % 3
+			require.NoError(x, kafka.ProduceSync(x.ctx, &kgo.Record{Partition: p, Key: key, Value: value}).FirstErr())
+		}
+		put := func(tx *client.Transaction) error { return tx.Put(b, "k", []byte("5")) }
+
+		write(0, []byte("1"))
+		write(1, []byte("2"))
+		e, err := b.Get(x.ctx, "k")
+		require.NoError(x, err)
+		require.Equal(x, "2", string(e.Value))
+		_, err = b.Update(x.ctx, "k", []byte("3"), e.Revision)
+		require.NoError(x, err)
+		require.Equal(x, []string{"k=3"}, x.entries(b))
+		require.ErrorContains(x, x.native.Transact(x.ctx, put), "another partitioner has placed it")
+
+		write(2, nil)
+		_, err = b.Get(x.ctx, "k")
+		require.ErrorIs(x, err, client.ErrKeyNotFound)
+		require.Empty(x, x.entries(b))
+		_, err = b.Create(x.ctx, "k", []byte("4"))
+		require.NoError(x, err)
+		require.Equal(x, []string{"k=4"}, x.entries(b))
+
+		require.NoError(x, b.Delete(x.ctx, "k"))
+		require.Empty(x, x.readNative(client.StartAt(client.LatestPerKey())), "every copy is deleted")
+		require.NoError(x, x.native.Transact(x.ctx, put))
+		require.Equal(x, []string{"k=5"}, x.entries(b))
+	})
+}
+
+func TestKafkaClientCopiesABucket(t *testing.T) {
+	runTableTest(t, 1, "cleanup.policy=compact", func(x *tableTest) {
+		original, second := x.newBucket("original", 2), x.newBucket("copy", 2)
+		revision, err := original.Create(x.ctx, "k", []byte("1"))
+		require.NoError(x, err)
+		_, err = original.Update(x.ctx, "k", []byte("2"), revision)
+		require.NoError(x, err)
+		_, err = original.PutObject(x.ctx, "file", strings.NewReader("content"))
+		require.NoError(x, err)
+
+		kafka := x.client(kgo.ConsumeTopics("original"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		for copied := 0; copied < 4; { // two values, a chunk and a description
+			fetches := kafka.PollFetches(x.ctx)
+			require.NoError(x, fetches.Err())
+			for _, r := range fetches.Records() {
+				r.Topic = "copy"
+				require.NoError(x, kafka.ProduceSync(x.ctx, r).FirstErr())
+				copied++
+			}
+		}
+		require.Equal(x, []string{"k=2"}, x.entries(second))
+		object, err := second.GetObject(x.ctx, "file")
+		require.NoError(x, err)
+		defer object.Close()
+		content, err := io.ReadAll(object)
+		require.NoError(x, err)
+		require.Equal(x, "content", string(content))
+	})
+}
