@@ -30,18 +30,19 @@ type Failure string
 
 // The failures. A call that succeeds has none.
 const (
-	Timeout    Failure = "timeout"
-	Forbidden  Failure = "forbidden"
-	NoTopic    Failure = "no topic"
-	Full       Failure = "limit"
-	TooLarge   Failure = "too large"
-	DiskFull   Failure = "disk full"
-	BeyondEnd  Failure = "offset beyond the end"
-	FewBrokers Failure = "too few brokers"
-	Aborted    Failure = "aborted"
-	Closed     Failure = "closed connection"
-	Wrong      Failure = "wrong answer" // the answer contradicts the request
-	Other      Failure = "error"
+	Timeout      Failure = "timeout"
+	Forbidden    Failure = "forbidden"
+	NoTopic      Failure = "no topic"
+	Full         Failure = "limit"
+	TooLarge     Failure = "too large"
+	DiskFull     Failure = "disk full"
+	BeyondEnd    Failure = "offset beyond the end"
+	FewBrokers   Failure = "too few brokers"
+	Aborted      Failure = "aborted"
+	SnapshotLost Failure = "lost snapshot"
+	Closed       Failure = "closed connection"
+	Wrong        Failure = "wrong answer" // the answer contradicts the request
+	Other        Failure = "error"
 )
 
 // checkCalls checks that a call fails only because of a fault or of something that its own tenant or the
@@ -85,6 +86,8 @@ func (c *checker) explains(call *Call, topic string) bool {
 		return !call.Final && slices.ContainsFunc(c.events(topic, Recreated), func(e *Event) bool {
 			return e.From < call.From && (!c.Calm(e.Span) || c.hindered(call.Client, topic, e.Span))
 		})
+	case SnapshotLost: // Brokers may hand a partition over at any time.
+		return c.Brokers > 1
 	case BeyondEnd:
 		return t.mayHaveOldOffsets()
 	case FewBrokers:

@@ -20,6 +20,8 @@ func (t *topicChecker) checkKeys() {
 	t.checkLocks()
 	if t.Table {
 		t.checkTable()
+	} else if t.Compacted {
+		t.checkPlaces()
 	}
 }
 
@@ -36,19 +38,11 @@ func (t *topicChecker) checkLinearizable() {
 	}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		if broken := t.linearize(key, applied); broken != "" {
-			t.report("not-linearizable", "%s: %s%s", t.Name, broken, t.foreignWriters(key))
+			t.report("not-linearizable", "%s: %s", t.Name, broken)
 		} else if broken := t.linearize(key, seen); broken != "" {
-			t.report("transaction-seen-in-part", "%s: %s%s", t.Name, broken, t.foreignWriters(key))
+			t.report("transaction-seen-in-part", "%s: %s", t.Name, broken)
 		}
 	}
-}
-
-// foreignWriters returns a circumstance if Kafka's partitioner may have given a key a second place.
-func (t *topicChecker) foreignWriters(key string) string {
-	if t.Compacted && !t.Table && t.Settings[0].Partitions > 1 && slices.ContainsFunc(t.messages, func(m *Message) bool { return m.Via == Kafka && m.Key == key }) {
-		return " [written through Kafka]"
-	}
-	return ""
 }
 
 func (t *topicChecker) linearize(key string, seen map[int]time.Duration) (broken string) {

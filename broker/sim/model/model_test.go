@@ -267,6 +267,16 @@ func TestRulesOfKeys(t *testing.T) {
 			s.send(Message{Delete: !bad})
 			s.consume(Lister, "")
 		}},
+		{name: "two-places", topic: bucket, tell: func(s *story, bad bool) {
+			s.send(Message{})
+			s.send(Message{}).Place.Partition = choose(bad, 1, 0)
+		}},
+		{name: "not-a-snapshot", topic: bucket, tell: func(s *story, bad bool) {
+			a, b := s.send(Message{}), s.send(Message{})
+			r := s.consume(Lister, "", a, b)
+			b.Key, r.Deliveries[1].Key = "l", "l"
+			b.Span = choose(bad, Span{r.Deliveries[0].To, r.Deliveries[1].From}, b.Span)
+		}},
 		{name: "watch-stale", topic: bucket, tell: func(s *story, bad bool) {
 			s.send(Message{})
 			s.consume(Watcher, "").To += choose(bad, 2*time.Second, 0)

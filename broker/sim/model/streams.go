@@ -50,8 +50,8 @@ func (t *topicChecker) checkResults(group string, all []Result) {
 	}
 	for key, got := range counts {
 		if slices.Sort(got); got[len(got)-1] != len(got) || len(slices.Compact(slices.Clone(got))) != len(got) {
-			t.report("wrong-state", "the processor %s of %s counted key %s as %v%s%s", group, t.Name, key, got,
-				t.circumstances(always, t.Name, Grown), t.foreignWriters(key))
+			t.report("wrong-state", "the processor %s of %s counted key %s as %v%s", group, t.Name, key, got,
+				t.circumstances(always, t.Name, Grown))
 		}
 	}
 	i := slices.IndexFunc(t.consumers, func(r *Consumer) bool { return r.Role == Processor && r.Final && r.Group == group })

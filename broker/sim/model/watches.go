@@ -13,6 +13,9 @@ const watchDelay = 15 * time.Second
 // checkWatches checks all that read many keys of a compacted topic.
 func (t *topicChecker) checkWatches() {
 	for _, r := range t.consumers {
+		if r.Role == Lister {
+			t.checkSnapshot(r)
+		}
 		switch {
 		case r.Role == Watcher:
 			t.checkWatch(r)
@@ -44,8 +47,8 @@ func (t *topicChecker) checkListing(r *Consumer) {
 		got := r.latest(m.Key)
 		hasValue := got != nil && (r.Role == Lister || got.Message != Empty)
 		switch {
-		case t.stable(m, r.Span) && (m.Delete == hasValue || hasValue && r.Role == Scan && got.Message != m.ID):
-			t.report("wrong-listing", "%v does not end with %v%s", r, m, t.foreignWriters(m.Key))
+		case t.stable(m, r.Span) && (m.Delete == hasValue || hasValue && got.Message != Empty && got.Message != m.ID):
+			t.report("wrong-listing", "%v does not end with %v", r, m)
 		case got == nil && t.keepsValue(m, r) && !(r.Via == Kafka && t.mayClean(r.Span)):
 			t.report("key-missing", "%v lacks the key of %v, which was only overwritten", r, m)
 		}
@@ -69,7 +72,6 @@ func (t *topicChecker) checkWatch(r *Consumer) {
 		case d.Reset:
 			order.Reset()
 			clear(previous)
-		case t.foreignWriters(d.Key) != "": // not-linearizable covers a key that has two places.
 		case d.Message == Empty:
 			order.Delete(d.Key, uint64(d.Revision))
 		default:
@@ -96,7 +98,7 @@ func (t *topicChecker) checkWatch(r *Consumer) {
 		got := r.latest(m.Key)
 		if m.Key != Object && since+delay < r.To && t.stable(m, r.Span) && (got == nil && !m.Delete || got != nil && !m.Delete && got.Message != m.ID ||
 			got != nil && m.Delete && got.Message != Empty) {
-			t.report("watch-stale", "%v does not end with %v%s%s%s", r, m, t.foreignWriters(m.Key), tag(r.Nearest, "nearest"),
+			t.report("watch-stale", "%v does not end with %v%s%s", r, m, tag(r.Nearest, "nearest"),
 				t.circumstances(r.Span, "", Partition))
 		}
 	}

@@ -72,7 +72,8 @@ var actions = []action{
 	{"keys", 3, "put" + onKeys + " key=$key ttl=1s"},
 	{"keys", 3, "delete" + onKeys + " key=$key if?=unchanged"},
 	{"keys", 6, "get" + onKeys + " key=$key at-expiry?"},
-	{"keys", 1, "list" + onKeys},
+	{"keys", 3, "list" + onKeys + " values? pause?=300ms|1s &"},
+	{"keys", 1, "put" + onKeys + " key=$key spread count=5 size=200K pause?=300ms"}, // a listing needs a page for each
 	{"keys", 3, "watch" + onKeys + running + " count?=3|70 nearest? slow?=3s &"},
 	{"keys", 2, "session" + onKeys + " key=$key hold=100ms|6s &"},
 	{"keys", 3, "lock" + onKeys + " hold=10ms|2s key?=$key &"},
@@ -88,6 +89,7 @@ var actions = []action{
 
 	{"kafka", 8, "kafka-produce" + onAny + burst + " tombstone? codec?=gzip|lz4|snappy compressible?=100K"},
 	{"kafka", 1, "kafka-produce" + onAny + " key=$key count=20 pause=300ms by-name? &"},
+	{"kafka", 1, "kafka-produce app=$app topic=$bucket key=$key spread? count?=3 tombstone? misplaced?"},
 	{"kafka", 3, "kafka-transact" + onAny + " key=$key also?=$log,queue,bucket,table count?=2|10 hold?=100ms|3s abort? classic?"},
 	{"kafka", 2, "kafka-transact" + onAny + " key=$key hold=3s &"},
 	{"kafka", 2, "kafka-copy" + onLog + running + " classic? &"},

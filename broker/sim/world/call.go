@@ -185,6 +185,7 @@ var failures = []struct {
 		code(protocol.CodeTransactionAborted), client.ErrSessionEnded, client.ErrLockLost, kerr.ProducerFenced, kerr.InvalidProducerEpoch,
 		kerr.InvalidTxnState,
 	}},
+	{model.SnapshotLost, []error{client.ErrSnapshotLost}},
 	{model.DiskFull, []error{code(protocol.CodeDiskReserve)}},
 	{model.FewBrokers, []error{code(protocol.CodeTooManyReplicas), kerr.InvalidReplicationFactor}},
 }

@@ -55,11 +55,15 @@ func (c *call) kafkaOptions(identity string, opts ...kgo.Opt) []kgo.Opt {
 	return opts
 }
 
-// partitioner is that of Kafka's Java client, unless the topic is a log whose other producers place keys differently.
-func (w *world) partitioner(topic string) func(*kgo.Record, int) int {
+// partitioner is that of Kafka's Java client, unless the topic has another. With the argument misplaced, it chooses
+// the next partition instead.
+func (c *call) partitioner(topic string) func(*kgo.Record, int) int {
 	place := client.Murmur2Partition
-	if t := w.topic(topic); t != nil && !t.Compacted && !t.created.Has("murmur2") {
+	if t := c.world.topic(topic); t != nil && !t.Table && !t.created.Has("murmur2") {
 		place = client.HashPartition
+	}
+	if c.Has("misplaced") {
+		return func(r *kgo.Record, partitions int) int { return (place(r.Key, partitions) + 1) % partitions }
 	}
 	return func(r *kgo.Record, partitions int) int { return place(r.Key, partitions) }
 }
@@ -100,6 +104,9 @@ func (c *call) kafkaProduce() error {
 				case err == nil:
 					c.answer(model.Accepted, m)
 					c.update(func() { m.Place = &model.Place{Partition: int(r.Partition), Offset: r.Offset} })
+				case c.Has("misplaced") && errors.Is(err, kerr.InvalidRecord):
+					c.answer(model.Refused, m)
+					return nil
 				// In a fault, the answer may be that to a repetition. franz-go also fails all later records with the error.
 				case i == 0 && isAny(err, kerr.MessageTooLarge, kerr.PolicyViolation, kerr.TopicAuthorizationFailed) && c.calmSince(m.From):
 					c.answer(model.Refused, m)

@@ -108,6 +108,9 @@ func (c *call) awaitExpiry(e *client.Entry, offset time.Duration) bool {
 }
 
 func (c *call) list() error {
+	if c.Has("values") {
+		return c.listValues()
+	}
 	return c.withBucket(c.topic, func(ctx context.Context, b *client.Bucket) error {
 		r := c.newConsumer(model.Lister, "")
 		for key, err := range b.Keys(ctx, "k") {

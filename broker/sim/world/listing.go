@@ -1,0 +1,25 @@
+package world
+
+import (
+	"context"
+
+	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/client"
+)
+
+// listValues lists keys with their values, slowly enough for writers to overtake it.
+func (c *call) listValues() error {
+	return c.withBucket(c.topic, func(ctx context.Context, b *client.Bucket) error {
+		r := c.newConsumer(model.Lister, "")
+		for e, err := range b.Entries(ctx, "k") {
+			if err != nil {
+				c.stop(r, false)
+				return err
+			}
+			c.deliver(r, model.Delivery{Message: c.identify(e.Value, false), Key: e.Key, Revision: int64(e.Revision)})
+			c.pause("pause")
+		}
+		c.stop(r, true)
+		return nil
+	})
+}
