@@ -77,6 +77,9 @@ func (p *Partition) pushWithSpace(ctx context.Context, o op) error {
 	}
 	err := p.awaitMaintenance(ctx)
 	if err == nil {
+		err = p.queueKeysChange(ctx)
+	}
+	if err == nil {
 		o.weight = weight
 		err = p.push(o)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -24,6 +25,8 @@ const (
 	sweepRetry = time.Second
 	// maxSweepWait bounds the wait for a sweep that is due later, because the clock may be set forward meanwhile.
 	maxSweepWait = time.Minute
+	// levelPoll is how often a write checks whether the broker has written the cluster's new level to its disk.
+	levelPoll = 5 * time.Millisecond
 	// noSweep is the wait if nothing is scheduled for deletion.
 	noSweep time.Duration = -1
 )
@@ -55,8 +58,39 @@ func (p *Partition) keysChange() (state.Op, bool) {
 		return state.Op{}, false
 	case want.Mode != keyindex.Bucket && p.cfg.Version() < state.VersionSafeguards: // sweep tries again
 		return state.Op{}, false
+	case has.Compacted && has.Config == *want:
+		return state.Op{}, false
 	}
-	return state.KeysConfigure(*want), !has.Compacted || has.Config != *want
+	return state.KeysConfigure(*want), true
+}
+
+// queueKeysChange makes new settings of the key index precede the write that the caller queues next. The sweeper alone
+// would apply them a moment later, and a transaction that began meanwhile would follow the old rules until it ends.
+func (p *Partition) queueKeysChange(ctx context.Context) error {
+	want := p.keys.Load()
+	if want == nil {
+		return nil
+	}
+	for want.Mode != keyindex.Bucket && p.cfg.Version() < state.VersionSafeguards {
+		if !wait.For(ctx, levelPoll) {
+			return overdue(ctx)
+		}
+	}
+	o, needed := p.keysChange()
+	if !needed {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t := p.term
+	if t == nil || t.epoch == 0 || t.queuedKeys.Load() == want { // configureKeys precedes the first epoch's writes
+		return nil
+	}
+	err := p.enqueue(op{Op: o, reply: func(state.Result, error) { t.queuedKeys.CompareAndSwap(want, nil) }})
+	if err == nil {
+		t.queuedKeys.Store(want)
+	}
+	return err
 }
 
 // configureKeys brings the settings of the key index up to date in an epoch that does not serve yet, and reports

@@ -238,3 +238,14 @@ func TestTailAndTombstonesAreBoundedBySize(t *testing.T) {
 		require.NoError(t, r.m.ViewKeys(func(v *keyindex.View) error { return v.Verify(func(int) error { return nil }) }))
 	})
 }
+
+func TestWriteFollowsTheNewKindOfCompaction(t *testing.T) {
+	withKeys(t, keyindex.Config{}, func(t *testing.T, r *keyRig) {
+		r.raft.elect()
+		r.put(attr.KeyOptions{}, 1, "a")
+		r.SetLogCompaction(keyindex.Config{Mode: keyindex.Log, SegmentBytes: 1 << 20, SegmentMillis: 60_000}, 0, 0)
+		time.AfterFunc(2*sweepInterval, func() { r.version.Store(uint32(state.VersionSafeguards)) }) // the sweeper has just failed
+		r.put(attr.KeyOptions{}, 1, "a")
+		require.Equal(t, keyindex.Log, r.fsm.KeySummary().Mode)
+	})
+}

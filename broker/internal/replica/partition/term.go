@@ -2,9 +2,11 @@ package partition
 
 import (
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -26,6 +28,8 @@ type term struct {
 	begun  chan struct{} // closed when the first epoch has begun
 	done   chan struct{} // closed when everything is answered
 	wake   chan struct{} // has a token after the queue or hold changed
+
+	queuedKeys atomic.Pointer[keyindex.Config] // the settings that queueKeysChange has queued, until they are answered
 
 	// guarded by Partition.mu
 	stopped bool
