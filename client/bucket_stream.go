@@ -39,7 +39,8 @@ type keyStreamUse uint8
 const (
 	leaderReads keyStreamUse = iota
 	nearestReads
-	leaseCalls // apart from reads, so that a renewal never waits behind large values or a quota
+	leaseCalls       // apart from reads, so that a renewal never waits behind large values or a quota
+	reservationCalls // likewise, because they may wait for seconds
 )
 
 type keyStreamID struct {
@@ -84,6 +85,9 @@ func (b *Bucket) keyStream(p protocol.Partition, use keyStreamUse) *keyStream {
 			keyStreamID: id, b: b, slots: make(chan struct{}, maxKeyCalls), long: make(chan struct{}, maxLongKeyCalls),
 			wake: make(chan struct{}, 1), calls: make(map[uint64]*keyCall),
 		}
+		if use == reservationCalls {
+			s.slots = make(chan struct{}, maxReservationCalls)
+		}
 		b.streams[id] = s
 	}
 	return s
@@ -111,7 +115,7 @@ func (s *keyStream) attempt(ctx context.Context, req wire.KeyRequest) (*wire.Key
 		return nil, contextErr(ctx)
 	}
 	c := &keyCall{req: req, done: make(chan struct{})}
-	if len(req.Key)+len(req.From) > longKeyBytes {
+	if len(req.Key)+len(req.From)+reservationBytes(req.Reservation) > longKeyBytes {
 		if !putToken(ctx, s.long) {
 			return nil, s.abandon(c, contextErr(ctx))
 		}

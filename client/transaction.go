@@ -34,6 +34,8 @@ type Transaction struct {
 	err  error           // the first failure
 	size int             // an upper bound on the encoded request
 
+	reservation *reservation // shared by all runs of the function
+
 	parts      map[protocol.TopicPartition]*transactionPart
 	order      []*transactionPart
 	reads      map[transactionKey]transactionRead
@@ -69,9 +71,10 @@ type transactionRead struct {
 	entry  Entry
 }
 
-func newTransaction(ctx context.Context, c *Client) *Transaction {
+func newTransaction(ctx context.Context, c *Client, r *reservation) *Transaction {
 	return &Transaction{
-		c: c, ctx: ctx, class: attr.LeastPriority, size: elementOverhead, parts: make(map[protocol.TopicPartition]*transactionPart),
+		reservation: r,
+		c:           c, ctx: ctx, class: attr.LeastPriority, size: elementOverhead, parts: make(map[protocol.TopicPartition]*transactionPart),
 		reads: make(map[transactionKey]transactionRead), writes: make(map[transactionKey][]byte), cursors: make(map[*assignment]*transactionCursor),
 	}
 }
@@ -277,19 +280,20 @@ func (t *Transaction) require(b *Bucket, key string, r Revision) error {
 	}
 	part, err := t.part(protocol.TopicPartition{Topic: b.topicID, Partition: b.partitionOf(key)}, len(key)+elementOverhead)
 	if err == nil {
+		t.reservation.use(b, part.Partition, key, false)
 		part.Checks = append(part.Checks, wire.KeyCheck{Key: []byte(key), Revision: r})
 	}
 	return err
 }
 
-// readsChanged reports whether a key that the transaction has read may have another revision now.
-func (t *Transaction) readsChanged() bool {
+// readsChanged reports whether a key that the transaction has read has another revision now.
+func (t *Transaction) readsChanged() (bool, error) {
 	for id, r := range t.reads {
 		if e, err := currentEntry(t.ctx, r.bucket, id.key); err != nil || e.Revision != r.entry.Revision {
-			return true
+			return err == nil, err
 		}
 	}
-	return false
+	return false, nil
 }
 
 // Put sets the value of a key when the transaction commits. [WithSession] is not allowed. [IfRevision] refers to the key
@@ -324,6 +328,7 @@ func (t *Transaction) write(op string, b *Bucket, key string, value []byte, cfg 
 		if err != nil {
 			return b.keyError(op, key, err)
 		}
+		t.reservation.use(b, b.partitionOf(key), key, true)
 		t.writes[transactionKey{b.topicID, key}] = bytes.Clone(value)
 		return nil
 	})
@@ -339,6 +344,7 @@ func (t *Transaction) finish() ([]wire.TransactionPart, error) {
 		if err := p.seal(); err != nil {
 			return nil, err
 		}
+		p.Reservation = t.reservation.id
 		parts[i] = p.TransactionPart
 	}
 	return parts, nil

@@ -23,6 +23,8 @@ var (
 	ErrTransactionConflict error = protocol.ErrTransactionConflict
 )
 
+var errReadChanged = protocol.Errorf(protocol.CodeTransactionConflict, "a key has changed since the transaction read it")
+
 // The pause before a transaction runs again is random, up to a limit that doubles from the first to the second of these.
 const (
 	firstTransactionBackoff = 4 * time.Millisecond
@@ -49,9 +51,9 @@ func WithTransactionAttempts(n int) TransactionOption {
 //   - Any other error: nothing has taken effect. An error from fn is returned unchanged.
 //
 // Transact runs fn again if the transaction is aborted by a conflict, by a change to a key that it has read, or by a
-// transient failure, so fn should have no other side effects. Reads are validated only by the commit. Until then fn may
-// see keys from different moments, and if it fails, its error may rest on such a view. To have the reads validated,
-// keep the error in a variable and return nil without writing anything.
+// transient failure, so fn should have no other side effects. A run may see keys from different moments, but
+// is then neither committed nor is its error returned. After a conflict, Transact waits for its turn at the keys that fn
+// has used, and other writers then wait for it, for up to 10 s.
 //
 // After an unknown outcome, the transaction's messages and jobs remain unacknowledged in this client. It is safe to
 // process them again in a new transaction, because at most one of the two commits. If the first one has committed, the
@@ -59,20 +61,28 @@ func WithTransactionAttempts(n int) TransactionOption {
 //
 // Under overload, a transaction has the class of its most urgent record; see [WithClientOverloadPolicy].
 //
-// The partitions apply a commit one by one, usually before Transact returns. Reads outside a transaction may see it in
-// one partition before another, and [Nearest] reads may lag behind it. Hooks receive receipts without offsets. The
+// Once Transact has returned, or any effect of the transaction has been seen, [Linearizable] reads see all its writes.
+// Consumers, watches and [Nearest] reads may lag behind it. Hooks receive receipts without offsets. The
 // cluster must be at level 8, or Transact fails with [ErrUnsupported].
 func (c *Client) Transact(ctx context.Context, fn func(*Transaction) error, opts ...TransactionOption) error {
 	var cfg transactionConfig
 	for _, o := range opts {
 		o(&cfg)
 	}
+	r := &reservation{began: time.Now()}
+	defer r.release(nil)
 	for attempt, backoff := 1, firstTransactionBackoff; ; attempt, backoff = attempt+1, min(2*backoff, maxTransactionBackoff) {
-		t := newTransaction(ctx, c)
+		t, began := newTransaction(ctx, c, r), time.Now()
 		again, err := t.run(fn)
-		again = again && attempt != cfg.attempts
-		if again && !wait.For(ctx, rand.N(backoff)) {
-			again, err = false, fmt.Errorf("%w (%w)", err, contextErr(ctx))
+		if again = again && attempt != cfg.attempts; again {
+			took := time.Since(began)
+			r.release(nil)
+			if wait.For(ctx, rand.N(backoff)) && errors.Is(err, ErrTransactionConflict) {
+				r.acquire(ctx, took)
+			}
+			if ctx.Err() != nil {
+				again, err = false, fmt.Errorf("%w (%w)", err, contextErr(ctx))
+			}
 		}
 		for _, observe := range t.observers {
 			observe(err, !again)
@@ -89,6 +99,11 @@ func (t *Transaction) run(fn func(*Transaction) error) (again bool, err error) {
 		err = t.err
 	}
 	if t.err = errTransactionEnded; err != nil {
+		if len(t.reads) > 1 { // the error may come from a combination of values that never existed
+			if changed, _ := t.readsChanged(); changed {
+				return true, fmt.Errorf("trunkline: transaction aborted: %w: %w", errReadChanged, err)
+			}
+		}
 		return false, err
 	}
 	parts, err := t.finish()
@@ -114,6 +129,7 @@ func (t *Transaction) run(fn func(*Transaction) error) (again bool, err error) {
 		again, err = t.classify(aborted.Err())
 		return again, fmt.Errorf("trunkline: transaction aborted: %w", err)
 	}
+	t.reservation.release(t.parts)
 	t.settle()
 	return false, nil
 }
@@ -129,10 +145,12 @@ func (t *Transaction) classify(reason *protocol.Error) (transient bool, err erro
 				return false, err
 			}
 		}
-		if !t.conditions || t.readsChanged() {
-			return true, protocol.Errorf(protocol.CodeTransactionConflict, "a key has changed since the transaction read it")
+		if t.conditions {
+			if changed, err := t.readsChanged(); !changed && err == nil {
+				return false, ErrRevisionMismatch
+			}
 		}
-		return false, ErrRevisionMismatch
+		return true, errReadChanged
 	case protocol.CodeStaleActivation:
 		switch {
 		case len(t.cursors) == 0:

@@ -30,6 +30,7 @@ const (
 	LeaseGrant  KeyOp = 3 // create Lease with TTLMillis
 	LeaseRenew  KeyOp = 4 // restart the time to live of Lease
 	LeaseRevoke KeyOp = 5 // end Lease and delete its keys
+	KeyReserve  KeyOp = 6 // wait for the keys of Reservation, and keep other writers from them for TTLMillis; 0 cancels it
 )
 
 // KeyRequest is one request on a key stream. A client may send several without waiting for the responses.
@@ -45,10 +46,25 @@ type KeyRequest struct {
 	TTLMillis   uint32
 	// Snapshot names a list on its stream, so that all its pages show the state of the first. A page with another
 	// KeyResponse.Revision means that the broker has lost that state. With 0, each page shows the current state.
-	Snapshot   uint64
-	Release    bool // give up Snapshot before its last page, and list nothing
-	Values     bool // a list includes the values
-	Tombstones bool // a get or a list includes the deleted keys that still have a tombstone
+	Snapshot    uint64
+	Release     bool // give up Snapshot before its last page, and list nothing
+	Values      bool // a list includes the values
+	Tombstones  bool // a get or a list includes the deleted keys that still have a tombstone
+	Reservation *KeyReservation
+}
+
+// KeyReservation names the keys that a transaction will use in a partition when it runs again. No keys mean all keys.
+type KeyReservation struct {
+	ID            uint64 // random, and not 0
+	AgeMillis     uint32 // of the transaction; older ones go first
+	Reads, Writes [][]byte
+}
+
+func (m *KeyReservation) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.ID)
+	mpack.Uint(c, &m.AgeMillis)
+	mpack.Slice(c, &m.Reads, unlimited, (*mpack.Codec).Bytes)
+	mpack.Slice(c, &m.Writes, unlimited, (*mpack.Codec).Bytes)
 }
 
 // KeyResponse answers the [KeyRequest] with the same ID. Responses may arrive in any order.
@@ -127,6 +143,7 @@ func (m *KeyRequest) fields(c *mpack.Codec) {
 	c.Bool(&m.Release)
 	c.Bool(&m.Values)
 	c.Bool(&m.Tombstones)
+	mpack.Optional(c, &m.Reservation, nested)
 }
 
 // Append appends the encoded message to dst.

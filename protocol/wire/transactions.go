@@ -28,6 +28,8 @@ type TransactionPart struct {
 	Checks    []KeyCheck
 	Cursors   []CursorAck
 	Jobs      []JobAck
+	// Reservation is the ID under which the client has reserved keys of the partition, or 0; see [KeyReserve].
+	Reservation uint64
 }
 
 // KeyCheck requires that a key keeps its revision until the transaction commits.
@@ -166,7 +168,8 @@ type CheckTransaction struct {
 
 // CheckTransactionOK is the response to [CheckTransaction].
 type CheckTransactionOK struct {
-	Open bool
+	Open      bool
+	Committed bool // it is open, and its commit is decided
 }
 
 // ApplyTransaction has the leader of a partition commit an operation of a transaction. Only brokers send it.
@@ -213,6 +216,7 @@ func (m *TransactionPart) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Checks, unlimited, nested)
 	mpack.Slice(c, &m.Cursors, unlimited, nested)
 	mpack.Slice(c, &m.Jobs, unlimited, nested)
+	mpack.Uint(c, &m.Reservation)
 }
 
 func (m *KeyCheck) fields(c *mpack.Codec) {
@@ -298,7 +302,10 @@ func (m *CheckTransaction) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Number)
 }
 
-func (m *CheckTransactionOK) fields(c *mpack.Codec) { c.Bool(&m.Open) }
+func (m *CheckTransactionOK) fields(c *mpack.Codec) {
+	c.Bool(&m.Open)
+	c.Bool(&m.Committed)
+}
 
 func (m *ApplyTransaction) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Topic)

@@ -200,7 +200,9 @@ func New(cfg Config) (*Backend, error) {
 	b.consumers = b.newConsumers()
 	b.registry = b.newRegistry()
 	b.queues = b.newQueues()
-	b.keys = keyserver.New(keyserver.Config{ChunkBytes: cfg.Consume.ChunkBytes, Log: cfg.Log, Registerer: cfg.Registerer})
+	b.keys = keyserver.New(keyserver.Config{
+		ChunkBytes: cfg.Consume.ChunkBytes, Log: cfg.Log, Registerer: cfg.Registerer, CheckTransaction: b.checkTransaction,
+	})
 	b.groups = b.newGroups()
 	b.transactions = b.newTransactions()
 	b.sessions = b.newSessions()

@@ -421,8 +421,7 @@ var requestTable = []requestRow{
 	row[*wire.CheckTransaction, *wire.CheckTransactionOK]{
 		allow: brokers,
 		serve: func(b *Backend, ctx context.Context, r *wire.CheckTransaction) (*wire.CheckTransactionOK, error) {
-			open, err := b.transactions.IsOpen(ctx, r.Producer, r.Number)
-			return &wire.CheckTransactionOK{Open: open}, err
+			return pointerTo(b.transactions.Check(ctx, r.Producer, r.Number))
 		},
 	},
 	row[*wire.ApplyTransaction, *wire.TransactionOK]{

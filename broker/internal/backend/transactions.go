@@ -20,6 +20,10 @@ func (b *Backend) newTransactions() *transaction.Coordinator {
 	return transaction.New(transaction.Config{
 		Now: b.cfg.Now, Log: b.cfg.Log, Registerer: b.cfg.Registerer, Offline: b.offline, MaxTimeout: b.cfg.MaxTransactionTimeout,
 		Partition: b.cfg.InternalReplicas(protocol.TransactionsTopic),
+		Compacted: func(id protocol.TopicID) bool {
+			t := b.findTopic(TopicRef{ID: id})
+			return t != nil && t.Config.Compacted
+		},
 		Apply: func(ctx context.Context, to protocol.TopicPartition, o state.Op) error {
 			r := &wire.ApplyTransaction{Topic: to.Topic, Partition: to.Partition, Operation: o.Encode()}
 			_, err := b.askLeader(ctx, to, &wire.Request{ApplyTransaction: r})
@@ -96,6 +100,16 @@ func (b *Backend) applyTransaction(ctx context.Context, r *wire.ApplyTransaction
 	return err
 }
 
+// checkTransaction asks the coordinator of a transaction what has become of it.
+func (b *Backend) checkTransaction(ctx context.Context, t state.Transaction) (*wire.CheckTransactionOK, error) {
+	check := &wire.Request{CheckTransaction: &wire.CheckTransaction{Producer: t.Producer, Number: t.Number}}
+	resp, err := b.askCoordinator(ctx, transaction.PartitionOfProducer(t.Producer), check)
+	if err != nil {
+		return nil, err
+	}
+	return resp.CheckTransaction, nil
+}
+
 // abortOrphans ends the transactions that are open in a partition although their coordinator has finished with them. Only
 // a wrong clock or the loss of a coordinator's records leaves such a transaction, which would hold up readers for ever.
 func (b *Backend) abortOrphans(ctx context.Context) {
@@ -124,9 +138,7 @@ func (b *Backend) abortOrphansOf(ctx context.Context, tp protocol.TopicPartition
 		if b.cfg.Now().UnixMilli() <= t.Deadline {
 			continue
 		}
-		check := &wire.Request{CheckTransaction: &wire.CheckTransaction{Producer: t.Producer, Number: t.Number}}
-		resp, err := b.askCoordinator(ctx, transaction.PartitionOfProducer(t.Producer), check)
-		if err == nil && !resp.CheckTransaction.Open {
+		if status, err := b.checkTransaction(ctx, t.Transaction); err == nil && !status.Open {
 			_, err = part.Do(ctx, state.TransactionEndMarked(t.Transaction, false))
 			b.cfg.Log.Warn("aborting a transaction that its coordinator does not know", "partition", tp, "producer", t.Producer, "err", err)
 		}

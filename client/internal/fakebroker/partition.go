@@ -5,6 +5,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/keyqueue"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -13,6 +14,8 @@ import (
 
 // partition is the log and the state machine that all nodes share. It is guarded by Cluster.mu.
 type partition struct {
+	keyQueue keyqueue.Queue
+
 	c         *Cluster
 	tp        protocol.TopicPartition
 	leader    protocol.BrokerID
@@ -44,6 +47,7 @@ func newState(epoch protocol.Epoch) state.State {
 	st.Epoch = epoch
 	var b state.Builder
 	b.Reset(state.VersionSafeguards, epoch, 0)
+	b.ConfirmTime()
 	c, _ := state.Parse(b.Bytes()) // a command without operations is valid
 	st.BeginOps(&c)
 	return st
@@ -96,8 +100,10 @@ func (p *partition) append(b []byte, h batch.Header) (ack wire.ProduceAck, err e
 	if p.keys == nil {
 		r, appended = p.st.Append(&h, time.Now().UnixMilli())
 	} else {
-		r, appended, err = p.st.AppendKeys(p.writableKeys(), b, &h, time.Now().UnixMilli())
+		var tombstones []byte
+		r, appended, tombstones, err = p.st.AppendKeys(p.writableKeys(), b, &h, time.Now().UnixMilli())
 		must(err)
+		p.storeAll(tombstones)
 		defer p.scheduleMaintenance()
 	}
 	if err := r.Err(state.Append(b)); err != nil {
@@ -112,6 +118,16 @@ func (p *partition) append(b []byte, h batch.Header) (ack wire.ProduceAck, err e
 		ack.BaseOffset, ack.Duplicate = protocol.Offset(r.A), !appended
 	}
 	return ack, nil
+}
+
+// storeAll adds stamped batches to the log.
+func (p *partition) storeAll(batches []byte) {
+	for len(batches) > 0 {
+		h, err := batch.ParseHeader(batches)
+		must(err)
+		p.store(h, batches[:h.Length:h.Length])
+		batches = batches[h.Length:]
+	}
 }
 
 // store adds a stamped batch to the log.

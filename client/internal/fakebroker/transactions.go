@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyqueue"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/engine/transaction"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -72,7 +73,11 @@ func (c *Cluster) applyTransaction(ctx context.Context, to protocol.TopicPartiti
 		p, err := c.partition(to)
 		waits := err == nil && (c.nodes[p.leader] == nil || c.nodes[p.leader].cutOff || !c.nodes[p.leader].up())
 		if err == nil && !waits {
-			_, err = p.do(o)
+			var release func()
+			if release, err = p.keyQueue.AdmitPrepare(o); err == nil {
+				_, err = p.do(o)
+				release()
+			}
 		}
 		c.mu.Unlock()
 		if !waits {
@@ -93,12 +98,7 @@ func (p *partition) applyTransaction(o state.Op) state.Result {
 	}
 	r, batches, err := p.st.ApplyTransaction(keys, o, time.Now().UnixMilli())
 	must(err)
-	for len(batches) > 0 {
-		h, err := batch.ParseHeader(batches)
-		must(err)
-		p.store(h, batches[:h.Length:h.Length])
-		batches = batches[h.Length:]
-	}
+	p.storeAll(batches)
 	p.notifyAppended() // the last stable offset may have moved
 	return r
 }
@@ -174,7 +174,19 @@ func (c *Cluster) listTransactions(ctx context.Context) (*wire.Transactions, err
 }
 
 // OpenTransaction implements transaction.Partition.
-func (r coordinatorReplica) OpenTransaction(id protocol.ProducerID) (state.OpenTransaction, bool) {
+func (r replica) OpenTransaction(id protocol.ProducerID) (state.OpenTransaction, bool) {
 	defer r.lock()()
 	return r.p.st.OpenTransaction(id)
 }
+
+// LockHolders implements keyserver.Partition.
+func (r replica) LockHolders(keys state.KeySet) []state.LockHolder {
+	defer r.lock()()
+	return r.p.st.LockHolders(keys)
+}
+
+// KeyQueue implements keyserver.Partition.
+func (r replica) KeyQueue() *keyqueue.Queue { return &r.p.keyQueue }
+
+// AgreedTime implements keyserver.Partition.
+func (replica) AgreedTime() int64 { return time.Now().UnixMilli() }

@@ -21,6 +21,14 @@
 //	r end             a closed segment that has not been cleaned: its last append time and the size of its o rows
 //	s offset          the older record that the record at the offset supersedes, and that is still kept
 //	c end             when the pass that cleaned the log up to the offset ended
+//	h hash key        a pinned key, and its lease if that was revoked meanwhile
+//	x lease           a revoked lease that still has keys: how many p and h rows will delete them
+//
+// # Expiry
+//
+// A key ends in the operation that moves Summary.Clock past its time to live, or that revokes its lease, however many
+// keys end together. From then on a View hides it. Its tombstone follows in a sweep, or earlier if an operation uses
+// the key or needs its space. A prepared transaction pins the keys on which it depends, and these end only after it.
 //
 // # Log compaction
 //

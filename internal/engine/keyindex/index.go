@@ -207,7 +207,7 @@ func (x *Index) insert(key []byte, e *Entry) {
 	}
 	if e.ExpiresAt != 0 {
 		x.set(row(rowExpiry, uint64(e.ExpiresAt), uint64(e.Offset)), appendBytes(x.buf[:0], key))
-		x.summary.expiredTo = min(x.summary.expiredTo, uint64(e.ExpiresAt)) // a leader's clock may have gone back
+		x.summary.noteExpiry(e.ExpiresAt)
 	}
 	if e.Lease != 0 {
 		x.set(row(rowBinding, uint64(e.Lease), uint64(e.Offset)), appendBytes(x.buf[:0], key))

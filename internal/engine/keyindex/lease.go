@@ -40,6 +40,7 @@ func (x *Index) Revoke(id protocol.LeaseID, nowMs int64) []Write {
 	s, p := sweep{now: nowMs}, pending{lease: id, below: x.summary.Next}
 	if !x.summary.Current() || !x.advance(&s, &p) {
 		x.enqueue(p)
+		x.countRevocations(id, 1)
 	}
 	return s.tombstones
 }

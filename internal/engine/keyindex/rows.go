@@ -26,6 +26,9 @@ const (
 	rowSegment    = 'r'
 	rowSuperseded = 's'
 	rowPass       = 'c'
+
+	rowPin     = 'h'
+	rowRevoked = 'x'
 )
 
 var (

@@ -90,8 +90,13 @@ type Summary struct {
 
 	TombstoneBytes uint64
 
-	expiredTo                uint64 // there are no e rows before this time
+	expiredTo                uint64 // only pinned keys have e rows before this time
 	pendingFirst, pendingEnd uint64 // numbers of the p rows
+
+	// Clock is the latest time that a leader has confirmed, in Unix milliseconds. It is 0 until the cluster's level allows it.
+	Clock       int64
+	firstExpiry uint64 // like expiredTo, but it may lie in the future; 0 while Clock is
+	pins        uint64 // the number of h rows
 
 	logSummary
 }
@@ -162,10 +167,28 @@ func (s *logSummary) summaryFields() []*uint64 {
 
 // Append appends the encoding of s.
 func (s *Summary) Append(dst []byte) []byte {
-	if dst = s.AppendCommon(dst); s.Mode == Bucket {
-		return dst
+	if dst = s.AppendCommon(dst); s.Mode != Bucket {
+		dst = s.AppendLog(dst)
 	}
-	return s.AppendLog(dst)
+	if s.Clock != 0 {
+		dst = s.AppendClock(dst)
+	}
+	return dst
+}
+
+// ClockSize is the size of what AppendClock appends.
+const ClockSize = 3 * 8
+
+// AppendClock appends the fields that belong to the clock.
+func (s *Summary) AppendClock(dst []byte) []byte {
+	return appendNumbers(dst, uint64(s.Clock), s.firstExpiry, s.pins)
+}
+
+// ParseClock completes s by what AppendClock wrote.
+func (s *Summary) ParseClock(b []byte) {
+	if len(b) == ClockSize {
+		s.Clock, s.firstExpiry, s.pins = int64(be.Uint64(b)), be.Uint64(b[8:]), be.Uint64(b[16:])
+	}
 }
 
 // AppendCommon appends the fields that all modes have.
@@ -184,6 +207,10 @@ func ParseSummary(b []byte) (s Summary, err error) {
 		return s, ErrDamaged
 	}
 	s.Compacted = true
+	if n := len(b) - ClockSize; n == SummarySize || n == SummarySize+LogSummarySize {
+		s.ParseClock(b[n:])
+		b = b[:n]
+	}
 	if b = parseFields(parseFields(b, s.fields()), s.commonFields()); len(b) > 0 {
 		err = s.ParseLog(b)
 	}

@@ -15,8 +15,17 @@ const (
 	maxPurge      = 4096
 )
 
-// MaxTombstoneBytes bounds the size of the batch of tombstones that one operation appends.
+// MaxTombstoneBytes bounds the size of the batch of tombstones that one sweep appends.
 const MaxTombstoneBytes = batch.HeaderSize + maxSweepBytes + protocol.MaxKeyBytes + maxSweepKeys*64
+
+// SplitTombstones returns as many tombstones as fit into one batch, and the rest. Those of one sweep always fit.
+func SplitTombstones(all []Write) (first, rest []Write) {
+	var s sweep
+	for ; s.rows < len(all) && !s.full(); s.rows++ {
+		s.bytes += len(all[s.rows].Key)
+	}
+	return all[:s.rows], all[s.rows:]
+}
 
 // sweep collects the tombstones of one operation.
 type sweep struct {
@@ -66,15 +75,18 @@ func (x *Index) Sweep(nowMs int64) []Write {
 // expire returns tombstones for keys whose time to live, lease or owner has ended.
 func (x *Index) expire(nowMs int64) []Write {
 	s, sum := sweep{now: nowMs}, x.summary
-	if now := uint64(max(nowMs, 0)); sum.expiredTo <= now {
+	if now := uint64(max(nowMs, sum.Clock)); sum.expiredTo <= now {
 		rest := x.scan(&s, row(rowExpiry, sum.expiredTo), row(rowExpiry, now+1), func(_, value []byte) bool {
-			s.add(x.keyIn(value), "ttl")
+			if key := x.keyIn(value); !x.pinned(key) {
+				s.add(key, byTTL)
+			}
 			return true
 		})
 		if sum.expiredTo = now + 1; len(rest) > 8 {
 			sum.expiredTo = be.Uint64(rest[1:])
 		}
 	}
+	x.findFirstExpiry()
 	for sum.pendingFirst < sum.pendingEnd && !s.full() && x.err == nil {
 		key := row(rowPending, sum.pendingFirst)
 		value, err := x.store.Get(key)
@@ -85,6 +97,7 @@ func (x *Index) expire(nowMs int64) []Write {
 			break
 		}
 		x.delete(key)
+		x.countRevocations(p.lease, -1)
 		sum.pendingFirst++
 		s.rows++
 	}
@@ -179,8 +192,13 @@ func (x *Index) enqueue(p pending) {
 // advance adds the next keys of p to the sweep, and reports whether none are left.
 func (x *Index) advance(s *sweep, p *pending) bool {
 	from, to := row(rowBinding, uint64(p.lease)), row(rowBinding, uint64(p.lease), uint64(p.below))
+	var pinned [][]byte
 	visit := func(_, value []byte) bool {
-		s.add(x.keyIn(value), "lease")
+		if key := x.keyIn(value); x.pinned(key) {
+			pinned = append(pinned, bytes.Clone(key))
+		} else {
+			s.add(key, byLease)
+		}
 		return true
 	}
 	if p.lease == 0 {
@@ -188,7 +206,7 @@ func (x *Index) advance(s *sweep, p *pending) bool {
 		visit = func(key, value []byte) bool {
 			e, err := parseEntry(value)
 			if x.fail(err); !e.Deleted && e.Offset < p.below {
-				s.add(key[1:], "owner")
+				s.add(key[1:], byOwner)
 			}
 			return true
 		}
@@ -197,5 +215,8 @@ func (x *Index) advance(s *sweep, p *pending) bool {
 		from = p.resume
 	}
 	p.resume = x.scan(s, from, to, visit)
+	for _, key := range pinned {
+		x.deferRevocation(key, p.lease)
+	}
 	return p.resume == nil
 }

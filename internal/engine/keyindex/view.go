@@ -44,8 +44,15 @@ func readLease(r Reader, id protocol.LeaseID) (*Lease, error) {
 	return &l, err
 }
 
-// Entry returns the entry of a key, or nil if it has neither a value nor a tombstone.
-func (v *View) Entry(key []byte) (*Entry, error) { return readEntry(v.r, key) }
+// Entry returns the entry of a key, or nil if it has neither a value nor a tombstone. Here and in Entries, a
+// key that has ended counts as deleted.
+func (v *View) Entry(key []byte) (*Entry, error) {
+	e, err := readEntry(v.r, key)
+	if err != nil {
+		return nil, err
+	}
+	return e, v.hideEnded(key, e)
+}
 
 // Value returns the value of an entry that is not a tombstone.
 func (v *View) Value(e *Entry) ([]byte, error) {
@@ -94,6 +101,9 @@ func (v *View) Entries(prefix, from []byte, visit func(key []byte, e Entry) bool
 	}
 	return v.scan(first, end, func(key, value []byte) (bool, error) {
 		e, err := parseEntry(value)
+		if err == nil {
+			err = v.hideEnded(key[1:], &e)
+		}
 		return err == nil && visit(key[1:], e), err
 	})
 }
@@ -250,7 +260,8 @@ func (v *View) Verify(progress func(bytes int) error) error {
 	})
 	want[rowKey], want[rowRecord], want[rowTombstone] = v.Keys+v.Tombstones, v.Keys+v.Tombstones+v.superseded, v.Tombstones
 	want[rowLease], want[rowPending], want[rowSummary] = v.Leases, v.pendingEnd-v.pendingFirst, rows[rowSummary]
-	for _, uncounted := range []byte{rowIntent, rowQueued, rowSegment, rowSuperseded, rowPass} {
+	want[rowPin] = v.pins
+	for _, uncounted := range []byte{rowIntent, rowQueued, rowSegment, rowSuperseded, rowPass, rowRevoked} {
 		want[uncounted] = rows[uncounted]
 	}
 	if err == nil && (rows != want || copies != 0 || byKey.Digest != v.Digest || byOffset.Digest != v.Digest+v.supersededDigest || byKey.Keys != v.Keys ||

@@ -18,6 +18,8 @@
 //     ended, because a record can release one.
 //  5. Time in which the leader could not serve renewals does not count against a lease.
 //  6. A goroutine that serves several streams never waits for one of them.
+//  7. A leader's read reflects every transaction whose commit was decided, and every time to live that had ended, when
+//     the read arrived.
 //
 // # Concurrency
 //

@@ -3,6 +3,7 @@ package keyserver
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -17,6 +18,8 @@ type leader struct {
 	leases leaseTable
 	loaded chan struct{} // closed when the table has the leases of earlier leaders
 	wake   chan struct{} // a stream has been added to waiting
+
+	ticks atomic.Int64 // the calls of advanceClock that no proposal has answered yet
 
 	mu      sync.Mutex
 	waiting []*Stream // those with unconfirmed requests, each once; guarded by mu

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyqueue"
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
 	"github.com/trunkline/trunkline/internal/engine/keysnapshot"
 	"github.com/trunkline/trunkline/internal/engine/state"
@@ -20,6 +21,8 @@ import (
 
 // Partition is what the package needs of the local replica of a partition.
 type Partition interface {
+	keyqueue.Partition
+
 	// Leading returns the epoch in which this broker leads, and a channel that is closed when that leadership ends. If ok
 	// is true, the replica has applied everything that earlier leaders committed.
 	Leading() (epoch protocol.Epoch, lost <-chan struct{}, ok bool)
@@ -31,8 +34,10 @@ type Partition interface {
 	ProposeIn(lost <-chan struct{}, o state.Op, patient bool, done func(state.Result, error))
 	// Ready returns why the replica cannot be read yet, or nil.
 	Ready() error
-	// Appended returns a channel that is closed when the log has grown after the call.
-	Appended() <-chan struct{}
+	// KeyQueue returns the queue in which the writers of contended keys wait.
+	KeyQueue() *keyqueue.Queue
+	// AgreedTime returns the time in Unix milliseconds, or 0 while the brokers do not agree on it.
+	AgreedTime() int64
 	// Compacted reports whether the partition has a key index.
 	Compacted() bool
 	// ViewKeys calls f with a consistent view of the key index.
@@ -44,6 +49,8 @@ type Config struct {
 	ChunkBytes int                   // of responses in one Fill; default 128 KiB
 	Log        *slog.Logger          // default none
 	Registerer prometheus.Registerer // default none
+	// CheckTransaction asks the coordinator of a transaction. Without it, a read waits for the end of the transaction.
+	CheckTransaction func(context.Context, state.Transaction) (*wire.CheckTransactionOK, error)
 }
 
 // Manager holds the lease tables of the partitions that this broker leads.
@@ -168,6 +175,7 @@ func (m *Manager) Open(ctx context.Context, p Partition, o *wire.KeyOpen, c Clie
 	if err != nil {
 		return nil, wire.KeyOpenOK{}, err
 	}
+	s.ctx, s.cancel = context.WithCancel(m.ctx)
 	m.metrics.streams.Inc()
 	return s, ok, nil
 }

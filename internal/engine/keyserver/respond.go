@@ -86,6 +86,10 @@ func (s *Stream) Fill(sink Sink) error {
 		s.end(err)
 		return err
 	}
+	if s.needsTick {
+		s.needsTick = false
+		s.leader.advanceClock()
+	}
 	return s.release(answered)
 }
 
@@ -170,11 +174,19 @@ func (s *Stream) answerReads(v *keyindex.View, sink Sink, answered *load) error 
 	var n, bytes, rows int
 	for ; n < len(s.due) && bytes < s.m.cfg.ChunkBytes && rows < maxListRows; n++ {
 		r := &s.due[n]
+		if r.Op == wire.KeyReserve {
+			s.begin(v, r)
+			s.send(sink, r, answered)
+			continue
+		}
 		if r.deadline.IsZero() { // under log compaction, the index may lack records that were committed before the read
 			if s.leader != nil {
 				r.MinRevision = 0
 			}
 			r.MinRevision = max(r.MinRevision, protocol.Revision(v.CommittedEnd))
+		}
+		if s.awaitsExpiry(v, r) {
+			continue
 		}
 		if r.MinRevision > protocol.Revision(v.Next) && s.postpone(v, r) {
 			continue

@@ -33,10 +33,13 @@ type request struct {
 	read     bool      // it counts against maxReads, and otherwise against maxOthers
 	err      error     // why it fails, if that is known before Fill
 	deadline time.Time // when a read stops waiting for its MinRevision; zero until it waits
+	arrived  int64     // Partition.AgreedTime when a linearizable read came
 	limited  bool      // the client is limited to prefixes; set only for operations on leases
 }
 
-func (r *request) size() int { return requestBytes + len(r.Key) + len(r.From) }
+func (r *request) size() int {
+	return requestBytes + len(r.Key) + len(r.From) + reservationSize(r.Reservation)
+}
 
 // Stream is the broker's end of one key stream.
 type Stream struct {
@@ -47,10 +50,12 @@ type Stream struct {
 	lost   <-chan struct{} // likewise
 	wake   chan struct{}   // for Wait
 	space  chan struct{}   // for Request
+	ctx    context.Context // ends with the stream
+	cancel context.CancelFunc
 
 	mu          sync.Mutex // guards the following
 	unconfirmed []request  // waiting for the next round
-	confirming  []request  // in the current round
+	confirming  []request  // in the current round; only the leader's goroutine uses it
 	reads       []request  // ready for Fill
 	others      []request  // ready for Fill
 	unanswered  load
@@ -63,6 +68,7 @@ type Stream struct {
 	retryAt     time.Time       // the earliest deadline in behind
 	appended    <-chan struct{} // closed when the replica has changed since those were tried
 	mayWait     bool            // reads may wait for the replica, so appended is kept up to date
+	needsTick   bool            // a read waits for the clock of the key index
 	indebted    bool            // the quota must be checked before the next read
 	pausedUntil time.Time
 	response    wire.KeyResponse
@@ -86,6 +92,9 @@ func (l *load) count(r *request) {
 func (s *Stream) Request(ctx context.Context, m *wire.KeyRequest) error {
 	s.m.metrics.requested(m.Op)
 	r := request{KeyRequest: *m, err: s.check(m)}
+	if m.Op == wire.KeyReserve {
+		return s.reserve(ctx, r)
+	}
 	r.read = r.err == nil && (m.Op == wire.KeyGet || m.Op == wire.KeyList)
 	if r.err == nil && !r.read {
 		var scope *keyscope.Scope
@@ -99,6 +108,7 @@ func (s *Stream) Request(ctx context.Context, m *wire.KeyRequest) error {
 	case r.err != nil || s.leader == nil:
 		s.ready(&r)
 	case r.read:
+		r.arrived = s.p.AgreedTime()
 		s.awaitRound(&r)
 	case r.Op == wire.LeaseGrant:
 		s.leader.grant(s, r)
@@ -119,6 +129,11 @@ func (s *Stream) check(m *wire.KeyRequest) error {
 		if len(m.Key) > protocol.MaxKeyBytes || len(m.From) > protocol.MaxKeyBytes+1 {
 			return protocol.Errorf(protocol.CodeInvalidRequest, "a key has %d bytes, but a compacted topic allows at most %d",
 				max(len(m.Key), len(m.From)), protocol.MaxKeyBytes)
+		}
+		return nil
+	case wire.KeyReserve:
+		if s.leader == nil || m.Reservation == nil || m.Reservation.ID == 0 {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "a reservation needs an ID, and a stream to the leader")
 		}
 		return nil
 	case wire.LeaseGrant, wire.LeaseRenew, wire.LeaseRevoke:
@@ -161,7 +176,7 @@ func (s *Stream) admit(ctx context.Context, r *request) error {
 	if r.read {
 		s.client.Budget.bytes.Add(int64(r.size()))
 	} else {
-		r.Key, r.From = nil, nil
+		r.Key, r.From, r.Reservation = nil, nil, nil
 	}
 	for s.err == nil && !r.read && s.unanswered.others >= maxOthers {
 		s.mu.Unlock()
@@ -218,6 +233,7 @@ func (s *Stream) endRound(err error) {
 		s.end(err)
 		return
 	}
+	s.confirming = s.deferBlocked(s.confirming)
 	s.mu.Lock()
 	for i := range s.confirming {
 		s.addReady(&s.confirming[i])
@@ -248,6 +264,7 @@ func (s *Stream) Leave() {
 func (s *Stream) End(why *protocol.Error) { s.end(why) }
 
 func (s *Stream) end(why error) {
+	defer s.cancel()
 	s.mu.Lock()
 	if s.err == nil {
 		s.err = why

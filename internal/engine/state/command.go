@@ -40,6 +40,7 @@ const (
 const (
 	kindEpochBegin = 1
 	kindOps        = 2
+	kindTimedOps   = 3 // from VersionSafeguards on; see Builder.ConfirmTime
 )
 
 const (
@@ -94,6 +95,14 @@ func (b *Builder) Reset(v Version, epoch protocol.Epoch, timeMs int64) {
 	b.ops = 0
 }
 
+// ConfirmTime says that the brokers agree on the command's time, so that it may end keys. A wrong clock would otherwise
+// delete them on all replicas. It does nothing before VersionSafeguards.
+func (b *Builder) ConfirmTime() {
+	if Version(b.buf[0]) >= VersionSafeguards {
+		b.buf[1] = kindTimedOps
+	}
+}
+
 // Add adds an operation.
 func (b *Builder) Add(o Op) {
 	b.buf = append(b.buf, o.code)
@@ -138,7 +147,7 @@ func Parse(b []byte) (Command, error) {
 		body:    b[CommandHeaderSize:],
 	}
 	switch {
-	case c.kind == kindOps && c.countOps():
+	case (c.kind == kindOps || c.ConfirmsTime()) && c.countOps():
 		return c, nil
 	case c.kind == kindEpochBegin && len(b) == epochBeginSize:
 		return c, nil
@@ -148,6 +157,11 @@ func Parse(b []byte) (Command, error) {
 
 // BeginsEpoch tells the two kinds of commands apart: State.BeginEpoch is for this one.
 func (c *Command) BeginsEpoch() bool { return c.kind == kindEpochBegin }
+
+// ConfirmsTime reports whether [Builder.ConfirmTime] has marked the command.
+func (c *Command) ConfirmsTime() bool {
+	return c.kind == kindTimedOps && c.version >= VersionSafeguards
+}
 
 // countOps reports whether the operations fill the body exactly, and are not too many.
 func (c *Command) countOps() bool {

@@ -55,29 +55,29 @@ func (s *State) indexIsCurrent() bool { return s.Keys.Next == s.Next }
 
 // appendToLog is [State.AppendKeys] under log compaction. The batch enters the log at once, and the index when it is
 // stable. Its broker has checked the keys by the topic's settings, which the partition learns later.
-func (s *State) appendToLog(store keyindex.Store, b []byte, h *batch.Header, leaderMs int64) (r Result, ok bool, err error) {
+func (s *State) appendToLog(k *keyOperation, b []byte, h *batch.Header) (r Result, ok bool, err error) {
 	if t := s.transactions.open[h.Producer]; t != nil && t.intents.batches > 0 { // it began while this was a bucket
-		r, err = s.appendIntent(store, b, h, leaderMs)
+		r, err = s.appendIntent(k, b, h)
 		return r, false, err
 	}
 	if !s.compacts() {
-		r, ok = s.Append(h, leaderMs)
+		r, ok = s.Append(h, k.leaderMs)
 		return r, ok, nil
 	}
 	if s.indexIsCurrent() && !s.concernsTransaction(h) {
-		return s.appendIndexed(store, b, h, leaderMs)
+		return s.appendIndexed(k, b, h)
 	}
 	if (!h.Kafka || len(s.transactions.locks.keys) > 0) && !s.isRepeat(h) {
 		if r = s.checkUnindexed(keyindex.DecodeLog(b)); r.Code != 0 {
 			return r, false, nil
 		}
 	}
-	if r, ok = s.Append(h, leaderMs); !ok {
+	if r, ok = s.Append(h, k.leaderMs); !ok {
 		return r, false, nil
 	}
 	stamped := bytes.Clone(b)
 	batch.Stamp(stamped, h.BaseOffset, h.Epoch, h.AppendTime)
-	return r, true, s.followLog(store, stamped)
+	return r, true, s.followLog(k.store, stamped)
 }
 
 // isRepeat reports whether a batch begins before its producer's next sequence number.

@@ -98,7 +98,7 @@ func (p *compactedLog) write(producer protocol.ProducerID, records ...batch.Reco
 	var r Result
 	var ok bool
 	if p.s.Keys.Compacted {
-		r, ok, err = p.s.AppendKeys(&p.store, b, &h, p.now)
+		r, ok, _, err = p.s.AppendKeys(&p.store, b, &h, p.now)
 		require.NoError(p, err)
 	} else {
 		r, ok = p.s.Append(&h, p.now)

@@ -5,9 +5,10 @@
 //
 // A command has the following format, with big-endian integers:
 //
-//	u8 version | u8 kind (1 epoch-begin, 2 ops) | u64 term or epoch | i64 leader's time, Unix ms | body
-//	epoch-begin: u64 broker | u64 attempt
-//	ops:         [u8 code | u32 payload length | payload]*
+//	u8 version | u8 kind | u64 term or epoch | i64 leader's time, Unix ms | body
+//	1, epoch-begin: u64 broker | u64 attempt
+//	2, ops:         [u8 code | u32 payload length | payload]*
+//	3:              like 2, with a time on which the brokers agree
 //
 // # Adding an operation
 //
@@ -25,7 +26,7 @@
 // Batches enter the log at once. The state keeps their offsets, from which follow the last stable offset and the aborted
 // ranges that [State.FilterCommitted] hides. In a bucket, and for a native transaction in any compacted partition, they
 // instead wait in the key index as intents, and enter the log at the commit. The keys that a native transaction checks
-// or writes are locked until then. Conflicts are refused and never wait, so there are no deadlocks.
+// or writes are locked until then. Conflicts are refused here, and package keyqueue makes the losers take turns.
 //
 // # Bounds
 //

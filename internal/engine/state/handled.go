@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/offsetset"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -149,9 +150,13 @@ func (s *State) cursorAckFiltered(payload []byte) Result {
 
 // appendSafeguards appends the fields that checkpoint version 8 adds:
 //
+//	the clock of the key index, if there is an index
 //	the handled offsets (appendSet)
 //	for each cursor by name: u64 Cursor.Filtered | u64 Queue.FirstActivation, if it is shared
 func (s *State) appendSafeguards(dst []byte) []byte {
+	if s.Keys.Compacted {
+		dst = s.Keys.AppendClock(dst)
+	}
 	dst = appendSet(dst, &s.handled)
 	for _, name := range s.cursors.names() {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(s.cursors.byName[name].Filtered))
@@ -163,6 +168,9 @@ func (s *State) appendSafeguards(dst []byte) []byte {
 }
 
 func (d *decoder) safeguards(s *State) {
+	if s.Keys.Compacted {
+		s.Keys.ParseClock(d.bytes(keyindex.ClockSize))
+	}
 	s.handled = d.setInLog(s)
 	for _, name := range s.cursors.names() {
 		s.cursors.byName[name].Filtered = protocol.Activation(d.u64())

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"encoding/binary"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
@@ -28,22 +29,27 @@ func LeaseRevoke(id protocol.LeaseID) Op {
 	return Op{codeLeaseRevoke, binary.BigEndian.AppendUint64(nil, uint64(id))}
 }
 
+// KeysBarrier changes no key by itself. Its answer shows that all earlier operations are applied, and that the clock of
+// the key index has advanced.
+func KeysBarrier() Op { return LeaseRevoke(0) }
+
 // ChangesKeys reports whether the operation is for [State.ApplyKeys].
 func (o Op) ChangesKeys() bool {
 	return o.code >= codeKeysConfigure && o.code <= codeLeaseRevoke || o.code == codeKeysBackfill
 }
 
-// DeletesKeys reports whether the operation may append tombstones.
+// DeletesKeys reports whether the operation is a sweep, which appends up to keyindex.MaxTombstoneBytes.
 func (o Op) DeletesKeys() bool { return o.code == codeKeysExpire || o.code == codeLeaseRevoke }
 
 // ApplyKeys applies an operation for which ChangesKeys is true. If it deletes keys, it returns their tombstones as a
 // stamped batch, which the caller must append to the log. An error comes from the store, and is final for the replica.
 func (s *State) ApplyKeys(store keyindex.Store, o Op, leaderMs int64) (r Result, tombstones []byte, err error) {
 	be, b := binary.BigEndian, o.payload
-	x := keyindex.Begin(store, &s.Keys)
+	k := s.beginKeyOperation(store, leaderMs)
+	x := k.index()
 	if o.code == codeKeysConfigure {
 		if c, ok := keyindex.ParseConfig(b); ok && s.configureKeys(x, c) {
-			return Result{}, nil, x.Finish()
+			return Result{}, nil, cmp.Or(k.err, x.Finish())
 		}
 	}
 	if !s.Keys.Compacted {
@@ -66,53 +72,31 @@ func (s *State) ApplyKeys(store keyindex.Store, o Op, leaderMs int64) (r Result,
 	default:
 		r.Code = protocol.CodeInvalidRequest
 	}
-	if len(deleted) > 0 {
-		if tombstones, err = s.appendTombstones(x, deleted, leaderMs); err != nil {
-			return r, nil, err
-		}
-	}
-	return r, tombstones, x.Finish()
+	k.appendTombstones(x, deleted)
+	return r, k.batches, cmp.Or(k.err, x.Finish())
 }
 
-// appendTombstones builds a batch without a producer. It is not compressed, so all replicas build the same bytes.
-func (s *State) appendTombstones(x *keyindex.Index, deleted []keyindex.Write, leaderMs int64) ([]byte, error) {
-	builder := batch.NewBuilder(batch.None)
-	for i := range deleted {
-		if err := builder.Add(deleted[i].Record); err != nil {
-			return nil, err
-		}
-	}
-	b, err := builder.Build(nil, 0, 0, 0)
-	if err != nil {
-		return nil, err
-	}
-	h := batch.Header{Length: uint32(len(b)), Count: uint32(len(deleted))}
-	s.place(&h, leaderMs)
-	s.noteCommitted(s.Next)
-	batch.Stamp(b, h.BaseOffset, h.Epoch, h.AppendTime)
-	x.Append(&h, deleted)
-	return b, nil
-}
-
-// AppendKeys is [State.Append] for a compacted partition. The batch b has the header h. An error comes from the store,
-// and is final for the replica.
+// AppendKeys is [State.Append] for a compacted partition. The batch b has the header h. Whatever becomes of it, the
+// caller must first append the stamped tombstones to the log. An error comes from the store, and is final for the replica.
 //
 // A batch whose condition or lease fails is rejected: it stays out of the log, but uses up its sequence numbers, and a
 // repeat gets the same answer. A batch that is malformed or does not fit is refused like any other, and so
 // is one that writes a key on which an open transaction depends.
-func (s *State) AppendKeys(store keyindex.Store, b []byte, h *batch.Header, leaderMs int64) (Result, bool, error) {
-	if !s.Keys.IsBucket() {
-		return s.appendToLog(store, b, h, leaderMs)
+func (s *State) AppendKeys(store keyindex.Store, b []byte, h *batch.Header, leaderMs int64) (r Result, ok bool, tombstones []byte, err error) {
+	k := s.beginKeyOperation(store, leaderMs)
+	switch {
+	case !s.Keys.IsBucket():
+		r, ok, err = s.appendToLog(k, b, h)
+	case s.concernsTransaction(h):
+		r, err = s.appendIntent(k, b, h)
+	default:
+		r, ok, err = s.appendIndexed(k, b, h)
 	}
-	if s.concernsTransaction(h) {
-		r, err := s.appendIntent(store, b, h, leaderMs)
-		return r, false, err
-	}
-	return s.appendIndexed(store, b, h, leaderMs)
+	return r, ok, k.batches, cmp.Or(k.err, err)
 }
 
 // appendIndexed is AppendKeys for a batch outside any transaction, while the index is current.
-func (s *State) appendIndexed(store keyindex.Store, b []byte, h *batch.Header, leaderMs int64) (Result, bool, error) {
+func (s *State) appendIndexed(k *keyOperation, b []byte, h *batch.Header) (Result, bool, error) {
 	// A client takes a new identity after each refusal. A new producer is therefore admitted last, or the refusals of a
 	// full partition would evict the producers that are in use.
 	var p *producer
@@ -129,11 +113,17 @@ func (s *State) appendIndexed(store keyindex.Store, b []byte, h *batch.Header, l
 	if s.transactions.locks.blocks(writes) {
 		return refusal(protocol.CodeOverloaded, keyLocked), false, nil
 	}
-	x := keyindex.Begin(store, &s.Keys)
+	x := k.index()
+	k.deleteEnded(x, writes)
 	code := x.Rejects(writes)
 	rejects := code != 0 && !bug("bug.ignore-conditions")
-	if !rejects && !x.Fits(&batch.Header{Epoch: s.Epoch, AppendTime: max(leaderMs, s.LastAppend)}, writes) {
-		return Result{Code: protocol.CodeLimitExceeded, B: refusedByIndex}, false, x.Finish()
+	if !rejects {
+		switch k.makeRoom(x, writes, intentSize{}) {
+		case protocol.CodeLimitExceeded:
+			return Result{Code: protocol.CodeLimitExceeded, B: refusedByIndex}, false, x.Finish()
+		case protocol.CodeOverloaded:
+			return refusal(protocol.CodeOverloaded, roomPending), false, x.Finish()
+		}
 	}
 	if p == nil {
 		if p, r, _ = s.admit(h); p == nil {
@@ -144,7 +134,7 @@ func (s *State) appendIndexed(store keyindex.Store, b []byte, h *batch.Header, l
 		p.record(rejectedBit+protocol.Offset(code), uint64(h.Count))
 		return rejection(code), false, x.Finish()
 	}
-	r = s.placeCommitted(p, h, leaderMs)
+	r = s.placeCommitted(p, h, k.leaderMs)
 	x.Append(h, writes)
 	return r, true, x.Finish()
 }

@@ -78,7 +78,7 @@ func (p *compacted) build(writes ...keyWrite) []byte {
 func (p *compacted) send(b []byte) Result {
 	h, err := batch.Check(b, len(b))
 	require.NoError(p.t, err)
-	r, _, err := p.s.AppendKeys(&p.store, b, &h, p.now)
+	r, _, _, err := p.s.AppendKeys(&p.store, b, &h, p.now)
 	require.NoError(p.t, err)
 	_, p.seq, _ = p.s.Producer(1)
 	return r

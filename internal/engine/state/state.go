@@ -35,6 +35,7 @@ type State struct {
 	removed      offsetset.Set // whole batches from Start on that queue retention has removed; final in every queue
 	handled      offsetset.Set // from Start on; see handled.go
 	safeguards   bool          // a command of VersionSafeguards was applied
+	timed        bool          // the current command has confirmed its time
 }
 
 // New returns the state of an empty partition. All replicas must have the same bounds: at them they decide what is forgotten or refused.
@@ -94,7 +95,7 @@ func ParseFenced(data []byte) (protocol.Epoch, protocol.BrokerID) {
 
 // BeginOps takes the time, and what its version brings, from a command whose operations are applied next.
 func (s *State) BeginOps(c *Command) {
-	s.producers.now = c.TimeMs
+	s.producers.now, s.timed = c.TimeMs, c.ConfirmsTime()
 	if c.version >= VersionProducerExpiry {
 		s.producers.startTrackingUse()
 	}
@@ -129,7 +130,7 @@ func (s *State) placeCommitted(p *producer, h *batch.Header, leaderMs int64) Res
 
 // place gives a batch the next offsets of the log.
 func (s *State) place(h *batch.Header, leaderMs int64) Result {
-	h.BaseOffset, h.Epoch, h.AppendTime = s.Next, s.Epoch, max(leaderMs, s.LastAppend)
+	h.BaseOffset, h.Epoch, h.AppendTime = s.Next, s.Epoch, max(leaderMs, s.LastAppend, s.Keys.Clock)
 	s.Next, s.LastAppend = h.Next(), h.AppendTime
 	return Result{A: uint64(h.BaseOffset)}
 }

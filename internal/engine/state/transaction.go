@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"encoding/binary"
 	"maps"
 	"math"
@@ -170,6 +171,8 @@ func (s *State) ApplyTransaction(store keyindex.Store, o Op, leaderMs int64) (r 
 		return Result{Code: protocol.CodeInvalidRequest}, nil, nil //nolint:nilerr // the replica can continue
 	}
 	s.useTransactions()
+	k := s.beginKeyOperation(store, leaderMs)
+	defer func() { err = cmp.Or(k.err, err) }()
 	switch o.code {
 	case codeTransactionBegin:
 		open, r := s.findOrCreate(t, leaderMs)
@@ -180,7 +183,7 @@ func (s *State) ApplyTransaction(store keyindex.Store, o Op, leaderMs int64) (r 
 	case codeTransactionPrepare:
 		var part wire.TransactionPart
 		if number := d.u64(); number != 0 && part.Decode(d.b[d.at:]) == nil {
-			return s.prepare(store, t, number, &part, leaderMs)
+			return s.prepare(k, t, number, &part)
 		}
 		return Result{Code: protocol.CodeInvalidRequest}, nil, nil
 	}
@@ -188,7 +191,7 @@ func (s *State) ApplyTransaction(store keyindex.Store, o Op, leaderMs int64) (r 
 	if marked {
 		s.trackMarkers()
 	}
-	if batches, err = s.endTransaction(store, t, o.Commits(), leaderMs); err != nil {
+	if batches, err = s.endTransaction(k, t, o.Commits()); err != nil {
 		return Result{}, nil, err
 	}
 	if marked {
@@ -215,9 +218,9 @@ func (s *State) findOrCreate(t Transaction, leaderMs int64) (*openTransaction, R
 	return &openTransaction{Transaction: t}, Result{}
 }
 
-func (s *State) endTransaction(store keyindex.Store, t Transaction, commit bool, leaderMs int64) (batches []byte, err error) {
+func (s *State) endTransaction(k *keyOperation, t Transaction, commit bool) (batches []byte, err error) {
 	table := &s.transactions
-	table.remember(t, leaderMs)
+	table.remember(t, k.leaderMs)
 	open := table.open[t.Producer]
 	if open == nil || open.Number != t.Number {
 		return nil, nil
@@ -232,7 +235,7 @@ func (s *State) endTransaction(store keyindex.Store, t Transaction, commit bool,
 	}
 	table.summarise()
 	if s.Keys.Compacted {
-		return s.endIntents(store, open, commit, leaderMs)
+		return s.endIntents(k, open, commit)
 	}
 	return nil, nil
 }

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -69,8 +68,8 @@ func (s *State) isDuplicate(h *batch.Header) bool {
 }
 
 // prepare applies a TransactionPrepare. It checks everything before it changes anything.
-func (s *State) prepare(store keyindex.Store, id Transaction, number uint64, part *wire.TransactionPart, leaderMs int64) (r Result, batches []byte, err error) {
-	t, r := s.findOrCreate(id, leaderMs)
+func (s *State) prepare(k *keyOperation, id Transaction, number uint64, part *wire.TransactionPart) (r Result, batches []byte, err error) {
+	t, r := s.findOrCreate(id, k.leaderMs)
 	if t == nil || t.part == number {
 		return r, nil, nil
 	}
@@ -86,14 +85,15 @@ func (s *State) prepare(store keyindex.Store, id Transaction, number uint64, par
 	}
 	switch {
 	case s.compacts():
-		r, err = s.prepareIntents(store, t, number, part, leaderMs)
+		r, err = s.prepareIntents(k, t, number, part)
+		batches = k.batches
 	case len(part.Checks) > 0:
 		r = refusal(protocol.CodeInvalidRequest, notCompacted)
 	case len(headers) > 0 && s.transactions.full():
 		r = refusal(protocol.CodeLimitExceeded, tooManyRanges)
 	default:
 		for i, b := range part.Batches {
-			batches = s.appendStamped(batches, b, &headers[i], leaderMs)
+			batches = s.appendStamped(batches, b, &headers[i], k.leaderMs)
 			s.transactions.add(t, headers[i].BaseOffset, s.Next)
 		}
 	}

@@ -27,6 +27,7 @@ const (
 	sequenceReused
 	indexBehind
 	compactionChanging
+	roomPending
 )
 
 var transactionRefusals = map[uint64]string{
@@ -51,6 +52,7 @@ var transactionRefusals = map[uint64]string{
 	jobPending:         "another transaction is finishing the job",
 	sequenceReused:     "the batch has a sequence number that an earlier transaction has used",
 	indexBehind:        "conditions and leases must wait until the partition's open Kafka transactions have ended and its keys are indexed",
+	roomPending:        "the partition has no room until open transactions have ended and expired keys are removed",
 	compactionChanging: "the partition is changing its kind of compaction",
 }
 
@@ -60,6 +62,9 @@ func refusal(code protocol.Code, why uint64) Result { return Result{Code: code, 
 func (r Result) transactionErr(o Op) *protocol.Error {
 	if r.Code == 0 || o.code == codeCursorAck { // that operation has its activation in B
 		return nil
+	}
+	if r.B == tooManyTransactions && o.preparesNative() { // they end in a moment, so the client runs this one again
+		r.Code = protocol.CodeTransactionConflict
 	}
 	if text, ok := transactionRefusals[r.B]; ok {
 		return protocol.Errorf(r.Code, "%s", text)

@@ -1,8 +1,6 @@
 package state
 
 import (
-	"hash/fnv"
-
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -22,7 +20,7 @@ const (
 type intents struct {
 	batches uint32
 	size    intentSize
-	keys    map[uint64]lockMode // by hashKey
+	keys    map[uint64]lockMode // by keyindex.HashKey
 }
 
 // intentSize is what counts against the bounds on intents.
@@ -34,78 +32,6 @@ func (a intentSize) plus(b intentSize) intentSize {
 
 func (a intentSize) within(times uint64) bool {
 	return a.writes+a.checks <= times*MaxIntentRecords && a.bytes <= times*MaxIntentBytes
-}
-
-// lockMode says how a transaction uses a key. A read lock keeps the key's revision, so it conflicts with any other
-// write. Write locks alone do not conflict with each other: the later commit wins, as Kafka's clients expect. Partitions
-// apply commits in different orders, so a write that must be serialisable takes both locks.
-type lockMode uint8
-
-const (
-	readLock lockMode = 1 << iota
-	writeLock
-)
-
-// lockCount is the number of transactions that hold a key in each mode.
-type lockCount struct{ readers, writers int32 }
-
-func (c lockCount) plus(m lockMode, n int32) lockCount {
-	return lockCount{c.readers + n*int32(m&readLock), c.writers + n*int32(m&writeLock>>1)}
-}
-
-// lockTable sums up the intents of all open transactions. Keys with the same hash share a lock, which can only cause
-// an unnecessary conflict.
-type lockTable struct {
-	keys map[uint64]lockCount // nil while there are none
-	size intentSize
-}
-
-func hashKey(key []byte) uint64 {
-	h := fnv.New64a()
-	_, _ = h.Write(key) // a hash never fails
-	return h.Sum64()
-}
-
-// conflicts reports whether others keep the holder of own from locking a key.
-func (l *lockTable) conflicts(own *intents, key uint64, m lockMode) bool {
-	others := l.keys[key].plus(own.keys[key], -1)
-	return m&writeLock != 0 && others.readers > 0 || m&readLock != 0 && others.writers > 0
-}
-
-// blocks reports whether a transaction depends on a key that is written outside any transaction.
-func (l *lockTable) blocks(writes []keyindex.Write) bool {
-	for i := 0; len(l.keys) > 0 && i < len(writes); i++ {
-		if l.keys[hashKey(writes[i].Key)].readers > 0 {
-			return true
-		}
-	}
-	return false
-}
-
-func (l *lockTable) acquire(own *intents, keys map[uint64]lockMode, size intentSize) {
-	if l.keys == nil {
-		l.keys = map[uint64]lockCount{}
-	}
-	if own.keys == nil {
-		own.keys = make(map[uint64]lockMode, len(keys))
-	}
-	for key, m := range keys {
-		l.keys[key] = l.keys[key].plus(m&^own.keys[key], 1)
-		own.keys[key] |= m
-	}
-	own.size, l.size = own.size.plus(size), l.size.plus(size)
-}
-
-func (l *lockTable) release(own *intents) {
-	for key, m := range own.keys {
-		if l.keys[key] = l.keys[key].plus(m, -1); l.keys[key] == (lockCount{}) {
-			delete(l.keys, key)
-		}
-	}
-	l.size = l.size.plus(intentSize{-own.size.writes, -own.size.checks, -own.size.bytes})
-	if len(l.keys) == 0 {
-		l.keys = nil // a map never shrinks
-	}
 }
 
 // intentRequest is what one operation adds to the intents of a transaction.
@@ -123,7 +49,7 @@ type intentRequest struct {
 func (q *intentRequest) decode() Result {
 	q.keys, q.size.checks = map[uint64]lockMode{}, uint64(len(q.checks))
 	for _, c := range q.checks {
-		q.keys[hashKey(c.Key)] |= readLock
+		q.keys[keyindex.HashKey(c.Key)] |= readLock
 	}
 	for _, b := range q.batches {
 		h, _ := batch.ParseHeader(b) // it has been checked
@@ -144,21 +70,32 @@ func (q *intentRequest) decode() Result {
 		if w.Conditional || q.exclusive {
 			mode |= readLock
 		}
-		q.keys[hashKey(w.Key)] |= mode
+		q.keys[keyindex.HashKey(w.Key)] |= mode
 	}
 	return Result{}
 }
 
+// usedKeys returns the keys that the request writes or checks.
+func (q *intentRequest) usedKeys() [][]byte {
+	keys := keysOf(q.writes)
+	for _, c := range q.checks {
+		keys = append(keys, c.Key)
+	}
+	return keys
+}
+
 // checkIntents returns why a transaction cannot add the intents, or the zero result.
-func (s *State) checkIntents(store keyindex.Store, t *openTransaction, q *intentRequest, leaderMs int64) (r Result, err error) {
+func (s *State) checkIntents(k *keyOperation, t *openTransaction, q *intentRequest) (r Result, err error) {
 	locks := &s.transactions.locks
 	if r = q.decode(); r.Code != 0 {
 		return r, nil
 	}
-	if !t.intents.size.plus(q.size).within(1) || !locks.size.plus(q.size).within(intentsPerPartition) {
+	switch crowded := !locks.size.plus(q.size).within(intentsPerPartition); {
+	case crowded && q.exclusive && s.safeguards:
+		return refusal(protocol.CodeTransactionConflict, roomPending), nil
+	case crowded || !t.intents.size.plus(q.size).within(1):
 		return refusal(protocol.CodeLimitExceeded, tooManyIntents), nil
-	}
-	if !s.indexIsCurrent() && (len(q.checks) > 0 || keyindex.DependOnIndex(q.writes)) {
+	case !s.indexIsCurrent() && (len(q.checks) > 0 || keyindex.DependOnIndex(q.writes)):
 		return refusal(protocol.CodeTransactionConflict, indexBehind), nil
 	}
 	for key, m := range q.keys {
@@ -166,52 +103,82 @@ func (s *State) checkIntents(store keyindex.Store, t *openTransaction, q *intent
 			return refusal(protocol.CodeTransactionConflict, keyLocked), nil
 		}
 	}
-	// A commit cannot be refused, so the size limit is checked here, as if all open transactions had added their keys.
-	future := s.Keys
-	future.Keys, future.Bytes = future.Keys+locks.size.writes, future.Bytes+locks.size.bytes
-	x := keyindex.Begin(store, &future)
+	x := k.index()
+	r = k.checkKeys(x, q)
+	return r, x.Finish()
+}
+
+// checkKeys is the part of checkIntents that uses the key index.
+func (k *keyOperation) checkKeys(x *keyindex.Index, q *intentRequest) Result {
+	if k.Keys.HasClock() && k.indexIsCurrent() {
+		deleted, pinned := x.Ended(q.usedKeys())
+		if k.appendTombstones(x, deleted); pinned { // overlapping transactions must not keep a key alive
+			return refusal(protocol.CodeTransactionConflict, keyLocked)
+		}
+	}
 	changed := x.Rejects(q.writes) != 0
 	for _, c := range q.checks {
 		changed = changed || x.Revision(c.Key) != c.Revision
 	}
-	switch {
-	case changed && !bug("bug.ignore-conditions"):
-		r = refusal(protocol.CodeConditionFailed, keyChanged)
-	case !x.Fits(&batch.Header{Epoch: s.Epoch, AppendTime: max(leaderMs, s.LastAppend)}, q.writes):
-		r = refusal(protocol.CodeLimitExceeded, keysFull)
+	if changed && !bug("bug.ignore-conditions") {
+		return refusal(protocol.CodeConditionFailed, keyChanged)
 	}
-	return r, x.Err()
+	// A commit cannot be refused, so the size limit is checked here, as if all open transactions had added their keys.
+	switch code := k.makeRoom(x, q.writes, k.transactions.locks.size); {
+	case code == 0:
+		return Result{}
+	case code == protocol.CodeOverloaded, k.safeguards && q.exclusive && k.fits(q.writes, k.transactions.kafkaIntents()):
+		return refusal(protocol.CodeTransactionConflict, roomPending)
+	}
+	return refusal(protocol.CodeLimitExceeded, keysFull)
+}
+
+// kafkaIntents returns the size of the intents that may stay for minutes.
+func (table *transactionTable) kafkaIntents() (size intentSize) {
+	for _, t := range table.open {
+		if t.part != OnlyPart {
+			size = size.plus(t.intents.size)
+		}
+	}
+	return size
 }
 
 // storeIntents adds intents that have passed checkIntents.
-func (s *State) storeIntents(store keyindex.Store, t *openTransaction, q *intentRequest) error {
-	x := keyindex.Begin(store, &s.Keys)
+func (s *State) storeIntents(k *keyOperation, t *openTransaction, q *intentRequest) error {
+	x := k.index()
 	for _, b := range q.batches {
 		x.PutIntent(t.Producer, t.intents.batches, b)
 		t.intents.batches++
+	}
+	if s.Keys.HasClock() && s.indexIsCurrent() { // checkKeys has then deleted those that have ended
+		for _, key := range q.usedKeys() {
+			if hash := keyindex.HashKey(key); q.keys[hash]&readLock != 0 && x.Pin(key) {
+				q.keys[hash] |= pinLock
+			}
+		}
 	}
 	s.transactions.locks.acquire(&t.intents, q.keys, q.size)
 	return x.Finish()
 }
 
-func (s *State) prepareIntents(store keyindex.Store, t *openTransaction, number uint64, part *wire.TransactionPart, leaderMs int64) (Result, error) {
+func (s *State) prepareIntents(k *keyOperation, t *openTransaction, number uint64, part *wire.TransactionPart) (Result, error) {
 	q := intentRequest{batches: part.Batches, checks: part.Checks, exclusive: number == OnlyPart}
-	if r, err := s.checkIntents(store, t, &q, leaderMs); r.Code != 0 || err != nil {
+	if r, err := s.checkIntents(k, t, &q); r.Code != 0 || err != nil {
 		return r, err
 	}
-	return Result{}, s.storeIntents(store, t, &q)
+	return Result{}, s.storeIntents(k, t, &q)
 }
 
 // appendIntent is [State.AppendKeys] for a batch that concerns a transaction. The batch gets its offsets at the commit.
 // The result has the lowest offset that it can get, which is exact unless others write to the partition meanwhile.
-func (s *State) appendIntent(store keyindex.Store, b []byte, h *batch.Header, leaderMs int64) (r Result, err error) {
+func (s *State) appendIntent(k *keyOperation, b []byte, h *batch.Header) (r Result, err error) {
 	t, r := s.transactionOf(h)
 	if t == nil {
 		return r, nil
 	}
 	q := intentRequest{batches: [][]byte{b}}
 	if !s.isDuplicate(h) {
-		if r, err = s.checkIntents(store, t, &q, leaderMs); r.Code == protocol.CodeTransactionConflict {
+		if r, err = s.checkIntents(k, t, &q); r.Code == protocol.CodeTransactionConflict {
 			r.Code = protocol.CodeOverloaded // the client sends the batch again, and read locks are brief
 		}
 		if r.Code != 0 || err != nil {
@@ -227,7 +194,7 @@ func (s *State) appendIntent(store keyindex.Store, b []byte, h *batch.Header, le
 	}
 	p.record(rejectedBit, uint64(h.Count)) // like a rejected batch, it has no offsets
 	t.sequences += uint64(h.Count)
-	err = s.storeIntents(store, t, &q)
+	err = s.storeIntents(k, t, &q)
 	return s.intentResult(t, h, Result{A: uint64(s.Next) + t.intents.size.writes}), err
 }
 
@@ -243,9 +210,8 @@ func (s *State) intentResult(t *openTransaction, h *batch.Header, legacy Result)
 }
 
 // endIntents deletes the intents of a transaction. If it commits, they become stamped batches for the log.
-func (s *State) endIntents(store keyindex.Store, t *openTransaction, commit bool, leaderMs int64) (batches []byte, err error) {
-	s.transactions.locks.release(&t.intents)
-	x := keyindex.Begin(store, &s.Keys)
+func (s *State) endIntents(k *keyOperation, t *openTransaction, commit bool) (batches []byte, err error) {
+	x := k.index()
 	for n := range t.intents.batches {
 		b := x.RemoveIntent(t.Producer, n)
 		if b == nil || !commit {
@@ -262,10 +228,16 @@ func (s *State) endIntents(store keyindex.Store, t *openTransaction, commit bool
 			continue
 		}
 		h, _ := batch.ParseHeader(b) // it has been checked or built
-		batches = s.appendStamped(batches, b, &h, leaderMs)
+		if s.Keys.IsBucket() {
+			k.deleteEnded(x, writes)
+		}
+		k.batches = s.appendStamped(k.batches, b, &h, k.leaderMs)
 		if s.noteCommitted(s.Next); s.Keys.IsBucket() { // otherwise followLog indexes it
 			x.Append(&h, writes)
 		}
 	}
-	return batches, x.Finish()
+	for _, hash := range s.transactions.locks.release(&t.intents) {
+		x.Unpin(hash)
+	}
+	return k.batches, x.Finish()
 }

@@ -154,7 +154,7 @@ func TestAKeyKeepsTheRevisionThatATransactionRequires(t *testing.T) {
 	require.Equal(t, protocol.CodeTransactionConflict, p.prepare(3, p.writes("k", attr.KeyOptions{})))
 	plain := p.writes("k", attr.KeyOptions{}).Batches[0]
 	h, _ := batch.ParseHeader(plain)
-	r, _, err := p.s.AppendKeys(&p.store, plain, &h, 1)
+	r, _, _, err := p.s.AppendKeys(&p.store, plain, &h, 1)
 	require.NoError(t, err)
 	require.Equal(t, protocol.CodeOverloaded, r.Code)
 

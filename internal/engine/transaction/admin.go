@@ -44,13 +44,17 @@ func (c *Coordinator) Abort(ctx context.Context, id string) error {
 	})
 }
 
-// IsOpen reports whether the coordinator will still end a transaction. If it will not, a partition that has the
+// Check reports whether the coordinator will still end a transaction. If it will not, a partition that has the
 // transaction open must abort it; see invariant 3.
-func (c *Coordinator) IsOpen(ctx context.Context, producer protocol.ProducerID, number uint64) (open bool, err error) {
+func (c *Coordinator) Check(ctx context.Context, producer protocol.ProducerID, number uint64) (out wire.CheckTransactionOK, err error) {
 	s, err := c.stores.Get(ctx, PartitionOfProducer(producer))
 	if err != nil {
-		return false, err
+		return out, err
 	}
-	s.each(false, func(t *entry) { open = open || t.Writer == producer && t.Number == number })
-	return open, s.Confirm(ctx)
+	s.each(false, func(t *entry) {
+		if t.Writer == producer && t.Number == number {
+			out.Open, out.Committed = true, t.committed()
+		}
+	})
+	return out, s.Confirm(ctx)
 }

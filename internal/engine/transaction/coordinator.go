@@ -17,13 +17,15 @@ import (
 // Partition is a replica of the transactions topic.
 type Partition = coordinator.Partition
 
-// Config connects a Coordinator to the broker. All fields but MaxTimeout and Registerer are required.
+// Config connects a Coordinator to the broker. All fields but Compacted, MaxTimeout and Registerer are required.
 type Config struct {
 	// Partition returns the local replica of a partition of the transactions topic, if there is one.
 	Partition func(protocol.Partition) (Partition, bool)
 	// Apply has the leader of any partition commit an operation. It retries until the operation succeeds, is refused or
 	// ctx ends.
 	Apply func(ctx context.Context, to protocol.TopicPartition, o state.Op) error
+	// Compacted reports whether a topic is compacted. It must not block.
+	Compacted func(protocol.TopicID) bool
 	// Offline returns an error if a partition cannot have a leader until a broker returns. It must not block.
 	Offline    func(protocol.TopicPartition) error
 	Now        func() time.Time // the time that the brokers agree on; timeouts use the monotonic clock

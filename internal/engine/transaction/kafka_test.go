@@ -134,7 +134,7 @@ func TestADeposedCoordinatorDoesNotAnswerFromMemory(t *testing.T) {
 		w.deposed.Store(true)
 		_, err = w.end(p, true, false) // this may be meant for a transaction that only the successor knows
 		requireCode(w, protocol.CodeNotLeader, err)
-		_, err = w.IsOpen(w.Context(), p.ID, 2)
+		_, err = w.Check(w.Context(), p.ID, 2)
 		requireCode(w, protocol.CodeNotLeader, err)
 	})
 }

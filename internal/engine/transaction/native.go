@@ -97,21 +97,13 @@ func (t *entry) prepare(id state.Transaction, parts []wire.TransactionPart, writ
 	if s.Await(context.Background(), written) != nil {
 		return
 	}
-	group, ctx := errgroup.WithContext(s.Context())
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(s.Context())
 	defer cancel()
 	go func() {
 		_ = s.Await(ctx, decided) // the timer or an operator may abort the transaction first
 		cancel()
 	}()
-	group.SetLimit(maxParallel)
-	for i := range parts {
-		p := &parts[i]
-		group.Go(func() error {
-			return s.c.cfg.Apply(ctx, protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, state.TransactionPrepare(id, state.OnlyPart, p))
-		})
-	}
-	err := group.Wait()
+	err := s.c.prepareParts(ctx, id, parts)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -123,6 +115,36 @@ func (t *entry) prepare(id state.Transaction, parts []wire.TransactionPart, writ
 	default:
 		t.abort(protocol.Errorf(protocol.CodeUnavailable, "%v", err))
 	}
+}
+
+// prepareParts prepares the compacted partitions before the others. A conflict over keys then leaves no aborted records
+// in any log, whose partition would have to remember them until retention removes them.
+func (c *Coordinator) prepareParts(ctx context.Context, id state.Transaction, parts []wire.TransactionPart) error {
+	var keys, logs []*wire.TransactionPart
+	publishes := false
+	for i := range parts {
+		if p := &parts[i]; len(p.Checks) > 0 || c.cfg.Compacted != nil && c.cfg.Compacted(p.Topic) {
+			keys = append(keys, p)
+		} else {
+			logs, publishes = append(logs, p), publishes || len(p.Batches) > 0
+		}
+	}
+	if !publishes {
+		keys, logs = append(keys, logs...), nil
+	}
+	for _, round := range [][]*wire.TransactionPart{keys, logs} {
+		group, ctx := errgroup.WithContext(ctx)
+		group.SetLimit(maxParallel)
+		for _, p := range round {
+			group.Go(func() error {
+				return c.cfg.Apply(ctx, protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, state.TransactionPrepare(id, state.OnlyPart, p))
+			})
+		}
+		if err := group.Wait(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // outcome returns the decision on a transaction once it is committed. It takes store.mu itself. It also waits a while

@@ -89,9 +89,9 @@ func TestASuccessorFinishesWhatWasDecided(t *testing.T) {
 		requireCode(w, protocol.CodeInvalidTransactionState, w.Abort(w.Context(), SessionID(7)))
 		w.failover()
 		left := w.data[1].OpenTransactions()[0]
-		open, err := w.IsOpen(w.Context(), left.Producer, left.Number)
+		status, err := w.Check(w.Context(), left.Producer, left.Number)
 		require.NoError(w, err)
-		require.True(w, open, "the partition must not abort it as an orphan")
+		require.True(w, status.Open, "the partition must not abort it as an orphan")
 
 		w.stalled[1].Store(nil)
 		time.Sleep(time.Second)

@@ -36,8 +36,11 @@ func (a *applier) appendKeys(b []byte, h *batch.Header, leaderMs int64) (state.R
 	if err := a.beginKeys(); err != nil {
 		return state.Result{}, false, err
 	}
-	r, ok, err := a.st.AppendKeys(a.keys, b, h, leaderMs)
-	return r, ok, a.m.keys.Load().describe(err)
+	r, ok, tombstones, err := a.st.AppendKeys(a.keys, b, h, leaderMs)
+	if err != nil {
+		return r, false, a.m.keys.Load().describe(err)
+	}
+	return r, ok, a.appendStamped(tombstones, leaderMs)
 }
 
 // changeKeys applies an operation on the key index, and appends the tombstones of the keys that it deletes.

@@ -136,13 +136,13 @@ func replayOp(st *state.State, keys keyindex.Store, o state.Op, leaderMs int64) 
 	switch {
 	case invalid != nil:
 	case st.Keys.Compacted:
-		_, counts, err = st.AppendKeys(keys, o.Payload(), &h, leaderMs)
+		_, counts, b, err = st.AppendKeys(keys, o.Payload(), &h, leaderMs)
 	default:
 		_, counts = st.Append(&h, leaderMs)
 	}
 	if counts {
-		b = slices.Clone(o.Payload())
-		batch.Stamp(b, h.BaseOffset, h.Epoch, h.AppendTime)
+		b = slices.Concat(b, o.Payload())
+		batch.Stamp(b[len(b)-len(o.Payload()):], h.BaseOffset, h.Epoch, h.AppendTime)
 	}
 	return b, err
 }

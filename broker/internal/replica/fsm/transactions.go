@@ -114,3 +114,13 @@ func (m *Machine) JobAcks(subscription string) map[protocol.Offset]bool {
 	defer m.mu.RUnlock()
 	return m.st.JobAcks(subscription)
 }
+
+// LockHolders is state.State.LockHolders.
+func (m *Machine) LockHolders(keys state.KeySet) []state.LockHolder {
+	if !m.transactional.Load() {
+		return nil
+	}
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.st.LockHolders(keys)
+}

@@ -35,6 +35,7 @@ func (p *Partition) Append(ctx context.Context, b []byte, done func(Ack)) error 
 	if err := p.checkDisk(b); err != nil {
 		return err
 	}
+	defer p.keyQueue.AdmitWrite(ctx, p.fsm, b)()
 	o := state.Append(b)
 	if p.full() {
 		o = state.RefuseAppend(b)
@@ -50,6 +51,13 @@ func (p *Partition) Prepare(ctx context.Context, o state.Op) error {
 	}
 	if p.full() && len(o.PreparedBatches()) > 0 {
 		return state.ErrFull
+	}
+	if p.keys.Load() != nil {
+		release, err := p.keyQueue.AdmitPrepare(o)
+		if err != nil {
+			return err
+		}
+		defer release()
 	}
 	answered := make(chan error, 1)
 	if err := p.pushWithSpace(ctx, op{Op: o, reply: func(_ state.Result, err error) { answered <- err }}); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyqueue"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -26,6 +27,7 @@ type Partition struct {
 	space       *semaphore.Weighted // bytes of batches accepted and not yet answered
 	maintenance maintenance
 	keys        atomic.Pointer[keyindex.Config] // nil unless the topic is compacted
+	keyQueue    keyqueue.Queue
 
 	queueRetention queueRetention
 	diskLow        atomic.Bool // see SetDiskReserve
@@ -192,6 +194,17 @@ func (p *Partition) Status() Status {
 
 // FSM returns the state machine, for reads.
 func (p *Partition) FSM() *fsm.Machine { return p.fsm }
+
+// KeyQueue returns the queue in which the writers of contended keys wait.
+func (p *Partition) KeyQueue() *keyqueue.Queue { return &p.keyQueue }
+
+// AgreedTime returns the time in Unix milliseconds, or 0 while the brokers do not agree on it.
+func (p *Partition) AgreedTime() int64 {
+	if !p.cfg.TimeKnown() {
+		return 0
+	}
+	return p.cfg.Now().UnixMilli()
+}
 
 // TP names the partition.
 func (p *Partition) TP() protocol.TopicPartition { return p.cfg.TP }

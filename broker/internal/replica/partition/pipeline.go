@@ -148,6 +148,9 @@ func putOps(ops *[]op) {
 func (p *Partition) offer(f *epochPipeline, ops []op) (*raftnode.Proposal, bool) {
 	b := builders.Get().(*state.Builder)
 	b.Reset(p.cfg.Version(), f.epoch, p.cfg.Now().UnixMilli())
+	if p.keys.Load() != nil && p.cfg.TimeKnown() {
+		b.ConfirmTime()
+	}
 	for i := range ops {
 		b.Add(ops[i].Op)
 	}

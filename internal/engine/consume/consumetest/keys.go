@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyqueue"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -41,11 +42,33 @@ func (p *Partition) apply(o state.Op) state.Result {
 	if err != nil {
 		panic(err) // a store in memory does not fail
 	}
+	p.storeAll(batches)
+	return r
+}
+
+// storeAll appends stamped batches to the log.
+func (p *Partition) storeAll(batches []byte) {
 	for h, err := batch.ParseHeader(batches); err == nil; h, err = batch.ParseHeader(batches) {
 		p.store(h, batches[:h.Length:h.Length])
 		batches = batches[h.Length:]
 	}
-	return r
+}
+
+// KeyQueue implements keyserver.Partition.
+func (p *Partition) KeyQueue() *keyqueue.Queue { return &p.keyQueue }
+
+// AgreedTime implements keyserver.Partition with the time given to SetTime.
+func (p *Partition) AgreedTime() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.time
+}
+
+// LockHolders implements keyserver.Partition.
+func (p *Partition) LockHolders(keys state.KeySet) []state.LockHolder {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.st.LockHolders(keys)
 }
 
 // Write appends the records as one compressed batch, and returns its first offset.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyqueue"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -20,6 +21,8 @@ import (
 
 // Partition is a partition that is led here until Lose is called.
 type Partition struct {
+	keyQueue keyqueue.Queue
+
 	ends     sync.Mutex // before mu: one proposal that is under way ends after the other
 	mu       sync.Mutex
 	st       state.State
@@ -204,7 +207,9 @@ func (p *Partition) Put(b []byte) (protocol.Offset, bool, error) {
 // admit applies a batch to the state, and reports whether it belongs in the log. A rejection is an error.
 func (p *Partition) admit(b []byte, h *batch.Header) (r state.Result, ok bool, err error) {
 	if p.st.Keys.Compacted {
-		r, ok, err = p.st.AppendKeys(&p.keys, b, h, p.time)
+		var tombstones []byte
+		r, ok, tombstones, err = p.st.AppendKeys(&p.keys, b, h, p.time)
+		p.storeAll(tombstones)
 	} else {
 		r, ok = p.st.Append(h, p.time)
 	}
