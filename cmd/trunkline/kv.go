@@ -278,21 +278,40 @@ func kvGet(contextFile *string) *cobra.Command {
 
 func kvDelete(contextFile *string) *cobra.Command {
 	var revision uint64
+	var prefix bool
 	cmd := &cobra.Command{
-		Use: "delete BUCKET KEY", Short: "Delete a key", Args: cobra.ExactArgs(2),
+		Use: "delete BUCKET KEY", Short: "Delete a key, or all keys with a prefix", Args: cobra.ExactArgs(2),
 		Long: `Delete a key, and succeed if it has no value. "trunkline topic delete" deletes a whole bucket.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var opts []client.WriteOption
 			if cmd.Flags().Changed("revision") {
 				opts = append(opts, client.IfRevision(client.Revision(revision)))
 			}
-			return withBucket(cmd, *contextFile, args[0], func(ctx context.Context, b *client.Bucket, _ *stallTimer) error {
+			return withBucket(cmd, *contextFile, args[0], func(ctx context.Context, b *client.Bucket, stall *stallTimer) error {
+				if prefix {
+					stall.pause()
+					return deletePrefix(ctx, b, args[1])
+				}
 				return b.Delete(ctx, args[1], opts...)
 			})
 		},
 	}
 	cmd.Flags().Uint64Var(&revision, "revision", 0, "fail unless the key has this revision")
+	cmd.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that begin with KEY")
+	cmd.MarkFlagsMutuallyExclusive("prefix", "revision")
 	return cmd
+}
+
+// deletePrefix gives up only when callTimeout has passed without progress.
+func deletePrefix(ctx context.Context, b *client.Bucket, prefix string) error {
+	for {
+		step, cancel := context.WithTimeout(ctx, callTimeout)
+		deleted, err := b.DeletePrefix(step, prefix)
+		timedOut := step.Err() != nil
+		if cancel(); err == nil || deleted == 0 || !timedOut {
+			return err
+		}
+	}
 }
 
 // optionalArg returns argument i, or "" if there is none.

@@ -57,6 +57,9 @@ func TestKVCommands(t *testing.T) {
 
 	require.ErrorIs(t, failureOf(t, "kv delete b bin --revision 1"), client.ErrRevisionMismatch)
 	outputOf(t, "", "kv delete b bin")
+	outputOf(t, "", "kv put b old/1 x")
+	outputOf(t, "", "kv delete b old/ --prefix")
+	require.Empty(t, outputOf(t, "", "kv keys b old/"))
 	require.ErrorIs(t, failureOf(t, "kv get b bin"), client.ErrKeyNotFound)
 	require.ErrorIs(t, failureOf(t, "kv get plain k"), client.ErrNotBucket)
 	require.NotContains(t, outputOf(t, "", "kv list"), "plain")
