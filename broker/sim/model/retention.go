@@ -108,15 +108,14 @@ func (t *topicChecker) checkRoom(call *Call) {
 		return unfinished(m) || m.To > past.From && (m.Outcome != Refused || m.To > call.From)
 	})
 	if t.Calm(past) && !t.during(past, t.Name, Open) && !t.ever(past, func(s Settings) bool { return s.Limit > 0 && live > s.Limit*7/8 }) {
-		t.report("full-without-data", "%v, although only %d bytes are live%s", call, live, tag(!t.Compacted && slices.ContainsFunc(t.messages, unfinished), "beside unfinished messages")+
-			tag(t.bytes(call.To, func(m *Message) bool { return m.Key == Object && t.obsolete(m, call.To) }) > 0, "replaced object"))
+		t.report("full-without-data", "%v, although only %d bytes are live%s", call, live, tag(!t.Compacted && slices.ContainsFunc(t.messages, unfinished), "beside unfinished messages"))
 	}
 }
 
-// obsolete reports whether a message was certainly overwritten, or finished by all subscriptions, before a time.
+// obsolete reports whether a message was certainly overwritten, expired, or finished by all subscriptions, before a time.
 func (t *topicChecker) obsolete(m *Message, by time.Duration) bool {
 	if t.Compacted {
-		return slices.ContainsFunc(t.accepted(), func(o *Message) bool { return o.Key == m.Key && t.precedes(m, o) && o.To < by })
+		return t.expiry(m).To < by || slices.ContainsFunc(t.accepted(), func(o *Message) bool { return o.Key == m.Key && t.precedes(m, o) && o.To < by })
 	}
 	groups := t.groups()
 	for _, group := range groups {

@@ -71,6 +71,7 @@ var actions = []action{
 	{"keys", 10, "put" + onKeys + burst + " ttl?=1s|5s if?=absent|unchanged"},
 	{"keys", 3, "put" + onKeys + " key=$key ttl=1s"},
 	{"keys", 3, "delete" + onKeys + " key=$key if?=unchanged"},
+	{"keys", 1, "delete-prefix app=$app topic=$bucket key=$key"},
 	{"keys", 6, "get" + onKeys + " key=$key at-expiry?"},
 	{"keys", 3, "list" + onKeys + " values? pause?=300ms|1s &"},
 	{"keys", 1, "put" + onKeys + " key=$key spread count=5 size=200K pause?=300ms"}, // a listing needs a page for each
@@ -83,6 +84,7 @@ var actions = []action{
 
 	{"transactions", 8, "transact" + onAny + " key=$key also?=$log,queue,bucket,table read? before-expiry?=0s|1ms|50ms hold?=10ms|2s " +
 		"count?=2|10 abort?"},
+	{"transactions", 2, "contend app=$app topic=$bucket key=$key also?=$log,queue,bucket callers=3|6 read hold=10ms|200ms &"},
 
 	{"streams", 4, "count" + onAny + running + " &"},
 	{"streams", 2, "window" + onLog + running + " &"},

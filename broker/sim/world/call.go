@@ -33,6 +33,7 @@ func init() { // The functions refer to the table.
 		"put": (*call).put, "delete": (*call).put, "get": (*call).get, "list": (*call).list, "watch": (*call).watch,
 		"session": (*call).session, "lock": (*call).lock,
 		"put-object": (*call).putObject, "get-object": (*call).getObject, "delete-object": (*call).deleteObject,
+		"contend": (*call).contend, "delete-prefix": (*call).deletePrefix,
 		"transact": (*call).transact, "count": (*call).count, "window": (*call).window,
 
 		"kafka-produce": (*call).kafkaProduce, "kafka-transact": (*call).kafkaTransact, "kafka-copy": (*call).kafkaCopy,

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/trunkline/trunkline/broker/sim/model"
 	"github.com/trunkline/trunkline/client"
 )
@@ -65,6 +67,33 @@ func (c *call) transact() error {
 			}
 		})
 		return unless(err, errAbort)
+	})
+}
+
+// contend runs several transactions on the same keys at once. The model requires that each of them finishes.
+func (c *call) contend() error {
+	var all errgroup.Group
+	for range c.Int("callers") {
+		all.Go(c.transact)
+	}
+	return all.Wait()
+}
+
+// deletePrefix deletes the keys that begin with one key, which no other key does.
+func (c *call) deletePrefix() error {
+	errNothing := errors.New("no key has the prefix")
+	return c.withBucket(c.topic, func(ctx context.Context, b *client.Bucket) error {
+		m, _ := c.newMessage(c.topic, 0, 0)
+		r := c.newConsumer(model.Getter, "")
+		err := c.inTransaction([]*model.Message{m}, func() error {
+			if n, err := b.DeletePrefix(ctx, m.Key); n > 0 || err != nil {
+				return err
+			}
+			c.deliver(r, model.Delivery{Message: model.Empty, Key: m.Key})
+			return errNothing
+		})
+		c.stop(r, errors.Is(err, errNothing))
+		return unless(err, errNothing)
 	})
 }
 
