@@ -116,7 +116,7 @@ func (s *selection) scanIndex(v *keyindex.View, from, until protocol.Offset) err
 	err := v.Records(from, until, func(r *keyindex.Record) bool {
 		wanted := s.wants(r.Offset, r.Value == nil, &r.Record)
 		if wanted && s.snapshot {
-			wanted, failed = v.IsLatest(r)
+			wanted, failed = v.IsCurrent(r)
 		}
 		if failed != nil || !s.out.hasRoom() || wanted && !s.out.add(&batch.Header{Epoch: r.Epoch, AppendTime: r.AppendTime}, r.Offset, &r.Record) {
 			until = r.Offset

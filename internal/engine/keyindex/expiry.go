@@ -63,6 +63,15 @@ func (v *View) hideEnded(key []byte, e *Entry) error {
 	return err
 }
 
+// IsCurrent reports whether a record of the index is the latest of its key, and not a value that has ended.
+func (v *View) IsCurrent(r *Record) (bool, error) {
+	if r.Value == nil || !v.anyDue() {
+		return v.IsLatest(r)
+	}
+	e, err := v.Entry(r.Key)
+	return e != nil && e.Offset == r.Offset && !e.Deleted, err
+}
+
 // Overdue reports whether the view still has a value that must be gone at a time. The clock is then behind, or a
 // transaction has pinned the key.
 func (v *View) Overdue(key []byte, nowMs int64) (bool, error) {
@@ -106,10 +115,10 @@ func (x *Index) Ended(keys [][]byte) (tombstones []Write, pinned bool) {
 	return s.tombstones, pinned
 }
 
-// AnyDue reports whether some key is due by the clock and has no tombstone yet. It saves most operations the reads of
-// [Index.Ended].
-func (x *Index) AnyDue() bool {
-	s := x.summary
+// AnyDue reports whether a key may have ended without a tombstone. It saves most operations the reads of [Index.Ended].
+func (x *Index) AnyDue() bool { return x.summary.anyDue() }
+
+func (s *Summary) anyDue() bool {
 	return s.HasClock() && (s.pendingFirst < s.pendingEnd || s.firstExpiry <= uint64(s.Clock))
 }
 

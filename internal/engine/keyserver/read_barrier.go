@@ -104,7 +104,7 @@ func (s *Stream) awaitCommit(ctx context.Context, t state.Transaction) error {
 // awaitsExpiry postpones a read that would return a key whose time has come. Hiding the key by the leader's clock alone
 // would be wrong, because a write that renews it may be on its way through the log.
 func (s *Stream) awaitsExpiry(v *keyindex.View, r *request) bool {
-	if r.arrived == 0 || r.err != nil || !v.HasClock() || !overdue(v, r) {
+	if r.arrived == 0 || r.err != nil || !v.HasClock() || s.snapshots[r.Snapshot] != nil || !overdue(v, r) {
 		return false
 	}
 	if v.Clock < r.arrived && r.deadline.IsZero() {
