@@ -323,6 +323,7 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 	b.server, err = native.NewServer(native.Config{
 		API: b.backend.API(), Metadata: b.backend.MetadataView(), Relay: b.relay, ClusterName: b.cfg.Cluster, Version: Version,
 		PeerOverload: func(id protocol.BrokerID) overload.Notice { return overload.Unpack(b.detector.Overload(id)) },
+		MaxStreams:   b.cfg.Limits.MaxStreams,
 		Limits: native.Limits{
 			InFlightBytes: int(capToMemory(16, b.cfg.Limits.ConnInFlight)), DeliverBytes: int(capToMemory(16, connDelivery)),
 			HeartbeatConsumers: consumersPerProcessor * processors,

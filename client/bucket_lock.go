@@ -25,13 +25,6 @@ var errLockKeyChanged = errors.New("its key was deleted or overwritten")
 // lockWatchDelay is how long a lock is held before its key is watched, so that a short critical section opens no stream.
 const lockWatchDelay = 100 * time.Millisecond
 
-// A client watches at most maxLockWatches locks, and reads the others every lockPollInterval. Each watch takes a stream,
-// and a connection that has none left cannot renew leases after a failover.
-const (
-	maxLockWatches   = 1024
-	lockPollInterval = time.Second
-)
-
 // Lock is a lock that has been acquired. It is safe for concurrent use by multiple goroutines.
 //
 // A lock is a key that is bound to a [Session], and it is held for as long as that key has a value. It needs the rights
@@ -221,10 +214,6 @@ func (b *Bucket) lockState(ctx context.Context, key string) (ElectedLeader, erro
 // may have come and gone in between. It stops without an error when the bucket is closed.
 func (b *Bucket) watchKey(ctx context.Context, key string) iter.Seq2[ElectedLeader, error] {
 	return func(yield func(ElectedLeader, error) bool) {
-		if !b.pollKey(ctx, key, yield) {
-			return
-		}
-		defer b.c.lockWatches.Add(-1)
 		fromLeader := watchOption(func(c *consumeConfig) { c.nearest = false })
 		w, err := b.Watch(ctx, WithKeys(Key(key)), fromLeader)
 		if err != nil {
@@ -243,7 +232,7 @@ func (b *Bucket) watchKey(ctx context.Context, key string) iter.Seq2[ElectedLead
 			case e.Kind == WatchReset:
 				reported = false
 				continue
-			case e.Kind == WatchCaughtUp && reported:
+			case e.Kind == WatchCaughtUp && reported, e.Kind == WatchStale, e.Kind == WatchCurrent:
 				continue
 			case e.Kind == WatchPut:
 				state = ElectedLeader{Value: e.Value, Token: e.Revision}
@@ -253,23 +242,6 @@ func (b *Bucket) watchKey(ctx context.Context, key string) iter.Seq2[ElectedLead
 			}
 		}
 	}
-}
-
-// pollKey yields the state of a lock for as long as the client has too many watches. It returns true once it has counted
-// the caller's watch, and false if the iteration is over.
-func (b *Bucket) pollKey(ctx context.Context, key string, yield func(ElectedLeader, error) bool) bool {
-	for b.c.lockWatches.Add(1) > maxLockWatches {
-		b.c.lockWatches.Add(-1)
-		state, err := b.lockState(ctx, key)
-		if errors.Is(err, ErrClosed) || !yield(state, err) || err != nil {
-			return false
-		}
-		if !wait.For(ctx, lockPollInterval) {
-			yield(ElectedLeader{}, contextErr(ctx))
-			return false
-		}
-	}
-	return true
 }
 
 // lockRequest is one call that acquires a lock.

@@ -299,21 +299,16 @@ func TestRefusedGrantsDoNotDelayRenewals(t *testing.T) {
 	})
 }
 
-func TestLocksBeyondTheWatchLimitArePolled(t *testing.T) {
+func TestMoreLocksThanStreamsAreWatched(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		var gets atomic.Int32
-		count := func(_ protocol.BrokerID, r *wire.KeyRequest) bool {
-			if r.Op == wire.KeyGet {
-				gets.Add(1)
-			}
-			return true
+		ctx, b := within(t), bucketB(t, startWithBucket(t, fakebroker.Config{MaxStreams: 16}, 1, wire.TopicConfig{}))
+		for i := range 30 {
+			_, err := b.Lock(ctx, string(rune('A'+i)))
+			require.NoError(t, err)
 		}
-		ctx, b := within(t), bucketB(t, startWithBucket(t, fakebroker.Config{KeyRequest: count}, 1, wire.TopicConfig{}))
-		b.UseUpLockWatches()
 		first, err := b.Lock(ctx, "lock")
 		require.NoError(t, err)
 		time.Sleep(3 * time.Second)
-		require.Greater(t, gets.Load(), int32(2))
 		require.NoError(t, first.Err())
 
 		time.AfterFunc(time.Second/2, func() { assert.NoError(t, b.Delete(ctx, "lock")) })

@@ -62,6 +62,7 @@ type keyStream struct {
 	unsent  []*keyCall // the calls that the current stream has not carried, oldest first
 	lastID  uint64
 	running bool
+	stale   bool      // the last response came from a stale replica
 	lastErr error     // why no response arrives at the moment
 	heard   time.Time // when the last response arrived, or the broker began to owe one
 	unwatch func()    // nil while the broker owes nothing
@@ -243,7 +244,7 @@ func (s *keyStream) session(ctx context.Context, cn *conn.Conn, leader cluster.L
 	s.mu.Unlock()
 	var answered bool
 	var reader sync.WaitGroup
-	reader.Go(func() { cancel(s.readResponses(st, &answered)) })
+	reader.Go(func() { cancel(s.readResponses(st, leader.Stale, &answered)) })
 	cancel(s.writeRequests(ctx, cn, st, leader))
 	st.Abort()
 	reader.Wait()
@@ -256,7 +257,9 @@ func (s *keyStream) session(ctx context.Context, cn *conn.Conn, leader cluster.L
 // writeRequests sends all waiting requests with one write, until the stream ends.
 func (s *keyStream) writeRequests(ctx context.Context, cn *conn.Conn, st *conn.Stream, leader cluster.Leader) error {
 	tp := protocol.TopicPartition{Topic: s.b.topicID, Partition: s.partition}
-	out := wire.AppendFrame(nil, protocol.KindKeyOpen, &wire.KeyOpen{Topic: tp.Topic, Partition: tp.Partition, AnyReplica: leader.AnyReplica})
+	out := wire.AppendFrame(nil, protocol.KindKeyOpen, &wire.KeyOpen{
+		Topic: tp.Topic, Partition: tp.Partition, AnyReplica: leader.AnyReplica, Current: leader.Current,
+	})
 	check := time.NewTicker(ackTimeout / 4)
 	defer check.Stop()
 	for {
@@ -311,7 +314,7 @@ func (s *keyStream) stopWatching() {
 
 // readResponses completes calls until the stream ends. A transient failure of one request ends the stream too, so that
 // cluster.Run finds the right broker and paces the retries. The exception is an overloaded request; see call.
-func (s *keyStream) readResponses(st *conn.Stream, answered *bool) error {
+func (s *keyStream) readResponses(st *conn.Stream, stale bool, answered *bool) error {
 	if _, err := st.Expect(protocol.KindKeyOpenOK); err != nil {
 		return err
 	}
@@ -330,12 +333,12 @@ func (s *keyStream) readResponses(st *conn.Stream, answered *bool) error {
 				return err
 			}
 		}
-		s.complete(&resp, err)
+		s.complete(&resp, stale, err)
 		*answered = true
 	}
 }
 
-func (s *keyStream) complete(resp *wire.KeyResponse, err error) {
+func (s *keyStream) complete(resp *wire.KeyResponse, stale bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.calls[resp.ID]; c != nil {
@@ -343,8 +346,21 @@ func (s *keyStream) complete(resp *wire.KeyResponse, err error) {
 		c.resp, c.err = *resp, err
 		close(c.done)
 	}
-	s.lastErr, s.heard = nil, time.Now()
+	s.lastErr, s.heard, s.stale = nil, time.Now(), stale
 	if len(s.calls) == 0 {
 		s.stopWatching()
 	}
+}
+
+// Stale reports whether the latest [Nearest] read of any partition was answered by a replica that may be more than 5
+// seconds behind its leader. That happens only if the client can reach no other, for example while there is no majority.
+func (b *Bucket) Stale() bool {
+	b.mu.Lock()
+	streams := slices.Collect(maps.Values(b.streams))
+	b.mu.Unlock()
+	return slices.ContainsFunc(streams, func(s *keyStream) bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.stale
+	})
 }

@@ -1,8 +1,8 @@
 package client
 
 import (
+	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -10,8 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/keyfilter"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -30,6 +32,11 @@ const (
 	// tombstone retention, or because a partition lost records. Discard everything that earlier events reported. The
 	// current values follow, and then WatchCaughtUp.
 	WatchReset WatchKind = 4
+	// WatchStale means that a watcher which had caught up may now be missing changes, because it cannot follow a current
+	// replica of some partition. The watcher keeps trying, and loses nothing.
+	WatchStale WatchKind = 5
+	// WatchCurrent ends a WatchStale. It follows the changes that were missing.
+	WatchCurrent WatchKind = 6
 )
 
 // String returns the kind's name.
@@ -43,6 +50,10 @@ func (k WatchKind) String() string {
 		return "caught-up"
 	case WatchReset:
 		return "reset"
+	case WatchStale:
+		return "stale"
+	case WatchCurrent:
+		return "current"
 	}
 	return fmt.Sprintf("watch(%d)", uint8(k))
 }
@@ -67,8 +78,33 @@ func ChangesOnly() WatchOption { return watchOption(func(c *consumeConfig) { c.s
 
 // Watcher follows the keys of a bucket. Events are in order only if a single goroutine receives them.
 type Watcher struct {
-	b *Bucket
-	r *Reader
+	b       *Bucket
+	g       *watchGroup
+	filters []wire.KeyFilter
+	weight  int    // the text of the filters, and filterWeight for each
+	scope   uint64 // see hashScope
+	cursors []*watchCursor
+	wake    chan struct{}   // holds one; passed on while there are more events
+	ctx     context.Context // ends with the watcher, and its cause says why
+	cancel  context.CancelCauseFunc
+	done    chan struct{} // closed when the watcher has left its group
+
+	// The following are guarded by watchGroup.mu.
+	events       []bufferedEvent // see watchBufferBytes
+	resetDue     bool            // WatchReset precedes the events
+	catchingUp   int             // cursors that have not caught up
+	positioned   chan struct{}   // with ChangesOnly, it is closed in place of the first WatchCaughtUp
+	staleCursors int
+	stale        bool // according to the events, including the buffered ones
+}
+
+// bufferedEvent is a record, or else a notice, that waits for Next.
+type bufferedEvent struct {
+	cursor  *watchCursor
+	message *Message // shared among watchers
+	size    int
+	phase   watchPhase
+	notice  WatchKind
 }
 
 // Watch reports the current value of each key, then [WatchCaughtUp], and then every change and deletion. It continues
@@ -94,40 +130,176 @@ type Watcher struct {
 // begins with "$" too. If all filters are exact keys, only their partitions are opened. The nearest replica serves the
 // watch with [FromNearestReplica], or if the bucket was opened for [Nearest] reads.
 //
+// A client's watchers share streams, so it can have 10,000 of them, and one that is not read delays no other. A watcher
+// that is cut off from the changes moves to another replica, or reports [WatchStale], within 15 seconds.
+//
 // Unless [ChangesOnly] is given, Watch does not wait for the brokers, and Next returns their refusals. Closing the
 // bucket closes the watcher.
 func (b *Bucket) Watch(ctx context.Context, opts ...WatchOption) (*Watcher, error) {
-	r, err := b.c.openReader(ctx, b.name, b.watchConfig(opts))
+	cfg := b.watchConfig(opts)
+	w, err := b.newWatcher(ctx, &cfg)
+	if err == nil {
+		err = w.start(ctx, cfg.nearest)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: watch bucket %q: %w", b.name, err)
 	}
-	closeWithBucket := func() {
-		select {
-		case <-b.ctx.Done():
-			_ = r.Close(b.ctx) // a reader has nothing to commit
-		case <-r.s.ctx.Done():
+	return w, nil
+}
+
+func (b *Bucket) newWatcher(ctx context.Context, cfg *consumeConfig) (*Watcher, error) {
+	if b.ctx.Err() != nil {
+		return nil, ErrClosed
+	}
+	t, err := b.c.cluster.Topic(ctx, b.name)
+	if err != nil {
+		return nil, b.c.explainNotFound(ctx, err, protocol.RoleConsume, b.name, "")
+	}
+	defer b.c.cluster.Release(b.name)
+	if t.ID != b.topicID {
+		return nil, protocol.Errorf(protocol.CodeTopicNotFound, "bucket %q was deleted", b.name)
+	}
+	if err := cfg.resolveKeys(t); err != nil {
+		return nil, err
+	}
+	w := &Watcher{b: b, filters: cfg.filters, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	for _, f := range w.filters {
+		w.weight += len(f.Text) + filterWeight
+	}
+	if !keyfilter.IsNothing(w.filters[0]) { // which is random
+		w.scope = w.hashScope()
+	}
+	var start watchProgress
+	if !cfg.start.perKey && cfg.position == "" {
+		start.phase, w.positioned = watchFromEnd, make(chan struct{})
+	}
+	for p := range protocol.Partition(len(t.Partitions)) {
+		if _, listed := slices.BinarySearch(cfg.partitions, p); !listed && len(cfg.partitions) > 0 {
+			continue
+		}
+		c := &watchCursor{watchProgress: start, w: w, partition: p}
+		if int(p) < b.partitions() { // a topic with log compaction can grow
+			c.floor = protocol.Offset(b.seen[p].Load())
+		}
+		w.cursors = append(w.cursors, c)
+	}
+	if cfg.position != "" {
+		err = w.resume(cfg.position)
+	}
+	return w, err
+}
+
+// start puts the cursors on streams. With ChangesOnly, it waits until their offsets are known.
+func (w *Watcher) start(ctx context.Context, nearest bool) error {
+	b, positioned := w.b, w.positioned
+	w.ctx, w.cancel = context.WithCancelCause(b.ctx)
+	w.g = b.c.joinWatchGroup(watchGroupID{b.topicID, nearest}, b.name)
+	w.g.mu.Lock()
+	w.placeCursors()
+	w.g.mu.Unlock()
+	if !b.spawn(w.leaveAtEnd) {
+		w.leaveAtEnd()
+		return ErrClosed
+	}
+	if positioned == nil {
+		return nil
+	}
+	select {
+	case <-positioned:
+		return nil
+	case <-w.ctx.Done():
+	case <-ctx.Done():
+		w.cancel(w.explain(contextErr(ctx)))
+	}
+	return context.Cause(w.ctx)
+}
+
+func (w *Watcher) leaveAtEnd() {
+	defer close(w.done)
+	<-w.ctx.Done()
+	w.g.mu.Lock()
+	w.fail(ErrClosed)
+	w.g.mu.Unlock()
+	w.g.leave()
+}
+
+// The following five methods are called with watchGroup.mu held.
+
+func (w *Watcher) placeCursors() {
+	w.catchingUp = len(w.cursors)
+	for _, c := range w.cursors {
+		w.g.place(c)
+		w.g.schedule(c.partition)
+	}
+}
+
+// fail ends the watcher. Only the first cause counts.
+func (w *Watcher) fail(cause error) {
+	w.cancel(cause)
+	w.events = nil
+	for _, c := range w.cursors {
+		c.detach()
+		w.g.schedule(c.partition)
+	}
+}
+
+// reset makes all partitions start again, so that the application can discard everything at once instead of tracking
+// which partition a key is on.
+func (w *Watcher) reset() {
+	for _, c := range w.cursors {
+		c.detach()
+		c.floor = max(c.floor, c.next)
+		c.watchProgress, c.buffered, c.caughtUp = watchProgress{}, 0, false
+	}
+	for _, e := range w.events {
+		if e.notice == WatchStale || e.notice == WatchCurrent {
+			w.stale = !w.stale
 		}
 	}
-	switch {
-	case r.s.topicID != b.topicID:
-		err = protocol.Errorf(protocol.CodeTopicNotFound, "bucket %q was deleted", b.name)
-	case !b.spawn(closeWithBucket):
-		err = ErrClosed
-	default:
-		return &Watcher{b: b, r: r}, nil
+	if w.positioned != nil { // nobody reads the values before Watch returns
+		close(w.positioned)
 	}
-	return nil, errors.Join(err, r.Close(ctx))
+	w.events, w.resetDue, w.positioned = nil, true, nil
+	wait.Signal(w.wake)
+	w.placeCursors()
+}
+
+func (w *Watcher) enqueue(e bufferedEvent) {
+	w.events = append(w.events, e)
+	wait.Signal(w.wake)
+}
+
+// reportStaleness buffers a notice if one is due. Opposite notices cancel out, which bounds their number.
+func (w *Watcher) reportStaleness() {
+	if w.catchingUp > 0 || w.stale == (w.staleCursors > 0) {
+		return
+	}
+	notice, opposite := WatchCurrent, WatchStale
+	if w.stale = !w.stale; w.stale {
+		notice, opposite = opposite, notice
+	}
+	if last := len(w.events) - 1; last >= 0 && w.events[last].notice == opposite {
+		w.events = w.events[:last]
+		return
+	}
+	w.enqueue(bufferedEvent{notice: notice})
+}
+
+// explain adds to an error why a partition delivers nothing, if one has a reason.
+func (w *Watcher) explain(err error) error {
+	w.g.mu.Lock()
+	defer w.g.mu.Unlock()
+	for _, c := range w.cursors {
+		if c.stream != nil && c.stream.lastErr != nil {
+			return fmt.Errorf("%w (partition %d: %w)", err, c.partition, c.stream.lastErr)
+		}
+	}
+	return err
 }
 
 func (b *Bucket) watchConfig(opts []WatchOption) consumeConfig {
 	cfg := defaultConsume()
-	cfg.start, cfg.watch, cfg.nearest = LatestPerKey(), true, b.reads.consistency == Nearest
-	cfg.floor = func(p protocol.Partition) protocol.Offset {
-		if int(p) >= b.partitions() { // the name has been reused
-			return 0
-		}
-		return protocol.Offset(b.seen[p].Load())
-	}
+	cfg.start, cfg.nearest = LatestPerKey(), b.reads.consistency == Nearest
 	for _, o := range opts {
 		o.applyWatch(&cfg)
 	}
@@ -156,15 +328,49 @@ func (b *Bucket) watchConfig(opts []WatchOption) consumeConfig {
 // Next returns the next event. It blocks until there is one, ctx is done, the watcher is closed ([ErrClosed]), or it
 // fails permanently (for example with [ErrTopicNotFound] or [ErrForbidden]).
 func (w *Watcher) Next(ctx context.Context) (*WatchEvent, error) {
-	m, err := w.r.s.next(ctx)
-	switch {
-	case errors.Is(err, errCaughtUp):
-		return &WatchEvent{Kind: WatchCaughtUp}, nil
-	case errors.Is(err, errReset):
-		return &WatchEvent{Kind: WatchReset}, nil
-	case err != nil:
-		return nil, err
+	for ctx.Err() == nil {
+		switch e, err := w.take(); {
+		case err != nil:
+			return nil, err
+		case e.message != nil:
+			return w.event(*e.message), nil
+		case e.notice != 0:
+			return &WatchEvent{Kind: e.notice}, nil
+		}
+		select {
+		case <-w.wake:
+		case <-w.ctx.Done():
+		case <-ctx.Done():
+		}
 	}
+	wait.Signal(w.wake) // it may have been woken for an event that another caller can have
+	return nil, contextErr(ctx)
+}
+
+// take removes the first event, and returns the zero value if there is none.
+func (w *Watcher) take() (e bufferedEvent, err error) {
+	w.g.mu.Lock()
+	defer w.g.mu.Unlock()
+	switch {
+	case w.ctx.Err() != nil:
+		return e, context.Cause(w.ctx)
+	case w.resetDue:
+		w.resetDue, e.notice = false, WatchReset
+	case len(w.events) > 0:
+		e, w.events[0] = w.events[0], e
+		if w.events = w.events[1:]; e.cursor != nil {
+			e.cursor.pop(&e)
+		}
+	}
+	if len(w.events) > 0 {
+		wait.Signal(w.wake)
+	}
+	return e, nil
+}
+
+func (w *Watcher) event(m Message) *WatchEvent {
+	m.Value = bytes.Clone(m.Value) // the application may change it
+	w.b.c.hooks.messages("", &m)
 	e := &WatchEvent{Kind: WatchPut, Entry: Entry{Key: string(m.Key), Value: m.Value, Revision: Revision(m.Offset + 1), Time: m.AppendTime}}
 	if m.Value == nil {
 		e.Kind = WatchDelete
@@ -179,15 +385,21 @@ func (w *Watcher) Next(ctx context.Context) (*WatchEvent, error) {
 			}
 		}
 	}
-	w.b.observe(m.Partition, e.Revision) // a read that the event prompts must not return an older value
-	return e, nil
+	if int(m.Partition) < w.b.partitions() {
+		w.b.observe(m.Partition, e.Revision) // a read that the event prompts must not return an older value
+	}
+	return e
 }
 
-// Events returns an iterator that calls Next. It stops after yielding any error other than an [*UnreadableError]. When
-// the watcher is closed, it stops without an error.
+// Events returns an iterator that calls Next. It stops after yielding an error. When the watcher is closed, it stops
+// without an error.
 func (w *Watcher) Events(ctx context.Context) iter.Seq2[*WatchEvent, error] {
 	return messages(ctx, w.Next)
 }
 
 // Close closes the watcher.
-func (w *Watcher) Close(ctx context.Context) error { return w.r.Close(ctx) }
+func (w *Watcher) Close(context.Context) error {
+	w.cancel(ErrClosed)
+	<-w.done
+	return nil
+}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
-	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -75,17 +74,24 @@ func TestWatchReportsValuesThenChanges(t *testing.T) {
 func TestWatchResetsAfterMissingADeletion(t *testing.T) {
 	for name, opts := range map[string][]client.WatchOption{"leader": nil, "nearest": {client.FromNearestReplica()}} {
 		runSimulated(t, name, func(t *testing.T) {
-			fc, c, b := watchedBucket(t, 2, wire.TopicConfig{CompactionLagMillis: 1000, TombstoneMillis: 2000})
+			_, c, b := watchedBucket(t, 2, wire.TopicConfig{CompactionLagMillis: 1000, TombstoneMillis: 2000})
 			publishPairs(t, c, "a=1", "b=1", "c=1", "d=1")
 			w := watcherOf(t, b, opts...)
 			expectEvents(t, w, "put a=1", "put b=1", "put c=1", "put d=1", "caught-up =")
 
-			publishPairs(t, c, "a") // is buffered, and lost with the connection
-			time.Sleep(10 * time.Second)
-			for id := range protocol.BrokerID(3) {
-				fc.DropConns(id + 1)
+			old := append([]client.WatchOption{client.ResumeFrom(w.Position())}, opts...)
+			publishPairs(t, c, "a")
+			expectEvents(t, w, "delete a=")
+			time.Sleep(15 * time.Second)
+			recent := append([]client.WatchOption{client.ResumeFrom(w.Position())}, opts...)
+			var others []*client.Watcher // the later ones begin on the same stream as w, and must not be reset with it
+			for range 10 {
+				others = append(others, watcherOf(t, b, recent...))
 			}
-			time.Sleep(5 * time.Second)
+			w = watcherOf(t, b, old...)
+			for _, other := range others {
+				expectEvents(t, other, "caught-up =")
+			}
 			expectEvents(t, w, "reset =")
 			expectEvents(t, w, "put b=1", "put c=1", "put d=1")
 			expectEvents(t, w, "caught-up =")

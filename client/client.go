@@ -48,16 +48,16 @@ type Client struct {
 	overloadPolicy OverloadPolicy // of the client's own producers and of transactions
 
 	limitWarnedAt atomic.Pointer[time.Time] // when it last warned of a limit
-	lockWatches   atomic.Int32              // the streams that watch locks; see maxLockWatches
 
 	rescheduleWarning sync.Once // see checkDelay
 
 	mu   sync.Mutex        // guards the following
 	open map[closer]string // with their topics
 	// producers are those of Publish, by topic.
-	producers map[string]*Producer
-	revisions map[string]seenRevisions // by bucket
-	closed    chan struct{}            // not nil once Close has begun; closed when it is done
+	producers   map[string]*Producer
+	revisions   map[string]seenRevisions // by bucket
+	watchGroups map[watchGroupID]*watchGroup
+	closed      chan struct{} // not nil once Close has begun; closed when it is done
 }
 
 // closer is a producer, subscription or reader.

@@ -41,7 +41,6 @@ type consumer struct {
 	members     map[protocol.BrokerID]*membership // of a subscription, with each leader; nil until they are known
 	first       int                               // of a subscription: partitions that there were when it began
 	ready       []*partitionConsumer              // those with something to deliver, in round-robin order
-	catchingUp  int                               // of a reader: partitions whose latest values are not all delivered
 	err         error                             // ends Receive
 	errs        []error                           // for Receive to tell, one each
 	closing     bool                              // nothing is handed out any more
@@ -96,13 +95,7 @@ func (s *consumer) partition(p protocol.Partition) *partitionConsumer {
 	if s.subscribes() {
 		f.mode = &subscriptionPartition{partitionConsumer: f}
 	} else {
-		r := &readerPartition{partitionConsumer: f, catchingUp: start.perKey}
-		if f.mode = r; s.cfg.floor != nil {
-			r.floor = s.cfg.floor(p)
-		}
-		if start.perKey {
-			s.catchingUp++
-		}
+		f.mode = &readerPartition{partitionConsumer: f, catchingUp: start.perKey}
 	}
 	s.partitions[p] = f
 	return f

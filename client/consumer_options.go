@@ -127,10 +127,8 @@ type consumeConfig struct {
 	optionalKeys bool             // the filters only save traffic, so brokers that lack them may deliver everything
 	compacted    bool
 
-	queueRetention bool // the topic keeps records only for the subscriptions that exist
-	watch          bool // report when all partitions have caught up, and start again if a deletion may have been missed
-	// floor, if set, returns the offset that another replica than the leader must have reached.
-	floor func(protocol.Partition) protocol.Offset
+	queueRetention bool   // the topic keeps records only for the subscriptions that exist
+	position       string // see ResumeFrom
 }
 
 type consumeOption func(*consumeConfig)
@@ -230,8 +228,9 @@ type ReplicaOption interface {
 
 // FromNearestReplica reads each partition from its nearest replica: one in the client's zone (see [WithZone]), or else
 // the one with the lowest round-trip time. That replica may lag behind the leader. If its broker fails, or the replica
-// is removed, reading continues on the next nearest one that has reached the same position, so it never goes back. If
-// no replica can be reached directly, the leader serves.
+// is removed or more than 5 seconds behind, reading continues on the next nearest one that has reached the same position,
+// so it never goes back. If no replica can be reached directly, the leader serves. If only stale ones can, one of those
+// serves, which [Reader.Stale] and [WatchStale] report.
 func FromNearestReplica() ReplicaOption {
 	return consumeOption(func(c *consumeConfig) { c.nearest = true })
 }

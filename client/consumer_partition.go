@@ -73,6 +73,7 @@ type partitionConsumer struct {
 	// These describe the latest stream, from the moment at which its opening frame was built.
 	endStream   context.CancelCauseFunc
 	anyReplica  bool // its broker need not lead, and so may be behind
+	stale       bool // its replica is known to be behind
 	selects     bool // it was opened with a key selection
 	outdated    bool // it is being replaced (see reopen), so nothing that it brings counts
 	keysRefused bool // an optional selection was refused, so the next stream has none
@@ -243,7 +244,7 @@ func (f *partitionConsumer) nextBatch() popResult {
 	}
 	switch {
 	case next.caughtUp:
-		f.mode.(*readerPartition).finishCatchingUp()
+		f.mode.(*readerPartition).catchingUp = false // until now, a new stream would continue with the latest values
 	case next.empty():
 		f.finishBatch(&next.header, len(next.bytes))
 	default:
@@ -308,16 +309,22 @@ func (f *partitionConsumer) returnCredit() {
 
 // message builds what the application gets. Each has memory of its own: else one that is kept would keep others, and their batch.
 func (f *partitionConsumer) message(h *batch.Header, o protocol.Offset, r *batch.Record) *Message {
+	m := newMessage(f.s.topic, f.tp, h, o, r)
+	m.assignment = f.assignment
+	return m
+}
+
+func newMessage(topic string, tp protocol.TopicPartition, h *batch.Header, o protocol.Offset, r *batch.Record) *Message {
 	sequence := h.BaseSequence + protocol.Sequence(o-h.BaseOffset)
 	if h.Sparse && h.Producer == 0 { // the key index does not keep producers
 		sequence = 0
 	}
 	return &Message{
 		Record: decodeRecord(r),
-		Topic:  f.s.topic, Partition: f.partition, Offset: o,
+		Topic:  topic, Partition: tp.Partition, Offset: o,
 		Epoch: h.Epoch, AppendTime: time.UnixMilli(h.AppendTime),
 		ProducerID: h.Producer, ProducerEpoch: h.ProducerEpoch,
-		Sequence: sequence, topicID: f.s.topicID, assignment: f.assignment,
+		Sequence: sequence, topicID: tp.Topic,
 	}
 }
 

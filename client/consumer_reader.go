@@ -79,6 +79,19 @@ func (r *Reader) Messages(ctx context.Context) iter.Seq2[*Message, error] {
 	return messages(ctx, r.s.receive)
 }
 
+// Stale reports whether the reader may be missing records at the moment: a partition has no open stream or, with
+// [FromNearestReplica], no current replica can be reached. The reader keeps trying, and loses nothing.
+func (r *Reader) Stale() bool {
+	r.s.mu.Lock()
+	defer r.s.mu.Unlock()
+	for _, f := range r.s.partitions {
+		if f.stale || !f.streaming && !f.complete {
+			return true
+		}
+	}
+	return false
+}
+
 // Close closes the reader.
 func (r *Reader) Close(ctx context.Context) error {
 	defer r.s.c.unregister(r)

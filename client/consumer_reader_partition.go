@@ -13,17 +13,11 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// A watch's reader reports these through consumer.errs, which keeps them in order with its messages.
-var (
-	errCaughtUp = errors.New("all partitions have delivered their latest values")
-	errReset    = errors.New("all partitions start again with their latest values")
-)
-
 // readerPartition is the consumeMode of a reader, which tracks its own position. Guarded by consumer.mu.
 type readerPartition struct {
 	*partitionConsumer
 	epoch      protocol.Epoch // no batch below received has a later one
-	beyond     bool           // the leader has refused pos: its log ends below it or, for a watch, lacks tombstones
+	beyond     bool           // the leader has refused pos: its log ends below it
 	truncation truncation
 
 	catchingUp bool            // not all of the latest values have been handed out
@@ -46,7 +40,7 @@ func (f *readerPartition) request(o *wire.ConsumeOpen, _ bool) {
 		o.From = wire.From{Kind: wire.FromOffset, Value: uint64(f.pos)}
 	}
 	if o.Keys != nil {
-		o.Keys.Latest, o.Keys.NeedsTombstones = f.catchingUp, f.s.cfg.watch && !f.beyond
+		o.Keys.Latest = f.catchingUp
 		if f.wasOpened && !f.beyond && f.s.cfg.compacted {
 			o.Keys.Since = f.since
 		}
@@ -64,7 +58,7 @@ func (f *readerPartition) attach(ok *wire.ConsumeOpenOK) error {
 	beyond := f.beyond
 	f.beyond = false
 	switch {
-	case f.anyReplica && (beyond || ok.Next < f.floor), beyond && (ok.Epoch < f.epoch || ok.Next >= f.pos && !f.s.cfg.watch):
+	case f.anyReplica && (beyond || ok.Next < f.floor), beyond && (ok.Epoch < f.epoch || ok.Next >= f.pos):
 		return cluster.Retry(fmt.Errorf("the log ends at offset %d in epoch %d", ok.Next, ok.Epoch))
 	case !f.wasOpened:
 		f.pos, f.since = ok.From, ok.Next
@@ -73,10 +67,6 @@ func (f *readerPartition) attach(ok *wire.ConsumeOpenOK) error {
 		} else if f.s.cfg.stopAtEnd {
 			f.end = ok.Next
 		}
-	case beyond && f.s.cfg.watch:
-		f.pos, f.floor = min(f.pos, ok.Next), min(f.floor, ok.Next)
-		f.s.resetWatch()
-		return cluster.ErrMoved
 	case beyond:
 		f.truncation = truncation{epoch: f.epoch, end: ok.Next}
 		f.pos, f.since, f.floor = ok.From, min(f.since, ok.Next), min(f.floor, ok.Next)
@@ -94,19 +84,6 @@ func (f *readerPartition) attach(ok *wire.ConsumeOpenOK) error {
 	return nil
 }
 
-// resetWatch makes all partitions start again, so that the application can discard everything at once instead of
-// tracking which partition a key is on. Called with mu held.
-func (s *consumer) resetWatch() {
-	for _, pc := range s.partitions {
-		f := pc.mode.(*readerPartition)
-		f.reopen()
-		f.start, f.floor = LatestPerKey(), max(f.floor, f.pos)
-		f.wasOpened, f.beyond, f.catchingUp = false, false, true
-	}
-	s.catchingUp, s.errs = len(s.partitions), append(s.errs, errReset)
-	wait.Signal(s.wake)
-}
-
 // caughtUp queues the end of the latest values behind what is buffered.
 func (f *readerPartition) caughtUp(m *wire.CaughtUp) {
 	f.s.mu.Lock()
@@ -119,15 +96,6 @@ func (f *readerPartition) caughtUp(m *wire.CaughtUp) {
 	}
 	f.buf = append(f.buf, fetched{caughtUp: true})
 	f.s.offer(f.partitionConsumer)
-}
-
-// finishCatchingUp is called when the application has all of the latest values. Until then, a new stream continues with
-// them.
-func (f *readerPartition) finishCatchingUp() {
-	f.catchingUp = false
-	if f.s.catchingUp--; f.s.catchingUp == 0 && f.s.cfg.watch {
-		f.s.errs = append(f.s.errs, errCaughtUp)
-	}
 }
 
 // skipAlreadyRead moves past what a reader had of a batch before the log lost its end. The first offset that it did not
@@ -149,7 +117,7 @@ func (f *readerPartition) refused(err error, opening bool) error {
 	if f.start.resumes() && errors.Is(err, ErrOffsetOutOfRange) && f.received < f.end {
 		return cluster.Stop(err)
 	}
-	if opening || f.s.cfg.watch {
+	if opening {
 		f.beyond = errors.Is(err, ErrOffsetOutOfRange) && f.wasOpened && !f.anyReplica
 	}
 	if f.received < f.end {

@@ -22,6 +22,13 @@ var errLeft = errors.New("left")
 func (f *partitionConsumer) stream(ctx context.Context, cn *conn.Conn, leader cluster.Leader) (bool, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	if !f.s.subscribes() {
+		release, err := cn.AdmitReader()
+		if err != nil {
+			return false, err
+		}
+		defer release()
+	}
 	st, err := cn.OpenStream(ctx)
 	if err != nil {
 		return false, err
@@ -108,6 +115,12 @@ func (f *partitionConsumer) begin(st *conn.Stream, open *wire.ConsumeOpen, cn *c
 	if open.Keys != nil && !cn.Speaks(protocol.FeatureKeys) {
 		return errNoKeys()
 	}
+	defer f.s.startCallbacks()
+	return openConsume(st, open, cancel, f.accepted)
+}
+
+// openConsume sends the first frame of a consume stream, and passes the answer to accept.
+func openConsume(st *conn.Stream, open *wire.ConsumeOpen, cancel context.CancelCauseFunc, accept func(*wire.ConsumeOpenOK) error) error {
 	timeout := time.AfterFunc(openTimeout, func() { cancel(errOpenTimeout) })
 	defer timeout.Stop()
 	if err := st.WriteFrame(protocol.KindConsumeOpen, open); err != nil {
@@ -121,9 +134,7 @@ func (f *partitionConsumer) begin(st *conn.Stream, open *wire.ConsumeOpen, cn *c
 	if err := ok.Decode(body); err != nil {
 		return err
 	}
-	err = f.accepted(&ok)
-	f.s.startCallbacks()
-	return err
+	return accept(&ok)
 }
 
 func (f *partitionConsumer) openFrame(cn *conn.Conn, leader cluster.Leader, endStream context.CancelCauseFunc) *wire.ConsumeOpen {
@@ -134,9 +145,11 @@ func (f *partitionConsumer) openFrame(cn *conn.Conn, leader cluster.Leader, endS
 		Topic: f.tp.Topic, Partition: f.tp.Partition,
 		Subscription: f.s.name, Consumer: f.s.cfg.consumer, From: wire.From{Kind: wire.FromKind(f.start.kind), Value: f.start.value},
 		CreditBytes: uint32(f.s.cfg.credit), GraceMillis: uint32(f.s.cfg.grace.Milliseconds()),
-		AnyReplica: leader.AnyReplica, StopAtEnd: f.s.cfg.stopAtEnd, Keys: f.selection(cn.Speaks(protocol.FeatureKeys)), Sparse: true,
+		AnyReplica: leader.AnyReplica, Current: leader.Current,
+		StopAtEnd: f.s.cfg.stopAtEnd, Keys: f.selection(cn.Speaks(protocol.FeatureKeys)), Sparse: true,
 	}
 	f.endStream, f.anyReplica, f.selects, f.outdated = endStream, o.AnyReplica, o.Keys != nil, false
+	f.stale = leader.Stale
 	f.mode.request(o, cn.Speaks(protocol.FeatureShares))
 	return o
 }

@@ -36,9 +36,6 @@ func (s *Session) Pause(d time.Duration) {
 	s.deadline = s.deadline.Add(-d)
 }
 
-// UseUpLockWatches makes the client behave as if it watched as many locks as it may.
-func (b *Bucket) UseUpLockWatches() { b.c.lockWatches.Add(maxLockWatches) }
-
 // SetDeliveryTimeout changes what WithDeliveryTimeout has set, for a producer of one partition.
 func (p *Producer) SetDeliveryTimeout(d time.Duration) {
 	l := (*p.partitions.Load())[0]

@@ -240,6 +240,7 @@ type entryRow struct {
 	Time      time.Time       `json:"time,omitzero"`
 	ExpiresAt time.Time       `json:"expires_at,omitzero"`
 	DeletedBy string          `json:"deleted_by,omitempty"`
+	Position  string          `json:"position,omitempty"`
 }
 
 func newEntryRow(e *client.Entry, hasValue bool) entryRow {
@@ -372,20 +373,24 @@ func listEntries(ctx context.Context, b *client.Bucket, prefix string, values bo
 func kvWatch(contextFile *string) *cobra.Command {
 	var keys keyFlags
 	var changesOnly bool
+	var position string
 	var count uint
 	cmd := withNearest(withJSON(&cobra.Command{
 		Use: "watch BUCKET [KEY...]", Short: "Print the current values, and then every change", Args: cobra.MinimumNArgs(1),
 		Long: `Print the current value of each key, and then every change, as the lines "put KEY VALUE" and "delete KEY".
 Each KEY is a key or a pattern, as for --key. The line "reset" means that deletions may have been missed: discard what
-came before it, and the current values follow again.
+came before it, and the current values follow again. While the watch is cut off from the changes, it says so on
+standard error, or with --json by the events "stale" and "current".
 
 Control characters are shown as escapes like \n. With --json, each line is a JSON object that holds the exact key and
-value, and the event "caught-up" follows the current values.`,
+value, and the event "caught-up" follows the current values. Each object also has a "position", after which
+--resume continues a watch of the same keys.`,
 		Example: `  trunkline kv watch config
-  trunkline kv watch presence 'room/+/ann' --changes-only --json`,
+  trunkline kv watch presence 'room/+/ann' --changes-only --json
+  trunkline kv watch config --json --resume "$POSITION"`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			keys.keys = append(keys.keys, args[1:]...)
-			var opts []client.WatchOption
+			opts := []client.WatchOption{client.ResumeFrom(position)}
 			if filters := keys.filters(); len(filters) > 0 {
 				opts = append(opts, client.WithKeys(filters...))
 			}
@@ -403,6 +408,7 @@ value, and the event "caught-up" follows the current values.`,
 	}))
 	keys.add(cmd)
 	cmd.Flags().BoolVar(&changesOnly, "changes-only", false, "skip the current values")
+	cmd.Flags().StringVar(&position, "resume", "", "continue after this position, which an event of --json had")
 	cmd.Flags().UintVar(&count, "count", 0, "exit after this many values and deletions (0: no limit)")
 	return cmd
 }
@@ -431,7 +437,15 @@ func printEvents(ctx context.Context, cmd *cobra.Command, w *client.Watcher, sta
 			if caughtUp = true; !wantsJSON(cmd) {
 				continue
 			}
+		case client.WatchStale, client.WatchCurrent:
+			if !wantsJSON(cmd) {
+				fmt.Fprintf(cmd.ErrOrStderr(), "the watch is %s\n", e.Kind)
+				continue
+			}
 		case client.WatchReset:
+		}
+		if wantsJSON(cmd) {
+			row.Position = w.Position()
 		}
 		if err := printLine(cmd.OutOrStdout(), wantsJSON(cmd), row, text); err != nil {
 			return err

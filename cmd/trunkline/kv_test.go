@@ -53,6 +53,8 @@ func TestKVCommands(t *testing.T) {
 	require.Contains(t, outputOf(t, "", "kv keys b db/ --values --json"), `{"key":"db/host","value":"two","revision":2`)
 	require.JSONEq(t, `{"key":"db/host"}`, outputOf(t, "", "kv keys b db/ --json"))
 	require.Equal(t, "put db/host two\nput bin \\xff\\r\\n\n", outputOf(t, "", "kv watch b --count 2"))
+	_, position, _ := strings.Cut(outputOf(t, "", "kv watch b --count 1 --json"), `"position":"`)
+	require.Equal(t, "put bin \\xff\\r\\n\n", outputOf(t, "", "kv watch b --count 1 --resume "+strings.TrimSuffix(position, "\"}\n")))
 	require.Contains(t, outputOf(t, "", "kv watch b +/host --count 1 --json"), `{"event":"put","key":"db/host","value":"two","revision":2`)
 
 	require.ErrorIs(t, failureOf(t, "kv delete b bin --revision 1"), client.ErrRevisionMismatch)

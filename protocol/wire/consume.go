@@ -29,6 +29,7 @@ func (m *ConsumeOpen) fields(c *mpack.Codec) {
 	c.Bool(&m.Joined)
 	mpack.Optional(c, &m.Keys, nested)
 	c.Bool(&m.Sparse)
+	c.Bool(&m.Current)
 }
 
 // Append appends the encoded message to dst.

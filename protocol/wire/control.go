@@ -42,6 +42,7 @@ func (m *HelloOK) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.HeartbeatMillis)
 	mpack.Uint(c, &m.HeartbeatLostMillis)
 	mpack.Uint(c, &m.ClockMillis)
+	mpack.Uint(c, &m.MaxStreams)
 }
 
 // Append appends the encoded message to dst.

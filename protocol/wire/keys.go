@@ -13,6 +13,8 @@ type KeyOpen struct {
 	// AnyReplica asks the addressed broker to answer from its own replica, which may be outdated. Such a stream serves
 	// only reads.
 	AnyReplica bool
+	// Current makes a stream with AnyReplica fail with CodeNoQuorum if the replica does not keep up with a leader.
+	Current bool
 }
 
 // KeyOpenOK accepts a key stream.
@@ -106,6 +108,7 @@ func (m *KeyOpen) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Topic)
 	mpack.Uint(c, &m.Partition)
 	c.Bool(&m.AnyReplica)
+	c.Bool(&m.Current)
 }
 
 // Append appends the encoded message to dst.

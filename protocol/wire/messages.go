@@ -26,6 +26,7 @@ type HelloOK struct {
 	HeartbeatMillis     uint32 // the client pings at least this often
 	HeartbeatLostMillis uint32 // the broker disconnects a client that is silent for this long
 	ClockMillis         uint64 // the broker's Unix time; 0 if not reported
+	MaxStreams          uint32 // of this connection; 0 if not reported
 }
 
 // Ping is answered by a Pong with the same bytes. MinPingBytes <= len(Payload) <= MaxPingBytes - 8.
@@ -224,6 +225,8 @@ type ConsumeOpen struct {
 	// Sparse says that the client reads sparse batches even without Keys. Otherwise it receives an empty [Gap] after
 	// the offsets of aborted transactions.
 	Sparse bool
+	// Current makes a stream with AnyReplica fail with CodeNoQuorum if the replica does not keep up with a leader.
+	Current bool
 }
 
 // Join begins a membership stream, on which the consumer waits to be assigned partitions that the broker leads.

@@ -9,7 +9,7 @@ import (
 // stream and on one that relays it. The serving broker needs about three times as much memory.
 const (
 	filterOverhead       = 128
-	maxConnFilterBytes   = 16 << 20 // about 110 000 short filters
+	maxConnFilterBytes   = 32 << 20 // 10 000 watches of 16 partitions, with up to 64 bytes of text
 	maxBrokerFilterBytes = 64 << 20
 )
 

@@ -22,9 +22,9 @@ func TestFiltersAreBoundedByConnectionAndByBroker(t *testing.T) {
 	open := wire.ConsumeOpen{Topic: 1, Keys: &wire.KeySelection{Filters: mebibyte}}
 	var last *backend.Grant[*backend.Consumer]
 	var err error
-	for range 4 {
+	for range 2 {
 		c := w.connect("")
-		for range 16 {
+		for range 32 {
 			last, err = c.Consume(open)
 			require.NoError(t, err)
 		}

@@ -53,9 +53,8 @@ func (c *checker) checkCalls() {
 		case call.Failure == Wrong:
 			c.report("wrong-answer", "%v", call)
 		case call.Failure != "" && !c.explains(call, call.Topic) && (call.Also == "" || !c.explains(call, call.Also)):
-			c.report("call-failed", "%v%s%s%s", call, tag(call.Compressed, "compressed"),
-				c.circumstances(call.Span, call.Tenant, ByteQuota, RecordQuota, ConnectionQuota, PartitionQuota, StorageQuota),
-				c.circumstances(call.Span, call.App, ManyWatches))
+			c.report("call-failed", "%v%s%s", call, tag(call.Compressed, "compressed"),
+				c.circumstances(call.Span, call.Tenant, ByteQuota, RecordQuota, ConnectionQuota, PartitionQuota, StorageQuota))
 		}
 	}
 }

@@ -40,7 +40,6 @@ const (
 	CreatedOwn       Kind = "created a topic" // with Value partitions
 	Vanished         Kind = "vanished"        // an application
 	Disconnected     Kind = "disconnected"    // an application, by the operator
-	ManyWatches      Kind = "many watches"    // an application has more watches than its connection has streams
 	Inactive         Kind = "broker drained or leaving"
 	Rebalanced       Kind = "replicas moved" // because a broker has joined, or a topic has another number of them
 	AbortedByCommand Kind = "transactions aborted"
@@ -135,7 +134,7 @@ func (h *History) settled(t time.Duration) time.Duration {
 
 // hindered reports whether something that was done to a client may have stopped or delayed it.
 func (h *History) hindered(c Client, topic string, s Span) bool {
-	return h.mayLackRight(c, topic, s) || h.throttled(c, s) || h.during(s, c.App, Vanished, Disconnected, ManyWatches)
+	return h.mayLackRight(c, topic, s) || h.throttled(c, s) || h.during(s, c.App, Vanished, Disconnected)
 }
 
 func (h *History) throttled(c Client, s Span) bool {

@@ -159,6 +159,8 @@ type Consumer struct {
 	Opened     time.Duration // when the brokers had accepted it; 0 if they did not
 	Complete   bool          // it has read all that it meant to
 	Nearest    bool          // it may read a replica that lags
+	CaughtUp   bool          // a watch ended after it had said that it has caught up
+	Stale      bool          // it ended while it said that it is stale
 	Slow       bool
 	Final      bool          // it ran after all other activity
 	Committing time.Duration // for a get in a transaction that has committed: when the commit began

@@ -281,6 +281,12 @@ func TestRulesOfKeys(t *testing.T) {
 			s.send(Message{})
 			s.consume(Watcher, "").To += choose(bad, 2*time.Second, 0)
 		}},
+		{name: "watch-stale", topic: bucket, tell: func(s *story, bad bool) {
+			s.send(Message{})
+			r := s.consume(Watcher, "")
+			s.event(Event{Kind: Down}, time.Minute)
+			r.To, r.CaughtUp, r.Stale = r.To+2*watchDelay, true, !bad
+		}},
 		{name: "two-holders", topic: bucket, tell: func(s *story, bad bool) {
 			s.Holds = []*Hold{{Span{1, choose[time.Duration](bad, 4, 2)}, "acme.t", 1}, {Span{3, 5}, "acme.t", 2}}
 		}},

@@ -7,7 +7,7 @@ import (
 	"github.com/trunkline/trunkline/bench/verify"
 )
 
-// watchDelay is how far a watch may be behind while its client can reach all brokers.
+// watchDelay is how far a watch may be behind without saying so.
 const watchDelay = 15 * time.Second
 
 // checkWatches checks all that read many keys of a compacted topic.
@@ -85,21 +85,24 @@ func (t *topicChecker) checkWatch(r *Consumer) {
 	if found := order.Findings(); !found.OK() {
 		t.report("watch-reordered", "%v: %s", r, found.Examples[0])
 	}
-	if !r.Complete || r.Slow || t.hindered(r.Client, t.Name, r.Span) || t.disturbed(r.Span, Down, Fault) {
+	claimsCurrent := r.CaughtUp && !r.Stale // No fault excuses such a watch.
+	if !r.Complete || r.Slow || t.hindered(r.Client, t.Name, r.Span) || !claimsCurrent && t.disturbed(r.Span, Down, Fault) {
 		return
+	}
+	if r.Stale && t.Calm(r.Span) {
+		t.report("watch-stale", "%v says that it is stale, although nothing has failed", r)
 	}
 	for _, m := range t.accepted() {
 		since, delay := max(t.applied(m), r.Opened), watchDelay
 		if t.Calm(r.Span) {
 			delay = propagation
-		} else if t.disturbed(Span{r.From, r.Opened + propagation}, Partition) { // It may never have caught up.
+		} else if !claimsCurrent && t.disturbed(Span{r.From, r.Opened + propagation}, Partition) { // It may never have caught up.
 			continue
 		}
 		got := r.latest(m.Key)
 		if m.Key != Object && since+delay < r.To && t.stable(m, r.Span) && (got == nil && !m.Delete || got != nil && !m.Delete && got.Message != m.ID ||
 			got != nil && m.Delete && got.Message != Empty) {
-			t.report("watch-stale", "%v does not end with %v%s%s", r, m, tag(r.Nearest, "nearest"),
-				t.circumstances(r.Span, "", Partition))
+			t.report("watch-stale", "%v does not end with %v", r, m)
 		}
 	}
 }

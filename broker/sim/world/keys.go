@@ -126,9 +126,6 @@ func (c *call) list() error {
 }
 
 func (c *call) watch() error {
-	if limit := c.config.Int("streams"); limit > 0 && c.messages() > limit {
-		defer c.end(c.begin(model.Event{Kind: model.ManyWatches, Target: c.record.App}), 0)
-	}
 	return c.withBucket(c.topic, func(opening context.Context, b *client.Bucket) error {
 		ctx, cancel := c.lifetime()
 		defer cancel()
@@ -157,7 +154,7 @@ func (c *call) runWatch(opening, ctx context.Context, b *client.Bucket, all bool
 		c.stop(r, false)
 		return err
 	}
-	defer closing(watcher)
+	defer func() { closing(watcher) }()
 	for c.opened(r); ; {
 		e, err := watcher.Next(ctx)
 		switch {
@@ -166,11 +163,26 @@ func (c *call) runWatch(opening, ctx context.Context, b *client.Bucket, all bool
 			return untilEnd(ctx, err)
 		case e.Kind == client.WatchReset:
 			c.deliver(r, model.Delivery{Reset: true})
-		case e.Kind != client.WatchCaughtUp:
+			c.update(func() { r.CaughtUp = false })
+		case e.Kind == client.WatchStale || e.Kind == client.WatchCurrent:
+			c.update(func() { r.Stale = e.Kind == client.WatchStale })
+		case e.Kind == client.WatchCaughtUp:
+			c.update(func() { r.CaughtUp = true })
+		default:
 			c.followUp(c.deliver(r, model.Delivery{
 				Message: c.identify(e.Value, false), Key: e.Key, Revision: int64(e.Revision), Expired: e.DeletedBy == "ttl",
 			}))
 			wait.For(ctx, c.Duration("slow"))
+		}
+		if c.Has("resume") && e.Key != "" { // The model expects the same events as without the interruption.
+			closing(watcher)
+			resumed, err := b.Watch(ctx, append(opts, client.ResumeFrom(watcher.Position()))...)
+			if err != nil {
+				c.stop(r, false)
+				return untilEnd(ctx, err)
+			}
+			watcher = resumed
+			c.update(func() { r.CaughtUp, r.Stale = false, false })
 		}
 	}
 }

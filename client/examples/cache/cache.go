@@ -53,8 +53,10 @@ func (c *cache) apply(e *client.WatchEvent) {
 		c.entries[e.Key] = &e.Entry
 	case client.WatchDelete:
 		delete(c.entries, e.Key)
-	case client.WatchCaughtUp:
+	case client.WatchCaughtUp, client.WatchCurrent:
 		c.complete = true
+	case client.WatchStale: // new keys may be missing
+		c.complete = false
 	case client.WatchReset: // deletions may have been missed, so the current values are sent again
 		clear(c.entries)
 		c.complete = false

@@ -82,7 +82,14 @@ func (f *Follow) recheck() <-chan time.Time {
 // tryOtherReplica reports whether a session on the nearest replica has failed in a way that another replica might not.
 // Only the leader's refusal is final.
 func (f *Follow) tryOtherReplica(progress bool, err error) bool {
-	if f.choice == nil || f.Replica == 0 || errors.As(err, new(*stopError)) || progress && !terminal(err) {
+	if f.choice == nil || f.Replica == 0 || errors.As(err, new(*stopError)) {
+		return false
+	}
+	if errors.Is(err, protocol.ErrNoQuorum) && !f.choice.isStale(f.Replica) {
+		f.choice.stale[f.Replica] = time.Now()
+		return true
+	}
+	if progress && !terminal(err) {
 		return false
 	}
 	f.choice.avoid(f.Replica)
@@ -127,7 +134,7 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 	denied, defects := 0, 0
 	var broken, served *conn.Conn // of the last defect, and of the last progress
 	if f.Nearest {
-		f.choice = &replicaChoice{c: c, tp: f.Partition}
+		f.choice = &replicaChoice{c: c, tp: f.Partition, stale: make(map[protocol.BrokerID]time.Time)}
 	}
 	for first := true; ; first = false {
 		if !first && f.Hold != nil {
@@ -201,6 +208,10 @@ func (c *Cluster) await(ctx context.Context, f *Follow) (*conn.Conn, Leader, <-c
 		}
 		if fixed := cmp.Or(f.Replica, f.Broker); fixed != 0 {
 			l.Broker, l.AnyReplica = fixed, f.Replica != 0
+		}
+		if f.choice != nil {
+			l.Stale = f.choice.isStale(f.Replica)
+			l.Current, f.choice.onStale = l.AnyReplica && !l.Stale, l.Stale
 		}
 		why := protocol.Errorf(protocol.CodeUnavailable, "partition %s has no leader", f.Partition)
 		if l.Broker != 0 {

@@ -59,6 +59,9 @@ type Leader struct {
 	Epoch  protocol.Epoch
 	// AnyReplica is set only for a [Session]. Broker is then to serve it from its own replica, and need not lead.
 	AnyReplica bool
+	// With Follow.Nearest and AnyReplica, one of these is set. Current makes the session ask for a replica that keeps up
+	// with its leader. Stale says that all replicas in reach have refused that.
+	Current, Stale bool
 }
 
 // leaderEntry is one partition's leader and who waits for the next. Guarded by Cluster.mu.

@@ -22,16 +22,23 @@ type replicaChoice struct {
 	c      *Cluster
 	tp     protocol.TopicPartition
 	failed map[protocol.BrokerID]time.Time
+	// stale has the times at which replicas said that they are behind. For replicaRetry, those are the last resort.
+	stale   map[protocol.BrokerID]time.Time
+	onStale bool // the session is on such a replica
 }
 
 // distance describes a usable replica.
 type distance struct {
 	broker protocol.BrokerID
 	inZone bool
+	stale  bool
 	rtt    time.Duration
 }
 
 func (d distance) less(other distance) bool {
+	if d.stale != other.stale {
+		return other.stale
+	}
 	if d.inZone != other.inZone {
 		return d.inZone
 	}
@@ -39,6 +46,9 @@ func (d distance) less(other distance) bool {
 }
 
 func (d distance) muchLess(other distance) bool {
+	if d.stale != other.stale {
+		return other.stale
+	}
 	if d.inZone != other.inZone {
 		return d.inZone
 	}
@@ -51,6 +61,10 @@ func (r *replicaChoice) avoid(id protocol.BrokerID) {
 		r.failed = make(map[protocol.BrokerID]time.Time)
 	}
 	r.failed[id] = time.Now()
+}
+
+func (r *replicaChoice) isStale(id protocol.BrokerID) bool {
+	return time.Since(r.stale[id]) < replicaRetry
 }
 
 // choose returns the nearest usable replica, or 0 if there is none. It waits briefly for first connections, without
@@ -72,7 +86,7 @@ func (r *replicaChoice) outdated(current protocol.BrokerID) bool {
 	if i < 0 {
 		return current != 0 || len(usable) > 0
 	}
-	return nearest(usable).muchLess(usable[i])
+	return nearest(usable).muchLess(usable[i]) || r.onStale && !usable[i].stale // it may have caught up
 }
 
 func nearest(usable []distance) (best distance) {
@@ -93,7 +107,7 @@ func (r *replicaChoice) survey() (usable []distance, dialling <-chan struct{}) {
 		return nil, nil
 	}
 	for _, inZone := range []bool{true, false} {
-		if len(usable) > 0 {
+		if len(usable) > 0 && !nearest(usable).stale {
 			break
 		}
 		mayDial := dialling == nil
@@ -109,7 +123,7 @@ func (r *replicaChoice) survey() (usable []distance, dialling <-chan struct{}) {
 			case cn == nil && err == nil:
 				dialling = changed
 			case cn != nil && r.c.isCalm(id):
-				usable = append(usable, distance{broker: id, inZone: inZone, rtt: cn.RoundTrip()})
+				usable = append(usable, distance{broker: id, inZone: inZone, stale: r.isStale(id), rtt: cn.RoundTrip()})
 			}
 		}
 	}

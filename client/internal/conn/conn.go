@@ -40,6 +40,7 @@ type Conn struct {
 	pongs              chan []byte                            // payloads to answer
 	topics             atomic.Pointer[wire.MetadataSubscribe] // what the broker is to tell of the metadata
 	watched, consuming atomic.Int64                           // who waits for answers, and for records
+	readers            atomic.Int64                           // see AdmitReader
 	awake              atomic.Bool                            // it was roused in this pause between pings: to do so again would change nothing
 	doubted            atomic.Bool                            // other brokers take this one for dead
 	nudges             atomic.Uint32                          // that writeControl has not seen

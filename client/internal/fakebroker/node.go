@@ -124,6 +124,7 @@ func (n *node) helloOK(hello *wire.Hello) *wire.HelloOK {
 		Features: n.features(hello.Features),
 	}
 	if !n.c.cfg.Old {
+		ok.MaxStreams = uint32(n.c.cfg.MaxStreams)
 		ok.ClockMillis = uint64(time.Now().Add(n.c.cfg.ClockAhead).UnixMilli())
 	}
 	return ok

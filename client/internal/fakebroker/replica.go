@@ -98,6 +98,9 @@ func (r replica) QueueProgress(subscription string, a protocol.Activation) (stat
 // Ready implements consume.Partition.
 func (replica) Ready() error { return nil }
 
+// Current implements consume.Partition. All replicas share one log, so none falls behind.
+func (replica) Current() (<-chan struct{}, bool) { return nil, true }
+
 // Bounds implements consume.Partition.
 func (r replica) Bounds() (start, next protocol.Offset) {
 	defer r.lock()()

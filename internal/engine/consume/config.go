@@ -28,6 +28,8 @@ type Partition interface {
 	Cursor(subscription string) (state.Cursor, bool)
 	// Ready returns why the replica cannot be read yet, nil if it can: until then Bounds is too low.
 	Ready() error
+	// Current reports whether the replica keeps up with a leader. If so, the channel is closed when that ends.
+	Current() (stale <-chan struct{}, ok bool)
 	// Bounds returns the committed and applied range of the log, up to the first record of an open transaction.
 	Bounds() (start, next protocol.Offset)
 	// End returns the offset of the next record. It is beyond Bounds while a transaction is open.

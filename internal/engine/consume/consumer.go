@@ -38,6 +38,7 @@ type Consumer struct {
 	joined bool            // the consumer has a membership, too: this stream ends when it is not needed
 	sparse bool            // the peer reads sparse batches
 	lost   <-chan struct{} // closed when the leadership ended; nil if it does not matter
+	stale  <-chan struct{} // closed when the replica has fallen behind; nil if it does not matter
 	wake   chan struct{}   // capacity 1: something below changed
 	gauge  prometheus.Gauge
 	once   sync.Once // counts Close
@@ -71,6 +72,9 @@ func (c *Consumer) Wait(ctx context.Context) error {
 		if wait.IsClosed(c.lost) {
 			c.End(errNotLeading())
 		}
+		if wait.IsClosed(c.stale) {
+			c.End(errStale)
+		}
 		ready, hungry, pos := c.poll()
 		if ready {
 			return nil
@@ -90,6 +94,7 @@ func (c *Consumer) Wait(ctx context.Context) error {
 				c.End(e.Err())
 			}
 		case <-c.lost:
+		case <-c.stale:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

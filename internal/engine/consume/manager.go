@@ -50,6 +50,8 @@ func New(cfg Config) *Manager {
 	}
 }
 
+var errStale = protocol.Errorf(protocol.CodeNoQuorum, "this replica does not keep up with a leader")
+
 func errNotLeading() *protocol.Error {
 	return protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead the partition any more")
 }

@@ -25,6 +25,12 @@ func (m *Manager) openReader(ctx context.Context, c *Consumer, o *wire.ConsumeOp
 	if err := c.p.Ready(); err != nil {
 		return wire.ConsumeOpenOK{}, err
 	}
+	if o.AnyReplica && o.Current {
+		var current bool
+		if c.stale, current = c.p.Current(); !current {
+			return wire.ConsumeOpenOK{}, errStale
+		}
+	}
 	if needsBarrier(o) {
 		if err := c.p.Barrier(ctx); err != nil {
 			return wire.ConsumeOpenOK{}, fmt.Errorf("confirm the end of the log: %w", err)

@@ -34,6 +34,8 @@ type Partition interface {
 	ProposeIn(lost <-chan struct{}, o state.Op, patient bool, done func(state.Result, error))
 	// Ready returns why the replica cannot be read yet, or nil.
 	Ready() error
+	// Current reports whether the replica keeps up with a leader. If so, the channel is closed when that ends.
+	Current() (stale <-chan struct{}, ok bool)
 	// KeyQueue returns the queue in which the writers of contended keys wait.
 	KeyQueue() *keyqueue.Queue
 	// AgreedTime returns the time in Unix milliseconds, or 0 while the brokers do not agree on it.
@@ -152,12 +154,19 @@ type Client struct {
 	Charge func(bytes int) time.Duration
 }
 
+var errStale = protocol.Errorf(protocol.CodeNoQuorum, "this replica does not keep up with a leader")
+
 // Open begins a key stream on a partition of a compacted topic. The caller must close the stream.
 func (m *Manager) Open(ctx context.Context, p Partition, o *wire.KeyOpen, c Client) (s *Stream, ok wire.KeyOpenOK, err error) {
 	c.Budget = cmp.Or(c.Budget, &Budget{})
 	s = &Stream{m: m, p: p, client: c, wake: make(chan struct{}, 1), space: make(chan struct{}, 1), indebted: true}
 	if o.AnyReplica {
-		err = p.Ready()
+		if err = p.Ready(); err == nil && o.Current {
+			var current bool
+			if s.lost, current = p.Current(); !current {
+				err = errStale
+			}
+		}
 	} else {
 		var leads bool
 		if ok.Epoch, s.lost, leads = p.Leading(); !leads {

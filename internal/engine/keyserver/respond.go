@@ -98,6 +98,8 @@ func (s *Stream) take() (others []request, err error) {
 	switch {
 	case s.m.ctx.Err() != nil:
 		s.end(errClosed)
+	case s.leader == nil && wait.IsClosed(s.lost):
+		s.end(errStale)
 	case wait.IsClosed(s.lost):
 		s.end(errNotLeading)
 	case s.leader == nil:

@@ -47,7 +47,7 @@ type Stream struct {
 	p      Partition
 	client Client
 	leader *leader         // nil if any replica may answer
-	lost   <-chan struct{} // likewise
+	lost   <-chan struct{} // closed when the leadership ends or, with KeyOpen.Current, when the replica falls behind
 	wake   chan struct{}   // for Wait
 	space  chan struct{}   // for Request
 	ctx    context.Context // ends with the stream

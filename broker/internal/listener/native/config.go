@@ -26,6 +26,7 @@ type Config struct {
 	ClusterName string
 	Version     string // of the broker's software
 	Limits      Limits
+	MaxStreams  int // of a connection, which the transport enforces and the hello reports
 
 	Log        *slog.Logger          // nil: none
 	Registerer prometheus.Registerer // nil: none

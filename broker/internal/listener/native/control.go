@@ -86,6 +86,7 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 		HeartbeatMillis:     uint32(limits.Heartbeat.Milliseconds()),
 		HeartbeatLostMillis: uint32(limits.HeartbeatLost.Milliseconds()),
 		ClockMillis:         uint64(c.srv.cfg.Now().UnixMilli()),
+		MaxStreams:          uint32(c.srv.cfg.MaxStreams),
 	}
 	st.Prefer()
 	if st.writeFrame(protocol.KindHelloOK, &ok) != nil {

@@ -82,6 +82,8 @@ type (
 	messageQueue interface{ Tick() }
 	// taskQueue holds what a replica has yet to apply.
 	taskQueue interface{ Size() uint64 }
+	// stateMachine knows the last applied entry, even if that was no command.
+	stateMachine interface{ GetLastApplied() uint64 }
 )
 
 // replicaInternals are the parts of one running replica that a tick needs.
@@ -89,6 +91,7 @@ type replicaInternals struct {
 	node     unsafe.Pointer
 	messages messageQueue
 	tasks    taskQueue
+	machine  stateMachine
 }
 
 func findReplica(nh *dragonboat.NodeHost, shard uint64) (*replicaInternals, error) {
@@ -99,11 +102,13 @@ func findReplica(nh *dragonboat.NodeHost, shard uint64) (*replicaInternals, erro
 	node, hasNode := field[interface{ StepReady() }](reflect.ValueOf(user), "node")
 	messages, hasMessages := field[messageQueue](node, "mq")
 	tasks, hasTasks := field[taskQueue](node, "toApplyQ")
-	if !hasNode || !hasMessages || !hasTasks || node.Type().String() != "*dragonboat.node" {
+	machine, hasMachine := field[stateMachine](node, "sm")
+	if !hasNode || !hasMessages || !hasTasks || !hasMachine || node.Type().String() != "*dragonboat.node" {
 		return nil, errInternals
 	}
 	r := &replicaInternals{node: node.UnsafePointer()}
 	r.messages, _ = reflect.TypeAssert[messageQueue](messages)
 	r.tasks, _ = reflect.TypeAssert[taskQueue](tasks)
+	r.machine, _ = reflect.TypeAssert[stateMachine](machine)
 	return r, nil
 }

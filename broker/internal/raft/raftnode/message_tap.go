@@ -103,6 +103,7 @@ func (c tappedConnection) SendMessageBatch(batch pb.MessageBatch) error {
 	c.node.voteTracker.sent(&batch)
 	c.node.parts.sent(&batch)
 	c.node.sent(&batch)
+	c.node.stampHeartbeats(&batch)
 	c.node.noteOffers(&batch)
 	return c.IConnection.SendMessageBatch(batch)
 }

@@ -55,6 +55,7 @@ type activity struct {
 	woke      time.Time // when it last ceased to be quiescent
 	remaining int       // ticks until it may quiesce
 	requests  int       // calls that wait for Raft
+	freshness freshness
 
 	term, leader uint64 // as dispatched; leader is a replica, or 0
 	commit       uint64 // the highest saved commit index
@@ -184,6 +185,7 @@ func (n *Node) noteStopped(s *shard) {
 	s.activity.mu.Lock()
 	defer s.activity.mu.Unlock()
 	s.activity.stopped = true
+	s.activity.freshness.expire()
 	n.revokePromises(s)
 	n.ticker.set(s, false)
 }
@@ -204,6 +206,13 @@ func (n *Node) noteMessage(s *shard, m *pb.Message) (term uint64, asked bool) {
 	fromLeader := current && m.From == a.leader
 	if fromLeader && (m.Type == pb.Heartbeat || m.Type == pb.Replicate) {
 		a.unheard = 0
+	}
+	switch {
+	case m.Term < a.term || m.To != s.self:
+	case m.Type == pb.Replicate:
+		a.freshness.report(m.Commit)
+	case m.Type == pb.Heartbeat:
+		a.freshness.report(max(m.Commit, m.LogIndex)) // see stampHeartbeats
 	}
 	switch {
 	case current && (m.Type == pb.Heartbeat || m.Type == pb.HeartbeatResp):
@@ -227,6 +236,7 @@ func (n *Node) considerQuiescing(s *shard, applying bool, out outbox) (quiescent
 	a := &s.activity
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	n.checkCurrent(s)
 	a.remaining = max(a.remaining-1, 0)
 	ready := a.remaining == 0 && a.requests == 0 && a.leader != 0 && !applying && !a.stopped && s.id != MetaShard &&
 		n.ticker.trusted[n.cfg.Self] != 0 && !n.Fenced(s.id)

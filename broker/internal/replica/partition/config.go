@@ -17,6 +17,7 @@ import (
 type Node interface {
 	Propose(shard uint64, cmd []byte) (*raftnode.Proposal, error)
 	Barrier(ctx context.Context, shard uint64) error
+	Current(shard uint64) (stale <-chan struct{}, ok bool)
 	Transfer(ctx context.Context, shard uint64, to protocol.BrokerID, h raftnode.Handover) error
 	Compact(ctx context.Context, shard, keepFrom uint64) error
 	LogSize(shard, upTo uint64) (entries, bytes uint64)

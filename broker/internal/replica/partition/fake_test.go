@@ -460,3 +460,5 @@ func readLog(t testing.TB, m *fsm.Machine) map[protocol.ProducerID][]span {
 	}
 	return out
 }
+
+func (*fakeRaft) Current(uint64) (<-chan struct{}, bool) { return nil, true }

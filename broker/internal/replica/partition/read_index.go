@@ -62,3 +62,8 @@ func (p *Partition) runReadRounds() {
 		close(round.done)
 	}
 }
+
+// Current reports whether this replica keeps up with a leader. If so, the channel is closed when that ends.
+func (p *Partition) Current() (stale <-chan struct{}, ok bool) {
+	return p.cfg.Node.Current(p.cfg.Shard)
+}

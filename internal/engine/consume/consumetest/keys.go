@@ -124,3 +124,6 @@ func (p *Partition) Barrier(context.Context) error {
 	defer p.mu.Unlock()
 	return p.fail("barrier")
 }
+
+// Current implements consume.Partition.
+func (*Partition) Current() (<-chan struct{}, bool) { return nil, true }
