@@ -61,8 +61,8 @@ type LeasedJob struct {
 type LeaseOptions struct {
 	Max  int           // from 1, the default, to MaxLeasedJobs
 	Wait time.Duration // how long to wait for the first message; at least 200 ms, and a second by default
-	// Duration is the length of the leases, from 100 ms to an hour. The default is that of the [JobPolicy], with which
-	// all leases also restart when their partition gets a new leader.
+	// Duration is the length of the leases, from 100 ms to an hour. The default is that of the [JobPolicy]. A lease
+	// restarts with its full length when its partition gets a new leader.
 	Duration time.Duration
 	Worker   string // see WithWorkerName
 }

@@ -90,8 +90,7 @@ func (t *topicChecker) checkAttempts(m *Message, attempts []received) {
 		switch {
 		case previous.by.Role == Leaser && next.by.Role == Leaser && previous.From > next.by.From:
 		case previous.by.Role == Leaser && (next.From < previous.To && next.by.From > previous.From || previous.Verdict == Stale):
-			t.report("lease-cut", "%v got %v at %v, while %v had it%s", next.by, m, next.From, previous.by,
-				tag(t.during(Span{previous.From - time.Minute, next.From}, "", Down, Partition, Fault, Inactive, Rebalanced), "leaders have moved"))
+			t.report("lease-cut", "%v got %v at %v, while %v had it", next.by, m, next.From, previous.by)
 		case !t.Calm(between) || t.hindered(previous.by.Client, t.Name, between) || t.hindered(next.by.Client, t.Name, between):
 		case next.From < previous.To || previous.Verdict == Done || previous.Verdict == Reject:
 			t.report("job-repeated", "%v got %v at %v, after %v had it at %v with the verdict %q", next.by, m, next.From,

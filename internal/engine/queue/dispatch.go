@@ -112,6 +112,7 @@ func (q *queue) grant(w *Worker, all []*item, backlog uint8) {
 		i.attempts++
 		q.startLease(i, q.stepNumber, w)
 		q.addChange(state.Change{Kind: state.Grant, From: i.offset, Count: 1, Holder: w.holder})
+		q.recordLease(i, q.leaseMillis(w))
 		if d == nil || i.offset < d.offsets[len(d.offsets)-1] || i.leaseExpired != d.confirm {
 			d = q.newDelivery(i)
 			d.backlog = backlog

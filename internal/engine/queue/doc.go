@@ -42,7 +42,7 @@
 //  1. A worker receives a message only after its grant is committed, which may precede the message itself. No other
 //     worker receives the message until the lease expires or the worker gives it back.
 //  2. Leases expire by this broker's monotonic clock alone. After a leader change or a reload, every lease gets its
-//     full duration again. A message is sent to its worker in the first half of its lease or not at all.
+//     full duration again (recordLease). A message is sent to its worker in the first half of its lease or not at all.
 //  3. A verdict counts only under the lease by which the worker holds the message.
 //  4. In an ordered subscription, only the first message of a key that is not final is ever delivered.
 //  5. The offsets of aborted transactions, and the records that do not match the policy's key pattern (filter.go), become

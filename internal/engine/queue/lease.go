@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/trunkline/trunkline/protocol"
+import (
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol"
+)
 
 // startLease marks a message as held under a lease that starts now.
 func (q *queue) startLease(i *item, lease protocol.Lease, by *Worker) {
@@ -31,6 +34,30 @@ func (q *queue) extendLease(i *item, ms int64) {
 	i.leaseEnd = q.m.monotonicMillis() + ms
 	if q.leased == 1 || i.leaseEnd < q.nextSweep {
 		q.nextSweep = i.leaseEnd
+	}
+}
+
+// recordLease stores the duration of a lease for the next leader, unless the policy's covers it. It does nothing for
+// the usual grants and renewals.
+func (q *queue) recordLease(i *item, ms int64) {
+	if ms <= int64(q.policy.LeaseMillis) {
+		ms = 0
+	}
+	if j, _ := q.st.Job(i.offset); int64(j.LeaseMillis) != ms && q.m.checkSafeguards() == nil {
+		q.addChange(state.Change{Kind: state.Extend, From: i.offset, Count: 1, Held: i.lease, At: ms})
+		q.flush = true
+	}
+}
+
+// restoreLease continues a lease after a reload, or under a new leader, which cannot know how much of it has passed.
+func (q *queue) restoreLease(i *item, j state.Job) {
+	owner, now := q.takeOwner(i.offset), q.m.monotonicMillis()
+	q.startLease(i, j.Lease, owner.worker)
+	if owner.end == 0 {
+		owner.end = now + int64(j.LeaseMillis)
+	}
+	if i.leaseEnd = max(i.leaseEnd, owner.end); i.leaseEnd-now > int64(j.LeaseMillis) { // the policy may have been shortened
+		q.recordLease(i, max(owner.end-now, q.leaseMillis(owner.worker)))
 	}
 }
 

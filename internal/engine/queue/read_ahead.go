@@ -272,10 +272,8 @@ func (q *queue) loadMessage(o protocol.Offset, now int64) (_ *item, ok bool) {
 		return i, true
 	case j.Lease != 0:
 		q.ready.markHead(i)
-		owner := q.takeOwner(o)
-		q.startLease(i, j.Lease, owner.worker)
-		i.leaseEnd = max(i.leaseEnd, owner.end) // it may have been extended beyond the policy's duration
-		i.woken = true                          // unknown here; an extra delivery is better than a missed wake-up
+		q.restoreLease(i, j)
+		i.woken = true // unknown here; an extra delivery is better than a missed wake-up
 		return i, true
 	case tried:
 		q.ready.markHead(i)

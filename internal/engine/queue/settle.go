@@ -58,7 +58,7 @@ func (q *queue) settle(v verdict) {
 		v.addStale(stale)
 		q.m.metrics.stale.Inc()
 	}
-	if s.Verdict == wire.VerdictExtend { // nothing is kept of it
+	if s.Verdict == wire.VerdictExtend && s.Millis == wire.NoMillis { // a renewal promises no more than the grant did
 		v.complete(s, 0)
 		return
 	}
@@ -95,6 +95,7 @@ func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
 			ms = int64(min(s.Millis, uint64(MaxLease.Milliseconds())))
 		}
 		q.extendLease(i, ms)
+		q.recordLease(i, ms)
 		i.progress = max(i.progress, progressOf(s.Text))
 		if i.owner != by { // it came back, by a new stream or to a new leader
 			q.s.transferLease(by, i.owner)

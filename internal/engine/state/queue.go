@@ -69,6 +69,8 @@ type Job struct {
 	Holder   uint32         // which worker has it, as leaders name them; 0: not known
 	Outcome  Outcome        // not 0: it has ended, and its Outputs are not published yet
 	Outputs  Outputs
+	// LeaseMillis is the duration of a lease that is longer than the policy's, and otherwise 0.
+	LeaseMillis uint32
 }
 
 // OutboxBatch is a batch of outputs of one kind in flight to one partition. It is resent under the same sequence until

@@ -19,6 +19,8 @@ import (
 //	u32 parked keys in order, each: u8 length | key | i64 until
 //	u8 kind of the batch in flight, and if not 0: u64 topic | u32 partition | u64 sequence | u32 offsets, each u64
 //
+// A leased message has no time, so its field "at" holds Job.LeaseMillis.
+//
 // Layout 2 is written from the queue's first step of VersionKeys on. In its extension, a set is a u32 length followed by
 // the encoding of an offsetset.Set:
 //
@@ -48,7 +50,7 @@ func appendQueue(dst []byte, q *Queue) []byte {
 	for _, o := range slices.Sorted(maps.Keys(q.open)) {
 		j := q.open[o]
 		dst = be.AppendUint64(be.AppendUint64(dst, uint64(o)), uint64(j.Lease))
-		dst = be.AppendUint32(be.AppendUint32(be.AppendUint64(dst, uint64(j.At)), j.Attempts), j.Holder)
+		dst = be.AppendUint32(be.AppendUint32(be.AppendUint64(dst, uint64(j.At)+uint64(j.LeaseMillis)), j.Attempts), j.Holder)
 		dst = appendName(append(dst, byte(j.Outcome), byte(j.Outputs)), q.reasons[o])
 	}
 	dst = be.AppendUint32(dst, uint32(len(q.parked)))
@@ -157,6 +159,9 @@ func (d *decoder) queue(layout byte, floor protocol.Offset) *Queue {
 		o := d.offset()
 		j := Job{Lease: protocol.Lease(d.u64()), At: int64(d.u64()), Attempts: d.u32(), Holder: d.u32()}
 		j.Outcome, j.Outputs = Outcome(d.u8()), Outputs(d.u8())
+		if j.Lease != 0 {
+			j.At, j.LeaseMillis = 0, uint32(j.At)
+		}
 		if reason := d.bytes(int(d.u8())); len(reason) > 0 {
 			q.reasons[o] = string(reason)
 		}

@@ -37,6 +37,9 @@ const (
 	Hold       ChangeKind = 10 // appends messages to a list of held ones: Text (the key), Class
 	Unhold     ChangeKind = 11 // deletes that list: Text, Class; no messages
 	Reschedule ChangeKind = 12 // replaces the delivery time of messages that no worker holds: At
+
+	// Extend sets Job.LeaseMillis, and needs VersionSafeguards: Held, At (the duration).
+	Extend ChangeKind = 13
 )
 
 // Change is one change of a queue. Messages to which it does not apply stay as they are: those that are final, or held under another lease.
@@ -74,7 +77,7 @@ func (q *Queue) ApplyStep(s *Step) (missed uint64) {
 
 // conflicts reports whether a change concerns a job that a transaction acknowledges, unless it finishes a committed one.
 func (q *Queue) conflicts(c Change) bool {
-	if c.Kind == Hold { // it changes no job
+	if c.Kind == Hold || c.Kind == Extend { // the job stays with its holder
 		return false
 	}
 	finishes := c.Kind == End && c.Outcome == Done && c.Outputs&Forward == 0
@@ -128,6 +131,8 @@ func (q *Queue) ApplyChange(lease protocol.Lease, c *Change) (missed uint64) {
 		q.holds.unhold(HoldKey{c.Text, c.Class})
 	case Reschedule:
 		each(func(o protocol.Offset) bool { return q.reschedule(o, c.At) })
+	case Extend:
+		each(func(o protocol.Offset) bool { return q.extend(o, c) })
 	}
 	return missed
 }
@@ -138,6 +143,16 @@ func (q *Queue) grant(o protocol.Offset, lease protocol.Lease, holder uint32) bo
 		return false
 	}
 	q.open[o] = Job{Lease: lease, Attempts: j.Attempts + 1, Holder: holder}
+	return true
+}
+
+func (q *Queue) extend(o protocol.Offset, c *Change) bool {
+	if c.Held == 0 || !q.leasedUnder(o, c.Held) {
+		return false
+	}
+	j := q.open[o]
+	j.LeaseMillis = uint32(c.At)
+	q.open[o] = j
 	return true
 }
 
@@ -158,7 +173,7 @@ func (q *Queue) release(o protocol.Offset, held protocol.Lease) bool {
 		return false
 	}
 	j := q.open[o]
-	j.Lease, j.At, j.Attempts, j.Holder = 0, 0, j.Attempts-1, 0
+	j = Job{Attempts: j.Attempts - 1}
 	if j.Attempts == 0 {
 		delete(q.open, o)
 		return true
@@ -265,7 +280,7 @@ func appendStep(dst []byte, s *Step) []byte {
 // fields passes the fields that the kind uses through f and text, and keeps what they return.
 func (c *Change) fields(f func(uint64) uint64, text func(string) string) {
 	switch c.Kind {
-	case Grant, End, Retry, Release, Hold, Reschedule:
+	case Grant, End, Retry, Release, Hold, Reschedule, Extend:
 		c.From, c.Count = protocol.Offset(f(uint64(c.From))), uint32(f(uint64(c.Count)))
 	case Skip:
 		c.From = protocol.Offset(f(uint64(c.From)))
@@ -277,11 +292,11 @@ func (c *Change) fields(f func(uint64) uint64, text func(string) string) {
 		c.Class = uint8(f(uint64(c.Class)))
 	}
 	switch c.Kind {
-	case End, Retry, Release:
+	case End, Retry, Release, Extend:
 		c.Held = protocol.Lease(f(uint64(c.Held)))
 	}
 	switch c.Kind {
-	case Retry, Park, Reschedule:
+	case Retry, Park, Reschedule, Extend:
 		c.At = int64(f(uint64(c.At)))
 	}
 	if c.Kind == End {
@@ -346,7 +361,7 @@ func parseStep(b []byte) (s Step, ok bool) {
 		switch {
 		case c.Kind == BeginPublish:
 			c.Batch = r.outboxBatch()
-		case c.Kind == 0 || c.Kind > Reschedule:
+		case c.Kind == 0 || c.Kind > Extend:
 			r.bad = true
 		default:
 			c.fields(func(uint64) uint64 { return r.uint(all) }, func(string) string { return r.text(MaxReasonBytes) })

@@ -452,7 +452,7 @@ paths:
       operationId: leaseJobs
       summary: Leases jobs of a shared subscription.
       description: A job that is not settled within its lease is delivered again. When a partition gets a new leader,
-        its leases restart with the policy's duration.
+        its leases restart with their full duration.
       requestBody:
         required: false
         content: {application/json: {schema: {$ref: '#/components/schemas/LeaseForm'}}}
