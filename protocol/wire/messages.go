@@ -159,6 +159,8 @@ type ProduceOpen struct {
 	Producer      protocol.ProducerID
 	ProducerEpoch protocol.ProducerEpoch
 	Conditional   bool // the client understands ProduceAck.Rejected, and may send records with conditions or leases
+	// IdempotencyKey, if set, replaces the producer by ProduceOpenOK.Producer with protocol.IdempotencyEpoch.
+	IdempotencyKey string
 }
 
 // ProduceOpenOK accepts a produce stream. NextSequence is the first sequence the partition has not
@@ -168,6 +170,7 @@ type ProduceOpenOK struct {
 	NextSequence protocol.Sequence
 	BatchBytes   uint32 // see ProduceAck
 	BatchRecords uint32
+	Producer     protocol.ProducerID // for ProduceOpen.IdempotencyKey; 0 if the broker has ignored it
 }
 
 // ProduceAck is the response to one batch. Responses arrive in the order of the batches. If Code is not 0, neither this

@@ -17,6 +17,7 @@ func (m *ProduceOpen) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Producer)
 	mpack.Uint(c, &m.ProducerEpoch)
 	c.Bool(&m.Conditional)
+	c.String(&m.IdempotencyKey)
 }
 
 // Append appends the encoded message to dst.
@@ -33,6 +34,7 @@ func (m *ProduceOpenOK) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.NextSequence)
 	mpack.Uint(c, &m.BatchBytes)
 	mpack.Uint(c, &m.BatchRecords)
+	mpack.Uint(c, &m.Producer)
 }
 
 // Append appends the encoded message to dst.

@@ -48,6 +48,11 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 		if g.scope != nil {
 			pr.limit = &keyRight{p: p, role: protocol.RolePublish, topic: new(topic)}
 		}
+		if o.IdempotencyKey != "" {
+			if err := pr.useIdempotencyKey(o.IdempotencyKey); err != nil {
+				return nil, err
+			}
+		}
 		if pr.Opened.NextSequence, pr.Opened.Epoch, err = pr.part.OpenProducer(ctx, pr.id, pr.epoch); err != nil {
 			return nil, pr.Hinted(err)
 		}

@@ -52,6 +52,7 @@ var actions = []action{
 	{"", 14, "publish" + onLog + burst + " delay?=1s|8s|1h only-first? expires?=1s|6s priority?=0|31 receipt? " +
 		"job?=fail|poison|reject|park|slow|stuck|transact malformed? named? linger?"},
 
+	{"log", 2, "publish-twice" + onLog + " key=$key after=1ms|4s|20s &"},
 	{"log", 3, "read" + onAny + " key?=$key nearest?"},
 	{"log", 4, "subscribe" + onAny + running + " slow?=200ms|1h &"},
 	{"log", 1, "seek topic=$log,queue group=audit to=earliest|latest|time|forward|back force?"},

@@ -27,7 +27,7 @@ func init() { // The functions refer to the table.
 	verbs = map[string]func(*call) error{
 		"wait": func(c *call) error { time.Sleep(c.Duration("for")); return nil },
 
-		"publish": (*call).publish, "read": (*call).read, "subscribe": (*call).subscribe,
+		"publish": (*call).publish, "publish-twice": (*call).publishTwice, "read": (*call).read, "subscribe": (*call).subscribe,
 		"work": (*call).work, "lease": (*call).lease, "cancel": (*call).changeJob, "reschedule": (*call).changeJob,
 		"wake": (*call).wake, "resend": (*call).resend,
 		"put": (*call).put, "delete": (*call).put, "get": (*call).get, "list": (*call).list, "watch": (*call).watch,

@@ -51,8 +51,13 @@ func (s *session) produce(ctx context.Context, st netStream, r *frame.Reader, bo
 		c.mu.Unlock()
 		return err
 	}
+	var derived protocol.ProducerID
+	if open.IdempotencyKey != "" && !s.n.older() {
+		derived = protocol.IdempotentProducer(Me, open.IdempotencyKey)
+		open.Producer, open.ProducerEpoch = derived, protocol.IdempotencyEpoch
+	}
 	opened, err := p.do(state.ProducerOpen(open.Producer, open.ProducerEpoch))
-	ok := &wire.ProduceOpenOK{Epoch: p.st.Epoch, NextSequence: protocol.Sequence(opened.A)}
+	ok := &wire.ProduceOpenOK{Epoch: p.st.Epoch, NextSequence: protocol.Sequence(opened.A), Producer: derived}
 	lost := p.lost
 	c.mu.Unlock()
 	if err != nil {

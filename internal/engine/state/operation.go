@@ -201,6 +201,10 @@ func (r Result) Err(o Op) *protocol.Error {
 		case codeQueueStep:
 			return protocol.Errorf(r.Code, "the partition's shared subscriptions have as many open messages and parked keys as it can keep: some must end")
 		}
+		if h := producerOf(o); isIdempotencyKey(h.Producer, h.ProducerEpoch) {
+			return protocol.Errorf(r.Code, "the partition has had as many idempotency keys within %v as it can remember: "+
+				"put more records into each request, or add partitions", protocol.IdempotencyWindow)
+		}
 		return protocol.Errorf(r.Code, "the partition knows as many named producers as it can: use fewer names. A name that was not used for a "+
 			"day makes room, if `trunkline cluster finalize` was run after the last upgrade")
 	}

@@ -23,6 +23,8 @@ type producerTable struct {
 	limit     int
 	byID      map[protocol.ProducerID]*producer
 	names     int // how many are named
+	keyCount  int // how many are idempotency keys, which do not count as named
+	keys      usageList
 	anonymous usageList
 	named     usageList // empty until tracksUse is set
 	tracksUse bool      // a command of VersionProducerExpiry was applied
@@ -52,6 +54,9 @@ func (t *producerTable) startTrackingUse() {
 // producer that was least recently used, and for a named one, if all places for names are taken, the named one that was
 // least recently used, if that was namedProducerExpiry ago.
 func (t *producerTable) admit(id protocol.ProducerID, epoch protocol.ProducerEpoch) *producer {
+	if isIdempotencyKey(id, epoch) {
+		return t.admitKey(id)
+	}
 	names, others := t.names, 1
 	if id.Named() {
 		if t.names >= t.limit && !t.evictIdle() {
@@ -63,7 +68,7 @@ func (t *producerTable) admit(id protocol.ProducerID, epoch protocol.ProducerEpo
 	if others > room {
 		return nil
 	}
-	for len(t.byID)-t.names+others > room {
+	for len(t.byID)-t.names-t.keyCount+others > room {
 		t.remove(t.anonymous.oldest)
 	}
 	return t.insert(&producer{id: id, epoch: epoch, used: t.useTime()})
@@ -80,7 +85,7 @@ func (t *producerTable) anonymousRoom(names int) int {
 // mayHaveForgotten reports whether an anonymous producer may have been evicted. Producers leave the table only to make
 // room for others, so it has been full ever since.
 func (t *producerTable) mayHaveForgotten() bool {
-	return len(t.byID)-t.names >= t.anonymousRoom(t.names)
+	return len(t.byID)-t.names-t.keyCount >= t.anonymousRoom(t.names)
 }
 
 // evictIdle removes the least recently used named producer if it has been idle for long enough.
@@ -108,6 +113,8 @@ func (t *producerTable) useTime() int64 {
 // listOf returns the usage list that p belongs to, nil if it belongs to none.
 func (t *producerTable) listOf(p *producer) *usageList {
 	switch {
+	case isIdempotencyKey(p.id, p.epoch):
+		return &t.keys
 	case !p.id.Named():
 		return &t.anonymous
 	case t.tracksUse:
@@ -119,7 +126,9 @@ func (t *producerTable) listOf(p *producer) *usageList {
 // insert adds p as the most recently used one, without regard to the bound.
 func (t *producerTable) insert(p *producer) *producer {
 	t.byID[p.id] = p
-	if p.id.Named() {
+	if isIdempotencyKey(p.id, p.epoch) {
+		t.keyCount++
+	} else if p.id.Named() {
 		t.names++
 	}
 	if l := t.listOf(p); l != nil {
@@ -130,7 +139,9 @@ func (t *producerTable) insert(p *producer) *producer {
 
 func (t *producerTable) remove(p *producer) {
 	delete(t.byID, p.id)
-	if p.id.Named() {
+	if isIdempotencyKey(p.id, p.epoch) {
+		t.keyCount--
+	} else if p.id.Named() {
 		t.names--
 	}
 	t.listOf(p).remove(p)
@@ -145,12 +156,12 @@ func (t *producerTable) touch(p *producer) {
 	}
 }
 
-// ordered returns all producers in the order of the checkpoint: named ones, then anonymous ones, least recently used
+// ordered returns all producers in the order of the checkpoint: named ones, idempotency keys, then anonymous ones, least recently used
 // first. Before the table tracks use, named ones come by ID.
 func (t *producerTable) ordered() []*producer {
 	all := make([]*producer, 0, len(t.byID))
 	if t.tracksUse {
-		all = t.named.appendTo(all)
+		all = t.keys.appendTo(t.named.appendTo(all))
 		return t.anonymous.appendTo(all)
 	}
 	for _, p := range t.byID {

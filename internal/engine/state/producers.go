@@ -181,7 +181,7 @@ func (s *State) producerOpened(payload []byte) (Result, bool) {
 	switch {
 	case p != nil && p.epoch == epoch:
 		return Result{A: uint64(p.next)}, true
-	case p == nil && epoch == 0 && !id.Named():
+	case p == nil && epoch == 0 && !id.Named(), isIdempotencyKey(id, epoch):
 		return Result{}, true
 	}
 	return Result{}, false

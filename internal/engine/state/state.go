@@ -105,6 +105,7 @@ func (s *State) BeginOps(c *Command) {
 	}
 	if c.version >= VersionSafeguards {
 		s.enableSafeguards()
+		s.producers.expireKeys()
 	}
 }
 

@@ -242,6 +242,7 @@ paths:
     post:
       operationId: publish
       summary: Publishes a record.
+      parameters: [{$ref: '#/components/parameters/idempotencyKey'}]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/NewRecord'}}}
@@ -256,7 +257,8 @@ paths:
       operationId: publishBatch
       summary: Publishes up to 10,000 records, in order within each partition.
       description: 'Nothing is published if a record cannot be parsed. Otherwise the batch is not atomic: if a record
-        fails, the response is an error that has the results of all. Repeating a request publishes its records again.'
+        fails, the response is an error that has the results of all.'
+      parameters: [{$ref: '#/components/parameters/idempotencyKey'}]
       requestBody:
         required: true
         content:
@@ -685,6 +687,12 @@ paths:
 components:
   securitySchemes: {token: {type: http, scheme: bearer}}
   parameters:
+    idempotencyKey:
+      name: Idempotency-Key
+      in: header
+      description: Up to 255 bytes that identify the request within its account and topic. A repeat within 10 minutes
+        publishes only the records that are missing, and returns the first IDs of the others. It must have the same records.
+      schema: {type: string}
     search:
       name: search
       in: query

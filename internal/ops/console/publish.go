@@ -15,6 +15,9 @@ import (
 // maxBatchRecords bounds the records that one request publishes.
 const maxBatchRecords = 10_000
 
+// idempotencyHeader makes it safe to repeat a request that publishes.
+const idempotencyHeader = "Idempotency-Key"
+
 type receiptRow struct {
 	Partition protocol.Partition `json:"partition"`
 	Offset    protocol.Offset    `json:"offset"`
@@ -30,6 +33,10 @@ func publish(ctx context.Context, s *pooledClient, r *http.Request) (any, error)
 	rec, err := jsonrecord.Read(withHeaderList(body))
 	if err != nil {
 		return nil, badRequest{err}
+	}
+	if keys := r.Header.Values(idempotencyHeader); len(keys) > 0 {
+		result := s.client.PublishOnce(ctx, r.PathValue("topic"), keys[0], rec)[0]
+		return receiptRow{result.Partition, result.Offset, result.ID()}, result.Err
 	}
 	receipt, err := s.client.Publish(ctx, r.PathValue("topic"), rec)
 	if err != nil {
@@ -94,7 +101,12 @@ func publishBatch(ctx context.Context, s *pooledClient, r *http.Request) (any, e
 			return nil, badRequestf("nothing was published: records[%d]: %w", i, err)
 		}
 	}
-	results := s.client.PublishAll(ctx, r.PathValue("topic"), all...)
+	var results client.PublishResults
+	if keys := r.Header.Values(idempotencyHeader); len(keys) > 0 {
+		results = s.client.PublishOnce(ctx, r.PathValue("topic"), keys[0], all...)
+	} else {
+		results = s.client.PublishAll(ctx, r.PathValue("topic"), all...)
+	}
 	rows := mapRows(results, func(r client.PublishResult) publishResult {
 		if r.Err == nil {
 			return publishResult{Outcome: "published", ID: r.ID()}

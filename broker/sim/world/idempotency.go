@@ -1,0 +1,31 @@
+package world
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+// publishTwice sends one message twice under the same idempotency key. The model allows it one place, like any message.
+func (c *call) publishTwice() error {
+	return c.withClient(func(ctx context.Context, nc *client.Client) error {
+		m, r := c.newRecord(c.topic, 0, c.unique())
+		key := fmt.Sprint(m.ID)
+		first := nc.PublishOnce(ctx, c.topic.Name, key, r)[0]
+		if c.answer(outcomeOf(first.Err), m); first.Err != nil {
+			return first.Err
+		}
+		c.update(func() { m.Place = &model.Place{Partition: int(first.Partition), Offset: int64(first.Offset)} })
+		wait.For(c.ctx, c.Duration("after"))
+		ctx, cancel := c.request()
+		defer cancel()
+		if t, err := nc.Admin().DescribeTopic(ctx, c.topic.Name); err != nil || t.ID != first.TopicID { // A new topic knows no keys.
+			return err
+		}
+		r.Partition = &first.Partition // The topic may have grown.
+		return nc.PublishOnce(ctx, c.topic.Name, key, r).FirstErr()
+	})
+}

@@ -1,0 +1,40 @@
+package state
+
+import (
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+func TestIdempotencyKeysLastForTheirWindow(t *testing.T) {
+	s, window := New(1, 1), protocol.IdempotencyWindow.Milliseconds()
+	send := func(now int64, h batch.Header) Result {
+		s.BeginOps(&Command{version: VersionSafeguards, TimeMs: now})
+		h.Count = 1
+		r, _ := s.Append(&h, now)
+		return r
+	}
+	key := func(i int) batch.Header {
+		return batch.Header{Producer: protocol.IdempotentProducer("acme", strconv.Itoa(i)), ProducerEpoch: protocol.IdempotencyEpoch}
+	}
+	require.Zero(t, send(0, batch.Header{Producer: 7}))
+	for i := 1; i <= keysPerProducer; i++ {
+		require.Equal(t, Result{A: uint64(i)}, send(0, key(i)))
+	}
+	d := decoder{b: appendProducers(nil, &s.producers)}
+	s.producers = newProducerTable(1)
+	s.producers.tracksUse = true
+	d.producers(&s)
+	require.Nil(t, d.err)
+
+	require.Equal(t, protocol.CodeLimitExceeded, send(window, key(0)).Code)
+	require.Equal(t, Result{B: 1}, send(window, batch.Header{Producer: 7}), "keys displace no producer")
+	require.Zero(t, send(window, batch.Header{Producer: 8}).Code)
+	require.Equal(t, Result{A: 1, B: 1}, send(window, key(1)), "producers displace no key")
+	require.Equal(t, Result{A: keysPerProducer + 2}, send(window+1, key(2)))
+	require.Equal(t, Result{A: 1, B: 1}, send(window+1, key(1)), "a repeat restarts the window")
+}
