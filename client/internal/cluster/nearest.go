@@ -113,7 +113,8 @@ func (r *replicaChoice) survey() (usable []distance, dialling <-chan struct{}) {
 		mayDial := dialling == nil
 		for _, id := range t.Partitions[r.tp.Partition].Replicas {
 			b, ok := image.broker(id)
-			if !ok || !b.Alive || inZone != (b.Zone != "" && b.Zone == r.c.cfg.Zone) || time.Since(r.failed[id]) < replicaRetry {
+			// The image may come from the broker of a stale replica, which takes those that it cannot hear for dead.
+			if !ok || !b.Alive && len(r.stale) == 0 || inZone != (b.Zone != "" && b.Zone == r.c.cfg.Zone) || time.Since(r.failed[id]) < replicaRetry {
 				continue
 			}
 			if !mayDial && !r.c.Connected(id) {
