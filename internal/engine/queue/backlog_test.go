@@ -365,7 +365,7 @@ func runBacklogModel(t *testing.T, seed uint64) {
 	for range 12 {
 		m.publish(500)
 	}
-	for range 500 {
+	for round := range 500 {
 		switch n := m.random.IntN(50); {
 		case n == 0:
 			if c.m.Close(); m.random.IntN(2) == 0 {
@@ -388,6 +388,9 @@ func runBacklogModel(t *testing.T, seed uint64) {
 			time.Sleep(2 * reloadBackoff)
 		}
 		m.work(w, true)
+		if round%25 == 0 {
+			c.checkScheduled()
+		}
 	}
 	for deadline := time.Now().Add(5 * time.Minute); m.remaining > 0; m.work(w, false) {
 		require.True(t, time.Now().Before(deadline), "message %d and %d others never came", slices.Index(m.ended, false), m.remaining-1)
@@ -396,4 +399,6 @@ func runBacklogModel(t *testing.T, seed uint64) {
 	cursor, _ := c.partitions[0].Cursor("work")
 	require.EqualValues(t, len(m.keys), cursor.Offset)
 	require.Zero(t, c.loaded())
+	require.Zero(t, c.checkScheduled())
+	require.Zero(t, c.m.cacheBudget.bytes.Load())
 }

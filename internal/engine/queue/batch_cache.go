@@ -47,6 +47,7 @@ func (p *decodedBatch) size() int { return batch.HeaderSize + int(p.header.Unpac
 type batchCache struct {
 	p         Partition
 	bytesRead atomic.Int64 // decoded
+	records   recordCache
 
 	mu      sync.Mutex
 	batches []*decodedBatch // by offset
@@ -55,28 +56,42 @@ type batchCache struct {
 
 // get returns the batch that contains offset o, or nil if the log ends before it.
 func (c *batchCache) get(o protocol.Offset) (*decodedBatch, error) {
+	p, _, err := c.fetch(o)
+	return p, err
+}
+
+// getRecords is like get for the first of some ascending offsets, but may return only a part of the batch.
+func (c *batchCache) getRecords(offsets ...protocol.Offset) (*decodedBatch, error) {
+	if p := c.records.get(offsets...); p != nil {
+		return p, nil
+	}
+	return c.get(offsets[0])
+}
+
+// fetch is like get, and also reports whether it had to decode the batch.
+func (c *batchCache) fetch(o protocol.Offset) (_ *decodedBatch, decoded bool, _ error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	i := c.find(o)
 	if i < len(c.batches) && c.batches[i].header.BaseOffset <= o {
-		return c.batches[i], nil
+		return c.batches[i], false, nil
 	}
 	most := 1 // one batch, because scheduled and held messages are scattered
 	if i > 0 && c.batches[i-1].header.Next() == o {
 		most = readBytes
 	}
 	if _, next := c.p.Bounds(); o >= next {
-		return nil, nil
+		return nil, false, nil
 	}
 	raw, err := c.p.Read(o, most, nil)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	var found *decodedBatch
 	for size := 0; len(raw) > 0 && size < readBytes; { // compressed batches are larger than what was read
 		var one []byte
 		if one, raw, err = batch.Split(raw); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 		p := decodeBatch(one)
 		if found == nil {
@@ -87,7 +102,7 @@ func (c *batchCache) get(o protocol.Offset) (*decodedBatch, error) {
 		c.insert(p)
 	}
 	c.evict(o)
-	return found, nil
+	return found, true, nil
 }
 
 // find returns the index of the first cached batch that ends above o.
@@ -126,7 +141,7 @@ func (c *batchCache) evict(o protocol.Offset) {
 	}
 }
 
-// clear empties the cache.
+// clear drops the decoded batches.
 func (c *batchCache) clear() {
 	c.mu.Lock()
 	c.batches, c.bytes = nil, 0
@@ -140,10 +155,10 @@ type batchReader struct {
 	last  *decodedBatch
 }
 
-// get is like [batchCache.get].
+// get is like [batchCache.getRecords].
 func (r *batchReader) get(o protocol.Offset) (_ *decodedBatch, err error) {
 	if r.last == nil || o < r.last.header.BaseOffset || o >= r.last.header.Next() {
-		r.last, err = r.cache.get(o)
+		r.last, err = r.cache.getRecords(o)
 	}
 	return r.last, err
 }

@@ -39,7 +39,7 @@ func (d *delivery) add(i *item) {
 func (d *delivery) writeTo(sink Sink, w *Worker) error {
 	backlog := w.s.announce(w, d.backlog)
 	for first := 0; first < len(d.offsets); {
-		from, err := d.q.cache.get(d.offsets[first])
+		from, err := d.q.cache.getRecords(d.offsets[first:]...)
 		if err == nil && (from == nil || from.record(d.offsets[first]) == nil) {
 			err = protocol.Errorf(protocol.CodeInternal, "offset %d is not in the log", d.offsets[first])
 		}

@@ -8,10 +8,13 @@ import (
 // schedule adds a message to the ready queue if it is due, and sets a timer for it if not.
 func (q *queue) schedule(i *item, now int64) {
 	i.due = max(i.due, i.deliverAt) // the previous leader may have pregranted it without reading it
+	q.scheduled.set(i.offset, i.due > now)
 	switch {
 	case i.due > now:
 		q.ready.delay(i)
-		q.timers.add(timer{at: i.due, offset: i.offset, i: i})
+		if !q.unloadRetry(i) {
+			q.timers.add(timer{at: i.due, offset: i.offset, i: i})
+		}
 	case i.headOfKey:
 		q.ready.addHead(i)
 	case !q.holdBehindList(i):
@@ -21,8 +24,14 @@ func (q *queue) schedule(i *item, now int64) {
 
 // dispatch grants ready messages to workers that have credit.
 func (q *queue) dispatch() {
-	now := q.m.wallMillis()
+	now, budget := q.m.wallMillis(), q.newBudget()
+	if _, room := q.st.Room(); room <= 0 && !q.st.SeparateRetries { // the cluster's level may have risen
+		q.st.SeparateRetries = q.m.checkSafeguards() == nil
+	}
 	for q.ready.suspectCount > 0 {
+		if grants, _ := q.st.Room(); grants <= 0 {
+			break
+		}
 		w := q.s.reserveForSuspect(q)
 		if w == nil {
 			break
@@ -53,6 +62,7 @@ func (q *queue) dispatch() {
 		}
 		backlog := q.s.endTurn(q, t, len(all), ready)
 		q.s.unreserve(t.w, t.n-len(all))
+		q.cacheForDelivery(all, budget)
 		q.grant(t.w, all, backlog)
 		if full || t.n == 0 {
 			return
@@ -70,18 +80,22 @@ func (q *queue) readyPriorities() (ready prioritySet) {
 		}
 	}
 	if !q.readFailed && !q.memoryFull() {
-		ready |= prioritySet(q.backlog.priorities)
+		ready |= prioritySet(q.retries.due.priorities)
+		for priority := range q.backlog.all {
+			if !q.paced(priority) {
+				ready |= 1 << priority
+			}
+		}
 	}
 	return ready
 }
 
 // takeReady removes the messages of a turn from the ready queue: the oldest, or those of the given priority. At
-// state.MaxOpenJobs it takes retries of any priority instead, and reports full if messages are left for that reason.
+// the limit of first attempts it takes retries of any priority instead. It reports full if a limit has left messages.
 func (q *queue) takeReady(t turn, priority uint8, now int64) (all []*item, full bool) {
-	open, _ := q.st.Jobs()
-	fresh := state.MaxOpenJobs - open // how many may have their first attempt
+	grants, fresh := q.st.Room()
 	var over []*item
-	for n := t.n; len(all) < n && (t.oldest || len(over) > 0 || q.ready.countAt(priority) > 0); {
+	for n := min(t.n, grants); len(all) < n && (t.oldest || len(over) > 0 || q.ready.countAt(priority) > 0); {
 		i := q.ready.next(t.oldest)
 		switch {
 		case i == nil:
@@ -100,7 +114,7 @@ func (q *queue) takeReady(t turn, priority uint8, now int64) (all []*item, full 
 	for _, i := range over {
 		q.ready.addHead(i)
 	}
-	return all, len(over) > 0 && len(all) < t.n
+	return all, (len(over) > 0 || len(all) >= grants) && len(all) < t.n
 }
 
 // grant leases messages to a worker, which receives them in the given order once the step is committed. Each run of

@@ -36,6 +36,8 @@
 //   - The backlog is the messages that are ready and not in memory (log_scan.go).
 //   - An offer is the priorities of a queue's ready messages. The offers decide which queue gets credit (priority.go).
 //   - A held message has left memory because it waits for its key (held.go).
+//   - A message is open while it is leased or has unpublished outputs. One that waits for a retry is not, and leaves
+//     memory too (retries.go).
 //
 // # Invariants
 //
@@ -52,8 +54,9 @@
 //
 // # Bounds
 //
-// A queue keeps in memory at most state.MaxOpenJobs messages that were leased or attempted, about readAhead ready ones of
+// A queue keeps in memory at most state.MaxOpenJobs open messages, about twice readAhead ready ones of
 // each priority, maxBlocked that wait for their key, and maxPendingOutputs that have ended without a worker. Each takes
 // about 200 bytes and its key, and maxLoaded bounds their sum. At most maxStepsInFlight steps are in flight. Each worker
-// is limited by maxCredit and maxPendingSettles.
+// is limited by maxCredit and maxPendingSettles. Each of at most state.MaxRetries retries has a timer and, in an ordered
+// subscription, the hash of its key. All queues of a broker share maxRecordCacheBytes (record_cache.go).
 package queue

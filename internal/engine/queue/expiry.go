@@ -165,6 +165,14 @@ func (q *queue) skip(to protocol.Offset) {
 		}
 	}
 	maps.DeleteFunc(q.ready.inherited, func(_ string, h inheritance) bool { return h.until < to })
+	for hash, o := range q.retries.heads {
+		if o < to {
+			q.dropRetryHead(hash, o)
+		}
+	}
+	q.scheduled.offsets.RemoveBelow(to)
+	q.scheduled.recount()
+	q.cache.records.clear()
 	q.trimPregrants(to)
 	q.addChange(state.Change{Kind: state.Skip, From: to})
 }

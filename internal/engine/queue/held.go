@@ -16,7 +16,7 @@ import (
 const (
 	// orderedClass is the class of an ordered subscription's lists. The class of any other list is its priority.
 	orderedClass = queueindex.Priorities
-	// heldReadAhead is how many messages of a list are loaded at a time.
+	// heldReadAhead bounds the messages of a list that are loaded at a time.
 	heldReadAhead = 32
 	// maxBlocked bounds the messages in memory that wait behind a ready or leased message of their key.
 	maxBlocked = 10_000
@@ -98,18 +98,23 @@ func (q *queue) resumeKey(key string) {
 	}
 }
 
-// holdBehindList holds a message that has just become ready if earlier messages of its key are held in an ordered
-// subscription, and reports whether it has.
+// holdBehindList holds a message of an ordered subscription that has just become ready if earlier messages of its key
+// are held or wait for a retry, and reports whether it has.
 func (q *queue) holdBehindList(i *item) bool {
-	if n, _ := q.st.HoldKeys(); n == 0 || !q.policy.Ordered || !i.keyed || q.resumed.loading {
+	if !q.policy.Ordered || !i.keyed {
 		return false
 	}
 	k := q.holdKey(i.key, i.priority)
-	if !q.st.HasHeld(k) {
+	head, retrying := q.retryHead(i.key)
+	if !retrying && (q.resumed.loading || !q.st.HasHeld(k)) {
 		return false
 	}
-	q.ready.inherit(i)
-	q.changeList(state.Change{Kind: state.Hold, From: i.offset, Count: 1}, k)
+	if q.ready.inherit(i); retrying {
+		q.waitForRetry(i.key, head)
+	}
+	if !q.resumed.loading {
+		q.changeList(state.Change{Kind: state.Hold, From: i.offset, Count: 1}, k)
+	}
 	q.unload(i)
 	return true
 }
@@ -120,23 +125,28 @@ func (q *queue) holdStalled() {
 		return
 	}
 	for key := range q.ready.stalled {
-		for _, i := range q.ready.waitingFor(key) {
-			k := q.holdKey(key, i.priority)
-			held := q.st.Held(i.offset)
-			if !held {
-				q.changeList(state.Change{Kind: state.Hold, From: i.offset, Count: 1}, k)
-				i.heldAt = state.HoldPosition{}
-			}
-			if i.state == stateBlocked || i.state == stateParked && i.attempts == 0 && !i.leaseExpired {
-				q.unload(i)
-				if held && i.heldAt.Before(q.resumed.positions[k]) {
-					q.resumed.positions[k] = i.heldAt
-				}
-			}
-		}
-		q.ready.purge(key)
+		q.holdWaiting(key)
 	}
 	clear(q.ready.stalled)
+}
+
+// holdWaiting moves the waiting messages of a key from memory to its lists.
+func (q *queue) holdWaiting(key string) {
+	for _, i := range q.ready.waitingFor(key) {
+		k := q.holdKey(key, i.priority)
+		held := q.st.Held(i.offset)
+		if !held {
+			q.changeList(state.Change{Kind: state.Hold, From: i.offset, Count: 1}, k)
+			i.heldAt = state.HoldPosition{}
+		}
+		if i.state == stateBlocked || i.state == stateParked && i.attempts == 0 && !i.leaseExpired {
+			q.unload(i)
+			if held && i.heldAt.Before(q.resumed.positions[k]) {
+				q.resumed.positions[k] = i.heldAt
+			}
+		}
+	}
+	q.ready.purge(key)
 }
 
 // unload drops a waiting message from memory. It does not unblock the next message of its key.
@@ -168,7 +178,10 @@ func (q *queue) loadHeld(now int64) {
 	defer func() { q.resumed.loading = false }()
 	for class, ok := q.nextClass(); ok && !q.readFailed && budget.spend(); class, ok = q.nextClass() {
 		k := q.resumed.removeFirst(class)
-		if q.ready.parked[k.Key] == nil && q.st.HasHeld(k) && q.loadList(k, now, budget) {
+		if head, retrying := q.retryHead(k.Key); retrying {
+			q.inheritFromList(k, k.Key, budget)
+			q.waitForRetry(k.Key, head)
+		} else if q.ready.parked[k.Key] == nil && q.st.HasHeld(k) && q.loadList(k, now, budget) {
 			q.resumed.add(k)
 		}
 	}
@@ -179,7 +192,11 @@ func (q *queue) loadHeld(now int64) {
 func (q *queue) loadList(k state.HoldKey, now int64, budget *loadBudget) bool {
 	again, stalled := true, false
 	_, visited := q.resumed.positions[k]
-	for loaded := 0; loaded < heldReadAhead && !stalled; {
+	most := heldReadAhead
+	if lists, _ := q.st.HoldKeys(); q.policy.Ordered { // beyond maxBlocked, messages would be loaded only to be held again
+		most = min(most, 1+maxBlocked/2/lists)
+	}
+	for loaded := 0; loaded < most && !stalled; {
 		o, after, ok := q.st.NextHeld(k, q.resumed.positions[k])
 		if !ok {
 			q.changeList(state.Change{Kind: state.Unhold}, k)
@@ -198,6 +215,10 @@ func (q *queue) loadList(k state.HoldKey, now int64, budget *loadBudget) bool {
 			if i != nil {
 				if !visited && q.policy.Ordered {
 					q.inheritFromList(k, i.key, budget)
+				}
+				if head, retrying := q.retryHead(i.key); retrying { // the name of a long key's list does not show that
+					q.waitForRetry(i.key, head)
+					return false
 				}
 				visited = true
 				i.heldAt = q.resumed.positions[k]

@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/queueindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -117,5 +118,25 @@ func TestRetryDoesNotRewindList(t *testing.T) {
 			require.Equal(t, strconv.Itoa(n), j[0].value)
 			w.settle(wire.VerdictAck, wire.NoMillis, "", j...)
 		}
+	})
+}
+
+// TestBusyKeysPauseTheSearchOnlyBriefly also checks that the pause does not concern an urgent message.
+func TestBusyKeysPauseTheSearchOnlyBriefly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys = pacingMessages / 2
+		c := newCluster(t, 1, failOnErrorLog(t))
+		busy := func(i int) batch.Record { return text(strconv.Itoa(i%keys), "busy") }
+		c.publishEach(10*keys, busy)
+		w := c.worker(2*keys, &wire.Policy{Ordered: true})
+		for range 2 {
+			w.settle(wire.VerdictAck, wire.NoMillis, "", w.next(keys)...)
+		}
+		w.next(keys)
+		c.publishEach(maxBlocked, busy)
+		c.publish(0, text("a", "ordinary"), text("b", "urgent", attr.Priority, "0"))
+		require.Equal(t, []string{"urgent"}, values(w.next(1)))
+		require.Equal(t, 8*keys+1, c.loaded())
+		require.Equal(t, []string{"ordinary"}, values(w.next(1)))
 	})
 }

@@ -55,6 +55,9 @@ func (i *item) expired(now int64) bool { return i.expires != 0 && i.expires <= n
 
 // dequeue takes a message out of the ready queue, and unblocks the next message of its key.
 func (q *queue) dequeue(i *item) {
+	if i.headOfKey {
+		q.countFinished(i.priority)
+	}
 	if q.ready.remove(i) {
 		q.resumeKey(i.key)
 	}
@@ -67,6 +70,7 @@ func (q *queue) removeItem(i *item) {
 	}
 	q.dequeue(i)
 	delete(q.items, i.offset)
+	q.cache.records.remove(i.offset)
 	q.garbage++
 }
 

@@ -97,6 +97,8 @@ func (q *queue) classify() {
 	q.scanPos = q.index.End()
 	all, notHeld := q.st.Unfinished(q.scanPos)
 	_, q.expired = q.index.Classify(all)
+	q.scheduled.offsets = q.index.NotDue(all)
+	q.scheduled.recount()
 	q.backlog.byPriority, _ = q.index.Classify(notHeld)
 	for priority := range uint8(queueindex.Priorities) {
 		q.backlog.update(priority)
@@ -153,6 +155,11 @@ func (q *queue) scan(now int64) {
 
 // enqueue notes what the index has found out about a message.
 func (q *queue) enqueue(o protocol.Offset, status queueindex.Status) {
+	if status == queueindex.Scheduled || q.scheduled.offsets.Contains(o) {
+		if _, tried := q.st.Job(o); !tried && q.delayedUntil(o) == 0 { // otherwise the state's time counts
+			q.scheduled.set(o, status == queueindex.Scheduled)
+		}
+	}
 	switch {
 	case status == queueindex.Expired:
 		q.expired.Add(o)

@@ -104,17 +104,18 @@ const (
 
 // Manager runs the shared subscriptions of a broker. It is safe for concurrent use.
 type Manager struct {
-	cfg        Config
-	metrics    *metrics
-	started    time.Time
-	ctx        context.Context // ends with Close
-	cancel     context.CancelFunc
-	wg         sync.WaitGroup
-	droppedLog rate.Sometimes // limits the log lines about dropped receipts
-	delayedLog rate.Sometimes // limits those about delayed outputs
-	indexLog   rate.Sometimes // limits those about indexes that cannot be written
-	indexes    indexSet
-	maxLoaded  int // the constant, except in tests
+	cfg         Config
+	metrics     *metrics
+	started     time.Time
+	ctx         context.Context // ends with Close
+	cancel      context.CancelFunc
+	wg          sync.WaitGroup
+	droppedLog  rate.Sometimes // limits the log lines about dropped receipts
+	delayedLog  rate.Sometimes // limits those about delayed outputs
+	indexLog    rate.Sometimes // limits those about indexes that cannot be written
+	indexes     indexSet
+	cacheBudget cacheBudget
+	maxLoaded   int // the constant, except in tests
 
 	mu            sync.Mutex // guards everything below
 	closed        bool
@@ -132,7 +133,7 @@ func New(cfg Config) *Manager {
 	m := &Manager{cfg: cfg, metrics: newMetrics(cfg.Registerer), started: time.Now(), subscriptions: map[subscriptionKey]*subscription{}}
 	m.droppedLog.Interval, m.delayedLog.Interval, m.indexLog.Interval = time.Minute, time.Second, time.Minute
 	m.indexes.replicas, m.indexes.added = map[protocol.TopicPartition]*replicaIndexes{}, make(chan struct{}, 1)
-	m.maxLoaded = maxLoaded
+	m.maxLoaded, m.cacheBudget.limit = maxLoaded, maxRecordCacheBytes
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.wg.Go(m.follow)
 	return m

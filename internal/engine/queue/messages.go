@@ -316,6 +316,7 @@ func (q *queue) reschedule(s *messageResult, at, now int64) {
 		return
 	}
 	q.addChange(state.Change{Kind: state.Reschedule, From: o, Count: 1, At: at})
+	q.scheduled.set(o, at > now)
 	q.garbage++
 	switch i := q.items[o]; {
 	case i == nil:

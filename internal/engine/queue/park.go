@@ -138,6 +138,7 @@ func (q *queue) resumePostponed(now int64) {
 	}
 	for from, to := range q.postponed.offsets.Ranges() {
 		for o := from; o < to; o++ {
+			q.scheduled.set(o, q.delayedUntil(o) > now)
 			q.backlog.add(q.index.Priority(o), o)
 		}
 	}

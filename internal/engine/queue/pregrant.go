@@ -45,8 +45,8 @@ func (q *queue) pregrant() {
 	if n := len(q.pregrants); n > 0 {
 		next = q.pregrants[n-1].to
 	}
-	open, _ := q.st.Jobs()
-	allotments := q.s.allot(min(maxPregrants, state.MaxOpenJobs-open) - int(next-q.scanPos))
+	_, room := q.st.Room()
+	allotments := q.s.allot(min(maxPregrants, room) - int(next-q.scanPos))
 	if len(allotments) == 0 {
 		return
 	}

@@ -37,6 +37,9 @@ func (r *completions) complete(ok bool) {
 func (q *queue) addChange(c state.Change) {
 	q.missed += q.st.ApplyChange(q.stepNumber, &c)
 	q.deferredUntil = 0
+	if c.Kind == state.End {
+		q.scheduled.set(c.From, false)
+	}
 	if n := len(q.step.Changes); n > 0 && c.Count > 0 {
 		last := &q.step.Changes[n-1]
 		same := last.Kind == c.Kind && last.Held == c.Held && last.Holder == c.Holder && last.At == c.At && last.Outcome == c.Outcome && last.Outputs == c.Outputs &&

@@ -84,6 +84,9 @@ type loopState struct {
 	backlog         backlog
 	unloaded        offsetset.Set // open messages that are yet to be loaded
 	expired         offsetset.Set // messages that have expired, and may not have ended yet
+	retries         retrySet
+	scheduled       countedSet // messages whose delivery time or retry time has not come
+	pacing          pacing
 	resumed         resumedLists
 	postponed       postponed
 	replicatesLists bool
@@ -162,6 +165,7 @@ func (q *queue) runOnce() bool {
 	q.fireTimers(now)
 	q.sweep()
 	q.compact()
+	q.cache.records.shrink(now)
 	if !q.paused {
 		q.deliver(now)
 	}
@@ -295,6 +299,7 @@ func (q *queue) close() {
 	q.mu.Unlock()
 	q.loopState = loopState{} // workers know the queue for as long as their streams last
 	q.cache.clear()
+	q.cache.records.clear()
 	q.rejectVerdicts(verdicts)
 	for _, call := range calls {
 		call()
@@ -348,11 +353,14 @@ func (q *queue) load() bool {
 		q.parkKey(k, until)
 	}
 	q.replicatesLists = q.m.cfg.CheckExtended == nil || q.m.cfg.CheckExtended() == nil
+	st.SeparateRetries = q.m.checkSafeguards() == nil
+	q.cache.records.clear()
 	q.pruneOwners()
 	q.openLists()
 	q.releasePregrants()
 	q.classify()
 	q.trackOpen(q.m.wallMillis())
+	q.trackRetries(q.m.wallMillis())
 	return true
 }
 
@@ -408,6 +416,9 @@ func (q *queue) nextTimeout() (wait time.Duration, set bool) {
 	if q.deferredUntil != 0 {
 		ms, set = min(ms, q.deferredUntil-q.m.monotonicMillis()), true
 	}
+	if q.backlog.priorities != 0 && q.keysAreBusy() {
+		ms, set = min(ms, pacingMillis), true
+	}
 	if q.readFailed {
 		ms, set = min(ms, reloadBackoff.Milliseconds()), true
 	}
@@ -421,7 +432,10 @@ func (q *queue) nextTimeout() (wait time.Duration, set bool) {
 	if len(q.timers) > 0 {
 		ms, set = min(ms, q.timers[0].at-q.m.wallMillis()), true
 	}
-	return time.Duration(max(ms, 1)) * time.Millisecond, set
+	if len(q.retries.timers) > 0 {
+		ms, set = min(ms, q.retries.timers[0].at-q.m.wallMillis()), true
+	}
+	return time.Duration(max(ms, 1)) * time.Millisecond, set || q.cache.records.bytes > 0
 }
 
 // stopped reports whether the leadership has ended or the Manager is closed.

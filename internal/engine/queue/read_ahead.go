@@ -16,7 +16,7 @@ const (
 	maxLoads     = 4096
 	maxLoadBytes = 2 << 20
 	// maxLoaded is the number of messages in memory from which the backlog waits. Other bounds keep a queue below it,
-	// unless an ordered subscription is asked to park far more keys than it can.
+	// unless an ordered subscription is asked to park far more keys than it can, or the keys of many retries are parked.
 	maxLoaded = 3 * state.MaxOpenJobs
 )
 
@@ -43,6 +43,7 @@ func (b *loadBudget) spend() bool {
 // fill loads messages until enough of each priority are ready, the most urgent first.
 func (q *queue) fill(now int64) {
 	q.loadOpen(now)
+	q.loadRetries(now)
 	q.loadHeld(now)
 	budget := q.newBudget()
 	for priority := range q.backlog.all {
@@ -58,7 +59,7 @@ func (q *queue) fill(now int64) {
 
 // hasRoom reports whether another message of a priority may be loaded from the backlog.
 func (q *queue) hasRoom(priority uint8) bool {
-	return q.ready.countOf[priority] < readAhead && !q.memoryFull()
+	return q.ready.countOf[priority] < readAhead && !q.memoryFull() && !q.paced(priority)
 }
 
 func (q *queue) memoryFull() bool { return len(q.items) >= q.m.maxLoaded }
@@ -70,12 +71,17 @@ func (q *queue) canFill() bool {
 			return true
 		}
 	}
+	for priority := range q.retries.due.all {
+		if q.hasRoomForRetry(priority) {
+			return true
+		}
+	}
 	return q.canLoadHeld()
 }
 
 // hasBacklog reports whether any message that is not in memory may be ready.
 func (q *queue) hasBacklog() bool {
-	return q.backlog.priorities != 0 || !q.unloaded.Empty() || q.resumed.classes != 0
+	return q.backlog.priorities|q.retries.due.priorities != 0 || !q.unloaded.Empty() || q.resumed.classes != 0
 }
 
 // loadFirst loads the oldest message of a priority. It reports false if it has made no progress. A message that was
@@ -152,26 +158,26 @@ func (q *queue) delayedUntil(o protocol.Offset) int64 {
 	return at
 }
 
-// trackOpen makes sure that the messages which the state keeps individually are loaded when they are needed. In an
+// trackOpen makes sure that the open and the rescheduled messages are loaded when they are needed. In an
 // ordered subscription, the open ones are loaded at once: they are the heads of their keys, even if older messages were
 // published with a delay.
 func (q *queue) trackOpen(now int64) {
 	_, rescheduled := q.st.RescheduledMessages()
 	for o, at := range rescheduled {
 		if _, open := q.st.Job(o); !open {
+			q.scheduled.set(o, at > now)
 			q.timers.add(timer{at: at, offset: o})
 		}
 	}
 	for _, o := range q.openOffsetsFrom(0) {
-		if at := q.delayedUntil(o); at > now && !q.policy.Ordered {
-			q.timers.add(timer{at: at, offset: o})
-		} else if !q.policy.Ordered || q.stopped() || q.findItem(o) == nil {
+		q.scheduled.set(o, false)
+		if !q.policy.Ordered || q.stopped() || q.findItem(o) == nil {
 			q.unloaded.Add(o)
 		}
 	}
 }
 
-// loadOpen loads open messages, however many are ready: at state.MaxOpenJobs, no others can be delivered.
+// loadOpen loads open messages, however many are ready, because their leases must expire and their outputs be sent.
 func (q *queue) loadOpen(now int64) {
 	budget := q.newBudget()
 	for o, ok := q.unloaded.First(); ok && budget.spend(); o, ok = q.unloaded.First() {
@@ -184,7 +190,7 @@ func (q *queue) loadOpen(now int64) {
 	}
 }
 
-// openOffsetsFrom returns the sorted offsets, starting at from, for which the state has a job.
+// openOffsetsFrom returns the sorted offsets of the open messages, starting at from.
 func (q *queue) openOffsetsFrom(from protocol.Offset) (all []protocol.Offset) {
 	_, jobs := q.st.Jobs()
 	for o := range jobs {
@@ -205,11 +211,17 @@ func (q *queue) findItem(o protocol.Offset) *item {
 	return i
 }
 
-// readBatch returns the batch of a message. It reports false if the log cannot be read now: retention may have passed
+// readBatch returns a batch that has a message. It reports false if the log cannot be read now: retention may have passed
 // the message, or the log may be closed, which a later iteration sees.
 func (q *queue) readBatch(o protocol.Offset) (*decodedBatch, bool) {
-	p, err := q.cache.get(o)
+	if p := q.cache.records.get(o); p != nil {
+		return p, true
+	}
+	p, decoded, err := q.cache.fetch(o)
 	ok := err == nil && p != nil
+	if ok && decoded && len(p.records) >= minRecordsToCache && p.record(o) != nil && q.outOfOrder(o, p.record(o)) {
+		q.cacheRecords(p)
+	}
 	q.readFailed = q.readFailed || !ok
 	return p, ok
 }
@@ -246,6 +258,7 @@ func (q *queue) readItem(o protocol.Offset) (i *item, epoch protocol.Epoch, ok b
 		i.receiptTo, i.publisher = a.ReceiptTo, attr.PublisherOf(r.Headers)
 	}
 	q.items[o], q.ready.leastUrgent = i, max(q.ready.leastUrgent, i.priority)
+	q.restoreHead(i)
 	return i, p.header.Epoch, true
 }
 
@@ -276,7 +289,9 @@ func (q *queue) loadMessage(o protocol.Offset, now int64) (_ *item, ok bool) {
 		i.woken = true // unknown here; an extra delivery is better than a missed wake-up
 		return i, true
 	case tried:
-		q.ready.markHead(i)
+		if _, blocked := q.retryHead(i.key); !blocked {
+			q.ready.markHead(i)
+		}
 	}
 	q.schedule(i, now)
 	return i, true

@@ -3,18 +3,51 @@ package queue
 import (
 	"sync"
 
+	"github.com/trunkline/trunkline/internal/engine/offsetset"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 // Status reports the progress of a queue.
 type Status struct {
+	Loaded       bool   // the queue has started
 	Ready        int    // messages within the read-ahead that a worker could receive now
 	Suspects     int    // also ready, but a worker gets only one at a time
+	Scheduled    uint64 // messages whose delivery time or retry time has not come
 	Delivered    uint64 // messages delivered under this leadership
 	PublishError string // why outputs cannot be published; "" if no failure is known
 	Removed      uint64 // messages that retention removed before they were final, under this leadership
 	Blocked      string // the limit that prevents delivery; "" if none
 }
+
+// Split divides the messages that wait for an attempt, which the replicated state counts, into ready and scheduled
+// ones. Both are 0 if that is not known.
+func (s Status) Split(waiting uint64) (ready, scheduled uint64) {
+	if !s.Loaded {
+		return 0, 0
+	}
+	scheduled = min(s.Scheduled, waiting) // the status includes the steps in flight
+	return waiting - scheduled, scheduled
+}
+
+// countedSet is a set of offsets that knows its size.
+type countedSet struct {
+	offsets offsetset.Set
+	count   uint64
+}
+
+func (s *countedSet) set(o protocol.Offset, member bool) {
+	switch {
+	case s.offsets.Contains(o) == member:
+	case member:
+		s.offsets.Add(o)
+		s.count++
+	default:
+		s.offsets.Remove(o)
+		s.count--
+	}
+}
+
+func (s *countedSet) recount() { s.count = s.offsets.CountFrom(0) }
 
 // statusSnapshot makes a queue's Status available to other goroutines.
 type statusSnapshot struct {
@@ -29,6 +62,7 @@ func (q *queue) updateStatus() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.current.Ready, o.current.Suspects, o.current.Blocked = q.ready.count, q.ready.suspectCount, blocked
+	o.current.Loaded, o.current.Scheduled = true, q.scheduled.count
 	for i := range q.deliveries {
 		o.current.Delivered += uint64(len(q.deliveries[i].d.offsets))
 	}
@@ -39,8 +73,11 @@ func (q *queue) blockedReason() string {
 	if q.paused {
 		return "the shared subscriptions of the partition together have reached the limit of open messages and parked keys"
 	}
+	if grants, firstAttempts := q.st.Room(); grants > 0 && firstAttempts <= 0 {
+		return "the subscription has reached its limit of messages that were attempted and are not finished"
+	}
 	if q.memoryFull() {
-		return "too many messages wait for a retry because the subscription has reached its limit of parked keys"
+		return "too many messages wait in the leader's memory, because they were retried before their keys were parked, or because the subscription has reached its limit of parked keys"
 	}
 	return ""
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // timer ends the delay that the state has for a message, or wakes a parked key. The delivery times that publishers set
-// are in the index instead.
+// are in the index instead, and those of most retries in retryTimers.
 type timer struct {
 	at     int64
 	offset protocol.Offset
@@ -57,6 +57,7 @@ func (h *timerHeap) popDue(now int64) (timer, bool) {
 func (q *queue) fireTimers(now int64) {
 	q.firedUntil = max(q.firedUntil, now)
 	q.resumePostponed(now)
+	q.fireRetryTimers(now)
 	for a, ok := q.timers.popDue(now); ok; a, ok = q.timers.popDue(now) {
 		switch {
 		case a.wakes:
@@ -69,9 +70,10 @@ func (q *queue) fireTimers(now int64) {
 			}
 		case q.st.Final(a.offset) || q.delayedUntil(a.offset) > now:
 		default:
-			if _, open := q.st.Job(a.offset); open {
-				q.unloaded.Add(a.offset)
+			if _, tried := q.st.Job(a.offset); tried {
+				q.retryDue(a.offset)
 			} else {
+				q.scheduled.set(a.offset, false)
 				q.backlog.add(q.index.Priority(a.offset), a.offset)
 			}
 		}

@@ -113,6 +113,12 @@ func (x *Index) Classify(candidates offsetset.Set) (ready [Priorities]offsetset.
 	return ready, expired
 }
 
+// NotDue returns those of the candidates whose delivery time has not come.
+func (x *Index) NotDue(candidates offsetset.Set) offsetset.Set {
+	due := candidates.Without(&x.m.Scheduled)
+	return candidates.Without(&due)
+}
+
 // Trim forgets the messages that are final in the committed state as of a step. The index keeps the set.
 func (x *Index) Trim(step protocol.Lease, final offsetset.Set) {
 	x.changed = x.changed || step != x.m.Step

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/trunkline/trunkline/internal/engine/offsetset"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -66,6 +67,35 @@ func (x *Index) WithKey(key []byte, from, to protocol.Offset) iter.Seq2[protocol
 		}
 		visit(x.m.Keys[position(from):position(max(from, to))])
 	}
+}
+
+// HashKey returns the hash by which the index knows a key.
+func HashKey(key string) uint64 { return xxhash.Sum64String(key) }
+
+// KeyHashes calls visit for each of the wanted messages that has a key entry. Messages with the same hash come in
+// ascending order. After an error, the caller must Reset the index.
+func (x *Index) KeyHashes(wanted *offsetset.Set, visit func(hash uint64, o protocol.Offset)) error {
+	filter := func(entries []entry) {
+		for _, e := range entries {
+			if wanted.Contains(e.offset()) {
+				visit(e.Key, e.offset())
+			}
+		}
+	}
+	for _, r := range x.m.KeyRuns {
+		if wanted.CountFrom(r.First) == wanted.CountFrom(r.Last+1) {
+			continue
+		}
+		for n := range r.blocks() {
+			block, err := x.readBlock(r, n)
+			if err != nil {
+				return err
+			}
+			filter(block)
+		}
+	}
+	filter(x.m.Keys)
+	return nil
 }
 
 // blocksWith returns the entries of the blocks of a run that may have entries in [from, to), which have the same hash.

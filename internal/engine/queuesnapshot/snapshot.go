@@ -8,6 +8,11 @@
 //	number of jobs, each: offset | attempts | retry time | outcome | outputs | reason
 //	number of rescheduled messages, each: offset | delivery time
 //	number of parked keys, each: key | wake-up time
+//
+// Version 2 is for snapshots with many jobs, and lets a million retries fit into one request. Only its jobs differ:
+//
+//	offset | twice the attempts, plus 1 if it has ended | signed varint distance from the previous retry time
+//	only if it has ended: outcome | outputs | reason
 package queuesnapshot
 
 import (
@@ -22,9 +27,12 @@ import (
 )
 
 const (
-	version = 1
+	versionPlain   = 1
+	versionCompact = 2
+	// maxPlainJobs is the number of jobs above which versionCompact is written.
+	maxPlainJobs = 200_000
 	// maxEntries bounds each list, and thereby the memory that decoding takes. A queue's own limits are lower.
-	maxEntries = 1 << 19
+	maxEntries = 2_500_000
 	// maxTextBytes bounds a reason and a key.
 	maxTextBytes = 255
 )
@@ -98,7 +106,10 @@ func translateKeys[V any](m map[protocol.Offset]V, rank func(protocol.Offset) pr
 
 // Encode returns the encoding of the snapshot.
 func (s *Snapshot) Encode() []byte {
-	b := []byte{version}
+	b := []byte{versionPlain}
+	if len(s.Jobs) > maxPlainJobs {
+		b[0] = versionCompact
+	}
 	numbers := func(all ...uint64) {
 		for _, n := range all {
 			b = binary.AppendUvarint(b, n)
@@ -109,11 +120,20 @@ func (s *Snapshot) Encode() []byte {
 	text(string(s.Cancelled.Append(nil)))
 	numbers(uint64(s.InFlight), uint64(len(s.Jobs)))
 	var previous protocol.Offset
+	var previousAt int64
 	for _, o := range slices.Sorted(maps.Keys(s.Jobs)) {
 		j := s.Jobs[o]
-		numbers(uint64(o-previous), uint64(j.Attempts), uint64(j.RetryAt), uint64(j.Outcome), uint64(j.Outputs))
-		text(j.Reason)
-		previous = o
+		if b[0] == versionPlain {
+			numbers(uint64(o-previous), uint64(j.Attempts), uint64(j.RetryAt))
+		} else {
+			numbers(uint64(o-previous), 2*uint64(j.Attempts)+uint64(min(j.Outcome, 1)))
+			b = binary.AppendVarint(b, j.RetryAt-previousAt)
+		}
+		if b[0] == versionPlain || j.Outcome != 0 {
+			numbers(uint64(j.Outcome), uint64(j.Outputs))
+			text(j.Reason)
+		}
+		previous, previousAt = o, j.RetryAt
 	}
 	numbers(uint64(len(s.Rescheduled)))
 	previous = 0
@@ -132,16 +152,16 @@ func (s *Snapshot) Encode() []byte {
 // Decode parses an encoded snapshot. The result does not alias b.
 func Decode(b []byte) (*Snapshot, error) {
 	s, d := New(0), decoder{rest: b}
-	if d.number(version) != version ||
+	version := d.number(versionCompact)
+	if version == 0 ||
 		s.Final.UnmarshalBinary(d.bytes(len(b))) != nil || s.Cancelled.UnmarshalBinary(d.bytes(len(b))) != nil {
 		return nil, errMalformed
 	}
 	s.InFlight = uint32(d.number(math.MaxUint32))
+	var j Job
 	for o := range d.offsets {
-		s.Jobs[o] = Job{
-			Attempts: uint32(d.number(math.MaxUint32)), RetryAt: d.time(), Outcome: uint8(d.number(math.MaxUint8)),
-			Outputs: uint8(d.number(DeadLetter | Receipt | Forward)), Reason: string(d.bytes(maxTextBytes)),
-		}
+		j = d.job(version, j.RetryAt)
+		s.Jobs[o] = j
 	}
 	for o := range d.offsets {
 		s.Rescheduled[o] = d.time()
@@ -170,6 +190,21 @@ func (d *decoder) number(limit uint64) uint64 {
 	}
 	d.rest = d.rest[n:]
 	return v
+}
+
+func (d *decoder) job(version uint64, previousAt int64) (j Job) {
+	if version == versionPlain {
+		j.Attempts, j.RetryAt = uint32(d.number(math.MaxUint32)), d.time()
+	} else {
+		attempts, zigzag := d.number(2*math.MaxUint32+1), d.number(math.MaxUint64)
+		j.Attempts, j.RetryAt = uint32(attempts/2), previousAt+int64(zigzag>>1^-(zigzag&1))
+		if attempts%2 == 0 {
+			return j
+		}
+	}
+	j.Outcome, j.Outputs = uint8(d.number(math.MaxUint8)), uint8(d.number(DeadLetter|Receipt|Forward))
+	j.Reason = string(d.bytes(maxTextBytes))
+	return j
 }
 
 func (d *decoder) time() int64 { return int64(d.number(math.MaxUint64)) }

@@ -8,8 +8,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// MaxOpenJobs bounds the messages of one subscription on one partition that were handed out and are not final. Each takes about 60 bytes of
-// memory and 22 in a checkpoint.
+// MaxOpenJobs bounds the open messages of one subscription on one partition: those that are leased, or whose outputs
+// are not published yet. Each takes about 60 bytes of memory.
 const MaxOpenJobs = 100_000
 
 // MaxRescheduled bounds the unfinished messages of one subscription on one partition whose delivery time was changed.
@@ -82,7 +82,7 @@ type OutboxBatch struct {
 	Offsets  []protocol.Offset // of the source messages
 }
 
-// Queue is what a partition keeps of a shared subscription. A message at or above Floor that is neither open nor final was never handed out:
+// Queue is what a partition keeps of a shared subscription. A message at or above Floor that has no Job and is not final was never handed out:
 // only exceptions take room.
 type Queue struct {
 	Floor    protocol.Offset // everything below is final: the subscription's cursor
@@ -92,11 +92,15 @@ type Queue struct {
 	// FirstActivation is the subscription's activation before its first replay, or 0. It names the producer of the outputs,
 	// which must stay the same for InFlight to arrive exactly once.
 	FirstActivation protocol.Activation
+	// SeparateRetries says that retries do not count towards MaxOpenJobs, which holds from VersionSafeguards on. It is not
+	// stored: the partition sets it while it applies a step, and a leader sets it on its copy.
+	SeparateRetries bool
 
 	handle func(from, to protocol.Offset) // State.handle while the partition applies a step, else nil
 
 	final   offsetset.Set // above Floor
 	open    map[protocol.Offset]Job
+	retries retryTable
 	reasons map[protocol.Offset]string // why open ones were rejected
 	parked  map[string]int64           // keys whose messages wait, and until when, Unix ms; 0: until somebody wakes them
 	acks    map[protocol.Offset]jobAck // by transactions; empty in a clone, because they change without a step
@@ -112,6 +116,7 @@ func newQueue(floor protocol.Offset) *Queue {
 	return &Queue{
 		Floor: floor, open: map[protocol.Offset]Job{}, reasons: map[protocol.Offset]string{}, parked: map[string]int64{},
 		acks: map[protocol.Offset]jobAck{}, holds: holdTable{lists: map[HoldKey]holdList{}}, rescheduled: map[protocol.Offset]int64{},
+		retries: retryTable{pages: map[protocol.Offset][]retryEntry{}},
 	}
 }
 
@@ -119,15 +124,9 @@ func newQueue(floor protocol.Offset) *Queue {
 func (q *Queue) Clone() *Queue {
 	c := *q
 	c.final, c.open, c.reasons, c.parked = q.final.Clone(), maps.Clone(q.open), maps.Clone(q.reasons), maps.Clone(q.parked)
-	c.acks = map[protocol.Offset]jobAck{}
+	c.acks, c.retries = map[protocol.Offset]jobAck{}, q.retries.clone()
 	c.holds, c.rescheduled, c.cancelled = q.holds.clone(), maps.Clone(q.rescheduled), q.cancelled.Clone()
 	return &c
-}
-
-// Job returns what is kept of a message that is not final.
-func (q *Queue) Job(o protocol.Offset) (Job, bool) {
-	j, ok := q.open[o]
-	return j, ok
 }
 
 // Jobs returns the number of open messages, and all of them in no order.
@@ -181,6 +180,7 @@ func (q *Queue) ParkedKeys() (int, func(yield func(string, int64) bool)) {
 // exist yet.
 func (q *Queue) DropPregrants(end protocol.Offset) {
 	maps.DeleteFunc(q.open, func(o protocol.Offset, _ Job) bool { return o >= end })
+	q.retries.keepRange(0, end)
 }
 
 // leasedUnder reports whether a message is held under a lease, or by no worker if that is 0, and has not ended.
@@ -201,6 +201,7 @@ func (q *Queue) finish(from, to protocol.Offset, outcome Outcome) {
 	}
 	for o := from; o < to; o++ {
 		delete(q.open, o)
+		q.retries.remove(o)
 		if len(q.reasons) > 0 {
 			delete(q.reasons, o)
 		}

@@ -15,7 +15,7 @@ import (
 //	u8 layout | u16 length | policy | u64 newest step
 //	layout 1: u32 final spans, each: u64 from | u64 to
 //	layout 2: the extension
-//	u32 open messages by offset, each: u64 offset | u64 lease | i64 at | u32 attempts | u32 holder | u8 outcome | u8 outputs | u8 length | reason
+//	u32 open messages and retries by offset, each: u64 offset | u64 lease | i64 at | u32 attempts | u32 holder | u8 outcome | u8 outputs | u8 length | reason
 //	u32 parked keys in order, each: u8 length | key | i64 until
 //	u8 kind of the batch in flight, and if not 0: u64 topic | u32 partition | u64 sequence | u32 offsets, each u64
 //
@@ -46,9 +46,8 @@ func appendQueue(dst []byte, q *Queue) []byte {
 	}
 	dst = append(be.AppendUint16(append(dst, layout), uint16(len(q.Policy))), q.Policy...)
 	dst = appendFinal(be.AppendUint64(dst, uint64(q.LastStep)), q)
-	dst = be.AppendUint32(dst, uint32(len(q.open)))
-	for _, o := range slices.Sorted(maps.Keys(q.open)) {
-		j := q.open[o]
+	dst = be.AppendUint32(slices.Grow(dst, (len(q.open)+q.retries.count+1)*minJobSize), uint32(len(q.open)+q.retries.count))
+	for o, j := range q.allJobs {
 		dst = be.AppendUint64(be.AppendUint64(dst, uint64(o)), uint64(j.Lease))
 		dst = be.AppendUint32(be.AppendUint32(be.AppendUint64(dst, uint64(j.At)+uint64(j.LeaseMillis)), j.Attempts), j.Holder)
 		dst = appendName(append(dst, byte(j.Outcome), byte(j.Outputs)), q.reasons[o])
@@ -169,7 +168,7 @@ func (d *decoder) queue(layout byte, floor protocol.Offset) *Queue {
 			d.fail("message %d is open and final", o)
 			return q
 		}
-		q.open[o] = j
+		q.setJob(o, j)
 	}
 	for range d.count(minParkedSize) {
 		key := string(d.bytes(int(d.u8())))

@@ -16,6 +16,7 @@ const maxQueuesBytes = MaxCheckpointBytes - 100<<20
 // reasons. Unless countSpans is set, it takes constant time and may return more.
 func (q *Queue) maxCheckpointSize(countSpans bool) int {
 	size := len(q.open)*(minJobSize+MaxReasonBytes) + len(q.parked)*(minParkedSize+MaxParkedKeyBytes)
+	size += q.retries.count * minJobSize
 	if q.extended {
 		return size + q.final.MaxEncodedSize() + q.cancelled.MaxEncodedSize() + len(q.rescheduled)*rescheduledSize +
 			len(q.holds.lists)*(minHoldListSize+MaxParkedKeyBytes) + q.holds.bytes
@@ -31,11 +32,14 @@ func (q *Queue) maxCheckpointSize(countSpans bool) int {
 
 // full reports whether the partition's shared subscriptions keep as much as they may. Nearly every step asks, so it
 // counts the spans, of which there may be millions, only near the limit.
-func (t *cursorTable) full() bool {
+func (t *cursorTable) full(separateRetries bool) bool {
 	exceeds := func(countSpans bool) bool {
 		sum := 0
 		for _, q := range t.queues {
 			sum += q.maxCheckpointSize(countSpans)
+			if !separateRetries {
+				sum += q.retries.count * MaxReasonBytes
+			}
 		}
 		return sum > maxQueuesBytes
 	}
@@ -166,13 +170,13 @@ func (s *State) queueStep(payload []byte) Result {
 	if !ok {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
-	if step.Number > q.LastStep && step.grows() && s.cursors.full() {
+	if step.Number > q.LastStep && step.grows() && s.cursors.full(s.safeguards) {
 		return Result{Code: protocol.CodeLimitExceeded}
 	}
 	q.extended = q.extended || s.cursors.version >= VersionKeys
-	q.handle = s.handle
+	q.handle, q.SeparateRetries = s.handle, s.safeguards
 	missed := q.ApplyStep(&step)
-	q.handle = nil
+	q.handle, q.SeparateRetries = nil, false
 	c := s.cursors.byName[string(name)]
 	c.Offset = q.Floor
 	if slices.ContainsFunc(step.Changes, func(c Change) bool { return c.Kind == Grant }) { // messages also end without any worker

@@ -18,7 +18,7 @@ func (q *Queue) Snapshot(acks map[protocol.Offset]bool) *queuesnapshot.Snapshot 
 	s.Final.AddRange(0, q.Floor)
 	maps.Copy(s.Rescheduled, q.rescheduled)
 	maps.Copy(s.Parked, q.parked)
-	for o, j := range q.open {
+	for o, j := range q.allJobs {
 		switch {
 		case j.Lease == 0:
 		case acks[o]:
@@ -58,7 +58,7 @@ func (s *State) queueImport(payload []byte) Result {
 	if q := s.cursors.queues[name]; q != nil {
 		return Result{B: q.countRevived(snapshot)}
 	}
-	if s.cursors.full() {
+	if s.cursors.full(s.safeguards) {
 		return Result{Code: protocol.CodeLimitExceeded}
 	}
 	if r := s.queueOpen(QueueOpen(name, 0, policy).payload); r.Code != 0 {
@@ -90,7 +90,7 @@ func validSnapshot(s *queuesnapshot.Snapshot, end protocol.Offset) bool {
 	}
 	stray := s.Cancelled.Without(&ended)
 	// Messages that have ended without a worker can take a queue somewhat beyond MaxOpenJobs.
-	return stray.Empty() && s.Final.CountFrom(end) == 0 && waiting <= MaxOpenJobs && len(s.Jobs) <= 2*MaxOpenJobs &&
+	return stray.Empty() && s.Final.CountFrom(end) == 0 && waiting <= MaxRetries && len(s.Jobs)-waiting <= 2*MaxOpenJobs &&
 		len(s.Parked) <= MaxOpenJobs && len(s.Rescheduled) <= MaxRescheduled
 }
 
@@ -107,7 +107,7 @@ func (q *Queue) restore(s *queuesnapshot.Snapshot) {
 		if q.Final(o) {
 			continue
 		}
-		q.open[o] = Job{At: j.RetryAt, Attempts: j.Attempts, Outcome: Outcome(j.Outcome), Outputs: Outputs(j.Outputs)}
+		q.setJob(o, Job{At: j.RetryAt, Attempts: j.Attempts, Outcome: Outcome(j.Outcome), Outputs: Outputs(j.Outputs)})
 		if j.Reason != "" {
 			q.reasons[o] = j.Reason
 		}

@@ -25,12 +25,17 @@ func (q *Queue) QueueStats(start, next protocol.Offset) QueueStats {
 			continue
 		case j.Outcome != 0:
 			t.Letters++
-		case j.Lease != 0:
-			t.Held++
 		default:
-			t.Delayed++
+			t.Held++
 		}
 		t.MostAttempts = max(t.MostAttempts, j.Attempts)
+	}
+	for base, page := range q.retries.pages {
+		for _, e := range page {
+			if o := base + protocol.Offset(e.slot); start <= o && o < next {
+				t.Delayed, t.MostAttempts = t.Delayed+1, max(t.MostAttempts, e.attempts)
+			}
+		}
 	}
 	from := max(q.Floor, start)
 	t.Final = q.final.CountFrom(from)

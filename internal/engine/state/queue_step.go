@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -138,10 +139,12 @@ func (q *Queue) ApplyChange(lease protocol.Lease, c *Change) (missed uint64) {
 }
 
 func (q *Queue) grant(o protocol.Offset, lease protocol.Lease, holder uint32) bool {
-	j, known := q.open[o]
-	if q.Final(o) || j.Lease != 0 || j.Outcome != 0 || !known && len(q.open) >= MaxOpenJobs {
+	j, known := q.Job(o)
+	grants, firstAttempts := q.Room()
+	if q.Final(o) || j.Lease != 0 || j.Outcome != 0 || grants <= 0 || !known && firstAttempts <= 0 {
 		return false
 	}
+	q.retries.remove(o)
 	q.open[o] = Job{Lease: lease, Attempts: j.Attempts + 1, Holder: holder}
 	return true
 }
@@ -164,7 +167,7 @@ func (q *Queue) retry(o protocol.Offset, c *Change) bool {
 	if bug("bug.lost-attempts") {
 		attempts = 0
 	}
-	q.open[o] = Job{At: c.At, Attempts: attempts}
+	q.setJob(o, Job{At: c.At, Attempts: attempts})
 	return true
 }
 
@@ -178,7 +181,7 @@ func (q *Queue) release(o protocol.Offset, held protocol.Lease) bool {
 		delete(q.open, o)
 		return true
 	}
-	q.open[o] = j
+	q.setJob(o, j)
 	return true
 }
 
@@ -187,9 +190,9 @@ func (q *Queue) reschedule(o protocol.Offset, at int64) bool {
 		return false
 	}
 	q.rescheduled[o] = at
-	if j, attempted := q.open[o]; attempted {
+	if j, attempted := q.Job(o); attempted {
 		j.At = at
-		q.open[o] = j
+		q.setJob(o, j)
 	}
 	return true
 }
@@ -208,7 +211,8 @@ func (q *Queue) end(c *Change, to protocol.Offset) (missed uint64) {
 			if c.Outputs == 0 {
 				continue
 			}
-			q.open[o] = Job{Attempts: q.open[o].Attempts, Outcome: c.Outcome, Outputs: c.Outputs}
+			j, _ := q.Job(o)
+			q.setJob(o, Job{Attempts: j.Attempts, Outcome: c.Outcome, Outputs: c.Outputs})
 			if c.Text != "" {
 				q.reasons[o] = c.Text
 			}
@@ -246,6 +250,7 @@ func (q *Queue) skip(to protocol.Offset) {
 			delete(q.acks, o)
 		}
 	}
+	q.retries.keepRange(to, math.MaxUint64)
 	maps.DeleteFunc(q.rescheduled, func(o protocol.Offset, _ int64) bool { return o < to })
 	q.Floor = q.NextOpen(to)
 	q.final.RemoveBelow(q.Floor)
