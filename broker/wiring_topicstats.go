@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/trunkline/trunkline/broker/internal/monitor/topicstats"
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -12,6 +13,9 @@ func (b *Broker) newTopicStats() *topicstats.Recorder {
 	r := topicstats.New(topicstats.Config{
 		Replicas: b.measuredReplicas, Now: b.detector.Now,
 		Traffic: func() *wire.Traffic { return b.backend.Traffic() },
+		Queue: func(tp protocol.TopicPartition, subscription string) (queue.Status, bool) {
+			return b.backend.QueueStatus(tp, subscription)
+		},
 		Consumers: func(tp protocol.TopicPartition, subscription string) (string, []string) {
 			return b.backend.Consumers(tp, subscription)
 		},

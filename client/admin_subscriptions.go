@@ -42,12 +42,22 @@ type QueueState struct {
 	Final        uint64 // finished, and above the cursor
 	ParkedKeys   int
 	MostAttempts int // highest attempt count of any message that is not final
+
+	// The following fields divide the messages of Waiting, Held and Delayed in another way. A partition adds nothing to
+	// Ready and Scheduled while its leader is starting, or if that broker is too old to count them.
+
+	Ready     uint64 // due, including those that wait for their key
+	Scheduled uint64 // waiting for their delivery time or for the time of a retry
+	Running   uint64 // leased to workers, which may only have prefetched them
 }
 
 // Open returns the number of unfinished messages.
 func (s *QueueState) Open() uint64 { return s.Waiting + s.Held + s.Delayed + s.Letters }
 
 func (s *QueueState) add(o *QueueState) {
+	s.Ready += o.Ready
+	s.Scheduled += o.Scheduled
+	s.Running += o.Running
 	s.Waiting += o.Waiting
 	s.Held += o.Held
 	s.Delayed += o.Delayed
@@ -194,6 +204,7 @@ func queueState(q *wire.QueueState) *QueueState {
 	return &QueueState{
 		Waiting: q.Waiting, Held: q.Held, Delayed: q.Delayed, Letters: q.Letters, Final: q.Final,
 		ParkedKeys: int(q.ParkedKeys), MostAttempts: int(q.MostAttempts),
+		Ready: q.Ready, Scheduled: q.Scheduled, Running: q.Held,
 	}
 }
 

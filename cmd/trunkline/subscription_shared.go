@@ -27,6 +27,9 @@ type queueRow struct {
 	Final        uint64 `json:"final"` // above the cursor
 	ParkedKeys   int    `json:"parked_keys"`
 	MostAttempts int    `json:"most_attempts"`
+	Ready        uint64 `json:"ready"`
+	Scheduled    uint64 `json:"scheduled"`
+	Running      uint64 `json:"running"`
 }
 
 func newQueueRow(q *client.QueueState) *queueRow {
@@ -39,14 +42,14 @@ func newQueueRow(q *client.QueueState) *queueRow {
 
 // printQueues prints a shared subscription by partition, and who works on it.
 func printQueues(w io.Writer, l *client.SubscriptionLag) error {
-	const head = "PARTITION\tCURSOR\tEND\tWAITING\tHELD\tDELAYED\tLETTERS\tFINAL\tPARKED\tATTEMPTS\tOLDEST"
+	const head = "PARTITION\tCURSOR\tEND\tWAITING\tHELD\tDELAYED\tLETTERS\tFINAL\tPARKED\tATTEMPTS\tOLDEST\tREADY\tSCHEDULED\tRUNNING"
 	err := table(w, head, cursorRows(l), func(r cursorRow) string {
 		q := r.Queue
 		if q == nil { // the leader of this partition has not made it shared yet
 			q = &queueRow{Waiting: r.Unacknowledged}
 		}
-		return fmt.Sprintf("%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s", r.Partition, r.Cursor, r.End, q.Waiting, q.Held, q.Delayed, q.Letters,
-			q.Final, q.ParkedKeys, q.MostAttempts, formatAge(r.Unacknowledged, r.OldestMS))
+		return fmt.Sprintf("%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%d\t%d\t%d", r.Partition, r.Cursor, r.End, q.Waiting, q.Held, q.Delayed, q.Letters,
+			q.Final, q.ParkedKeys, q.MostAttempts, formatAge(r.Unacknowledged, r.OldestMS), q.Ready, q.Scheduled, q.Running)
 	})
 	if err == nil && len(l.Consumers) > 0 {
 		_, err = fmt.Fprintf(w, "\nworkers: %s\n", strings.Join(l.Consumers, ", "))

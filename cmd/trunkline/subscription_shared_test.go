@@ -13,7 +13,7 @@ import (
 
 // TestSharedSubscriptionsAreShown with what their messages wait for; what is final above the cursor is no backlog.
 func TestSharedSubscriptionsAreShown(t *testing.T) {
-	q := client.QueueState{Waiting: 10, Held: 2, Delayed: 3, Final: 40, ParkedKeys: 1, MostAttempts: 4}
+	q := client.QueueState{Waiting: 10, Held: 2, Delayed: 3, Final: 40, ParkedKeys: 1, MostAttempts: 4, Ready: 6, Scheduled: 7, Running: 2}
 	lag := client.SubscriptionLag{
 		Subscription: "sms", Records: 15, Consumers: []string{"w1", "w2"}, Queue: &q,
 		Partitions: []client.PartitionLag{{Partition: 0, Cursor: 5, End: 60, Queue: &q}, {Partition: 1, Cursor: 3, End: 3, Queue: new(client.QueueState)}},
@@ -21,9 +21,9 @@ func TestSharedSubscriptionsAreShown(t *testing.T) {
 	require.EqualValues(t, 15, lag.Partitions[0].Records())
 	var out bytes.Buffer
 	require.NoError(t, printCursors(&out, &lag))
-	require.Equal(t, `PARTITION  CURSOR  END  WAITING  HELD  DELAYED  LETTERS  FINAL  PARKED  ATTEMPTS  OLDEST
-0          5       60   10       2     3        0        40     1       4         ?
-1          3       3    0        0     0        0        0      0       0         -
+	require.Equal(t, `PARTITION  CURSOR  END  WAITING  HELD  DELAYED  LETTERS  FINAL  PARKED  ATTEMPTS  OLDEST  READY  SCHEDULED  RUNNING
+0          5       60   10       2     3        0        40     1       4         ?       6      7          2
+1          3       3    0        0     0        0        0      0       0         -       0      0          0
 
 workers: w1, w2
 `, out.String())

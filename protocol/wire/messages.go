@@ -593,6 +593,8 @@ type QueueState struct {
 	Final        uint64 // finished, and above the cursor
 	ParkedKeys   uint32
 	MostAttempts uint32 // highest attempt count of any message that is not final
+	// Ready and Scheduled divide Waiting and Delayed by whether a message is due. Both are 0 if the broker cannot tell.
+	Ready, Scheduled uint64
 }
 
 // Subscriptions is the response to [SubscriptionsRequest].

@@ -63,6 +63,8 @@ func (m *QueueState) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Final)
 	mpack.Uint(c, &m.ParkedKeys)
 	mpack.Uint(c, &m.MostAttempts)
+	mpack.Uint(c, &m.Ready)
+	mpack.Uint(c, &m.Scheduled)
 }
 
 func (m *Subscriptions) fields(c *mpack.Codec) {

@@ -34,6 +34,8 @@ func (p *Principal) listSubscriptions(r *wire.SubscriptionsRequest) (*wire.Subsc
 					Waiting: t.Waiting, Held: t.Held, Delayed: t.Delayed, Letters: t.Letters, Final: t.Final,
 					ParkedKeys: uint32(t.ParkedKeys), MostAttempts: t.MostAttempts,
 				}
+				status, _ := p.b.QueueStatus(tp, name)
+				s.Queue.Ready, s.Queue.Scheduled = status.Split(t.Waiting + t.Delayed)
 				s.DeadLetterTo = p.b.queues.DeadLetterTo(tp, name)
 				if policy := new(wire.Policy); cur.Policy != "" && policy.Decode([]byte(cur.Policy)) == nil {
 					if !p.who.Load().Rights.Observes() {

@@ -85,10 +85,13 @@ func (s *session) subscriptions(m *managers, topic protocol.TopicID) *wire.Subsc
 	}
 	s.n.c.mu.Unlock()
 	for i := range out.Subscriptions {
-		if sub := &out.Subscriptions[i]; sub.Queue != nil {
+		sub := &out.Subscriptions[i]
+		tp := protocol.TopicPartition{Topic: topic, Partition: sub.Partition}
+		if q := sub.Queue; q != nil {
+			status, _ := m.queues.Status(tp, sub.Subscription)
+			q.Ready, q.Scheduled = status.Split(q.Waiting + q.Delayed)
 			sub.Consumers = m.queues.Workers(topic, sub.Subscription)
 		} else {
-			tp := protocol.TopicPartition{Topic: topic, Partition: sub.Partition}
 			sub.Active, sub.Consumers = m.consumers.Consumers(tp, sub.Subscription)
 		}
 	}

@@ -1262,7 +1262,7 @@ components:
         takeovers: {type: integer, format: int64}
     Queue:
       type: object
-      required: [waiting, leased, delayed, unsent_letters, parked_keys, most_attempts]
+      required: [waiting, leased, delayed, unsent_letters, parked_keys, most_attempts, ready, scheduled, running]
       properties:
         waiting: {type: integer, format: int64}
         leased: {type: integer, format: int64}
@@ -1270,6 +1270,9 @@ components:
         unsent_letters: {type: integer, format: int64}
         parked_keys: {type: integer}
         most_attempts: {type: integer}
+        ready: {type: integer, format: int64, description: "Jobs that are due, including those that wait for their key."}
+        scheduled: {type: integer, format: int64, description: Jobs that wait for their delivery time or for a retry.}
+        running: {type: integer, format: int64, description: Jobs that are leased to workers.}
     Quota:
       type: object
       required: [bytes_per_second, records_per_second, connections, partitions, stored_bytes]

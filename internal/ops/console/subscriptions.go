@@ -54,6 +54,9 @@ type queueRow struct {
 	Letters    uint64 `json:"unsent_letters"` // dead letters and receipts
 	ParkedKeys int    `json:"parked_keys"`
 	Attempts   int    `json:"most_attempts"`
+	Ready      uint64 `json:"ready"`
+	Scheduled  uint64 `json:"scheduled"`
+	Running    uint64 `json:"running"`
 }
 
 var subscriptionListing = listing[subscriptionRow]{
@@ -216,7 +219,7 @@ func newSubscriptionRow(topic string, l *client.SubscriptionLag) subscriptionRow
 	row := subscriptionRow{Topic: topic, Subscription: l.Subscription, Shared: l.Queue != nil, Group: l.Group, Lag: l.Records, OldestMS: l.Oldest.Milliseconds(),
 		Consumers: append([]string{}, l.Consumers...), ConsumerCount: len(l.Consumers), Active: l.Active, DeadLetterTopic: l.DeadLetterTopic}
 	if q := l.Queue; q != nil {
-		row.Queue = &queueRow{q.Waiting, q.Held, q.Delayed, q.Letters, q.ParkedKeys, q.MostAttempts}
+		row.Queue = &queueRow{q.Waiting, q.Held, q.Delayed, q.Letters, q.ParkedKeys, q.MostAttempts, q.Ready, q.Scheduled, q.Running}
 	}
 	return row
 }

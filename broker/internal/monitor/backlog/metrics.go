@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/engine/state"
 )
 
@@ -27,6 +28,9 @@ var (
 	descShared  = prometheus.NewDesc("trunkline_subscription_shared_messages",
 		"Messages of a shared subscription that are not final, on the partitions led here: waiting (not tried yet), held (by workers), "+
 			"delayed (until another attempt), letters (a dead letter or receipt is to be sent).", []string{"topic", "subscription", "state"}, nil)
+	descJobs = prometheus.NewDesc("trunkline_subscription_shared_jobs",
+		"Jobs of a shared subscription on the partitions led here: ready (due), scheduled (for a first attempt or a retry), "+
+			"running (leased to workers).", []string{"topic", "subscription", "state"}, nil)
 	descParked = prometheus.NewDesc("trunkline_subscription_shared_parked_keys",
 		"Parked keys of a shared subscription, on the partitions led here.", []string{"topic", "subscription"}, nil)
 	descAttempts = prometheus.NewDesc("trunkline_subscription_shared_most_attempts",
@@ -39,8 +43,13 @@ var (
 type subscriptionLag struct {
 	topic, subscription string
 	records             uint64
-	oldest              int64             // Unix ms, 0: none, or not known
-	shared              *state.QueueStats // nil: it is exclusive
+	oldest              int64        // Unix ms, 0: none, or not known
+	shared              *queueTotals // nil: it is exclusive
+}
+
+type queueTotals struct {
+	state.QueueStats
+	ready, scheduled uint64
 }
 
 type lagTotals map[[2]string]*subscriptionLag
@@ -60,11 +69,14 @@ func (s lagTotals) add(topic, subscription string, records uint64, appended int6
 }
 
 // addQueue adds the messages of a partition on which the subscription is shared.
-func (t *subscriptionLag) addQueue(p state.QueueStats) {
+func (t *subscriptionLag) addQueue(p state.QueueStats, status queue.Status) {
 	if t.shared == nil {
-		t.shared = new(state.QueueStats)
+		t.shared = new(queueTotals)
 	}
 	s := t.shared
+	ready, scheduled := status.Split(p.Waiting + p.Delayed)
+	s.ready += ready
+	s.scheduled += scheduled
 	s.Waiting += p.Waiting
 	s.Held += p.Held
 	s.Delayed += p.Delayed
@@ -91,6 +103,7 @@ func (w *Watcher) Describe(ch chan<- *prometheus.Desc) {
 	ch <- descRecords
 	ch <- descOldest
 	ch <- descShared
+	ch <- descJobs
 	ch <- descParked
 	ch <- descAttempts
 	ch <- descStalled
@@ -125,6 +138,9 @@ func (t *subscriptionLag) collectShared(ch chan<- prometheus.Metric) {
 	s := t.shared
 	for name, n := range map[string]uint64{"waiting": s.Waiting, "held": s.Held, "delayed": s.Delayed, "letters": s.Letters} {
 		ch <- prometheus.MustNewConstMetric(descShared, prometheus.GaugeValue, float64(n), t.topic, t.subscription, name)
+	}
+	for name, n := range map[string]uint64{"ready": s.ready, "scheduled": s.scheduled, "running": s.Held} {
+		ch <- prometheus.MustNewConstMetric(descJobs, prometheus.GaugeValue, float64(n), t.topic, t.subscription, name)
 	}
 	ch <- prometheus.MustNewConstMetric(descParked, prometheus.GaugeValue, float64(s.ParkedKeys), t.topic, t.subscription)
 	ch <- prometheus.MustNewConstMetric(descAttempts, prometheus.GaugeValue, float64(s.MostAttempts), t.topic, t.subscription)

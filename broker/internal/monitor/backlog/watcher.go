@@ -164,9 +164,11 @@ func (w *Watcher) poll(now time.Time) {
 			old := before[key]
 			tally, shared := p.Log.QueueStats(name)
 			removed[key] = w.watchRetention(key, removedBefore[key], c.Offset, start, now)
+			var q queue.Status
 			if shared {
+				q, _ = w.cfg.Queue(p.TP, name)
 				n.records = tally.Open()
-				sums.add(p.Topic, name, 0, 0).addQueue(tally)
+				sums.add(p.Topic, name, 0, 0).addQueue(tally, q)
 			} else if n.offset < next {
 				n.records = uint64(next - n.offset)
 			}
@@ -180,7 +182,6 @@ func (w *Watcher) poll(now time.Time) {
 				n.appended = dates.Of(n.offset)
 			}
 			if shared {
-				q, _ := w.cfg.Queue(p.TP, name)
 				w.watchWorkers(key, n, old, q, tally, elapsed)
 				w.watchMissingWorkers(key, n, old, q, now)
 			} else {

@@ -155,6 +155,7 @@ func TestMetricsOfSharedSubscriptions(t *testing.T) {
 	x.w.cfg.Led = func() []Partition { return append(led, led...) }
 	x.log.cursors = map[string]state.Cursor{"alone": {}, "work": {}}
 	x.log.queues = map[string]state.QueueStats{"work": {Waiting: 1, Held: 2, Delayed: 3, Letters: 4, Final: 90, ParkedKeys: 5, MostAttempts: 7}}
+	x.queues = map[string]queue.Status{"work": {Loaded: true, Scheduled: 1}}
 	x.look(0)
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(x.w)
@@ -171,6 +172,7 @@ func TestMetricsOfSharedSubscriptions(t *testing.T) {
 	}
 	require.Equal(t, map[string]float64{
 		"messages waiting": 2, "messages held": 4, "messages delayed": 6, "messages letters": 8, "parked_keys work": 10, "most_attempts work": 7,
+		"jobs ready": 6, "jobs scheduled": 2, "jobs running": 4,
 	}, got)
 }
 
@@ -234,8 +236,8 @@ func TestSharedHeld(t *testing.T) {
 	x := newWorld()
 	x.log.cursors = map[string]state.Cursor{"delayed": {}, "idle": {}, "alone": {}, "busy": {}, "letters": {}, "full": {}}
 	x.log.queues = map[string]state.QueueStats{
-		"delayed": {Delayed: 1, Final: 99}, "idle": {Waiting: 100}, "alone": {Waiting: 100}, "busy": {Waiting: 50, Final: 50},
-		"letters": {Letters: 2, Final: 98}, "full": {Delayed: 90_000},
+		"delayed": {Delayed: 1_000_000, Final: 99}, "idle": {Waiting: 100}, "alone": {Waiting: 100}, "busy": {Waiting: 50, Final: 50},
+		"letters": {Letters: 2, Final: 98}, "full": {Held: 90_000},
 	}
 	x.here = map[string]string{"delayed": "w", "idle": "w", "busy": "w"}
 	x.queues = map[string]queue.Status{"idle": {Ready: 100, Delivered: 5}, "alone": {Ready: 100}, "letters": {PublishError: "there is no topic dead"}}
@@ -249,7 +251,7 @@ func TestSharedHeld(t *testing.T) {
 	require.Contains(t, worst[0].Why, "at 100000 no new ones")
 	require.Contains(t, worst[1].Why, "take no messages")
 	require.Contains(t, worst[2].Why, "there is no topic dead")
-	require.Contains(t, x.w.totals, subscriptionLag{"calls", "delayed", 1, 0, &state.QueueStats{Delayed: 1}})
+	require.Contains(t, x.w.totals, subscriptionLag{"calls", "delayed", 1_000_000, 0, &queueTotals{QueueStats: state.QueueStats{Delayed: 1_000_000}}})
 }
 
 func TestLossesAndLimitsAreReported(t *testing.T) {

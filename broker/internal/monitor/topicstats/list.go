@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -92,7 +93,8 @@ func (l *listing) addCursors(t *wire.TopicStats, p *Replica, before reading) {
 			s.OldestMillis = max(s.OldestMillis, l.ages.millis(p, c.offset, l.now))
 		}
 		if c.queue != nil {
-			addQueue(s, &c)
+			status, _ := l.cfg.Queue(p.TP, name.name)
+			addQueue(s, &c, status)
 		}
 	}
 }
@@ -106,7 +108,7 @@ func (l *listing) addConsumers(s *wire.SubscriptionStats, names ...string) {
 	}
 }
 
-func addQueue(s *wire.SubscriptionStats, c *cursor) {
+func addQueue(s *wire.SubscriptionStats, c *cursor, status queue.Status) {
 	if s.Queue == nil {
 		s.Queue = new(wire.QueueState)
 		if policy := new(wire.Policy); c.policy != "" && policy.Decode([]byte(c.policy)) == nil {
@@ -114,6 +116,9 @@ func addQueue(s *wire.SubscriptionStats, c *cursor) {
 		}
 	}
 	sum, q := s.Queue, c.queue
+	ready, scheduled := status.Split(q.Waiting + q.Delayed)
+	sum.Ready += ready
+	sum.Scheduled += scheduled
 	sum.Waiting += q.Waiting
 	sum.Held += q.Held
 	sum.Delayed += q.Delayed

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/monitor/backlog"
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -34,6 +35,7 @@ type Replica struct {
 type Config struct {
 	Replicas  func() []Replica
 	Consumers func(tp protocol.TopicPartition, subscription string) (active string, connected []string)
+	Queue     func(tp protocol.TopicPartition, subscription string) (queue.Status, bool)
 	Traffic   func() *wire.Traffic
 	Now       func() time.Time // the time that the brokers agree on
 }

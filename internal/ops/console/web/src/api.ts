@@ -51,7 +51,7 @@ export interface Partition {
   replicas: { broker: number; behind: number; error?: string }[]
 }
 
-export interface Queue { waiting: number; leased: number; delayed: number; unsent_letters: number; parked_keys: number; most_attempts: number }
+export interface Queue { ready: number; scheduled: number; running: number; delayed: number; unsent_letters: number; parked_keys: number; most_attempts: number }
 
 export interface Subscription {
   topic: string; subscription: string; shared: boolean; group?: boolean; lag: number; oldest_ms: number; consumers: string[]; consumer_count: number

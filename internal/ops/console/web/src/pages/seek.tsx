@@ -26,7 +26,7 @@ function Seek({ of, close, done, title, action, target, effect, outcome, childre
       {children}
       <Trouble problem={problem} />
       {data?.partitions === 0 && <p class="notice">This would change nothing.</p>}
-      {!!data?.partitions && <ul class="says"><li class="warn">{effect(data)}</li>{(of.consumer_count > 0 || !!of.queue?.leased) && <li>{interruption}</li>}</ul>}
+      {!!data?.partitions && <ul class="says"><li class="warn">{effect(data)}</li>{(of.consumer_count > 0 || !!of.queue?.running) && <li>{interruption}</li>}</ul>}
       {target && !data && !problem && <p class="empty">Checking the impact …</p>}
     </Dialog>
   )
@@ -88,7 +88,7 @@ export function Delete({ of, close }: Props) {
       go(topicPath(of.topic, { tab: "subscriptions" }))
     }}>
       <p>This deletes its position{of.shared && " and its policy"}, with a backlog of {plural(of.lag, "message")}. A consumer that uses the name again starts a new subscription.</p>
-      {!!of.queue?.leased && <p class="notice">Workers hold leases on {plural(of.queue.leased, "message")}, which they could not settle any more.</p>}
+      {!!of.queue?.running && <p class="notice">Workers hold leases on {plural(of.queue.running, "message")}, which they could not settle any more.</p>}
       {of.consumer_count > 0 && <p class="notice">It has {plural(of.consumer_count, "consumer")}, which would create it again. Stop them, or suspend their identity.</p>}
     </Dialog>
   )

@@ -65,8 +65,9 @@ export function SubscriptionPage({ topic }: { topic: string }) {
 function QueueFigures({ of, queue }: { of: SubscriptionView; queue: Queue }) {
   return (
     <dl class="figures">
-      <div title="ready, parked or scheduled"><dt>Waiting</dt><dd>{short(queue.waiting)}</dd></div>
-      <div><dt>Leased</dt><dd>{short(queue.leased)}</dd></div>
+      <div title="due, and waiting for a worker or for their key"><dt>Ready</dt><dd>{short(queue.ready)}</dd></div>
+      <div title="waiting for their delivery time or for a retry"><dt>Scheduled</dt><dd>{short(queue.scheduled)}</dd></div>
+      <div title="leased to workers"><dt>Running</dt><dd>{short(queue.running)}</dd></div>
       <div><dt>To be retried</dt><dd>{short(queue.delayed)}</dd></div>
       <div><dt>Parked keys</dt><dd>{short(queue.parked_keys)}</dd></div>
       <div title="of an open message"><dt>Most attempts</dt><dd>{queue.most_attempts}{of.policy?.max_attempts ? <small> of {of.policy.max_attempts}</small> : null}</dd></div>

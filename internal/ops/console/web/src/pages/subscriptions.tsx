@@ -44,9 +44,9 @@ function List({ data, listing, topics }: { data: Subscriptions | undefined; list
     { name: "Oldest", sort: "oldest_ms", hint: "age of the first message that is not done", number: true, of: (s) => (s.oldest_ms ? span(s.oldest_ms) : "–") },
     { name: "Done/s", sort: "done_in_s", number: true, of: (s) => rate(s.done_in_s) },
     ...(data?.subscriptions.some((s) => s.shared) ? [
-      queued("Waiting", "ready, parked or scheduled", (q) => q.waiting),
-      queued("Leased", "held by workers", (q) => q.leased),
-      queued("Delayed", "waiting for a retry", (q) => q.delayed),
+      queued("Ready", "due, and waiting for a worker or for their key", (q) => q.ready),
+      queued("Scheduled", "waiting for their delivery time or for a retry", (q) => q.scheduled),
+      queued("Running", "leased to workers", (q) => q.running),
       { name: "Dead letters", sort: "dead_letters", hint: "neither resent nor discarded", number: true, of: deadLetters },
     ] : []),
     { name: "Consumers", sort: "consumer_count", of: consumers },
