@@ -62,6 +62,7 @@ func (c *checker) checkAll() {
 		t.checkScans()
 		t.checkRetention()
 		t.checkJobs()
+		t.checkJobCounts()
 		t.checkDevices()
 	}
 	c.checkTransactions()

@@ -17,6 +17,7 @@ type History struct {
 	Events        []*Event
 	Calls         []*Call
 	Subscriptions []*DeviceSubscription
+	JobCounts     []JobCount
 	Holds         []*Hold
 	Health        []*Health
 
@@ -177,6 +178,7 @@ type Delivery struct {
 
 	Attempt   int
 	Verdict   Verdict
+	RetryAt   time.Duration // the earliest time for the next attempt, if the worker has asked for one
 	Committed time.Duration // when the brokers confirmed the acknowledgement; 0 if they did not
 
 	QoS      int

@@ -95,6 +95,8 @@ func (t *topicChecker) checkAttempts(m *Message, attempts []received) {
 		case next.From < previous.To || previous.Verdict == Done || previous.Verdict == Reject:
 			t.report("job-repeated", "%v got %v at %v, after %v had it at %v with the verdict %q", next.by, m, next.From,
 				previous.by, previous.Span, previous.Verdict)
+		case t.awaitsRetry(m, previous, Span{next.From, next.From}):
+			t.report("early", "%v got %v at %v, but its retry is due at %v", next.by, m, next.From, previous.RetryAt)
 		}
 	}
 }

@@ -220,6 +220,19 @@ func TestRulesOfJobs(t *testing.T) {
 		{name: "early", tell: func(s *story, bad bool) {
 			s.consume(Worker, Work, s.send(Message{Due: choose(bad, time.Hour, time.Second)}))
 		}},
+		{name: "early", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			d := s.consume(Worker, Work, m, m).Deliveries[0]
+			d.Verdict, d.RetryAt = Failed, choose(bad, time.Hour, d.To)
+		}},
+		{name: "wrong-job-count", tell: func(s *story, bad bool) {
+			s.send(Message{Due: time.Hour})
+			r := s.consume(Worker, Work, s.send(Message{}))
+			r.Final, r.Deliveries[0].Verdict, r.Deliveries[0].RetryAt = false, Failed, time.Hour
+			s.now += time.Minute
+			ready := choose(bad, 1, 0)
+			s.JobCounts = []JobCount{{Span: s.tick(), Topic: "acme.t", Ready: ready, Scheduled: 2 - ready, Unfinished: 2}}
+		}},
 		{name: "job-repeated", tell: func(s *story, bad bool) {
 			m := s.send(Message{})
 			s.consume(Worker, Work, m, m).Deliveries[0].Verdict = choose(bad, Done, Failed)

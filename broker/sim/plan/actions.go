@@ -50,7 +50,7 @@ const (
 var actions = []action{
 	{"", 12, "wait for=1ms|50ms|300ms|1s|4s"},
 	{"", 14, "publish" + onLog + burst + " delay?=1s|8s|1h only-first? expires?=1s|6s priority?=0|31 receipt? " +
-		"job?=fail|poison|reject|park|slow|stuck|transact malformed? named? linger?"},
+		"job?=fail|later|poison|reject|park|slow|stuck|transact malformed? named? linger?"},
 
 	{"log", 2, "publish-twice" + onLog + " key=$key after=1ms|4s|20s &"},
 	{"log", 3, "read" + onAny + " key?=$key nearest?"},
@@ -65,6 +65,7 @@ var actions = []action{
 	{"queue", 2, "cancel" + onLog + " back=0|1|3"},
 	{"queue", 2, "reschedule" + onLog + " back=0|1|3 delay=100ms|5s|1h"},
 	{"queue", 1, "wake" + onLog + " key=$key"},
+	{"queue", 3, "count-jobs" + onLog},
 	{"queue", 1, "resend app=$app"},
 	{"queue", 2, "seek topic=$log,queue group=work to=earliest|latest|time|forward|back force?"},
 	{"queue", 1, "unsubscribe topic=$log,queue group=work"},

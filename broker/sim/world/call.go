@@ -29,7 +29,7 @@ func init() { // The functions refer to the table.
 
 		"publish": (*call).publish, "publish-twice": (*call).publishTwice, "read": (*call).read, "subscribe": (*call).subscribe,
 		"work": (*call).work, "lease": (*call).lease, "cancel": (*call).changeJob, "reschedule": (*call).changeJob,
-		"wake": (*call).wake, "resend": (*call).resend,
+		"wake": (*call).wake, "resend": (*call).resend, "count-jobs": (*call).countJobs,
 		"put": (*call).put, "delete": (*call).put, "get": (*call).get, "list": (*call).list, "watch": (*call).watch,
 		"session": (*call).session, "lock": (*call).lock,
 		"put-object": (*call).putObject, "get-object": (*call).getObject, "delete-object": (*call).deleteObject,

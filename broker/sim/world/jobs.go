@@ -53,6 +53,10 @@ func (c *call) runJob(ctx context.Context, worker *client.Worker, j *client.Job,
 	switch {
 	case job == "fail" && attempts == 1, job == "poison" && attempts <= 3:
 		return model.Failed, errJobFails
+	case job == "later" && attempts == 1 && !c.final:
+		const delay = 8 * time.Second
+		c.update(func() { d.RetryAt = c.now() + delay })
+		return model.Failed, client.RetryAfter(delay, errJobFails)
 	case job == "reject":
 		return model.Reject, client.Reject(errJobFails)
 	case job == "park" && attempts == 1:
