@@ -10,8 +10,8 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/state"
 )
 
-// BenchmarkFailoverWithOpenMessages compares how long after the death of its leader a partition hands out a new message, without open
-// messages and with nearly as many as it can have: at the limit it hands out none.
+// BenchmarkFailoverWithOpenMessages compares how long after the death of its leader a partition hands out a new message, without
+// retries and with about 100,000 waiting ones.
 func BenchmarkFailoverWithOpenMessages(b *testing.B) {
 	e := up(b, 3, nil)
 	empty, full := newWorkQueue(b, e, "empty", 0), newWorkQueue(b, e, "full", state.MaxOpenJobs-100)
