@@ -63,7 +63,7 @@ func (c *checker) checkCalls() {
 func (c *checker) explains(call *Call, topic string) bool {
 	t := c.topic(topic)
 	// The SDK waits until a fault has ended, except that an administrative call may report what is unavailable.
-	administrative := call.Tenant == "" || call.Verb == "resend"
+	administrative := call.Tenant == "" || call.Verb == "resend" || call.Verb == "count-jobs"
 	switch {
 	case !c.Calm(call.Span) && (call.Via != Native || administrative || call.Failure != Other):
 		return true
