@@ -59,6 +59,7 @@ type assignment struct {
 	win        inbox.Window
 	committed  protocol.Offset // the broker's cursor
 	skipped    protocol.Offset // the application cannot acknowledge what it still holds below this
+	jumped     protocol.Offset // where the cursor last moved without this consumer's acknowledgement
 	ended      bool            // acknowledgements are dropped
 	final      bool            // committed will not grow any more
 	stall      stallState      // updated by consumer.checkStalls
@@ -197,6 +198,9 @@ func (f *subscriptionPartition) activated(m *wire.Activate) {
 func (t *assignment) skipTo(o protocol.Offset) {
 	if oldest, ok := t.win.UnackedAt(0); ok && oldest < o {
 		t.skipped = o
+	}
+	if o > t.win.Prefix() {
+		t.jumped = o
 	}
 	t.win.SkipTo(o)
 }

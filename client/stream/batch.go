@@ -2,16 +2,19 @@ package stream
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
-	// batchBytes and batchOutputs bound a transaction of several changes. The first is far below the protocol's limit,
-	// because the client's hooks may add headers. The second keeps it within protocol.MaxTransactionPartitions.
+	// A transaction takes no further change once it has reached one of these. If the last change takes it beyond a limit of
+	// the protocol, it is divided like any other that is refused.
 	batchBytes   = protocol.MaxTransactionBytes / 4
-	batchOutputs = protocol.MaxTransactionPartitions - 2
+	batchChanges = 1 << 16
 	// batchTime bounds how long results wait for slow functions, and how much work is lost with a partition.
 	batchTime = 100 * time.Millisecond
 	// maxChangeBytes bounds a single change, which cannot be divided.
@@ -24,9 +27,10 @@ const (
 
 // change is the effect of one input record, or of closing one window.
 type change struct {
-	clock
-	writes []write
-	out    Output
+	watermark int64 // the record is not added to windows that end by then
+	proposed  int64 // the watermark that the record stands for
+	writes    []write
+	out       Output
 }
 
 type write struct {
@@ -48,38 +52,65 @@ func (c *change) checkSize() error {
 	if size := c.size(); size > maxChangeBytes {
 		return fmt.Errorf("%w: the output and state have %d bytes, but at most %d MiB are allowed", ErrTooLarge, size, maxChangeBytes>>20)
 	}
+	// Every value is checked, although only the last one of a batch is written, so that batching does not change results.
+	for _, w := range c.writes {
+		if limit := c.out.batch.maxRecord; w.size() > limit {
+			return fmt.Errorf("%w: the state of key %.64q would have %d bytes, but a record may have only %d", ErrTooLarge, w.key, w.size(), limit)
+		}
+	}
 	return nil
 }
 
-// batch holds the changes that have been applied to the state in memory, and that the next transaction commits.
+// batch holds the changes that have been applied to the state in memory, and that a transaction is to commit.
 type batch struct {
-	began   time.Time     // when work on the first change began; zero if there is none
-	inputs  int           // from the front of the task's queue
-	changed map[slot]bool // true if the state topic has a value
-	outputs []outputRecord
-	size    int
+	tx        *client.Transaction // in which the functions have run
+	maxRecord int
+	before    checkpoint
+	previous  map[slot][]byte // the committed values of the changed slots
+	outputs   []outputRecord
+	size      int
+	changes   int      // records and windows, including one whose read has failed
+	inputs    int      // from the front of the task's queue
+	extended  struct { // the last result of task.extend
+		from string
+		to   []byte
+	}
+
+	window  *slot // set if the first change closes a window
+	skipped error // the reason, if the first change skips a record
+	reads   bool  // a function has read a bucket
+	readErr error // a read has failed, and with it the transaction
+	invalid bool  // the client has refused a key or a record as such
+	failure error // of the function after the last change
 }
 
-func (b *batch) empty() bool { return b.began.IsZero() }
-
-func (b *batch) fits(c *change) bool {
-	return b.size+c.size() <= batchBytes && len(b.outputs)+len(c.out.records) <= batchOutputs
+func newBatch(tx *client.Transaction, s *state, maxRecord int) batch {
+	before := s.checkpoint
+	before.Routes, before.Sources = slices.Clone(s.Routes), maps.Clone(s.Sources)
+	return batch{tx: tx, maxRecord: maxRecord, before: before, previous: map[slot][]byte{}}
 }
 
 // apply adds a change to the batch and to the state.
-func (b *batch) apply(s *state, c *change, began time.Time) {
-	if b.empty() {
-		b.began, b.changed = began, map[slot]bool{}
-	}
+func (b *batch) apply(s *state, c *change) {
 	for _, w := range c.writes {
 		old := s.values[w.slot]
-		if _, again := b.changed[w.slot]; again { // only the last value is written
+		if _, again := b.previous[w.slot]; again { // only the last value is written
 			b.size -= write{w.slot, old}.size()
 		} else {
-			b.changed[w.slot] = old != nil
+			b.previous[w.slot] = old
 		}
 		s.set(w.slot, w.value)
 	}
-	s.clock = c.clock
 	b.outputs, b.size = append(b.outputs, c.out.records...), b.size+c.size()
+}
+
+// undo returns the state to what it was before the batch.
+func (b *batch) undo(s *state) {
+	if b.tx == nil {
+		return
+	}
+	for at, value := range b.previous {
+		s.set(at, value)
+	}
+	s.checkpoint = b.before
 }

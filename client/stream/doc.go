@@ -12,8 +12,11 @@
 // the partition P modulo the number of that topic's partitions, and these keys:
 //
 //	P/owner/N          a random token; N is the first number for which a bucket finds the key in this partition
-//	P/checkpoint       the watermark, and how far the latest transaction has read
+//	P/checkpoint       the watermark, the input topic, and the offset and hash of the last processed record
 //	P/state/START/KEY  a value; START is the beginning of its window in Unix ms, or 0 without windows
+//
+// Two more keys are placed by their hash. "partitions" holds the number of input partitions, and the append time of
+// "created" tells the original topic from a restored one.
 //
 // # Invariants
 //
@@ -21,7 +24,10 @@
 //  2. A process writes a new token before it reads the state, and each of its transactions requires that token. The write
 //     waits for transactions that have passed this check, and fails all others. The acknowledgements alone would not
 //     fence a previous owner, because a transaction that only closes windows has none.
-//  3. After a transaction that has failed, or whose outcome is unknown, the state in memory is discarded and read again.
+//  3. A refused transaction is undone in memory. After an unknown outcome or a lost claim, the state is read again.
 //  4. A window that ends at or before the watermark accepts no records. It stays in the state until the transaction that
 //     publishes its result, so any number of windows can close at once, over as many transactions as they need.
+//  5. The checkpoint, not the subscription, says which records the state includes. No record is processed after the
+//     subscription has jumped until the jump has been explained (position.go).
+//  6. The watermark does not pass records that a known upstream processor has yet to publish (upstream.go, barrier.go).
 package stream

@@ -122,8 +122,8 @@ func (r *rig) expect(want ...string) {
 	require.Equal(r, want, r.values("out"))
 }
 
-// stateKeys returns the number of values in the first partition of the state topic, without the owner and checkpoint.
-func (r *rig) stateKeys() int { return int(r.fc.KeySummary(r.cfg.StateTopic(), 0).Keys) - 2 }
+// stateKeys returns the number of values in the first partition of the state topic, without the processor's own keys.
+func (r *rig) stateKeys() int { return int(r.fc.KeySummary(r.cfg.StateTopic(), 0).Keys) - 4 }
 
 func acknowledges(tx *wire.CommitTransaction) bool {
 	for _, p := range tx.Parts {

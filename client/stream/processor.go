@@ -7,9 +7,13 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/internal/cluster"
+	"github.com/trunkline/trunkline/client/internal/friend"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -17,19 +21,19 @@ const (
 	defaultBatch = 1000
 	// stopTimeout bounds the wait for the subscription to close, and then for the application's functions to return.
 	stopTimeout = 10 * time.Second
-	// tombstoneRetention is short because every closed window leaves a tombstone, which the broker passes over during a
-	// restore. The processor itself needs none, but an export must finish within this time.
-	tombstoneRetention = time.Hour
 )
 
 // processor is one consumer of the subscription. It runs a task for each partition that is assigned to it.
 type processor struct {
 	c               *client.Client
+	cluster         *cluster.Cluster // of c
 	cfg             Config
 	op              operator
 	log             *slog.Logger
 	bucket          *client.Bucket
+	binding         binding
 	statePartitions int
+	inputPartitions atomic.Int64 // for which the state was written
 	sub             *client.Subscription
 	subscribed      chan struct{} // closed once sub is set, which may be after the first assignment
 	stop            context.CancelFunc
@@ -87,29 +91,17 @@ func (p *processor) open(ctx context.Context) error {
 	case p.cfg.Batch < 0:
 		return fmt.Errorf("batch %d is negative", p.cfg.Batch)
 	}
-	input, err := p.c.Admin().DescribeTopic(ctx, p.cfg.Input)
+	p.cluster = friend.ClusterOf(p.c)
+	err := p.openState(ctx)
+	for errors.Is(classify(err), errReload) && wait.For(ctx, reloadPause) {
+		err = p.openState(ctx)
+	}
 	if err != nil {
-		return err
-	}
-	topic, err := p.c.Admin().EnsureBucket(ctx, p.cfg.StateTopic(), client.BucketSpec{
-		Partitions: len(input.Partitions), TombstoneRetention: tombstoneRetention,
-	})
-	if err != nil {
-		return err
-	}
-	if topic.Config.Retention != 0 || topic.Config.Partitioner != (client.TopicConfig{}).Partitioner {
-		return fmt.Errorf("topic %q cannot hold state: it must have no retention time, and the default partitioner", topic.Name)
-	}
-	p.statePartitions = len(topic.Partitions)
-	if p.bucket, err = p.c.Bucket(ctx, topic.Name); err != nil {
 		return err
 	}
 	p.sub, err = p.c.Subscribe(ctx, p.cfg.Input, p.cfg.Name, client.WithMaxUnacked(2*p.cfg.Batch),
 		client.OnRebalance(func(r client.Rebalance) { p.rebalance(ctx, r) }),
-		client.OnUnreadable(func(err *client.UnreadableError) { p.log.Warn("skipped malformed records", "error", err) }),
-		client.OnGap(func(g client.Gap) {
-			p.log.Warn("retention removed records before they were processed", "partition", g.Partition, "from", g.From, "to", g.To)
-		}))
+		client.OnUnreadable(func(err *client.UnreadableError) { p.log.Warn("skipped malformed records", "error", err) }))
 	if err == nil {
 		close(p.subscribed)
 	}

@@ -9,15 +9,21 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// maxKeyBytes leaves room for what the state topic puts before a key.
-const maxKeyBytes = protocol.MaxKeyBytes - 64
+const (
+	// maxKeyBytes leaves room for what the state topic puts before a key.
+	maxKeyBytes   = protocol.MaxKeyBytes - 64
+	checkpointKey = "checkpoint"
+	never         = math.MaxInt64 // later than every event time
+)
 
 var errFenced = errors.New("another process has claimed the state")
 
@@ -25,6 +31,11 @@ var errFenced = errors.New("another process has claimed the state")
 type slot struct {
 	start int64 // of the window, Unix ms; 0 without windows
 	key   string
+}
+
+// wrap names the slot's window in an error.
+func (at slot) wrap(err error) error {
+	return fmt.Errorf("window of key %.64q from %v: %w", at.key, time.UnixMilli(at.start).UTC(), err)
 }
 
 // clock is the progress of a partition in event time, in Unix ms.
@@ -36,13 +47,31 @@ type clock struct {
 	Proposed int64 `json:"proposed"`
 }
 
-// checkpoint is written by every transaction. Its encoding is stored, so the names must never change.
+// advance applies the watermark that a record stands for. A leap of more than maxAhead waits for the next record.
+func (c *clock) advance(proposed, maxAhead int64) {
+	if reached := max(c.Watermark, c.Proposed); proposed > reached+maxAhead {
+		c.Watermark = reached
+	} else {
+		c.Watermark = max(c.Watermark, proposed)
+	}
+	c.Proposed = proposed
+}
+
+// checkpoint is written by every transaction. Its encoding is stored, so the names must never change, and all fields from
+// the binding on may be missing.
 type checkpoint struct {
 	clock
-	Kind string `json:"kind"` // of the operator
-	// Task has processed the records below Next. This tells it what has become of a transaction with an unknown outcome.
-	Task string          `json:"task"`
-	Next protocol.Offset `json:"next"`
+	Kind string          `json:"kind"` // of the operator
+	Task string          `json:"task"` // that wrote it
+	Next protocol.Offset `json:"next"` // the state includes the records below this offset
+
+	binding
+	upstream
+	Last  *fingerprint `json:"last,omitempty"` // of the last processed record
+	Pause pause        `json:"pause,omitzero"`
+	Open  *int64       `json:"open,omitempty"` // the start of the earliest window, for downstream processors
+	// Tombstones is where a compacted input ended when the state was bound to it. Earlier deletions may expire unseen.
+	Tombstones protocol.Offset `json:"tombstones,omitempty"`
 }
 
 // state is the state of one input partition, including the changes that are not committed yet.
@@ -51,16 +80,42 @@ type state struct {
 	token    string // in the owner key
 	values   map[slot][]byte
 	windowed bool
-	windows  windowHeap // the keys of values, if windowed
+	windows  windowHeap    // the keys of values, if windowed; a deleted one stays until it is the earliest
+	deleted  map[slot]bool // the deleted keys that are still in windows
 }
 
-// set stores a value, or deletes it if it is nil. Of windows, only the earliest may be deleted.
+// earliest returns the next window to close.
+func (s *state) earliest() (slot, bool) {
+	for len(s.windows) > 0 {
+		if at := s.windows[0]; !s.deleted[at] {
+			return at, true
+		}
+		delete(s.deleted, heap.Pop(&s.windows).(slot))
+	}
+	return slot{}, false
+}
+
+// latestStart returns the latest start, up to a limit, of the windows at and below an index of the heap.
+func (s *state) latestStart(i int, limit int64) int64 {
+	if i >= len(s.windows) || s.windows[i].start > limit {
+		return math.MinInt64
+	}
+	latest := max(s.latestStart(2*i+1, limit), s.latestStart(2*i+2, limit))
+	if s.deleted[s.windows[i]] {
+		return latest
+	}
+	return max(latest, s.windows[i].start)
+}
+
+// set stores a value, or deletes it if it is nil.
 func (s *state) set(at slot, value []byte) {
 	switch {
-	case !s.windowed:
+	case !s.windowed || (value == nil) == (s.values[at] == nil):
 	case value == nil:
-		heap.Pop(&s.windows)
-	case s.values[at] == nil:
+		s.deleted[at] = true
+	case s.deleted[at]:
+		delete(s.deleted, at)
+	default:
 		heap.Push(&s.windows, at)
 	}
 	if value == nil {
@@ -93,6 +148,7 @@ func newStore(c *client.Client, bucket *client.Bucket, partitions int, input pro
 // claim fences all earlier transactions that have not committed, and returns the state that the others have left.
 func (s *store) claim(ctx context.Context, op *operator) (*state, error) {
 	st := &state{checkpoint: checkpoint{Kind: op.kind}, token: rand.Text(), values: map[slot][]byte{}, windowed: op.emit != nil}
+	st.Sources, st.deleted = map[string]clock{}, map[slot]bool{}
 	err := s.c.Transact(ctx, func(tx *client.Transaction) error { return tx.Put(s.bucket, s.ownerKey, []byte(st.token)) })
 	if err != nil {
 		return nil, err
@@ -132,7 +188,7 @@ func (s *state) restore(key string, value []byte) error {
 	if value == nil { // nothing was deleted since the claim, so the key has not been delivered before
 		return nil
 	}
-	if key == "checkpoint" {
+	if key == checkpointKey {
 		return json.Unmarshal(value, &s.checkpoint)
 	}
 	rest, isState := strings.CutPrefix(key, "state/")
@@ -146,8 +202,8 @@ func (s *state) restore(key string, value []byte) error {
 }
 
 // save adds the changed values and the checkpoint to a transaction, which then commits only if st is still the latest
-// claim. The map says whether the topic has a value for a slot.
-func (s *store) save(ctx context.Context, tx *client.Transaction, st *state, changed map[slot]bool) error {
+// claim. The map has the values that the topic holds for those slots.
+func (s *store) save(ctx context.Context, tx *client.Transaction, st *state, changed map[slot][]byte) error {
 	owner, err := tx.Get(ctx, s.bucket, s.ownerKey)
 	if errors.Is(err, client.ErrKeyNotFound) || err == nil && string(owner.Value) != st.token {
 		return errFenced
@@ -164,15 +220,19 @@ func (s *store) save(ctx context.Context, tx *client.Transaction, st *state, cha
 		return tx.PublishTo(s.bucket.Name(), s.partition, client.Record{Key: []byte(s.prefix + key), Value: value})
 	}
 	for at, stored := range changed {
-		if value := st.values[at]; value != nil || stored {
+		if value := st.values[at]; !bytes.Equal(value, stored) {
 			if err := put("state/"+strconv.FormatInt(at.start, 10)+"/"+at.key, value); err != nil {
 				return fmt.Errorf("state of key %.64q: %w", at.key, err)
 			}
 		}
 	}
+	st.Open = nil
+	if at, ok := st.earliest(); ok {
+		st.Open = &at.start
+	}
 	encoded, err := json.Marshal(st.checkpoint)
 	if err != nil {
 		return err
 	}
-	return put("checkpoint", encoded)
+	return put(checkpointKey, encoded)
 }

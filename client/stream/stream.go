@@ -21,9 +21,14 @@ var (
 	ErrLate = errors.New("the record is late")
 	// ErrEventTime means that the event time is before 1970 or in the future; see [Windows.MaxAhead].
 	ErrEventTime = errors.New("the event time is implausible")
-	// ErrTooLarge means that the record's key is too long to have state, or its effects do not fit in a transaction.
+	// ErrTooLarge means that the record's key is too long to have state, or that its state or output does not fit
+	// in a record or a transaction.
 	ErrTooLarge = errors.New("too large")
 )
+
+// ErrMismatch stops a processor that could only give wrong results, for example because retention has removed records
+// that it had not processed, or partitions were added to its input. The error's text names the cause and the remedy.
+var ErrMismatch = errors.New("the state does not match the input")
 
 // Config names a processor and its input.
 type Config struct {
@@ -36,17 +41,21 @@ type Config struct {
 	Unmarshal func(data []byte, v any) error
 	// OnSkip is called for a record that is not processed. Its output commits with the record's acknowledgement, so it
 	// can keep the record in another topic. An error stops the processor. The default logs a warning with package slog,
-	// at most once a second for each partition.
+	// at most once a second for each partition. A value that OnSkip publishes is truncated if it is too large.
 	OnSkip func(ctx context.Context, m *client.Message, reason error, out *Output) error
 	// Batch limits the input records of one transaction. Twice as many are buffered for each partition. The default is
 	// 1000.
 	Batch int
+	// IgnoreMismatch turns [ErrMismatch] into a warning. The processor continues at the subscription's position with the
+	// state that it has, and stores that decision, so the option is needed for only one run.
+	IgnoreMismatch bool
 }
 
 // StateTopic returns the name of the compacted topic that holds the state. The processor creates it if necessary.
 func (c Config) StateTopic() string { return c.Input + "." + c.Name + ".state" }
 
-// Event is a decoded input record.
+// Event is a decoded input record. A record without a value, such as a deletion in a bucket, has a nil Value if T is a
+// pointer, map, slice or interface. For other types it is skipped with [ErrUndecodable].
 type Event[T any] struct {
 	Key     string // empty if the record has none
 	Value   T
@@ -62,6 +71,14 @@ func decode[T any](cfg *Config, m *client.Message) (e Event[T], err error) {
 		*raw = m.Value
 	} else {
 		err = json.Unmarshal(m.Value, &e.Value)
+	}
+	if err != nil && m.Value == nil {
+		switch t := reflect.TypeFor[T](); t.Kind() {
+		case reflect.Pointer, reflect.Map, reflect.Slice, reflect.Interface:
+			return Event[T]{Key: e.Key, Message: m}, nil
+		default:
+			err = fmt.Errorf("it is a deletion, which a function receives only if it takes *%v", t)
+		}
 	}
 	if err != nil {
 		err = Skip(fmt.Errorf("%w: %w", ErrUndecodable, err))
@@ -99,37 +116,6 @@ type skipError struct{ reason error }
 func (e *skipError) Error() string { return fmt.Sprint("skipped: ", e.reason) }
 func (e *skipError) Unwrap() error { return e.reason }
 
-// Output collects the records that a function publishes. It is valid until the function returns, and is not safe for
-// concurrent use.
-type Output struct {
-	timestamp time.Time
-	records   []outputRecord
-	size      int
-}
-
-type outputRecord struct {
-	topic string
-	client.Record
-}
-
-// Publish adds a copy of a record. Its timestamp defaults to that of the input record, or to the last millisecond of the
-// window. If the topic refuses the record, the processor stops with that error.
-func (o *Output) Publish(topic string, r client.Record) {
-	if r.Timestamp.IsZero() {
-		r.Timestamp = o.timestamp
-	}
-	if r.Partition != nil {
-		r.Partition = new(*r.Partition)
-	}
-	r.Key, r.Value, r.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), append([]client.Header(nil), r.Headers...)
-	o.size += recordOverhead + len(r.Key) + len(r.Value) + len(r.ReceiptTo)
-	for i, h := range r.Headers {
-		r.Headers[i].Value = bytes.Clone(h.Value)
-		o.size += headerOverhead + len(h.Key) + len(h.Value)
-	}
-	o.records = append(o.records, outputRecord{topic, r})
-}
-
 // Transform calls fn for each input record. It runs until ctx is done, and then returns nil, or until a function or the
 // cluster fails permanently. If a function is still running 10 seconds after that, it returns [client.ErrHandlerHangs].
 func Transform[T any](ctx context.Context, c *client.Client, cfg Config, fn func(context.Context, Event[T], *Output) error) error {
@@ -166,10 +152,11 @@ type operator struct {
 	process func(context.Context, *state, *client.Message, *change) error
 
 	// The remaining fields are set only if there are windows.
-	emit  func(context.Context, *state, slot, *change) error
-	size  int64 // ms
-	grace int64 // ms
-	idle  time.Duration
+	emit     func(context.Context, *state, slot, *change) error
+	size     int64 // ms
+	grace    int64 // ms
+	maxAhead int64 // ms
+	idle     time.Duration
 }
 
 // update adds to a change what fn makes of a slot's value. The function gets a copy, so a failure leaves no trace.

@@ -1,11 +1,9 @@
 package stream_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"log"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -57,28 +55,6 @@ func TestStateIsRestored(t *testing.T) {
 		r.expect("a/b=1", "=5", "c=2", "c=0", "a/b=2", "=6", "c=1")
 		require.NoError(r, stop())
 		require.ErrorContains(r, sums(stream.Windows[int, int]{Size: time.Second})(r.Context(), r.c, r.cfg), "with state per key")
-	})
-}
-
-func TestResettingOnlyOneOfSubscriptionAndStateIsLogged(t *testing.T) {
-	var logged bytes.Buffer
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(&logged)
-	simulate(t, func(r *rig) {
-		process := func() string {
-			logged.Reset()
-			stop := r.start(totals)
-			r.send(event("a", 0, "1"))
-			time.Sleep(5 * time.Second)
-			require.NoError(r, stop())
-			return logged.String()
-		}
-		require.NotContains(r, process()+process(), "WARN")
-		_, err := r.c.Admin().DeleteSubscription(r.Context(), "in", r.cfg.Name)
-		require.NoError(r, err)
-		require.Contains(r, process(), "the subscription was rewound")
-		require.NoError(r, r.c.Admin().DeleteTopic(r.Context(), r.cfg.StateTopic()))
-		require.Contains(r, process(), "no state for the earlier records")
 	})
 }
 
@@ -235,6 +211,7 @@ func TestFencedOwnerReloads(t *testing.T) {
 func TestTotalsAreExactThroughRebalancesAndNewPartitions(t *testing.T) {
 	simulate(t, func(r *rig) {
 		r.fc.AddPartitions("in", 2)
+		r.cfg.IgnoreMismatch = true // the producer chooses the partitions, so no key moves
 		stops, counts := []func() error{r.start(totals)}, map[int]int{}
 		var want []string
 		for round := range 6 {

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/internal/friend"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -23,7 +25,7 @@ const (
 // errReload marks a failure after which a task reads its state again and continues.
 var errReload = errors.New("the state must be reloaded")
 
-// task processes one partition during one assignment. Other goroutines use only its activation, cancel and queue.
+// task processes one partition during one assignment. Other goroutines use only the first group of fields.
 type task struct {
 	*processor
 	id         string
@@ -32,19 +34,25 @@ type task struct {
 	cancel     context.CancelFunc
 	queue      queue
 
-	store    *store
-	state    *state
-	batch    batch
-	restored checkpoint // as it was read, until the first records after it are committed
-	advanced time.Time  // when the stream time last followed the clock
-	skipped  int        // records that OnSkip's default has seen
-	logged   time.Time  // when it last logged that
+	input   *wire.TopicInfo // as of the latest transaction
+	store   *store
+	state   *state
+	dirty   bool // the checkpoint must be written even if there is nothing to process
+	batch   batch
+	barrier *barrier // nil unless a window waits for upstream processors
+
+	maxChanges int // of the next transaction
+	rejected   rejection
+	backoff    time.Duration
+	skipped    int // records that OnSkip's default has seen
+	loggedSkip time.Time
+	loggedWait time.Time
 }
 
 func newTask(p *processor, r client.Rebalance, cancel context.CancelFunc) *task {
 	return &task{
 		processor: p, id: rand.Text(), partition: r.Partition, activation: r.Activation, cancel: cancel,
-		queue: queue{wake: make(chan struct{}, 1), active: time.Now()},
+		queue: queue{wake: make(chan struct{}, 1), active: time.Now()}, maxChanges: batchChanges,
 	}
 }
 
@@ -58,13 +66,17 @@ func (t *task) run(ctx context.Context) error {
 	t.store = newStore(t.c, t.bucket, t.statePartitions, t.partition)
 	for {
 		err := t.load(ctx)
+		if errors.Is(err, client.ErrLimitExceeded) && t.backOff(ctx, err) == nil {
+			continue
+		}
 		for err == nil {
 			err = t.step(ctx)
 		}
 		if !errors.Is(err, errReload) {
 			return err
 		}
-		t.state, t.batch = nil, batch{}
+		t.state = nil
+		t.cancelBarrier()
 		for assigned := false; !assigned; assigned = slices.Contains(t.sub.Assigned(), t.partition) {
 			select {
 			case <-time.After(reloadPause):
@@ -87,150 +99,150 @@ func classify(err error) error {
 	return err
 }
 
-// load claims the state, and drops the queued records that it already includes. Those were processed by a transaction of
-// this task whose outcome was unknown, or by another process while this one was disconnected. If the subscription has
-// not learnt of the latter yet, the next transaction fails to acknowledge them.
-func (t *task) load(ctx context.Context) (err error) {
+// load claims the state, and checks it against the input.
+func (t *task) load(ctx context.Context) error {
+	at, err := t.position()
+	if err != nil {
+		return err
+	}
+	if t.input, err = t.checkTopics(ctx); err != nil {
+		return classify(err)
+	}
 	if t.state, err = t.store.claim(ctx, &t.op); err != nil {
 		return classify(fmt.Errorf("restore the state: %w", err))
 	}
-	if t.restored = t.state.checkpoint; t.state.Task != t.id {
-		t.state.Task, t.state.Next = t.id, 0
+	if s := t.state; s.binding != t.binding { // append times and epochs belong to one topic
+		s.Pause = pause{From: max(s.leading().Watermark, s.leading().Proposed)}
 	}
-	stats, _ := t.stats()
-	messages, _ := t.queue.peek()
-	n := 0
-	for n < len(messages) && messages[n].Offset < max(t.state.Next, stats.Oldest) {
-		n++
-	}
-	err = t.sub.Ack(messages[:n]...)
-	t.queue.drop(n)
-	return err
+	return classify(t.reconcile(ctx, at))
 }
 
-func (t *task) stats() (_ client.PartitionStats, assigned bool) {
-	for _, s := range t.sub.Stats().Partitions {
-		if s.Partition == t.partition {
-			return s, true
-		}
+func (t *task) position() (friend.Position, error) {
+	at, assigned := friend.PositionOf(t.sub, t.partition, t.activation)
+	if !assigned {
+		return at, classify(client.ErrPartitionLost)
 	}
-	return client.PartitionStats{}, false
+	return at, nil
 }
 
-// step closes a window or processes a record. If there is neither, it commits or waits.
-func (t *task) step(ctx context.Context) (err error) {
-	var m *client.Message
-	s, began, ch := t.state, time.Now(), &change{clock: t.state.clock}
-	switch messages, active := t.queue.peek(); {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case len(s.windows) > 0 && s.windows[0].start+t.op.size <= s.Watermark:
-		err = t.closeWindow(ctx, s.windows[0], ch)
-	case len(messages) > t.batch.inputs:
-		m = messages[t.batch.inputs]
-		err = t.process(ctx, m, ch)
-	case !t.batch.empty():
-		return t.commit(ctx)
-	default:
+// step commits one transaction, or waits if there is nothing to do.
+func (t *task) step(ctx context.Context) error {
+	messages, active := t.queue.peek()
+	at, err := t.position() // after peek, so that it shows every gap before those messages
+	if err = errors.Join(ctx.Err(), err); err != nil {
+		return err
+	}
+	s := t.state
+	if at.Since > s.Next {
+		return fmt.Errorf("%w: the subscription has moved from offset %d to %d", errReload, s.Next, at.Since)
+	}
+	// The state includes records after a seek back, an unknown outcome, or a commit by another process.
+	included := 0
+	for included < len(messages) && messages[included].Offset < s.Next {
+		included++
+	}
+	if included > 0 {
+		defer t.queue.drop(included)
+		return t.sub.Ack(messages[:included]...)
+	}
+	t.followUpstream(ctx, max(at.Oldest, s.Next))
+	if len(messages) == 0 && !t.dirty && t.earliestEnd() > s.Watermark {
 		return t.await(ctx, active)
 	}
-	if err != nil { // the work before the failure is kept, so that a restart begins at its cause
-		return errors.Join(err, t.commit(ctx))
+	return t.commit(ctx, messages[:min(len(messages), t.cfg.Batch)])
+}
+
+// earliestEnd returns the end of the next window to close, or never.
+func (t *task) earliestEnd() int64 {
+	if at, ok := t.state.earliest(); ok {
+		return at.start + t.op.size
 	}
-	if !t.batch.fits(ch) {
-		if err := t.commit(ctx); err != nil {
+	return never
+}
+
+// fill closes windows and processes records until the batch is full. It returns the error of a function.
+func (t *task) fill(ctx context.Context, messages []*client.Message) (err error) {
+	b, began := &t.batch, time.Now()
+	for b.changes < t.maxChanges && b.inputs < t.cfg.Batch && b.size < batchBytes && time.Since(began) < batchTime && ctx.Err() == nil {
+		more := b.inputs < len(messages)
+		if more && t.earliestEnd() > t.state.Watermark {
+			t.replayPause(messages[b.inputs])
+		}
+		switch {
+		case t.earliestEnd() <= t.state.Watermark:
+			err = t.closeWindow(ctx)
+		case more:
+			err = t.process(ctx, messages[b.inputs])
+		default:
+			return nil
+		}
+		if err != nil && b.readErr == nil {
 			return err
 		}
-		began = time.Now()
-	}
-	t.batch.apply(s, ch, began)
-	if m != nil {
-		t.batch.inputs, s.Next = t.batch.inputs+1, m.Offset+1
-	}
-	if t.batch.inputs >= t.cfg.Batch || time.Since(t.batch.began) >= batchTime {
-		return t.commit(ctx)
+		if b.changes++; b.readErr != nil {
+			break
+		}
 	}
 	return nil
 }
 
-func (t *task) closeWindow(ctx context.Context, at slot, ch *change) error {
+func (t *task) closeWindow(ctx context.Context) error {
+	at, _ := t.state.earliest()
+	ch := &change{out: Output{batch: &t.batch, source: t.extend("")}}
 	err := t.op.emit(ctx, t.state, at, ch)
 	if err == nil {
 		err = ch.checkSize()
 	}
-	if err != nil {
-		return fmt.Errorf("window of key %.64q from %v: %w", at.key, time.UnixMilli(at.start).UTC(), err)
+	if t.batch.changes == 0 {
+		t.batch.window = &at
 	}
+	if err != nil {
+		return at.wrap(err)
+	}
+	t.batch.apply(t.state, ch)
 	return nil
 }
 
-func (t *task) process(ctx context.Context, m *client.Message, ch *change) error {
-	ch.out.timestamp = m.Timestamp
-	err := t.op.process(ctx, t.state, m, ch)
-	if tooLarge := ch.checkSize(); err == nil && tooLarge != nil {
-		err = Skip(tooLarge)
+func (t *task) process(ctx context.Context, m *client.Message) (err error) {
+	s, source, level := t.state, t.sourceOf(m), 0
+	ch := &change{watermark: s.watermarkFor(source), out: Output{batch: &t.batch, timestamp: m.Timestamp}}
+	if !s.windowed {
+		ch.out.source = t.extend(source)
 	}
-	if skip, ok := errors.AsType[*skipError](err); ok {
-		*ch = change{clock: t.state.clock, out: Output{timestamp: m.Timestamp}}
-		if err = t.skip(ctx, m, skip.reason, &ch.out); err == nil {
-			err = ch.checkSize()
+	if r := t.rejected; r.offset == m.Offset && r.level > 0 {
+		level, err = r.level, Skip(r.reason)
+	} else if err = t.op.process(ctx, s, m, ch); err == nil {
+		if err = ch.checkSize(); err != nil {
+			err = Skip(err)
 		}
+	}
+	if skip, ok := errors.AsType[*skipError](err); ok && t.batch.readErr == nil {
+		*ch = change{out: Output{batch: &t.batch, timestamp: m.Timestamp}}
+		err = t.skip(ctx, m, skip.reason, level, &ch.out)
+	} else if err == nil && s.windowed {
+		s.observe(source, ch.proposed, t.op.maxAhead)
+		s.beginPause(m)
 	}
 	if err != nil {
 		return fmt.Errorf("offset %d: %w", m.Offset, err)
 	}
+	t.batch.apply(s, ch)
+	t.batch.inputs, s.Next = t.batch.inputs+1, m.Offset+1
 	return nil
 }
 
-func (t *task) skip(ctx context.Context, m *client.Message, reason error, out *Output) error {
-	if t.cfg.OnSkip != nil {
-		return t.cfg.OnSkip(ctx, m, reason, out)
+// skip reports a record that is not processed. The level is that of its rejection, or 0.
+func (t *task) skip(ctx context.Context, m *client.Message, reason error, level int, out *Output) (err error) {
+	if t.batch.changes == 0 {
+		t.batch.skipped = reason
 	}
-	if t.skipped++; time.Since(t.logged) >= skipLogInterval {
-		t.logged = time.Now()
+	if t.cfg.OnSkip != nil && level < dropOutput {
+		if err = t.cfg.OnSkip(ctx, m, reason, out); level == truncateOutput {
+			out.truncate()
+		}
+	} else if t.skipped++; time.Since(t.loggedSkip) >= skipLogInterval {
+		t.loggedSkip = time.Now()
 		t.log.Warn("skipped a record", "partition", t.partition, "offset", m.Offset, "reason", reason, "total", t.skipped)
 	}
-	return nil
-}
-
-// commit commits the batch. The application's functions have already run, so a conflict does not repeat them.
-func (t *task) commit(ctx context.Context) error {
-	if t.batch.empty() {
-		return nil
-	}
-	messages, _ := t.queue.peek()
-	err := t.c.Transact(ctx, func(tx *client.Transaction) error {
-		if err := t.store.save(ctx, tx, t.state, t.batch.changed); err != nil {
-			return err
-		}
-		for _, r := range t.batch.outputs {
-			if err := tx.Publish(r.topic, r.Record); err != nil {
-				return err
-			}
-		}
-		return tx.Ack(messages[:t.batch.inputs]...)
-	})
-	if err != nil {
-		return classify(err)
-	}
-	if t.batch.inputs > 0 {
-		t.checkPosition(messages[0].Offset)
-	}
-	t.queue.drop(t.batch.inputs)
-	t.batch = batch{}
-	return nil
-}
-
-// checkPosition warns if the subscription or the state topic was reset without the other. Only a commit proves that the
-// subscription was at this offset: until then, the queue may hold records that another process has acknowledged.
-func (t *task) checkPosition(first protocol.Offset) {
-	switch was := t.restored; {
-	case t.op.kind == stateless:
-	case was.Task == "" && first > 0:
-		t.log.Warn("there is no state for the earlier records", "partition", t.partition, "offset", first)
-	case first < was.Next:
-		t.log.Warn("the subscription was rewound, but the state already includes these records",
-			"partition", t.partition, "from", first, "to", was.Next)
-	}
-	t.restored = checkpoint{Task: t.id}
+	return err
 }

@@ -23,6 +23,8 @@ type Window struct {
 //
 // Each input partition has its own stream time, which is the latest event time in it. A window closes when the stream
 // time reaches its end plus Grace. A record is added to those of its windows that are open, and is late if none is.
+// Skipped records affect neither the stream time nor Idle. If other processors publish the input, a window also waits
+// until all their partitions have caught up.
 type Windows[T, S any] struct {
 	// Size is the length of a window. Windows begin at multiples of Hop since 1970 UTC. Both are whole milliseconds.
 	Size time.Duration
@@ -63,7 +65,7 @@ func Aggregate[T, S any](ctx context.Context, c *client.Client, cfg Config, w Wi
 	}
 	return run[T, S](ctx, c, cfg, operator{
 		kind: fmt.Sprintf("windows of %v every %v", w.Size, w.Hop), process: process,
-		emit: w.emit, size: w.Size.Milliseconds(), grace: w.Grace.Milliseconds(), idle: w.Idle,
+		emit: w.emit, size: w.Size.Milliseconds(), grace: w.Grace.Milliseconds(), maxAhead: w.MaxAhead.Milliseconds(), idle: w.Idle,
 	})
 }
 
@@ -91,10 +93,10 @@ func (w *Windows[T, S]) add(ctx context.Context, s *state, e Event[T], ch *chang
 	}
 	at, size, hop := when.UnixMilli(), w.Size.Milliseconds(), w.Hop.Milliseconds()
 	last := at - at%hop
-	if last+size <= s.Watermark {
-		return Skip(fmt.Errorf("%w: its time is %v, and windows have closed up to %v", ErrLate, when.UTC(), time.UnixMilli(s.Watermark).UTC()))
+	if last+size <= ch.watermark {
+		return Skip(fmt.Errorf("%w: its time is %v, and windows have closed up to %v", ErrLate, when.UTC(), time.UnixMilli(ch.watermark).UTC()))
 	}
-	for start := last; start+size > max(at, s.Watermark); start -= hop {
+	for start := last; start+size > max(at, ch.watermark); start -= hop {
 		err := update(s, slot{start, e.Key}, ch, func(value *S) (*S, error) {
 			if value == nil {
 				value = new(S)
@@ -106,12 +108,7 @@ func (w *Windows[T, S]) add(ctx context.Context, s *state, e Event[T], ch *chang
 		}
 	}
 	// The limit keeps a producer whose clock is fast from closing a window before its time.
-	ch.Proposed = min(at, appended.UnixMilli()) - w.Grace.Milliseconds()
-	if ch.Proposed <= max(s.Watermark, s.Proposed)+w.MaxAhead.Milliseconds() {
-		ch.Watermark = max(s.Watermark, ch.Proposed)
-	} else {
-		ch.Watermark = max(s.Watermark, s.Proposed)
-	}
+	ch.proposed = min(at, appended.UnixMilli()) - w.Grace.Milliseconds()
 	return nil
 }
 

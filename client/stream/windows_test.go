@@ -131,3 +131,33 @@ func TestInvalidWindows(t *testing.T) {
 		require.Error(t, sums(w)(t.Context(), nil, stream.Config{}))
 	}
 }
+
+func TestIdlenessIsTheSameLiveAndInABacklog(t *testing.T) {
+	for _, live := range []bool{true, false} {
+		simulate(t, func(r *rig) {
+			program := sums(stream.Windows[int, int]{Size: 10 * time.Second, Idle: 2 * time.Second})
+			if live {
+				r.start(program)
+			}
+			r.send(event("a", 0, "1"))
+			time.Sleep(30 * time.Second)
+			r.send(event("a", 1, "2"), event("a", 11, "4"), event("a", 20, "8"))
+			if !live {
+				r.start(program)
+			}
+			r.expect("a@0=1", "a@10=4")
+		})
+	}
+}
+
+func TestSkippedRecordsDoNotKeepWindowsOpen(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.start(sums(stream.Windows[int, int]{Size: time.Second, Idle: 5 * time.Second}))
+		r.send(event("a", 0, "1"))
+		for range 8 {
+			time.Sleep(time.Second)
+			r.send(event("probe", 0, "{"))
+		}
+		require.Equal(r, []string{"a@0=1"}, r.values("out"))
+	})
+}

@@ -1,0 +1,26 @@
+package client
+
+import (
+	"github.com/trunkline/trunkline/client/internal/cluster"
+	"github.com/trunkline/trunkline/client/internal/friend"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+func init() {
+	friend.ClusterOf = func(c any) *cluster.Cluster {
+		if b, ok := c.(*Bucket); ok {
+			return b.c.cluster
+		}
+		return c.(*Client).cluster
+	}
+	friend.PositionOf = func(subscription any, p protocol.Partition, assigned protocol.Activation) (friend.Position, bool) {
+		s := subscription.(*Subscription).s
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		f := s.partitions[p]
+		if f == nil || f.assignment == nil || f.assignment.assigned != assigned {
+			return friend.Position{}, false
+		}
+		return friend.Position{Since: max(f.assignment.from, f.assignment.jumped), Oldest: f.assignment.win.Prefix()}, true
+	}
+}

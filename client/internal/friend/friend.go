@@ -1,0 +1,24 @@
+// Package friend gives the SDK's other packages access to parts of package client that are not in its public API.
+// Package client sets the functions when it is initialised. Its types are passed as any, because it imports this package.
+package friend
+
+import (
+	"github.com/trunkline/trunkline/client/internal/cluster"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// Position is the progress of a consumer in a partition that is assigned to it.
+type Position struct {
+	// Since is the offset from which the consumer has received every record. It rises when retention, a seek or another
+	// consumer moves the cursor, and does so before a later record is delivered.
+	Since protocol.Offset
+	// Oldest is the first offset that is not acknowledged.
+	Oldest protocol.Offset
+}
+
+var (
+	// ClusterOf returns the metadata and limits of a *client.Client, or of the client of a *client.Bucket.
+	ClusterOf func(client any) *cluster.Cluster
+	// PositionOf returns the position of a *client.Subscription, or false if the assignment has ended.
+	PositionOf func(subscription any, p protocol.Partition, assigned protocol.Activation) (Position, bool)
+)

@@ -1,0 +1,149 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	// The wait for a full topic doubles from the first to the second of these.
+	firstBackoff = 100 * time.Millisecond
+	maxBackoff   = 5 * time.Second
+	// waitLogInterval limits the warnings of a partition that is waiting.
+	waitLogInterval = time.Minute
+)
+
+// rejection is an input record whose effects cannot be committed.
+type rejection struct {
+	offset protocol.Offset
+	reason error
+	level  int
+}
+
+// Each refusal of a record's effects leads to the next of these levels.
+const (
+	skipRecord     = iota + 1 // OnSkip receives the record
+	truncateOutput            // the output of OnSkip is truncated
+	dropOutput                // the record is only logged
+)
+
+// commit processes due windows and some of the messages in one transaction.
+func (t *task) commit(ctx context.Context, messages []*client.Message) (err error) {
+	if t.input, err = t.checkTopics(ctx); err != nil {
+		return classify(err)
+	}
+	defer func() { t.batch = batch{} }()
+	err = t.c.Transact(ctx, func(tx *client.Transaction) error {
+		if b := &t.batch; b.tx == nil || b.reads { // the functions run again only if what they have read may have changed
+			b.undo(t.state)
+			*b = newBatch(tx, t.state, t.cluster.Limits().MaxRecordBytes)
+			b.failure = t.fill(ctx, messages)
+		}
+		return t.write(ctx, tx, messages[:t.batch.inputs])
+	})
+	if err != nil {
+		return t.handleAbort(ctx, err, messages)
+	}
+	t.queue.drop(t.batch.inputs)
+	t.dirty, t.backoff, t.maxChanges = false, 0, min(2*t.maxChanges, batchChanges)
+	return t.batch.failure // the work before it is committed, so a restart begins at its cause
+}
+
+// write adds the batch to a transaction.
+func (t *task) write(ctx context.Context, tx *client.Transaction, inputs []*client.Message) error {
+	b := &t.batch
+	err := b.readErr
+	for i := 0; i < len(b.outputs) && err == nil; i++ {
+		err = b.outputs[i].addTo(tx, t.cluster)
+	}
+	if err != nil {
+		// A transaction's own limits are checked here, and waiting does not lift them.
+		b.invalid = errors.Is(err, client.ErrInvalidKey) || b.readErr == nil && hasCode(err, protocol.CodeInvalidRequest, protocol.CodeLimitExceeded)
+		return err
+	}
+	// A misplaced key may come from a producer that has learnt of new partitions before this client.
+	misplaced := func(m *client.Message) bool { return !placedBy(t.input.Config.Partitioner, len(t.input.Partitions), m) }
+	if t.op.kind != stateless && slices.ContainsFunc(inputs, misplaced) {
+		if err := t.cluster.RefreshAll(ctx, t.cfg.Input); err != nil {
+			return err
+		}
+		if _, err := t.checkTopics(ctx); err != nil {
+			return err
+		}
+	}
+	if len(inputs) > 0 {
+		t.state.Last = fingerprintOf(inputs[len(inputs)-1])
+	}
+	if err := t.store.save(ctx, tx, t.state, b.previous); err != nil {
+		return err
+	}
+	return tx.Ack(inputs...)
+}
+
+func hasCode(err error, codes ...protocol.Code) bool {
+	e, ok := errors.AsType[*protocol.Error](err)
+	return ok && slices.Contains(codes, e.Code)
+}
+
+// handleAbort decides how to continue after a transaction has failed. A refusal does not name its cause, so the batch is
+// halved until a single record or window is left.
+func (t *task) handleAbort(ctx context.Context, err error, messages []*client.Message) error {
+	if err = classify(err); errors.Is(err, errReload) || errors.Is(err, ErrMismatch) || ctx.Err() != nil {
+		return err
+	}
+	b := &t.batch
+	b.undo(t.state)
+	tooLarge := hasCode(err, protocol.CodeRecordTooLarge, protocol.CodeBatchTooLarge) || b.invalid && errors.Is(err, client.ErrLimitExceeded)
+	if tooLarge {
+		err = fmt.Errorf("%w: %w", ErrTooLarge, err)
+	}
+	switch {
+	case b.changes > 1:
+		t.maxChanges = b.changes / 2
+		return nil
+	case errors.Is(err, client.ErrLimitExceeded) && !tooLarge:
+		return t.backOff(ctx, err)
+	case b.changes == 0:
+		return errors.Join(b.failure, err)
+	case b.window != nil:
+		return b.window.wrap(err)
+	}
+	offset := messages[0].Offset
+	if t.rejected.offset != offset || t.rejected.level == 0 {
+		t.rejected = rejection{offset: offset, reason: err}
+	}
+	if t.rejected.level++; t.rejected.level > dropOutput || !tooLarge && !b.invalid {
+		return fmt.Errorf("offset %d: %w", offset, err)
+	}
+	if t.rejected.level == skipRecord && b.skipped != nil { // the refused output was already that of OnSkip
+		t.rejected = rejection{offset, b.skipped, truncateOutput}
+	}
+	if t.rejected.level == dropOutput {
+		t.log.Error("dropped a record, because the output of OnSkip was refused", "partition", t.partition, "offset", offset, "reason", t.rejected.reason, "error", err)
+	}
+	t.maxChanges = 1
+	return nil
+}
+
+// backOff waits for room in an output or in the state topic.
+func (t *task) backOff(ctx context.Context, reason error) error {
+	if time.Since(t.loggedWait) >= waitLogInterval {
+		t.loggedWait = time.Now()
+		topics := []string{t.cfg.StateTopic()}
+		for _, r := range t.batch.outputs {
+			topics = append(topics, r.topic)
+		}
+		slices.Sort(topics)
+		t.log.Warn("waiting, because a topic has reached a limit", "partition", t.partition, "writes", slices.Compact(topics), "reason", reason)
+	}
+	t.backoff = min(max(2*t.backoff, firstBackoff), maxBackoff)
+	wait.For(ctx, t.backoff)
+	return ctx.Err()
+}
