@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"strconv"
 	"sync/atomic"
@@ -71,5 +72,80 @@ func TestStreamProcessorTakesOver(t *testing.T) {
 		require.Equal(t, want, got)
 		cancel()
 		require.NoError(t, <-done)
+	})
+}
+
+func TestStreamProcessorWaitsForAFullOutput(t *testing.T) {
+	for name, config := range map[string]client.TopicConfig{"bucket": {Compacted: true}, "queue": {QueueRetention: true}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				p := newCluster(t, 1)
+				defer p.closeAll()
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+				defer cancel()
+				c := p.sdk(ctx)
+				defer c.Close(ctx)
+				config.RetentionBytes = 128 << 10
+				for name, config := range map[string]client.TopicConfig{"in": {}, "out": config} {
+					_, err := c.Admin().CreateTopic(ctx, name, client.TopicSpec{TopicConfig: config})
+					require.NoError(t, err)
+				}
+				for i := range 40 {
+					value := make([]byte, 10<<10)
+					rand.Read(value)
+					_, err := c.Publish(ctx, "in", client.Record{Key: []byte(strconv.Itoa(i)), Value: value})
+					require.NoError(t, err)
+				}
+				done := make(chan error, 1)
+				go func() { done <- copyStream(ctx, c) }()
+				time.Sleep(10 * time.Second)
+				lag, err := c.Admin().Lag(ctx, "in")
+				require.NoError(t, err)
+				require.NotZero(t, lag[0].Records)
+				_, err = c.Admin().AlterTopic(ctx, "out", client.TopicChange{RetentionBytes: new(uint64(1 << 20))})
+				require.NoError(t, err)
+				out, err := c.Reader(ctx, "out")
+				require.NoError(t, err)
+				for i := range 40 {
+					m, err := out.Receive(ctx)
+					require.NoError(t, err)
+					require.Equal(t, strconv.Itoa(i), string(m.Key))
+				}
+				cancel()
+				require.NoError(t, <-done)
+			})
+		})
+	}
+}
+
+func copyStream(ctx context.Context, c *client.Client) error {
+	return stream.Transform(ctx, c, stream.Config{Name: "copy", Input: "in", Batch: 8}, func(_ context.Context, e stream.Event[[]byte], out *stream.Output) error {
+		out.Publish("out", e.Message.Record)
+		return nil
+	})
+}
+
+func TestStreamProcessorStopsOnlyForADeletionThatItMissed(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		p, ctx := newCluster(t, 1), t.Context()
+		defer p.closeAll()
+		c := p.sdk(ctx)
+		defer c.Close(ctx)
+		for _, name := range []string{"in", "out"} {
+			_, err := c.Admin().CreateBucket(ctx, name, client.BucketSpec{CompactionLag: time.Second, TombstoneRetention: time.Second})
+			require.NoError(t, err)
+		}
+		write := func(key string, value []byte, downtime time.Duration) error {
+			_, err := c.Publish(ctx, "in", client.Record{Key: []byte(key), Value: value})
+			require.NoError(t, err)
+			time.Sleep(downtime)
+			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+			defer cancel()
+			return copyStream(ctx, c)
+		}
+		require.NoError(t, write("a", []byte("1"), 0))
+		require.NoError(t, write("a", nil, 0))
+		require.NoError(t, write("b", []byte("1"), 10*time.Minute))
+		require.ErrorIs(t, write("b", nil, 10*time.Minute), stream.ErrMismatch)
 	})
 }
