@@ -40,6 +40,7 @@ const (
 	FewBrokers   Failure = "too few brokers"
 	Aborted      Failure = "aborted"
 	SnapshotLost Failure = "lost snapshot"
+	Mismatch     Failure = "state mismatch"
 	Closed       Failure = "closed connection"
 	Wrong        Failure = "wrong answer" // the answer contradicts the request
 	Other        Failure = "error"
@@ -65,6 +66,10 @@ func (c *checker) explains(call *Call, topic string) bool {
 	// The SDK waits until a fault has ended, except that an administrative call may report what is unavailable.
 	administrative := call.Tenant == "" || call.Verb == "resend" || call.Verb == "count-jobs"
 	switch {
+	case call.Failure == Mismatch: // No fault separates a processor's state from its input.
+		return t != nil && t.mayMismatch(call)
+	case call.Verb == Count && call.Failure == NoTopic && c.during(call.Span, topic, StateDeleted):
+		return true
 	case !c.Calm(call.Span) && (call.Via != Native || administrative || call.Failure != Other):
 		return true
 	case c.mayLackRight(call.Client, topic, call.Span) && !c.granted(call) || c.during(call.Span, call.App, Vanished, Disconnected):
@@ -101,7 +106,7 @@ func (c *checker) explains(call *Call, topic string) bool {
 		if call.Verb == "create-own" {
 			return c.during(call.Span, call.Tenant, PartitionQuota, StorageQuota, ConnectionQuota)
 		}
-		if call.Verb == Count || call.Verb == "window" { // A processor creates a topic for its state.
+		if slices.Contains(streamProcessors, call.Verb) { // A processor creates a topic for its state.
 			return c.during(call.Span, call.Tenant, PartitionQuota, ConnectionQuota)
 		}
 		if call.Tenant == "" && t != nil && c.during(call.Span, t.Tenant, PartitionQuota, StorageQuota) {

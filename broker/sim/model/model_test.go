@@ -255,6 +255,14 @@ func TestRulesOfJobs(t *testing.T) {
 			s.Receipts = slices.Repeat([]Receipt{receipt("done")}, choose(bad, 2, 1))
 		}},
 		{name: "pending-receipt", tell: func(s *story, bad bool) { s.consume(Worker, Work, s.send(Message{WantsReceipt: bad})) }},
+		{name: "input-skipped", Settings: Settings{Retention: time.Millisecond}, tell: func(s *story, bad bool) {
+			a, b, c := s.send(Message{}), s.send(Message{}), s.send(Message{})
+			s.Results = []Result{{"acme.t", Count, choose(bad, a, b).ID, "k", 1, false}, {"acme.t", Count, c.ID, "k", 2, false}}
+		}},
+		{name: "call-failed", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: choose(bad, Replayed, Grown), Target: "acme.t", Group: Count}, 0)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: Count, Topic: "acme.t", Failure: Mismatch}}
+		}},
 		{name: "wrong-state", tell: func(s *story, bad bool) {
 			a, b := s.send(Message{}), s.send(Message{})
 			s.Results = []Result{{"acme.t", Count, a.ID, "k", 1, false}, {"acme.t", Count, b.ID, "k", choose(bad, 1, 2), false}}

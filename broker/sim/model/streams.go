@@ -1,14 +1,26 @@
 package model
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 	"time"
 )
 
 // Count is the name of the processor that counts the inputs of each key.
 const Count = "count"
 
-// checkProcessors checks that each input has one result, and that the counts of a key rise by one.
+// tally counts like Count, but in a bucket instead of its state.
+const tally = "tally"
+
+// streamProcessors are the verbs that run package stream.
+var streamProcessors = []string{Count, tally, "window", "regroup"}
+
+// StateDeleted is the deletion of a processor's state topic.
+const StateDeleted Kind = "state deleted"
+
+// checkProcessors checks that each input has one result, and that the counts of a key rise by one. A processor may stop
+// instead, if it has a reason.
 func (t *topicChecker) checkProcessors() {
 	if t.deleted > 0 { // The results do not say from which topic of this name they come.
 		return
@@ -31,6 +43,7 @@ func (t *topicChecker) checkProcessors() {
 
 func (t *topicChecker) checkResults(group string, all []Result) {
 	seen, counts := map[int]bool{}, map[string][]int{}
+	startedOver := t.everMoved(group, StateDeleted) && t.everMoved(group, Replayed, Unsubscribed)
 	for _, r := range all {
 		m := t.message(&Delivery{Message: r.Message})
 		switch {
@@ -39,12 +52,12 @@ func (t *topicChecker) checkResults(group string, all []Result) {
 		case m == nil:
 		case m.Outcome == Refused || m.Outcome == Rejected:
 			t.report("refused-but-visible", "the processor %s got %v", group, m)
-		case seen[m.ID] && !t.wasMoved(m, group, Replayed, Unsubscribed):
+		case seen[m.ID] && (group == Count && !startedOver || !t.wasMoved(m, group, Replayed, Unsubscribed)):
 			t.report("processed-twice", "%s has two results of %v", group, m)
-		case r.Skipped && !m.Malformed && (group == Count || !t.mayBeLate(m)):
+		case r.Skipped && !m.Malformed && (group == Count || group == tally || !t.mayBeLate(m)):
 			t.report("input-skipped", "the processor %s skipped %v", group, m)
 		}
-		if seen[r.Message] = true; r.Count > 0 {
+		if seen[r.Message] = true; r.Count > 0 && !startedOver {
 			counts[r.Key] = append(counts[r.Key], r.Count)
 		}
 	}
@@ -54,14 +67,17 @@ func (t *topicChecker) checkResults(group string, all []Result) {
 				t.circumstances(always, t.Name, Grown))
 		}
 	}
+	if (group == Count || group == tally) && !startedOver {
+		t.checkNoGap(group, seen)
+	}
 	i := slices.IndexFunc(t.consumers, func(r *Consumer) bool { return r.Role == Processor && r.Final && r.Group == group })
-	if i < 0 {
+	if i < 0 || slices.ContainsFunc(t.Calls, func(c *Call) bool { return c.Final && c.Topic == t.Name && c.Verb == group && c.Failure == Mismatch }) {
 		return
 	}
 	via := t.consumers[i].Via
 	for _, m := range t.accepted() {
 		if !seen[m.ID] && !m.Delete && !t.mayMiss(m, group, via, t.End) {
-			t.report("pending-result", "the processor %s has no result of %v%s", group, m, t.poisoned())
+			t.report("pending-result", "the processor %s has no result of %v", group, m)
 		}
 	}
 }
@@ -71,10 +87,38 @@ func (t *topicChecker) mayBeLate(m *Message) bool {
 	return m.Outcome != Accepted || m.Deferred || m.To-m.From > time.Second/2 || t.during(m.Span, t.Name, Open)
 }
 
-// poisoned returns a circumstance if the topic has a malformed record that has no room for a further header.
-func (t *topicChecker) poisoned() string {
-	if slices.ContainsFunc(t.messages, func(m *Message) bool { return m.Malformed && m.Size > t.MaxRecord-overhead }) {
-		return " [a large malformed record]"
+// checkNoGap checks that a processor never continues after a record that retention has taken from it.
+func (t *topicChecker) checkNoGap(group string, seen map[int]bool) {
+	if t.Compacted || t.during(always, t.Name, Switched) || t.ever(always, isQueue) {
+		return
 	}
-	return ""
+	accepted := t.accepted()
+	processed := func(m *Message, direction int) bool {
+		return slices.ContainsFunc(accepted, func(o *Message) bool {
+			return seen[o.ID] && o.Place != nil && o.Place.Partition == m.Place.Partition && cmp.Compare(o.Place.Offset, m.Place.Offset) == direction
+		})
+	}
+	for _, m := range accepted {
+		if !seen[m.ID] && m.Place != nil && !t.wasMoved(m, group, Skipped) && processed(m, -1) && processed(m, 1) {
+			t.report("input-skipped", "the processor %s continued without %v", group, m)
+		}
+	}
+}
+
+// mayMismatch reports whether a processor had a reason to stop because its state does not match its input.
+func (t *topicChecker) mayMismatch(call *Call) bool {
+	past, stateful := Span{0, call.To}, call.Verb == Count || call.Verb == "window"
+	switch {
+	case t.during(past, t.Name, Recreated), stateful && t.during(past, t.Name, Grown):
+		return true
+	case t.everMoved(call.Verb, StateDeleted):
+		return true
+	case t.Compacted: // The tombstone of a deleted or expired key, or of a lock, can expire unseen.
+		return strings.Contains(call.Error, "deletions") || t.mayHaveLost(call)
+	}
+	return t.mayHaveLost(call)
+}
+
+func (t *topicChecker) mayHaveLost(call *Call) bool {
+	return slices.ContainsFunc(t.messages, func(m *Message) bool { return m.From < call.To && t.mayBeTrimmed(m, call.To) })
 }

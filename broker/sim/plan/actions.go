@@ -90,6 +90,11 @@ var actions = []action{
 
 	{"streams", 4, "count" + onAny + running + " &"},
 	{"streams", 2, "window" + onLog + running + " &"},
+	{"streams", 2, "regroup" + onLog + running + " &"},
+	{"streams", 2, "tally" + onLog + running + " &"},
+	{"streams", 1, "seek topic=$log,queue group=count to=earliest|latest|time|forward|back force?"},
+	{"streams", 1, "unsubscribe topic=$log,queue group=count"},
+	{"streams", 1, "delete-state topic=$log,queue"},
 
 	{"kafka", 8, "kafka-produce" + onAny + burst + " tombstone? codec?=gzip|lz4|snappy compressible?=100K"},
 	{"kafka", 1, "kafka-produce" + onAny + " key=$key count=20 pause=300ms by-name? &"},

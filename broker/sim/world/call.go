@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/broker/sim/model"
 	"github.com/trunkline/trunkline/broker/sim/plan"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/stream"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -35,6 +36,7 @@ func init() { // The functions refer to the table.
 		"put-object": (*call).putObject, "get-object": (*call).getObject, "delete-object": (*call).deleteObject,
 		"contend": (*call).contend, "delete-prefix": (*call).deletePrefix,
 		"transact": (*call).transact, "count": (*call).count, "window": (*call).window,
+		"regroup": (*call).regroup, "tally": (*call).tally, "delete-state": (*call).deleteState,
 
 		"kafka-produce": (*call).kafkaProduce, "kafka-transact": (*call).kafkaTransact, "kafka-copy": (*call).kafkaCopy,
 		"kafka-consume": (*call).kafkaConsume, "kafka-read": (*call).kafkaRead, "kafka-configure": (*call).kafkaConfigure,
@@ -173,6 +175,7 @@ var failures = []struct {
 	errors []error
 }{
 	{model.Wrong, []error{errWrong}},
+	{model.Mismatch, []error{stream.ErrMismatch}},
 	{model.Timeout, []error{context.DeadlineExceeded, context.Canceled, kgo.ErrRecordTimeout, kerr.RequestTimedOut, client.ErrBusy}},
 	{model.Closed, []error{errConnectionClosed, io.EOF}},
 	{model.Forbidden, []error{

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/trunkline/trunkline/broker/sim/model"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/stream"
@@ -67,21 +69,92 @@ func (c *call) count() error {
 	})
 }
 
-// window collects the records of each key and two seconds, and emits their results when the window closes.
+// tally is count with its numbers in a bucket, which all partitions share.
+func (c *call) tally() error {
+	return c.process(func(ctx context.Context, nc *client.Client, cfg stream.Config) error {
+		b, err := nc.Bucket(ctx, processorTopic(cfg.Input, c.Verb))
+		if err != nil {
+			return err
+		}
+		defer func() { _ = b.Close(ctx) }() // All its writes are in transactions.
+		return stream.Transform(ctx, nc, cfg, func(ctx context.Context, e stream.Event[string], out *stream.Output) error {
+			marks, err := out.Get(ctx, b, e.Key)
+			r := c.result(e.Message)
+			r.Count = len(marks) + 1
+			out.Put(b, e.Key, append(marks, '|'))
+			out.Publish(c.topic.output(), newResult(r))
+			return unless(err, client.ErrKeyNotFound)
+		})
+	})
+}
+
+// collect gathers the results of each key and two seconds, and emits them when the window closes.
+func collect[T any](c *call, result func(stream.Event[T]) model.Result) stream.Windows[T, []model.Result] {
+	return stream.Windows[T, []model.Result]{
+		Size: 2 * time.Second, Grace: time.Second, Idle: 2 * time.Second,
+		Add: func(_ context.Context, e stream.Event[T], all *[]model.Result) error {
+			*all = append(*all, result(e))
+			return nil
+		},
+		Emit: func(_ context.Context, _ stream.Window, all []model.Result, out *stream.Output) error {
+			for _, r := range all {
+				out.Publish(c.topic.output(), newResult(r))
+			}
+			return nil
+		},
+	}
+}
+
 func (c *call) window() error {
 	return c.process(func(ctx context.Context, nc *client.Client, cfg stream.Config) error {
-		return stream.Aggregate(ctx, nc, cfg, stream.Windows[string, []model.Result]{
-			Size: 2 * time.Second, Grace: time.Second, Idle: 2 * time.Second,
-			Add: func(_ context.Context, e stream.Event[string], all *[]model.Result) error {
-				*all = append(*all, c.result(e.Message))
+		return stream.Aggregate(ctx, nc, cfg, collect(c, func(e stream.Event[string]) model.Result { return c.result(e.Message) }))
+	})
+}
+
+// regroup is window after a stage that merges all partitions into one.
+func (c *call) regroup() error {
+	return c.process(func(ctx context.Context, nc *client.Client, cfg stream.Config) error {
+		second := stream.Config{Name: cfg.Name, Input: processorTopic(cfg.Input, c.Verb), Batch: cfg.Batch}
+		second.OnSkip = func(_ context.Context, m *client.Message, _ error, out *stream.Output) error {
+			var r model.Result
+			err := json.Unmarshal(m.Value, &r)
+			r.Skipped = true
+			out.Publish(c.topic.output(), newResult(r))
+			return err
+		}
+		stages, ctx := errgroup.WithContext(ctx)
+		stages.Go(func() error {
+			return stream.Transform(ctx, nc, cfg, func(_ context.Context, e stream.Event[string], out *stream.Output) error {
+				out.Publish(second.Input, newResult(c.result(e.Message)))
 				return nil
-			},
-			Emit: func(_ context.Context, _ stream.Window, all []model.Result, out *stream.Output) error {
-				for _, r := range all {
-					out.Publish(c.topic.output(), newResult(r))
-				}
-				return nil
-			},
+			})
 		})
+		stages.Go(func() error {
+			return stream.Aggregate(ctx, nc, second, collect(c, func(e stream.Event[model.Result]) model.Result { return e.Value }))
+		})
+		return stages.Wait()
+	})
+}
+
+// processorTopic names the topic between the stages of regroup, or the bucket of tally.
+func processorTopic(input, verb string) string { return input + "." + verb }
+
+func (w *world) createProcessorTopics(ctx context.Context) (err error) {
+	for _, s := range w.planned("regroup", "tally") {
+		spec := client.TopicSpec{TopicConfig: client.TopicConfig{Compacted: s.Verb == "tally"}}
+		err = errors.Join(err, errorOf(w.operator.Admin().EnsureTopic(ctx, processorTopic(s.Text("topic"), s.Verb), spec)))
+	}
+	return err
+}
+
+// deleteState deletes the state topic of count.
+func (c *call) deleteState() error {
+	e := c.begin(model.Event{Kind: model.StateDeleted, Target: c.topic.Name, Group: model.Count})
+	return c.administer(func(ctx context.Context) error {
+		err := c.operator.Admin().DeleteTopic(ctx, stream.Config{Name: model.Count, Input: c.topic.Name}.StateTopic())
+		if err = unless(err, client.ErrTopicNotFound); err == nil {
+			c.end(e, 0)
+		}
+		return err
 	})
 }

@@ -49,7 +49,7 @@ func (w *world) createOutputs(ctx context.Context) (err error) {
 		if s.Has("dead-letters") {
 			w.outputs = append(w.outputs, deadLetters(tenant))
 		}
-		if s.Has("receipt") || slices.Contains([]string{"work", "lease", "count", "window", "kafka-copy"}, s.Verb) {
+		if s.Has("receipt") || slices.Contains([]string{"work", "lease", "count", "window", "regroup", "tally", "kafka-copy"}, s.Verb) {
 			w.outputs = append(w.outputs, tenant+".out")
 		}
 	}
@@ -58,7 +58,7 @@ func (w *world) createOutputs(ctx context.Context) (err error) {
 	for _, name := range w.outputs {
 		err = errors.Join(err, errorOf(w.operator.Admin().CreateTopic(ctx, name, client.TopicSpec{})))
 	}
-	return err
+	return errors.Join(err, w.createProcessorTopics(ctx))
 }
 
 // administer calls f as the operator, who waits until faults have ended.
