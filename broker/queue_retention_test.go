@@ -21,6 +21,7 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -308,5 +309,68 @@ func TestQueueRetentionWithAddedPartitionsAndSeeks(t *testing.T) {
 		added, err := q.c.Publish(q.ctx, "jobs", later)
 		require.NoError(t, err)
 		require.NoError(t, q.c.CancelMessage(q.ctx, "jobs", added.ID()))
+	})
+}
+
+// publishMostlyDue publishes a compressed batch through each protocol, and returns the keys of the jobs that are due and
+// of the few that are scheduled.
+func (q *retainedQueue) publishMostlyDue(kafka *kgo.Client, round int) (due, waiting []string) {
+	var native []client.Record
+	var foreign []*kgo.Record
+	for i := range 200 {
+		key := fmt.Sprint(round, "-", i)
+		value := []byte(key)
+		for range 100 {
+			value = append(value, rand.Text()...)
+		}
+		r, k := client.Record{Key: []byte(key), Value: value}, kgo.KeySliceRecord([]byte(key), value)
+		if i%50 == 7 {
+			r.DeliverAfter, waiting = 72*time.Hour, append(waiting, key)
+			k.Headers = []kgo.RecordHeader{{Key: attr.DeliverAt, Value: fmt.Append(nil, time.Now().Add(72*time.Hour).UnixMilli())}}
+		} else {
+			due = append(due, key)
+		}
+		native, foreign = append(native, r), append(foreign, k)
+	}
+	p, err := q.c.Producer(q.ctx, "jobs")
+	require.NoError(q.t, err)
+	require.NoError(q.t, p.PublishAll(q.ctx, native[:100]...).FirstErr())
+	require.NoError(q.t, kafka.ProduceSync(q.ctx, foreign[100:]...).FirstErr())
+	q.sent[q.tp] += 200
+	return due, waiting
+}
+
+func TestScheduledJobsDoNotKeepTheirBatches(t *testing.T) {
+	simulateKafka(t, func(t *testing.T) {
+		q := newRetainedQueue(t, 1)
+		q.work("a", nil)
+		kafka, err := kafkaClient(kgo.SeedBrokers(q.any().KafkaAddr()), kgo.DefaultProduceTopic("jobs"),
+			kgo.ProducerBatchCompression(kgo.GzipCompression()), kgo.ProducerLinger(10*time.Millisecond))
+		require.NoError(t, err)
+		defer kafka.Close()
+		var waiting []string
+		for round := range 4 {
+			due, scheduled := q.publishMostlyDue(kafka, round)
+			waiting = append(waiting, scheduled...)
+			q.work("a", due)
+			time.Sleep(10 * time.Second) // simulated
+			require.True(t, q.freed())
+		}
+
+		dir := filepath.Join(t.TempDir(), "export")
+		_, err = archive.Export(q.ctx, q.c, "jobs", dir, archive.ExportOptions{})
+		require.NoError(t, err)
+		imported, err := archive.Import(q.ctx, q.c, dir, archive.ImportOptions{Topic: "copy", Subscriptions: true})
+		require.NoError(t, err)
+		require.EqualValues(t, len(waiting), imported.Records)
+
+		kafka.AddConsumeTopics("jobs")
+		var keys []string
+		for len(keys) < len(waiting) {
+			fetches := kafka.PollFetches(q.ctx)
+			require.NoError(t, fetches.Err())
+			fetches.EachRecord(func(r *kgo.Record) { keys = append(keys, string(r.Key)) })
+		}
+		require.Equal(t, waiting, keys)
 	})
 }

@@ -69,7 +69,7 @@ func (r *Replica) withoutAborted(all batches, outcomes *state.State) batches {
 				warned = true
 				r.lose("the records from offset %d on may include some of transactions that did not commit", h.BaseOffset)
 			}
-			if !h.Sparse && (h.Next() <= outcomes.First() || outcomes.Aborted(h.Next()-1)) {
+			if !h.Empty() && (h.Next() <= outcomes.First() || outcomes.Aborted(h.Next()-1)) {
 				b = batch.AppendEmpty(nil, &h)
 				h, _ = batch.ParseHeader(b) // it was just built
 			}

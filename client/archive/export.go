@@ -287,7 +287,7 @@ func (e *exporter) read(ctx context.Context, w *writer, p *Partition, start clie
 
 // addFrom is add for a partition whose log begins at start.
 func (w *writer) addFrom(start protocol.Offset, h batch.Header, b []byte) error {
-	if !h.Sparse && h.BaseOffset < start && start < h.Next() {
+	if !h.Empty() && h.BaseOffset < start && start < h.Next() {
 		h, b = withoutDeleted(h, b, start)
 	}
 	return w.add(&h, b)
@@ -296,6 +296,12 @@ func (w *writer) addFrom(start protocol.Offset, h batch.Header, b []byte) error 
 // withoutDeleted builds a batch again without its records below start, which an import would bring back. Kafka's
 // DeleteRecords can move the start of a log into a batch. A batch that cannot be decoded is kept as it is.
 func withoutDeleted(h batch.Header, b []byte, start protocol.Offset) (batch.Header, []byte) {
+	if h.Sparse {
+		if rest, err := batch.AppendFiltered(nil, b, func(o protocol.Offset) bool { return o >= start }); err == nil {
+			return must(batch.ParseHeader(rest)), rest
+		}
+		return h, b
+	}
 	it, err := batch.Records(b, batch.ReadOptions{})
 	if err != nil {
 		return h, b

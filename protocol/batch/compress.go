@@ -17,17 +17,18 @@ const zstdWindow = 1 << 20
 // Coders are dear to make (about a MiB each) and are reused. With concurrency 1 and whole buffers they
 // run on the caller's goroutine and own none, so the pools may drop them without closing.
 var (
-	zstdEncoders = sync.Pool{New: func() any { return newZstdEncoder() }}
+	zstdEncoders = sync.Pool{New: func() any { return newZstdEncoder(false) }}
 	zstdDecoders = sync.Pool{New: func() any { return newZstdDecoder(true) }}
 )
 
 // scratches are memory to pack into, which takes more room than is used in the end.
 var scratches = sync.Pool{New: func() any { return new([]byte) }}
 
-func newZstdEncoder() *zstd.Encoder {
+func newZstdEncoder(allLiterals bool) *zstd.Encoder {
 	w, err := zstd.NewWriter(nil,
 		zstd.WithEncoderConcurrency(1),
 		zstd.WithEncoderLevel(zstd.SpeedFastest),
+		zstd.WithAllLitEntropyCompression(allLiterals),
 		zstd.WithWindowSize(zstdWindow),
 		zstd.WithLowerEncoderMem(true),
 		zstd.WithEncoderCRC(false)) // the batch has its own

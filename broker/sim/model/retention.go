@@ -108,7 +108,7 @@ func (t *topicChecker) checkRoom(call *Call) {
 		return unfinished(m) || m.To > past.From && (m.Outcome != Refused || m.To > call.From)
 	})
 	if t.Calm(past) && !t.during(past, t.Name, Open) && !t.ever(past, func(s Settings) bool { return s.Limit > 0 && live > s.Limit*7/8 }) {
-		t.report("full-without-data", "%v, although only %d bytes are live%s", call, live, tag(!t.Compacted && slices.ContainsFunc(t.messages, unfinished), "beside unfinished messages"))
+		t.report("full-without-data", "%v, although only %d bytes are live", call, live)
 	}
 }
 

@@ -34,12 +34,22 @@ func (r *abortedRun) reset(acked protocol.Offset) {
 	*r = abortedRun{acked: acked}
 }
 
-// leadingRun returns the size of the batches before the first aborted one, and the offset after them. If the first batch
-// is aborted, it returns 0 and the end of the aborted batches in a row. The batches have passed checkBatches.
+// beginDense prepares the batches in buf[first:] for leadingRun. If queue retention has removed some records of the first
+// one, it leaves only the run of records, or the hole, that begins at from.
+func beginDense(buf []byte, first int, from protocol.Offset) ([]byte, error) {
+	b, _, _ := batch.Split(buf[first:]) // checkBatches reports what is wrong
+	if h, err := batch.ParseHeader(b); err == nil && h.Sparse && !h.Empty() {
+		return batch.AppendDense(buf[:first], b, from, 1)
+	}
+	return buf, nil
+}
+
+// leadingRun returns the size of the batches before the first sparse one, and the offset after them. If the first batch
+// is empty, it returns 0 and the end of the empty batches in a row. The batches have passed checkBatches.
 func leadingRun(b []byte) (size int, next protocol.Offset) {
 	for at := 0; at < len(b); {
 		h, _ := batch.ParseHeader(b[at:])
-		if at > 0 && h.Sparse != (size == 0) {
+		if at > 0 && h.Sparse != (size == 0) || h.Sparse && !h.Empty() {
 			break
 		}
 		if at, next = at+int(h.Length), h.Next(); !h.Sparse {

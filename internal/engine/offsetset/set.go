@@ -225,3 +225,13 @@ func (s *Set) Without(other *Set) Set {
 	}
 	return Set{out}
 }
+
+// Intersect returns the offsets that are in both sets.
+func (s *Set) Intersect(other *Set) Set { return s.Without(new(s.Without(other))) }
+
+// Union returns the offsets that are in either set, in time proportional to the runs of both.
+func (s *Set) Union(other *Set) Set {
+	all := Set{[]run{{0, math.MaxUint64/wordBits + 1, full}}}
+	absent := all.Without(s)
+	return all.Without(new(absent.Without(other)))
+}

@@ -81,8 +81,13 @@ func (s *State) Removed() offsetset.Set {
 // HasRemovedRanges reports whether queue retention has removed records above the start.
 func (s *State) HasRemovedRanges() bool { return !s.removed.Empty() }
 
-// RemoveFinished moves the start towards an offset, and removes ranges above it, each of which must consist of whole
-// batches. It never passes a cursor, and it skips a range unless all of it is in [State.Finished]: a seek or a new
+// RemovesRecords reports whether a replica may discard some records of a batch and keep the others. Releases before
+// VersionSafeguards take every sparse batch of a log for an empty one.
+func (s *State) RemovesRecords() bool { return s.safeguards }
+
+// RemoveFinished moves the start towards an offset, and removes ranges above it. Before VersionSafeguards, each must
+// consist of whole batches.
+// It never passes a cursor, and it skips a range unless all of it is in [State.Finished]: a seek or a new
 // subscription may have come since the leader looked. Like the other operations in this file, it needs VersionKeys.
 // Result: the start | 0.
 func RemoveFinished(below protocol.Offset, ranges offsetset.Set) Op {
@@ -95,12 +100,14 @@ func (s *State) removeFinished(payload []byte) Result {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
 	if !ranges.Empty() {
+		var accepted offsetset.Set
 		finished := s.Finished()
 		for from, to := range ranges.Ranges() {
 			if finished.NextAbsent(from) >= to {
-				s.removed.AddRange(from, to)
+				accepted.AddRange(from, to)
 			}
 		}
+		s.removed = s.removed.Union(&accepted)
 	}
 	return s.setStart(SetStart(min(s.FinishedBelow(), protocol.Offset(binary.BigEndian.Uint64(payload)))).payload)
 }

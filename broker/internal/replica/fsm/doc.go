@@ -18,7 +18,7 @@
 //	Inv3  Offsets are dense: the next offset grows by exactly the number of records in each appended batch.
 //	Inv4  The checkpoint covers only what is durable in the log. Open truncates the rest, and Raft replays it.
 //	Inv5  A segment is deleted only when the durable checkpoint puts it below the start of the log, and no snapshot in
-//	      progress needs it. Likewise, a batch above the start is discarded only when that checkpoint has it removed.
+//	      progress needs it. Likewise, a record above the start is discarded only when that checkpoint has it removed.
 //	Inv6  A damaged batch is never returned. It is repaired from another replica, or the read fails (see repairer).
 //	Inv7  Open validates the whole directory before it changes anything.
 //	Inv8  Open returns to the key index of exactly the checkpoint's Raft index. A damaged index is never repaired: the

@@ -248,6 +248,9 @@ func (m *Machine) publish() {
 	if m.st.Keys.Compacted {
 		m.keySummary.Store(new(m.st.Keys))
 	}
+	if m.st.RemovesRecords() {
+		m.log.Load().EnableFiltering()
+	}
 	m.stable.Store(uint64(m.st.Stable()))
 	m.applied.Store(m.st.Applied)
 	if l := m.leader.Load(); l.epoch != m.st.Epoch || l.broker != m.st.Leader {

@@ -61,13 +61,13 @@ func (m *Machine) WholeBatches(from, to protocol.Offset) (first, end protocol.Of
 	return from, from
 }
 
-// MeasureRemoved brings RetainedBytes up to date, and tells Clean what to do.
-func (m *Machine) MeasureRemoved() {
+// MeasureRemoved brings RetainedBytes up to date, and tells Clean what to do; see seglog.Log.Measure.
+func (m *Machine) MeasureRemoved(urgent bool) {
 	m.mu.RLock()
 	removed := m.st.Removed()
 	m.mu.RUnlock()
 	if l := m.log.Load(); l != nil {
-		m.reportCleaning(l, l.Measure(removed))
+		m.reportCleaning(l, l.Measure(removed, urgent))
 		m.measured.Store(l)
 	}
 }
@@ -79,7 +79,7 @@ func (m *Machine) RetainedBytes() int64 {
 		return 0
 	}
 	if m.measured.Load() != l {
-		m.MeasureRemoved()
+		m.MeasureRemoved(true)
 	}
 	return l.RetainedBytes()
 }
@@ -103,7 +103,7 @@ func (m *Machine) Dirty(thorough bool) bool {
 	return l != nil && l.Dirty(thorough)
 }
 
-// Clean frees the space of removed batches; see seglog.Log.Clean. It returns only the error of the Sync that precedes it.
+// Clean frees the space of removed records; see seglog.Log.Clean. It returns only the error of the Sync that precedes it.
 func (m *Machine) Clean(ctx context.Context, thorough bool) error {
 	l := m.log.Load()
 	if l == nil {

@@ -23,6 +23,7 @@ import (
 type retentionRun struct {
 	t        *testing.T
 	rng      *rand.Rand
+	version  state.Version
 	replicas [2]*replica // the first one leads
 	log      []logged
 	batches  map[protocol.Offset][]byte // of each offset
@@ -40,7 +41,7 @@ func (r *retentionRun) commit(cmd []byte) {
 
 func (r *retentionRun) do(ops ...state.Op) {
 	var b state.Builder
-	b.Reset(state.VersionKeys, 1, int64(len(r.log)))
+	b.Reset(r.version, 1, int64(len(r.log)))
 	for _, o := range ops {
 		b.Add(o)
 	}
@@ -88,14 +89,17 @@ func (r *retentionRun) decide() state.Op {
 	var batches offsetset.Set
 	finished := m.Finished()
 	for from, to := range finished.Ranges() {
-		batches.AddRange(m.WholeBatches(from, to))
+		if r.version < state.VersionSafeguards {
+			from, to = m.WholeBatches(from, to)
+		}
+		batches.AddRange(from, to)
 	}
 	_, done, _ := m.SlowestCursor(nil)
 	return state.RemoveFinished(done, batches)
 }
 
 func (r *retentionRun) clean(x *replica) {
-	x.m.MeasureRemoved()
+	x.m.MeasureRemoved(false)
 	require.NoError(r.t, x.m.Clean(context.Background(), true))
 	x.synced = x.m.Applied()
 }
@@ -141,7 +145,13 @@ func (r *retentionRun) check(x *replica) {
 	}
 	for name, open := range r.open {
 		for o := range open {
-			if !bytes.Equal(r.batches[o], stored[o]) {
+			if bytes.Equal(r.batches[o], stored[o]) {
+				continue
+			}
+			only := func(other protocol.Offset) bool { return other == o }
+			want, _ := batch.AppendFiltered(nil, r.batches[o], only)
+			got, err := batch.AppendFiltered(nil, stored[o], only)
+			if err != nil || r.version < state.VersionSafeguards || !bytes.Equal(want, got) {
 				r.t.Fatalf("message %d is open in %s, but the replica has lost it", o, name)
 			}
 		}
@@ -185,6 +195,7 @@ func TestQueueRetentionNeverLosesAnOpenMessage(t *testing.T) {
 		r := &retentionRun{
 			t: t, rng: rand.New(rand.NewPCG(seed, 47)), replicas: [2]*replica{newReplica(t, storefs.NewMem()), newReplica(t, storefs.NewMem())},
 			batches: map[protocol.Offset][]byte{}, open: map[string]map[protocol.Offset]bool{},
+			version: state.VersionSafeguards - state.Version(seed%2),
 		}
 		r.replicas[0].links = true
 		r.commit(state.EpochBegin(1, 1, 1, 1))

@@ -15,6 +15,9 @@ import (
 // rangesPerTurn is for how many of the longest finished ranges, and for how many others, a turn looks up the batches.
 const rangesPerTurn = 128
 
+// maxRemovalBytes bounds the encoded offsets of one removal.
+const maxRemovalBytes = 512 << 10
+
 // queueRetention is the state of a replica whose topic keeps records until every subscription is done with them.
 type queueRetention struct {
 	on       atomic.Bool
@@ -84,10 +87,11 @@ func (p *Partition) removeFinished(periodic bool) {
 	if leading && on {
 		p.proposeRemoval(periodic)
 	}
-	if p.fsm.MeasureRemoved(); periodic {
+	limit := p.queueLimit()
+	nearlyFull := limit > 0 && uint64(p.fsm.RetainedBytes()) >= limit-limit/8
+	if p.fsm.MeasureRemoved(nearlyFull); periodic {
 		p.fsm.SealDirty()
 	}
-	limit := p.queueLimit()
 	thorough := periodic || limit > 0 && uint64(p.fsm.LogBytes())/2 > limit
 	if !p.fsm.Dirty(thorough) || !r.cleaning.CompareAndSwap(false, true) {
 		return
@@ -100,7 +104,7 @@ func (p *Partition) removeFinished(periodic bool) {
 	})
 }
 
-// proposeRemoval moves the start to the slowest cursor, and removes finished batches above it. Each move begins another
+// proposeRemoval moves the start to the slowest cursor, and removes finished records above it. Each move begins another
 // turn, so it pauses between two of them, unless the log grows quickly.
 func (p *Partition) proposeRemoval(periodic bool) {
 	r, applied := &p.queueRetention, p.fsm.Applied()
@@ -117,23 +121,40 @@ func (p *Partition) proposeRemoval(periodic bool) {
 		r.passApplied = applied
 	}
 	start, stable := p.fsm.CommittedBounds()
-	batches := p.finishedBatches(done)
-	if min(done, stable) <= start && batches.Empty() {
+	finished := p.finishedRecords(done)
+	if min(done, stable) <= start && finished.Empty() {
 		return
 	}
 	r.removedAt, r.removedBytes = p.age(), p.fsm.AppliedBytes()
 	ctx, cancel := context.WithTimeout(p.ctx, p.cfg.PendingTimeout)
 	defer cancel()
-	if _, err := p.Do(ctx, state.RemoveFinished(done, batches)); err != nil && !errors.Is(err, protocol.ErrNotLeader) {
+	if _, err := p.Do(ctx, state.RemoveFinished(done, finished)); err != nil && !errors.Is(err, protocol.ErrNotLeader) {
 		p.log.Warn("removing finished records failed", "start", start, "to", done, "err", err)
 	}
 }
 
-// finishedBatches returns the offsets of some whole batches from an offset on that every subscription is done with.
-// There may be millions of short finished ranges, so it examines the longest ones first, and the others in turn.
-func (p *Partition) finishedBatches(from protocol.Offset) (batches offsetset.Set) {
-	finished := p.fsm.Finished()
+// finishedRecords returns the offsets from one on that every subscription is done with. If they are too scattered for one
+// operation, the next turn continues where this one has stopped.
+func (p *Partition) finishedRecords(from protocol.Offset) (records offsetset.Set) {
+	r, finished := &p.queueRetention, p.fsm.Finished()
 	finished.RemoveBelow(from)
+	if p.cfg.Version() < state.VersionSafeguards {
+		return p.wholeBatches(&finished)
+	}
+	finished.RemoveBelow(r.resumeAt)
+	r.resumeAt = 0
+	for from, to := range finished.Ranges() {
+		if records.AddRange(from, to); records.MaxEncodedSize() >= maxRemovalBytes {
+			r.resumeAt = to
+			break
+		}
+	}
+	return records
+}
+
+// wholeBatches returns the offsets of some batches whose records are all finished. There may be millions of short finished
+// ranges, so it examines the longest ones first, and the others in turn.
+func (p *Partition) wholeBatches(finished *offsetset.Set) (batches offsetset.Set) {
 	var longest protocol.Offset
 	for from, to := range finished.Ranges() {
 		longest = max(longest, to-from)

@@ -24,6 +24,7 @@ const (
 
 var (
 	errSegmentInUse     = errors.New("seglog: a segment that is to be rewritten is being verified, or was deleted")
+	errPartlyRemoved    = errors.New("seglog: the log starts inside the damaged batch, whose size may differ between replicas")
 	errRemovedElsewhere = errors.New("seglog: the other replica has discarded records whose removal is not durable here yet")
 )
 
@@ -118,7 +119,7 @@ func (l *Log) repairByRewrite(s *segment, fetch Fetch) (Repaired, error) {
 	return l.rewrite([]*segment{s}, fetch)
 }
 
-// rewrite replaces adjacent sealed segments by one in which empty batches cover the removed offsets. Unless fetch is nil,
+// rewrite replaces adjacent sealed segments by one without the records at removed offsets. Unless fetch is nil,
 // it supplies the batches that are damaged here. rewriting is held.
 func (l *Log) rewrite(old []*segment, fetch Fetch) (Repaired, error) {
 	l.mu.RLock()
@@ -128,7 +129,7 @@ func (l *Log) rewrite(old []*segment, fetch Fetch) (Repaired, error) {
 	c := copier{l: l, seg: seg, removed: l.discardable(), fetch: fetch, at: seg.base, index: indexBuilder{every: l.opts.IndexEveryBytes, last: -1}}
 	err := c.writeFile()
 	if err == nil {
-		err = l.replace(old, seg, c.index.entries, c.times)
+		err = l.replace(old, &c)
 	}
 	if err != nil {
 		_ = l.whileOpen(func() error { return l.remove(filepath.Join(l.dir, rewriteName)) }) // or Open removes it
@@ -148,7 +149,8 @@ func (l *Log) whileOpen(f func() error) error {
 }
 
 // replace puts the rewritten file in the place of the old segments. It excludes all reads, which open files by name.
-func (l *Log) replace(old []*segment, seg *segment, index []entry, times []TimeBlock) error {
+func (l *Log) replace(old []*segment, c *copier) error {
+	seg := c.seg
 	l.measuring.Lock()
 	defer l.measuring.Unlock()
 	l.writer.Lock()
@@ -165,9 +167,9 @@ func (l *Log) replace(old []*segment, seg *segment, index []entry, times []TimeB
 	if err := (swap{l.dir, seg.base, seg.next}).commit(l.fs); err != nil {
 		return l.fail("swap segments", err)
 	}
-	_, _ = writeIndex(l.fs, fileName(l.dir, seg.base, indexSuffix), 0, index, nil, false) // Inv5
-	l.saveTimes(seg, times)
-	l.measured = l.measured.Without(new(offsetset.Range(seg.base, seg.next)))
+	_, _ = writeIndex(l.fs, fileName(l.dir, seg.base, indexSuffix), 0, c.index.entries, nil, false) // Inv5
+	l.saveTimes(seg, c.times)
+	l.measured.rewritten(seg, c.removed)
 	l.hints.clear()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -254,16 +256,51 @@ func (c *copier) copyBatches(from protocol.Offset, batches []byte) error {
 			return c.mismatch("the batch at offset %d: %v", want, err)
 		case want > from && c.removed.NextAbsent(want) >= h.Next():
 			return nil
-		case h.Sparse:
+		case h.Sparse && !c.isComplete(b, &h):
 			return errRemovedElsewhere
 		case h.BaseOffset < c.at || h.BaseOffset > want || h.Next() <= want || h.Next() > c.seg.next:
 			return c.mismatch("a batch of offsets %d to %d was returned for offset %d", h.BaseOffset, h.Next()-1, want)
 		}
 		c.skipTo(h.BaseOffset, h.Epoch, h.AppendTime)
-		c.write(b, &h)
+		c.writeFiltered(b, &h)
 		batches, c.copied = rest, Repaired{c.copied.Batches + 1, c.copied.Bytes + int64(len(b))}
 	}
 	return nil
+}
+
+// isComplete reports whether a sparse batch has a record at each of its offsets that is not removed here.
+func (c *copier) isComplete(b []byte, h *batch.Header) bool {
+	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
+	if err != nil {
+		return false
+	}
+	need := c.removed.NextAbsent(h.BaseOffset)
+	for _, ok := it.Next(); ok; _, ok = it.Next() {
+		if it.Offset() == need {
+			need = c.removed.NextAbsent(need + 1)
+		}
+	}
+	return need >= h.Next()
+}
+
+// writeFiltered writes a batch without its removed records, if that is possible and saves space.
+func (c *copier) writeFiltered(b []byte, h *batch.Header) {
+	o := h.BaseOffset
+	for o < h.Next() && !c.removed.Contains(o) {
+		o++
+	}
+	if o == h.Next() || !c.l.filters.Load() {
+		c.write(b, h)
+		return
+	}
+	filtered, err := batch.AppendFiltered(nil, b, func(o protocol.Offset) bool { return !c.removed.Contains(o) })
+	if err == nil && len(filtered) <= len(b) {
+		b = filtered
+		*h, _ = batch.ParseHeader(b) // it was just built
+	} else {
+		c.seg.unfiltered.Add(h.BaseOffset)
+	}
+	c.write(b, h)
 }
 
 func (c *copier) mismatch(format string, args ...any) error {
@@ -298,7 +335,7 @@ func (l *Log) readBelow(from, limit protocol.Offset, maxBytes int, dst []byte) (
 // trimEmpty makes the first of the batches begin at from if it is empty. The reader may have received the offsets before
 // that in their original batches, from the tail or before a rewrite, and batches must not overlap.
 func trimEmpty(batches []byte, from protocol.Offset) {
-	if h, err := batch.ParseHeader(batches); err == nil && h.Sparse && h.Length == batch.HeaderSize {
+	if h, err := batch.ParseHeader(batches); err == nil && h.Empty() {
 		h.BaseOffset, h.Count = from, uint32(h.Next()-from)
 		batch.AppendEmpty(batches[:0], &h)
 	}

@@ -25,7 +25,7 @@ func addMostlyRemoved(t *testing.T, l *Log, batches int, removed *offsetset.Set)
 	}
 	require.NoError(t, l.sealIf(func(*segment) bool { return true }))
 	l.SetRemoved(removed.Clone())
-	require.NoError(t, l.Measure(removed.Clone()))
+	require.NoError(t, l.Measure(removed.Clone(), false))
 	return kept
 }
 
@@ -120,7 +120,7 @@ func TestCleanMergesWhatIsLeft(t *testing.T) {
 	}
 	require.Len(t, l.segments, 2)
 	require.Equal(t, kept, keptOf(t, readAll(t, l, 0, 1<<20), &removed, l.Next()))
-	require.NoError(t, l.Measure(removed))
+	require.NoError(t, l.Measure(removed, false))
 	require.Equal(t, l.Bytes(), l.RetainedBytes(), "empty batches are not garbage")
 
 	h := must(batch.ParseHeader(must(l.Read(10, 1, nil))))

@@ -1,7 +1,7 @@
 // Package seglog stores one partition's record batches in append-only segment files.
 //
-// It stores and returns whole batches in their wire format (protocol/batch). It never decodes a record, and uses
-// neither Raft, the network nor a clock. The number in a file name is the offset of the segment's first record:
+// It stores and returns whole batches in their wire format (protocol/batch). It decodes only partly removed ones,
+// and uses neither Raft, the network nor a clock. The number in a file name is the offset of the segment's first record:
 //
 //	00000000000000000000.log   sealed     batch | batch | ... | batch        no header, padding or trailer
 //	00000000000000000000.idx   sealed     entry | entry | ...
@@ -48,9 +48,10 @@
 //
 // The file system counts a file's links, so neither the Raft log nor a segment needs to know who else uses it.
 //
-// The owner may remove batches anywhere in the log ([Log.SetRemoved]). [Log.Clean] frees their space as Kafka's log
-// cleaner does. It copies the other batches of adjacent sealed segments, unchanged, to rewrite.tmp, and covers the removed
-// offsets with sparse batches without records. Renaming the file to BASE.NEXT.swap commits it. The old files are then
+// The owner may remove records anywhere in the log ([Log.SetRemoved]). [Log.Clean] frees their space as Kafka's log
+// cleaner does. It copies the batches of adjacent sealed segments to rewrite.tmp. A partly removed batch becomes a sparse
+// one with the same offsets ([Log.EnableFiltering]), and a run of wholly removed ones becomes one empty batch.
+// Renaming the file to BASE.NEXT.swap commits it. The old files are then
 // deleted, and the new one becomes an ordinary segment. Replicas do this independently, so their segments may differ
 // wherever offsets are removed. Repair therefore rewrites such a segment, and fetches only the batches that it must keep.
 //
@@ -66,8 +67,8 @@
 //	Inv5  The index is only a hint. An entry is used only if its CRC matches and its batch has the same offset. A
 //	      missing or wrong index is rebuilt from the batches.
 //	Inv6  A read from disk checks Inv1 and both CRCs of each batch, and reports damage as a *CorruptionError.
-//	Inv7  DropBelow never passes Start, an open View or a read in progress. A rewrite discards only the batches
-//	      whose offsets were all removed before the oldest open View was created. Nothing else deletes records.
+//	Inv7  DropBelow never passes Start, an open View or a read in progress. A rewrite discards only the records
+//	      whose offsets were removed before the oldest open View was created. Nothing else deletes records.
 //	Inv8  After a failed write or fsync, nothing more is written (see storefs). Reads continue.
 //	Inv9  Repair writes only verified batches from another replica, and only over their damaged copies.
 //	Inv10 Sync writes the refs, and Open truncates them with the segment. A lost ref or linked file reads as zeros,

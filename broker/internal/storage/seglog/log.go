@@ -65,7 +65,8 @@ type Log struct {
 	removed   atomic.Pointer[offsetset.Set] // see SetRemoved; never nil, and the set never changes
 	rewriting sync.Mutex                    // serialises Clean and Repair
 	measuring sync.Mutex                    // guards measured
-	measured  offsetset.Set                 // the offsets that the garbage of the segments accounts for
+	measured  measurement
+	filters   atomic.Bool // see EnableFiltering
 }
 
 func newLog(fs storefs.FS, dir string, opts Options) *Log {

@@ -1,8 +1,6 @@
 package seglog
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 
 	"github.com/trunkline/trunkline/internal/engine/offsetset"
@@ -10,8 +8,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// maxMeasuredRanges bounds the work of one call of Measure.
-const maxMeasuredRanges = 4096
+// EnableFiltering lets the log discard single records from now on, by replacing their batch with a sparse one.
+func (l *Log) EnableFiltering() { l.filters.Store(true) }
 
 // SetRemoved tells the log which offsets Clean and Repair may discard. The set must include those of all earlier calls,
 // and the owner's durable checkpoint must record it. It belongs to the log afterwards.
@@ -27,7 +25,7 @@ func (l *Log) discardable() *offsetset.Set {
 	return l.removed.Load()
 }
 
-// RetainedBytes is Bytes without the batches that Measure has found removed.
+// RetainedBytes is Bytes without the records that Measure has found removed.
 func (l *Log) RetainedBytes() (bytes int64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -39,57 +37,8 @@ func (l *Log) RetainedBytes() (bytes int64) {
 	return bytes
 }
 
-// retained returns the size of the batches that are not known to be removed. Log.mu is held.
+// retained returns the size of the records that are not known to be removed. Log.mu is held.
 func (s *segment) retained() int64 { return max(0, s.size-s.garbage) }
-
-// Measure finds out how many bytes of each segment belong to removed offsets, which need not be durable yet. It reads
-// only the headers at the ends of ranges that it has not seen before.
-func (l *Log) Measure(removed offsetset.Set) (damage error) {
-	l.measuring.Lock()
-	defer l.measuring.Unlock()
-	fresh, budget := removed.Without(&l.measured), maxMeasuredRanges
-	for from, to := range fresh.Ranges() {
-		for from < to && budget > 0 {
-			end, err := l.measure(from, to)
-			if err != nil && !errors.As(err, new(*CorruptionError)) {
-				return err
-			}
-			l.measured.AddRange(from, end)
-			from, budget, damage = end, budget-1, cmp.Or(damage, err)
-		}
-	}
-	return damage
-}
-
-// measure measures as much of a range as lies in one segment, and returns where that ends.
-func (l *Log) measure(from, to protocol.Offset) (end protocol.Offset, _ error) {
-	l.mu.RLock()
-	s, oldest := l.segmentOf(from), l.segments[0].base
-	size, next := s.size, s.next
-	l.mu.RUnlock()
-	switch {
-	case from < oldest:
-		return min(to, oldest), nil
-	case from >= next:
-		return from, l.outOfRange(from)
-	}
-	end = min(to, next)
-	first, h, err := l.position(from)
-	last := size
-	if err == nil && end < next {
-		last, _, err = l.position(end)
-	}
-	if err != nil {
-		return end, err
-	}
-	if h.Sparse {
-		first += batch.HeaderSize
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	s.garbage += max(0, last-first)
-	return end, nil
-}
 
 // WholeBatches narrows [from, to) to the batches that lie entirely within it. If there are none, the result is empty and
 // begins at or after from.

@@ -159,16 +159,23 @@ func (l *Log) Repair(from protocol.Offset, fetch Fetch) (Repaired, error) {
 	if err != nil {
 		return Repaired{}, err
 	}
-	if l.hasRemoved(&t) {
-		t.seg.pins.Add(-1)
+	var done Repaired
+	rewrite := l.hasRemoved(&t)
+	if !rewrite {
+		done, err = l.repairInPlace(&t, fetch)
+	}
+	if t.seg.pins.Add(-1); rewrite || errors.Is(err, errPartlyRemoved) {
 		return l.repairByRewrite(t.seg, fetch)
 	}
-	defer t.seg.pins.Add(-1)
-	f, err := l.openUncached(&t, os.O_RDWR|os.O_CREATE)
+	return done, err
+}
+
+func (l *Log) repairInPlace(t *target, fetch Fetch) (Repaired, error) {
+	f, err := l.openUncached(t, os.O_RDWR|os.O_CREATE)
 	if err != nil {
-		return Repaired{}, l.openError(&t, err)
+		return Repaired{}, l.openError(t, err)
 	}
-	m := repairer{l: l, t: &t, f: f, fetch: fetch, s: l.scanner(f, &t, make([]byte, recoveryBufferBytes))}
+	m := repairer{l: l, t: t, f: f, fetch: fetch, s: l.scanner(f, t, make([]byte, recoveryBufferBytes))}
 	err = m.repair()
 	if m.changed {
 		err = errors.Join(err, m.settle())
@@ -219,6 +226,9 @@ func (m *repairer) repair() error {
 		}
 		if m.at.next == m.t.next {
 			break
+		}
+		if m.at.next < m.t.key.offset && m.l.filters.Load() {
+			return errPartlyRemoved
 		}
 		batches, err := m.fetch(m.at.next, repairBytes)
 		if err != nil {

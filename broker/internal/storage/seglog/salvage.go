@@ -110,7 +110,7 @@ func (s *Salvage) segment(base, end, limit protocol.Offset, yield func(batch.Hea
 	s.next = max(s.next, base)
 	// A record may itself hold a batch, which the search behind a damaged header meets first. That one was stamped elsewhere or earlier.
 	follows := func(h *batch.Header) bool {
-		if h.Sparse { // it stands for removed records, and has the epoch of a neighbour or none
+		if h.Empty() { // it stands for removed records, and has the epoch of a neighbour or none
 			return h.BaseOffset == s.next && h.Next() <= limit
 		}
 		return h.BaseOffset >= s.next && h.BaseOffset < limit && h.Epoch >= s.last.Epoch && h.AppendTime >= s.last.AppendTime
@@ -137,7 +137,7 @@ func (s *Salvage) segment(base, end, limit protocol.Offset, yield func(batch.Hea
 }
 
 func (s *Salvage) note(h *batch.Header) {
-	if s.next = h.Next(); !h.Sparse {
+	if s.next = h.Next(); !h.Empty() {
 		s.last, s.sequences[h.Producer] = *h, sequenceAfter(h)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/trunkline/trunkline/internal/engine/offsetset"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -35,7 +36,10 @@ type segment struct {
 
 	firstTime int64      // append time of the first batch, 0 if not known; guarded by Log.mu
 	dating    segmentAge // guarded by Log.mu
-	garbage   int64      // bytes of removed batches, as far as they are measured; guarded by Log.mu
+	garbage   int64      // bytes of removed records, as far as they are measured; guarded by Log.mu
+	// unfiltered has the base offsets of the batches in which a rewrite has left removed records, because that took less
+	// space. Those count as garbage again when more of the batch is removed. Log.measuring guards it.
+	unfiltered offsetset.Set
 
 	links uint32 // its linked files have numbers below this; guarded by Log.writer
 	// strays are the companions of missing segments behind this one. They are deleted with it.
