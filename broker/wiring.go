@@ -225,7 +225,7 @@ func (b *Broker) openController(context.Context) error {
 	if b.cfg.Topics.SkipDamaged { // the damage that would have refused the start must show in health
 		scrubFirst = steadyAfter
 	}
-	keys := keystore.Options{CacheBytes: int64(capToMemory(8, b.cfg.Limits.KeyCache)), Disk: b.disk}
+	keys := keystore.Options{CacheBytes: int64(capToMemory(8, b.cfg.Limits.KeyCache)), Disk: b.disk, EraseAfter: b.eraseAfter()}
 	c, err := controller.New(controller.Config{
 		Self: b.cfg.Broker, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID), Meta: b.meta, Leaders: b.meta.Leaders(),
 		FS: b.cfg.machine.FS, Node: b.node, Founders: b.dir.Founders,

@@ -114,7 +114,7 @@ func (b *Broker) raftConfig() raftnode.Config {
 	return raftnode.Config{
 		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, Dir: b.dir.File("raft"),
 		Tick: b.cfg.Raft.Tick, Bulky: b.bulky, BulkBytes: int64(b.cfg.Raft.BulkBytes), Packs: b.writesOnce,
-		FS: b.cfg.machine.FS, JournalFileBytes: b.cfg.machine.JournalFileBytes, Fits: b.disk.Fits,
+		FS: b.cfg.machine.FS, JournalFileBytes: b.cfg.machine.JournalFileBytes, Fits: b.disk.Fits, EraseAfter: b.eraseAfter(),
 		Fences: b.recovery.Fences(), OnOutdated: b.onOutdated, OnFailed: b.onUnreadable, Room: b.roomForSnapshot, Log: b.log, Registerer: b.reg,
 	}
 }
@@ -194,3 +194,7 @@ func (b *Broker) keepCopy(ctx context.Context, tp protocol.TopicPartition, keep 
 
 // recovering returns the replicas of this broker that are damaged or outdated.
 func (b *Broker) recovering() []recovery.Status { return b.recovery.Status() }
+
+// eraseAfter returns how long the journal and the key indexes wait before they rewrite files to erase deleted values. Most
+// Raft entries are compacted within that time, so the journal has little to copy.
+func (b *Broker) eraseAfter() time.Duration { return 2 * b.cfg.Raft.CompactAfter }

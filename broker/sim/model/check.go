@@ -55,6 +55,7 @@ func (c *checker) checkAll() {
 		t.checkSubscriptions()
 		t.checkProcessors()
 		if t.Compacted {
+			t.checkErasure()
 			t.checkKeys()
 			t.checkWatches()
 			continue

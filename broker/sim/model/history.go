@@ -20,6 +20,7 @@ type History struct {
 	JobCounts     []JobCount
 	Holds         []*Hold
 	Health        []*Health
+	Copies        []Copy
 
 	// The following are read at the end.
 	Receipts    []Receipt

@@ -82,6 +82,7 @@ var actions = []action{
 	{"keys", 3, "lock" + onKeys + " hold=10ms|2s key?=$key &"},
 	{"keys", 3, "put-object app=$app topic=$bucket size=10|50K|200K count?=2|5"},
 	{"keys", 2, "get-object app=$app topic=$bucket"},
+	{"keys", 1, "search-disks topic=$bucket"},
 	{"keys", 1, "delete-object app=$app topic=$bucket"},
 
 	{"transactions", 8, "transact" + onAny + " key=$key also?=$log,queue,bucket,table read? before-expiry?=0s|1ms|50ms hold?=10ms|2s " +

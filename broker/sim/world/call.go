@@ -55,6 +55,7 @@ func init() { // The functions refer to the table.
 
 		"drain": (*call).drain, "restart": (*call).restart, "join": (*call).join, "decommission": (*call).decommission,
 		"crash": (*call).crash, "cut": (*call).cut, "delay": (*call).delay, "fill": (*call).fill, "vanish": (*call).vanish,
+		"search-disks": (*call).searchDisks,
 
 		// These run only after the plan.
 		"mqtt-retained": (*call).readRetained, "read-outputs": (*call).readOutputs, "verify": (*call).verify,

@@ -100,6 +100,7 @@
 //
 //	round        the updates of one call, as many as fit in a file; a larger update gets a larger file
 //	files        at most 2 x live + 2 x FileBytes, plus spares; a background goroutine copies live entries forward
+//	erasure      compacted entries leave all files within 2 x EraseAfter, if their replica asks for that (EraseCompacted)
 //	waiting      a writer waits only for the disk; preallocation yields to it
 //	memory       CacheBytes per WAL, the newest snapshot and bootstrap records, 64 bytes per extent (140 more in a bulk
 //	             file), and the index passed to RemoveEntriesTo, which is written with the replica's next round

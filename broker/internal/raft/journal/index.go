@@ -29,6 +29,7 @@ type replica struct {
 	// change is at or above each membership change in the log that is not known to be committed.
 	change       uint64
 	compactDirty bool // compactedTo is in no record yet; it goes along with the replica's next round
+	erases       bool // see Journal.EraseCompacted
 
 	newest [recordTypes]place // of the state, snapshot and bootstrap records; no other is missed with its file
 	damage error              // what recovery found to be impossible

@@ -200,6 +200,7 @@ func (j *Journal) RemoveEntriesTo(shard, replicaID, index uint64) error {
 	w.index.mu.Lock()
 	if r := w.index.replicas[nodeID{shard, replicaID}]; r != nil {
 		r.compactTo(index)
+		w.erasure.noteDropped(r)
 	}
 	w.index.mu.Unlock()
 	w.wakeCleaner()
@@ -217,7 +218,8 @@ func (j *Journal) CompactEntriesTo(uint64, uint64, uint64) (<-chan struct{}, err
 func (j *Journal) RemoveNodeData(shard, replicaID uint64) error {
 	w, node := j.wal(shard), nodeID{shard, replicaID}
 	err := w.change(func(b *batch) error {
-		if w.index.replicas[node] != nil {
+		if r := w.index.replicas[node]; r != nil {
+			w.erasure.noteDropped(r)
 			b.sync = true
 			b.add(recordRemoved, node)
 		}

@@ -183,7 +183,10 @@ const (
 // makeNext makes the next file of the epoch. For stop and hurry see newFile.
 func (w *wal) makeNext(stop, hurry <-chan struct{}) (*file, error) {
 	size := min(firstBytes, w.j.opts.FileBytes)
-	for range w.made {
+	if w.erasure.rolling.Load() { // the current file is mostly unused
+		w.grown = 0
+	}
+	for range w.grown {
 		size = min(size*growth, w.j.opts.FileBytes)
 	}
 	for size > firstBytes && !w.j.opts.hasRoomFor(size) {
@@ -202,6 +205,7 @@ func (w *wal) makeNext(stop, hurry <-chan struct{}) (*file, error) {
 		return nil, err
 	}
 	w.made++
+	w.grown++
 	w.lastID++
 	return f, nil
 }
@@ -226,6 +230,9 @@ func (w *wal) prepare() {
 			return
 		}
 		w.next <- f // has room: it was wanted once
+		if w.erasure.rolling.Load() {
+			w.wakeCleaner()
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/prometheus/client_golang/prometheus"
@@ -51,6 +52,8 @@ type Options struct {
 	Packs func() bool
 	// Fits reports whether the disk can spare so many bytes. It must not block. nil: always.
 	Fits func(bytes uint64) bool
+	// EraseAfter is how long a file may stay once it is marked for erasure; default 20 min. See Journal.EraseCompacted.
+	EraseAfter time.Duration
 	// OnDamage is told of a replica whose entries cannot be copied forward. Their file stays until the replica is removed or
 	// has compacted them. It must not block. Optional.
 	OnDamage func(shard uint64, err error)
@@ -76,6 +79,7 @@ func (o Options) withDefaults() (Options, error) {
 	o.FS = cmp.Or(o.FS, storefs.OS)
 	o.FileBytes = cmp.Or(o.FileBytes, 64<<20)
 	o.CacheBytes = cmp.Or(o.CacheBytes, 8<<20)
+	o.EraseAfter = cmp.Or(o.EraseAfter, 20*time.Minute)
 	if o.Packs == nil {
 		o.Packs = func() bool { return false }
 	}

@@ -25,6 +25,7 @@ func (w *wal) wakeCleaner() { wait.Signal(w.clean) }
 // cleanUp is the goroutine that reclaims files.
 func (w *wal) cleanUp() {
 	defer w.j.cleaners.Done()
+	defer w.erasure.stop()
 	for {
 		select {
 		case <-w.j.stopCleaning:
@@ -34,6 +35,9 @@ func (w *wal) cleanUp() {
 		err := w.copyForward(w.stragglers())
 		if err == nil {
 			err = w.dropBulk()
+		}
+		if err == nil {
+			err = w.erase()
 		}
 		if err == nil {
 			err = w.reclaimAll()
@@ -295,7 +299,7 @@ func (w *wal) forget(f *file) error {
 // bytes can be used again.
 func (w *wal) dispose(f *file) error {
 	var spare *file
-	if unread := f.retire(); unread && w.spares.wants(f.size, w.j.opts.FileBytes) {
+	if unread := f.retire(); unread && f.id > w.erasure.last && w.spares.wants(f.size, w.j.opts.FileBytes) {
 		spare = &file{id: f.id, path: filepath.Join(w.dir, fmt.Sprintf("%s%016x", sparePrefix, f.id)), size: f.size}
 		if err := w.fs.Rename(f.path, spare.path); errors.Is(err, fs.ErrNotExist) {
 			spare = nil // somebody has deleted the file, and nothing in it is needed any more

@@ -43,9 +43,12 @@ type wal struct {
 	clean chan struct{}      // asks for files to be reclaimed
 
 	made   int    // files of this epoch; owned by the preparing goroutine
+	grown  int    // files since the last one that had firstBytes by intent; owned by it too
 	lastID uint64 // of the newest file; owned by it too
 	marked uint64 // id that the mark on the disk names, 0: there is none; owned by it too
 	spares spares
+
+	erasure erasure
 }
 
 // current is the file that is written. mu is held.
@@ -145,6 +148,11 @@ func (w *wal) room(size int64) error {
 	if w.off+size <= w.current().size || w.off == blockBytes {
 		return nil
 	}
+	return w.roll()
+}
+
+// roll makes the next file the current one. mu is held.
+func (w *wal) roll() error {
 	if w.durable < w.seq { // what is durable must be so without holes
 		if err := w.sync(); err != nil {
 			return err

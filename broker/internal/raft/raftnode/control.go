@@ -231,6 +231,14 @@ func (n *Node) LogSize(id, upTo uint64) (entries, bytes uint64) {
 	return j.LogSize(id, s.self, upTo)
 }
 
+// EraseCompacted is journal.Journal.EraseCompacted of a shard's local replica.
+func (n *Node) EraseCompacted(id uint64) {
+	s, runs := n.shard(id)
+	if j, ok := n.logs.ILogDB.(*journal.Journal); runs && ok {
+		j.EraseCompacted(id, s.self)
+	}
+}
+
 // KeepFrom is journal.Journal.KeepFrom of a shard's local replica.
 func (n *Node) KeepFrom(id, upTo, bytes uint64) uint64 {
 	s, runs := n.shard(id)

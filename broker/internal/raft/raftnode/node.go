@@ -96,6 +96,8 @@ type Config struct {
 	Room func(bytes uint64) error
 	// JournalFileBytes is journal.Options.FileBytes.
 	JournalFileBytes int64
+	// EraseAfter is journal.Options.EraseAfter.
+	EraseAfter time.Duration
 	// Packs is journal.Options.Packs.
 	Packs func() bool
 	// Fits is journal.Options.Fits.

@@ -20,6 +20,7 @@ type Node interface {
 	Current(shard uint64) (stale <-chan struct{}, ok bool)
 	Transfer(ctx context.Context, shard uint64, to protocol.BrokerID, h raftnode.Handover) error
 	Compact(ctx context.Context, shard, keepFrom uint64) error
+	EraseCompacted(shard uint64)
 	LogSize(shard, upTo uint64) (entries, bytes uint64)
 	KeepFrom(shard, upTo, bytes uint64) uint64
 	SlowestMatch(shard uint64) uint64

@@ -278,6 +278,8 @@ func (f *fakeRaft) Compact(ctx context.Context, shard, keepFrom uint64) error {
 	return nil
 }
 
+func (f *fakeRaft) EraseCompacted(uint64) {}
+
 func (f *fakeRaft) LogSize(_, _ uint64) (entries, bytes uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -50,6 +50,7 @@ type maintenance struct {
 	due      time.Duration   // Partition.age of the next checkpoint
 	retained time.Duration   // Partition.age of the last retention
 	dates    segmentClocks
+	erasure  logErasure
 }
 
 // mark is what had been applied at a moment since which no replica was away.
@@ -106,6 +107,7 @@ func (p *Partition) maintain() {
 	p.removeFinished(periodic)
 	p.checkpoint()
 	p.compact(limit)
+	p.eraseLog()
 	p.passDamage()
 
 	resting := p.schedule(p.restTime(begun))
@@ -279,8 +281,8 @@ func (p *Partition) aged(index, bytes uint64) bool {
 	return true
 }
 
-// strandsLog reports whether compacting up to the mark may leave deleted values in the Raft log of a compacted partition
-// for hours. The next compaction needs a new entry, and once the tail is empty, no move of its start will provide one.
+// strandsLog reports whether compacting up to the mark may leave much of a bucket's Raft log on disk until eraseLog drops
+// it. The next compaction needs a new entry, and once the tail is empty, no move of its start will provide one.
 func (p *Partition) strandsLog(bytes uint64) bool {
 	start, next := p.fsm.Bounds()
 	return p.compactionLag() > 0 && start == next && bytes >= p.maintenance.mark.bytes+minAged

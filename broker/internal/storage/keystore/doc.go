@@ -16,6 +16,7 @@
 //  2. The first failure to write, and the first damage found, are final: every later call returns that error. Damage
 //     wraps keyindex.ErrDamaged.
 //  3. No call waits for a flush or compaction after a failure.
+//  4. A bucket's deleted values leave all files with the next erasure (see eraser) and the checkpoint that follows it.
 //
 // Bounds: all stores of a broker share one cache, which includes their memtables, maxOpenFiles files, and
 // maxCompactions compactions that write compactionBytesPerSecond. A store has at most maxMemTables memtables of

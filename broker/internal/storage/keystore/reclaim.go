@@ -11,11 +11,10 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/wait"
-	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
-	// minGarbageBytes is the least that is worth a compaction or a checkpoint of its own.
+	// minGarbageBytes is the least that is worth a compaction for the sake of space.
 	minGarbageBytes = 1 << 20
 	// reclaimPause is how many times longer than the last reclaim the store waits before the next one.
 	reclaimPause = 20
@@ -37,11 +36,15 @@ type reclaimer struct {
 	finished atomic.Bool   // a reclaim has ended since the last checkpoint, or waits for the next
 
 	rewritesBlobs atomic.Bool
+	eraser        eraser
 }
 
 func (r *reclaimer) stop() {
 	if r.timer != nil {
 		r.timer.Stop()
+	}
+	if r.eraser.timer != nil {
+		r.eraser.timer.Stop()
 	}
 }
 
@@ -50,7 +53,7 @@ func (r *reclaimer) stop() {
 func (s *Store) scheduleReclaim() {
 	r, garbage := &s.reclaimer, s.garbage.Load()
 	due := garbage >= minGarbageBytes && (garbage >= s.files.tableBytes.Load()/4 || s.shared.opts.Disk.Low())
-	if r.timer == nil && due && s.Err() == nil {
+	if s.scheduleErasure(); r.timer == nil && (due || r.eraser.due) && s.Err() == nil {
 		pause := reclaimPause * r.took
 		if s.shared.opts.Disk.Low() {
 			pause = r.took
@@ -64,11 +67,13 @@ func (s *Store) reclaim() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := &s.reclaimer
-	if err == nil && r.held == 0 {
+	if err == nil && r.eraser.due {
+		s.erase(db)
+	} else if err == nil && r.held == 0 {
 		s.mu.Unlock()
 		began, garbage := time.Now(), s.garbage.Load()
 		if err := s.compactAll(db); err == nil {
-			s.garbage.Add(-garbage)
+			s.garbage.Add(-max(0, garbage-1)) // an erasure must follow, even after a restart
 		} else if !errors.Is(err, errNoRoom) {
 			_ = s.fail(err)
 		}
@@ -148,39 +153,41 @@ func (s *Store) compactAll(db *pebble.DB) error {
 		if db.Metrics().BlobFiles.LiveSize <= live+tolerated {
 			break
 		}
-		size, err := db.EstimateDiskUsage(table.Smallest.UserKey, table.Largest.UserKey) // with its values in blob files
-		if err != nil {
-			return err
-		}
-		if err := s.withRoom(size, func() error { return s.rewriteBlobs(db, table.Smallest.UserKey) }); err != nil {
+		if err := s.rewriteTable(db, &table); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// rewriteBlobs moves the values of the table that begins with a key to new blob files.
-func (s *Store) rewriteBlobs(db *pebble.DB, first []byte) error {
-	s.reclaimer.rewritesBlobs.Store(true)
-	defer s.reclaimer.rewritesBlobs.Store(false)
-	// Pebble rewrites a table of the last level only to merge something into it. Only under log compaction can a row have
-	// so long a key, and it would have to end in that many zeros.
-	unused := slices.Concat(first, make([]byte, protocol.MaxKeyBytes+1))
-	if value, err := (reader{s, db}).Get(unused); value != nil || err != nil {
+// rewriteTable rewrites a table of the last level, and moves its values to new blob files.
+func (s *Store) rewriteTable(db *pebble.DB, table *pebble.SSTableInfo) error {
+	from, to := table.Smallest.UserKey, append(slices.Clip(table.Largest.UserKey), 0)
+	size, err := db.EstimateDiskUsage(from, table.Largest.UserKey) // with its values in blob files
+	if err != nil {
 		return err
 	}
-	if err := db.Delete(unused, pebble.NoSync); err != nil {
-		return err
-	}
-	return db.Compact(s.ctx, unused, append(unused, 0), false)
+	return s.withRoom(size, func() error {
+		s.reclaimer.rewritesBlobs.Store(true)
+		defer s.reclaimer.rewritesBlobs.Store(false)
+		// Pebble rewrites a table of the last level only to merge something into it. The store has no range keys, so
+		// deleting them changes no row.
+		if err := db.RangeKeyDelete(from, to, pebble.NoSync); err != nil {
+			return err
+		}
+		return db.Compact(s.ctx, from, to, false)
+	})
 }
 
-// HasObsoleteFiles reports whether a new checkpoint would free disk space, even without a commit.
-func (s *Store) HasObsoleteFiles() bool { return s.files.obsoleteBytes.Load() > 0 }
+// HasObsoleteFiles reports whether a new checkpoint may free disk space, even without a commit. Pebble removes files only
+// a little after a reclaim has ended.
+func (s *Store) HasObsoleteFiles() bool {
+	return s.files.obsoleteBytes.Load() > 0 || s.reclaimer.finished.Load()
+}
 
 // CheckpointDue reports whether a restart would have to replay more than maxReplayBytes, or whether deleted rows have been
 // compacted away and only the last checkpoint keeps their space.
 func (s *Store) CheckpointDue() bool {
 	return s.unsaved.Load() >= maxReplayBytes ||
-		s.reclaimer.finished.Load() && s.files.obsoleteBytes.Load() >= minGarbageBytes
+		s.reclaimer.finished.Load() && s.files.obsoleteBytes.Load() > 0
 }

@@ -25,6 +25,8 @@ type Options struct {
 	CacheBytes int64
 	// ReclaimAfter is how long after deletions their disk space is reclaimed at the earliest; default 10 s.
 	ReclaimAfter time.Duration
+	// EraseAfter is how long after a bucket's deletion the store begins to erase the value from its files; default 20 min.
+	EraseAfter time.Duration
 	// IdleAfter is how long a store must be unused before [Store.CloseIfIdle] closes its database; default 1 min.
 	IdleAfter time.Duration
 	// Disk is the disk of the stores; by default it always has room.
@@ -65,6 +67,7 @@ type Shared struct {
 func NewShared(opts Options) *Shared {
 	opts.CacheBytes = cmp.Or(opts.CacheBytes, 64<<20)
 	opts.ReclaimAfter = cmp.Or(opts.ReclaimAfter, 10*time.Second)
+	opts.EraseAfter = cmp.Or(opts.EraseAfter, 20*time.Minute)
 	opts.IdleAfter = cmp.Or(opts.IdleAfter, time.Minute)
 	opts.Disk = cmp.Or[Disk](opts.Disk, unlimitedDisk{})
 	return &Shared{opts: opts, throttle: rate.NewLimiter(compactionBytesPerSecond, throttlePiece)}

@@ -60,7 +60,7 @@ type Store struct {
 	checkpoints sync.Mutex
 	saved       *manifest // has no metadata, to save memory; nil before the first checkpoint
 
-	garbage atomic.Int64 // bytes that were deleted since space was last reclaimed
+	garbage atomic.Int64 // bytes that were deleted since space was last reclaimed; 0 only if all of them are erased
 	behind  atomic.Bool  // compactions must not be throttled
 
 	unsaved atomic.Int64 // bytes committed since the last checkpoint
@@ -286,7 +286,7 @@ func (s *Store) CloseIfIdle() error {
 	defer s.mu.Unlock()
 	busy := s.written || s.used && s.pressure.memTables <= idleMemTableBytes
 	s.idleCheck, s.written, s.used = time.Now(), false, false
-	if busy || s.dirty || s.db == nil || s.uses > 0 || s.Err() != nil {
+	if busy || s.dirty || s.reclaimer.finished.Load() || s.db == nil || s.uses > 0 || s.Err() != nil {
 		return nil
 	}
 	if s.dropLatest(); len(s.snapshots) > 0 || s.db.Metrics().Compact.NumInProgress > 0 {
