@@ -4,6 +4,7 @@ import (
 	"os"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
@@ -13,7 +14,9 @@ import (
 
 // TestAfterAFailedSync: the process ends, the next one finds in the page cache what the disk does not have and goes on with
 // it, and then the power fails.
-func TestAfterAFailedSync(t *testing.T) {
+func TestAfterAFailedSync(t *testing.T) { synctest.Test(t, afterAFailedSync) }
+
+func afterAFailedSync(t *testing.T) {
 	mem := newMem(t)
 	var broken atomic.Bool
 	start := func() *Journal {
@@ -30,6 +33,7 @@ func TestAfterAFailedSync(t *testing.T) {
 		first := uint64(len(log)) + 1
 		log = append(log, entries(first, first+7, 1, 3000)...)
 		save(t, j, update(1, log[first-1:first+2]))
+		synctest.Wait() // a background sync would fail the journal before the next round is written
 		broken.Store(true)
 		require.Error(t, j.SaveRaftState([]pb.Update{update(1, log[first+2:])}, 1))
 		broken.Store(false)
