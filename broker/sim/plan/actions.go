@@ -59,7 +59,7 @@ var actions = []action{
 	{"log", 1, "unsubscribe topic=$log,queue group=audit"},
 
 	{"queue", 6, "work" + onLog + running + " concurrency?=2|8 prefetch?=1|4 &"},
-	{"queue", 3, "publish" + onLog + " key=$key count=5|20 size=8K delay=1h only-first linger"},
+	{"queue", 3, "publish" + onLog + " key=$key count=5|20 size=8K delay=8s|1h only-first linger"},
 	{"queue", 3, "publish" + onLog + " key=$key count=20 size=30K job=stuck only-first"},
 	{"queue", 3, "lease" + onLog + " hold=100ms|12s|40s existing? &"},
 	{"queue", 2, "cancel" + onLog + " back=0|1|3"},

@@ -36,9 +36,12 @@ func (l *Log) Measure(removed offsetset.Set, urgent bool) (damage error) {
 	l.measuring.Lock()
 	defer l.measuring.Unlock()
 	m := &l.measured
+	fresh := removed.Without(&m.done)
+	if fresh.Empty() {
+		return nil
+	}
 	removed = removed.Union(&m.done)
 	l.grantCredit(removed.CountFrom(0))
-	fresh := removed.Without(&m.done)
 	var visited offsetset.Set
 	defer func() { m.done = m.done.Union(new(fresh.Intersect(&visited))) }()
 	passed := offsetset.Range(0, m.resumeAt)
