@@ -116,6 +116,19 @@ func TestNewProcessorStartsAtTheOldestRecord(t *testing.T) {
 	})
 }
 
+func TestNewProcessorWaitsForTheLeader(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.send(event("a", 0, "1"))
+		leader := r.fc.Leader("in", 0)
+		r.fc.Kill(leader)
+		r.start(totals)
+		time.Sleep(20 * time.Second)
+		require.NoError(r, r.fc.Restart(leader))
+		time.Sleep(10 * time.Second)
+		r.expect("a=1")
+	})
+}
+
 func TestAddedPartitionsStopRunningAndNewProcessors(t *testing.T) {
 	simulate(t, func(r *rig) {
 		r.fc.AddPartitions("in", 2)

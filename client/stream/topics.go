@@ -117,6 +117,9 @@ func (p *processor) createState(ctx context.Context, partitions int) (err error)
 // from a new subscription once retention has removed the processed records.
 func (p *processor) checkUnused(ctx context.Context) error {
 	cursors, err := p.c.Admin().Subscriptions(ctx, p.cfg.Input)
+	if err != nil && !errors.As(err, new(*protocol.Error)) && !errors.Is(err, client.ErrClosed) {
+		return fmt.Errorf("%w: %w", errReload, err) // this call does not wait for a leader that is unreachable
+	}
 	if !slices.ContainsFunc(cursors, func(s client.SubscriptionState) bool { return s.Subscription == p.cfg.Name && s.Cursor > 0 }) {
 		return err
 	}
