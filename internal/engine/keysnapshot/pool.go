@@ -34,7 +34,7 @@ type Pool struct {
 type Snapshot struct {
 	pool     *Pool
 	account  string
-	pin      keyindex.Pin
+	index    keyindex.Snapshot
 	deadline time.Time
 	timer    *time.Timer
 	refs     int // one until it is released, and one for each read in progress
@@ -43,13 +43,13 @@ type Snapshot struct {
 
 // Hold returns a snapshot of a view that is in use, or nil if the pool has no room for one.
 func (p *Pool) Hold(account string, v *keyindex.View) *Snapshot {
-	pin := v.Pin() // not under the lock, which all partitions share
-	if pin == nil {
+	index := v.Snapshot() // not under the lock, which all partitions share
+	if index == nil {
 		return nil
 	}
-	s := &Snapshot{pool: p, account: account, pin: pin, deadline: time.Now().Add(p.MaxAge), refs: 1}
+	s := &Snapshot{pool: p, account: account, index: index, deadline: time.Now().Add(p.MaxAge), refs: 1}
 	if !p.admit(s) {
-		pin.Release()
+		index.Release()
 		return nil
 	}
 	return s
@@ -77,7 +77,7 @@ func (s *Snapshot) View(read func(*keyindex.View) error) (held bool, err error) 
 		return false, nil
 	}
 	defer s.unref()
-	err = s.pin.View(func(v *keyindex.View) error {
+	err = s.index.View(func(v *keyindex.View) error {
 		held = true
 		return read(v)
 	})
@@ -138,6 +138,6 @@ func (s *Snapshot) unref() {
 	last := s.refs == 0
 	s.pool.mu.Unlock()
 	if last {
-		s.pin.Release()
+		s.index.Release()
 	}
 }

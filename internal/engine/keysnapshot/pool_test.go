@@ -12,14 +12,14 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 )
 
-// countingStore counts its pins.
+// countingStore counts its snapshots.
 type countingStore struct {
 	keyindex.Memory
-	pins atomic.Int64
+	snapshots atomic.Int64
 }
 
-func (s *countingStore) Pin() keyindex.Pin                          { s.pins.Add(1); return s }
-func (s *countingStore) Release()                                   { s.pins.Add(-1) }
+func (s *countingStore) Snapshot() keyindex.Snapshot                { s.snapshots.Add(1); return s }
+func (s *countingStore) Release()                                   { s.snapshots.Add(-1) }
 func (s *countingStore) View(read func(*keyindex.View) error) error { return read(nil) }
 
 func newView(t *testing.T) (*countingStore, *keyindex.View) {
@@ -41,7 +41,7 @@ func TestNumberIsBoundedByAccountAndInTotal(t *testing.T) {
 		}
 		require.Nil(t, p.Hold("late", v))
 		time.Sleep(MaxIdle + time.Second)
-		require.Zero(t, store.pins.Load())
+		require.Zero(t, store.snapshots.Load())
 		require.NotNil(t, p.Hold("0", v))
 	})
 }
@@ -54,13 +54,13 @@ func TestSnapshotInUseEndsAtMaxAgeButNotDuringARead(t *testing.T) {
 		for i := range 61 {
 			held, err := s.View(func(*keyindex.View) error {
 				time.Sleep(time.Minute + time.Millisecond)
-				require.EqualValues(t, 1, store.pins.Load())
+				require.EqualValues(t, 1, store.snapshots.Load())
 				return nil
 			})
 			require.NoError(t, err)
 			require.Equal(t, i < 60, held)
 		}
 		s.Release()
-		require.Zero(t, store.pins.Load())
+		require.Zero(t, store.snapshots.Load())
 	})
 }

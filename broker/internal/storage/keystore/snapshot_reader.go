@@ -8,8 +8,8 @@ type snapshotReader struct {
 	snapshot *Snapshot
 }
 
-// Pin implements keyindex.Pinner.
-func (r snapshotReader) Pin() keyindex.Pin {
+// Snapshot implements keyindex.Snapshotter.
+func (r snapshotReader) Snapshot() keyindex.Snapshot {
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
 	r.snapshot.refs++
