@@ -52,6 +52,25 @@ func TestBucketRefusesAKeyInAnotherPartition(t *testing.T) {
 	})
 }
 
+func TestOnlyNativeProducersChoosePartitionsWithoutStrictPartitioning(t *testing.T) {
+	runTableTest(t, 1, "cleanup.policy=compact", func(x *tableTest) {
+		_, err := x.native.Admin().CreateTopic(x.ctx, "b", client.TopicSpec{Partitions: 2, TopicConfig: client.TopicConfig{Compacted: true}})
+		require.NoError(x, err)
+		other := protocol.Partition(1 - client.HashPartition([]byte("k"), 2))
+		r := client.Record{Key: []byte("k"), Value: []byte("v"), Partition: &other}
+		require.NoError(x, x.native.Transact(x.ctx, func(tx *client.Transaction) error { return tx.PublishTo("b", other, r) }))
+		kafka := x.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		for _, strict := range []bool{false, true, false} {
+			_, err = x.native.Admin().AlterTopic(x.ctx, "b", client.TopicChange{StrictPartitioning: &strict})
+			require.NoError(x, err)
+			_, err = x.native.Publish(x.ctx, "b", r)
+			require.Equal(x, strict, err != nil, err)
+			err = kafka.ProduceSync(x.ctx, &kgo.Record{Topic: "b", Partition: int32(other), Key: r.Key, Value: r.Value}).FirstErr()
+			require.ErrorIs(x, err, kerr.InvalidRecord)
+		}
+	})
+}
+
 func TestKeysAreFoundInAnyPartitionUnderLogCompaction(t *testing.T) {
 	runTableTest(t, 1, "cleanup.policy=compact", func(x *tableTest) {
 		b, err := x.native.Bucket(x.ctx, "records") // before the topic grows

@@ -82,6 +82,10 @@ type TopicConfig struct {
 	// KafkaSettings holds the keys of Kafka's topic configuration that clients have set, as name=value, separated by
 	// spaces. The brokers drop a key that contradicts another field. [TopicChange] sets keys together with their fields.
 	KafkaSettings string
+
+	// StrictPartitioning makes a Compacted topic without LogCompaction refuse a key in any partition but the one that its
+	// Partitioner selects, which is where a [Bucket] looks for it. It needs a finalised cluster. [Admin.CreateBucket] sets it.
+	StrictPartitioning bool
 }
 
 func (c *TopicConfig) toWire() (w wire.TopicConfig, err error) {
@@ -89,6 +93,7 @@ func (c *TopicConfig) toWire() (w wire.TopicConfig, err error) {
 		RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, Compacted: c.Compacted,
 		Partitioner: c.Partitioner, LogAppendTime: c.LogAppendTime, MaxKafkaBatchBytes: c.MaxKafkaBatchBytes,
 		QueueRetention: c.QueueRetention, LogCompaction: c.LogCompaction, KafkaSettings: c.KafkaSettings,
+		StrictPartitioning: c.StrictPartitioning,
 	}
 	w.SegmentMillis = *settingMillis("segment age", &c.SegmentAge, &err)
 	w.RetentionMillis = *settingMillis("retention", &c.Retention, &err)
@@ -132,6 +137,8 @@ type TopicChange struct {
 	// KafkaSettings holds edits of Kafka's topic configuration, separated by spaces: name=value sets a key, and a name
 	// alone resets it. They are applied last, and change the fields that their keys stand for.
 	KafkaSettings string
+	// StrictPartitioning applies only to buckets. Turning it on neither checks nor moves the existing keys.
+	StrictPartitioning *bool
 }
 
 // Topic is a topic's metadata.
@@ -243,7 +250,7 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange)
 	req := &wire.AlterTopic{
 		Name: name, RetentionBytes: change.RetentionBytes, SegmentBytes: change.SegmentBytes,
 		LogAppendTime: change.LogAppendTime, MaxKafkaBatchBytes: change.MaxKafkaBatchBytes, QueueRetention: change.QueueRetention,
-		LogCompaction: change.LogCompaction, KafkaSettings: change.KafkaSettings,
+		LogCompaction: change.LogCompaction, KafkaSettings: change.KafkaSettings, StrictPartitioning: change.StrictPartitioning,
 	}
 	if n := change.Partitions; n != nil {
 		if *n < 1 || *n > protocol.MaxPartitions {
@@ -311,7 +318,7 @@ func (a *Admin) topic(t *wire.TopicInfo) Topic {
 		TombstoneRetention: time.Duration(t.Config.TombstoneMillis) * time.Millisecond,
 		Partitioner:        t.Config.Partitioner, LogAppendTime: t.Config.LogAppendTime, MaxKafkaBatchBytes: t.Config.MaxKafkaBatchBytes,
 		QueueRetention: t.Config.QueueRetention, LogCompaction: t.Config.LogCompaction, KafkaSettings: t.Config.KafkaSettings,
-		SegmentAge: time.Duration(t.Config.SegmentMillis) * time.Millisecond,
+		SegmentAge: time.Duration(t.Config.SegmentMillis) * time.Millisecond, StrictPartitioning: t.Config.StrictPartitioning,
 	}, Replicas: int(t.Replicas)}
 	for _, p := range t.Partitions {
 		tp := protocol.TopicPartition{Topic: t.ID, Partition: p.Partition}

@@ -12,7 +12,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// scattered reports whether a key may be in any partition, or in several. Brokers keep the key of a bucket in its home
+// scattered reports whether a key may be in any partition, or in several. The key of a bucket belongs in its home
 // partition, which is the one that its hash selects. Under log compaction, producers choose, and the topic can grow.
 func (b *Bucket) scattered() bool {
 	if b.partitions() == 1 {

@@ -54,5 +54,6 @@ func SharedFeatures(named []string) []string {
 	return slices.DeleteFunc(shared, func(f string) bool { return !slices.Contains(named, f) })
 }
 
-// FeatureTopicSettings lets a client set a topic's LogCompaction, SegmentMillis and KafkaSettings, and assign replicas.
+// FeatureTopicSettings lets a client set a topic's LogCompaction, SegmentMillis, KafkaSettings and StrictPartitioning,
+// and assign replicas.
 const FeatureTopicSettings = "topic-settings"

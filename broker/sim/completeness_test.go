@@ -67,6 +67,7 @@ var settingArguments = map[string]string{
 	"TopicSpec.QueueRetention": "create kind", "TopicChange.QueueRetention": "alter queue",
 	"TopicSpec.Compacted": "create kind", "TopicSpec.Partitioner": "create murmur2",
 	"TopicSpec.LogCompaction": "create native", "TopicChange.LogCompaction": "kafka-configure native",
+	"TopicSpec.StrictPartitioning": "create strict", "TopicChange.StrictPartitioning": "alter strict",
 	"TopicSpec.SegmentAge": "create segment-age", "TopicChange.SegmentAge": "alter segment-age",
 	"TopicSpec.KafkaSettings": "create codec", "TopicChange.KafkaSettings": "kafka-configure native",
 }

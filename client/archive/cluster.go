@@ -192,9 +192,10 @@ func (b *ClusterBackup) restore(ctx context.Context, c *client.Client) (*Restore
 	return r, nil
 }
 
-// same reports whether two topics have the same shape, whatever their IDs.
+// same reports whether two topics have the same shape, whatever their IDs. It also ignores strict partitioning, because an
+// application that has created its bucket again gets that even if the original lacked it.
 func (s *Shape) same(other *Shape) bool {
 	x := *other
-	x.ID = s.ID
+	x.ID, x.StrictPartitioning = s.ID, s.StrictPartitioning
 	return *s == x
 }

@@ -74,6 +74,23 @@ func TestLogCompactionRoundTrip(t *testing.T) {
 	require.Empty(t, m.Headers, "the retention is no time to live")
 }
 
+func TestImportKeepsThePartitionsThatAProducerChose(t *testing.T) {
+	c, dir := connect(t, cluster(t)), t.TempDir()
+	_, err := c.Admin().CreateTopic(within(t), "t", client.TopicSpec{Partitions: 2, TopicConfig: client.TopicConfig{Compacted: true}})
+	require.NoError(t, err)
+	for p := range protocol.Partition(2) {
+		_, err = c.Publish(within(t), "t", client.Record{Key: []byte("k"), Value: []byte("v"), Partition: &p})
+		require.NoError(t, err)
+	}
+	m, err := Export(within(t), c, "t", dir, ExportOptions{})
+	require.NoError(t, err)
+	require.Equal(t, compactedVersion, versionFor(m))
+	require.Equal(t, compactedVersion, versionFor(&ClusterBackup{Topics: []TopicBackup{{Shape: m.Topic}}}))
+	r, err := Import(within(t), c, dir, ImportOptions{Topic: "u"})
+	require.NoError(t, err)
+	require.EqualValues(t, 2, r.Records)
+}
+
 func TestCompactedRoundTrip(t *testing.T) {
 	fc := cluster(t)
 	c, dir := connect(t, fc), t.TempDir()
@@ -96,7 +113,7 @@ func TestCompactedRoundTrip(t *testing.T) {
 	require.EqualValues(t, 7, m.Records(), "four keys, two chunks and a description")
 	text, err := os.ReadFile(filepath.Join(dir, manifestFile))
 	require.NoError(t, err)
-	require.Contains(t, string(text), `"version":2`, "earlier releases refuse it")
+	require.Contains(t, string(text), `"version":3`, "earlier releases would drop strict partitioning")
 	_, err = Import(within(t), c, dir, ImportOptions{})
 	require.ErrorContains(t, err, "has been written to")
 	fc.CreateTopic("ordinary", 3)
@@ -124,14 +141,14 @@ func TestCompactedRoundTrip(t *testing.T) {
 	file, other := filepath.Join(t.TempDir(), "cluster.json"), connect(t, cluster(t))
 	backup, err := BackupCluster(within(t), c, file)
 	require.NoError(t, err)
-	require.Equal(t, compactedVersion, versionFor(backup))
+	require.Equal(t, queuesVersion, versionFor(backup))
 	require.Equal(t, sealedVersion, versionFor(&ClusterBackup{Topics: backup.Topics[:1]}))
 	_, err = RestoreCluster(within(t), other, file)
 	require.NoError(t, err)
 	restored, err := findTopic(within(t), other.Admin(), "u")
 	require.NoError(t, err)
 	require.Equal(t, client.TopicConfig{
-		Compacted: true, RetentionBytes: 1 << 30, SegmentBytes: 16 << 20,
+		Compacted: true, StrictPartitioning: true, RetentionBytes: 1 << 30, SegmentBytes: 16 << 20,
 		CompactionLag: time.Hour, TombstoneRetention: 2 * time.Hour,
 	}, restored.Config)
 }

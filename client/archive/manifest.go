@@ -67,6 +67,8 @@ type Shape struct {
 	LogCompaction bool          `json:"log_compaction,omitempty"`
 	SegmentAge    time.Duration `json:"segment_age_ns,omitempty"`
 	KafkaSettings string        `json:"kafka_settings,omitempty"`
+
+	StrictPartitioning bool `json:"strict_partitioning,omitempty"`
 }
 
 func shapeOf(t *client.Topic) Shape {
@@ -77,6 +79,7 @@ func shapeOf(t *client.Topic) Shape {
 		Partitioner: t.Config.Partitioner, LogAppendTime: t.Config.LogAppendTime, MaxKafkaBatchBytes: t.Config.MaxKafkaBatchBytes,
 		QueueRetention: t.Config.QueueRetention,
 		LogCompaction:  t.Config.LogCompaction, SegmentAge: t.Config.SegmentAge, KafkaSettings: t.Config.KafkaSettings,
+		StrictPartitioning: t.Config.StrictPartitioning,
 	}
 }
 
@@ -116,9 +119,9 @@ func (s *Shape) hasNewSettings() bool {
 	return s.Compacted || s.Partitioner != protocol.PartitionerFNV1a || s.LogAppendTime || s.MaxKafkaBatchBytes != 0 || s.QueueRetention
 }
 
-// hasKafkaSettings is hasNewSettings for releases which read only compactedVersion.
-func (s *Shape) hasKafkaSettings() bool {
-	return s.LogCompaction || s.SegmentAge != 0 || s.KafkaSettings != ""
+// needsQueuesVersion is hasNewSettings for releases which read only compactedVersion.
+func (s *Shape) needsQueuesVersion() bool {
+	return s.LogCompaction || s.SegmentAge != 0 || s.KafkaSettings != "" || s.StrictPartitioning
 }
 
 func (s *Shape) spec() client.TopicSpec {
@@ -127,6 +130,7 @@ func (s *Shape) spec() client.TopicSpec {
 		Compacted: s.Compacted, CompactionLag: s.CompactionLag, TombstoneRetention: s.TombstoneRetention,
 		Partitioner: s.Partitioner, LogAppendTime: s.LogAppendTime, MaxKafkaBatchBytes: s.MaxKafkaBatchBytes,
 		QueueRetention: s.QueueRetention, LogCompaction: s.LogCompaction, SegmentAge: s.SegmentAge, KafkaSettings: s.KafkaSettings,
+		StrictPartitioning: s.StrictPartitioning,
 	}}
 }
 

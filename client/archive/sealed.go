@@ -37,7 +37,7 @@ const (
 const (
 	sealedVersion    = 1
 	compactedVersion = 2 // adds compaction, Kafka's settings and groups, aborted records, policies and priorities
-	queuesVersion    = 3 // adds Manifest.Queues, log compaction, the segment age and Kafka's keys
+	queuesVersion    = 3 // adds Manifest.Queues, log compaction, strict partitioning, the segment age and Kafka's keys
 )
 
 // versionFor returns the lowest version that can hold v.
@@ -45,14 +45,14 @@ func versionFor(v any) int {
 	later := false
 	switch v := v.(type) {
 	case *Manifest:
-		if slices.ContainsFunc(v.Queues, Queue.exceedsCursor) || v.Topic.hasKafkaSettings() {
+		if slices.ContainsFunc(v.Queues, Queue.exceedsCursor) || v.Topic.needsQueuesVersion() {
 			return queuesVersion
 		}
 		later = v.Topic.hasNewSettings() ||
 			slices.ContainsFunc(v.Partitions, func(p Partition) bool { return p.hasHoles() }) ||
 			len(v.Groups)+len(v.Changes) > 0 || slices.ContainsFunc(v.Subscriptions, Cursor.hasPolicy)
 	case *ClusterBackup:
-		if slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.hasKafkaSettings() }) {
+		if slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.needsQueuesVersion() }) {
 			return queuesVersion
 		}
 		later = slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.hasNewSettings() }) ||

@@ -48,7 +48,12 @@ func listBuckets(ctx context.Context, a *client.Admin) ([]string, error) {
 func bucketCreate(contextFile *string, defaults client.BucketSpec) *cobra.Command {
 	var ttl longDuration
 	var maxBytes string
-	cmd := createCommand(contextFile, func() (client.TopicConfig, error) {
+	create := func(a *client.Admin, ctx context.Context, name string, t client.TopicSpec) (*client.Topic, error) {
+		spec := defaults
+		spec.Partitions, spec.Replicas, spec.TTL, spec.MaxBytes = t.Partitions, t.Replicas, t.Retention, t.RetentionBytes
+		return a.CreateBucket(ctx, name, spec)
+	}
+	cmd := createCommand(contextFile, create, func() (client.TopicConfig, error) {
 		size, err := bytesize.Parse(maxBytes)
 		switch {
 		case err != nil:
@@ -56,10 +61,7 @@ func bucketCreate(contextFile *string, defaults client.BucketSpec) *cobra.Comman
 		case ttl < 0:
 			err = fmt.Errorf("--ttl %v is negative", &ttl)
 		}
-		return client.TopicConfig{
-			Compacted: true, Retention: time.Duration(ttl), RetentionBytes: uint64(size),
-			CompactionLag: defaults.CompactionLag, TombstoneRetention: defaults.TombstoneRetention,
-		}, err
+		return client.TopicConfig{Retention: time.Duration(ttl), RetentionBytes: uint64(size)}, err
 	})
 	cmd.Use, cmd.Short = "create BUCKET", "Create a bucket"
 	cmd.Flags().Var(&ttl, "ttl", "delete keys and objects this long after they were last written, like 10m or 7d (0: never)")

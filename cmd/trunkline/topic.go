@@ -47,6 +47,7 @@ type topicFlags struct {
 	queueRetention bool
 	logCompaction  bool
 	segmentAge     longDuration
+	strict         bool
 }
 
 func (f *topicFlags) add(cmd *cobra.Command) {
@@ -58,6 +59,7 @@ func (f *topicFlags) add(cmd *cobra.Command) {
 	cmd.Flags().Var(&f.tombstones, "tombstone-retention", "how long a compacted topic remembers that a key was deleted (default 24h)")
 	cmd.Flags().BoolVar(&f.logAppendTime, "log-append-time", false, "replace the timestamp of each published record with the time of its arrival at the broker")
 	cmd.Flags().BoolVar(&f.logCompaction, "log-compaction", false, "compact by Kafka's rules; unlike --compacted, it can be turned on and off, and the topic can get more partitions")
+	cmd.Flags().BoolVar(&f.strict, "strict-partitioning", false, "make a bucket refuse a key in any partition but the one that its partitioner selects; kv create sets it")
 	cmd.Flags().Var(&f.segmentAge, "segment-age", "close a segment at this age although it is not full (0: the default)")
 }
 
@@ -76,7 +78,7 @@ func (f *topicFlags) parse() (client.TopicConfig, error) {
 	return client.TopicConfig{
 		Retention: time.Duration(f.retention), RetentionBytes: uint64(size), SegmentBytes: uint64(segment),
 		CompactionLag: time.Duration(f.compactionLag), TombstoneRetention: time.Duration(f.tombstones), LogAppendTime: f.logAppendTime,
-		QueueRetention: f.queueRetention, LogCompaction: f.logCompaction, SegmentAge: time.Duration(f.segmentAge),
+		QueueRetention: f.queueRetention, LogCompaction: f.logCompaction, SegmentAge: time.Duration(f.segmentAge), StrictPartitioning: f.strict,
 	}, nil
 }
 
@@ -99,7 +101,7 @@ func topicCreate(contextFile *string) *cobra.Command {
 	var compacted bool
 	var partitioner partitionerFlag
 	var flags topicFlags
-	cmd := createCommand(contextFile, func() (client.TopicConfig, error) {
+	cmd := createCommand(contextFile, (*client.Admin).CreateTopic, func() (client.TopicConfig, error) {
 		config, err := flags.parse()
 		config.Compacted, config.Partitioner = compacted || config.LogCompaction, partitioner.Partitioner
 		if err == nil && !config.Compacted && (flags.compactionLag != 0 || flags.tombstones != 0) {
@@ -114,8 +116,11 @@ func topicCreate(contextFile *string) *cobra.Command {
 	return cmd
 }
 
+// createFunc has the signature of [client.Admin.CreateTopic].
+type createFunc func(*client.Admin, context.Context, string, client.TopicSpec) (*client.Topic, error)
+
 // createCommand returns a command, without its name and help, that creates a topic with the given settings.
-func createCommand(contextFile *string, settings func() (client.TopicConfig, error)) *cobra.Command {
+func createCommand(contextFile *string, create createFunc, settings func() (client.TopicConfig, error)) *cobra.Command {
 	var partitions, replicas int
 	cmd := &cobra.Command{
 		Args: cobra.ExactArgs(1),
@@ -132,7 +137,7 @@ func createCommand(contextFile *string, settings func() (client.TopicConfig, err
 				if partitions < 1 || replicas < 1 {
 					return fmt.Errorf("a topic needs at least 1 partition and 1 replica, not %d and %d", partitions, replicas)
 				}
-				t, err := c.Admin().CreateTopic(ctx, args[0], client.TopicSpec{Partitions: partitions, Replicas: replicas, TopicConfig: config})
+				t, err := create(c.Admin(), ctx, args[0], client.TopicSpec{Partitions: partitions, Replicas: replicas, TopicConfig: config})
 				if err != nil {
 					return err
 				}
@@ -183,6 +188,7 @@ func topicAlter(contextFile *string) *cobra.Command {
 				"log-append-time":     func() { change.LogAppendTime = &config.LogAppendTime },
 				"log-compaction":      func() { change.LogCompaction = &config.LogCompaction },
 				"segment-age":         func() { change.SegmentAge = &config.SegmentAge },
+				"strict-partitioning": func() { change.StrictPartitioning = &config.StrictPartitioning },
 			} {
 				if cmd.Flags().Changed(flag) {
 					set()
@@ -190,7 +196,8 @@ func topicAlter(contextFile *string) *cobra.Command {
 			}
 			if change == (client.TopicChange{}) {
 				return fmt.Errorf("nothing to alter: give --partitions, --replicas, --retention, --retention-bytes, --segment-bytes, " +
-					"--queue-retention, --compaction-lag, --tombstone-retention, --log-append-time, --log-compaction, --segment-age or --kafka-setting")
+					"--queue-retention, --compaction-lag, --tombstone-retention, --log-append-time, --log-compaction, --strict-partitioning, " +
+					"--segment-age or --kafka-setting")
 			}
 			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
 				before, err := partitionsOf(ctx, a, args[0])
@@ -320,6 +327,9 @@ func printCompaction(w io.Writer, t *client.TopicDescription) error {
 	}
 	text := fmt.Sprintf("\nThe topic is compacted, and has %s with %s.\nIt keeps superseded records for %s, and tombstones for %s.\n",
 		phrase.Plural(int(keys), "key"), phrase.Size(size), c.CompactionLag, c.TombstoneRetention)
+	if t.Config.StrictPartitioning {
+		text += "It has strict partitioning: each key is accepted only in the partition that the partitioner selects.\n"
+	}
 	if t.Config.Retention != 0 && !t.Config.LogCompaction {
 		text += fmt.Sprintf("Keys expire after %v by default.\n", t.Config.Retention)
 	}
@@ -458,6 +468,9 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				}
 				if t.Config.QueueRetention {
 					all["queue_retention"] = true
+				}
+				if t.Config.StrictPartitioning {
+					all["strict_partitioning"] = true
 				}
 				addKafkaSettings(all, t.Config)
 				return printJSON(cmd.OutOrStdout(), all)

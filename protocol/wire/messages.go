@@ -88,6 +88,8 @@ type TopicConfig struct {
 	// KafkaSettings holds the keys of Kafka's topic configuration that clients have set, as name=value, sorted and
 	// separated by spaces. Brokers drop a key that contradicts one of the other fields.
 	KafkaSettings string
+	// StrictPartitioning makes a bucket refuse a key in any partition but the one that its Partitioner selects.
+	StrictPartitioning bool
 }
 
 // PartitionInfo describes the replicas and leader of one partition.
@@ -425,6 +427,8 @@ type AlterTopic struct {
 	// * to reset all. They are applied after the other fields, and change the fields that their keys stand for.
 	KafkaSettings string
 	Assignment    *Assignment // of the partitions that are added; nil lets the brokers choose
+
+	StrictPartitioning *bool
 }
 
 // MetadataRequest requests one image. Brokers without [protocol.FeatureMetadataChanges] return an image of the whole

@@ -29,6 +29,7 @@ func (m *TopicConfig) fields(c *mpack.Codec) {
 	c.Bool(&m.LogCompaction)
 	mpack.Uint(c, &m.SegmentMillis)
 	c.String(&m.KafkaSettings)
+	c.Bool(&m.StrictPartitioning)
 }
 
 func (m *PartitionInfo) fields(c *mpack.Codec) {

@@ -45,6 +45,7 @@ func (m *AlterTopic) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.SegmentMillis, mpack.Uint)
 	c.String(&m.KafkaSettings)
 	mpack.Optional(c, &m.Assignment, nested)
+	mpack.Optional(c, &m.StrictPartitioning, (*mpack.Codec).Bool)
 }
 
 func (m *MetadataRequest) fields(c *mpack.Codec) {

@@ -65,7 +65,7 @@ func describeNumbers(message any) (text string) {
 		case v.IsZero():
 		case n.CanUint() && f.Name != "RequestID":
 			text += fmt.Sprintf(" %s=%d", f.Name, n.Uint())
-		case f.Name == "LogAppendTime", f.Name == "QueueRetention", f.Name == "LogCompaction":
+		case f.Name == "LogAppendTime", f.Name == "QueueRetention", f.Name == "LogCompaction", f.Name == "StrictPartitioning":
 			text += fmt.Sprintf(" %s=%t", f.Name, n.Bool())
 		case f.Name == "KafkaSettings":
 			text += fmt.Sprintf(" %s=%.1000q", f.Name, n.String())

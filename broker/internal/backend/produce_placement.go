@@ -9,18 +9,21 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// checkPlacement refuses a record that would give a bucket's key a second partition. The rule needs level 9, because
-// Kafka's compacted topics, whose producers may choose any partition, are buckets below it.
+// checksPlacement reports whether the keys of a batch must be in their own partitions of a bucket. A Kafka producer's
+// must be even without strict partitioning, because it cannot learn the topic's partitioner, and so misplaces keys by
+// default. That rule needs level 9, because Kafka's own compacted topics are buckets below it.
+func (b *Backend) checksPlacement(t *wire.TopicInfo, fromKafka bool) bool {
+	// The topic is read again after the level, because finalising may just have given it log compaction.
+	return t.Config.StrictPartitioning || fromKafka && b.hasSafeguards() && !b.topic(t.ID).Config.LogCompaction
+}
+
+// checkPlacement refuses a record that would give a bucket's key a second partition.
 func (pr *Producer) checkPlacement(t *wire.TopicInfo, r *batch.Record) error {
 	misplaced := topicrules.CheckPlacement(t.Name, &t.Config, len(t.Partitions), pr.tp.Partition, r.Key)
-	// The topic is read again after the level, because finalising may just have given it log compaction.
-	if b := pr.p.b; misplaced == nil || !b.hasSafeguards() || b.topic(t.ID).Config.LogCompaction {
-		return nil
-	}
-	if r.Value != nil || pr.part == nil {
+	if misplaced == nil || r.Value != nil || pr.part == nil {
 		return misplaced
 	}
-	// A tombstone may remove a copy that was written below that level. Its own tombstone counts too, because the batch
+	// A tombstone may remove a copy from before the rule applied. Its own tombstone counts too, because the batch
 	// may be a repeat.
 	err := pr.part.ViewKeys(func(v *keyindex.View) error {
 		e, err := v.Entry(r.Key)

@@ -2,28 +2,18 @@ package backend_test
 
 import (
 	"fmt"
-	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
-	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-func TestKeyThatWasMisplacedBeforeFinalisingCanOnlyBeDeleted(t *testing.T) {
-	var finalised atomic.Bool
-	w := newWorld(t, func(cfg *backend.Config) {
-		cfg.CheckSafeguards = func() error {
-			if finalised.Load() {
-				return nil
-			}
-			return protocol.Errorf(protocol.CodeUnsupported, "level 8")
-		}
-	})
+func TestKeyThatWasMisplacedBeforeStrictPartitioningCanOnlyBeDeleted(t *testing.T) {
+	w := newWorld(t, nil)
 	w.compactTopic()
 	w.Partitions[tp0].Partition = consumetest.NewCompacted(keyindex.Config{})
 	topic, _ := w.Meta.Topic(tp0.Topic)
@@ -46,7 +36,10 @@ func TestKeyThatWasMisplacedBeforeFinalisingCanOnlyBeDeleted(t *testing.T) {
 	require.NoError(t, check(old))
 	w.Partitions[tp0].Write(old)
 
-	finalised.Store(true)
+	w.Meta.Edit(func(topics []wire.TopicInfo) []wire.TopicInfo {
+		topics[0].Config.StrictPartitioning = true
+		return topics
+	})
 	require.ErrorContains(t, check(old), "belongs in partition")
 	require.NoError(t, check(batch.Record{Key: old.Key}))
 	require.ErrorContains(t, check(batch.Record{Key: misplaced[1]}), "belongs in partition")

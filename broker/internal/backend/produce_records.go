@@ -124,6 +124,7 @@ func (pr *Producer) checkRecords(it *batch.Iterator, topic *wire.TopicInfo) (err
 			return err
 		}
 	}
+	checksPlacement := pr.p.b.checksPlacement(topic, it.Header().Kafka)
 	ownLeases := map[protocol.LeaseID]bool{}
 	for r, ok := it.Next(); ok; r, ok = it.Next() {
 		if scope != nil {
@@ -144,7 +145,7 @@ func (pr *Producer) checkRecords(it *batch.Iterator, topic *wire.TopicInfo) (err
 		if err == nil && pr.part == nil && (w.Lease != 0 || w.ReleaseLease != 0) { // only a transaction has no replica at hand
 			err = protocol.Errorf(protocol.CodeInvalidRequest, "the record with the key %.64q has a lease, which a transaction cannot use", r.Key)
 		}
-		if err == nil {
+		if err == nil && checksPlacement {
 			err = pr.checkPlacement(topic, &r)
 		}
 		if err == nil && scope != nil {

@@ -71,7 +71,7 @@ func (b *Backend) retainedBucket(ctx context.Context, id protocol.TopicID) (buck
 		case t.Config.Compacted:
 			return t, nil
 		default:
-			bucket, err = b.ensureTopic(ctx, t.Name+RetainedSuffix, 1, wire.TopicConfig{Compacted: true})
+			bucket, err = b.ensureTopic(ctx, t.Name+RetainedSuffix, 1, wire.TopicConfig{Compacted: true, StrictPartitioning: b.hasSafeguards()})
 		}
 		if err == nil && !bucket.Config.Compacted {
 			return nil, protocol.Errorf(protocol.CodeTopicExists, "retained messages need the topic %s, but it is not compacted", bucket.Name)

@@ -37,7 +37,7 @@ const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 tcp? zones? large-recor
 var topicTemplates = map[string]string{
 	"log":    "create" + shape + policy + " retention?=3s|20s limit=0|0|128K|512K murmur2? append-time? segment-age?=1s codec?=gzip|snappy|uncompressed",
 	"queue":  "create" + shape + policy + " limit=0|128K|128K|512K murmur2?",
-	"bucket": "create" + shape + " retention?=3s|20s limit?=128K|512K lag?=100ms|2s tombstones?=1s|10s murmur2?",
+	"bucket": "create" + shape + " retention?=3s|20s limit?=128K|512K lag?=100ms|2s tombstones?=1s|10s murmur2? strict?",
 	"table":  "create" + shape + " retention?=3s|20s lag?=100ms|2s tombstones?=1s|10s segment-age=0s|100ms|1s|1s native?",
 }
 
@@ -75,6 +75,7 @@ var actions = []action{
 	{"keys", 3, "delete" + onKeys + " key=$key if?=unchanged"},
 	{"keys", 1, "delete-prefix app=$app topic=$bucket key=$key"},
 	{"keys", 6, "get" + onKeys + " key=$key at-expiry?"},
+	{"keys", 2, "misplace app=$app topic=$bucket key=$key"},
 	{"keys", 3, "list" + onKeys + " values? pause?=300ms|1s &"},
 	{"keys", 1, "put" + onKeys + " key=$key spread count=5 size=200K pause?=300ms"}, // a listing needs a page for each
 	{"keys", 3, "watch" + onKeys + running + " count?=3|70 nearest? resume? slow?=3s &"},
@@ -125,7 +126,7 @@ var actions = []action{
 
 	{"operator", 3, "grow topic=$log,queue kafka?"},
 	{"operator", 3, "alter" + anyOne + " retention?=0s|3s|20s limit?=0|128K|512K segment?=64K|256K replicas?=1|3 queue?=on|off " +
-		"lag?=100ms|2s tombstones?=1s|10s append-time? kafka-batch?=64K segment-age?=0s|1s"},
+		"lag?=100ms|2s tombstones?=1s|10s append-time? kafka-batch?=64K segment-age?=0s|1s strict?=on|off"},
 	{"operator", 1, "recreate" + anyOne},
 	{"operator", 1, "export" + anyOne + " subscriptions?"},
 	{"operator", 2, "inspect" + anyOne},

@@ -32,7 +32,7 @@ func init() { // The functions refer to the table.
 		"work": (*call).work, "lease": (*call).lease, "cancel": (*call).changeJob, "reschedule": (*call).changeJob,
 		"wake": (*call).wake, "resend": (*call).resend, "count-jobs": (*call).countJobs,
 		"put": (*call).put, "delete": (*call).put, "get": (*call).get, "list": (*call).list, "watch": (*call).watch,
-		"session": (*call).session, "lock": (*call).lock,
+		"session": (*call).session, "lock": (*call).lock, "misplace": (*call).misplace,
 		"put-object": (*call).putObject, "get-object": (*call).getObject, "delete-object": (*call).deleteObject,
 		"contend": (*call).contend, "delete-prefix": (*call).deletePrefix,
 		"transact": (*call).transact, "count": (*call).count, "window": (*call).window,

@@ -112,7 +112,7 @@ func (c *call) createTopic(t *topic, s model.Settings) error {
 		Retention: s.Retention, RetentionBytes: uint64(s.Limit), SegmentBytes: uint64(t.created.Int("segment")), Compacted: t.Compacted,
 		CompactionLag: t.created.Duration("lag"), TombstoneRetention: t.created.Duration("tombstones"),
 		LogAppendTime: t.created.Has("append-time"), QueueRetention: s.Queue, MaxKafkaBatchBytes: uint64(t.created.Int("kafka-batch")),
-		LogCompaction: t.Table, SegmentAge: s.SegmentAge,
+		LogCompaction: t.Table, SegmentAge: s.SegmentAge, StrictPartitioning: t.created.Has("strict"),
 	}}
 	if t.created.Has("codec") {
 		spec.KafkaSettings = "compression.type=" + t.created.Text("codec")
@@ -217,6 +217,9 @@ func (c *call) topicChange(s *model.Settings) (change client.TopicChange) {
 	}
 	if c.Has("segment-age") && (!compacted || c.topic.Table) {
 		s.SegmentAge, change.SegmentAge = c.Duration("segment-age"), new(c.Duration("segment-age"))
+	}
+	if c.Has("strict") && compacted && !c.topic.Table && !c.topic.created.Has("strict") { // misplace relies on the others
+		change.StrictPartitioning = new(c.Text("strict") == "on")
 	}
 	if c.Has("lag") && compacted {
 		s.Lag, change.CompactionLag = c.Duration("lag"), new(c.Duration("lag"))

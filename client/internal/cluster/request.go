@@ -155,6 +155,8 @@ func newFeatureOf(req *wire.Request) (feature, what string) {
 		return protocol.FeatureTransactions, "MQTT sessions"
 	case req.ListGroupOffsets != nil:
 		return protocol.FeatureKeys, "consumer groups"
+	case c.StrictPartitioning || a.StrictPartitioning != nil:
+		return protocol.FeatureTopicSettings, "strict partitioning"
 	case c.LogCompaction || c.SegmentMillis != 0 || c.KafkaSettings != "" || a.LogCompaction != nil || a.SegmentMillis != nil || a.KafkaSettings != "":
 		return protocol.FeatureTopicSettings, "log compaction, a segment age and Kafka's topic settings"
 	case c.Compacted || c.CompactionLagMillis != 0 || c.TombstoneMillis != 0 || a.CompactionLagMillis != nil || a.TombstoneMillis != nil:

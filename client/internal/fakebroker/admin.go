@@ -151,6 +151,9 @@ func (s *session) createTopic(m *wire.CreateTopic) (*wire.Response, error) {
 	if err := topicrules.CheckCreate(m); err != nil {
 		return nil, err
 	}
+	if err := c.require(levelSafeguards, "topics with strict partitioning"); err != nil && m.Config.StrictPartitioning {
+		return nil, err
+	}
 	if err := c.require(levelKeys, "compacted topics"); err != nil && m.Config.Compacted {
 		return nil, err
 	}

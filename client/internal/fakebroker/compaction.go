@@ -136,10 +136,10 @@ func (p *partition) maintain() {
 	}
 }
 
-// checkPlacement refuses a batch with a key that belongs in another partition of a bucket. The caller holds mu.
+// checkPlacement enforces strict partitioning. The caller holds mu.
 func (c *Cluster) checkPlacement(tp protocol.TopicPartition, b []byte) error {
 	for _, t := range c.topics {
-		if t.id != tp.Topic || !t.config.Compacted || c.level < levelSafeguards {
+		if t.id != tp.Topic || !t.config.StrictPartitioning {
 			continue
 		}
 		writes, _ := keyindex.Decode(b, nil) // the partition refuses a malformed batch

@@ -2,7 +2,6 @@ package topicrules
 
 import (
 	"bytes"
-	"strconv"
 
 	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/protocol"
@@ -11,16 +10,23 @@ import (
 
 // CheckPlacement refuses a key in any partition of a bucket but its own, where gets and conditions look for it. A
 // bucket's partitioner and number of partitions never change, so all brokers decide alike.
+//
+// It applies to native writes only under StrictPartitioning, because a program that reads a compacted topic as a log may
+// partition it in its own way.
 func CheckPlacement(topic string, c *wire.TopicConfig, partitions int, p protocol.Partition, key []byte) error {
 	if partitions < 2 || !kafkasettings.IsBucket(*c) || protocol.InternalTopic(topic, c.Compacted) {
 		return nil
 	}
 	home := c.Partitioner.Partition(hashedKey(key), partitions)
-	if home == int(p) || isStreamState(key, partitions, p) {
+	if home == int(p) {
 		return nil
 	}
+	remedy := "a topic with log compaction"
+	if c.StrictPartitioning {
+		remedy += ", or turn strict partitioning off if the producer is a native one"
+	}
 	return protocol.Errorf(protocol.CodeInvalidRequest, "key %.64q belongs in partition %d of the bucket, not in partition %d: "+
-		"use the bucket's partitioner (%v), or a topic with log compaction, which accepts any", key, home, p, c.Partitioner)
+		"use the bucket's partitioner (%v), or %s", key, home, p, c.Partitioner, remedy)
 }
 
 // hashedKey returns the key whose hash places a key. The chunks of an object lie with its description.
@@ -31,25 +37,4 @@ func hashedKey(key []byte) []byte {
 		}
 	}
 	return key
-}
-
-// isStreamState reports whether a stream processor keeps a key in partition p. Package stream places the keys
-// N/checkpoint and N/state/WINDOW/KEY by the input partition N, and nothing else distinguishes its topics from buckets.
-func isStreamState(key []byte, partitions int, p protocol.Partition) bool {
-	input, rest, ok := cutNumber(key)
-	if !ok || input < 0 || input >= protocol.MaxPartitions || int(input)%partitions != int(p) {
-		return false
-	}
-	if slot, isState := bytes.CutPrefix(rest, []byte("state/")); isState {
-		_, _, ok = cutNumber(slot)
-		return ok
-	}
-	return string(rest) == "checkpoint"
-}
-
-// cutNumber splits a decimal number and a slash from the start of a key.
-func cutNumber(key []byte) (n int64, rest []byte, ok bool) {
-	digits, rest, ok := bytes.Cut(key, []byte("/"))
-	n, err := strconv.ParseInt(string(digits), 10, 64)
-	return n, rest, ok && err == nil
 }

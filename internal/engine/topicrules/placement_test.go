@@ -21,13 +21,10 @@ func TestPlacement(t *testing.T) {
 		return all
 	}
 	home := func(key string) int { return bucket.Partitioner.Partition([]byte(key), partitions) }
-	for _, key := range []string{"", "k", "7/name", "7/state/on", "-7/checkpoint", "$object/f", "$chunk/f"} {
+	for _, key := range []string{"", "k", "7/checkpoint", "$object/f", "$chunk/f"} {
 		require.Equal(t, []int{home(key)}, accepting("b", bucket, key), key)
 	}
 	require.Equal(t, []int{home("$object/f")}, accepting("b", bucket, "$chunk/f\x00upload/00000001"))
-	for _, key := range []string{"7/checkpoint", "71/state/0/k", "7/state/-2000/"} {
-		require.ElementsMatch(t, []int{7, home(key)}, accepting("b", bucket, key), key)
-	}
 	require.Len(t, accepting("b", wire.TopicConfig{Compacted: true, LogCompaction: true}, "k"), partitions)
 	require.Len(t, accepting(protocol.GroupsTopic, bucket, "k"), partitions)
 }

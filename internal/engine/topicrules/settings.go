@@ -152,6 +152,9 @@ func altered(c wire.TopicConfig, r *wire.AlterTopic) wire.TopicConfig {
 			*f.to = *f.from
 		}
 	}
+	if r.StrictPartitioning != nil {
+		c.StrictPartitioning = *r.StrictPartitioning
+	}
 	if r.LogAppendTime != nil {
 		c.LogAppendTime = *r.LogAppendTime
 	}
@@ -193,6 +196,8 @@ func checkCompaction(c wire.TopicConfig) *protocol.Error {
 	switch longest := max(c.CompactionLagMillis, c.TombstoneMillis); {
 	case c.LogCompaction && !c.Compacted:
 		return protocol.Errorf(protocol.CodeInvalidConfig, "a topic with log compaction must also be marked as compacted")
+	case c.StrictPartitioning && !kafkasettings.IsBucket(c):
+		return protocol.Errorf(protocol.CodeInvalidConfig, "only a bucket, which is a compacted topic without log compaction, can have strict partitioning")
 	case longest > 0 && !c.Compacted:
 		return protocol.Errorf(protocol.CodeInvalidConfig,
 			"only a compacted topic has a compaction lag and a tombstone retention, and a topic can be made compacted only when it is created")

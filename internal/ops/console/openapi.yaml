@@ -1478,7 +1478,7 @@ components:
       type: object
       required: [name, partitions, replicas, retention_ms, retention_bytes, queue_retention, segment_bytes, leaderless,
         degraded, records, bytes, records_in_s, bytes_in_s, compacted, keys, key_bytes, compaction_lag_ms, tombstone_retention_ms,
-        log_compaction, segment_ms, kafka_settings]
+        log_compaction, strict_partitioning, segment_ms, kafka_settings]
       properties:
         name: {type: string}
         partitions: {type: integer}
@@ -1505,6 +1505,7 @@ components:
         compaction_lag_ms: {type: integer, format: int64}
         tombstone_retention_ms: {type: integer, format: int64}
         log_compaction: {type: boolean, description: The topic is compacted by Kafka's rules.}
+        strict_partitioning: {type: boolean, description: The bucket accepts each key in only one partition.}
         segment_ms: {type: integer, format: int64, description: The age at which a segment is closed. 0 means the default.}
         kafka_settings: {type: string, description: "The keys of Kafka's topic configuration as name=value, separated by spaces."}
     TopicDetails:

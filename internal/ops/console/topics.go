@@ -41,6 +41,7 @@ type topicRow struct {
 	CompactionLagMS      int64  `json:"compaction_lag_ms"`
 	TombstoneRetentionMS int64  `json:"tombstone_retention_ms"`
 	LogCompaction        bool   `json:"log_compaction"` // it is compacted by Kafka's rules
+	StrictPartitioning   bool   `json:"strict_partitioning"`
 
 	SegmentMS     int64  `json:"segment_ms"`     // 0: the default
 	KafkaSettings string `json:"kafka_settings"` // name=value, separated by spaces
@@ -145,7 +146,7 @@ func settings(name string, partitions, replicas int, c client.TopicConfig) topic
 	return topicRow{Name: name, Partitions: partitions, Replicas: replicas,
 		RetentionMS: c.Retention.Milliseconds(), RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, QueueRetention: c.QueueRetention,
 		Compacted: c.Compacted, CompactionLagMS: c.CompactionLag.Milliseconds(), TombstoneRetentionMS: c.TombstoneRetention.Milliseconds(),
-		LogCompaction: c.LogCompaction, SegmentMS: c.SegmentAge.Milliseconds(), KafkaSettings: c.KafkaSettings}
+		LogCompaction: c.LogCompaction, StrictPartitioning: c.StrictPartitioning, SegmentMS: c.SegmentAge.Milliseconds(), KafkaSettings: c.KafkaSettings}
 }
 
 func (v *topicView) add(p *client.PartitionDescription) {

@@ -43,7 +43,7 @@ const (
 	LevelPolicies protocol.Level = 8
 	// LevelSafeguards lets partitions track which records a subscription has handled, and replay or import the state
 	// of a queue: commands of version 6, checkpoints and snapshots of version 8. Transactions can require a lock.
-	// Topics have log compaction, a segment age and Kafka's keys, and their replicas can be assigned: more fields in
+	// Topics have log compaction, strict partitioning, a segment age, Kafka's keys and assigned replicas: more fields in
 	// kindCreateTopic and kindAlterTopic, and snapshots of version 7. Reaching it changes topics; see migrateKafkaTopics.
 	// Partitions have markers and log compaction: control batches, more rows in a key index, and checkpoints of version 9.
 	LevelSafeguards protocol.Level = 9

@@ -38,7 +38,7 @@ func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, 
 func (s *Service) requireSettings(c *command) error {
 	switch {
 	case c.setsSettings():
-		return s.Require(LevelSafeguards, "log compaction, a segment age, Kafka's topic settings and replica assignments")
+		return s.Require(LevelSafeguards, "log compaction, strict partitioning, a segment age, Kafka's topic settings and replica assignments")
 	case c.setsQueueRetention():
 		return s.Require(LevelPolicies, "topics with queue retention")
 	case c.setsCompaction():

@@ -12,12 +12,12 @@ import (
 // These are the numbers of fields that follow queue retention if a topic has, or a command alters, a setting of
 // LevelSafeguards. Only commands have an assignment.
 const (
-	settingsFields   = 3
+	settingsFields   = 4
 	assignmentFields = 1
 )
 
 func hasSettings(c wire.TopicConfig) bool {
-	return c.LogCompaction || c.SegmentMillis != 0 || c.KafkaSettings != ""
+	return c.LogCompaction || c.SegmentMillis != 0 || c.KafkaSettings != "" || c.StrictPartitioning
 }
 
 func (c *command) setsSettings() bool {
@@ -25,7 +25,7 @@ func (c *command) setsSettings() bool {
 		return hasSettings(c.create.Config) || c.create.Assignment != nil
 	}
 	r := c.alter
-	return r != nil && (r.LogCompaction != nil || r.SegmentMillis != nil || r.KafkaSettings != "" || r.Assignment != nil)
+	return r != nil && (r.LogCompaction != nil || r.SegmentMillis != nil || r.KafkaSettings != "" || r.StrictPartitioning != nil || r.Assignment != nil)
 }
 
 // encodeSettings writes queue retention and all fields after it.
@@ -40,6 +40,7 @@ func (c *command) encodeSettings(e *encoder) {
 	e.optionalFlag(c.alter.LogCompaction)
 	e.optional(c.alter.SegmentMillis)
 	e.str(c.alter.KafkaSettings)
+	e.optionalFlag(c.alter.StrictPartitioning)
 	e.assignment(c.alter.Assignment)
 }
 
@@ -52,17 +53,19 @@ func (c *command) decodeSettings(d *decoder) {
 	}
 	r := c.alter
 	r.QueueRetention, r.LogCompaction, r.SegmentMillis = d.optionalFlag(), d.optionalFlag(), d.optional()
-	r.KafkaSettings, r.Assignment = d.str(kafkasettings.MaxBytes), d.assignment()
+	r.KafkaSettings, r.StrictPartitioning, r.Assignment = d.str(kafkasettings.MaxBytes), d.optionalFlag(), d.assignment()
 }
 
 func (e *encoder) settings(c wire.TopicConfig) {
 	e.bool(c.LogCompaction)
 	e.uint(c.SegmentMillis)
 	e.str(c.KafkaSettings)
+	e.bool(c.StrictPartitioning)
 }
 
 func (d *decoder) settings(c *wire.TopicConfig) {
 	c.LogCompaction, c.SegmentMillis, c.KafkaSettings = d.bool(), d.uint(), d.str(kafkasettings.MaxBytes)
+	c.StrictPartitioning = d.bool()
 }
 
 // assignment writes the brokers of each partition, or an empty array for nil.

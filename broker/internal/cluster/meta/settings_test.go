@@ -89,6 +89,24 @@ func TestKeysAndFieldsOfATopicChangeTogether(t *testing.T) {
 	}
 }
 
+func TestStrictPartitioningIsStoredFromItsLevelOn(t *testing.T) {
+	strict := wire.TopicConfig{Compacted: true, StrictPartitioning: true}
+	old := avoiding(t, LevelPolicies)
+	_, err := old.CreateTopic(t.Context(), wire.CreateTopic{Name: "b", Partitions: 1, Replicas: 1, Config: strict})
+	require.ErrorContains(t, err, "need level 9")
+	_, err = old.AlterTopic(t.Context(), wire.AlterTopic{Name: "b", StrictPartitioning: new(true)})
+	require.ErrorContains(t, err, "need level 9")
+
+	s := avoiding(t, LevelSafeguards)
+	require.True(t, createWith(t, s, "b", strict).Config.StrictPartitioning)
+	for _, on := range []bool{false, true} {
+		topic, err := s.AlterTopic(t.Context(), wire.AlterTopic{Name: "b", StrictPartitioning: &on, KafkaSettings: "flush.ms"})
+		require.NoError(t, err)
+		require.Equal(t, on, topic.Config.StrictPartitioning)
+		requireSurvivesSnapshot(t, s.Image())
+	}
+}
+
 func TestCompactionIsRefusedForATopicWithAnotherUse(t *testing.T) {
 	s := avoiding(t, LevelSafeguards)
 	jobs := createWith(t, s, "jobs", wire.TopicConfig{})

@@ -27,7 +27,7 @@ const (
 	snapshotOpened   = 4 // has when producers were opened
 	snapshotGoverned = 5 // has identities, and who owns producers
 	snapshotPolicies = 6 // from LevelPolicies on: has compacted topics, Kafka's addresses and settings, the adopters of producers, strict mode and, at its end, subscriptions and sessions
-	snapshotSettings = 7 // from LevelSafeguards on: has log compaction, the segment age and Kafka's keys
+	snapshotSettings = 7 // from LevelSafeguards on: has log compaction, strict partitioning, the segment age and Kafka's keys
 	snapshotHeader   = len(snapshotMagic) + 1
 )
 

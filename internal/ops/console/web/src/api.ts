@@ -43,7 +43,7 @@ export interface Topic {
   name: string; partitions: number; replicas: number; retention_ms: number; retention_bytes: number; segment_bytes: number; queue_retention: boolean
   leaderless: number; degraded: number; records: number; bytes: number; records_in_s: number | null; bytes_in_s: number | null
   compacted: boolean; keys: number; key_bytes: number; compaction_lag_ms: number; tombstone_retention_ms: number
-  log_compaction: boolean; segment_ms: number; kafka_settings: string
+  log_compaction: boolean; strict_partitioning: boolean; segment_ms: number; kafka_settings: string
 }
 
 export interface Partition {
