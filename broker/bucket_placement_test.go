@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -107,6 +108,25 @@ func TestKeysAreFoundInAnyPartitionUnderLogCompaction(t *testing.T) {
 		require.Empty(x, x.readNative(client.StartAt(client.LatestPerKey())), "every copy is deleted")
 		require.NoError(x, x.native.Transact(x.ctx, put))
 		require.Equal(x, []string{"k=5"}, x.entries(b))
+	})
+}
+
+func TestDeletePrefixFindsKeysInAnyPartition(t *testing.T) {
+	runTableTest(t, 1, "cleanup.policy=compact", func(x *tableTest) {
+		_, err := x.native.Admin().AlterTopic(x.ctx, "records", client.TopicChange{Partitions: new(3)})
+		require.NoError(x, err)
+		records := []*kgo.Record{{Key: []byte("other"), Value: []byte("v")}}
+		for i := range int32(200) { // each key has two copies
+			records = append(records, &kgo.Record{Partition: i % 3, Key: fmt.Append(nil, "k", i/2), Value: []byte("v")})
+		}
+		require.NoError(x, x.client(kgo.RecordPartitioner(kgo.ManualPartitioner())).ProduceSync(x.ctx, records...).FirstErr())
+		b, err := x.native.Bucket(x.ctx, "records")
+		require.NoError(x, err)
+		deleted, err := b.DeletePrefix(x.ctx, "k")
+		require.NoError(x, err)
+		require.Equal(x, 100, deleted)
+		require.Equal(x, []string{"other=v"}, x.entries(b))
+		require.Len(x, x.readNative(client.StartAt(client.LatestPerKey())), 1, "every copy is deleted")
 	})
 }
 
