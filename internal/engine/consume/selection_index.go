@@ -116,7 +116,7 @@ func (s *selection) scanIndex(v *keyindex.View, from, until protocol.Offset) err
 	err := v.Records(from, until, func(r *keyindex.Record) bool {
 		wanted := s.wants(r.Offset, r.Value == nil, &r.Record)
 		if wanted && s.snapshot {
-			wanted, failed = v.IsCurrent(r)
+			wanted, failed = s.inSnapshot(v, r)
 		}
 		if failed != nil || !s.out.hasRoom() || wanted && !s.out.add(&batch.Header{Epoch: r.Epoch, AppendTime: r.AppendTime}, r.Offset, &r.Record) {
 			until = r.Offset
@@ -130,6 +130,15 @@ func (s *selection) scanIndex(v *keyindex.View, from, until protocol.Offset) err
 		s.scanned = until
 	}
 	return err
+}
+
+// inSnapshot reports whether a wanted record is among the latest values. A value that has ended is left out only below
+// Since, like a tombstone. From there on it may have to replace an older value that an earlier view gave the reader.
+func (s *selection) inSnapshot(v *keyindex.View, r *keyindex.Record) (bool, error) {
+	if r.Offset >= s.Since {
+		return v.IsLatest(r)
+	}
+	return v.IsCurrent(r)
 }
 
 // wants reports whether the stream receives a record of the index.

@@ -19,6 +19,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/testsize"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -65,6 +66,24 @@ func TestLatestDeliversCurrentValuesAndThenChanges(t *testing.T) {
 		p.Write(put("k3", "v"), tombstone("k3"))
 		for _, s := range streams {
 			require.Equal(t, []keyed{{2, "k1", "new"}, {5, "k3", "v"}, {6, "k3", ""}}, s.drain().got)
+		}
+	})
+}
+
+func TestEndedValueIsHiddenOnlyFromReadersWithoutAnOlderOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, p := newKeyBroker(t, consume.Config{}), consumetest.NewCompacted(keyindex.Config{})
+		p.Write(put("k", "old"))
+		p.Write(numbered("other", 50)...) // so that a filter leads to a lookup by key
+		brief := put("k", "brief")
+		brief.Headers = []batch.HeaderField{{Key: attr.TTL, Value: []byte("10")}}
+		at := p.Write(brief)
+		p.ConfirmTime(100)
+		p.Write(put("other", "v"))
+		for _, k := range []*wire.KeySelection{latest(), latest("k")} {
+			require.NotContains(t, b.open(p, selecting(openReader(), new(*k))).drain().keys(), "k")
+			require.NotContains(t, b.open(p, resuming(k, 1, at+1)).drain().keys(), "k")
+			require.Contains(t, b.open(p, resuming(k, 1, at)).drain().got, keyed{at, "k", "brief"})
 		}
 	})
 }

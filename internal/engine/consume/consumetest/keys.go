@@ -64,6 +64,21 @@ func (p *Partition) AgreedTime() int64 {
 	return p.time
 }
 
+// ConfirmTime is SetTime with a time on which the brokers agree, so that the next write ends the keys that are due.
+func (p *Partition) ConfirmTime(ms int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var b state.Builder
+	b.Reset(state.VersionSafeguards, p.st.Epoch, ms)
+	b.ConfirmTime()
+	c, err := state.Parse(b.Bytes())
+	if err != nil {
+		panic(err) // this package has built the command
+	}
+	p.time = ms
+	p.st.BeginOps(&c)
+}
+
 // LockHolders implements keyserver.Partition.
 func (p *Partition) LockHolders(keys state.KeySet) []state.LockHolder {
 	p.mu.Lock()
