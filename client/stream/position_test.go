@@ -202,3 +202,11 @@ func TestCheckpointWithoutBindingIsRead(t *testing.T) {
 		})
 	}
 }
+
+func TestStateTopicWithStrictPartitioningIsRefused(t *testing.T) {
+	simulate(t, func(r *rig) {
+		_, err := r.c.Admin().CreateBucket(r.Context(), r.cfg.StateTopic(), client.BucketSpec{Partitions: 2})
+		require.NoError(r, err)
+		require.ErrorContains(r, r.runFor(forward("out", nil)), "--strict-partitioning=false")
+	})
+}

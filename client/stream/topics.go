@@ -134,6 +134,9 @@ func (p *processor) stateTopic(ctx context.Context) (*wire.TopicInfo, error) {
 	if err == nil && (t.Config.RetentionMillis != 0 || t.Config.Partitioner != protocol.PartitionerFNV1a || t.Config.LogCompaction) {
 		err = fmt.Errorf("topic %q cannot hold state: it must be a bucket with no retention time and the default partitioner", t.Name)
 	}
+	if err == nil && t.Config.StrictPartitioning && len(t.Partitions) > 1 { // state is placed by its input partition
+		err = fmt.Errorf("topic %q cannot hold state: run trunkline topic alter %[1]s --strict-partitioning=false", t.Name)
+	}
 	return t, err
 }
 
