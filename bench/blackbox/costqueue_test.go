@@ -31,7 +31,7 @@ type workQueue struct {
 // newWorkQueue makes a queue whose open messages have failed once and wait for their next attempt.
 func newWorkQueue(b *testing.B, e *env, topic string, open int) *workQueue {
 	b.Helper()
-	ctx, c := deadline(b, 2*time.Minute), e.connect(b)
+	ctx, c := deadline(b, 2*time.Minute*time.Duration(1+open/state.MaxOpenJobs)), e.connect(b)
 	e.createTopic(b, topic, 1, 3)
 	w, err := c.Worker(b.Context(), topic, "work", client.StartAt(client.Earliest()), client.WithPrefetch(1000),
 		client.WithPolicy(client.JobPolicy{Ordered: true, MaxDelay: 2 * time.Hour}))
