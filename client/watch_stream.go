@@ -138,7 +138,8 @@ func (s *watchStream) run(ctx context.Context) {
 	defer g.schedule(s.partition)
 	s.atEnd, s.slow = false, false // so that nothing else moves its cursors
 	lost, atLimit := errors.Is(err, ErrOffsetOutOfRange), errors.Is(err, ErrLimitExceeded)
-	if len(s.cursors) > 1 && (lost || atLimit || errors.Is(err, ErrForbidden)) {
+	shared := len(s.cursors) > 1 || len(s.cursors) == 1 && s.weight < s.openedWeight // the cause may be a cursor that has left
+	if shared && (lost || atLimit || errors.Is(err, ErrForbidden)) {
 		g.bisect(s, atLimit)
 	}
 	for c := range s.cursors {
