@@ -32,6 +32,10 @@ func (c *call) kafkaOptions(identity string, opts ...kgo.Opt) []kgo.Opt {
 	if c.app != nil {
 		sockets = c.app.sockets
 	}
+	batchBytes := 60 << 10
+	if c.Int("size") > 0 { // As with Kafka, a producer must not join records beyond the default of max.message.bytes.
+		batchBytes = smallRecord
+	}
 	codec := c.Text("codec")
 	if c.Has("compressible") {
 		codec = cmp.Or(codec, "gzip")
@@ -39,7 +43,7 @@ func (c *call) kafkaOptions(identity string, opts ...kgo.Opt) []kgo.Opt {
 	opts = append(opts, kgo.SeedBrokers(c.endpoints(kafkaPort)...), kgo.Dialer(sockets.DialContext), kgo.ClientID(c.record.App),
 		kgo.MetadataMinAge(250*time.Millisecond), kgo.FetchMaxWait(time.Second), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ProducerBatchCompression(codecs[codec]), kgo.ProducerLinger(0), kgo.DisableClientMetrics(),
-		kgo.ProducerBatchMaxBytes(int32(max(60<<10, c.Int("compressible")+4<<10))),
+		kgo.ProducerBatchMaxBytes(int32(max(batchBytes, c.Int("compressible")+4<<10))),
 		kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(6*time.Second),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.TransactionTimeout(transactionTimeout))
 	opts = append(opts, kgo.RecordPartitioner(kgo.BasicConsistentPartitioner(c.partitioner)))
