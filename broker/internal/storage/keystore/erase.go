@@ -12,7 +12,7 @@ import (
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
-// snapshotCheck is how often an erasure looks whether the readers that it waits for have finished.
+// snapshotCheck is how often a reclaim looks whether the readers that it waits for have finished.
 const snapshotCheck = time.Second
 
 // eraser schedules erasures. An erasure is a reclaim that leaves no deleted value of a bucket in any file, however little
@@ -67,7 +67,7 @@ func (s *Store) erase(db *pebble.DB) {
 }
 
 // awaitSnapshots waits for the snapshots that are open now, and reports whether the store is still usable. Later ones
-// cannot keep what is deleted already, so overlapping readers do not prevent an erasure. The caller holds mu.
+// cannot keep what is deleted already, so overlapping readers do not prevent a reclaim. The caller holds mu.
 func (s *Store) awaitSnapshots() bool {
 	s.dropLatest()
 	older := slices.Collect(maps.Keys(s.snapshots))

@@ -57,3 +57,28 @@ func TestDeletedValueIsErased(t *testing.T) {
 		}
 	}
 }
+
+// The second deletion is compacted while a reader still needs its values.
+func TestOverlappingReadersDoNotPreventAReclaim(t *testing.T) {
+	for _, size := range []int{1000, 2 * separateBytes} {
+		synctest.Test(t, func(t *testing.T) {
+			mem, keys := storefs.NewMem(), 4<<20/size
+			w := newWriter(t, Config{FS: mem, Dir: testDir, Shared: NewShared(Options{EraseAfter: time.Hour})})
+			require.NoError(t, errors.Join(w.put(0, keys, size), w.checkpoint()))
+			reader, err := w.Snapshot()
+			require.NoError(t, errors.Join(err, w.put(1, keys/2, 0)))
+			for round := range 5 {
+				time.Sleep(time.Minute)
+				next, err := w.Snapshot()
+				if require.NoError(t, err); round == 0 {
+					require.NoError(t, w.put(keys/2, keys, 0))
+				}
+				require.NoError(t, errors.Join(reader.View(verify), w.put(0, 1, 1)))
+				reader.Release()
+				reader = next
+			}
+			require.NoError(t, w.checkpoint())
+			require.Less(t, diskBytes(t, mem), int64(1<<20), "values of %d bytes", size)
+		})
+	}
+}

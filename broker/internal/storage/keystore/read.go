@@ -140,7 +140,6 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 	snapshot, err := s.acquireLatest()
 	if err == nil {
 		s.releaseLocked()
-		s.reclaimer.held++
 	}
 	return snapshot, err
 }
@@ -158,6 +157,5 @@ func (n *Snapshot) View(read func(*keyindex.View) error) error {
 func (n *Snapshot) Release() {
 	n.s.mu.Lock()
 	defer n.s.mu.Unlock()
-	n.s.reclaimer.held--
 	n.s.unref(n)
 }

@@ -32,7 +32,6 @@ var errNoRoom = errors.New("keystore: the disk has no room for a compaction")
 type reclaimer struct {
 	timer    *time.Timer   // not nil from when a reclaim is scheduled until it has ended
 	took     time.Duration // by the last reclaim
-	held     int           // snapshots of slow readers, which keep deleted rows
 	finished atomic.Bool   // a reclaim has ended since the last checkpoint, or waits for the next
 
 	rewritesBlobs atomic.Bool
@@ -69,9 +68,9 @@ func (s *Store) reclaim() {
 	r := &s.reclaimer
 	if err == nil && r.eraser.due {
 		s.erase(db)
-	} else if err == nil && r.held == 0 {
+	} else if garbage := s.garbage.Load(); err == nil && s.awaitSnapshots() {
 		s.mu.Unlock()
-		began, garbage := time.Now(), s.garbage.Load()
+		began := time.Now()
 		if err := s.compactAll(db); err == nil {
 			s.garbage.Add(-max(0, garbage-1)) // an erasure must follow, even after a restart
 		} else if !errors.Is(err, errNoRoom) {

@@ -13,6 +13,5 @@ func (r snapshotReader) Snapshot() keyindex.Snapshot {
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
 	r.snapshot.refs++
-	r.s.reclaimer.held++
 	return r.snapshot
 }
