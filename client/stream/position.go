@@ -118,6 +118,10 @@ func (t *task) checkGap(ctx context.Context, cursor protocol.Offset) error {
 	if m != nil {
 		t.log.Warn("a seek has skipped records", "partition", t.partition, "from", m.Offset, "to", cursor)
 	}
+	if c.QueueRetention && start > next { // it does not stop, because the offsets may be those of an aborted transaction
+		t.log.Warn("a seek, a purge or a deleted subscription may have skipped records, which queue retention has removed",
+			"partition", t.partition, "from", next, "to", start)
+	}
 	return err
 }
 

@@ -2,8 +2,10 @@ package stream_test
 
 import (
 	"context"
+	"log"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -168,6 +170,24 @@ func TestRetentionPassesARunningProcessor(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		require.ErrorContains(r, stop(), "before they were processed")
 	})
+}
+
+func TestRecordsSkippedUnderQueueRetentionAreReported(t *testing.T) {
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	simulate(t, func(r *rig) {
+		r.fc.DeleteTopic("in")
+		_, err := r.c.Admin().CreateTopic(r.Context(), "in", client.TopicSpec{Partitions: 1, TopicConfig: client.TopicConfig{QueueRetention: true}})
+		require.NoError(r, err)
+		r.send(event("a", 0, "1"))
+		require.NoError(r, r.runFor(totals))
+		r.send(event("a", 0, "2"))
+		r.seek(1)
+		r.fc.Truncate("in", 0, 2)
+		require.NoError(r, r.runFor(totals))
+	})
+	require.Regexp(t, "skipped records.* from=1 to=2", logged.String())
 }
 
 func TestSeekBackRepeatsATransform(t *testing.T) {
