@@ -6,6 +6,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/keysnapshot"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -31,6 +32,7 @@ func (s *Stream) readSnapshot(current *keyindex.View, r *request) (rows int, err
 	}
 	s.response.Snapshots = true
 	switch {
+	case s.response.Code == protocol.CodeOverloaded && !r.Release: // the client asks for this page again
 	case err != nil || !s.response.More:
 		snapshot.Release()
 		delete(s.snapshots, r.Snapshot)
