@@ -81,15 +81,16 @@ type Watcher struct {
 	b       *Bucket
 	g       *watchGroup
 	filters []wire.KeyFilter
-	weight  int    // the text of the filters, and filterWeight for each
-	scope   uint64 // see hashScope
-	cursors []*watchCursor
+	weight  int             // the text of the filters, and filterWeight for each
+	scope   uint64          // see hashScope
+	known   int             // how many partitions the topic had at the start
 	wake    chan struct{}   // holds one; passed on while there are more events
 	ctx     context.Context // ends with the watcher, and its cause says why
 	cancel  context.CancelCauseFunc
 	done    chan struct{} // closed when the watcher has left its group
 
 	// The following are guarded by watchGroup.mu.
+	cursors      []*watchCursor
 	events       []bufferedEvent // see watchBufferBytes
 	resetDue     bool            // WatchReset precedes the events
 	catchingUp   int             // cursors that have not caught up
@@ -162,7 +163,7 @@ func (b *Bucket) newWatcher(ctx context.Context, cfg *consumeConfig) (*Watcher, 
 	if err := cfg.resolveKeys(t); err != nil {
 		return nil, err
 	}
-	w := &Watcher{b: b, filters: cfg.filters, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	w := &Watcher{b: b, filters: cfg.filters, known: len(t.Partitions), wake: make(chan struct{}, 1), done: make(chan struct{})}
 	for _, f := range w.filters {
 		w.weight += len(f.Text) + filterWeight
 	}
@@ -216,11 +217,39 @@ func (w *Watcher) start(ctx context.Context, nearest bool) error {
 
 func (w *Watcher) leaveAtEnd() {
 	defer close(w.done)
+	w.followPartitions()
 	<-w.ctx.Done()
 	w.g.mu.Lock()
 	w.fail(ErrClosed)
 	w.g.mu.Unlock()
 	w.g.leave()
+}
+
+// followPartitions extends the watcher to added partitions, until it ends or the topic cannot grow.
+func (w *Watcher) followPartitions() {
+	for n := w.known; n < len(w.b.seen) && w.ctx.Err() == nil; {
+		image, changed := w.b.c.cluster.Image()
+		for t, ok := image.TopicByID(w.b.topicID); ok && n < len(t.Partitions); n++ {
+			w.addPartition(protocol.Partition(n))
+		}
+		select {
+		case <-changed:
+		case <-w.ctx.Done():
+		}
+	}
+}
+
+// addPartition reports the values of a new partition. They delay WatchCaughtUp if that is still due.
+func (w *Watcher) addPartition(p protocol.Partition) {
+	w.g.mu.Lock()
+	defer w.g.mu.Unlock()
+	c := &watchCursor{w: w, partition: p, caughtUp: w.catchingUp == 0 || w.positioned != nil}
+	if !c.caughtUp {
+		w.catchingUp++
+	}
+	w.cursors = append(w.cursors, c)
+	w.g.place(c)
+	w.g.schedule(p)
 }
 
 // The following five methods are called with watchGroup.mu held.

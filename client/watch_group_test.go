@@ -200,3 +200,17 @@ func TestAForbiddenWatchEndsNoOther(t *testing.T) {
 		}
 	})
 }
+
+func TestWatchFollowsAddedPartitions(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, c, b := watchedBucket(t, 1, wire.TopicConfig{LogCompaction: true})
+		w, changes := watcherOf(t, b), watcherOf(t, b, client.ChangesOnly(), client.WithKeys(client.Key("a")))
+		expectEvents(t, w, "caught-up =")
+		fc.AddPartitions("t", 3)
+		time.Sleep(time.Second)
+		publishPairs(t, c, "a=1", "b=1", "c=1", "d=1")
+		expectEvents(t, w, "put a=1", "put b=1", "put c=1", "put d=1")
+		expectEvents(t, changes, "put a=1")
+		expectEvents(t, watcherOf(t, b, client.ResumeFrom(w.Position())), "caught-up =")
+	})
+}

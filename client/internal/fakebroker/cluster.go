@@ -355,6 +355,9 @@ func (c *Cluster) grow(t *topic, partitions int) {
 		tp := protocol.TopicPartition{Topic: t.id, Partition: protocol.Partition(i)}
 		t.parts = append(t.parts, newPartition(c, tp, ids[i%len(ids)]))
 	}
+	if t.config.Compacted {
+		t.configure(t.config)
+	}
 }
 
 // Configure replaces the settings of a topic without checking them, so it can stand for a broker of a later release.
