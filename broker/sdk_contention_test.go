@@ -133,3 +133,38 @@ func TestDeletePrefix(t *testing.T) {
 		require.Equal(t, []string{"0", "2", "3", "4"}, left)
 	})
 }
+
+func TestWritersThatCannotReserveFinishBesideAQueue(t *testing.T) {
+	withAccounts(t, func(ctx context.Context, t *testing.T, c *client.Client, b *client.Bucket) {
+		var stop atomic.Bool
+		var queue errgroup.Group
+		for range 6 {
+			queue.Go(func() (err error) {
+				for err == nil && !stop.Load() {
+					err = c.Transact(ctx, func(tx *client.Transaction) error {
+						defer time.Sleep(100 * time.Millisecond)
+						return lengthen(ctx, tx, b, 0)
+					}, client.WithTransactionAttempts(3))
+				}
+				return err
+			})
+		}
+		time.Sleep(time.Second)
+		publish := func(tx *client.Transaction) error {
+			return tx.Publish("accounts", client.Record{Key: []byte("0"), Value: []byte("x")})
+		}
+		require.NoError(t, c.Transact(ctx, publish))
+		require.NoError(t, c.Transact(ctx, func(tx *client.Transaction) error {
+			return errors.Join(publish(tx), lengthen(ctx, tx, b, 1), lengthen(ctx, tx, b, 2), lengthen(ctx, tx, b, 3), lengthen(ctx, tx, b, 4))
+		}))
+		for swaps := 0; swaps < 5; time.Sleep(10 * time.Millisecond) {
+			e, err := b.Get(ctx, "0")
+			require.NoError(t, err)
+			if _, err = b.Put(ctx, "0", nil, client.IfRevision(e.Revision)); err == nil {
+				swaps++
+			}
+		}
+		stop.Store(true)
+		require.NoError(t, queue.Wait())
+	})
+}

@@ -176,6 +176,7 @@ func (t *Transaction) add(p *Producer, r Record) error {
 			t.keyPartition = receipt.Partition
 		}
 		t.keys = append(t.keys, transactionKey{p.topicID, string(r.Key)})
+		t.reservation.usePublished(protocol.TopicPartition{Topic: part.Topic, Partition: part.Partition}, r.Key)
 	}
 	t.class = min(t.class, t.c.notices.Class(r.priority()))
 	if part.open == nil {
@@ -344,7 +345,7 @@ func (t *Transaction) finish() ([]wire.TransactionPart, error) {
 		if err := p.seal(); err != nil {
 			return nil, err
 		}
-		p.Reservation = t.reservation.id
+		p.Reservation = t.reservation.idIn(protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition})
 		parts[i] = p.TransactionPart
 	}
 	return parts, nil

@@ -69,7 +69,7 @@ func (c *Client) Transact(ctx context.Context, fn func(*Transaction) error, opts
 	for _, o := range opts {
 		o(&cfg)
 	}
-	r := &reservation{began: time.Now()}
+	r := &reservation{began: time.Now(), willQueue: cfg.attempts != 1}
 	defer r.release(nil)
 	for attempt, backoff := 1, firstTransactionBackoff; ; attempt, backoff = attempt+1, min(2*backoff, maxTransactionBackoff) {
 		t, began := newTransaction(ctx, c, r), time.Now()

@@ -37,6 +37,26 @@ type reservation struct {
 	used  map[protocol.TopicPartition]usedKeys // by any run, since the next may use the same keys
 	id    uint64
 	held  []protocol.TopicPartition
+
+	willQueue bool // it has not asked for its keys yet, but will after a conflict
+}
+
+// idIn returns wire.TransactionPart.Reservation for a partition.
+func (r *reservation) idIn(tp protocol.TopicPartition) uint64 {
+	switch {
+	case r.willQueue && r.used[tp].bucket != nil:
+		return 1 // any ID that names no reservation
+	case slices.Contains(r.held, tp):
+		return r.id
+	}
+	return 0
+}
+
+// usePublished is use for a record of Transaction.Publish. It can be reserved only through the Bucket of another key.
+func (r *reservation) usePublished(tp protocol.TopicPartition, key []byte) {
+	if used, ok := r.used[tp]; ok {
+		used.keys[string(key)] = true
+	}
 }
 
 func (r *reservation) use(b *Bucket, p protocol.Partition, key string, write bool) {
@@ -53,7 +73,7 @@ func (r *reservation) use(b *Bucket, p protocol.Partition, key string, write boo
 // acquire reserves the keys for a function that has taken a given time. All clients take the partitions in the same
 // order, so they cannot deadlock.
 func (r *reservation) acquire(ctx context.Context, took time.Duration) {
-	r.id = 1 + rand.Uint64N(math.MaxUint64)
+	r.id, r.willQueue = 1+rand.Uint64N(math.MaxUint64), false
 	for _, tp := range slices.SortedFunc(maps.Keys(r.used), func(a, b protocol.TopicPartition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	}) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -66,13 +67,15 @@ func (q *Queue) AdmitWrite(ctx context.Context, p Partition, b []byte) (release 
 	if last := q.lastUse.Load(); last == 0 || time.Since(time.UnixMilli(last)) > idleAfter {
 		return func() {}
 	}
-	keys := state.KeySet{}
+	keys, conditional := state.KeySet{}, false
 	for _, w := range keyindex.DecodeLog(b) {
-		keys[keyindex.HashKey(w.Key)] = true
+		keys[keyindex.HashKey(w.Key)], conditional = true, conditional || w.Conditional
 	}
 	q.mu.Lock()
 	t := q.enqueue(keys, time.Time{})
-	q.tryGrant(t)
+	if q.tryGrant(t); conditional && !wait.IsClosed(t.granted) && q.overtake(keys) {
+		q.grant(t)
+	}
 	q.mu.Unlock()
 	select {
 	case <-t.granted:
@@ -102,17 +105,38 @@ func (q *Queue) AdmitPrepare(o state.Op) (release func(), err error) {
 	}
 	defer q.remove(own)
 	keys[allKeys] = false
+	contended := false
 	for key, write := range keys {
 		mayWrite, mayRead := reserved[key]
 		switch l := q.locks[key]; {
 		case l == nil, reserved[allKeys], mayWrite, mayRead && (!write || l.readers.granted == 1):
 		case l.writers.any(), write && l.readers.any():
-			return nil, protocol.Errorf(protocol.CodeTransactionConflict, "another writer is using or awaiting one of the keys")
+			contended = true
 		}
+	}
+	if contended && (id != 0 || !q.overtake(keys)) {
+		return nil, protocol.Errorf(protocol.CodeTransactionConflict, "another writer is using or awaiting one of the keys")
 	}
 	t := q.enqueue(keys, time.Time{})
 	q.grant(t)
 	return func() { q.release(t) }, nil
+}
+
+// overtake reports whether a writer that cannot reserve its keys may go before the transactions that are running with
+// them, and if so records that. It may unless one of those is old enough to have been overtaken before. The caller holds q.mu.
+func (q *Queue) overtake(keys state.KeySet) (may bool) {
+	for _, t := range q.reservations {
+		if t.expiry == nil || !t.conflicts(keys) {
+			continue
+		}
+		if may = t.since.After(q.overtaken); !may {
+			return false
+		}
+	}
+	if may {
+		q.overtaken = time.Now()
+	}
+	return may
 }
 
 // Reservation is a client's request for the keys of a transaction.

@@ -7,6 +7,8 @@
 //   - A plain write waits for the transactions that have its keys now, and precedes all others.
 //   - A transaction that has lost a conflict reserves its keys before it reads them again. The oldest goes first.
 //   - A prepare never waits, since it may hold locks in other partitions. It fails if others have or await its keys.
+//   - A conditional write, or a prepare whose client cannot reserve, would lose for as long as the queue is not empty. It
+//     may therefore overtake a reservation, which happens at most once to each transaction.
 //
 // Clients reserve in the order of the partitions, so they cannot deadlock. The queue is only in memory, and correctness
 // never depends on it. Every wait and every reservation has a time limit, and callers bound their number.

@@ -22,6 +22,7 @@ type Queue struct {
 	locks        map[uint64]*lock
 	reservations map[uint64]*ticket // by the client's ID
 	tickets      uint64
+	overtaken    time.Time // when overtake last let a writer pass
 }
 
 // ticket is a claim to some keys, which is granted for all of them at once.
@@ -34,6 +35,15 @@ type ticket struct {
 
 	reservation uint64 // 0 unless it is one
 	expiry      *time.Timer
+}
+
+func (t *ticket) conflicts(keys state.KeySet) bool {
+	for key, write := range t.keys {
+		if other, shared := keys[key]; shared && (write || other) {
+			return true
+		}
+	}
+	return false
 }
 
 func compareTickets(a, b *ticket) int {
