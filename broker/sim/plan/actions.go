@@ -88,7 +88,7 @@ var actions = []action{
 
 	{"transactions", 8, "transact" + onAny + " key=$key also?=$log,queue,bucket,table read? before-expiry?=0s|1ms|50ms hold?=10ms|2s " +
 		"count?=2|10 abort?"},
-	{"transactions", 2, "contend app=$app topic=$bucket key=$key also?=$log,queue,bucket,table callers=3|6 read hold=10ms|200ms &"},
+	{"transactions", 2, "contend" + onAny + " key=$key also?=$log,queue,bucket,table callers=3|6 read hold=10ms|200ms &"},
 
 	{"streams", 4, "count" + onAny + running + " &"},
 	{"streams", 2, "window" + onLog + running + " &"},
