@@ -131,7 +131,8 @@ func (pr *Producer) Check(b []byte) (CheckedBatch, error) {
 		return CheckedBatch{}, protocol.Errorf(protocol.CodeUnsupported, "a batch in the Kafka format can be published only through the Kafka listener")
 	}
 	// The largest record is at least as long as the mean. This test needs no decompression, and is exact for one record.
-	if n := h.Unpacked(b) / uint64(h.Count); n > uint64(cfg.MaxRecordBytes)+recordOverhead {
+	// A broker's dead letter or forward is exempt: its original may be a larger Kafka record, and it would be resent for ever.
+	if n := h.Unpacked(b) / uint64(h.Count); n > uint64(cfg.MaxRecordBytes)+recordOverhead && !pr.id.Internal() {
 		return CheckedBatch{}, protocol.Errorf(protocol.CodeRecordTooLarge, "a record of %d bytes or more, at most %d are allowed", n, cfg.MaxRecordBytes)
 	}
 	if h.Producer != pr.id || h.ProducerEpoch != pr.epoch {
