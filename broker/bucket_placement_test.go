@@ -126,7 +126,7 @@ func TestDeletePrefixFindsKeysInAnyPartition(t *testing.T) {
 		require.NoError(x, err)
 		require.Equal(x, 100, deleted)
 		require.Equal(x, []string{"other=v"}, x.entries(b))
-		require.Len(x, x.readNative(client.StartAt(client.LatestPerKey())), 1, "every copy is deleted")
+		require.Equal(x, "0:other=v", x.readNative(client.StartAt(client.LatestPerKey())), "every copy is deleted")
 	})
 }
 
