@@ -29,7 +29,7 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	}
 	vetsHeaders := v.checksTopics || v.priorities != access.Unrestricted
 	// batch.FromKafka has set the time of a Kafka batch. Records that brokers pass on, such as dead letters, keep theirs.
-	setsTime := config.LogAppendTime && !h.Kafka && !pr.id.Internal()
+	setsTime := config.LogAppendTime && !h.Kafka && !pr.ofBroker()
 	checksRecords := config.Compacted || pr.limit != nil || pr.isConditionalStream()
 	if !checksRecords && !vetsHeaders && !setsTime {
 		return b, nil

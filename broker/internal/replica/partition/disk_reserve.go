@@ -51,9 +51,9 @@ func (p *Partition) checkDisk(b []byte) error {
 // takeReserve reports whether every record of a batch helps to free space, and the reserve has room for them.
 func (p *Partition) takeReserve(b []byte) bool {
 	h, err := batch.ParseHeader(b)
-	compacted := p.keys.Load() != nil
+	compacted, ofBroker := p.keys.Load() != nil, h.Producer.Internal() && h.ProducerEpoch != protocol.IdempotencyEpoch
 	// A flood of refused publishes must be cheap, so only a batch that may qualify is decompressed.
-	if err != nil || !compacted && (h.Kafka || h.Compression != batch.None && !h.Producer.Internal()) {
+	if err != nil || !compacted && (h.Kafka || h.Compression != batch.None && !ofBroker) {
 		return false
 	}
 	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
@@ -61,7 +61,7 @@ func (p *Partition) takeReserve(b []byte) bool {
 		return false
 	}
 	for r, ok := it.Next(); ok; r, ok = it.Next() {
-		if compacted && r.Value != nil || !compacted && !isOutput(&r, h.Producer) {
+		if compacted && r.Value != nil || !compacted && !isOutput(&r, ofBroker) {
 			return false
 		}
 	}
@@ -74,10 +74,10 @@ func (p *Partition) takeReserve(b []byte) bool {
 
 // isOutput reports whether a record is a broker's receipt, dead letter or forward, or clears a retained message. The
 // producer alone does not tell, because brokers also publish audit records and the messages of MQTT clients.
-func isOutput(r *batch.Record, producer protocol.ProducerID) bool {
+func isOutput(r *batch.Record, ofBroker bool) bool {
 	for _, h := range r.Headers {
 		finishes := h.Key == attr.OriginTopic || h.Key == attr.Forwarded
-		if finishes && producer.Internal() || h.Key == attr.Retain && len(r.Value) == 0 {
+		if finishes && ofBroker || h.Key == attr.Retain && len(r.Value) == 0 {
 			return true
 		}
 	}
