@@ -77,7 +77,10 @@ func (o watchOption) applyWatch(c *consumeConfig) { o(c) }
 func ChangesOnly() WatchOption { return watchOption(func(c *consumeConfig) { c.start = Latest() }) }
 
 // Watcher follows the keys of a bucket. Events are in order only if a single goroutine receives them.
-type Watcher struct {
+type Watcher struct{ *watcherState }
+
+// watcherState is behind a pointer, because programs may rely on Watcher being a comparable type.
+type watcherState struct {
 	b       *Bucket
 	g       *watchGroup
 	filters []wire.KeyFilter
@@ -163,7 +166,7 @@ func (b *Bucket) newWatcher(ctx context.Context, cfg *consumeConfig) (*Watcher, 
 	if err := cfg.resolveKeys(t); err != nil {
 		return nil, err
 	}
-	w := &Watcher{b: b, filters: cfg.filters, known: len(t.Partitions), wake: make(chan struct{}, 1), done: make(chan struct{})}
+	w := &Watcher{&watcherState{b: b, filters: cfg.filters, known: len(t.Partitions), wake: make(chan struct{}, 1), done: make(chan struct{})}}
 	for _, f := range w.filters {
 		w.weight += len(f.Text) + filterWeight
 	}
