@@ -37,6 +37,7 @@ type conn struct {
 	keepAlive time.Duration // the longest silence; 0 means no limit
 	maxPacket int           // that the client accepts
 	explain   bool          // acknowledgements may have a reason string
+	bridge    bool          // the client is a broker, whose subscriptions imply No Local and Retain As Published
 
 	// Only the reader uses the following fields.
 	in         input

@@ -37,7 +37,7 @@ func TestRefusedLogins(t *testing.T) {
 			sent    []byte
 			code    packet.Code
 		}{
-			"MQTT 3.1":          {v3, []byte("\x10\x0f\x00\x06MQIsdp\x03\x02\x00\x00\x00\x01c"), packet.UnsupportedVersion},
+			"MQTT 3.0":          {v3, []byte("\x10\x0f\x00\x06MQIsdp\x02\x02\x00\x00\x00\x01c"), packet.UnsupportedVersion},
 			"level 6":           {v3, connectPacket(6, packet.Login{}), packet.UnsupportedVersion},
 			"another protocol":  {v3, []byte("\x10\x07\x00\x04AMQP\x04"), silence},
 			"no CONNECT":        {v3, []byte("\xc0\x00"), silence},
@@ -220,7 +220,7 @@ func TestWebSocket(t *testing.T) {
 		}
 		_, status := dial("https://other.example", "mqtt")
 		require.Equal(t, http.StatusForbidden, status)
-		_, status = dial("", "mqttv3.1")
+		_, status = dial("", "stomp")
 		require.Equal(t, http.StatusBadRequest, status)
 
 		ws, _ := dial("https://broker", "other", "mqtt")

@@ -1,4 +1,4 @@
-// Package mqtt serves MQTT 3.1.1 and 5 over TCP, TLS, WebSocket and QUIC. It only translates packets into calls of
+// Package mqtt serves MQTT 3.1, 3.1.1 and 5 over TCP, TLS, WebSocket and QUIC. It only translates packets into calls of
 // [backend.Session], which keeps all state and makes every decision about rights, quotas and the audit. A [Mapping]
 // translates topic names into topics and keys.
 //

@@ -142,6 +142,7 @@ func (c *conn) readConnect() (*packet.Packet, error) {
 func (c *conn) negotiate(p *packet.Packet) (o backend.SessionOptions, announced packet.Properties, err error) {
 	s, l, asked := c.server, p.Login, p.Properties
 	c.keepAlive = time.Duration(l.KeepAlive) * time.Second * 3 / 2
+	c.bridge = l.Bridge
 	c.maxPacket = int(min(asked.Number(packet.MaximumPacketSize, packet.MaxLength), packet.MaxLength))
 	c.explain = c.version == packet.V5 && asked.Number(packet.RequestProblemInfo, 1) == 1
 	c.delivered.limit = int(min(asked.Number(packet.TopicAliasMaximum, 0), maxAliases))
@@ -154,6 +155,8 @@ func (c *conn) negotiate(p *packet.Packet) (o backend.SessionOptions, announced 
 		return o, nil, packet.Errorf(packet.ClientIDInvalid, "a client ID has at most %d bytes", backend.MaxSessionIDBytes)
 	case len(l.ClientID) > 0:
 		c.id = bytes.Clone(l.ClientID)
+	case c.version == packet.V31:
+		return o, nil, packet.Errorf(packet.ClientIDInvalid, "MQTT 3.1 needs a client ID")
 	case c.version == packet.V311 && !l.Clean:
 		return o, nil, packet.Errorf(packet.ClientIDInvalid, "a persistent session needs a client ID")
 	default:
@@ -163,7 +166,7 @@ func (c *conn) negotiate(p *packet.Packet) (o backend.SessionOptions, announced 
 	if asked.Find(packet.AuthenticationMethod) != nil {
 		return o, nil, packet.Errorf(packet.BadAuthenticationMethod, "no authentication method is supported: send a token as the password")
 	}
-	if c.expiry = asked.Number(packet.SessionExpiry, 0); c.expiry > s.maxExpiry || c.version == packet.V311 && !l.Clean {
+	if c.expiry = asked.Number(packet.SessionExpiry, 0); c.expiry > s.maxExpiry || c.version != packet.V5 && !l.Clean {
 		c.expiry = s.maxExpiry
 		announced = append(announced, packet.Property{ID: packet.SessionExpiry, Number: c.expiry})
 	}

@@ -27,6 +27,9 @@ const (
 	frameBufferBytes = 512
 )
 
+// subprotocols adds the name that clients of MQTT 3.1 offer.
+var subprotocols = []string{subprotocol, "mqttv3.1"}
+
 // webSocket is a stream of the bytes of binary messages, whose boundaries mean nothing.
 type webSocket struct {
 	conn    *websocket.Conn
@@ -92,7 +95,7 @@ func (c *conn) upgrade(stream io.ReadWriter, secure bool) (*webSocket, error) {
 		err = fmt.Errorf("this port serves only WebSocket clients that offer the subprotocol %s", subprotocol)
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	default:
-		ws, err = websocket.Accept(w, r, &websocket.AcceptOptions{Subprotocols: []string{subprotocol}, InsecureSkipVerify: true})
+		ws, err = websocket.Accept(w, r, &websocket.AcceptOptions{Subprotocols: subprotocols, InsecureSkipVerify: true})
 	}
 	if flushed := w.buffers.Flush(); err != nil {
 		return nil, failf(reasonWebSocket, "%.400s", err.Error())
@@ -106,7 +109,7 @@ func (c *conn) upgrade(stream io.ReadWriter, secure bool) (*webSocket, error) {
 
 func offersSubprotocol(r *http.Request) bool {
 	offered := strings.Split(strings.Join(r.Header.Values("Sec-WebSocket-Protocol"), ","), ",")
-	return slices.ContainsFunc(offered, func(name string) bool { return strings.TrimSpace(name) == subprotocol })
+	return slices.ContainsFunc(offered, func(name string) bool { return slices.Contains(subprotocols, strings.TrimSpace(name)) })
 }
 
 // allowsOrigin reports whether a page may connect. A browser lets any page open a WebSocket, and lends it the user's place

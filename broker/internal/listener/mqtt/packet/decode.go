@@ -1,9 +1,6 @@
 package packet
 
-import (
-	"bytes"
-	"encoding/binary"
-)
+import "encoding/binary"
 
 // Header is the fixed header of a packet.
 type Header struct {
@@ -13,13 +10,13 @@ type Header struct {
 	Length int // of the body that follows it
 }
 
-// ParseHeader parses the header with which b begins. It refuses a bad one as early as it can.
+// ParseHeader parses the header with which b begins. It refuses what no version allows as early as it can.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) == 0 {
 		return Header{}, nil
 	}
 	h := Header{Type: Type(b[0] >> 4), flags: b[0] & 15}
-	if h.Type == will || h.Type != Publish && h.flags != h.Type.flags() {
+	if h.Type == will || h.Type == Connect && h.flags != 0 {
 		return Header{}, Errorf(MalformedPacket, "no packet begins with %#x", b[0])
 	}
 	length, n := parseVarint(b[1:])
@@ -52,14 +49,23 @@ const VersionBytes = 9
 // client speaks another version of MQTT.
 func ParseVersion(b []byte) (Version, error) {
 	d := decoder{rest: b}
-	name, v := string(d.binary()), Version(d.byte())
+	name, v, _ := d.protocol()
 	switch {
-	case d.err != nil || name != "MQTT" && name != "MQIsdp":
+	case d.err != nil || name != V5.protocolName() && name != V31.protocolName():
 		return 0, Errorf(MalformedPacket, "the client does not speak MQTT")
-	case name != "MQTT" || v != V311 && v != V5:
-		return 0, Errorf(UnsupportedVersion, "the client speaks %s at level %d, but only MQTT 3.1.1 and 5 are supported", name, v)
+	case v < V31 || v > V5 || name != v.protocolName():
+		return 0, Errorf(UnsupportedVersion, "the client speaks %s at level %d, but only MQTT 3.1, 3.1.1 and 5 are supported", name, v)
 	}
 	return v, nil
+}
+
+// protocol reads the protocol name and level of a CONNECT.
+func (d *decoder) protocol() (name string, v Version, bridge bool) {
+	name, v = string(d.binary()), Version(d.byte())
+	if v == V31|bridgeBit || v == V311|bridgeBit {
+		return name, v &^ bridgeBit, true
+	}
+	return name, v, false
 }
 
 // Decode replaces p with the packet that has a header and a body. An error is an *Error.
@@ -68,6 +74,9 @@ func (p *Packet) Decode(h Header, body []byte, v Version) error {
 	d := decoder{rest: body, version: v}
 	if v == V5 && h.Size != 1+varintSize(h.Length) { // version 3.1.1 does not demand the shortest form
 		d.fail(MalformedPacket, "the length of the packet is not in its shortest form")
+	}
+	if v != V31 && h.Type != Publish && h.flags != h.Type.flags() { // version 3.1 sets DUP on any packet that it repeats
+		d.fail(MalformedPacket, "%s cannot have the flags %#x", h.Type, h.flags)
 	}
 	switch h.Type {
 	case Connect:
@@ -85,7 +94,7 @@ func (p *Packet) Decode(h Header, body []byte, v Version) error {
 		d.results(p)
 	case Disconnect, Auth:
 		if d.outcome(p); h.Type == Auth && v != V5 {
-			d.fail(MalformedPacket, "MQTT 3.1.1 has no AUTH")
+			d.fail(MalformedPacket, "only MQTT 5 has AUTH")
 		}
 	}
 	if len(d.rest) > 0 {
@@ -191,16 +200,22 @@ const (
 )
 
 func (d *decoder) connect(p *Packet) {
-	if name, v := d.binary(), Version(d.byte()); !bytes.Equal(name, protocolName) || v != d.version {
+	name, v, bridge := d.protocol()
+	if v != d.version || name != v.protocolName() {
 		d.fail(ProtocolError, "CONNECT names another protocol or version")
 	}
 	flags := d.byte()
+	if v == V31 { // which ignores the flags that have no meaning
+		if flags &^= flagReserved; flags&flagWill == 0 {
+			flags &^= 3<<willQoSShift | flagWillRetain
+		}
+	}
 	m := Message{QoS: flags >> willQoSShift & 3, Retain: flags&flagWillRetain != 0}
 	if flags&flagReserved != 0 || m.QoS == 3 || flags&flagWill == 0 && (m.QoS > 0 || m.Retain) ||
 		d.version != V5 && flags&(flagUserName|flagPassword) == flagPassword {
 		d.fail(MalformedPacket, "CONNECT cannot have the flags %#x", flags)
 	}
-	l := &Login{Clean: flags&flagClean != 0, KeepAlive: d.uint16()}
+	l := &Login{Clean: flags&flagClean != 0, Bridge: bridge, KeepAlive: d.uint16()}
 	p.Login, p.Properties, l.ClientID = l, d.properties(Connect), d.text()
 	if flags&flagWill != 0 {
 		l.Will = &Will{Message: m, Properties: d.properties(will)}
@@ -208,16 +223,20 @@ func (d *decoder) connect(p *Packet) {
 			d.fail(TopicNameInvalid, "the topic of the will is empty or has a wildcard")
 		}
 	}
-	if flags&flagUserName != 0 {
+	// In version 3.1 the length of the packet takes precedence over these two flags.
+	if flags&flagUserName != 0 && (v != V31 || len(d.rest) > 0) {
 		l.UserName = d.text()
 	}
-	if flags&flagPassword != 0 {
+	if flags&flagPassword != 0 && (v != V31 || len(d.rest) > 0) {
 		l.Password = d.binary()
 	}
 }
 
 func (d *decoder) connAck(p *Packet) {
 	flags := d.byte()
+	if d.version == V31 { // which does not use the byte
+		flags = 0
+	}
 	if d.version == V5 {
 		p.Code, p.Properties = d.code(ConnAck), d.properties(ConnAck)
 	} else if c := int(d.byte()); c < len(returnCodes) {
@@ -239,7 +258,7 @@ const (
 
 func (d *decoder) publish(p *Packet, flags byte) {
 	p.Retain, p.QoS, p.Duplicate = flags&flagRetain != 0, flags>>qosShift&3, flags&flagDuplicate != 0
-	if p.QoS == 3 || p.QoS == 0 && p.Duplicate {
+	if p.QoS == 3 || p.QoS == 0 && p.Duplicate && d.version != V31 {
 		d.fail(MalformedPacket, "PUBLISH cannot have the flags %#x", flags)
 	}
 	if p.Topic = d.text(); p.QoS > 0 {

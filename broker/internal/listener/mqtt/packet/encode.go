@@ -5,8 +5,6 @@ import (
 	"slices"
 )
 
-var protocolName = []byte("MQTT")
-
 // Append appends the encoded packet to b. Its codes must fit its type and the version, except that version 3.1.1 omits
 // those that it has no place for, and has one code for all failures in a SUBACK.
 func (p *Packet) Append(b []byte, v Version) []byte {
@@ -59,7 +57,7 @@ func (p *Packet) appendBody(b []byte, v Version) []byte {
 		if v != V5 {
 			code = byte(slices.Index(returnCodes, p.Code))
 		}
-		return p.Properties.append(append(b, flag(p.SessionPresent, 1), code), v)
+		return p.Properties.append(append(b, flag(p.SessionPresent && v != V31, 1), code), v)
 	case PubAck, PubRec, PubRel, PubComp:
 		return p.appendOutcome(binary.BigEndian.AppendUint16(b, p.ID), v)
 	case Disconnect, Auth:
@@ -97,7 +95,8 @@ func (p *Packet) appendConnect(b []byte, v Version) []byte {
 	if w := l.Will; w != nil {
 		flags |= flagWill | w.QoS<<willQoSShift | flag(w.Retain, flagWillRetain)
 	}
-	b = binary.BigEndian.AppendUint16(append(appendData(b, protocolName), byte(v), flags), l.KeepAlive)
+	b = append(appendData(b, []byte(v.protocolName())), byte(v)|flag(l.Bridge && v != V5, bridgeBit), flags)
+	b = binary.BigEndian.AppendUint16(b, l.KeepAlive)
 	b = appendData(p.Properties.append(b, v), l.ClientID)
 	if w := l.Will; w != nil {
 		b = appendData(appendData(w.Properties.append(b, v), w.Topic), w.Payload)

@@ -1,8 +1,9 @@
-// Package packet encodes and decodes the control packets of MQTT 3.1.1 and 5, in both directions.
+// Package packet encodes and decodes the control packets of MQTT 3.1, 3.1.1 and 5, in both directions.
 //
 // The decoder refuses every packet that the specifications forbid regardless of the state of the connection. A decoded
 // packet aliases its bytes, and takes at most MaxProperties properties and MaxFilters filters of further memory. The
-// encoder trusts its caller. In version 3.1.1 it omits what only version 5 has.
+// encoder trusts its caller. It omits what the version does not have. What this package says of version 3.1.1 also holds
+// for 3.1, unless it names a difference.
 //
 // The package does no I/O.
 package packet
@@ -17,9 +18,21 @@ type Version uint8
 
 // The supported versions.
 const (
+	V31  Version = 3
 	V311 Version = 4
 	V5   Version = 5
 )
+
+// bridgeBit is set in the protocol level by a bridge of Mosquitto that speaks version 3.1 or 3.1.1.
+const bridgeBit = 0x80
+
+// protocolName returns the name with which a CONNECT of the version begins.
+func (v Version) protocolName() string {
+	if v == V31 {
+		return "MQIsdp"
+	}
+	return "MQTT"
+}
 
 // Type is the type of a packet.
 type Type uint8
@@ -114,6 +127,7 @@ type Message struct {
 type Login struct {
 	ClientID           []byte
 	Clean              bool
+	Bridge             bool   // the client is another broker; version 5 has subscription options instead
 	KeepAlive          uint16 // seconds
 	UserName, Password []byte // nil if absent
 	Will               *Will

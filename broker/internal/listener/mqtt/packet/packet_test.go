@@ -30,7 +30,25 @@ func unhex(t testing.TB, text string) []byte {
 	return append(appendVarint(b[:1:1], len(b)-1), b[1:]...)
 }
 
-const connect5, connect311 = "10 00044d515454 05 ", "10 00044d515454 04 "
+const connect5, connect311, connect31 = "10 00044d515454 05 ", "10 00044d515454 04 ", "10 00064d5149736470 03 "
+
+var versions = []Version{V31, V311, V5}
+
+func TestVersion31IsLenient(t *testing.T) {
+	for sent, meant := range map[string]string{
+		"6a 0001":                           "62 0001",
+		"8a 0001 000161 01":                 "82 0001 000161 01",
+		"aa 0001 000161":                    "a2 0001 000161",
+		connect31 + "2b 0000 000161":        connect31 + "02 0000 000161",
+		connect31 + "c2 0000 000161":        connect31 + "02 0000 000161",
+		connect31 + "c2 0000 000161 000162": connect31 + "82 0000 000161 000162",
+	} {
+		p, err := decode(unhex(t, sent), V31)
+		require.NoError(t, err, sent)
+		require.Equal(t, unhex(t, meant), p.Append(nil, V31), sent)
+	}
+	require.Equal(t, unhex(t, "20 00 00"), (&Packet{Type: ConnAck, SessionPresent: true}).Append(nil, V31))
+}
 
 func TestKnownEncodings(t *testing.T) {
 	a, b := []byte("a"), []byte("b")
@@ -45,8 +63,10 @@ func TestKnownEncodings(t *testing.T) {
 		connect5 + "40 0000 05 110000000a 000161 000162": {V5, Packet{
 			Type: Connect, Login: &Login{ClientID: a, Password: b}, Properties: Properties{{ID: SessionExpiry, Number: 10}},
 		}},
-		"20 00 05":    {V311, Packet{Type: ConnAck, Code: NotAuthorised}},
-		"20 01 00 00": {V5, Packet{Type: ConnAck, SessionPresent: true}},
+		"10 00044d515454 84 00 0000 000161":     {V311, Packet{Type: Connect, Login: &Login{ClientID: a, Bridge: true}}},
+		"10 00064d5149736470 83 00 0000 000161": {V31, Packet{Type: Connect, Login: &Login{ClientID: a, Bridge: true}}},
+		"20 00 05":                              {V311, Packet{Type: ConnAck, Code: NotAuthorised}},
+		"20 01 00 00":                           {V5, Packet{Type: ConnAck, SessionPresent: true}},
 		"3d 000161 0102 0a 0b8001 26000161000162 62": {V5, Packet{
 			Type: Publish, ID: 258, Duplicate: true, Message: Message{Topic: a, Payload: b, QoS: 2, Retain: true},
 			Properties: Properties{{ID: SubscriptionIdentifier, Number: 128}, {ID: UserProperty, Name: a, Data: b}},
@@ -166,11 +186,11 @@ func (g generator) properties(of Type) (ps Properties) {
 }
 
 func (g generator) packet() Packet {
-	t, id := Type(1+g.IntN(int(Disconnect)+int(g.version-V311))), uint16(1+g.IntN(1<<16-1))
+	t, id := Type(1+g.IntN(int(Disconnect)+int(flag(g.version == V5, 1)))), uint16(1+g.IntN(1<<16-1))
 	p := Packet{Type: t, Properties: g.properties(t)}
 	switch t {
 	case Connect:
-		if p.Login = (&Login{ClientID: g.text(), Clean: g.flag(), KeepAlive: id}); g.flag() {
+		if p.Login = (&Login{ClientID: g.text(), Clean: g.flag(), Bridge: g.version != V5 && g.flag(), KeepAlive: id}); g.flag() {
 			p.Login.UserName, p.Login.Password = g.text(), []byte{}
 		}
 		if g.flag() {
@@ -178,7 +198,7 @@ func (g generator) packet() Packet {
 		}
 	case ConnAck, Disconnect, Auth:
 		p.Code = g.code(t)
-		p.SessionPresent = t == ConnAck && p.Code == Success && g.flag()
+		p.SessionPresent = t == ConnAck && p.Code == Success && g.version != V31 && g.flag()
 	case Publish:
 		if p.Message = g.message(); p.QoS > 0 {
 			p.ID, p.Duplicate = id, g.flag()
@@ -209,13 +229,18 @@ func checkStable(t *testing.T, b []byte, v Version) {
 		require.IsType(t, &Error{}, err)
 		return
 	}
+	if h, _ := ParseHeader(b); p.Type == Connect {
+		announced, err := ParseVersion(b[h.Size:][:VersionBytes])
+		require.NoError(t, err, "%x", b)
+		require.Equal(t, v, announced, "%x", b)
+	}
 	again, err := decode(p.Append(nil, v), v)
 	require.NoError(t, err, "%x", b)
 	require.Equal(t, p, again, "%x", b)
 }
 
 func TestRoundTripsAndMutations(t *testing.T) {
-	for _, v := range []Version{V311, V5} {
+	for _, v := range versions {
 		g := generator{rand.New(rand.NewPCG(1, uint64(v))), v}
 		for range 1000 {
 			want := g.packet()
@@ -236,19 +261,19 @@ func TestRoundTripsAndMutations(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	for _, v := range []Version{V311, V5} {
+	for _, v := range versions {
 		g := generator{rand.New(rand.NewPCG(2, uint64(v))), v}
 		for range 40 {
 			p := g.packet()
 			b := p.Append(nil, v)
 			if h, _ := ParseHeader(b); len(b) < 1000 {
-				f.Add(b[0], b[h.Size:], v == V5)
+				f.Add(b[0], b[h.Size:], uint8(v-V31))
 			}
 		}
 	}
-	f.Fuzz(func(t *testing.T, first byte, body []byte, five bool) {
+	f.Fuzz(func(t *testing.T, first byte, body []byte, version uint8) {
 		_, _ = ParseHeader(body)
 		_, _ = ParseVersion(body)
-		checkStable(t, append(appendVarint([]byte{first}, len(body)), body...), V311+Version(flag(five, 1)))
+		checkStable(t, append(appendVarint([]byte{first}, len(body)), body...), versions[int(version)%len(versions)])
 	})
 }
