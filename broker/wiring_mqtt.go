@@ -17,6 +17,8 @@ const (
 	// Both are long, because packets cost a device its battery, and MQTT has a keep-alive of its own.
 	mqttProbeAfter = 10 * time.Minute
 	mqttQUICIdle   = time.Hour
+	// mqttQUICHandshake is the silence after which QUIC gives up a handshake. Small devices compute for seconds.
+	mqttQUICHandshake = 30 * time.Second
 	// mqttQUICWindow bounds the unread bytes of a connection.
 	mqttQUICWindow = 256 << 10
 )
@@ -82,7 +84,7 @@ func (b *Broker) bindMQTTQUIC(a mqttAddress) error {
 	// With the key of the native listener, this port would reveal the reset tokens of that one's connections.
 	reset := transport.Key(sha256.Sum256(slices.Concat([]byte(alpn), secret[:])))
 	b.mqttQUIC, err = transport.Listen(transport.Config{
-		Listen: a.addr, TLS: b.certs.ForClients(alpn), ALPN: alpn, ResetKey: &reset, IdleTimeout: mqttQUICIdle,
+		Listen: a.addr, TLS: b.certs.ForClients(alpn), ALPN: alpn, ResetKey: &reset, IdleTimeout: mqttQUICIdle, HandshakeTimeout: mqttQUICHandshake,
 		MaxConnections: b.cfg.MQTT.MaxConnections, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors,
 		Network: b.cfg.machine.Network, MaxStreams: 1, StreamWindow: mqttQUICWindow,
 		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,

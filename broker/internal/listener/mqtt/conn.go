@@ -22,7 +22,7 @@ import (
 type conn struct {
 	server    *Server
 	transport Transport
-	socket    net.Conn // has the deadlines; closing it never blocks
+	socket    *progressConn // closing it never blocks
 	remote    net.Addr
 	chain     atomic.Pointer[[]*x509.Certificate] // the client's verified certificates; nil if it has none
 
@@ -41,8 +41,7 @@ type conn struct {
 
 	// Only the reader uses the following fields.
 	in         input
-	loginBy    time.Time // zero once CONNECT has been read
-	aliases    [][]byte  // topic names, by alias minus one
+	aliases    [][]byte // topic names, by alias minus one
 	aliasBytes int
 	expiry     uint32 // of the session, in seconds
 	dropWill   bool
@@ -64,9 +63,8 @@ type conn struct {
 }
 
 func newConn(s *Server, socket net.Conn, t Transport) *conn {
-	c := &conn{
-		server: s, transport: t, socket: socket, remote: socket.RemoteAddr(), loginBy: time.Now().Add(loginTimeout), maxPacket: packet.MaxLength,
-	}
+	c := &conn{server: s, transport: t, remote: socket.RemoteAddr(), maxPacket: packet.MaxLength}
+	c.socket = &progressConn{Conn: socket, c: c}
 	c.changed.L = &c.mu
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
@@ -213,7 +211,7 @@ func (c *conn) linger() {
 		stream.close()
 	case interface{ CloseWrite() error }:
 		if stream.CloseWrite() == nil {
-			_, _ = io.Copy(io.Discard, struct{ io.Reader }{c.socket}) // hides WriteTo, which would allocate a buffer
+			_, _ = io.Copy(io.Discard, c.socket)
 		}
 	}
 }

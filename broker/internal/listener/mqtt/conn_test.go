@@ -158,7 +158,7 @@ func TestClientsThatStallAreDropped(t *testing.T) {
 		synctest.Wait()
 		require.Zero(t, w.server.cfg.InFlight.InUse(), "a header reserves nothing")
 		c.Write(encoded[100 : 100<<10])
-		require.Greater(t, w.server.cfg.InFlight.InUse(), 500<<10)
+		require.InDelta(t, 90<<10, w.server.cfg.InFlight.InUse(), 10<<10, "it holds no more than it has sent")
 		c.ExpectEnd(packet.Success)
 		require.Zero(t, w.server.cfg.InFlight.InUse())
 
@@ -234,7 +234,7 @@ func TestWebSocket(t *testing.T) {
 		c.Write([]byte{0})
 		c.Expect(packet.PingResp, packet.Success)
 
-		time.Sleep(2 * writeTimeout)
+		time.Sleep(2 * stallTimeout)
 		pong := make(chan error)
 		go func() {
 			err := ws.Ping(t.Context())

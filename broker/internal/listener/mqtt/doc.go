@@ -19,6 +19,6 @@
 //
 // # Bounds
 //
-// limits.go states the bounds and timeouts. Memory for a large packet is allocated only as its bytes arrive, and is
-// charged to [backend.API.InFlight] until the session has taken it over.
+// limits.go states the bounds and timeouts, which count from the client's last progress. Memory for a large packet is
+// allocated and charged to [backend.API.InFlight] only as its bytes arrive, until the session has taken it over.
 package mqtt

@@ -17,8 +17,9 @@ const (
 	// more bytes are due. A packet that exceeds that one is charged to the broker's budget.
 	smallReadBytes = 500
 	largeReadBytes = 16 << 10
-	// bodyGrowth is how many times the bytes that have arrived such a packet may hold.
-	bodyGrowth = 4
+	// overdraftBytes bounds the packets that may exceed the budget after they have waited for overdraftDelay; see upload.
+	overdraftBytes = 32 << 20
+	overdraftDelay = 10 * time.Millisecond
 
 	// writeBytes is about the size of a write. Payloads above it are not copied.
 	writeBytes = 32 << 10
@@ -32,16 +33,19 @@ const (
 )
 
 const (
-	// loginTimeout is how long a new connection has for its handshakes and CONNECT.
-	loginTimeout = 10 * time.Second
+	// loginTimeout is how long a new connection may make no progress with its handshakes and CONNECT.
+	loginTimeout = 30 * time.Second
 	// failedLoginDelay slows down a client that guesses or retries in a loop.
 	failedLoginDelay = 100 * time.Millisecond
 	// requestTimeout bounds the opening of a session, and a change to its subscriptions.
 	requestTimeout = 15 * time.Second
-	// stallTimeout is how long largeReadBytes of a packet that has begun may take to arrive.
-	stallTimeout = 30 * time.Second
-	// writeTimeout is how long a client may leave a write unread.
-	writeTimeout = time.Minute
+	// stallTimeout is how long a client may make no progress where its keep-alive cannot tell that it is gone.
+	stallTimeout = 5 * time.Minute
+	// A write has waited for the client if it takes longer than blockedWrite. It then reports its progress every writePoll.
+	blockedWrite = 50 * time.Millisecond
+	writePoll    = time.Second
+	// lastPacketsTimeout is how long the reader may go on after a write has failed.
+	lastPacketsTimeout = 30 * time.Second
 
 	// closeGrace is how long a connection that must end may take to hand over the packets that it has read, and then again
 	// how long it waits for their results. A takeover waits a second for both.

@@ -52,18 +52,18 @@ func (c *conn) login(secure *tls.Config) error {
 
 // handshake starts the layers between the socket and the packets.
 func (c *conn) handshake(secure *tls.Config) error {
-	if quic, ok := c.socket.(*transport.StreamConn); ok {
-		ctx, cancel := context.WithDeadline(c.ctx, c.loginBy)
+	if quic, ok := c.socket.Conn.(*transport.StreamConn); ok {
+		ctx, cancel := context.WithTimeout(c.ctx, loginTimeout)
 		defer cancel()
 		if err := quic.Open(ctx); err != nil {
 			return c.readFailure(err)
 		}
 		c.remember(quic.Certificates())
 	}
-	if err := c.awaitInput(0); err != nil {
+	if err := c.awaitInput(); err != nil {
 		return err
 	}
-	_ = c.socket.SetWriteDeadline(c.loginBy)
+	c.socket.limitUnsent()
 	var stream io.ReadWriter = c.socket
 	if secure != nil {
 		encrypted, chain, err := accept.Handshake(c.ctx, c.socket, secure, c.server.cfg.OnBadCertificate)
@@ -133,9 +133,7 @@ func (c *conn) readConnect() (*packet.Packet, error) {
 		return nil, packet.Errorf(packet.PacketTooLarge, "CONNECT has %d bytes, at most %d are allowed", h.Size+h.Length, maxLoginBytes)
 	}
 	p := new(packet.Packet)
-	err = c.readPacket(h, p)
-	c.loginBy = time.Time{}
-	return p, err
+	return p, c.readPacket(h, p, nil)
 }
 
 // negotiate applies the settings of a CONNECT. It returns the session to open, and the properties of the CONNACK.

@@ -53,7 +53,7 @@ func TestPacketsOfAnySizeInAnyPieces(t *testing.T) {
 		sub.Subscribe("a", 0)
 		var stream []byte
 		var payloads []string
-		for _, around := range []int{6, smallReadBytes, largeReadBytes, writeBytes, bodyGrowth * largeReadBytes} {
+		for _, around := range []int{6, smallReadBytes, largeReadBytes, writeBytes, 4 * largeReadBytes} {
 			for size := around - 6; size < around+2; size++ {
 				p := message("a", strings.Repeat(string(rune('a'+size%26)), size), 0)
 				stream, payloads = p.Append(stream, packet.V311), append(payloads, string(p.Payload))

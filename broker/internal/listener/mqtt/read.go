@@ -48,27 +48,43 @@ func (in *input) read(from io.Reader) error {
 	return err
 }
 
-// awaitInput waits until the client has taken its answers, and then gives it a time to send more; 0 means no limit. The
-// time that the reader spends elsewhere therefore never counts against the client.
-func (c *conn) awaitInput(timeout time.Duration) error {
+// awaitInput waits until the client has taken its answers, and then starts the timeout of a read. The time that the reader
+// spends elsewhere therefore never counts against the client.
+func (c *conn) awaitInput() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for len(c.answers) > maxAnswerBytes && c.cause == nil {
-		c.changed.Wait()
+	if len(c.answers) > maxAnswerBytes && !c.awaitWriter() {
+		return failf(reasonStalled, "the client has not read its answers for %v", c.socket.timeout)
 	}
+	timeout := c.readTimeout()
 	if c.cause != nil {
 		if !c.replaced || c.session == nil || c.ctx.Err() != nil || len(c.answers) > maxAnswerBytes {
 			return c.cause
 		}
 		timeout = quietTime
 	}
-	deadline := c.loginBy
-	if deadline.IsZero() && timeout > 0 {
-		deadline = time.Now().Add(timeout)
-	}
 	c.reading = true
-	_ = c.socket.SetReadDeadline(deadline) // if the socket is closed, the read reports that
+	c.socket.await(timeout)
 	return nil
+}
+
+// awaitWriter waits until there is room for answers or the connection ends, and reports false if the client has stalled;
+// mu is held. The client's pings are not read meanwhile, so a short keep-alive does not apply.
+func (c *conn) awaitWriter() bool {
+	for c.socket.await(max(c.keepAlive, stallTimeout)); len(c.answers) > maxAnswerBytes && c.cause == nil; {
+		left := c.socket.timeLeft()
+		if left <= 0 {
+			return false
+		}
+		timer := time.AfterFunc(left, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.changed.Broadcast()
+		})
+		c.changed.Wait()
+		timer.Stop()
+	}
+	return true
 }
 
 // fill reads until n bytes are unread, which must be at most largeReadBytes.
@@ -79,12 +95,8 @@ func (c *conn) fill(n int) error {
 	if len(c.in.unread) == 0 {
 		c.in.release()
 	}
-	for begun := time.Now(); len(c.in.unread) < n; {
-		timeout := c.keepAlive
-		if len(c.in.unread) > 0 {
-			timeout = c.patience(begun)
-		}
-		err := c.awaitInput(timeout)
+	for len(c.in.unread) < n {
+		err := c.awaitInput()
 		if err == nil {
 			err = c.in.read(c.stream)
 		}
@@ -95,10 +107,15 @@ func (c *conn) fill(n int) error {
 	return nil
 }
 
-// patience returns how long the next bytes may take, of a part of a packet that has been awaited since some time.
-func (c *conn) patience(begun time.Time) time.Duration {
-	left := max(stallTimeout-time.Since(begun), 1)
-	return min(left, cmp.Or(c.keepAlive, left))
+// readTimeout returns how long the client may make no progress; 0 means no limit.
+func (c *conn) readTimeout() time.Duration {
+	switch {
+	case c.session == nil:
+		return loginTimeout
+	case len(c.in.unread) > 0:
+		return cmp.Or(c.keepAlive, stallTimeout)
+	}
+	return c.keepAlive
 }
 
 // readFailure explains an error that is a timeout.
@@ -106,10 +123,10 @@ func (c *conn) readFailure(err error) error {
 	switch {
 	case !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, context.DeadlineExceeded):
 		return err
-	case !c.loginBy.IsZero():
-		return failf(reasonStalled, "the client has not sent CONNECT within %v", loginTimeout)
+	case c.session == nil:
+		return failf(reasonStalled, "the client has sent nothing for %v during its login", loginTimeout)
 	case len(c.in.unread) > 0:
-		return failf(reasonStalled, "the rest of a packet has not arrived within %v, or within the keep-alive", stallTimeout)
+		return failf(reasonStalled, "the client has sent nothing for %v in the middle of a packet", c.readTimeout())
 	}
 	return packet.Errorf(packet.KeepAliveTimeout, "the client has sent nothing for %v", c.keepAlive)
 }
@@ -127,7 +144,7 @@ func (c *conn) readHeader() (h packet.Header, err error) {
 }
 
 // readPacket reads the packet that has a header. A PUBLISH has its own memory. Any other is valid until the next read.
-func (c *conn) readPacket(h packet.Header, p *packet.Packet) error {
+func (c *conn) readPacket(h packet.Header, p *packet.Packet, u *upload) error {
 	size := h.Size + h.Length
 	err := c.fill(min(size, largeReadBytes))
 	if err != nil {
@@ -136,7 +153,7 @@ func (c *conn) readPacket(h packet.Header, p *packet.Packet) error {
 	body := c.in.unread[h.Size:min(size, len(c.in.unread))]
 	switch {
 	case size > largeReadBytes:
-		if body, err = c.readLarge(body, h.Length); err != nil {
+		if body, err = c.readLarge(body, h.Length, u); err != nil {
 			return err
 		}
 	case h.Type == packet.Publish:
@@ -145,26 +162,6 @@ func (c *conn) readPacket(h packet.Header, p *packet.Packet) error {
 	c.in.unread = c.in.unread[min(size, len(c.in.unread)):]
 	c.server.metrics.received[h.Type].Inc()
 	return p.Decode(h, body, c.version)
-}
-
-// readLarge reads the rest of a body that exceeds the buffer, into new memory.
-func (c *conn) readLarge(body []byte, length int) ([]byte, error) {
-	for body = body[:len(body):len(body)]; len(body) < length; {
-		if len(body) == cap(body) {
-			body = append(make([]byte, 0, min(length, bodyGrowth*len(body))), body...)
-		}
-		end := min(len(body)+largeReadBytes, cap(body))
-		for begun := time.Now(); len(body) < end; {
-			if err := c.awaitInput(c.patience(begun)); err != nil {
-				return nil, err
-			}
-			n, err := c.stream.Read(body[len(body):end])
-			if body = body[:len(body)+n]; n == 0 && err != nil { // otherwise the next read repeats the error
-				return nil, c.readFailure(err)
-			}
-		}
-	}
-	return body, nil
 }
 
 // readPackets handles the packets of a connected client, and returns why it has stopped.
@@ -180,7 +177,7 @@ func (c *conn) readPackets() error {
 		case size > largeReadBytes:
 			err = c.serveLarge(h)
 		default:
-			err = c.servePacket(h)
+			err = c.servePacket(h, nil)
 		}
 		if err != nil {
 			return err
@@ -189,28 +186,9 @@ func (c *conn) readPackets() error {
 	return c.ctx.Err()
 }
 
-// serveLarge is servePacket within the broker's budget. A header alone cannot reserve any of it, and the reserve above
-// its limit is left to clients that are known to hold nothing else.
-func (c *conn) serveLarge(h packet.Header) error {
-	if err := c.fill(largeReadBytes); err != nil {
-		return err
-	}
-	if h.Type == packet.Publish { // a client that waits for its quota must not hold the budget meanwhile
-		if err := c.session.Prepay(c.ctx, h.Length); err != nil {
-			return err
-		}
-	}
-	budget := c.server.cfg.InFlight
-	if err := budget.Acquire(c.ctx, h.Length, nil); err != nil {
-		return err
-	}
-	defer budget.Release(h.Length)
-	return c.servePacket(h)
-}
-
-func (c *conn) servePacket(h packet.Header) error {
+func (c *conn) servePacket(h packet.Header, u *upload) error {
 	var p packet.Packet
-	if err := c.readPacket(h, &p); err != nil {
+	if err := c.readPacket(h, &p, u); err != nil {
 		return err
 	}
 	switch p.Type {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
@@ -68,7 +69,8 @@ type Server struct {
 	maxPacketBytes int
 	maxExpiry      uint32 // seconds
 	metrics        *metrics
-	logLimit       *rate.Limiter // of lines about failed connections, which anybody can cause
+	logLimit       *rate.Limiter       // of lines about failed connections, which anybody can cause
+	overdraft      *semaphore.Weighted // see upload
 
 	stopAccepting context.CancelFunc
 	accepting     sync.WaitGroup
@@ -87,6 +89,7 @@ func Start(cfg Config) *Server {
 	s := &Server{
 		cfg: cfg, maxPacketBytes: min(cfg.MaxRecordBytes, backend.MaxSessionRecordBytes), maxExpiry: uint32(cfg.MaxSessionExpiry / time.Second),
 		metrics: newMetrics(cfg.Registerer), logLimit: rate.NewLimiter(1, 20), ended: make(chan struct{}), conns: map[*conn]struct{}{},
+		overdraft: semaphore.NewWeighted(overdraftBytes),
 	}
 	s.stop = sync.OnceFunc(s.dismissAll)
 	var ctx context.Context

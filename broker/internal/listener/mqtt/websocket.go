@@ -14,7 +14,7 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
+	"sync/atomic"
 
 	"github.com/coder/websocket"
 
@@ -33,8 +33,9 @@ var subprotocols = []string{subprotocol, "mqttv3.1"}
 // webSocket is a stream of the bytes of binary messages, whose boundaries mean nothing.
 type webSocket struct {
 	conn    *websocket.Conn
-	socket  net.Conn
-	message io.Reader // nil between messages
+	frames  io.Writer              // the layer below conn
+	pong    atomic.Pointer[[]byte] // the frame that answers the latest ping, until it is sent
+	message io.Reader              // nil between messages
 }
 
 func (w *webSocket) Read(b []byte) (int, error) {
@@ -65,8 +66,30 @@ func (w *webSocket) Write(b []byte) (int, error) {
 	if err := w.conn.Write(context.Background(), websocket.MessageBinary, b); err != nil {
 		return 0, err
 	}
-	_ = w.socket.SetWriteDeadline(time.Time{}) // it would also apply to a later pong
 	return len(b), nil
+}
+
+// answerPing sends the pong that is due, if any. The writer calls it between messages, because the library would close a
+// connection on which a pong waits for five seconds.
+func (w *webSocket) answerPing() {
+	if frame := w.pong.Swap(nil); frame != nil {
+		_, _ = w.frames.Write(*frame) // the next read or write fails too
+	}
+}
+
+// acceptOptions leaves pings to the writer. Neither they nor pongs replace the keep-alive, because a proxy may send them.
+func (w *webSocket) acceptOptions(c *conn) *websocket.AcceptOptions {
+	return &websocket.AcceptOptions{
+		Subprotocols: subprotocols, InsecureSkipVerify: true, // upgrade checks the origin
+		OnPongReceived: func(context.Context, []byte) { c.socket.discount() },
+		OnPingReceived: func(_ context.Context, payload []byte) bool {
+			const finalPong = 0x8A
+			w.pong.Store(new(append([]byte{finalPong, byte(len(payload))}, payload...)))
+			c.socket.discount()
+			c.Wake()
+			return false
+		},
+	}
 }
 
 // close sends the closing frame, and waits for that of the client.
@@ -86,7 +109,7 @@ func (c *conn) upgrade(stream io.ReadWriter, secure bool) (*webSocket, error) {
 		return nil, failf(reasonWebSocket, "the client has sent no valid HTTP request: %.200s", err.Error())
 	}
 	local, _ := netip.ParseAddrPort(c.socket.LocalAddr().String())
-	var ws *websocket.Conn
+	ws := &webSocket{frames: stream}
 	switch origin := r.Header.Get("Origin"); {
 	case !allowsOrigin(origin, r.Host, secure || !local.Addr().IsLoopback(), c.server.cfg.Origins):
 		err = fmt.Errorf("pages of %.200q may not connect: add the site to mqtt.websocket_origins", origin)
@@ -95,16 +118,16 @@ func (c *conn) upgrade(stream io.ReadWriter, secure bool) (*webSocket, error) {
 		err = fmt.Errorf("this port serves only WebSocket clients that offer the subprotocol %s", subprotocol)
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	default:
-		ws, err = websocket.Accept(w, r, &websocket.AcceptOptions{Subprotocols: subprotocols, InsecureSkipVerify: true})
+		ws.conn, err = websocket.Accept(w, r, ws.acceptOptions(c))
 	}
 	if flushed := w.buffers.Flush(); err != nil {
 		return nil, failf(reasonWebSocket, "%.400s", err.Error())
 	} else if flushed != nil {
-		_ = ws.CloseNow()
+		_ = ws.conn.CloseNow()
 		return nil, flushed
 	}
-	ws.SetReadLimit(-1) // a message is never held as a whole
-	return &webSocket{conn: ws, socket: c.socket}, nil
+	ws.conn.SetReadLimit(-1) // a message is never held as a whole
+	return ws, nil
 }
 
 func offersSubprotocol(r *http.Request) bool {

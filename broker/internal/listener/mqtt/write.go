@@ -1,8 +1,6 @@
 package mqtt
 
 import (
-	"errors"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -171,6 +169,9 @@ func (c *conn) deliver(out *output, d *backend.Delivery) (skipped string) {
 }
 
 func (c *conn) flush(out *output) {
+	if ws, ok := c.stream.(*webSocket); ok {
+		ws.answerPing()
+	}
 	c.writeAll(out, out.buffer)
 	out.buffer = out.buffer[:0]
 }
@@ -182,15 +183,10 @@ func (c *conn) writeAll(out *output, b []byte) {
 		if out.failed {
 			return
 		}
-		_ = c.socket.SetWriteDeadline(time.Now().Add(writeTimeout))
-		_, err := c.stream.Write(part)
-		if out.failed = err != nil; err == nil {
-			continue
-		}
-		if c.stopWriting(); errors.Is(err, os.ErrDeadlineExceeded) {
-			c.stop(failf(reasonStalled, "the client has not read for %v", writeTimeout))
-		} else {
-			time.AfterFunc(stallTimeout, func() { c.stop(err) })
+		if _, err := c.stream.Write(part); err != nil {
+			out.failed = true
+			c.stopWriting()
+			time.AfterFunc(lastPacketsTimeout, func() { c.stop(err) })
 		}
 	}
 }
