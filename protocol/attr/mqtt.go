@@ -1,6 +1,13 @@
 package attr
 
-import "github.com/trunkline/trunkline/protocol/batch"
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
 
 // The headers in which a record carries the fields of an MQTT message. Any publisher may set them.
 const (
@@ -11,6 +18,9 @@ const (
 	CorrelationData = Prefix + "correlation-data"
 	ContentType     = Prefix + "content-type"
 	UTF8            = Prefix + "utf8" // "1" if the publisher has declared the value to be text
+	// RetainedFrom has the [Position] of the record from which brokers have copied a retained message.
+	RetainedFrom = Prefix + "retained-from"
+
 	// UserPrefix precedes the name of a user property that begins with Prefix, so that brokers never act on it.
 	UserPrefix = Prefix + "user-"
 )
@@ -19,8 +29,34 @@ const (
 type Message struct {
 	QoS       uint8 // 2 unless the record limits it
 	Retain    bool
-	ClientID  []byte // aliases the header
-	ExpiresAt int64  // Unix milliseconds; 0 means never
+	ClientID  []byte   // aliases the header
+	ExpiresAt int64    // Unix milliseconds; 0 means never
+	Origin    Position // see RetainedFrom; its topic is 0 if the record is no copy
+}
+
+// Position is the place of a record in the cluster.
+type Position struct {
+	Topic     protocol.TopicID
+	Partition protocol.Partition
+	Offset    protocol.Offset
+}
+
+// Header returns the header [RetainedFrom], whose value has the form TOPIC/PARTITION/OFFSET.
+func (p Position) Header() batch.HeaderField {
+	return batch.HeaderField{Key: RetainedFrom, Value: fmt.Appendf(nil, "%d/%d/%d", p.Topic, p.Partition, p.Offset)}
+}
+
+func parsePosition(text []byte) Position {
+	var numbers [3]uint64
+	for i := range numbers {
+		field, rest, _ := bytes.Cut(text, []byte("/"))
+		n, err := strconv.ParseUint(string(field), 10, 64)
+		if err != nil {
+			return Position{}
+		}
+		numbers[i], text = n, rest
+	}
+	return Position{protocol.TopicID(numbers[0]), protocol.Partition(numbers[1]), protocol.Offset(numbers[2])}
 }
 
 // ParseMessage reads those attributes from a record's headers. Like [Parse], it ignores malformed ones.
@@ -34,6 +70,8 @@ func ParseMessage(headers []batch.HeaderField) Message {
 			}
 		case Retain:
 			m.Retain = string(h.Value) == "1"
+		case RetainedFrom:
+			m.Origin = parsePosition(h.Value)
 		case ClientID:
 			m.ClientID = h.Value
 		}

@@ -15,7 +15,8 @@ type ConnectionRecord struct {
 	Resumed       bool   // the connection has found a stored session
 	OpenedMillis  uint64 // Unix ms
 	Will          *SessionWill
-	WillMillis    uint64 // when the will is due, Unix ms; 0 while there is a connection
+	WillMillis    uint64              // when the will is due, Unix ms; 0 while there is a connection
+	Producer      protocol.ProducerID // see SessionPublisher
 }
 
 // SessionRecord is a value in [protocol.SessionsTopic]. It holds a session that outlives its connections.
@@ -122,6 +123,7 @@ func (m *ConnectionRecord) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.OpenedMillis)
 	mpack.Optional(c, &m.Will, nested)
 	mpack.Uint(c, &m.WillMillis)
+	mpack.Uint(c, &m.Producer)
 }
 
 func (m *SessionRecord) fields(c *mpack.Codec) {

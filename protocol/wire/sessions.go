@@ -12,6 +12,36 @@ type UpdateSessions struct {
 	Broker    protocol.BrokerID // the sender
 	Renew     []uint64          // connections that the sender still has
 	Changes   []SessionChange   // at most one for each connection
+
+	// Publisher is the sender's producer. The connections that the request opens or renews may append up to its epoch.
+	Publisher SessionPublisher
+	Retain    *CopyRetained // if it is set, the request does nothing else
+}
+
+// SessionPublisher is an epoch of the producer with which one run of a broker appends the messages of its sessions.
+type SessionPublisher struct {
+	Producer protocol.ProducerID // 0 if the broker's release cannot be fenced
+	Epoch    protocol.ProducerEpoch
+}
+
+// CopyRetained asks a coordinator to bring a bucket of retained messages up to the current end of a partition.
+type CopyRetained struct {
+	Topic     protocol.TopicID
+	Partition protocol.Partition
+	Start     bool // only ensure that the records that are appended from now on will be copied
+}
+
+// RetainedProgress says how far the retained messages of a partition are in their bucket.
+type RetainedProgress struct {
+	Next    protocol.Offset
+	Skipped protocol.Offset // retention may have removed records below this offset before they were copied
+}
+
+// PendingPartition is a partition to which the coordinator has still to append a will or a message of a session.
+type PendingPartition struct {
+	Topic     protocol.TopicID
+	Partition protocol.Partition
+	Full      bool // the partition refuses records, because it has reached its size limit
 }
 
 // SessionChange is an atomic change to one session.
@@ -24,6 +54,7 @@ type SessionChange struct {
 	State   []byte           // an encoded SessionState; nil leaves the state as it is
 	Publish []SessionMessage // requires State
 	Close   *SessionClose
+	Poll    bool // change nothing, and only return SessionResult.Pending
 }
 
 // SessionOpen attaches a connection to a session.
@@ -56,12 +87,18 @@ type SessionMessage struct {
 type SessionClose struct {
 	PublishWill   bool
 	ExpirySeconds uint32
+	Flushed       bool // no message of the connection can be appended any more, so it needs no fence
 }
 
 // SessionsUpdated is the response to [UpdateSessions].
 type SessionsUpdated struct {
 	Results []SessionResult // one for each change
 	Lost    []uint64        // the connections of Renew that have lost their sessions
+
+	// Fences has the epochs that the sender must open on a partition before it appends there for a connection that the
+	// request has opened.
+	Fences   []SessionPublisher
+	Retained RetainedProgress // answers Retain
 }
 
 // SessionResult is the outcome of a [SessionChange].
@@ -76,6 +113,7 @@ type SessionResult struct {
 	State   []byte // of that session
 
 	Refused []RefusedMessage
+	Pending []PendingPartition // where the session's later messages must wait
 }
 
 // RefusedMessage is an element of [SessionChange.Publish] that its partition has refused.
@@ -124,6 +162,30 @@ func (m *UpdateSessions) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Broker)
 	mpack.Slice(c, &m.Renew, unlimited, mpack.Uint)
 	mpack.Slice(c, &m.Changes, unlimited, nested)
+	c.Message(m.Publisher.fields)
+	mpack.Optional(c, &m.Retain, nested)
+}
+
+func (m *SessionPublisher) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Producer)
+	mpack.Uint(c, &m.Epoch)
+}
+
+func (m *CopyRetained) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	c.Bool(&m.Start)
+}
+
+func (m *RetainedProgress) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Next)
+	mpack.Uint(c, &m.Skipped)
+}
+
+func (m *PendingPartition) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	c.Bool(&m.Full)
 }
 
 func (m *SessionChange) fields(c *mpack.Codec) {
@@ -134,6 +196,7 @@ func (m *SessionChange) fields(c *mpack.Codec) {
 	c.Bytes(&m.State)
 	mpack.Slice(c, &m.Publish, unlimited, nested)
 	mpack.Optional(c, &m.Close, nested)
+	c.Bool(&m.Poll)
 }
 
 func (m *SessionOpen) fields(c *mpack.Codec) {
@@ -162,11 +225,14 @@ func (m *SessionMessage) fields(c *mpack.Codec) {
 func (m *SessionClose) fields(c *mpack.Codec) {
 	c.Bool(&m.PublishWill)
 	mpack.Uint(c, &m.ExpirySeconds)
+	c.Bool(&m.Flushed)
 }
 
 func (m *SessionsUpdated) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Results, unlimited, nested)
 	mpack.Slice(c, &m.Lost, unlimited, mpack.Uint)
+	mpack.Slice(c, &m.Fences, unlimited, nested)
+	c.Message(m.Retained.fields)
 }
 
 func (m *SessionResult) fields(c *mpack.Codec) {
@@ -176,6 +242,7 @@ func (m *SessionResult) fields(c *mpack.Codec) {
 	c.Bool(&m.Present)
 	c.Bytes(&m.State)
 	mpack.Slice(c, &m.Refused, unlimited, nested)
+	mpack.Slice(c, &m.Pending, unlimited, nested)
 }
 
 func (m *RefusedMessage) fields(c *mpack.Codec) {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/trunkline/trunkline/broker/internal/admission/overload"
+	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -59,7 +60,7 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 		pr.Opened.BatchBytes, pr.Opened.BatchRecords = pr.BatchSize()
 		return pr, nil
 	}
-	err := p.checkProducerID(ctx, o.Producer)
+	err := p.checkProducerID(ctx, o.Producer, o.ProducerEpoch)
 	if err == nil {
 		err = g.authorize()
 	}
@@ -67,8 +68,8 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 }
 
 // checkProducerID refuses a producer ID that belongs to someone else, because using it would fence the owner.
-func (p *Principal) checkProducerID(ctx context.Context, id protocol.ProducerID) (err error) {
-	if id.Internal() && !p.relayed {
+func (p *Principal) checkProducerID(ctx context.Context, id protocol.ProducerID, epoch protocol.ProducerEpoch) (err error) {
+	if (id.Internal() || publisher.IsPublisher(id, epoch)) && !p.relayed {
 		return protocol.Errorf(protocol.CodeForbidden, "producer %s is reserved for the brokers; using it would fence their producer", id)
 	}
 	who := p.who.Load()

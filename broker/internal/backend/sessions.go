@@ -153,6 +153,9 @@ func (s *Session) Publish(ctx context.Context, topic string, r batch.Record, id 
 	if err != nil {
 		return s.Refuse(ctx, err, done)
 	}
+	if err := s.UseTopic(ctx, t); err != nil {
+		return err
+	}
 	to := publisher.Place(t, &r, now)
 	ticket, err := s.p.admitRecord(ctx, to, &r)
 	if err != nil {

@@ -23,7 +23,7 @@ const MaxSessionKeys = sessionstore.MaxKeys
 
 // SessionsConfig configures the sessions of MQTT clients. Every broker coordinates them, with or without a listener.
 type SessionsConfig struct {
-	// Partitions and Retention are the settings of the topics that sessions create; default 4 and 7 days.
+	// Partitions and Retention are the settings of the topics that sessions create; default 1 and 7 days.
 	Partitions uint32
 	Retention  time.Duration
 	QueueBytes int64 // for messages that wait to be sent; default 128 MiB
@@ -38,7 +38,7 @@ func (b *Backend) newSessions() *sessionservice.Service {
 		Cluster: cfg.Cluster, Alive: cfg.Alive, CatchUp: b.catchUp, Queues: b.queues,
 		Peers: cfg.Peers, AskLeader: b.askLeader, AskBroker: b.askBroker,
 		TopicByID:   func(id protocol.TopicID) *wire.TopicInfo { return b.findTopic(TopicRef{ID: id}) },
-		EnsureTopic: b.sessionTopic, Retained: b.retainedBucket, PlaceWill: b.placeWill,
+		EnsureTopic: b.sessionTopic, Retained: b.retainedBucket, PlaceWill: b.placeWill, CopiesRetained: b.hasSafeguards,
 		MaxBatchBytes: cfg.MaxBatchBytes, QueueBytes: cfg.Sessions.QueueBytes,
 		OnGap: b.reportSessionGap, OnDropped: b.reportDroppedMessages,
 		OnAppend: func(bytes, records int, took time.Duration) {

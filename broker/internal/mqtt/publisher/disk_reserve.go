@@ -1,6 +1,7 @@
 package publisher
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -19,28 +20,28 @@ const (
 // mayDelete reports whether a record may be a tombstone or clear a retained message.
 func mayDelete(r *batch.Record) bool { return r.Value == nil || len(r.Value) == 0 && IsRetained(r) }
 
-// appendOrYield appends the next records of a lane, and returns an error or nil for each of them.
+// appendOrYield appends the next records of a lane, and sets their errors.
 //
 // Records for which the disk is too full wait for space, but that space may only come from a deletion that is queued
 // behind them. They therefore fail while a deletion is pending in any lane, since a lane may wait for another.
-func (p *Publisher) appendOrYield(l *lane, records []batch.Record) []error {
-	err := p.appendNext(p.ctx, l.to, &l.sequence, records)
+func (p *Publisher) appendOrYield(l *lane, items []item) {
+	err := p.appendItems(l, items)
 	for errors.Is(err, protocol.ErrDiskReserve) && (l.refusedFor < diskGrace || p.deletions.Load() == 0) &&
 		wait.For(p.ctx, diskRetry) {
 		l.refusedFor += diskRetry
-		err = p.appendNext(p.ctx, l.to, &l.sequence, records)
+		err = p.appendItems(l, items)
 	}
-	errs, refused := make([]error, len(records)), errors.Is(err, protocol.ErrDiskReserve)
-	for i := range records {
-		errs[i] = err
-		switch deletes := mayDelete(&records[i]); {
-		case refused && deletes:
-			errs[i] = p.appendNext(p.ctx, l.to, &l.sequence, records[i:i+1])
+	for i := range items {
+		it, result := &items[i], err
+		switch deletes := mayDelete(&it.record); {
+		case it.err != nil:
+		case deletes && errors.Is(err, protocol.ErrDiskReserve):
+			result = p.appendItems(l, items[i:i+1])
 		case err == nil && !deletes:
 			l.refusedFor = 0
 		}
+		it.err = cmp.Or(it.err, result)
 	}
-	return errs
 }
 
 // countDeletion returns done, extended so that a deletion counts as pending until then.

@@ -3,8 +3,8 @@
 // Each partition has one batch in flight, and the records that arrive meanwhile form the next one. Its records are
 // appended in the order of the calls, and only once, however often the batch has to be sent.
 //
-// A record with the header attr.Retain is first written to its topic's bucket of retained messages. A client that starts
-// to read the topic and then reads the bucket therefore misses nothing.
+// A record is never appended after one of a connection that has replaced its own (fence.go). A record with the header
+// attr.Retain counts as published once its topic's bucket of retained messages has it too (retain.go).
 //
 // A partition has a goroutine only while it has records, which are bounded by partitionBytes.
 package publisher
@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -45,6 +46,11 @@ type Config struct {
 	Appender Appender
 	// Retained returns the bucket with the retained messages of a topic. It retries until it has a final error or ctx ends.
 	Retained func(context.Context, protocol.TopicID) (*wire.TopicInfo, error)
+	// CopiesRetained reports whether all brokers can serve Copy, which asks the coordinator of a topic's retained messages.
+	CopiesRetained func() bool
+	Copy           func(context.Context, *wire.CopyRetained) (wire.RetainedProgress, error)
+	// Renew has each lease either confirmed for the current epoch or revoked.
+	Renew func([]*Lease)
 	// OnAppend counts a batch that was appended.
 	OnAppend      func(bytes, records int, took time.Duration)
 	MaxBatchBytes int
@@ -61,8 +67,10 @@ type Publisher struct {
 
 	deletions atomic.Int64 // records that are pending, or wait for room in a queue, and for which mayDelete is true
 
-	mu    sync.Mutex // guards the following, and the queues
-	lanes map[protocol.TopicPartition]*lane
+	mu     sync.Mutex // guards the following, and the queues
+	lanes  map[protocol.TopicPartition]*lane
+	epoch  protocol.ProducerEpoch
+	fences []fence // the oldest first
 }
 
 // lane is the queue of one partition.
@@ -71,6 +79,8 @@ type lane struct {
 	space   *semaphore.Weighted
 	queue   []item
 	running bool
+	fenced  uint64 // the number of the last fence that the partition has
+	copying copying
 
 	// These fields belong to run.
 	sequence   sequence
@@ -87,15 +97,16 @@ type sequence struct {
 
 type item struct {
 	record batch.Record
+	lease  *Lease
 	weight int64 // acquired from lane.space
 	done   func(error)
-
-	inBucket bool // the record is retained, and its bucket has it already
+	err    error // why the record is not appended
 }
 
 // New returns a publisher. The caller must close it.
 func New(cfg Config) *Publisher {
 	p := &Publisher{cfg: cfg, producer: 1 + rand.N(protocol.NamedProducerBit-1), lanes: map[protocol.TopicPartition]*lane{}}
+	p.epoch = firstEpoch
 	p.ctx, p.stop = context.WithCancel(context.Background())
 	return p
 }
@@ -112,7 +123,7 @@ func Weight(r *batch.Record) int { return batch.EncodedSize(r) + recordOverhead 
 // Publish queues a valid record, which belongs to the publisher until done. It blocks while the partition's queue is full.
 // An error means that nothing was queued. Otherwise done is called once, and must not block. While the partition has no
 // leader, the record waits.
-func (p *Publisher) Publish(ctx context.Context, to protocol.TopicPartition, r batch.Record, done func(error)) error {
+func (p *Publisher) Publish(ctx context.Context, lease *Lease, to protocol.TopicPartition, r batch.Record, done func(error)) error {
 	l, weight := p.lane(to), int64(min(Weight(&r), partitionBytes))
 	if mayDelete(&r) { // the queue may be full of records that wait for disk space
 		p.deletions.Add(1)
@@ -121,14 +132,8 @@ func (p *Publisher) Publish(ctx context.Context, to protocol.TopicPartition, r b
 	if l.space.Acquire(ctx, weight) != nil {
 		return protocol.Errorf(protocol.CodeOverloaded, "partition %s has too many records pending", to)
 	}
-	p.enqueue(l, item{record: r, weight: weight, done: done})
+	p.enqueue(l, item{record: r, lease: lease, weight: weight, done: done})
 	return nil
-}
-
-// PublishRetained is Publish for a record that the caller has stored in the bucket if it is retained. It does not block, so
-// the caller must bound the records that it has pending.
-func (p *Publisher) PublishRetained(to protocol.TopicPartition, r batch.Record, done func(error)) {
-	p.enqueue(p.lane(to), item{record: r, done: done, inBucket: true})
 }
 
 func (p *Publisher) lane(to protocol.TopicPartition) *lane {
@@ -178,30 +183,57 @@ func (p *Publisher) dequeue(l *lane) []item {
 
 func (p *Publisher) run(l *lane) {
 	for items := p.dequeue(l); len(items) > 0; items = p.dequeue(l) {
-		records := make([]batch.Record, len(items))
-		for i := range items {
-			if !items[i].inBucket {
-				records[i] = items[i].record
-			}
-		}
-		refused := p.retain(p.ctx, l.to.Topic, records, p.store)
-		records = records[:0]
-		for i := range items {
-			if refused[i] == nil {
-				records = append(records, items[i].record)
-			}
-		}
-		errs := p.appendOrYield(l, records)
-		for i, it := range items {
-			l.space.Release(it.weight)
-			if refused[i] != nil {
-				it.done(refused[i])
+		copied := p.prepareItems(l, items)
+		p.appendOrYield(l, items)
+		var retained []item
+		for _, it := range items {
+			if l.space.Release(it.weight); copied != nil && it.err == nil && IsRetained(&it.record) {
+				retained = append(retained, it)
 			} else {
-				it.done(errs[0])
-				errs = errs[1:]
+				it.done(it.err)
 			}
 		}
-		clear(items)
+		if clear(items); len(retained) > 0 {
+			p.finishAfterCopy(l, retained, copied)
+		}
+	}
+}
+
+// appendItems appends the records that have not failed, and fails those whose connections have lost their sessions.
+func (p *Publisher) appendItems(l *lane, items []item) error {
+	s := &l.sequence
+	if !s.opened {
+		if err := p.open(l); err != nil {
+			return err
+		}
+	}
+	for {
+		records, first := p.permitted(items, s.epoch), s.next
+		if len(records) == 0 {
+			return nil
+		}
+		err := p.Append(p.ctx, l.to, s.producer, s.epoch, first, records)
+		s.opened, s.next = err == nil, first+protocol.Sequence(len(records))
+		if !errors.Is(err, protocol.ErrProducerFenced) && !errors.Is(err, protocol.ErrProducerUnknown) &&
+			!errors.Is(err, state.ErrEarlierAttempt) {
+			return err
+		}
+		// A new epoch ends all earlier attempts, and its first sequence tells whether one of them has succeeded.
+		p.endEpoch(s.epoch)
+		if err := p.open(l); err != nil || s.next > first {
+			return err
+		}
+	}
+}
+
+// open moves a lane to the publisher's current epoch.
+func (p *Publisher) open(l *lane) (err error) {
+	for s := &l.sequence; ; p.endEpoch(s.epoch) {
+		s.epoch = p.Current().Epoch
+		s.next, err = p.cfg.Appender.Open(p.ctx, l.to, s.producer, s.epoch)
+		if s.opened = err == nil; !errors.Is(err, protocol.ErrProducerFenced) {
+			return err
+		}
 	}
 }
 
@@ -225,6 +257,9 @@ func (p *Publisher) appendNext(ctx context.Context, to protocol.TopicPartition, 
 // Append is [Appender.Append] for a caller that numbers its records itself.
 func (p *Publisher) Append(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch,
 	first protocol.Sequence, records []batch.Record) error {
+	if err := p.applyFences(ctx, p.lane(to)); err != nil {
+		return err
+	}
 	builder, begun := batch.NewBuilder(batch.None), time.Now()
 	for _, r := range records {
 		if err := builder.Add(r); err != nil {

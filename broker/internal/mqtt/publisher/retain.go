@@ -3,148 +3,178 @@ package publisher
 import (
 	"cmp"
 	"context"
-	"maps"
+	"errors"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/attr"
-	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Place returns the partition of a record, and adapts the record to a compacted topic: there an empty value deletes the
-// key, and so does the expiry of the message.
-func Place(t *wire.TopicInfo, r *batch.Record, now time.Time) protocol.TopicPartition {
-	if t.Config.Compacted {
-		if len(r.Value) == 0 {
-			r.Value = nil
-		} else if at := attr.Parse(r.Headers).ExpiresAt; at != 0 {
-			ttl := min(max(1, at-now.UnixMilli()), attr.MaxTTLMillis)
-			r.Headers = append(slices.Clip(r.Headers), batch.HeaderField{Key: attr.TTL, Value: strconv.AppendInt(nil, ttl, 10)})
-		}
-	}
-	return protocol.TopicPartition{Topic: t.ID, Partition: protocol.Partition(t.Config.Partitioner.Partition(r.Key, len(t.Partitions)))}
+// A retained message is appended to its topic like any other. A coordinator copies it to the bucket, in the order of the
+// log and whatever becomes of its publisher (package sessionstore). The publisher writes to the bucket itself in two
+// cases: before the append while the cluster has brokers that cannot copy, and after it if queue retention may have
+// removed the record before the coordinator read it.
+
+// copyPause is the wait before a failed request for a copy is repeated.
+const copyPause = 100 * time.Millisecond
+
+// copying is what a lane knows of the coordinator's copy of its partition. Publisher.mu guards it.
+type copying struct {
+	progress *wire.RetainedProgress // nil until the coordinator is known to copy
+	asking   bool
+	next     *copyRequest // nil unless somebody waits for a further request
 }
 
-// IsRetained reports whether a record must also be stored as the retained message of its key.
-func IsRetained(r *batch.Record) bool {
-	return slices.ContainsFunc(r.Headers, func(h batch.HeaderField) bool { return h.Key == attr.Retain })
+// copyRequest is shared by the callers that arrive before it is sent.
+type copyRequest struct {
+	callbacks []func()
+	done      chan struct{}
+	progress  wire.RetainedProgress
+	err       error
 }
 
-// storeFunc writes the records with some indexes to a bucket, and returns the errors by index.
-type storeFunc func(ctx context.Context, bucket *wire.TopicInfo, records []batch.Record, indexes []int) map[int]error
-
-// retain stores those of a topic's records that are retained, and returns the errors by the index of the record. A
-// compacted topic is its own bucket, and needs nothing.
-func (p *Publisher) retain(ctx context.Context, topic protocol.TopicID, records []batch.Record, store storeFunc) map[int]error {
-	var retained []int
-	for i := range records {
-		if IsRetained(&records[i]) {
-			retained = append(retained, i)
-		}
-	}
-	if len(retained) == 0 {
-		return nil
-	}
-	bucket, err := p.cfg.Retained(ctx, topic)
-	switch {
-	case err != nil:
-		return refuse(retained, err)
-	case bucket.ID == topic:
-		return nil
-	}
-	return store(ctx, bucket, records, retained)
-}
-
-func refuse(indexes []int, err error) map[int]error {
-	refused := make(map[int]error, len(indexes))
-	for _, i := range indexes {
-		refused[i] = err
-	}
-	return refused
-}
-
-// store is the storeFunc of the publisher's own records. They need no space, because their originals hold as much.
-func (p *Publisher) store(ctx context.Context, bucket *wire.TopicInfo, records []batch.Record, indexes []int) map[int]error {
-	var mu sync.Mutex
-	result, refused, left, now := make(chan map[int]error, 1), map[int]error{}, len(indexes), p.cfg.Now()
-	for _, i := range indexes {
-		r := records[i]
-		l := p.lane(Place(bucket, &r, now))
-		p.enqueue(l, item{record: r, done: func(err error) {
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				refused[i] = err
-			}
-			if left--; left == 0 {
-				result <- refused
-			}
-		}})
-	}
+func (r *copyRequest) await(ctx context.Context) error {
 	select {
-	case all := <-result:
-		return all
+	case <-r.done:
+		return r.err
 	case <-ctx.Done():
-		return refuse(indexes, ctx.Err())
+		return protocol.Errorf(protocol.CodeTimeout, "the retained messages have not reached their bucket in time")
 	}
 }
 
-// Retainer stores retained records as a producer with an epoch. Once it has written to a partition of a bucket, no
-// retainer with an earlier epoch can replace its records there. It belongs to one goroutine.
-type Retainer struct {
-	p         *Publisher
-	initial   sequence
-	sequences map[protocol.TopicPartition]sequence
-}
-
-// NewRetainer returns a retainer. No other may have the same ID and epoch.
-func (p *Publisher) NewRetainer(id protocol.ProducerID, epoch protocol.ProducerEpoch) *Retainer {
-	return &Retainer{p: p, initial: sequence{producer: id, epoch: epoch}, sequences: map[protocol.TopicPartition]sequence{}}
-}
-
-// Retain stores those of a topic's records that are retained, and returns the errors by the index of the record. The
-// records must fit one batch.
-func (r *Retainer) Retain(ctx context.Context, topic protocol.TopicID, records []batch.Record) map[int]error {
-	return r.p.retain(ctx, topic, records, r.store)
-}
-
-func (r *Retainer) store(ctx context.Context, bucket *wire.TopicInfo, records []batch.Record, indexes []int) map[int]error {
-	placed, origins, now := map[protocol.TopicPartition][]batch.Record{}, map[protocol.TopicPartition][]int{}, r.p.cfg.Now()
-	for _, i := range indexes {
-		record := records[i]
-		to := Place(bucket, &record, now)
-		placed[to], origins[to] = append(placed[to], record), append(origins[to], i)
+// requestCopy returns a request that covers everything that the partition has now; mu is held.
+func (p *Publisher) requestCopy(l *lane) *copyRequest {
+	c := &l.copying
+	if c.next == nil {
+		c.next = &copyRequest{done: make(chan struct{})}
 	}
-	refused := map[int]error{}
-	for to, records := range placed {
-		s := cmp.Or(r.sequences[to], r.initial)
-		if err := r.p.appendNext(ctx, to, &s, records); err != nil {
-			maps.Copy(refused, refuse(origins[to], err))
+	if !c.asking {
+		c.asking = true
+		p.wg.Go(func() { p.sendCopyRequests(l) })
+	}
+	return c.next
+}
+
+func (p *Publisher) sendCopyRequests(l *lane) {
+	for {
+		p.mu.Lock()
+		r := l.copying.next
+		l.copying.next, l.copying.asking = nil, r != nil
+		if p.mu.Unlock(); r == nil {
+			return
 		}
-		r.sequences[to] = s
+		r.progress, r.err = p.askCopy(p.ctx, l, false)
+		close(r.done)
+		for _, f := range r.callbacks {
+			f()
+		}
 	}
-	return refused
 }
 
-// Encode returns a batch with one record, which is how a record is stored or sent before it has a producer.
-func Encode(r batch.Record) ([]byte, error) {
-	builder := batch.NewBuilder(batch.None)
-	if err := builder.Add(r); err != nil {
+// askCopy fails only if the topic was deleted or ctx has ended.
+func (p *Publisher) askCopy(ctx context.Context, l *lane, start bool) (wire.RetainedProgress, error) {
+	for {
+		progress, err := p.cfg.Copy(ctx, &wire.CopyRetained{Topic: l.to.Topic, Partition: l.to.Partition, Start: start})
+		if err == nil {
+			p.mu.Lock()
+			l.copying.progress = &progress
+			p.mu.Unlock()
+		}
+		if err == nil || errors.Is(err, protocol.ErrTopicNotFound) || !wait.For(ctx, copyPause) {
+			return progress, err
+		}
+	}
+}
+
+// AwaitRetained returns once the separate bucket of a topic reflects all records below an offset in each partition.
+func (p *Publisher) AwaitRetained(ctx context.Context, topic protocol.TopicID, ends []protocol.Offset) error {
+	if !p.cfg.CopiesRetained() {
+		return nil
+	}
+	var requests []*copyRequest
+	for n, end := range ends {
+		l := p.lane(protocol.TopicPartition{Topic: topic, Partition: protocol.Partition(n)})
+		p.mu.Lock()
+		if known := l.copying.progress; end > 0 && (known == nil || known.Next < end) {
+			requests = append(requests, p.requestCopy(l))
+		}
+		p.mu.Unlock()
+	}
+	for _, r := range requests {
+		if err := r.await(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// prepareCopy ensures that the next records of a partition will be copied, and returns a progress that precedes them. It
+// returns nil for a compacted topic, which is its own bucket.
+func (p *Publisher) prepareCopy(ctx context.Context, l *lane) (*wire.RetainedProgress, error) {
+	if bucket, err := p.cfg.Retained(ctx, l.to.Topic); err != nil || bucket.ID == l.to.Topic {
 		return nil, err
 	}
-	return builder.Build(nil, 0, 0, 0)
+	p.mu.Lock()
+	known := l.copying.progress
+	if p.mu.Unlock(); known != nil && known.Skipped == 0 {
+		return known, nil
+	}
+	// Where retention overtakes the copy, only a fresh progress tells its removal of these records from that of earlier ones.
+	progress, err := p.askCopy(ctx, l, known == nil)
+	return &progress, err
 }
 
-// Decode undoes Encode. The record aliases b.
-func Decode(b []byte) (batch.Record, error) {
-	it, err := batch.Records(b, batch.ReadOptions{})
-	if err != nil {
-		return batch.Record{}, err
+// prepareItems fails the records that cannot be retained. Unless it returns nil, the others must wait for their copies.
+func (p *Publisher) prepareItems(l *lane, items []item) *wire.RetainedProgress {
+	if !slices.ContainsFunc(items, func(it item) bool { return IsRetained(&it.record) }) {
+		return nil
 	}
-	r, _ := it.Next()
-	return r, it.Err()
+	if !p.cfg.CopiesRetained() {
+		p.storeItems(l.to.Topic, items)
+		return nil
+	}
+	before, err := p.prepareCopy(p.ctx, l)
+	for i := range items {
+		if IsRetained(&items[i].record) {
+			items[i].err = err
+		}
+	}
+	return before
+}
+
+// finishAfterCopy reports the results of appended records once the bucket has them. It does not block.
+func (p *Publisher) finishAfterCopy(l *lane, items []item, before *wire.RetainedProgress) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r := p.requestCopy(l)
+	r.callbacks = append(r.callbacks, func() {
+		if r.progress.Skipped > before.Next {
+			p.storeItems(l.to.Topic, items)
+		}
+		for _, it := range items {
+			it.done(cmp.Or(r.err, it.err))
+		}
+	})
+}
+
+// storeItems writes the retained ones among a topic's records to its bucket, and sets their errors. The copies need no
+// space, because their originals are bounded.
+func (p *Publisher) storeItems(topic protocol.TopicID, items []item) {
+	bucket, err := p.cfg.Retained(p.ctx, topic)
+	var stored sync.WaitGroup
+	for i := range items {
+		switch it, r := &items[i], items[i].record; {
+		case !IsRetained(&r):
+		case err != nil:
+			it.err = err
+		case bucket.ID != topic:
+			stored.Add(1)
+			l := p.lane(Place(bucket, &r, p.cfg.Now()))
+			p.enqueue(l, item{record: r, lease: it.lease, done: func(err error) { it.err = err; stored.Done() }})
+		}
+	}
+	stored.Wait()
 }

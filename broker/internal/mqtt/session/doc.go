@@ -13,7 +13,7 @@
 //
 //   - before a subscription is confirmed, and when the connection ends;
 //   - before an exactly-once message is sent, and again before it is released;
-//   - together with each retained or exactly-once message of the client, and before a release is confirmed;
+//   - together with each exactly-once message of the client, and before a release is confirmed;
 //   - within checkpointTicks seconds of other progress, which a successor repeats if this broker dies.
 //
 // Invariants:

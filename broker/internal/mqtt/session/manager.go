@@ -79,13 +79,16 @@ func (m *Manager) Open(ctx context.Context, id string, open wire.SessionOpen, wi
 		m: m, id: id, partition: sessionstore.PartitionOf(id), connection: 1 + rand.Uint64N(1<<63), conn: conn, guard: guard,
 		expirySeconds: open.ExpirySeconds, window: min(max(window, 1), MaxWindow), ended: make(chan struct{}),
 	}
-	m.add(s) // first, because another connection may evict it as soon as the coordinator knows it
+	s.lease.Partition, s.lease.Connection = s.partition, s.connection
+	s.lease.Confirm(m.cfg.Publisher.Current().Epoch) // the request that opens the session has at least this epoch
+	m.add(s)                                         // first, because another connection may evict it as soon as the coordinator knows it
 	result, err := s.attach(ctx, open)
 	if err != nil {
 		m.remove(s)
 		return nil, err
 	}
 	s.present = result.Present
+	s.inbound.noteOutboxes(result.Pending)
 	m.cfg.Store.Hold(s.partition, s.connection, holder{s})
 	if err := s.restore(ctx, result.State); err != nil {
 		s.mu.Lock()
@@ -97,29 +100,37 @@ func (m *Manager) Open(ctx context.Context, id string, open wire.SessionOpen, wi
 	return s, nil
 }
 
-// opening is the change that opens a session.
-type opening struct {
+// call is a change whose sender waits for the result.
+type call struct {
 	change wire.SessionChange
 	result *wire.SessionResult
 	done   chan error
 }
 
-func (o *opening) Build() wire.SessionChange { return o.change }
+func (c *call) Build() wire.SessionChange { return c.change }
 
-func (o *opening) Done(result *wire.SessionResult, err error) {
-	o.result = result
-	o.done <- err
+func (c *call) Done(result *wire.SessionResult, err error) {
+	c.result = result
+	c.done <- err
+}
+
+// ask sends a change without a state to the session's coordinator.
+func (s *Session) ask(change wire.SessionChange) (*wire.SessionResult, error) {
+	change.ID, change.Connection = s.id, s.connection
+	c := &call{change: change, done: make(chan error, 1)}
+	s.m.cfg.Store.Submit(s.partition, c)
+	err := <-c.done
+	return c.result, err
 }
 
 func (s *Session) attach(ctx context.Context, open wire.SessionOpen) (*wire.SessionResult, error) {
 	for attempt := 1; ctx.Err() == nil; attempt++ {
-		o := &opening{change: wire.SessionChange{ID: s.id, Connection: s.connection, Open: new(open)}, done: make(chan error, 1)}
-		s.m.cfg.Store.Submit(s.partition, o)
-		if err := <-o.done; err == nil || o.result == nil || o.result.Holder == 0 || attempt == openAttempts || ctx.Err() != nil {
-			return o.result, err
+		result, err := s.ask(wire.SessionChange{Open: new(open)})
+		if err == nil || result == nil || result.Holder == 0 || attempt == openAttempts || ctx.Err() != nil {
+			return result, err
 		}
 		evicting, cancel := context.WithTimeout(ctx, evictTimeout+evictRoundTrip)
-		open.Replace, open.DiscardWill = o.result.Holder, s.m.cfg.Evict(evicting, o.result.HolderBroker, o.result.Holder)
+		open.Replace, open.DiscardWill = result.Holder, s.m.cfg.Evict(evicting, result.HolderBroker, result.Holder)
 		cancel()
 	}
 	return nil, protocol.Errorf(protocol.CodeTimeout, "the session could not be opened in time")

@@ -19,16 +19,13 @@ type inbound struct {
 	mu       sync.Mutex // guards the following; held while results are reported
 	queue    fifo[*pending]
 	bytes    int
-	direct   int           // publishes that go to the publisher, retained ones by way of the store
+	direct   int           // publishes that go to the publisher
 	stored   int           // publishes that go through the store
 	finished chan struct{} // not nil while a call waits
-}
 
-// follower is a publish that waits for the store to retain an earlier record, which it must not overtake.
-type follower struct {
-	to      protocol.TopicPartition
-	record  batch.Record
-	pending *pending
+	outboxes []protocol.TopicPartition // where the coordinator may have earlier records of the session to append
+	delayed  *fifo[delayed]            // not nil while publishes wait for those
+	topics   []topicSize
 }
 
 // pending is a call whose result has not been reported.
@@ -120,21 +117,9 @@ func (s *Session) Publish(ctx context.Context, to protocol.TopicPartition, r bat
 	if id != 0 && s.persistent() {
 		return s.publishStored(ctx, to, r, id, done)
 	}
-	if s.persistent() && publisher.IsRetained(&r) && !bug("bug.unfenced-retain") {
-		bucket, err := s.m.cfg.Retained(ctx, to.Topic)
-		if err != nil {
-			return s.Refuse(ctx, err, done)
-		}
-		if bucket.ID != to.Topic {
-			return s.publishRetained(ctx, to, bucket, r, done)
-		}
-	}
 	p, err := s.begin(ctx, publisher.Weight(&r), &s.inbound.direct, done)
 	if err != nil {
 		return err
-	}
-	if s.follow(follower{to, r, p}) {
-		return nil
 	}
 	if id != 0 {
 		s.mu.Lock()
@@ -150,73 +135,15 @@ func (s *Session) Publish(ctx context.Context, to protocol.TopicPartition, r bat
 		}
 		s.finish(p, err)
 	}
-	if err := s.m.cfg.Publisher.Publish(ctx, to, r, appended); err != nil {
-		appended(err)
+	if next := (delayed{to, r, appended}); !s.delay(next) {
+		s.appendRecord(ctx, next)
 	}
 	return nil
 }
 
-// publishRetained lets the coordinator write a record to the bucket, and then appends it to its topic. A paused or cut-off
-// broker may hold a record that the client has since repeated elsewhere, and only the coordinator can keep it from
-// replacing the client's later retained messages.
-func (s *Session) publishRetained(ctx context.Context, to protocol.TopicPartition, bucket *wire.TopicInfo, r batch.Record, done func(error)) error {
-	latest := r
-	in := publisher.Place(bucket, &latest, s.m.cfg.Now())
-	encoded, err := publisher.Encode(latest)
-	if err != nil {
-		return s.Refuse(ctx, err, done)
-	}
-	p, err := s.begin(ctx, publisher.Weight(&r), &s.inbound.direct, done)
-	if err != nil {
-		return err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	index := len(s.outgoing)
-	s.outgoing = append(s.outgoing, wire.SessionMessage{Topic: in.Topic, Partition: in.Partition, Record: encoded})
-	followers := new([]follower)
-	s.followers = followers
-	s.afterSave(func(result *wire.SessionResult, err error) {
-		why := err
-		if err == nil {
-			why = refusal(result, index)
-		}
-		s.forward(follower{to, r, p}, why)
-		for f, ok := s.nextFollower(followers); ok; f, ok = s.nextFollower(followers) {
-			s.forward(f, err)
-		}
-	})
-	return nil
-}
-
-// follow queues a publish behind the latest retained one, and reports false if the publisher has that already.
-func (s *Session) follow(f follower) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.followers != nil {
-		*s.followers = append(*s.followers, f)
-	}
-	return s.followers != nil
-}
-
-// nextFollower removes the first of some followers. Once there is none, no more are added.
-func (s *Session) nextFollower(followers *[]follower) (f follower, ok bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if ok = len(*followers) > 0; ok {
-		f, *followers = (*followers)[0], (*followers)[1:]
-	} else if s.followers == followers {
-		s.followers = nil
-	}
-	return f, ok
-}
-
-// forward hands a publish that has waited for the store to the publisher, unless it has failed.
-func (s *Session) forward(f follower, err error) {
-	if p := f.pending; err != nil {
-		s.finish(p, err)
-	} else {
-		s.m.cfg.Publisher.PublishRetained(f.to, f.record, func(err error) { s.finish(p, err) })
+func (s *Session) appendRecord(ctx context.Context, d delayed) {
+	if err := s.m.cfg.Publisher.Publish(ctx, &s.lease, d.to, d.record, d.done); err != nil {
+		d.done(err)
 	}
 }
 
@@ -248,6 +175,7 @@ func (s *Session) publishStored(ctx context.Context, to protocol.TopicPartition,
 	}
 	s.afterSave(func(result *wire.SessionResult, err error) {
 		if err == nil {
+			s.inbound.noteOutboxes(result.Pending)
 			if why := refusal(result, index); why != nil {
 				s.refuseStored(p, id, why)
 				return

@@ -26,18 +26,6 @@ func (w *world) retainedValues() []string {
 	return c.receive()
 }
 
-func TestAReplacedConnectionCannotOverwriteARetainedMessage(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
-		old := w.start().connect(device)
-		w.start().connect(device).publish(record("k", "new", retained), 0)
-		done := make(chan error, 1)
-		require.NoError(t, old.Publish(t.Context(), "m", record("k", "old", retained), 0, func(err error) { done <- err }))
-		require.ErrorIs(t, <-done, backend.ErrSessionTakenOver)
-		require.Equal(t, []string{"new"}, w.retainedValues())
-		require.Equal(t, []string{"new"}, w.log())
-	})
-}
-
 func TestAReplacedCoordinatorCannotOverwriteARetainedMessage(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		bucket := &wire.TopicInfo{ID: bucketID, Config: wire.TopicConfig{Compacted: true}, Partitions: make([]wire.PartitionInfo, 2)}
@@ -94,14 +82,13 @@ func TestARetainedMessageWaitsForItsBucket(t *testing.T) {
 		}
 		done := make(chan error, 1)
 		require.NoError(t, c.Publish(t.Context(), "m", record("k", "v", retained), 0, func(err error) { done <- err }))
-		number := sessionstore.PartitionOf(device.ID)
+		number := sessionstore.PartitionOfTopic(topicID)
 		coordinator := w.partition(backendtest.SessionsTopicID, int(number))
 		time.Sleep(2 * time.Second)
 		coordinator.Lose()
 		coordinator.Lead()
 		time.Sleep(2 * time.Second)
 		require.Empty(t, done)
-		require.Empty(t, w.log())
 		for n := range 2 {
 			w.partition(bucketID, n).Lead()
 		}

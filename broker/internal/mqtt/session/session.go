@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -58,6 +59,7 @@ type Session struct {
 	ended         chan struct{} // closed when Close has finished
 
 	inbound inbound
+	lease   publisher.Lease
 
 	mu          sync.Mutex // guards the following
 	closed      bool
@@ -68,7 +70,6 @@ type Session struct {
 	topics        []*topicReader // replaced, and never changed in place
 	members       []*member      // likewise; it includes those that are draining
 	received      map[uint16]struct{}
-	followers     *[]follower // of the latest retained publish; nil once the publisher has it and all of them
 
 	outbound
 	saving
@@ -90,6 +91,8 @@ func (s *Session) Start() {
 
 // holder lets the store end a session without exporting a method for that.
 type holder struct{ s *Session }
+
+func (h holder) Lease() *publisher.Lease { return &h.s.lease }
 
 func (h holder) Lost(err error) {
 	h.s.mu.Lock()
@@ -133,14 +136,14 @@ func (s *Session) Close(publishWill bool, expirySeconds uint32) {
 		sub.releaseRights()
 	}
 	ctx, cancel := context.WithTimeout(s.m.ctx, drainTimeout)
-	s.inbound.await(ctx, func() bool { return s.inbound.queue.len() == 0 })
+	flushed := s.inbound.await(ctx, func() bool { return s.inbound.queue.len() == 0 })
 	cancel()
 	if !s.persistent() {
 		expirySeconds = 0
 	}
 	done := make(chan struct{})
 	s.mu.Lock()
-	s.closing = &wire.SessionClose{PublishWill: publishWill, ExpirySeconds: expirySeconds}
+	s.closing = &wire.SessionClose{PublishWill: publishWill, ExpirySeconds: expirySeconds, Flushed: flushed}
 	s.afterSave(func(*wire.SessionResult, error) { close(done) })
 	s.mu.Unlock()
 	<-done

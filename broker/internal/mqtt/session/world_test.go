@@ -40,6 +40,7 @@ type world struct {
 	leader  *backend.Principal // broker 1, as the others see it
 	brokers [256]atomic.Pointer[edge]
 	started atomic.Uint32
+	level8  atomic.Bool // the upgrade is not finalised
 	lossy   atomic.Bool // some responses are lost, so that their requests are repeated
 
 	served atomic.Pointer[func(*wire.Request)]     // if set, it is called before each response travels back
@@ -54,10 +55,18 @@ func simulate(t *testing.T, test func(*testing.T, *world)) {
 		w.addTopic(bucketID, "m.retained", 2, true)
 		cfg := w.Config()
 		cfg.Now, cfg.Peers = time.Now, network{Peers: cfg.Peers, w: w}
+		cfg.CheckSafeguards = w.checkSafeguards
 		cfg.Alive = func(id protocol.BrokerID) bool { return id == 1 || !w.brokers[id].Load().dead.Load() }
 		w.leader = login(t, backendtest.Start(t, cfg), backend.Credentials{Relayed: true, RelayedAs: access.Brokers})
 		test(t, w)
 	})
+}
+
+func (w *world) checkSafeguards() error {
+	if w.level8.Load() {
+		return protocol.Errorf(protocol.CodeUnsupported, "the level is too low")
+	}
+	return nil
 }
 
 func (w *world) addTopic(id protocol.TopicID, name string, partitions protocol.Partition, compacted bool) {
@@ -112,6 +121,7 @@ func (w *world) start() *edge {
 	e, cfg := &edge{w: w}, w.Config()
 	n := network{cfg.Peers, w, e}
 	cfg.Self, cfg.Partitions, cfg.Now, cfg.Peers = protocol.BrokerID(1+w.started.Add(1)), noPartitions{}, time.Now, n
+	cfg.CheckSafeguards = w.checkSafeguards
 	cfg.Sessions.QueueBytes = 16 << 10
 	e.Backend = backendtest.Start(w.t, cfg)
 	w.brokers[cfg.Self].Store(e)

@@ -47,6 +47,8 @@ type Config struct {
 	Retained    func(context.Context, protocol.TopicID) (*wire.TopicInfo, error)
 	PlaceWill   func(*wire.SessionWill, *batch.Record) (protocol.TopicPartition, error)
 
+	CopiesRetained func() bool
+
 	MaxBatchBytes int
 	QueueBytes    int64
 
@@ -78,14 +80,16 @@ func New(cfg Config) *Service {
 	})
 	s.publisher = publisher.New(publisher.Config{
 		Appender: cfg.Peers, Retained: cfg.Retained, MaxBatchBytes: cfg.MaxBatchBytes,
+		CopiesRetained: cfg.CopiesRetained, Copy: s.copyRetained, Renew: func(l []*publisher.Lease) { s.store.Renew(l) },
 		OnAppend: cfg.OnAppend, Now: cfg.Now,
 	})
 	s.Coordinator = sessionstore.NewCoordinator(sessionstore.Config{
 		Partition: cfg.InternalReplicas(protocol.SessionsTopic), Alive: cfg.Alive, PlaceWill: cfg.PlaceWill,
 		Appender: cfg.Peers, Publisher: s.publisher, Groups: sessionGroups{s},
+		Read: s.readPartition, HasQueueRetention: s.hasQueueRetention,
 		OnDropped: cfg.OnDropped, Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
 	})
-	s.store = sessionstore.NewClient(cfg.Self, s.updateSessions)
+	s.store = sessionstore.NewClient(cfg.Self, s.publisher, s.updateSessions)
 	s.Manager = session.New(session.Config{
 		Hub: s.Hub, Publisher: s.publisher, Store: s.store, Topic: cfg.EnsureTopic, Retained: cfg.Retained,
 		Evict: s.evictSession, Groups: sessionGroups{s}, QueueBytes: cfg.QueueBytes, Now: cfg.Now,
@@ -109,6 +113,19 @@ func (s *Service) updateSessions(ctx context.Context, r *wire.UpdateSessions) (*
 		return nil, err
 	}
 	return resp.UpdateSessions, nil
+}
+
+func (s *Service) copyRetained(ctx context.Context, r *wire.CopyRetained) (wire.RetainedProgress, error) {
+	resp, err := s.updateSessions(ctx, &wire.UpdateSessions{Partition: sessionstore.PartitionOfTopic(r.Topic), Retain: r})
+	if err != nil {
+		return wire.RetainedProgress{}, err
+	}
+	return resp.Retained, nil
+}
+
+func (s *Service) hasQueueRetention(id protocol.TopicID) bool {
+	t := s.cfg.TopicByID(id)
+	return t != nil && t.Config.QueueRetention
 }
 
 // ServeEvict takes a session from a connection on this broker.

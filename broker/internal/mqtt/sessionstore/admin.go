@@ -160,6 +160,7 @@ func (u *edit) remove(publishWill bool) error {
 		return NotFound(u.id)
 	}
 	if u.conn != nil {
+		u.fence()
 		delete(u.s.connections, u.conn.Connection)
 		u.endWill(publishWill && u.conn.Will != nil)
 	}

@@ -2,11 +2,11 @@ package sessionstore
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -38,16 +38,19 @@ type Change interface {
 type Holder interface {
 	// Lost reports that the connection has lost the session, or soon will. It must not block.
 	Lost(error)
+	// Lease returns the connection's permission to append.
+	Lease() *publisher.Lease
 }
 
 // Client combines the changes of all sessions on a broker into few requests, and renews their leases. It is safe for
 // concurrent use. The queue of a partition has at most one change for each connection.
 type Client struct {
-	self protocol.BrokerID
-	send func(context.Context, *wire.UpdateSessions) (*wire.SessionsUpdated, error)
-	ctx  context.Context // ends with Close
-	stop context.CancelFunc
-	wg   sync.WaitGroup
+	self      protocol.BrokerID
+	publisher *publisher.Publisher
+	send      func(context.Context, *wire.UpdateSessions) (*wire.SessionsUpdated, error)
+	ctx       context.Context // ends with Close
+	stop      context.CancelFunc
+	wg        sync.WaitGroup
 
 	partitions [Partitions]clientPartition
 }
@@ -62,8 +65,8 @@ type clientPartition struct {
 
 // NewClient returns a client. The function send takes a request to its coordinator, and retries until its context ends.
 // The caller must close the client after all sessions.
-func NewClient(self protocol.BrokerID, send func(context.Context, *wire.UpdateSessions) (*wire.SessionsUpdated, error)) *Client {
-	c := &Client{self: self, send: send}
+func NewClient(self protocol.BrokerID, p *publisher.Publisher, send func(context.Context, *wire.UpdateSessions) (*wire.SessionsUpdated, error)) *Client {
+	c := &Client{self: self, publisher: p, send: send}
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	return c
 }
@@ -138,7 +141,10 @@ func (c *Client) update(partition protocol.Partition, changes []Change, built []
 	until := time.Now().Add(giveUpAfter)
 	ctx, cancel := context.WithDeadline(c.ctx, until)
 	defer cancel()
-	resp, err := c.send(ctx, &wire.UpdateSessions{Partition: partition, Broker: c.self, Changes: built})
+	resp, err := c.send(ctx, &wire.UpdateSessions{Partition: partition, Broker: c.self, Publisher: c.publisher.Current(), Changes: built})
+	if err == nil {
+		c.publisher.Fence(resp.Fences...)
+	}
 	var again []Change
 	for i, change := range changes {
 		r, ok := change.(*repeated)
@@ -188,24 +194,54 @@ func (c *Client) renew(partition protocol.Partition) {
 	p := &c.partitions[partition]
 	for wait.For(c.ctx, renewInterval) {
 		p.mu.Lock()
-		held := slices.AppendSeq(make([]uint64, 0, len(p.holders)), maps.Keys(p.holders))
+		held := make([]*publisher.Lease, 0, len(p.holders))
+		for _, h := range p.holders {
+			held = append(held, h.Lease())
+		}
 		p.renewing = len(held) > 0
 		if p.mu.Unlock(); len(held) == 0 {
 			return
 		}
-		ctx, cancel := context.WithTimeout(c.ctx, giveUpAfter)
-		resp, err := c.send(ctx, &wire.UpdateSessions{Partition: partition, Broker: c.self, Renew: held})
-		if cancel(); err == nil {
-			held, err = resp.Lost, errFenced
-		} else {
-			err = protocol.Errorf(protocol.CodeUnavailable, "this broker cannot reach the coordinator of the session")
+		c.renewLeases(partition, held)
+	}
+}
+
+// Renew renews leases at once, and returns when each is confirmed for the publisher's current epoch or revoked.
+func (c *Client) Renew(leases []*publisher.Lease) {
+	byPartition := map[protocol.Partition][]*publisher.Lease{}
+	for _, l := range leases {
+		byPartition[l.Partition] = append(byPartition[l.Partition], l)
+	}
+	var wg sync.WaitGroup
+	for partition, leases := range byPartition {
+		wg.Go(func() { c.renewLeases(partition, leases) })
+	}
+	wg.Wait()
+}
+
+func (c *Client) renewLeases(partition protocol.Partition, leases []*publisher.Lease) {
+	r := &wire.UpdateSessions{Partition: partition, Broker: c.self, Publisher: c.publisher.Current(), Renew: make([]uint64, len(leases))}
+	for i, l := range leases {
+		r.Renew[i] = l.Connection
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, giveUpAfter)
+	defer cancel()
+	lost, why := r.Renew, protocol.Errorf(protocol.CodeUnavailable, "this broker cannot reach the coordinator of the session")
+	if resp, err := c.send(ctx, r); err == nil {
+		lost, why = resp.Lost, errFenced
+	}
+	slices.Sort(lost)
+	p := &c.partitions[partition]
+	for _, l := range leases {
+		if _, found := slices.BinarySearch(lost, l.Connection); !found {
+			l.Confirm(r.Publisher.Epoch)
+			continue
 		}
-		for _, connection := range held {
-			p.mu.Lock()
-			h := p.holders[connection]
-			if p.mu.Unlock(); h != nil {
-				h.Lost(err)
-			}
+		p.mu.Lock()
+		h := p.holders[l.Connection]
+		if p.mu.Unlock(); h != nil {
+			h.Lost(why)
 		}
+		l.Revoke()
 	}
 }

@@ -35,6 +35,9 @@ type Config struct {
 	Appender  publisher.Appender
 	Publisher *publisher.Publisher
 	Groups    Groups
+	// Read serves a request on any partition. It retries until it has a response, a final refusal or ctx ends.
+	Read              func(context.Context, *wire.ReadPartition) (*wire.PartitionRecords, error)
+	HasQueueRetention func(protocol.TopicID) bool
 	// OnDropped reports wills or QoS 2 messages of a partition's sessions that will never be published. It must not block.
 	OnDropped func(p protocol.Partition, messages int, why error)
 
@@ -90,6 +93,9 @@ func (c *Coordinator) Update(ctx context.Context, r *wire.UpdateSessions) (*wire
 	s, err := c.stores.Get(ctx, r.Partition)
 	if err != nil {
 		return nil, err
+	}
+	if r.Retain != nil {
+		return s.copyRetained(ctx, r.Retain)
 	}
 	return s.update(ctx, r)
 }

@@ -11,6 +11,8 @@
 //	o u64 topic u32 partition u64 n   a batch with the n-th record of the outbox
 //	b u64 topic u32 partition         u64 sequence | u64 n: the outbox is appending the records up to n from that sequence on
 //	e                                 u32: the producer epoch of the outbox
+//	p u64 producer                    u32 | u32: the highest epoch of a broker's publisher, and the epoch that fences it
+//	r u64 topic u32 partition         u64 | u64: the wire.RetainedProgress of a partition
 //	q QUEUE                           wire.SessionGroup, until its queue is deleted
 //	m QUEUE / ID                      u64: the connection by which the session has joined that group
 //
@@ -21,8 +23,11 @@
 //
 // The outbox publishes wills, and the exactly-once messages of persistent sessions. A record enters it in the same batch
 // as the change that causes it, so a session remembers a message if and only if the message will be published. The
-// outbox also stores the retained messages of persistent sessions, so that neither a replaced connection nor a replaced
-// coordinator can overwrite them with older ones.
+// result of each change names the partitions for which the outbox still has records of the session, whose later messages
+// wait for those.
+//
+// A connection that is detached while its messages may be under way is fenced (fence.go). The coordinator of a topic
+// copies its retained messages from the log to their bucket (retained.go).
 //
 // A group is the sessions that share a work queue. Its coordinator lists their IDs, but the sessions themselves say who is a
 // member: one that still has the connection by which it joined, or whose stored state has the subscription. The coordinator

@@ -50,7 +50,7 @@ func PartitionOfRequest(r *wire.UpdateSessionGroup) protocol.Partition {
 	if r.Action == wire.GroupCheck {
 		return PartitionOf(r.Session)
 	}
-	return protocol.Partition(r.Group.Topic % Partitions)
+	return PartitionOfTopic(r.Group.Topic)
 }
 
 // group is one lifetime of a group, which ends with its last member. store.mu guards it.

@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
@@ -20,6 +21,14 @@ const partitionKeySize = 12
 
 // fullPause is the time between two attempts to publish to a full partition with queue retention.
 const fullPause = time.Second
+
+// outboxProducers has the producer of each coordinator's outboxes.
+var outboxProducers = func() (ids [Partitions]protocol.ProducerID) {
+	for n := range ids {
+		ids[n] = protocol.InternalProducer(fmt.Sprintf("sessions outbox %d", n))
+	}
+	return ids
+}()
 
 // outbox holds the records for one partition. It has a goroutine while it has records.
 type outbox struct {
@@ -48,14 +57,17 @@ type numberedBatch struct {
 // outgoing is a record in an outbox.
 type outgoing struct {
 	number   uint64
+	session  string // whose later messages must wait for the record; empty if there is none
 	encoded  []byte
 	deadline time.Time // see publishPatience
 	done     chan struct{}
 	err      error // set before done is closed
 }
 
-func (o *outbox) key(prefix byte) []byte {
-	return be.AppendUint32(be.AppendUint64([]byte{prefix}, uint64(o.to.Topic)), uint32(o.to.Partition))
+func (o *outbox) key(prefix byte) []byte { return partitionKey(prefix, o.to) }
+
+func partitionKey(prefix byte, tp protocol.TopicPartition) []byte {
+	return be.AppendUint32(be.AppendUint64([]byte{prefix}, uint64(tp.Topic)), uint32(tp.Partition))
 }
 
 // outbox returns the outbox of a partition; mu is held.
@@ -95,9 +107,28 @@ func (s *store) queueOutgoing(o *outbox, number uint64, encoded []byte) *outgoin
 		o.progressed = time.Now()
 	}
 	m := &outgoing{number: number, encoded: encoded, deadline: o.progressed.Add(publishPatience), done: make(chan struct{})}
+	if r, err := publisher.Decode(encoded); err == nil {
+		m.session = string(attr.ParseMessage(r.Headers).ClientID)
+	}
+	s.countPending(m.session, o, 1)
 	o.queue = append(o.queue, m)
 	s.lastOutgoing, s.outboxBytes = max(s.lastOutgoing, number), s.outboxBytes+len(encoded)
 	return m
+}
+
+// countPending changes the number of a session's records in an outbox; mu is held.
+func (s *store) countPending(session string, o *outbox, change int) {
+	counts := s.pending[session]
+	if counts == nil {
+		counts = map[*outbox]int{}
+		s.pending[session] = counts
+	}
+	if counts[o] += change; counts[o] == 0 {
+		delete(counts, o)
+	}
+	if len(counts) == 0 {
+		delete(s.pending, session)
+	}
 }
 
 // hasRoom reports whether the outboxes take a message; mu is held.
@@ -161,11 +192,13 @@ func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 			return s.finish(o, next[i:i+1], err)
 		}
 	}
+	awaitRetained := func() {}
 	if slices.ContainsFunc(records, func(r batch.Record) bool { return publisher.IsRetained(&r) }) {
 		if err := s.Await(s.Context(), stored); err != nil {
 			return err
 		}
-		if refused := o.retainer.Retain(s.Context(), o.to.Topic, records); len(refused) > 0 {
+		var refused map[int]error
+		if refused, awaitRetained = o.retainer.Prepare(s.Context(), o.to, records); len(refused) > 0 {
 			var failed []*outgoing
 			var why error
 			for i, err := range refused {
@@ -191,6 +224,9 @@ func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 		s.mu.Unlock()
 		wait.For(s.Context(), fullPause)
 		return nil
+	}
+	if err == nil {
+		awaitRetained()
 	}
 	return s.finish(o, next, err)
 }
@@ -241,6 +277,7 @@ func (s *store) finish(o *outbox, finished []*outgoing, err error) error {
 	tombstones := []batch.Record{{Key: o.key(keyBatch)}}
 	for _, m := range finished {
 		tombstones = append(tombstones, batch.Record{Key: be.AppendUint64(o.key(keyOutgoing), m.number)})
+		s.countPending(m.session, o, -1)
 		s.outboxBytes -= len(m.encoded)
 		m.encoded, m.err = nil, err
 		close(m.done)

@@ -2,7 +2,6 @@ package sessionstore
 
 import (
 	"encoding/binary"
-	"fmt"
 	"sync"
 	"time"
 
@@ -27,6 +26,8 @@ const (
 	keyOutgoing   = 'o'
 	keyBatch      = 'b'
 	keyEpoch      = 'e'
+	keyPublisher  = 'p'
+	keyCopier     = 'r'
 )
 
 var be = binary.BigEndian
@@ -45,12 +46,16 @@ type store struct {
 	outboxes     map[protocol.TopicPartition]*outbox
 	lastOutgoing uint64
 	outboxBytes  int
+	pending      map[string]map[*outbox]int // the number of each session's records in the outboxes
+	publishers   map[protocol.ProducerID]*publisherEpochs
+	copiers      map[protocol.TopicPartition]*copier
 	groups       groupTable
 }
 
 func (c *Coordinator) newStore(in *coordinator.Instance) *store {
 	return &store{
-		Instance: in, c: c, producer: protocol.InternalProducer(fmt.Sprintf("sessions outbox %d", in.Number)),
+		Instance: in, c: c, producer: outboxProducers[in.Number],
+		pending: map[string]map[*outbox]int{}, publishers: map[protocol.ProducerID]*publisherEpochs{}, copiers: map[protocol.TopicPartition]*copier{},
 		entries: map[string]*entry{}, connections: map[uint64]*entry{}, outboxes: map[protocol.TopicPartition]*outbox{},
 	}
 }
@@ -65,13 +70,15 @@ func (s *store) Unload() {
 	s.entries, s.connections, s.outboxes = nil, nil, nil
 }
 
-// Load reads the connections, the groups and the outbox, begins a new epoch of the outbox, and starts the sweeps.
+// Load reads the connections, the groups and the outbox, begins a new epoch of the outbox, and starts the sweeps and
+// the copiers.
 func (s *store) Load() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.Partition.ViewKeys(func(v *keyindex.View) error {
 		for prefix, load := range map[byte]func(key, value []byte) error{
 			keyConnection: s.loadConnection, keyOutgoing: s.loadOutgoing, keyBatch: s.loadBatch, keyEpoch: s.loadEpoch,
+			keyPublisher: s.loadPublisher,
 		} {
 			if err := scan(v, prefix, load); err != nil {
 				return err
@@ -82,6 +89,7 @@ func (s *store) Load() error {
 	if err != nil {
 		return err
 	}
+	s.c.cfg.Publisher.Fence(s.fences()...)
 	s.epoch++
 	s.write(batch.Record{Key: []byte{keyEpoch}, Value: be.AppendUint32(nil, uint32(s.epoch))})
 	for _, e := range s.entries {
@@ -92,7 +100,7 @@ func (s *store) Load() error {
 	}
 	s.Go(func() { wait.Every(s.Context(), sweepInterval, s.sweep) })
 	s.Go(func() { wait.Every(s.Context(), groupSweepInterval, s.sweepGroups) })
-	return nil
+	return s.Partition.ViewKeys(func(v *keyindex.View) error { return scan(v, keyCopier, s.loadCopier) })
 }
 
 // scan visits the values whose keys begin with a byte, in order. The arguments of visit are valid only during the call.
@@ -142,6 +150,7 @@ func (s *store) write(records ...batch.Record) <-chan struct{} {
 func (s *store) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.sweepPublishers()
 	now := time.Now()
 	for id, e := range s.entries {
 		switch {
@@ -151,6 +160,7 @@ func (s *store) sweep() {
 				return
 			}
 			u := s.edit(e)
+			u.fence()
 			u.detach(true, e.conn.ExpirySeconds)
 			u.commit()
 		case e.conn == nil && (e.written == nil || wait.IsClosed(e.written)) && (e.will == nil || wait.IsClosed(e.will.done)):

@@ -2,6 +2,7 @@ package sessionstore
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
@@ -21,8 +22,8 @@ const (
 	maxQueuedWhileFull = maxQueuedBytes / 4
 	// maxResponseBytes bounds the states in one response in the same way.
 	maxResponseBytes = 4 << 20
-	// publishPatience is how long after the last progress of an outbox a result waits for its records. The wait keeps a
-	// client's later messages behind them, but a partition without a leader must not hold up other sessions.
+	// publishPatience is how long after the last progress of an outbox a result waits for its records. The wait lets the
+	// client learn of a refusal, but a partition without a leader must not hold up other sessions.
 	publishPatience = time.Second
 )
 
@@ -45,13 +46,14 @@ type awaited struct {
 // request is an UpdateSessions that is being served.
 type request struct {
 	broker    protocol.BrokerID
+	producer  protocol.ProducerID
 	response  wire.SessionsUpdated
 	bytes     int // of the states in the response
 	published []awaited
 }
 
 func (s *store) update(ctx context.Context, r *wire.UpdateSessions) (*wire.SessionsUpdated, error) {
-	req := &request{broker: r.Broker, response: wire.SessionsUpdated{Results: make([]wire.SessionResult, len(r.Changes))}}
+	req := &request{broker: r.Broker, producer: r.Publisher.Producer, response: wire.SessionsUpdated{Results: make([]wire.SessionResult, len(r.Changes))}}
 	written, err := s.apply(req, r)
 	if err == nil {
 		err = s.Await(ctx, written)
@@ -74,7 +76,23 @@ func (s *store) update(ctx context.Context, r *wire.UpdateSessions) (*wire.Sessi
 			result.Refused = append(result.Refused, wire.RefusedMessage{Index: uint32(a.index), Error: wire.ErrorFrom(a.err)})
 		}
 	}
+	s.addPredecessors(r, &req.response)
 	return &req.response, nil
+}
+
+// addPredecessors tells the sender what the next messages of its sessions must not overtake.
+func (s *store) addPredecessors(r *wire.UpdateSessions, response *wire.SessionsUpdated) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range r.Changes {
+		result := &response.Results[i]
+		for o := range s.pending[r.Changes[i].ID] {
+			result.Pending = append(result.Pending, wire.PendingPartition{Topic: o.to.Topic, Partition: o.to.Partition, Full: o.full})
+		}
+	}
+	if slices.ContainsFunc(r.Changes, func(c wire.SessionChange) bool { return c.Open != nil }) {
+		response.Fences = s.fences()
+	}
 }
 
 // apply changes the store's memory, and returns a channel that is closed when all of that memory is committed.
@@ -84,6 +102,7 @@ func (s *store) apply(req *request, r *wire.UpdateSessions) (<-chan struct{}, er
 	if s.Stopped() {
 		return nil, s.Err()
 	}
+	s.notePublisher(r.Publisher)
 	now := time.Now()
 	for _, connection := range r.Renew {
 		if e := s.connections[connection]; e != nil {
@@ -120,7 +139,7 @@ func (s *store) open(req *request, i int, e *entry, change *wire.SessionChange) 
 		if err != nil {
 			return err
 		}
-		u.attach(req.broker, change)
+		u.attach(req, change)
 		u.commit()
 	}
 	e.renewed = time.Now()
@@ -164,9 +183,10 @@ func (u *edit) expired() bool {
 }
 
 // attach gives the session to a new connection.
-func (u *edit) attach(broker protocol.BrokerID, change *wire.SessionChange) {
+func (u *edit) attach(req *request, change *wire.SessionChange) {
 	open := change.Open
 	if u.connected() {
+		u.fence()
 		u.detach(!open.DiscardWill || open.Replace != u.conn.Connection, u.conn.ExpirySeconds)
 	}
 	if open.Clean || u.expired() {
@@ -179,7 +199,7 @@ func (u *edit) attach(broker protocol.BrokerID, change *wire.SessionChange) {
 		u.setSession(&wire.SessionRecord{Owner: open.Owner, State: u.session.State, Connection: change.Connection})
 	}
 	u.conn, u.connChanged = &wire.ConnectionRecord{
-		Connection: change.Connection, Broker: broker, Owner: open.Owner, ExpirySeconds: open.ExpirySeconds,
+		Connection: change.Connection, Broker: req.broker, Producer: req.producer, Owner: open.Owner, ExpirySeconds: open.ExpirySeconds,
 		Resumed: u.session != nil, OpenedMillis: u.millis(0), Will: open.Will,
 	}, true
 	u.s.connections[change.Connection] = u.entry
@@ -189,6 +209,8 @@ func (s *store) change(req *request, i int, e *entry, change *wire.SessionChange
 	switch {
 	case !e.connected() || e.conn.Connection != change.Connection:
 		return errFenced
+	case change.Poll:
+		return nil
 	case e.session != nil && e.session.Connection == change.Connection && e.session.Number >= change.Number:
 		if e.published == nil {
 			e.published = s.inherited(change)
@@ -210,6 +232,9 @@ func (s *store) change(req *request, i int, e *entry, change *wire.SessionChange
 	}
 	req.await(i, e.published)
 	if change.Close != nil {
+		if !change.Close.Flushed {
+			u.fence()
+		}
 		u.detach(change.Close.PublishWill, change.Close.ExpirySeconds)
 	}
 	u.commit()

@@ -60,13 +60,17 @@ func (p *Partition) takeReserve(b []byte) bool {
 	if err != nil {
 		return false
 	}
+	deletes := compacted
 	for r, ok := it.Next(); ok; r, ok = it.Next() {
-		if compacted && r.Value != nil || !compacted && !isOutput(&r, ofBroker) {
+		// Subscriptions and deletions wait for the copy of a retained message that its topic has already.
+		copied := ofBroker && attr.ParseMessage(r.Headers).Origin.Topic != 0
+		deletes = deletes && r.Value == nil
+		if compacted && r.Value != nil && !copied || !compacted && !isOutput(&r, ofBroker) {
 			return false
 		}
 	}
 	cost := diskCopies*h.Unpacked(b) + opOverhead*uint64(h.Count)
-	if compacted {
+	if deletes {
 		return p.cfg.Reserve.TakeForDeletion(cost)
 	}
 	return p.cfg.Reserve.TakeForOutput(cost)

@@ -1,0 +1,5 @@
+//go:build !faults
+
+package sessionstore
+
+func bug(string) bool { return false }
