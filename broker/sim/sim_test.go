@@ -28,6 +28,7 @@ import (
 var (
 	firstSeed  = flag.Uint64("seed", 0, "the seed to replay, or the first one to search; 0 chooses one at random")
 	searchTime = flag.Duration("time", 0, "how long to search")
+	containing = flag.String("with", "", "search only the plans that contain this text, such as a verb")
 	planFile   = flag.String("plan", "", "a plan to replay instead of a seed")
 	target     = flag.String("failure", "", "the rule or known defect to shrink for; default: the first unexpected failure")
 	shrinkTime = flag.Duration("shrink", 3*time.Minute, "how long to shrink each failure")
@@ -78,7 +79,10 @@ func TestSearch(t *testing.T) {
 	fmt.Printf("Searching from seed %d for %v.\n", seed, *searchTime)
 	deadline := time.Now().Add(*searchTime)
 	s, err := runner{coverDir: *coverDir}.search(func(yield func(uint64) bool) {
-		for ; time.Now().Before(deadline) && yield(seed); seed++ {
+		for ; time.Now().Before(deadline); seed++ {
+			if strings.Contains(plan.Generate(seed).String(), *containing) && !yield(seed) {
+				return
+			}
 		}
 	}, runtime.GOMAXPROCS(0), func(f failure) {
 		fmt.Printf("seed %d: %v\n", f.seed, f.Violation)

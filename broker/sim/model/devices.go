@@ -23,6 +23,7 @@ func (t *topicChecker) checkDevices() {
 	}
 	if final := t.finalScan(Native); final != nil {
 		t.checkWills(final)
+		t.checkFences(final)
 		t.checkRetained(final)
 	}
 }
@@ -52,8 +53,8 @@ func (t *topicChecker) checkTimes(all []received) {
 	}
 }
 
-// checkDeviceOrder checks that a name's messages arrive in order, as do all messages of one publisher, and that a
-// message with QoS 2 arrives once.
+// checkDeviceOrder checks that a name's messages arrive in order, as do all messages of one publisher to a topic with
+// one partition, and that a message with QoS 2 arrives once.
 func (t *topicChecker) checkDeviceOrder(all []received) {
 	first := map[int]received{}
 	var earlier []received
@@ -75,7 +76,7 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)
 			case a.Key == b.Key && t.precedes(b, a):
 				t.report("device-reordered", "%v got %v before %v%s", d.by, a, b, t.circumstances(Span{b.From, a.To}, t.Name, Grown))
-			case a.Via == MQTT && a.Sequence == b.Sequence && b.ID < a.ID && !e.Retained && !a.Will && !b.Will:
+			case sentBefore(b, a) && !e.Retained && !t.ever(always, hasPartitions):
 				t.report("publisher-reordered", "%v got %v before %v", d.by, a, b)
 			}
 		}
@@ -117,6 +118,37 @@ func (t *topicChecker) checkWills(final *Consumer) {
 	}
 }
 
+func hasPartitions(s Settings) bool { return s.Partitions > 1 }
+
+// sentBefore reports whether one device has sent a before b, with whatever QoS and on whichever connections. A will is the
+// last message of its connection.
+func sentBefore(a, b *Message) bool {
+	switch {
+	case a.Via != MQTT || b.Via != MQTT || a.App != b.App || a.Connection == 0 || b.Connection == 0:
+		return false
+	case a.Connection != b.Connection:
+		return a.Connection < b.Connection
+	case a.Will || b.Will:
+		return !a.Will
+	}
+	return a.Sequence == b.Sequence && a.ID < b.ID || a.Outcome == Accepted && a.To < b.From
+}
+
+// checkFences checks that each partition has a device's messages in the order sent, even those that were never answered.
+func (t *topicChecker) checkFences(final *Consumer) {
+	for i, d := range final.Deliveries {
+		a := t.message(d)
+		if a == nil || a.Connection == 0 {
+			continue
+		}
+		for _, e := range final.Deliveries[:i] {
+			if b := t.message(e); b != nil && e.Place.Partition == d.Place.Partition && sentBefore(a, b) {
+				t.report("stored-late", "%v is stored after %v, which its device sent later", a, b)
+			}
+		}
+	}
+}
+
 // checkRetained checks that the retained value of a name is the last retained message in the log.
 func (t *topicChecker) checkRetained(final *Consumer) {
 	var newcomer *Consumer
@@ -138,15 +170,7 @@ func (t *topicChecker) checkRetained(final *Consumer) {
 		switch got := newcomer.latest(key); {
 		case m.From < t.born || m.Expires > 0:
 		case got == nil || got.Message != m.ID:
-			t.report("retained-not-last", "the retained value of %v is %v%s", m, got, tag(m.Outcome == Unknown || t.hasRival(m, got == nil), "concurrent or unanswered"))
+			t.report("retained-not-last", "the retained value of %v is %v", m, got)
 		}
 	}
-}
-
-// hasRival reports whether another retained message of the same name may have been under way beside m. Only one
-// that expires can leave the name without a value.
-func (t *topicChecker) hasRival(m *Message, expiring bool) bool {
-	return slices.ContainsFunc(t.messages, func(o *Message) bool {
-		return o != m && o.Retain && o.Key == m.Key && o.Sequence != m.Sequence && (!expiring || o.Expires > 0) && (t.mayFollow(o, m, always) || o.Outcome == Refused && o.To > m.From)
-	})
 }

@@ -126,11 +126,12 @@ type Message struct {
 	InSession bool
 
 	// A Deferred message is acknowledged when the brokers have stored it elsewhere, and reaches its topic a little later.
-	Deferred bool
-	QoS      int
-	Retain   bool
-	Will     bool // Span.To is when the device had connected again
-	Owed     bool // it is a will, and its connection has ended without a DISCONNECT
+	Deferred   bool
+	Connection int // numbers the connections of an MQTT device from 1
+	QoS        int
+	Retain     bool
+	Will       bool // Span.To is when the device had connected again
+	Owed       bool // it is a will, and its connection has ended without a DISCONNECT
 }
 
 // Role is the way in which a consumer reads.

@@ -114,7 +114,7 @@ var actions = []action{
 	{"kafka", 2, "kafka-switch-compaction topic=$log,table for=100ms|3s &"},
 	{"kafka", 1, "kafka-inspect" + anyOne},
 
-	{"mqtt", 3, "mqtt-connect" + onLog + " key=$key broker=$broker will? clean? v3? resubscribe?"},
+	{"mqtt", 3, "mqtt-connect" + onLog + " key=$key broker=$broker will? retain? clean? v3? resubscribe?"},
 	{"mqtt", 6, "mqtt-subscribe" + onLog + " key?=$key qos=1|1|2"},
 	{"mqtt", 1, "mqtt-unsubscribe" + onLog},
 	{"mqtt", 8, "mqtt-publish app=$app topic=$log,queue,bucket" + burst + " qos=0|1|1|2 retain? expires?=2s"},

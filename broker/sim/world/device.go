@@ -38,6 +38,7 @@ type device struct {
 	lastID        uint16
 	unreleased    map[uint16]bool                      // the messages with QoS 2 that it has received
 	subscriptions map[string]*model.DeviceSubscription // by filter
+	connections   int                                  // so far
 }
 
 func newDevice(c model.Client, id string) *device {
@@ -61,6 +62,7 @@ type connection struct {
 	will      *model.Message
 	awaited   map[uint16]chan packet.Packet // by packet ID; CONNACK and PINGRESP have 0
 	consumers map[string]*model.Consumer    // by topic
+	number    int                           // see model.Message.Connection
 }
 
 // dial opens a connection, and returns the CONNACK.

@@ -63,6 +63,10 @@ func (c *call) resume(ctx context.Context, d *device, login packet.Login, will *
 		return err
 	}
 	return locked(c.world, func() error {
+		d.connections++
+		if conn.number = d.connections; will != nil {
+			will.Connection = conn.number
+		}
 		if d.conn, conn.will = conn, will; previous != nil && previous.will != nil {
 			previous.will.To, previous.will.Owed = c.now(), true
 		}
@@ -92,8 +96,8 @@ func (c *call) mqttConnect() error {
 		if c.Has("will") {
 			var value []byte
 			will, value = c.newMessage(c.topic, 0, 0)
-			c.update(func() { will.Will, will.QoS = true, 1 })
-			login.Will = &packet.Will{Message: packet.Message{Topic: c.mqttName(will.Key), Payload: value, QoS: 1}}
+			c.update(func() { will.Will, will.QoS, will.Retain = true, 1, c.Has("retain") })
+			login.Will = &packet.Will{Message: packet.Message{Topic: c.mqttName(will.Key), Payload: value, QoS: 1, Retain: will.Retain}}
 		}
 		if c.final && d.connected() {
 			return nil
@@ -153,6 +157,7 @@ func (c *call) mqttPublish() error {
 			Topic: c.mqttName(m.Key), Payload: value, QoS: uint8(c.Int("qos")), Retain: c.Has("retain"),
 		}}
 		c.update(func() {
+			m.Connection = conn.number
 			if m.QoS, m.Retain, m.Deferred = int(p.QoS), p.Retain, p.QoS == 2; c.Has("expires") && conn.version == packet.V5 && !c.topic.Compacted {
 				m.Expires = m.From + c.Duration("expires")
 				p.Properties = packet.Properties{{ID: packet.MessageExpiry, Number: uint32(c.Duration("expires").Seconds())}}

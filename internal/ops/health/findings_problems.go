@@ -56,8 +56,8 @@ var problemTexts = map[protocol.Problem]problemText{
 		"Look for members that restart, or that exceed max.poll.interval.ms or session.timeout.ms. The coordinator logs the sessions that expire.", "",
 	},
 	protocol.ProblemMQTTMessagesDropped: {
-		Warning, "Wills or QoS 2 messages of MQTT clients were dropped: ",
-		"Check that their topic exists and has room, and that their author may publish to it. Dropped messages are not sent later.", "message",
+		Warning, "Wills, QoS 2 messages or retained values of MQTT clients were dropped: ",
+		"Check that their topic or bucket exists and has room, and that their author may publish to it. Dropped messages are not sent later.", "message",
 	},
 	protocol.ProblemMQTTRecordsMissed: {
 		Warning, "MQTT sessions may have missed messages: ",

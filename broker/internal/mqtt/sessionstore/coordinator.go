@@ -38,7 +38,7 @@ type Config struct {
 	// Read serves a request on any partition. It retries until it has a response, a final refusal or ctx ends.
 	Read              func(context.Context, *wire.ReadPartition) (*wire.PartitionRecords, error)
 	HasQueueRetention func(protocol.TopicID) bool
-	// OnDropped reports wills or QoS 2 messages of a partition's sessions that will never be published. It must not block.
+	// OnDropped reports wills, QoS 2 messages or retained values that will never be published. It must not block.
 	OnDropped func(p protocol.Partition, messages int, why error)
 
 	Now        func() time.Time // the time that the brokers agree on; leases use the monotonic clock
@@ -62,7 +62,7 @@ func NewCoordinator(cfg Config) *Coordinator {
 			Name: "trunkline_mqtt_wills_total", Help: "Wills that became due.",
 		}),
 		dropped: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "trunkline_mqtt_outbox_dropped_total", Help: "Wills and stored QoS 2 messages that their topic or the access rules refused.",
+			Name: "trunkline_mqtt_outbox_dropped_total", Help: "Wills, stored QoS 2 messages and retained values that their topic or the access rules refused.",
 		}),
 	}
 	if cfg.Registerer != nil {
