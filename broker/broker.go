@@ -225,6 +225,9 @@ func (b *Broker) background() {
 		b.wg.Go(func() { b.provider.Run(b.ctx) })
 	}
 	b.wg.Go(func() { b.audit.Run(b.ctx, b.leaderClient, b.createAuditTopic) })
+	if b.mqtt != nil {
+		b.wg.Go(func() { b.evacuateMQTT(b.ctx) })
+	}
 	b.warnIfOpen()
 	b.warnAboutIgnoredKeys()
 }

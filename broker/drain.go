@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // DrainLimit is how long [Broker.Run] drains before it closes the broker, even if some leaderships have not moved. It
@@ -61,5 +63,40 @@ func (b *Broker) linger(ctx context.Context) {
 func (b *Broker) mayReceiveLeadership(unheard bool) bool {
 	return slices.ContainsFunc(b.meta.Image().Brokers(), func(m meta.Broker) bool {
 		return m.ID != b.cfg.Broker && b.detector.Alive(m.ID) && (unheard || b.detector.Stopping(m.ID))
+	})
+}
+
+// mqttPeerPoll is how often a drained broker checks that another one serves MQTT clients, and how long each may take to answer.
+const mqttPeerPoll = 2 * time.Second
+
+// evacuateMQTT sends MQTT clients away while this broker is drained or leaving, unless they would have nowhere to go.
+func (b *Broker) evacuateMQTT(ctx context.Context) {
+	for ctx.Err() == nil {
+		changed := b.meta.Changed()
+		self, _ := b.meta.Image().Broker(b.cfg.Broker)
+		inactive := self.State == meta.Drained || self.State == meta.Leaving
+		b.mqtt.Evacuate(inactive && b.peerServesMQTT(ctx))
+		var poll <-chan time.Time
+		if inactive {
+			poll = time.After(mqttPeerPoll)
+		}
+		select {
+		case <-changed:
+		case <-poll:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// peerServesMQTT reports whether another broker is active and has room for MQTT clients.
+func (b *Broker) peerServesMQTT(ctx context.Context) bool {
+	return slices.ContainsFunc(b.meta.Image().Brokers(), func(m meta.Broker) bool {
+		if m.ID == b.cfg.Broker || m.State != protocol.BrokerActive || !b.detector.Alive(m.ID) {
+			return false
+		}
+		ctx, cancel := context.WithTimeout(ctx, mqttPeerPoll)
+		defer cancel()
+		resp, err := b.leaderClient.AskBroker(ctx, m.ID, &wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}})
+		return err == nil && !resp.ClusterStatus.Draining && resp.ClusterStatus.MQTTClients < resp.ClusterStatus.MaxMQTTClients
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"net"
 	"slices"
 	"time"
 
@@ -61,8 +62,12 @@ func (b *Broker) bindMQTT(context.Context) error {
 	return nil
 }
 
+func (b *Broker) listenMQTT(addr string) (net.Listener, error) {
+	return sockets.Or(b.cfg.machine.Network, sockets.Kernel{KeepAlive: mqttProbeAfter}).Listen("tcp", addr)
+}
+
 func (b *Broker) bindMQTTPort(a mqttAddress) error {
-	l, err := sockets.Or(b.cfg.machine.Network, sockets.Kernel{KeepAlive: mqttProbeAfter}).Listen("tcp", a.addr)
+	l, err := b.listenMQTT(a.addr)
 	if err != nil {
 		return err
 	}
@@ -105,7 +110,7 @@ func (b *Broker) openMQTT(context.Context) error {
 	}
 	mapping, _ := m.mapping() // Validate checked it
 	b.mqtt = mqtt.Start(mqtt.Config{
-		API: b.backend.API(), Ports: b.mqttPorts, QUIC: b.mqttQUIC, Mapping: mapping, Origins: m.WebSocketOrigins,
+		API: b.backend.API(), Ports: b.mqttPorts, Listen: b.listenMQTT, QUIC: b.mqttQUIC, Mapping: mapping, Origins: m.WebSocketOrigins,
 		CheckClient: b.certs.CheckClient, OnBadCertificate: b.onBadCertificate,
 		MaxSessionExpiry: m.MaxSessionExpiry, MaxConnections: m.MaxConnections, ConnectionRate: b.cfg.Limits.HandshakeRate,
 		Log: b.log, Registerer: b.reg,

@@ -126,7 +126,7 @@ func describeTimeout(ctx context.Context, limit time.Duration) string {
 
 func brokerDrain(contextFile *string) *cobra.Command {
 	return brokerChange{
-		use: "drain ID", short: "Move all leaderships off a broker and assign it no new partitions", to: protocol.BrokerDrained, progress: drainProgress,
+		use: "drain ID", short: "Move all leaderships and MQTT clients off a broker and assign it no new partitions", to: protocol.BrokerDrained, progress: drainProgress,
 	}.command(contextFile)
 }
 

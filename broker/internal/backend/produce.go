@@ -133,7 +133,8 @@ func (pr *Producer) Check(b []byte) (CheckedBatch, error) {
 	}
 	// The largest record is at least as long as the mean. This test needs no decompression, and is exact for one record.
 	// A broker's dead letter or forward is exempt: its original may be a larger Kafka record, and it would be resent for ever.
-	if n := h.Unpacked(b) / uint64(h.Count); n > uint64(cfg.MaxRecordBytes)+recordOverhead && !pr.ofBroker() {
+	// So is the message of a session, which its broker has checked.
+	if n := h.Unpacked(b) / uint64(h.Count); n > uint64(cfg.MaxRecordBytes)+recordOverhead && !pr.ofBroker() && !pr.p.IsBroker() {
 		return CheckedBatch{}, protocol.Errorf(protocol.CodeRecordTooLarge, "a record of %d bytes or more, at most %d are allowed", n, cfg.MaxRecordBytes)
 	}
 	if h.Producer != pr.id || h.ProducerEpoch != pr.epoch {

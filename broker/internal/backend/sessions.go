@@ -47,6 +47,10 @@ const (
 	MaxSessionRecordBytes = session.MaxRecordBytes
 )
 
+// SessionRecordOverhead is how much larger than its packet the record of a message may be. It covers the key that a topic
+// alias stands for, the client ID, the prefixes of escaped user properties, and the headers that brokers add.
+const SessionRecordOverhead = protocol.MaxKeyBytes + MaxSessionIDBytes + protocol.MaxRecordHeaders*len(attr.UserPrefix) + 2<<10
+
 // maxWillBytes bounds a will, which its coordinator keeps in memory.
 const maxWillBytes = 128 << 10
 
@@ -198,7 +202,7 @@ func (s *Session) check(ctx context.Context, topic string, r *batch.Record, maxB
 	for _, h := range r.Headers {
 		size += len(h.Key) + len(h.Value)
 	}
-	switch maxBytes = min(maxBytes, p.b.cfg.MaxRecordBytes); {
+	switch maxBytes = min(min(maxBytes, p.b.cfg.MaxRecordBytes)+SessionRecordOverhead, p.b.cfg.MaxBatchBytes); {
 	case size > maxBytes:
 		return nil, protocol.Errorf(protocol.CodeRecordTooLarge, "the message has %d bytes, at most %d are allowed", size, maxBytes)
 	case len(r.Key) > protocol.MaxKeyBytes:

@@ -88,7 +88,23 @@ func (c *Snapshot) DrainStatus(id protocol.BrokerID) (left string, stay []protoc
 	if n := b.Leading - len(stay); n > 0 {
 		return fmt.Sprintf("it leads %s", phrase.Plural(n, "partition")), nil
 	}
+	if b.MQTTClients > 0 && b.Levels.Highest >= evacuationLevel && c.hasRoomForMQTT() {
+		return fmt.Sprintf("it has %s", phrase.Plural(b.MQTTClients, "MQTT client")), nil
+	}
 	return "", stay
+}
+
+// evacuationLevel is supported by the brokers that move their MQTT clients away when they are drained.
+const evacuationLevel = 9
+
+// hasRoomForMQTT reports whether an active broker accepts MQTT clients.
+func (c *Snapshot) hasRoomForMQTT() bool {
+	for _, b := range c.Brokers {
+		if b.Err == nil && b.State == protocol.BrokerActive && !b.Draining && b.MQTTClients < b.MaxMQTTClients {
+			return true
+		}
+	}
+	return false
 }
 
 // WithoutSuccessor returns the partitions led by a broker that have no replica on another live, active broker, so their

@@ -1,7 +1,9 @@
 package mqtt
 
 import (
+	"net"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -35,4 +37,18 @@ func TestBridgeGetsRetainFlagsButNotItsOwnMessages(t *testing.T) {
 			require.True(t, bridge.ExpectMessage("site/config", "new").Retain)
 		})
 	}
+}
+
+func TestEvacuationIsGradualAndCanBeCancelled(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.server.cfg.Listen = func(string) (net.Listener, error) { return newPipeListener(), nil }
+		for range 8 {
+			w.connect(packet.V5, "")
+		}
+		w.server.Evacuate(true)
+		time.Sleep(3*evacuationPause + evacuationPause/2)
+		w.server.Evacuate(false)
+		time.Sleep(time.Minute)
+		require.Equal(t, 3, w.closed(packet.ServerShuttingDown.String()))
+	})
 }

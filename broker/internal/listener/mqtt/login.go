@@ -145,7 +145,7 @@ func (c *conn) negotiate(p *packet.Packet) (o backend.SessionOptions, announced 
 	c.explain = c.version == packet.V5 && asked.Number(packet.RequestProblemInfo, 1) == 1
 	c.delivered.limit = int(min(asked.Number(packet.TopicAliasMaximum, 0), maxAliases))
 	announced = packet.Properties{
-		{ID: packet.MaximumPacketSize, Number: uint32(s.maxPacketBytes)},
+		{ID: packet.MaximumPacketSize, Number: uint32(s.announcedPacketBytes())},
 		{ID: packet.TopicAliasMaximum, Number: maxAliases},
 	}
 	switch {

@@ -47,6 +47,8 @@ type Config struct {
 	// QUIC may be nil. It checks certificates itself. The caller must close it after the server.
 	QUIC    *transport.Listener
 	Mapping *Mapping
+	// Listen binds the address of a port again, after [Server.Evacuate] has closed it.
+	Listen func(addr string) (net.Listener, error)
 
 	// Origins has the patterns of further sites whose pages may connect over WebSocket; see allowsOrigin.
 	Origins []string
@@ -72,14 +74,18 @@ type Server struct {
 	logLimit       *rate.Limiter       // of lines about failed connections, which anybody can cause
 	overdraft      *semaphore.Weighted // see upload
 
+	pace          *rate.Limiter   // of new connections
+	running       context.Context // ends with stopAccepting
 	stopAccepting context.CancelFunc
 	accepting     sync.WaitGroup
 	serving       sync.WaitGroup // of conns
 	stop          func()         // dismisses all clients, once
 	ended         chan struct{}  // closed when the last connection has ended after stop
 
-	mu    sync.Mutex
-	conns map[*conn]struct{} // guarded by mu
+	mu         sync.Mutex // guards the following
+	conns      map[*conn]struct{}
+	evacuating bool
+	endPhase   context.CancelFunc // ends the evacuation, or else closes the TCP ports
 }
 
 // Start serves the clients of the ports. The caller must close the server before the backend, and that closes the TCP
@@ -92,24 +98,27 @@ func Start(cfg Config) *Server {
 		overdraft: semaphore.NewWeighted(overdraftBytes),
 	}
 	s.stop = sync.OnceFunc(s.dismissAll)
-	var ctx context.Context
-	ctx, s.stopAccepting = context.WithCancel(context.Background())
-	pace := accept.Pace(cfg.ConnectionRate)
+	s.running, s.stopAccepting = context.WithCancel(context.Background())
+	s.pace = accept.Pace(cfg.ConnectionRate)
+	ctx := s.beginPhase()
 	for _, port := range cfg.Ports {
-		s.accepting.Go(func() {
-			accept.Loop(ctx, port, pace, func(socket net.Conn) { s.admit(socket, port.Transport, port.TLS) },
-				func(err error) { s.warn("cannot accept an MQTT client", "error", err) })
-		})
+		s.accepting.Go(func() { s.servePort(ctx, port) })
 	}
 	if cfg.QUIC != nil {
 		s.accepting.Go(func() {
-			for socket, err := cfg.QUIC.AcceptStreamConn(ctx); err == nil; socket, err = cfg.QUIC.AcceptStreamConn(ctx) {
+			for socket, err := cfg.QUIC.AcceptStreamConn(s.running); err == nil; socket, err = cfg.QUIC.AcceptStreamConn(s.running) {
 				s.admit(socket, QUIC, nil)
 			}
 			cfg.QUIC.Refuse()
 		})
 	}
 	return s
+}
+
+// announcedPacketBytes returns the Maximum Packet Size. It is below maxPacketBytes only if a batch has no room for the
+// overhead of a record.
+func (s *Server) announcedPacketBytes() int {
+	return min(s.maxPacketBytes, max(s.cfg.MaxBatchBytes-backend.SessionRecordOverhead, s.cfg.MaxBatchBytes/4))
 }
 
 // Drain stops accepting clients and disconnects those that it has. It waits briefly for their sessions to be saved, so
@@ -136,7 +145,9 @@ func (s *Server) Close() {
 var errShuttingDown = packet.Errorf(packet.ServerShuttingDown, "this broker is stopping: connect to another one")
 
 func (s *Server) dismissAll() {
+	s.mu.Lock() // so that Evacuate starts no further goroutine
 	s.stopAccepting()
+	s.mu.Unlock()
 	s.accepting.Wait()
 	for _, c := range s.all() {
 		c.dismiss(errShuttingDown)
@@ -147,16 +158,27 @@ func (s *Server) dismissAll() {
 	}()
 }
 
+// servePort accepts clients until ctx ends, and then closes the port.
+func (s *Server) servePort(ctx context.Context, port Port) {
+	accept.Loop(ctx, port, s.pace, func(socket net.Conn) { s.admit(socket, port.Transport, port.TLS) },
+		func(err error) { s.warn("cannot accept an MQTT client", "error", err) })
+}
+
 // admit serves a new connection if there is room for it.
 func (s *Server) admit(socket net.Conn, t Transport, secure *tls.Config) {
 	c := newConn(s, socket, t)
 	s.mu.Lock()
-	full := len(s.conns) >= s.cfg.MaxConnections
-	if !full {
+	var refused error
+	switch {
+	case s.evacuating:
+		refused = errDrained
+	case len(s.conns) >= s.cfg.MaxConnections:
+		refused = failf(reasonLimit, "the broker has %d connections, as many as mqtt.max_connections allows", s.cfg.MaxConnections)
+	default:
 		s.conns[c] = struct{}{}
 	}
-	if s.mu.Unlock(); full {
-		c.stop(failf(reasonLimit, "the broker has %d connections, as many as mqtt.max_connections allows", s.cfg.MaxConnections))
+	if s.mu.Unlock(); refused != nil {
+		c.stop(refused)
 		socket.Close()
 		c.report()
 		return

@@ -1,0 +1,72 @@
+package mqtt
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+const (
+	// An evacuation disconnects equal groups of clients in at most evacuationSteps steps, so that the other brokers do not
+	// get all logins at once.
+	evacuationSteps = 300
+	evacuationPause = 100 * time.Millisecond
+	// rebindPause is the time between two attempts to bind a port again.
+	rebindPause = time.Second
+)
+
+var errDrained = packet.Errorf(packet.ServerShuttingDown, "this broker is drained: connect to another one")
+
+// Evacuate starts or ends sending clients to other brokers. It does not block. The TCP ports are closed meanwhile, because
+// load balancers and clients then try the next address, whereas many clients give up after a refused login.
+func (s *Server) Evacuate(on bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if on == s.evacuating || s.running.Err() != nil {
+		return
+	}
+	s.endPhase()
+	ctx := s.beginPhase()
+	if s.evacuating = on; on {
+		s.cfg.Log.Info("moving MQTT clients to other brokers", "clients", len(s.conns))
+		s.accepting.Go(func() { s.dismissGradually(ctx) })
+		return
+	}
+	s.cfg.Log.Info("accepting MQTT clients again")
+	for _, port := range s.cfg.Ports {
+		s.accepting.Go(func() { s.reopen(ctx, port) })
+	}
+}
+
+// beginPhase returns the context that endPhase ends.
+func (s *Server) beginPhase() (ctx context.Context) {
+	ctx, s.endPhase = context.WithCancel(s.running)
+	return ctx
+}
+
+func (s *Server) dismissGradually(ctx context.Context) {
+	all := s.all()
+	for group := range slices.Chunk(all, 1+len(all)/evacuationSteps) {
+		if !wait.For(ctx, evacuationPause) {
+			return
+		}
+		for _, c := range group {
+			c.dismiss(errDrained)
+		}
+	}
+}
+
+// reopen is servePort for a port that has been closed.
+func (s *Server) reopen(ctx context.Context, port Port) {
+	for addr := port.Addr().String(); ctx.Err() == nil; wait.For(ctx, rebindPause) {
+		var err error
+		if port.Listener, err = s.cfg.Listen(addr); err == nil {
+			s.servePort(ctx, port)
+			return
+		}
+		s.warn("cannot bind an MQTT port again", "address", addr, "error", err)
+	}
+}
