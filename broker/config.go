@@ -252,6 +252,7 @@ func (c *Config) setNumbers() {
 	c.Raft.SnapshotRate = cmp.Or(c.Raft.SnapshotRate, 64<<20)
 	c.Kafka.setNumbers()
 	c.MQTT.MaxSessionExpiry = cmp.Or(c.MQTT.MaxSessionExpiry, 7*24*time.Hour)
+	c.MQTT.WillGrace = cmp.Or(c.MQTT.WillGrace, 30*time.Second)
 	c.MQTT.MaxConnections = cmp.Or(c.MQTT.MaxConnections, 100_000)
 	c.Topics.SegmentBytes = cmp.Or(c.Topics.SegmentBytes, 64<<20)
 	c.Topics.RetainEvery = cmp.Or(c.Topics.RetainEvery, 30*time.Second)

@@ -10,8 +10,8 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 )
 
-// MQTTConfig configures the listener for MQTT clients, which is off unless one of its addresses is set. Topic and Rules
-// must be the same on all brokers.
+// MQTTConfig configures the listener for MQTT clients, which is off unless one of its addresses is set. Topic, Rules and
+// EventsTopic must be the same on all brokers.
 type MQTTConfig struct {
 	Listen           string        `yaml:"listen" doc:"TCP address to bind for MQTT clients without TLS, usually on port 1883"`
 	TLSListen        string        `yaml:"tls_listen" doc:"TCP address to bind for MQTT clients with TLS, usually on port 8883"`
@@ -24,6 +24,8 @@ type MQTTConfig struct {
 	Rules            []string      `yaml:"rules" doc:"rules that map MQTT topic names to other topics and keys, such as meters/{key}/reading=readings"`
 	MaxSessionExpiry time.Duration `yaml:"max_session_expiry" doc:"maximum time for which the session of a disconnected MQTT client is kept"`
 	MaxConnections   int           `yaml:"max_connections" doc:"maximum MQTT connections to this broker, in addition to limits.max_connections"`
+	EventsTopic      string        `yaml:"events_topic" doc:"topic for the connection and disconnection events of MQTT clients, created if missing; none if empty"`
+	WillGrace        time.Duration `yaml:"will_grace" doc:"time for which a will waits for its client to come back after a broker was drained or stopped"`
 }
 
 // maxSessionExpiry keeps the expiry of a session below the longest time to live of a key.
@@ -57,6 +59,11 @@ func (m *MQTTConfig) mapping() (*mqtt.Mapping, error) {
 	if err != nil {
 		return nil, keyErrorf("mqtt.topic", "%v", err)
 	}
+	if m.EventsTopic != "" {
+		if err := mapping.AddEvents(m.EventsTopic); err != nil {
+			return nil, keyErrorf("mqtt.events_topic", "%v", err)
+		}
+	}
 	for i, rule := range m.Rules {
 		if err := mapping.AddRule(rule); err != nil {
 			return nil, keyErrorf(fmt.Sprintf("mqtt.rules[%d]", i), "%v", err)
@@ -88,6 +95,9 @@ func (c *Config) validateMQTT() error {
 	}
 	if m.MaxSessionExpiry < time.Second || m.MaxSessionExpiry > maxSessionExpiry {
 		errs = append(errs, keyErrorf("mqtt.max_session_expiry", "%v is outside 1s to %v", m.MaxSessionExpiry, maxSessionExpiry))
+	}
+	if m.WillGrace < time.Second || m.WillGrace > time.Hour {
+		errs = append(errs, keyErrorf("mqtt.will_grace", "%v is outside 1s to 1h", m.WillGrace))
 	}
 	if m.MaxConnections < 1 {
 		errs = append(errs, keyErrorf("mqtt.max_connections", "must be above 0"))

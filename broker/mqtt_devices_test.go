@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -80,5 +81,58 @@ func TestDrainMovesMQTTClients(t *testing.T) {
 		require.NoError(t, sdk.Admin().SetBrokerState(ctx, 1, protocol.BrokerActive))
 		stays.ExpectEnd(packet.ServerShuttingDown)
 		dial.tcp(p.brokers[1]).Connect(packet.Login{})
+	})
+}
+
+func TestMQTTWillsAndEventsAcrossARestart(t *testing.T) {
+	skipIfShort(t)
+	simulate(t, func(t *testing.T) {
+		cfg := alone(tempDir(t))
+		cfg.MQTT = MQTTConfig{Listen: "127.0.0.1:0", EventsTopic: "presence", WillGrace: 3 * time.Second}
+		var b *Broker
+		start := func() {
+			b = open(t, cfg)
+			require.Eventually(t, func() bool { return b.Ready() == nil }, soon, 10*time.Millisecond)
+		}
+		connect := func(id string, device bool) *mqtttest.Client {
+			conn, err := dialTCP(b.MQTTAddrs().TCP)
+			require.NoError(t, err)
+			conn.SetDeadline(time.Now().Add(soon))
+			c, login := mqtttest.New(t, conn, packet.V311), packet.Login{ClientID: []byte(id), Clean: device}
+			if device {
+				login.Will = &packet.Will{Message: mqtttest.Message("offline", id, 1).Message}
+			}
+			c.Connect(login)
+			return c
+		}
+		start()
+		const name = "$SYS/clients/back%2F%23"
+		connect("wills", false).Subscribe("offline", 1)
+		connect("events", false).Subscribe(name, 1)
+		connect("back/#", true)
+		connect("gone", true)
+		require.NoError(t, b.Drain(t.Context()))
+		require.NoError(t, b.Close())
+		time.Sleep(2 * cfg.MQTT.WillGrace)
+
+		start()
+		defer b.Close()
+		back, wills := connect("back/#", true), connect("wills", false)
+		wills.ExpectMessage("offline", "gone")
+		time.Sleep(cfg.MQTT.WillGrace)
+		wills.Ping()
+		for _, forged := range []string{name, "$SYS/clients/$x", "$SYS/clients/", "$SYS/clients"} {
+			c := connect("other", false)
+			c.Send(mqtttest.Message(forged, "{}", 1))
+			c.ExpectEnd(packet.Success)
+		}
+		back.Close()
+		wills.ExpectMessage("offline", "back/#")
+		events := connect("events", false)
+		for _, want := range []string{"connected ", "disconnected server_shutting_down", "connected ", "disconnected connection_lost"} {
+			var e struct{ Event, Reason string }
+			require.NoError(t, json.Unmarshal(events.Next().Payload, &e))
+			require.Equal(t, want, e.Event+" "+e.Reason)
+		}
 	})
 }

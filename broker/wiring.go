@@ -302,7 +302,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		},
 		GroupTimeouts: b.cfg.Kafka.groupTimeouts(), MaxTransactionTimeout: b.cfg.Kafka.MaxTransactionTimeout,
 		Overload: b.overloadConfig(), Shares: b.shares,
-		Sessions: backend.SessionsConfig{OnProblem: b.sessionProblem, QueueBytes: int64(capToMemory(16, 128<<20))},
+		Sessions: backend.SessionsConfig{OnProblem: b.sessionProblem, EventsTopic: b.cfg.MQTT.EventsTopic, QueueBytes: int64(capToMemory(16, 128<<20))},
 		Log:      b.log, Registerer: b.reg,
 	})
 	if err != nil {

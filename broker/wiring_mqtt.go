@@ -112,7 +112,7 @@ func (b *Broker) openMQTT(context.Context) error {
 	b.mqtt = mqtt.Start(mqtt.Config{
 		API: b.backend.API(), Ports: b.mqttPorts, Listen: b.listenMQTT, QUIC: b.mqttQUIC, Mapping: mapping, Origins: m.WebSocketOrigins,
 		CheckClient: b.certs.CheckClient, OnBadCertificate: b.onBadCertificate,
-		MaxSessionExpiry: m.MaxSessionExpiry, MaxConnections: m.MaxConnections, ConnectionRate: b.cfg.Limits.HandshakeRate,
+		WillGrace: m.WillGrace, MaxSessionExpiry: m.MaxSessionExpiry, MaxConnections: m.MaxConnections, ConnectionRate: b.cfg.Limits.HandshakeRate,
 		Log: b.log, Registerer: b.reg,
 	})
 	b.onClose("MQTT listener", func() error { b.mqtt.Close(); return nil })

@@ -17,6 +17,7 @@ type ConnectionRecord struct {
 	Will          *SessionWill
 	WillMillis    uint64              // when the will is due, Unix ms; 0 while there is a connection
 	Producer      protocol.ProducerID // see SessionPublisher
+	GraceSeconds  uint32              // of the SessionClose that has left the will
 }
 
 // SessionRecord is a value in [protocol.SessionsTopic]. It holds a session that outlives its connections.
@@ -124,6 +125,7 @@ func (m *ConnectionRecord) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.Will, nested)
 	mpack.Uint(c, &m.WillMillis)
 	mpack.Uint(c, &m.Producer)
+	mpack.Uint(c, &m.GraceSeconds)
 }
 
 func (m *SessionRecord) fields(c *mpack.Codec) {

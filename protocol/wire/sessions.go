@@ -65,6 +65,7 @@ type SessionOpen struct {
 	Will          *SessionWill
 	Replace       uint64 // the connection that may be displaced although its broker is alive
 	DiscardWill   bool   // of that connection
+	Address       string // of the client, for its connection event
 }
 
 // SessionWill is a message that is published when a connection ends without its client's consent.
@@ -87,7 +88,11 @@ type SessionMessage struct {
 type SessionClose struct {
 	PublishWill   bool
 	ExpirySeconds uint32
-	Flushed       bool // no message of the connection can be appended any more, so it needs no fence
+	Flushed       bool   // no message of the connection can be appended any more, so it needs no fence
+	Reason        string // for the disconnection event
+	// GraceSeconds is set if maintenance has ended the connection. The will waits at least so long, and any new connection
+	// discards it.
+	GraceSeconds uint32
 }
 
 // SessionsUpdated is the response to [UpdateSessions].
@@ -206,6 +211,7 @@ func (m *SessionOpen) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.Will, nested)
 	mpack.Uint(c, &m.Replace)
 	c.Bool(&m.DiscardWill)
+	c.String(&m.Address)
 }
 
 func (m *SessionWill) fields(c *mpack.Codec) {
@@ -226,6 +232,8 @@ func (m *SessionClose) fields(c *mpack.Codec) {
 	c.Bool(&m.PublishWill)
 	mpack.Uint(c, &m.ExpirySeconds)
 	c.Bool(&m.Flushed)
+	c.String(&m.Reason)
+	mpack.Uint(c, &m.GraceSeconds)
 }
 
 func (m *SessionsUpdated) fields(c *mpack.Codec) {

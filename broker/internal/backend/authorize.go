@@ -185,10 +185,16 @@ func hasClusterRole(who *access.Caller, role protocol.Role) bool {
 	return who.Rights.All() || role == protocol.RoleObserve && who.Rights.Observes()
 }
 
-// checkAuditTopic checks that only brokers write to the audit topic and to the internal topics.
+// checkAuditTopic checks that only brokers write to the audit topic, the internal topics and that of connection events.
+// An administrator may write to the last one, in order to restore a backup.
 func (b *Backend) checkAuditTopic(identity, topic string) error {
 	if protocol.InternalTopic(topic, true) && b.cfg.InternalTopic(topic) != nil {
 		return protocol.Errorf(protocol.CodeForbidden, "only brokers write to the topic %s, which holds the %s", topic, internalTopics[topic].holds)
+	}
+	if topic != "" && topic == b.cfg.Sessions.EventsTopic && identity != access.Brokers && b.tables.Table().On {
+		if rights := b.table().Rights(identity); rights == nil || !rights.All() {
+			return errEventsTopic
+		}
 	}
 	if topic == "" || topic != b.cfg.AuditTopic || identity == access.Brokers || !b.tables.Table().Strict {
 		return nil

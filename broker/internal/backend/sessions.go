@@ -60,7 +60,8 @@ type SessionOptions struct {
 	Clean         bool   // discard the stored session
 	ExpirySeconds uint32 // how long the session outlives the connection
 	Will          *Will
-	Window        int // how many unacknowledged messages the client accepts
+	Window        int    // how many unacknowledged messages the client accepts
+	Address       string // of the client
 }
 
 // Will is a record that is published if a connection ends without its client's consent.
@@ -93,7 +94,7 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 	if err := b.awaitSessionsLevel(ctx); err != nil {
 		return nil, err
 	}
-	s, open := &Session{p: p}, wire.SessionOpen{Clean: o.Clean, ExpirySeconds: o.ExpirySeconds}
+	s, open := &Session{p: p}, wire.SessionOpen{Clean: o.Clean, Address: o.Address, ExpirySeconds: o.ExpirySeconds}
 	if b.tables.Table().On { // otherwise the client's identity may change when access control is turned on
 		open.Owner = p.who.Load().Name()
 	}
@@ -187,6 +188,9 @@ func (s *Session) check(ctx context.Context, topic string, r *batch.Record, maxB
 	p := s.p
 	if err := p.revokedErr(); err != nil {
 		return nil, err
+	}
+	if topic == p.b.cfg.Sessions.EventsTopic { // whatever the client's rights
+		return nil, errEventsTopic
 	}
 	if err := s.rights.check(p, protocol.RolePublish, topic, r); err != nil {
 		p.audit("publish", describeTopic(topic, ""), err)

@@ -24,9 +24,10 @@ const MaxSessionKeys = sessionstore.MaxKeys
 // SessionsConfig configures the sessions of MQTT clients. Every broker coordinates them, with or without a listener.
 type SessionsConfig struct {
 	// Partitions and Retention are the settings of the topics that sessions create; default 1 and 7 days.
-	Partitions uint32
-	Retention  time.Duration
-	QueueBytes int64 // for messages that wait to be sent; default 128 MiB
+	Partitions  uint32
+	Retention   time.Duration
+	QueueBytes  int64  // for messages that wait to be sent; default 128 MiB
+	EventsTopic string // receives connection events; empty if they are off
 
 	// OnProblem reports a loss that no client is told of, for the health check. It may be nil, and must not block.
 	OnProblem func(kind protocol.Problem, tp protocol.TopicPartition, records uint64, why string)
@@ -40,7 +41,7 @@ func (b *Backend) newSessions() *sessionservice.Service {
 		TopicByID:   func(id protocol.TopicID) *wire.TopicInfo { return b.findTopic(TopicRef{ID: id}) },
 		EnsureTopic: b.sessionTopic, Retained: b.retainedBucket, PlaceWill: b.placeWill, CopiesRetained: b.hasSafeguards,
 		MaxBatchBytes: cfg.MaxBatchBytes, QueueBytes: cfg.Sessions.QueueBytes,
-		OnGap: b.reportSessionGap, OnDropped: b.reportDroppedMessages,
+		Events: eventTopic{b}, OnGap: b.reportSessionGap, OnDropped: b.reportDroppedMessages,
 		OnAppend: func(bytes, records int, took time.Duration) {
 			b.published.Observe(&Ack{}, bytes, uint32(bytes), uint32(records), took)
 		},

@@ -101,7 +101,8 @@ func (c *checker) explains(call *Call, topic string) bool {
 	case Aborted:
 		return c.during(call.Span, "", AbortedByCommand) || c.throttled(call.Client, call.Span)
 	case Closed: // An MQTT broker closes the connection if it cannot refuse a message otherwise.
-		return c.throttled(call.Client, call.Span) || c.refusesDevice(call.App, Span{call.From - Recovery, call.To})
+		return call.Via == MQTT && c.during(call.Span, "", Inactive) || // A drained broker sends its devices away.
+			c.throttled(call.Client, call.Span) || c.refusesDevice(call.App, Span{call.From - Recovery, call.To})
 	case Full:
 		if call.Verb == "create-own" {
 			return c.during(call.Span, call.Tenant, PartitionQuota, StorageQuota, ConnectionQuota)
@@ -131,7 +132,7 @@ func (c *checker) refusesDevice(app string, s Span) bool {
 
 // Harmless reports whether a device has given the brokers no reason to close its connection since a time.
 func (h *History) Harmless(app string, since time.Duration) bool {
-	return !newChecker(h).refusesDevice(app, Span{since, Never})
+	return !newChecker(h).refusesDevice(app, Span{since, Never}) && !h.during(Span{since, Never}, "", Inactive)
 }
 
 // mayLackRight reports whether a client may be refused. An empty topic stands for its tenant's own topics.

@@ -67,6 +67,7 @@ func (c *checker) checkAll() {
 		t.checkDevices()
 	}
 	c.checkTransactions()
+	c.checkConnectionEvents()
 	c.checkQuotas()
 	c.checkHealth()
 }

@@ -112,7 +112,11 @@ func (t *topicChecker) checkWills(final *Consumer) {
 	}
 	for _, m := range t.messages {
 		life := Span{m.From, Never}
-		if m.Owed && m.From > t.born && !final.has(m) && !t.mayBeRemoved(m, final.To) && !t.mayBeFull(life) && !t.mayLackRight(m.Client, t.Name, life) {
+		if t.mustBeSpared(m) && final.has(m) {
+			t.report("will-after-maintenance", "%v was published although its device came back", m)
+		}
+		if m.Owed && !t.mayBeSpared(m) &&
+			m.From > t.born && !final.has(m) && !t.mayBeRemoved(m, final.To) && !t.mayBeFull(life) && !t.mayLackRight(m.Client, t.Name, life) {
 			t.report("pending-will", "%v was not published", m)
 		}
 	}

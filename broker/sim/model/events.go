@@ -41,7 +41,8 @@ const (
 	Vanished         Kind = "vanished"        // an application
 	Disconnected     Kind = "disconnected"    // an application, by the operator
 	Inactive         Kind = "broker drained or leaving"
-	Rebalanced       Kind = "replicas moved" // because a broker has joined, or a topic has another number of them
+	Stopped          Kind = "broker stopped gracefully" // The target of this and the previous kind is its MQTT address.
+	Rebalanced       Kind = "replicas moved"            // because a broker has joined, or a topic has another number of them
 	AbortedByCommand Kind = "transactions aborted"
 )
 

@@ -27,6 +27,9 @@ type History struct {
 	DeadLetters []Receipt
 	Results     []Result
 	End         time.Duration
+
+	ConnectionEvents []ConnectionEvent
+	Logins           []string // the client IDs of the MQTT logins that had succeeded before those were read
 }
 
 // Never is later than all other times.
@@ -132,6 +135,9 @@ type Message struct {
 	Retain     bool
 	Will       bool // Span.To is when the device had connected again
 	Owed       bool // it is a will, and its connection has ended without a DISCONNECT
+
+	Broker    string        // the address to which the device of a will was connected
+	Dismissed time.Duration // when that broker told the device that it was drained or stopping
 }
 
 // Role is the way in which a consumer reads.

@@ -207,6 +207,17 @@ func TestRulesOfDevices(t *testing.T) {
 				d.QoS = choose(bad, 2, 1)
 			}
 		}},
+		{name: "will-after-maintenance", tell: func(s *story, bad bool) {
+			will := s.send(Message{Client: device, Will: true, Owed: true})
+			will.Dismissed = choose(bad, will.From, 0)
+			s.consume(Scan, "", will)
+		}},
+		{name: "connection-event-reordered", tell: func(s *story, bad bool) {
+			s.ConnectionEvents = []ConnectionEvent{{"a", "connected", "1"}, {"a", "disconnected", choose(bad, "2", "1")}}
+		}},
+		{name: "pending-connection-event", tell: func(s *story, bad bool) {
+			s.ConnectionEvents, s.Logins = []ConnectionEvent{{"a", "connected", "1"}}, []string{choose(bad, "b", "a")}
+		}},
 		{name: "pending-will", tell: func(s *story, bad bool) {
 			s.send(Message{Client: device, Will: true, Owed: bad}).Outcome = Unknown
 			s.consume(Scan, "")

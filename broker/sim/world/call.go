@@ -59,6 +59,7 @@ func init() { // The functions refer to the table.
 
 		// These run only after the plan.
 		"mqtt-retained": (*call).readRetained, "read-outputs": (*call).readOutputs, "verify": (*call).verify,
+		"read-events": (*call).readConnectionEvents,
 	}
 }
 

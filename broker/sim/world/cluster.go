@@ -116,7 +116,7 @@ func (w *world) brokerConfig(id int) broker.Config {
 		cfg.Kafka.Listen, cfg.Kafka.InitialRebalanceDelay = endpoint(id, kafkaPort), w.config.Duration("rebalance-delay")
 	}
 	if w.config.Has("mqtt") {
-		cfg.MQTT.Listen = endpoint(id, mqttPort)
+		cfg.MQTT.Listen, cfg.MQTT.EventsTopic = endpoint(id, mqttPort), eventsTopic
 		for _, s := range w.planned("create") {
 			cfg.MQTT.Rules = append(cfg.MQTT.Rules, s.Text("topic")+"/{key}="+s.Text("topic"))
 		}

@@ -95,6 +95,7 @@ func (c *call) dial(ctx context.Context, d *device, login packet.Login, expiry u
 		conn.close(err)
 		return nil, ack, err
 	}
+	c.update(func() { c.logins = append(c.logins, d.id) })
 	c.running.Go(conn.ping)
 	return conn, ack, nil
 }
@@ -181,6 +182,11 @@ func (c *connection) read() {
 			return
 		case c.ctx.Err() != nil:
 		case p.Type == packet.Disconnect:
+			c.update(func() {
+				if c.will != nil && p.Code == packet.ServerShuttingDown {
+					c.will.Dismissed = c.now()
+				}
+			})
 			c.close(refusal(p.Code))
 		case p.Type == packet.Publish:
 			c.onPublish(p)

@@ -106,7 +106,8 @@ func (c *call) restart() error {
 		return errNothingToDo
 	}
 	c.gather(p)
-	defer c.end(c.begin(model.Event{Kind: model.Down}), 0)
+	defer c.end(c.begin(model.Event{Kind: model.Down, Target: endpoint(n.id, mqttPort)}), 0)
+	defer c.end(c.begin(model.Event{Kind: model.Stopped, Target: endpoint(n.id, mqttPort)}), 0)
 	c.keepOff(n, c.Duration("for"))
 	if p.stop(); !await(p.ended, 2*time.Minute) {
 		return fmt.Errorf("%w: broker %d does not stop", errWrong, n.id)
@@ -196,7 +197,7 @@ func (c *call) changeBroker(change func(*node) error) error {
 		return errNothingToDo
 	}
 	defer c.update(func() { n.inactive = false })
-	defer c.end(c.begin(model.Event{Kind: model.Inactive}), 0)
+	defer c.end(c.begin(model.Event{Kind: model.Inactive, Target: endpoint(n.id, mqttPort)}), 0)
 	return change(n)
 }
 

@@ -30,7 +30,7 @@ func (w *world) finish() {
 		w.performAll(w.reconnections())
 		time.Sleep(pause)
 		w.performAll(w.finalReads())
-		w.performAll(plan.Plan{step("read-outputs"), step("health")})
+		w.performAll(plan.Plan{step("read-outputs"), step("read-events"), step("health")})
 		pending := locked(w, func() []model.Violation {
 			w.history.End = w.now()
 			return model.Pending(&w.history)

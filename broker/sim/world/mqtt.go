@@ -66,6 +66,7 @@ func (c *call) resume(ctx context.Context, d *device, login packet.Login, will *
 		d.connections++
 		if conn.number = d.connections; will != nil {
 			will.Connection = conn.number
+			will.Broker = conn.socket.RemoteAddr().String()
 		}
 		if d.conn, conn.will = conn, will; previous != nil && previous.will != nil {
 			previous.will.To, previous.will.Owed = c.now(), true

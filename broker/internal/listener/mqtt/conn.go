@@ -155,6 +155,7 @@ func (c *conn) finish(cause error) {
 	hangUp := func() { c.hangUp(); close(hungUp) }
 	late := time.AfterFunc(closeGrace, hangUp)
 	if c.session != nil {
+		c.session.Ending(c.ending())
 		c.session.Close(!c.dropWill, c.expiry)
 	}
 	if c.principal != nil {
@@ -216,15 +217,32 @@ func (c *conn) linger() {
 	}
 }
 
-// report logs and counts the end of the connection. Version 3.1.1 cannot tell a client why, so the log must.
-func (c *conn) report() {
-	reason, notable := reasonNetwork, false
+// ending returns the reason for the disconnection event, and the grace period of the will.
+func (c *conn) ending() (reason string, graceSeconds uint32) {
+	if errors.Is(c.cause, errDrained) || errors.Is(c.cause, errShuttingDown) {
+		graceSeconds = uint32(c.server.cfg.WillGrace / time.Second)
+	}
+	if reason, _ = c.reason(); c.dropWill { // the client's next connection may have overtaken its DISCONNECT
+		reason = reasonClient
+	}
+	return reason, graceSeconds
+}
+
+// reason names the cause of the connection's end, and reports whether it deserves a warning.
+func (c *conn) reason() (reason string, notable bool) {
+	reason = reasonNetwork
 	if f, ok := errors.AsType[*failure](c.cause); ok {
 		reason, notable = f.reason, f != errDisconnected
 	} else if e, ok := errors.AsType[*packet.Error](c.cause); ok {
 		reason = e.Code.String()
 		notable = e.Code != packet.KeepAliveTimeout && e.Code != packet.SessionTakenOver && e.Code != packet.ServerShuttingDown
 	}
+	return reason, notable
+}
+
+// report logs and counts the end of the connection. Version 3.1.1 cannot tell a client why, so the log must.
+func (c *conn) report() {
+	reason, notable := c.reason()
 	c.server.metrics.closed.WithLabelValues(reason).Inc()
 	args := []any{"remote", c.remote, "client", string(c.id), "reason", reason, "error", c.cause}
 	if notable {

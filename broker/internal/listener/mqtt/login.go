@@ -170,6 +170,7 @@ func (c *conn) negotiate(p *packet.Packet) (o backend.SessionOptions, announced 
 	}
 	o = backend.SessionOptions{
 		ID: string(c.id), Clean: l.Clean, ExpirySeconds: c.expiry, Window: int(asked.Number(packet.ReceiveMaximum, math.MaxUint16)),
+		Address: c.remote.String(),
 	}
 	if w := l.Will; w != nil {
 		o.Will = &backend.Will{DelaySeconds: w.Properties.Number(packet.WillDelay, 0), ExpirySeconds: w.Properties.Number(packet.MessageExpiry, 0)}

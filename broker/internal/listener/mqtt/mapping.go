@@ -22,6 +22,7 @@ const placeholder = "{key}"
 type Mapping struct {
 	rules        []rule
 	defaultTopic string // has the whole name as the key
+	eventsTopic  string // empty if connection events are off
 }
 
 // rule maps the names that consist of prefix, key and suffix. If there is a suffix, the key is one level.
@@ -75,6 +76,18 @@ func (m *Mapping) AddRule(text string) error {
 	return nil
 }
 
+// eventsRoot is the topic name below which each client ID has its connection events.
+const eventsRoot = "$SYS/clients"
+
+// AddEvents maps the names of connection events to a topic. It must precede all rules.
+func (m *Mapping) AddEvents(topic string) error {
+	err := m.AddRule(eventsRoot + "/" + placeholder + "=" + topic)
+	if err == nil {
+		m.eventsTopic = topic
+	}
+	return err
+}
+
 // checkTopic returns why the mapping cannot have a further topic.
 func (m *Mapping) checkTopic(topic string) error {
 	switch {
@@ -102,6 +115,10 @@ func (m *Mapping) checkTopic(topic string) error {
 
 // locate returns the topic and the key of a name. The key aliases the name.
 func (m *Mapping) locate(name []byte) (topic string, key []byte) {
+	// Even an odd name below eventsRoot must not lead to a topic that clients can write.
+	if rest, ok := bytes.CutPrefix(name, []byte(eventsRoot)); ok && m.eventsTopic != "" && (len(rest) == 0 || rest[0] == '/') {
+		return m.eventsTopic, rest[min(1, len(rest)):]
+	}
 	for i := range m.rules {
 		r := &m.rules[i]
 		if rest, ok := bytes.CutPrefix(name, r.prefix); ok {

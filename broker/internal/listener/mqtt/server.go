@@ -57,6 +57,7 @@ type Config struct {
 	CheckClient      func([]*x509.Certificate) error
 	OnBadCertificate func(from net.Addr, why error)
 
+	WillGrace        time.Duration // how long a client that Evacuate or Drain has disconnected has to come back
 	MaxSessionExpiry time.Duration
 	MaxConnections   int
 	ConnectionRate   int // new connections per second on all TCP ports; more wait. 0 means no limit.

@@ -137,7 +137,7 @@ func (s *Session) attach(ctx context.Context, open wire.SessionOpen) (*wire.Sess
 }
 
 // Evict ends a connection, and waits until its session is saved, for at most evictTimeout. It reports whether the client
-// had disconnected, so that a successor that does not wait longer can still prevent the will.
+// had disconnected or was sent away for maintenance, so that a successor that does not wait longer can still prevent the will.
 func (m *Manager) Evict(ctx context.Context, connection uint64) (discardWill bool) {
 	s := m.find(connection)
 	if s == nil {
@@ -151,7 +151,7 @@ func (m *Manager) Evict(ctx context.Context, connection uint64) (discardWill boo
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.discardWill
+	return s.discardWill || s.graceSeconds > 0
 }
 
 func (m *Manager) add(s *Session) {

@@ -61,10 +61,12 @@ type Session struct {
 	inbound inbound
 	lease   publisher.Lease
 
-	mu          sync.Mutex // guards the following
-	closed      bool
-	discardWill bool  // set by Close
-	failed      error // why the state can no longer be saved
+	mu           sync.Mutex // guards the following
+	closed       bool
+	discardWill  bool   // set by Close
+	reason       string // set by Ending
+	graceSeconds uint32 // likewise
+	failed       error  // why the state can no longer be saved
 
 	subscriptions []*subscription
 	topics        []*topicReader // replaced, and never changed in place
@@ -113,6 +115,13 @@ func (s *Session) fail(err error) {
 	s.conn.Evict(err)
 }
 
+// Ending records why the connection is about to close. The arguments are those of [wire.SessionClose].
+func (s *Session) Ending(reason string, graceSeconds uint32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reason, s.graceSeconds = reason, graceSeconds
+}
+
 // Close waits for the client's publishes, saves the session, and lets it last for so many seconds. It publishes the will
 // if publishWill is set. If it cannot reach the coordinator, the will is published when the connection's lease ends.
 func (s *Session) Close(publishWill bool, expirySeconds uint32) {
@@ -143,7 +152,7 @@ func (s *Session) Close(publishWill bool, expirySeconds uint32) {
 	}
 	done := make(chan struct{})
 	s.mu.Lock()
-	s.closing = &wire.SessionClose{PublishWill: publishWill, ExpirySeconds: expirySeconds, Flushed: flushed}
+	s.closing = &wire.SessionClose{PublishWill: publishWill, ExpirySeconds: expirySeconds, Reason: s.reason, GraceSeconds: s.graceSeconds, Flushed: flushed}
 	s.afterSave(func(*wire.SessionResult, error) { close(done) })
 	s.mu.Unlock()
 	<-done

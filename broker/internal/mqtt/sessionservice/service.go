@@ -28,7 +28,7 @@ type Peers interface {
 	Work(context.Context, *wire.WorkOpen) (leaderclient.WorkStream, error)
 }
 
-// Config connects a Service to the broker. All fields but Registerer are required.
+// Config connects a Service to the broker. All fields but Events and Registerer are required.
 type Config struct {
 	routing.Cluster
 	Alive   func(protocol.BrokerID) bool
@@ -48,6 +48,7 @@ type Config struct {
 	PlaceWill   func(*wire.SessionWill, *batch.Record) (protocol.TopicPartition, error)
 
 	CopiesRetained func() bool
+	Events         sessionstore.EventTopic
 
 	MaxBatchBytes int
 	QueueBytes    int64
@@ -87,7 +88,7 @@ func New(cfg Config) *Service {
 		Partition: cfg.InternalReplicas(protocol.SessionsTopic), Alive: cfg.Alive, PlaceWill: cfg.PlaceWill,
 		Appender: cfg.Peers, Publisher: s.publisher, Groups: sessionGroups{s},
 		Read: s.readPartition, HasQueueRetention: s.hasQueueRetention,
-		OnDropped: cfg.OnDropped, Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
+		Events: cfg.Events, OnDropped: cfg.OnDropped, Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
 	})
 	s.store = sessionstore.NewClient(cfg.Self, s.publisher, s.updateSessions)
 	s.Manager = session.New(session.Config{

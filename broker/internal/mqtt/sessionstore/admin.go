@@ -159,6 +159,9 @@ func (u *edit) remove(publishWill bool) error {
 	if u.conn == nil && (u.session == nil || u.expired()) {
 		return NotFound(u.id)
 	}
+	if u.connected() {
+		u.publishDisconnected(reasonDeleted)
+	}
 	if u.conn != nil {
 		u.fence()
 		delete(u.s.connections, u.conn.Connection)

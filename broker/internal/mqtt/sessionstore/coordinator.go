@@ -25,7 +25,7 @@ func PartitionOf(id string) protocol.Partition {
 // Partition is a replica of the sessions topic.
 type Partition = coordinator.Partition
 
-// Config connects a Coordinator to the broker. All fields but OnDropped and Registerer are required.
+// Config connects a Coordinator to the broker. All fields but Events, OnDropped and Registerer are required.
 type Config struct {
 	// Partition returns the local replica of a partition of the sessions topic, if there is one.
 	Partition func(protocol.Partition) (Partition, bool)
@@ -38,7 +38,8 @@ type Config struct {
 	// Read serves a request on any partition. It retries until it has a response, a final refusal or ctx ends.
 	Read              func(context.Context, *wire.ReadPartition) (*wire.PartitionRecords, error)
 	HasQueueRetention func(protocol.TopicID) bool
-	// OnDropped reports wills, QoS 2 messages or retained values that will never be published. It must not block.
+	Events            EventTopic
+	// OnDropped reports wills, events, QoS 2 messages or retained values that will never be published. It must not block.
 	OnDropped func(p protocol.Partition, messages int, why error)
 
 	Now        func() time.Time // the time that the brokers agree on; leases use the monotonic clock
@@ -62,7 +63,7 @@ func NewCoordinator(cfg Config) *Coordinator {
 			Name: "trunkline_mqtt_wills_total", Help: "Wills that became due.",
 		}),
 		dropped: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "trunkline_mqtt_outbox_dropped_total", Help: "Wills, stored QoS 2 messages and retained values that their topic or the access rules refused.",
+			Name: "trunkline_mqtt_outbox_dropped_total", Help: "Wills, events, stored QoS 2 messages and retained values that their topic or the access rules refused.",
 		}),
 	}
 	if cfg.Registerer != nil {
@@ -96,6 +97,9 @@ func (c *Coordinator) Update(ctx context.Context, r *wire.UpdateSessions) (*wire
 	}
 	if r.Retain != nil {
 		return s.copyRetained(ctx, r.Retain)
+	}
+	if c.cfg.Events != nil && len(r.Changes) > 0 {
+		c.cfg.Events.Ensure(ctx)
 	}
 	return s.update(ctx, r)
 }

@@ -29,6 +29,8 @@
 // A connection that is detached while its messages may be under way is fenced (fence.go). The coordinator of a topic
 // copies its retained messages from the log to their bucket (retained.go).
 //
+// Connection events enter the outbox with the change that they report, so each is published once and in order.
+//
 // A group is the sessions that share a work queue. Its coordinator lists their IDs, but the sessions themselves say who is a
 // member: one that still has the connection by which it joined, or whose stored state has the subscription. The coordinator
 // asks them at each join and at each sweep, until one is. Thus nothing needs to report that a session has expired or was

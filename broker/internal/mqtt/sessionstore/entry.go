@@ -86,9 +86,10 @@ func (u *edit) millis(afterSeconds uint32) uint64 {
 	return uint64(u.now.UnixMilli()) + 1000*uint64(afterSeconds)
 }
 
-// detach ends the connection. The session then lasts for so many seconds.
-func (u *edit) detach(publishWill bool, expirySeconds uint32) {
-	conn := u.conn
+// detach ends the connection.
+func (u *edit) detach(how wire.SessionClose) {
+	conn, expirySeconds := u.conn, how.ExpirySeconds
+	u.publishDisconnected(how.Reason)
 	delete(u.s.connections, conn.Connection)
 	if expirySeconds == 0 {
 		u.setSession(nil)
@@ -99,12 +100,13 @@ func (u *edit) detach(publishWill bool, expirySeconds uint32) {
 		u.session.ClosedMillis, u.session.ExpiresMillis, u.sessionChanged = u.millis(0), u.millis(expirySeconds), true
 	}
 	switch {
-	case !publishWill || conn.Will == nil:
+	case !how.PublishWill || conn.Will == nil:
 		u.endWill(false)
-	case min(conn.Will.DelaySeconds, expirySeconds) == 0:
+	case min(conn.Will.DelaySeconds, expirySeconds) == 0 && how.GraceSeconds == 0:
 		u.endWill(true)
 	default:
-		conn.Connection, conn.WillMillis, u.connChanged = 0, u.millis(min(conn.Will.DelaySeconds, expirySeconds)), true
+		conn.WillMillis = u.millis(max(min(conn.Will.DelaySeconds, expirySeconds), how.GraceSeconds))
+		conn.Connection, conn.GraceSeconds, u.connChanged = 0, how.GraceSeconds, true
 		u.s.scheduleWill(u.entry)
 	}
 }
@@ -146,6 +148,18 @@ func (u *edit) publishWill(will *wire.SessionWill) error {
 		u.will = u.publish(to, encoded)
 	}
 	return err
+}
+
+// maxReconnectBackoff is the longest pause that common client libraries make between two attempts to connect.
+const maxReconnectBackoff = 2 * time.Minute
+
+// renewGrace starts the grace period of a loaded will again, because its client could not connect without a coordinator.
+// The longer that has lasted, the later the client's next attempt comes.
+func renewGrace(conn *wire.ConnectionRecord, now time.Time) {
+	if grace := time.Duration(conn.GraceSeconds) * time.Second; grace > 0 {
+		overdue := min(max(now.Sub(time.UnixMilli(int64(conn.WillMillis))), 0), maxReconnectBackoff)
+		conn.WillMillis = max(conn.WillMillis, uint64(now.Add(grace+overdue).UnixMilli()))
+	}
 }
 
 // scheduleWill starts the timer of a will that waits for its delay; mu is held.

@@ -134,6 +134,7 @@ func (s *store) loadConnection(id, value []byte) error {
 	if err := e.conn.Decode(value); err != nil {
 		return err
 	}
+	renewGrace(e.conn, s.c.cfg.Now())
 	if s.entries[e.id] = e; e.connected() {
 		s.connections[e.conn.Connection] = e
 	}
@@ -161,7 +162,7 @@ func (s *store) sweep() {
 			}
 			u := s.edit(e)
 			u.fence()
-			u.detach(true, e.conn.ExpirySeconds)
+			u.detach(wire.SessionClose{PublishWill: true, ExpirySeconds: e.conn.ExpirySeconds, Reason: reasonBrokerLost})
 			u.commit()
 		case e.conn == nil && (e.written == nil || wait.IsClosed(e.written)) && (e.will == nil || wait.IsClosed(e.will.done)):
 			delete(s.entries, id)

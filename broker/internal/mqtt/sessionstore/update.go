@@ -187,13 +187,17 @@ func (u *edit) attach(req *request, change *wire.SessionChange) {
 	open := change.Open
 	if u.connected() {
 		u.fence()
-		u.detach(!open.DiscardWill || open.Replace != u.conn.Connection, u.conn.ExpirySeconds)
+		how := wire.SessionClose{PublishWill: true, ExpirySeconds: u.conn.ExpirySeconds, Reason: reasonBrokerLost}
+		if open.Replace == u.conn.Connection {
+			how.PublishWill, how.Reason = !open.DiscardWill, reasonTakenOver
+		}
+		u.detach(how)
 	}
 	if open.Clean || u.expired() {
 		u.setSession(nil)
 	}
-	if u.conn != nil { // only a client that resumes its session in time prevents the will
-		u.endWill(u.session == nil || u.conn.WillMillis <= u.millis(0))
+	if u.conn != nil { // only a client that is back in time prevents the will; except after maintenance, it must resume its session
+		u.endWill(u.session == nil && u.conn.GraceSeconds == 0 || u.conn.WillMillis <= u.millis(0))
 	}
 	if u.session != nil {
 		u.setSession(&wire.SessionRecord{Owner: open.Owner, State: u.session.State, Connection: change.Connection})
@@ -203,6 +207,7 @@ func (u *edit) attach(req *request, change *wire.SessionChange) {
 		Resumed: u.session != nil, OpenedMillis: u.millis(0), Will: open.Will,
 	}, true
 	u.s.connections[change.Connection] = u.entry
+	u.publishConnected(open)
 }
 
 func (s *store) change(req *request, i int, e *entry, change *wire.SessionChange) error {
@@ -235,7 +240,7 @@ func (s *store) change(req *request, i int, e *entry, change *wire.SessionChange
 		if !change.Close.Flushed {
 			u.fence()
 		}
-		u.detach(change.Close.PublishWill, change.Close.ExpirySeconds)
+		u.detach(*change.Close)
 	}
 	u.commit()
 	return nil

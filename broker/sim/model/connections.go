@@ -1,0 +1,56 @@
+package model
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// willGrace is how long a will waits after maintenance, and maxWillGrace how long after a downtime.
+	willGrace    = 30 * time.Second
+	maxWillGrace = willGrace + 2*time.Minute
+)
+
+// ConnectionEvent is a record in the topic of connection events.
+type ConnectionEvent struct {
+	ClientID          string `json:"client_id"`
+	Event, Connection string
+}
+
+// checkConnectionEvents checks that each login has an event, and that each connection of a client ID ends once before the
+// next begins.
+func (c *checker) checkConnectionEvents() {
+	current, logins := map[string]string{}, map[string]int{}
+	for _, e := range c.ConnectionEvents {
+		switch {
+		case e.Event == "connected" && current[e.ClientID] == "":
+			current[e.ClientID] = e.Connection
+			logins[e.ClientID]++
+		case e.Event == "disconnected" && current[e.ClientID] == e.Connection:
+			delete(current, e.ClientID)
+		default:
+			c.report("connection-event-reordered", "%v came while the client had the connection %q", e, current[e.ClientID])
+		}
+	}
+	for _, id := range c.Logins {
+		if logins[id]--; logins[id] == -1 {
+			c.report("pending-connection-event", "a login of %s has no event", id)
+		}
+	}
+}
+
+// mayBeSpared reports whether maintenance may have ended the connection of a will, and its device may have come back in
+// time. A new coordinator starts the grace period again.
+func (h *History) mayBeSpared(will *Message) bool {
+	return h.during(will.Span, will.Broker, Inactive, Stopped) &&
+		h.during(Span{will.To - maxWillGrace - Recovery, will.To}, "", Inactive, Rebalanced, Down, Partition, Fault)
+}
+
+// mustBeSpared reports whether a device came back in time after maintenance during which nothing else failed.
+func (h *History) mustBeSpared(will *Message) bool {
+	away := Span{will.Dismissed, will.To}
+	return will.Dismissed > 0 && will.Owed && away.To-away.From < willGrace-propagation &&
+		!slices.ContainsFunc(h.events("", Down, Partition, Fault), func(e *Event) bool {
+			return away.overlaps(Span{e.From, e.To + Recovery}) && (e.Target != will.Broker || e.To < away.From)
+		})
+}

@@ -1,0 +1,27 @@
+package world
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/client"
+)
+
+const eventsTopic = "connections"
+
+// readConnectionEvents reads the events of all devices.
+func (c *call) readConnectionEvents() error {
+	logins := locked(c.world, func() []string { return slices.Clone(c.logins) })
+	if len(logins) == 0 {
+		return errNothingToDo
+	}
+	var events []model.ConnectionEvent
+	err := c.scan(c.operator, eventsTopic, func(m *client.Message) {
+		var e model.ConnectionEvent
+		_ = json.Unmarshal(m.Value, &e) // The model reports an empty event.
+		events = append(events, e)
+	})
+	c.update(func() { c.history.ConnectionEvents, c.history.Logins = events, logins })
+	return err
+}
