@@ -10,17 +10,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/trunkline/trunkline/bench/differential"
 )
 
-// An answer holds what a step has shown, by field. A field is a path, such as "Produce.Topics[a].Partitions[0].BaseOffset".
-type answer map[string]string
-
-const (
-	// failureField is the only field of a step that could not be completed.
-	failureField = "Failure"
-	// violationField begins the fields that describe a broken guarantee, by offset.
-	violationField = "Guarantee"
-)
+type answer = differential.Answer
 
 // ignoredFields are for people, or depend on the load.
 var ignoredFields = []string{"Version", "UnknownTags", "ThrottleMillis", "ErrorMessage", "Documentation"}

@@ -45,9 +45,9 @@ type batch struct {
 // the key and the value may be null, and the time is absolute or a duration from now. The first value gets pad more bytes,
 // or as many as give the batch that size before compression.
 func newBatch(step Step, now int64) *batch {
-	b := &batch{codec: step.text("codec", ""), flaw: step.text("flaw", "")}
+	b := &batch{codec: step.Text("codec", ""), flaw: step.Text("flaw", "")}
 	b.Magic, b.PartitionLeaderEpoch, b.ProducerID, b.ProducerEpoch, b.FirstSequence = 2, -1, -1, -1, -1
-	for _, text := range step.list("records", "k:v") {
+	for _, text := range step.List("records", "k:v") {
 		text, when, _ := strings.Cut(text, "@")
 		r := kgo.Record{Timestamp: time.UnixMilli(now)}
 		if absolute, err := strconv.ParseInt(when, 10, 64); err == nil {
@@ -56,20 +56,20 @@ func newBatch(step Step, now int64) *batch {
 			r.Timestamp = r.Timestamp.Add(relative)
 		}
 		r.Key, r.Value = parsePair(text)
-		if _, ok := step.lookup("headers"); ok {
-			for _, header := range step.list("headers", "") {
+		if _, ok := step.Lookup("headers"); ok {
+			for _, header := range step.List("headers", "") {
 				key, value := parsePair(header)
 				r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(key), Value: value})
 			}
 		}
 		b.records = append(b.records, r)
 	}
-	value, pad := b.records[0].Value, int(step.number("pad", 0))
+	value, pad := b.records[0].Value, int(step.Number("pad", 0))
 	for range 3 { // the lengths of the record and of its value grow too
 		if pad > 0 {
 			b.records[0].Value = append(bytes.Clone(value), make([]byte, pad)...)
 		}
-		if size := int(step.number("size", 0)); size > 0 {
+		if size := int(step.Number("size", 0)); size > 0 {
 			pad += size - len(b.RecordBatch.AppendTo(nil)) - len(b.encodeRecords())
 		}
 	}

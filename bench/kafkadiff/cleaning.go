@@ -31,7 +31,7 @@ func (s *session) roll(at place, after int64) *record {
 
 // awaitRetention waits until a brief retention.ms has removed everything, or a tiny retention.bytes a full segment: at.
 func (s *session) awaitRetention(step Step) {
-	at := step.place()
+	at := placeOf(step)
 	c, end := s.settled(at), int64(0)
 	switch {
 	case !c.deletes():
@@ -53,7 +53,7 @@ func (s *session) awaitRetention(step Step) {
 // awaitCompaction closes the active segment, and waits until everything that Kafka would remove is gone: at. The records
 // that close segments have one key, so the loss of one shows that the cleaner has passed it.
 func (s *session) awaitCompaction(step Step) {
-	at := step.place()
+	at := placeOf(step)
 	c, p := s.settled(at), s.partition(at)
 	eager := c["min.cleanable.dirty.ratio"] == "0.0" || c["min.cleanable.dirty.ratio"] == "0"
 	if !c.compacts() || !eager || c.limit("segment.ms") >= brief || c.limit("min.compaction.lag.ms") >= brief {

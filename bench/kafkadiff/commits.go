@@ -14,19 +14,19 @@ func (s *session) commitOffsets(step Step) { s.show(s.ask(s.commitRequest(step))
 
 func (s *session) commitRequest(step Step) *kmsg.OffsetCommitRequest {
 	g := s.group(step)
-	req := &kmsg.OffsetCommitRequest{Version: step.version(10), Group: g.name, Generation: -1, RetentionTimeMillis: -1}
-	if _, ok := step.lookup("member"); ok {
+	req := &kmsg.OffsetCommitRequest{Version: versionOf(step, 10), Group: g.name, Generation: -1, RetentionTimeMillis: -1}
+	if _, ok := step.Lookup("member"); ok {
 		m := g.member(step)
 		req.MemberID, req.InstanceID, req.Generation = m.id, m.instance, m.claimedGeneration(step)
 	}
-	offset := kmsg.OffsetCommitRequestTopicPartition{Offset: step.number("offset", 1), LeaderEpoch: int32(step.number("epoch", -1))}
-	if n := step.number("metadata", -1); n >= 0 {
+	offset := kmsg.OffsetCommitRequestTopicPartition{Offset: step.Number("offset", 1), LeaderEpoch: int32(step.Number("epoch", -1))}
+	if n := step.Number("metadata", -1); n >= 0 {
 		if n > maxMetadata && s.view(g).state == "Dead" {
 			n = maxMetadata // otherwise Kafka creates the group only in memory, and loses it later
 		}
 		offset.Metadata = new(strings.Repeat("m", int(n)))
 	}
-	for topic, partitions := range step.placesByTopic {
+	for topic, partitions := range placesByTopic(step) {
 		t := kmsg.OffsetCommitRequestTopic{Topic: s.prefix + topic, TopicID: s.topicID(topic)}
 		for _, offset.Partition = range partitions {
 			t.Partitions = append(t.Partitions, offset)
@@ -41,9 +41,9 @@ func (s *session) fetchOffsets(step Step) { s.show(s.ask(s.offsetsRequest(step))
 
 func (s *session) offsetsRequest(step Step) *kmsg.OffsetFetchRequest {
 	g := kmsg.OffsetFetchRequestGroup{Group: s.group(step).name, MemberEpoch: -1}
-	req := &kmsg.OffsetFetchRequest{Version: step.version(10), Group: g.Group, RequireStable: step.has("stable")}
-	if _, some := step.lookup("at"); some || req.Version < 2 {
-		for topic, partitions := range step.placesByTopic {
+	req := &kmsg.OffsetFetchRequest{Version: versionOf(step, 10), Group: g.Group, RequireStable: step.Has("stable")}
+	if _, some := step.Lookup("at"); some || req.Version < 2 {
+		for topic, partitions := range placesByTopic(step) {
 			req.Topics = append(req.Topics, kmsg.OffsetFetchRequestTopic{Topic: s.prefix + topic, Partitions: partitions})
 			g.Topics = append(g.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: s.prefix + topic, TopicID: s.topicID(topic), Partitions: partitions})
 		}
@@ -55,7 +55,7 @@ func (s *session) offsetsRequest(step Step) *kmsg.OffsetFetchRequest {
 // deleteOffsets: group, at (a list).
 func (s *session) deleteOffsets(step Step) {
 	req := &kmsg.OffsetDeleteRequest{Group: s.group(step).name}
-	for topic, partitions := range step.placesByTopic {
+	for topic, partitions := range placesByTopic(step) {
 		t := kmsg.OffsetDeleteRequestTopic{Topic: s.prefix + topic}
 		for _, p := range partitions {
 			t.Partitions = append(t.Partitions, kmsg.OffsetDeleteRequestTopicPartition{Partition: p})

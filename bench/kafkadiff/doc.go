@@ -6,8 +6,9 @@
 //	make kafka-diff-short                run the sequences in testdata, and a few fixed seeds
 //	make kafka-diff DIFF_FLAGS=-self     compare Kafka with itself, which tests the test
 //
-// [Generate] turns a seed into a [Sequence], [Pair.Run] finds its first difference, and [Shrink] reduces it to a few
-// steps, such as these. Once the difference is fixed, save them in testdata. The table verbs leads to the arguments.
+// [Generate] turns a seed into a sequence, [Pair.Run] finds its first difference, and package differential reduces it
+// to a few steps, such as these. Once the difference is fixed, save them in testdata.
+// The table verbs leads to the arguments.
 //
 //	create topic=a
 //	init by=p id=x

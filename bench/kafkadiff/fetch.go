@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/trunkline/trunkline/bench/differential"
 )
 
 // reading is what a consumer has got from an offset to the end of a partition. How many batches a response holds is free.
@@ -22,7 +24,7 @@ func (r *reading) has(offset int64) bool {
 }
 
 func isolationLevel(step Step) int8 {
-	if step.has("committed") {
+	if step.Has("committed") {
 		return 1
 	}
 	return 0
@@ -30,9 +32,9 @@ func isolationLevel(step Step) int8 {
 
 // read interprets responses with the code of a real client. It skips what retention removes meanwhile.
 func (s *session) read(step Step, from int64) reading {
-	at, r := step.place(), reading{position: from}
+	at, r := placeOf(step), reading{position: from}
 	opts := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true}
-	if step.has("committed") {
+	if step.Has("committed") {
 		opts.IsolationLevel = kgo.ReadCommitted()
 	}
 	s.until("a fetch to reach the end of the partition", func() bool {
@@ -42,7 +44,7 @@ func (s *session) read(step Step, from int64) reading {
 			r.last, r.position = kgo.ProcessFetchPartition(opts, &response, decompressor, nil)
 			r.records = append(r.records, r.last.Records...)
 			end := r.last.HighWatermark
-			if step.has("committed") {
+			if step.Has("committed") {
 				end = r.last.LastStableOffset
 			}
 			if response.ErrorCode == kerr.OffsetOutOfRange.Code && s.partition(at).trims {
@@ -61,9 +63,9 @@ func (s *session) read(step Step, from int64) reading {
 }
 
 func (s *session) fetchOnce(step Step, offset int64) kmsg.FetchResponseTopicPartition {
-	at, p, req := step.place(), kmsg.NewFetchRequestTopicPartition(), kmsg.NewPtrFetchRequest()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = at.partition, offset, int32(step.number("max", 1<<20))
-	req.Version, req.IsolationLevel, req.MaxWaitMillis, req.MinBytes = step.version(18), isolationLevel(step), 1, 1
+	at, p, req := placeOf(step), kmsg.NewFetchRequestTopicPartition(), kmsg.NewPtrFetchRequest()
+	p.Partition, p.FetchOffset, p.PartitionMaxBytes = at.partition, offset, int32(step.Number("max", 1<<20))
+	req.Version, req.IsolationLevel, req.MaxWaitMillis, req.MinBytes = versionOf(step, 18), isolationLevel(step), 1, 1
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: s.prefix + at.topic, TopicID: s.topicID(at.topic), Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	resp := s.ask(req).(*kmsg.FetchResponse)
 	if partitions := first(resp.Topics).Partitions; len(partitions) > 0 {
@@ -74,8 +76,8 @@ func (s *session) fetchOnce(step Step, offset int64) kmsg.FetchResponseTopicPart
 
 // fetch reads to the end: at, from (an offset; by default the first that DeleteRecords has left), committed, max (bytes).
 func (s *session) fetch(step Step) {
-	p := s.partition(step.place())
-	from := step.number("from", p.deleted)
+	p := s.partition(placeOf(step))
+	from := step.Number("from", p.deleted)
 	r := s.read(step, from)
 	if r.last.Err != nil {
 		if e, ok := r.last.Err.(*kerr.Error); ok { //nolint:errorlint // it is not wrapped
@@ -116,7 +118,7 @@ func (p *partition) stableIsExact() bool {
 
 // violated notes that the broker has broken a guarantee. The comparison reports it even if both have.
 func (s *session) violated(offset int64, format string, args ...any) {
-	s.note(fmt.Sprintf("%s[%d]", violationField, offset), fmt.Sprintf(format, args...))
+	s.note(fmt.Sprintf("%s[%d]", differential.ViolationField, offset), fmt.Sprintf(format, args...))
 }
 
 // otherTimestampType is a violation that is permitted after compaction.
@@ -124,7 +126,7 @@ const otherTimestampType = "has the other type of timestamp"
 
 // checkReading checks that a consumer has got what was written, in order, and has missed only what Kafka may remove.
 func (s *session) checkReading(step Step, from int64, r *reading) {
-	p, committed, next := s.partition(step.place()), step.has("committed"), from
+	p, committed, next := s.partition(placeOf(step)), step.Has("committed"), from
 	for _, got := range r.records {
 		switch want := p.find(got.Offset); {
 		case got.Offset < next:
@@ -143,7 +145,7 @@ func (s *session) checkReading(step Step, from int64, r *reading) {
 	}
 	start := p.deleted
 	if p.trims {
-		start = s.start(step.place())
+		start = s.start(placeOf(step))
 	}
 	for _, want := range p.records {
 		switch {
@@ -151,7 +153,7 @@ func (s *session) checkReading(step Step, from int64, r *reading) {
 		case !p.mayLack(want, start):
 			s.violated(want.offset, "lacks %s", want.text)
 		case want.tombstone && want.key != nil && want.committed() && want.offset >= start:
-			s.checkDeleted(step.place(), want, r)
+			s.checkDeleted(placeOf(step), want, r)
 		}
 	}
 }

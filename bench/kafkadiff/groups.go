@@ -42,7 +42,7 @@ type member struct {
 }
 
 func (s *session) group(step Step) *group {
-	name := step.text("group", "g")
+	name := step.Text("group", "g")
 	if s.groups[name] == nil {
 		s.groups[name] = &group{name: s.prefix + name, members: map[string]*member{}}
 	}
@@ -50,7 +50,7 @@ func (s *session) group(step Step) *group {
 }
 
 func (g *group) member(step Step) *member {
-	name := step.text("member", "m")
+	name := step.Text("member", "m")
 	if g.members[name] == nil {
 		g.members[name] = &member{name: name, id: "stranger"}
 	}
@@ -63,7 +63,7 @@ func (g *group) sorted() []*member {
 
 // claimedGeneration is the member's generation plus the argument generation.
 func (m *member) claimedGeneration(step Step) int32 {
-	return m.generation + int32(step.number("generation", 0))
+	return m.generation + int32(step.Number("generation", 0))
 }
 
 // groupView is a group as DescribeGroups shows it.
@@ -109,14 +109,14 @@ func (s *session) receive(event string, answered <-chan kmsg.Response) kmsg.Resp
 func (s *session) join(step Step) {
 	g := s.group(step)
 	m, before := g.member(step), s.view(g)
-	if m.joining != nil || before.state == preparing && slices.Contains(before.ids, m.id) && !step.has("new") {
+	if m.joining != nil || before.state == preparing && slices.Contains(before.ids, m.id) && !step.Has("new") {
 		s.rejoinAll(g)
 		return
 	}
-	if step.has("new") || m.accepted.Group == "" {
+	if step.Has("new") || m.accepted.Group == "" {
 		s.retire(g, m, before)
-		if m.session = int32(step.number("session", longSession)); step.text("instance", "") != "" {
-			m.instance = new(step.text("instance", ""))
+		if m.session = int32(step.Number("session", longSession)); step.Text("instance", "") != "" {
+			m.instance = new(step.Text("instance", ""))
 		}
 	}
 	m.request = s.joinRequest(step, g, m)
@@ -161,17 +161,17 @@ func (s *session) retire(g *group, m *member, v groupView) {
 
 func (s *session) joinRequest(step Step, g *group, m *member) kmsg.JoinGroupRequest {
 	req := kmsg.JoinGroupRequest{
-		Version: step.version(9), Group: g.name, InstanceID: m.instance, ProtocolType: step.text("type", "consumer"),
+		Version: versionOf(step, 9), Group: g.name, InstanceID: m.instance, ProtocolType: step.Text("type", "consumer"),
 		SessionTimeoutMillis: m.session, RebalanceTimeoutMillis: longSession,
 	}
 	if m.instance != nil {
 		req.Version = max(req.Version, 5)
 	}
 	var subscription kmsg.ConsumerMemberMetadata
-	for _, topic := range step.list("topics", "a") {
+	for _, topic := range step.List("topics", "a") {
 		subscription.Topics = append(subscription.Topics, s.prefix+topic)
 	}
-	for _, name := range step.list("protocols", "range") {
+	for _, name := range step.List("protocols", "range") {
 		req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{Name: name, Metadata: subscription.AppendTo(nil)})
 	}
 	return req
@@ -243,7 +243,7 @@ func (s *session) rebalance(step Step) {
 	v := s.view(g)
 	for _, m := range g.sorted() {
 		if slices.Contains(v.ids, m.id) {
-			s.sync(Step{"sync", "group=" + step.text("group", "g"), "member=" + m.name})
+			s.sync(Step{"sync", "group=" + step.Text("group", "g"), "member=" + m.name})
 		}
 	}
 }
@@ -254,7 +254,7 @@ func (s *session) sync(step Step) {
 	m, v := g.member(step), s.view(g)
 	request := func(m *member, generation int32) *kmsg.SyncGroupRequest {
 		req := &kmsg.SyncGroupRequest{
-			Version: step.version(5), Group: g.name, MemberID: m.id, InstanceID: m.instance, Generation: generation,
+			Version: versionOf(step, 5), Group: g.name, MemberID: m.id, InstanceID: m.instance, Generation: generation,
 			ProtocolType: new(cmp.Or(m.accepted.ProtocolType, "consumer")), Protocol: new(cmp.Or(m.protocol, "range")),
 		}
 		for _, other := range g.sorted() {
@@ -280,7 +280,7 @@ func (s *session) heartbeat(step Step) {
 	g := s.group(step)
 	m := g.member(step)
 	s.show(s.ask(&kmsg.HeartbeatRequest{
-		Version: step.version(4), Group: g.name, MemberID: m.id, InstanceID: m.instance, Generation: m.claimedGeneration(step),
+		Version: versionOf(step, 4), Group: g.name, MemberID: m.id, InstanceID: m.instance, Generation: m.claimedGeneration(step),
 	}))
 }
 
@@ -289,10 +289,10 @@ func (s *session) leave(step Step) {
 	g := s.group(step)
 	m, before := g.member(step), s.view(g)
 	who := kmsg.LeaveGroupRequestMember{MemberID: m.id, InstanceID: m.instance}
-	if step.has("by-instance") && m.instance != nil {
+	if step.Has("by-instance") && m.instance != nil {
 		who.MemberID = ""
 	}
-	s.show(s.ask(&kmsg.LeaveGroupRequest{Version: step.version(5), Group: g.name, MemberID: m.id, Members: []kmsg.LeaveGroupRequestMember{who}}))
+	s.show(s.ask(&kmsg.LeaveGroupRequest{Version: versionOf(step, 5), Group: g.name, MemberID: m.id, Members: []kmsg.LeaveGroupRequestMember{who}}))
 	s.dropped(g, before)
 }
 
@@ -311,15 +311,15 @@ func (s *session) awaitSession(step Step) {
 
 // describeGroups: group.
 func (s *session) describeGroups(step Step) {
-	s.show(s.ask(&kmsg.DescribeGroupsRequest{Version: step.version(6), Groups: []string{s.group(step).name}}))
-	list := s.ask(&kmsg.ListGroupsRequest{Version: min(step.version(5), 5)}).(*kmsg.ListGroupsResponse)
+	s.show(s.ask(&kmsg.DescribeGroupsRequest{Version: versionOf(step, 6), Groups: []string{s.group(step).name}}))
+	list := s.ask(&kmsg.ListGroupsRequest{Version: min(versionOf(step, 5), 5)}).(*kmsg.ListGroupsResponse)
 	list.Groups = slices.DeleteFunc(list.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !strings.HasPrefix(g.Group, s.prefix) })
 	s.show(list)
 }
 
 // deleteGroup: group.
 func (s *session) deleteGroup(step Step) {
-	s.show(s.ask(&kmsg.DeleteGroupsRequest{Version: step.version(2), Groups: []string{s.group(step).name}}))
+	s.show(s.ask(&kmsg.DeleteGroupsRequest{Version: versionOf(step, 2), Groups: []string{s.group(step).name}}))
 }
 
 func (s *session) removeGroup(name string) {

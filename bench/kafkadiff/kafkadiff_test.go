@@ -1,8 +1,6 @@
 package kafkadiff
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -10,40 +8,18 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/trunkline/trunkline/bench/differential"
 )
 
-func TestSeedsGiveSequencesThatCanBeReplayed(t *testing.T) {
-	used := map[string]bool{}
-	for seed := range uint64(200) {
-		seq := Generate(seed)
-		parsed, err := Parse(seq.String())
-		require.NoError(t, err)
-		require.Equal(t, Generate(seed), parsed)
-		for _, step := range seq {
-			used[step.verb()] = true
-		}
-	}
-	require.Len(t, used, len(verbs), "a verb is never generated")
-}
-
-func TestSavedSequencesParse(t *testing.T) {
-	files, err := filepath.Glob("testdata/*.steps")
-	require.NoError(t, err)
-	require.NotEmpty(t, files)
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		require.NoError(t, err)
-		_, err = Parse(string(text))
-		require.NoError(t, err, file)
-	}
-}
+func TestSequencesCanBeReplayed(t *testing.T) { suite.CheckSequences(t) }
 
 func TestShrinkKeepsOnlyWhatTheFailureNeeds(t *testing.T) {
-	culprits := Sequence{{"produce", "at=b0", "records=a:1,null:2,b:3", "codec=lz4"}, {"fetch", "max=1", "from=77", "v=4"}}
+	culprits := differential.Sequence{{"produce", "at=b0", "records=a:1,null:2,b:3", "codec=lz4"}, {"fetch", "max=1", "from=77", "v=4"}}
 	seq := slices.Concat(Generate(1), culprits[:1], Generate(2), culprits[1:])
-	shrunk := Shrink(seq, func(candidate Sequence) int {
-		cause := slices.IndexFunc(candidate, func(s Step) bool { return slices.Contains(s.list("records", ""), "null:2") })
-		effect := slices.IndexFunc(candidate, func(s Step) bool { return s.has("from=77") })
+	shrunk := differential.Shrink(seq, func(candidate differential.Sequence) int {
+		cause := slices.IndexFunc(candidate, func(s Step) bool { return slices.Contains(s.List("records", ""), "null:2") })
+		effect := slices.IndexFunc(candidate, func(s Step) bool { return s.Has("from=77") })
 		if cause < 0 || effect < cause {
 			return 0
 		}
@@ -55,7 +31,7 @@ func TestShrinkKeepsOnlyWhatTheFailureNeeds(t *testing.T) {
 func TestBatchHasTheRequestedSize(t *testing.T) {
 	for _, size := range []string{"1999", "2000", "1048588"} {
 		step := Step{"produce", "records=k:null,null:v@-2h", "headers=h:1", "size=" + size}
-		require.Len(t, newBatch(step, day).encode(), int(step.number("size", 0)))
+		require.Len(t, newBatch(step, day).encode(), int(step.Number("size", 0)))
 	}
 }
 
@@ -78,7 +54,7 @@ func TestReadingsAreCheckedAgainstKafkasGuarantees(t *testing.T) {
 			s := newSession(t.Context(), "", "", 0)
 			s.now, s.answer = day, answer{}
 			s.topics["a"] = &topic{settings: settings{"min.compaction.lag.ms": "0"}, partitions: []*partition{newPartition()}}
-			for name, value := range Step(strings.Fields("create " + c.settings)).configs {
+			for name, value := range configsOf(Step(strings.Fields("create " + c.settings))) {
 				s.topics["a"].settings[name] = value
 			}
 			var written []*kgo.Record

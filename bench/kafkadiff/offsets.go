@@ -11,9 +11,9 @@ const (
 )
 
 func (s *session) askOffset(step Step, timestamp int64) kmsg.ListOffsetsResponseTopicPartition {
-	at := step.place()
+	at := placeOf(step)
 	resp := s.ask(&kmsg.ListOffsetsRequest{
-		Version: step.version(11), ReplicaID: -1, IsolationLevel: isolationLevel(step), TimeoutMillis: s.timeout(),
+		Version: versionOf(step, 11), ReplicaID: -1, IsolationLevel: isolationLevel(step), TimeoutMillis: s.timeout(),
 		Topics: []kmsg.ListOffsetsRequestTopic{{
 			Topic:      s.prefix + at.topic,
 			Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: at.partition, CurrentLeaderEpoch: -1, Timestamp: timestamp}},
@@ -28,16 +28,16 @@ func (s *session) start(at place) int64 {
 
 // listOffsets: at, committed, and time (by default -1, the end). With record=N, time is added to that of the Nth record.
 func (s *session) listOffsets(step Step) {
-	p, timestamp := s.partition(step.place()), step.number("time", latest)
-	if n := step.number("record", -1); n >= 0 && len(p.records) > 0 {
-		timestamp = max(p.records[int(n)%len(p.records)].timestamp+step.number("time", 0), 0)
+	p, timestamp := s.partition(placeOf(step)), step.Number("time", latest)
+	if n := step.Number("record", -1); n >= 0 && len(p.records) > 0 {
+		timestamp = max(p.records[int(n)%len(p.records)].timestamp+step.Number("time", 0), 0)
 	}
 	r := s.askOffset(step, timestamp)
 	s.note("ListOffsets.ErrorCode", errorName(r.ErrorCode))
 	search := timestamp >= 0 || timestamp == maxTimestamp
 	switch {
 	case r.ErrorCode != 0:
-	case timestamp == latest && step.has("committed") && !p.stableIsExact():
+	case timestamp == latest && step.Has("committed") && !p.stableIsExact():
 	case (timestamp == earliest || timestamp == earliestLocal) && p.trims:
 		for _, want := range p.records {
 			if want.offset < r.Offset && !p.mayLack(want, r.Offset) {
@@ -60,8 +60,8 @@ func (s *session) listOffsets(step Step) {
 
 // checkSearch checks that a consumer that starts at the offset found for a time misses no record from that time on.
 func (s *session) checkSearch(step Step, timestamp, found int64) {
-	p, start := s.partition(step.place()), s.start(step.place())
-	if timestamp < 0 || step.has("committed") && p.hasOpenRecords() {
+	p, start := s.partition(placeOf(step)), s.start(placeOf(step))
+	if timestamp < 0 || step.Has("committed") && p.hasOpenRecords() {
 		return
 	}
 	for _, r := range p.records {
@@ -78,18 +78,18 @@ func (s *session) checkSearch(step Step, timestamp, found int64) {
 
 // epochEnd asks for the end of the current leader epoch, plus the argument epoch: at.
 func (s *session) epochEnd(step Step) {
-	at, epoch := step.place(), int32(0)
+	at, epoch := placeOf(step), int32(0)
 	for _, p := range first(s.askMetadata(at.topic, 12).Topics).Partitions {
 		if p.Partition == at.partition {
 			epoch = p.LeaderEpoch
 		}
 	}
 	s.show(s.ask(&kmsg.OffsetForLeaderEpochRequest{
-		Version: step.version(4), ReplicaID: -1,
+		Version: versionOf(step, 4), ReplicaID: -1,
 		Topics: []kmsg.OffsetForLeaderEpochRequestTopic{{
 			Topic: s.prefix + at.topic,
 			Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{
-				Partition: at.partition, CurrentLeaderEpoch: epoch + int32(step.number("epoch", 0)), LeaderEpoch: epoch,
+				Partition: at.partition, CurrentLeaderEpoch: epoch + int32(step.Number("epoch", 0)), LeaderEpoch: epoch,
 			}},
 		}},
 	}))
@@ -97,9 +97,9 @@ func (s *session) epochEnd(step Step) {
 
 // deleteRecords: at, before (an offset; by default -1, the end).
 func (s *session) deleteRecords(step Step) {
-	at, before := step.place(), step.number("before", -1)
+	at, before := placeOf(step), step.Number("before", -1)
 	resp := s.ask(&kmsg.DeleteRecordsRequest{
-		Version: step.version(2), TimeoutMillis: s.timeout(),
+		Version: versionOf(step, 2), TimeoutMillis: s.timeout(),
 		Topics: []kmsg.DeleteRecordsRequestTopic{{
 			Topic: s.prefix + at.topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: at.partition, Offset: before}},
 		}},

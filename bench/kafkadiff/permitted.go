@@ -1,18 +1,11 @@
 package kafkadiff
 
-// A Permission is a way in which Trunkline may differ from Kafka. Its name and text are an item of docs/kafka.md.
-type Permission struct {
-	Name string
-	// Text says what differs, and why.
-	Text string
-	// judge recognises the difference. It is nil if two healthy clusters of one broker cannot show it.
-	judge func(observation) verdict
-}
+import "github.com/trunkline/trunkline/bench/differential"
 
-// Permitted is the complete list. No entry may change the results of an application.
-var Permitted = []Permission{
+// Permitted is the complete list, as in docs/kafka.md. No entry may change the results of an application.
+var Permitted = differential.Permissions[observation]{
 	{
-		Name: "Identifiers", judge: identifiers,
+		Name: "Identifiers", Judge: identifiers,
 		Text: "The cluster ID is the cluster's name, a broker's rack is its zone, and leader epochs begin at 1. They come from " +
 			"the native cluster, and clients only compare them.",
 	},
@@ -29,26 +22,26 @@ var Permitted = []Permission{
 			"lost (KAFKA-15591).",
 	},
 	{
-		Name: "Several faults", judge: severalFaults,
+		Name: "Several faults", Judge: severalFaults,
 		Text: "A batch with several faults may get the error of another one, because the checks run in another order. Both " +
 			"systems refuse it.",
 	},
 	{
-		Name: "Harmless requests", judge: harmlessRequests,
+		Name: "Harmless requests", Judge: harmlessRequests,
 		Text: "Some requests that Kafka refuses succeed, because nothing is at risk: a retry of a batch older than the last " +
 			"five, a base offset other than 0, a first sequence other than 0 in a transaction, a batch that exceeds " +
 			"max.message.bytes a little after the broker has compressed it, a member that replaces all its assignors with one " +
 			"that the others support, and topic names that differ only in `.` and `_`.",
 	},
 	{
-		Name: "Fencing", judge: fencing,
+		Name: "Fencing", Judge: fencing,
 		Text: "A fenced producer is always told so, and cannot abort its successor's transaction. After a timeout the error is " +
 			"`INVALID_PRODUCER_EPOCH`, from which clients recover. Without KIP-890, a connection is closed if it sends EndTxn " +
 			"or TxnOffsetCommit after the producer has used a newer one, so that a delayed request cannot end the next " +
 			"transaction (KAFKA-17754).",
 	},
 	{
-		Name: "Deleted topics", judge: deletedTopics,
+		Name: "Deleted topics", Judge: deletedTopics,
 		Text: "An open transaction does not carry over to a new topic with the name of a deleted one, because it holds topics " +
 			"by ID. The new topic gets no marker, and must be added again.",
 	},
@@ -59,38 +52,38 @@ var Permitted = []Permission{
 			"does DeleteRecords on a topic with a work queue, where it may time out.",
 	},
 	{
-		Name: "Stored batches", judge: storedBatches,
+		Name: "Stored batches", Judge: storedBatches,
 		Text: "Consumers may get the same records in other batches. Compacted and native records are not stored as Kafka's " +
 			"batches, so they arrive uncompressed and without a producer ID, and report the topic's current timestamp type. A " +
 			"batch that some clients could not decompress, such as LZ4 with linked blocks, is stored with gzip.",
 	},
 	{
-		Name: "Fetching", judge: deletedOpenRecords,
+		Name: "Fetching", Judge: deletedOpenRecords,
 		Text: "Only leaders serve fetches, and there are no fetch sessions. Both are optimisations that a broker may decline. " +
 			"OffsetForLeaderEpoch counts aborted and removed records after the end of an epoch as part of it, so that a " +
 			"consumer that has passed them sees no truncation. A deleted record of an open transaction no longer holds back " +
 			"the last stable offset.",
 	},
 	{
-		Name: "Rebalances", judge: rebalances,
+		Name: "Rebalances", Judge: rebalances,
 		Text: "By default, a new group waits 250 ms for more members instead of 3 s, so that it starts sooner. A stable group " +
 			"does not rebalance when its coordinator fails, because its members are replicated. OffsetDelete goes by " +
 			"the subscriptions of the current members, not by those of the last generation.",
 	},
 	{
-		Name: "Settings", judge: settingsAsStored,
+		Name: "Settings", Judge: settingsAsStored,
 		Text: "Broker configurations are read-only, because they come from a file. Topics are created on first use only with " +
 			"`kafka.auto_create_topics`, and have 3 replicas by default, or one on each broker if there are fewer. " +
 			"CreateTopics reports values as they are stored, such as 0.0 for 0.",
 	},
 	{
-		Name: "Diagnostics", judge: diagnostics,
+		Name: "Diagnostics", Judge: diagnostics,
 		Text: "The ISR lists all replicas on live brokers, even those that lag. Log directory sizes exclude the Raft journal. " +
 			"DescribeProducers shows a producer's last write by the broker's clock, and nothing of markers or coordinators. A " +
 			"transactional ID without an open transaction may have another start time. Only tools read these.",
 	},
 	{
-		Name: "Internal topics", judge: internalTopics,
+		Name: "Internal topics", Judge: internalTopics,
 		Text: "`__consumer_offsets` and `__transaction_state` have Trunkline's own format and number of partitions, so tools " +
 			"that parse them, such as Burrow, do not work. Only administrators can read them, and nobody can write or delete " +
 			"them.",

@@ -29,31 +29,31 @@ func (p *producer) setEpoch(id int64, epoch int16) {
 func (p *producer) version(step Step, kip890, highest int16) int16 {
 	switch {
 	case p == nil || p.transactional == "":
-		return step.version(highest)
+		return versionOf(step, highest)
 	case p.kip890:
-		return max(step.version(highest), kip890)
+		return max(versionOf(step, highest), kip890)
 	}
-	return min(step.version(highest), kip890-1)
+	return min(versionOf(step, highest), kip890-1)
 }
 
 // produce: at, acks, and the arguments of newBatch. With by, also gap (added to the sequence), retry (sends the nth last
 // batch again), and unadded (omits AddPartitionsToTxn).
 func (s *session) produce(step Step) {
-	at, p, b := step.place(), s.producers[step.text("by", "")], newBatch(step, s.now)
-	req := &kmsg.ProduceRequest{Version: p.version(step, 12, 13), Acks: int16(step.number("acks", -1)), TimeoutMillis: s.timeout()}
-	retry := int(step.number("retry", 0))
+	at, p, b := placeOf(step), s.producers[step.Text("by", "")], newBatch(step, s.now)
+	req := &kmsg.ProduceRequest{Version: p.version(step, 12, 13), Acks: int16(step.Number("acks", -1)), TimeoutMillis: s.timeout()}
+	retry := int(step.Number("retry", 0))
 	switch {
 	case p == nil:
 	case retry > 0 && len(p.sent[at]) > 0:
 		b = p.sent[at][max(len(p.sent[at])-retry, 0)]
 	default:
 		retry = 0
-		b.ProducerID, b.ProducerEpoch, b.FirstSequence = p.id, p.epoch, max(p.sequences[at]+int32(step.number("gap", 0)), 0)
+		b.ProducerID, b.ProducerEpoch, b.FirstSequence = p.id, p.epoch, max(p.sequences[at]+int32(step.Number("gap", 0)), 0)
 	}
 	if p != nil && p.transactional != "" {
 		b.Attributes, req.TransactionID = transactionalFlag, new(s.prefix+p.transactional)
-		if s.begin(p, at.topic); !p.kip890 && !p.added[at] && !step.has("unadded") {
-			s.addPartitions(Step{"add", "by=" + step.text("by", ""), "at=" + step.text("at", "a0")})
+		if s.begin(p, at.topic); !p.kip890 && !p.added[at] && !step.Has("unadded") {
+			s.addPartitions(Step{"add", "by=" + step.Text("by", ""), "at=" + step.Text("at", "a0")})
 		}
 	}
 	encoded := b.encode()

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/trunkline/trunkline/bench/differential"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -50,12 +51,12 @@ func newSession(ctx context.Context, addr, prefix string, patience time.Duration
 // do runs a step, and returns once its effects are visible to all later requests.
 func (s *session) do(step Step, now time.Time) answer {
 	s.now, s.answer, s.failure = now.UnixMilli(), answer{}, nil
-	verbs[step.verb()](s, step)
+	verbs[step.Verb()](s, step)
 	for name := range s.timers {
 		s.checkTimer(name)
 	}
 	if s.failure != nil {
-		return answer{failureField: s.failure.Error()}
+		return answer{differential.FailureField: s.failure.Error()}
 	}
 	return s.answer
 }

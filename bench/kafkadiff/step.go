@@ -1,83 +1,26 @@
 package kafkadiff
 
 import (
-	"fmt"
-	"slices"
+	"iter"
 	"strconv"
 	"strings"
+
+	"github.com/trunkline/trunkline/bench/differential"
 )
 
-// A Step is a verb, followed by flags and arguments of the form name=value. Every argument has a default, and every step
-// has a defined result in every state, so that a sequence stays valid when parts of it are removed.
-type Step []string
+// Step is one request, or a few that belong together.
+type Step = differential.Step
 
-// A Sequence is a list of steps. As text, it has one step per line, and comments that begin with #.
-type Sequence []Step
+// versionOf returns the version of the step's request.
+func versionOf(s Step, otherwise int16) int16 { return int16(s.Number("v", int64(otherwise))) }
 
-// Parse reads the text of a sequence.
-func Parse(text string) (seq Sequence, err error) {
-	for line := range strings.Lines(text) {
-		step := Step(strings.Fields(line))
-		if len(step) == 0 || strings.HasPrefix(step[0], "#") {
-			continue
-		}
-		if verbs[step.verb()] == nil {
-			return nil, fmt.Errorf("unknown verb in %q", step)
-		}
-		seq = append(seq, step)
-	}
-	return seq, nil
-}
-
-func (q Sequence) String() string {
-	var b strings.Builder
-	for _, step := range q {
-		fmt.Fprintln(&b, step)
-	}
-	return b.String()
-}
-
-func (s Step) String() string { return strings.Join(s, " ") }
-
-func (s Step) verb() string { return s[0] }
-
-func (s Step) has(flag string) bool { return slices.Contains(s[1:], flag) }
-
-func (s Step) lookup(name string) (string, bool) {
-	for _, word := range s[1:] {
-		if value, ok := strings.CutPrefix(word, name+"="); ok {
-			return value, true
-		}
-	}
-	return "", false
-}
-
-func (s Step) text(name, otherwise string) string {
-	if value, ok := s.lookup(name); ok {
-		return value
-	}
-	return otherwise
-}
-
-func (s Step) list(name, otherwise string) []string {
-	return strings.Split(s.text(name, otherwise), ",")
-}
-
-func (s Step) number(name string, otherwise int64) int64 {
-	if n, err := strconv.ParseInt(s.text(name, ""), 10, 64); err == nil {
-		return n
-	}
-	return otherwise
-}
-
-// version is the version of the step's request.
-func (s Step) version(otherwise int16) int16 { return int16(s.number("v", int64(otherwise))) }
-
-// configs yields the arguments that are topic settings, which are those with a dot in the name.
-func (s Step) configs(yield func(name, value string) bool) {
-	for _, word := range s[1:] {
-		if name, value, _ := strings.Cut(word, "="); strings.Contains(name, ".") && !yield(name, value) {
-			return
+// configsOf yields the arguments that are topic settings, which are those with a dot in the name.
+func configsOf(s Step) iter.Seq2[string, string] {
+	return func(yield func(name, value string) bool) {
+		for _, word := range s[1:] {
+			if name, value, _ := strings.Cut(word, "="); strings.Contains(name, ".") && !yield(name, value) {
+				return
+			}
 		}
 	}
 }
@@ -96,22 +39,24 @@ func parsePlace(text string) place {
 
 func (p place) String() string { return p.topic + strconv.Itoa(int(p.partition)) }
 
-func (s Step) place() place { return parsePlace(s.text("at", "a0")) }
+func placeOf(s Step) place { return parsePlace(s.Text("at", "a0")) }
 
 // placesByTopic yields the partitions of the argument "at", arranged as requests have them.
-func (s Step) placesByTopic(yield func(topic string, partitions []int32) bool) {
+func placesByTopic(s Step) iter.Seq2[string, []int32] {
 	var topics []string
 	partitions := map[string][]int32{}
-	for _, text := range s.list("at", "a0") {
+	for _, text := range s.List("at", "a0") {
 		p := parsePlace(text)
 		if partitions[p.topic] == nil {
 			topics = append(topics, p.topic)
 		}
 		partitions[p.topic] = append(partitions[p.topic], p.partition)
 	}
-	for _, topic := range topics {
-		if !yield(topic, partitions[topic]) {
-			return
+	return func(yield func(topic string, partitions []int32) bool) {
+		for _, topic := range topics {
+			if !yield(topic, partitions[topic]) {
+				return
+			}
 		}
 	}
 }

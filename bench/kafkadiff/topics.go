@@ -54,7 +54,7 @@ func (s *session) topicID(name string) [16]byte {
 
 // createTopic: topic, partitions, replicas, validate, and settings.
 func (s *session) createTopic(step Step) {
-	name, req := step.text("topic", "a"), s.createRequest(step)
+	name, req := step.Text("topic", "a"), s.createRequest(step)
 	resp := s.ask(req).(*kmsg.CreateTopicsResponse)
 	if r := first(resp.Topics); r.ErrorCode == 0 && !req.ValidateOnly {
 		s.topics[name] = &topic{}
@@ -68,35 +68,35 @@ func (s *session) createTopic(step Step) {
 
 func (s *session) createRequest(step Step) *kmsg.CreateTopicsRequest {
 	t := kmsg.CreateTopicsRequestTopic{
-		Topic:         s.prefix + step.text("topic", "a"),
-		NumPartitions: int32(step.number("partitions", 1)), ReplicationFactor: int16(step.number("replicas", 1)),
+		Topic:         s.prefix + step.Text("topic", "a"),
+		NumPartitions: int32(step.Number("partitions", 1)), ReplicationFactor: int16(step.Number("replicas", 1)),
 	}
-	for name, value := range step.configs {
+	for name, value := range configsOf(step) {
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
 	return &kmsg.CreateTopicsRequest{
-		Version: step.version(7), Topics: []kmsg.CreateTopicsRequestTopic{t}, TimeoutMillis: s.timeout(), ValidateOnly: step.has("validate"),
+		Version: versionOf(step, 7), Topics: []kmsg.CreateTopicsRequestTopic{t}, TimeoutMillis: s.timeout(), ValidateOnly: step.Has("validate"),
 	}
 }
 
 // growTopic: topic, partitions, validate.
 func (s *session) growTopic(step Step) {
-	name := step.text("topic", "a")
+	name := step.Text("topic", "a")
 	s.show(s.ask(&kmsg.CreatePartitionsRequest{
-		Version: step.version(3), TimeoutMillis: s.timeout(), ValidateOnly: step.has("validate"),
-		Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: s.prefix + name, Count: int32(step.number("partitions", 2))}},
+		Version: versionOf(step, 3), TimeoutMillis: s.timeout(), ValidateOnly: step.Has("validate"),
+		Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: s.prefix + name, Count: int32(step.Number("partitions", 2))}},
 	}))
 	s.topicChanged(name)
 }
 
 // deleteTopic: topic, by-id.
 func (s *session) deleteTopic(step Step) {
-	name := step.text("topic", "a")
+	name := step.Text("topic", "a")
 	req := &kmsg.DeleteTopicsRequest{
-		Version: step.version(6), TimeoutMillis: s.timeout(),
+		Version: versionOf(step, 6), TimeoutMillis: s.timeout(),
 		TopicNames: []string{s.prefix + name}, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new(s.prefix + name)}},
 	}
-	if step.has("by-id") {
+	if step.Has("by-id") {
 		req.Topics[0] = kmsg.DeleteTopicsRequestTopic{TopicID: s.topicID(name)}
 	}
 	s.show(s.ask(req))
@@ -112,7 +112,7 @@ func (s *session) deleteTopic(step Step) {
 
 // metadata: topic.
 func (s *session) metadata(step Step) {
-	s.show(s.askMetadata(step.text("topic", "a"), step.version(13)))
+	s.show(s.askMetadata(step.Text("topic", "a"), versionOf(step, 13)))
 }
 
 func (s *session) askMetadata(topic string, version int16) *kmsg.MetadataResponse {
@@ -123,12 +123,12 @@ func (s *session) askMetadata(topic string, version int16) *kmsg.MetadataRespons
 // alterSettings: topic, validate, and settings, whose values may also be "default", "append:x" and "subtract:x".
 func (s *session) alterSettings(step Step) {
 	s.show(s.ask(s.alterRequest(step)))
-	s.topicChanged(step.text("topic", "a"))
+	s.topicChanged(step.Text("topic", "a"))
 }
 
 func (s *session) alterRequest(step Step) *kmsg.IncrementalAlterConfigsRequest {
-	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.prefix + step.text("topic", "a")}
-	for name, value := range step.configs {
+	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.prefix + step.Text("topic", "a")}
+	for name, value := range configsOf(step) {
 		c := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value}
 		switch op, element, _ := strings.Cut(value, ":"); op {
 		case "default":
@@ -141,26 +141,26 @@ func (s *session) alterRequest(step Step) *kmsg.IncrementalAlterConfigsRequest {
 		r.Configs = append(r.Configs, c)
 	}
 	return &kmsg.IncrementalAlterConfigsRequest{
-		Version: step.version(1), ValidateOnly: step.has("validate"), Resources: []kmsg.IncrementalAlterConfigsRequestResource{r},
+		Version: versionOf(step, 1), ValidateOnly: step.Has("validate"), Resources: []kmsg.IncrementalAlterConfigsRequestResource{r},
 	}
 }
 
 // replaceSettings sends the older AlterConfigs: topic, validate, and settings.
 func (s *session) replaceSettings(step Step) {
-	topic := step.text("topic", "a")
+	topic := step.Text("topic", "a")
 	r := kmsg.AlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.prefix + topic}
-	for name, value := range step.configs {
+	for name, value := range configsOf(step) {
 		r.Configs = append(r.Configs, kmsg.AlterConfigsRequestResourceConfig{Name: name, Value: &value})
 	}
 	s.show(s.ask(&kmsg.AlterConfigsRequest{
-		Version: step.version(2), ValidateOnly: step.has("validate"), Resources: []kmsg.AlterConfigsRequestResource{r},
+		Version: versionOf(step, 2), ValidateOnly: step.Has("validate"), Resources: []kmsg.AlterConfigsRequestResource{r},
 	}))
 	s.topicChanged(topic)
 }
 
 // describeSettings: topic.
 func (s *session) describeSettings(step Step) {
-	s.show(s.askSettings(step.text("topic", "a"), step.version(4), nil))
+	s.show(s.askSettings(step.Text("topic", "a"), versionOf(step, 4), nil))
 }
 
 func (s *session) askSettings(topic string, version int16, names []string) *kmsg.DescribeConfigsResponse {

@@ -11,11 +11,11 @@ const longTimeout = 900_000
 
 // initProducer: by, id (transactional), timeout, kip890, resume (sends the current ID and epoch).
 func (s *session) initProducer(step Step) {
-	name, id := step.text("by", "p"), step.text("id", "")
+	name, id := step.Text("by", "p"), step.Text("id", "")
 	req := &kmsg.InitProducerIDRequest{
-		Version: step.version(5), TransactionTimeoutMillis: int32(step.number("timeout", longTimeout)), ProducerID: -1, ProducerEpoch: -1,
+		Version: versionOf(step, 5), TransactionTimeoutMillis: int32(step.Number("timeout", longTimeout)), ProducerID: -1, ProducerEpoch: -1,
 	}
-	if old := s.producers[name]; old != nil && step.has("resume") {
+	if old := s.producers[name]; old != nil && step.Has("resume") {
 		req.ProducerID, req.ProducerEpoch, id = old.id, old.epoch, old.transactional
 	}
 	if id != "" {
@@ -25,7 +25,7 @@ func (s *session) initProducer(step Step) {
 	resp := s.ask(req).(*kmsg.InitProducerIDResponse)
 	if resp.ErrorCode == 0 {
 		p := &producer{
-			transactional: id, timeout: req.TransactionTimeoutMillis, kip890: step.has("kip890"),
+			transactional: id, timeout: req.TransactionTimeoutMillis, kip890: step.Has("kip890"),
 			sent: map[place][]*batch{}, added: map[any]bool{},
 		}
 		p.setEpoch(resp.ProducerID, resp.ProducerEpoch)
@@ -42,7 +42,7 @@ func (s *session) initProducer(step Step) {
 
 // transactionalProducer returns nil if the step's producer has no transactional ID. The step then does nothing.
 func (s *session) transactionalProducer(step Step) *producer {
-	if p := s.producers[step.text("by", "p")]; p != nil && p.transactional != "" {
+	if p := s.producers[step.Text("by", "p")]; p != nil && p.transactional != "" {
 		return p
 	}
 	return nil
@@ -92,9 +92,9 @@ func (s *session) addPartitions(step Step) {
 		return
 	}
 	req := &kmsg.AddPartitionsToTxnRequest{
-		Version: step.version(3), TransactionalID: s.prefix + p.transactional, ProducerID: p.id, ProducerEpoch: p.epoch,
+		Version: versionOf(step, 3), TransactionalID: s.prefix + p.transactional, ProducerID: p.id, ProducerEpoch: p.epoch,
 	}
-	for topic, partitions := range step.placesByTopic {
+	for topic, partitions := range placesByTopic(step) {
 		req.Topics = append(req.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: s.prefix + topic, Partitions: partitions})
 		s.begin(p, topic)
 	}
@@ -114,9 +114,9 @@ func (s *session) sendOffsets(step Step) {
 		return
 	}
 	commit, id := s.commitRequest(step), s.prefix+p.transactional
-	if s.begin(p); !p.kip890 && !p.added[commit.Group] && !step.has("unadded") {
+	if s.begin(p); !p.kip890 && !p.added[commit.Group] && !step.Has("unadded") {
 		resp := s.ask(&kmsg.AddOffsetsToTxnRequest{
-			Version: min(step.version(4), 4), TransactionalID: id, ProducerID: p.id, ProducerEpoch: p.epoch, Group: commit.Group,
+			Version: min(versionOf(step, 4), 4), TransactionalID: id, ProducerID: p.id, ProducerEpoch: p.epoch, Group: commit.Group,
 		}).(*kmsg.AddOffsetsToTxnResponse)
 		p.added[commit.Group] = resp.ErrorCode == 0
 		s.show(resp)
@@ -143,10 +143,10 @@ func (s *session) endTransaction(step Step) {
 	if p == nil {
 		return
 	}
-	if !step.has("retry") || p.lastEnd == nil {
+	if !step.Has("retry") || p.lastEnd == nil {
 		p.lastEnd = &kmsg.EndTxnRequest{
 			Version: p.version(step, 5, 5), TransactionalID: s.prefix + p.transactional, ProducerID: p.id, ProducerEpoch: p.epoch,
-			Commit: !step.has("abort"),
+			Commit: !step.Has("abort"),
 		}
 	}
 	resp := s.ask(p.lastEnd).(*kmsg.EndTxnResponse)
@@ -174,13 +174,13 @@ func (s *session) awaitTimeout(step Step) {
 
 // describeTransactions: id.
 func (s *session) describeTransactions(step Step) {
-	s.showAs("DescribeTransactions", s.transactionState(step.text("id", "x")))
+	s.showAs("DescribeTransactions", s.transactionState(step.Text("id", "x")))
 	s.show(s.ask(&kmsg.ListTransactionsRequest{Version: 2, DurationFilterMillis: -1, TransactionalIDPattern: new(s.prefix + ".*")}))
 }
 
 // describeProducers: at.
 func (s *session) describeProducers(step Step) {
-	if at := step.place(); s.partition(at).exact() {
+	if at := placeOf(step); s.partition(at).exact() {
 		s.show(s.ask(&kmsg.DescribeProducersRequest{
 			Topics: []kmsg.DescribeProducersRequestTopic{{Topic: s.prefix + at.topic, Partitions: []int32{at.partition}}},
 		}))

@@ -1,4 +1,4 @@
-package kafkadiff
+package differential
 
 import (
 	"cmp"
