@@ -115,6 +115,7 @@ include bench/kafkaclients/kafkaclients.mk
 include bench/kafkadiff/kafkadiff.mk
 include bench/kafkaclients/suites/suites.mk
 include bench/mqttclients/mqttclients.mk
+include bench/mqttdiff/mqttdiff.mk
 include internal/ops/console/console.mk
 include client/examples/chat/chat.mk
 include deploy/monitoring/monitoring.mk

@@ -4,11 +4,11 @@
 CI_JOBS   ?= 2
 CI_STATIC := lint tool-everywhere console-check chat-check
 CI_ALONE  := test-all race
-CI_TESTS  := deploy-if-changed kafka-diff-short mix console-test compat conformance mqtt-clients-short kafka-clients-short
+CI_TESTS  := deploy-if-changed kafka-diff-short mix console-test compat conformance mqtt-diff-short mqtt-clients-short kafka-clients-short
 
 # These run one at a time, because many of them judge how long a recovery takes.
 RELEASE_CHECKS := deploy-test sim planted chaos-smoke procedures steps sweep hostile fuzz demo kafka-clients kafka-exactly-once \
-	kafka-suites kafka-diff mqtt-clients mqtt-conformance keycloak console-incidents chat-test chaos-matrix chaos-power chaos-kafka \
+	kafka-suites kafka-diff mqtt-diff mqtt-clients mqtt-conformance keycloak console-incidents chat-test chaos-matrix chaos-power chaos-kafka \
 	chaos-transactions chaos-mqtt members peers test-peers test race-all dist-verify image-rootfs
 
 # The deployment tests depend on these files, and on the behaviour of brokers, which the other tests cover.

@@ -97,7 +97,7 @@ peer-etcd:
 peer-mosquitto:
 	@mkdir -p $(PEERS)
 	@test -x $(PEERS)/mosquitto/sbin/mosquitto || { command -v micromamba >/dev/null || { command -v mosquitto >/dev/null || echo 'Mosquitto is not installed, because that needs micromamba'; exit 0; }; \
-	micromamba create -y -q -p $(abspath $(PEERS))/mosquitto --override-channels -c conda-forge mosquitto || { rm -rf $(PEERS)/mosquitto; exit 1; }; }
+	micromamba create -y -q -p $(abspath $(PEERS))/mosquitto --override-channels -c conda-forge mosquitto=2.0.20 || { rm -rf $(PEERS)/mosquitto; exit 1; }; }
 
 test-peers: ## test the drivers of the other systems against real clusters; run `make peers` first
 	TEST_PEERS=1 $(GO) test -count 1 -timeout 10m ./bench/driver/... ./bench/chaos/peers

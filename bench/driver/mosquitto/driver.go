@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -31,7 +32,10 @@ var settings = []driver.Setting{
 }
 
 // Driver is the driver of Mosquitto. The zero value is ready.
-type Driver struct{}
+type Driver struct {
+	// Extra holds further lines of the configuration file.
+	Extra []driver.Setting
+}
 
 // Name returns "mosquitto".
 func (Driver) Name() string { return "mosquitto" }
@@ -65,14 +69,14 @@ func (Driver) Workers() bool { return false }
 func (Driver) Features() []driver.Feature { return []driver.Feature{driver.MQTT} }
 
 // Open starts one server, whatever opts.Nodes says.
-func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, error) {
+func (d Driver) Open(ctx context.Context, opts driver.Options) (driver.System, error) {
 	if cmp.Or(opts.Profile, asShipped) != asShipped {
 		return nil, fmt.Errorf("mosquitto has no profile %q: there is only %s", opts.Profile, asShipped)
 	}
 	if len(opts.Addrs) > 0 {
 		return nil, fmt.Errorf("mosquitto can only be measured when the bench starts it: %w", errors.ErrUnsupported)
 	}
-	s := &system{dir: opts.Dir}
+	s := &system{dir: opts.Dir, settings: slices.Concat(settings, d.Extra)}
 	if err := s.boot(ctx, opts); err != nil {
 		return nil, errors.Join(err, s.Close(ctx))
 	}
@@ -85,6 +89,7 @@ type system struct {
 	driver.NoTopics
 
 	dir, addr, version string
+	settings           []driver.Setting
 }
 
 var _ driver.MQTTHost = (*system)(nil)
@@ -107,7 +112,7 @@ func (s *system) boot(ctx context.Context, opts driver.Options) error {
 	s.addr = fmt.Sprintf("127.0.0.1:%d", ports[0])
 	// A server that root starts would change its user, and would then neither die with the bench nor be readable in /proc.
 	text := fmt.Sprintf("user root\nlistener %d 127.0.0.1\n", ports[0])
-	for _, set := range settings {
+	for _, set := range s.settings {
 		text += set.Key + " " + set.Value + "\n"
 	}
 	if err := os.WriteFile(filepath.Join(s.dir, "mosquitto.conf"), []byte(text), 0o600); err != nil {
@@ -142,7 +147,7 @@ func (s *system) listens(ctx context.Context) error {
 // About says what is measured.
 func (s *system) About() driver.About {
 	return driver.About{
-		System: Driver{}.Name(), Profile: asShipped, Version: s.version, Config: settings, Ordered: true,
+		System: Driver{}.Name(), Profile: asShipped, Version: s.version, Config: s.settings, Ordered: true,
 		Ack: "The message is in the memory of a single process.",
 	}
 }
