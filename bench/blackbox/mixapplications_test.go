@@ -33,7 +33,7 @@ func (m *mix) startApplications(t *testing.T) {
 	bucket := m.newStateBucket(t)
 	m.applications = []mixApplication{
 		newKeyWriter(t, m.client, bucket), &lockHolder{bucket: bucket}, &objectWriter{bucket: bucket},
-		m.newTransactionalProducer(t), m.newConsumerGroup(t), m.newDevice(t), m.newScheduler(t), m.newKafkaTable(t),
+		m.newTransactionalProducer(t), m.newConsumerGroup(t), m.newDevices(t), m.newScheduler(t), m.newKafkaTable(t),
 	}
 }
 
