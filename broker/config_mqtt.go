@@ -4,14 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"strings"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 )
 
 // MQTTConfig configures the listener for MQTT clients, which is off unless one of its addresses is set. Topic, Rules and
-// EventsTopic must be the same on all brokers.
+// EventsTopic must be the same on all brokers, except while they are being changed.
 type MQTTConfig struct {
 	Listen           string        `yaml:"listen" doc:"TCP address to bind for MQTT clients without TLS, usually on port 1883"`
 	TLSListen        string        `yaml:"tls_listen" doc:"TCP address to bind for MQTT clients with TLS, usually on port 8883"`
@@ -63,6 +65,9 @@ func (m *MQTTConfig) mapping() (*mqtt.Mapping, error) {
 		if err := mapping.AddEvents(m.EventsTopic); err != nil {
 			return nil, keyErrorf("mqtt.events_topic", "%v", err)
 		}
+	}
+	if len(strings.Join(m.Rules, "")) > meta.MaxMQTTRuleBytes {
+		return nil, keyErrorf("mqtt.rules", "the rules have more than %d bytes", meta.MaxMQTTRuleBytes)
 	}
 	for i, rule := range m.Rules {
 		if err := mapping.AddRule(rule); err != nil {

@@ -23,11 +23,13 @@ type sessionClient struct {
 	close func()
 }
 
-func (*sessionClient) RemoteAddr() net.Addr       { return &net.TCPAddr{} }
-func (*sessionClient) RightsChanged()             {}
-func (*sessionClient) Disconnect(*protocol.Error) {}
-func (*sessionClient) Evict(error)                {}
-func (c *sessionClient) Wake()                    { wait.Signal(c.woken) }
+func (*sessionClient) RemoteAddr() net.Addr            { return &net.TCPAddr{} }
+func (*sessionClient) RightsChanged()                  {}
+func (*sessionClient) Disconnect(*protocol.Error)      {}
+func (*sessionClient) Evict(error)                     {}
+func (*sessionClient) Mapping() backend.SessionMapping { return nil }
+
+func (c *sessionClient) Wake() { wait.Signal(c.woken) }
 
 // joinGroup connects a member of a group to a broker, and passes what it is sent to receive.
 func joinGroup(ctx context.Context, t *testing.T, b *Broker, receive func(*sessionClient, backend.Delivery)) *sessionClient {

@@ -8,9 +8,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/internal/sockets"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -111,7 +113,7 @@ func (b *Broker) openMQTT(context.Context) error {
 	mapping, _ := m.mapping() // Validate checked it
 	b.mqtt = mqtt.Start(mqtt.Config{
 		API: b.backend.API(), Ports: b.mqttPorts, Listen: b.listenMQTT, QUIC: b.mqttQUIC, Mapping: mapping, Origins: m.WebSocketOrigins,
-		CheckClient: b.certs.CheckClient, OnBadCertificate: b.onBadCertificate,
+		Registry: b.mqttRegistry(), CheckClient: b.certs.CheckClient, OnBadCertificate: b.onBadCertificate,
 		WillGrace: m.WillGrace, MaxSessionExpiry: m.MaxSessionExpiry, MaxConnections: m.MaxConnections, ConnectionRate: b.cfg.Limits.HandshakeRate,
 		Log: b.log, Registerer: b.reg,
 	})
@@ -119,6 +121,43 @@ func (b *Broker) openMQTT(context.Context) error {
 	addrs := b.MQTTAddrs()
 	b.log.Info("broker listens for MQTT clients", "tcp", addrs.TCP, "tls", addrs.TLS, "websocket", addrs.WebSocket, "quic", addrs.QUIC)
 	return nil
+}
+
+// mqttRegistry implements [mqtt.MappingRegistry] on the metadata.
+type mqttRegistry struct {
+	meta  *meta.Service
+	topic string // empty if the listener is off
+	rules []string
+}
+
+func (b *Broker) mqttRegistry() mqttRegistry {
+	r := mqttRegistry{meta: b.meta}
+	if m := &b.cfg.MQTT; len(m.addresses()) > 0 {
+		mapping, _ := m.mapping() // Validate checked it
+		r.topic, r.rules = m.Topic, mapping.Rules()
+	}
+	return r
+}
+
+func (r mqttRegistry) Mappings() []meta.MQTTMapping { return r.meta.Image().MQTTMappings }
+
+func (r mqttRegistry) Register(ctx context.Context) error {
+	return r.meta.SetMQTTMapping(ctx, r.topic, r.rules)
+}
+
+// run keeps the registration current, because the cluster may reach the level for it, or retire a broker, at any time.
+func (r mqttRegistry) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		changed := r.meta.Changed()
+		if r.Register(ctx) != nil {
+			wait.For(ctx, time.Second)
+			continue
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // maxClients returns how many clients the broker admits on all its listeners.

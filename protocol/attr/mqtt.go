@@ -30,6 +30,7 @@ type Message struct {
 	QoS       uint8 // 2 unless the record limits it
 	Retain    bool
 	ClientID  []byte   // aliases the header
+	DeliverAt int64    // Unix milliseconds; 0 means immediately
 	ExpiresAt int64    // Unix milliseconds; 0 means never
 	Origin    Position // see RetainedFrom; its topic is 0 if the record is no copy
 }
@@ -61,7 +62,8 @@ func parsePosition(text []byte) Position {
 
 // ParseMessage reads those attributes from a record's headers. Like [Parse], it ignores malformed ones.
 func ParseMessage(headers []batch.HeaderField) Message {
-	m := Message{QoS: 2, ExpiresAt: Parse(headers).ExpiresAt}
+	times := Parse(headers)
+	m := Message{QoS: 2, DeliverAt: times.DeliverAt, ExpiresAt: times.ExpiresAt}
 	for _, h := range headers {
 		switch h.Key {
 		case QoS:

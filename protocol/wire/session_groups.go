@@ -34,6 +34,8 @@ type UpdateSessionGroup struct {
 
 	Name      string             // for GroupJoin, what the name of a new queue begins with; for GroupOpenQueue, the queue
 	Partition protocol.Partition // for GroupOpenQueue
+
+	SinceMillis uint64 // unless it is 0, a new queue begins at this time instead of the end, Unix ms
 }
 
 // SessionGroupUpdated is the response to [UpdateSessionGroup].
@@ -66,6 +68,7 @@ func (m *UpdateSessionGroup) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Connection)
 	c.String(&m.Name)
 	mpack.Uint(c, &m.Partition)
+	mpack.Uint(c, &m.SinceMillis)
 }
 
 func (m *SessionGroupUpdated) fields(c *mpack.Codec) {

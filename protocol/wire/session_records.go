@@ -41,6 +41,11 @@ type SessionState struct {
 	Received []uint16
 	LastID   uint16 // of the latest delivery
 	Final    bool   // the connection has ended, so no later ID is in use
+
+	FollowedMillis uint64 // when the targets were last known to be complete, Unix ms
+	MergingMillis  uint64 // when names have moved between partitions, Unix ms; 0 once the session has passed that
+	Schedule       *SessionSchedule
+	Unsubscribed   []string // only in a partial state; see SessionChange
 }
 
 // SessionSubscription is one subscription of a session.
@@ -52,6 +57,8 @@ type SessionSubscription struct {
 	KeepRetain bool
 	Identifier uint32
 	Group      string // not empty if the subscription is shared; its targets then have no positions
+
+	SinceMillis uint64 // when it began, Unix ms; 0 if that is not known
 }
 
 // SessionTarget is the part of a subscription that concerns one topic.
@@ -60,6 +67,9 @@ type SessionTarget struct {
 	Pattern  string
 	From     *SessionPosition // where the subscription began; nil once the session has passed it
 	Retained *RetainedCursor  // nil unless retained messages are still to be sent
+
+	StartMillis uint64 // where it begins, Unix ms; 0 once it has a position
+	UntilMillis uint64 // when its rule has ended, Unix ms; 0 if it has not
 }
 
 // SessionPosition has an offset for each partition of a topic. That of a missing partition is 0.
@@ -72,7 +82,26 @@ type SessionPosition struct {
 type RetainedCursor struct {
 	Partition protocol.Partition
 	Key       []byte
-	Ends      *SessionPosition // of the bucket when the subscription began; later messages arrive through the topic
+	Ends      *SessionPosition  // of the bucket when the subscription began; later messages arrive through the topic
+	After     []SessionPosition // the ends of the topics at that time; the records below them are sent first
+}
+
+// SessionSchedule has the records below a session's positions that wait for their delivery time.
+type SessionSchedule struct {
+	Records []ScheduledRecord // sorted by their fields
+	// FirstOmitted, unless it is nil, and all records that sort after it are missing from Records. OmittedFrom has the one
+	// with the lowest offset in each partition.
+	FirstOmitted *ScheduledRecord
+	OmittedFrom  []ScheduledRecord
+}
+
+// ScheduledRecord refers to a record with a delivery time.
+type ScheduledRecord struct {
+	DueMillis   uint64 // Unix ms
+	Topic       protocol.TopicID
+	Partition   protocol.Partition
+	Offset      protocol.Offset
+	RetainedFor string // the topic of the subscription, if the record is sent as a retained message
 }
 
 // SessionDelivery is a message that the client has not acknowledged. It refers to the record instead of holding it.
@@ -144,6 +173,10 @@ func (m *SessionState) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Received, unlimited, mpack.Uint)
 	mpack.Uint(c, &m.LastID)
 	c.Bool(&m.Final)
+	mpack.Uint(c, &m.FollowedMillis)
+	mpack.Uint(c, &m.MergingMillis)
+	mpack.Optional(c, &m.Schedule, nested)
+	mpack.Slice(c, &m.Unsubscribed, unlimited, (*mpack.Codec).String)
 }
 
 func (m *SessionSubscription) fields(c *mpack.Codec) {
@@ -154,6 +187,7 @@ func (m *SessionSubscription) fields(c *mpack.Codec) {
 	c.Bool(&m.KeepRetain)
 	mpack.Uint(c, &m.Identifier)
 	c.String(&m.Group)
+	mpack.Uint(c, &m.SinceMillis)
 }
 
 func (m *SessionTarget) fields(c *mpack.Codec) {
@@ -161,6 +195,8 @@ func (m *SessionTarget) fields(c *mpack.Codec) {
 	c.String(&m.Pattern)
 	mpack.Optional(c, &m.From, nested)
 	mpack.Optional(c, &m.Retained, nested)
+	mpack.Uint(c, &m.StartMillis)
+	mpack.Uint(c, &m.UntilMillis)
 }
 
 func (m *SessionPosition) fields(c *mpack.Codec) {
@@ -172,6 +208,7 @@ func (m *RetainedCursor) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Partition)
 	c.Bytes(&m.Key)
 	mpack.Optional(c, &m.Ends, nested)
+	mpack.Slice(c, &m.After, unlimited, nested)
 }
 
 func (m *SessionDelivery) fields(c *mpack.Codec) {
@@ -184,4 +221,18 @@ func (m *SessionDelivery) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Topic)
 	mpack.Uint(c, &m.Partition)
 	mpack.Uint(c, &m.Offset)
+}
+
+func (m *SessionSchedule) fields(c *mpack.Codec) {
+	mpack.Slice(c, &m.Records, unlimited, nested)
+	mpack.Optional(c, &m.FirstOmitted, nested)
+	mpack.Slice(c, &m.OmittedFrom, unlimited, nested)
+}
+
+func (m *ScheduledRecord) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.DueMillis)
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	mpack.Uint(c, &m.Offset)
+	c.String(&m.RetainedFor)
 }

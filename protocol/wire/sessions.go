@@ -55,6 +55,10 @@ type SessionChange struct {
 	Publish []SessionMessage // requires State
 	Close   *SessionClose
 	Poll    bool // change nothing, and only return SessionResult.Pending
+
+	// Partial says that State has only the subscriptions that differ from the connection's last complete state, and names those
+	// that have ended. It needs level 9.
+	Partial bool
 }
 
 // SessionOpen attaches a connection to a session.
@@ -150,6 +154,9 @@ type ReadPartition struct {
 	// that match it and are at least FromKey.
 	Pattern []byte
 	FromKey []byte
+
+	MoreKeys []string // further keys to look up while MaxBytes allows, if Pattern has no wildcards
+	AtMillis uint64   // with MaxBytes 0, asks for the end that the partition had at that time, Unix ms
 }
 
 // PartitionRecords is the response to [ReadPartition].
@@ -160,6 +167,8 @@ type PartitionRecords struct {
 	// With a pattern, Batches is empty or one batch in key order, whose records have these offsets.
 	Offsets []protocol.Offset
 	Resume  []byte // the FromKey of the next page; nil if there is none
+
+	MoreKeys uint32 // how many of the further keys were looked up; each one that exists adds a batch
 }
 
 func (m *UpdateSessions) fields(c *mpack.Codec) {
@@ -202,6 +211,7 @@ func (m *SessionChange) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Publish, unlimited, nested)
 	mpack.Optional(c, &m.Close, nested)
 	c.Bool(&m.Poll)
+	c.Bool(&m.Partial)
 }
 
 func (m *SessionOpen) fields(c *mpack.Codec) {
@@ -275,6 +285,8 @@ func (m *ReadPartition) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.WaitMillis)
 	c.Bytes(&m.Pattern)
 	c.Bytes(&m.FromKey)
+	mpack.Slice(c, &m.MoreKeys, unlimited, (*mpack.Codec).String)
+	mpack.Uint(c, &m.AtMillis)
 }
 
 func (m *PartitionRecords) fields(c *mpack.Codec) {
@@ -283,4 +295,5 @@ func (m *PartitionRecords) fields(c *mpack.Codec) {
 	c.View(&m.Batches)
 	mpack.Slice(c, &m.Offsets, unlimited, mpack.Uint)
 	c.Bytes(&m.Resume)
+	mpack.Uint(c, &m.MoreKeys)
 }

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -20,6 +21,10 @@ import (
 type (
 	// SessionConn is the listener's side of a session.
 	SessionConn = session.Conn
+	// SessionMapping says where the messages of a subscription are.
+	SessionMapping = session.Mapping
+	// MQTTMapping is a set of rules that brokers use or have used.
+	MQTTMapping = meta.MQTTMapping
 	// Subscription is what a session asks to receive.
 	Subscription = session.Subscription
 	// SubscriptionTarget selects the records of one topic for a subscription.
@@ -81,7 +86,7 @@ type Session struct {
 	prepaid int        // bytes of the next record
 }
 
-// OpenSession opens or resumes a session, whichever broker has had it. The topics that the listener names in its calls
+// OpenSession opens or resumes a session, whichever broker has had it. The topics that the listener publishes to
 // are created if they do not exist, so it must take their names from the broker's configuration.
 func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn SessionConn) (_ *Session, err error) {
 	b := p.b
@@ -170,6 +175,23 @@ func (s *Session) Publish(ctx context.Context, topic string, r batch.Record, id 
 		ticket.End(false)
 	}
 	return err
+}
+
+// ClearFormerRetained deletes the retained message that other rules have stored under another topic and key, because the
+// client is about to replace it with r. It does nothing if the client may not publish r. The result of r follows the
+// deletion. An error means that ctx has ended.
+func (s *Session) ClearFormerRetained(ctx context.Context, topic string, r batch.Record, formerTopic string, formerKey []byte) error {
+	bucket := s.p.b.subscribableTopic(formerTopic + RetainedSuffix)
+	if bucket == nil || !bucket.Config.Compacted || len(formerKey) > protocol.MaxKeyBytes {
+		return nil
+	}
+	if _, refused := s.check(ctx, topic, &r, MaxSessionRecordBytes); refused != nil { // Publish reports it
+		return nil
+	}
+	now := s.p.b.cfg.Now()
+	tombstone := batch.Record{Key: bytes.Clone(formerKey), Timestamp: now.UnixMilli()}
+	to := publisher.Place(bucket, &tombstone, now)
+	return s.uncheckedSession.Publish(ctx, to, tombstone, 0, func(error) {}) // a value that stays is sent before the new one
 }
 
 // Prepay charges the next record to the client's quota, and blocks as [Session.Publish] otherwise would. A listener calls it

@@ -19,6 +19,8 @@ import (
 // watchedConn is the connection of a device that records why it is evicted.
 type watchedConn chan error
 
+func (watchedConn) Mapping() backend.SessionMapping { return nil }
+
 func (watchedConn) Wake() {}
 
 func (c watchedConn) Evict(why error) {

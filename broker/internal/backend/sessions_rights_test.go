@@ -87,6 +87,8 @@ type governedSession struct {
 	evicted chan error
 }
 
+func (*governedSession) Mapping() backend.SessionMapping { return nil }
+
 func (*governedSession) Wake() {}
 
 func (s *governedSession) Evict(why error) {
@@ -426,5 +428,38 @@ func TestASharedSubscriptionDeliversAgainWhenItsRightReturns(t *testing.T) {
 		w.setRules("ann", all)
 		time.Sleep(6 * time.Second)
 		require.Equal(t, "job", resumed.received())
+	})
+}
+
+// twoTopics is a connection that maps every subscription to all of the topics mqtt and alarms.
+type twoTopics struct{ *governedSession }
+
+func (m twoTopics) Mapping() backend.SessionMapping { return m }
+func (twoTopics) Settled() int64                    { return 0 }
+
+func (twoTopics) Targets(string) []backend.SubscriptionTarget {
+	return []backend.SubscriptionTarget{{Topic: "mqtt", Pattern: "#"}, {Topic: "alarms", Pattern: "#"}}
+}
+
+func TestASubscriptionExtendsToATopicWhoseRightIsGranted(t *testing.T) {
+	withGovernedSessions(t, func(t *testing.T, w *world) {
+		alarms := wire.Rule{Role: protocol.RoleConsume, Topics: "alarms"}
+		w.setRules("ann", alarms)
+		ops, s := w.connect("ops").session("ops"), &governedSession{c: w.connect("ann")}
+		var err error
+		s.Session, err = s.c.OpenSession(t.Context(), backend.SessionOptions{ID: "panel", Window: 10}, twoTopics{s})
+		require.NoError(t, err)
+		defer s.Close(false, 0)
+		s.Start()
+		require.NoError(t, s.subscribe("#"))
+		ops.sendAll("before")
+		time.Sleep(time.Minute)
+
+		p, _ := w.Partition(protocol.TopicPartition{Topic: 50})
+		p.(*backendtest.Partition).SetTime(time.Now().UnixMilli())
+		w.setRules("ann", alarms, mayConsume("#"))
+		ops.sendAll("after")
+		time.Sleep(6 * time.Second)
+		require.Equal(t, "after", s.received())
 	})
 }

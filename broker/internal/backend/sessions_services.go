@@ -38,8 +38,9 @@ func (b *Backend) newSessions() *sessionservice.Service {
 	return sessionservice.New(sessionservice.Config{
 		Cluster: cfg.Cluster, Alive: cfg.Alive, CatchUp: b.catchUp, Queues: b.queues,
 		Peers: cfg.Peers, AskLeader: b.askLeader, AskBroker: b.askBroker,
-		TopicByID:   func(id protocol.TopicID) *wire.TopicInfo { return b.findTopic(TopicRef{ID: id}) },
-		EnsureTopic: b.sessionTopic, Retained: b.retainedBucket, PlaceWill: b.placeWill, CopiesRetained: b.hasSafeguards,
+		TopicByID:  func(id protocol.TopicID) *wire.TopicInfo { return b.findTopic(TopicRef{ID: id}) },
+		TopicNamed: b.subscribableTopic, PartialStates: b.hasSafeguards,
+		Retained: b.retainedBucket, PlaceWill: b.placeWill, CopiesRetained: b.hasSafeguards,
 		MaxBatchBytes: cfg.MaxBatchBytes, QueueBytes: cfg.Sessions.QueueBytes,
 		Events: eventTopic{b}, OnGap: b.reportSessionGap, OnDropped: b.reportDroppedMessages,
 		OnAppend: func(bytes, records int, took time.Duration) {
@@ -47,6 +48,14 @@ func (b *Backend) newSessions() *sessionservice.Service {
 		},
 		Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
 	})
+}
+
+// subscribableTopic returns the topic with a name if it exists and sessions may read it, and otherwise nil.
+func (b *Backend) subscribableTopic(name string) *wire.TopicInfo {
+	if t := b.findTopic(TopicRef{Name: name}); t != nil && !access.IsInternalTopic(t) {
+		return t
+	}
+	return nil
 }
 
 // sessionTopic returns a topic for the messages of sessions, which it creates if necessary.

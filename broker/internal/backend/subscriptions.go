@@ -135,6 +135,7 @@ func (b *Backend) followTopics(ctx context.Context) {
 		changed := b.cfg.Meta.Changed()
 		b.consumers.Reassign()
 		b.sessions.Hub.Refresh()
+		b.sessions.Manager.Refresh()
 		b.pruneReplicaStates()
 		b.responders.Prune(func(id protocol.TopicID) bool { return !b.cfg.Meta.Deleted(id) })
 		select {

@@ -44,11 +44,7 @@ func (t *topicChecker) checkTimes(all []received) {
 		// MQTT counts in whole seconds, and from the time at which the broker has the message.
 		case m.Expires > 0 && d.From > m.Expires+2*propagation && m.To < Never && t.Calm(Span{m.From, d.From}) &&
 			!t.hindered(m.Client, t.Name, m.Span) && !t.hindered(d.by.Client, t.Name, d.by.Span):
-			again := ""
-			if d.Attempt > 1 {
-				again = " [sent again]"
-			}
-			t.report("expired-but-delivered", "%v got %v at %v, but it expired at %v%s", d.by, m, d.From, m.Expires, again)
+			t.report("expired-but-delivered", "%v got %v at %v, but it expired at %v", d.by, m, d.From, m.Expires)
 		}
 	}
 }
@@ -72,10 +68,11 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 		}
 		for _, e := range earlier {
 			switch a := t.message(e.Delivery); {
+			case b.Due > b.From: // It has waited for its delivery time, and must not hold back others.
 			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
 				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)
 			case a.Key == b.Key && t.precedes(b, a):
-				t.report("device-reordered", "%v got %v before %v%s", d.by, a, b, t.circumstances(Span{b.From, a.To}, t.Name, Grown))
+				t.report("device-reordered", "%v got %v before %v", d.by, a, b)
 			case sentBefore(b, a) && !e.Retained && !t.ever(always, hasPartitions):
 				t.report("publisher-reordered", "%v got %v before %v", d.by, a, b)
 			}
@@ -84,14 +81,15 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 	}
 }
 
-// checkBacklog checks that a session gets every message that was accepted while it was subscribed.
+// checkBacklog checks that a session gets every message that was accepted while it was subscribed, even if the topic
+// or the rules have been replaced since.
 func (t *topicChecker) checkBacklog(app string, all []received) {
 	for _, s := range t.Subscriptions {
-		if s.App != app || s.Topic != t.Name || s.From < t.born || s.To < Never || t.mayLackRight(s.Client, t.Name, s.Span) {
+		if s.App != app || s.Topic != t.Name || s.To < Never || t.mayLackRight(s.Client, t.Name, s.Span) {
 			continue
 		}
 		for _, m := range t.accepted() {
-			if m.From > s.From && (s.Key == "" || s.Key == m.Key) && m.Expires == 0 && m.Due < t.End && t.visible(m) < t.End &&
+			if m.From > max(s.From, t.born) && (s.Key == "" || s.Key == m.Key) && m.Expires == 0 && m.Due < t.End && t.visible(m) < t.End &&
 				len(only(m, all)) == 0 && !t.mayBeRemoved(m, t.End) {
 				t.report("pending-delivery", "the device %s, subscribed at %v, never got %v", app, s.Span, m)
 			}

@@ -197,6 +197,12 @@ func TestRulesOfDevices(t *testing.T) {
 		}},
 		{name: "device-reordered", tell: func(s *story, bad bool) {
 			subscribe(s)
+			a, b := s.send(Message{Due: choose(bad, 0, s.now+time.Minute)}), s.send(Message{})
+			s.now += time.Hour
+			s.consume(Device, "", b, a)
+		}},
+		{name: "device-reordered", tell: func(s *story, bad bool) {
+			subscribe(s)
 			a, b := s.send(Message{}), s.send(Message{})
 			s.consume(Device, "", choose(bad, []*Message{b, a}, []*Message{a, b, a})...)
 		}},

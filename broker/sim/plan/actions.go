@@ -134,7 +134,7 @@ var actions = []action{
 	{"operator", 1, "abort-transactions"},
 
 	{"brokers", 1, "drain broker=$broker" + lasting + " &"},
-	{"brokers", 2, "restart broker=$broker" + lasting + " &"},
+	{"brokers", 2, "restart broker=$broker" + lasting + " new-rules? &"},
 	{"brokers", 1, "join &"},
 	{"brokers", 1, "decommission broker=$broker &"},
 

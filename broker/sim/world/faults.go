@@ -105,6 +105,9 @@ func (c *call) restart() error {
 	if p == nil || wait.IsClosed(p.ended) {
 		return errNothingToDo
 	}
+	if c.Has("new-rules") {
+		n.newRules.Store(!n.newRules.Load())
+	}
 	c.gather(p)
 	defer c.end(c.begin(model.Event{Kind: model.Down, Target: endpoint(n.id, mqttPort)}), 0)
 	defer c.end(c.begin(model.Event{Kind: model.Stopped, Target: endpoint(n.id, mqttPort)}), 0)

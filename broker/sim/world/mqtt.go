@@ -280,3 +280,13 @@ func (c *call) readRetained() error {
 		return err
 	})
 }
+
+// devicePublishedSince reports whether a broker may have taken a device's message or will for the step's topic since a time.
+// That creates a missing topic, whereas subscribing must not.
+func (c *call) devicePublishedSince(since time.Duration) bool {
+	return locked(c.world, func() bool {
+		return slices.ContainsFunc(c.history.Messages, func(m *model.Message) bool {
+			return m.Via == model.MQTT && m.Topic == c.topic.Name && (m.To >= since || m.Outcome == model.Unknown)
+		})
+	})
+}

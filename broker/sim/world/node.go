@@ -24,6 +24,8 @@ import (
 
 // node is a machine whose supervisor keeps a broker running. The world's mutex guards its plain fields.
 type node struct {
+	newRules atomic.Bool // it starts with another default topic for MQTT, which gives each wildcard subscription a new target
+
 	id      int
 	free    atomic.Uint64 // the free bytes of its disk while it is full, and otherwise 0
 	process atomic.Pointer[process]
@@ -87,6 +89,9 @@ func (w *world) supervise(n *node) {
 
 func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 	cfg := w.brokerConfig(n.id)
+	if n.newRules.Load() {
+		cfg.MQTT.Topic = "unmapped"
+	}
 	cfg.Logger, cfg.Registerer = w.logger("broker", p.ended), p.metrics
 	watched := storefs.Faulty(p.disk, func(op storefs.Op, _ string) error {
 		changes := op == storefs.OpWrite || op == storefs.OpSync || op == storefs.OpDatasync || op == storefs.OpSyncDir ||

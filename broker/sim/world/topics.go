@@ -253,7 +253,7 @@ func (c *call) recreate() error {
 		if err == nil {
 			err = c.createTopic(t, s)
 		}
-		if isAny(err, client.ErrTopicExists, kerr.TopicAlreadyExists) && c.record.Via == model.Native {
+		if isAny(err, client.ErrTopicExists, kerr.TopicAlreadyExists) && c.record.Via == model.Native && !c.devicePublishedSince(e.From) {
 			return fmt.Errorf("%w: the topic that the operator has deleted exists again", errWrong)
 		} else if err != nil {
 			return err

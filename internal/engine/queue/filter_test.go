@@ -113,7 +113,7 @@ func TestAttachedWorkerNeverCreatesTheSubscription(t *testing.T) {
 
 		c.publish(0, text("a", "before"))
 		for _, value := range []string{"first", "second"} {
-			require.NoError(t, c.m.Ensure(t.Context(), tp, "work", &wire.Policy{KeyPattern: "a"}))
+			require.NoError(t, c.m.Ensure(t.Context(), tp, "work", wire.From{Kind: wire.FromLatest}, &wire.Policy{KeyPattern: "a"}))
 			c.publish(0, text("a", value))
 		}
 		require.Equal(t, []string{"first", "second"}, values((&worker{t: t, Worker: attached}).next(2)))
@@ -125,7 +125,7 @@ func TestAttachedWorkerNeverCreatesTheSubscription(t *testing.T) {
 		require.Empty(t, p.Cursors())
 
 		p.Lose()
-		require.ErrorIs(t, c.m.Ensure(t.Context(), tp, "work", nil), protocol.ErrNotLeader)
+		require.ErrorIs(t, c.m.Ensure(t.Context(), tp, "work", wire.From{}, nil), protocol.ErrNotLeader)
 	})
 }
 

@@ -192,15 +192,15 @@ func (m *Manager) Attach(o *wire.WorkOpen) (*Worker, wire.WorkOpenOK, error) {
 	return w, w.start(o), nil
 }
 
-// Ensure creates a shared subscription at the end of a partition that is led here, unless the partition has it.
-func (m *Manager) Ensure(ctx context.Context, tp protocol.TopicPartition, name string, policy *wire.Policy) error {
+// Ensure creates a shared subscription on a partition that is led here, unless the partition has it.
+func (m *Manager) Ensure(ctx context.Context, tp protocol.TopicPartition, name string, from wire.From, policy *wire.Policy) error {
 	p, ok := m.cfg.Partition(tp)
 	exists := func() bool {
 		c, _ := p.Cursor(name)
 		return c.Shared
 	}
 	if ok && !exists() {
-		o := &wire.WorkOpen{Topic: tp.Topic, Subscription: name, From: wire.From{Kind: wire.FromLatest}, Policy: policy}
+		o := &wire.WorkOpen{Topic: tp.Topic, Subscription: name, From: from, Policy: policy}
 		if err := m.open(ctx, tp, o); err != nil {
 			return err
 		}

@@ -17,6 +17,8 @@ func (c *Cluster) HostSessions() {
 // idleConn is a connection that ignores its session.
 type idleConn struct{}
 
+func (idleConn) Mapping() backend.SessionMapping { return nil }
+
 func (idleConn) Wake()       {}
 func (idleConn) Evict(error) {}
 

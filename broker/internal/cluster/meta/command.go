@@ -38,8 +38,9 @@ const (
 	kindSetStrict       commandKind = 17 // on
 	kindSetSubscription commandKind = 18 // request, topic, remove, name, revision that it was made for, partitions, shared, policy
 	kindSetSession      commandKind = 19 // request, action, now ms, id, owner, data, expires ms, deadline ms
+	kindSetMQTTMapping  commandKind = 20 // broker, now ms, default topic, [rule, ...]
 
-	lastKind = kindSetSession
+	lastKind = kindSetMQTTMapping
 )
 
 // Both stop the replica: skipping a command that other brokers understand would make the states differ.
@@ -71,6 +72,7 @@ type command struct {
 
 	subscription *setSubscription
 	session      *setSession
+	mapping      *setMQTTMapping
 }
 
 type removeTopic struct {
@@ -123,6 +125,8 @@ func (c *command) encode() []byte {
 		e.accessCommand(c)
 	case c.subscription != nil:
 		e.setSubscription(c.subscription)
+	case c.mapping != nil:
+		e.setMQTTMapping(c.mapping)
 	case c.session != nil:
 		e.setSession(c.session)
 	default:
@@ -477,6 +481,9 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 	case kindSetSubscription:
 		c.subscription = d.setSubscription()
 		return setSubscriptionFields
+	case kindSetMQTTMapping:
+		c.mapping = d.setMQTTMapping()
+		return setMQTTMappingFields
 	case kindSetSession:
 		c.session = d.setSession()
 		return setSessionFields

@@ -70,6 +70,8 @@ type Image struct {
 
 	Access *access.State // never nil
 
+	MQTTMappings []MQTTMapping // the oldest first
+
 	brokers []Broker            // by ID
 	retired []protocol.BrokerID // sorted
 	byID    []*Topic            // by ID

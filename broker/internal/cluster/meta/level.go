@@ -46,6 +46,7 @@ const (
 	// Topics have log compaction, strict partitioning, a segment age, Kafka's keys and assigned replicas: more fields in
 	// kindCreateTopic and kindAlterTopic, and snapshots of version 7. Reaching it changes topics; see migrateKafkaTopics.
 	// Partitions have markers and log compaction: control batches, more rows in a key index, and checkpoints of version 9.
+	// Brokers register their MQTT rules with kindSetMQTTMapping, and MQTT sessions may be saved as partial states.
 	LevelSafeguards protocol.Level = 9
 )
 

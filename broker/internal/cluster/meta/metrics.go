@@ -89,6 +89,8 @@ func (c *command) label() string {
 		return "set_identity"
 	case c.subscription != nil:
 		return "set_subscription"
+	case c.mapping != nil:
+		return "set_mqtt_mapping"
 	case c.session != nil:
 		return "set_session"
 	case c.strict != nil:

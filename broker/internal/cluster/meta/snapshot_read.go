@@ -116,6 +116,9 @@ func (d *snapshotReader) state() *state {
 		d.list(MaxSubscriptions, func() { d.addSubscription(im) })
 		s.sessions = d.sessions()
 	}
+	if d.version >= snapshotSettings {
+		im.MQTTMappings = d.mqttMappings()
+	}
 	if d.err != nil {
 		return nil
 	}

@@ -85,6 +85,8 @@ func (s *state) apply(c *command) result {
 		return s.switchAccess(c.access)
 	case c.subscription != nil:
 		return s.once(c.subscription.request, kindSetSubscription, c.subscription.Name, func() result { return s.setSubscription(c.subscription) })
+	case c.mapping != nil:
+		return s.setMQTTMapping(c.mapping)
 	case c.session != nil:
 		return s.once(c.session.request, kindSetSession, "", func() result { return s.setSession(c.session) })
 	case c.strict != nil:

@@ -190,6 +190,11 @@ func (c *conn) open(token []byte, o backend.SessionOptions) (_ *backend.Session,
 	if c.principal, err = c.server.cfg.Authenticate(ctx, c, shown); err != nil {
 		return nil, err
 	}
+	if registry := c.server.cfg.Registry; registry != nil { // first, so that subscribers find what this client publishes
+		if err := registry.Register(ctx); err != nil {
+			return nil, err
+		}
+	}
 	return c.principal.OpenSession(ctx, o, c)
 }
 

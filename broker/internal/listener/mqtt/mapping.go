@@ -21,8 +21,9 @@ const placeholder = "{key}"
 // levels in the middle of a name.
 type Mapping struct {
 	rules        []rule
-	defaultTopic string // has the whole name as the key
-	eventsTopic  string // empty if connection events are off
+	texts        []string // of the rules
+	defaultTopic string   // has the whole name as the key
+	eventsTopic  string   // empty if connection events are off
 }
 
 // rule maps the names that consist of prefix, key and suffix. If there is a suffix, the key is one level.
@@ -72,6 +73,7 @@ func (m *Mapping) AddRule(text string) error {
 			pattern, earlier)
 	}
 	prefix, suffix, _ := bytes.Cut([]byte(pattern), []byte(placeholder))
+	m.texts = append(m.texts, text)
 	m.rules = append(m.rules, rule{topic: topic, prefix: prefix, suffix: suffix, before: levels[:key], after: levels[key+1:]})
 	return nil
 }
@@ -87,6 +89,9 @@ func (m *Mapping) AddEvents(topic string) error {
 	}
 	return err
 }
+
+// Rules returns the rules in their order. The caller must not change them.
+func (m *Mapping) Rules() []string { return m.texts }
 
 // checkTopic returns why the mapping cannot have a further topic.
 func (m *Mapping) checkTopic(topic string) error {

@@ -29,6 +29,13 @@ func (c *conn) publish(p *packet.Packet) error {
 		at := c.server.cfg.Now().UnixMilli() + int64(seconds)*1000
 		r.Headers = append(r.Headers, batch.HeaderField{Key: attr.ExpiresAt, Value: strconv.AppendInt(nil, at, 10)})
 	}
+	if p.Retain {
+		for _, former := range c.server.mappings().formerLocations(p.Topic) {
+			if err := c.session.ClearFormerRetained(c.ctx, topic, r, former.topic, former.key); err != nil {
+				return err
+			}
+		}
+	}
 	return c.session.Publish(c.ctx, topic, r, onceID, func(err error) { c.published(qos, id, err) })
 }
 

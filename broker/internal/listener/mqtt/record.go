@@ -76,7 +76,7 @@ func (c *conn) describe(out *output, d *backend.Delivery) {
 		}
 	}
 	if at := attr.Parse(d.Record.Headers).ExpiresAt; at != 0 {
-		left := (at-c.server.cfg.Now().UnixMilli()-1)/1000 + 1 // a message that is sent again may have expired
+		left := (at-c.server.cfg.Now().UnixMilli()-1)/1000 + 1 // it may just have expired
 		set(packet.Property{ID: packet.MessageExpiry, Number: uint32(min(max(left, 1), math.MaxUint32))})
 	}
 	for _, id := range d.Identifiers {

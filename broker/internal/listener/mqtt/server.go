@@ -10,6 +10,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -47,6 +48,8 @@ type Config struct {
 	// QUIC may be nil. It checks certificates itself. The caller must close it after the server.
 	QUIC    *transport.Listener
 	Mapping *Mapping
+	// Registry may be nil, in which case subscribers know only Mapping.
+	Registry MappingRegistry
 	// Listen binds the address of a port again, after [Server.Evacuate] has closed it.
 	Listen func(addr string) (net.Listener, error)
 
@@ -68,6 +71,8 @@ type Config struct {
 
 // Server serves MQTT clients.
 type Server struct {
+	history atomic.Pointer[mappingHistory]
+
 	cfg            Config
 	maxPacketBytes int
 	maxExpiry      uint32 // seconds

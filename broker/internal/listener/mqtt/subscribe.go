@@ -79,7 +79,7 @@ func (c *conn) subscribe(ctx context.Context, p *packet.Packet) error {
 				f.NoLocal, f.KeepRetain = group == "", true
 			}
 			places, wanted = append(places, i), append(wanted, backend.Subscription{
-				Name: name, Targets: c.server.cfg.Mapping.targets(filter), Group: group, QoS: f.QoS, NoLocal: f.NoLocal, KeepRetain: f.KeepRetain,
+				Name: name, Group: group, QoS: f.QoS, NoLocal: f.NoLocal, KeepRetain: f.KeepRetain,
 				Retained: backend.RetainHandling(f.RetainHandling), Identifier: p.Properties.Number(packet.SubscriptionIdentifier, 0),
 			})
 		}

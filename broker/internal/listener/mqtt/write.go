@@ -140,7 +140,7 @@ func (c *conn) deliver(out *output, d *backend.Delivery) (skipped string) {
 		return ""
 	}
 	var named bool
-	if out.topic, named = c.server.cfg.Mapping.appendName(out.topic[:0], d.Topic, d.Record.Key); !named {
+	if out.topic, named = c.server.mappings().appendName(out.topic[:0], d); !named {
 		return "no_topic_name"
 	}
 	p := packet.Packet{

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -140,16 +139,5 @@ func (h *Hub) readEnds(id protocol.TopicID) ([]protocol.Offset, error) {
 	ctx, cancel := context.WithTimeout(h.ctx, endsTimeout)
 	defer cancel()
 	offsets := make([]protocol.Offset, len(info.Partitions))
-	var all errgroup.Group
-	all.SetLimit(16)
-	for i := range offsets {
-		all.Go(func() error {
-			r, err := h.cfg.Read(ctx, &wire.ReadPartition{Topic: id, Partition: protocol.Partition(i)})
-			if err == nil {
-				offsets[i] = r.End
-			}
-			return err
-		})
-	}
-	return offsets, all.Wait()
+	return offsets, h.OffsetsAt(ctx, id, 0, offsets)
 }

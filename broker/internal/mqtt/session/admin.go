@@ -23,7 +23,7 @@ func (m *Manager) State(connection uint64) []byte {
 	if !s.started { // the stored state may not be restored yet
 		return nil
 	}
-	return s.state().Append(nil)
+	return s.state(false).Append(nil)
 }
 
 // Deleted ends a connection whose session the coordinator has deleted.

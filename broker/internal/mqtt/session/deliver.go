@@ -1,7 +1,6 @@
 package session
 
 import (
-	"context"
 	"hash/crc32"
 	"slices"
 	"time"
@@ -22,20 +21,30 @@ type Delivery struct {
 	Duplicate   bool
 	Retain      bool
 	Identifiers []uint32
+
+	// These fields decide between names if the rules have changed.
+	Subscription string // one that the message matches; "" if it is sent again
+	AppendTime   int64  // Unix milliseconds; 0 if it is not known
 }
 
 // outbound is the part of a session that sends messages. Session.mu guards it. A message goes from the queue or the
 // backlog to staged, where it waits for a save if it needs one, and then to the listener.
 type outbound struct {
-	queue       fifo[queued]
+	queues      []*partitionQueue // those that are not empty
+	offered     uint64            // counts the queued messages
 	queuedBytes int
 	refused     bool // the readers wait until queuedBytes has fallen to resumeAt
 	resumeAt    int
 
-	backlog     fifo[loaded] // precedes the queue
-	resend      []*unacked   // of an earlier connection, and not loaded yet
-	retainedDue bool         // a target may have retained messages to send
-	stopLoad    context.CancelFunc
+	backlog   fifo[loaded] // precedes the queue
+	resend    []*unacked   // of an earlier connection, and not loaded yet
+	retaining []retainedRequest
+	loading   bool
+
+	schedule  *schedule // nil if no message waits for its delivery time
+	merge     *merge    // nil unless names have moved
+	polling   bool      // see awaitReaders
+	pollPause time.Duration
 
 	retainedSent bool    // in this connection
 	outdated     *keySet // see missed; nil if it is empty
@@ -60,6 +69,7 @@ type outbound struct {
 // queued is a record of the log with the targets that it matches.
 type queued struct {
 	message *fanout.Message
+	number  uint64
 	target  *target
 	others  []*target
 }
@@ -99,7 +109,7 @@ func (s *Session) release() {
 
 // wakeIfDue wakes the listener unless the session certainly has nothing to do; mu is held.
 func (s *Session) wakeIfDue() {
-	if s.queue.len()+s.backlog.len()+s.staged.len()+s.releases.len()+len(s.resend)+len(s.members) > 0 || s.retainedDue {
+	if len(s.queues)+s.backlog.len()+s.staged.len()+s.releases.len()+len(s.resend)+len(s.members)+len(s.retaining) > 0 || s.schedule != nil {
 		s.conn.Wake()
 	}
 }
@@ -141,7 +151,7 @@ func (s *Session) next() (Delivery, bool) {
 	}
 	first := s.staged.pop()
 	first.message.Release()
-	s.sending = first.job
+	s.sending, s.pollPause, first.AppendTime = first.job, 0, first.message.AppendTime
 	s.stagedBytes -= first.message.Size
 	s.throttle(s.guard.Delivered(batch.EncodedSize(first.Record)))
 	return first.Delivery, true
@@ -181,20 +191,15 @@ func (s *Session) stage() bool {
 
 // stageQueued is stage for the queue.
 func (s *Session) stageQueued() bool {
-	q := s.queue.front()
-	if q == nil {
+	p := s.nextQueue()
+	if p == nil {
 		return false
 	}
-	m, topic := q.message, q.target.topic
-	d, wanted := s.describe(q)
+	d, wanted := s.describe(p.front())
 	if wanted && d.QoS > 0 && s.inWindow >= s.window {
 		return false
 	}
-	s.queue.pop()
-	s.queuedBytes -= m.Size
-	p := topic.progress(m.Partition)
-	p.queued, p.next = p.queued-1, m.Offset+1
-	if wanted {
+	if m := s.dequeue(p); wanted && !s.postpone(m, "") {
 		s.stageNew(d, m, nil)
 	} else {
 		m.Release()
@@ -205,12 +210,13 @@ func (s *Session) stageQueued() bool {
 // describe returns how a record of the log is delivered, and whether it is.
 func (s *Session) describe(q *queued) (d Delivery, wanted bool) {
 	m := q.message
-	d = Delivery{Topic: q.target.topic.name, Record: &m.Record}
+	d = Delivery{Topic: q.target.Topic, Record: &m.Record}
 	add := func(t *target) {
 		sub := t.sub
-		if t.stopped || sub.NoLocal && string(m.Attributes.ClientID) == s.id {
+		if t.topic == nil || t.Until != 0 && m.AppendTime > t.Until || sub.NoLocal && string(m.Attributes.ClientID) == s.id {
 			return
 		}
+		d.Subscription = sub.Name
 		wanted, d.QoS, d.Retain = true, max(d.QoS, min(sub.QoS, m.Attributes.QoS)), d.Retain || sub.KeepRetain && m.Attributes.Retain
 		if sub.Identifier != 0 && !slices.Contains(d.Identifiers, sub.Identifier) {
 			d.Identifiers = append(d.Identifiers, sub.Identifier)
@@ -226,10 +232,10 @@ func (s *Session) describe(q *queued) (d Delivery, wanted bool) {
 // missed reports whether a message is left out because it has QoS 0 and precedes the connection. An earlier connection
 // may have sent it without saving that, and QoS 0 must not be repeated.
 //
-// A client that subscribes again, however, gets the retained value of a key ahead of the older values that still wait.
+// A session that resumes amid its retained messages, however, may send the value of a key ahead of older ones that wait.
 // Once such a value has been sent, the key's later ones must follow, or the client would be left with the old one.
 func (s *Session) missed(m *fanout.Message, qos uint8) bool {
-	if m.AppendTime >= s.resumedAt {
+	if max(m.AppendTime, m.Attributes.DeliverAt) >= s.resumedAt {
 		return false
 	}
 	if qos == 0 {
@@ -268,7 +274,7 @@ func (s *Session) maySend(topic string, m *fanout.Message) bool {
 }
 
 func (s *Session) expired(m *fanout.Message) bool {
-	return m.Attributes.ExpiresAt != 0 && m.Attributes.ExpiresAt <= s.m.cfg.Now().UnixMilli()
+	return m.Attributes.ExpiresAt != 0 && m.Attributes.ExpiresAt <= s.now()
 }
 
 // stageNew stages the first delivery of a message that is held. The job is nil unless the message is a group's.
@@ -372,11 +378,8 @@ func (s *Session) releaseDelivery(u *unacked) {
 	s.releases.push(r)
 }
 
-// stopSending drops the messages in memory. The positions and the unacknowledged messages stay as they are; mu is held.
+// stopSending drops the messages that have left the queues. The unacknowledged ones stay as they are; mu is held.
 func (s *Session) stopSending() {
-	for s.queue.len() > 0 {
-		s.queue.pop().message.Release()
-	}
 	for s.staged.len() > 0 {
 		s.staged.pop().message.Release()
 	}
@@ -385,9 +388,7 @@ func (s *Session) stopSending() {
 			m.Release()
 		}
 	}
-	if s.stopLoad != nil {
-		s.stopLoad()
-	}
+	s.schedule.stopTimer()
 	if s.pause != nil {
 		s.pause.Stop()
 	}

@@ -5,6 +5,9 @@
 // references to the messages that the client has not acknowledged. Package sessionstore keeps that state, package fanout
 // delivers the records, and package publisher appends those of the client.
 //
+// The targets of a subscription are derived from its name, and again whenever the rules, the client's rights or a topic
+// change (follow.go). A target that is added later begins at the time of that change. A session never creates a topic.
+//
 // A shared subscription has no offsets. It makes the session a member of a group, whose messages are the jobs of a work
 // queue (member.go). Package sessionstore creates and deletes that queue. A job is acknowledged when the client
 // acknowledges it, or when it is sent with QoS 0, and returns to the queue when the connection ends.
@@ -18,12 +21,13 @@
 //
 // Invariants:
 //
-//  1. The messages of a partition, other than jobs, are sent in order. Unacknowledged ones are sent again before all others.
+//  1. The messages of a partition, other than jobs, are sent in order, and so are those of a name that has moved
+//     (order.go). Scheduled ones wait aside (schedule.go). Unacknowledged ones are sent again before all others.
 //  2. An exactly-once message is sent only under the ID that the stored state gives it, and never after its release.
-//  3. The retained messages of a subscription are sent before any record that was published after it began. Such a record
-//     is not also sent as a retained message.
+//  3. The retained messages of a subscription follow the records that were published before it began, and precede the
+//     later ones. A later record is not also sent as a retained message.
 //  4. The results of a client's publishes are reported in the order of the calls.
 //
-// A session has no goroutine except while it reads retained or unacknowledged messages, or is a member. The constants in
+// A session has no goroutine except while it waits for a read of its own, or is a member. The constants in
 // limits.go bound its memory. The lock of a fanout topic comes before that of a session.
 package session

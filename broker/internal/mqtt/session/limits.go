@@ -10,12 +10,30 @@ const (
 	// MaxRecordBytes bounds a message, whatever the broker allows, so that it fits a change to its session.
 	MaxRecordBytes = 8 << 20
 
-	// A session has at most so many subscriptions, whose names and patterns have at most so many bytes.
-	maxSubscriptions     = 1000
-	maxSubscriptionBytes = 128 << 10
+	// A session has at most so many subscriptions, whose stored form has about so many bytes at most. A target counts
+	// targetBytes beyond its texts, and partitionBytes for the offsets in each partition of its topic.
+	maxSubscriptions     = 20_000
+	maxSubscriptionBytes = 4 << 20
+	targetBytes          = 48
+	partitionBytes       = 8
+	// A session with fewer than minPartialSubscriptions writes all of them whenever it is saved.
+	minPartialSubscriptions = 16
+	// maxRetainedKeys bounds the keys in one request for retained messages.
+	maxRetainedKeys = 256
+
+	// maxScheduled bounds the references to scheduled records that a session holds.
+	maxScheduled = 1000
+	// maxScheduleSleepMillis is how soon a session with scheduled records notices that the clock was set.
+	maxScheduleSleepMillis = 60_000
+	// metadataLagMillis is how long a publisher or a broker may act on old partitions or rules.
+	metadataLagMillis = 10_000
+	// clockErrorMillis is how far the clocks of two brokers may differ.
+	clockErrorMillis = 1000
+	// maxPollPause bounds the pause between two looks at a reader that the session waits for.
+	maxPollPause = 100 * time.Millisecond
 
 	// A session holds queueBytes of messages that it has not sent, but only minQueueBytes while all sessions together hold
-	// more than Config.QueueBytes. It can always hold one message. The rest waits in the log.
+	// more than Config.QueueBytes. It can always hold one message. The rest waits in the log. See also hasRoom.
 	queueBytes    = 4 << 20
 	minQueueBytes = 4 << 10
 

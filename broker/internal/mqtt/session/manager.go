@@ -2,7 +2,9 @@ package session
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,9 +31,12 @@ type Config struct {
 	Publisher *publisher.Publisher
 	Store     *sessionstore.Client
 	Groups    Groups
-	// Topic returns a topic, which it creates if necessary. Retained does the same for its bucket of retained messages.
-	Topic    func(ctx context.Context, name string) (*wire.TopicInfo, error)
-	Retained func(context.Context, protocol.TopicID) (*wire.TopicInfo, error)
+	// Topic returns a topic, or why there is none. TopicNamed returns nil if there is none. Neither blocks.
+	Topic      func(protocol.TopicID) (wire.TopicInfo, error)
+	TopicNamed func(string) *wire.TopicInfo
+	CatchUp    func(context.Context) // waits briefly for the current metadata
+	// PartialStates reports whether all coordinators understand [wire.SessionChange.Partial].
+	PartialStates func() bool
 	// Evict calls [Manager.Evict] on any broker, and returns when that call or ctx has ended.
 	Evict func(ctx context.Context, on protocol.BrokerID, connection uint64) (discardWill bool)
 
@@ -48,6 +53,8 @@ type Manager struct {
 	wg      sync.WaitGroup
 	members atomic.Int64 // of groups, in all sessions
 
+	startedAt int64 // Unix milliseconds
+
 	mu       sync.Mutex // guards the following
 	sessions map[uint64]*Session
 	ticking  bool
@@ -56,6 +63,7 @@ type Manager struct {
 // New returns a manager. The caller must close it after all sessions.
 func New(cfg Config) *Manager {
 	m := &Manager{cfg: cfg, pending: semaphore.NewWeighted(totalPendingBytes), sessions: map[uint64]*Session{}}
+	m.startedAt = cfg.Now().UnixMilli()
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	return m
 }
@@ -79,6 +87,8 @@ func (m *Manager) Open(ctx context.Context, id string, open wire.SessionOpen, wi
 		m: m, id: id, partition: sessionstore.PartitionOf(id), connection: 1 + rand.Uint64N(1<<63), conn: conn, guard: guard,
 		expirySeconds: open.ExpirySeconds, window: min(max(window, 1), MaxWindow), ended: make(chan struct{}),
 	}
+	s.changing, s.followedAt = make(chan struct{}, 1), s.now()
+	s.ctx, s.cancel = context.WithCancel(m.ctx)
 	s.lease.Partition, s.lease.Connection = s.partition, s.connection
 	s.lease.Confirm(m.cfg.Publisher.Current().Epoch) // the request that opens the session has at least this epoch
 	m.add(s)                                         // first, because another connection may evict it as soon as the coordinator knows it
@@ -164,11 +174,22 @@ func (m *Manager) add(s *Session) {
 }
 
 func (m *Manager) remove(s *Session) {
+	s.cancel()
 	m.cfg.Store.Release(s.partition, s.connection)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.sessions, s.connection)
 	close(s.ended)
+}
+
+// Refresh makes the sessions follow a change to the metadata. It does not wait for them.
+func (m *Manager) Refresh() {
+	m.mu.Lock()
+	all := slices.Collect(maps.Values(m.sessions))
+	m.mu.Unlock()
+	for _, s := range all {
+		s.refresh()
+	}
 }
 
 // checkpoint saves the progress of a share of the sessions at each tick, for as long as there are any.
@@ -178,7 +199,7 @@ func (m *Manager) checkpoint() {
 		m.mu.Lock()
 		count := len(m.sessions)
 		for connection, s := range m.sessions {
-			if connection%checkpointTicks == turn && s.persistent() {
+			if connection%checkpointTicks == turn {
 				due = append(due, s)
 			}
 		}
@@ -187,7 +208,7 @@ func (m *Manager) checkpoint() {
 			return
 		}
 		for _, s := range due {
-			s.regainGroups()
+			s.refresh()
 			s.checkpoint(protocol.Offset(max(minIdleRecords, idleRecordsPerSession*count)))
 		}
 		clear(due)

@@ -63,12 +63,13 @@ type job struct {
 func (s *Session) startMember(t *target) {
 	ctx, end := context.WithCancel(s.m.ctx)
 	mb := &member{
-		s: s, topic: t.topic.id, filter: queue.NewFilter(t.filter.Pattern), end: end, done: make(chan struct{}), target: t,
+		s: s, topic: t.topicID, filter: queue.NewFilter(t.Pattern), end: end, done: make(chan struct{}), target: t,
 		links: map[protocol.BrokerID]*link{}, jobs: map[jobID]*job{}, lastSize: queueBytes / firstCredit,
 	}
 	t.member, s.members = mb, append(slices.Clip(s.members), mb)
 	s.m.members.Add(1)
 	name, join := t.queue, s.groupRequest(wire.GroupJoin, t)
+	join.SinceMillis = uint64(max(t.start, 1))
 	s.m.wg.Go(func() {
 		defer close(mb.done)
 		defer s.m.members.Add(-1)
@@ -79,7 +80,7 @@ func (s *Session) startMember(t *target) {
 	})
 }
 
-// rejoin returns the queue of a subscription that the session has resumed, or "" once ctx has ended.
+// rejoin returns the queue of a target that has begun earlier, or "" once ctx has ended.
 func (mb *member) rejoin(ctx context.Context, join *wire.UpdateSessionGroup) string {
 	for pause := memberTick; ; pause = min(2*pause, JobLease) {
 		joined, err := mb.s.m.cfg.Groups.Ask(ctx, join)
@@ -103,7 +104,7 @@ func (mb *member) run(ctx context.Context, name string) {
 		leaders, err := s.m.cfg.Groups.Leaders(mb.topic)
 		s.mu.Lock()
 		if errors.Is(err, protocol.ErrTopicNotFound) {
-			s.conn.Evict(err)
+			mb.end()
 		}
 		for _, l := range mb.follow(streams, leaders) {
 			links.Go(func() { l.run(open) })
@@ -287,7 +288,7 @@ func (mb *member) stage() bool {
 		j.decide(wire.VerdictAck)
 		return true
 	}
-	d := Delivery{Topic: t.topic.name, Record: &m.Record, QoS: qos, Retain: t.sub.KeepRetain && m.Attributes.Retain}
+	d := Delivery{Topic: t.Topic, Subscription: t.sub.Name, Record: &m.Record, QoS: qos, Retain: t.sub.KeepRetain && m.Attributes.Retain}
 	if t.sub.Identifier != 0 {
 		d.Identifiers = []uint32{t.sub.Identifier}
 	}

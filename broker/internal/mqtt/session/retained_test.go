@@ -160,7 +160,7 @@ func TestAClientThatSubscribesAgainEndsWithTheRetainedValue(t *testing.T) {
 		time.Sleep(time.Second)
 		c = a.connect(device)
 		c.subscribe(subscription("#", 1))
-		require.Equal(t, []string{"online", "offline", "online"}, c.receive())
+		require.Equal(t, []string{"offline", "online"}, c.receive())
 	})
 }
 

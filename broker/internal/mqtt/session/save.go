@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -26,6 +27,30 @@ type saving struct {
 
 	unsavedAcks   int
 	savedPosition protocol.Offset // the sum of all offsets
+
+	// changed has the names of the subscriptions that differ from the last complete state. It is nil if the next state must
+	// be complete. The partial states since then have carried so many subscriptions.
+	changed map[string]struct{}
+	carried int
+}
+
+// touch notes that the stored form of a subscription has changed; mu is held.
+func (s *Session) touch(sub *subscription) {
+	if s.changed != nil {
+		s.changed[sub.Name] = struct{}{}
+	}
+}
+
+// nextIsPartial decides whether the next state omits the unchanged subscriptions. A complete one follows once the partial
+// ones have cost as much; mu is held.
+func (s *Session) nextIsPartial() bool {
+	if s.carried += len(s.changed); s.changed != nil && s.carried < len(s.subscriptions) && s.closing == nil {
+		return true
+	}
+	if s.changed, s.carried = nil, 0; len(s.subscriptions) >= minPartialSubscriptions && s.m.cfg.PartialStates() {
+		s.changed = map[string]struct{}{}
+	}
+	return false
 }
 
 // save has the state saved soon, and returns the number of the change that will cover it; mu is held.
@@ -72,7 +97,8 @@ func (c change) Build() wire.SessionChange {
 	out := wire.SessionChange{ID: s.id, Connection: s.connection, Number: s.built, Close: s.closing}
 	// After a failure the state may name a received message that the store lacks, which the client would not send again.
 	if s.persistent() && s.failed == nil {
-		out.State, out.Publish = s.state().Append(nil), s.outgoing
+		out.Partial = s.nextIsPartial()
+		out.State, out.Publish = s.state(out.Partial).Append(nil), s.outgoing
 	}
 	s.inFlight, s.waiting, s.outgoing, s.wanted = s.waiting, nil, nil, false
 	s.unsavedAcks, s.savedPosition = 0, s.position()
@@ -104,12 +130,19 @@ func (c change) Done(result *wire.SessionResult, err error) {
 	}
 }
 
-// checkpoint saves a session that has had acknowledgements, or has passed so many records.
+// checkpoint saves a session that has had acknowledgements, or has passed so many records. It also ends the merge of an
+// idle session.
 func (s *Session) checkpoint(records protocol.Offset) {
 	s.refreshPositions()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.closed && s.failed == nil && s.started && (s.unsavedAcks > 0 || s.position() >= s.savedPosition+records) {
+	if s.closed || s.failed != nil || !s.started {
+		return
+	}
+	if s.finishMerge(); s.merge != nil && !s.merge.final && s.mergeSettled() {
+		s.readMergeEnds()
+	}
+	if s.persistent() && (s.unsavedAcks > 0 || s.position() >= s.savedPosition+records) {
 		s.save()
 	}
 }
@@ -118,24 +151,39 @@ func (s *Session) checkpoint(records protocol.Offset) {
 func (s *Session) position() (sum protocol.Offset) {
 	for _, t := range s.topics {
 		for _, p := range t.partitions {
-			sum += p.next
+			sum += p.position()
 		}
 	}
 	return sum
 }
 
 // state returns what a successor needs; mu is held.
-func (s *Session) state() *wire.SessionState {
-	state := &wire.SessionState{LastID: s.lastID, Final: s.closing != nil}
-	for _, sub := range s.subscriptions {
-		state.Subscriptions = append(state.Subscriptions, sub.stored())
+func (s *Session) state(partial bool) *wire.SessionState {
+	state := &wire.SessionState{LastID: s.lastID, Final: s.closing != nil, FollowedMillis: uint64(s.followedAt)}
+	names := maps.Keys(s.subscriptions)
+	if partial {
+		names = maps.Keys(s.changed)
+	}
+	var subscriptions []*subscription
+	for name := range names {
+		if sub := s.subscriptions[name]; sub != nil {
+			subscriptions = append(subscriptions, sub)
+		} else {
+			state.Unsubscribed = append(state.Unsubscribed, name)
+		}
+	}
+	slices.SortFunc(subscriptions, func(a, b *subscription) int { return cmp.Compare(a.number, b.number) })
+	for _, sub := range subscriptions {
+		state.Subscriptions = append(state.Subscriptions, s.stored(sub))
 	}
 	for _, t := range s.topics {
-		position := wire.SessionPosition{Topic: t.id, Offsets: make([]protocol.Offset, len(t.partitions))}
-		for i, p := range t.partitions {
-			position.Offsets[i] = p.next
-		}
-		state.Positions = append(state.Positions, position)
+		state.Positions = append(state.Positions, wire.SessionPosition{Topic: t.id, Offsets: t.offsets()})
+	}
+	if s.merge != nil {
+		state.MergingMillis = uint64(s.merge.since)
+	}
+	if s.schedule != nil {
+		state.Schedule = &s.schedule.SessionSchedule
 	}
 	for _, u := range s.unacked {
 		if u.job == nil {

@@ -21,6 +21,8 @@ type Conn interface {
 	Wake()
 	// Evict asks the listener to end the connection and close the session. It may be called more than once.
 	Evict(why error)
+	// Mapping returns the current mapping. If that is nil, each subscription keeps the targets that it was given.
+	Mapping() Mapping
 }
 
 // Guard applies the rights and the quota of a client. Its methods must not block.
@@ -36,7 +38,7 @@ type Guard interface {
 	// Range returns the first part of the keys with a prefix in which the client may read any at or after from. It reports
 	// false if the client may read none with the prefix.
 	Range(topic string, prefix, from []byte) (keyscope.Range, bool)
-	// RightsChanged reports whether the client's rights may have changed since the last call. One goroutine calls it.
+	// RightsChanged reports whether the client's rights may have changed since the last call. The session's lock is held.
 	RightsChanged() bool
 	// Revoked reports whether the client is being disconnected, because it has lost a credential or a right.
 	Revoked() bool
@@ -56,7 +58,10 @@ type Session struct {
 	expirySeconds uint32
 	window        int
 	present       bool
-	ended         chan struct{} // closed when Close has finished
+	ended         chan struct{}   // closed when Close has finished
+	changing      chan struct{}   // see lockTargets
+	ctx           context.Context // of the reads in the background; it ends when Close begins
+	cancel        context.CancelFunc
 
 	inbound inbound
 	lease   publisher.Lease
@@ -68,11 +73,14 @@ type Session struct {
 	graceSeconds uint32 // likewise
 	failed       error  // why the state can no longer be saved
 
-	subscriptions []*subscription
+	subscriptions map[string]*subscription
+	subscribed    uint64 // the number of the latest subscription
+	usage         usage
 	topics        []*topicReader // replaced, and never changed in place
 	members       []*member      // likewise; it includes those that are draining
 	received      map[uint16]struct{}
 
+	following
 	outbound
 	saving
 }
@@ -83,8 +91,11 @@ func (s *Session) Present() bool { return s.present }
 // persistent reports whether the session outlives its connection.
 func (s *Session) persistent() bool { return s.expirySeconds > 0 }
 
+func (s *Session) now() int64 { return s.m.cfg.Now().UnixMilli() }
+
 // Start lets the session send, once the listener has told the client that it is connected.
 func (s *Session) Start() {
+	defer s.refresh()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.started = true
@@ -133,16 +144,20 @@ func (s *Session) Close(publishWill bool, expirySeconds uint32) {
 	}
 	s.closed, s.discardWill = true, !publishWill
 	s.stopSending()
+	s.mu.Unlock()
+	s.cancel()
+	defer s.lockTargets()()
+	s.mu.Lock()
 	topics, subscriptions, members := s.topics, s.subscriptions, s.members
 	s.mu.Unlock()
 	for _, mb := range members {
 		mb.end()
 	}
 	for _, t := range topics {
-		t.reader.Load().Close()
+		t.close()
 	}
 	for _, sub := range subscriptions {
-		sub.releaseRights()
+		releaseRights(sub.targets)
 	}
 	ctx, cancel := context.WithTimeout(s.m.ctx, drainTimeout)
 	flushed := s.inbound.await(ctx, func() bool { return s.inbound.queue.len() == 0 })

@@ -60,7 +60,7 @@ func TestUnacknowledgedMessagesKeepTheirIDs(t *testing.T) {
 		require.True(t, c.Present())
 		c.take(func(d backend.Delivery) { again = append(again, d) })
 		for i := range first {
-			first[i].Duplicate = true
+			first[i].Duplicate, first[i].Subscription = true, ""
 		}
 		require.Equal(t, append(first[:1], first[2:]...), again)
 	})

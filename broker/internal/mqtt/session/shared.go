@@ -21,18 +21,18 @@ type Groups interface {
 }
 
 // checkShared checks a shared subscription, and that the broker has room for its members.
-func (s *Session) checkShared(w *Subscription) error {
-	if len(w.Name) > maxSharedNameBytes {
+func (s *Session) checkShared(sub *subscription) error {
+	if len(sub.Name) > maxSharedNameBytes {
 		return protocol.Errorf(protocol.CodeInvalidRequest, "the name of a shared subscription has at most %d bytes", maxSharedNameBytes)
 	}
-	for _, t := range w.Targets {
+	for _, t := range sub.targets {
 		if err := queue.CheckPattern(t.Pattern); err != nil {
 			return err
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.members)+len(w.Targets) > maxSessionMembers || s.m.members.Load() >= maxBrokerMembers {
+	if max(len(s.members), s.usage.groups)+len(sub.targets) > maxSessionMembers || s.m.members.Load() >= maxBrokerMembers {
 		return protocol.Errorf(protocol.CodeLimitExceeded, "a session can be in %d groups, and the clients of a broker together in %d",
 			maxSessionMembers, maxBrokerMembers)
 	}
@@ -42,34 +42,28 @@ func (s *Session) checkShared(w *Subscription) error {
 func (s *Session) groupRequest(action wire.GroupAction, t *target) *wire.UpdateSessionGroup {
 	return &wire.UpdateSessionGroup{
 		Action: action, Session: s.id, Connection: s.connection, Name: t.sub.Group,
-		Group: wire.SessionGroup{Topic: t.topic.id, Subscription: t.sub.Name, Pattern: t.filter.Pattern},
+		Group: wire.SessionGroup{Topic: t.topicID, Subscription: t.sub.Name, Pattern: t.Pattern},
 	}
 }
 
-// joinGroups makes the session a member of the group of each target. Compacted topics have no queues, so it omits
-// them unless they are required.
-func (s *Session) joinGroups(ctx context.Context, sub *subscription) error {
-	for _, t := range slices.Clone(sub.targets) {
-		info, err := s.m.cfg.Topic(ctx, t.topic.name)
-		if err != nil {
-			return err
-		}
-		if t.topic.id = info.ID; !info.Config.Compacted {
-			continue
-		}
-		if t.required || len(sub.targets) == 1 {
-			return protocol.Errorf(protocol.CodeUnsupported, "topic %q is compacted, so it cannot have shared subscriptions", info.Name)
-		}
-		t.release()
-		sub.targets = slices.DeleteFunc(sub.targets, func(other *target) bool { return other == t })
-	}
+// joinGroups makes the session a member of the group of each target whose topic exists. Compacted topics have no queues, so
+// it skips them unless they are required.
+func (s *Session) joinGroups(ctx context.Context, sub *subscription, view *topicView) error {
 	for i, t := range sub.targets {
-		joined, err := s.m.cfg.Groups.Ask(ctx, s.groupRequest(wire.GroupJoin, t))
+		var err error
+		switch compacted := view.lookUp(t.Topic).compacted; {
+		case compacted && (t.Required || len(sub.targets) == 1):
+			err = protocol.Errorf(protocol.CodeUnsupported, "topic %q is compacted, so it cannot have shared subscriptions", t.Topic)
+		case !compacted && t.topicID != 0:
+			var joined *wire.SessionGroupUpdated
+			if joined, err = s.m.cfg.Groups.Ask(ctx, s.groupRequest(wire.GroupJoin, t)); err == nil {
+				t.queue = joined.Queue
+			}
+		}
 		if err != nil {
 			s.leaveGroups(ctx, sub.targets[:i+1])
 			return err
 		}
-		t.queue = joined.Queue
 	}
 	return nil
 }
@@ -78,68 +72,9 @@ func (s *Session) joinGroups(ctx context.Context, sub *subscription) error {
 // a failure, the coordinator learns of it when the connection has ended.
 func (s *Session) leaveGroups(ctx context.Context, targets []*target) {
 	for _, t := range targets {
-		needed := slices.ContainsFunc(s.subscriptions, func(sub *subscription) bool {
-			return sub.Name == t.sub.Name && slices.ContainsFunc(sub.targets, t.same)
-		})
-		if t.sub.Group != "" && !needed {
+		sub := s.subscriptions[t.sub.Name]
+		if t.sub.Group != "" && t.topicID != 0 && (sub == nil || !slices.ContainsFunc(sub.targets, t.same)) {
 			_, _ = s.m.cfg.Groups.Ask(ctx, s.groupRequest(wire.GroupLeave, t))
-		}
-	}
-}
-
-// installShared is install for a shared subscription. A member that both have continues with the jobs that it holds.
-func (s *Session) installShared(ctx context.Context, sub, old *subscription) {
-	s.mu.Lock()
-	var dropped []*target
-	if old == nil {
-		s.subscriptions = append(s.subscriptions, sub)
-	} else {
-		s.subscriptions[slices.Index(s.subscriptions, old)], dropped = sub, old.targets
-	}
-	for _, t := range sub.targets {
-		if i := slices.IndexFunc(dropped, t.same); i >= 0 && dropped[i].member != nil {
-			t.member, dropped[i].member = dropped[i].member, nil
-			t.member.target = t
-		} else {
-			s.startMember(t)
-		}
-	}
-	s.mu.Unlock()
-	if old != nil {
-		old.releaseRights()
-	}
-	s.stopTargets(dropped)
-	s.leaveGroups(ctx, dropped)
-}
-
-// regainGroups starts the members that the client had no right to when it resumed the session, if it has that right now.
-// A client that has found its session does not subscribe again, and may stay connected for months.
-func (s *Session) regainGroups() {
-	var idle []*target
-	s.mu.Lock()
-	for _, sub := range s.subscriptions {
-		for _, t := range sub.targets {
-			if sub.Group != "" && t.release == nil {
-				idle = append(idle, t)
-			}
-		}
-	}
-	if s.mu.Unlock(); len(idle) == 0 || !s.guard.RightsChanged() { // each refusal is audited
-		return
-	}
-	for _, t := range idle {
-		release, err := s.acquireRight(t.sub, t.topic.name, t.filter.Pattern)
-		if err != nil {
-			continue
-		}
-		s.mu.Lock()
-		wanted := !s.closed && slices.Contains(s.subscriptions, t.sub)
-		if wanted {
-			t.release = release
-			s.startMember(t)
-		}
-		if s.mu.Unlock(); !wanted {
-			release()
 		}
 	}
 }

@@ -184,7 +184,9 @@ func TestSharedDeliveryFollowsTheSubscription(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		var id uint16
 		require.Equal(t, []string{"lasts"}, c.take(func(d backend.Delivery) {
-			require.Equal(t, backend.Delivery{ID: d.ID, Topic: "m", Record: d.Record, QoS: 1, Identifiers: []uint32{7}}, d)
+			require.Equal(t, backend.Delivery{
+				ID: d.ID, Topic: "m", Record: d.Record, QoS: 1, Identifiers: []uint32{7}, Subscription: "$share/g/jobs/+", AppendTime: d.AppendTime,
+			}, d)
 			id = d.ID
 		}))
 		c.subscribe(shared("g", "jobs/+", 0)) // the member keeps its job

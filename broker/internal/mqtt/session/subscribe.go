@@ -3,7 +3,6 @@ package session
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/fanout"
@@ -24,8 +23,8 @@ const (
 
 // Subscription is what a client asks to receive.
 type Subscription struct {
-	Name    string // replaces the session's subscription with the same name
-	Targets []Target
+	Name    string   // replaces the session's subscription with the same name
+	Targets []Target // used only if the connection has no Mapping
 	// Group, unless it is empty, shares the messages among all sessions that have a subscription with this name. Such a
 	// subscription has at most QoS 1, because a message may go on to another member. It ignores NoLocal and Retained.
 	Group string
@@ -43,6 +42,11 @@ type Target struct {
 	Topic    string
 	Pattern  string // of package keyfilter
 	Required bool
+
+	// Former is set if only the rules of other brokers, or of the past, lead here.
+	Former bool
+	// From and Until bound the append times of its records, in Unix milliseconds. A value of 0 is no bound.
+	From, Until int64
 }
 
 // Subscribed is the result of one subscription.
@@ -51,47 +55,63 @@ type Subscribed struct {
 	Err error
 }
 
-// subscription is a subscription that the session has. Session.mu guards it.
+// subscription is a subscription that the session has. Changing it needs both lockTargets and Session.mu.
 type subscription struct {
 	wire.SessionSubscription // without Targets
 
+	number  uint64 // ascends in the order of subscribing
 	targets []*target
+	usage   usage
 }
+
+// usage is what subscriptions count against the limits of a session.
+type usage struct{ bytes, groups int }
 
 type target struct {
-	sub      *subscription
-	topic    *topicReader
-	filter   fanout.Filter
-	release  func()               // of the client's right; nil if it has none
-	retained *wire.RetainedCursor // nil unless retained messages are still to be sent
-	stopped  bool
-	required bool // see Target; not set if the subscription was resumed
+	Target
+	sub     *subscription
+	topicID protocol.TopicID // 0 while the topic is missing
+	release func()           // of the client's right; nil if it has none
+	start   int64            // the time at which it begins, in Unix milliseconds, until that is known as offsets
 
-	// The target of a shared subscription has no reader, so its topic has only a name and an ID.
-	queue  string  // "" if the subscription was resumed
-	member *member // nil if the client lacks the right
+	topic  *topicReader // nil unless it reads its topic
+	filter *fanout.Filter
+
+	retained *wire.RetainedCursor // nil unless retained messages are still to be sent
+	after    *barrier             // of those messages
+
+	// The target of a shared subscription has no reader.
+	queue  string  // "" if the member must ask for it
+	member *member // nil if the client lacks the right, or the topic can have no queue
 }
+
+func newTarget(sub *subscription, w Target) *target { return &target{Target: w, sub: sub} }
 
 func (t *target) same(other *target) bool {
-	return t.topic.id == other.topic.id && t.filter.Pattern == other.filter.Pattern
+	return t.Topic == other.Topic && t.Pattern == other.Pattern
 }
 
-func (sub *subscription) releaseRights() {
-	for _, t := range sub.targets {
+// past reports whether the target's rule had ended when the subscription began, so that it has only retained messages.
+func (t *target) past() bool { return t.Until != 0 && t.Until < int64(t.sub.SinceMillis) }
+
+func releaseRights(targets []*target) {
+	for _, t := range targets {
 		if t.release != nil {
 			t.release()
+			t.release = nil
 		}
 	}
 }
 
-// stored returns the subscription as part of the session's state.
-func (sub *subscription) stored() wire.SessionSubscription {
+// stored returns a subscription as part of the session's state; mu is held.
+func (s *Session) stored(sub *subscription) wire.SessionSubscription {
 	out := sub.SessionSubscription
 	for _, t := range sub.targets {
-		stored := wire.SessionTarget{Topic: t.topic.name, Pattern: t.filter.Pattern, Retained: t.retained}
-		for i, from := range t.filter.From {
-			if i >= len(t.topic.partitions) || t.topic.partitions[i].next < from {
-				stored.From = &wire.SessionPosition{Topic: t.topic.id, Offsets: t.filter.From}
+		stored := wire.SessionTarget{Topic: t.Topic, Pattern: t.Pattern, Retained: t.retained, StartMillis: uint64(t.start), UntilMillis: uint64(t.Until)}
+		for i := 0; t.topic != nil && i < len(t.filter.From); i++ {
+			if s.schedule != nil || i >= len(t.topic.partitions) || t.topic.partitions[i].position() < t.filter.From[i] {
+				stored.From = &wire.SessionPosition{Topic: t.topicID, Offsets: t.filter.From}
+				break
 			}
 		}
 		out.Targets = append(out.Targets, stored)
@@ -99,270 +119,219 @@ func (sub *subscription) stored() wire.SessionSubscription {
 	return out
 }
 
+// addSubscription makes a subscription the session's latest; mu is held.
+func (s *Session) addSubscription(sub *subscription, targets []*target) {
+	if s.subscriptions == nil {
+		s.subscriptions = map[string]*subscription{}
+	}
+	s.subscribed++
+	sub.number, s.subscriptions[sub.Name] = s.subscribed, sub
+	s.setTargets(sub, targets)
+}
+
+// setTargets replaces the targets of a subscription; mu is held.
+func (s *Session) setTargets(sub *subscription, targets []*target) {
+	used := s.usageOf(sub, targets)
+	s.usage = usage{s.usage.bytes + used.bytes - sub.usage.bytes, s.usage.groups + used.groups - sub.usage.groups}
+	if sub.targets, sub.usage = targets, used; s.schedule != nil {
+		s.schedule.matcher = nil
+	}
+	s.touch(sub)
+}
+
+func (s *Session) usageOf(sub *subscription, targets []*target) (used usage) {
+	for _, t := range targets {
+		used.bytes += len(sub.Name) + len(t.Topic) + len(t.Pattern) + targetBytes + partitionBytes*s.m.version(t.Topic).partitions
+	}
+	if sub.Group != "" {
+		used.groups = len(targets)
+	}
+	return used
+}
+
 // Subscribe adds subscriptions, saves the session, and passes the results to confirm before it sends anything further. An
 // error means that the session was not saved, and that the connection must end.
 func (s *Session) Subscribe(ctx context.Context, wanted []Subscription, confirm func([]Subscribed)) error {
+	defer s.lockTargets()()
 	s.hold()
 	defer s.release()
-	results, known := make([]Subscribed, len(wanted)), topicEnds{}
-	for i := range wanted {
-		w := wanted[i]
-		if w.Group != "" {
-			w.QoS = min(w.QoS, 1)
-		}
-		results[i] = Subscribed{QoS: w.QoS, Err: s.subscribe(ctx, &w, known)}
+	if err := s.updateIfStale(ctx); err != nil {
+		return err
 	}
-	if err := s.boundRetained(ctx, known); err != nil {
+	results, view, reading := make([]Subscribed, len(wanted)), s.newView(), s.topics
+	var retained []*target
+	for i, w := range wanted {
+		if w.Group != "" {
+			w.QoS, w.Retained = min(w.QoS, 1), RetainedNever
+		}
+		if s.mapping != nil {
+			w.Targets = s.mapping.Targets(w.Name)
+		}
+		retain := w.Retained == RetainedAlways || w.Retained == RetainedIfNew && s.subscriptions[w.Name] == nil
+		if results[i] = (Subscribed{QoS: w.QoS, Err: s.subscribe(ctx, &w, view)}); retain && results[i].Err == nil {
+			retained = append(retained, s.subscriptions[w.Name].targets...)
+		}
+	}
+	s.openReaders()
+	for _, t := range reading { // such a reader may have passed the ends before it had the new filters
+		if r := t.reader.Load(); r != nil && view.ends[t.id] != nil {
+			view.ends[t.id] = laterOffsets(view.ends[t.id], r.Position(nil))
+		}
+	}
+	if err := s.startRetained(ctx, retained, view.ends); err != nil {
 		return err
 	}
 	if err := s.awaitSave(ctx); err != nil {
 		return err
 	}
+	s.refreshPositions()
+	s.refresh()
 	confirm(results)
 	return nil
 }
 
-// topicEnds has the offsets at which the subscriptions of one call begin.
-type topicEnds map[protocol.TopicID][]protocol.Offset
-
-func (s *Session) subscribe(ctx context.Context, w *Subscription, known topicEnds) error {
+func (s *Session) subscribe(ctx context.Context, w *Subscription, view *topicView) error {
 	sub := &subscription{SessionSubscription: wire.SessionSubscription{
 		Name: w.Name, QoS: w.QoS, NoLocal: w.NoLocal, KeepRetain: w.KeepRetain, Identifier: w.Identifier, Group: w.Group,
+		SinceMillis: uint64(s.now()),
 	}}
-	old, err := s.checkLimits(w)
+	old := s.subscriptions[w.Name]
+	if old != nil {
+		sub.SinceMillis = old.SinceMillis
+	}
+	for _, t := range w.Targets {
+		sub.targets = append(sub.targets, newTarget(sub, t))
+	}
+	err := s.checkLimits(sub, old)
 	if err == nil {
-		err = s.authorize(sub, w.Targets)
+		err = s.authorize(sub)
+	}
+	for i := 0; err == nil && i < len(sub.targets); i++ {
+		err = s.locate(ctx, sub.targets[i], view)
 	}
 	if err == nil && w.Group != "" {
-		err = s.joinGroups(ctx, sub)
+		err = s.joinGroups(ctx, sub, view)
 	}
-	for i := 0; err == nil && w.Group == "" && i < len(sub.targets); i++ {
-		err = s.locate(ctx, sub.targets[i], known)
-		if err == nil && (w.Retained == RetainedAlways || w.Retained == RetainedIfNew && old == nil) {
-			err = s.locateRetained(ctx, sub.targets[i])
+	if err != nil {
+		releaseRights(sub.targets)
+		return err
+	}
+	s.dropTargets(ctx, s.install(sub, old, view.ends))
+	return nil
+}
+
+// checkLimits checks that the session has room for a subscription in place of old, which may be nil.
+func (s *Session) checkLimits(sub, old *subscription) error {
+	for _, t := range sub.targets {
+		if err := keyfilter.Validate(wire.KeyFilter{Kind: wire.FilterPattern, Text: []byte(t.Pattern)}); err != nil {
+			return err
 		}
 	}
 	switch {
-	case err != nil:
-		sub.releaseRights()
-	case w.Group != "":
-		s.installShared(ctx, sub, old)
-	default:
-		s.install(sub, old)
+	case old == nil && (len(s.subscriptions) >= maxSubscriptions || s.usage.bytes+s.usageOf(sub, sub.targets).bytes > maxSubscriptionBytes):
+		return protocol.Errorf(protocol.CodeLimitExceeded, "a session can have %d subscriptions with %d bytes", maxSubscriptions, maxSubscriptionBytes)
+	case old != nil && old.Group != sub.Group:
+		return protocol.Errorf(protocol.CodeInvalidRequest, "a subscription cannot change its group")
+	case old == nil && sub.Group != "":
+		return s.checkShared(sub)
 	}
-	return err
+	return nil
 }
 
-// checkLimits checks that the session has room for a subscription, and returns the one that it replaces.
-func (s *Session) checkLimits(w *Subscription) (old *subscription, err error) {
-	count, bytes := 1, len(w.Name)
-	for _, t := range w.Targets {
-		bytes += len(t.Topic) + len(t.Pattern)
-		if err := keyfilter.Validate(wire.KeyFilter{Kind: wire.FilterPattern, Text: []byte(t.Pattern)}); err != nil {
-			return nil, err
-		}
+// acquireRight checks the client's right on a target.
+func (s *Session) acquireRight(t *target) (release func(), err error) {
+	if t.sub.Group != "" {
+		return s.guard.Share(t.Topic, t.Pattern, t.sub.Group)
 	}
-	for _, sub := range s.subscriptions { // only this goroutine changes them
-		if sub.Name == w.Name {
-			old = sub
-			continue
-		}
-		count, bytes = count+1, bytes+len(sub.Name)
-		for _, t := range sub.targets {
-			bytes += len(t.topic.name) + len(t.filter.Pattern)
-		}
-	}
-	if count > maxSubscriptions || bytes > maxSubscriptionBytes {
-		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "a session can have %d subscriptions with %d bytes", maxSubscriptions, maxSubscriptionBytes)
-	}
-	if old != nil && old.Group != w.Group {
-		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "a subscription cannot change its group")
-	}
-	if w.Group != "" {
-		return old, s.checkShared(w)
-	}
-	return old, nil
+	return s.guard.Subscribe(t.Topic, t.Pattern)
 }
 
-// acquireRight checks the client's right on a target of a subscription.
-func (s *Session) acquireRight(sub *subscription, topic, pattern string) (release func(), err error) {
-	if sub.Group != "" {
-		return s.guard.Share(topic, pattern, sub.Group)
-	}
-	return s.guard.Subscribe(topic, pattern)
-}
-
-// authorize gives a subscription the targets that the client may read. Their topics have only a name so far.
-func (s *Session) authorize(sub *subscription, wanted []Target) error {
-	var refused error
-	for _, w := range wanted {
-		release, err := s.acquireRight(sub, w.Topic, w.Pattern)
-		if err != nil && w.Required {
+// authorize removes the targets of a new subscription that the client may not read.
+func (s *Session) authorize(sub *subscription) (refused error) {
+	for _, t := range sub.targets {
+		var err error
+		if t.release, err = s.acquireRight(t); err != nil && t.Required {
 			return err
-		}
-		if refused = cmp.Or(refused, err); err == nil {
-			sub.targets = append(sub.targets, &target{
-				sub: sub, topic: &topicReader{name: w.Topic}, filter: fanout.Filter{Pattern: w.Pattern}, release: release, required: w.Required,
-			})
+		} else if !t.Former {
+			refused = cmp.Or(refused, err)
 		}
 	}
-	if len(sub.targets) > 0 {
+	sub.targets = slices.DeleteFunc(sub.targets, func(t *target) bool { return t.release == nil })
+	if slices.ContainsFunc(sub.targets, func(t *target) bool { return !t.Former }) {
 		return nil
 	}
 	return cmp.Or[error](refused, protocol.Errorf(protocol.CodeInvalidRequest, "the subscription concerns no topic"))
 }
 
-// locate finds the topic of a new target, and makes the target begin at its end.
-func (s *Session) locate(ctx context.Context, t *target, known topicEnds) error {
-	info, err := s.m.cfg.Topic(ctx, t.topic.name)
-	if err != nil {
-		return err
+// locate finds the topic of a new target and its ends. If the topic is missing, the target waits for it.
+func (s *Session) locate(ctx context.Context, t *target, view *topicView) (err error) {
+	if t.start = s.now() - clockErrorMillis; t.past() {
+		return nil
 	}
-	t.topic.id = info.ID
-	t.filter.From, err = s.ends(ctx, info.ID, known)
+	view.expect(ctx, t.Topic)
+	if t.topicID = view.lookUp(t.Topic).id; t.sub.Group == "" {
+		_, err = view.endsOf(ctx, t.topicID)
+	}
 	return err
 }
 
-// locateRetained makes a new target begin with the retained messages. boundRetained completes its cursor.
-func (s *Session) locateRetained(ctx context.Context, t *target) error {
-	bucket, err := s.m.cfg.Retained(ctx, t.topic.id)
-	if errors.Is(err, protocol.ErrTopicExists) { // nothing can be retained
-		return nil
-	} else if err != nil {
-		return err
-	}
-	t.retained = &wire.RetainedCursor{Ends: &wire.SessionPosition{Topic: bucket.ID}}
-	return nil
-}
-
-// boundRetained limits new targets to the messages that are retained now. The targets must be reading their topics: a
-// message is written to the bucket first, so only then is one beyond the end of the bucket sure to arrive through the
-// topic. The session must be held, so that nothing else changes the cursors.
-func (s *Session) boundRetained(ctx context.Context, known topicEnds) error {
-	fresh := topicEnds{}
-	for _, sub := range s.subscriptions {
-		for _, t := range sub.targets {
-			if t.retained == nil || t.retained.Ends == nil || len(t.retained.Ends.Offsets) > 0 {
-				continue
-			}
-			bucket, cache := t.retained.Ends, fresh
-			if t.topic.targets == 1 { // its reader has begun exactly at the known ends, and the topic may be its own bucket
-				cache = known
-			}
-			ends, err := s.ends(ctx, bucket.Topic, cache)
-			if err != nil {
-				return err
-			}
-			s.mu.Lock()
-			if bucket.Offsets = ends; slices.Max(ends) == 0 { // an empty bucket is not worth a request
-				t.retained = nil
-			}
-			s.mu.Unlock()
-		}
-	}
-	return nil
-}
-
-func (s *Session) ends(ctx context.Context, id protocol.TopicID, known topicEnds) ([]protocol.Offset, error) {
-	if known[id] == nil {
-		ends, err := s.m.cfg.Hub.Ends(ctx, id)
-		if err != nil {
-			return nil, err
-		}
-		known[id] = ends
-	}
-	return known[id], nil
-}
-
-// install starts a subscription in place of old, which may be nil. A target that both have continues without a gap.
-func (s *Session) install(sub, old *subscription) {
-	var added, dropped []*target
+// install starts a subscription in place of old, which may be nil, and returns the targets that only old has. A target that
+// both have continues without a gap.
+func (s *Session) install(sub, old *subscription, ends topicEnds) (dropped []*target) {
+	targets := sub.targets
 	if old != nil {
-		old.releaseRights()
+		releaseRights(old.targets)
 	}
 	s.mu.Lock()
-	if old == nil {
-		s.subscriptions, added = append(s.subscriptions, sub), sub.targets
-	} else {
-		dropped = old.targets
-		for i, t := range sub.targets {
-			same := slices.IndexFunc(dropped, t.same)
-			if t.sub = old; same < 0 {
-				added = append(added, t)
-				continue
-			}
-			dropped[same].retained = cmp.Or(t.retained, dropped[same].retained)
-			dropped[same].release, sub.targets[i] = t.release, dropped[same]
-			dropped = slices.Delete(dropped, same, same+1)
-		}
-		old.SessionSubscription, old.targets = sub.SessionSubscription, sub.targets
+	defer s.mu.Unlock()
+	if old != nil {
+		old.SessionSubscription, dropped, sub = sub.SessionSubscription, old.targets, old
 	}
-	s.retainedDue = s.retainedDue || slices.ContainsFunc(sub.targets, func(t *target) bool { return t.retained != nil })
-	starts := s.bind(added, func(t *target) []protocol.Offset { return t.filter.From })
-	s.mu.Unlock()
-	s.startTargets(starts)
-	s.stopTargets(dropped)
+	for i, t := range targets {
+		t.sub = sub
+		switch same := slices.IndexFunc(dropped, t.same); {
+		case same >= 0:
+			dropped[same].release, dropped[same].Former, targets[i] = t.release, t.Former, dropped[same]
+			dropped = slices.Delete(dropped, same, same+1)
+		case t.queue != "":
+			s.startMember(t)
+		case sub.Group == "" && ends[t.topicID] != nil:
+			s.bind(t, ends[t.topicID], ends[t.topicID])
+		}
+	}
+	s.addSubscription(sub, targets)
+	return dropped
+}
+
+// dropTargets ends targets that their subscription no longer has.
+func (s *Session) dropTargets(ctx context.Context, targets []*target) {
+	releaseRights(targets)
+	for _, t := range targets {
+		s.stopTarget(t)
+		s.mu.Lock()
+		t.retained = nil
+		s.wakeIfDue()
+		s.mu.Unlock()
+	}
+	s.leaveGroups(ctx, targets)
 }
 
 // Unsubscribe removes subscriptions, saves the session, and reports which of them existed. After an error the connection
 // must end.
 func (s *Session) Unsubscribe(ctx context.Context, names []string) ([]bool, error) {
+	defer s.lockTargets()()
 	existed := make([]bool, len(names))
 	for i, name := range names {
-		at := slices.IndexFunc(s.subscriptions, func(sub *subscription) bool { return sub.Name == name })
-		if existed[i] = at >= 0; at < 0 {
+		sub := s.subscriptions[name]
+		if existed[i] = sub != nil; sub == nil {
 			continue
 		}
 		s.mu.Lock()
-		sub := s.subscriptions[at]
-		s.subscriptions = slices.Delete(s.subscriptions, at, at+1)
+		targets := sub.targets
+		s.setTargets(sub, nil)
+		delete(s.subscriptions, name)
 		s.mu.Unlock()
-		sub.releaseRights()
-		s.stopTargets(sub.targets)
-		s.leaveGroups(ctx, sub.targets)
+		s.dropTargets(ctx, targets)
 	}
 	return existed, s.awaitSave(ctx)
-}
-
-// restoreSubscriptions starts the subscriptions of a stored session. One whose right the client has lost stays, and
-// delivers again when the right returns.
-func (s *Session) restoreSubscriptions(ctx context.Context, state *wire.SessionState) error {
-	var subscriptions []*subscription
-	var all []*target
-	for _, stored := range state.Subscriptions {
-		sub := &subscription{SessionSubscription: stored}
-		for _, st := range stored.Targets {
-			info, err := s.m.cfg.Topic(ctx, st.Topic)
-			if err != nil {
-				return err
-			}
-			t := &target{sub: sub, topic: &topicReader{name: st.Topic, id: info.ID}, filter: fanout.Filter{Pattern: st.Pattern}, retained: st.Retained}
-			if st.From != nil && st.From.Topic == info.ID {
-				t.filter.From = st.From.Offsets
-			}
-			sub.targets = append(sub.targets, t)
-		}
-		sub.Targets, subscriptions, all = nil, append(subscriptions, sub), append(all, sub.targets...)
-	}
-	for _, t := range all {
-		t.release, _ = s.acquireRight(t.sub, t.topic.name, t.filter.Pattern)
-	}
-	s.mu.Lock()
-	all = slices.DeleteFunc(all, func(t *target) bool {
-		if t.sub.Group != "" && t.release != nil {
-			s.startMember(t)
-		}
-		return t.sub.Group != ""
-	})
-	s.subscriptions, s.retainedDue = subscriptions, true
-	starts := s.bind(all, func(t *target) []protocol.Offset { // a topic that was created again starts at 0
-		if i := slices.IndexFunc(state.Positions, func(p wire.SessionPosition) bool { return p.Topic == t.topic.id }); i >= 0 {
-			return state.Positions[i].Offsets
-		}
-		return nil
-	})
-	s.savedPosition = s.position()
-	s.mu.Unlock()
-	s.startTargets(starts)
-	return nil
 }

@@ -13,92 +13,160 @@ type topicReader struct {
 	s      *Session
 	name   string
 	id     protocol.TopicID
-	reader atomic.Pointer[fanout.Reader] // nil until it is open
+	reader atomic.Pointer[fanout.Reader] // nil unless it is open
 
 	// Session.mu guards these fields.
-	partitions []partitionProgress
+	partitions []*partitionQueue
 	targets    int
+	unopened   []*fanout.Filter // that the reader does not have yet
 }
 
-type partitionProgress struct {
-	next   protocol.Offset // every matching record below it has left the queue
-	queued int
+// partitionQueue has the records of one partition that wait to be sent.
+type partitionQueue struct {
+	fifo[queued]
+	next    protocol.Offset // every matching record below it has left the queue
+	bytes   int
+	refused bool
 }
 
-// progress returns the progress in a partition, which may be new; Session.mu is held.
-func (t *topicReader) progress(p protocol.Partition) *partitionProgress {
-	if missing := int(p) + 1 - len(t.partitions); missing > 0 {
-		t.partitions = append(t.partitions, make([]partitionProgress, missing)...)
+// position returns the offset below which nothing is left to send.
+func (p *partitionQueue) position() protocol.Offset {
+	if q := p.front(); q != nil {
+		return q.message.Offset
 	}
-	return &t.partitions[p]
+	return p.next
 }
 
-// topicStart has the filters to add to a topic, and where its reader begins if it is not open yet.
-type topicStart struct {
-	topic   *topicReader
-	from    []protocol.Offset
-	filters []*fanout.Filter
-}
-
-// bind makes targets share the session's reader of their topic. If the session has none, it begins at from; mu is held.
-func (s *Session) bind(targets []*target, from func(*target) []protocol.Offset) (starts []topicStart) {
-	for _, t := range targets {
-		if i := slices.IndexFunc(s.topics, func(have *topicReader) bool { return have.id == t.topic.id }); i >= 0 {
-			t.topic = s.topics[i]
-		} else {
-			t.topic.s, s.topics = s, append(slices.Clip(s.topics), t.topic)
-			for _, offset := range from(t) {
-				t.topic.partitions = append(t.topic.partitions, partitionProgress{next: offset})
-			}
-		}
-		i := slices.IndexFunc(starts, func(start topicStart) bool { return start.topic == t.topic })
-		if i < 0 {
-			i, starts = len(starts), append(starts, topicStart{topic: t.topic, from: from(t)})
-		}
-		t.topic.targets++
-		t.filter.Owner, starts[i].filters = t, append(starts[i].filters, &t.filter)
+// grow adds the partitions below n that are new, to which keys may have moved; Session.mu is held.
+func (t *topicReader) grow(n int) {
+	for len(t.partitions) < n {
+		t.partitions = append(t.partitions, &partitionQueue{})
+		t.s.startMerge()
 	}
-	return starts
 }
 
-// startTargets does the part of bind that needs the hub, without the session's lock.
-func (s *Session) startTargets(starts []topicStart) {
-	for _, start := range starts {
-		r := start.topic.reader.Load()
+// offsets returns the position in each partition; Session.mu is held.
+func (t *topicReader) offsets() []protocol.Offset {
+	offsets := make([]protocol.Offset, len(t.partitions))
+	for i, p := range t.partitions {
+		offsets[i] = p.position()
+	}
+	return offsets
+}
+
+// readerOf returns the session's reader of a topic, or nil. It needs mu or lockTargets.
+func (s *Session) readerOf(id protocol.TopicID) *topicReader {
+	if i := slices.IndexFunc(s.topics, func(t *topicReader) bool { return t.id == id }); i >= 0 {
+		return s.topics[i]
+	}
+	return nil
+}
+
+// bind makes a target share the session's reader of its topic from some offsets on. If the session has no such reader, one
+// begins at position; mu is held.
+func (s *Session) bind(t *target, from, position []protocol.Offset) {
+	if t.topic = s.readerOf(t.topicID); t.topic == nil {
+		t.topic = &topicReader{s: s, name: t.Topic, id: t.topicID}
+		for _, offset := range position {
+			t.topic.partitions = append(t.topic.partitions, &partitionQueue{next: offset})
+		}
+		s.topics = append(slices.Clip(s.topics), t.topic)
+	}
+	t.start, t.filter = 0, &fanout.Filter{Pattern: t.Pattern, From: from, Owner: t}
+	t.topic.targets++
+	t.topic.unopened = append(t.topic.unopened, t.filter)
+}
+
+// openReaders does the part of bind that needs the hub, without mu.
+func (s *Session) openReaders() {
+	for _, t := range s.topics {
+		s.mu.Lock()
+		filters := slices.DeleteFunc(t.unopened, func(f *fanout.Filter) bool { return f.Owner.(*target).filter != f })
+		from := t.offsets()
+		t.unopened = nil
+		s.mu.Unlock()
+		r := t.reader.Load()
 		if r == nil {
-			r = s.m.cfg.Hub.Open(start.topic.id, start.from, start.topic, start.filters...)
-			start.topic.reader.Store(r)
+			r = s.m.cfg.Hub.Open(t.id, from, t, filters...)
+			t.reader.Store(r)
 			r.Resume() // Next may have missed the reader
 			continue
 		}
-		for _, f := range start.filters {
+		for _, f := range filters {
 			r.Add(f)
 		}
 	}
 }
 
-// stopTargets undoes bind and startTargets, or startMember.
-func (s *Session) stopTargets(targets []*target) {
-	for _, t := range targets {
-		s.mu.Lock()
-		if t.sub.Group != "" {
-			if t.member != nil {
-				t.member.drain()
+// close ends the fanout reader and drops the queued records, but keeps the position.
+func (t *topicReader) close() {
+	if r := t.reader.Swap(nil); r != nil {
+		r.Close()
+	}
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
+	for _, p := range t.partitions {
+		position := p.position()
+		for p.len() > 0 {
+			t.s.dequeue(p).Release()
+		}
+		p.next = position
+	}
+}
+
+// rewind moves the session's reader of a topic back, if it has one. Its targets do not see any record again.
+func (s *Session) rewind(id protocol.TopicID, to []protocol.Offset) {
+	topic := s.readerOf(id)
+	if topic == nil {
+		return
+	}
+	s.refreshPositions()
+	topic.close()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	passed := topic.offsets()
+	for _, sub := range s.subscriptions {
+		for _, t := range sub.targets {
+			if t.topic == topic {
+				topic.targets--
+				s.bind(t, laterOffsets(passed, t.filter.From), nil)
+				s.touch(sub)
 			}
-			s.mu.Unlock()
-			continue
 		}
-		t.topic.targets--
-		last := t.topic.targets == 0
-		if t.stopped, t.retained = true, nil; last {
-			s.topics = slices.DeleteFunc(slices.Clone(s.topics), func(have *topicReader) bool { return have == t.topic })
-		}
+	}
+	for i, p := range topic.partitions {
+		p.next = min(p.next, offsetOf(to, protocol.Partition(i)))
+	}
+}
+
+func laterOffsets(a, b []protocol.Offset) []protocol.Offset {
+	later := make([]protocol.Offset, max(len(a), len(b)))
+	for p := range protocol.Partition(len(later)) {
+		later[p] = max(offsetOf(a, p), offsetOf(b, p))
+	}
+	return later
+}
+
+// stopTarget undoes bind or startMember.
+func (s *Session) stopTarget(t *target) {
+	s.mu.Lock()
+	if t.member != nil {
+		t.member.drain()
+	}
+	topic, filter := t.topic, t.filter
+	if t.topic, t.filter, t.member = nil, nil, nil; topic == nil {
 		s.mu.Unlock()
-		if r := t.topic.reader.Load(); last {
-			r.Close()
-		} else {
-			r.Remove(&t.filter)
-		}
+		return
+	}
+	topic.targets--
+	last := topic.targets == 0
+	if last {
+		s.topics = slices.DeleteFunc(slices.Clone(s.topics), func(have *topicReader) bool { return have == topic })
+	}
+	if s.mu.Unlock(); last {
+		topic.close()
+	} else if r := topic.reader.Load(); r != nil {
+		r.Remove(filter)
 	}
 }
 
@@ -115,8 +183,9 @@ func (s *Session) refreshPositions() {
 		}
 		offsets := r.Position(buffer[:0])
 		s.mu.Lock()
+		t.grow(len(offsets))
 		for i, offset := range offsets {
-			if p := t.progress(protocol.Partition(i)); p.queued == 0 {
+			if p := t.partitions[i]; p.len() == 0 && t.reader.Load() == r { // close drops records that r has passed
 				p.next = max(p.next, offset)
 			}
 		}
@@ -129,29 +198,45 @@ func (t *topicReader) Offer(m *fanout.Message, filters []*fanout.Filter) bool {
 	s := t.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	limit := queueBytes
-	if s.m.cfg.Hub.HeldBytes() > s.m.cfg.QueueBytes {
-		limit = minQueueBytes
-	}
-	if s.closed || s.queue.len() > 0 && s.queuedBytes+m.Size > limit {
+	t.grow(int(m.Partition) + 1)
+	p := t.partitions[m.Partition]
+	if p.refused = s.closed || !s.hasRoom(p, m.Size); p.refused {
 		s.refused, s.resumeAt = true, s.queuedBytes/2
 		return false
 	}
-	q := queued{message: m, target: filters[0].Owner.(*target)}
+	s.offered++
+	q := queued{message: m, number: s.offered, target: filters[0].Owner.(*target)}
 	for _, f := range filters[1:] {
 		q.others = append(q.others, f.Owner.(*target))
 	}
-	p := t.progress(m.Partition)
-	if p.queued++; p.queued == 1 {
-		p.next = m.Offset
-	}
 	m.Hold()
-	s.queue.push(q)
-	if s.queuedBytes += m.Size; s.queue.len() == 1 {
-		s.conn.Wake()
+	p.bytes, s.queuedBytes = p.bytes+m.Size, s.queuedBytes+m.Size
+	if p.push(q); p.len() == 1 {
+		if s.queues = append(s.queues, p); len(s.queues) == 1 || s.ordering() {
+			s.conn.Wake()
+		}
 	}
 	return true
 }
 
+// hasRoom reports whether a queue may take a message. While partitions wait for each other, each has a share beyond the
+// session's limit, because the others may have filled that; mu is held.
+func (s *Session) hasRoom(p *partitionQueue, size int) bool {
+	limit := queueBytes
+	if s.m.cfg.Hub.HeldBytes() > s.m.cfg.QueueBytes {
+		limit = minQueueBytes
+	}
+	return len(s.queues) == 0 || s.queuedBytes+size <= limit || s.ordering() && (p.len() == 0 || (p.bytes+size)*s.partitionCount() <= limit)
+}
+
+// dequeue removes the first message of a queue. The caller takes over the hold on it; mu is held.
+func (s *Session) dequeue(p *partitionQueue) *fanout.Message {
+	m := p.pop().message
+	if p.next, p.bytes, s.queuedBytes = m.Offset+1, p.bytes-m.Size, s.queuedBytes-m.Size; p.len() == 0 {
+		s.queues = slices.DeleteFunc(s.queues, func(other *partitionQueue) bool { return other == p })
+	}
+	return m
+}
+
 // Fail implements [fanout.Sink].
-func (t *topicReader) Fail(err error) { t.s.conn.Evict(err) }
+func (t *topicReader) Fail(error) { t.s.refresh() }

@@ -220,6 +220,8 @@ type conn struct {
 	evicted chan error
 }
 
+func (*conn) Mapping() backend.SessionMapping { return nil }
+
 func (c *conn) Wake() { wait.Signal(c.woken) }
 
 func (c *conn) Evict(why error) {

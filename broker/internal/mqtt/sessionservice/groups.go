@@ -40,7 +40,11 @@ func (s *Service) ServeGroup(ctx context.Context, r *wire.UpdateSessionGroup) (*
 		return s.Coordinator.UpdateGroup(ctx, r)
 	}
 	policy := &wire.Policy{LeaseMillis: uint32(session.JobLease.Milliseconds()), KeyPattern: r.Group.Pattern}
-	return &wire.SessionGroupUpdated{}, s.cfg.Queues.Ensure(ctx, protocol.TopicPartition{Topic: r.Group.Topic, Partition: r.Partition}, r.Name, policy)
+	from := wire.From{Kind: wire.FromLatest}
+	if r.SinceMillis > 0 {
+		from = wire.From{Kind: wire.FromTime, Value: r.SinceMillis}
+	}
+	return &wire.SessionGroupUpdated{}, s.cfg.Queues.Ensure(ctx, protocol.TopicPartition{Topic: r.Group.Topic, Partition: r.Partition}, r.Name, from, policy)
 }
 
 // eachPartition calls f for all partitions of a topic, several at a time.
@@ -57,9 +61,9 @@ func (g sessionGroups) eachPartition(topic protocol.TopicID, f func(protocol.Par
 	return calls.Wait()
 }
 
-func (g sessionGroups) OpenQueue(ctx context.Context, group wire.SessionGroup, name string) error {
+func (g sessionGroups) OpenQueue(ctx context.Context, group wire.SessionGroup, name string, sinceMillis uint64) error {
 	return g.eachPartition(group.Topic, func(p protocol.Partition) error {
-		_, err := g.Ask(ctx, &wire.UpdateSessionGroup{Action: wire.GroupOpenQueue, Group: group, Name: name, Partition: p})
+		_, err := g.Ask(ctx, &wire.UpdateSessionGroup{Action: wire.GroupOpenQueue, Group: group, Name: name, Partition: p, SinceMillis: sinceMillis})
 		return err
 	})
 }

@@ -45,7 +45,9 @@ func (s *Service) ServeReadPartition(ctx context.Context, r *wire.ReadPartition)
 	case !leads:
 		return nil, routing.ErrNotLeading
 	case len(r.Pattern) > 0:
-		return readLatest(part, r)
+		return readKeys(part, r)
+	case r.AtMillis > 0:
+		return readEndAt(part, r.AtMillis)
 	}
 	timeout := time.NewTimer(time.Duration(r.WaitMillis) * time.Millisecond)
 	defer timeout.Stop()

@@ -42,12 +42,13 @@ type Config struct {
 
 	// New passes the remaining fields on to the parts, which document them.
 
-	TopicByID   func(protocol.TopicID) *wire.TopicInfo
-	EnsureTopic func(ctx context.Context, name string) (*wire.TopicInfo, error)
-	Retained    func(context.Context, protocol.TopicID) (*wire.TopicInfo, error)
-	PlaceWill   func(*wire.SessionWill, *batch.Record) (protocol.TopicPartition, error)
+	TopicByID  func(protocol.TopicID) *wire.TopicInfo
+	TopicNamed func(string) *wire.TopicInfo
+	Retained   func(context.Context, protocol.TopicID) (*wire.TopicInfo, error)
+	PlaceWill  func(*wire.SessionWill, *batch.Record) (protocol.TopicPartition, error)
 
 	CopiesRetained func() bool
+	PartialStates  func() bool
 	Events         sessionstore.EventTopic
 
 	MaxBatchBytes int
@@ -92,7 +93,8 @@ func New(cfg Config) *Service {
 	})
 	s.store = sessionstore.NewClient(cfg.Self, s.publisher, s.updateSessions)
 	s.Manager = session.New(session.Config{
-		Hub: s.Hub, Publisher: s.publisher, Store: s.store, Topic: cfg.EnsureTopic, Retained: cfg.Retained,
+		Hub: s.Hub, Publisher: s.publisher, Store: s.store,
+		Topic: s.cfg.Topic, TopicNamed: cfg.TopicNamed, CatchUp: cfg.CatchUp, PartialStates: cfg.PartialStates,
 		Evict: s.evictSession, Groups: sessionGroups{s}, QueueBytes: cfg.QueueBytes, Now: cfg.Now,
 	})
 	return s

@@ -2,12 +2,13 @@
 //
 // A session runs on the broker to which its client is connected (package session), and reaches the store through that
 // broker's [Client]. The leader of the session's partition is its [Coordinator], which decides which connection has the
-// session, and publishes wills. It never changes a session's state.
+// session, and publishes wills.
 //
 // The topic has these keys. Integers are big-endian.
 //
 //	c ID                              wire.ConnectionRecord
 //	s ID                              wire.SessionRecord, with a time to live while the session has no connection
+//	u ID                              wire.SessionRecord with a partial state, which is newer than that of s
 //	o u64 topic u32 partition u64 n   a batch with the n-th record of the outbox
 //	b u64 topic u32 partition         u64 sequence | u64 n: the outbox is appending the records up to n from that sequence on
 //	e                                 u32: the producer epoch of the outbox

@@ -17,6 +17,7 @@ type entry struct {
 	id          string
 	conn        *wire.ConnectionRecord // nil if there is none
 	session     *wire.SessionRecord    // nil if there is none, or if sessionRead is false
+	progress    []byte                 // the partial state that is newer than that of session, or nil
 	sessionRead bool
 
 	renewed   time.Time
@@ -63,6 +64,9 @@ func (s *store) readSession(e *entry) error {
 		if err == nil {
 			err = record.Decode(value)
 		}
+		if err == nil && e.connected() {
+			err = e.readProgress(v, record)
+		}
 		if err == nil {
 			e.session, e.sessionRead = record, true
 		}
@@ -97,6 +101,7 @@ func (u *edit) detach(how wire.SessionClose) {
 		if u.session == nil {
 			u.session = &wire.SessionRecord{Owner: conn.Owner}
 		}
+		u.foldProgress()
 		u.session.ClosedMillis, u.session.ExpiresMillis, u.sessionChanged = u.millis(0), u.millis(expirySeconds), true
 	}
 	switch {
@@ -114,6 +119,7 @@ func (u *edit) detach(how wire.SessionClose) {
 func (u *edit) setSession(r *wire.SessionRecord) {
 	u.sessionChanged = u.sessionChanged || r != nil || u.session != nil
 	u.session = r
+	u.dropProgress()
 }
 
 // endWill removes the connection record, and publishes or discards its will.

@@ -40,7 +40,7 @@ type Groups interface {
 	// Ask takes a request to the broker that serves it.
 	Ask(context.Context, *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error)
 	// OpenQueue creates a group's queue on all partitions that lack it, and DeleteQueue deletes it from all.
-	OpenQueue(ctx context.Context, g wire.SessionGroup, queue string) error
+	OpenQueue(ctx context.Context, g wire.SessionGroup, queue string, sinceMillis uint64) error
 	DeleteQueue(ctx context.Context, topic protocol.TopicID, queue string) error
 }
 
@@ -130,8 +130,8 @@ func (s *store) describeMember(r *wire.UpdateSessionGroup) (out *wire.SessionGro
 	}
 	out = &wire.SessionGroupUpdated{Connected: e.connected() && e.conn.Connection == r.Connection}
 	if e.session != nil && len(e.session.State) > 0 && !s.edit(e).expired() {
-		var state wire.SessionState
-		if err := state.Decode(e.session.State); err != nil {
+		state, err := e.state()
+		if err != nil {
 			return nil, nil, err
 		}
 		out.Stored = slices.ContainsFunc(state.Subscriptions, func(sub wire.SessionSubscription) bool {
@@ -215,7 +215,7 @@ func (s *store) join(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.Ses
 		return nil, err
 	}
 	if err = s.Await(ctx, committed); err == nil { // first, so that no queue exists without a record
-		err = s.c.cfg.Groups.OpenQueue(ctx, r.Group, g.queue)
+		err = s.c.cfg.Groups.OpenQueue(ctx, r.Group, g.queue, r.SinceMillis)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

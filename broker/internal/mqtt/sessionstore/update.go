@@ -227,7 +227,9 @@ func (s *store) change(req *request, i int, e *entry, change *wire.SessionChange
 	}
 	e.renewed = time.Now()
 	u := s.edit(e)
-	if change.State != nil {
+	if change.Partial && e.session != nil {
+		u.setProgress(change)
+	} else if change.State != nil {
 		u.setSession(&wire.SessionRecord{Owner: e.conn.Owner, State: change.State, Connection: change.Connection, Number: change.Number})
 	}
 	e.published = nil

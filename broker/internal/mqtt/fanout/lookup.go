@@ -1,0 +1,48 @@
+package fanout
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// OffsetsAt fills offsets with the ends that the partitions of a topic had at a Unix time in milliseconds, or with their
+// current ends if that time is 0.
+func (h *Hub) OffsetsAt(ctx context.Context, id protocol.TopicID, millis int64, offsets []protocol.Offset) error {
+	var all errgroup.Group
+	all.SetLimit(16)
+	for i := range offsets {
+		all.Go(func() error {
+			r, err := h.cfg.Read(ctx, &wire.ReadPartition{Topic: id, Partition: protocol.Partition(i), AtMillis: uint64(millis)})
+			if err == nil {
+				offsets[i] = r.End
+			}
+			return err
+		})
+	}
+	return all.Wait()
+}
+
+// LatestOfKeys returns the current records of keys without wildcards, in the order of the keys. It also returns how many
+// of the keys it has looked up, which is at least one.
+func (h *Hub) LatestOfKeys(ctx context.Context, tp protocol.TopicPartition, keys []string) (found []*Message, answered int, err error) {
+	for i, size := 0, 0; i < len(keys); i++ {
+		if size += len(keys[i]); size > protocol.MaxControlBytes/2 { // the request must fit its frame
+			keys = keys[:i]
+		}
+	}
+	page, err := h.cfg.Read(ctx, &wire.ReadPartition{
+		Topic: tp.Topic, Partition: tp.Partition, Pattern: []byte(keys[0]), MoreKeys: keys[1:], MaxBytes: latestBytes,
+	})
+	if err != nil {
+		return nil, 0, err
+	}
+	h.decode(tp, page.Batches, 0, func(_ protocol.Offset, _ int64, r *batch.Record) {
+		found = append(found, h.NewMessage(tp, page.Offsets[len(found)], 0, r))
+	})
+	return found, 1 + int(page.MoreKeys), nil
+}

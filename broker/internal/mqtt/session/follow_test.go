@@ -1,0 +1,182 @@
+package session_test
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// receiveFor is receive for a while.
+func (c *conn) receiveFor(d time.Duration) (values []string) {
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		values = append(values, c.receive()...)
+	}
+	return values
+}
+
+func timeHeader(key string, after time.Duration) batch.HeaderField {
+	return batch.HeaderField{Key: key, Value: strconv.AppendInt(nil, time.Now().Add(after).UnixMilli(), 10)}
+}
+
+func (w *world) deleteTopic(id protocol.TopicID) {
+	w.Meta.Edit(func(topics []wire.TopicInfo) []wire.TopicInfo {
+		return slices.DeleteFunc(slices.Clone(topics), func(t wire.TopicInfo) bool { return t.ID == id })
+	})
+}
+
+func TestASubscriberWaitsForItsTopicAndFollowsItsReplacement(t *testing.T) {
+	const deletable = 40 // the fake metadata reports it as deleted once it is missing
+	for _, group := range []string{"", "g"} {
+		for _, offline := range []bool{false, true} {
+			t.Run(fmt.Sprint(group, offline), func(t *testing.T) {
+				simulate(t, func(t *testing.T, w *world) {
+					w.deleteTopic(topicID)
+					w.deleteTopic(bucketID)
+					a, other, before := w.start(), w.start().connect(observer), w.Meta.Metadata().Version
+					c, wanted := a.connect(device), subscription("#", 1)
+					wanted.Group = group
+					c.subscribe(wanted)
+					require.Equal(t, before, w.Meta.Metadata().Version)
+					for _, id := range []protocol.TopicID{deletable, 60} {
+						if offline {
+							c.Close(false, 60)
+						}
+						w.deleteTopic(deletable)
+						w.addTopic(id, "m", 2, id != deletable && group == "")
+						for p := range protocol.Partition(2) {
+							w.Leaders.Observe(wire.Leader{Topic: id, Partition: p, Leader: 1, Epoch: 1})
+						}
+						other.publish(record("k", "first"), 0)
+						if time.Sleep(5 * time.Second); offline {
+							c = a.connect(device)
+						}
+						require.Equal(t, []string{"first"}, c.receiveFor(2*time.Second))
+						require.Empty(t, c.evicted)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestABacklogKeepsItsOrderAcrossAddedPartitions(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		a, other := w.start(), w.start().connect(observer)
+		c := a.connect(device)
+		c.subscribe(subscription("#", 1))
+		c.Close(false, 60)
+		var want []string
+		for n := protocol.Partition(3); n < 6; n++ {
+			for key := range 100 { // more than the session's queues hold
+				want = append(want, fmt.Sprint(n, "-", key))
+				other.publish(record(fmt.Sprint(key), want[len(want)-1]), 0)
+				time.Sleep(time.Millisecond)
+			}
+			w.Host(protocol.TopicPartition{Topic: topicID, Partition: n}, backendtest.NewPartition(t))
+			w.Meta.Edit(func(topics []wire.TopicInfo) []wire.TopicInfo {
+				topics = slices.Clone(topics)
+				grown := backend.FindTopic(topics, "m")
+				grown.Partitions = append(slices.Clip(grown.Partitions), wire.PartitionInfo{Partition: n})
+				return topics
+			})
+		}
+		a.connect(device).Close(false, 60) // the stored session has all partitions now
+		c = a.connect(device)
+		require.Equal(t, want, c.receiveFor(20*time.Second))
+		w.partition(topicID, (protocol.PartitionerFNV1a.Partition([]byte("k"), 6)+1)%6).Lose()
+		other.publish(record("k", "independent again"), 0)
+		require.Equal(t, []string{"independent again"}, c.receive())
+	})
+}
+
+func TestScheduledMessagesArriveOnTimeAndHoldNothingBack(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		a, other := w.start(), w.start().connect(observer)
+		c := a.connect(device)
+		c.subscribe(subscription("#", 1))
+		want := make([]string, 2500) // more than twice what a session lists
+		for i := range want {
+			n := i * 7 % len(want)
+			want[n] = fmt.Sprint(n)
+			other.publish(record(want[n], want[n], timeHeader(attr.DeliverAt, 10*time.Second+time.Duration(n)*time.Millisecond)), 0)
+		}
+		other.publish(record("0", "now"), 0)
+		require.Equal(t, []string{"now"}, c.receiveFor(9900*time.Millisecond))
+		c.Close(false, 60)
+		c = w.start().connect(device)
+		require.Equal(t, want, c.receiveFor(3*time.Second))
+		c.Close(false, 60)
+		require.Empty(t, a.connect(device).receiveFor(time.Second))
+	})
+}
+
+func TestAnExpiredMessageIsNotSentAgain(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		a := w.start()
+		c := a.connect(device)
+		c.subscribe(subscription("#", 1))
+		c.publish(record("k", "unlock", timeHeader(attr.ExpiresAt, time.Second)), 0)
+		c.publish(record("k", "lock"), 0)
+		require.Len(t, c.take(nil), 2)
+		c.Close(false, 60)
+		time.Sleep(2 * time.Second)
+		require.Equal(t, []string{"lock"}, a.connect(device).receive())
+	})
+}
+
+func TestAHubWithTenThousandSubscriptions(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		a, other := w.start(), w.start().connect(observer)
+		var wanted []backend.Subscription
+		for i := range 10_000 {
+			if wanted = append(wanted, subscription(fmt.Sprint("home/", i), 2)); i%100 == 0 {
+				other.publish(record(wanted[i].Name, "retained", retained), 0)
+			}
+		}
+		var reads, saved atomic.Int64
+		w.served.Store(new(func(req *wire.Request) {
+			if req.ReadPartition != nil {
+				reads.Add(1)
+			} else if req.UpdateSessions != nil {
+				saved.Add(int64(len(req.Append(nil))))
+			}
+		}))
+		c := a.connect(device)
+		for packet := range slices.Chunk(wanted, 500) {
+			c.subscribe(packet...)
+		}
+		require.Len(t, c.receiveFor(time.Second), 100)
+		require.Less(t, reads.Load(), int64(300))
+		saved.Store(0)
+		for range 500 {
+			other.publish(record("home/1", "state"), 0)
+			require.Len(t, c.receive(), 1)
+		}
+		require.Less(t, saved.Load(), int64(2<<20), "a complete state has about 400 KB")
+
+		c.subscribe(subscription("late", 1))
+		_, err := c.Unsubscribe(t.Context(), []string{"home/2"})
+		require.NoError(t, err)
+		a.dead.Store(true)
+		coordinator := w.partition(backendtest.SessionsTopicID, int(sessionstore.PartitionOf(device.ID)))
+		coordinator.Lose()
+		coordinator.Lead()
+		for _, key := range []string{"home/2", "home/9999", "late"} {
+			other.publish(record(key, key), 0)
+		}
+		require.ElementsMatch(t, []string{"home/9999", "late"}, w.start().connect(device).receive())
+	})
+}
