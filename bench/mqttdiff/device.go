@@ -103,12 +103,7 @@ func (d *device) handle(p rawmqtt.Packet) {
 	case rawmqtt.Publish:
 		d.receive(p)
 	case rawmqtt.PubRel:
-		if i := slices.Index(d.releases, p.ID); i >= 0 {
-			d.releases = slices.Delete(d.releases, i, i+1)
-		} else {
-			d.note("ReleasedAgain["+d.unacked[p.ID]+"]", true)
-		}
-		d.acknowledge(rawmqtt.Packet{Type: rawmqtt.PubComp, ID: p.ID})
+		d.released(p.ID)
 	case rawmqtt.Disconnect:
 		d.note("Disconnect", fmt.Sprintf("%#02x", p.Code()))
 	case rawmqtt.PingResp:
@@ -116,6 +111,22 @@ func (d *device) handle(p rawmqtt.Packet) {
 	default:
 		d.answered(p)
 	}
+}
+
+func (d *device) released(id uint16) {
+	label, complete := d.unacked[id], rawmqtt.Packet{Type: rawmqtt.PubComp, ID: id}
+	switch i, born := slices.Index(d.releases, id), d.sys.born[label]; {
+	case i >= 0:
+		d.releases = slices.Delete(d.releases, i, i+1)
+	case born.brief && born.waits < d.sys.waits: // this answer is never withheld, so that both sessions are alike again
+		d.note("ReleasedAfterExpiry", label)
+		d.unconfirmed = true
+		d.send(complete)
+		return
+	default:
+		d.note("ReleasedAgain["+label+"]", true)
+	}
+	d.acknowledge(complete)
 }
 
 func (d *device) answered(p rawmqtt.Packet) {

@@ -1,7 +1,7 @@
 // Package mqttdiff is a differential test: it takes the same steps with MQTT clients of Mosquitto and of a Trunkline
 // cluster with three brokers, and compares what the clients receive.
 //
-//	make mqtt-diff SEED=1000 TIME=30m          try a new seed every two seconds
+//	make mqtt-diff SEED=1000 TIME=30m          try a new seed every three seconds
 //	make mqtt-diff DIFF_FLAGS='-interval 0'    try seeds as fast as the machine allows
 //	make mqtt-diff CASE=/tmp/steps             replay a sequence
 //	make mqtt-diff-short                       run the sequences in testdata, and a few fixed seeds

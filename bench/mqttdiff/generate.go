@@ -194,6 +194,7 @@ func (g *generator) expire(d *profile) {
 	interval := func(name string) string { return name + "=" + g.OneOf(fmt.Sprint(brief), fmt.Sprint(long)) }
 	g.Add("connect by=timer clean", g.broker())
 	if d.online && !d.holding && g.Chance(40) { // this message expires while it is unacknowledged
+		g.Add("subscribe", d.by, "to=x qos=2")
 		g.withhold(d)
 		g.Add("publish by=timer to=x", g.Number("qos", 1, 2), interval("expiry"))
 		g.leave(d)

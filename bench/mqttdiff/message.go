@@ -22,7 +22,6 @@ type message struct {
 	size              int
 	qos               byte
 	retain, duplicate bool
-	expired           bool
 	subscriptions     []int
 	properties        []string
 }
@@ -34,7 +33,7 @@ type birth struct {
 }
 
 func (m message) String() string {
-	return fmt.Sprintf("to=%s size=%d qos=%d dup=%t expired=%t retain=%t ids=%v %v", m.topic, m.size, m.qos, m.duplicate, m.expired, m.retain,
+	return fmt.Sprintf("to=%s size=%d qos=%d dup=%t retain=%t ids=%v %v", m.topic, m.size, m.qos, m.duplicate, m.retain,
 		slices.Compact(slices.Sorted(slices.Values(m.subscriptions))), m.properties)
 }
 
@@ -46,7 +45,6 @@ func (s *system) messageOf(p rawmqtt.Packet) message {
 	if known {
 		waits = s.waits - born.waits
 	}
-	m.expired = born.brief && waits > 0
 	// Only user properties have an order.
 	slices.SortStableFunc(p.Properties, func(a, b rawmqtt.Property) int { return cmp.Compare(a.ID, b.ID) })
 	for _, property := range p.Properties {

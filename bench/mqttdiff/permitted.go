@@ -26,8 +26,10 @@ var Permitted = differential.Permissions[observation]{
 			"that wait for the client's Receive Maximum. Sections 4.6 and 4.9 leave both open.",
 	},
 	{
-		Name: "QoS 2",
-		Text: "Subscribers receive a message without waiting for its publisher's PUBREL, as section 4.3.3 allows.",
+		Name: "QoS 2", Judge: expiredInFlight,
+		Text: "Subscribers receive a message without waiting for its publisher's PUBREL, as section 4.3.3 allows. Neither " +
+			"server repeats an unacknowledged message that has expired, but Trunkline sends a PUBREL for it. By the same " +
+			"section, the client would otherwise discard the next message with that packet ID.",
 	},
 	{
 		Name: "Shared subscriptions", Judge: sharedQoS,
@@ -44,10 +46,9 @@ var Permitted = differential.Permissions[observation]{
 			"therefore gets it without the DUP flag, and may miss it at QoS 0.",
 	},
 	{
-		Name: "Mosquitto's departures from the specification", Judge: expiredInFlight,
+		Name: "Mosquitto's departures from the specification",
 		Text: "Trunkline publishes a will without a delay when a connection is taken over (section 3.1.4), and a delayed will " +
-			"as soon as its session ends (section 3.1.3.2.2). Subscribing again replaces all options (section 3.8.4). A " +
-			"message with QoS 2 no longer expires once it has been sent (section 4.3.3).",
+			"as soon as its session ends (section 3.1.3.2.2). Subscribing again replaces all options (section 3.8.4).",
 	},
 }
 
@@ -57,7 +58,7 @@ func sharedQoS(o observation) differential.Verdict {
 }
 
 func expiredInFlight(o observation) differential.Verdict {
-	return differential.Diverged.If(o.Peer == differential.Absent && strings.Contains(o.Trunkline, "qos=2 dup=true expired=true"))
+	return differential.Tolerated.If(o.Peer == differential.Absent && strings.HasPrefix(o.Field, "ReleasedAfterExpiry["))
 }
 
 func reasonCodes(o observation) differential.Verdict {

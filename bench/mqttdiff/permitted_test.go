@@ -23,8 +23,8 @@ func TestOnlyListedDifferencesArePermitted(t *testing.T) {
 		{"publish", "Disconnect[a]", "", "0x90", differential.Unlisted},
 		{"subscribe to=$share/g/x qos=2", "Codes[a]", "[2]", "[1]", differential.Diverged},
 		{"subscribe to=x qos=2", "Codes[a]", "[2]", "[1]", differential.Unlisted},
-		{"connect", "Message[m1][a]", "", message{qos: 2, duplicate: true, expired: true}.String(), differential.Diverged},
-		{"connect", "Message[m1][a]", "", message{qos: 2, duplicate: true}.String(), differential.Unlisted},
+		{"connect", "ReleasedAfterExpiry[a]", "", "m1", differential.Tolerated},
+		{"connect", "ReleasedAgain[m1][a]", "", "true", differential.Unlisted},
 		{"publish to=x,z", "Delivered[a]", "m1 m2", "m2 m1", differential.Unlisted},
 	} {
 		d, stopped := compare(strings.Fields(c.step), differential.Answer{c.field: c.mosquitto}, differential.Answer{c.field: c.trunkline})
