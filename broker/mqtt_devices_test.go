@@ -1,8 +1,11 @@
 package broker
 
 import (
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -134,5 +137,33 @@ func TestMQTTWillsAndEventsAcrossARestart(t *testing.T) {
 			require.NoError(t, json.Unmarshal(events.Next().Payload, &e))
 			require.Equal(t, want, e.Event+" "+e.Reason)
 		}
+	})
+}
+
+func TestMQTTSlowReaderOverQUIC(t *testing.T) {
+	skipIfShort(t)
+	simulate(t, func(t *testing.T) {
+		cfg := alone(tempDir(t))
+		cfg.MQTT.QUICListen, cfg.Limits.MaxRecord = "127.0.0.1:0", 3<<20
+		b := open(t, cfg)
+		defer b.Close()
+		require.Eventually(t, func() bool { return b.Ready() == nil }, soon, 10*time.Millisecond)
+		c := mqttDialer{t, t.Context(), &tls.Config{InsecureSkipVerify: true}}.quic(b)
+		c.Connect(packet.Login{KeepAlive: 4})
+		c.Subscribe("a", 0)
+		var payload []byte
+		for len(payload) < 2<<20 {
+			payload = fmt.Append(payload, len(payload))
+		}
+		m := mqtttest.Message("a", string(payload), 0)
+		c.Send(m)
+		for want := range slices.Chunk(m.Append(nil, packet.V5), 256<<10) { // for longer than its keep-alive
+			time.Sleep(1500 * time.Millisecond)
+			got := make([]byte, len(want))
+			_, err := io.ReadFull(c, got)
+			require.NoError(t, err)
+			require.Equal(t, want, got)
+		}
+		c.Ping()
 	})
 }
