@@ -232,6 +232,7 @@ func (b *Broker) openController(context.Context) error {
 		Machine: fsm.Config{
 			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: seglog.NewCache(int64(capToMemory(8, b.cfg.Limits.TailCache)))},
 			Keys:                   keystore.NewShared(keys),
+			Disk:                   b.disk,
 			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Room: b.roomForSnapshot, Log: b.log, Metrics: fsm.NewMetrics(b.reg),
 		},
 		Partition: partition.Config{

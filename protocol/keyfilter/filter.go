@@ -28,9 +28,7 @@ func Validate(filters ...wire.KeyFilter) error {
 	if len(filters) > protocol.MaxKeyFilters {
 		return protocol.Errorf(protocol.CodeLimitExceeded, "there are %d key filters, but at most %d are allowed", len(filters), protocol.MaxKeyFilters)
 	}
-	size := 0
 	for _, f := range filters {
-		size += len(f.Text) + filterOverhead
 		switch {
 		case f.Kind > wire.FilterReply:
 			return protocol.Errorf(protocol.CodeUnsupported, "key filter %.64q has the unknown kind %d", f.Text, f.Kind)
@@ -42,10 +40,18 @@ func Validate(filters ...wire.KeyFilter) error {
 				`key pattern %.64q is invalid: it must not be empty, "+" must be a whole level, and "#" must be the whole last level`, f.Text)
 		}
 	}
-	if size > MaxBytes {
+	if size := Size(filters...); size > MaxBytes {
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the key filters take %d bytes, but at most %d are allowed", size, MaxBytes)
 	}
 	return nil
+}
+
+// Size returns an upper bound on the encoded size of filters.
+func Size(filters ...wire.KeyFilter) (size int) {
+	for _, f := range filters {
+		size += len(f.Text) + filterOverhead
+	}
+	return size
 }
 
 func validPattern(p []byte) bool {

@@ -157,6 +157,9 @@ type ReadPartition struct {
 
 	MoreKeys []string // further keys to look up while MaxBytes allows, if Pattern has no wildcards
 	AtMillis uint64   // with MaxBytes 0, asks for the end that the partition had at that time, Unix ms
+
+	// Filters allow the leader to answer with sparse batches that omit the records that match none of them. It may ignore them.
+	Filters []KeyFilter
 }
 
 // PartitionRecords is the response to [ReadPartition].
@@ -169,6 +172,8 @@ type PartitionRecords struct {
 	Resume  []byte // the FromKey of the next page; nil if there is none
 
 	MoreKeys uint32 // how many of the further keys were looked up; each one that exists adds a batch
+
+	ScannedBytes uint64 // what was read to apply Filters; 0 if they were ignored
 }
 
 func (m *UpdateSessions) fields(c *mpack.Codec) {
@@ -287,6 +292,7 @@ func (m *ReadPartition) fields(c *mpack.Codec) {
 	c.Bytes(&m.FromKey)
 	mpack.Slice(c, &m.MoreKeys, unlimited, (*mpack.Codec).String)
 	mpack.Uint(c, &m.AtMillis)
+	mpack.Slice(c, &m.Filters, protocol.MaxKeyFilters, nested)
 }
 
 func (m *PartitionRecords) fields(c *mpack.Codec) {
@@ -296,4 +302,5 @@ func (m *PartitionRecords) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Offsets, unlimited, mpack.Uint)
 	c.Bytes(&m.Resume)
 	mpack.Uint(c, &m.MoreKeys)
+	mpack.Uint(c, &m.ScannedBytes)
 }

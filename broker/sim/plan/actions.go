@@ -53,7 +53,7 @@ var actions = []action{
 		"job?=fail|later|poison|reject|park|slow|stuck|transact malformed? named? linger?"},
 
 	{"log", 2, "publish-twice" + onLog + " key=$key after=1ms|4s|20s &"},
-	{"log", 3, "read" + onAny + " key?=$key nearest?"},
+	{"log", 3, "read" + onAny + " key?=$key pattern? nearest?"},
 	{"log", 4, "subscribe" + onAny + running + " slow?=200ms|1h &"},
 	{"log", 1, "seek topic=$log,queue group=audit to=earliest|latest|time|forward|back force?"},
 	{"log", 1, "unsubscribe topic=$log,queue group=audit"},

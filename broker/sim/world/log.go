@@ -113,7 +113,11 @@ func (c *call) read() error {
 		var opts []client.ReaderOption
 		if c.Has("key") {
 			c.update(func() { r.Key = c.Text("key") })
-			opts = append(opts, client.WithKeys(client.Key(r.Key)))
+			filter := client.Key(r.Key)
+			if c.Has("pattern") { // it matches the same records, but has its own table in the filter index
+				filter = client.KeyPattern(r.Key + "/#")
+			}
+			opts = append(opts, client.WithKeys(filter))
 		}
 		if c.Has("nearest") {
 			opts = append(opts, client.FromNearestReplica())

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -209,3 +210,6 @@ func (r replica) OffsetForTime(ms int64) (protocol.Offset, error) {
 func errOutOfRange(o, start, next protocol.Offset) error {
 	return protocol.Errorf(protocol.CodeOffsetOutOfRange, "offset %d is outside the log, which holds %d to %d", o, start, next)
 }
+
+// FilterIndex returns nil, because the logs of tests are short.
+func (replica) FilterIndex() *keyscan.Index { return nil }

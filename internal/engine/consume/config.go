@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -52,6 +53,8 @@ type Partition interface {
 	// ViewKeys calls read with a consistent view of a compacted partition's keys, which is valid only during the call.
 	// Bounds may be slightly ahead of the view. The function read must not call the Partition.
 	ViewKeys(read func(*keyindex.View) error) error
+	// FilterIndex returns the index by which filtered readers skip records, or nil if the replica has none.
+	FilterIndex() *keyscan.Index
 }
 
 // Config tunes a Manager. Zero fields take the default.

@@ -78,7 +78,7 @@ func convertToNative(buf []byte, first, limit int) (_ []byte, next protocol.Offs
 	stored := readBuffers.Get().(*[]byte)
 	defer readBuffers.Put(stored)
 	rest := append((*stored)[:0], buf[first:]...)
-	if cap(rest) <= runBytes {
+	if cap(rest) <= maxPooledBytes {
 		*stored = rest
 	}
 	for buf = buf[:first]; len(rest) > 0 && len(buf)-first < limit; {

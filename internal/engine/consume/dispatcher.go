@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
@@ -102,7 +103,7 @@ func (d *dispatcher) position() (protocol.Offset, bool) {
 
 // dispatch passes on one run of records.
 func (d *dispatcher) dispatch(from protocol.Offset) {
-	run, _, err := d.cache.get(from)
+	run, _, err := d.cache.get(from, d.m.cfg.ChunkBytes)
 	if err != nil {
 		d.fail(from, err)
 		return
@@ -112,15 +113,15 @@ func (d *dispatcher) dispatch(from protocol.Offset) {
 	if d.pos != from { // all queues left during the read, and another one came
 		return
 	}
-	var r *record
+	var r *keyscan.Record
 	enqueue := func(q *streamQueue) { q.add(r) }
-	records := run.from(from)
+	records := run.From(from)
 	for i := range records {
 		r = &records[i]
-		d.pos = r.offset
+		d.pos = r.Offset
 		d.matcher.Match(&r.Record, enqueue)
 	}
-	d.pos = run.next
+	d.pos = run.Next
 }
 
 // unlockAndWake wakes the streams only after unlocking, because the first thing they do is to take the lock.

@@ -36,7 +36,7 @@ func TestFilteredStreamsShareOneDecodingAndWakeOnlyForMatches(t *testing.T) {
 			require.Equal(t, i == 7, s.step(), "stream %d", i)
 		}
 		require.Equal(t, []keyed{{10, "7/a", "x"}, {12, "7/b", "z"}}, streams[7].got)
-		require.Equal(t, 2, b.metric("filter_decoded_batches_total"))
+		require.Equal(t, 1, b.metric("filter_decoded_batches_total"), "the filter index rules out the old batch")
 		require.Equal(t, 50, b.metric("filter_streams"))
 	})
 }

@@ -16,9 +16,10 @@
 // selects. Each Fill takes one bounded step in one of three ways:
 //
 //   - Below the tail of a compacted partition, and with Latest until CaughtUp, it reads a view of the key index.
-//     Narrow filters look up their keys, and wide ones scan by offset. With Latest, the stream keeps its first view
-//     until CaughtUp, within the bounds of package keysnapshot.
-//   - Behind the end of the log, it matches records from a cache of decoded batches that all streams share.
+//     Narrow filters look up their keys, patterns with "+" use the filter index, and wide filters scan by offset. With
+//     Latest, the stream keeps its first view until CaughtUp, within the bounds of package keysnapshot.
+//   - Behind the end of the log, it matches records from a cache of decoded batches that all streams share. It
+//     skips what the filter index rules out (package keyscan).
 //   - At the end, it takes what the partition's dispatcher has queued. The dispatcher decodes each batch once, matches it
 //     against all filters at once, and wakes only the streams that match. A stream that is slow or out of credit loses
 //     its queue, catches up as above, and is attached again.
@@ -63,5 +64,5 @@
 // with maxControlMessages that Fill has not taken ends with CodeOverloaded. One Fill delivers at most ChunkBytes, but
 // always a whole batch. A group has one acknowledgement in flight, and a second during a handover. A Manager caches
 // assignCacheSize assignments, and CacheBytes of decoded batches. Dispatchers queue at most ChunkBytes for a stream and
-// QueueBytes in total. One Fill examines at most maxScanBytes of records and maxPlanKeys keys.
+// QueueBytes in total. One Fill examines at most maxPlanKeys keys, and takes one step of a keyscan.Scanner.
 package consume

@@ -1,44 +1,21 @@
 package consume
 
 import (
-	"bytes"
 	"slices"
 	"sort"
 	"sync"
 
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-const (
-	// These estimate the memory of a decoded record, one of its headers, and a batch or run, without their contents.
-	recordOverhead = 128
-	headerOverhead = 48
-	batchOverhead  = 128
-	// A run ends with the batch that takes it past runBytes. It ends within a batch only if the records' overhead exceeds
-	// maxRunOverhead, because a batch of tiny records takes dozens of times its size when it is decoded.
-	runBytes       = 1 << 20
-	maxRunOverhead = 8 << 20
-)
+// maxPooledBytes is the largest read buffer that is kept.
+const maxPooledBytes = 1 << 20
 
-// record is a decoded record of the log.
-type record struct {
-	batch.Record
-	header *batch.Header
-	offset protocol.Offset
-}
-
-// run holds the records of a range of offsets, apart from those of malformed batches. It is immutable.
+// run is a cached part of a partition's log. It is immutable.
 type run struct {
-	cache       *runCache
-	first, next protocol.Offset
-	records     []record
-	size        int // estimated memory
-}
-
-// from returns the records from an offset on.
-func (r *run) from(o protocol.Offset) []record {
-	return r.records[sort.Search(len(r.records), func(i int) bool { return r.records[i].offset >= o }):]
+	keyscan.Run
+	cache *runCache
 }
 
 // cachedRuns lists the runs of all partitions, oldest first. Apart from the newest one, they take at most
@@ -70,15 +47,23 @@ type runLoad struct {
 
 // after returns the index of the first run that begins above o.
 func (c *runCache) after(o protocol.Offset) int {
-	return sort.Search(len(c.runs), func(i int) bool { return c.runs[i].first > o })
+	return sort.Search(len(c.runs), func(i int) bool { return c.runs[i].First > o })
+}
+
+// has reports whether an offset is cached.
+func (c *runCache) has(o protocol.Offset) bool {
+	c.m.cached.mu.Lock()
+	defer c.m.cached.mu.Unlock()
+	i := c.after(o)
+	return i > 0 && o < c.runs[i-1].Next
 }
 
 // get returns a run that contains an offset below the end of the log, and whether this call had to read it.
-func (c *runCache) get(o protocol.Offset) (_ *run, loaded bool, _ error) {
+func (c *runCache) get(o protocol.Offset, maxBytes int) (_ *run, loaded bool, _ error) {
 	mu := &c.m.cached.mu
 	mu.Lock()
 	i, until := c.after(o), noEnd
-	if i > 0 && o < c.runs[i-1].next {
+	if i > 0 && o < c.runs[i-1].Next {
 		defer mu.Unlock()
 		return c.runs[i-1], false, nil
 	}
@@ -88,13 +73,13 @@ func (c *runCache) get(o protocol.Offset) (_ *run, loaded bool, _ error) {
 		return l.run, false, l.err
 	}
 	if i < len(c.runs) {
-		until = c.runs[i].first
+		until = c.runs[i].First
 	}
 	l := &runLoad{done: make(chan struct{})}
 	c.loading[o] = l
 	mu.Unlock()
 
-	l.run, l.err = c.load(o, until)
+	l.run, l.err = c.load(o, until, maxBytes)
 	close(l.done)
 	mu.Lock()
 	defer mu.Unlock()
@@ -107,11 +92,11 @@ func (c *runCache) get(o protocol.Offset) (_ *run, loaded bool, _ error) {
 // insert adds a run, and evicts the oldest ones of any partition.
 func (c *runCache) insert(r *run) {
 	all := &c.m.cached
-	c.runs = slices.Insert(c.runs, c.after(r.first), r)
-	all.runs, all.bytes = append(all.runs, r), all.bytes+r.size
+	c.runs = slices.Insert(c.runs, c.after(r.First), r)
+	all.runs, all.bytes = append(all.runs, r), all.bytes+r.Size
 	for all.bytes > c.m.cfg.CacheBytes && len(all.runs) > 1 {
 		old := all.runs[0]
-		all.runs, all.bytes = removeRun(all.runs, 0), all.bytes-old.size
+		all.runs, all.bytes = removeRun(all.runs, 0), all.bytes-old.Size
 		owner := old.cache
 		if i := slices.Index(owner.runs, old); i >= 0 {
 			owner.runs = removeRun(owner.runs, i)
@@ -137,7 +122,7 @@ func (c *runCache) clear() {
 		return
 	}
 	for _, r := range c.runs {
-		all.bytes -= r.size
+		all.bytes -= r.Size
 	}
 	c.runs, all.runs = nil, slices.DeleteFunc(all.runs, func(r *run) bool { return r.cache == c })
 }
@@ -146,76 +131,33 @@ func (c *runCache) clear() {
 var readBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // load decodes the batches from the one that contains o, but none that begins at until or later.
-func (c *runCache) load(o, until protocol.Offset) (*run, error) {
+func (c *runCache) load(o, until protocol.Offset, maxBytes int) (*run, error) {
 	buf := readBuffers.Get().(*[]byte)
 	defer readBuffers.Put(buf)
-	raw, err := c.p.Read(o, c.m.cfg.ChunkBytes, (*buf)[:0])
+	raw, err := c.p.Read(o, maxBytes, (*buf)[:0])
 	if err != nil {
 		return nil, err
 	}
-	if cap(raw) <= runBytes {
+	if cap(raw) <= maxPooledBytes {
 		*buf = raw
 	}
 	_, size, _, err := checkBatches(raw, o, until)
 	if err != nil {
 		return nil, err
 	}
-	r := &run{cache: c, first: o, next: o, size: batchOverhead}
-	for raw = raw[:size]; len(raw) > 0 && r.size < runBytes; {
-		var b []byte
-		if b, raw, err = batch.Split(raw); err != nil {
-			return nil, err
-		}
-		// The broker verified the checksum when the batch arrived, so a mismatch is damage, which must not be skipped.
-		h, err := batch.Check(b, protocol.MaxBatchBytesLimit)
-		switch {
-		case err != nil:
-			return nil, protocol.Errorf(protocol.CodeCorruptLog, "batch at offset %d of the log: %v", r.next, err)
-		case h.Sparse && c.p.Compacted() && r.next < c.p.TailStart(): // it comes from the key index, whose contents change
-			return nil, protocol.Errorf(protocol.CodeUnavailable, "offset %d has been compacted", r.next)
-		}
-		c.m.metrics.decoded.Inc()
-		if err := r.decode(b, &h); err != nil {
-			c.m.metrics.undecodable.Inc()
-			c.warned.Do(func() {
-				c.m.cfg.Log.Warn("a producer wrote a batch that cannot be decoded, so streams with key filters skip it",
-					"partition", c.tp, "offset", h.BaseOffset, "producer", h.Producer, "err", err)
-			})
-		}
+	if c.p.Compacted() && o < c.p.TailStart() { // the batches may come from the key index, whose contents change
+		return nil, protocol.Errorf(protocol.CodeUnavailable, "offset %d has been compacted", o)
+	}
+	r := &run{cache: c}
+	if err := r.Decode(raw[:size], o); err != nil {
+		return nil, err
+	}
+	c.m.metrics.decoded.Add(float64(r.Batches))
+	for _, err := range r.Malformed {
+		c.m.metrics.undecodable.Inc()
+		c.warned.Do(func() {
+			c.m.cfg.Log.Warn("a producer wrote a batch that cannot be decoded, so streams with key filters skip it", "partition", c.tp, "err", err)
+		})
 	}
 	return r, nil
-}
-
-// decode extends the run by a batch. If the batch is malformed, the run covers its offsets but has none of its records.
-func (r *run) decode(b []byte, h *batch.Header) error {
-	from, kept := r.next, len(r.records)
-	if h.Compression == batch.None {
-		b = bytes.Clone(b)
-	}
-	r.next = h.Next()
-	r.size += batchOverhead + int(min(h.Unpacked(b), protocol.MaxBatchBytesLimit))
-	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
-	if err != nil {
-		return err
-	}
-	r.first = min(r.first, h.BaseOffset) // other streams may need the records before the requested one
-	overhead := 0
-	for rec, ok := it.Next(); ok; rec, ok = it.Next() { // always to the end, so that all runs agree on what is malformed
-		switch o := it.Offset(); {
-		case overhead <= maxRunOverhead:
-		case o <= from: // the requested record is in a later part of the batch
-			r.records, r.first, overhead = nil, o, 0
-		default:
-			r.next = min(r.next, o)
-			continue
-		}
-		r.records = append(r.records, record{rec, h, it.Offset()})
-		overhead += recordOverhead + headerOverhead*len(rec.Headers)
-	}
-	if it.Err() != nil {
-		r.records, r.next = slices.Clone(r.records[:kept]), h.Next()
-		return it.Err()
-	}
-	r.size += overhead
-	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/internal/engine/keysnapshot"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -11,9 +12,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// maxScanBytes bounds the records that one Fill examines, matching or not, so that the stream can send control messages
-// and be throttled in between.
-const maxScanBytes = 1 << 20
+// nearEnd is the distance from the end of the log within which matching cached records is cheaper than the filter index.
+const nearEnd = 1024
 
 // selection delivers for a stream that has key filters or reads a compacted partition. It belongs to the goroutine that
 // calls Wait and Fill.
@@ -23,9 +23,10 @@ type selection struct {
 	c         *Consumer
 	compacted bool // when the stream opened
 	stopAtEnd bool
-	matcher   keyfilter.Matcher[struct{}]
+	scanner   *keyscan.Scanner
+	dense     bool         // the last step through the log matched too many records for the filter index to help
 	queue     *streamQueue // nil without filters
-	out       output
+	out       keyscan.Output
 	viewed    protocol.Offset // the end of the last view of the index
 	readBytes int             // see Consumer.TakeScanned
 
@@ -81,9 +82,8 @@ func (m *Manager) openSelection(c *Consumer, o *wire.ConsumeOpen) error {
 			return err
 		}
 		s.queue = &streamQueue{d: d, c: c, filters: s.Filters}
-		s.matcher.Add(struct{}{}, s.Filters...)
 	}
-	c.keys = s
+	s.scanner, c.keys = keyscan.NewScanner(c.p, s.Filters), s
 	return nil
 }
 
@@ -130,7 +130,7 @@ func (s *selection) ready(activation protocol.Activation) bool {
 	return s.snapshot || activation != s.activation || s.queue != nil && (!s.dispatched || s.queue.due.Load())
 }
 
-func (s *selection) matches(r *batch.Record) bool { return len(s.Filters) == 0 || s.matcher.Matches(r) }
+func (s *selection) matches(r *batch.Record) bool { return len(s.Filters) == 0 || s.scanner.Matches(r) }
 
 // deliver takes one step: it passes on what the dispatcher has queued, or reads the index or the log by itself.
 func (s *selection) deliver(sink Sink, d delivery) error {
@@ -178,55 +178,43 @@ func (s *selection) deliverLog(sink Sink, d delivery) error {
 	_, next := s.c.p.Bounds()
 	s.begin(sink, d)
 	var err error
-	for until := min(next, d.until); s.scanned < until && s.out.hasRoom() && err == nil; {
-		err = s.scanRun(until)
+	if from, until := s.scanned, min(next, d.until); from < until {
+		skip := !s.dense && (next-from > nearEnd || !s.queue.d.cache.has(from))
+		s.scanned, err = s.scanner.Scan(s.load, from, until, skip, &s.out)
+		s.dense = keyscan.Dense(s.out.Records, s.scanned-from)
 	}
 	if err != nil {
 		err = s.c.readFailed(s.scanned, err)
 	}
 	size, _ := s.finish(sink, d)
-	if err == nil && s.out.err == nil && d.until == noEnd && int64(size) < d.credit {
+	if err == nil && s.out.Err == nil && d.until == noEnd && int64(size) < d.credit {
 		s.dispatched, err = s.queue.attach(s.scanned, next)
 	}
-	return streamError(err, s.out.err)
+	return streamError(err, s.out.Err)
 }
 
-// scanRun examines the records of one cached run below until.
-func (s *selection) scanRun(until protocol.Offset) error {
-	run, loaded, err := s.queue.d.cache.get(s.scanned)
+// load is a keyscan.Loader on the cache that all streams share.
+func (s *selection) load(o protocol.Offset, maxBytes int) (*keyscan.Run, error) {
+	run, loaded, err := s.queue.d.cache.get(o, min(maxBytes, s.c.m.cfg.ChunkBytes))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if loaded {
-		s.readBytes += run.size
+		s.readBytes += run.Size
 	}
-	records := run.from(s.scanned)
-	s.out.scanned += recordOverhead // a run may have no records
-	for i := range records {
-		r := &records[i]
-		if r.offset >= until {
-			break
-		}
-		if !s.out.hasRoom() || s.matches(&r.Record) && !s.out.add(r.header, r.offset, &r.Record) {
-			s.scanned = r.offset
-			return nil
-		}
-		s.out.scanned += recordOverhead + len(r.Key)
-	}
-	s.scanned = min(run.next, until)
-	return nil
+	return &run.Run, nil
 }
 
 // begin starts a delivery in the sink's buffer.
 func (s *selection) begin(sink Sink, d delivery) {
-	s.out.reset(sink.BatchBuffer(), d.from, int(min(d.credit, int64(s.c.m.cfg.ChunkBytes))))
+	s.out.Reset(sink.BatchBuffer(), d.from, int(min(d.credit, int64(s.c.m.cfg.ChunkBytes))))
 }
 
 // finish delivers the offsets that have been examined, and reports whether the activation still holds.
 func (s *selection) finish(sink Sink, d delivery) (size int, active bool) {
-	buf := s.out.w.Finish(s.scanned)
-	size = len(buf) - s.out.first
-	return size, s.send(sink, d, buf, size, s.out.records)
+	buf := s.out.Finish(s.scanned)
+	size = len(buf) - s.out.First
+	return size, s.send(sink, d, buf, size, s.out.Records)
 }
 
 // send delivers the last size bytes of buf, which end at s.scanned, and reports whether the activation still holds.
@@ -243,39 +231,6 @@ func (s *selection) send(sink Sink, d delivery, buf []byte, size, records int) b
 	}
 	return true
 }
-
-// output collects the records of one delivery.
-type output struct {
-	w       batch.SparseWriter
-	first   int // where the batches begin in the buffer
-	limit   int // on their size, which only the first record may exceed
-	records int
-	scanned int // bytes examined; see maxScanBytes
-	full    bool
-	err     error
-}
-
-func (o *output) reset(dst []byte, from protocol.Offset, limit int) {
-	*o = output{w: o.w, first: len(dst), limit: limit}
-	o.w.Reset(dst, from)
-}
-
-func (o *output) hasRoom() bool { return !o.full && o.scanned < maxScanBytes }
-
-// add reports false if the record does not fit, or cannot be encoded.
-func (o *output) add(source *batch.Header, offset protocol.Offset, r *batch.Record) bool {
-	if o.full = o.records > 0 && o.w.Len()-o.first+sparseSize(r) > o.limit; o.full {
-		return false
-	}
-	o.err = o.w.Add(source, offset, r)
-	if o.full = o.err != nil; !o.full {
-		o.records++
-	}
-	return !o.full
-}
-
-// sparseSize is the most that a record adds to a range of sparse batches: a header, the record and its offset delta.
-func sparseSize(r *batch.Record) int { return batch.HeaderSize + batch.EncodedSize(r) + 5 }
 
 // streamError returns the first error that is not nil as a *protocol.Error.
 func streamError(errs ...error) error {
@@ -294,8 +249,8 @@ func (c *Consumer) TakeScanned() int {
 	if c.keys == nil {
 		return 0
 	}
-	n := c.keys.readBytes
-	c.keys.readBytes = 0
+	n := c.keys.readBytes + c.keys.scanner.ReadBytes
+	c.keys.readBytes, c.keys.scanner.ReadBytes = 0, 0
 	c.m.metrics.scanned.Add(float64(n))
 	return n
 }

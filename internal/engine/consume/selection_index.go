@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
@@ -18,8 +19,6 @@ const (
 	maxPlanKeys = 128 << 10
 	// maxPlanOffsets bounds the offsets that a stream keeps between two calls of Fill.
 	maxPlanOffsets = 8 << 10
-	// seekCost is the number of rows that a scan reads in the time of one seek.
-	seekCost = 4
 	// maxSnapshotAge leaves time for a throttled export of a large partition.
 	maxSnapshotAge = 24 * time.Hour
 )
@@ -32,6 +31,9 @@ type keyPlan struct {
 	offsets []protocol.Offset // ascending
 	next    protocol.Offset
 	tooWide bool // the filters cover too many keys for a plan
+
+	probed  bool // indexed has been decided
+	indexed bool // plans come from the filter index
 }
 
 // deliverIndex delivers from one view of the key index: during a snapshot up to the view's end, and otherwise up to
@@ -41,12 +43,18 @@ type keyPlan struct {
 // A snapshot keeps its view between the steps, because writers could move the end of the current one away for ever. If
 // it loses that view, it continues correctly with the current one.
 func (s *selection) deliverIndex(sink Sink, d delivery, start, tail protocol.Offset) error {
+	if !s.planByFilterIndex(max(s.scanned, start), min(tail, d.until)) {
+		return nil
+	}
 	var caughtUp bool
 	s.begin(sink, d)
 	read := func(v *keyindex.View) error {
 		until := v.Next
 		if !s.snapshot {
 			until = min(until, tail, d.until)
+		}
+		if !s.snapshot && s.plan.indexed && s.scanned < s.plan.next { // the next plan must precede its view
+			until = min(until, s.plan.next)
 		}
 		switch needed := max(s.scanned, s.Since); {
 		case s.NeedsTombstones && needed < v.Purged:
@@ -71,9 +79,9 @@ func (s *selection) deliverIndex(sink Sink, d delivery, start, tail protocol.Off
 			return err
 		})
 	}
-	s.readBytes += s.out.scanned
-	if _, active := s.finish(sink, d); !active || err != nil || s.out.err != nil || !caughtUp {
-		return streamError(err, s.out.err)
+	s.readBytes += s.out.Scanned
+	if _, active := s.finish(sink, d); !active || err != nil || s.out.Err != nil || !caughtUp {
+		return streamError(err, s.out.Err)
 	}
 	s.snapshot = false
 	s.held.Swap(nil).Release()
@@ -86,7 +94,7 @@ func (s *selection) deliverIndex(sink Sink, d delivery, start, tail protocol.Off
 
 // readIndex adds records below until to the output while it has room.
 func (s *selection) readIndex(v *keyindex.View, until protocol.Offset) error {
-	for s.scanned < until && s.out.hasRoom() {
+	for s.scanned < until && s.out.HasRoom() {
 		var err error
 		if s.scanned >= s.plan.next {
 			err = s.makePlan(v, until)
@@ -98,9 +106,12 @@ func (s *selection) readIndex(v *keyindex.View, until protocol.Offset) error {
 		case len(p.offsets) == 0:
 			s.scanned = p.next
 		default:
-			s.out.scanned += seekCost * recordOverhead
+			s.out.Scanned += keyscan.SeekCost * keyscan.RecordOverhead
+			before := s.out.Scanned
 			if err = s.scanIndex(v, p.offsets[0], p.offsets[0]+1); s.scanned > p.offsets[0] {
-				p.offsets = p.offsets[1:]
+				if p.offsets = p.offsets[1:]; p.indexed && s.out.Scanned == before {
+					s.scanner.Superseded()
+				}
 			}
 		}
 		if err != nil {
@@ -118,11 +129,11 @@ func (s *selection) scanIndex(v *keyindex.View, from, until protocol.Offset) err
 		if wanted && s.snapshot {
 			wanted, failed = s.inSnapshot(v, r)
 		}
-		if failed != nil || !s.out.hasRoom() || wanted && !s.out.add(&batch.Header{Epoch: r.Epoch, AppendTime: r.AppendTime}, r.Offset, &r.Record) {
+		if failed != nil || !s.out.HasRoom() || wanted && !s.out.Add(&batch.Header{Epoch: r.Epoch, AppendTime: r.AppendTime}, r.Offset, &r.Record) {
 			until = r.Offset
 			return false
 		}
-		s.out.scanned += recordOverhead + len(r.Key) + len(r.Value)
+		s.out.Scanned += keyscan.RecordOverhead + len(r.Key) + len(r.Value)
 		s.scanned = r.Offset + 1
 		return true
 	})
@@ -152,7 +163,7 @@ func (s *selection) makePlan(v *keyindex.View, until protocol.Offset) error {
 	if !s.snapshot && v.Mode != keyindex.Bucket { // the keys do not lead to the superseded records that are kept
 		return nil
 	}
-	if s.plan.tooWide || len(s.Filters) == 0 || budget < seekCost*len(s.Filters) {
+	if s.plan.tooWide || len(s.Filters) == 0 || budget < keyscan.SeekCost*len(s.Filters) {
 		return nil
 	}
 	ranges := keyRanges(s.Filters)
@@ -164,12 +175,12 @@ func (s *selection) makePlan(v *keyindex.View, until protocol.Offset) error {
 		if e.Offset >= s.scanned && e.Offset < until && s.wants(e.Offset, e.Deleted, &batch.Record{Key: key}) {
 			offsets = append(offsets, e.Offset)
 		}
-		s.readBytes += recordOverhead + len(key)
+		s.readBytes += keyscan.RecordOverhead + len(key)
 		budget--
 		return budget >= 0
 	}
 	for _, r := range ranges {
-		if err := visitRange(v, r, visit); err != nil {
+		if err := keyscan.VisitRange(v, r, nil, visit); err != nil {
 			return err
 		}
 		if s.plan.tooWide = budget < 0; s.plan.tooWide {
@@ -184,16 +195,47 @@ func (s *selection) makePlan(v *keyindex.View, until protocol.Offset) error {
 	return nil
 }
 
-// visitRange visits the entries that an exact or prefix filter matches.
-func visitRange(v *keyindex.View, r wire.KeyFilter, visit func([]byte, keyindex.Entry) bool) error {
-	if r.Kind == wire.FilterPrefix {
-		return v.Entries(r.Text, nil, visit)
+// planByFilterIndex makes the plan if the order of the keys does not lead to the records. It reports false if the snapshot
+// should wait for another step. A view that is held may have records that the filter index has never seen, so it gets none.
+func (s *selection) planByFilterIndex(from, until protocol.Offset) bool {
+	if len(s.Filters) == 0 || s.held.Load() != nil || from < s.plan.next {
+		return true
 	}
-	e, err := v.Entry(r.Text)
-	if err == nil && e != nil {
-		visit(append([]byte{}, r.Text...), *e) // an empty key must not be nil
+	if !s.plan.probed {
+		s.plan.probed = s.c.p.ViewKeys(s.probeKeys) == nil // the delivery meets the error again
 	}
-	return err
+	if !s.plan.indexed {
+		return true
+	}
+	if s.snapshot {
+		until = noEnd
+	}
+	plan := s.scanner.PlanKeys(from, until, maxPlanOffsets)
+	if s.snapshot && plan.Building {
+		return false
+	}
+	s.plan.offsets, s.plan.next = plan.Offsets, plan.Next
+	s.plan.indexed = !keyscan.Dense(len(plan.Offsets), plan.Next-from)
+	return true
+}
+
+// probeKeys decides whether the stream needs the filter index. Only a pattern with "+" can cover keys that it does not match.
+func (s *selection) probeKeys(v *keyindex.View) error {
+	s.plan.indexed = !s.snapshot && v.Mode != keyindex.Bucket
+	budget := keyscan.FewKeys + keyscan.SeekCost*len(s.Filters)
+	for _, f := range s.Filters {
+		if s.plan.indexed || f.Kind != wire.FilterPattern || !bytes.ContainsRune(f.Text, '+') {
+			continue
+		}
+		err := v.Entries(keyfilter.LiteralPrefix(f), nil, func([]byte, keyindex.Entry) bool {
+			budget--
+			return budget >= 0
+		})
+		if s.plan.indexed = budget < 0; err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // keyRanges returns sorted exact and prefix filters that do not overlap, and that cover the given ones.

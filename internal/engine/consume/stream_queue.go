@@ -3,6 +3,7 @@ package consume
 import (
 	"sync/atomic"
 
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -73,21 +74,21 @@ func (q *streamQueue) restart(buf []byte, from protocol.Offset) {
 }
 
 // add queues a record that matches, unless another filter has matched it already; d.mu is held.
-func (q *streamQueue) add(r *record) {
-	if !q.attached || r.offset < q.next {
+func (q *streamQueue) add(r *keyscan.Record) {
+	if !q.attached || r.Offset < q.next {
 		return
 	}
-	m, before, size := q.d.m, q.w.Len(), sparseSize(&r.Record)
-	if before+size > m.cfg.ChunkBytes || m.queued.Load()+int64(size) > int64(m.cfg.QueueBytes) || q.w.Add(r.header, r.offset, &r.Record) != nil {
+	m, before, size := q.d.m, q.w.Len(), keyscan.SparseSize(&r.Record)
+	if before+size > m.cfg.ChunkBytes || m.queued.Load()+int64(size) > int64(m.cfg.QueueBytes) || q.w.Add(r.Batch, r.Offset, &r.Record) != nil {
 		q.evict()
 		return
 	}
 	m.queued.Add(int64(q.w.Len() - before))
 	if q.records == 0 {
-		q.resume = r.offset
+		q.resume = r.Offset
 	}
 	q.records++
-	q.next = r.offset + 1
+	q.next = r.Offset + 1
 	q.signal()
 }
 

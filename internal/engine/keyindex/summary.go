@@ -248,3 +248,6 @@ func (s *Summary) count(e *Entry, sign int) {
 	s.Keys += by
 	s.Bytes += by * e.size
 }
+
+// RecordCount returns how many records the index holds, including tombstones and superseded ones.
+func (s *Summary) RecordCount() uint64 { return s.Keys + s.Tombstones + s.superseded }

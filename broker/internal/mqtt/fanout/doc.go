@@ -12,7 +12,8 @@
 //
 // A partition has one scan at a time. The scan begins at the cursor that has waited longest, and takes along every
 // waiting cursor that it passes. Thousands of readers that resume after the death of a broker thus share a few passes,
-// and one that is days behind delays the others for one turn at most.
+// and one that is days behind delays the others for one turn at most. Unless many records match, a read carries the
+// filters of its cursors, and the replica skips the other records with its filter index (package keyscan).
 //
 // Invariants:
 //

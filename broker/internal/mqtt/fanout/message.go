@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -96,32 +97,13 @@ func (h *Hub) Latest(ctx context.Context, tp protocol.TopicPartition, pattern st
 	return found, page.Resume, nil
 }
 
-// decode visits the records of batches from an offset on. Brokers store what a producer has compressed without reading
-// it, so it skips the rest of a batch that is malformed.
+// decode visits the records of batches from an offset on.
 func (h *Hub) decode(tp protocol.TopicPartition, batches []byte, from protocol.Offset, visit func(protocol.Offset, int64, *batch.Record)) {
-	var r batch.Record
-	for len(batches) > 0 {
-		first, rest, err := batch.Split(batches)
-		batches = rest
-		var it *batch.Iterator
-		if err == nil {
-			it, err = batch.Records(first, batch.ReadOptions{})
-		} else {
-			batches = nil
-		}
-		if err == nil {
-			appendTime := it.Header().AppendTime
-			var ok bool
-			for r, ok = it.Next(); ok; r, ok = it.Next() {
-				if it.Offset() >= from {
-					visit(it.Offset(), appendTime, &r)
-				}
-			}
-			err = it.Err()
-		}
-		if err != nil {
-			h.cfg.Log.Warn("sessions skip a batch that cannot be decoded", "partition", tp, "err", err)
-		}
+	skipped := func(err error) {
+		h.cfg.Log.Warn("sessions skip a batch that cannot be decoded", "partition", tp, "err", err)
+	}
+	if err := keyscan.Each(batches, from, func(r *keyscan.Record) { visit(r.Offset, r.Batch.AppendTime, &r.Record) }, skipped); err != nil {
+		skipped(err)
 	}
 }
 
@@ -132,7 +114,7 @@ func endOf(batches []byte, from protocol.Offset) (protocol.Offset, error) {
 		if err != nil {
 			return 0, err
 		}
-		header, err := batch.ParseHeader(first)
+		header, err := batch.Check(first, protocol.MaxBatchBytesLimit) // damage must be read again, and not skipped
 		if err != nil {
 			return 0, err
 		}

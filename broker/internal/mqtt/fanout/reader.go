@@ -44,6 +44,10 @@ const (
 type cursor struct {
 	next  protocol.Offset
 	state cursorState
+
+	dense    bool   // so many records match that a scan does not use the filter index
+	accepted uint32 // messages from the scan's current read
+	read     uint64 // the last of partition.reads that had all the reader's filters
 }
 
 // Reader is the position of one sink in all partitions of a topic. It is safe for concurrent use.
@@ -98,8 +102,8 @@ func (r *Reader) add(f *Filter) {
 	f.reader, r.filters = r, append(r.filters, f)
 	r.topic.matcher.Add(f, f.keyFilter())
 	for i, c := range r.cursors {
-		if c.state == scanning {
-			r.topic.partitions[i].scanMatcher.Add(f, f.keyFilter())
+		if r.cursors[i].read = 0; c.state == scanning { // the current read may omit the records of this filter
+			r.topic.partitions[i].schedule(r)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package fanout
 import (
 	"slices"
 
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
@@ -62,32 +63,35 @@ func (p *partition) scan(from protocol.Offset) {
 	t := p.topic
 	var members []*Reader
 	for chunk := 1; ; chunk++ {
-		page := p.read(from, chunkBytes)
+		filters := p.scanFilters(members, from)
+		page := p.read(from, chunkBytes, filters...)
 		if page == nil {
 			return
 		}
-		t.hub.scanned.Add(float64(len(page.Batches)))
-		members = p.admit(members, from, page.End)
+		t.hub.scanned.Add(float64(max(uint64(len(page.Batches)), page.ScannedBytes)))
+		members = p.admit(members, from, page.End, len(filters) > 0)
 		t.hub.decode(p.id, page.Batches, from, func(offset protocol.Offset, appendTime int64, r *batch.Record) {
 			t.mu.Lock()
 			defer t.mu.Unlock()
 			p.deliver(&p.scanMatcher, scanning, offset, appendTime, r)
 		})
-		from = page.End
-		if members = p.advance(members, from, chunk == turnChunks); len(members) == 0 {
+		if members = p.advance(members, from, page.End, chunk == turnChunks); len(members) == 0 {
 			return
 		}
+		from = page.End
 	}
 }
 
-// admit adds the waiting cursors in a range of offsets to the members of the scan.
-func (p *partition) admit(members []*Reader, from, end protocol.Offset) []*Reader {
+// admit adds the waiting cursors in a range of offsets to the members of the scan. After a filtered read, it adds only
+// those whose filters were part of it.
+func (p *partition) admit(members []*Reader, from, end protocol.Offset, filtered bool) []*Reader {
 	p.topic.mu.Lock()
 	defer p.topic.mu.Unlock()
+	members = slices.DeleteFunc(members, func(r *Reader) bool { return r.cursors[p.id.Partition].state != scanning })
 	p.queue = slices.DeleteFunc(p.queue, func(r *Reader) bool {
 		c := &r.cursors[p.id.Partition]
-		if c.state == waiting && c.next >= from && c.next < end {
-			c.state, members = scanning, append(members, r)
+		if c.state == waiting && c.next >= from && c.next < end && (!filtered || c.read == p.reads) {
+			c.state, c.accepted, members = scanning, 0, append(members, r)
 			for _, f := range r.filters {
 				p.scanMatcher.Add(f, f.keyFilter())
 			}
@@ -97,13 +101,14 @@ func (p *partition) admit(members []*Reader, from, end protocol.Offset) []*Reade
 	return members
 }
 
-// advance moves the members to an offset, and returns those that remain in the scan.
-func (p *partition) advance(members []*Reader, to protocol.Offset, last bool) []*Reader {
+// advance moves the members past a read, and returns those that remain in the scan.
+func (p *partition) advance(members []*Reader, from, to protocol.Offset, last bool) []*Reader {
 	p.topic.mu.Lock()
 	defer p.topic.mu.Unlock()
 	return slices.DeleteFunc(members, func(r *Reader) bool {
 		c := &r.cursors[p.id.Partition]
 		if c.state == scanning {
+			c.dense, c.accepted = keyscan.Dense(int(c.accepted), to-from), 0
 			if c.next = to; last || to >= p.head {
 				p.schedule(r)
 			}

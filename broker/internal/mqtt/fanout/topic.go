@@ -49,6 +49,7 @@ type partition struct {
 
 	queue       []*Reader // with waiting cursors, the longest waiting first
 	scanRuns    bool
+	reads       uint64                     // counts the reads of the scans
 	scanMatcher keyfilter.Matcher[*Filter] // has the filters of the scanning cursors, and perhaps others
 }
 
@@ -116,11 +117,11 @@ func (p *partition) tail() {
 
 // read returns the batches at an offset, with the offset after them as End. If maxBytes is 0, it returns the bounds of
 // the partition. It returns nil once the topic has no readers.
-func (p *partition) read(from protocol.Offset, maxBytes uint32) *wire.PartitionRecords {
+func (p *partition) read(from protocol.Offset, maxBytes uint32, filters ...wire.KeyFilter) *wire.PartitionRecords {
 	t := p.topic
 	for logged := false; t.ctx.Err() == nil; logged = true {
 		page, err := t.hub.cfg.Read(t.ctx, &wire.ReadPartition{
-			Topic: t.id, Partition: p.id.Partition, From: from, MaxBytes: maxBytes, WaitMillis: pollMillis,
+			Topic: t.id, Partition: p.id.Partition, From: from, MaxBytes: maxBytes, WaitMillis: pollMillis, Filters: filters,
 		})
 		if err == nil && maxBytes > 0 {
 			if page.Start > from {
@@ -165,8 +166,9 @@ func (p *partition) deliver(m *keyfilter.Matcher[*Filter], state cursorState, of
 		}
 		if reader.sink.Offer(message, hits[:count]) {
 			reader.cursors[n].next = offset + 1
+			reader.cursors[n].accepted++
 		} else {
-			reader.cursors[n] = cursor{offset, full}
+			reader.cursors[n] = cursor{next: offset, state: full, dense: true} // until a scan finds otherwise
 		}
 		hits = hits[count:]
 	}

@@ -1,21 +1,19 @@
 package sessionservice
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/mqtt/fanout"
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-// maxScannedKeys bounds the keys that one request with a pattern examines.
-const maxScannedKeys = 10_000
 
 // readPartition reads from any partition for this broker's own use. Its own replica answers if it has the offset.
 func (s *Service) readPartition(ctx context.Context, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
@@ -24,6 +22,10 @@ func (s *Service) readPartition(ctx context.Context, r *wire.ReadPartition) (*wi
 		if page, err := readBatches(part, r); err == nil && len(page.Batches) > 0 {
 			return page, nil
 		}
+	}
+	if keyfilter.Size(r.Filters...) > fanout.MaxFilterBytes {
+		r = new(*r)
+		r.Filters = nil
 	}
 	resp, err := s.cfg.AskLeader(ctx, tp, &wire.Request{ReadPartition: r})
 	if err != nil {
@@ -72,8 +74,14 @@ func (s *Service) ServeReadPartition(ctx context.Context, r *wire.ReadPartition)
 func readBatches(part routing.Partition, r *wire.ReadPartition) (_ *wire.PartitionRecords, err error) {
 	page := &wire.PartitionRecords{}
 	page.Start, page.End = part.Bounds()
-	if from := max(r.From, page.Start); r.MaxBytes > 0 && from < page.End {
+	switch from := max(r.From, page.Start); {
+	case r.MaxBytes == 0 || from >= page.End:
+	case len(r.Filters) == 0 || keyfilter.Validate(r.Filters...) != nil:
 		page.Batches, err = part.Read(from, int(r.MaxBytes), nil)
+	default:
+		var scanned int
+		page.Batches, scanned, err = keyscan.Read(part, r.Filters, from, int(r.MaxBytes))
+		page.ScannedBytes = uint64(scanned)
 	}
 	if errors.Is(err, protocol.ErrOffsetOutOfRange) {
 		err = protocol.Errorf(protocol.CodeUnavailable, "retention has just removed the records")
@@ -87,34 +95,16 @@ func readLatest(part routing.Partition, r *wire.ReadPartition) (*wire.PartitionR
 	if err := keyfilter.Validate(filter); err != nil {
 		return nil, err
 	}
-	var matcher keyfilter.Matcher[struct{}]
-	matcher.Add(struct{}{}, filter)
 	page, out := &wire.PartitionRecords{}, batch.NewBuilder(batch.None)
-	err := part.ViewKeys(func(v *keyindex.View) (failed error) {
-		scanned := 0
-		for _, cover := range keyfilter.Cover(filter) {
-			err := v.Entries(cover.Text, r.FromKey, func(key []byte, e keyindex.Entry) bool {
-				if cover.Kind == wire.FilterExact && !bytes.Equal(key, cover.Text) {
-					return false
-				}
-				if scanned++; scanned > maxScannedKeys || out.Len() > 0 && out.Size() >= int(r.MaxBytes) {
-					page.Resume = bytes.Clone(key)
-					return false
-				}
-				if !e.Deleted && matcher.Matches(&batch.Record{Key: key}) {
-					var found *keyindex.Record
-					if found, failed = v.Record(e.Offset); failed == nil {
-						page.Offsets, failed = append(page.Offsets, e.Offset), out.Add(found.Record)
-					}
-				}
-				return failed == nil
-			})
-			if err != nil || failed != nil || page.Resume != nil {
-				return errors.Join(err, failed)
-			}
+	var err, failed error
+	page.Resume, err = keyscan.Latest(part, filter, r.FromKey, func(found *keyindex.Record) bool {
+		if out.Len() > 0 && out.Size()+batch.EncodedSize(&found.Record) > int(r.MaxBytes) {
+			return false
 		}
-		return nil
+		page.Offsets, failed = append(page.Offsets, found.Offset), out.Add(found.Record)
+		return failed == nil
 	})
+	err = errors.Join(err, failed)
 	if err == nil && out.Len() > 0 {
 		page.Batches, err = out.Build(nil, 0, 0, 0)
 	}

@@ -215,7 +215,8 @@ func (m *Machine) removeOtherGenerations(generation uint64, compacted bool) erro
 	for _, e := range entries {
 		dir := filepath.Join(m.cfg.Dir, e.Name())
 		ours := strings.HasPrefix(e.Name(), logPrefix) || strings.HasPrefix(e.Name(), keysPrefix) || strings.HasPrefix(e.Name(), queuesPrefix)
-		if !ours || dir == m.logDir(generation) || dir == m.queuesDir(generation) || compacted && dir == m.keysDir(generation) {
+		inUse := dir == m.filterFiles.Load().dir // never during Open, because a filter index does not survive a restart
+		if !ours || inUse || dir == m.logDir(generation) || dir == m.queuesDir(generation) || compacted && dir == m.keysDir(generation) {
 			continue
 		}
 		if err := m.cfg.FS.RemoveAll(dir); err != nil {

@@ -9,6 +9,7 @@
 //	log.00000001     one generation of segments; a received snapshot builds the next generation
 //	keys.00000001    the key index of that generation, if the partition is compacted (package keystore)
 //	queues.00000001  the indexes of its shared subscriptions, which can be rebuilt (package queueindex)
+//	queues.00000001.filters  its filter index, which Open deletes (package keyscan)
 //
 // Invariants:
 //

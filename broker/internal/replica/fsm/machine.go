@@ -49,6 +49,8 @@ type Config struct {
 	Seglog    seglog.Options
 	// Keys holds the resources that the key indexes of all machines share; nil: an index has its own.
 	Keys *keystore.Shared
+	// Disk says when the filter index must give up its space. Optional.
+	Disk keystore.Disk
 	// SnapshotBytesPerSecond throttles each snapshot stream; 0 means the default, negative no limit.
 	SnapshotBytesPerSecond int
 	// MoveLimiter returns what a stream waits for as well, a token for each byte; nil: nothing. The goroutine of the stream asks again for
@@ -128,7 +130,8 @@ type Machine struct {
 	// keys is nil unless the partition is compacted, and changes with log. After Close it is a closed store.
 	keys atomic.Pointer[keyStore]
 	// queueFiles changes with log too. It is closed before Open and after Close.
-	queueFiles atomic.Pointer[queueFiles]
+	queueFiles  atomic.Pointer[queueFiles]
+	filterFiles atomic.Pointer[filterFiles] // likewise
 
 	// serial serialises Open, Update, Sync, PrepareSnapshot, RecoverFromSnapshot and Close. Dragonboat does that too; this
 	// also lets a broker that drains call Sync. It guards the following, and is taken before mu.
@@ -179,6 +182,7 @@ func New(cfg Config) *Machine {
 	m.repair.init(m)
 	m.leader.Store(&leadership{})
 	m.queueFiles.Store(&queueFiles{closed: true})
+	m.filterFiles.Store(&filterFiles{})
 	return m
 }
 
@@ -239,6 +243,7 @@ func (m *Machine) install(st state.State, generation uint64, log *seglog.Log, ke
 	log.SetRemoved(st.Removed())
 	m.log.Store(log)
 	m.keys.Store(keys)
+	m.filterFiles.Swap(m.newFilterFiles(generation)).close()
 	m.publish()
 	m.appended.notify()
 }
@@ -305,6 +310,7 @@ func (m *Machine) sync() error {
 		m.synced = m.st.Applied
 		log.SetRemoved(m.st.Removed())
 	}
+	m.trimFilterIndex()
 	if err := dropSegments(log, &m.st); err != nil {
 		return m.fail("deleting old segments of", err)
 	}
@@ -333,6 +339,7 @@ func (m *Machine) Close() error {
 	m.closed = true
 	m.repair.close()
 	m.queueFiles.Load().close()
+	m.filterFiles.Load().close()
 	if log := m.log.Load(); log != nil {
 		m.last.Store(&extent{log.Start(), log.Next()})
 		m.log.Store(nil)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/keyqueue"
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -142,3 +143,13 @@ func (p *Partition) Barrier(context.Context) error {
 
 // Current implements consume.Partition.
 func (*Partition) Current() (<-chan struct{}, bool) { return nil, true }
+
+// FilterIndex implements consume.Partition.
+func (p *Partition) FilterIndex() *keyscan.Index {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.filterIndex == nil {
+		p.filterIndex = keyscan.NewIndex(nil, nil)
+	}
+	return p.filterIndex
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/keyqueue"
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -40,6 +41,8 @@ type Partition struct {
 	delay    func() time.Duration
 	pending  []proposal    // see Delay
 	activate chan struct{} // if not nil, a new activation waits for it
+
+	filterIndex *keyscan.Index
 }
 
 // proposal is an operation that is under way.
