@@ -25,6 +25,7 @@ type Filter struct {
 	Owner   any               // for the sink's use
 
 	reader *Reader // nil once the filter is removed; guarded by topic.mu
+	index  int     // in the filters of the reader
 }
 
 func (f *Filter) keyFilter() wire.KeyFilter {
@@ -99,7 +100,7 @@ func (r *Reader) Add(f *Filter) {
 }
 
 func (r *Reader) add(f *Filter) {
-	f.reader, r.filters = r, append(r.filters, f)
+	f.reader, f.index, r.filters = r, len(r.filters), append(r.filters, f)
 	r.topic.matcher.Add(f, f.keyFilter())
 	for i, c := range r.cursors {
 		if r.cursors[i].read = 0; c.state == scanning { // the current read may omit the records of this filter
@@ -112,7 +113,13 @@ func (r *Reader) add(f *Filter) {
 func (r *Reader) Remove(f *Filter) {
 	r.topic.mu.Lock()
 	defer r.topic.mu.Unlock()
-	f.reader, r.filters = nil, slices.DeleteFunc(r.filters, func(have *Filter) bool { return have == f })
+	if f.reader != r {
+		return
+	}
+	last := len(r.filters) - 1
+	r.filters[last].index = f.index
+	r.filters[f.index] = r.filters[last]
+	f.reader, r.filters = nil, slices.Delete(r.filters, last, last+1)
 	r.topic.matcher.Remove(f, f.keyFilter())
 }
 
