@@ -231,7 +231,7 @@ func (s *Session) restoreSubscriptions(ctx context.Context, state *wire.SessionS
 	}
 	for _, stored := range state.Subscriptions {
 		sub := &subscription{SessionSubscription: stored}
-		after := &barrier{topicEnds{}}
+		after := &barrier{ends: topicEnds{}, resumed: true}
 		var targets []*target
 		for _, st := range stored.Targets {
 			t := newTarget(sub, Target{Topic: st.Topic, Pattern: st.Pattern, Until: int64(st.UntilMillis)})

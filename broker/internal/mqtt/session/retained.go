@@ -49,7 +49,7 @@ func (s *Session) barrier() *barrier {
 // startRetained makes targets begin with the messages that were retained below some ends. The targets must receive every
 // record from those ends on.
 func (s *Session) startRetained(ctx context.Context, targets []*target, ends topicEnds) error {
-	view, after, buckets := s.newView(), &barrier{ends}, map[string]*wire.SessionPosition{}
+	view, after, buckets := s.newView(), &barrier{ends: ends}, map[string]*wire.SessionPosition{}
 	for _, t := range targets {
 		bucket, known := buckets[t.Topic]
 		if v := s.m.version(t.Topic); v.compacted { // a bucket that no rule names any more is not for MQTT clients
@@ -186,7 +186,8 @@ func (s *Session) arrivesThroughTopic(t *target, m *fanout.Message) bool {
 	if origin := m.Attributes.Origin; origin.Topic != 0 && m.Topic != t.topicID && len(t.retained.After) > 0 {
 		later = origin.Topic == t.topicID && origin.Offset >= offsetOf(t.after.ends[origin.Topic], origin.Partition)
 	}
-	return later && !t.past() && (s.resumedAt == 0 || min(t.sub.QoS, m.Attributes.QoS) > 0)
+	skipped := t.after.resumed && m.Record.Timestamp < s.resumedAt && min(t.sub.QoS, m.Attributes.QoS) == 0
+	return later && !t.past() && !skipped
 }
 
 // readRetained is [fanout.Hub.Latest] for the part of a target's keys that the client may read. Otherwise every device that
