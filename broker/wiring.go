@@ -303,8 +303,11 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		},
 		GroupTimeouts: b.cfg.Kafka.groupTimeouts(), MaxTransactionTimeout: b.cfg.Kafka.MaxTransactionTimeout,
 		Overload: b.overloadConfig(), Shares: b.shares,
-		Sessions: backend.SessionsConfig{OnProblem: b.sessionProblem, EventsTopic: b.cfg.MQTT.EventsTopic, QueueBytes: int64(capToMemory(16, 128<<20))},
-		Log:      b.log, Registerer: b.reg,
+		Sessions: backend.SessionsConfig{
+			OnProblem: b.sessionProblem, DefaultTopic: b.cfg.MQTT.Topic, EventsTopic: b.cfg.MQTT.EventsTopic,
+			QueueBytes: int64(capToMemory(16, 128<<20)),
+		},
+		Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err

@@ -108,7 +108,7 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 			return nil, err
 		}
 	}
-	if _, err := b.ensureInternalTopic(ctx, protocol.SessionsTopic); err != nil {
+	if err := b.ensureSessionTopics(ctx); err != nil {
 		return nil, err
 	}
 	if s.uncheckedSession, err = b.sessions.Manager.Open(ctx, o.ID, open, o.Window, conn, &sessionGuard{p: p, seen: p.who.Load().Rights}); err != nil {
