@@ -21,6 +21,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/cluster/mover"
 	"github.com/trunkline/trunkline/broker/internal/cluster/planner"
 	"github.com/trunkline/trunkline/broker/internal/cluster/recovery"
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
 	"github.com/trunkline/trunkline/broker/internal/listener/native"
 	"github.com/trunkline/trunkline/broker/internal/monitor/admin"
 	"github.com/trunkline/trunkline/broker/internal/monitor/intervalstats"
@@ -306,6 +307,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Sessions: backend.SessionsConfig{
 			OnProblem: b.sessionProblem, DefaultTopic: b.cfg.MQTT.Topic, EventsTopic: b.cfg.MQTT.EventsTopic,
 			QueueBytes: int64(capToMemory(16, 128<<20)),
+			Relocate:   mqtt.Relocator(b.mqttRegistry().Mappings),
 		},
 		Log: b.log, Registerer: b.reg,
 	})

@@ -11,6 +11,9 @@ type SessionGroup struct {
 	Topic        protocol.TopicID
 	Subscription string // the name of the members' subscription
 	Pattern      string
+
+	// AwaitedTopic names a topic that is missing. Such a group has Topic 0 and no queue, and needs level 9.
+	AwaitedTopic string
 }
 
 // GroupAction says what an [UpdateSessionGroup] asks for. The values must never change.
@@ -22,6 +25,7 @@ const (
 	GroupLeave     GroupAction = 2 // at the group's coordinator: remove the member
 	GroupCheck     GroupAction = 3 // at the session's coordinator: report whether the session is still a member
 	GroupOpenQueue GroupAction = 4 // at a partition of the group's topic: create the queue at its end, unless it exists
+	GroupTransfer  GroupAction = 5 // at the coordinator of topic 0: move the members that wait for AwaitedTopic to the group of Topic
 )
 
 // UpdateSessionGroup maintains a [SessionGroup]. Only brokers send it, and they may repeat it.
@@ -59,6 +63,7 @@ func (m *SessionGroup) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Topic)
 	c.String(&m.Subscription)
 	c.String(&m.Pattern)
+	c.String(&m.AwaitedTopic)
 }
 
 func (m *UpdateSessionGroup) fields(c *mpack.Codec) {

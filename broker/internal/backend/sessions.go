@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -175,23 +174,6 @@ func (s *Session) Publish(ctx context.Context, topic string, r batch.Record, id 
 		ticket.End(false)
 	}
 	return err
-}
-
-// ClearFormerRetained deletes the retained message that other rules have stored under another topic and key, because the
-// client is about to replace it with r. It does nothing if the client may not publish r. The result of r follows the
-// deletion. An error means that ctx has ended.
-func (s *Session) ClearFormerRetained(ctx context.Context, topic string, r batch.Record, formerTopic string, formerKey []byte) error {
-	bucket := s.p.b.subscribableTopic(formerTopic + RetainedSuffix)
-	if bucket == nil || !bucket.Config.Compacted || len(formerKey) > protocol.MaxKeyBytes {
-		return nil
-	}
-	if _, refused := s.check(ctx, topic, &r, MaxSessionRecordBytes); refused != nil { // Publish reports it
-		return nil
-	}
-	now := s.p.b.cfg.Now()
-	tombstone := batch.Record{Key: bytes.Clone(formerKey), Timestamp: now.UnixMilli()}
-	to := publisher.Place(bucket, &tombstone, now)
-	return s.uncheckedSession.Publish(ctx, to, tombstone, 0, func(error) {}) // a value that stays is sent before the new one
 }
 
 // Prepay charges the next record to the client's quota, and blocks as [Session.Publish] otherwise would. A listener calls it

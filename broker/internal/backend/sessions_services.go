@@ -30,6 +30,10 @@ type SessionsConfig struct {
 	DefaultTopic string // is created for the cluster's first session, unless it is empty
 	EventsTopic  string // receives connection events; empty if they are off
 
+	// Relocate returns where the current rules store the name of a will, and where other rules do. It may be nil, and must
+	// not block.
+	Relocate func(Location) (current Location, former []Location)
+
 	// OnProblem reports a loss that no client is told of, for the health check. It may be nil, and must not block.
 	OnProblem func(kind protocol.Problem, tp protocol.TopicPartition, records uint64, why string)
 }
@@ -40,7 +44,7 @@ func (b *Backend) newSessions() *sessionservice.Service {
 		Cluster: cfg.Cluster, Alive: cfg.Alive, CatchUp: b.catchUp, Queues: b.queues,
 		Peers: cfg.Peers, AskLeader: b.askLeader, AskBroker: b.askBroker,
 		TopicByID:  func(id protocol.TopicID) *wire.TopicInfo { return b.findTopic(TopicRef{ID: id}) },
-		TopicNamed: b.subscribableTopic, PartialStates: b.hasSafeguards,
+		TopicNamed: b.subscribableTopic, PartialStates: b.hasSafeguards, WaitingGroups: b.hasSafeguards, MovedNames: movedNames{b},
 		Retained: b.retainedBucket, PlaceWill: b.placeWill, CopiesRetained: b.hasSafeguards,
 		MaxBatchBytes: cfg.MaxBatchBytes, QueueBytes: cfg.Sessions.QueueBytes,
 		Events: eventTopic{b}, OnGap: b.reportSessionGap, OnDropped: b.reportDroppedMessages,

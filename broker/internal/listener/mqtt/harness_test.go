@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
@@ -26,6 +27,7 @@ type world struct {
 	*backendtest.Cluster
 	t              testing.TB
 	server         *Server
+	registry       *fakeRegistry
 	tcp, webSocket *pipeListener
 	log, readings  *backendtest.Partition
 	sequence       protocol.Sequence
@@ -40,7 +42,9 @@ func newWorld(t testing.TB) *world {
 	w.HostTopic(52, "mqtt.retained", 1, true)
 	w.HostTopic(53, "readings.retained", 1, true)
 	cfg := w.Config()
-	cfg.Now = time.Now
+	w.registry = &fakeRegistry{}
+	w.registry.Store(new([]backend.MQTTMapping))
+	cfg.Now, cfg.Sessions.Relocate = time.Now, Relocator(w.registry.Mappings)
 	w.server = Start(Config{
 		API: backendtest.Start(t, cfg).API(), Ports: []Port{{w.tcp, TCP, nil}, {w.webSocket, WebSocket, nil}},
 		Mapping: newMapping(t, "meters/{key}/reading=readings"), MaxSessionExpiry: maxExpiry, MaxConnections: 10, Registerer: cfg.Registerer,

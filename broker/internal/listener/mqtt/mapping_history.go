@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 )
@@ -58,6 +59,10 @@ func newMappingHistory(own *Mapping, source []backend.MQTTMapping) *mappingHisto
 	return h
 }
 
+func (h *mappingHistory) madeFrom(source []backend.MQTTMapping) bool {
+	return h != nil && len(h.source) == len(source) && (len(source) == 0 || &h.source[0] == &source[0])
+}
+
 // mappings returns the current history.
 func (s *Server) mappings() *mappingHistory {
 	for {
@@ -66,7 +71,7 @@ func (s *Server) mappings() *mappingHistory {
 		if s.cfg.Registry != nil {
 			source = s.cfg.Registry.Mappings()
 		}
-		if h != nil && len(h.source) == len(source) && (len(source) == 0 || &h.source[0] == &source[0]) {
+		if h.madeFrom(source) {
 			return h
 		}
 		s.history.CompareAndSwap(h, newMappingHistory(s.cfg.Mapping, source))
@@ -129,20 +134,49 @@ func matchesSubscription(subscription string, name []byte) bool {
 	return ok && (len(rest) == 0 || rest[0] == "#") && (name[0] != '$' || filter[0] == '$')
 }
 
-// location is a key of a topic.
-type location struct {
-	topic string
-	key   []byte
-}
-
 // formerLocations returns where other mappings store a name. It omits the places that now belong to any name.
-func (h *mappingHistory) formerLocations(name []byte) (all []location) {
+func (h *mappingHistory) formerLocations(name []byte) (all []backend.Location) {
 	for _, m := range h.others {
 		topic, key := m.locate(name)
 		if _, taken := h.own.appendName(nil, topic, key); !taken &&
-			!slices.ContainsFunc(all, func(l location) bool { return l.topic == topic && bytes.Equal(l.key, key) }) {
-			all = append(all, location{topic, key})
+			!slices.ContainsFunc(all, func(l backend.Location) bool { return l.Topic == topic && bytes.Equal(l.Key, key) }) {
+			all = append(all, backend.Location{Topic: topic, Key: key})
 		}
 	}
 	return all
+}
+
+// Relocator returns the Relocate function of [backend.SessionsConfig]. It uses only the registered mappings, because the
+// coordinator of a will may have no listener.
+func Relocator(mappings func() []backend.MQTTMapping) func(backend.Location) (backend.Location, []backend.Location) {
+	var cache atomic.Pointer[mappingHistory]
+	return func(l backend.Location) (backend.Location, []backend.Location) {
+		h := cache.Load()
+		if source := mappings(); !h.madeFrom(source) {
+			h = newMappingHistory(&Mapping{}, source)
+			cache.Store(h)
+		}
+		return relocate(h.others, l)
+	}
+}
+
+// relocate keeps a location that a mapping in use explains, and returns the other locations of its name. Otherwise it only
+// returns where the latest mapping in use stores that name.
+func relocate(all []datedMapping, l backend.Location) (current backend.Location, former []backend.Location) {
+	var latest *Mapping
+	var movedName []byte
+	for _, m := range slices.Backward(all) {
+		switch name, ok := m.appendName(nil, l.Topic, l.Key); {
+		case m.until == 0 && ok:
+			return l, (&mappingHistory{own: m, others: all}).formerLocations(name)
+		case m.until == 0:
+			latest = cmp.Or(latest, m.Mapping)
+		case ok && movedName == nil:
+			movedName = name
+		}
+	}
+	if latest != nil && movedName != nil {
+		l.Topic, l.Key = latest.locate(movedName)
+	}
+	return l, nil
 }

@@ -55,7 +55,7 @@ func TestSessionsFollowRulesThatChangeBrokerByBroker(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *world) {
-				registry := &fakeRegistry{}
+				registry := w.registry
 				first, second := backend.MQTTMapping{Topic: "mqtt", Rules: rules[0]}, backend.MQTTMapping{Topic: "mqtt", Rules: rules[1]}
 				registry.Store(&[]backend.MQTTMapping{first})
 				before, after := w.withRules(registry, rules[0]), w.withRules(registry, rules[1])
@@ -98,4 +98,31 @@ func TestSessionsFollowRulesThatChangeBrokerByBroker(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestADelayedWillFollowsItsNameAndReplacesItsRetainedMessage(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		first, second := backend.MQTTMapping{Topic: "mqtt"}, backend.MQTTMapping{Topic: "mqtt", Rules: []string{"a/{key}=readings"}}
+		w.registry.Store(&[]backend.MQTTMapping{first})
+		before, after := w.withRules(w.registry, nil), w.withRules(w.registry, second.Rules)
+		before.retain("a/1", "online")
+		will := &packet.Will{Message: message("a/1", "offline", 1).Message, Properties: packet.Properties{number(packet.WillDelay, 120)}}
+		will.Retain = true
+		device := before.dial(packet.V5)
+		device.Connect(packet.Login{Will: will}, number(packet.SessionExpiry, 600))
+		device.Send(packet.Packet{Type: packet.Disconnect, Code: packet.DisconnectWithWill})
+		first.Until = w.pass(time.Second)
+		second.From = first.Until
+		w.registry.Store(&[]backend.MQTTMapping{first, second})
+
+		w.pass(110 * time.Second)
+		watcher := after.connect(packet.V5, "watcher")
+		watcher.Subscribe("a/1", 1)
+		watcher.ExpectMessage("a/1", "online")
+		w.pass(20 * time.Second)
+		watcher.ExpectMessage("a/1", "offline")
+		watcher.Subscribe("a/1", 1)
+		watcher.ExpectMessage("a/1", "offline")
+		idle(watcher)
+	})
 }

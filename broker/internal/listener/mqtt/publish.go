@@ -29,14 +29,11 @@ func (c *conn) publish(p *packet.Packet) error {
 		at := c.server.cfg.Now().UnixMilli() + int64(seconds)*1000
 		r.Headers = append(r.Headers, batch.HeaderField{Key: attr.ExpiresAt, Value: strconv.AppendInt(nil, at, 10)})
 	}
+	var former []backend.Location
 	if p.Retain {
-		for _, former := range c.server.mappings().formerLocations(p.Topic) {
-			if err := c.session.ClearFormerRetained(c.ctx, topic, r, former.topic, former.key); err != nil {
-				return err
-			}
-		}
+		former = c.server.mappings().formerLocations(p.Topic)
 	}
-	return c.session.Publish(c.ctx, topic, r, onceID, func(err error) { c.published(qos, id, err) })
+	return c.session.PublishReplacing(c.ctx, topic, r, onceID, former, func(err error) { c.published(qos, id, err) })
 }
 
 // applyAlias gives a PUBLISH the topic name of its alias, or remembers its name.

@@ -66,3 +66,9 @@ func Decode(b []byte) (batch.Record, error) {
 	r, _ := it.Next()
 	return r, it.Err()
 }
+
+// Placed is a record with its partition.
+type Placed struct {
+	To     protocol.TopicPartition
+	Record batch.Record
+}

@@ -180,3 +180,52 @@ func TestAHubWithTenThousandSubscriptions(t *testing.T) {
 		require.ElementsMatch(t, []string{"home/9999", "late"}, w.start().connect(device).receive())
 	})
 }
+
+func TestAGroupKeepsTheFirstMessagesOfItsTopicForOfflineMembers(t *testing.T) {
+	for ending, want := range map[string][]string{"offline": {"first"}, "unsubscribed": nil, "expired": nil} {
+		t.Run(ending, func(t *testing.T) {
+			simulate(t, func(t *testing.T, w *world) {
+				w.deleteTopic(topicID)
+				early, late, wanted := w.start().connect(device), w.start().connect(observer), subscription("#", 1)
+				wanted.Group = "g"
+				switch early.subscribe(wanted); ending {
+				case "offline":
+					early.Close(false, 60)
+				case "expired":
+					early.Close(false, 1)
+				default:
+					_, err := early.Unsubscribe(t.Context(), []string{"#"})
+					require.NoError(t, err)
+				}
+				w.addTopic(60, "m", 1, false)
+				w.Leaders.Observe(wire.Leader{Topic: 60, Leader: 1, Epoch: 1})
+				late.publish(record("k", "first"), 0)
+				time.Sleep(20 * time.Second)
+				late.subscribe(wanted)
+				require.Equal(t, want, late.receiveFor(2*time.Second))
+			})
+		})
+	}
+}
+
+func TestOnlyAStoredMessageDeletesTheRetainedValueOfFormerRules(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.addTopic(60, "new", 1, false)
+		w.addTopic(61, "new.retained", 1, true)
+		c := w.start().connect(device)
+		c.publish(record("k", "old", retained), 0)
+		replace := func() error {
+			done, former := make(chan error, 1), []backend.Location{{Topic: "m", Key: []byte("k")}}
+			require.NoError(t, c.PublishReplacing(t.Context(), "new", record("k", "new", retained), 0, former, func(err error) { done <- err }))
+			err := <-done
+			c.subscribe(subscription("#", 1))
+			return err
+		}
+		w.full.Store(&protocol.TopicPartition{Topic: 60})
+		require.Error(t, replace())
+		require.Equal(t, []string{"old"}, c.receiveFor(time.Second))
+		w.full.Store(nil)
+		require.NoError(t, replace())
+		require.Empty(t, c.receiveFor(time.Second))
+	})
+}

@@ -37,6 +37,8 @@ type Config struct {
 	CatchUp    func(context.Context) // waits briefly for the current metadata
 	// PartialStates reports whether all coordinators understand [wire.SessionChange.Partial].
 	PartialStates func() bool
+	// WaitingGroups reports whether all coordinators can keep groups whose topic is missing.
+	WaitingGroups func() bool
 	// Evict calls [Manager.Evict] on any broker, and returns when that call or ctx has ended.
 	Evict func(ctx context.Context, on protocol.BrokerID, connection uint64) (discardWill bool)
 

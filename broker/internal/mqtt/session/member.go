@@ -74,18 +74,18 @@ func (s *Session) startMember(t *target) {
 		defer close(mb.done)
 		defer s.m.members.Add(-1)
 		if name == "" {
-			name = mb.rejoin(ctx, join)
+			name = mb.rejoin(ctx, t.Topic, join)
 		}
 		mb.run(ctx, name)
 	})
 }
 
 // rejoin returns the queue of a target that has begun earlier, or "" once ctx has ended.
-func (mb *member) rejoin(ctx context.Context, join *wire.UpdateSessionGroup) string {
+func (mb *member) rejoin(ctx context.Context, topic string, join *wire.UpdateSessionGroup) string {
 	for pause := memberTick; ; pause = min(2*pause, JobLease) {
-		joined, err := mb.s.m.cfg.Groups.Ask(ctx, join)
+		name, err := mb.s.join(ctx, topic, join)
 		if err == nil {
-			return joined.Queue
+			return name
 		}
 		if !wait.For(ctx, pause) {
 			return ""

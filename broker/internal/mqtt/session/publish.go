@@ -141,6 +141,28 @@ func (s *Session) Publish(ctx context.Context, to protocol.TopicPartition, r bat
 	return nil
 }
 
+// goroutineWeight is what a call with a goroutine of its own counts against the bounds.
+const goroutineWeight = 4 << 10
+
+// AppendAfter waits for the result of an earlier publish, appends records if that has succeeded, and then reports that result
+// like [Session.Publish]. Their own failure is not reported, because the client's message is published by then.
+func (s *Session) AppendAfter(ctx context.Context, result <-chan error, records []publisher.Placed, done func(error)) error {
+	p, err := s.begin(ctx, goroutineWeight, nil, done)
+	if err != nil {
+		return err
+	}
+	s.m.wg.Go(func() {
+		err := <-result
+		for i := 0; err == nil && i < len(records); i++ {
+			appended := make(chan struct{})
+			s.appendRecord(s.m.ctx, delayed{to: records[i].To, record: records[i].Record, done: func(error) { close(appended) }})
+			<-appended
+		}
+		s.finish(p, err)
+	})
+	return nil
+}
+
 func (s *Session) appendRecord(ctx context.Context, d delayed) {
 	if err := s.m.cfg.Publisher.Publish(ctx, &s.lease, d.to, d.record, d.done); err != nil {
 		d.done(err)

@@ -46,7 +46,31 @@ func (s *Session) groupRequest(action wire.GroupAction, t *target) *wire.UpdateS
 	}
 }
 
-// joinGroups makes the session a member of the group of each target whose topic exists. Compacted topics have no queues, so
+// waitingRequest is groupRequest for the group whose members wait for the target's topic to be created.
+func (s *Session) waitingRequest(action wire.GroupAction, t *target) *wire.UpdateSessionGroup {
+	r := s.groupRequest(action, t)
+	r.Group.Topic, r.Group.AwaitedTopic = 0, t.Topic
+	return r
+}
+
+// join returns the queue of a group. The members that have waited for its topic join first, even if they are offline, or
+// the queue would begin after their messages.
+func (s *Session) join(ctx context.Context, topic string, r *wire.UpdateSessionGroup) (string, error) {
+	if s.m.cfg.WaitingGroups() {
+		transfer := *r
+		transfer.Action, transfer.Group.AwaitedTopic = wire.GroupTransfer, topic
+		if _, err := s.m.cfg.Groups.Ask(ctx, &transfer); err != nil {
+			return "", err
+		}
+	}
+	joined, err := s.m.cfg.Groups.Ask(ctx, r)
+	if err != nil {
+		return "", err
+	}
+	return joined.Queue, nil
+}
+
+// joinGroups makes the session a member of the group of each target. Compacted topics have no queues, so
 // it skips them unless they are required.
 func (s *Session) joinGroups(ctx context.Context, sub *subscription, view *topicView) error {
 	for i, t := range sub.targets {
@@ -55,10 +79,9 @@ func (s *Session) joinGroups(ctx context.Context, sub *subscription, view *topic
 		case compacted && (t.Required || len(sub.targets) == 1):
 			err = protocol.Errorf(protocol.CodeUnsupported, "topic %q is compacted, so it cannot have shared subscriptions", t.Topic)
 		case !compacted && t.topicID != 0:
-			var joined *wire.SessionGroupUpdated
-			if joined, err = s.m.cfg.Groups.Ask(ctx, s.groupRequest(wire.GroupJoin, t)); err == nil {
-				t.queue = joined.Queue
-			}
+			t.queue, err = s.join(ctx, t.Topic, s.groupRequest(wire.GroupJoin, t))
+		case t.topicID == 0 && !t.past() && s.m.cfg.WaitingGroups():
+			_, err = s.m.cfg.Groups.Ask(ctx, s.waitingRequest(wire.GroupJoin, t))
 		}
 		if err != nil {
 			s.leaveGroups(ctx, sub.targets[:i+1])
@@ -73,7 +96,13 @@ func (s *Session) joinGroups(ctx context.Context, sub *subscription, view *topic
 func (s *Session) leaveGroups(ctx context.Context, targets []*target) {
 	for _, t := range targets {
 		sub := s.subscriptions[t.sub.Name]
-		if t.sub.Group != "" && t.topicID != 0 && (sub == nil || !slices.ContainsFunc(sub.targets, t.same)) {
+		if t.sub.Group == "" || sub != nil && slices.ContainsFunc(sub.targets, t.same) {
+			continue
+		}
+		if t.queue == "" && s.m.cfg.WaitingGroups() {
+			_, _ = s.m.cfg.Groups.Ask(ctx, s.waitingRequest(wire.GroupLeave, t))
+		}
+		if t.topicID != 0 {
 			_, _ = s.m.cfg.Groups.Ask(ctx, s.groupRequest(wire.GroupLeave, t))
 		}
 	}

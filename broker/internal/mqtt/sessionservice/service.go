@@ -49,6 +49,8 @@ type Config struct {
 
 	CopiesRetained func() bool
 	PartialStates  func() bool
+	WaitingGroups  func() bool
+	MovedNames     sessionstore.MovedNames
 	Events         sessionstore.EventTopic
 
 	MaxBatchBytes int
@@ -86,7 +88,7 @@ func New(cfg Config) *Service {
 		OnAppend: cfg.OnAppend, Now: cfg.Now,
 	})
 	s.Coordinator = sessionstore.NewCoordinator(sessionstore.Config{
-		Partition: cfg.InternalReplicas(protocol.SessionsTopic), Alive: cfg.Alive, PlaceWill: cfg.PlaceWill,
+		Partition: cfg.InternalReplicas(protocol.SessionsTopic), Alive: cfg.Alive, PlaceWill: cfg.PlaceWill, MovedNames: cfg.MovedNames,
 		Appender: cfg.Peers, Publisher: s.publisher, Groups: sessionGroups{s},
 		Read: s.readPartition, HasQueueRetention: s.hasQueueRetention,
 		Events: cfg.Events, OnDropped: cfg.OnDropped, Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
@@ -94,7 +96,7 @@ func New(cfg Config) *Service {
 	s.store = sessionstore.NewClient(cfg.Self, s.publisher, s.updateSessions)
 	s.Manager = session.New(session.Config{
 		Hub: s.Hub, Publisher: s.publisher, Store: s.store,
-		Topic: s.cfg.Topic, TopicNamed: cfg.TopicNamed, CatchUp: cfg.CatchUp, PartialStates: cfg.PartialStates,
+		Topic: s.cfg.Topic, TopicNamed: cfg.TopicNamed, CatchUp: cfg.CatchUp, PartialStates: cfg.PartialStates, WaitingGroups: cfg.WaitingGroups,
 		Evict: s.evictSession, Groups: sessionGroups{s}, QueueBytes: cfg.QueueBytes, Now: cfg.Now,
 	})
 	return s

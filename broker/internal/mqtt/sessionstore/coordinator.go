@@ -31,10 +31,11 @@ type Config struct {
 	Partition func(protocol.Partition) (Partition, bool)
 	Alive     func(protocol.BrokerID) bool
 	// PlaceWill checks the rights of a will's author, and is then publisher.Place. It must not block.
-	PlaceWill func(w *wire.SessionWill, r *batch.Record) (protocol.TopicPartition, error)
-	Appender  publisher.Appender
-	Publisher *publisher.Publisher
-	Groups    Groups
+	PlaceWill  func(w *wire.SessionWill, r *batch.Record) (protocol.TopicPartition, error)
+	MovedNames MovedNames
+	Appender   publisher.Appender
+	Publisher  *publisher.Publisher
+	Groups     Groups
 	// Read serves a request on any partition. It retries until it has a response, a final refusal or ctx ends.
 	Read              func(context.Context, *wire.ReadPartition) (*wire.PartitionRecords, error)
 	HasQueueRetention func(protocol.TopicID) bool
@@ -102,4 +103,13 @@ func (c *Coordinator) Update(ctx context.Context, r *wire.UpdateSessions) (*wire
 		c.cfg.Events.Ensure(ctx)
 	}
 	return s.update(ctx, r)
+}
+
+// MovedNames adapts wills to rules that have changed.
+type MovedNames interface {
+	// Move returns the will as the current rules would store it, or w if that is the same or impossible. It may block to
+	// create the topic.
+	Move(ctx context.Context, w *wire.SessionWill) *wire.SessionWill
+	// Tombstones returns the deletions of what other rules have retained for the name of a key. It must not block.
+	Tombstones(topic string, key []byte) []publisher.Placed
 }

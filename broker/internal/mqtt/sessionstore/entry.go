@@ -150,10 +150,19 @@ func (u *edit) publishWill(will *wire.SessionWill) error {
 		return err
 	}
 	encoded, err := publisher.Encode(r)
-	if err == nil {
-		u.will = u.publish(to, encoded)
+	if err != nil {
+		return err
 	}
-	return err
+	if u.will = u.publish(to, encoded); !publisher.IsRetained(&r) {
+		return nil
+	}
+	for _, tombstone := range u.s.c.cfg.MovedNames.Tombstones(will.Topic, r.Key) {
+		if encoded, err = publisher.Encode(tombstone.Record); err != nil {
+			return err
+		}
+		u.publish(tombstone.To, encoded)
+	}
+	return nil
 }
 
 // maxReconnectBackoff is the longest pause that common client libraries make between two attempts to connect.
@@ -174,10 +183,13 @@ func (s *store) scheduleWill(e *entry) {
 	if conn.WillMillis == 0 {
 		return
 	}
+	will := conn.Will
 	e.willTimer = time.AfterFunc(time.UnixMilli(int64(conn.WillMillis)).Sub(s.c.cfg.Now()), func() {
+		moved := s.c.cfg.MovedNames.Move(s.Context(), will)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if e.conn == conn && !s.Stopped() {
+			conn.Will = moved
 			u := s.edit(e)
 			u.endWill(true)
 			u.commit()

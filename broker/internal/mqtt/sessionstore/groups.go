@@ -3,6 +3,7 @@ package sessionstore
 import (
 	"bytes"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -49,6 +50,9 @@ type Groups interface {
 func PartitionOfRequest(r *wire.UpdateSessionGroup) protocol.Partition {
 	if r.Action == wire.GroupCheck {
 		return PartitionOf(r.Session)
+	}
+	if r.Action == wire.GroupTransfer {
+		return PartitionOfTopic(0)
 	}
 	return PartitionOfTopic(r.Group.Topic)
 }
@@ -103,6 +107,8 @@ func (c *Coordinator) UpdateGroup(ctx context.Context, r *wire.UpdateSessionGrou
 		return s.join(ctx, r)
 	case wire.GroupLeave:
 		return &wire.SessionGroupUpdated{}, s.Await(ctx, s.removeMember(r.Group, r.Session, r.Connection))
+	case wire.GroupTransfer:
+		return &wire.SessionGroupUpdated{}, s.transfer(ctx, r)
 	case wire.GroupCheck:
 		return s.check(ctx, r)
 	}
@@ -214,13 +220,39 @@ func (s *store) join(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.Ses
 	if err != nil {
 		return nil, err
 	}
-	if err = s.Await(ctx, committed); err == nil { // first, so that no queue exists without a record
+	if err = s.Await(ctx, committed); err == nil && r.Group.Topic != 0 { // first, so that no queue exists without a record
 		err = s.c.cfg.Groups.OpenQueue(ctx, r.Group, g.queue, r.SinceMillis)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g.opening--
 	return &wire.SessionGroupUpdated{Queue: g.queue}, err
+}
+
+// transfer makes the sessions that have waited for a topic members of its group. They subscribed before its first record,
+// so the queue begins there.
+func (s *store) transfer(ctx context.Context, r *wire.UpdateSessionGroup) error {
+	from, to := r.Group, r.Group
+	from.Topic, to.AwaitedTopic = 0, ""
+	for session := range s.membersOf(from) {
+		connection, waiting := s.membersOf(from)[session] // connected members all ask at once, and share the work
+		if !waiting {
+			continue
+		}
+		is, err := s.askMember(ctx, from, session, connection)
+		if err != nil || is.Connected || is.Stored {
+			_, err = s.c.cfg.Groups.Ask(ctx, &wire.UpdateSessionGroup{
+				Action: wire.GroupJoin, Group: to, Session: session, Connection: connection, Name: r.Name, SinceMillis: 1,
+			})
+		}
+		if err == nil || errors.Is(err, errFenced) { // a later connection has joined
+			err = s.Await(ctx, s.removeMember(from, session, connection))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *store) addMember(r *wire.UpdateSessionGroup) (g *group, committed <-chan struct{}, err error) {
@@ -235,7 +267,9 @@ func (s *store) addMember(r *wire.UpdateSessionGroup) (g *group, committed <-cha
 				count++
 			}
 		}
-		if count >= MaxGroups {
+		if count >= MaxGroups && r.Group.Topic == 0 {
+			return nil, nil, protocol.Errorf(protocol.CodeLimitExceeded, "%d shared subscriptions wait for missing topics, the maximum", count)
+		} else if count >= MaxGroups {
 			return nil, nil, protocol.Errorf(protocol.CodeLimitExceeded, "the topic has %d shared subscriptions of MQTT clients, the maximum", count)
 		}
 		g = &group{SessionGroup: r.Group, queue: protocol.NewGroupQueue(r.Name), members: map[string]uint64{}}
@@ -281,8 +315,10 @@ func (s *store) sweepGroup(ctx context.Context, g *group) error {
 	if err := s.Await(ctx, committed); err != nil {
 		return err
 	}
-	if err := s.c.cfg.Groups.DeleteQueue(ctx, g.Topic, g.queue); err != nil {
-		return err
+	if g.Topic != 0 {
+		if err := s.c.cfg.Groups.DeleteQueue(ctx, g.Topic, g.queue); err != nil {
+			return err
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
