@@ -111,7 +111,8 @@ type Broker struct {
 	cancel      context.CancelFunc
 	wg          sync.WaitGroup
 	draining    atomic.Bool
-	diskChanged chan struct{} // wakes stepDownWhenUnfit
+	plannedStop atomic.Pointer[time.Time] // of the previous run; nil after a crash, and after restartWindow
+	diskChanged chan struct{}             // wakes stepDownWhenUnfit
 	refused     refusals
 	probe       livenessProbe
 	planMu      sync.Mutex // one preview at a time
@@ -154,7 +155,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 		// What can refuse the start comes before openRaft, which is the first step to change stored data.
 		b.openDir, b.checkDisk, b.loadStorage, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.readCredentials,
 		b.bindAdmin, b.bindKafka, b.replaceDamaged, b.openAudit, b.bindMQTT, b.openListener, b.openRaft, b.openMeta, b.openController,
-		b.openBackend, b.openNative, b.openKafka, b.openMQTT, b.openAdmin,
+		b.readPlannedStop, b.openBackend, b.openNative, b.openKafka, b.openMQTT, b.openAdmin,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, b.Close())
@@ -207,7 +208,7 @@ func (b *Broker) join(ctx context.Context) error { return b.members.Join(ctx) }
 func (b *Broker) background() {
 	for _, run := range []func(context.Context){
 		b.members.Run, b.comparer.Run, b.recovery.Run, b.mover.Run, b.planner.Run, b.backlog.Run, b.quarters.Run, b.shares.Run, b.topicStats.Run,
-		b.certs.FollowRotation, b.mqttRegistry().run,
+		b.certs.FollowRotation, b.mqttRegistry().run, b.forgetPlannedStop,
 	} {
 		b.wg.Go(func() { run(b.ctx) })
 	}

@@ -32,6 +32,7 @@ func (b *Broker) Drain(ctx context.Context) error {
 	b.server.Drain(time.Until(deadline))
 	err := b.controller.Drain(ctx)
 	b.linger(ctx)
+	b.recordPlannedStop()
 	if sole := b.controller.WithoutSuccessor(); sole != "" {
 		b.log.Warn("partitions become unavailable: no other broker can lead them", "partitions", sole)
 	}

@@ -307,7 +307,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Sessions: backend.SessionsConfig{
 			OnProblem: b.sessionProblem, DefaultTopic: b.cfg.MQTT.Topic, EventsTopic: b.cfg.MQTT.EventsTopic,
 			QueueBytes: int64(capToMemory(16, 128<<20)),
-			Relocate:   mqtt.Relocator(b.mqttRegistry().Mappings),
+			Relocate:   mqtt.Relocator(b.mqttRegistry().Mappings), RestartGrace: b.restartGrace,
 		},
 		Log: b.log, Registerer: b.reg,
 	})

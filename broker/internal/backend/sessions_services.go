@@ -21,6 +21,9 @@ const RetainedSuffix = topicrules.RetainedSuffix
 // MaxSessionKeys is the number of keys at which a partition of the sessions topic refuses new sessions.
 const MaxSessionKeys = sessionstore.MaxKeys
 
+// MaxReconnectBackoff is the longest pause that MQTT clients are expected to make between two attempts to connect.
+const MaxReconnectBackoff = sessionstore.MaxReconnectBackoff
+
 // SessionsConfig configures the sessions of MQTT clients. Every broker coordinates them, with or without a listener.
 type SessionsConfig struct {
 	// Partitions and Retention are the settings of the topics that sessions create; default 1 and 7 days.
@@ -34,6 +37,8 @@ type SessionsConfig struct {
 	// not block.
 	Relocate func(Location) (current Location, former []Location)
 
+	// RestartGrace is that of [sessionstore.Config]. It may be nil.
+	RestartGrace func(opened time.Time) time.Duration
 	// OnProblem reports a loss that no client is told of, for the health check. It may be nil, and must not block.
 	OnProblem func(kind protocol.Problem, tp protocol.TopicPartition, records uint64, why string)
 }
@@ -46,7 +51,7 @@ func (b *Backend) newSessions() *sessionservice.Service {
 		TopicByID:  func(id protocol.TopicID) *wire.TopicInfo { return b.findTopic(TopicRef{ID: id}) },
 		TopicNamed: b.subscribableTopic, PartialStates: b.hasSafeguards, WaitingGroups: b.hasSafeguards, MovedNames: movedNames{b},
 		Retained: b.retainedBucket, PlaceWill: b.placeWill, CopiesRetained: b.hasSafeguards,
-		MaxBatchBytes: cfg.MaxBatchBytes, QueueBytes: cfg.Sessions.QueueBytes,
+		MaxBatchBytes: cfg.MaxBatchBytes, QueueBytes: cfg.Sessions.QueueBytes, RestartGrace: cfg.Sessions.RestartGrace,
 		Events: eventTopic{b}, OnGap: b.reportSessionGap, OnDropped: b.reportDroppedMessages,
 		OnAppend: func(bytes, records int, took time.Duration) {
 			b.published.Observe(&Ack{}, bytes, uint32(bytes), uint32(records), took)

@@ -9,6 +9,8 @@ const (
 	// willGrace is how long a will waits after maintenance, and maxWillGrace how long after a downtime.
 	willGrace    = 30 * time.Second
 	maxWillGrace = willGrace + 2*time.Minute
+	// restartWindow is how long after a restart a broker may attribute lost connections to it.
+	restartWindow = 30*time.Second + Recovery
 )
 
 // ConnectionEvent is a record in the topic of connection events.
@@ -42,8 +44,20 @@ func (c *checker) checkConnectionEvents() {
 // mayBeSpared reports whether maintenance may have ended the connection of a will, and its device may have come back in
 // time. A new coordinator starts the grace period again.
 func (h *History) mayBeSpared(will *Message) bool {
-	return h.during(will.Span, will.Broker, Inactive, Stopped) &&
+	return (h.during(will.Span, will.Broker, Inactive, Stopped) || h.failedDuringRestart(will)) &&
 		h.during(Span{will.To - maxWillGrace - Recovery, will.To}, "", Inactive, Rebalanced, Down, Partition, Fault)
+}
+
+// failedDuringRestart reports whether the connection of a will may have been lost while another broker was stopped or had
+// just returned. That broker cannot tell this from a stop of the whole cluster.
+func (h *History) failedDuringRestart(will *Message) bool {
+	return slices.ContainsFunc(h.events("", Stopped), func(stop *Event) bool {
+		window := Span{stop.From, h.settled(stop.To) + restartWindow}
+		return will.From <= stop.To && slices.ContainsFunc(h.events("", Down, Partition, Fault), func(e *Event) bool {
+			failure := Span{e.From, e.To + Recovery}
+			return e.Target != stop.Target && failure.overlaps(window) && failure.overlaps(will.Span)
+		})
+	})
 }
 
 // mustBeSpared reports whether a device came back in time after maintenance during which nothing else failed.

@@ -11,6 +11,7 @@
 //	outdated           present while replicas are fenced (package recovery)
 //	quic.key           secrets of the QUIC endpoint
 //	quarters.json      counters of the last day (package intervalstats)
+//	stopped            the time of a graceful stop, until the next start
 //	raft/              Raft logs, and a copy of the identity
 //	partitions/SHARD/  segments and checkpoint of a partition
 //	pki/               development certificates, unless tls.* names others

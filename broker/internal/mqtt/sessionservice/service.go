@@ -28,7 +28,7 @@ type Peers interface {
 	Work(context.Context, *wire.WorkOpen) (leaderclient.WorkStream, error)
 }
 
-// Config connects a Service to the broker. All fields but Events and Registerer are required.
+// Config connects a Service to the broker. All fields but Events, RestartGrace and Registerer are required.
 type Config struct {
 	routing.Cluster
 	Alive   func(protocol.BrokerID) bool
@@ -52,6 +52,7 @@ type Config struct {
 	WaitingGroups  func() bool
 	MovedNames     sessionstore.MovedNames
 	Events         sessionstore.EventTopic
+	RestartGrace   func(opened time.Time) time.Duration
 
 	MaxBatchBytes int
 	QueueBytes    int64
@@ -90,7 +91,7 @@ func New(cfg Config) *Service {
 	s.Coordinator = sessionstore.NewCoordinator(sessionstore.Config{
 		Partition: cfg.InternalReplicas(protocol.SessionsTopic), Alive: cfg.Alive, PlaceWill: cfg.PlaceWill, MovedNames: cfg.MovedNames,
 		Appender: cfg.Peers, Publisher: s.publisher, Groups: sessionGroups{s},
-		Read: s.readPartition, HasQueueRetention: s.hasQueueRetention,
+		Read: s.readPartition, HasQueueRetention: s.hasQueueRetention, RestartGrace: cfg.RestartGrace,
 		Events: cfg.Events, OnDropped: cfg.OnDropped, Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
 	})
 	s.store = sessionstore.NewClient(cfg.Self, s.publisher, s.updateSessions)

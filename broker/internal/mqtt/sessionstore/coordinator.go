@@ -25,7 +25,7 @@ func PartitionOf(id string) protocol.Partition {
 // Partition is a replica of the sessions topic.
 type Partition = coordinator.Partition
 
-// Config connects a Coordinator to the broker. All fields but Events, OnDropped and Registerer are required.
+// Config connects a Coordinator to the broker. All fields but Events, RestartGrace, OnDropped and Registerer are required.
 type Config struct {
 	// Partition returns the local replica of a partition of the sessions topic, if there is one.
 	Partition func(protocol.Partition) (Partition, bool)
@@ -40,6 +40,9 @@ type Config struct {
 	Read              func(context.Context, *wire.ReadPartition) (*wire.PartitionRecords, error)
 	HasQueueRetention func(protocol.TopicID) bool
 	Events            EventTopic
+	// RestartGrace returns the grace period for the will of a connection that was opened at some time, if a planned stop
+	// of the cluster may have ended it without a record. Otherwise it returns 0. It must not block.
+	RestartGrace func(opened time.Time) time.Duration
 	// OnDropped reports wills, events, QoS 2 messages or retained values that will never be published. It must not block.
 	OnDropped func(p protocol.Partition, messages int, why error)
 

@@ -21,6 +21,7 @@ type entry struct {
 	sessionRead bool
 
 	renewed   time.Time
+	grace     time.Duration   // see Config.RestartGrace; 0 once the connection has been renewed
 	written   <-chan struct{} // of the latest write
 	will      *outgoing       // the latest one that became due
 	willTimer *time.Timer
@@ -28,6 +29,17 @@ type entry struct {
 }
 
 func (e *entry) connected() bool { return e.conn != nil && e.conn.Connection != 0 }
+
+func (e *entry) renew(now time.Time) { e.renewed, e.grace = now, 0 }
+
+// lost returns how a connection ends that its broker has not closed.
+func (e *entry) lost() wire.SessionClose {
+	how := wire.SessionClose{PublishWill: true, ExpirySeconds: e.conn.ExpirySeconds, Reason: reasonBrokerLost}
+	if e.grace > 0 {
+		how.Reason, how.GraceSeconds = reasonStopped, uint32(e.grace/time.Second)
+	}
+	return how
+}
 
 func (e *entry) stopWillTimer() {
 	if e.willTimer != nil {
@@ -165,14 +177,14 @@ func (u *edit) publishWill(will *wire.SessionWill) error {
 	return nil
 }
 
-// maxReconnectBackoff is the longest pause that common client libraries make between two attempts to connect.
-const maxReconnectBackoff = 2 * time.Minute
+// MaxReconnectBackoff is the longest pause that common client libraries make between two attempts to connect.
+const MaxReconnectBackoff = 2 * time.Minute
 
 // renewGrace starts the grace period of a loaded will again, because its client could not connect without a coordinator.
 // The longer that has lasted, the later the client's next attempt comes.
 func renewGrace(conn *wire.ConnectionRecord, now time.Time) {
 	if grace := time.Duration(conn.GraceSeconds) * time.Second; grace > 0 {
-		overdue := min(max(now.Sub(time.UnixMilli(int64(conn.WillMillis))), 0), maxReconnectBackoff)
+		overdue := min(max(now.Sub(time.UnixMilli(int64(conn.WillMillis))), 0), MaxReconnectBackoff)
 		conn.WillMillis = max(conn.WillMillis, uint64(now.Add(grace+overdue).UnixMilli()))
 	}
 }

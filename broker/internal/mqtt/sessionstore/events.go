@@ -31,6 +31,7 @@ const (
 // The reasons for a disconnection that the listener has not reported.
 const (
 	reasonBrokerLost = "broker_lost"
+	reasonStopped    = "server_shutting_down"
 	reasonTakenOver  = "session_taken_over"
 	reasonDeleted    = "administrative_action"
 	reasonOther      = "unspecified_error"

@@ -137,6 +137,9 @@ func (s *store) loadConnection(id, value []byte) error {
 	renewGrace(e.conn, s.c.cfg.Now())
 	if s.entries[e.id] = e; e.connected() {
 		s.connections[e.conn.Connection] = e
+		if grace := s.c.cfg.RestartGrace; grace != nil {
+			e.grace = grace(time.UnixMilli(int64(e.conn.OpenedMillis)))
+		}
 	}
 	return nil
 }
@@ -162,7 +165,7 @@ func (s *store) sweep() {
 			}
 			u := s.edit(e)
 			u.fence()
-			u.detach(wire.SessionClose{PublishWill: true, ExpirySeconds: e.conn.ExpirySeconds, Reason: reasonBrokerLost})
+			u.detach(e.lost())
 			u.commit()
 		case e.conn == nil && (e.written == nil || wait.IsClosed(e.written)) && (e.will == nil || wait.IsClosed(e.will.done)):
 			delete(s.entries, id)

@@ -106,7 +106,7 @@ func (s *store) apply(req *request, r *wire.UpdateSessions) (<-chan struct{}, er
 	now := time.Now()
 	for _, connection := range r.Renew {
 		if e := s.connections[connection]; e != nil {
-			e.renewed = now
+			e.renew(now)
 		} else {
 			req.response.Lost = append(req.response.Lost, connection)
 		}
@@ -142,7 +142,7 @@ func (s *store) open(req *request, i int, e *entry, change *wire.SessionChange) 
 		u.attach(req, change)
 		u.commit()
 	}
-	e.renewed = time.Now()
+	e.renew(time.Now())
 	if result.Present = e.conn.Resumed; e.session != nil {
 		result.State = e.session.State
 		req.bytes += len(result.State)
@@ -187,8 +187,8 @@ func (u *edit) attach(req *request, change *wire.SessionChange) {
 	open := change.Open
 	if u.connected() {
 		u.fence()
-		how := wire.SessionClose{PublishWill: true, ExpirySeconds: u.conn.ExpirySeconds, Reason: reasonBrokerLost}
-		if open.Replace == u.conn.Connection {
+		how := u.lost()
+		if open.Replace == u.conn.Connection && how.GraceSeconds == 0 {
 			how.PublishWill, how.Reason = !open.DiscardWill, reasonTakenOver
 		}
 		u.detach(how)
@@ -225,7 +225,7 @@ func (s *store) change(req *request, i int, e *entry, change *wire.SessionChange
 	case change.Close == nil && s.overloadedBy(change):
 		return errOverloaded
 	}
-	e.renewed = time.Now()
+	e.renew(time.Now())
 	u := s.edit(e)
 	if change.Partial && e.session != nil {
 		u.setProgress(change)

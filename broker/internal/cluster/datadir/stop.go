@@ -1,0 +1,26 @@
+package datadir
+
+import (
+	"errors"
+	"os"
+	"time"
+)
+
+const stopFile = "stopped"
+
+// RecordStop stores the time of a graceful stop.
+func (d *Dir) RecordStop(at time.Time) error {
+	return d.WriteFile(stopFile, []byte(at.UTC().Format(time.RFC3339)))
+}
+
+// TakeStop returns and removes the time that RecordStop has stored. It returns the zero time if there is none.
+func (d *Dir) TakeStop() (time.Time, error) {
+	text, err := d.cfg.FS.ReadAll(d.File(stopFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return time.Time{}, nil
+	}
+	if err = errors.Join(err, d.cfg.FS.Remove(d.File(stopFile)), d.cfg.FS.SyncDir(d.cfg.Path)); err != nil {
+		return time.Time{}, err
+	}
+	return time.Parse(time.RFC3339, string(text))
+}
