@@ -305,7 +305,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		GroupTimeouts: b.cfg.Kafka.groupTimeouts(), MaxTransactionTimeout: b.cfg.Kafka.MaxTransactionTimeout,
 		Overload: b.overloadConfig(), Shares: b.shares,
 		Sessions: backend.SessionsConfig{
-			OnProblem: b.sessionProblem, DefaultTopic: b.cfg.MQTT.Topic, EventsTopic: b.cfg.MQTT.EventsTopic,
+			OnProblem: b.sessionProblem, SubscriberCreates: b.mqttSubscriberCreates, EventsTopic: b.cfg.MQTT.EventsTopic,
 			QueueBytes: int64(capToMemory(16, 128<<20)),
 			Relocate:   mqtt.Relocator(b.mqttRegistry().Mappings), RestartGrace: b.restartGrace,
 		},

@@ -167,3 +167,10 @@ func (b *Broker) maxClients() int {
 	}
 	return b.cfg.Limits.MaxConnections + b.cfg.MQTT.MaxConnections
 }
+
+// mqttSubscriberCreates lets a subscriber create the default topic once, so that other protocols can publish to it. Older
+// brokers cannot wait for a topic, so subscribers create all of them until the upgrade is finalised.
+func (b *Broker) mqttSubscriberCreates(topic string) bool {
+	im := b.meta.Image()
+	return im.Level < meta.LevelSafeguards || topic == b.cfg.MQTT.Topic && !im.MQTTTopicDeleted(topic)
+}

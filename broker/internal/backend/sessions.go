@@ -81,6 +81,7 @@ type Will struct {
 type Session struct {
 	*uncheckedSession
 	p       *Principal
+	conn    SessionConn
 	rights  scopeCache // for publishing
 	prepaid int        // bytes of the next record
 }
@@ -98,7 +99,7 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 	if err := b.awaitSessionsLevel(ctx); err != nil {
 		return nil, err
 	}
-	s, open := &Session{p: p}, wire.SessionOpen{Clean: o.Clean, Address: o.Address, ExpirySeconds: o.ExpirySeconds}
+	s, open := &Session{p: p, conn: conn}, wire.SessionOpen{Clean: o.Clean, Address: o.Address, ExpirySeconds: o.ExpirySeconds}
 	if b.tables.Table().On { // otherwise the client's identity may change when access control is turned on
 		open.Owner = p.who.Load().Name()
 	}
@@ -107,7 +108,7 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 			return nil, err
 		}
 	}
-	if err := b.ensureSessionTopics(ctx); err != nil {
+	if _, err := b.ensureInternalTopic(ctx, protocol.SessionsTopic); err != nil {
 		return nil, err
 	}
 	if s.uncheckedSession, err = b.sessions.Manager.Open(ctx, o.ID, open, o.Window, conn, &sessionGuard{p: p, seen: p.who.Load().Rights}); err != nil {
@@ -142,6 +143,24 @@ func (s *Session) checkWill(ctx context.Context, w *Will) (*wire.SessionWill, er
 	}
 	encoded, err := publisher.Encode(w.Record)
 	return &wire.SessionWill{Topic: w.Topic, Record: encoded, DelaySeconds: w.DelaySeconds, ExpirySeconds: w.ExpirySeconds, Author: s.p.Name()}, err
+}
+
+// Subscribe is [session.Session.Subscribe], after it has created the missing topics that a subscriber may create.
+func (s *Session) Subscribe(ctx context.Context, wanted []Subscription, confirm func([]Subscribed)) error {
+	b, rights, seen := s.p.b, s.p.who.Load().Rights, map[string]bool{}
+	mapping, creates := s.conn.Mapping(), b.cfg.Sessions.SubscriberCreates
+	for i := 0; i < len(wanted) && mapping != nil && creates != nil; i++ {
+		for _, t := range mapping.Targets(wanted[i].Name) {
+			if seen[t.Topic] || !creates(t.Topic) {
+				continue
+			}
+			seen[t.Topic] = true
+			if rights.May(protocol.RoleConsume, t.Topic, wanted[i].Group) || limitedScope(rights, sessionUse(protocol.RoleConsume, t.Topic)) != nil {
+				_, _ = b.sessionTopic(ctx, t.Topic) // after a failure, the subscription waits for the topic
+			}
+		}
+	}
+	return s.uncheckedSession.Subscribe(ctx, wanted, confirm)
 }
 
 // Publish checks a record, sets its timestamp, and is then [session.Session.Publish]. A refusal goes to done, like any other

@@ -27,11 +27,10 @@ const MaxReconnectBackoff = sessionstore.MaxReconnectBackoff
 // SessionsConfig configures the sessions of MQTT clients. Every broker coordinates them, with or without a listener.
 type SessionsConfig struct {
 	// Partitions and Retention are the settings of the topics that sessions create; default 1 and 7 days.
-	Partitions   uint32
-	Retention    time.Duration
-	QueueBytes   int64  // for messages that wait to be sent; default 128 MiB
-	DefaultTopic string // is created for the cluster's first session, unless it is empty
-	EventsTopic  string // receives connection events; empty if they are off
+	Partitions  uint32
+	Retention   time.Duration
+	QueueBytes  int64  // for messages that wait to be sent; default 128 MiB
+	EventsTopic string // receives connection events; empty if they are off
 
 	// Relocate returns where the current rules store the name of a will, and where other rules do. It may be nil, and must
 	// not block.
@@ -39,6 +38,8 @@ type SessionsConfig struct {
 
 	// RestartGrace is that of [sessionstore.Config]. It may be nil.
 	RestartGrace func(opened time.Time) time.Duration
+	// SubscriberCreates reports whether a subscriber creates a topic that is missing. It may be nil.
+	SubscriberCreates func(topic string) bool
 	// OnProblem reports a loss that no client is told of, for the health check. It may be nil, and must not block.
 	OnProblem func(kind protocol.Problem, tp protocol.TopicPartition, records uint64, why string)
 }
@@ -66,18 +67,6 @@ func (b *Backend) subscribableTopic(name string) *wire.TopicInfo {
 		return t
 	}
 	return nil
-}
-
-// ensureSessionTopics creates the sessions topic. The default topic is created only together with it, so that other
-// protocols can publish to the first subscribers, and no later subscriber undoes its deletion.
-func (b *Backend) ensureSessionTopics(ctx context.Context) error {
-	if name := b.cfg.Sessions.DefaultTopic; name != "" && b.cfg.InternalTopic(protocol.SessionsTopic) == nil {
-		if b.catchUp(ctx); b.cfg.InternalTopic(protocol.SessionsTopic) == nil {
-			_, _ = b.sessionTopic(ctx, name) // its first publisher tries again, and is told of a failure
-		}
-	}
-	_, err := b.ensureInternalTopic(ctx, protocol.SessionsTopic)
-	return err
 }
 
 // sessionTopic returns a topic for the messages of sessions, which it creates if necessary.

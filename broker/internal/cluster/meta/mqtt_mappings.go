@@ -14,7 +14,7 @@ const (
 	MaxMQTTRuleBytes = 256 << 10
 
 	setMQTTMappingFields = 4
-	mqttMappingFields    = 5
+	mqttMappingFields    = 6
 )
 
 // MQTTMapping is a default topic and rules by which brokers store MQTT messages, or have stored them. Subscribers need all
@@ -24,12 +24,28 @@ type MQTTMapping struct {
 	Rules   []string
 	Brokers []protocol.BrokerID // that use it now
 	// From and Until are Unix ms. From is 0 for the first mapping, and Until is 0 while a broker uses it.
-	From, Until int64
+	From, Until  int64
+	TopicDeleted bool // the default topic has been deleted at least once
 }
 
 // Is reports whether the mapping is in use, and has a default topic and rules.
 func (m *MQTTMapping) Is(topic string, rules []string) bool {
 	return m.Until == 0 && m.Topic == topic && slices.Equal(m.Rules, rules)
+}
+
+// MQTTTopicDeleted reports whether a default topic of MQTT has ever been deleted.
+func (im *Image) MQTTTopicDeleted(name string) bool {
+	return slices.ContainsFunc(im.MQTTMappings, func(m MQTTMapping) bool { return m.Topic == name && m.TopicDeleted })
+}
+
+// markMQTTTopicDeleted changes an image that has not been published yet.
+func (im *Image) markMQTTTopicDeleted(name string) {
+	for i := range im.MQTTMappings {
+		if im.MQTTMappings[i].Topic == name {
+			im.MQTTMappings = slices.Clone(im.MQTTMappings)
+			im.MQTTMappings[i].TopicDeleted = true
+		}
+	}
 }
 
 // setMQTTMapping says which mapping a broker uses; written from LevelSafeguards on.
@@ -126,7 +142,7 @@ func (d *decoder) setMQTTMapping() *setMQTTMapping {
 	return r
 }
 
-// mqttMappings writes [[[broker, ...], from, until, topic, [rule, ...]], ...].
+// mqttMappings writes [[[broker, ...], from, until, topic, [rule, ...], topic deleted], ...].
 func (w *snapshotWriter) mqttMappings(all []MQTTMapping) {
 	w.array(len(all))
 	for _, m := range all {
@@ -135,6 +151,7 @@ func (w *snapshotWriter) mqttMappings(all []MQTTMapping) {
 		w.uint(uint64(m.From))
 		w.uint(uint64(m.Until))
 		w.mqttRules(m.Topic, m.Rules)
+		w.bool(m.TopicDeleted)
 		w.piece(false)
 	}
 }
@@ -144,6 +161,7 @@ func (d *snapshotReader) mqttMappings() (all []MQTTMapping) {
 		extra := d.fields(mqttMappingFields)
 		m := MQTTMapping{Brokers: d.brokers(), From: d.time(), Until: d.time()}
 		m.Topic, m.Rules = d.mqttRules()
+		m.TopicDeleted = d.bool()
 		all = append(all, m)
 		d.rest(extra)
 	})

@@ -149,6 +149,7 @@ func (s *state) deleteTopic(r *removeTopic) result {
 	}
 	countLoad(s.loads, t.Partitions, -1)
 	s.image = s.image.withoutTopic(t)
+	s.image.markMQTTTopicDeleted(t.Name)
 	return s.done(uint64(t.ID), 0)
 }
 
