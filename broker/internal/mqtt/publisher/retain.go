@@ -160,6 +160,19 @@ func (p *Publisher) finishAfterCopy(l *lane, items []item, before *wire.Retained
 	})
 }
 
+// AfterCopy calls done once a separate bucket reflects all that a partition has now. Neither may block.
+func (p *Publisher) AfterCopy(from protocol.TopicPartition, done func(error)) {
+	if !p.cfg.CopiesRetained() {
+		done(nil)
+		return
+	}
+	l := p.lane(from)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r := p.requestCopy(l)
+	r.callbacks = append(r.callbacks, func() { done(r.err) })
+}
+
 // storeItems writes the retained ones among a topic's records to its bucket, and sets their errors. The copies need no
 // space, because their originals are bounded.
 func (p *Publisher) storeItems(topic protocol.TopicID, items []item) {

@@ -23,8 +23,10 @@ func (p *Publisher) NewRetainer(id protocol.ProducerID, epoch protocol.ProducerE
 }
 
 // Prepare must precede the append of records by a coordinator. It returns the errors of those that cannot be retained by
-// their index, and a function that must follow the append.
-func (r *Retainer) Prepare(ctx context.Context, to protocol.TopicPartition, records []batch.Record) (refused map[int]error, finish func()) {
+// their index, and a function that must follow the append. That function waits for the copy only if queue retention
+// may overtake it.
+func (r *Retainer) Prepare(ctx context.Context, to protocol.TopicPartition, records []batch.Record, queueRetention bool) (
+	refused map[int]error, finish func()) {
 	if !r.p.cfg.CopiesRetained() {
 		return r.Retain(ctx, to.Topic, records), func() {}
 	}
@@ -36,7 +38,7 @@ func (r *Retainer) Prepare(ctx context.Context, to protocol.TopicPartition, reco
 	return nil, func() {
 		r.p.mu.Lock()
 		request := r.p.requestCopy(l)
-		if r.p.mu.Unlock(); request.await(ctx) == nil && request.progress.Skipped > before.Next {
+		if r.p.mu.Unlock(); queueRetention && request.await(ctx) == nil && request.progress.Skipped > before.Next {
 			r.Retain(ctx, to.Topic, records)
 		}
 	}

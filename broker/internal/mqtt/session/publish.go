@@ -202,6 +202,10 @@ func (s *Session) publishStored(ctx context.Context, to protocol.TopicPartition,
 				s.refuseStored(p, id, why)
 				return
 			}
+			if t, err := s.m.cfg.Topic(to.Topic); err == nil && !t.Config.Compacted && publisher.IsRetained(&r) {
+				s.m.cfg.Publisher.AfterCopy(to, func(err error) { s.finish(p, err) })
+				return
+			}
 		}
 		s.finish(p, err)
 	})

@@ -198,7 +198,7 @@ func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 			return err
 		}
 		var refused map[int]error
-		if refused, awaitRetained = o.retainer.Prepare(s.Context(), o.to, records); len(refused) > 0 {
+		if refused, awaitRetained = o.retainer.Prepare(s.Context(), o.to, records, s.c.cfg.HasQueueRetention(o.to.Topic)); len(refused) > 0 {
 			var failed []*outgoing
 			var why error
 			for i, err := range refused {

@@ -121,7 +121,7 @@ func (s *store) apply(req *request, r *wire.UpdateSessions) (<-chan struct{}, er
 		}
 		if err != nil {
 			req.response.Results[i].Error = new(wire.ErrorFrom(err))
-		} else if e.will != nil && !wait.IsClosed(e.will.done) {
+		} else if (change.Open != nil || change.Close != nil) && e.will != nil && !wait.IsClosed(e.will.done) {
 			req.published = append(req.published, awaited{outgoing: e.will, result: i, index: -1})
 		}
 	}
