@@ -18,6 +18,7 @@ func mqttScenarios(all []fault.Scenario) (variants []fault.Scenario) {
 		s.Name, s.MQTT, s.Pace, s.Doc = "mqtt-"+name, true, devices.Pace, "like "+name+", with MQTT devices and few messages"
 		s.Wait = fault.Seconds(3, 5) // so that devices return to the previous victim, and some disconnect undisturbed
 		s.Limit = fault.Limit{}      // few messages are too far apart to measure pauses
+		s.Maintenance = name == "roll" || s.Has(fault.Members)
 		variants = append(variants, s)
 		if s.Target == fault.Leader {
 			s.Name, s.Target = strings.Replace(s.Name, "leader", "coordinator", 1), fault.SessionCoordinator

@@ -339,7 +339,7 @@ func (r *run) inject(ctx context.Context, e Event) (time.Time, error) {
 	r.load.changing.on.Store(true)
 	r.health.harmed()
 	for _, w := range r.workloads {
-		w.FaultBegins()
+		w.FaultBegins(ScenarioOf(e.Row))
 	}
 	if err := around.Inject(limited, r.cluster, nil); err != nil {
 		return time.Time{}, err

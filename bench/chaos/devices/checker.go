@@ -15,6 +15,9 @@ const (
 	maxExamples = 10
 	// disconnectGrace is how long a broker may need to store a DISCONNECT after it has closed the connection.
 	disconnectGrace = 2 * time.Second
+	// willGrace is how long after maintenance a device that returns may still discard a will: the default of
+	// mqtt.will_grace, and the lease of a connection.
+	willGrace = (30 + 12) * time.Second
 )
 
 // The names of the checks.
@@ -57,6 +60,7 @@ type period struct{ from, to time.Time }
 type connection struct {
 	device     string
 	accepted   bool
+	spared     bool   // its device has come back during maintenance
 	disconnect period // from DISCONNECT until the broker has closed the connection
 	wills      int
 }
@@ -69,11 +73,13 @@ type checker struct {
 	mu          sync.Mutex // guards the following
 	connections []connection
 	faults      []period
+	maintenance int            // the number of the latest fault that was maintenance, from 1
+	latest      map[string]int // the latest accepted connection of each device
 	findings    map[string]*verify.Findings
 }
 
 func newChecker(topics []*topic) *checker {
-	c := &checker{topics: topics, findings: map[string]*verify.Findings{}}
+	c := &checker{topics: topics, latest: map[string]int{}, findings: map[string]*verify.Findings{}}
 	c.log = newReceiver("the log", checkLog, subscription{qos: 2, topics: topics})
 	for _, name := range []string{checkDeliveries, checkLog, checkSessions, checkRetained, checkWills} {
 		c.findings[name] = &verify.Findings{}
@@ -216,6 +222,12 @@ func (c *checker) connecting(device string) int {
 func (c *checker) accepted(index int, resumes, present bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	device := c.connections[index].device
+	if previous, ok := c.latest[device]; ok && c.maintenance > 0 {
+		ended := c.faults[c.maintenance-1].to
+		c.connections[previous].spared = ended.IsZero() || time.Since(ended) < willGrace
+	}
+	c.latest[device] = index
 	if c.connections[index].accepted = true; !resumes {
 		return
 	}
@@ -259,6 +271,13 @@ func (c *checker) faultBegins(now time.Time) {
 	}
 }
 
+// maintenanceBegins marks the current fault as maintenance. Devices that stay away still wait for their wills.
+func (c *checker) maintenanceBegins() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.maintenance = len(c.faults)
+}
+
 func (c *checker) faultEnds(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -267,7 +286,9 @@ func (c *checker) faultEnds(now time.Time) {
 	}
 }
 
-func (conn *connection) needsWill() bool { return conn.accepted && conn.disconnect.from.IsZero() }
+func (conn *connection) needsWill() bool {
+	return conn.accepted && !conn.spared && conn.disconnect.from.IsZero()
+}
 
 // forbidsWill reports whether a broker has certainly had the DISCONNECT of a connection, and the time to store it.
 func (conn *connection) forbidsWill(faults []period) bool {

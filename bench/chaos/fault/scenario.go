@@ -48,6 +48,7 @@ type Scenario struct {
 
 	Transactions bool // the run has the transactional workload
 	MQTT         bool // the run has the MQTT workload
+	Maintenance  bool // it drains brokers or stops them gracefully, which spares the wills of MQTT devices that return
 }
 
 // Has reports whether the row's fault has any of some traits.
