@@ -63,13 +63,14 @@ type SessionChange struct {
 
 // SessionOpen attaches a connection to a session.
 type SessionOpen struct {
-	Owner         string // an identity, or IDENTITY:SUBJECT in a fleet; "" while access control is off
-	Clean         bool   // discard the stored session
-	ExpirySeconds uint32 // how long the session outlives the connection
-	Will          *SessionWill
-	Replace       uint64 // the connection that may be displaced although its broker is alive
-	DiscardWill   bool   // of that connection
-	Address       string // of the client, for its connection event
+	Owner           string // an identity, or IDENTITY:SUBJECT in a fleet; "" while access control is off
+	Clean           bool   // discard the stored session
+	ExpirySeconds   uint32 // how long the session outlives the connection
+	Will            *SessionWill
+	Replace         uint64 // the connection that may be displaced although its broker is alive
+	DiscardWill     bool   // of that connection
+	Address         string // of the client, for its connection event
+	ReplacedFlushed bool   // see SessionClose.Flushed; it concerns the connection Replace
 }
 
 // SessionWill is a message that is published when a connection ends without its client's consent.
@@ -140,6 +141,7 @@ type EvictSession struct {
 // EvictSessionOK is the response to [EvictSession].
 type EvictSessionOK struct {
 	DiscardWill bool // the client had disconnected, although the coordinator may not know that yet
+	Flushed     bool // see SessionClose
 }
 
 // ReadPartition reads committed records from the leader of a partition. Only brokers send it.
@@ -227,6 +229,7 @@ func (m *SessionOpen) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Replace)
 	c.Bool(&m.DiscardWill)
 	c.String(&m.Address)
+	c.Bool(&m.ReplacedFlushed)
 }
 
 func (m *SessionWill) fields(c *mpack.Codec) {
@@ -280,6 +283,7 @@ func (m *EvictSession) fields(c *mpack.Codec) {
 
 func (m *EvictSessionOK) fields(c *mpack.Codec) {
 	c.Bool(&m.DiscardWill)
+	c.Bool(&m.Flushed)
 }
 
 func (m *ReadPartition) fields(c *mpack.Codec) {

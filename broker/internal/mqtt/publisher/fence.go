@@ -5,9 +5,11 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -40,6 +42,7 @@ type Lease struct {
 
 	epoch   atomic.Uint32
 	revoked atomic.Bool
+	sending atomic.Int32 // records in batches whose outcome is not known yet
 }
 
 // Confirm records that the connection had its session when its coordinator knew of an epoch.
@@ -51,6 +54,24 @@ func (l *Lease) Confirm(epoch protocol.ProducerEpoch) {
 
 // Revoke fails the connection's records that have not been sent to their partitions.
 func (l *Lease) Revoke() { l.revoked.Store(true) }
+
+// Close revokes the lease, and reports whether all its records have had their outcome within a time.
+func (l *Lease) Close(ctx context.Context, timeout time.Duration) (flushed bool) {
+	const poll = 5 * time.Millisecond
+	l.Revoke()
+	for ; l.sending.Load() > 0; timeout -= poll {
+		if timeout <= 0 || !wait.For(ctx, poll) {
+			return false
+		}
+	}
+	return true
+}
+
+func countSending(items []item, change int32) {
+	for i := range items {
+		items[i].lease.sending.Add(change)
+	}
+}
 
 // permitted returns the records that may be appended in an epoch, and fails the other items.
 func (p *Publisher) permitted(items []item, epoch protocol.ProducerEpoch) []batch.Record {

@@ -98,7 +98,8 @@ type sequence struct {
 type item struct {
 	record batch.Record
 	lease  *Lease
-	weight int64 // acquired from lane.space
+	weight int64  // acquired from lane.space
+	stored func() // nil for a record of a bucket
 	done   func(error)
 	err    error // why the record is not appended
 }
@@ -122,8 +123,8 @@ func Weight(r *batch.Record) int { return batch.EncodedSize(r) + recordOverhead 
 
 // Publish queues a valid record, which belongs to the publisher until done. It blocks while the partition's queue is full.
 // An error means that nothing was queued. Otherwise done is called once, and must not block. While the partition has no
-// leader, the record waits.
-func (p *Publisher) Publish(ctx context.Context, lease *Lease, to protocol.TopicPartition, r batch.Record, done func(error)) error {
+// leader, the record waits. If it must then wait for its retained copy, stored is called first.
+func (p *Publisher) Publish(ctx context.Context, lease *Lease, to protocol.TopicPartition, r batch.Record, stored func(), done func(error)) error {
 	l, weight := p.lane(to), int64(min(Weight(&r), partitionBytes))
 	if mayDelete(&r) { // the queue may be full of records that wait for disk space
 		p.deletions.Add(1)
@@ -132,7 +133,7 @@ func (p *Publisher) Publish(ctx context.Context, lease *Lease, to protocol.Topic
 	if l.space.Acquire(ctx, weight) != nil {
 		return protocol.Errorf(protocol.CodeOverloaded, "partition %s has too many records pending", to)
 	}
-	p.enqueue(l, item{record: r, lease: lease, weight: weight, done: done})
+	p.enqueue(l, item{record: r, lease: lease, weight: weight, stored: stored, done: done})
 	return nil
 }
 
@@ -188,6 +189,7 @@ func (p *Publisher) run(l *lane) {
 		var retained []item
 		for _, it := range items {
 			if l.space.Release(it.weight); copied != nil && it.err == nil && IsRetained(&it.record) {
+				it.stored()
 				retained = append(retained, it)
 			} else {
 				it.done(it.err)
@@ -207,6 +209,8 @@ func (p *Publisher) appendItems(l *lane, items []item) error {
 			return err
 		}
 	}
+	countSending(items, 1) // before the leases are checked, so that Lease.Close cannot miss a record
+	defer countSending(items, -1)
 	for {
 		records, first := p.permitted(items, s.epoch), s.next
 		if len(records) == 0 {

@@ -55,6 +55,9 @@ const (
 	evictTimeout = time.Second
 	// evictRoundTrip is how much longer the other broker waits for its answer.
 	evictRoundTrip = 500 * time.Millisecond
+	// flushTimeout is how long a connection that ends then waits for its last batch. That avoids a fence, which delays all
+	// publishers, and on a busy cluster would make more of them reconnect.
+	flushTimeout = evictRoundTrip / 2
 	// drainTimeout is how long the end of a connection waits for its publishes.
 	drainTimeout = 5 * time.Second
 	// loadTimeout bounds a read of retained or unacknowledged messages.

@@ -40,7 +40,7 @@ type Config struct {
 	// WaitingGroups reports whether all coordinators can keep groups whose topic is missing.
 	WaitingGroups func() bool
 	// Evict calls [Manager.Evict] on any broker, and returns when that call or ctx has ended.
-	Evict func(ctx context.Context, on protocol.BrokerID, connection uint64) (discardWill bool)
+	Evict func(ctx context.Context, on protocol.BrokerID, connection uint64) wire.EvictSessionOK
 
 	QueueBytes int64            // for the messages of all sessions that have not been sent
 	Now        func() time.Time // the time that the brokers agree on
@@ -142,7 +142,8 @@ func (s *Session) attach(ctx context.Context, open wire.SessionOpen) (*wire.Sess
 			return result, err
 		}
 		evicting, cancel := context.WithTimeout(ctx, evictTimeout+evictRoundTrip)
-		open.Replace, open.DiscardWill = result.Holder, s.m.cfg.Evict(evicting, result.HolderBroker, result.Holder)
+		evicted := s.m.cfg.Evict(evicting, result.HolderBroker, result.Holder)
+		open.Replace, open.DiscardWill, open.ReplacedFlushed = result.Holder, evicted.DiscardWill, evicted.Flushed
 		cancel()
 	}
 	return nil, protocol.Errorf(protocol.CodeTimeout, "the session could not be opened in time")
@@ -150,10 +151,10 @@ func (s *Session) attach(ctx context.Context, open wire.SessionOpen) (*wire.Sess
 
 // Evict ends a connection, and waits until its session is saved, for at most evictTimeout. It reports whether the client
 // had disconnected or was sent away for maintenance, so that a successor that does not wait longer can still prevent the will.
-func (m *Manager) Evict(ctx context.Context, connection uint64) (discardWill bool) {
+func (m *Manager) Evict(ctx context.Context, connection uint64) wire.EvictSessionOK {
 	s := m.find(connection)
 	if s == nil {
-		return false
+		return wire.EvictSessionOK{}
 	}
 	s.conn.Evict(ErrTakenOver)
 	select {
@@ -161,9 +162,10 @@ func (m *Manager) Evict(ctx context.Context, connection uint64) (discardWill boo
 	case <-time.After(evictTimeout):
 	case <-ctx.Done():
 	}
+	flushed := s.lease.Close(ctx, flushTimeout)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.discardWill || s.graceSeconds > 0
+	return wire.EvictSessionOK{DiscardWill: s.discardWill || s.graceSeconds > 0, Flushed: flushed}
 }
 
 func (m *Manager) add(s *Session) {

@@ -90,6 +90,20 @@ func (s *Session) finish(p *pending, err error) {
 		in.bytes -= p.weight
 		p.done(p.err)
 	}
+	in.signal()
+}
+
+// leavePath records that no later publish can overtake one whose result is still to come.
+func (in *inbound) leavePath(p *pending) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	*p.path--
+	p.path = nil
+	in.signal()
+}
+
+// signal wakes the call that waits; mu is held.
+func (in *inbound) signal() {
 	if in.finished != nil {
 		close(in.finished)
 		in.finished = nil
@@ -135,7 +149,11 @@ func (s *Session) Publish(ctx context.Context, to protocol.TopicPartition, r bat
 		}
 		s.finish(p, err)
 	}
-	if next := (delayed{to, r, appended}); !s.delay(next) {
+	next := delayed{to: to, record: r, done: appended}
+	if publisher.IsRetained(&r) {
+		next.stored = func() { s.inbound.leavePath(p) }
+	}
+	if !s.delay(next) {
 		s.appendRecord(ctx, next)
 	}
 	return nil
@@ -164,7 +182,7 @@ func (s *Session) AppendAfter(ctx context.Context, result <-chan error, records 
 }
 
 func (s *Session) appendRecord(ctx context.Context, d delayed) {
-	if err := s.m.cfg.Publisher.Publish(ctx, &s.lease, d.to, d.record, d.done); err != nil {
+	if err := s.m.cfg.Publisher.Publish(ctx, &s.lease, d.to, d.record, d.stored, d.done); err != nil {
 		d.done(err)
 	}
 }
@@ -203,6 +221,7 @@ func (s *Session) publishStored(ctx context.Context, to protocol.TopicPartition,
 				return
 			}
 			if t, err := s.m.cfg.Topic(to.Topic); err == nil && !t.Config.Compacted && publisher.IsRetained(&r) {
+				s.inbound.leavePath(p)
 				s.m.cfg.Publisher.AfterCopy(to, func(err error) { s.finish(p, err) })
 				return
 			}

@@ -22,6 +22,7 @@ const (
 type delayed struct {
 	to     protocol.TopicPartition
 	record batch.Record
+	stored func()
 	done   func(error)
 }
 
@@ -110,7 +111,7 @@ func (s *Session) UseTopic(ctx context.Context, t *wire.TopicInfo) error {
 		i := slices.IndexFunc(in.topics, func(have topicSize) bool { return have.name == t.Name })
 		if i < 0 {
 			in.topics = append(in.topics, topicSize{t.Name, len(t.Partitions)})
-		} else if in.direct+in.stored == 0 {
+		} else if in.queue.len() == 0 {
 			in.topics[i].partitions = len(t.Partitions)
 		}
 		return i < 0 || in.topics[i].partitions == len(t.Partitions)

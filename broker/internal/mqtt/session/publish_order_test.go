@@ -53,10 +53,12 @@ func TestAReplacedConnectionCannotWriteAfterItsSuccessor(t *testing.T) {
 					a, door := w.start(), backend.SessionOptions{ID: "door", ExpirySeconds: expiry}
 					old, neighbour := a.connect(door), a.connect(backend.SessionOptions{ID: "neighbour"})
 					old.publish(record("k", "first", retained), 0)
+					a.dead.Store(true)
 					w.start().connect(door).Close(false, expiry) // the fence must outlast this connection and its coordinator
 					w.replaceCoordinators()
 					w.start().connect(door).publish(record("k", "new", retained), 0)
 
+					a.dead.Store(false)
 					late, innocent := old.post(record("k", "old", retained), 0), neighbour.post(record("k", "neighbour"), 0)
 					require.Error(t, <-late)
 					require.NoError(t, <-innocent)

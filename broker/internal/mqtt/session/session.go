@@ -160,8 +160,9 @@ func (s *Session) Close(publishWill bool, expirySeconds uint32) {
 		releaseRights(sub.targets)
 	}
 	ctx, cancel := context.WithTimeout(s.m.ctx, drainTimeout)
-	flushed := s.inbound.await(ctx, func() bool { return s.inbound.queue.len() == 0 })
+	s.inbound.await(ctx, func() bool { return s.inbound.queue.len() == 0 })
 	cancel()
+	flushed := s.lease.Close(s.m.ctx, flushTimeout)
 	if !s.persistent() {
 		expirySeconds = 0
 	}

@@ -140,11 +140,14 @@ func (s *Service) ServeEvict(ctx context.Context, r *wire.EvictSession) *wire.Ev
 		s.Manager.Deleted(r.Connection)
 		return &wire.EvictSessionOK{}
 	}
-	return &wire.EvictSessionOK{DiscardWill: s.Manager.Evict(ctx, r.Connection)}
+	return new(s.Manager.Evict(ctx, r.Connection))
 }
 
 // evictSession ignores failures, because the coordinator then displaces the connection without its final state.
-func (s *Service) evictSession(ctx context.Context, on protocol.BrokerID, connection uint64) (discardWill bool) {
+func (s *Service) evictSession(ctx context.Context, on protocol.BrokerID, connection uint64) wire.EvictSessionOK {
 	resp, err := s.cfg.AskBroker(ctx, on, &wire.Request{EvictSession: &wire.EvictSession{Connection: connection}})
-	return err == nil && resp.EvictSession.DiscardWill
+	if err != nil {
+		return wire.EvictSessionOK{}
+	}
+	return *resp.EvictSession
 }

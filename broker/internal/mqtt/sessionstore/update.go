@@ -186,7 +186,9 @@ func (u *edit) expired() bool {
 func (u *edit) attach(req *request, change *wire.SessionChange) {
 	open := change.Open
 	if u.connected() {
-		u.fence()
+		if open.Replace != u.conn.Connection || !open.ReplacedFlushed {
+			u.fence()
+		}
 		how := u.lost()
 		if open.Replace == u.conn.Connection && how.GraceSeconds == 0 {
 			how.PublishWill, how.Reason = !open.DiscardWill, reasonTakenOver
