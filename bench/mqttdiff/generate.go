@@ -192,6 +192,11 @@ func (g *generator) rarity(d *profile) {
 // expire starts brief intervals, and waits for their end after few steps, so that even a slow machine is in time.
 func (g *generator) expire(d *profile) {
 	interval := func(name string) string { return name + "=" + g.OneOf(fmt.Sprint(brief), fmt.Sprint(long)) }
+	for _, other := range g.devices { // Mosquitto frees the place of an expired message that is still unacknowledged
+		if other.windowed && other.holding {
+			g.withhold(other)
+		}
+	}
 	g.Add("connect by=timer clean", g.broker())
 	if d.online && !d.holding && g.Chance(40) { // this message expires while it is unacknowledged
 		g.Add("subscribe", d.by, "to=x qos=2")

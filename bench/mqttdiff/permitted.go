@@ -48,7 +48,8 @@ var Permitted = differential.Permissions[observation]{
 	{
 		Name: "Mosquitto's departures from the specification",
 		Text: "Trunkline publishes a will without a delay when a connection is taken over (section 3.1.4), and a delayed will " +
-			"as soon as its session ends (section 3.1.3.2.2). Subscribing again replaces all options (section 3.8.4).",
+			"as soon as its session ends (section 3.1.3.2.2). Subscribing again replaces all options (section 3.8.4). " +
+			"An unacknowledged message counts towards the Receive Maximum even after it has expired (section 4.9).",
 	},
 }
 
