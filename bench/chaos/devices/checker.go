@@ -1,6 +1,8 @@
 package devices
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -8,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 )
 
@@ -223,9 +226,8 @@ func (c *checker) accepted(index int, resumes, present bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	device := c.connections[index].device
-	if previous, ok := c.latest[device]; ok && c.maintenance > 0 {
-		ended := c.faults[c.maintenance-1].to
-		c.connections[previous].spared = ended.IsZero() || time.Since(ended) < willGrace
+	if previous, ok := c.latest[device]; ok {
+		c.connections[previous].spared = c.graceLeft() > 0
 	}
 	c.latest[device] = index
 	if c.connections[index].accepted = true; !resumes {
@@ -276,6 +278,22 @@ func (c *checker) maintenanceBegins() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.maintenance = len(c.faults)
+}
+
+// graceLeft returns for how long the latest maintenance may still delay wills; mu is held.
+func (c *checker) graceLeft() time.Duration {
+	if c.maintenance == 0 {
+		return 0
+	}
+	return willGrace - time.Since(cmp.Or(c.faults[c.maintenance-1].to, time.Now()))
+}
+
+// awaitGrace returns when the wills that maintenance has delayed are due.
+func (c *checker) awaitGrace(ctx context.Context) error {
+	c.mu.Lock()
+	left := c.graceLeft()
+	c.mu.Unlock()
+	return testbed.Sleep(ctx, max(left, 0))
 }
 
 func (c *checker) faultEnds(now time.Time) {

@@ -242,6 +242,9 @@ func (w *Workload) readRetained(c *conn, before mark) (map[string]string, error)
 // devices, and checks the log and the wills.
 func (w *Workload) Finish(ctx context.Context) error {
 	w.active.Store(false)
+	if err := w.checker.awaitGrace(ctx); err != nil {
+		return err
+	}
 	var end mark
 	for range 2 { // the second round waits for the delivery of what is acknowledged during the first
 		end = w.checker.mark()

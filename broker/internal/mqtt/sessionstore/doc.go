@@ -12,6 +12,7 @@
 //	o u64 topic u32 partition u64 n   a batch with the n-th record of the outbox
 //	b u64 topic u32 partition         u64 sequence | u64 n: the outbox is appending the records up to n from that sequence on
 //	e                                 u32: the producer epoch of the outbox
+//	h                                 u64: when a coordinator last ran while a will was in its grace period, in Unix ms
 //	p u64 producer                    u32 | u32: the highest epoch of a broker's publisher, and the epoch that fences it
 //	r u64 topic u32 partition         u64 | u64: the wire.RetainedProgress of a partition
 //	q QUEUE                           wire.SessionGroup, until its queue is deleted

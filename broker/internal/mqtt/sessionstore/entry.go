@@ -177,18 +177,6 @@ func (u *edit) publishWill(will *wire.SessionWill) error {
 	return nil
 }
 
-// MaxReconnectBackoff is the longest pause that common client libraries make between two attempts to connect.
-const MaxReconnectBackoff = 2 * time.Minute
-
-// renewGrace starts the grace period of a loaded will again, because its client could not connect without a coordinator.
-// The longer that has lasted, the later the client's next attempt comes.
-func renewGrace(conn *wire.ConnectionRecord, now time.Time) {
-	if grace := time.Duration(conn.GraceSeconds) * time.Second; grace > 0 {
-		overdue := min(max(now.Sub(time.UnixMilli(int64(conn.WillMillis))), 0), MaxReconnectBackoff)
-		conn.WillMillis = max(conn.WillMillis, uint64(now.Add(grace+overdue).UnixMilli()))
-	}
-}
-
 // scheduleWill starts the timer of a will that waits for its delay; mu is held.
 func (s *store) scheduleWill(e *entry) {
 	conn := e.conn
@@ -211,6 +199,9 @@ func (s *store) scheduleWill(e *entry) {
 
 // commit queues the batch.
 func (u *edit) commit() {
+	if u.connChanged && u.inGrace() {
+		u.records = append(u.records, heartbeat(u.now))
+	}
 	if u.connChanged {
 		r := batch.Record{Key: keyOf(keyConnection, u.id)}
 		if u.conn != nil {

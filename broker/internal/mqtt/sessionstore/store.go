@@ -28,6 +28,7 @@ const (
 	keyEpoch      = 'e'
 	keyPublisher  = 'p'
 	keyCopier     = 'r'
+	keyHeartbeat  = 'h'
 )
 
 var be = binary.BigEndian
@@ -38,6 +39,7 @@ type store struct {
 	c        *Coordinator
 	producer protocol.ProducerID // of the outbox
 	epoch    protocol.ProducerEpoch
+	downtime time.Duration // since the last heartbeat of an earlier store
 
 	mu           sync.Mutex // guards the following
 	entries      map[string]*entry
@@ -78,7 +80,7 @@ func (s *store) Load() error {
 	err := s.Partition.ViewKeys(func(v *keyindex.View) error {
 		for prefix, load := range map[byte]func(key, value []byte) error{
 			keyConnection: s.loadConnection, keyOutgoing: s.loadOutgoing, keyBatch: s.loadBatch, keyEpoch: s.loadEpoch,
-			keyPublisher: s.loadPublisher,
+			keyPublisher: s.loadPublisher, keyHeartbeat: s.loadHeartbeat,
 		} {
 			if err := scan(v, prefix, load); err != nil {
 				return err
@@ -93,6 +95,7 @@ func (s *store) Load() error {
 	s.epoch++
 	s.write(batch.Record{Key: []byte{keyEpoch}, Value: be.AppendUint32(nil, uint32(s.epoch))})
 	for _, e := range s.entries {
+		s.extendGrace(e)
 		s.scheduleWill(e)
 	}
 	for _, o := range s.outboxes {
@@ -134,7 +137,6 @@ func (s *store) loadConnection(id, value []byte) error {
 	if err := e.conn.Decode(value); err != nil {
 		return err
 	}
-	renewGrace(e.conn, s.c.cfg.Now())
 	if s.entries[e.id] = e; e.connected() {
 		s.connections[e.conn.Connection] = e
 		if grace := s.c.cfg.RestartGrace; grace != nil {
@@ -155,8 +157,9 @@ func (s *store) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sweepPublishers()
-	now := time.Now()
+	now, inGrace := time.Now(), false
 	for id, e := range s.entries {
+		inGrace = inGrace || e.inGrace()
 		switch {
 		case e.connected() && now.Sub(e.renewed) > leaseTime:
 			if err := s.readSession(e); err != nil {
@@ -170,5 +173,8 @@ func (s *store) sweep() {
 		case e.conn == nil && (e.written == nil || wait.IsClosed(e.written)) && (e.will == nil || wait.IsClosed(e.will.done)):
 			delete(s.entries, id)
 		}
+	}
+	if inGrace {
+		s.write(heartbeat(s.c.cfg.Now()))
 	}
 }
