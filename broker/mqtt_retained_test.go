@@ -112,8 +112,9 @@ func TestRetainedHeaderOfANativeRecordIsIgnored(t *testing.T) {
 
 func TestRetainedValueOutlastsQueueRetention(t *testing.T) {
 	simulateRetained(t, func(x retainedTest) {
+		x.device.Publish(mqtttest.Message("a", "creates the topic", 1))
 		x.must(x.c.Admin().AlterTopic(x.ctx, "mqtt", client.TopicChange{QueueRetention: new(true)}))
-		w, err := x.c.Worker(x.ctx, "mqtt", "work")
+		w, err := x.c.Worker(x.ctx, "mqtt", "work", client.StartAt(client.Latest()))
 		require.NoError(x.t, err)
 		defer w.Close(x.ctx)
 		for i := range 3 {

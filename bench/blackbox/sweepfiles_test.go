@@ -41,6 +41,7 @@ var fileKinds = []fileKind{
 	{name: "data-dir", path: ``},
 	{name: "identity.json", path: `identity\.json`},
 	{name: "lock", path: `lock`},
+	{name: "stopped", path: `stopped`, optional: true},
 	{name: "quic.key", path: `quic\.key`},
 	{name: "operator-token", path: `operator-token`},
 	{name: "context.json", path: `context\.json`},
