@@ -339,7 +339,10 @@ func (r *run) inject(ctx context.Context, e Event) (time.Time, error) {
 	r.load.changing.on.Store(true)
 	r.health.harmed()
 	for _, w := range r.workloads {
-		w.FaultBegins(ScenarioOf(e.Row))
+		w.FaultBegins()
+		if fleet, ok := w.workload.(*devices.Workload); ok && ScenarioOf(e.Row).Maintenance {
+			fleet.MaintenanceBegins()
+		}
 	}
 	if err := around.Inject(limited, r.cluster, nil); err != nil {
 		return time.Time{}, err

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/trunkline/trunkline/bench/chaos/devices"
-	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/keyvalue"
 	"github.com/trunkline/trunkline/bench/chaos/transactions"
 	"github.com/trunkline/trunkline/bench/verify"
@@ -15,7 +14,7 @@ import (
 // methods in this order, and calls FaultBegins and AwaitProgress repeatedly.
 type workload interface {
 	// FaultBegins announces that brokers may fail until AwaitProgress returns.
-	FaultBegins(*fault.Scenario)
+	FaultBegins()
 	// AwaitProgress waits until the clients work again, because the next fault could end a hang and so hide it.
 	AwaitProgress(ctx context.Context) error
 	// Finish makes the final checks on a cluster that has recovered. An error is a violation.

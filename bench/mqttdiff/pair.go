@@ -27,7 +27,7 @@ const (
 )
 
 // Without this setting, a client of version 3 gets the QoS of any one of its overlapping subscriptions.
-var peer = mosquitto.Driver{Extra: []driver.Setting{{Key: "allow_duplicate_messages", Value: "true"}}}
+var peer = mosquitto.With([]driver.Setting{{Key: "allow_duplicate_messages", Value: "true"}})
 
 // Pair is a Trunkline cluster, which serves many sequences at once, and a Mosquitto for each of them. In a shared
 // Mosquitto, the delayed will of one sequence would hold up those of the others.

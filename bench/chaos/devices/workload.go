@@ -160,11 +160,10 @@ func (w *Workload) awaitDevices(ctx context.Context, holds func(*device) error) 
 }
 
 // FaultBegins tells the workload that the brokers may fail, until AwaitProgress returns.
-func (w *Workload) FaultBegins(s *fault.Scenario) {
-	if w.checker.faultBegins(time.Now()); s.Maintenance {
-		w.checker.maintenanceBegins()
-	}
-}
+func (w *Workload) FaultBegins() { w.checker.faultBegins(time.Now()) }
+
+// MaintenanceBegins tells the workload that the fault which has begun spares the wills of devices that return.
+func (w *Workload) MaintenanceBegins() { w.checker.maintenanceBegins() }
 
 // AwaitProgress waits until the devices that are not away on purpose have caught up, and checks the retained messages. It
 // must follow every fault, because the next fault could end a hang and so hide it.

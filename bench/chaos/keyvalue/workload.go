@@ -82,7 +82,7 @@ func Start(ctx context.Context, cfg Config) (*Workload, error) {
 }
 
 // FaultBegins does nothing, because keys give the same guarantees during a fault.
-func (w *Workload) FaultBegins(*fault.Scenario) {}
+func (w *Workload) FaultBegins() {}
 
 // AwaitProgress does not wait. The clients' calls have timeouts, and Finish checks that the watches catch up.
 func (w *Workload) AwaitProgress(context.Context) error { return nil }

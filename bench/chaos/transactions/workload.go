@@ -200,7 +200,7 @@ func (w *Workload) lengths(v *view) (n [Partitions]int) {
 }
 
 // FaultBegins does nothing, because transactions give the same guarantees during a fault.
-func (w *Workload) FaultBegins(*fault.Scenario) {}
+func (w *Workload) FaultBegins() {}
 
 // AwaitProgress waits until each client has committed another transaction, and each reader has received more of every
 // partition. It must follow every fault, because the next fault could end a hang and so hide it.

@@ -33,9 +33,11 @@ var settings = []driver.Setting{
 
 // Driver is the driver of Mosquitto. The zero value is ready.
 type Driver struct {
-	// Extra holds further lines of the configuration file.
-	Extra []driver.Setting
+	extra *[]driver.Setting // a pointer keeps the type comparable
 }
+
+// With returns a driver whose configuration file has further lines.
+func With(extra []driver.Setting) Driver { return Driver{&extra} }
 
 // Name returns "mosquitto".
 func (Driver) Name() string { return "mosquitto" }
@@ -76,7 +78,10 @@ func (d Driver) Open(ctx context.Context, opts driver.Options) (driver.System, e
 	if len(opts.Addrs) > 0 {
 		return nil, fmt.Errorf("mosquitto can only be measured when the bench starts it: %w", errors.ErrUnsupported)
 	}
-	s := &system{dir: opts.Dir, settings: slices.Concat(settings, d.Extra)}
+	s := &system{dir: opts.Dir, settings: settings}
+	if d.extra != nil {
+		s.settings = slices.Concat(settings, *d.extra)
+	}
 	if err := s.boot(ctx, opts); err != nil {
 		return nil, errors.Join(err, s.Close(ctx))
 	}
