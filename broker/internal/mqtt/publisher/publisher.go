@@ -99,7 +99,7 @@ type item struct {
 	record batch.Record
 	lease  *Lease
 	weight int64  // acquired from lane.space
-	stored func() // nil for a record of a bucket
+	stored func() // nil unless it is a client's retained message
 	done   func(error)
 	err    error // why the record is not appended
 }
@@ -188,7 +188,7 @@ func (p *Publisher) run(l *lane) {
 		p.appendOrYield(l, items)
 		var retained []item
 		for _, it := range items {
-			if l.space.Release(it.weight); copied != nil && it.err == nil && IsRetained(&it.record) {
+			if l.space.Release(it.weight); copied != nil && it.err == nil && it.stored != nil {
 				it.stored()
 				retained = append(retained, it)
 			} else {
