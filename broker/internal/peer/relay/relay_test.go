@@ -242,3 +242,24 @@ func TestEndsOfStreams(t *testing.T) {
 		s.Release()
 	})
 }
+
+func TestClientIsGreetedAgainOnceIdentitiesAreSupported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBrokers(t)
+		defer b.close()
+		var named atomic.Bool
+		b.near.cfg.Named = named.Load
+		c := b.near.Client(wire.Hello{}, "somewhere", func() string { return "billing" })
+		defer c.Close()
+		early := b.open(c)
+		anonymous := b.conn
+
+		named.Store(true)
+		b.open(c).Release()
+		require.Equal(t, "billing", b.conn.(*Conn).Identity())
+		require.NoError(t, anonymous.Context().Err(), "a stream still uses the first session")
+		early.Release()
+		synctest.Wait()
+		require.Error(t, anonymous.Context().Err())
+	})
+}
