@@ -14,6 +14,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/trunkline/trunkline/internal/sockets"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/udp"
 )
 
@@ -28,12 +29,13 @@ type received struct {
 
 // Listener accepts client connections on one UDP socket, and on the TCP port of the same number.
 type Listener struct {
-	socket net.PacketConn
-	quic   *quic.Transport
-	early  *quic.EarlyListener // gives a connection when its turn has come
-	ready  chan Conn           // those that are connected; closed when there will be no more
-	gate   *admission
-	growth atomic.Int64 // bytes that may still be given to growing windows
+	socket  net.PacketConn
+	quic    *quic.Transport
+	early   *quic.EarlyListener // gives a connection when its turn has come
+	ready   chan Conn           // those that are connected; closed when there will be no more
+	gate    *admission
+	pending sync.WaitGroup // run, and the QUIC connections that Accept has not returned yet
+	growth  atomic.Int64   // bytes that may still be given to growing windows
 
 	tcp      net.Listener // nil: only QUIC is served
 	refusing atomic.Int32 // see refuseTCP
@@ -86,6 +88,7 @@ func Listen(cfg Config) (*Listener, error) {
 	}
 	l.blackHoles = newBlackHoleWatcher(cfg.Log)
 	go l.blackHoles.run(l.gate.queue.closed)
+	l.pending.Add(1)
 	go l.run(cfg.HandshakeTimeout)
 	return l, nil
 }
@@ -108,14 +111,14 @@ func openSocket(cfg Config) (net.PacketConn, error) {
 func (l *Listener) run(silence time.Duration) {
 	defer close(l.ready)
 	defer l.serving.Wait()
-	var handshakes sync.WaitGroup
-	defer handshakes.Wait()
+	defer l.pending.Wait()
+	defer l.pending.Done()
 	for {
 		c, err := l.early.Accept(context.Background())
 		if err != nil {
 			return
 		}
-		handshakes.Go(func() { l.finish(c, silence) })
+		l.pending.Go(func() { l.finish(c, silence) })
 	}
 }
 
@@ -136,6 +139,9 @@ func (l *Listener) finish(c *quic.Conn, silence time.Duration) {
 				return
 			}
 			heard = now
+		case <-l.gate.queue.closed:
+			refuseAtShutdown(&conn{quic: c})
+			return
 		case <-c.Context().Done():
 			l.gate.broken(c.RemoteAddr(), context.Cause(c.Context()))
 			return
@@ -157,8 +163,13 @@ func (l *Listener) deliver(c Conn, state *tls.ConnectionState) {
 	case l.ready <- c:
 	case <-c.Context().Done():
 	case <-l.gate.queue.closed:
+		refuseAtShutdown(c)
 	}
 }
+
+// refuseAtShutdown closes a connection that nobody will accept. Its client would otherwise take the silence for a busy
+// broker, and wait for seconds before it tries another one.
+func refuseAtShutdown(c Conn) { _ = c.Close(protocol.CodeShuttingDown, "the broker is shutting down") }
 
 func (l *Listener) quicConfig(cfg Config) *quic.Config {
 	return &quic.Config{
@@ -228,7 +239,7 @@ func (l *Listener) Accept(ctx context.Context) (Conn, error) {
 	}
 }
 
-// Close stops accepting and closes the socket. Connections must have been closed before: those left
+// Close stops accepting and closes the socket. Accepted connections must have been closed before: those left
 // are dropped without a word to their peers.
 func (l *Listener) Close() error { return l.close() }
 
@@ -236,7 +247,9 @@ func (l *Listener) shut() error {
 	close(l.gate.queue.closed)
 	defer l.serving.Wait()
 	defer l.cancel()
-	return errors.Join(l.closeTCP(), l.early.Close(), l.quic.Close(), l.socket.Close())
+	err := errors.Join(l.closeTCP(), l.early.Close())
+	l.pending.Wait()
+	return errors.Join(err, l.quic.Close(), l.socket.Close())
 }
 
 func (l *Listener) closeTCP() error {

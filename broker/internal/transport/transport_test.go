@@ -283,3 +283,13 @@ func TestMistrustIsCounted(t *testing.T) {
 			"# TYPE trunkline_transport_mistrusted_handshakes_total counter\n"+
 			"trunkline_transport_mistrusted_handshakes_total{certificate=\"broker\"} 1\n"), "trunkline_transport_mistrusted_handshakes_total"))
 }
+
+func TestCloseRefusesConnectionsThatWereNotAccepted(t *testing.T) {
+	server, client := transporttest.Certificates(t)
+	l := transporttest.Listen(t, transport.Config{TLS: server})
+	s := transporttest.Dial(t, l.Addr(), client).Open(t)
+	require.NoError(t, s.SetDeadline(time.Now().Add(10*time.Second)))
+	require.NoError(t, l.Close())
+	_, err := s.Read(make([]byte, 1))
+	require.ErrorContains(t, err, "(remote)", "the client is told, and does not time out")
+}

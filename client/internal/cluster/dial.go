@@ -83,8 +83,10 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []dialFunc,
 			next.Reset(head << min(len(trying)-1, 6))
 		case <-answers:
 			heard()
-			answeredAt = time.Now()
-			next.Reset(busyStart)
+			if trying.answered() { // The answer may have been a refusal whose result was handled first.
+				answeredAt = time.Now()
+				next.Reset(busyStart)
+			}
 		case t := <-results:
 			delete(trying, t)
 			if t.err == nil {

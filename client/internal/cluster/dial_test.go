@@ -41,3 +41,21 @@ func TestABrokerThatFallsSilentDoesNotHoldUpTheOthers(t *testing.T) {
 		})
 	}
 }
+
+func TestARefusalDoesNotCountAsABusyBroker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refusing := func(_ context.Context, heard func()) (*conn.Conn, error) {
+			heard()
+			time.Sleep(time.Millisecond)
+			heard()
+			return nil, conn.ErrRefused
+		}
+		accepting := func(context.Context, func()) (*conn.Conn, error) { return new(conn.Conn), nil }
+		for range 100 { // The pause makes the second answer and the result arrive together, in a random order.
+			began := time.Now()
+			_, err := new(Cluster).race(t.Context(), brokerStart, []dialFunc{refusing, accepting}, func() { time.Sleep(2 * time.Millisecond) })
+			require.NoError(t, err)
+			require.Less(t, time.Since(began), brokerStart)
+		}
+	})
+}
