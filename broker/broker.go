@@ -65,6 +65,7 @@ type Broker struct {
 	log     *slog.Logger
 	metrics *prometheus.Registry
 	reg     *scopedRegisterer // of metrics
+	budgets *budgets
 	boot    [16]byte
 	started time.Time
 
@@ -138,7 +139,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	}
 	self, _ := cfg.Self() // Validate checked it
 	b := &Broker{
-		cfg: cfg, self: self, started: time.Now(), metrics: cfg.Registerer,
+		cfg: cfg, self: self, started: time.Now(), metrics: cfg.Registerer, budgets: newBudgets(&cfg, memoryLimit()),
 		cpu:   pressure.CPU{ProcessorTime: cfg.machine.ProcessorTime},
 		fatal: make(chan error, 1), diskChanged: make(chan struct{}, 1),
 	}

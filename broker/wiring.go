@@ -226,12 +226,12 @@ func (b *Broker) openController(context.Context) error {
 	if b.cfg.Topics.SkipDamaged { // the damage that would have refused the start must show in health
 		scrubFirst = steadyAfter
 	}
-	keys := keystore.Options{CacheBytes: int64(capToMemory(8, b.cfg.Limits.KeyCache)), Disk: b.disk, EraseAfter: b.eraseAfter()}
+	keys := keystore.Options{CacheBytes: int64(b.budgets.keyCache), Disk: b.disk, EraseAfter: b.eraseAfter()}
 	c, err := controller.New(controller.Config{
 		Self: b.cfg.Broker, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID), Meta: b.meta, Leaders: b.meta.Leaders(),
 		FS: b.cfg.machine.FS, Node: b.node, Founders: b.dir.Founders,
 		Machine: fsm.Config{
-			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: seglog.NewCache(int64(capToMemory(8, b.cfg.Limits.TailCache)))},
+			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: seglog.NewCache(int64(b.budgets.tailCache))},
 			Keys:                   keystore.NewShared(keys),
 			Disk:                   b.disk,
 			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Room: b.roomForSnapshot, Log: b.log, Metrics: fsm.NewMetrics(b.reg),
@@ -294,7 +294,8 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		CheckAccessOff: b.checkAccessOff, AwaitRights: b.members.AwaitRights, CheckSafeguards: b.members.CheckSafeguards,
 		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Audit: b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic,
 		SystemTopics: []string{b.cfg.Auth.AuditTopic, b.cfg.Alarms.Topic}, StoresSettings: b.storesKafkaSettings, Replication: b.controller,
-		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
+		Budgets: b.budgets.Set,
+		Status:  b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica, TopicStats: b.topicStats.List, History: b.topicStats.History,
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(capToMemory(16, serverInFlight), capToMemory(16, l.ConnInFlight))),
 		Consume: consume.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},

@@ -1,4 +1,5 @@
-// Package budget bounds the bytes that concurrent callers hold in memory.
+// Package budget bounds the resources that concurrent callers hold. A [Pool] divides a resource of the broker among its
+// clients, and a [Budget] bounds the streams of one connection.
 package budget
 
 import (

@@ -83,6 +83,8 @@ type Config struct {
 	MaxBatchBytes  int // default protocol.DefaultMaxBatchBytes
 	MaxInFlight    int // bytes in [API.InFlight]; default 256 MiB
 
+	Budgets budget.Set
+
 	GroupTimeouts         GroupTimeouts // default kafkagroup.DefaultTimeouts
 	MaxTransactionTimeout time.Duration // default transaction.DefaultMaxTimeout
 

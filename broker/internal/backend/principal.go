@@ -60,6 +60,7 @@ type Principal struct {
 	b       *Backend
 	conn    Conn
 	client  string
+	account string // as at the login; a change ends the connection
 	relayed bool
 	number  uint64 // unique on this broker
 	since   time.Time
@@ -164,6 +165,7 @@ func (p *Principal) admit(optional bool) error {
 		return protocol.Errorf(protocol.CodeTooManyConns, "%s has %d connections to this broker, as many as its quota allows",
 			who.Account, who.Quota.Connections)
 	}
+	p.account = who.Account
 	p.who.Store(who)
 	return nil
 }

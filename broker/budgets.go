@@ -1,0 +1,73 @@
+package broker
+
+import (
+	"runtime/debug"
+
+	"github.com/trunkline/trunkline/internal/budget"
+)
+
+// memoryParts is the number of parts into which the table of budgets divides Go's memory limit. The table hands out at
+// most maxMemoryParts of them. The rest is for Raft, for the state of partitions and for garbage.
+const (
+	memoryParts    = 64
+	maxMemoryParts = 48
+)
+
+// budgets divides the broker's memory and file descriptors among the resources that its clients share.
+type budgets struct {
+	budget.Set
+
+	// Caches evict instead of waiting, so they need only a size.
+	tailCache, keyCache int
+
+	memory int64                 // Go's memory limit
+	parts  int64                 // the parts of it that are handed out
+	usages []func() budget.Usage // one for each budget
+}
+
+// newBudgets is the table of budgets. Each row has its parts of the memory, and its size if memory is plentiful.
+func newBudgets(cfg *Config, memory int64) *budgets {
+	t := &budgets{memory: memory}
+	t.Requests = t.memoryPool("requests", 4, 512<<20)
+	t.Publishes = t.memoryPool("publishes", 4, max(512<<20, 4*cfg.Limits.ConnInFlight))
+	t.Forwards = t.memoryPool("forwards", 2, 256<<20)
+
+	t.Deliveries = t.memoryPool("deliveries", 4, 512<<20)
+	t.Filters = t.memoryPool("filters", 2, 128<<20)
+
+	t.MQTTPublishes = t.memoryPool("mqtt_publishes", 3, 128<<20)
+	t.MQTTDeliveries = t.memoryPool("mqtt_deliveries", 3, 256<<20)
+
+	t.JobRecords = t.memoryPool("job_records", 2, 128<<20)
+
+	t.tailCache = t.takeMemory(4, cfg.Limits.TailCache)
+	t.keyCache = t.takeMemory(4, cfg.Limits.KeyCache)
+	return t
+}
+
+// memoryLimit returns Go's memory limit, which [LimitMemory] sets.
+func memoryLimit() int64 { return debug.SetMemoryLimit(-1) }
+
+func (t *budgets) takeMemory(parts int64, most Bytes) int {
+	t.parts += parts
+	return int(min(int64(most), t.memory/memoryParts*parts))
+}
+
+func (t *budgets) memoryPool(name string, parts int64, most Bytes) *budget.Pool {
+	return t.pool(name, "bytes", t.takeMemory(parts, most))
+}
+
+func (t *budgets) pool(name, unit string, limit int) *budget.Pool {
+	p := budget.NewPool(name, unit, limit)
+	t.usages = append(t.usages, p.Usage)
+	return p
+}
+
+// usage returns the state of all budgets, in the order of the table.
+func (t *budgets) usage() []budget.Usage {
+	all := make([]budget.Usage, len(t.usages))
+	for i, usage := range t.usages {
+		all[i] = usage()
+	}
+	return all
+}

@@ -1,0 +1,16 @@
+package budget
+
+// Set holds the pools of one broker, which sizes them in one table. The zero value limits nothing.
+type Set struct {
+	Requests  *Pool // bytes of requests and packets that are being received
+	Publishes *Pool // bytes of batches that wait for their commit
+	Forwards  *Pool // bytes that the broker is sending to the leaders of partitions
+
+	Deliveries *Pool // bytes on their way to native and Kafka consumers
+	Filters    *Pool // bytes of key filters
+
+	MQTTPublishes  *Pool // bytes of MQTT messages that wait to be stored
+	MQTTDeliveries *Pool // bytes of MQTT messages that wait to be sent
+
+	JobRecords *Pool // bytes of records that work queues hold in memory
+}
