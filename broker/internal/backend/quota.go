@@ -10,7 +10,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// quotaPoll is how often a throttled stream checks whether its quota has changed. At a low rate a pause can last days.
+// quotaPoll is how often a throttled stream checks whether its quota or its share has changed. At a low rate a pause can last days.
 const quotaPoll = time.Second
 
 // maxReachedQuotas bounds the limits that a status names.
@@ -19,22 +19,18 @@ const maxReachedQuotas = 100
 // throttle charges traffic to the client's account, and blocks until the quota allows more or ctx ends. The transport's
 // flow control passes the delay on to the client.
 func (p *Principal) throttle(ctx context.Context, charge access.Use, bytes, records int) {
-	q := p.who.Load().Quota
-	for left := charge(p.meter, q, bytes, records, time.Now()); left > 0; {
+	left := charge(p.meter, p.who.Load().Quota, bytes, records, time.Now())
+	if left == 0 {
+		return
+	}
+	for debt := p.meter.Snapshot(); left > 0 && ctx.Err() == nil; left = charge(debt, p.who.Load().Quota, 0, 0, time.Now()) {
 		begun := time.Now()
 		wait.For(ctx, min(left, quotaPoll))
 		p.meter.Paused(time.Since(begun))
-		if ctx.Err() != nil {
-			return
-		}
-		left -= quotaPoll
-		if now := p.who.Load().Quota; *now != *q {
-			q, left = now, charge(p.meter, now, 0, 0, time.Now())
-		}
 	}
 }
 
-// awaitQuota blocks until the client's account has paid for its earlier traffic. It reports false if ctx ends first.
+// awaitQuota blocks until the connection has paid for its earlier traffic. It reports false if ctx ends first.
 func (p *Principal) awaitQuota(ctx context.Context, charge access.Use) bool {
 	if charge(p.meter, p.who.Load().Quota, 0, 0, time.Now()) == 0 {
 		return true

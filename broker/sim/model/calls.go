@@ -195,10 +195,11 @@ func (c *checker) checkQuotas() {
 	}
 }
 
-// checkRate allows each broker a burst, and each producer the batch that a broker accepts before it pauses it.
+// checkRate allows each broker a burst, and each connection the batch that a broker accepts before it pauses it.
 func (c *checker) checkRate(quota *Event) {
 	const burst = 2 * time.Second
-	used := map[int]int64{}
+	used, largest := map[int]int64{}, map[Client]int64{}
+	var total, overdraft int64
 	for _, m := range c.Messages {
 		if m.Tenant == quota.Target && m.Outcome == Accepted && !m.Compressible && c.certainly(quota, m.Span) && c.Calm(quota.Span) {
 			cost := int64(1)
@@ -206,13 +207,13 @@ func (c *checker) checkRate(quota *Event) {
 				cost = int64(m.Size / 2) // Payloads compress by less than half.
 			}
 			used[m.Sequence] += cost
+			total, largest[m.Client] = total+cost, max(largest[m.Client], used[m.Sequence])
 		}
 	}
-	var total, largest int64
-	for _, n := range used {
-		total, largest = total+n, max(largest, n)
+	for _, n := range largest {
+		overdraft += n
 	}
-	allowed := int64(c.Brokers) * (quota.Value*int64(quota.Sure.To-quota.Sure.From+burst)/int64(time.Second) + largest)
+	allowed := int64(c.Brokers) * (quota.Value*int64(quota.Sure.To-quota.Sure.From+burst)/int64(time.Second) + overdraft)
 	if total > allowed {
 		c.report("quota-exceeded", "%s published %d under a %s of %d a second at %v", quota.Target, total, quota.Kind, quota.Value, quota.Sure)
 	}

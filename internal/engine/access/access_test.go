@@ -326,13 +326,13 @@ func TestTwoSetLimitsAtOnce(t *testing.T) {
 
 // TestPace: what is owed is paid at the rate of now.
 func TestPace(t *testing.T) {
-	var p tokenBucket
+	p, _ := new(Meters).JoinRelayed("a")
 	now := time.Unix(1000, 0)
-	require.Equal(t, 9*time.Second, p.use(1000, 100, now), "a second's worth is free")
-	require.Equal(t, 900*time.Millisecond, p.use(0, 1000, now))
-	require.Equal(t, 1900*time.Millisecond, p.use(1000, 1000, now))
-	require.Zero(t, p.use(1000, 0, now))
-	require.Zero(t, p.use(100, 100, now), "a limit that was lifted leaves no debt")
+	require.Equal(t, 9*time.Second, p.use(publishedBytes, 1000, 100, now), "a second's worth is free")
+	require.Equal(t, 900*time.Millisecond, p.use(publishedBytes, 0, 1000, now))
+	require.Equal(t, 1900*time.Millisecond, p.use(publishedBytes, 1000, 1000, now))
+	require.Zero(t, p.use(publishedBytes, 1000, 0, now))
+	require.Zero(t, p.use(publishedBytes, 100, 100, now), "a limit that was lifted leaves no debt")
 }
 
 // TestNobodyLeavesTheirQuota by a token for an identity that an administrator has made among the tenant's names.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/fairrate"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -39,21 +40,36 @@ func BatchSize(q *wire.Quota) (bytes, records uint32) {
 type Meters struct {
 	mu sync.Mutex
 	// by has the accounts that are here, and those that were and have a rate: to connect again must not cancel a debt. Guarded by mu.
-	by map[string]*Meter
+	by map[string]*accountMeter
 }
 
-// Meter counts what one account uses on this broker.
+// Meter charges the traffic of one connection to its account. The connections that are over the account's rate share it
+// equally, and each pauses only for its own traffic.
 type Meter struct {
+	*accountMeter
+	// inherited is the debt that closed connections had left when this one joined. It waits for that too, or a client could
+	// evade its quota by reconnecting.
+	inherited [rates]fairrate.Mark
+}
+
+// The rates that a quota limits.
+const (
+	publishedBytes = iota
+	publishedRecords
+	consumedBytes
+	rates
+)
+
+// accountMeter counts what one account uses on this broker.
+type accountMeter struct {
 	growing     chan struct{} // holds one while a topic of the account is created or grows
 	connections int           // without the optional ones; guarded by Meters.mu
 	holders     int           // connections, and clients that other brokers relay; guarded by Meters.mu
 	optional    []*func()     // closes each of the connections that make room for others, oldest first; guarded by Meters.mu
 
-	mu        sync.Mutex // guards the following
-	published tokenBucket
-	records   tokenBucket
-	consumed  tokenBucket
-	used      Traffic
+	mu      sync.Mutex                     // guards the following
+	buckets [rates]fairrate.Bucket[*Meter] // the user nil stands for all closed connections
+	used    Traffic
 
 	reachedBytes, reachedRecords, reachedConnections reachedLimit
 }
@@ -81,7 +97,7 @@ func (m *Meters) Join(account string, most int, evict func()) (meter *Meter, lef
 		m.mu.Unlock()
 		evicted()
 	}()
-	if meter = m.by[account]; meter != nil && most > 0 && meter.connections+len(meter.optional) >= most {
+	if meter := m.by[account]; meter != nil && most > 0 && meter.connections+len(meter.optional) >= most {
 		if evict != nil {
 			return nil, nil, false
 		}
@@ -119,14 +135,16 @@ func (m *Meters) hold(account string, connections int) (*Meter, func()) {
 	meter := m.by[account]
 	if meter == nil {
 		if m.by == nil {
-			m.by = map[string]*Meter{}
+			m.by = map[string]*accountMeter{}
 		}
-		meter = &Meter{growing: make(chan struct{}, 1)}
+		meter = &accountMeter{growing: make(chan struct{}, 1)}
 		m.by[account] = meter
 	}
 	meter.holders++
 	meter.connections += connections
-	return meter, sync.OnceFunc(func() {
+	own := meter.inherit(nil)
+	return own, sync.OnceFunc(func() {
+		own.leaveDebts()
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		meter.connections -= connections
@@ -140,7 +158,7 @@ func (m *Meters) hold(account string, connections int) (*Meter, func()) {
 func (m *Meters) Sweep(t *Table) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	maps.DeleteFunc(m.by, func(account string, meter *Meter) bool {
+	maps.DeleteFunc(m.by, func(account string, meter *accountMeter) bool {
 		r, known := t.Find(account)
 		return meter.holders == 0 && (!known || r.Quota.BytesPerSecond == 0 && r.Quota.RecordsPerSecond == 0)
 	})
@@ -155,13 +173,13 @@ func (m *Meters) Each(f func(account string, u Usage)) {
 	}
 }
 
-func (m *Meter) traffic() Traffic {
+func (m *accountMeter) traffic() Traffic {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.used
 }
 
-// Use counts what a stream has moved and returns how long it must pause before it goes on. With nothing moved, that is the debt of the account.
+// Use counts what a stream has moved and returns how long it must pause before it goes on. With nothing moved, that is the debt of the connection.
 type Use func(m *Meter, q *wire.Quota, bytes, records int, now time.Time) time.Duration
 
 var _, _ Use = (*Meter).Published, (*Meter).Consumed
@@ -175,8 +193,8 @@ func (m *Meter) Published(q *wire.Quota, bytes, records int, now time.Time) time
 	defer m.mu.Unlock()
 	m.used.PublishedBytes += uint64(bytes)
 	m.used.PublishedRecords += uint64(records)
-	return max(m.reachedBytes.note(q.BytesPerSecond, now, m.published.use(bytes, q.BytesPerSecond, now)),
-		m.reachedRecords.note(q.RecordsPerSecond, now, m.records.use(records, q.RecordsPerSecond, now)))
+	return max(m.reachedBytes.note(q.BytesPerSecond, now, m.use(publishedBytes, bytes, q.BytesPerSecond, now)),
+		m.reachedRecords.note(q.RecordsPerSecond, now, m.use(publishedRecords, records, q.RecordsPerSecond, now)))
 }
 
 // Consumed is the Use of consumers, whose records no quota counts.
@@ -187,7 +205,7 @@ func (m *Meter) Consumed(q *wire.Quota, bytes, _ int, now time.Time) time.Durati
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.used.ConsumedBytes += uint64(bytes)
-	return m.reachedBytes.note(q.BytesPerSecond, now, m.consumed.use(bytes, q.BytesPerSecond, now))
+	return m.reachedBytes.note(q.BytesPerSecond, now, m.use(consumedBytes, bytes, q.BytesPerSecond, now))
 }
 
 // LockTopics waits until no other topic of the account is being created or enlarged on this broker, because its share
@@ -208,25 +226,38 @@ func (m *Meter) Paused(d time.Duration) {
 	m.used.Paused += d
 }
 
-// tokenBucket is a token bucket: the moment up to which everything is paid for. What is used is taken as a whole, however large, and paid by the
-// pause after it. What is owed when the rate changes is paid at the new one.
-type tokenBucket struct {
-	paid time.Time
-	rate uint64
+// use charges n to one of the rates, and returns the connection's pause. It is called with mu held.
+func (m *Meter) use(rate, n int, perSecond uint64, now time.Time) time.Duration {
+	b := &m.buckets[rate]
+	b.Advance(now, float64(perSecond), burst)
+	return b.Delay(max(b.Charge(m, float64(n)), m.inherited[rate]))
 }
 
-func (p *tokenBucket) use(n int, perSecond uint64, now time.Time) time.Duration {
-	if perSecond == 0 {
-		*p = tokenBucket{}
-		return 0
+// Snapshot returns a meter whose pause ends when the connection's present debt is paid. A stream waits on it, so that the
+// later traffic of other streams cannot starve it. Nothing may be charged to it.
+func (m *Meter) Snapshot() *Meter {
+	s := m.inherit(m)
+	for i, mark := range m.inherited {
+		s.inherited[i] = max(s.inherited[i], mark)
 	}
-	if owed := p.paid.Sub(now); owed > 0 && p.rate != perSecond {
-		p.paid = now.Add(time.Duration(float64(owed) * float64(p.rate) / float64(perSecond)))
+	return s
+}
+
+// inherit returns a new meter that waits for the present debt of another.
+func (m *accountMeter) inherit(from *Meter) *Meter {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	heir := &Meter{accountMeter: m}
+	for i := range m.buckets {
+		heir.inherited[i] = m.buckets[i].Charge(from, 0)
 	}
-	p.rate = perSecond
-	if earliest := now.Add(-burst); p.paid.Before(earliest) {
-		p.paid = earliest
+	return heir
+}
+
+func (m *Meter) leaveDebts() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i := range m.buckets {
+		m.buckets[i].Transfer(m, nil)
 	}
-	p.paid = p.paid.Add(time.Duration(float64(n) / float64(perSecond) * float64(time.Second)))
-	return max(0, p.paid.Sub(now))
 }

@@ -21,9 +21,11 @@ type reachedLimit struct {
 func (r *reachedLimit) note(value uint64, now time.Time, pause time.Duration) time.Duration {
 	if pause > 0 {
 		if !r.holds(value, now) {
-			r.since = now
+			*r = reachedLimit{value: value, since: now}
 		}
-		r.value, r.until = value, now.Add(pause)
+		if until := now.Add(pause); until.After(r.until) {
+			r.until = until
+		}
 	}
 	return pause
 }
@@ -32,13 +34,13 @@ func (r *reachedLimit) holds(value uint64, now time.Time) bool {
 	return r.value == value && now.Before(r.until.Add(reachedFor))
 }
 
-func (m *Meter) noteRefusal(connections int) {
+func (m *accountMeter) noteRefusal(connections int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.reachedConnections.note(uint64(connections), time.Now(), time.Nanosecond)
 }
 
-func (m *Meter) reached(account *Record, now time.Time) (all []wire.ReachedQuota) {
+func (m *accountMeter) reached(account *Record, now time.Time) (all []wire.ReachedQuota) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	check := func(limit string, r *reachedLimit, value uint64) {

@@ -340,7 +340,7 @@ func TestQuotasThrottleAndAreEnforced(t *testing.T) {
 
 		hurried := w.produceRequest(0, valueBatch("refused"))
 		hurried.TimeoutMillis = 1000
-		requireKafkaError(t, kerr.RequestTimedOut, producedBy(roundTrip[kmsg.Response](w.dial(), hurried)).ErrorCode)
+		requireKafkaError(t, kerr.RequestTimedOut, producedBy(roundTrip[kmsg.Response](c, hurried)).ErrorCode)
 		require.EqualValues(t, 1, w.mustProduce(c, 0, valueBatch("late")))
 		require.InDelta(t, 3, time.Since(begun).Seconds(), 0.05)
 
