@@ -37,6 +37,9 @@ func newBudgets(cfg *Config, memory int64) *budgets {
 
 	t.MQTTPublishes = t.memoryPool("mqtt_publishes", 3, 128<<20)
 	t.MQTTDeliveries = t.memoryPool("mqtt_deliveries", 3, 256<<20)
+	t.MQTTReadAhead = t.memoryPool("mqtt_read_ahead", 1, 256<<20)
+	t.MQTTLoads = t.memoryPool("mqtt_loads", 1, 256<<20)
+	t.MQTTMembers = t.pool("mqtt_members", "memberships", int(min(8000, memory/(512<<10))))
 
 	t.JobRecords = t.memoryPool("job_records", 2, 128<<20)
 

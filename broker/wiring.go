@@ -307,8 +307,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Overload: b.overloadConfig(), Shares: b.shares,
 		Sessions: backend.SessionsConfig{
 			OnProblem: b.sessionProblem, SubscriberCreates: b.mqttSubscriberCreates, EventsTopic: b.cfg.MQTT.EventsTopic,
-			QueueBytes: int64(capToMemory(16, 128<<20)),
-			Relocate:   mqtt.Relocator(b.mqttRegistry().Mappings), RestartGrace: b.restartGrace,
+			Relocate: mqtt.Relocator(b.mqttRegistry().Mappings), RestartGrace: b.restartGrace,
 		},
 		Log: b.log, Registerer: b.reg,
 	})

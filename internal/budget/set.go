@@ -11,6 +11,9 @@ type Set struct {
 
 	MQTTPublishes  *Pool // bytes of MQTT messages that wait to be stored
 	MQTTDeliveries *Pool // bytes of MQTT messages that wait to be sent
+	MQTTReadAhead  *Pool // bytes of MQTT packets that have arrived and are not handled yet
+	MQTTLoads      *Pool // bytes for the reads of retained, scheduled and unacknowledged MQTT messages
+	MQTTMembers    *Pool // memberships of MQTT clients in shared subscriptions
 
 	JobRecords *Pool // bytes of records that work queues hold in memory
 }

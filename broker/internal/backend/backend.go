@@ -113,7 +113,6 @@ func (c Config) withDefaults() Config {
 	c.Consume.ChunkBytes = cmp.Or(c.Consume.ChunkBytes, 128<<10)
 	c.Sessions.Partitions = cmp.Or(c.Sessions.Partitions, 1)
 	c.Sessions.Retention = cmp.Or(c.Sessions.Retention, 7*24*time.Hour)
-	c.Sessions.QueueBytes = cmp.Or(c.Sessions.QueueBytes, 128<<20)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Audit == nil {
 		c.Audit = func(*audit.Event) {}

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -80,10 +81,9 @@ type Will struct {
 // principal.
 type Session struct {
 	*uncheckedSession
-	p       *Principal
-	conn    SessionConn
-	rights  scopeCache // for publishing
-	prepaid int        // bytes of the next record
+	p      *Principal
+	conn   SessionConn
+	rights scopeCache // for publishing
 }
 
 // OpenSession opens or resumes a session, whichever broker has had it. The topics that the listener publishes to
@@ -171,12 +171,9 @@ func (s *Session) Subscribe(ctx context.Context, wanted []Subscription, confirm 
 func (s *Session) Publish(ctx context.Context, topic string, r batch.Record, id uint16, done func(error)) error {
 	now := s.p.b.cfg.Now()
 	r.Timestamp = now.UnixMilli()
-	if size := batch.EncodedSize(&r); s.prepaid > 0 { // the next record waits for the rest
-		s.p.meter.Published(s.p.who.Load().Quota, max(0, size-s.prepaid), 0, time.Now())
-	} else if err := s.Prepay(ctx, size); err != nil {
+	if err := s.pay(ctx, batch.EncodedSize(&r)); err != nil {
 		return err
 	}
-	s.prepaid = 0
 	t, err := s.check(ctx, topic, &r, MaxSessionRecordBytes)
 	if err != nil {
 		return s.Refuse(ctx, err, done)
@@ -195,14 +192,12 @@ func (s *Session) Publish(ctx context.Context, topic string, r batch.Record, id 
 	return err
 }
 
-// Prepay charges the next record to the client's quota, and blocks as [Session.Publish] otherwise would. A listener calls it
-// before it takes memory for the record that other clients need too. An error means that ctx has ended.
-func (s *Session) Prepay(ctx context.Context, bytes int) error {
+// pay charges a record to the client's quota, and blocks until that allows it. An error means that ctx has ended.
+func (s *Session) pay(ctx context.Context, bytes int) error {
 	s.p.throttle(ctx, (*access.Meter).Published, bytes, 1)
 	if ctx.Err() != nil && s.p.meter.Published(s.p.who.Load().Quota, 0, 0, time.Now()) > 0 {
 		return protocol.Errorf(protocol.CodeOverloaded, "the client is over its quota")
 	}
-	s.prepaid = bytes
 	return nil
 }
 
@@ -238,4 +233,23 @@ func (s *Session) check(ctx context.Context, topic string, r *batch.Record, maxB
 		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "the message has %d headers, at most %d are allowed", len(r.Headers), protocol.MaxRecordHeaders-2)
 	}
 	return p.b.sessionTopic(ctx, topic)
+}
+
+// PartitionOf returns the partition to which a key would be published now, or the zero value if its topic is missing.
+func (s *Session) PartitionOf(topic string, key []byte) protocol.TopicPartition {
+	if t := s.p.b.subscribableTopic(topic); t != nil {
+		return publisher.Place(t, &batch.Record{Key: key}, s.p.b.cfg.Now())
+	}
+	return protocol.TopicPartition{}
+}
+
+// PublishWindow returns how many unacknowledged messages suit the client's rate quota, or 0 if it has none. They are about
+// a second's worth, so that a backlog waits in the client, where its pings and acknowledgements can pass.
+func (s *Session) PublishWindow() uint32 {
+	const fewest, most, usualBytes = 16, 1024, 1 << 10
+	q := s.p.who.Load().Quota
+	if q.BytesPerSecond == 0 && q.RecordsPerSecond == 0 {
+		return 0
+	}
+	return uint32(max(fewest, min(most, cmp.Or(q.RecordsPerSecond, most), cmp.Or(q.BytesPerSecond, most*usualBytes)/usualBytes)))
 }

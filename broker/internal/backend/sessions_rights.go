@@ -6,6 +6,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
 	"github.com/trunkline/trunkline/protocol"
@@ -166,3 +167,5 @@ func (g *sessionGuard) Share(topic, pattern, group string) (func(), error) {
 	}
 	return func() { grant.Close(nil) }, nil
 }
+
+func (g *sessionGuard) Holder() budget.Holder { return g.p.Holder() }

@@ -29,7 +29,6 @@ type SessionsConfig struct {
 	// Partitions and Retention are the settings of the topics that sessions create; default 1 and 7 days.
 	Partitions  uint32
 	Retention   time.Duration
-	QueueBytes  int64  // for messages that wait to be sent; default 128 MiB
 	EventsTopic string // receives connection events; empty if they are off
 
 	// Relocate returns where the current rules store the name of a will, and where other rules do. It may be nil, and must
@@ -52,7 +51,7 @@ func (b *Backend) newSessions() *sessionservice.Service {
 		TopicByID:  func(id protocol.TopicID) *wire.TopicInfo { return b.findTopic(TopicRef{ID: id}) },
 		TopicNamed: b.subscribableTopic, PartialStates: b.hasSafeguards, WaitingGroups: b.hasSafeguards, MovedNames: movedNames{b},
 		Retained: b.retainedBucket, PlaceWill: b.placeWill, CopiesRetained: b.hasSafeguards,
-		MaxBatchBytes: cfg.MaxBatchBytes, QueueBytes: cfg.Sessions.QueueBytes, RestartGrace: cfg.Sessions.RestartGrace,
+		MaxBatchBytes: cfg.MaxBatchBytes, Budgets: &cfg.Budgets, RestartGrace: cfg.Sessions.RestartGrace,
 		Events: eventTopic{b}, OnGap: b.reportSessionGap, OnDropped: b.reportDroppedMessages,
 		OnAppend: func(bytes, records int, took time.Duration) {
 			b.published.Observe(&Ack{}, bytes, uint32(bytes), uint32(records), took)

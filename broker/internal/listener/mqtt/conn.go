@@ -45,11 +45,12 @@ type conn struct {
 	aliasBytes int
 	expiry     uint32 // of the session, in seconds
 	dropWill   bool
+	paused     time.Duration // how long it has waited for room since the last PINGRESP; see pauseReading
 
 	delivered deliveredAliases // only the writer uses it
 
 	mu      sync.Mutex       // guards the following
-	changed sync.Cond        // the answers were taken, the writer has ended, or there is a cause
+	changed sync.Cond        // the answers were taken, the writer has ended, the handler has made room, or there is a cause
 	session *backend.Session // nil until the client is connected; the reader, which sets it, needs no lock
 	cause   error            // why the connection ends; nil until then
 	reading bool             // the socket has deadlines
@@ -60,6 +61,7 @@ type conn struct {
 	closed  bool             // nothing further is queued
 
 	replaced bool // see Evict
+	requests requestQueue
 }
 
 func newConn(s *Server, socket net.Conn, t Transport) *conn {
@@ -116,12 +118,12 @@ func (c *conn) Evict(why error) {
 	c.dismiss(interruption(why))
 }
 
-// interrupt makes the reader stop reading, and reports whether this is the first cause, which alone counts.
-func (c *conn) interrupt(cause error) bool {
+// interrupt makes the reader stop reading. Only the first cause counts.
+func (c *conn) interrupt(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cause != nil {
-		return false
+		return
 	}
 	if c.cause = cause; c.reading && c.replaced {
 		_ = c.socket.SetReadDeadline(time.Now().Add(quietTime))
@@ -129,7 +131,6 @@ func (c *conn) interrupt(cause error) bool {
 		_ = c.socket.SetReadDeadline(time.Unix(1, 0))
 	}
 	c.changed.Broadcast()
-	return true
 }
 
 // stop ends the connection at once. It does not block.
@@ -138,22 +139,27 @@ func (c *conn) stop(cause error) {
 	c.cancel()
 }
 
-// dismiss is stop, but gives the reader a moment for the packets that it has read.
+// dismiss is stop, but leaves a moment for the packets that have been read.
 func (c *conn) dismiss(cause error) {
-	if c.interrupt(cause) {
+	if c.interrupt(cause); c.ctx.Err() == nil {
 		time.AfterFunc(closeGrace, c.cancel)
 	}
 }
 
-// finish ends the connection after the last packet has been handled. If the cluster is quick, the client gets its
+// finish ends the connection after the last packet has been read. If the cluster is quick, the client gets its
 // remaining acknowledgements, and its session is saved before it can connect elsewhere.
 func (c *conn) finish(cause error) {
 	defer c.server.remove(c)
-	c.stop(cause)
 	c.in.release()
 	hungUp := make(chan struct{})
-	hangUp := func() { c.hangUp(); close(hungUp) }
-	late := time.AfterFunc(closeGrace, hangUp)
+	hangUp := sync.OnceFunc(func() {
+		go func() { c.hangUp(); close(hungUp) }()
+	})
+	if c.session != nil {
+		c.finishRequests(cause, hangUp)
+	}
+	c.stop(cause)
+	defer time.AfterFunc(closeGrace, hangUp).Stop()
 	if c.session != nil {
 		c.session.Ending(c.ending())
 		c.session.Close(!c.dropWill, c.expiry)
@@ -161,9 +167,8 @@ func (c *conn) finish(cause error) {
 	if c.principal != nil {
 		c.principal.Close()
 	}
-	if c.report(); late.Stop() {
-		hangUp()
-	}
+	c.report()
+	hangUp()
 	<-hungUp
 }
 

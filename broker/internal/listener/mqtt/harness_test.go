@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -33,7 +34,16 @@ type world struct {
 	sequence       protocol.Sequence
 }
 
-const maxExpiry = time.Hour
+const (
+	maxExpiry = time.Hour
+	poolBytes = 4 << 20
+)
+
+// received returns the bytes of packets that are charged to the budgets.
+func (w *world) received() int {
+	pools := w.server.cfg.Budgets()
+	return pools.Requests.Usage().Used + pools.MQTTReadAhead.Usage().Used
+}
 
 func newWorld(t testing.TB) *world {
 	w := &world{Cluster: backendtest.NewCluster(t), t: t, tcp: newPipeListener(), webSocket: newPipeListener()}
@@ -45,6 +55,11 @@ func newWorld(t testing.TB) *world {
 	w.registry = &fakeRegistry{}
 	w.registry.Store(new([]backend.MQTTMapping))
 	cfg.Now, cfg.Sessions.Relocate = time.Now, Relocator(w.registry.Mappings)
+	pools := &cfg.Budgets
+	for _, pool := range []**budget.Pool{&pools.Requests, &pools.MQTTReadAhead, &pools.MQTTPublishes, &pools.MQTTDeliveries, &pools.MQTTLoads} {
+		*pool = budget.NewPool("test", "bytes", poolBytes)
+		t.Cleanup(func() { require.Zero(t, (*pool).Usage().Used, "a budget has leaked") })
+	}
 	w.server = Start(Config{
 		API: backendtest.Start(t, cfg).API(), Ports: []Port{{w.tcp, TCP, nil}, {w.webSocket, WebSocket, nil}},
 		Mapping: newMapping(t, "meters/{key}/reading=readings"), MaxSessionExpiry: maxExpiry, MaxConnections: 10, Registerer: cfg.Registerer,

@@ -2,7 +2,7 @@ package mqtt
 
 import "time"
 
-// The limits that a client must keep to. There is no Receive Maximum below the protocol's own, because MQTT.js ignores
+// The limits that a client must keep to. The Receive Maximum is not enforced, because MQTT.js ignores
 // it and would be disconnected in a burst. A publisher is slowed down through its transport instead.
 const (
 	// maxAliases bounds the topic aliases of each direction, and maxAliasBytes their names together.
@@ -17,9 +17,13 @@ const (
 	// more bytes are due. A packet that exceeds that one is charged to the broker's budget.
 	smallReadBytes = 500
 	largeReadBytes = 16 << 10
-	// overdraftBytes bounds the packets that may exceed the budget after they have waited for overdraftDelay; see upload.
-	overdraftBytes = 32 << 20
-	overdraftDelay = 10 * time.Millisecond
+	// readAheadBytes bounds the requests of a connection that wait for the handler, apart from the last one. Each counts
+	// requestOverhead, and fieldOverhead for each property and filter. The first largeReadBytes need no budget.
+	readAheadBytes  = 1 << 20
+	requestOverhead = 320
+	fieldOverhead   = 64
+	// bulkyBytes separates two sizes of packets; see uploadTarget.
+	bulkyBytes = 128 << 10
 
 	// writeBytes is about the size of a write. Payloads above it are not copied.
 	writeBytes = 32 << 10
@@ -47,6 +51,8 @@ const (
 	// lastPacketsTimeout is how long the reader may go on after a write has failed.
 	lastPacketsTimeout = 30 * time.Second
 
+	// abandonedTimeout is how long the queued requests of a client that has left without DISCONNECT may delay its will.
+	abandonedTimeout = 5 * time.Second
 	// closeGrace is how long a connection that must end may take to hand over the packets that it has read, and then again
 	// how long it waits for their results. A takeover waits a second for both.
 	closeGrace = 400 * time.Millisecond

@@ -40,6 +40,9 @@ func (c *conn) login(secure *tls.Config) error {
 		wait.For(c.ctx, failedLoginDelay)
 		return loginRefusal(err, p.Login.Password != nil)
 	}
+	if n := session.PublishWindow(); n > 0 {
+		announced = append(announced, packet.Property{ID: packet.ReceiveMaximum, Number: n})
+	}
 	c.mu.Lock()
 	c.session = session
 	c.mu.Unlock()

@@ -68,7 +68,7 @@ func TestPacketsOfAnySizeInAnyPieces(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		require.Zero(t, w.server.cfg.InFlight.InUse())
+		require.Zero(t, w.received())
 	})
 }
 
@@ -267,7 +267,7 @@ func TestAClientWaitsForItsQuotaWithoutTheBrokersBudget(t *testing.T) {
 		c, begun := w.dial(packet.V5), time.Now()
 		c.Connect(packet.Login{Password: []byte("slow")})
 		held := make(chan int, 1)
-		time.AfterFunc(time.Second, func() { held <- w.server.cfg.InFlight.InUse() })
+		time.AfterFunc(time.Second, func() { held <- w.server.cfg.Budgets().Requests.Usage().Used })
 		c.Publish(message("a", strings.Repeat("x", 100_000), 1))
 		require.Zero(t, <-held)
 		require.InDelta(t, 4.5, time.Since(begun).Seconds(), 1, "the message is charged once")

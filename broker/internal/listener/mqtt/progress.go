@@ -60,7 +60,7 @@ func (p *progressConn) extend() bool {
 	if p.c.cause != nil {
 		return false
 	}
-	left := p.timeLeft()
+	left := max(p.timeLeft(), p.c.requests.timeLeft(p.timeout))
 	return left > 0 && p.SetReadDeadline(time.Now().Add(left)) == nil
 }
 

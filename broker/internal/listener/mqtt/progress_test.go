@@ -102,7 +102,7 @@ func TestPingsKeepAClientWhoseReadsAreHidden(t *testing.T) {
 
 func TestUploadsThatFillTheBudgetFinish(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		w.server.cfg.InFlight = budget.New(100 << 10)
+		w.server.cfg.Budgets().MQTTReadAhead = budget.NewPool("test", "bytes", 100<<10)
 		large := message("a", strings.Repeat("x", 100<<10), 1)
 		encoded, clients := large.Append(nil, packet.V5), []*mqtttest.Client{w.connect(packet.V5, "a"), w.connect(packet.V5, "b")}
 		for _, part := range [][]byte{encoded[:50<<10], encoded[50<<10:]} {
@@ -114,7 +114,6 @@ func TestUploadsThatFillTheBudgetFinish(t *testing.T) {
 			c.Expect(packet.PubAck, packet.Success)
 		}
 		synctest.Wait()
-		require.Zero(t, w.server.cfg.InFlight.InUse())
-		require.True(t, w.server.overdraft.TryAcquire(overdraftBytes))
+		require.Zero(t, w.received())
 	})
 }

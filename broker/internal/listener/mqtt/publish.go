@@ -14,12 +14,6 @@ import (
 
 // publish hands a message to the session.
 func (c *conn) publish(p *packet.Packet) error {
-	if p.Properties.Find(packet.SubscriptionIdentifier) != nil {
-		return packet.Errorf(packet.ProtocolError, "the PUBLISH of a client cannot have a subscription identifier")
-	}
-	if err := c.applyAlias(p); err != nil {
-		return err
-	}
 	qos, id, onceID := p.QoS, p.ID, uint16(0)
 	if qos == 2 {
 		onceID = id
@@ -36,8 +30,11 @@ func (c *conn) publish(p *packet.Packet) error {
 	return c.session.PublishReplacing(c.ctx, topic, r, onceID, former, func(err error) { c.published(qos, id, err) })
 }
 
-// applyAlias gives a PUBLISH the topic name of its alias, or remembers its name.
-func (c *conn) applyAlias(p *packet.Packet) error {
+// preparePublish checks a PUBLISH. It gives the packet the topic name of its alias, or remembers its name.
+func (c *conn) preparePublish(p *packet.Packet) error {
+	if p.Properties.Find(packet.SubscriptionIdentifier) != nil {
+		return packet.Errorf(packet.ProtocolError, "the PUBLISH of a client cannot have a subscription identifier")
+	}
 	switch alias := int(p.Properties.Number(packet.TopicAlias, 0)); {
 	case alias == 0:
 	case alias > maxAliases:
@@ -80,9 +77,17 @@ func (c *conn) published(qos uint8, id uint16, err error) {
 	}
 }
 
-// release handles a PUBREL.
-func (c *conn) release(id uint16) error {
-	return c.session.Release(c.ctx, id, func(err error) {
+// tryRelease handles a PUBREL ahead of the queued requests, and reports whether it has. It must not pass its own PUBLISH.
+func (c *conn) tryRelease(id uint16) bool {
+	c.mu.Lock()
+	answered := c.requests.exactlyOnce[id] == 0
+	c.mu.Unlock()
+	return answered && c.session.TryRelease(id, c.completion(id))
+}
+
+// completion returns the function that answers a PUBREL.
+func (c *conn) completion(id uint16) func(error) {
+	return func(err error) {
 		ack := packet.Packet{Type: packet.PubComp, ID: id}
 		if e, _ := errors.AsType[*protocol.Error](err); e == backend.ErrUnknownMessageID {
 			ack.Code = packet.PacketIDNotFound
@@ -91,7 +96,7 @@ func (c *conn) release(id uint16) error {
 			return
 		}
 		c.acknowledge(&ack)
-	})
+	}
 }
 
 // acknowledge queues the answer to a PUBLISH or PUBREL. A session that has failed reports its own error for all pending
@@ -99,6 +104,9 @@ func (c *conn) release(id uint16) error {
 func (c *conn) acknowledge(ack *packet.Packet) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if ack.Type == packet.PubRec {
+		c.requests.countExactlyOnce(ack.ID, -1)
+	}
 	if c.muted = c.muted || c.cause != nil && ack.Type != packet.PubComp && ack.Code.Failed(); !c.muted {
 		c.muted = !c.queue(ack)
 	}

@@ -143,8 +143,8 @@ func (c *conn) readHeader() (h packet.Header, err error) {
 	}
 }
 
-// readPacket reads the packet that has a header. A PUBLISH has its own memory. Any other is valid until the next read.
-func (c *conn) readPacket(h packet.Header, p *packet.Packet, u *upload) error {
+// readPacket reads the packet that has a header. A request has its own memory. Any other packet is valid until the next read.
+func (c *conn) readPacket(h packet.Header, p *packet.Packet, held *charge) error {
 	size := h.Size + h.Length
 	err := c.fill(min(size, largeReadBytes))
 	if err != nil {
@@ -153,10 +153,10 @@ func (c *conn) readPacket(h packet.Header, p *packet.Packet, u *upload) error {
 	body := c.in.unread[h.Size:min(size, len(c.in.unread))]
 	switch {
 	case size > largeReadBytes:
-		if body, err = c.readLarge(body, h.Length, u); err != nil {
+		if body, err = c.readLarge(body, h, held); err != nil {
 			return err
 		}
-	case h.Type == packet.Publish:
+	case h.Type == packet.Publish, h.Type == packet.Subscribe, h.Type == packet.Unsubscribe:
 		body = bytes.Clone(body)
 	}
 	c.in.unread = c.in.unread[min(size, len(c.in.unread)):]
@@ -175,27 +175,35 @@ func (c *conn) readPackets() error {
 		case size > limit:
 			return packet.Errorf(packet.PacketTooLarge, "%s has %d bytes, at most %d are allowed", h.Type, size, limit)
 		case size > largeReadBytes:
-			err = c.serveLarge(h)
-		default:
-			err = c.servePacket(h, nil)
+			c.awaitReadAhead()
 		}
-		if err != nil {
+		if err := c.servePacket(h); err != nil {
 			return err
 		}
 	}
 	return c.ctx.Err()
 }
 
-func (c *conn) servePacket(h packet.Header, u *upload) error {
+// servePacket handles a control packet at once, and queues any other.
+func (c *conn) servePacket(h packet.Header) error {
+	var held charge
+	defer held.release()
 	var p packet.Packet
-	if err := c.readPacket(h, &p, u); err != nil {
+	if err := c.readPacket(h, &p, &held); err != nil {
 		return err
 	}
 	switch p.Type {
 	case packet.Publish:
-		return c.publish(&p)
+		err := c.preparePublish(&p)
+		if err == nil {
+			c.enqueue(&p, h.Length, &held)
+		}
+		return err
 	case packet.PubRel:
-		return c.release(p.ID)
+		if !c.tryRelease(p.ID) {
+			c.enqueue(&p, h.Length, &held)
+		}
+		return nil
 	case packet.PubAck, packet.PubComp, packet.PubRec:
 		if p.Type != packet.PubRec || p.Code.Failed() {
 			c.session.Ack(p.ID)
@@ -204,8 +212,10 @@ func (c *conn) servePacket(h packet.Header, u *upload) error {
 		}
 		return nil
 	case packet.Subscribe, packet.Unsubscribe:
-		return c.changeSubscriptions(&p)
+		c.enqueue(&p, h.Length, &held)
+		return nil
 	case packet.PingReq:
+		c.paused = 0
 		return c.send(&packet.Packet{Type: packet.PingResp})
 	case packet.Disconnect:
 		return c.disconnect(&p)

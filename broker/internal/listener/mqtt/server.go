@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
@@ -77,8 +76,7 @@ type Server struct {
 	maxPacketBytes int
 	maxExpiry      uint32 // seconds
 	metrics        *metrics
-	logLimit       *rate.Limiter       // of lines about failed connections, which anybody can cause
-	overdraft      *semaphore.Weighted // see upload
+	logLimit       *rate.Limiter // of lines about failed connections, which anybody can cause
 
 	pace          *rate.Limiter   // of new connections
 	running       context.Context // ends with stopAccepting
@@ -101,7 +99,6 @@ func Start(cfg Config) *Server {
 	s := &Server{
 		cfg: cfg, maxPacketBytes: min(cfg.MaxRecordBytes, backend.MaxSessionRecordBytes), maxExpiry: uint32(cfg.MaxSessionExpiry / time.Second),
 		metrics: newMetrics(cfg.Registerer), logLimit: rate.NewLimiter(1, 20), ended: make(chan struct{}), conns: map[*conn]struct{}{},
-		overdraft: semaphore.NewWeighted(overdraftBytes),
 	}
 	s.stop = sync.OnceFunc(s.dismissAll)
 	s.running, s.stopAccepting = context.WithCancel(context.Background())

@@ -26,18 +26,14 @@ func invalidFilter(text string) *packet.Error {
 	return packet.Errorf(packet.TopicFilterInvalid, "%.100q is not a valid topic filter", text)
 }
 
-// changeSubscriptions handles SUBSCRIBE and UNSUBSCRIBE. They need a deep stack, which the reader would keep.
+// changeSubscriptions handles SUBSCRIBE and UNSUBSCRIBE.
 func (c *conn) changeSubscriptions(p *packet.Packet) error {
-	request, done, change := *p, make(chan error, 1), c.unsubscribe
+	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
+	defer cancel()
 	if p.Type == packet.Subscribe {
-		change = c.subscribe
+		return c.subscribe(ctx, p)
 	}
-	go func() {
-		ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
-		defer cancel()
-		done <- c.guard(func() error { return change(ctx, &request) })
-	}()
-	return <-done
+	return c.unsubscribe(ctx, p)
 }
 
 // awaitPublishes waits for the results of the client's publishes, so that they take effect before its next request.

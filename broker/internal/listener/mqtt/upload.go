@@ -2,73 +2,85 @@ package mqtt
 
 import (
 	"bytes"
-	"context"
-	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/internal/budget"
 )
 
-// upload charges a large packet to the broker's budget as its bytes arrive.
-//
-// Incomplete packets could fill the budget and wait for each other for ever. An upload that is stuck therefore queues for
-// Server.overdraft, which lets a few at a time finish within the reserve above the budget's limit.
-type upload struct {
-	server       *Server
-	ctx          context.Context // ends when the packet has been handled
-	length, held int
-	queued       bool          // for the overdraft
-	mayOverdraw  chan struct{} // closed when it has the overdraft
+// charge is the part of a budget that a packet holds until it has been handled.
+type charge struct {
+	pool   *budget.Pool
+	holder budget.Holder
+	bytes  int
 }
 
-// charge waits until the budget has room for n bytes that have arrived.
-func (u *upload) charge(n int) error {
-	if u.held > 0 && !u.queued {
-		stuck := time.AfterFunc(overdraftDelay, u.overdraw)
-		defer func() { u.queued = !stuck.Stop() }()
+func (h *charge) release() {
+	h.pool.Release(h.holder, h.bytes)
+	h.bytes = 0
+}
+
+// tryCharge adds bytes from the budget for read-ahead, for which nobody waits, and reports whether that has room.
+func (c *conn) tryCharge(held *charge, n int) bool {
+	held.pool, held.holder = c.server.cfg.Budgets().MQTTReadAhead, c.principal.Holder()
+	ok := held.pool.TryAcquire(held.holder, n)
+	if ok {
+		held.bytes += n
 	}
-	err := u.server.cfg.InFlight.Acquire(u.ctx, n, u.mayOverdraw)
-	if err == nil {
-		u.held += n
+	return ok
+}
+
+// chargeUpload charges n bytes of a large packet that have arrived, so that a slow link reserves nothing in advance.
+//
+// Incomplete packets could fill a budget and wait for each other for ever. A packet that finds no room therefore waits
+// for its whole length in the budget for requests, and then needs nothing more.
+func (c *conn) chargeUpload(held *charge, h packet.Header, n int) error {
+	if held.bytes == h.Length || c.tryCharge(held, n) {
+		return nil
+	}
+	if c.awaitHandler(0); c.tryCharge(held, n) {
+		return nil
+	}
+	whole := charge{c.server.cfg.Budgets().Requests, c.principal.Holder(), h.Length}
+	whole.holder.Target = c.uploadTarget(h)
+	c.mu.Lock()
+	resume := c.pauseReading()
+	c.mu.Unlock()
+	err := whole.pool.Acquire(c.ctx, whole.holder, whole.bytes)
+	c.mu.Lock()
+	resume()
+	if c.mu.Unlock(); err == nil {
+		held.release()
+		*held = whole
 	}
 	return err
 }
 
-func (u *upload) overdraw() {
-	if u.server.overdraft.Acquire(u.ctx, int64(u.length)) == nil {
-		close(u.mayOverdraw)
-		<-u.ctx.Done()
-		u.server.overdraft.Release(int64(u.length))
+// uploadTarget returns the budget's target for the packet whose beginning is unread. Each partition has two, so that
+// bulky packets on slow links leave room for smaller ones.
+func (c *conn) uploadTarget(h packet.Header) uint64 {
+	var p packet.Packet
+	_ = p.Decode(h, c.in.unread[h.Size:], c.version) // the complete packet is checked later
+	if alias := int(p.Properties.Number(packet.TopicAlias, 0)); len(p.Topic) == 0 && alias > 0 && alias <= len(c.aliases) {
+		p.Topic = c.aliases[alias-1]
 	}
+	target := budget.Partition(c.session.PartitionOf(c.server.cfg.Mapping.locate(p.Topic)))
+	if h.Length > bulkyBytes {
+		return ^target
+	}
+	return target
 }
 
-// serveLarge is servePacket within the broker's budget.
-func (c *conn) serveLarge(h packet.Header) error {
-	if err := c.fill(largeReadBytes); err != nil {
-		return err
-	}
-	if h.Type == packet.Publish { // a client that waits for its quota must not hold the budget meanwhile
-		if err := c.session.Prepay(c.ctx, h.Length); err != nil {
-			return err
-		}
-	}
-	ctx, cancel := context.WithCancel(c.ctx)
-	defer cancel()
-	u := &upload{server: c.server, ctx: ctx, length: h.Length, mayOverdraw: make(chan struct{})}
-	defer func() { c.server.cfg.InFlight.Release(u.held) }()
-	return c.servePacket(h, u)
-}
-
-// readLarge reads the rest of a body that exceeds the buffer, and returns all of it in new memory. A CONNECT has no upload.
-func (c *conn) readLarge(part []byte, length int, u *upload) ([]byte, error) {
-	parts := [][]byte{part}
+// readLarge reads the rest of a body that exceeds the buffer, and returns all of it in new memory. A CONNECT has no charge.
+func (c *conn) readLarge(part []byte, h packet.Header, held *charge) ([]byte, error) {
+	parts, length := [][]byte{part}, h.Length
 	defer func() {
 		for _, borrowed := range parts[1:] {
 			largeBuffers.Put((*[largeReadBytes]byte)(borrowed[:largeReadBytes]))
 		}
 	}()
 	for {
-		if u != nil {
-			if err := u.charge(len(part)); err != nil {
+		if held != nil {
+			if err := c.chargeUpload(held, h, len(part)); err != nil {
 				return nil, err
 			}
 		}

@@ -162,7 +162,10 @@ func (c *conn) deliver(out *output, d *backend.Delivery) (skipped string) {
 		out.buffer = append(out.buffer, p.Payload...)
 	} else {
 		c.flush(out)
-		c.writeAll(out, p.Payload)
+		for part := range slices.Chunk(p.Payload, 2*writeBytes) {
+			c.writeAll(out, part)
+			c.session.NoteProgress()
+		}
 	}
 	c.server.metrics.sent[packet.Publish].Inc()
 	return ""

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -16,7 +17,7 @@ import (
 // endsTimeout bounds the wait for the leaders of a topic in [Hub.Ends].
 const endsTimeout = 10 * time.Second
 
-// Config connects a Hub to the cluster. All fields but OnGap and Registerer are required.
+// Config connects a Hub to the cluster. All fields but OnGap, Budget and Registerer are required.
 type Config struct {
 	// Read serves a request on any partition. It retries until it has a response, a final refusal or ctx ends.
 	Read func(context.Context, *wire.ReadPartition) (*wire.PartitionRecords, error)
@@ -25,6 +26,7 @@ type Config struct {
 	// OnGap reports that retention has removed the records from one offset up to another before a reader got to them.
 	OnGap func(tp protocol.TopicPartition, from, to protocol.Offset)
 
+	Budget     *budget.Pool // for the messages that are held
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -37,6 +39,7 @@ type Hub struct {
 	wg   sync.WaitGroup
 
 	held             atomic.Int64 // see Message.Hold
+	shared           sharedMessages
 	scanned, skipped prometheus.Counter
 
 	mu     sync.Mutex // guards the following, and comes before the lock of a topic

@@ -2,7 +2,7 @@ package fanout
 
 import (
 	"context"
-	"sync/atomic"
+	"sync"
 
 	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/protocol"
@@ -25,16 +25,26 @@ type Message struct {
 	Size       int   // in memory
 
 	hub   *Hub
-	holds atomic.Int32
+	mu    sync.Mutex
+	holds []hold // one for each account; guarded by mu
 }
 
-// NewMessage copies a record, so that a message that waits does not keep a whole batch in memory.
+// NewMessage copies a record, so that a message that waits does not keep a whole batch in memory. A large record that
+// is in memory already is not copied again.
 func (h *Hub) NewMessage(tp protocol.TopicPartition, offset protocol.Offset, appendTime int64, r *batch.Record) *Message {
 	size := len(r.Key) + len(r.Value)
 	for _, f := range r.Headers {
 		size += len(f.Value)
 	}
-	buffer := make([]byte, 0, size)
+	id := messageID{tp, offset, appendTime, size}
+	if size < minSharedBytes {
+		return h.copyRecord(id, r)
+	}
+	return h.shared.get(id, func() *Message { return h.copyRecord(id, r) })
+}
+
+func (h *Hub) copyRecord(id messageID, r *batch.Record) *Message {
+	buffer := make([]byte, 0, id.size)
 	clone := func(b []byte) []byte {
 		if b == nil {
 			return nil
@@ -42,7 +52,7 @@ func (h *Hub) NewMessage(tp protocol.TopicPartition, offset protocol.Offset, app
 		buffer = append(buffer, b...)
 		return buffer[len(buffer)-len(b) : len(buffer) : len(buffer)]
 	}
-	m := &Message{Topic: tp.Topic, Partition: tp.Partition, Offset: offset, AppendTime: appendTime, Size: size + messageOverhead, hub: h}
+	m := &Message{Topic: id.Topic, Partition: id.Partition, Offset: id.offset, AppendTime: id.appendTime, Size: id.size + messageOverhead, hub: h}
 	m.Record = batch.Record{Key: clone(r.Key), Value: clone(r.Value), Timestamp: r.Timestamp, Headers: make([]batch.HeaderField, len(r.Headers))}
 	for i, f := range r.Headers {
 		m.Record.Headers[i] = batch.HeaderField{Key: f.Key, Value: clone(f.Value)}
@@ -50,20 +60,6 @@ func (h *Hub) NewMessage(tp protocol.TopicPartition, offset protocol.Offset, app
 	}
 	m.Attributes = attr.ParseMessage(m.Record.Headers)
 	return m
-}
-
-// Hold counts the message in [Hub.HeldBytes] until Release has been called as often.
-func (m *Message) Hold() {
-	if m.holds.Add(1) == 1 {
-		m.hub.held.Add(int64(m.Size))
-	}
-}
-
-// Release undoes Hold.
-func (m *Message) Release() {
-	if m.holds.Add(-1) == 0 {
-		m.hub.held.Add(-int64(m.Size))
-	}
 }
 
 // Get returns the messages of one batch for which wanted is true, starting with the one at an offset if it still exists.

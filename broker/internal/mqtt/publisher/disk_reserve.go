@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -54,4 +55,13 @@ func (p *Publisher) countDeletion(r *batch.Record, done func(error)) func(error)
 		p.deletions.Add(-1)
 		done(err)
 	}
+}
+
+// BudgetTarget returns the target under which a pending record is charged. Deletions have their own, because the records
+// that wait for disk space may have used up the partition's share.
+func BudgetTarget(to protocol.TopicPartition, r *batch.Record) uint64 {
+	if mayDelete(r) {
+		return ^budget.Partition(to)
+	}
+	return budget.Partition(to)
 }

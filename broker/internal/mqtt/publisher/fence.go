@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -39,6 +40,7 @@ func IsPublisher(id protocol.ProducerID, epoch protocol.ProducerEpoch) bool {
 type Lease struct {
 	Partition  protocol.Partition // of the sessions topic
 	Connection uint64
+	Holder     budget.Holder
 
 	epoch   atomic.Uint32
 	revoked atomic.Bool

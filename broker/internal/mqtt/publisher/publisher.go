@@ -17,8 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -30,7 +29,8 @@ const (
 	batchBytes   = 256 << 10
 	batchRecords = 4096
 
-	partitionBytes = 4 << 20
+	// partitionBytes is divided among the clients of a partition, so that a flood puts little ahead of a quiet client.
+	partitionBytes = 6 << 20
 	// recordOverhead is added to the size of each record, so that a bound on bytes also limits their number.
 	recordOverhead = 256
 )
@@ -76,7 +76,7 @@ type Publisher struct {
 // lane is the queue of one partition.
 type lane struct {
 	to      protocol.TopicPartition
-	space   *semaphore.Weighted
+	space   *budget.Pool
 	queue   []item
 	running bool
 	fenced  uint64 // the number of the last fence that the partition has
@@ -98,7 +98,7 @@ type sequence struct {
 type item struct {
 	record batch.Record
 	lease  *Lease
-	weight int64  // acquired from lane.space
+	weight int    // acquired from lane.space
 	stored func() // nil unless it is a client's retained message
 	done   func(error)
 	err    error // why the record is not appended
@@ -125,12 +125,12 @@ func Weight(r *batch.Record) int { return batch.EncodedSize(r) + recordOverhead 
 // An error means that nothing was queued. Otherwise done is called once, and must not block. While the partition has no
 // leader, the record waits. If it must then wait for its retained copy, stored is called first.
 func (p *Publisher) Publish(ctx context.Context, lease *Lease, to protocol.TopicPartition, r batch.Record, stored func(), done func(error)) error {
-	l, weight := p.lane(to), int64(min(Weight(&r), partitionBytes))
+	l, weight := p.lane(to), min(Weight(&r), partitionBytes/8)
 	if mayDelete(&r) { // the queue may be full of records that wait for disk space
 		p.deletions.Add(1)
 		defer p.deletions.Add(-1)
 	}
-	if l.space.Acquire(ctx, weight) != nil {
+	if l.space.Acquire(ctx, lease.Holder, weight) != nil {
 		return protocol.Errorf(protocol.CodeOverloaded, "partition %s has too many records pending", to)
 	}
 	p.enqueue(l, item{record: r, lease: lease, weight: weight, stored: stored, done: done})
@@ -142,7 +142,7 @@ func (p *Publisher) lane(to protocol.TopicPartition) *lane {
 	defer p.mu.Unlock()
 	l := p.lanes[to]
 	if l == nil {
-		l = &lane{to: to, space: semaphore.NewWeighted(partitionBytes), sequence: sequence{producer: p.producer}}
+		l = &lane{to: to, space: budget.NewPool("partition", "bytes", partitionBytes), sequence: sequence{producer: p.producer}}
 		p.lanes[to] = l
 	}
 	return l
@@ -188,7 +188,7 @@ func (p *Publisher) run(l *lane) {
 		p.appendOrYield(l, items)
 		var retained []item
 		for _, it := range items {
-			if l.space.Release(it.weight); copied != nil && it.err == nil && it.stored != nil {
+			if l.space.Release(it.lease.Holder, it.weight); copied != nil && it.err == nil && it.stored != nil {
 				it.stored()
 				retained = append(retained, it)
 			} else {

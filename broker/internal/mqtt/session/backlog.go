@@ -31,6 +31,9 @@ func (s *Session) startLoad() bool {
 		return true
 	}
 	read := s.nextLoad()
+	if read != nil && (s.awaiting || s.inWindow >= s.window) { // the messages would only wait in memory
+		return true
+	}
 	if s.loading = read != nil; s.loading {
 		s.m.wg.Go(func() {
 			ctx, cancel := context.WithTimeout(s.ctx, loadTimeout)
@@ -43,7 +46,7 @@ func (s *Session) startLoad() bool {
 
 func (s *Session) nextLoad() load {
 	if resend := s.resend; len(resend) > 0 {
-		return func(ctx context.Context) ([]loaded, error) { return s.loadUnacked(ctx, resend) }
+		return s.charged(resend[0].Topic, resend[0].Partition, func(ctx context.Context) ([]loaded, error) { return s.loadUnacked(ctx, resend) })
 	}
 	if due := s.dueLoad(); due != nil {
 		return due
@@ -61,16 +64,15 @@ func (s *Session) finishLoad(items []loaded, err error) {
 		s.conn.Evict(err)
 		return
 	}
+	if s.loading = false; !s.holdLoaded(items) { // the load is repeated when there is room
+		return
+	}
 	for _, item := range items {
-		if item.message != nil {
-			item.message.Hold()
-		}
 		if item.resend != nil {
 			s.resend = s.resend[1:]
 		}
 		s.backlog.push(item)
 	}
-	s.loading = false
 	s.conn.Wake()
 }
 
@@ -122,7 +124,7 @@ func (s *Session) stageLoaded() bool {
 		used = s.stageRetained(t, m)
 	}
 	if !used && item.message != nil {
-		item.message.Release()
+		s.releaseMessage(item.message)
 	}
 	return true
 }

@@ -109,7 +109,7 @@ func (s *Session) release() {
 
 // wakeIfDue wakes the listener unless the session certainly has nothing to do; mu is held.
 func (s *Session) wakeIfDue() {
-	if len(s.queues)+s.backlog.len()+s.staged.len()+s.releases.len()+len(s.resend)+len(s.members)+len(s.retaining) > 0 || s.schedule != nil {
+	if len(s.queues)+s.backlog.len()+s.staged.len()+s.releases.len()+len(s.resend)+len(s.members)+len(s.retaining) > 0 || s.schedule != nil || s.refused {
 		s.conn.Wake()
 	}
 }
@@ -119,9 +119,11 @@ func (s *Session) wakeIfDue() {
 func (s *Session) Next() (Delivery, bool) {
 	s.mu.Lock()
 	s.finishSending(wire.VerdictAck)
+	s.finishWriting()
 	d, ok := s.next()
+	s.shed = s.shed && (s.inWindow >= s.window || s.pause != nil)
 	var resume []*topicReader
-	if s.refused && s.queuedBytes <= s.resumeAt && !s.closed {
+	if s.refused && s.queuedBytes <= s.resumeAt && !s.closed && !s.awaiting && !s.shed {
 		s.refused, resume = false, s.topics
 	}
 	s.mu.Unlock()
@@ -150,7 +152,7 @@ func (s *Session) next() (Delivery, bool) {
 		}
 	}
 	first := s.staged.pop()
-	first.message.Release()
+	s.writing, s.idleChecks = first.message, 0
 	s.sending, s.pollPause, first.AppendTime = first.job, 0, first.message.AppendTime
 	s.stagedBytes -= first.message.Size
 	s.throttle(s.guard.Delivered(batch.EncodedSize(first.Record)))
@@ -202,7 +204,7 @@ func (s *Session) stageQueued() bool {
 	if m := s.dequeue(p); wanted && !s.postpone(m, "") {
 		s.stageNew(d, m, nil)
 	} else {
-		m.Release()
+		s.releaseMessage(m)
 	}
 	return true
 }
@@ -381,13 +383,15 @@ func (s *Session) releaseDelivery(u *unacked) {
 // stopSending drops the messages that have left the queues. The unacknowledged ones stay as they are; mu is held.
 func (s *Session) stopSending() {
 	for s.staged.len() > 0 {
-		s.staged.pop().message.Release()
+		s.releaseMessage(s.staged.pop().message)
 	}
 	for s.backlog.len() > 0 {
 		if m := s.backlog.pop().message; m != nil {
-			m.Release()
+			s.releaseMessage(m)
 		}
 	}
+	s.finishWriting()
+	s.releaseCredit()
 	s.schedule.stopTimer()
 	if s.pause != nil {
 		s.pause.Stop()

@@ -29,5 +29,5 @@
 //  4. The results of a client's publishes are reported in the order of the calls.
 //
 // A session has no goroutine except while it waits for a read of its own, or is a member. The constants in
-// limits.go bound its memory. The lock of a fanout topic comes before that of a session.
+// limits.go and the broker's budgets (memory.go) bound its memory. The lock of a fanout topic comes before that of a session.
 package session

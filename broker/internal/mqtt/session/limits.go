@@ -32,14 +32,17 @@ const (
 	// maxPollPause bounds the pause between two looks at a reader that the session waits for.
 	maxPollPause = 100 * time.Millisecond
 
-	// A session holds queueBytes of messages that it has not sent, but only minQueueBytes while all sessions together hold
-	// more than Config.QueueBytes. It can always hold one message. The rest waits in the log. See also hasRoom.
+	// A session holds up to queueBytes of messages that it has not sent, and the rest waits in the log. The first
+	// minQueueBytes need no budget. See memory.go.
 	queueBytes    = 4 << 20
-	minQueueBytes = 4 << 10
+	minQueueBytes = 8 << 10
+	// loadBytes is what a read for the backlog is charged, because its size is not known in advance.
+	loadBytes = 512 << 10
+	// A session that has sent nothing for stalledChecks checkpoints is disconnected if others wait for its memory.
+	stalledChecks = 6
 
-	// Publish waits while a session has pendingBytes without a result, or all sessions together have totalPendingBytes.
-	pendingBytes      = 1 << 20
-	totalPendingBytes = 64 << 20
+	// Publish waits while a session has pendingBytes without a result.
+	pendingBytes = 1 << 20
 
 	// A session is saved at every checkpointTicks-th tick if it has made progress, and after checkpointAcks
 	// acknowledgements.
@@ -71,7 +74,6 @@ const (
 
 	// A member has a stream to each broker that leads a partition of its topic, so their number is bounded.
 	maxSessionMembers  = 100
-	maxBrokerMembers   = 5000
 	maxSharedNameBytes = 1024
 
 	// A member follows the leaders at each memberTick, and renews its leases every renewTicks. It gives back the jobs that

@@ -6,14 +6,12 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/fanout"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -42,29 +40,29 @@ type Config struct {
 	// Evict calls [Manager.Evict] on any broker, and returns when that call or ctx has ended.
 	Evict func(ctx context.Context, on protocol.BrokerID, connection uint64) wire.EvictSessionOK
 
-	QueueBytes int64            // for the messages of all sessions that have not been sent
-	Now        func() time.Time // the time that the brokers agree on
+	Budgets *budget.Set
+	Now     func() time.Time // the time that the brokers agree on
 }
 
 // Manager holds the sessions that are connected to this broker. It is safe for concurrent use.
 type Manager struct {
-	cfg     Config
-	pending *semaphore.Weighted // see totalPendingBytes
-	ctx     context.Context     // ends with Close
-	stop    context.CancelFunc
-	wg      sync.WaitGroup
-	members atomic.Int64 // of groups, in all sessions
+	cfg  Config
+	ctx  context.Context // ends with Close
+	stop context.CancelFunc
+	wg   sync.WaitGroup
 
 	startedAt int64 // Unix milliseconds
 
 	mu       sync.Mutex // guards the following
 	sessions map[uint64]*Session
 	ticking  bool
+
+	shortages shortages
 }
 
 // New returns a manager. The caller must close it after all sessions.
 func New(cfg Config) *Manager {
-	m := &Manager{cfg: cfg, pending: semaphore.NewWeighted(totalPendingBytes), sessions: map[uint64]*Session{}}
+	m := &Manager{cfg: cfg, sessions: map[uint64]*Session{}}
 	m.startedAt = cfg.Now().UnixMilli()
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	return m
@@ -91,7 +89,7 @@ func (m *Manager) Open(ctx context.Context, id string, open wire.SessionOpen, wi
 	}
 	s.changing, s.followedAt = make(chan struct{}, 1), s.now()
 	s.ctx, s.cancel = context.WithCancel(m.ctx)
-	s.lease.Partition, s.lease.Connection = s.partition, s.connection
+	s.lease.Partition, s.lease.Connection, s.lease.Holder = s.partition, s.connection, guard.Holder()
 	s.lease.Confirm(m.cfg.Publisher.Current().Epoch) // the request that opens the session has at least this epoch
 	m.add(s)                                         // first, because another connection may evict it as soon as the coordinator knows it
 	result, err := s.attach(ctx, open)
@@ -213,8 +211,10 @@ func (m *Manager) checkpoint() {
 		}
 		for _, s := range due {
 			s.refresh()
+			s.reclaim()
 			s.checkpoint(protocol.Offset(max(minIdleRecords, idleRecordsPerSession*count)))
 		}
+		m.shortages.expire()
 		clear(due)
 		due = due[:0]
 	}

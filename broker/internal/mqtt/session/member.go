@@ -67,12 +67,13 @@ func (s *Session) startMember(t *target) {
 		links: map[protocol.BrokerID]*link{}, jobs: map[jobID]*job{}, lastSize: queueBytes / firstCredit,
 	}
 	t.member, s.members = mb, append(slices.Clip(s.members), mb)
-	s.m.members.Add(1)
 	name, join := t.queue, s.groupRequest(wire.GroupJoin, t)
 	join.SinceMillis = uint64(max(t.start, 1))
 	s.m.wg.Go(func() {
 		defer close(mb.done)
-		defer s.m.members.Add(-1)
+		if pool := s.m.cfg.Budgets.MQTTMembers; pool.Acquire(ctx, s.lease.Holder, 1) == nil { // otherwise ctx has ended
+			defer pool.Release(s.lease.Holder, 1)
+		}
 		if name == "" {
 			name = mb.rejoin(ctx, t.Topic, join)
 		}
@@ -184,7 +185,7 @@ func (mb *member) tick(renew bool) {
 
 // byteLimit returns how many bytes of jobs may wait; Session.mu is held.
 func (mb *member) byteLimit() int {
-	if cfg := &mb.s.m.cfg; cfg.Hub.HeldBytes() > cfg.QueueBytes {
+	if mb.s.denied {
 		return minQueueBytes
 	}
 	return queueBytes
@@ -193,7 +194,7 @@ func (mb *member) byteLimit() int {
 // room returns how many jobs each link may have asked for; Session.mu is held. Any broker may have the next
 // job, so the links together may bring more than the session can take at once.
 func (mb *member) room() int {
-	if mb.draining || mb.ended || mb.stalled {
+	if mb.draining || mb.ended || mb.stalled || mb.s.awaiting {
 		return 0
 	}
 	fit := (mb.byteLimit() - mb.waitingBytes) / mb.lastSize
@@ -220,8 +221,9 @@ func (mb *member) accept(id jobID, attempt uint32, m *fanout.Message) {
 		j.decide(wire.VerdictReject)
 	case mb.draining || mb.ended || mb.stalled || mb.waiting.len() > 0 && mb.waitingBytes+m.Size > mb.byteLimit():
 		j.decide(wire.VerdictReturn)
+	case !mb.s.holdMessage(m, mb.waitingBytes, mb.waiting.len() == 0):
+		j.decide(wire.VerdictReturn)
 	default:
-		m.Hold()
 		j.message, mb.waitingBytes = m, mb.waitingBytes+m.Size
 		if mb.waiting.push(j); mb.waiting.len() == 1 {
 			mb.s.conn.Wake()
@@ -253,7 +255,7 @@ func (mb *member) pop() (j *job, m *fanout.Message) {
 func (mb *member) returnWaiting() {
 	for mb.waiting.len() > 0 {
 		j, m := mb.pop()
-		m.Release()
+		mb.s.releaseMessage(m)
 		j.decide(wire.VerdictReturn)
 	}
 }
@@ -284,7 +286,7 @@ func (mb *member) stage() bool {
 	}
 	j, m := mb.pop()
 	if j.verdict != 0 || s.expired(m) { // it has a verdict if its lease was lost
-		m.Release()
+		s.releaseMessage(m)
 		j.decide(wire.VerdictAck)
 		return true
 	}

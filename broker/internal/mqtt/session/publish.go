@@ -33,7 +33,8 @@ type pending struct {
 	done   func(error)
 	err    error
 	weight int
-	path   *int // the counter of inbound that includes it, or nil
+	target uint64 // in the budget; 0 for a call without a record, which only the session bounds
+	path   *int   // the counter of inbound that includes it, or nil
 	ready  bool
 }
 
@@ -58,15 +59,15 @@ func (in *inbound) await(ctx context.Context, holds func() bool) bool {
 
 // begin waits for room for a call, and queues it. If path is set, it also waits for the publishes on the other path,
 // which this one could overtake.
-func (s *Session) begin(ctx context.Context, weight int, path *int, done func(error)) (*pending, error) {
+func (s *Session) begin(ctx context.Context, weight int, target uint64, path *int, done func(error)) (*pending, error) {
 	in := &s.inbound
 	room := in.await(ctx, func() bool {
 		return (in.bytes == 0 || in.bytes+weight <= pendingBytes) && (path == nil || *path == in.direct+in.stored)
 	})
-	if !room || s.m.pending.Acquire(ctx, int64(weight)) != nil {
+	if !room || target != 0 && s.m.cfg.Budgets.MQTTPublishes.Acquire(ctx, s.holderFor(target), weight) != nil {
 		return nil, protocol.Errorf(protocol.CodeOverloaded, "too many messages are pending")
 	}
-	p := &pending{done: done, weight: weight, path: path}
+	p := &pending{done: done, weight: weight, target: target, path: path}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.queue.push(p)
@@ -78,7 +79,9 @@ func (s *Session) begin(ctx context.Context, weight int, path *int, done func(er
 
 // finish records the result of a call, and reports all results that no earlier call holds back.
 func (s *Session) finish(p *pending, err error) {
-	s.m.pending.Release(int64(p.weight))
+	if p.target != 0 {
+		s.m.cfg.Budgets.MQTTPublishes.Release(s.holderFor(p.target), p.weight)
+	}
 	in := &s.inbound
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -115,7 +118,7 @@ const callWeight = 128
 
 // Refuse reports an error for a publish that has failed its checks, behind the results of earlier calls.
 func (s *Session) Refuse(ctx context.Context, why error, done func(error)) error {
-	p, err := s.begin(ctx, callWeight, nil, done)
+	p, err := s.begin(ctx, callWeight, 0, nil, done)
 	if err == nil {
 		s.finish(p, why)
 	}
@@ -131,7 +134,7 @@ func (s *Session) Publish(ctx context.Context, to protocol.TopicPartition, r bat
 	if id != 0 && s.persistent() {
 		return s.publishStored(ctx, to, r, id, done)
 	}
-	p, err := s.begin(ctx, publisher.Weight(&r), &s.inbound.direct, done)
+	p, err := s.begin(ctx, publisher.Weight(&r), publisher.BudgetTarget(to, &r), &s.inbound.direct, done)
 	if err != nil {
 		return err
 	}
@@ -165,7 +168,7 @@ const goroutineWeight = 4 << 10
 // AppendAfter waits for the result of an earlier publish, appends records if that has succeeded, and then reports that result
 // like [Session.Publish]. Their own failure is not reported, because the client's message is published by then.
 func (s *Session) AppendAfter(ctx context.Context, result <-chan error, records []publisher.Placed, done func(error)) error {
-	p, err := s.begin(ctx, goroutineWeight, nil, done)
+	p, err := s.begin(ctx, goroutineWeight, 0, nil, done)
 	if err != nil {
 		return err
 	}
@@ -203,7 +206,7 @@ func (s *Session) publishStored(ctx context.Context, to protocol.TopicPartition,
 	if err != nil {
 		return s.Refuse(ctx, err, done)
 	}
-	p, err := s.begin(ctx, publisher.Weight(&r), &s.inbound.stored, done)
+	p, err := s.begin(ctx, publisher.Weight(&r), publisher.BudgetTarget(to, &r), &s.inbound.stored, done)
 	if err != nil {
 		return err
 	}
@@ -265,7 +268,7 @@ func (s *Session) forget(id uint16) bool {
 // Release makes the session forget the ID of an exactly-once message. Its result is nil, [ErrUnknownID], or why the
 // session was not saved. It is reported like that of [Session.Publish].
 func (s *Session) Release(ctx context.Context, id uint16, done func(error)) error {
-	p, err := s.begin(ctx, callWeight, nil, done)
+	p, err := s.begin(ctx, callWeight, 0, nil, done)
 	if err != nil {
 		return err
 	}
@@ -273,12 +276,26 @@ func (s *Session) Release(ctx context.Context, id uint16, done func(error)) erro
 	if !s.forget(id) {
 		result = ErrUnknownID
 	}
+	s.confirmRelease(func(err error) { s.finish(p, cmp.Or(err, result)) })
+	return nil
+}
+
+// TryRelease is [Session.Release] for a message whose result has been reported, and waits for no other call. It does
+// nothing and reports false if the ID is unknown.
+func (s *Session) TryRelease(id uint16, done func(error)) bool {
+	known := s.forget(id)
+	if known {
+		s.confirmRelease(done)
+	}
+	return known
+}
+
+func (s *Session) confirmRelease(done func(error)) {
 	if !s.persistent() {
-		s.finish(p, result)
-		return nil
+		done(nil)
+		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.afterSave(func(_ *wire.SessionResult, err error) { s.finish(p, cmp.Or(err, result)) })
-	return nil
+	s.afterSave(func(_ *wire.SessionResult, err error) { done(err) })
 }

@@ -119,13 +119,13 @@ func (s *Session) retainedLoad() load {
 	if len(pages) == 0 {
 		pages = []loaded{{target: first, cursor: first.retained}}
 	}
-	return func(ctx context.Context) ([]loaded, error) {
+	return s.charged(from.Ends.Topic, from.Partition, func(ctx context.Context) ([]loaded, error) {
 		items, err := s.loadRetained(ctx, pages, from)
 		if errors.Is(err, protocol.ErrTopicNotFound) {
 			return pages, nil
 		}
 		return items, err
-	}
+	})
 }
 
 // loadRetained reads one page of retained messages for at least the first of some targets. The arguments are the items that

@@ -113,7 +113,7 @@ func (s *Session) dueLoad() load {
 	}
 	n, _ := slices.BinarySearchFunc(c.Records, wire.ScheduledRecord{DueMillis: now + 1}, compareScheduled)
 	due := slices.Clone(c.Records[:min(n, MaxWindow)])
-	return func(ctx context.Context) ([]loaded, error) { return s.loadDue(ctx, due) }
+	return s.charged(due[0].Topic, due[0].Partition, func(ctx context.Context) ([]loaded, error) { return s.loadDue(ctx, due) })
 }
 
 // loadDue reads the first record that is due, and those after it that are in the same batch.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -40,6 +41,8 @@ type Guard interface {
 	Range(topic string, prefix, from []byte) (keyscope.Range, bool)
 	// RightsChanged reports whether the client's rights may have changed since the last call. The session's lock is held.
 	RightsChanged() bool
+	// Holder names the client in the broker's budgets.
+	Holder() budget.Holder
 	// Revoked reports whether the client is being disconnected, because it has lost a credential or a right.
 	Revoked() bool
 	// Delivered counts the bytes of a message, and returns how long the next must wait. With 0 it only asks.
@@ -82,6 +85,7 @@ type Session struct {
 
 	following
 	outbound
+	memory
 	saving
 }
 

@@ -32,10 +32,14 @@ func (s *Session) checkShared(sub *subscription) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if max(len(s.members), s.usage.groups)+len(sub.targets) > maxSessionMembers || s.m.members.Load() >= maxBrokerMembers {
-		return protocol.Errorf(protocol.CodeLimitExceeded, "a session can be in %d groups, and the clients of a broker together in %d",
-			maxSessionMembers, maxBrokerMembers)
+	if max(len(s.members), s.usage.groups)+len(sub.targets) > maxSessionMembers {
+		return protocol.Errorf(protocol.CodeLimitExceeded, "a session can be in %d groups", maxSessionMembers)
 	}
+	pool := s.m.cfg.Budgets.MQTTMembers
+	if !pool.TryAcquire(s.lease.Holder, len(sub.targets)) {
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the account has used its share of this broker's memberships in shared subscriptions")
+	}
+	pool.Release(s.lease.Holder, len(sub.targets)) // each member acquires its own, also when its session resumes
 	return nil
 }
 
@@ -117,4 +121,13 @@ func (s *Session) stageJob() bool {
 		}
 	}
 	return false
+}
+
+// ReturnJobs gives the messages of shared subscriptions back to their groups, because the client has gone.
+func (s *Session) ReturnJobs() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, mb := range s.members {
+		mb.end()
+	}
 }

@@ -108,13 +108,14 @@ func (t *topicReader) close() {
 	for _, p := range t.partitions {
 		position := p.position()
 		for p.len() > 0 {
-			t.s.dequeue(p).Release()
+			t.s.releaseMessage(t.s.dequeue(p))
 		}
 		p.next = position
 	}
 }
 
-// rewind moves the session's reader of a topic back, if it has one. Its targets do not see any record again.
+// rewind moves the session's reader of a topic back, if it has one. Without offsets, it goes back to the first queued
+// records. Its targets do not see any record again.
 func (s *Session) rewind(id protocol.TopicID, to []protocol.Offset) {
 	topic := s.readerOf(id)
 	if topic == nil {
@@ -125,6 +126,9 @@ func (s *Session) rewind(id protocol.TopicID, to []protocol.Offset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	passed := topic.offsets()
+	if to == nil {
+		to = passed
+	}
 	for _, sub := range s.subscriptions {
 		for _, t := range sub.targets {
 			if t.topic == topic {
@@ -200,7 +204,7 @@ func (t *topicReader) Offer(m *fanout.Message, filters []*fanout.Filter) bool {
 	defer s.mu.Unlock()
 	t.grow(int(m.Partition) + 1)
 	p := t.partitions[m.Partition]
-	if p.refused = s.closed || !s.hasRoom(p, m.Size); p.refused {
+	if p.refused = s.closed || s.shed || !s.hasRoom(p, m.Size) || !s.holdQueued(p, m); p.refused {
 		s.refused, s.resumeAt = true, s.queuedBytes/2
 		return false
 	}
@@ -209,7 +213,6 @@ func (t *topicReader) Offer(m *fanout.Message, filters []*fanout.Filter) bool {
 	for _, f := range filters[1:] {
 		q.others = append(q.others, f.Owner.(*target))
 	}
-	m.Hold()
 	p.bytes, s.queuedBytes = p.bytes+m.Size, s.queuedBytes+m.Size
 	if p.push(q); p.len() == 1 {
 		if s.queues = append(s.queues, p); len(s.queues) == 1 || s.ordering() {
@@ -222,11 +225,7 @@ func (t *topicReader) Offer(m *fanout.Message, filters []*fanout.Filter) bool {
 // hasRoom reports whether a queue may take a message. While partitions wait for each other, each has a share beyond the
 // session's limit, because the others may have filled that; mu is held.
 func (s *Session) hasRoom(p *partitionQueue, size int) bool {
-	limit := queueBytes
-	if s.m.cfg.Hub.HeldBytes() > s.m.cfg.QueueBytes {
-		limit = minQueueBytes
-	}
-	return len(s.queues) == 0 || s.queuedBytes+size <= limit || s.ordering() && (p.len() == 0 || (p.bytes+size)*s.partitionCount() <= limit)
+	return len(s.queues) == 0 || s.queuedBytes+size <= queueBytes || s.ordering() && (p.len() == 0 || (p.bytes+size)*s.partitionCount() <= queueBytes)
 }
 
 // dequeue removes the first message of a queue. The caller takes over the hold on it; mu is held.

@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
@@ -122,7 +123,7 @@ func (w *world) start() *edge {
 	n := network{cfg.Peers, w, e}
 	cfg.Self, cfg.Partitions, cfg.Now, cfg.Peers = protocol.BrokerID(1+w.started.Add(1)), noPartitions{}, time.Now, n
 	cfg.CheckSafeguards = w.checkSafeguards
-	cfg.Sessions.QueueBytes = 16 << 10
+	cfg.Budgets.MQTTDeliveries = budget.NewPool("deliveries", "bytes", 64<<10)
 	e.Backend = backendtest.Start(w.t, cfg)
 	w.brokers[cfg.Self].Store(e)
 	return e

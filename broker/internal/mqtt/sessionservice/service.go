@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
 	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -55,7 +56,7 @@ type Config struct {
 	RestartGrace   func(opened time.Time) time.Duration
 
 	MaxBatchBytes int
-	QueueBytes    int64
+	Budgets       *budget.Set
 
 	OnAppend  func(bytes, records int, took time.Duration)
 	OnGap     func(tp protocol.TopicPartition, from, to protocol.Offset)
@@ -81,7 +82,7 @@ type Service struct {
 func New(cfg Config) *Service {
 	s := &Service{cfg: cfg}
 	s.Hub = fanout.New(fanout.Config{
-		Read: s.readPartition, Topic: cfg.TopicByID, OnGap: cfg.OnGap, Log: cfg.Log, Registerer: cfg.Registerer,
+		Read: s.readPartition, Topic: cfg.TopicByID, OnGap: cfg.OnGap, Budget: cfg.Budgets.MQTTDeliveries, Log: cfg.Log, Registerer: cfg.Registerer,
 	})
 	s.publisher = publisher.New(publisher.Config{
 		Appender: cfg.Peers, Retained: cfg.Retained, MaxBatchBytes: cfg.MaxBatchBytes,
@@ -98,7 +99,7 @@ func New(cfg Config) *Service {
 	s.Manager = session.New(session.Config{
 		Hub: s.Hub, Publisher: s.publisher, Store: s.store,
 		Topic: s.cfg.Topic, TopicNamed: cfg.TopicNamed, CatchUp: cfg.CatchUp, PartialStates: cfg.PartialStates, WaitingGroups: cfg.WaitingGroups,
-		Evict: s.evictSession, Groups: sessionGroups{s}, QueueBytes: cfg.QueueBytes, Now: cfg.Now,
+		Evict: s.evictSession, Groups: sessionGroups{s}, Budgets: cfg.Budgets, Now: cfg.Now,
 	})
 	return s
 }

@@ -1,0 +1,168 @@
+package mqtt
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+var picture = strings.Repeat("x", 600<<10)
+
+// upload sends pictures in the background, for as long as the broker takes them.
+func upload(c *mqtttest.Client, name string, count int) {
+	p := message(name, picture, 0)
+	go func() {
+		for range count {
+			c.Write(p.Append(nil, packet.V5))
+		}
+	}()
+	synctest.Wait()
+}
+
+func TestControlPacketsPassAStalledPublish(t *testing.T) {
+	for _, transport := range []Transport{TCP, WebSocket} {
+		simulate(t, func(t *testing.T, w *world) {
+			c := w.dial(packet.V5)
+			if transport == WebSocket {
+				c = mqtttest.New(t, overWebSocket(t, w.webSocket.dial()), packet.V5)
+			}
+			c.Connect(packet.Login{Will: &packet.Will{Message: message("will", "", 0).Message}}, number(packet.ReceiveMaximum, 1))
+			c.Subscribe("command", 1)
+			c.Send(message("once", "", 2))
+			c.Expect(packet.PubRec, packet.Success)
+			resume := w.readings.Stall()
+			upload(c, "meters/1/reading", 2)
+
+			c.Ping()
+			c.Send(packet.Packet{Type: packet.PubRel, ID: 1})
+			c.Expect(packet.PubComp, packet.Success)
+			for range 2 {
+				w.write(batch.Record{Key: []byte("command")})
+				c.Acknowledge(c.ExpectMessage("command", ""))
+			}
+			c.Send(packet.Packet{Type: packet.Disconnect})
+			c.ExpectEnd(packet.Success)
+
+			time.Sleep(time.Minute)
+			resume()
+			time.Sleep(time.Second)
+			require.Len(t, w.records(w.readings), 2)
+			require.Len(t, w.records(w.log), 3, "there is no will")
+		})
+	}
+}
+
+func TestAThrottledClientIsKeptAliveUntilItHangsUp(t *testing.T) {
+	for pictures, noticed := range map[int]time.Duration{2: abandonedTimeout, 5: 5*time.Second + lastPacketsTimeout} {
+		simulate(t, func(t *testing.T, w *world) {
+			w.limit(wire.Quota{BytesPerSecond: 1000})
+			c := w.dial(packet.V5)
+			told := c.Connect(packet.Login{KeepAlive: 10, Password: []byte("slow")}).Properties
+			require.EqualValues(t, 16, told.Number(packet.ReceiveMaximum, 0))
+			upload(c, "a", pictures)
+			require.Less(t, w.received(), readAheadBytes+len(picture))
+			for range 10 {
+				begun := time.Now()
+				if pictures == 2 { // otherwise a ping could not be written
+					c.Send(packet.Packet{Type: packet.PingReq})
+				}
+				c.Expect(packet.PingResp, packet.Success)
+				require.LessOrEqual(t, time.Since(begun), 5*time.Second)
+			}
+			c.Close()
+			time.Sleep(noticed + time.Second)
+			require.Equal(t, 1, w.closed(reasonNetwork))
+		})
+	}
+}
+
+func TestAStalledPartitionLeavesRoomForOthers(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.server.cfg.MaxConnections = 100
+		resume := w.readings.Stall()
+		for range 30 {
+			upload(w.connect(packet.V5, ""), "meters/1/reading", 1)
+		}
+		require.NotZero(t, w.server.cfg.Budgets().Requests.Usage().Waiting)
+		w.connect(packet.V5, "").Publish(message("alarm", picture, 1))
+		resume()
+		time.Sleep(time.Minute)
+		require.Len(t, w.records(w.readings), 30)
+	})
+}
+
+func TestSubscribersShareALargeRetainedMessage(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		p := message("image", picture, 1)
+		p.Retain = true
+		w.connect(packet.V5, "").Publish(p)
+		var devices []*mqtttest.Client
+		for range 8 {
+			c := w.connect(packet.V5, "")
+			c.Subscribe("image", 0)
+			devices = append(devices, c)
+		}
+		time.Sleep(time.Second)
+		require.InDelta(t, len(picture), w.server.cfg.Budgets().MQTTDeliveries.Usage().Used, 1000)
+		for _, c := range devices {
+			c.ExpectMessage("image", picture)
+		}
+	})
+}
+
+func TestDevicesThatDoNotAcknowledgeGiveUpMemoryAndLoseNothing(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		var devices []*mqtttest.Client
+		var first []packet.Packet
+		for i := range 8 {
+			c, name := w.connect(packet.V5, "", number(packet.ReceiveMaximum, 1)), fmt.Sprint(i)
+			c.Subscribe(name, 1)
+			for n := range 3 {
+				w.write(batch.Record{Key: []byte(name), Value: fmt.Append(nil, n, picture)})
+			}
+			devices, first = append(devices, c), append(first, c.ExpectMessage(name, "0"+picture))
+			require.Less(t, w.server.cfg.Budgets().MQTTDeliveries.Usage().Used, poolBytes)
+		}
+		time.Sleep(time.Minute)
+		for i, c := range devices {
+			c.Acknowledge(first[i])
+			c.Acknowledge(c.ExpectMessage(fmt.Sprint(i), "1"+picture))
+			c.Acknowledge(c.ExpectMessage(fmt.Sprint(i), "2"+picture))
+			idle(c)
+		}
+	})
+}
+
+func TestDevicesThatDoNotReadDelayNoOtherAccount(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		rules := []wire.Rule{{Role: protocol.RoleConsume, Topics: "mqtt"}}
+		w.Govern(map[string][]wire.Rule{"acme": rules, "bolt": rules})
+		sendTo := func(account, name, payload string) *mqtttest.Client {
+			c := w.dial(packet.V5)
+			c.Connect(packet.Login{Password: []byte(account)})
+			c.Subscribe(name, 0)
+			w.write(batch.Record{Key: []byte(name), Value: []byte(payload)})
+			synctest.Wait()
+			return c
+		}
+		for i := range 7 {
+			sendTo("acme", fmt.Sprint(i), picture)
+		}
+		begun := time.Now()
+		sendTo("bolt", "other", picture).ExpectMessage("other", picture)
+		sendTo("acme", "small", "x").ExpectMessage("small", "x")
+		require.Zero(t, time.Since(begun))
+		sendTo("acme", "large", picture).ExpectMessage("large", picture)
+		require.NotZero(t, w.closed(packet.ServerBusy.String()))
+	})
+}
