@@ -3,6 +3,7 @@ package broker
 import (
 	"runtime/debug"
 
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/internal/budget"
 )
 
@@ -18,7 +19,9 @@ type budgets struct {
 	budget.Set
 
 	// Caches evict instead of waiting, so they need only a size.
-	tailCache, keyCache int
+	tailCache, keyCache, filterCache int
+	// raftQueue bounds the messages that wait for one peer. Clients cannot use it.
+	raftQueue int
 
 	memory int64                 // Go's memory limit
 	parts  int64                 // the parts of it that are handed out
@@ -33,7 +36,7 @@ func newBudgets(cfg *Config, memory int64) *budgets {
 	t.Forwards = t.memoryPool("forwards", 2, 256<<20)
 
 	t.Deliveries = t.memoryPool("deliveries", 4, 512<<20)
-	t.Filters = t.memoryPool("filters", 2, 128<<20)
+	t.Filters = t.memoryPool("filters", 2, 384<<20)
 
 	t.MQTTPublishes = t.memoryPool("mqtt_publishes", 3, 128<<20)
 	t.MQTTDeliveries = t.memoryPool("mqtt_deliveries", 3, 256<<20)
@@ -45,6 +48,8 @@ func newBudgets(cfg *Config, memory int64) *budgets {
 
 	t.tailCache = t.takeMemory(4, cfg.Limits.TailCache)
 	t.keyCache = t.takeMemory(4, cfg.Limits.KeyCache)
+	t.filterCache = t.takeMemory(2, 64<<20)
+	t.raftQueue = t.takeMemory(4, raftnet.DefaultQueueBytes)
 	return t
 }
 
@@ -64,6 +69,11 @@ func (t *budgets) pool(name, unit string, limit int) *budget.Pool {
 	p := budget.NewPool(name, unit, limit)
 	t.usages = append(t.usages, p.Usage)
 	return p
+}
+
+// reportCache adds a cache to the usage. A cache has no holders.
+func (t *budgets) reportCache(name string, limit int, used func() int64) {
+	t.usages = append(t.usages, func() budget.Usage { return budget.Usage{Name: name, Unit: "bytes", Limit: limit, Used: int(used())} })
 }
 
 // usage returns the state of all budgets, in the order of the table.

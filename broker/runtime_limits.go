@@ -45,12 +45,6 @@ func LimitMemory() {
 // consumersPerProcessor is how many may ping at the usual pace: 170 pings a second.
 const consumersPerProcessor = 64
 
-// What a broker with enough memory holds at once.
-const (
-	serverInFlight Bytes = 256 << 20 // publishes of all connections
-	connDelivery   Bytes = 32 << 20  // batches on their way to one connection
-)
-
 // capToMemory returns n, or Go's memory limit divided by part if that is less.
 func capToMemory(part, n Bytes) Bytes {
 	return min(n, Bytes(debug.SetMemoryLimit(-1))/part)

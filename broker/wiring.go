@@ -68,7 +68,7 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 		OnFetch:                b.onFetch,
 		OnPeerLost:             func(id protocol.BrokerID, boot [16]byte) { b.detector.PeerLost(id, boot) },
 		HoldFrom:               raftnode.FirstPartitionShard, // the metadata is read on every broker
-		QueueBytes:             int(capToMemory(16, raftnet.DefaultQueueBytes)),
+		QueueBytes:             b.budgets.raftQueue,
 		SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
@@ -226,13 +226,16 @@ func (b *Broker) openController(context.Context) error {
 	if b.cfg.Topics.SkipDamaged { // the damage that would have refused the start must show in health
 		scrubFirst = steadyAfter
 	}
-	keys := keystore.Options{CacheBytes: int64(b.budgets.keyCache), Disk: b.disk, EraseAfter: b.eraseAfter()}
+	keys := keystore.NewShared(keystore.Options{CacheBytes: int64(b.budgets.keyCache), Disk: b.disk, EraseAfter: b.eraseAfter()})
+	tails := seglog.NewCache(int64(b.budgets.tailCache))
+	b.budgets.reportCache("key_cache", b.budgets.keyCache, keys.Used)
+	b.budgets.reportCache("tail_cache", b.budgets.tailCache, tails.Used)
 	c, err := controller.New(controller.Config{
 		Self: b.cfg.Broker, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID), Meta: b.meta, Leaders: b.meta.Leaders(),
 		FS: b.cfg.machine.FS, Node: b.node, Founders: b.dir.Founders,
 		Machine: fsm.Config{
-			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: seglog.NewCache(int64(b.budgets.tailCache))},
-			Keys:                   keystore.NewShared(keys),
+			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: tails},
+			Keys:                   keys,
 			Disk:                   b.disk,
 			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Room: b.roomForSnapshot, Log: b.log, Metrics: fsm.NewMetrics(b.reg),
 		},
@@ -284,7 +287,8 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		FS:     b.cfg.machine.FS, Path: b.dir.File("quarters.json"), Log: b.log,
 	})
 	b.leaderClient = leaderclient.New(leaderclient.Config{
-		Cluster: parts, Relay: b.relay, Tokens: b.tokenFile.Tokens, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
+		Cluster: parts, Relay: b.relay, Tokens: b.tokenFile.Tokens, Version: Version, MaxBatchBytes: int(l.MaxBatch),
+		Memory: b.budgets.Forwards, Log: b.log,
 	})
 	b.onClose("leader client", func() error { b.leaderClient.Close(); return nil })
 	b.shares, b.topicStats = b.newShares(), b.newTopicStats()
@@ -297,8 +301,11 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Budgets: b.budgets.Set,
 		Status:  b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica, TopicStats: b.topicStats.List, History: b.topicStats.History,
-		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(capToMemory(16, serverInFlight), capToMemory(16, l.ConnInFlight))),
-		Consume: consume.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},
+		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: b.budgets.Publishes.Limit(),
+		Consume: consume.Config{
+			QueueBytes: b.budgets.filterCache / 2, CacheBytes: b.budgets.filterCache / 2,
+			CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") },
+		},
 		Queue: queue.Config{
 			CheckEnabled: b.members.CheckWorkQueues, OnReceiptsDropped: b.receiptsDropped,
 			CheckExtended: func() error { return b.meta.Require(meta.LevelPolicies, "cancelling and rescheduling messages") },
@@ -316,7 +323,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 	}
 	b.queues.Store(b.backend.Queues())
 	b.onClose("backend", func() error { b.backend.Close(); return nil })
-	b.reg.MustRegister(newUsage(b), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	b.reg.MustRegister(newUsage(b), budgetMetrics{b.budgets}, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "trunkline_client_expiry_timestamp_seconds", Help: "When the first certificate or credential of a connected client ends, in Unix time; +Inf: none does.",
 	}, b.certs.FirstClientExpiry))
 	b.openBacklog()
@@ -331,7 +338,7 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 		PeerOverload: func(id protocol.BrokerID) overload.Notice { return overload.Unpack(b.detector.Overload(id)) },
 		MaxStreams:   b.cfg.Limits.MaxStreams,
 		Limits: native.Limits{
-			InFlightBytes: int(capToMemory(16, b.cfg.Limits.ConnInFlight)), DeliverBytes: int(capToMemory(16, connDelivery)),
+			InFlightBytes:      int(b.cfg.Limits.ConnInFlight),
 			HeartbeatConsumers: consumersPerProcessor * processors,
 		},
 		Log: b.log, Registerer: b.reg,

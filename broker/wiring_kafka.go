@@ -41,7 +41,7 @@ func (b *Broker) openKafka(context.Context) error {
 		Enabled:     func() error { return b.meta.Require(meta.LevelPolicies, "Kafka clients") },
 		CheckClient: b.certs.CheckClient, OnBadCertificate: b.onBadCertificate,
 		MaxConnections: l.MaxConnections, OtherConnections: b.server.Connections, ConnectionRate: l.HandshakeRate,
-		InFlightBytes: int(capToMemory(16, l.ConnInFlight)), Log: b.log, Registerer: b.reg,
+		InFlightBytes: int(l.ConnInFlight), Log: b.log, Registerer: b.reg,
 	}
 	if k.TLS {
 		cfg.TLS = b.certs.ForClients()

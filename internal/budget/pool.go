@@ -2,6 +2,7 @@ package budget
 
 import (
 	"context"
+	"math"
 	"sync"
 )
 
@@ -82,6 +83,42 @@ func (p *Pool) ForceAcquire(h Holder, n int) {
 	p.add(p.account(h), h, n)
 }
 
+// Resize changes what h holds from one amount to another, for a use whose size was only estimated. It does not block.
+// What exceeds the account's share takes nothing from other accounts, and the account gets no more until it has
+// released as much. The holder must have no target.
+func (p *Pool) Resize(h Holder, from, to int) {
+	if p == nil || to <= from {
+		p.Release(h, from-to)
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	a := p.account(h)
+	excess := max(0, to-from-max(0, p.accountShare(a)-a.used))
+	p.add(a, h, to-from)
+	p.used, a.overdraft = p.used-excess, a.overdraft+excess
+}
+
+// Limit returns the size of the pool.
+func (p *Pool) Limit() int {
+	if p == nil {
+		return math.MaxInt
+	}
+	return p.limit
+}
+
+// Available returns what is left of the share of h's account, for callers that can choose how much they acquire.
+func (p *Pool) Available(h Holder) int {
+	if p == nil {
+		return math.MaxInt
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	a := p.account(h)
+	defer p.dropIfUnused(a, h)
+	return max(0, p.accountShare(a)-a.used)
+}
+
 // Release returns n of the units that h holds. It does not block.
 func (p *Pool) Release(h Holder, n int) {
 	if p == nil || n == 0 {
@@ -94,13 +131,16 @@ func (p *Pool) Release(h Holder, n int) {
 
 func (p *Pool) release(h Holder, n int) {
 	a := p.account(h)
+	repaid := min(n, a.overdraft)
+	p.used, a.overdraft = p.used+repaid, a.overdraft-repaid
 	p.add(a, h, -n)
 	p.dropIfUnused(a, h)
+	p.noteProgress(h.Target, n)
 	p.grant()
 }
 
 func (p *Pool) tryAcquire(a *account, h Holder, n int) bool {
-	if !p.fitsAccount(a, h, n) || !p.fitsTarget(a, h, n) || !p.fitsConnection(a, h, n) || p.overtakes(a, h) {
+	if !p.fitsAccount(a, h, n) || !p.fitsTarget(a, h, n) || !p.fitsConnection(a, h, n) {
 		p.denied++
 		return false
 	}
@@ -156,6 +196,7 @@ func (p *Pool) Usage() Usage {
 	defer p.mu.Unlock()
 	u := Usage{Name: p.name, Unit: p.unit, Limit: p.limit, Used: p.used, Waiting: p.waiting, Denied: p.denied}
 	for name, a := range p.accounts {
+		u.Used += a.overdraft
 		if a.used > u.LargestUsed || a.used == u.LargestUsed && name < u.Largest {
 			u.Largest, u.LargestUsed = name, a.used
 		}

@@ -3,6 +3,7 @@ package budget
 import (
 	"cmp"
 	"container/list"
+	"math/bits"
 )
 
 // request is a call of [Pool.Acquire] that waits.
@@ -15,21 +16,43 @@ type request struct {
 	granted chan struct{}
 }
 
-// queueKey separates an account's requests, so that all those for a stalled target are skipped in one step.
+// queueKey separates an account's requests, so that all those that are too large, or for a stalled target, are skipped
+// in one step.
 type queueKey struct {
 	target uint64
 	class  uint8
+	size   int // the number of bits of the amount
+}
+
+func (r *request) key() queueKey {
+	return queueKey{r.holder.Target, r.holder.Class, bits.Len(uint(r.n))}
 }
 
 // queue holds requests, the oldest first.
-type queue = list.List
+type queue struct {
+	list.List
+	// passed is how much its target has released since a request left the queue. Smaller requests can keep the share of
+	// a target full forever, so a request may exceed that share once the size of the pool has passed it.
+	passed int
+}
+
+// noteProgress records that a target has released n units.
+func (p *Pool) noteProgress(target uint64, n int) {
+	for a := range p.blocked {
+		for key, q := range a.queues {
+			if key.target == target {
+				q.passed += n
+			}
+		}
+	}
+}
 
 func (p *Pool) enqueue(a *account, h Holder, n int) *request {
-	key := queueKey{h.Target, h.Class}
-	if a.queues[key] == nil {
-		a.queues[key] = list.New()
-	}
 	r := &request{holder: h, account: a, n: n, number: p.denied, granted: make(chan struct{})}
+	key := r.key()
+	if a.queues[key] == nil {
+		a.queues[key] = new(queue)
+	}
 	r.element = a.queues[key].PushBack(r)
 	p.blocked[a] = struct{}{}
 	p.waiting++
@@ -37,9 +60,9 @@ func (p *Pool) enqueue(a *account, h Holder, n int) *request {
 }
 
 func (p *Pool) dequeue(r *request) {
-	a, key := r.account, queueKey{r.holder.Target, r.holder.Class}
+	a, key := r.account, r.key()
 	a.queues[key].Remove(r.element)
-	r.element = nil
+	r.element, a.queues[key].passed = nil, 0
 	p.waiting--
 	if a.queues[key].Len() == 0 {
 		delete(a.queues, key)
@@ -61,30 +84,22 @@ func (p *Pool) cancel(r *request) {
 	p.release(r.holder, held)
 }
 
-// next returns the first of an account's requests that its target's and connection's shares allow, or nil.
+// next returns the first of an account's requests that fits, or nil.
 func (p *Pool) next(a *account) (first *request) {
 	for _, q := range a.queues {
 		for e := q.Front(); e != nil; e = e.Next() {
 			r, _ := e.Value.(*request)
-			if first != nil && !r.precedes(first) || !p.fitsTarget(a, r.holder, r.n) {
+			if first != nil && !r.precedes(first) || !p.fitsAccount(a, r.holder, r.n) || q.passed < p.limit && !p.fitsTarget(a, r.holder, r.n) {
 				break
 			}
 			if p.fitsConnection(a, r.holder, r.n) {
 				first = r
+			} else if a.scopes[scope{connection: r.holder.Connection}] == 0 {
+				break // The account is full, and searching thousands of requests at each release would be quadratic.
 			}
 		}
 	}
 	return first
-}
-
-// overtakes reports whether a new request must queue behind one of its account, which small requests could starve.
-// A connection that holds nothing may pass, because the request before it may be waiting for a stalled one.
-func (p *Pool) overtakes(a *account, h Holder) bool {
-	if len(a.queues) == 0 || a.scopes[scope{connection: h.Connection}] == 0 {
-		return false
-	}
-	first := p.next(a)
-	return first != nil && first.holder.Class <= h.Class
 }
 
 // grant serves waiting requests until none fits.
@@ -92,7 +107,7 @@ func (p *Pool) grant() {
 	for len(p.blocked) > 0 {
 		var best *request
 		for a := range p.blocked {
-			if r := p.next(a); r != nil && (best == nil || r.precedes(best)) && p.fitsAccount(a, r.holder, r.n) {
+			if r := p.next(a); r != nil && (best == nil || r.precedes(best)) {
 				best = r
 			}
 		}

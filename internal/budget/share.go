@@ -52,9 +52,10 @@ type scope struct{ connection, target uint64 }
 
 // account is the use of a pool by one account. It exists while the account holds or waits for something.
 type account struct {
-	used   int
-	scopes map[scope]int
-	queues map[queueKey]*queue
+	used      int
+	overdraft int // the part of used that Pool.used leaves out; see [Pool.Resize]
+	scopes    map[scope]int
+	queues    map[queueKey]*queue
 }
 
 func (a *account) add(h Holder, n int) {
@@ -78,24 +79,29 @@ func addTo[K comparable](counts map[K]int, key K, n int) {
 	}
 }
 
-// withinShare reports whether a holder that has held of a parent's use may have n more. A holder of nothing is bound
-// only by its parent, so that a request larger than its share does not wait forever.
+// withinShare reports whether a holder that has held of a parent's use may have n more. A holder's first request may
+// exceed its share, or it could wait forever, but it must leave some room for smaller requests.
 func withinShare(n, held, parentUsed, parentCapacity int) bool {
-	return held == 0 || held+n <= share(parentCapacity, parentUsed-held)
+	if parentUsed == 0 || held == 0 && parentUsed+n <= parentCapacity-min(n/2, parentCapacity/8) {
+		return true
+	}
+	return held+n <= share(parentCapacity, parentUsed-held)
 }
 
 // The following methods are called with mu held.
 
-func (p *Pool) accountShare(a *account) int { return share(p.shared, p.used-a.used) }
+func (p *Pool) accountShare(a *account) int { return share(p.shared, p.used-a.used+a.overdraft) }
 
 func (p *Pool) fitsAccount(a *account, h Holder, n int) bool {
 	switch {
+	case a.overdraft > 0:
+		return false
 	case p.used == 0:
 		return true
 	case h.reserved():
 		return p.used+n <= p.limit
 	}
-	return p.used+n <= p.shared && withinShare(n, a.used, p.used, p.shared)
+	return p.used+n <= p.shared && (a.used == 0 || a.used+n <= p.accountShare(a))
 }
 
 func (p *Pool) fitsTarget(a *account, h Holder, n int) bool {
@@ -104,9 +110,12 @@ func (p *Pool) fitsTarget(a *account, h Holder, n int) bool {
 }
 
 func (p *Pool) fitsConnection(a *account, h Holder, n int) bool {
-	held := a.scopes[scope{connection: h.Connection}]
-	if held == 0 || h.reserved() {
+	if h.Connection == 0 || h.reserved() {
 		return true
+	}
+	held := a.scopes[scope{connection: h.Connection}]
+	if held == 0 {
+		return withinShare(n, 0, a.used, p.accountShare(a))
 	}
 	limit := share(p.accountShare(a), a.used-held)
 	return held+n <= limit && (h.Target == 0 || withinShare(n, a.scopes[scope{h.Connection, h.Target}], held, limit))

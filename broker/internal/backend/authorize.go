@@ -83,7 +83,7 @@ func (g *Grant[T]) Close(err error) {
 			delete(g.p.uses, u)
 		}
 	}
-	g.p.countFilters(-g.filterBytes)
+	g.p.releaseFilters(g.filterBytes)
 	g.uses, g.open, g.filterBytes = nil, nil, 0
 }
 

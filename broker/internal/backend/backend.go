@@ -107,6 +107,7 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.MaxRecordBytes = cmp.Or(c.MaxRecordBytes, protocol.DefaultMaxRecordBytes)
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
+	defaultBudgets(&c.Budgets)
 	c.MaxInFlight = max(cmp.Or(c.MaxInFlight, 256<<20), c.MaxBatchBytes)
 	c.GroupTimeouts = cmp.Or(c.GroupTimeouts, kafkagroup.DefaultTimeouts())
 	c.MaxTransactionTimeout = cmp.Or(c.MaxTransactionTimeout, transaction.DefaultMaxTimeout)
@@ -154,8 +155,6 @@ type Backend struct {
 	registry     *subscriptions.Registry
 	clients      clientSet
 
-	filterBytes atomic.Int64 // see reserveFilters
-
 	creating chan struct{} // holds a token while ensureTopic creates a topic
 
 	// inspectSlots bounds the batches that are being inspected. Each may take protocol.MaxBatchBytesLimit of memory.
@@ -196,7 +195,7 @@ func New(cfg Config) (*Backend, error) {
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "trunkline_session_in_flight_bytes", Help: "Bytes of publishes being read or not yet answered.",
-		}, func() float64 { return float64(b.inFlight.InUse()) }))
+		}, func() float64 { return float64(cfg.Budgets.Publishes.Usage().Used) }))
 	}
 	b.consumers = b.newConsumers()
 	b.registry = b.newRegistry()
@@ -244,6 +243,7 @@ type API struct {
 	// InFlight bounds the batches of all listeners that are being read or not yet acknowledged. A listener acquires the
 	// size of a batch before it reads the batch.
 	InFlight *budget.Budget
+	budgets  budget.Set
 	// Published counts the answers that a listener gets from [Producer.Append].
 	Published *PublishMetrics
 
@@ -278,7 +278,7 @@ func (b *Backend) API() API {
 	c := &b.cfg
 	return API{
 		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Consume.ChunkBytes,
-		InFlight: b.inFlight, Published: b.published, Overload: b.admission.Notice, Leaders: c.Leaders, Watcher: b.watcher, b: b,
+		budgets: b.cfg.Budgets, InFlight: b.inFlight, Published: b.published, Overload: b.admission.Notice, Leaders: c.Leaders, Watcher: b.watcher, b: b,
 		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp, AwaitLeaders: b.awaitLeaders,
 		GroupTimeouts: c.GroupTimeouts, MaxTransactionTimeout: c.MaxTransactionTimeout,
 		UsesTransactions: func() bool { return c.transactionsTopic() != nil }, AbandonSessions: b.sessions.Manager.Abandon,

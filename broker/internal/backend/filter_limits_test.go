@@ -11,32 +11,40 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/framesink"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 func TestFiltersAreBoundedByConnectionAndByBroker(t *testing.T) {
-	w := newWorld(t, nil)
+	w := newWorld(t, func(c *backend.Config) { c.Budgets.Filters = budget.NewPool("", "", 256<<20) })
 	mebibyte := slices.Repeat([]wire.KeyFilter{{Text: make([]byte, 1024-128)}}, 1024)
 	open := wire.ConsumeOpen{Topic: 1, Keys: &wire.KeySelection{Filters: mebibyte}}
-	var last *backend.Grant[*backend.Consumer]
+	var grants [32]*backend.Grant[*backend.Consumer]
 	var err error
-	for range 2 {
-		c := w.connect("")
-		for range 32 {
-			last, err = c.Consume(open)
-			require.NoError(t, err)
-		}
-		_, err = c.Consume(open)
-		require.Equal(t, protocol.CodeLimitExceeded, wire.ErrorFrom(err).Code)
-	}
 	c := w.connect("")
+	for i := range grants {
+		grants[i], err = c.Consume(open)
+		require.NoError(t, err)
+	}
 	_, err = c.Consume(open)
+	require.Equal(t, protocol.CodeLimitExceeded, wire.ErrorFrom(err).Code)
+	c = w.connect("")
+	_, err = c.Consume(open)
+	require.NoError(t, err)
+	for err == nil {
+		_, err = c.Consume(open)
+	}
 	require.ErrorIs(t, err, protocol.ErrOverloaded)
+	other, err := w.connect("").Consume(open)
+	require.NoError(t, err, "two connections cannot take everything")
+	other.Close(nil)
 	_, err = c.Consume(wire.ConsumeOpen{Topic: 1, Keys: &wire.KeySelection{}})
 	require.NoError(t, err, "it has no filters")
-	last.Close(nil)
+	for _, g := range grants {
+		g.Close(nil)
+	}
 	_, err = c.Consume(open)
 	require.NoError(t, err)
 }

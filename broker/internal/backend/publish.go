@@ -146,16 +146,20 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 			return q, err
 		}
 	}
+	// The copy can outlive its request, whose bytes the listener has acquired.
+	size, unpacked := len(b), batch.HeaderSize+uint32(h.Unpacked(b))
+	memory, holder := p.b.cfg.Budgets.Publishes, pr.Holder()
+	if memory.Acquire(ctx, holder, size) != nil {
+		return q, protocol.Errorf(protocol.CodeOverloaded, "the broker had no memory for the batch")
+	}
 	ticket, err := p.admitBatches(ctx, &p.requests, pr.tp, b)
 	if err != nil {
+		memory.Release(holder, size)
 		return q, err
 	}
-	// The copy can outlive its request, whose bytes the listener has acquired.
-	size, unpacked, inFlight := len(b), batch.HeaderSize+uint32(h.Unpacked(b)), p.b.inFlight
-	inFlight.ForceAcquire(size)
 	acked := func(a Ack) {
 		ticket.End(a.Err == nil)
-		inFlight.Release(size)
+		memory.Release(holder, size)
 		p.b.published.Observe(&a, size, unpacked, h.Count, time.Since(begun))
 		done(a)
 	}
@@ -169,7 +173,7 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 	}
 	if err != nil {
 		ticket.End(false)
-		inFlight.Release(size)
+		memory.Release(holder, size)
 		return q, err
 	}
 	w.request.Pause = p.meter.Published(p.who.Load().Quota, size, int(h.Count), time.Now())

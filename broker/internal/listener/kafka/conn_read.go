@@ -7,12 +7,12 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -161,69 +161,50 @@ func (c *conn) peekClientID(size int) {
 	}
 }
 
-// readBody reads the rest of a request. It allocates memory in steps, as the bytes arrive, so a client cannot take the
-// broker's budget by announcing requests that it does not send.
+// readBody reads the rest of a request.
 func (c *conn) readBody(r *reply, size int) ([]byte, error) {
-	charged := r.api.start != nil || size > smallRequestBytes
-	if charged {
-		if err := c.inFlight.Acquire(c.ctx, size, nil); err != nil {
+	if r.api.start != nil || size > smallRequestBytes {
+		c.expectBytes()
+		if _, err := c.in.Peek(min(size, c.in.Size())); err != nil { // Announcing a request takes no memory.
 			return nil, err
 		}
-		r.connBytes = size
+		if err := c.acquireMemory(r, size); err != nil {
+			return nil, err
+		}
 	}
 	var body []byte
-	for len(body) < size {
-		// Dividing the size, rather than multiplying the first step, keeps the copies at a fraction of it.
-		next := size
-		for next > max(smallRequestBytes, bodyGrowth*(len(body)+1)) {
-			next /= bodyGrowth
-		}
-		if charged {
-			if err := c.charge(r, next); err != nil {
-				return nil, err
-			}
-		}
-		var grown []byte
-		if r.api.start != nil {
-			grown = newBody(next)
-		} else {
-			grown = make([]byte, next)
-		}
-		have := copy(grown, body)
-		if r.api.start != nil && have > 0 {
-			recycleBody(body)
-		}
+	if r.api.start != nil && size > 0 {
+		body = newBody(size)
+	} else {
+		body = make([]byte, size)
+	}
+	for chunk := range slices.Chunk(body, readChunkBytes) {
 		c.expectBytes()
-		if _, err := io.ReadFull(c.in, grown[have:]); err != nil {
+		if _, err := io.ReadFull(c.in, chunk); err != nil {
 			return nil, err
 		}
-		body = grown
 	}
 	return body, nil
 }
 
-// budget returns the broker's budget for a kind of request.
-func (s *Server) budget(a *api) *budget.Budget {
-	if a.start != nil {
-		return s.cfg.InFlight
+// acquireMemory waits until there is room for a whole request, so that readers never wait for each other's memory.
+func (c *conn) acquireMemory(r *reply, size int) error {
+	memory, holder := c.server.cfg.Budgets().Requests, c.principal.Holder()
+	if size/2 > memory.Limit() {
+		return failf(reasonTooLarge, "a %s request of %d bytes exceeds the %d that this broker has memory for", r.api.name, size, 2*memory.Limit())
 	}
-	return s.requestMemory
-}
-
-// charge raises a request's share of the broker's budget to total bytes. A request that holds some already may go up
-// to the hard limit, and waits there only for a while, because such requests could wait for each other for ever.
-func (c *conn) charge(r *reply, total int) error {
-	ctx, idle := c.ctx, c.last
-	if r.brokerBytes > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, stallTimeout)
-		defer cancel()
-		idle = budget.AlwaysIdle
+	if err := c.inFlight.Acquire(c.ctx, size, nil); err != nil {
+		return err
 	}
-	if err := c.server.budget(r.api).Acquire(ctx, total-r.brokerBytes, idle); err != nil {
-		return failf(reasonOverloaded, "the broker had no memory for the rest of a request for %v", stallTimeout)
+	r.connBytes = size
+	ctx, cancel := context.WithTimeout(c.ctx, stallTimeout)
+	defer cancel()
+	first := min(size, memory.Limit()/4) // A busy broker might never have room for more.
+	if err := memory.Acquire(ctx, holder, first); err != nil {
+		return failf(reasonOverloaded, "the broker had no memory for a request for %v", stallTimeout)
 	}
-	r.brokerBytes = total
+	memory.Resize(holder, first, size)
+	r.brokerBytes = size
 	return nil
 }
 
@@ -260,8 +241,7 @@ func (c *conn) dispatch(r *reply, version int16, body []byte) error {
 // chargeDecoded replaces the body of a Produce request in the broker's budget with what is kept until its response. The
 // backend charges its copies of the batches itself, so a client that does not read its responses holds little.
 func (c *conn) chargeDecoded(r *reply, bytes int) {
-	c.server.cfg.InFlight.ForceAcquire(bytes)
-	c.server.cfg.InFlight.Release(r.brokerBytes)
+	c.server.cfg.Budgets().Requests.Resize(c.principal.Holder(), r.brokerBytes, bytes)
 	c.inFlight.ForceAcquire(bytes)
 	r.brokerBytes, r.connBytes = bytes, r.connBytes+bytes
 }

@@ -86,7 +86,7 @@ func TestProduceIsReadAheadUpToABound(t *testing.T) {
 		for range requests {
 			c.receive(req)
 		}
-		require.Zero(t, w.server.cfg.InFlight.InUse())
+		require.Zero(t, w.memoryInUse())
 		require.EqualValues(t, requests, testutil.ToFloat64(w.server.metrics.errors.WithLabelValues("Produce", kerr.NotLeaderForPartition.Message)))
 	})
 }
@@ -154,20 +154,20 @@ func TestBadRequestsCloseTheConnection(t *testing.T) {
 
 func TestAnnouncedRequestsDoNotStarveOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, func(c *config) { c.MaxBatchBytes, c.MaxInFlight = 1<<20, 1<<20 })
+		w := newWorld(t, func(c *config) { c.MaxBatchBytes = 1 << 20 })
 		_, release := w.holdProduce()
 		close(release)
 		for range 10 {
 			w.dial().Write(announce(produceOfSize(0), maxProduceBytes))
 		}
 		synctest.Wait()
-		require.LessOrEqual(t, w.server.cfg.InFlight.InUse(), 10*smallRequestBytes)
+		require.LessOrEqual(t, w.memoryInUse(), 10*smallRequestBytes)
 		begun := time.Now()
 		roundTrip[*kmsg.ProduceResponse](w.dial(), produceOfSize(3<<20))
 		require.Zero(t, time.Since(begun))
 		time.Sleep(2 * stallTimeout)
 		require.Equal(t, 10, w.failures(reasonStalled))
-		require.Zero(t, w.server.cfg.InFlight.InUse())
+		require.Zero(t, w.memoryInUse())
 	})
 }
 
@@ -181,7 +181,7 @@ func TestAClientThatDoesNotReadIsClosed(t *testing.T) {
 			c.send(produceOfSize(1 << 20))
 		}
 		synctest.Wait()
-		require.Less(t, w.server.cfg.InFlight.InUse(), 1<<20)
+		require.Less(t, w.memoryInUse(), 1<<20)
 		time.Sleep(2 * stallTimeout)
 		w.wantFailure(c, reasonStalled)
 	})
@@ -228,13 +228,13 @@ func TestWaitingRequestsHoldNoMemoryOfProducers(t *testing.T) {
 		c.send(fetch)
 		go c.Write(encodeRequest(produce, 2))
 		synctest.Wait()
-		require.Zero(t, w.server.cfg.InFlight.InUse())
+		require.Less(t, w.memoryInUse(), 3*smallRequestBytes, "only the fetch counts")
 
 		begun := time.Now()
 		c.receive(fetch)
 		require.Equal(t, maxFetchWait, time.Since(begun))
 		c.receive(produce)
-		require.Zero(t, w.server.cfg.InFlight.InUse()+w.server.requestMemory.InUse())
+		require.Zero(t, w.memoryInUse())
 	})
 }
 

@@ -69,7 +69,7 @@ func (c *conn) await(r *reply) kmsg.Response {
 func (c *conn) releaseMemory(r *reply) {
 	if r.connBytes > 0 {
 		c.inFlight.Release(r.connBytes)
-		c.server.budget(r.api).Release(r.brokerBytes)
+		c.server.cfg.Budgets().Requests.Release(c.principal.Holder(), r.brokerBytes)
 	}
 }
 

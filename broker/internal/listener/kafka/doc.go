@@ -24,6 +24,6 @@
 //
 // # Bounds
 //
-// limits.go states the bounds and timeouts. Memory for a large request is allocated only as its bytes arrive, and is
-// charged for as long as it is held: that of Produce to [backend.API.InFlight], and that of others to the server's budget.
+// limits.go states the bounds and timeouts. Produce requests and other large ones count against the broker's budget of
+// requests for as long as they are held, and the records of a fetch against that of deliveries.
 package kafka

@@ -10,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -19,10 +18,8 @@ import (
 const (
 	// maxFetchBytes bounds the records of one response, apart from its first batch.
 	maxFetchBytes = 8 << 20
-	// fetchMemory is the budget for the records of all responses that are being built or written. Responses shrink to
-	// fetchChunkBytes as it runs out, so clients that do not read slow the others down, but do not stop them. At
-	// budget.HardFactor times the budget, a fetch waits for fetchMemoryWait, and then returns no records.
-	fetchMemory     = 128 << 20
+	// fetchMemoryWait is how long a fetch waits for memory before it returns no records. Responses shrink to
+	// fetchChunkBytes as an account's share runs out.
 	fetchMemoryWait = time.Second
 	// fetchChunkBytes is how much of a log is read at once. It is small enough to stay in the processor's cache while it is
 	// converted.
@@ -42,7 +39,7 @@ var (
 type fetched struct {
 	sent     func()  // to be called when the response has been written, if it is set
 	buf      *[]byte // needed until the response is encoded
-	reserved int     // of Server.fetchMemory, until the response is written
+	reserved int     // of the budget of deliveries, until the response is written
 }
 
 func (f *fetched) recycle() {
@@ -55,7 +52,7 @@ func (f *fetched) recycle() {
 func (c *conn) releaseFetched() {
 	if f := &c.fetched; f.reserved > 0 {
 		f.recycle()
-		c.server.fetchMemory.Release(f.reserved)
+		c.server.cfg.Budgets().Deliveries.Release(c.principal.Holder(), f.reserved)
 		f.reserved = 0
 	}
 }
@@ -63,10 +60,11 @@ func (c *conn) releaseFetched() {
 // countBytes reads the batches of p below next only to learn their size, until it knows of wanted bytes. It reports
 // whether it could.
 func (c *conn) countBytes(ctx context.Context, p *fetchPartition, next protocol.Offset, wanted int) bool {
-	if c.server.fetchMemory.Acquire(ctx, fetchChunkBytes, budget.AlwaysIdle) != nil {
+	memory, holder := c.server.cfg.Budgets().Deliveries, c.principal.Holder()
+	if memory.Acquire(ctx, holder, fetchChunkBytes) != nil {
 		return false
 	}
-	defer c.server.fetchMemory.Release(fetchChunkBytes)
+	defer memory.Release(holder, fetchChunkBytes)
 	p.err = p.eachBatch(p.counted, next, wanted-p.countedBytes, func(h *batch.Header, b []byte, _ bool) bool {
 		p.counted, p.countedBytes = h.Next(), p.countedBytes+h.KafkaSize(b)
 		return p.countedBytes < wanted
@@ -109,12 +107,12 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 	if len(ready) == 0 {
 		return nil
 	}
-	memory := c.server.fetchMemory
-	limit := min(max((fetchMemory-memory.InUse())/8, fetchChunkBytes), maxFetchBytes, quotaBytes)
+	memory, holder := c.server.cfg.Budgets().Deliveries, c.principal.Holder()
+	limit := min(max(memory.Available(holder)/8, fetchChunkBytes), maxFetchBytes, quotaBytes)
 	reserved := max(min(limit, wanted), fetchChunkBytes)
 	ctx, cancel := context.WithTimeout(ctx, fetchMemoryWait)
 	defer cancel()
-	if memory.Acquire(ctx, reserved, budget.AlwaysIdle) != nil {
+	if memory.Acquire(ctx, holder, reserved) != nil {
 		return nil
 	}
 	c.fetched = fetched{buf: recordBuffers.Get().(*[]byte), reserved: reserved}
@@ -134,9 +132,8 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 		if p.records == 0 && p.needs > 0 && (!hasRecords || p.from+p.needs <= limit) {
 			// The fetch waits with only the records that it has, and then reads the batch again.
 			records, p.to = records[:p.from], p.from
-			memory.ForceAcquire(p.to)
-			memory.Release(reserved)
-			if reserved = p.to; memory.Acquire(ctx, p.needs, budget.AlwaysIdle) != nil {
+			memory.Resize(holder, reserved, p.to)
+			if reserved = p.to; memory.Acquire(ctx, holder, p.needs) != nil {
 				break
 			}
 			reserved += p.needs
@@ -149,8 +146,7 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 		records = records[:p.to]
 	}
 	*c.fetched.buf, c.fetched.reserved = records, max(len(records), 1)
-	memory.ForceAcquire(c.fetched.reserved)
-	memory.Release(reserved)
+	memory.Resize(holder, reserved, c.fetched.reserved)
 	return records
 }
 

@@ -31,7 +31,7 @@ func TestFetchWaitsForMinBytes(t *testing.T) {
 		consumer.send(req)
 		for _, partition := range []int32{2, 0, 2} {
 			time.Sleep(time.Second)
-			require.Zero(t, w.server.fetchMemory.InUse(), "a waiting fetch holds no records")
+			require.Zero(t, w.server.cfg.Budgets().Deliveries.Usage().Used, "a waiting fetch holds no records")
 			w.mustProduce(producer, partition, valueBatch(strings.Repeat("v", 1000)))
 		}
 		require.Equal(t, []int{1, 0, 2}, countFetched(t, consumer.receive(req)))
@@ -81,23 +81,23 @@ func TestFetchLimits(t *testing.T) {
 func TestFetchSharesScarceMemory(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w := newWorld(t, nil)
-		c, req, memory := w.dial(), w.fetchRequest(0, 0), w.server.fetchMemory
+		c, req, memory := w.dial(), w.fetchRequest(0, 0), w.server.cfg.Budgets().Deliveries
 		w.replica(0).Fill(2, 1, fetchChunkBytes*2/3)
 		w.replica(1).Fill(2, 1, fetchChunkBytes*2/3)
 		c.send(req)
 		synctest.Wait()
-		require.Greater(t, memory.InUse(), 2*fetchChunkBytes, "a response counts until the client has read it")
+		require.Greater(t, memory.Usage().Used, 2*fetchChunkBytes, "a response counts until the client has read it")
 		require.Equal(t, []int{2, 2}, countFetched(t, c.receive(req)))
 		synctest.Wait()
-		require.Zero(t, memory.InUse())
+		require.Zero(t, memory.Usage().Used)
 
-		memory.ForceAcquire(fetchMemory)
+		memory.ForceAcquire(budget.Reserved, memory.Limit()/16*15-4*fetchChunkBytes)
 		for served := [2]int{}; served[0] == 0 || served[1] == 0; { // neither partition starves
 			counts := countFetched(t, roundTrip[kmsg.Response](c, req))
 			require.Equal(t, 1, counts[0]+counts[1])
 			served[counts[1]]++
 		}
-		memory.ForceAcquire((budget.HardFactor - 1) * fetchMemory)
+		memory.ForceAcquire(budget.Reserved, 4*fetchChunkBytes)
 		require.Equal(t, []int{0, 0}, countFetched(t, roundTrip[kmsg.Response](c, req)))
 	})
 }
@@ -105,14 +105,14 @@ func TestFetchSharesScarceMemory(t *testing.T) {
 func TestALargeBatchNeedsMemoryBeforeItIsConverted(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w := newWorld(t, nil)
-		c, req, memory := w.dial(), w.fetchRequest(0), w.server.fetchMemory
+		c, req, memory := w.dial(), w.fetchRequest(0), w.server.cfg.Budgets().Deliveries
 		w.replica(0).Fill(1, 1, 3*fetchChunkBytes)
-		memory.ForceAcquire(budget.HardFactor*fetchMemory - 2*fetchChunkBytes)
+		memory.ForceAcquire(budget.Reserved, memory.Limit()/16*15-2*fetchChunkBytes)
 		require.Equal(t, []int{0}, countFetched(t, roundTrip[kmsg.Response](c, req)))
-		memory.Release(2 * fetchChunkBytes)
+		memory.Release(budget.Reserved, 2*fetchChunkBytes)
 		require.Equal(t, []int{1}, countFetched(t, roundTrip[kmsg.Response](c, req)))
 		synctest.Wait()
-		require.Equal(t, budget.HardFactor*fetchMemory-4*fetchChunkBytes, memory.InUse())
+		require.Equal(t, memory.Limit()/16*15-4*fetchChunkBytes, memory.Usage().Used)
 	})
 }
 

@@ -90,7 +90,7 @@ func fuzzConversation(t *testing.T, compacted bool, requests [][]byte) kmsg.Fetc
 	}
 	require.Empty(t, x.server.all())
 	require.Zero(t, x.failures(reasonPanic))
-	require.Zero(t, x.server.cfg.InFlight.InUse())
+	require.Zero(t, x.memoryInUse())
 	return fetched
 }
 

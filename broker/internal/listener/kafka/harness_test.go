@@ -171,3 +171,8 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 
 func (l *pipeListener) Close() error { l.once.Do(func() { close(l.closed) }); return nil }
 func (*pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
+
+func (w *world) memoryInUse() int {
+	budgets := w.server.cfg.Budgets()
+	return budgets.Requests.Usage().Used + budgets.Publishes.Usage().Used
+}

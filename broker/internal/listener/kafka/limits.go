@@ -24,14 +24,11 @@ const (
 )
 
 const (
-	// smallRequestBytes is how much memory a request gets before its body arrives. Up to this size, a request other than
-	// Produce is not charged to any budget, so that heartbeats and fetches never wait for memory.
+	// smallRequestBytes is the size up to which a request other than Produce is not charged to any budget, so that
+	// heartbeats and fetches never wait for memory.
 	smallRequestBytes = 64 << 10
-	// requestMemory is the budget for larger requests other than Produce. They do not share that of producers, because a
-	// Fetch or JoinGroup may wait for minutes.
-	requestMemory = 128 << 20
-	// bodyGrowth is how many times the bytes that have arrived a larger request may hold.
-	bodyGrowth = 8
+	// readChunkBytes is how much of a request a client must send within stallTimeout.
+	readChunkBytes = 256 << 10
 	// elementBytes is about how much memory a topic or partition of a Produce request takes until it is answered.
 	elementBytes = 512
 	// maxClientIDBytes is how much of a client ID is kept.

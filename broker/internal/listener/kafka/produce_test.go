@@ -78,7 +78,7 @@ func TestProduceRefusals(t *testing.T) {
 		require.EqualValues(t, -1, r.BaseOffset, name)
 	}
 	require.Empty(t, w.storedValues())
-	require.Zero(t, w.server.cfg.InFlight.InUse())
+	require.Zero(t, w.memoryInUse())
 }
 
 func TestIdempotentProducer(t *testing.T) {
@@ -187,10 +187,10 @@ func TestProduceHonoursItsTimeout(t *testing.T) {
 		requireKafkaError(t, kerr.RequestTimedOut, results[0].ErrorCode)
 		require.EqualValues(t, -1, results[0].BaseOffset)
 		require.Zero(t, results[1].ErrorCode)
-		require.Positive(t, w.server.cfg.InFlight.InUse(), "the pending batch still counts")
+		require.Positive(t, w.memoryInUse(), "the pending batch still counts")
 		release()
 		synctest.Wait()
-		require.Zero(t, w.server.cfg.InFlight.InUse())
+		require.Zero(t, w.memoryInUse())
 	})
 }
 

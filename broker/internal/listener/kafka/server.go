@@ -16,7 +16,6 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/listener/accept"
-	"github.com/trunkline/trunkline/internal/budget"
 )
 
 // Config configures a Server. Only API and ClusterName are required.
@@ -79,9 +78,6 @@ type Server struct {
 	logLimit   *rate.Limiter // of lines about failed connections, which anybody can cause
 	lost       lostBrokers
 
-	requestMemory *budget.Budget // of large requests other than Produce
-	fetchMemory   *budget.Budget // of the records in responses
-
 	ctx  context.Context // ends with Close
 	stop context.CancelCauseFunc
 	wg   sync.WaitGroup // of the accepting goroutine and the connections
@@ -95,7 +91,6 @@ func Start(l net.Listener, cfg Config) *Server {
 	s := &Server{
 		cfg: cfg.withDefaults(), apis: map[int16]*api{}, uuidPrefix: uuidPrefix(cfg.ClusterName),
 		logLimit: rate.NewLimiter(1, 20), conns: map[*conn]struct{}{},
-		requestMemory: budget.New(requestMemory), fetchMemory: budget.New(fetchMemory),
 	}
 	for _, a := range apis() {
 		s.apis[a.key] = a

@@ -38,9 +38,6 @@ type Limits struct {
 	// At the bound streams that wait for no answer go on up to four times as many, so that a stalled
 	// partition does not stall the others. Default 32 MiB.
 	InFlightBytes int
-	// DeliverBytes bounds the batches of one connection that were read from the log and that QUIC has
-	// not taken yet. Default 32 MiB.
-	DeliverBytes int
 
 	// MaxRequests bounds the requests of one connection that are being served or whose responses the client
 	// has not taken yet. Default 16.
@@ -60,7 +57,6 @@ type Limits struct {
 
 func (l Limits) withDefaults() Limits {
 	l.InFlightBytes = cmp.Or(l.InFlightBytes, 32<<20)
-	l.DeliverBytes = cmp.Or(l.DeliverBytes, 32<<20)
 	l.MaxRequests = cmp.Or(l.MaxRequests, 16)
 	l.Heartbeat = cmp.Or(l.Heartbeat, 500*time.Millisecond)
 	l.HeartbeatLost = cmp.Or(l.HeartbeatLost, 1500*time.Millisecond)

@@ -43,8 +43,6 @@ type conn struct {
 	away      *relay.Client           // by which its streams go to other brokers; nil: they do not
 	opens     *budget.Budget          // of opening frames being read
 	inFlight  *budget.Budget          // of publishes
-	announced atomic.Int64            // bytes of bodies that have memory and are being read
-	delivery  *budget.Budget          // of batches being delivered
 	requests  chan struct{}           // holds one element per request until its response is taken
 	control   atomic.Pointer[control] // nil until the hello was accepted, and of a relayed client
 	graceful  atomic.Bool             // streams have something to say before the end
@@ -59,7 +57,6 @@ func newConn(s *Server, tc transport.Conn) *conn {
 		srv: s, tc: tc,
 		opens:    budget.New(openBytes),
 		inFlight: budget.New(s.cfg.Limits.InFlightBytes),
-		delivery: budget.New(s.cfg.Limits.DeliverBytes),
 		requests: make(chan struct{}, s.cfg.Limits.MaxRequests),
 	}
 	_, c.relayed = tc.(*relay.Conn)

@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/framesink"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -118,7 +117,7 @@ var buffers = sync.Pool{New: func() any { return &framesink.Sink{Frames: make([]
 // deliver writes what the consumer is due until the stream's end. A buffer is held only while there is
 // something to write, so that idle consumers cost little.
 func (c *conn) deliver(ctx context.Context, st *stream, member recipient) {
-	for {
+	for expected := 0; ; {
 		err := member.Wait(ctx)
 		if err != nil && c.ctx.Err() == nil {
 			st.Reset(protocol.CodeClosing)
@@ -128,26 +127,29 @@ func (c *conn) deliver(ctx context.Context, st *stream, member recipient) {
 		if err != nil {
 			member.End(c.why())
 		}
-		if c.deliverOnce(st, member) {
+		var last bool
+		if expected, last = c.deliverOnce(st, member, expected); last {
 			return
 		}
 	}
 }
 
-// deliverOnce writes what is due now, and reports whether the stream has ended.
-func (c *conn) deliverOnce(st *stream, member recipient) (last bool) {
-	held := c.srv.cfg.ChunkBytes
-	if err := c.delivery.Acquire(c.tc.Context(), held, budget.AlwaysIdle); err != nil {
-		return true
+// deliverOnce writes what is due now. It returns the size of that, and whether the stream has ended. The size is known
+// only afterwards, so it reserves the expected size.
+func (c *conn) deliverOnce(st *stream, member recipient, expected int) (size int, last bool) {
+	memory, holder := c.srv.cfg.Budgets().Deliveries, c.principal.Holder()
+	held := max(c.srv.cfg.ChunkBytes, expected)
+	if err := memory.Acquire(st.Context(), holder, held); err != nil {
+		return 0, true
 	}
-	defer func() { c.delivery.Release(held) }()
+	defer func() { memory.Release(holder, held) }()
 	sink := buffers.Get().(*framesink.Sink)
 	buf := sink.Frames
 	err := member.fill(sink)
 	b := sink.Frames
-	if more := len(b) - held; more > 0 {
-		c.delivery.ForceAcquire(more)
-		held += more
+	if len(b) > held {
+		memory.Resize(holder, held, len(b))
+		held = len(b)
 	}
 	if pe, ok := errors.AsType[*protocol.Error](err); ok {
 		c.srv.metrics.refused(pe.Code)
@@ -163,5 +165,5 @@ func (c *conn) deliverOnce(st *stream, member recipient) (last bool) {
 	}
 	sink.Frames = buf[:0]
 	buffers.Put(sink)
-	return err != nil
+	return len(b), err != nil
 }

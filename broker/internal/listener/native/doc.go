@@ -24,8 +24,8 @@
 //  7. A stream is relayed only while nothing on it awaits an answer, and never by two brokers in a row.
 //
 // Bounds (see [Limits]): silence within a first frame or a body times out, but a slow sender may continue, because it
-// would otherwise resend from the start. Reading blocks at the in-flight byte limits of the connection and the server;
-// within a body, it fails with CodeOverloaded after BodyTimeout. More than protocol.MaxInFlightBatches end a produce
+// would otherwise resend from the start. Reading blocks at the in-flight byte limits of the connection and the server.
+// More than protocol.MaxInFlightBatches end a produce
 // stream with CodeInvalidRequest. A request counts until its response is read, and excess requests wait until their
 // timeout and then fail with CodeOverloaded. Excess pongs are dropped. A write blocked for WriteTimeout resets its
 // stream.

@@ -252,7 +252,7 @@ func TestHostileFrames(t *testing.T) {
 			play(srv, control, streams...)
 		}
 		require.Zero(t, testutil.ToFloat64(srv.metrics.panics))
-		require.Eventually(t, func() bool { return srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return srv.cfg.Budgets().Publishes.Usage().Used == 0 }, patience, time.Millisecond)
 		require.Zero(t, srv.Connections())
 		play(srv, honestControl(), good...)
 		require.NotZero(t, testutil.ToFloat64(srv.cfg.Published.Batches), "still serving")
@@ -269,6 +269,6 @@ func FuzzStream(f *testing.F) {
 		if n := testutil.ToFloat64(srv.metrics.panics); n != 0 {
 			t.Fatalf("%v panics", n)
 		}
-		require.Eventually(t, func() bool { return srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return srv.cfg.Budgets().Publishes.Usage().Used == 0 }, patience, time.Millisecond)
 	})
 }

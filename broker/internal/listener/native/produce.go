@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -19,6 +20,7 @@ type produceStream struct {
 	c        *conn
 	st       *stream
 	producer *backend.Producer
+	holder   budget.Holder
 	ring     *ackRing
 	notices  *noticeTarget
 	done     func(backend.Ack) // ps.acked, bound once
@@ -41,7 +43,7 @@ func (c *conn) produce(st *stream, body []byte) error {
 			return err
 		}
 		ps := &produceStream{c: c, st: st, producer: producer, ring: newAckRing(), notices: c.noticeTarget(c.srv.cfg.Self)}
-		ps.done = ps.acked
+		ps.done, ps.holder = ps.acked, producer.Holder()
 		ps.run()
 		return nil
 	})
@@ -113,7 +115,7 @@ func (ps *produceStream) nextBatch() ([]byte, error) {
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "more than %d batches in flight",
 			protocol.MaxInFlightBatches)
 	}
-	return bodyReader{ps.c, ps.st, ps.ctx}.body(h.Length, drained)
+	return bodyReader{ps.c, ps.st, ps.ctx, ps.holder}.body(h.Length, drained)
 }
 
 // append checks a batch and hands it to the partition. False means that reading is over: an ack says why.
@@ -121,7 +123,7 @@ func (ps *produceStream) append(b []byte) bool {
 	failpoint.Hit("beforeDecode")
 	checked, err := ps.producer.Check(b)
 	if err != nil {
-		ps.c.release(len(b))
+		ps.c.release(ps.holder, len(b))
 		ps.ring.finish(backend.AsError(err))
 		return false
 	}
@@ -147,7 +149,7 @@ func (ps *produceStream) acked(a backend.Ack) {
 }
 
 func (ps *produceStream) answered(e ackEntry) {
-	ps.c.release(e.size)
+	ps.c.release(ps.holder, e.size)
 	ps.c.srv.cfg.Published.Observe(&e.ack, e.size, e.unpacked, e.count, time.Since(e.at))
 	if e.ack.Err != nil {
 		ps.c.srv.metrics.refused(e.ack.Err.Code)

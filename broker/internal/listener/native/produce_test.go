@@ -1,19 +1,15 @@
 package native
 
 import (
-	"bytes"
 	"context"
-	"fmt"
 	"io"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
@@ -49,7 +45,7 @@ func TestProduceAcksInOrder(t *testing.T) {
 		w.Partitions[tp0].Settle()
 		require.EqualValues(t, rounds+1, testutil.ToFloat64(w.srv.cfg.Published.Batches))
 		require.EqualValues(t, 1, testutil.ToFloat64(w.srv.cfg.Published.Duplicates))
-		require.Zero(t, w.srv.cfg.InFlight.InUse())
+		require.Zero(t, w.srv.cfg.Budgets().Publishes.Usage().Used)
 
 		again := w.lane(c)
 		again.send(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: 1, Producer: 7})
@@ -197,7 +193,7 @@ func TestRefusedBatchWaitsForThoseBefore(t *testing.T) {
 		require.Zero(t, l.wantAck().Code)
 		require.Equal(t, protocol.CodeDiskReserve, l.wantAck().Code)
 		l.wantEnd()
-		require.Eventually(t, func() bool { return w.srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return w.srv.cfg.Budgets().Publishes.Usage().Used == 0 }, patience, time.Millisecond)
 	})
 }
 
@@ -227,7 +223,7 @@ func TestBadBatchesEndTheStreamAfterTheAcksBefore(t *testing.T) {
 			require.Zero(t, l.wantAck().Code)
 			l.wantError(bad.code)
 		}
-		require.Eventually(t, func() bool { return w.srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return w.srv.cfg.Budgets().Publishes.Usage().Used == 0 }, patience, time.Millisecond)
 	})
 }
 
@@ -275,133 +271,76 @@ func TestStalledPartitionDoesNotStallOthers(t *testing.T) {
 			require.Zero(t, l.wantAck().Code)
 		}
 		ping(t, ctl)
-		require.LessOrEqual(t, w.srv.cfg.InFlight.InUse(), budget.HardFactor*8<<20)
+		require.LessOrEqual(t, w.srv.cfg.Budgets().Publishes.Usage().Used, budget.HardFactor*8<<20)
 		for _, l := range stalled {
 			l.Reset()
 		}
-		require.Eventually(t, func() bool { return w.srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return w.srv.cfg.Budgets().Publishes.Usage().Used == 0 }, patience, time.Millisecond)
 	})
 }
 
 // TestStalledPartitionDoesNotStallPipelines: a batch that was read while another one of its stream was in flight waits
 // at the bound no longer than that one.
 func TestStalledPartitionDoesNotStallPipelines(t *testing.T) {
-	for _, shared := range []bool{false, true} {
-		t.Run(fmt.Sprintf("by connection %v", !shared), func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				w := newWorld(t, func(c *config) {
-					c.Limits.InFlightBytes, c.MaxInFlight = 8<<20, 8<<20
-					if !shared {
-						c.MaxInFlight = 64 << 20
-					}
-				})
-				defer w.Partitions[tp0].Stall()()
-				c, _ := w.connect()
-				bound := w.srv.all()[0].inFlight
-				for i := range protocol.ProducerID(3) {
-					w.produce(c, tp0, 100+i).batch(100+i, 0, 4, 900<<10)
-				}
-				if shared {
-					c, _ = w.connect()
-					bound = w.srv.cfg.InFlight
-				}
-				require.Eventually(t, func() bool { return bound.InUse() > 8<<20 }, patience, time.Millisecond)
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t, func(c *config) { c.Limits.InFlightBytes = 8 << 20 })
+		defer w.Partitions[tp0].Stall()()
+		c, _ := w.connect()
+		bound := w.srv.all()[0].inFlight
+		for i := range protocol.ProducerID(3) {
+			w.produce(c, tp0, 100+i).batch(100+i, 0, 4, 900<<10)
+		}
+		require.Eventually(t, func() bool { return bound.InUse() > 8<<20 }, patience, time.Millisecond)
 
-				release := w.Partitions[tp1].Hold()
-				defer release()
-				l := w.produce(c, tp1, 7)
-				for i := range protocol.Sequence(3) {
-					l.batch(7, i, 1, 10)
-				}
-				require.Eventually(t, func() bool { return bound.Waiting() == 1 }, patience, time.Millisecond)
-				release()
-				for range 3 {
-					require.Zero(t, l.wantAck().Code)
-				}
-			})
-		})
-	}
+		release := w.Partitions[tp1].Hold()
+		defer release()
+		l := w.produce(c, tp1, 7)
+		for i := range protocol.Sequence(3) {
+			l.batch(7, i, 1, 10)
+		}
+		require.Eventually(t, func() bool { return bound.Waiting() == 1 }, patience, time.Millisecond)
+		release()
+		for range 3 {
+			require.Zero(t, l.wantAck().Code)
+		}
+	})
 }
 
-// TestAnnouncedBatchesKeepNobodyOut: batches of which only the headers come take little of what all connections share,
-// and are served like others when the rest comes.
-func TestAnnouncedBatchesKeepNobodyOut(t *testing.T) {
+func TestClientsOfAStalledPartitionLeaveMemoryForOthers(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		const lanes, most = 16, 256 << 10
-		w := newWorld(t, func(c *config) {
-			c.MaxBatchBytes, c.Limits.BodyTimeout = most, time.Minute
-			c.Limits.InFlightBytes, c.MaxInFlight = 4*most, 4*most
-		})
-		greedy, _ := w.connect()
-		own := w.srv.all()[0].inFlight
-		announced := make([]*lane, lanes)
-		frames := make([][]byte, lanes)
-		size := 0
-		for i := range announced {
-			id := protocol.ProducerID(100 + i)
-			announced[i] = w.produce(greedy, tp0, id)
-			frames[i] = frame.Append(nil, protocol.KindProduce, consumetest.MakeBatch(id, 0, 4, 62<<10))
-			size += len(frames[i]) - frame.HeaderSize
-			_, err := announced[i].Write(frames[i][:frame.HeaderSize])
-			require.NoError(t, err)
+		shared := budget.NewPool("", "", 256<<10)
+		w := newWorld(t, func(c *config) { c.Budgets.Publishes = shared })
+		defer w.Partitions[tp0].Stall()()
+		for id := range protocol.ProducerID(12) {
+			c, _ := w.connect()
+			w.produce(c, tp0, 100+id).batch(100+id, 0, 1, 24<<10)
 		}
-		shared, bound := w.srv.cfg.InFlight, eagerBatches*most+lanes*firstBytes
-		require.Eventually(t, func() bool { return own.InUse() == size && shared.InUse() > bound-64<<10 }, patience, time.Millisecond)
-		require.LessOrEqual(t, shared.InUse(), bound)
-
+		require.Eventually(t, func() bool { return shared.Usage().Waiting == 8 }, patience, time.Millisecond)
 		c, _ := w.connect()
 		l := w.produce(c, tp1, 7)
+		l.batch(7, 0, 1, 24<<10)
+		require.Zero(t, l.wantAck().Code)
+	})
+}
+
+// A client that announces batches and does not send them holds only its share of the broker's memory.
+func TestAnnouncedBatchesKeepNobodyOut(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		shared := budget.NewPool("", "", 2<<20)
+		w := newWorld(t, func(c *config) { c.Budgets.Publishes, c.Limits.BodyTimeout = shared, time.Hour })
+		greedy, _ := w.connect()
+		for id := range protocol.ProducerID(16) {
+			_, err := w.produce(greedy, tp0, 100+id).Write(frame.AppendHeader(nil, protocol.KindProduce, 256<<10))
+			require.NoError(t, err)
+		}
+		require.Eventually(t, func() bool { return shared.Usage().Waiting == 14 }, patience, time.Millisecond)
+		c, _ := w.connect()
+		l := w.produce(c, tp0, 7)
 		for i := range 8 {
 			l.batch(7, protocol.Sequence(i*3), 3, 64<<10)
 			require.Zero(t, l.wantAck().Code)
 		}
-		for i, l := range announced {
-			_, err := l.Write(frames[i][frame.HeaderSize:])
-			require.NoError(t, err)
-			require.Zero(t, l.wantAck().Code)
-		}
-		w.Partitions[tp0].Settle()
-		w.Partitions[tp1].Settle()
-		require.Zero(t, own.InUse())
-		require.Zero(t, shared.InUse())
 	})
-}
-
-// TestBodyAtTheHardLimit: a body that is being read waits for the room of its rest no longer than for itself.
-func TestBodyAtTheHardLimit(t *testing.T) {
-	for name, room := range map[string]bool{"no room": false, "room in time": true} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				const most = 64 << 10
-				srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), API: backend.API{MaxBatchBytes: protocol.DefaultMaxBatchBytes, InFlight: budget.New(most)}}}
-				c := newConn(srv, &memConn{})
-				c.announced.Add(int64(eagerBatches * srv.cfg.MaxBatchBytes)) // what comes takes little at first
-				sent := bytes.Repeat([]byte("0123456789abcdef"), most/16)
-				ps := &produceStream{c: c, st: c.wrap(newMemStream(sent, nil, func() {})), ctx: t.Context()}
-				others := budget.HardFactor*most - 2*firstBytes
-				srv.cfg.InFlight.ForceAcquire(others)
-				began := time.Now()
-				time.AfterFunc(time.Second, func() {
-					if room {
-						srv.cfg.InFlight.Release(most)
-					}
-				})
-				b, err := bodyReader{ps.c, ps.st, ps.ctx}.body(len(sent), budget.AlwaysIdle)
-				if room {
-					require.NoError(t, err)
-					require.Equal(t, sent, b)
-					require.Equal(t, time.Second, time.Since(began))
-					require.Equal(t, most, c.inFlight.InUse())
-					require.Equal(t, others, srv.cfg.InFlight.InUse())
-					return
-				}
-				require.ErrorIs(t, err, protocol.ErrOverloaded)
-				require.Equal(t, srv.cfg.Limits.BodyTimeout, time.Since(began))
-				require.Zero(t, c.inFlight.InUse())
-				require.Equal(t, others, srv.cfg.InFlight.InUse())
-			})
-		})
-	}
 }
 
 func TestProducerThatVanishesLeavesNothing(t *testing.T) {
@@ -417,7 +356,7 @@ func TestProducerThatVanishesLeavesNothing(t *testing.T) {
 		require.Eventually(t, func() bool { return w.srv.Connections() == 0 }, patience, 10*time.Millisecond)
 		require.EqualValues(t, 1, testutil.ToFloat64(w.srv.metrics.lost))
 		release()
-		require.Eventually(t, func() bool { return w.srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return w.srv.cfg.Budgets().Publishes.Usage().Used == 0 }, patience, time.Millisecond)
 	})
 }
 

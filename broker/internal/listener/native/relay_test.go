@@ -248,8 +248,8 @@ func TestRelayedStreamsFollowTheLeader(t *testing.T) {
 		p.led.Settle() // what is in flight from now on is the next batch
 		defer p.led.Hold()()
 		l.batch(7, 1, 1, 10)
-		require.Eventually(t, func() bool { return p.far.srv.cfg.InFlight.InUse() > 0 }, patience, time.Millisecond)
-		held := p.far.srv.cfg.InFlight.InUse()
+		require.Eventually(t, func() bool { return p.far.srv.cfg.Budgets().Publishes.Usage().Used > 0 }, patience, time.Millisecond)
+		held := p.far.srv.cfg.Budgets().Publishes.Usage().Used
 		p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 4, Epoch: 10})
 		l.wantError(protocol.CodeOutcomeUnknown)
 
@@ -258,7 +258,7 @@ func TestRelayedStreamsFollowTheLeader(t *testing.T) {
 		l.want(protocol.KindProduceOpenOK, &ok)
 		require.EqualValues(t, 2, p.dials.Load())
 		l.batch(7, 1, 1, 10)
-		require.Eventually(t, func() bool { return p.far.srv.cfg.InFlight.InUse() > held }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return p.far.srv.cfg.Budgets().Publishes.Usage().Used > held }, patience, time.Millisecond)
 		p.cut()
 		l.wantError(protocol.CodeOutcomeUnknown)
 

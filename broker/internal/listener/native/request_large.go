@@ -33,17 +33,18 @@ func (c *conn) largeRequest(st *stream) error {
 
 // largeBody reads the n bytes of a large request. The caller must call release unless there is an error.
 func (c *conn) largeBody(ctx context.Context, st *stream, n int) (body []byte, release func(), err error) {
+	h := c.principal.Holder()
 	if c.principal.IsBroker() {
 		// The broker that has accepted the transaction holds as much of its own budget. If each broker waited for the
 		// other's, neither could give any back.
-		server := c.srv.cfg.InFlight
-		server.ForceAcquire(n)
+		server := c.srv.cfg.Budgets().Publishes
+		server.Resize(h, 0, n)
 		body = make([]byte, n)
 		if _, err := st.readFull(body, c.srv.cfg.Limits.BodyTimeout); err != nil {
-			server.Release(n)
+			server.Release(h, n)
 			return nil, nil, err
 		}
-		return body, func() { server.Release(n) }, nil
+		return body, func() { server.Release(h, n) }, nil
 	}
 	if n > protocol.MaxTransactionBytes {
 		return nil, nil, protocol.Errorf(protocol.CodeLimitExceeded, "the transaction has %d bytes, at most %d are allowed", n, protocol.MaxTransactionBytes)
@@ -51,8 +52,8 @@ func (c *conn) largeBody(ctx context.Context, st *stream, n int) (body []byte, r
 	if !c.principal.AwaitPublishQuota(ctx) { // before the body, so that a throttled client holds no memory
 		return nil, nil, protocol.Errorf(protocol.CodeOverloaded, "the client is over its quota")
 	}
-	if body, err = (bodyReader{c, st, ctx}).body(n, nil); err != nil && ctx.Err() != nil {
+	if body, err = (bodyReader{c, st, ctx, h}).body(n, nil); err != nil && ctx.Err() != nil {
 		err = protocol.Errorf(protocol.CodeOverloaded, "the broker has no room for the transaction now")
 	}
-	return body, func() { c.release(n) }, err
+	return body, func() { c.release(h, n) }, err
 }

@@ -36,7 +36,8 @@ func TestASlowBatchIsReadToItsEnd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const pieces, size = 20, 1 << 10
-				srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), API: backend.API{MaxBatchBytes: protocol.DefaultMaxBatchBytes, InFlight: budget.New(1 << 20)}}}
+				srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), API: backend.API{MaxBatchBytes: protocol.DefaultMaxBatchBytes}}}
+				srv.cfg.Budgets().Publishes = budget.NewPool("", "", 1<<20)
 				patience := srv.cfg.Limits.BodyTimeout
 				c := newConn(srv, &memConn{})
 				here, there := net.Pipe()
@@ -53,16 +54,16 @@ func TestASlowBatchIsReadToItsEnd(t *testing.T) {
 					}
 				}()
 				began := time.Now()
-				b, err := bodyReader{ps.c, ps.st, ps.ctx}.body(len(sent), budget.AlwaysIdle)
+				b, err := bodyReader{ps.c, ps.st, ps.ctx, ps.holder}.body(len(sent), budget.AlwaysIdle)
 				if silent {
 					require.True(t, isTimeout(err))
 					require.Less(t, time.Since(began), (pieces/2+3)*patience)
 				} else {
 					require.NoError(t, err)
 					require.Equal(t, sent, b)
-					c.release(len(b))
+					c.release(ps.holder, len(b))
 				}
-				require.Zero(t, srv.cfg.InFlight.InUse())
+				require.Zero(t, srv.cfg.Budgets().Publishes.Usage().Used)
 			})
 		})
 	}

@@ -64,7 +64,7 @@ func TestNothingStaysOfClients(t *testing.T) {
 		all.Wait()
 		for _, w := range []*world{p.near, p.far} {
 			require.Eventually(t, func() bool { return len(w.srv.all()) == 0 }, patience, time.Millisecond)
-			require.Zero(t, w.srv.cfg.InFlight.InUse())
+			require.Zero(t, w.srv.cfg.Budgets().Publishes.Usage().Used)
 			require.Zero(t, w.srv.cfg.Watcher.Waiting())
 			_, consumers := w.backend.Consumers(tp3, "sub")
 			require.Empty(t, consumers)

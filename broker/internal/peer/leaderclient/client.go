@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/peer/relay"
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -24,8 +25,9 @@ type Config struct {
 	Relay *relay.Relay
 	// Tokens are those that clients of the cluster may have. Others may know only some of them while they are being replaced.
 	Tokens        [][]byte
-	Version       string // of the broker's software
-	MaxBatchBytes int    // as clients are told; default protocol.DefaultMaxBatchBytes
+	Version       string       // of the broker's software
+	MaxBatchBytes int          // as clients are told; default protocol.DefaultMaxBatchBytes
+	Memory        *budget.Pool // bounds the bytes in flight; nil: only each partition is bounded
 
 	Log *slog.Logger // nil: none
 }
@@ -54,7 +56,7 @@ var ErrClosed = errors.New("leaderclient: closed")
 func New(cfg Config) *Client {
 	cfg.MaxBatchBytes = cmp.Or(cfg.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	c := &Client{cfg: cfg, leaders: routing.NewLeaderWatcher(cfg.Leaders), limiter: newLimiter(), streams: newStreamPool(&cfg)}
+	c := &Client{cfg: cfg, leaders: routing.NewLeaderWatcher(cfg.Leaders), limiter: newLimiter(cfg.Memory), streams: newStreamPool(&cfg)}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.wg.Go(func() { c.leaders.Run(c.ctx) })
 	return c

@@ -15,7 +15,7 @@
 // The client has one goroutine, which follows leader changes. Everything else runs in the caller's goroutine, and
 // waits only for that caller's partition.
 //
-// Bounds: at most partitionCalls calls and partitionBytes are in flight per partition, and totalBytes overall; further
+// Bounds: at most partitionCalls calls and partitionBytes are in flight per partition, and Config.Memory overall; further
 // calls wait. A call counts only while it waits for a leader's answer, for at most attemptTimeout, so a call that waits
 // for an election blocks no others. At most maxIdleStreams unused streams are kept, each for idleTimeout.
 package leaderclient

@@ -5,19 +5,19 @@ import (
 	"sync"
 
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
 	partitionCalls = 64
 	partitionBytes = 8 << 20
-	totalBytes     = 64 << 20
 )
 
 // limiter bounds the bytes and calls in flight. A call acquires from its partition's budget first, so that a slow
 // partition cannot use up the total.
 type limiter struct {
-	total *budget.Budget
+	total *budget.Pool
 
 	mu         sync.Mutex
 	partitions map[protocol.TopicPartition]*partitionLimit // those that somebody uses; guarded by mu
@@ -28,8 +28,8 @@ type partitionLimit struct {
 	users int // guarded by limiter.mu
 }
 
-func newLimiter() *limiter {
-	return &limiter{total: budget.New(totalBytes), partitions: map[protocol.TopicPartition]*partitionLimit{}}
+func newLimiter(total *budget.Pool) *limiter {
+	return &limiter{total: total, partitions: map[protocol.TopicPartition]*partitionLimit{}}
 }
 
 // acquire waits until size bytes may be sent to a partition. The caller must call leave.
@@ -47,13 +47,15 @@ func (r *limiter) acquire(ctx context.Context, to protocol.TopicPartition, size 
 		r.unref(to, own)
 		return nil, err
 	}
-	if err := r.total.Acquire(ctx, size, nil); err != nil {
+	// A topic takes the place of a connection, so that one with many stalled partitions leaves room for the others.
+	holder := budget.Holder{Account: access.Brokers, Connection: uint64(to.Topic), Target: budget.Partition(to)}
+	if err := r.total.Acquire(ctx, holder, size); err != nil {
 		own.Release(share)
 		r.unref(to, own)
 		return nil, err
 	}
 	return func() {
-		r.total.Release(size)
+		r.total.Release(holder, size)
 		own.Release(share)
 		r.unref(to, own)
 	}, nil

@@ -152,7 +152,7 @@ func (s *Store) regulate(db *pebble.DB, committed int64) error {
 		}
 	}
 	s.behind.Store(m.Levels[0].Sublevels >= maxSublevels/2)
-	size := int64(m.MemTable.Size + m.MemTable.ZombieSize)
+	size := max(0, int64(m.MemTable.Size+m.MemTable.ZombieSize)-baseMemTableBytes)
 	total := s.shared.memTables.Add(size - p.memTables)
 	p.memTables = size
 	// Pebble does not enlarge a memtable that is flushed before it is half full.

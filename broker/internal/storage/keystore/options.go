@@ -11,6 +11,8 @@ import (
 const (
 	// memTableBytes is the size to which the memtable of a busy store grows, from 256 KiB.
 	memTableBytes = 4 << 20
+	// baseMemTableBytes is what every open database takes: its first memtable, and one that Pebble keeps for reuse.
+	baseMemTableBytes = 512 << 10
 	// separateBytes is the size from which a value goes to a blob file.
 	separateBytes = 8 << 10
 )

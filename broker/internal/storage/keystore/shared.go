@@ -21,7 +21,7 @@ const (
 
 // Options tunes the stores of a broker. The zero value of a field means its default.
 type Options struct {
-	// CacheBytes is the memory for cached blocks and memtables; default 64 MiB. Memtables stop growing at half of it.
+	// CacheBytes is the memory for cached blocks and for the growth of memtables, which stops at half of it; default 64 MiB.
 	CacheBytes int64
 	// ReclaimAfter is how long after deletions their disk space is reclaimed at the earliest; default 10 s.
 	ReclaimAfter time.Duration
@@ -57,10 +57,11 @@ type Shared struct {
 	scheduler scheduler
 	memTables atomic.Int64 // bytes, as the stores last reported them
 
-	mu     sync.Mutex
-	open   int // databases; guarded by mu, like the following
-	blocks *pebble.Cache
-	files  *pebble.FileCache
+	mu      sync.Mutex
+	open    int      // databases; guarded by mu, like the following
+	credits []func() // each takes back what one database has added to blocks
+	blocks  *pebble.Cache
+	files   *pebble.FileCache
 }
 
 // NewShared returns the resources for the stores of one broker.
@@ -79,15 +80,29 @@ func (s *Shared) acquireCaches() (*pebble.Cache, *pebble.FileCache) {
 	if s.open++; s.open == 1 {
 		s.blocks, s.files = pebble.NewCache(s.opts.CacheBytes), pebble.NewFileCache(fileCacheShards, maxOpenFiles)
 	}
+	// Pebble subtracts memtables from the cache, so a few hundred nearly empty databases would leave nothing of it.
+	s.credits = append(s.credits, s.blocks.Reserve(-baseMemTableBytes))
 	return s.blocks, s.files
 }
 
 func (s *Shared) releaseCaches() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.open--; s.open == 0 {
+	s.open--
+	s.credits[s.open]()
+	if s.credits = s.credits[:s.open]; s.open == 0 {
 		s.files.Unref()
 		s.blocks.Unref()
 		s.blocks, s.files = nil, nil
 	}
+}
+
+// Used returns the bytes of cached blocks and of the growth of memtables.
+func (s *Shared) Used() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.blocks == nil {
+		return 0
+	}
+	return s.blocks.Size() + s.memTables.Load()
 }

@@ -273,8 +273,8 @@ func (s *Store) closeDatabase() (err error) {
 	return err
 }
 
-// idleMemTableBytes is what the memtables of a store that is only read may take. Pebble never shrinks them.
-const idleMemTableBytes = 1 << 20
+// idleMemTableBytes is how much the memtables of a store that is only read may have grown. Pebble never shrinks them.
+const idleMemTableBytes = 512 << 10
 
 // CloseIfIdle releases the memory of a store that has a checkpoint of everything, and was not used for
 // Options.IdleAfter. The next use opens its database again.

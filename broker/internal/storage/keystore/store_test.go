@@ -346,3 +346,15 @@ func TestReclaimOnAFullDisk(t *testing.T) {
 		require.NoError(t, w.View(verify))
 	}
 }
+
+func TestSmallStoresLeaveTheCacheUsable(t *testing.T) {
+	shared := NewShared(Options{CacheBytes: 2 << 20})
+	for range 16 {
+		w := newWriter(t, Config{FS: storefs.NewMem(), Dir: testDir, Shared: shared})
+		require.NoError(t, w.put(0, 100, 100))
+		require.NoError(t, w.checkpoint())
+		before := shared.blocks.Size()
+		require.NoError(t, w.View(verify))
+		require.Greater(t, shared.blocks.Size(), before)
+	}
+}
