@@ -44,7 +44,13 @@ func newBudgets(cfg *Config, memory int64) *budgets {
 	t.MQTTLoads = t.memoryPool("mqtt_loads", 1, 256<<20)
 	t.MQTTMembers = t.pool("mqtt_members", "memberships", int(min(8000, memory/(512<<10))))
 
-	t.JobRecords = t.memoryPool("job_records", 2, 128<<20)
+	t.JobRecords = t.memoryPool("job_records", 2, 256<<20)
+	t.OpenJobs = t.memoryPool("open_jobs", 1, 1<<30)
+	t.PendingOutputs = t.memoryPool("pending_outputs", 1, 256<<20)
+
+	t.KafkaGroups = t.memoryPool("kafka_groups", 1, 1<<30)
+	t.TransactionalIDs = t.memoryPool("transactional_ids", 1, 1<<30)
+	t.CoordinatorWrites = t.memoryPool("coordinator_writes", 1, 256<<20)
 
 	t.tailCache = t.takeMemory(4, cfg.Limits.TailCache)
 	t.keyCache = t.takeMemory(4, cfg.Limits.KeyCache)

@@ -15,5 +15,11 @@ type Set struct {
 	MQTTLoads      *Pool // bytes for the reads of retained, scheduled and unacknowledged MQTT messages
 	MQTTMembers    *Pool // memberships of MQTT clients in shared subscriptions
 
-	JobRecords *Pool // bytes of records that work queues hold in memory
+	JobRecords     *Pool // bytes of records that work queues hold in memory
+	OpenJobs       *Pool // bytes of the jobs that are leased, or loaded ahead of the workers
+	PendingOutputs *Pool // bytes of the jobs whose receipts, dead letters or forwards are not published yet
+
+	KafkaGroups       *Pool // bytes of the members, assignments and offsets that group coordinators hold in memory
+	TransactionalIDs  *Pool // bytes of the IDs that transaction coordinators hold in memory
+	CoordinatorWrites *Pool // bytes that those two kinds of coordinator have not committed yet
 }

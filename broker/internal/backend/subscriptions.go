@@ -86,6 +86,8 @@ func (b *Backend) newQueues() *queue.Manager {
 		_, names := b.consumers.Consumers(tp, subscription)
 		return names
 	}
+	cfg.Budgets = b.cfg.Budgets
+	cfg.Account = func(identity, topic string) string { return b.tables.Table().ChargedAccount(identity, topic) }
 	cfg.AcceptsReceipts = func(topic string) bool { return b.tables.Table().Receives(topic) }
 	cfg.MostUrgent = func(identity string) (uint8, bool) { return b.tables.Table().MostUrgent(identity) }
 	cfg.Authorize, cfg.TopicsWithPrefix, cfg.IdentitiesWithPrefix = b.authorizeWrite, b.topicsWithPrefix, b.identitiesWithPrefix

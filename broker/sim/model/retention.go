@@ -141,7 +141,7 @@ func (t *topicChecker) checkRetention() {
 			// A queue keeps what it has accepted under an earlier limit, and rewrites a segment only when half of it is removed.
 			return s.Limit == 0 || !s.Queue || int(e.Value) <= 2*s.Limit+2*s.Segment+inFlight+recent
 		})) {
-			t.report("too-large", "a partition of %s has %d bytes at %v%s", t.Name, e.Value, e.Span, t.working(past))
+			t.report("too-large", "a partition of %s has %d bytes at %v", t.Name, e.Value, e.Span)
 		}
 	}
 	for _, r := range t.consumers {
@@ -160,7 +160,7 @@ func (t *topicChecker) checkAge(m *Message, r *Consumer) {
 		}
 	}
 	past := Span{r.From - CleanUp, r.To}
-	if r.Nearest || !t.Calm(past) || t.during(past, t.Name, Open) || t.working(past) != "" {
+	if r.Nearest || !t.Calm(past) || t.during(past, t.Name, Open) || t.working(past) {
 		return
 	}
 	age := past.From - t.visible(m)
@@ -173,13 +173,13 @@ func (t *topicChecker) checkAge(m *Message, r *Consumer) {
 	}
 }
 
-// working returns a circumstance if a worker held a job during a span.
-func (t *topicChecker) working(s Span) string {
+// working reports whether a worker held a job during a span.
+func (t *topicChecker) working(s Span) bool {
 	for _, d := range t.deliveries(isWorker) {
 		// The lease of a worker that has vanished, or has lost its connection, outlasts the job.
 		if s.overlaps(Span{d.From, d.To + time.Minute}) {
-			return " [a job was running]"
+			return true
 		}
 	}
-	return ""
+	return false
 }

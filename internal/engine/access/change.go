@@ -100,6 +100,9 @@ func (t *Table) apply(by *Caller, c *wire.ChangeAccess, old *Record, now uint64)
 	case len(t.records) >= MaxIdentities:
 		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "there are %d identities already, the maximum for a cluster", len(t.records))
 	case !by.Rights.All():
+		if err := t.checkIdentityReserve(by.Account); err != nil {
+			return nil, err
+		}
 		next.Owner, next.Creator = by.Account, author
 	}
 	if old == nil && t.delegation {

@@ -33,6 +33,8 @@ type Table struct {
 	templates []template
 	internal  internalTopics
 
+	tenantIndex tenantIndex
+
 	delegation bool              // State.Delegation
 	authority  map[string]uint64 // in strict mode: until when what an identity has given is valid
 	// The rights are those between from and until, in Unix ms: they change when the authority of an identity ends.

@@ -400,5 +400,5 @@ func runBacklogModel(t *testing.T, seed uint64) {
 	require.EqualValues(t, len(m.keys), cursor.Offset)
 	require.Zero(t, c.loaded())
 	require.Zero(t, c.checkScheduled())
-	require.Zero(t, c.m.cacheBudget.bytes.Load())
+	require.Zero(t, c.cfg.Budgets.JobRecords.Usage().Used+c.cfg.Budgets.OpenJobs.Usage().Used)
 }

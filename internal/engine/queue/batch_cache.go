@@ -52,6 +52,7 @@ type batchCache struct {
 	mu      sync.Mutex
 	batches []*decodedBatch // by offset
 	bytes   int
+	latest  protocol.Offset // for which the log was last read
 }
 
 // get returns the batch that contains offset o, or nil if the log ends before it.
@@ -101,7 +102,8 @@ func (c *batchCache) fetch(o protocol.Offset) (_ *decodedBatch, decoded bool, _ 
 		c.bytesRead.Add(int64(p.size()))
 		c.insert(p)
 	}
-	c.evict(o)
+	c.latest = o
+	c.evict(maxCachedBytes)
 	return found, true, nil
 }
 
@@ -126,10 +128,10 @@ func (c *batchCache) insert(p *decodedBatch) {
 	c.bytes += p.size()
 }
 
-// evict drops batches until the cache is within its bounds, oldest first. It keeps the one that contains o.
-func (c *batchCache) evict(o protocol.Offset) {
-	for len(c.batches) > 1 && (len(c.batches) > maxCachedBatches || c.bytes > maxCachedBytes) {
-		if first := c.batches[0]; first.header.Next() <= o {
+// evict drops batches until the cache is within its bounds, oldest first. It keeps the one that was read last.
+func (c *batchCache) evict(maxBytes int) {
+	for len(c.batches) > 1 && (len(c.batches) > maxCachedBatches || c.bytes > maxBytes) {
+		if first := c.batches[0]; first.header.Next() <= c.latest {
 			c.bytes -= first.size()
 			c.batches[0] = nil
 			c.batches = c.batches[1:]
@@ -139,6 +141,18 @@ func (c *batchCache) evict(o protocol.Offset) {
 		c.bytes -= c.batches[last].size()
 		c.batches = slices.Delete(c.batches, last, last+1)
 	}
+}
+
+// fitInto charges the decoded batches to a reservation, and drops those that it cannot cover.
+func (c *batchCache) fitInto(r *reservation) {
+	if !c.mu.TryLock() { // the event loop must not wait for a worker's read
+		return
+	}
+	defer c.mu.Unlock()
+	if !r.cover(c.bytes) {
+		c.evict(r.held)
+	}
+	r.resize(c.bytes)
 }
 
 // clear drops the decoded batches.

@@ -94,6 +94,7 @@ func (q *queue) readyPriorities() (ready prioritySet) {
 // the limit of first attempts it takes retries of any priority instead. It reports full if a limit has left messages.
 func (q *queue) takeReady(t turn, priority uint8, now int64) (all []*item, full bool) {
 	grants, fresh := q.st.Room()
+	grants = min(grants, q.leaseRoom(t.n))
 	var over []*item
 	for n := min(t.n, grants); len(all) < n && (t.oldest || len(over) > 0 || q.ready.countAt(priority) > 0); {
 		i := q.ready.next(t.oldest)
@@ -101,7 +102,8 @@ func (q *queue) takeReady(t turn, priority uint8, now int64) (all []*item, full 
 		case i == nil:
 			n = 0
 		case i.expired(now):
-			q.finish(i, state.Expired, "")
+			q.expire(i)
+		case q.deferReady(i):
 		case i.attempts == 0 && fresh <= 0:
 			over = append(over, i)
 		default:

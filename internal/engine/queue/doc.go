@@ -31,6 +31,8 @@
 //   - A verdict is a worker's decision on a message, such as ack, nack or reject.
 //   - An output is a dead letter, a receipt or a forwarded message. A message that has ended becomes final once its
 //     outputs are published (outbox.go).
+//   - A flow is the pending outputs of one identity for one destination. While it is congested, the messages that would
+//     add to it are deferred (outbox_flows.go).
 //   - A suspect is a message that may crash workers. A worker holds at most one at a time (lease_expiry.go).
 //   - The messages of a parked key wait until the key is woken (park.go).
 //   - The backlog is the messages that are ready and not in memory (log_scan.go).
@@ -55,8 +57,8 @@
 // # Bounds
 //
 // A queue keeps in memory at most state.MaxOpenJobs open messages, about twice readAhead ready ones of
-// each priority, maxBlocked that wait for their key, and maxPendingOutputs that have ended without a worker. Each takes
-// about 200 bytes and its key, and maxLoaded bounds their sum. At most maxStepsInFlight steps are in flight. Each worker
+// each priority, maxBlocked that wait for their key, and about maxPendingReceipts with receipts. Each takes
+// itemBytes and its key, and maxLoaded bounds their sum. At most maxStepsInFlight steps are in flight. Each worker
 // is limited by maxCredit and maxPendingSettles. Each of at most state.MaxRetries retries has a timer and, in an ordered
-// subscription, the hash of its key. All queues of a broker share maxRecordCacheBytes (record_cache.go).
+// subscription, the hash of its key. Messages and caches are charged to the broker's pools (memory.go).
 package queue

@@ -11,9 +11,6 @@ import (
 )
 
 const (
-	// maxPendingOutputs is the number of unpublished outputs from which no more waiting messages are ended. Messages with
-	// outputs are open, and must leave most of state.MaxOpenJobs to the workers.
-	maxPendingOutputs = 10_000
 	// RemovalGrace is how long retention waits for leased messages and for outputs that cannot be published.
 	RemovalGrace = 5 * time.Minute
 
@@ -26,13 +23,13 @@ func (q *queue) expireWaiting(now int64) {
 		return
 	}
 	budget := q.newBudget()
-	for o, ok := q.expired.First(); ok && q.outboxes.pending < maxPendingOutputs && budget.spend(); o, ok = q.expired.First() {
+	for o, ok := q.expired.First(); ok && budget.spend(); o, ok = q.expired.First() {
 		i, ok := q.findWaiting(o)
 		if !ok {
 			return
 		}
 		if i != nil {
-			q.finish(i, state.Expired, "")
+			q.expire(i)
 		}
 		q.expired.RemoveBelow(q.st.NextOpen(o + 1))
 	}
@@ -58,6 +55,8 @@ type removal struct {
 	since    time.Time       // of the request, or of the last message that was ended for it
 	rescan   bool            // some may have been leased when the queue last looked
 	released protocol.Offset // retention may remove the records below it
+	evicted  protocol.Offset // below it, leased messages are ended too
+	overdue  bool            // the last eviction has given up waiting
 
 	activation protocol.Activation // to which the request applies; a seek makes it void
 }
@@ -95,7 +94,7 @@ func (q *queue) requestRemoval(c state.Cursor, below protocol.Offset) protocol.O
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.activation != c.Activation {
-		r.activation, r.below = c.Activation, 0
+		r.activation, r.below, r.evicted = c.Activation, 0, 0
 	}
 	if c.Offset >= r.below || time.Since(r.since) >= RemovalGrace {
 		r.released, r.below, r.since = r.below, below, time.Now()
@@ -116,7 +115,7 @@ func (r *removal) progress() {
 func (q *queue) endRemoved() {
 	r := &q.removal
 	r.mu.Lock()
-	below := r.below
+	below, evicted := max(r.below, r.evicted), r.evicted
 	if r.activation != q.index.activation {
 		below = 0
 	}
@@ -125,10 +124,23 @@ func (q *queue) endRemoved() {
 	}
 	r.mu.Unlock()
 	budget := q.newBudget()
-	for o := q.st.NextOpen(q.removalPos); o < below && q.outboxes.pending < maxPendingOutputs && budget.spend(); o = q.st.NextOpen(o + 1) {
+	for o := q.st.NextOpen(q.removalPos); o < below && q.hasRoomForDeadLetter() && budget.spend(); o = q.st.NextOpen(o + 1) {
+		if !q.hasRoomForReceipt(o) {
+			if o >= evicted || !q.outputsRefused() {
+				return
+			}
+			q.removalPos = o + 1 // it loses its receipt, so that the messages of others get theirs
+			r.progress()
+			continue
+		}
 		i, ok := q.findWaiting(o)
 		if !ok {
 			return
+		}
+		if j, _ := q.st.Job(o); j.Lease != 0 && o < evicted && !q.inTransaction(o) {
+			if i = q.findItem(o); i != nil {
+				q.revoke(i)
+			}
 		}
 		if q.removalPos = o + 1; i != nil {
 			q.finishWithOutputs(i, state.Expired, q.outputsFor(i, state.Exhausted), removalReason) // as if exhausted: with a dead letter

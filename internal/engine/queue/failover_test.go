@@ -25,7 +25,7 @@ func TestStepOfPreviousLeadership(t *testing.T) {
 	c.publish(0, text("", "a"))
 	_, err := p.Do(t.Context(), state.QueueOpen("work", 0, nil))
 	require.NoError(t, err)
-	m := New(Config{Partition: noPartition})
+	m := New(Config{Partition: noPartition, TopicName: jobsTopic})
 	defer m.Close()
 	_, lost, _ := p.Leading()
 	s := &subscription{m: m, key: subscriptionKey{topic, "work"}, queues: map[protocol.Partition]*queue{}, starved: map[*queue]struct{}{}}
@@ -210,7 +210,7 @@ func BenchmarkNextLeader(b *testing.B) {
 				require.Zero(b, r.B)
 			}
 			for b.Loop() {
-				q := &queue{m: New(Config{Partition: noPartition}), s: &subscription{key: subscriptionKey{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, cache: batchCache{p: p}, lost: make(chan struct{})}
+				q := &queue{m: New(Config{Partition: noPartition, TopicName: jobsTopic}), s: &subscription{key: subscriptionKey{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, cache: batchCache{p: p}, lost: make(chan struct{})}
 				if !q.load() {
 					b.Fatal("nothing to serve")
 				}

@@ -110,6 +110,9 @@ func (q *queue) holdBehindList(i *item) bool {
 		return false
 	}
 	if q.ready.inherit(i); retrying {
+		if _, tried := q.st.Job(head); !tried && !q.st.Held(head) { // only the list tells the next leader that it is first
+			q.changeList(state.Change{Kind: state.Hold, From: head, Count: 1}, k)
+		}
 		q.waitForRetry(i.key, head)
 	}
 	if !q.resumed.loading {
@@ -152,14 +155,14 @@ func (q *queue) holdWaiting(key string) {
 // unload drops a waiting message from memory. It does not unblock the next message of its key.
 func (q *queue) unload(i *item) {
 	q.ready.withdraw(i)
-	delete(q.items, i.offset)
+	q.forget(i)
 	q.garbage++
 }
 
 // nextClass returns the most urgent class whose lists are to be read now.
 func (q *queue) nextClass() (uint8, bool) {
 	for rest := q.resumed.classes; rest != 0; rest &= rest - 1 {
-		if class := uint8(bits.TrailingZeros64(rest)); class == orderedClass || q.ready.countOf[class] < readAhead {
+		if class := uint8(bits.TrailingZeros64(rest)); class == orderedClass || q.mayLoad(class, readAhead) {
 			return class, true
 		}
 	}

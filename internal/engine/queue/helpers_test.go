@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/framesink"
@@ -62,9 +63,10 @@ func newCluster(t *testing.T, partitions int, change ...func(*Config)) *cluster 
 		c.addPartition()
 	}
 	cfg := Config{
+		Budgets:    budget.Set{JobRecords: budget.NewPool("", "", 256<<20), OpenJobs: budget.NewPool("", "", 1<<30)},
 		Partitions: func(protocol.TopicID) int { return len(c.currentPartitions()) },
 		Partition:  func(tp protocol.TopicPartition) (Partition, bool) { return c.currentPartitions()[tp.Partition], true },
-		TopicName:  func(protocol.TopicID) string { return "jobs" },
+		TopicName:  jobsTopic,
 		ResolveOffset: func(p Partition, from wire.From) (protocol.Offset, error) {
 			return consume.ResolveOffset(p.(consume.Partition), from)
 		},
@@ -295,3 +297,5 @@ func after(d time.Duration) string { return fmt.Sprint(time.Now().Add(d).UnixMil
 
 // noPartition is the Config.Partition of a Manager whose only queue the test drives.
 func noPartition(protocol.TopicPartition) (Partition, bool) { return nil, false }
+
+func jobsTopic(protocol.TopicID) string { return "jobs" }

@@ -47,6 +47,7 @@ type item struct {
 	isolatedOn   *Worker       // the worker whose slot for a suspect it occupies
 	owner        *Worker       // the stream on which it was delivered; nil if unknown
 	outputs      state.Outputs // still to be published, once it has ended
+	flow         *flow         // is charged for the next of them
 
 	heldAt state.HoldPosition // if it is in a list of held messages: a position before it
 }
@@ -65,11 +66,8 @@ func (q *queue) dequeue(i *item) {
 
 // removeItem drops a final message from memory.
 func (q *queue) removeItem(i *item) {
-	if i.state == statePublishing {
-		q.outboxes.pending--
-	}
 	q.dequeue(i)
-	delete(q.items, i.offset)
+	q.forget(i)
 	q.cache.records.remove(i.offset)
 	q.garbage++
 }

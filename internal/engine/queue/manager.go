@@ -7,12 +7,14 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/queueindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -84,6 +86,11 @@ type Config struct {
 	MostUrgent func(identity string) (level uint8, known bool)
 	// TopicsWithPrefix and IdentitiesWithPrefix list the names that an abbreviation in a forward may stand for. Optional.
 	TopicsWithPrefix, IdentitiesWithPrefix func(prefix string) []string
+	// Budgets has the pools OpenJobs, PendingOutputs and JobRecords. Optional.
+	Budgets budget.Set
+	// Account returns who is charged in those pools: the account of an identity or, if there is none, the tenant of a
+	// topic. It must not block. Optional.
+	Account func(identity, topic string) string
 	// Publisher writes outputs to other partitions. Without one, they wait. Optional.
 	Publisher Publisher
 	// Now is the time that the brokers agree on, by which messages are due and expire. Default time.Now.
@@ -104,18 +111,18 @@ const (
 
 // Manager runs the shared subscriptions of a broker. It is safe for concurrent use.
 type Manager struct {
-	cfg         Config
-	metrics     *metrics
-	started     time.Time
-	ctx         context.Context // ends with Close
-	cancel      context.CancelFunc
-	wg          sync.WaitGroup
-	droppedLog  rate.Sometimes // limits the log lines about dropped receipts
-	delayedLog  rate.Sometimes // limits those about delayed outputs
-	indexLog    rate.Sometimes // limits those about indexes that cannot be written
-	indexes     indexSet
-	cacheBudget cacheBudget
-	maxLoaded   int // the constant, except in tests
+	cfg          Config
+	metrics      *metrics
+	started      time.Time
+	ctx          context.Context // ends with Close
+	cancel       context.CancelFunc
+	wg           sync.WaitGroup
+	droppedLog   rate.Sometimes // limits the log lines about dropped receipts
+	delayedLog   rate.Sometimes // limits those about delayed outputs
+	indexLog     rate.Sometimes // limits those about indexes that cannot be written
+	indexes      indexSet
+	reservations atomic.Uint64 // numbers them
+	maxLoaded    int           // the constant, except in tests
 
 	mu            sync.Mutex // guards everything below
 	closed        bool
@@ -126,6 +133,9 @@ type Manager struct {
 func New(cfg Config) *Manager {
 	cfg.MaxWorkers = cmp.Or(cfg.MaxWorkers, 10_000)
 	cfg.MaxBatchBytes = cmp.Or(cfg.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
+	if cfg.Account == nil {
+		cfg.Account = func(identity, _ string) string { return identity }
+	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
@@ -133,7 +143,7 @@ func New(cfg Config) *Manager {
 	m := &Manager{cfg: cfg, metrics: newMetrics(cfg.Registerer), started: time.Now(), subscriptions: map[subscriptionKey]*subscription{}}
 	m.droppedLog.Interval, m.delayedLog.Interval, m.indexLog.Interval = time.Minute, time.Second, time.Minute
 	m.indexes.replicas, m.indexes.added = map[protocol.TopicPartition]*replicaIndexes{}, make(chan struct{}, 1)
-	m.maxLoaded, m.cacheBudget.limit = maxLoaded, maxRecordCacheBytes
+	m.maxLoaded = maxLoaded
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.wg.Go(m.follow)
 	return m

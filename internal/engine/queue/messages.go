@@ -164,7 +164,7 @@ func (q *queue) serveMessages(ctx context.Context, r messageRequest, offsets []p
 	committed := q.call(ctx, func() {
 		budget, now := q.newBudget(), q.m.wallMillis()
 		for _, o := range offsets {
-			if r.Action == wire.ActionCancel && q.outboxes.pending >= maxPendingOutputs || !budget.spend() {
+			if r.Action == wire.ActionCancel && !q.hasRoomForReceipt(o) || !budget.spend() {
 				break
 			}
 			s := messageResult{MessageStatus: wire.MessageStatus{Subscription: q.s.key.name, Offset: o}}
@@ -318,12 +318,15 @@ func (q *queue) reschedule(s *messageResult, at, now int64) {
 	q.addChange(state.Change{Kind: state.Reschedule, From: o, Count: 1, At: at})
 	q.scheduled.set(o, at > now)
 	q.garbage++
+	if _, tried := q.st.Job(o); !tried && q.items[o] == nil && len(q.retries.heads) > 0 {
+		q.readItem(o) // it may have been deferred as the head of its key
+	}
 	switch i := q.items[o]; {
 	case i == nil:
 		q.timers.add(timer{at: at, offset: o})
 	case i.attempts == 0: // like any message that is not due, it blocks no other message of its key
 		q.dequeue(i)
-		delete(q.items, o)
+		q.forget(i)
 		q.timers.add(timer{at: at, offset: o})
 	default:
 		i = q.ready.replace(i)

@@ -44,38 +44,33 @@ func (q *queue) fillOutboxes() {
 		r := q.routeOf(i)
 		if m.byRoute[r] == nil {
 			m.byRoute[r] = &outbox{route: r}
-			m.ready = append(m.ready, m.byRoute[r])
+			m.ready, m.changed = append(m.ready, m.byRoute[r]), true
 		}
 		m.byRoute[r].items = append(m.byRoute[r].items, i)
 	}
 	m.unrouted = nil
 }
 
-// nextOutbox returns the next outbox that has something to publish or to drop, or nil.
-func (q *queue) nextOutbox() (*outbox, *admission) {
+// nextBatch returns what an outbox has to publish or to drop now. If that is nothing, it deletes or pauses the outbox.
+func (q *queue) nextBatch(box *outbox) *admission {
 	m := &q.outboxes
-	for len(m.ready) > 0 {
-		box := m.ready[0]
-		m.ready = m.ready[1:]
-		box.items = slices.DeleteFunc(box.items, func(i *item) bool { return i.state != statePublishing || i.outputs&box.kind == 0 })
-		if len(box.items) == 0 {
-			q.setRouteError(box.route, nil)
-			if delete(m.byRoute, box.route); len(m.byRoute) == 0 {
-				clear(m.throttled)
-			}
-			continue
+	box.items = slices.DeleteFunc(box.items, func(i *item) bool { return i.state != statePublishing || i.outputs&box.kind == 0 })
+	if len(box.items) == 0 {
+		q.setRouteError(box.route, nil)
+		if delete(m.byRoute, box.route); len(m.byRoute) == 0 {
+			clear(m.throttled)
 		}
-		a := q.admit(box)
-		if len(a.entries)+len(a.dropped) > 0 {
-			m.ready = append(m.ready, box)
-			return box, a
-		}
-		if q.setRouteError(box.route, a.refused); a.refused != nil {
-			q.reportDelay(a.refused)
-		}
-		q.pauseOutbox(box, a.retry)
+		return nil
 	}
-	return nil, nil
+	a := q.admit(box)
+	if len(a.entries)+len(a.dropped) > 0 {
+		return a
+	}
+	if q.setRouteError(box.route, a.refused); a.refused != nil {
+		q.reportDelay(a.refused)
+	}
+	q.pauseOutbox(box, a.retry)
+	return nil
 }
 
 // pauseOutbox gives an outbox that is not in ready its next turn after a while.
@@ -84,15 +79,14 @@ func (q *queue) pauseOutbox(box *outbox, d time.Duration) {
 	time.AfterFunc(d, func() {
 		q.submit(func() {
 			if ctx.Err() == nil {
-				q.outboxes.ready = append(q.outboxes.ready, box)
+				q.outboxes.ready, q.outboxes.changed = append(q.outboxes.ready, box), true
 			}
 		})
 	})
 }
 
-// setRouteError records why a route cannot be published to, or clears that if err is nil. The zero route stands for the
-// batch in flight. The status shows an error for as long as any route has one, so that success on another route does
-// not hide it.
+// setRouteError records why a route cannot be published to, or clears that if err is nil. The status shows an
+// error for as long as any route has one, so that success on another route does not hide it.
 func (q *queue) setRouteError(r route, err error) {
 	m := &q.outboxes
 	if err == nil {
@@ -117,26 +111,28 @@ func (q *queue) reportDelay(err error) {
 	})
 }
 
-// outboxSet holds the outputs of messages that have ended. One batch is in flight at a time. It is committed to the
+// outboxSet holds the outputs of messages that have ended. Each batch is committed to the
 // state with its sequence number before it is sent, and this leader or the next resends it until it is acknowledged, so
 // it arrives exactly once.
 type outboxSet struct {
 	pending   int     // messages whose outputs are not published yet
+	exhausted bool    // dead letters or forwards have used up their share of the broker's pool
 	unrouted  []*item // have ended, and are in no outbox yet
 	byRoute   map[route]*outbox
-	ready     []*outbox            // those that are not paused, in the order of their turns
+	ready     []*outbox            // those that are neither paused nor in a transfer, in the order of their turns
 	throttled map[string]time.Time // until when an identity waits for its quota
 	errors    map[route]error
 
-	busy       bool                // a goroutine is publishing
+	transfers  map[protocol.TopicID]*transfer
+	changed    bool                // another transfer may be able to start
 	activation protocol.Activation // of the subscription; a deletion starts new sequences
 	ctx        context.Context
 	cancel     context.CancelFunc
 }
 
-// add queues the outputs of a message that has ended.
-func (m *outboxSet) add(i *item, outputs state.Outputs) {
+// addOutputs queues the outputs of a message that has ended.
+func (q *queue) addOutputs(i *item, outputs state.Outputs) {
 	i.state, i.outputs = statePublishing, outputs
-	m.unrouted = append(m.unrouted, i)
-	m.pending++
+	q.outboxes.unrouted = append(q.outboxes.unrouted, i)
+	q.chargeOutput(i)
 }

@@ -31,8 +31,8 @@ func (p fullPublisher) Append(ctx context.Context, to protocol.TopicPartition, b
 	return p.fakePublisher.Append(ctx, to, b)
 }
 
-func TestFullTopicBlocksOtherOutboxesOnlyWhileItsBatchMayArrive(t *testing.T) {
-	for passing, refusal := range []error{errors.Join(state.ErrFull, state.ErrEarlierAttempt), state.ErrFull} {
+func TestFullTopicBlocksNoOtherOutbox(t *testing.T) {
+	for _, refusal := range []error{errors.Join(state.ErrFull, state.ErrEarlierAttempt), state.ErrFull} {
 		synctest.Test(t, func(t *testing.T) {
 			p := &fakePublisher{topics: map[string]*consumetest.Partition{"dead": consumetest.New(), "receipts": consumetest.New()}}
 			var room atomic.Bool
@@ -44,7 +44,8 @@ func TestFullTopicBlocksOtherOutboxesOnlyWhileItsBatchMayArrive(t *testing.T) {
 			time.Sleep(5 * publishBackoff)
 			w.settle(wire.VerdictReject, wire.NoMillis, "", jobs[1])
 			time.Sleep(5 * publishBackoff)
-			require.Len(t, p.records(t, "dead"), passing)
+			require.Len(t, p.records(t, "dead"), 1)
+			c.elect()
 			room.Store(true)
 			time.Sleep(5 * publishBackoff)
 			require.Len(t, p.records(t, "dead"), 1)

@@ -30,32 +30,131 @@ const (
 	maxOutboxBytes   = 512 << 10
 	// publishBackoff is the wait before retrying outputs that could not be published.
 	publishBackoff = time.Second
-	// producerOpenTimeout is how long a destination may lack a leader before other outboxes go first.
+	// maxTransfers bounds the batches that a queue has in flight. One tenant's topics get at most half of them.
+	maxTransfers = 8
+	// producerOpenTimeout is how long a destination may lack a leader before its transfer gives way to another.
 	producerOpenTimeout = 5 * time.Second
 )
 
-// startPublish starts a goroutine that publishes pending outputs, unless one is running.
+// transfer is a goroutine that publishes one batch.
+type transfer struct {
+	by     producer
+	box    *outbox                 // nil if the batch is resumed
+	to     protocol.TopicPartition // zero if the outputs are dropped
+	tenant string                  // of that topic
+}
+
+// startPublish starts the transfers that can run now. A topic has one at a time.
 func (q *queue) startPublish() {
 	m := &q.outboxes
-	if m.busy || q.m.cfg.Publisher == nil || len(m.unrouted)+len(m.ready) == 0 && q.st.InFlight.Kind == 0 {
+	if q.fillOutboxes(); !m.changed || q.m.cfg.Publisher == nil {
 		return
 	}
 	by, ok := q.producer()
 	if !ok {
 		return
 	}
-	q.fillOutboxes()
-	ctx := m.ctx                         // the queue may be over when the goroutine begins
-	if f := q.st.InFlight; f.Kind != 0 { // from the previous leader, or from before a reload
-		m.busy = true
-		of := q.outboxEntries(f.Offsets)
-		q.m.wg.Go(func() { q.resumeBatch(ctx, by, f, of) })
-		return
+	m.changed = false
+	ctx := m.ctx // the queue may be over when a goroutine begins
+	for _, f := range q.st.Batches() {
+		if m.transfers[f.To.Topic] == nil { // it is from the previous leader, from before a reload, or has failed
+			t, of := &transfer{by: by, to: f.To, tenant: q.m.cfg.Account("", q.m.cfg.TopicName(f.To.Topic))}, q.outboxEntries(f.Offsets)
+			m.transfers[f.To.Topic] = t
+			q.m.wg.Go(func() { q.resumeBatch(ctx, t, f, of) })
+		}
 	}
-	if box, a := q.nextOutbox(); box != nil {
-		m.busy = true
-		q.m.wg.Go(func() { q.publishNext(ctx, by, box, a) })
+	most := maxTransfers
+	if len(m.ready) > 0 && q.m.checkSafeguards() != nil { // the state has room for only one batch
+		most = 1
 	}
+	m.ready = slices.DeleteFunc(m.ready, func(box *outbox) bool {
+		return len(m.transfers) < most && !q.inFlight(box.route) && q.startTransfer(ctx, &transfer{by: by, box: box})
+	})
+}
+
+// inFlight reports whether a batch in flight has outputs of a route, which may lead to another topic by now.
+func (q *queue) inFlight(r route) bool {
+	return slices.ContainsFunc(q.st.Batches(), func(f state.OutboxBatch) bool {
+		for _, o := range f.Offsets {
+			if i := q.items[o]; i != nil && i.state == statePublishing {
+				return q.routeOf(i) == r
+			}
+		}
+		return false
+	})
+}
+
+// startTransfer gives an outbox its turn. It reports false if the outbox must wait for another transfer to end.
+func (q *queue) startTransfer(ctx context.Context, t *transfer) bool {
+	m := &q.outboxes
+	name, partition := q.topicOf(t.box.route)
+	to, unusable, err := q.findDestination(t.box.kind, name, partition)
+	t.to, t.tenant = to, q.m.cfg.Account("", name)
+	if !m.hasRoomFor(t) {
+		return false
+	}
+	a := q.nextBatch(t.box)
+	if a == nil {
+		return true
+	}
+	m.transfers[to.Topic] = t
+	q.m.wg.Go(func() {
+		switch {
+		case len(a.dropped) > 0:
+			q.discard(ctx, t, a.dropped, "refused", "their publisher may not use it any more")
+		case unusable != "":
+			q.discard(ctx, t, a.entries, "no_topic", unusable)
+		case err != nil:
+			q.retryOutbox(ctx, t, err)
+		default:
+			q.publishNext(ctx, t, a)
+		}
+	})
+	return true
+}
+
+func (m *outboxSet) hasRoomFor(t *transfer) bool {
+	ofTenant := 0
+	for _, other := range m.transfers {
+		if other.tenant == t.tenant {
+			ofTenant++
+		}
+	}
+	return m.transfers[t.to.Topic] == nil && ofTenant < maxTransfers/2
+}
+
+// endTransfer makes room for the next transfer. The outbox takes its next turn after the others.
+func (m *outboxSet) endTransfer(t *transfer) {
+	delete(m.transfers, t.to.Topic)
+	if m.changed = true; t.box != nil {
+		m.ready = append(m.ready, t.box)
+	}
+}
+
+// topicOf returns the topic of a route, and the number from which its partition is chosen.
+func (q *queue) topicOf(r route) (name string, partition uint64) {
+	switch r.kind {
+	case state.DeadLetter:
+		r.to = q.policy.DeadLetterTo
+	case state.Forward:
+		return q.destination(r.to)
+	}
+	return r.to, uint64(q.tp.Partition)
+}
+
+// findDestination returns the partition for outputs. If they are to be dropped, unusable says what is wrong with the
+// topic: messages must not wait for one that a publisher has chosen, or that the policy no longer names.
+func (q *queue) findDestination(kind state.Outputs, name string, partition uint64) (to protocol.TopicPartition, unusable string, err error) {
+	found, err := q.m.cfg.Publisher.Find(name, partition)
+	switch receipt := kind == state.Receipt; {
+	case receipt && errors.Is(err, &protocol.Error{Code: protocol.CodeInvalidRequest}):
+		return to, "it is compacted", nil
+	case receipt && err == nil && q.m.cfg.AcceptsReceipts != nil && !q.m.cfg.AcceptsReceipts(name):
+		return to, "the identity " + protocol.Receipts + " may not publish to it", nil
+	case errors.Is(err, protocol.ErrTopicNotFound) && (receipt || name == ""):
+		return to, "it does not exist", nil
+	}
+	return found, "", err
 }
 
 // outboxEntry is a message and how it ended.
@@ -97,52 +196,30 @@ func (q *queue) producer() (by producer, ok bool) {
 }
 
 // publishNext publishes the next batch of an outbox.
-func (q *queue) publishNext(ctx context.Context, by producer, box *outbox, a *admission) {
-	if len(a.dropped) > 0 {
-		q.discard(ctx, a.route, a.dropped, "refused", "their publisher may not use it any more")
-		return
-	}
-	name, partition := a.to, uint64(q.tp.Partition)
-	if a.kind == state.Forward {
-		name, partition = q.destination(a.to)
-	}
-	to, err := q.m.cfg.Publisher.Find(name, partition)
-	why := "it does not exist"
-	if a.kind == state.Receipt && errors.Is(err, &protocol.Error{Code: protocol.CodeInvalidRequest}) {
-		err, why = protocol.ErrTopicNotFound, "it is compacted"
-	}
-	if err == nil && a.kind == state.Receipt && q.m.cfg.AcceptsReceipts != nil && !q.m.cfg.AcceptsReceipts(name) {
-		err, why = protocol.ErrTopicNotFound, "the identity "+protocol.Receipts+" may not publish to it"
-	}
-	if errors.Is(err, protocol.ErrTopicNotFound) && (a.kind == state.Receipt || name == "") {
-		// The publisher named a topic that there is not, or the policy names none any more. Messages must not wait for that.
-		q.discard(ctx, a.route, a.entries, "no_topic", why)
-		return
-	}
-	f := state.OutboxBatch{Kind: a.kind, To: to, Offsets: offsetsOf(a.entries)}
-	if err == nil {
-		openCtx, cancel := context.WithTimeout(ctx, producerOpenTimeout)
-		f.Sequence, err = q.m.cfg.Publisher.Open(openCtx, to, by.id, by.epoch)
-		cancel()
-	}
+func (q *queue) publishNext(ctx context.Context, t *transfer, a *admission) {
+	openCtx, cancel := context.WithTimeout(ctx, producerOpenTimeout)
+	next, err := q.m.cfg.Publisher.Open(openCtx, t.to, t.by.id, t.by.epoch)
+	cancel()
+	f := state.OutboxBatch{Kind: a.kind, To: t.to, Sequence: next, Offsets: offsetsOf(a.entries)}
 	var raw []byte
 	var n int
 	if err == nil {
-		raw, n, err = q.buildBatch(by, &f, a.entries, a.maxBytes)
+		raw, n, err = q.buildBatch(t.by, &f, a.entries, a.maxBytes)
 	}
 	if err != nil {
-		q.retryOutbox(ctx, box, err)
+		q.retryOutbox(ctx, t, err)
 		return
 	}
 	f.Offsets = f.Offsets[:n]
 	a.charge(n, len(raw))
-	if q.commit(ctx, []state.Change{{Kind: state.BeginPublish, Batch: f}}, func() { q.setRouteError(box.route, a.refused) }) {
-		q.sendBatch(ctx, by, f, raw, box)
+	if q.commit(ctx, t, []state.Change{{Kind: state.BeginPublish, Batch: f}}, func() { q.setRouteError(t.box.route, a.refused) }) {
+		q.sendBatch(ctx, t, f, raw)
 	}
 }
 
 // discard ends messages without writing their records. result is the label in the metric, and why says what is wrong with the topic.
-func (q *queue) discard(ctx context.Context, r route, of []outboxEntry, result, why string) {
+func (q *queue) discard(ctx context.Context, t *transfer, of []outboxEntry, result, why string) {
+	r := t.box.route
 	q.m.metrics.outputs.WithLabelValues(result).Add(float64(len(of)))
 	if r.kind == state.Receipt {
 		q.m.droppedLog.Do(func() {
@@ -153,59 +230,66 @@ func (q *queue) discard(ctx context.Context, r route, of []outboxEntry, result, 
 		}
 	}
 	f := state.OutboxBatch{Kind: r.kind, Offsets: offsetsOf(of)}
-	q.completeBatch(ctx, f, state.Change{Kind: state.BeginPublish, Batch: f}, state.Change{Kind: state.EndPublish})
+	q.completeBatch(ctx, t, f, state.Change{Kind: state.BeginPublish, Batch: f}, state.Change{Kind: state.EndPublish})
 }
 
 // resumeBatch continues with a batch in flight that may or may not have arrived.
-func (q *queue) resumeBatch(ctx context.Context, by producer, f state.OutboxBatch, of []outboxEntry) {
-	next, err := q.m.cfg.Publisher.Open(ctx, f.To, by.id, by.epoch)
+func (q *queue) resumeBatch(ctx context.Context, t *transfer, f state.OutboxBatch, of []outboxEntry) {
+	next, err := q.m.cfg.Publisher.Open(ctx, f.To, t.by.id, t.by.epoch)
 	f.Sequence = injectNewSequence(f.Sequence, next)
 	switch {
 	case errors.Is(err, protocol.ErrTopicNotFound): // it was deleted: the outputs go to the one that has the name now
-		q.abandonBatch(ctx)
+		q.abandonBatch(ctx, t)
 		return
 	case err != nil:
-		q.retryBatch(ctx, err)
+		q.retryBatch(ctx, t, err)
 		return
 	case next >= f.Sequence+protocol.Sequence(len(f.Offsets)):
-		q.completeBatch(ctx, f, state.Change{Kind: state.EndPublish})
+		q.completeBatch(ctx, t, f, state.Change{Kind: state.EndPublish})
 		return
 	case next != f.Sequence:
 		q.m.cfg.Log.Warn("dead letters or receipts may arrive twice: their topic has forgotten who sent them", "partition", q.tp,
 			"subscription", q.s.key.name, "letters", len(f.Offsets))
 		f.Sequence = next
-		if !q.commit(ctx, []state.Change{{Kind: state.BeginPublish, Batch: f}}, nil) {
+		if !q.commit(ctx, t, []state.Change{{Kind: state.BeginPublish, Batch: f}}, nil) {
 			return
 		}
 	}
 	// What this leadership has sent may still arrive, so nothing else can have its sequence.
-	if sent := q.lastSent.Load(); sent != nil && sent.producer == by && sent.To == f.To && sent.Sequence == f.Sequence {
-		q.sendBatch(ctx, by, f, sent.raw, nil)
+	last, _ := q.lastSent.Load(f.To)
+	if sent, ok := last.(*sentBatch); ok && sent.producer == t.by && sent.Sequence == f.Sequence {
+		q.sendBatch(ctx, t, f, sent.raw)
 		return
 	}
-	raw, n, err := q.buildBatch(by, &f, of, protocol.MaxBatchBytesLimit)
+	raw, n, err := q.buildBatch(t.by, &f, of, protocol.MaxBatchBytesLimit)
 	if errors.Is(err, errRemoved) { // it cannot arrive any more: the leaders before are fenced
-		q.abandonBatch(ctx)
+		q.abandonBatch(ctx, t)
 		return
 	}
 	if err == nil && n < len(of) {
 		err = protocol.Errorf(protocol.CodeBatchTooLarge, "dead letters or receipts that the previous leader began to send exceed this broker's limits.max_batch")
 	}
 	if err != nil {
-		q.retryBatch(ctx, err)
+		q.retryBatch(ctx, t, err)
 		return
 	}
-	q.sendBatch(ctx, by, f, raw, nil)
+	q.sendBatch(ctx, t, f, raw)
 }
 
 // abandonBatch gives up a batch in flight that will never arrive. Its outputs become pending again.
-func (q *queue) abandonBatch(ctx context.Context) {
-	q.commit(ctx, []state.Change{{Kind: state.BeginPublish}}, func() {
-		q.outboxes.busy = false
-		q.setRouteError(route{}, nil)
-		q.lastSent.Store(nil)
-	})
+func (q *queue) abandonBatch(ctx context.Context, t *transfer) {
+	q.commit(ctx, t, []state.Change{{Kind: state.BeginPublish}}, func() { q.endBatch(t) })
 }
+
+// endBatch ends a transfer whose batch is no longer in flight.
+func (q *queue) endBatch(t *transfer) {
+	q.outboxes.endTransfer(t)
+	q.setRouteError(t.errorRoute(), nil)
+	q.lastSent.Delete(t.to)
+}
+
+// errorRoute returns the route under which the errors of the batch in flight are recorded.
+func (t *transfer) errorRoute() route { return route{to: t.to.String()} }
 
 // sentBatch is the batch in flight with its encoding.
 type sentBatch struct {
@@ -214,65 +298,63 @@ type sentBatch struct {
 	raw      []byte
 }
 
-// sendBatch sends a batch that the state records as in flight. box is its outbox, or nil if the batch is resumed.
+// sendBatch sends a batch that the state records as in flight.
 //
 // A destination may stay full for days, so a batch that it refuses gives way to the other outboxes. That is safe only
 // after the first attempt, because a copy from an earlier one could still arrive and take the sequence.
-func (q *queue) sendBatch(ctx context.Context, by producer, f state.OutboxBatch, raw []byte, box *outbox) {
-	first := q.lastSent.Swap(&sentBatch{f, by, raw}) == nil
+func (q *queue) sendBatch(ctx context.Context, t *transfer, f state.OutboxBatch, raw []byte) {
+	_, repeated := q.lastSent.Swap(f.To, &sentBatch{f, t.by, raw})
 	switch err := q.m.cfg.Publisher.Append(ctx, f.To, raw); {
 	case err == nil:
 		q.m.metrics.outputs.WithLabelValues("sent").Add(float64(len(f.Offsets)))
-		q.completeBatch(ctx, f, state.Change{Kind: state.EndPublish})
-	case !first || !state.IsFull(err) || errors.Is(err, state.ErrEarlierAttempt):
-		q.retryBatch(ctx, err)
-	case box == nil:
-		q.abandonBatch(ctx)
-	case q.commit(ctx, []state.Change{{Kind: state.BeginPublish}}, func() { q.lastSent.Store(nil) }):
-		q.retryOutbox(ctx, box, err)
+		q.completeBatch(ctx, t, f, state.Change{Kind: state.EndPublish})
+	case repeated || !state.IsFull(err) || errors.Is(err, state.ErrEarlierAttempt):
+		q.retryBatch(ctx, t, err)
+	case t.box == nil:
+		q.abandonBatch(ctx, t)
+	case q.commit(ctx, t, []state.Change{{Kind: state.BeginPublish}}, func() { q.lastSent.Delete(f.To) }):
+		q.retryOutbox(ctx, t, err)
 	}
 }
 
 // completeBatch commits changes, which record that a batch has arrived, and drops the messages that have no outputs
 // left.
-func (q *queue) completeBatch(ctx context.Context, f state.OutboxBatch, changes ...state.Change) {
-	q.commit(ctx, changes, func() {
+func (q *queue) completeBatch(ctx context.Context, t *transfer, f state.OutboxBatch, changes ...state.Change) {
+	q.commit(ctx, t, changes, func() {
 		q.fillOutboxes() // or a message could be in unrouted twice
 		for _, o := range f.Offsets {
 			if i := q.items[o]; i != nil && i.state == statePublishing && i.outputs&f.Kind != 0 {
 				if i.outputs &^= f.Kind; i.outputs == 0 {
 					q.removeItem(i)
 				} else {
-					q.outboxes.unrouted = append(q.outboxes.unrouted, i)
+					q.dischargeOutput(i)
+					q.addOutputs(i, i.outputs)
 				}
 			}
 		}
-		q.outboxes.busy = false
-		q.setRouteError(route{}, nil)
-		q.lastSent.Store(nil)
+		q.endBatch(t)
 	})
 }
 
 // retryOutbox retries an outbox after a backoff. The other outboxes continue meanwhile.
-func (q *queue) retryOutbox(ctx context.Context, box *outbox, err error) {
+func (q *queue) retryOutbox(ctx context.Context, t *transfer, err error) {
 	q.submit(func() {
 		if ctx.Err() != nil {
 			return
 		}
 		q.reportDelay(err)
-		q.setRouteError(box.route, err)
-		q.outboxes.busy = false
-		q.outboxes.ready = slices.DeleteFunc(q.outboxes.ready, func(b *outbox) bool { return b == box })
-		q.pauseOutbox(box, publishBackoff)
+		q.setRouteError(t.box.route, err)
+		q.outboxes.endTransfer(&transfer{to: t.to})
+		q.pauseOutbox(t.box, publishBackoff)
 	})
 }
 
-// retryBatch retries the batch in flight after a backoff. Nothing else can be sent before it.
-func (q *queue) retryBatch(ctx context.Context, err error) {
+// retryBatch retries the batch in flight after a backoff. Nothing else can be sent to its topic before it.
+func (q *queue) retryBatch(ctx context.Context, t *transfer, err error) {
 	q.submit(func() {
 		if ctx.Err() == nil {
 			q.reportDelay(err)
-			q.setRouteError(route{}, err)
+			q.setRouteError(t.errorRoute(), err)
 		}
 	})
 	if !wait.For(ctx, publishBackoff) {
@@ -280,15 +362,18 @@ func (q *queue) retryBatch(ctx context.Context, err error) {
 	}
 	q.submit(func() {
 		if ctx.Err() == nil {
-			q.outboxes.busy = false
+			q.outboxes.endTransfer(t)
 		}
 	})
 }
 
 // commit applies changes and calls then in the event loop, and waits for the commit. It returns false if the queue has
 // reloaded, in which case the queue resumes publishing by itself.
-func (q *queue) commit(ctx context.Context, changes []state.Change, then func()) bool {
+func (q *queue) commit(ctx context.Context, t *transfer, changes []state.Change, then func()) bool {
 	return q.call(ctx, func() {
+		if all := q.st.Batches(); len(all) > 0 && (q.st.InFlight.Kind == 0 || q.st.InFlight.To != t.to) {
+			q.addChange(state.Change{Kind: state.SelectBatch, Batch: state.OutboxBatch{To: t.to}})
+		}
 		for _, c := range changes {
 			q.addChange(c)
 		}

@@ -123,7 +123,7 @@ func TestPublishAfterLeadershipEnds(t *testing.T) {
 	l := &contextCheckingPublisher{}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for range 100 {
-		m := New(Config{Publisher: l, Partition: noPartition})
+		m := New(Config{Publisher: l, Partition: noPartition, TopicName: jobsTopic})
 		_, lost, _ := p.Leading()
 		q := &queue{m: m, s: &subscription{m: m, key: subscriptionKey{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, lost: lost, cache: batchCache{p: p}}
 		require.True(t, q.load())

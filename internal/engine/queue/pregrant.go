@@ -114,7 +114,8 @@ func (q *queue) usePregrant(i *item, epoch protocol.Epoch, now int64) bool {
 	q.trimPregrants(i.offset)
 	a := q.pregrants[0]
 	q.trimPregrants(i.offset + 1)
-	blocked := i.due > now || i.expired(now) || i.keyed && q.ready.parked[i.key] != nil
+	blocked := i.due > now || i.expired(now) || i.keyed && q.ready.parked[i.key] != nil ||
+		q.leaseRoom(1) == 0 || q.congestedReceipts(i.receiptTo, i.publisher) != nil
 	if current, lost, leads := q.p.Leading(); !leads || lost != q.lost || epoch > current {
 		blocked = true
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"math"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/offsetset"
@@ -59,7 +58,7 @@ type queue struct {
 	offered  prioritySet // of its ready messages; guarded by subscription.mu
 	status   statusSnapshot
 	removal  removal
-	lastSent atomic.Pointer[sentBatch] // the batch in flight, if this leadership has sent it
+	lastSent sync.Map // by destination, the *sentBatch in flight that this leadership has sent
 
 	loopState // owned by the event loop
 }
@@ -105,6 +104,7 @@ type loopState struct {
 	nextSweep       int64                 // monotonic ms
 	garbage         int                   // messages that ended and keys that were woken since compact
 	outboxes        outboxSet
+	memory          memory
 	transactions    transactionView
 
 	step       state.Step
@@ -126,6 +126,7 @@ func (q *queue) run() {
 		}
 		q.s.wakeStarved()
 		q.outboxes.cancel()
+		q.closeReservations()
 		q.complete(false)
 		q.completions = completions{}
 		q.saveOwners()
@@ -165,7 +166,6 @@ func (q *queue) runOnce() bool {
 	q.fireTimers(now)
 	q.sweep()
 	q.compact()
-	q.cache.records.shrink(now)
 	if !q.paused {
 		q.deliver(now)
 	}
@@ -173,6 +173,7 @@ func (q *queue) runOnce() bool {
 		return false
 	}
 	q.updateStatus()
+	q.resizeReservations()
 	if !q.propose() {
 		return false
 	}
@@ -299,7 +300,6 @@ func (q *queue) close() {
 	q.mu.Unlock()
 	q.loopState = loopState{} // workers know the queue for as long as their streams last
 	q.cache.clear()
-	q.cache.records.clear()
 	q.rejectVerdicts(verdicts)
 	for _, call := range calls {
 		call()
@@ -346,7 +346,7 @@ func (q *queue) load() bool {
 	q.mu.Unlock()
 	q.policy, q.filter = withDefaults(q.policy), NewFilter(q.policy.KeyPattern)
 	ctx, end := context.WithCancel(q.m.ctx)
-	q.outboxes = outboxSet{activation: cursor.Activation, ctx: ctx, cancel: end}
+	q.outboxes = outboxSet{activation: cursor.Activation, ctx: ctx, cancel: end, transfers: map[protocol.TopicID]*transfer{}, changed: true}
 	q.ready = newReadyQueue(q.policy.Ordered)
 	_, parked := st.ParkedKeys()
 	for k, until := range parked {
@@ -354,7 +354,7 @@ func (q *queue) load() bool {
 	}
 	q.replicatesLists = q.m.cfg.CheckExtended == nil || q.m.cfg.CheckExtended() == nil
 	st.SeparateRetries = q.m.checkSafeguards() == nil
-	q.cache.records.clear()
+	q.openReservations()
 	q.pruneOwners()
 	q.openLists()
 	q.releasePregrants()
@@ -435,7 +435,7 @@ func (q *queue) nextTimeout() (wait time.Duration, set bool) {
 	if len(q.retries.timers) > 0 {
 		ms, set = min(ms, q.retries.timers[0].at-q.m.wallMillis()), true
 	}
-	return time.Duration(max(ms, 1)) * time.Millisecond, set || q.cache.records.bytes > 0
+	return time.Duration(max(ms, 1)) * time.Millisecond, set
 }
 
 // stopped reports whether the leadership has ended or the Manager is closed.

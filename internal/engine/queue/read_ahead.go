@@ -59,7 +59,7 @@ func (q *queue) fill(now int64) {
 
 // hasRoom reports whether another message of a priority may be loaded from the backlog.
 func (q *queue) hasRoom(priority uint8) bool {
-	return q.ready.countOf[priority] < readAhead && !q.memoryFull() && !q.paced(priority)
+	return q.mayLoad(priority, readAhead) && !q.memoryFull() && !q.paced(priority)
 }
 
 func (q *queue) memoryFull() bool { return len(q.items) >= q.m.maxLoaded }
@@ -258,6 +258,7 @@ func (q *queue) readItem(o protocol.Offset) (i *item, epoch protocol.Epoch, ok b
 		i.receiptTo, i.publisher = a.ReceiptTo, attr.PublisherOf(r.Headers)
 	}
 	q.items[o], q.ready.leastUrgent = i, max(q.ready.leastUrgent, i.priority)
+	q.memory.keyBytes += len(i.key)
 	q.restoreHead(i)
 	return i, p.header.Epoch, true
 }
@@ -281,7 +282,7 @@ func (q *queue) loadMessage(o protocol.Offset, now int64) (_ *item, ok bool) {
 	}
 	switch {
 	case j.Outcome != 0:
-		q.outboxes.add(i, j.Outputs)
+		q.addOutputs(i, j.Outputs)
 		return i, true
 	case j.Lease != 0:
 		q.ready.markHead(i)
@@ -308,7 +309,7 @@ func (q *queue) rejectUnreadable(p *decodedBatch, o protocol.Offset) {
 	i := &item{offset: o, lease: j.Lease, state: stateDelayed}
 	q.items[o] = i
 	if j.Outcome != 0 {
-		q.outboxes.add(i, j.Outputs)
+		q.addOutputs(i, j.Outputs)
 		return
 	}
 	q.finishWithOutputs(i, state.Rejected, q.outputsFor(i, state.Rejected), "its batch cannot be read")

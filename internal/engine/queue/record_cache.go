@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
@@ -13,8 +12,6 @@ import (
 )
 
 const (
-	// maxRecordCacheBytes bounds the record caches of all queues of a broker together.
-	maxRecordCacheBytes = 64 << 20
 	// cachedRecordOverhead is the memory of an entry without its record.
 	cachedRecordOverhead = 80
 	// cacheHorizon is how long before its time a record may enter the cache, in milliseconds.
@@ -25,22 +22,15 @@ const (
 	evictionSamples = 16
 )
 
-// cacheBudget is the memory of a broker's record caches. While it is exceeded, the caches with more than an equal share
-// shrink. That of an idle queue does so within maxSleep.
-type cacheBudget struct {
-	limit         int64
-	bytes, caches atomic.Int64
-}
-
 // recordCache holds copies of single records. Scheduled, retried and held messages are needed in another order than
 // that of the log, and each would cost the decompression of its whole batch. A queue that decodes a batch for one of
 // them therefore copies the other unfinished records, and keeps those that it needs soonest.
 //
 // Only the event loop changes the cache, and it reads without the lock.
 type recordCache struct {
-	budget *cacheBudget // nil while the cache is empty
-	bytes  int64
-	peak   int // the most entries that the map has had
+	reserved reservation
+	bytes    int
+	peak     int // the most entries that the map has had
 
 	mu      sync.Mutex
 	entries map[protocol.Offset]cachedRecord
@@ -52,7 +42,7 @@ type cachedRecord struct {
 	neededAt int64 // Unix ms
 }
 
-func (e cachedRecord) size() int64 { return int64(cap(e.encoded)) + cachedRecordOverhead }
+func (e cachedRecord) size() int { return cap(e.encoded) + cachedRecordOverhead }
 
 // get returns a sparse batch with as many of the first offsets as are cached from one batch of the log, or nil. The
 // offsets must ascend.
@@ -83,16 +73,14 @@ func (c *recordCache) contains(o protocol.Offset) bool {
 }
 
 // add adds a record that is not cached.
-func (c *recordCache) add(budget *cacheBudget, o protocol.Offset, e cachedRecord) {
+func (c *recordCache) add(o protocol.Offset, e cachedRecord) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.budget == nil {
-		c.budget, c.entries = budget, map[protocol.Offset]cachedRecord{}
-		budget.caches.Add(1)
+	if c.entries == nil {
+		c.entries = map[protocol.Offset]cachedRecord{}
 	}
 	c.entries[o] = e
 	c.bytes, c.peak = c.bytes+e.size(), max(c.peak, len(c.entries))
-	budget.bytes.Add(e.size())
 }
 
 // postpone notes when a record is needed again.
@@ -118,27 +106,22 @@ func (c *recordCache) remove(o protocol.Offset) {
 	defer c.mu.Unlock()
 	delete(c.entries, o)
 	c.bytes -= e.size()
-	c.budget.bytes.Add(-e.size())
 	if len(c.entries) < c.peak/8 { // a map never gives memory back
 		c.entries, c.peak = maps.Collect(maps.All(c.entries)), len(c.entries)
 	}
 }
 
 func (c *recordCache) clear() {
-	if c.budget == nil {
-		return
-	}
+	c.reserved.resize(0)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.budget.bytes.Add(-c.bytes)
-	c.budget.caches.Add(-1)
-	c.budget, c.entries, c.bytes, c.peak = nil, nil, 0, 0
+	c.entries, c.bytes, c.peak = nil, 0, 0
 }
 
 // shrink evicts records until the cache is within its budget. It prefers those whose time is far from now, also in the
 // past, because something holds up a message that is long overdue. It returns that distance for the last one.
 func (c *recordCache) shrink(now int64) (distance int64, evicted bool) {
-	for b := c.budget; c.budget != nil && b.bytes.Load() > b.limit && c.bytes > b.limit/b.caches.Load(); evicted = true {
+	for ; !c.reserved.cover(c.bytes); evicted = true {
 		victim, sampled := protocol.Offset(0), 0
 		distance = -1
 		for o, e := range c.entries {
@@ -177,7 +160,7 @@ func (q *queue) cacheRecords(p *decodedBatch) {
 			continue
 		}
 		scratch = encodeRecord(scratch[:0], r)
-		c.add(&q.m.cacheBudget, o, cachedRecord{header, slices.Clone(scratch), at})
+		c.add(o, cachedRecord{header, slices.Clone(scratch), at})
 		if distance, evicted := c.shrink(now); evicted {
 			horizon = min(distance, cacheHorizon)
 		}

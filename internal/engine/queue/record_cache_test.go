@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -23,14 +23,14 @@ func TestScatteredMessagesShareTheirReads(t *testing.T) {
 		ordered       bool
 		cache, passes int64
 	}{
-		"own times":                {cache: maxRecordCacheBytes, passes: 4},
-		"own times, a small cache": {cache: messages * size / 4, passes: 25},
-		"few keys":                 {ordered: true, cache: maxRecordCacheBytes, passes: 5},
+		"own times":                {cache: 64 << 20, passes: 4},
+		"own times, a small cache": {cache: messages * size, passes: 25}, // of which it gets about a quarter
+		"few keys":                 {ordered: true, cache: 64 << 20, passes: 5},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, random := newCluster(t, 1, failOnErrorLog(t)), rand.New(rand.NewPCG(1, 1))
-				c.m.cacheBudget.limit = tc.cache
+				pool, random := budget.NewPool("", "", int(tc.cache)), rand.New(rand.NewPCG(1, 1))
+				c := newCluster(t, 1, failOnErrorLog(t), func(cfg *Config) { cfg.Budgets.JobRecords = pool })
 				value := func(i int) string { return fmt.Sprintf("%0*d", size, i) }
 				c.publishEach(messages, func(i int) batch.Record {
 					if tc.ordered {
@@ -46,28 +46,14 @@ func TestScatteredMessagesShareTheirReads(t *testing.T) {
 					}
 					w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 					synctest.Wait()
-					require.LessOrEqual(t, c.m.cacheBudget.bytes.Load(), tc.cache)
+					require.LessOrEqual(t, int64(pool.Usage().Used), tc.cache)
 					done += len(jobs)
 				}
 				require.Less(t, c.m.queue(firstPartition, "work").cache.bytesRead.Load()/(messages*size), tc.passes)
-				require.Zero(t, c.m.cacheBudget.bytes.Load())
+				require.Zero(t, int64(pool.Usage().Used))
 			})
 		})
 	}
-}
-
-func TestRecordCachesShareTheirBudget(t *testing.T) {
-	budget := &cacheBudget{limit: 100 * cachedRecordOverhead}
-	var first, second recordCache
-	for _, c := range []*recordCache{&first, &second} {
-		for o := range protocol.Offset(200) {
-			c.add(budget, o, cachedRecord{})
-			c.shrink(0)
-		}
-	}
-	first.shrink(0)
-	require.Len(t, first.entries, 50)
-	require.Len(t, second.entries, 50)
 }
 
 func TestCachedRecordsKeepNilAndEmptyApart(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/offsetset"
 	"github.com/trunkline/trunkline/internal/engine/queueindex"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
@@ -17,7 +18,7 @@ type retrySet struct {
 	due backlog
 
 	// In an ordered subscription, a retry blocks its key. heads has these retries by the hashes of their keys, which a new
-	// leader gets from the index without reading the log.
+	// leader gets from the index without reading the log. It also has the messages that a flow has deferred.
 	heads map[uint64]protocol.Offset
 	// blockedKeys has the keys whose held messages wait for a head. A head has several only if hashes collide.
 	blockedKeys map[protocol.Offset][]string
@@ -108,12 +109,20 @@ func (q *queue) findRetryHeads(offsets *offsetset.Set) {
 
 // unloadRetry drops a delayed message from memory if the state has all that is known of it, and reports whether it has.
 func (q *queue) unloadRetry(i *item) bool {
-	if j, tried := q.st.Job(i.offset); !tried || j.At != i.due || i.leaseExpired || i.suspect {
+	if j, tried := q.st.Job(i.offset); !tried || j.At != i.due || i.leaseExpired || i.suspect || !q.unloadHead(i) {
 		return false
 	}
+	q.cache.records.postpone(i.offset, i.due)
+	heap.Push(&q.retries.timers, retryTimer{i.due, i.offset})
+	return true
+}
+
+// unloadHead drops a waiting message from memory, and reports whether it could. The message still blocks its key.
+func (q *queue) unloadHead(i *item) bool {
 	if i.headOfKey {
 		hash := queueindex.HashKey(i.key)
-		if _, taken := q.retries.heads[hash]; taken || q.paused { // a full partition refuses to hold messages
+		_, taken := q.retries.heads[hash]
+		if taken || len(q.retries.heads) >= state.MaxRetries || q.paused { // a full partition refuses to hold messages
 			return false
 		}
 		if len(q.ready.keys[i.key].blocked) > 0 {
@@ -126,8 +135,6 @@ func (q *queue) unloadRetry(i *item) bool {
 		}
 	}
 	q.unload(i)
-	q.cache.records.postpone(i.offset, i.due)
-	heap.Push(&q.retries.timers, retryTimer{i.due, i.offset})
 	return true
 }
 
@@ -203,7 +210,7 @@ func (q *queue) retryPriority(o protocol.Offset) uint8 {
 // ready, and it does not apply while only retries can be granted.
 func (q *queue) hasRoomForRetry(priority uint8) bool {
 	grants, firstAttempts := q.st.Room()
-	return !q.memoryFull() && (q.ready.countOf[priority] < 2*readAhead || grants > 0 && firstAttempts <= 0)
+	return !q.memoryFull() && (q.mayLoad(priority, 2*readAhead) || grants > 0 && firstAttempts <= 0)
 }
 
 // loadRetries loads retries that are due, the most urgent first.

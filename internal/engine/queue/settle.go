@@ -141,7 +141,7 @@ func (q *queue) finishWithOutputs(i *item, outcome state.Outcome, outputs state.
 		return
 	}
 	q.dequeue(i)
-	q.outboxes.add(i, outputs)
+	q.addOutputs(i, outputs)
 }
 
 // retry schedules another attempt of a message if the policy allows one. Otherwise the message ends with reason.

@@ -1,9 +1,11 @@
 package queue
 
 import (
+	"errors"
 	"sync"
 
 	"github.com/trunkline/trunkline/internal/engine/offsetset"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -53,6 +55,7 @@ func (s *countedSet) recount() { s.count = s.offsets.CountFrom(0) }
 type statusSnapshot struct {
 	mu      sync.Mutex // the last to be taken
 	current Status
+	refused bool // the cause of PublishError lasts until a user acts
 }
 
 // updateStatus records the result of this iteration in the status.
@@ -76,6 +79,12 @@ func (q *queue) blockedReason() string {
 	if grants, firstAttempts := q.st.Room(); grants > 0 && firstAttempts <= 0 {
 		return "the subscription has reached its limit of messages that were attempted and are not finished"
 	}
+	if q.outboxes.exhausted {
+		return "its pending dead letters or forwards have used up their share of the broker's budget pending_outputs"
+	}
+	if q.memory.leases.denied && q.leaseRoom(1) == 0 {
+		return "its leased messages have used up their share of the broker's budget open_jobs"
+	}
 	if q.memoryFull() {
 		return "too many messages wait in the leader's memory, because they were retried before their keys were parked, or because the subscription has reached its limit of parked keys"
 	}
@@ -95,9 +104,17 @@ func (q *queue) setPublishError(err error) {
 	q.status.mu.Lock()
 	defer q.status.mu.Unlock()
 	q.status.current.PublishError = ""
+	q.status.refused = state.IsFull(err) || errors.Is(err, protocol.ErrForbidden) ||
+		errors.Is(err, protocol.ErrTopicNotFound) || errors.Is(err, ErrIdentityDeleted)
 	if err != nil {
 		q.status.current.PublishError = err.Error()
 	}
+}
+
+func (q *queue) outputsRefused() bool {
+	q.status.mu.Lock()
+	defer q.status.mu.Unlock()
+	return q.status.refused
 }
 
 // Status returns the status of a shared subscription on a partition led here.

@@ -88,7 +88,9 @@ type Queue struct {
 	Floor    protocol.Offset // everything below is final: the subscription's cursor
 	Policy   []byte          // what its workers asked for; only leaders read it
 	LastStep protocol.Lease  // number of the newest step
-	InFlight OutboxBatch
+	InFlight OutboxBatch     // the batch to which BeginPublish and EndPublish apply
+	// otherBatches are in flight too, each to another partition. The slice is replaced rather than changed.
+	otherBatches []OutboxBatch
 	// FirstActivation is the subscription's activation before its first replay, or 0. It names the producer of the outputs,
 	// which must stay the same for InFlight to arrive exactly once.
 	FirstActivation protocol.Activation

@@ -19,6 +19,8 @@ import (
 //	u32 parked keys in order, each: u8 length | key | i64 until
 //	u8 kind of the batch in flight, and if not 0: u64 topic | u32 partition | u64 sequence | u32 offsets, each u64
 //
+// From VersionSafeguards on, other batches in flight may precede that batch. Their kinds have the bit moreBatches.
+//
 // A leased message has no time, so its field "at" holds Job.LeaseMillis.
 //
 // Layout 2 is written from the queue's first step of VersionKeys on. In its extension, a set is a u32 length followed by
@@ -30,6 +32,8 @@ import (
 const (
 	layoutFirst    = 1
 	layoutExtended = 2
+
+	moreBatches = 0x80
 
 	rescheduledSize = 16
 	minHoldListSize = 14
@@ -56,8 +60,15 @@ func appendQueue(dst []byte, q *Queue) []byte {
 	for _, key := range slices.Sorted(maps.Keys(q.parked)) {
 		dst = be.AppendUint64(appendName(dst, key), uint64(q.parked[key]))
 	}
-	f := &q.InFlight
-	if dst = append(dst, byte(f.Kind)); f.Kind == 0 {
+	for _, f := range q.otherBatches {
+		dst = appendBatchInFlight(dst, f, moreBatches)
+	}
+	return appendBatchInFlight(dst, q.InFlight, 0)
+}
+
+func appendBatchInFlight(dst []byte, f OutboxBatch, flags byte) []byte {
+	be := binary.BigEndian
+	if dst = append(dst, byte(f.Kind)|flags); f.Kind == 0 {
 		return dst
 	}
 	dst = be.AppendUint32(be.AppendUint64(dst, uint64(f.To.Topic)), uint32(f.To.Partition))
@@ -174,13 +185,21 @@ func (d *decoder) queue(layout byte, floor protocol.Offset) *Queue {
 		key := string(d.bytes(int(d.u8())))
 		q.parked[key] = int64(d.u64())
 	}
-	if q.InFlight.Kind = Outputs(d.u8()); q.InFlight.Kind != 0 {
-		f := &q.InFlight
+	kind := d.u8()
+	for ; kind&moreBatches != 0; kind = d.u8() {
+		q.otherBatches = append(q.otherBatches, d.batchInFlight(kind&^moreBatches))
+	}
+	q.InFlight = d.batchInFlight(kind)
+	return q
+}
+
+func (d *decoder) batchInFlight(kind byte) (f OutboxBatch) {
+	if f.Kind = Outputs(kind); kind != 0 {
 		f.To = protocol.TopicPartition{Topic: protocol.TopicID(d.u64()), Partition: protocol.Partition(d.u32())}
 		f.Sequence = protocol.Sequence(d.u64())
 		for range d.count(8) {
 			f.Offsets = append(f.Offsets, d.offset())
 		}
 	}
-	return q
+	return f
 }

@@ -14,7 +14,10 @@ import (
 // committed transaction has acknowledged is done. It owes a receipt, unless the importer finds that it asks for none.
 func (q *Queue) Snapshot(acks map[protocol.Offset]bool) *queuesnapshot.Snapshot {
 	s := queuesnapshot.New(0)
-	s.Final, s.Cancelled, s.InFlight = q.final.Clone(), q.cancelled.Clone(), uint32(len(q.InFlight.Offsets))
+	s.Final, s.Cancelled = q.final.Clone(), q.cancelled.Clone()
+	for _, f := range q.Batches() {
+		s.InFlight += uint32(len(f.Offsets))
+	}
 	s.Final.AddRange(0, q.Floor)
 	maps.Copy(s.Rescheduled, q.rescheduled)
 	maps.Copy(s.Parked, q.parked)

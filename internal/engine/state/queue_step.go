@@ -41,6 +41,8 @@ const (
 
 	// Extend sets Job.LeaseMillis, and needs VersionSafeguards: Held, At (the duration).
 	Extend ChangeKind = 13
+	// SelectBatch makes the batch for a partition Queue.InFlight, and needs VersionSafeguards: Batch.To; no messages.
+	SelectBatch ChangeKind = 14
 )
 
 // Change is one change of a queue. Messages to which it does not apply stay as they are: those that are final, or held under another lease.
@@ -120,6 +122,8 @@ func (q *Queue) ApplyChange(lease protocol.Lease, c *Change) (missed uint64) {
 		delete(q.parked, c.Text)
 	case BeginPublish:
 		q.InFlight = c.Batch
+	case SelectBatch:
+		q.selectBatch(c.Batch.To)
 	case EndPublish:
 		q.endPublish()
 	case Skip:
@@ -226,6 +230,27 @@ func (q *Queue) end(c *Change, to protocol.Offset) (missed uint64) {
 	return missed
 }
 
+// Batches returns all batches of outputs that are in flight. The caller must not change the result.
+func (q *Queue) Batches() []OutboxBatch {
+	if q.InFlight.Kind == 0 {
+		return q.otherBatches
+	}
+	return append(slices.Clip(q.otherBatches), q.InFlight)
+}
+
+// selectBatch leaves InFlight empty if no batch is in flight to the partition.
+func (q *Queue) selectBatch(to protocol.TopicPartition) {
+	all := q.Batches()
+	q.InFlight, q.otherBatches = OutboxBatch{}, nil
+	for _, f := range all {
+		if f.To == to {
+			q.InFlight = f
+		} else {
+			q.otherBatches = append(q.otherBatches, f)
+		}
+	}
+}
+
 // endPublish records that the batch in flight has arrived. Messages without further outputs become final.
 func (q *Queue) endPublish() {
 	for _, o := range q.InFlight.Offsets {
@@ -259,7 +284,7 @@ func (q *Queue) skip(to protocol.Offset) {
 // appendStep encodes s, as uvarints but where a length stands before text:
 //
 //	number | distance to the number before | changes, each: kind | from | count | holder or class | held | at | outcome | outputs | length, text
-//	BeginPublish, after its kind: outputs | topic | partition | sequence | offsets | each as the distance to the one before
+//	BeginPublish and SelectBatch, after the kind: outputs | topic | partition | sequence | offsets | each as the distance to the one before
 //
 // Fields that a kind does not use are left out.
 func appendStep(dst []byte, s *Step) []byte {
@@ -267,7 +292,7 @@ func appendStep(dst []byte, s *Step) []byte {
 	for i := range s.Changes {
 		c := &s.Changes[i]
 		dst = append(dst, byte(c.Kind))
-		if c.Kind == BeginPublish {
+		if c.Kind == BeginPublish || c.Kind == SelectBatch {
 			dst = appendOutboxBatch(dst, &c.Batch)
 			continue
 		}
@@ -364,7 +389,7 @@ func parseStep(b []byte) (s Step, ok bool) {
 		c := Change{Kind: ChangeKind(r.b[0])}
 		r.b = r.b[1:]
 		switch {
-		case c.Kind == BeginPublish:
+		case c.Kind == BeginPublish || c.Kind == SelectBatch:
 			c.Batch = r.outboxBatch()
 		case c.Kind == 0 || c.Kind > Extend:
 			r.bad = true

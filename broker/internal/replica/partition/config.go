@@ -30,6 +30,7 @@ type Node interface {
 type Queues interface {
 	Follow(protocol.TopicPartition)
 	Release(tp protocol.TopicPartition, below protocol.Offset) protocol.Offset
+	Evict(ctx context.Context, tp protocol.TopicPartition, below protocol.Offset) bool
 }
 
 // Config describes one replica. The zero value of an optional field is its default.

@@ -14,12 +14,21 @@ func (p *Partition) followQueues() {
 
 // releaseQueues returns how far retention may go towards an offset. Shared subscriptions need the records of their
 // unfinished messages for receipts and dead letters. Until they have sent those, every turn checks the ages again.
-func (p *Partition) releaseQueues(to protocol.Offset) (released protocol.Offset) {
+//
+// They may exceed the size limit only by a margin. Beyond it, the turn waits while their messages are evicted, and
+// publishers wait for the turn (awaitMaintenance).
+func (p *Partition) releaseQueues(start, to protocol.Offset, maxBytes uint64) (released protocol.Offset) {
 	if p.cfg.Queues == nil || !p.fsm.HasQueues() {
 		return to
 	}
 	if queues := p.cfg.Queues(); queues != nil {
 		released = min(to, queues.Release(p.cfg.TP, to))
+		if released < to && maxBytes > 0 {
+			excess := min(to, p.retentionPoint(0, maxBytes+min(maxBytes, p.fsm.SegmentBytes(), p.logLimit()/4)))
+			if excess > max(start, released) && queues.Evict(p.ctx, p.cfg.TP, excess) {
+				released = excess
+			}
+		}
 	}
 	if released < to {
 		p.maintenance.retained = p.age() - p.retentionEvery()

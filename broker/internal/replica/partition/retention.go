@@ -150,7 +150,7 @@ func (p *Partition) retain(byAge bool) {
 		to = p.firstStampedAfter(p.cfg.Now().UnixMilli()-int64(maxAge), max(start, p.retentionPoint(0, maxBytes)), to)
 	}
 	if to > start {
-		to = p.releaseQueues(to)
+		to = p.releaseQueues(start, to, maxBytes)
 	}
 	if to <= start {
 		return
