@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -56,7 +57,7 @@ func (p *Principal) groupUser(name string) (kafkagroup.Caller, error) {
 		return kafkagroup.Caller{}, err
 	}
 	who := p.who.Load()
-	by := kafkagroup.Caller{Authorize: groupRule(who)}
+	by := p.b.groupCaller(who)
 	if p.b.tables.Table().On { // otherwise the client's identity may change when access control is turned on
 		by.Account = who.Account
 	}
@@ -68,10 +69,18 @@ func (p *Principal) groupUser(name string) (kafkagroup.Caller, error) {
 
 // groupReader is groupUser for a call that changes nothing, which an observer may make for any group.
 func (p *Principal) groupReader(name string) (kafkagroup.Caller, error) {
-	if p.who.Load().Rights.Observes() {
-		return kafkagroup.Caller{}, p.revokedErr()
+	if who := p.who.Load(); who.Rights.Observes() {
+		return kafkagroup.Caller{Tenancy: p.b.tenancy(who.Owner())}, p.revokedErr()
 	}
 	return p.groupUser(name)
+}
+
+func (b *Backend) groupCaller(who *access.Caller) kafkagroup.Caller {
+	by := kafkagroup.Caller{Authorize: groupRule(who), Tenancy: b.tenancy(who.Owner()), Consumes: who.Rights.MayConsumeAs}
+	for _, m := range who.Members()[1:] {
+		by.OtherAccounts = append(by.OtherAccounts, m.Account)
+	}
+	return by
 }
 
 // groupRule returns the check of an existing group. All topics share one namespace of groups, so a rule that covers the
@@ -128,6 +137,11 @@ func (p *Principal) JoinGroup(ctx context.Context, r GroupJoin) (_ GroupJoined, 
 	}
 	rights := p.who.Load().Rights
 	r.Member.Topics = slices.DeleteFunc(r.Member.Topics, func(topic string) bool { return !rights.MayConsumeAs(topic, r.Group) })
+	metadata := 0
+	for _, offered := range r.Member.Protocols {
+		metadata += len(offered.Metadata)
+	}
+	p.chargeGroupWrite(r.Group, 1, metadata)
 	return p.b.groups.Join(ctx, by, r)
 }
 
@@ -140,6 +154,7 @@ func (p *Principal) SyncGroup(ctx context.Context, r GroupSync) (_ GroupSynced, 
 	}
 	synced, err := p.b.groups.Sync(ctx, by, r)
 	if err == nil {
+		p.chargeGroupWrite(r.Group, 1, len(synced.Assignment))
 		p.noteGroupMember(r.Group, r.Identity)
 	}
 	return synced, err
@@ -176,8 +191,9 @@ func (p *Principal) DescribeGroup(ctx context.Context, name string) (d GroupDesc
 	if err == nil {
 		d, err = p.b.groups.Describe(ctx, by, name)
 	}
-	if mayUse = !isRefusal(err); !mayUse && p.who.Load().Rights.Observes() {
+	if mayUse = !isRefusal(err); (!mayUse || errors.Is(err, ErrGroupNotFound)) && p.who.Load().Rights.Observes() {
 		d, err = p.b.groups.Describe(ctx, kafkagroup.Caller{}, name)
+		mayUse = mayUse && err != nil // otherwise the group is another tenant's
 	}
 	return d, mayUse, err
 }
@@ -189,7 +205,7 @@ func (p *Principal) ListGroups(ctx context.Context) ([]GroupDescription, error) 
 	}
 	var by kafkagroup.Caller
 	if who := p.who.Load(); !who.Rights.Observes() {
-		by.Authorize = groupRule(who)
+		by = p.b.groupCaller(who)
 	}
 	return p.b.groups.List(ctx, by)
 }

@@ -37,13 +37,14 @@ func (p *Principal) commitOffsets(ctx context.Context, r GroupCommit, join func(
 	all := r.Offsets
 	r.Offsets = nil
 	var tooLarge []int
+	bytes := 0
 	for i, o := range all {
 		switch {
 		case each[i] != nil:
 		case len(o.Metadata) > kafkagroup.MaxOffsetMetadata:
 			tooLarge = append(tooLarge, i)
 		default:
-			r.Offsets = append(r.Offsets, o)
+			r.Offsets, bytes = append(r.Offsets, o), bytes+len(o.Topic)+len(o.Metadata)
 		}
 	}
 	if len(r.Offsets)+len(tooLarge) == 0 {
@@ -55,6 +56,7 @@ func (p *Principal) commitOffsets(ctx context.Context, r GroupCommit, join func(
 	if err := p.b.groups.Commit(ctx, by, r); err != nil { // as in Kafka, a fenced client learns that first
 		return each, err
 	}
+	p.chargeGroupWrite(r.Group, len(r.Offsets), bytes)
 	for _, i := range tooLarge {
 		each[i] = kafkagroup.ErrMetadataTooLarge
 	}

@@ -118,12 +118,12 @@ func groupRows() map[string]map[string]row {
 
 // newTenants has the topics "t" and "u", and identities that may consume them under any name.
 func newTenants(t *testing.T) *world {
-	w := newWorld(t, nil)
+	w := newWorld(t, func(c *backend.Config) { c.CheckSafeguards = func() error { return nil } })
 	w.HostGroups()
 	w.Meta.Add(wire.TopicInfo{ID: 2, Name: "u", Partitions: make([]wire.PartitionInfo, 1)})
 	w.Govern(map[string][]wire.Rule{
 		"t1": {{Role: protocol.RoleConsume, Topics: "t", Subscription: "*"}}, "t2": {{Role: protocol.RoleConsume, Topics: "t"}},
-		"u1": {{Role: protocol.RoleManage, Topics: "u*"}}, "named": {{Role: protocol.RoleConsume, Topics: "t", Subscription: "a"}},
+		"u1": {{Role: protocol.RoleManage, Topics: "u"}}, "named": {{Role: protocol.RoleConsume, Topics: "t", Subscription: "a"}},
 		"star": {{Role: protocol.RoleManage, Topics: "*"}, {Role: protocol.RoleConsume, Topics: "*", KeyPrefix: "g"}},
 		"root": {{Role: protocol.RoleAdminister}}, "monitor": {{Role: protocol.RoleObserve}},
 	})
@@ -147,7 +147,7 @@ func TestAnObserverReadsTheOffsetsOfAnyGroup(t *testing.T) {
 	})
 }
 
-func TestATenantCannotReachTheGroupOfAnother(t *testing.T) {
+func TestAnAccountCannotReachTheGroupOfAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ctx := newTenants(t), t.Context()
 		t1, t2, u1 := w.connect("t1"), w.connect("t2"), w.connect("u1")

@@ -46,7 +46,7 @@ func (p *Principal) checkStorageQuota(topic string, all access.Inventory, old *w
 	for _, member := range who.Members() {
 		if member.Rights.May(protocol.RoleManage, topic, "") {
 			if err = p.b.tables.Table().CheckQuota(member, all, old, partitions, config); err == nil {
-				return nil
+				return p.b.checkTopicReserves(member, all.Topics, old, partitions, config)
 			}
 		}
 	}

@@ -19,7 +19,7 @@ const orphanInterval = 10 * time.Second
 func (b *Backend) newTransactions() *transaction.Coordinator {
 	return transaction.New(transaction.Config{
 		Now: b.cfg.Now, Log: b.cfg.Log, Registerer: b.cfg.Registerer, Offline: b.offline, MaxTimeout: b.cfg.MaxTransactionTimeout,
-		Partition: b.cfg.InternalReplicas(protocol.TransactionsTopic),
+		Partition: b.cfg.InternalReplicas(protocol.TransactionsTopic), Budgets: b.cfg.Budgets, Tenancy: b.tenancy,
 		Compacted: func(id protocol.TopicID) bool {
 			t := b.findTopic(TopicRef{ID: id})
 			return t != nil && t.Config.Compacted

@@ -57,6 +57,7 @@ func (p *Principal) commitTransaction(ctx context.Context, r *wire.CommitTransac
 	if err != nil {
 		return nil, err
 	}
+	p.chargeTransactionWrite("", 1+len(r.Parts))
 	p.meter.Published(p.who.Load().Quota, bytes, records, time.Now())
 	resp, err := p.b.askCoordinator(ctx, transaction.PartitionOf(transaction.SessionID(r.Session)), &wire.Request{CommitTransaction: checked})
 	ticket.End(err == nil)

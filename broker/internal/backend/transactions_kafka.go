@@ -89,6 +89,7 @@ func (p *Principal) FindTransactionCoordinator(ctx context.Context, id string) (
 // InitTransactions is [transaction.Coordinator.Init].
 func (p *Principal) InitTransactions(ctx context.Context, has TransactionalProducer, timeout time.Duration) (next ProducerIdentity, err error) {
 	err = p.useTransaction(ctx, "init_producer", has.TransactionalID, func(ctx context.Context, by transaction.Caller) (err error) {
+		p.chargeTransactionWrite(has.TransactionalID, 1)
 		next, err = p.b.transactions.Init(ctx, by, has.TransactionalID, timeout, has.ProducerIdentity)
 		return err
 	})
@@ -98,6 +99,7 @@ func (p *Principal) InitTransactions(ctx context.Context, has TransactionalProdu
 // EndTransaction is [transaction.Coordinator.End].
 func (p *Principal) EndTransaction(ctx context.Context, producer TransactionalProducer, commit, bump bool) (next ProducerIdentity, err error) {
 	err = p.useTransaction(ctx, "end_transaction", producer.TransactionalID, func(ctx context.Context, by transaction.Caller) (err error) {
+		p.chargeTransactionWrite(producer.TransactionalID, 1)
 		next, err = p.b.transactions.End(ctx, by, producer.TransactionalID, producer.ProducerIdentity, commit, bump)
 		return err
 	})
@@ -180,6 +182,7 @@ func (p *Principal) joinHere(ctx context.Context, producer TransactionalProducer
 	return p.useTransaction(ctx, "join_transaction", producer.TransactionalID, func(ctx context.Context, by transaction.Caller) error {
 		r, err := producer.joinRequest(by, partitions, true)
 		if err == nil {
+			p.chargeTransactionWrite(r.ID, len(partitions))
 			_, err = p.b.transactions.Join(ctx, by, r)
 		}
 		return err
@@ -195,6 +198,9 @@ func (p *Principal) joinFromPartition(ctx context.Context, producer Transactiona
 		r, err := producer.joinRequest(by, partitions, add)
 		if err != nil {
 			return err
+		}
+		if add {
+			p.chargeTransactionWrite(id, len(partitions))
 		}
 		resp, err := p.b.askCoordinator(ctx, transaction.PartitionOf(id), &wire.Request{JoinTransaction: r})
 		if err == nil {
@@ -244,6 +250,7 @@ func (p *Principal) DescribeTransaction(ctx context.Context, id string) (d Trans
 	if err != nil {
 		return TransactionDescription{}, err
 	}
+	d.ID = id
 	rights, index := p.who.Load().Rights, map[protocol.TopicID]int{}
 	for _, part := range d.Partitions {
 		t := p.b.findTopic(TopicRef{ID: part.Topic})
@@ -276,6 +283,11 @@ func (p *Principal) ListTransactionalIDs(ctx context.Context) (all []wire.Transa
 			})...)
 		case len(found) > 0 || !errors.Is(err, protocol.ErrNotLeader):
 			return nil, err
+		}
+	}
+	if who := p.who.Load(); !who.Rights.Observes() {
+		for i := range all {
+			all[i].ID = transaction.Names.Shown(p.b.tenancy(who.Owner()), all[i].ID)
 		}
 	}
 	return all, nil

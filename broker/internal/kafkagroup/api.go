@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -26,6 +27,7 @@ type Config struct {
 	Log       *slog.Logger
 	// CheckSafeguards returns an error until the partitions that are led here write state.VersionSafeguards.
 	CheckSafeguards func() error
+	Budgets         budget.Set // has the pools KafkaGroups and CoordinatorWrites
 	Timeouts
 }
 
@@ -36,6 +38,11 @@ type Caller struct {
 	// Authorize returns an error if the client may not use an existing group. The topics are those that the group
 	// subscribes to or has offsets for, and may repeat. It is called with the group locked, and must not block.
 	Authorize func(group, owner string, topics iter.Seq[string]) error
+
+	Tenancy       coordinator.Tenancy
+	OtherAccounts []string // of a client with several identities
+	// Consumes reports whether the client may consume a topic as a group. If it is nil, no group is foreign to the client.
+	Consumes func(topic, group string) bool
 }
 
 // Error is a refusal by the rules of the group protocol. All other errors are of type *protocol.Error, and

@@ -1,6 +1,7 @@
 package kafkagroup
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
@@ -22,13 +23,14 @@ func New(cfg Config) *Coordinator {
 	c.stores = coordinator.NewManager(coordinator.Config{
 		Topic: protocol.GroupsTopic, Contents: "consumer groups", Partitions: grouprecord.Partitions,
 		Producer: protocol.InternalProducer("groups"), Partition: cfg.Partition, Now: cfg.Now, Log: cfg.Log,
+		Writes: cfg.Budgets.CoordinatorWrites,
 	}, c.newStore)
 	c.stores.Every(unloadInterval, func(s *store) { s.eachGroup((*group).unloadIfIdle) })
 	c.stores.Every(cfg.ExpiryInterval(), func(s *store) {
 		if err := s.expire(); err != nil && !s.Stopped() {
 			cfg.Log.Warn("expiring the offsets of consumer groups failed", "partition", s.Number, "err", err)
 		}
-		s.eachGroup((*group).unloadIfIdle) // the expiry has loaded all empty groups
+		s.eachGroup((*group).unloadIfIdle) // the expiry has left the groups that it changed
 	})
 	return c
 }
@@ -44,7 +46,7 @@ func (c *Coordinator) BecameLeader(p protocol.Partition) { c.stores.BecameLeader
 func (c *Coordinator) update(ctx context.Context, by Caller, name string, f func(*group) error) (*store, error) {
 	var last <-chan struct{}
 	s, err := c.inspect(ctx, by, name, func(g *group) error {
-		err := g.s.checkQueue()
+		err := g.s.Writer.CheckRoom(cmp.Or(g.Owner, by.Account))
 		if err == nil {
 			err = f(g)
 		}
@@ -66,9 +68,9 @@ func (c *Coordinator) inspect(ctx context.Context, by Caller, name string, f fun
 	if err != nil {
 		return nil, err
 	}
-	return s, s.withGroup(name, func(g *group) error {
+	return s, s.withGroupOf(by, name, func(g *group) error {
 		if g.exists && by.Authorize != nil {
-			if err := by.Authorize(name, g.Owner, g.topicNames); err != nil {
+			if err := by.Authorize(names.Shown(by.Tenancy, g.name), g.Owner, g.topicNames); err != nil {
 				return err
 			}
 		}

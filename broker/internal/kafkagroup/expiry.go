@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -22,8 +23,11 @@ func (s *store) expire() error {
 		})
 	})
 	for i := 0; i < len(candidates) && err == nil; i++ {
-		if err = s.checkQueue(); err == nil {
-			err = s.withGroup(candidates[i], (*group).expire)
+		if err = s.Writer.CheckRoom(budget.Reserved.Account); err == nil {
+			err = s.withGroup(candidates[i], func(g *group) error {
+				defer g.unloadIfIdle() // or all empty groups would be in memory at once
+				return g.expire()
+			})
 		}
 	}
 	return err

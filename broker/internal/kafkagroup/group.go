@@ -31,10 +31,11 @@ type group struct {
 	arrived bool        // a member has joined since its timer was set
 	series  rebalances
 
-	offsets     map[protocol.TopicPartition]int // the offsetSize of each; nil until they are needed
-	offsetBytes int                             // their sum
-	written     <-chan struct{}                 // closed when the group's last record is committed
-	charged     int                             // memory in the store's usage
+	offsets        map[protocol.TopicPartition]int // the offsetSize of each; nil until they are needed
+	offsetBytes    int                             // their sum
+	written        <-chan struct{}                 // closed when the group's last record is committed
+	charged        int                             // memory in the store's usage
+	chargedOffsets int                             // the number of offsets that this includes
 
 	producers map[protocol.ProducerID]producerConnection // see checkConnection
 }
@@ -92,7 +93,12 @@ func (g *group) unloadIfIdle() {
 }
 
 func (g *group) unload() {
+	if g.unloaded {
+		return
+	}
 	g.unloaded = true
+	g.s.charge(g.Owner, usage{memory: -g.charged})
+	g.charged = 0
 	cancel(&g.timer)
 	for _, m := range slices.Concat(g.members, g.pending) {
 		cancel(&m.session)
@@ -111,7 +117,7 @@ func (g *group) claim(account string) (changed bool, err error) {
 	if g.exists {
 		g.s.charge("", g.usage().negated())
 	} else {
-		if err := g.checkRoom(account, usage{groups: 1}); err != nil {
+		if err := g.checkRoom(account, usage{groups: 1, memory: groupMemory}); err != nil {
 			return false, err
 		}
 		g.setState(grouprecord.Empty)
@@ -133,7 +139,7 @@ func (g *group) save(with ...batch.Record) {
 		}
 	}
 	records := append(with, batch.Record{Key: grouprecord.GroupKey(g.name), Value: r.Append(nil)})
-	g.written = g.s.Writer.Enqueue(records...)
+	g.written = g.s.Writer.EnqueueFor(g.Owner, records...)
 	g.recharge()
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
@@ -50,12 +51,17 @@ type world struct {
 	level   error         // the result of CheckSafeguards
 }
 
+const poolBytes = 32 << 20
+
 // simulate runs a test in simulated time. Topic 1 is named "a", topic 2 "b", and so on.
 func simulate(t *testing.T, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, part: &partition{Partition: consumetest.NewCompacted(keyindex.Config{})}}
 		w.part.SetVersion(state.VersionSafeguards, time.Now().UnixMilli())
+		pools := budget.Set{KafkaGroups: budget.NewPool("", "", poolBytes), CoordinatorWrites: budget.NewPool("", "", poolBytes)}
+		defer func() { require.Zero(t, pools.KafkaGroups.Usage().Used+pools.CoordinatorWrites.Usage().Used) }()
 		w.Coordinator = New(Config{
+			Budgets:         pools,
 			CheckSafeguards: func() error { return w.level },
 			Now:             time.Now, Log: slog.New(slog.DiscardHandler), Timeouts: testTimeouts,
 			Partition: func(p protocol.Partition) (Partition, bool) { return w.part, p == grouprecord.PartitionOf(name) },

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 )
 
 // MaxOffsetMetadata bounds the text that is committed with an offset. It is Kafka's default.
@@ -49,15 +50,20 @@ const (
 	maxCommitBytes     = 4 << 20
 )
 
-// The bounds of one partition of the groups topic. One owner may use half of the first three.
+// The bounds of one partition of the groups topic. One owner may use half of each.
 const (
 	maxGroups      = 20_000
-	maxMemoryBytes = 128 << 20 // of members and their assignments
-	maxStoredBytes = 1 << 30   // of offsets
-	maxQueuedBytes = 64 << 20  // beyond this, changes are refused as overloaded
+	maxStoredBytes = 1 << 30 // of offsets
+
 )
 
-// usage is what groups count against the bounds of their partition.
+// The estimated memory of a loaded group without its members, and of each of its offsets.
+const (
+	groupMemory  = 512
+	offsetMemory = 48
+)
+
+// usage is what groups count against the bounds of their partition, and against the broker's pool of memory.
 type usage struct{ groups, memory, stored int }
 
 func (u usage) plus(v usage) usage {
@@ -78,6 +84,10 @@ func offsetSize(group string, o *Offset) int { return 96 + len(group) + len(o.To
 
 // charge adds to the usage of an owner and of the store.
 func (s *store) charge(owner string, change usage) {
+	pool, h := s.c.cfg.Budgets.KafkaGroups, coordinator.HolderOf(owner)
+	pool.ForceAcquire(h, max(0, change.memory))
+	pool.Release(h, max(0, -change.memory))
+	change.memory = 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.total = s.total.plus(change)
@@ -94,10 +104,10 @@ func (g *group) checkRoom(account string, growth usage) error {
 	defer s.mu.Unlock()
 	exceeds := func(u usage, share int) bool {
 		u = u.plus(growth)
-		return growth.groups > 0 && u.groups > maxGroups/share || growth.memory > 0 && u.memory > maxMemoryBytes/share ||
-			growth.stored > 0 && u.stored > maxStoredBytes/share
+		return growth.groups > 0 && u.groups > maxGroups/share || growth.stored > 0 && u.stored > maxStoredBytes/share
 	}
-	if exceeds(s.total, 1) || owner != "" && exceeds(s.owners[owner], 2) {
+	if exceeds(s.total, 1) || owner != "" && exceeds(s.owners[owner], 2) ||
+		!s.c.cfg.Budgets.KafkaGroups.Fits(coordinator.HolderOf(owner), max(0, growth.memory)) {
 		return ErrTooManyGroups
 	}
 	return nil
@@ -128,8 +138,12 @@ func (g *group) sizes() (members, assignments int) {
 
 // recharge brings the group's share of the store's usage up to date.
 func (g *group) recharge() {
+	if !g.exists {
+		return
+	}
 	members, assignments := g.sizes()
-	if change := members + assignments - g.charged; change != 0 {
+	g.chargedOffsets = len(g.offsets)
+	if change := groupMemory + len(g.name) + members + assignments + len(g.offsets)*offsetMemory - g.charged; change != 0 {
 		g.s.charge(g.Owner, usage{memory: change})
 		g.charged += change
 	}

@@ -116,7 +116,8 @@ func TestLimitsOfAPartition(t *testing.T) {
 			return err
 		}
 		s.charge("many", usage{groups: maxGroups / 2})
-		s.charge("large", usage{memory: maxMemoryBytes / 2})
+		s.charge("large", usage{memory: poolBytes * 2 / 3})
+		defer s.charge("large", usage{memory: -poolBytes * 2 / 3})
 		require.ErrorIs(w, join("many", groups[0]), ErrTooManyGroups)
 		require.ErrorIs(w, join("large", groups[0]), ErrTooManyGroups)
 		require.NoError(w, join("modest", groups[0]))
@@ -126,7 +127,8 @@ func TestLimitsOfAPartition(t *testing.T) {
 		w.part.Delay(func() time.Duration { return time.Minute })
 		s.Writer.Enqueue(batch.Record{Key: []byte("in flight")})
 		synctest.Wait()
-		s.Writer.Enqueue(batch.Record{Key: []byte("queued"), Value: make([]byte, maxQueuedBytes)})
+		s.Writer.EnqueueFor("modest", batch.Record{Key: []byte("queued"), Value: make([]byte, poolBytes/2)})
+		require.NoError(w, s.Writer.CheckRoom("another"))
 		require.ErrorIs(w, join("modest", groups[0]), protocol.ErrOverloaded)
 	})
 }

@@ -20,21 +20,13 @@ const ConsumerProtocol = "consumer"
 // Commit stores all the offsets or none. It returns ErrNotFound if a member commits to a group that does not exist.
 // It may also return ErrStaleConnection.
 func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) error {
-	records, now, size := make([]batch.Record, len(r.Offsets)), c.cfg.Now().UnixMilli(), 0
-	sizes := make(map[protocol.TopicPartition]int, len(r.Offsets))
-	for i, o := range r.Offsets {
-		o.CommitTime, o.Topic = now, c.cfg.TopicName(o.Partition.Topic)
-		sizes[o.Partition] = offsetSize(r.Group, &o)
-		records[i] = batch.Record{Key: grouprecord.OffsetKey(r.Group, o.Partition), Value: o.Append(nil)}
-		switch size += batch.EncodedSize(&records[i]); {
-		case len(o.Metadata) > MaxOffsetMetadata:
-			return ErrMetadataTooLarge
-		case size > maxCommitBytes || i >= maxOffsets:
-			return ErrTooManyOffsets
-		}
-	}
+	now := c.cfg.Now().UnixMilli()
 	var refused error
 	_, err := c.update(ctx, by, r.Group, func(g *group) error {
+		records, sizes, err := g.offsetRecords(r.Offsets, now)
+		if err != nil {
+			return err
+		}
 		if err := g.checkCommitter(&r); err != nil || len(records) == 0 {
 			return err
 		}
@@ -53,6 +45,9 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) er
 		before := len(g.offsets)
 		maps.Copy(g.offsets, sizes)
 		g.offsetBytes += growth
+		if g.chargedOffsets != len(g.offsets) {
+			g.recharge()
+		}
 		resized := g.updateOffsetBytes()
 		switch changed = len(g.offsets) > before && g.updateTopics() || resized || changed; {
 		case r.Transaction != nil: // the group counts the offsets already, as if they were committed
@@ -64,7 +59,7 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) er
 		case changed:
 			g.save(records...)
 		default:
-			g.written = g.s.Writer.Enqueue(records...)
+			g.written = g.s.Writer.EnqueueFor(g.Owner, records...)
 		}
 		return nil
 	})
@@ -72,6 +67,24 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) er
 		return err // the writer may still set refused
 	}
 	return refused
+}
+
+// offsetRecords returns the records of a commit, and the offsetSize of each.
+func (g *group) offsetRecords(offsets []Offset, now int64) ([]batch.Record, map[protocol.TopicPartition]int, error) {
+	records, size := make([]batch.Record, len(offsets)), 0
+	sizes := make(map[protocol.TopicPartition]int, len(offsets))
+	for i, o := range offsets {
+		o.CommitTime, o.Topic = now, g.s.c.cfg.TopicName(o.Partition.Topic)
+		sizes[o.Partition] = offsetSize(g.name, &o)
+		records[i] = batch.Record{Key: grouprecord.OffsetKey(g.name, o.Partition), Value: o.Append(nil)}
+		switch size += batch.EncodedSize(&records[i]); {
+		case len(o.Metadata) > MaxOffsetMetadata:
+			return nil, nil, ErrMetadataTooLarge
+		case size > maxCommitBytes || i >= maxOffsets:
+			return nil, nil, ErrTooManyOffsets
+		}
+	}
+	return records, sizes, nil
 }
 
 // producerConnection is the newest connection over which a transactional producer has sent offsets.
@@ -137,7 +150,7 @@ func (g *group) checkOffsets(account string, sizes map[protocol.TopicPartition]i
 	if count > maxOffsets || growth > 0 && g.offsetBytes+growth > maxOffsetBytes {
 		return 0, ErrTooManyOffsets
 	}
-	return growth, g.checkRoom(account, usage{stored: growth})
+	return growth, g.checkRoom(account, usage{memory: (count - len(g.offsets)) * offsetMemory, stored: growth})
 }
 
 // loadOffsets fills in g.offsets. The key index is current, since every change of an offset calls this first. Pending
@@ -235,7 +248,7 @@ func (g *group) deleteOffsets(match func(protocol.TopicPartition) bool) error {
 	}
 	g.order(tombstones)
 	for chunk := range slices.Chunk(tombstones, coordinator.BatchRecords) {
-		g.written = g.s.Writer.Enqueue(chunk...)
+		g.written = g.s.Writer.EnqueueFor(g.Owner, chunk...)
 	}
 	if resized := g.updateOffsetBytes(); g.updateTopics() || resized {
 		g.save()
@@ -271,7 +284,7 @@ func (g *group) delete() error {
 	for len(g.pending) > 0 {
 		g.removePending(g.pending[0])
 	}
-	g.written = g.s.Writer.Enqueue(batch.Record{Key: grouprecord.GroupKey(g.name)})
+	g.written = g.s.Writer.EnqueueFor(g.Owner, batch.Record{Key: grouprecord.GroupKey(g.name)})
 	g.s.charge(g.Owner, g.usage().negated())
 	g.Group, g.exists, g.charged = grouprecord.Group{}, false, 0
 	return nil

@@ -43,7 +43,7 @@ func (g *group) prepare(t state.Transaction, records []batch.Record, refused *er
 	}
 	number := rand.Uint64() | 2 // neither 0 nor state.OnlyPart
 	op := state.TransactionPrepare(t, number, &wire.TransactionPart{Batches: [][]byte{b}})
-	g.written = g.s.Writer.EnqueueOp(op, refused)
+	g.written = g.s.Writer.EnqueueOp(g.Owner, op, refused)
 	return nil
 }
 
@@ -132,7 +132,7 @@ func (g *group) undeletableOffsets() (map[protocol.TopicPartition]bool, error) {
 // returns the partitions that have such an offset, whether or not they were asked for.
 func (c *Coordinator) StableOffsets(ctx context.Context, by Caller, name string, partitions []protocol.TopicPartition) (
 	found []Offset, pending map[protocol.TopicPartition]bool, err error) {
-	err = c.viewGroup(ctx, by, name, func(v *keyindex.View) (err error) {
+	err = c.viewGroup(ctx, by, name, func(v *keyindex.View, name string) (err error) {
 		if found, err = findOffsets(v, name, partitions); err == nil {
 			pending, err = pendingOffsets(v, name)
 		}

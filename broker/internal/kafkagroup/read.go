@@ -36,7 +36,8 @@ func (c *Coordinator) List(ctx context.Context, by Caller) (all []Description, e
 		}
 		err = s.Partition.ViewKeys(func(v *keyindex.View) error {
 			return scanGroups(v, func(name string, r *grouprecord.Group) {
-				if by.Authorize == nil || by.Authorize(name, r.Owner, c.topicNames(r)) == nil {
+				name, topics := names.Shown(by.Tenancy, name), c.topicNames(r)
+				if by.Authorize == nil || by.Authorize(name, r.Owner, topics) == nil && !by.foreign(name, r.Owner, topics) {
 					r.Members = nil
 					all = append(all, Description{name, *r})
 				}
@@ -52,15 +53,16 @@ func (c *Coordinator) List(ctx context.Context, by Caller) (all []Description, e
 // Offsets returns those of a group's offsets on some partitions that exist, or all if partitions is nil. The result
 // includes every commit that was acknowledged before the call, by any coordinator.
 func (c *Coordinator) Offsets(ctx context.Context, by Caller, name string, partitions []protocol.TopicPartition) (found []Offset, err error) {
-	err = c.viewGroup(ctx, by, name, func(v *keyindex.View) (err error) {
+	err = c.viewGroup(ctx, by, name, func(v *keyindex.View, name string) (err error) {
 		found, err = findOffsets(v, name, partitions)
 		return err
 	})
 	return found, err
 }
 
-// viewGroup calls read with a current view of the key index, if the group exists and the caller may use it.
-func (c *Coordinator) viewGroup(ctx context.Context, by Caller, name string, read func(*keyindex.View) error) error {
+// viewGroup calls read with a current view of the key index and the group's stored name, if the group exists and the
+// caller may use it.
+func (c *Coordinator) viewGroup(ctx context.Context, by Caller, name string, read func(*keyindex.View, string) error) error {
 	if len(name) > grouprecord.MaxNameBytes {
 		return ErrInvalidName
 	}
@@ -72,14 +74,18 @@ func (c *Coordinator) viewGroup(ctx context.Context, by Caller, name string, rea
 		return err
 	}
 	return part.ViewKeys(func(v *keyindex.View) error {
-		r, exists, err := readGroup(v, name)
+		stored, err := c.resolve(v, by, name)
+		if err != nil {
+			return err
+		}
+		r, exists, err := readGroup(v, stored)
 		if exists && by.Authorize != nil {
-			err = by.Authorize(name, r.Owner, c.topicNames(&r))
+			err = by.Authorize(names.Shown(by.Tenancy, stored), r.Owner, c.topicNames(&r))
 		}
 		if !exists || err != nil {
 			return err
 		}
-		return read(v)
+		return read(v, stored)
 	})
 }
 

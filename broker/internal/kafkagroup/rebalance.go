@@ -138,7 +138,8 @@ func (g *group) assign(assignments map[string][]byte) error {
 	if size > maxAssignmentBytes {
 		return ErrGroupFull
 	}
-	if err := g.checkRoom("", usage{memory: size}); err != nil {
+	_, replaced := g.sizes()
+	if err := g.checkRoom("", usage{memory: size - replaced}); err != nil {
 		return err
 	}
 	for _, m := range g.members {

@@ -8,7 +8,6 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
-	"github.com/trunkline/trunkline/protocol"
 )
 
 // store holds the groups of one partition, from its loading until the leadership ends or an append fails.
@@ -44,15 +43,6 @@ func (s *store) Load() error {
 		err = s.withGroup(active[i], func(*group) error { return nil })
 	}
 	return err
-}
-
-// checkQueue bounds the writer's queue, except for what timers add.
-func (s *store) checkQueue() error {
-	if queued := s.Writer.Queued(); queued > maxQueuedBytes {
-		return protocol.Errorf(protocol.CodeOverloaded, "%d bytes wait for partition %d of %s",
-			queued, s.Number, protocol.GroupsTopic)
-	}
-	return nil
 }
 
 // withGroup calls f with a group that is locked and loaded. The group may not exist.

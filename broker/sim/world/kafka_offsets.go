@@ -21,6 +21,11 @@ import (
 // kafkaOvertake changes a group's offset while a transaction has sent an older one, which must then not take effect.
 func (c *call) kafkaOvertake() error {
 	group := c.group(fmt.Sprint("overtake", c.unique()))
+	if c.Has("name-taken") && c.config.Has("access") {
+		if err := c.takeName(group); err != nil {
+			return err
+		}
+	}
 	return c.withKafka(func(kc *kgo.Client) error {
 		ctx, cancel := context.WithTimeout(c.ctx, patience+c.Duration("hold"))
 		defer cancel()
@@ -42,6 +47,22 @@ func (c *call) kafkaOvertake() error {
 		}
 		return nil
 	}, kgo.TransactionalID(group), kgo.MaxVersions(kversion.V3_7_0()))
+}
+
+// takeName has another tenant use a name for a group and as a transactional ID, which must not concern the caller.
+func (c *call) takeName(name string) error {
+	kc, err := kgo.NewClient(c.kafkaOptions("quiet", kgo.TransactionalID(name))...)
+	if err != nil {
+		return err
+	}
+	defer kc.Close()
+	ctx, cancel := c.request()
+	defer cancel()
+	if _, _, err := kc.ProducerID(ctx); err != nil {
+		return err
+	}
+	err = kadm.NewClient(kc).CommitAllOffsets(ctx, name, kadm.Offsets{"quiet.t": {0: {Topic: "quiet.t", LeaderEpoch: -1}}})
+	return unless(err, kerr.UnknownTopicOrPartition) // The bystander may not have created it yet.
 }
 
 // stableOffset returns a group's offset in the first partition, or -1, once no transaction has a pending one.

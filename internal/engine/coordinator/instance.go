@@ -31,6 +31,7 @@ func newInstance(ctx context.Context, cfg *Config, p protocol.Partition, r Parti
 		Number: p, Partition: r, Writer: newWriter(r, lost, cfg.Producer, cfg.Now),
 		cfg: cfg, lost: lost, loaded: make(chan struct{}), ended: make(chan struct{}),
 	}
+	in.Writer.pool, in.Writer.target = cfg.Writes, uint64(cfg.Producer)+uint64(p)
 	in.ctx, in.stop = context.WithCancelCause(ctx)
 	return in
 }
@@ -40,6 +41,7 @@ func (in *Instance) run(s State, previous *Instance) {
 	in.Fail(in.serve(s, previous))
 	in.wg.Wait()
 	s.Unload()
+	in.Writer.close()
 	close(in.ended)
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -38,7 +39,7 @@ type State interface {
 	Unload()
 }
 
-// Config describes a coordinator. All fields are required.
+// Config describes a coordinator. All fields but Writes are required.
 type Config struct {
 	Topic      string
 	Contents   string // what the topic holds, in the plural, for the log
@@ -48,6 +49,7 @@ type Config struct {
 	Partition func(protocol.Partition) (Partition, bool)
 	Now       func() time.Time // for the timestamps of records
 	Log       *slog.Logger
+	Writes    *budget.Pool // is charged for what [Writer.EnqueueFor] and [Writer.EnqueueOp] have queued
 }
 
 // Manager starts, replaces and stops the instances of one coordinator. It is safe for concurrent use.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -29,16 +30,20 @@ type Writer struct {
 	now      func() time.Time
 	next     protocol.Sequence
 	wake     chan struct{} // the queue has grown
+	pool     *budget.Pool
+	target   uint64 // stands for the partition in the pool
 
 	mu     sync.Mutex // guards the following
-	queue  []*write   // its owner bounds it with Queued
+	queue  []*write   // its owner bounds it with Queued or CheckRoom
 	queued int
+	closed bool
 }
 
 // write is the records of one batch, or one operation.
 type write struct {
 	records []batch.Record
 	bytes   int
+	charged map[string]int // by account
 	op      state.Op
 	refused *error        // not nil if it is an operation
 	done    chan struct{} // never closed if the writer fails
@@ -68,7 +73,8 @@ func (w *Writer) run(ctx context.Context) error {
 			}
 			return errStopped
 		}
-		if err := w.commit(ctx, next); err != nil {
+		err := w.commit(ctx, next)
+		if w.release(next); err != nil {
 			return err
 		}
 		close(next.done)
@@ -115,6 +121,11 @@ func (w *Writer) propose(ctx context.Context, o state.Op) (state.Result, error) 
 
 // Enqueue queues records for one batch, and returns a channel that is closed when they are committed.
 func (w *Writer) Enqueue(records ...batch.Record) <-chan struct{} {
+	return w.EnqueueFor(budget.Reserved.Account, records...)
+}
+
+// EnqueueFor is Enqueue for records that are charged to an account until they are committed.
+func (w *Writer) EnqueueFor(account string, records ...batch.Record) <-chan struct{} {
 	size := 0
 	for i := range records {
 		size += batch.EncodedSize(&records[i])
@@ -127,17 +138,19 @@ func (w *Writer) Enqueue(records ...batch.Record) <-chan struct{} {
 	}
 	last := w.queue[len(w.queue)-1]
 	last.records, last.bytes, w.queued = append(last.records, records...), last.bytes+size, w.queued+size
+	w.charge(last, account, size+len(records)*recordOverhead)
 	wait.Signal(w.wake)
 	return last.done
 }
 
 // EnqueueOp queues an operation between the batches, and returns a channel that is closed when it has been applied. If
 // the partition refuses the operation, the writer stores the error in refused before that, and continues.
-func (w *Writer) EnqueueOp(o state.Op, refused *error) <-chan struct{} {
+func (w *Writer) EnqueueOp(account string, o state.Op, refused *error) <-chan struct{} {
 	next := &write{op: o, bytes: o.Size(), refused: refused, done: make(chan struct{})}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.queue, w.queued = append(w.queue, next), w.queued+next.bytes
+	w.charge(next, account, next.bytes)
 	wait.Signal(w.wake)
 	return next.done
 }

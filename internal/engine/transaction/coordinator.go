@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -17,7 +18,7 @@ import (
 // Partition is a replica of the transactions topic.
 type Partition = coordinator.Partition
 
-// Config connects a Coordinator to the broker. All fields but Compacted, MaxTimeout and Registerer are required.
+// Config connects a Coordinator to the broker. Compacted, MaxTimeout, Registerer, Budgets and Tenancy are optional.
 type Config struct {
 	// Partition returns the local replica of a partition of the transactions topic, if there is one.
 	Partition func(protocol.Partition) (Partition, bool)
@@ -32,6 +33,9 @@ type Config struct {
 	MaxTimeout time.Duration    // bounds the timeout of a Kafka transaction
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
+	Budgets    budget.Set // has the pools TransactionalIDs and CoordinatorWrites
+	// Tenancy returns the tenant of a [Caller.Account]. It must not block.
+	Tenancy func(account string) coordinator.Tenancy
 }
 
 // Caller is the client on whose behalf a call is made. The zero value may use every ID.
@@ -58,6 +62,7 @@ func New(cfg Config) *Coordinator {
 	c.stores = coordinator.NewManager(coordinator.Config{
 		Topic: protocol.TransactionsTopic, Contents: "transactions", Partitions: Partitions,
 		Producer: protocol.InternalProducer("transactions"), Partition: cfg.Partition, Now: cfg.Now, Log: cfg.Log,
+		Writes: cfg.Budgets.CoordinatorWrites,
 	}, c.newStore)
 	c.metrics = newMetrics(c)
 	return c

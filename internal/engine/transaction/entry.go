@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -19,6 +20,7 @@ type entry struct {
 	s                      *store
 
 	written   <-chan struct{} // closed when its last record is committed
+	charged   int             // bytes in the pool of IDs
 	saves     uint64
 	decided   chan struct{} // closed when the latest transaction is no longer ongoing
 	completed chan struct{} // closed when it is no longer open
@@ -46,9 +48,20 @@ func (t *entry) transaction() state.Transaction {
 	return state.Transaction{Producer: t.Writer, Epoch: t.Epoch, Number: t.Number, Deadline: deadline}
 }
 
+func (t *entry) size() int { return entryBytes + len(t.ID) + len(t.Client) + 16*len(t.Partitions) }
+
+// charge sets what the ID's owner holds for it.
+func (t *entry) charge(bytes int) {
+	pool, h := t.s.c.cfg.Budgets.TransactionalIDs, coordinator.HolderOf(t.Owner)
+	pool.ForceAcquire(h, max(0, bytes-t.charged))
+	pool.Release(h, max(0, t.charged-bytes))
+	t.charged = bytes
+}
+
 func (t *entry) save() {
 	t.UpdateMillis = uint64(t.s.c.cfg.Now().UnixMilli())
-	t.written = t.s.Writer.Enqueue(batch.Record{Key: []byte(t.ID), Value: t.Append(nil)})
+	t.charge(t.size())
+	t.written = t.s.Writer.EnqueueFor(t.Owner, batch.Record{Key: []byte(t.ID), Value: t.Append(nil)})
 	t.saves++
 }
 

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -38,13 +39,16 @@ const (
 
 	// maxIDs bounds the IDs of one partition, of which one owner may have half.
 	maxIDs = 100_000
-	// maxQueuedBytes bounds the records that wait for one partition. Beyond it, calls are refused as overloaded.
-	maxQueuedBytes = 64 << 20
+	// entryBytes estimates the memory of an idle ID without its texts.
+	entryBytes = 640
 	// maxParallel bounds the partitions that one transaction addresses at once.
 	maxParallel = 64
 	// slotTime is how long a partition that does not apply a decision counts against maxParallel.
 	slotTime = 500 * time.Millisecond
 )
+
+// Names keeps the IDs of different tenants apart.
+var Names = coordinator.Names{PartitionOf: PartitionOf, MaxBytes: MaxIDBytes}
 
 // PartitionOf returns the partition of the transactions topic that stores an ID.
 func PartitionOf(id string) protocol.Partition {

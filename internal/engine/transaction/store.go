@@ -36,6 +36,7 @@ func (s *store) Unload() {
 	defer s.mu.Unlock()
 	for _, t := range s.ids {
 		t.cancelTimer()
+		t.charge(0)
 	}
 	s.ids, s.open, s.owners = nil, nil, nil
 }
@@ -83,9 +84,11 @@ func (s *store) newEntry(id string) *entry {
 func (s *store) add(t *entry) {
 	s.ids[t.ID] = t
 	s.owners[t.Owner]++
+	t.charge(t.size())
 }
 
 func (s *store) remove(t *entry) {
+	t.charge(0)
 	delete(s.ids, t.ID)
 	if s.owners[t.Owner]--; s.owners[t.Owner] == 0 {
 		delete(s.owners, t.Owner)
@@ -100,6 +103,8 @@ func (s *store) claim(t *entry, by Caller) error {
 	case len(s.ids) >= maxIDs, by.Account != "" && s.owners[by.Account] >= maxIDs/2:
 		return protocol.Errorf(protocol.CodeLimitExceeded, "partition %d of %s holds as many transactional IDs as it can; idle ones expire",
 			s.Number, protocol.TransactionsTopic)
+	case !s.c.cfg.Budgets.TransactionalIDs.Fits(coordinator.HolderOf(by.Account), t.size()):
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the account has used up its share of the broker's memory for transactional IDs; idle ones expire")
 	default:
 		t.Producer = newProducer(s.Number)
 	}
@@ -136,9 +141,8 @@ func (c *Coordinator) update(ctx context.Context, by Caller, id string, f func(*
 	if err != nil {
 		return err
 	}
-	if s.Writer.Queued() > maxQueuedBytes {
-		return protocol.Errorf(protocol.CodeOverloaded, "too many changes wait for partition %d of %s",
-			s.Number, protocol.TransactionsTopic)
+	if err := s.Writer.CheckRoom(by.Account); err != nil {
+		return err
 	}
 	for {
 		next, wrote, result := s.call(by, id, f)
@@ -165,6 +169,9 @@ func (s *store) call(by Caller, id string, f func(*entry) error) (next <-chan st
 	if s.Stopped() {
 		return nil, false, nil
 	}
+	if id, err = s.resolve(by, id); err != nil {
+		return s.Loaded(), false, err
+	}
 	t := s.ids[id]
 	if t == nil {
 		t = s.newEntry(id)
@@ -176,4 +183,16 @@ func (s *store) call(by Caller, id string, f func(*entry) error) (next <-chan st
 		return t.completed, false, err
 	}
 	return t.written, t.saves != before, err
+}
+
+// resolve returns the stored ID that a caller means. A native session is never separated, because a client that repeats
+// a commit under another account must not run it twice.
+func (s *store) resolve(by Caller, id string) (string, error) {
+	t := s.ids[id]
+	if s.c.cfg.Tenancy == nil || t != nil && (t.Native || t.Owner == by.Account) {
+		return id, nil
+	}
+	tenancy := s.c.cfg.Tenancy(by.Account)
+	foreign := t != nil && tenancy.Foreign(t.Owner, func() bool { return t.Owner == "" })
+	return Names.Resolve(tenancy, id, foreign, func(id string) bool { return s.ids[id] != nil })
 }

@@ -45,8 +45,8 @@ const (
 	maxIdentityBytes = 1 << 20
 	// maxPolicyBytes bounds an encoded policy. Partitions keep a lower bound.
 	maxPolicyBytes = 4 << 10
-	// maxAllSettingsBytes bounds the Kafka settings of all topics together, so that the metadata fits in one frame.
-	maxAllSettingsBytes = 4 << 20
+	// MaxAllSettingsBytes bounds the Kafka settings of all topics together, so that the metadata fits in one frame.
+	MaxAllSettingsBytes = 4 << 20
 	// maxCommandBytes bounds an encoded command.
 	maxCommandBytes = maxIdentityBytes + 4<<10
 )

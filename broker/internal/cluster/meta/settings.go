@@ -98,8 +98,8 @@ func (im *Image) roomForSettings(added int) *protocol.Error {
 	for _, t := range im.byID {
 		added += len(t.Config.KafkaSettings)
 	}
-	if added > maxAllSettingsBytes {
-		return protocol.Errorf(protocol.CodeLimitExceeded, "the Kafka settings of all topics may have %d bytes together: reset some", maxAllSettingsBytes)
+	if added > MaxAllSettingsBytes {
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the Kafka settings of all topics may have %d bytes together: reset some", MaxAllSettingsBytes)
 	}
 	return nil
 }

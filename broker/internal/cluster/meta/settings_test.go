@@ -155,7 +155,7 @@ func TestReplicaAssignments(t *testing.T) {
 func TestTheKeysOfAllTopicsAreBounded(t *testing.T) {
 	s := brokers(t, 1)
 	long := "leader.replication.throttled.replicas=" + strings.Repeat("0:1,", 1000)
-	fit := maxAllSettingsBytes / len(long)
+	fit := MaxAllSettingsBytes / len(long)
 	for i := range fit + 1 {
 		c := create(fmt.Sprint(i), 1, 1, 0)
 		c.create.Config.KafkaSettings = long

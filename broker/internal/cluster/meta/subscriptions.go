@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -88,6 +89,22 @@ func (im *Image) roomForSubscription(topic protocol.TopicID) *protocol.Error {
 	return nil
 }
 
+// checkSubscriptionReserve applies [access.CheckReserve] to the tenant of a topic that gets another subscription.
+func (im *Image) checkSubscriptionReserve(topic protocol.TopicID) error {
+	t, _ := im.Topic(topic)
+	tenants := im.tenantPatterns(t.Name)
+	if len(tenants) == 0 {
+		return nil
+	}
+	own := 1
+	for id, all := range im.subscriptions {
+		if other, _ := im.Topic(id); protocol.MatchesPattern(tenants[0], other.Name) {
+			own += len(all)
+		}
+	}
+	return access.CheckReserve("tenant "+tenants[0], "subscriptions", own, im.subscriptionCount+1, MaxSubscriptions)
+}
+
 func (s *state) setSubscription(r *setSubscription) result {
 	im := s.image
 	old, found := im.Subscription(r.topic, r.Name)
@@ -136,6 +153,11 @@ func (s *Service) ChangeSubscription(ctx context.Context, topic protocol.TopicID
 		}
 		if err := im.roomForSubscription(topic); !found && err != nil {
 			return err
+		}
+		if !found {
+			if err := im.checkSubscriptionReserve(topic); err != nil {
+				return err
+			}
 		}
 		_, err := s.change(ctx, &command{subscription: r})
 		if !errors.Is(err, protocol.ErrUnavailable) || attempt == changeAttempts || ctx.Err() != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -61,4 +62,20 @@ func TestOnlyPoliciesThatEscapeStrictModeAreAuthorless(t *testing.T) {
 	require.Equal(t, []string{"jobs/old"}, s.image.AuthorlessPolicies())
 	s.image.Access.On = false
 	require.Empty(t, s.image.AuthorlessPolicies())
+}
+
+func TestATenantCannotTakeTheLastSubscriptions(t *testing.T) {
+	s := governedState()
+	create := func(tenant string) protocol.TopicID {
+		id := wire.Identity{Name: tenant + ".admin", Rules: []wire.Rule{{Role: protocol.RoleManage, Topics: tenant + ".*"}}}
+		s.image.Access.Records = append(s.image.Access.Records, &access.Record{Identity: id})
+		return protocol.TopicID(s.apply(&command{create: &wire.CreateTopic{Name: tenant + ".jobs", Partitions: 1, Replicas: 1}}).a)
+	}
+	large, small := create("x"), create("y")
+	im := s.image
+	im.subscriptions = map[protocol.TopicID][]Subscription{large: make([]Subscription, MaxSubscriptions/100)}
+	require.NoError(t, im.checkSubscriptionReserve(large))
+	im.subscriptionCount = MaxSubscriptions * 9 / 10
+	require.ErrorContains(t, im.checkSubscriptionReserve(large), "reserved")
+	require.NoError(t, im.checkSubscriptionReserve(small))
 }

@@ -1,0 +1,68 @@
+package backend
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/coordinator"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// coordinatorRecordBytes is what a record of a coordinator costs in a quota, besides the names and metadata in it.
+const coordinatorRecordBytes = 64
+
+// tenancy returns the tenant of an owner of groups or transactional IDs. A coordinator of the previous release would
+// not find a separate name, so there are none below the level of this one.
+func (b *Backend) tenancy(owner string) coordinator.Tenancy {
+	if t := b.tables.Table(); t.On && owner != "" && b.hasSafeguards() {
+		return coordinator.Tenancy{Account: owner, Prefixes: t.TenantPrefixes}
+	}
+	return coordinator.Tenancy{}
+}
+
+// chargeGroupWrite counts records of a group as consumed bytes. It does not wait: the debt delays the account's next
+// fetches, which are what leads to further commits.
+func (p *Principal) chargeGroupWrite(group string, records, bytes int) {
+	p.meter.Consumed(p.who.Load().Quota, records*(coordinatorRecordBytes+len(group))+bytes, 0, time.Now())
+}
+
+// chargeTransactionWrite counts records of a transaction's coordinator, and markers, as published bytes. It does not
+// wait, because an open transaction holds up readers.
+func (p *Principal) chargeTransactionWrite(id string, records int) {
+	p.meter.Published(p.who.Load().Quota, records*coordinatorRecordBytes+len(id), 0, time.Now())
+}
+
+// checkTopicReserves applies [access.CheckReserve] to what a new or altered topic adds to the metadata.
+func (b *Backend) checkTopicReserves(who *access.Caller, all []wire.TopicInfo, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
+	if who.Rights.May(protocol.RoleManage, "*", "") {
+		return nil
+	}
+	rights := who.Rights
+	if account, err := b.gate.Admit(access.Relayed(who.Account)); err == nil { // the client may manage only some of its topics
+		rights = account.Rights
+	}
+	check := func(what string, limit, growth int, size func(*wire.TopicInfo) int) error {
+		if old != nil {
+			growth -= size(old)
+		}
+		if growth <= 0 {
+			return nil
+		}
+		own, total := growth, growth
+		for i := range all {
+			if total += size(&all[i]); rights.May(protocol.RoleManage, all[i].Name, "") {
+				own += size(&all[i])
+			}
+		}
+		return access.CheckReserve(who.Account, what, own, total, limit)
+	}
+	return cmp.Or(
+		check("topics", meta.MaxTopics, 1, func(*wire.TopicInfo) int { return 1 }),
+		check("partitions", meta.MaxTotalPartitions, partitions, func(t *wire.TopicInfo) int { return len(t.Partitions) }),
+		check("bytes of Kafka settings", meta.MaxAllSettingsBytes, len(config.KafkaSettings),
+			func(t *wire.TopicInfo) int { return len(t.Config.KafkaSettings) }),
+	)
+}
