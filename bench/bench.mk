@@ -10,7 +10,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 
 .PHONY: scale fleet fleet-mqtt members bench bench-speed bench-chart bench-keys bench-overload bench-kafka
 .PHONY: bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq
-.PHONY: peer-etcd peer-mosquitto test-peers
+.PHONY: peer-etcd peer-mosquitto test-peers neighbours neighbours-limited
 
 scale: build ## measure idle cost, restart time and failover pause with 200 partitions on three brokers (SCALE_FLAGS; --topics 200,2000 compares the cost per topic)
 	$(BIN)/trunkbench scale $(SCALE_FLAGS)
@@ -28,6 +28,12 @@ fleet-mqtt: build peer-nats peer-mosquitto ## compare MQTT with NATS and Mosquit
 
 members: build ## grow, shrink, roll and repair a cluster at half load, and compare the results with their targets; 15 minutes (MEMBERS_FLAGS='--scenario roll')
 	$(BIN)/trunkbench members $(MEMBERS_FLAGS)
+
+neighbours: build ## measure a quiet tenant beside each of 16 tenants that misbehave; four minutes (NEIGHBOURS_FLAGS='--neighbour kafka-flood')
+	$(BIN)/trunkbench neighbours $(NEIGHBOURS_FLAGS)
+
+neighbours-limited: build ## run those tenants all at once against a broker with 512 MiB and 1024 descriptors; one minute (NEIGHBOURS_FLAGS)
+	$(BIN)/trunkbench neighbours --limited $(NEIGHBOURS_FLAGS)
 
 bench: build peer-nats ## compare Trunkline with JetStream, and write a report; six minutes (BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers trunkline,jetstream --workload $(BENCH_SHORT) --rounds 2 --duration 8s --out $(OUT) $(BENCH_FLAGS)

@@ -78,6 +78,11 @@ func (g *Group) Add(pid int) error {
 	return g.write(filepath.Join(g.dir, "cgroup.procs"), int64(pid))
 }
 
+// Enter returns a command that runs its further arguments in the group, so that the limits apply from the start.
+func (g *Group) Enter() []string {
+	return []string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, filepath.Join(g.dir, "cgroup.procs")}
+}
+
 func (g *Group) write(path string, value int64) error {
 	if err := os.WriteFile(path, []byte(strconv.FormatInt(value, 10)), 0); err != nil {
 		return fmt.Errorf("control group: %d: %w", value, err)

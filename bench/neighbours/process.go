@@ -1,0 +1,125 @@
+package neighbours
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+// ClientCommand is the argument with which the running program must call [Main].
+const ClientCommand = "neighbours-client"
+
+// Main runs neighbours in a process of their own, so that their goroutines and garbage do not delay the quiet tenant.
+// It reads their endpoints, and answers each further JSON value with their activity. The process must exit when it returns.
+func Main(ctx context.Context, in io.Reader, out io.Writer) error {
+	requests, endpoints, all := json.NewDecoder(in), map[string]endpoint{}, map[string]*neighbour{}
+	if err := requests.Decode(&endpoints); err != nil {
+		return err
+	}
+	for name, e := range endpoints {
+		all[name] = newNeighbour(name, e)
+		if err := all[name].startFeed(ctx); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	for _, n := range all {
+		go concurrently(n.clients, func(id int) { n.runClient(ctx, id) })
+	}
+	for requests.Decode(new(object)) == nil {
+		answer := map[string]activity{}
+		for name, n := range all {
+			n.mu.Lock()
+			answer[name] = n.activity
+			n.mu.Unlock()
+		}
+		if err := json.NewEncoder(out).Encode(answer); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// process is a child that runs [Main]. It ends with its input, and therefore with its parent.
+type process struct {
+	cmd      *exec.Cmd
+	requests *json.Encoder
+	answers  *json.Decoder
+}
+
+// startNeighbours creates their tenants, and returns once their clients have begun to connect.
+func (c *cluster) startNeighbours(ctx context.Context, names ...string) (*process, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	endpoints := map[string]endpoint{}
+	for _, name := range names {
+		if endpoints[name], err = c.addTenant(ctx, name, topicOf(name)); err != nil {
+			return nil, err
+		}
+	}
+	cmd := exec.CommandContext(ctx, self, ClientCommand)
+	cmd.Stderr = os.Stderr
+	in, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr); err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	p := &process{cmd, json.NewEncoder(in), json.NewDecoder(out)}
+	if err = p.requests.Encode(endpoints); err == nil {
+		_, err = p.activity()
+	}
+	if err != nil {
+		p.stop()
+	}
+	return p, err
+}
+
+func (p *process) activity() (all map[string]activity, err error) {
+	defer time.AfterFunc(time.Minute, p.kill).Stop()
+	if err := errors.Join(p.requests.Encode(object{}), p.answers.Decode(&all)); err != nil {
+		return nil, fmt.Errorf("the neighbours' process does not answer: %w", err)
+	}
+	return all, nil
+}
+
+// awaitLogins returns the activity once each neighbour has logged in. A run proves nothing about one that cannot.
+func (p *process) awaitLogins(ctx context.Context) (all map[string]activity, err error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	err = wait.Until(ctx, 10*time.Millisecond, func() (err error) {
+		all, err = p.activity()
+		for name, a := range all {
+			if a.Logins == 0 {
+				err = errors.Join(err, fmt.Errorf("%s has not logged in: %v", name, a))
+			}
+		}
+		return err
+	})
+	return all, err
+}
+
+func (p *process) kill() { _ = p.cmd.Process.Kill() } // It may have ended already.
+
+func (p *process) stop() {
+	p.kill()
+	_ = p.cmd.Wait() // It reports the signal.
+}
+
+func (a activity) String() string {
+	text := fmt.Sprintf("%d logins, %d published, %d received, %d errors", a.Logins, a.Published, a.Received, a.Errors)
+	if a.Errors > 0 {
+		text += fmt.Sprintf(" (%.200s)", a.LastError)
+	}
+	return text
+}
