@@ -231,6 +231,7 @@ func (b *Broker) background() {
 		b.wg.Go(func() { b.evacuateMQTT(b.ctx) })
 	}
 	b.warnIfOpen()
+	b.budgets.logLoweredLimits(&b.cfg, b.log)
 	b.warnAboutIgnoredKeys()
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"math"
 	"runtime/debug"
 
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
@@ -17,6 +18,7 @@ const (
 // budgets divides the broker's memory and file descriptors among the resources that its clients share.
 type budgets struct {
 	budget.Set
+	connectionBudgets
 
 	// Caches evict instead of waiting, so they need only a size.
 	tailCache, keyCache, filterCache int
@@ -25,6 +27,7 @@ type budgets struct {
 
 	memory int64                 // Go's memory limit
 	parts  int64                 // the parts of it that are handed out
+	spare  int64                 // the bytes of those parts that their rows do not need
 	usages []func() budget.Usage // one for each budget
 }
 
@@ -56,6 +59,11 @@ func newBudgets(cfg *Config, memory int64) *budgets {
 	t.keyCache = t.takeMemory(4, cfg.Limits.KeyCache)
 	t.filterCache = t.takeMemory(2, 64<<20)
 	t.raftQueue = t.takeMemory(4, raftnet.DefaultQueueBytes)
+
+	t.http.Memory = t.memoryPool("http_requests", 3, 512<<20)
+	consoleClients := t.takeMemory(1, 256<<20)
+	connections := t.takeMemory(6, math.MaxInt64) // last, because it also gets what the other rows leave
+	t.addConnections(cfg, divideDescriptors(descriptorLimit()), connections+int(t.spare), consoleClients)
 	return t
 }
 
@@ -64,6 +72,7 @@ func memoryLimit() int64 { return debug.SetMemoryLimit(-1) }
 
 func (t *budgets) takeMemory(parts int64, most Bytes) int {
 	t.parts += parts
+	t.spare += max(0, t.memory/memoryParts*parts-int64(most))
 	return int(min(int64(most), t.memory/memoryParts*parts))
 }
 

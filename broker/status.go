@@ -28,8 +28,7 @@ func (b *Broker) status() wire.ClusterStatus {
 	if err := b.Ready(); err != nil {
 		s.NotReady = err.Error()
 	}
-	s.Clients, s.MaxClients = uint32(b.backend.Connections()), uint32(b.maxClients())
-	s.MQTTClients, s.MaxMQTTClients = uint32(b.backend.MQTTConnections()), uint32(b.maxClients()-b.cfg.Limits.MaxConnections)
+	b.fillBudgets(&s)
 	s.Traffic, s.Overload, s.Quotas = b.backend.Traffic(), b.backend.Admission().Status(), b.backend.ReachedQuotas()
 	s.Mistrusted, s.WrongTokens = b.mistrusted.Count(b.age()), b.wrongTokens.Count(b.age())
 	b.certs.FillStatus(&s)
@@ -56,6 +55,18 @@ func (b *Broker) status() wire.ClusterStatus {
 	}
 	b.fillDuplicateCluster(&s)
 	return s
+}
+
+// fillBudgets reports the clients and the resources that they share.
+func (b *Broker) fillBudgets(s *wire.ClusterStatus) {
+	s.MQTTClients, s.MaxMQTTClients = uint32(b.backend.MQTTConnections()), uint32(b.maxMQTTClients())
+	s.Clients, s.MaxClients = uint32(b.backend.Connections()), uint32(b.budgets.quic.Limit())+s.MaxMQTTClients
+	for _, u := range b.budgets.usage() {
+		s.Budgets = append(s.Budgets, wire.BudgetUsage{
+			Name: u.Name, Unit: u.Unit, Limit: uint64(u.Limit), Used: uint64(u.Used), Waiting: uint64(u.Waiting), Denied: u.Denied,
+			Largest: u.Largest, LargestUsed: uint64(u.LargestUsed),
+		})
+	}
 }
 
 // fillDisk reports the fullest volume. It leaves the figures zero if they are not known.

@@ -131,7 +131,8 @@ func (b *Broker) onPeerUp(id protocol.BrokerID, boot [16]byte) {
 // may announce leaders as soon as Raft has started.
 func (b *Broker) openLiveness(context.Context) error {
 	b.meta = meta.New(meta.Config{Self: b.cfg.Broker, Avoid: b.avoidForPlacement, ForgetProducers: b.cfg.Limits.ForgetProducers,
-		Now: func() time.Time { return b.detector.Now() }, LevelComing: b.members.LevelComing, Log: b.log, Registerer: b.reg})
+		MaxReplicas: b.budgets.files.plannedReplicas(),
+		Now:         func() time.Time { return b.detector.Now() }, LevelComing: b.members.LevelComing, Log: b.log, Registerer: b.reg})
 	b.onClose("metadata", func() error { b.meta.Close(); return nil })
 	b.dir.SetRetired(func(id protocol.BrokerID) bool { return b.meta.Image().Retired(id) })
 	if err := b.net.SetPeers(b.dir.Addresses()); err != nil {
@@ -226,15 +227,18 @@ func (b *Broker) openController(context.Context) error {
 	if b.cfg.Topics.SkipDamaged { // the damage that would have refused the start must show in health
 		scrubFirst = steadyAfter
 	}
-	keys := keystore.NewShared(keystore.Options{CacheBytes: int64(b.budgets.keyCache), Disk: b.disk, EraseAfter: b.eraseAfter()})
+	keys := keystore.NewShared(keystore.Options{
+		OpenFiles: b.budgets.files.keyFiles, CacheBytes: int64(b.budgets.keyCache), Disk: b.disk, EraseAfter: b.eraseAfter(),
+	})
 	tails := seglog.NewCache(int64(b.budgets.tailCache))
 	b.budgets.reportCache("key_cache", b.budgets.keyCache, keys.Used)
 	b.budgets.reportCache("tail_cache", b.budgets.tailCache, tails.Used)
+	sealed := &seglog.FileLimit{Max: b.budgets.files.sealedSegments}
 	c, err := controller.New(controller.Config{
 		Self: b.cfg.Broker, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID), Meta: b.meta, Leaders: b.meta.Leaders(),
-		FS: b.cfg.machine.FS, Node: b.node, Founders: b.dir.Founders,
+		FS: b.cfg.machine.FS, Node: b.node, Founders: b.dir.Founders, MaxReplicas: b.budgets.files.maxReplicas(), OnSize: b.budgets.setClusterSize,
 		Machine: fsm.Config{
-			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: tails},
+			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: tails, Files: sealed},
 			Keys:                   keys,
 			Disk:                   b.disk,
 			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Room: b.roomForSnapshot, Log: b.log, Metrics: fsm.NewMetrics(b.reg),
@@ -381,11 +385,12 @@ func (b *Broker) openAdmin(context.Context) error {
 		secure = b.certs.Source.Public("h2", "http/1.1")
 	}
 	proxies, _ := b.cfg.TrustedProxies() // Validate checked them
+	b.budgets.http.Identify = b.backend.Identify
 	s := admin.Start(b.adminPort, admin.Config{
 		TLS: secure, Console: b.cfg.Console, Login: b.cfg.AdminLogin, Profiles: b.cfg.AdminProfiles, Authorize: b.backend.Authorize,
 		Governed: func() bool { return b.meta.Image().Access.On || b.members.AccessUnknown() },
 		Alive:    b.Alive, Ready: b.Ready, CaughtUp: b.CaughtUp, Damage: b.controller.Damage,
-		Gatherer: b.metrics, HideNames: b.hidesMetricNames, Register: b.reg, Log: b.log, TrustedProxies: proxies,
+		Gatherer: b.metrics, HideNames: b.hidesMetricNames, Register: b.reg, Log: b.log, TrustedProxies: proxies, Budgets: b.budgets.http,
 	})
 	b.onClose("admin", s.Close)
 	if portZero(b.self.Admin) {

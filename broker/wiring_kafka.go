@@ -40,7 +40,7 @@ func (b *Broker) openKafka(context.Context) error {
 		DefaultPartitions: k.DefaultPartitions, DataDir: b.cfg.DataDir, SegmentBytes: int64(b.cfg.Topics.SegmentBytes),
 		Enabled:     func() error { return b.meta.Require(meta.LevelPolicies, "Kafka clients") },
 		CheckClient: b.certs.CheckClient, OnBadCertificate: b.onBadCertificate,
-		MaxConnections: l.MaxConnections, OtherConnections: b.server.Connections, ConnectionRate: l.HandshakeRate,
+		Slots: b.budgets.tcp, ConnectionRate: l.HandshakeRate,
 		InFlightBytes: int(l.ConnInFlight), Log: b.log, Registerer: b.reg,
 	}
 	if k.TLS {

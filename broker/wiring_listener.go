@@ -39,7 +39,8 @@ func (b *Broker) openListener(context.Context) error {
 	taken := b.cfg.tcpPortOfMember()
 	b.listener, err = transport.Listen(transport.Config{
 		Listen: b.cfg.Listen, TCP: b.cfg.ListenTCP != tcpOff && taken == nil, TLS: b.certs.QUIC, ResetKey: &reset, TokenKey: &token,
-		MaxConnections: b.cfg.Limits.MaxConnections, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors, MaxStreams: b.cfg.Limits.MaxStreams,
+		QUICSlots: b.budgets.quic, TCPSlots: b.budgets.tcp,
+		HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors, MaxStreams: b.cfg.Limits.MaxStreams,
 		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
 		Network: b.cfg.machine.Network, Log: b.log, Registerer: b.reg,
 	})

@@ -92,7 +92,7 @@ func (b *Broker) bindMQTTQUIC(a mqttAddress) error {
 	reset := transport.Key(sha256.Sum256(slices.Concat([]byte(alpn), secret[:])))
 	b.mqttQUIC, err = transport.Listen(transport.Config{
 		Listen: a.addr, TLS: b.certs.ForClients(alpn), ALPN: alpn, ResetKey: &reset, IdleTimeout: mqttQUICIdle, HandshakeTimeout: mqttQUICHandshake,
-		MaxConnections: b.cfg.MQTT.MaxConnections, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors,
+		QUICSlots: b.budgets.mqttQUIC, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors,
 		Network: b.cfg.machine.Network, MaxStreams: 1, StreamWindow: mqttQUICWindow,
 		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
 		Log: b.log, Registerer: b.reg, MetricPrefix: "trunkline_mqtt_quic_",
@@ -114,7 +114,7 @@ func (b *Broker) openMQTT(context.Context) error {
 	b.mqtt = mqtt.Start(mqtt.Config{
 		API: b.backend.API(), Ports: b.mqttPorts, Listen: b.listenMQTT, QUIC: b.mqttQUIC, Mapping: mapping, Origins: m.WebSocketOrigins,
 		Registry: b.mqttRegistry(), CheckClient: b.certs.CheckClient, OnBadCertificate: b.onBadCertificate,
-		WillGrace: m.WillGrace, MaxSessionExpiry: m.MaxSessionExpiry, MaxConnections: m.MaxConnections, ConnectionRate: b.cfg.Limits.HandshakeRate,
+		WillGrace: m.WillGrace, MaxSessionExpiry: m.MaxSessionExpiry, Slots: b.budgets.mqttTCP, ConnectionRate: b.cfg.Limits.HandshakeRate,
 		Log: b.log, Registerer: b.reg,
 	})
 	b.onClose("MQTT listener", func() error { b.mqtt.Close(); return nil })
@@ -160,12 +160,15 @@ func (r mqttRegistry) run(ctx context.Context) {
 	}
 }
 
-// maxClients returns how many clients the broker admits on all its listeners.
-func (b *Broker) maxClients() int {
-	if len(b.cfg.MQTT.addresses()) == 0 {
-		return b.cfg.Limits.MaxConnections
+// maxMQTTClients returns how many MQTT clients the broker admits if it has no others.
+func (b *Broker) maxMQTTClients() int {
+	switch {
+	case b.mqttQUIC != nil:
+		return b.budgets.mqttQUIC.Limit()
+	case len(b.mqttPorts) > 0:
+		return b.budgets.mqttTCP.Limit()
 	}
-	return b.cfg.Limits.MaxConnections + b.cfg.MQTT.MaxConnections
+	return 0
 }
 
 // mqttSubscriberCreates lets a subscriber create the default topic once, so that other protocols can publish to it. Older

@@ -92,6 +92,7 @@ type BrokerStatus struct {
 	Traffic  *Traffic        // nil if the broker is too old to report it
 	Overload *OverloadStatus // nil unless the broker is overloaded
 	Quotas   []ReachedQuota  // the 100 that have been reached for longest
+	Budgets  []BudgetUsage   // empty if the broker is too old to report them
 
 	// Diverged lists the broker's replicas of partitions whose replicas differ.
 	Diverged      []DivergedReplica
@@ -213,6 +214,9 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 	s.Held, s.Quotas = stalledOf(w.Held), reachedQuotasOf(w.Quotas)
 	for _, l := range w.Problems {
 		s.Problems = append(s.Problems, ProblemList{Kind: protocol.Problem(l.Kind), Cases: stalledOf(l.Cases), Total: int(l.Total)})
+	}
+	for _, u := range w.Budgets {
+		s.Budgets = append(s.Budgets, BudgetUsage(u))
 	}
 	s.fillReplicas(w)
 	s.RefusedFiles = w.RefusedFiles

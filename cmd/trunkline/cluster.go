@@ -47,6 +47,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
 		Use: "cluster", Short: "Check, restart, upgrade and back up the cluster",
 		Example: `  trunkline cluster status --json
   trunkline cluster health      # exit code 0 healthy, 2 warnings, 3 critical
+  trunkline cluster budgets     # who uses the memory and the connections
   trunkline cluster verify      # compare all replicas now
   trunkline cluster quarters    # what happened in the last day
   trunkline cluster plan        # current and planned replica moves
@@ -74,7 +75,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
 		}),
 	}
 	cmd.AddCommand(withJSON(status), clusterHealth(contextFile), clusterConnectivity(contextFile), clusterVerify(contextFile), clusterDiff(contextFile), clusterKeep(contextFile),
-		clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
+		clusterBudgets(contextFile), clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
 	return cmd
 }
 

@@ -19,6 +19,7 @@ func (m *Hello) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Features, maxFeatures, (*mpack.Codec).String)
 	c.Bytes(&m.Token)
 	c.Bool(&m.Optional)
+	c.Bool(&m.Standby)
 }
 
 // Append appends the encoded message to dst.

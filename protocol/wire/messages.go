@@ -11,6 +11,7 @@ type Hello struct {
 	Features      []string
 	Token         []byte // credential, empty when the cluster needs none
 	Optional      bool   // the client can do without this connection, so the broker may close it to admit another
+	Standby       bool   // a full broker may close this connection, until it has carried a consumer, a worker or a key stream
 }
 
 // HelloOK accepts a client and announces the limits that it must observe.

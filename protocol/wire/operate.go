@@ -81,6 +81,8 @@ type ClusterStatus struct {
 
 	RequiresAccess bool     // the broker's configuration keeps access control on
 	RefusedFiles   []string // why changed files of certificates, revocations or tokens are not in use
+
+	Budgets []BudgetUsage
 }
 
 // ExpiringCertificate is a certificate that some connections depend on.
@@ -223,6 +225,7 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Quotas, unlimited, nested)
 	c.Bool(&m.RequiresAccess)
 	mpack.Slice(c, &m.RefusedFiles, unlimited, (*mpack.Codec).String)
+	mpack.Slice(c, &m.Budgets, unlimited, nested)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {

@@ -154,6 +154,7 @@ type Backend struct {
 	sessions     *sessionservice.Service
 	registry     *subscriptions.Registry
 	clients      clientSet
+	takeovers    takeovers
 
 	creating chan struct{} // holds a token while ensureTopic creates a topic
 

@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/admission/fairshare"
 	"github.com/trunkline/trunkline/broker/internal/admission/overload"
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/scram"
@@ -42,8 +43,13 @@ type Credentials struct {
 	Relayed   bool
 	RelayedAs string
 
-	// Optional is set if the client can do without this connection, which then gives way to others at its account's quota.
-	Optional bool
+	// Optional is set if the client can do without this connection, which then gives way to others at its account's quota
+	// and at the broker's limits. Standby makes it give way only at the latter.
+	Optional, Standby bool
+	// Lease is the connection's pending lease, which the login assigns. The listener releases it.
+	Lease *budget.Lease
+	// SessionID is the MQTT client ID. A connection that replaces another with this ID needs no place of its own.
+	SessionID string
 
 	// Silent is set if the client has not tried to log in, perhaps because it was cut off. If it needs a credential, that
 	// is not a failed login.
@@ -67,6 +73,9 @@ type Principal struct {
 	opened  time.Time     // see Credentials.Opened
 	meter   *access.Meter // of the client's account
 	unmeter func()
+
+	lease    *budget.Lease
+	takeover takeoverKey
 
 	keyUsage keyUsage
 	window   overload.Conn    // shared by the client's produce streams
@@ -105,10 +114,11 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 	}
 	p := &Principal{b: b, conn: conn, client: c.ClientName, relayed: c.Relayed, since: time.Now(), opened: c.Opened}
 	p.requests.ManyPartitions = true
+	var replaced *Principal
 	proof, err := b.examine(ctx, c)
 	if err == nil {
 		p.proof.Store(&proof)
-		err = p.admit(c.Optional)
+		replaced, err = p.admit(&c)
 	}
 	if c.Optional && err != nil && AsError(err).Code == protocol.CodeTooManyConns {
 		return nil, err // nobody is kept out, so there is nothing to audit
@@ -119,6 +129,11 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 	if err != nil {
 		return nil, p.refuseLogin(err)
 	}
+	if err := p.assignLease(c.Optional || c.Standby, replaced); err != nil {
+		p.unmeter()
+		return nil, err
+	}
+	b.takeovers.add(p)
 	b.clients.add(p)
 	p.recheck() // Recheck missed this client if its rights changed between admit and add
 	return p, nil
@@ -145,34 +160,41 @@ func (p *Principal) refuseLogin(err error) error {
 	return err
 }
 
-// admit identifies the client and counts its connection against the quota of its account.
-func (p *Principal) admit(optional bool) error {
+// admit identifies the client and counts its connection against the quota of its account. It returns the connection
+// that this one replaces, if any.
+func (p *Principal) admit(c *Credentials) (replaced *Principal, _ error) {
 	who, err := p.b.gate.Admit(*p.proof.Load())
 	if err != nil {
-		return err
+		return nil, err
+	}
+	p.lease, p.takeover = c.Lease, takeoverKey{who.Principal(), c.SessionID}
+	most := int(who.Quota.Connections)
+	if replaced = p.b.takeovers.replacedBy(p); replaced != nil {
+		most = 0
 	}
 	var evict func()
-	if optional {
+	if c.Optional {
 		evict = func() { p.revoke("another client of %s needs this place in the quota of connections", who.Account) }
 	}
 	ok := true
 	if p.relayed {
 		p.meter, p.unmeter = p.b.meters.JoinRelayed(who.Account)
 	} else {
-		p.meter, p.unmeter, ok = p.b.meters.Join(who.Account, int(who.Quota.Connections), evict)
+		p.meter, p.unmeter, ok = p.b.meters.Join(who.Account, most, evict)
 	}
 	if !ok {
-		return protocol.Errorf(protocol.CodeTooManyConns, "%s has %d connections to this broker, as many as its quota allows",
+		return nil, protocol.Errorf(protocol.CodeTooManyConns, "%s has %d connections to this broker, as many as its quota allows",
 			who.Account, who.Quota.Connections)
 	}
 	p.account = who.Account
 	p.who.Store(who)
-	return nil
+	return replaced, nil
 }
 
 // Close removes the client from the list of clients and from the quota of its account.
 func (p *Principal) Close() {
 	p.b.clients.remove(p)
+	p.b.takeovers.remove(p)
 	p.unmeter()
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -39,6 +39,21 @@ func TestAnOptionalConnectionGivesWayAtTheQuota(t *testing.T) {
 	})
 }
 
+func TestOnlyAFewTakeoversAreExemptFromTheQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		w.Govern(backendtest.EveryRole())
+		w.editIdentity("publish", func(id *wire.Identity) { id.Quota.Connections = 1 })
+		for range 5 {
+			w.connectWith(backend.Credentials{Token: []byte("publish"), SessionID: "meter"})
+		}
+		for _, id := range []string{"meter", "other", ""} {
+			_, err := new(w.backend.API()).Authenticate(t.Context(), &client{t: t}, backend.Credentials{Token: []byte("publish"), SessionID: id})
+			require.Equal(t, protocol.CodeTooManyConns, wire.ErrorFrom(err).Code)
+		}
+	})
+}
+
 func TestListenersShareQuotasAndTheListOfClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)

@@ -16,14 +16,14 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/metric"
 )
 
 var (
-	errFull   = errors.New("too many connections")
-	errFullIP = errors.New("too many connections from this address")
-	errFast   = errors.New("too many pending handshakes")
-	errRest   = errors.New("the rest of what was refused")
+	errDisplaced = errors.New("the broker is full, and another client needs this connection's place")
+	errFast      = errors.New("too many pending handshakes")
+	errRest      = errors.New("the rest of what was refused")
 )
 
 // unprovenPerProcessor is how many strangers a second may come for each processor without a proof of their addresses, when those of a crowd
@@ -43,10 +43,10 @@ const tellRefusals = 10 * time.Second
 // keep it out after a restart. Senders of forged addresses get a small part of the processors and half of the table, at most: above that
 // a stranger has to answer a Retry, which such a sender never sees.
 type admission struct {
-	max, maxPerIP int
-	queue         *handshakeQueue
-	unproven      *rate.Limiter  // strangers that were not asked for a Retry
-	tell          func(net.Addr) // sends an empty datagram
+	slots    budget.Demand // of QUIC connections
+	queue    *handshakeQueue
+	unproven *rate.Limiter  // strangers that were not asked for a Retry
+	tell     func(net.Addr) // sends an empty datagram
 
 	prefix     string // of the metrics
 	refused    *prometheus.CounterVec
@@ -62,23 +62,20 @@ type admission struct {
 	tcp        prometheus.Gauge // nil without Config.TCP
 
 	mu    sync.Mutex
-	total int                // guarded by mu
-	perIP map[netip.Addr]int // guarded by mu; sum of values == total
-	asked *recentAddrs       // guarded by mu; who was sent a Retry: its token is that of a stranger
-	sent  *recentAddrs       // guarded by mu; who was sent away a moment ago
+	asked *recentAddrs // guarded by mu; who was sent a Retry: its token is that of a stranger
+	sent  *recentAddrs // guarded by mu; who was sent away a moment ago
 }
 
 func newAdmission(cfg Config) *admission {
 	set := &metric.Set{Prefix: cmp.Or(cfg.MetricPrefix, "trunkline_transport_")}
 	g := &admission{
-		max: cfg.MaxConnections, maxPerIP: cfg.MaxPerIP, prefix: set.Prefix,
+		slots: cfg.QUICSlots, prefix: set.Prefix,
 		queue:    newHandshakeQueue(cfg.Processors, cfg.HandshakesPerSecond),
-		unproven: rate.NewLimiter(rate.Limit(unprovenPerProcessor*cfg.Processors), max(1, cfg.MaxConnections/2)),
-		perIP:    make(map[netip.Addr]int),
+		unproven: rate.NewLimiter(rate.Limit(unprovenPerProcessor*cfg.Processors), max(1, cfg.QUICSlots.Limit()/2)),
 		asked:    newRecentAddrs(retryAge * (cfg.HandshakeTimeout + patience)),
 		sent:     newRecentAddrs(restAge),
 		log:      cfg.Log, often: rate.Sometimes{Interval: tellRefusals}, mistrust: rate.Sometimes{Interval: tellRefusals},
-		refused:    set.CounterVec("refused_connections_total", "Connections refused before their handshake, by reason.", "reason"),
+		refused:    set.CounterVec("refused_connections_total", "Connections that were refused, or closed to make room, by reason.", "reason"),
 		broke:      set.CounterVec("mistrusted_handshakes_total", "Handshakes that ended over a certificate, by whose it was: broker or client.", "certificate"),
 		onMistrust: cfg.OnMistrust, onRefused: cfg.OnRefused,
 		retries: set.Counter("retries_total", "Handshakes that had to prove their address first."),
@@ -97,7 +94,7 @@ func newAdmission(cfg Config) *admission {
 func (g *admission) mustProve(a net.Addr) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.total < g.max/2 && g.unproven.Tokens() >= 1 {
+	if g.slots.HalfFree() && g.unproven.Tokens() >= 1 {
 		return false
 	}
 	g.asked.add(portOf(a), time.Now())
@@ -105,34 +102,43 @@ func (g *admission) mustProve(a net.Addr) bool {
 	return true
 }
 
-// lineKey is where the context of a connection has its line of the queue.
-type lineKey struct{}
+// ticket is in the context of each QUIC connection.
+type ticket struct {
+	line    line
+	lease   *budget.Lease
+	revoked context.Context // ends if the lease is revoked, which can happen before there is a connection to close
+}
+
+type ticketKey struct{}
+
+func ticketOf(ctx context.Context) *ticket { return ctx.Value(ticketKey{}).(*ticket) }
 
 // admit counts a new connection until ctx, which quic-go ends with the connection, is done.
 func (g *admission) admit(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
-	l := g.lineOf(info)
-	if err := g.take(info.RemoteAddr, l); err != nil {
+	from, l := info.RemoteAddr, g.lineOf(info)
+	if err := g.checkQueue(from, l); err != nil {
 		return nil, err
 	}
-	ip := portOf(info.RemoteAddr).Addr()
-	context.AfterFunc(ctx, func() { g.leave(ip) })
-	if g.queue.busy() { // QUIC answers when the client's turn has come: until then this tells it that somebody is here
-		g.tell(info.RemoteAddr)
+	revoked, revoke := context.WithCancel(context.Background())
+	lease, err := g.acquire(from, revoke)
+	if err != nil {
+		return nil, err
 	}
-	return context.WithValue(ctx, lineKey{}, l), nil
+	g.open.Inc()
+	context.AfterFunc(ctx, func() { g.leave(from, lease) })
+	if g.queue.busy() { // QUIC answers when the client's turn has come: until then this tells it that somebody is here
+		g.tell(from)
+	}
+	return context.WithValue(ctx, ticketKey{}, &ticket{l, lease, revoked}), nil
 }
 
-// take counts a new connection, or refuses it. The caller must call leave when the connection has ended.
-func (g *admission) take(from net.Addr, l line) error {
+// checkQueue refuses a client that would wait too long for its handshake.
+func (g *admission) checkQueue(from net.Addr, l line) error {
 	if g.queue.long(l) {
 		g.refuse(from, "fast", errFast)
 		return errFast
 	}
-	reason, err := g.enter(portOf(from))
-	if err != nil && !errors.Is(err, errRest) {
-		g.refuse(from, reason, err)
-	}
-	return err
+	return nil
 }
 
 // lineOf tells strangers from known clients. A token does not say whether it came with a Retry: that follows from whom one was sent to.
@@ -153,8 +159,12 @@ func (g *admission) lineOf(info *quic.ClientInfo) line {
 func (g *admission) queued(c *tls.Config) *tls.Config {
 	perClient := c.GetConfigForClient
 	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		l, _ := hello.Context().Value(lineKey{}).(line)
-		g.queue.wait(l, func() { g.tell(hello.Conn.RemoteAddr()) })
+		t := ticketOf(hello.Context())
+		resume := t.lease.Pause()
+		g.queue.wait(t.line, func() { g.tell(hello.Conn.RemoteAddr()) })
+		if resume(); t.revoked.Err() != nil {
+			return nil, errDisplaced
+		}
 		if perClient == nil {
 			return nil, nil //nolint:nilnil // TLS takes it for "the same"
 		}
@@ -167,7 +177,7 @@ func (g *admission) queued(c *tls.Config) *tls.Config {
 func (g *admission) refuse(from net.Addr, reason string, why error) {
 	g.refused.WithLabelValues(reason).Inc()
 	g.often.Do(func() {
-		g.log.Warn("clients are refused; "+g.prefix+"refused_connections_total counts them", "reason", reason, "err", why, "remote", from, "limit", g.max)
+		g.log.Warn("clients are refused; "+g.prefix+"refused_connections_total counts them", "reason", reason, "err", why, "remote", from)
 	})
 }
 
@@ -213,35 +223,28 @@ func (g *admission) mistrusted(from net.Addr, whose string, why error) {
 	})
 }
 
-// enter takes a place, or returns the reason, for the metric, why there is none.
-func (g *admission) enter(from netip.AddrPort) (string, error) {
+// acquire returns the lease of a new QUIC connection.
+func (g *admission) acquire(from net.Addr, revoke func()) (*budget.Lease, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	ip, now := from.Addr(), time.Now()
-	switch {
-	case g.sent.fresh(from, now):
-		return "", errRest
-	case g.total >= g.max:
-		g.sent.add(from, now)
-		return "full", errFull
-	case g.perIP[ip] >= g.maxPerIP:
-		g.sent.add(from, now)
-		return "full_ip", errFullIP
+	if g.sent.fresh(portOf(from), time.Now()) {
+		return nil, errRest
 	}
-	g.total++
-	g.perIP[ip]++
-	g.open.Set(float64(g.total))
-	return "", nil
+	lease, err := g.slots.TryAcquire(budget.Source(from), revoke)
+	if err != nil {
+		g.sent.add(portOf(from), time.Now())
+		g.refuse(from, "full", err)
+	}
+	return lease, err
 }
 
-func (g *admission) leave(ip netip.Addr) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.total--
-	if g.perIP[ip]--; g.perIP[ip] == 0 {
-		delete(g.perIP, ip)
+// leave releases the lease of a connection that has ended.
+func (g *admission) leave(from net.Addr, lease *budget.Lease) {
+	lease.Release()
+	g.open.Dec()
+	if err := lease.Err(); err != nil {
+		g.refuse(from, "full", err)
 	}
-	g.open.Set(float64(g.total))
 }
 
 func portOf(a net.Addr) netip.AddrPort {

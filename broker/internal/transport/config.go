@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -40,8 +41,9 @@ type Config struct {
 	// TokenKey signs address tokens; brokers of one cluster may share it. Random if it is nil.
 	TokenKey *Key
 
-	MaxConnections      int // default 10 000
-	MaxPerIP            int // default MaxConnections: many clients come through one address
+	// QUICSlots and TCPSlots are what a connection takes. Its lease is pending until the login; see [LeaseOf].
+	QUICSlots, TCPSlots budget.Demand
+
 	MaxStreams          int // of one connection, default 4096
 	HandshakesPerSecond int // of clients without a token of this broker; 0: as many as the processors have time for
 	Processors          int // that this process may use, default all
@@ -70,8 +72,6 @@ type Config struct {
 // withDefaults returns c with every unset field set.
 func (c Config) withDefaults() Config {
 	c.ALPN = cmp.Or(c.ALPN, protocol.ALPN)
-	c.MaxConnections = cmp.Or(c.MaxConnections, 10_000)
-	c.MaxPerIP = cmp.Or(c.MaxPerIP, c.MaxConnections)
 	c.MaxStreams = cmp.Or(c.MaxStreams, 4096)
 	c.Processors = cmp.Or(c.Processors, runtime.NumCPU())
 	c.StreamWindow = cmp.Or(c.StreamWindow, DefaultStreamWindow)
@@ -97,7 +97,7 @@ func (c *Config) validate() error {
 	switch {
 	case c.TLS == nil:
 		return errors.New("transport: no TLS configuration")
-	case c.MaxConnections < 0 || c.MaxPerIP < 0 || c.MaxStreams < 0 || c.HandshakesPerSecond < 0:
+	case c.MaxStreams < 0 || c.HandshakesPerSecond < 0:
 		return errors.New("transport: a limit is negative")
 	case c.StreamWindow < 16<<10:
 		return fmt.Errorf("transport: stream window of %d bytes, at least 16 KiB are needed", c.StreamWindow)

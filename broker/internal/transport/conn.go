@@ -10,6 +10,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -64,6 +65,17 @@ var (
 	_ Stream = (*stream)(nil)
 	_ Source = (*Listener)(nil)
 )
+
+// LeaseOf returns the lease of a connection, which the listener releases. It is nil for connections of other sources.
+func LeaseOf(c Conn) *budget.Lease {
+	switch c := c.(type) {
+	case *conn:
+		return ticketOf(c.Context()).lease
+	case *tcpConn:
+		return c.lease
+	}
+	return nil
+}
 
 type conn struct {
 	quic *quic.Conn

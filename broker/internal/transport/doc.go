@@ -15,12 +15,13 @@
 //  3. Close notifies the peer. A broker that restarts with the same key answers packets of its old connections with a
 //     stateless reset.
 //
-// Bounds: connections beyond MaxConnections or MaxPerIP, including handshakes, get the transport error
+// Bounds: a QUIC connection that finds no pending lease (package budget) gets the transport error
 // CONNECTION_REFUSED. A peer blocks at MaxStreams streams and at ConnWindow unread bytes, and all windows together grow
 // by at most GrowBudget. Handshakes are paced (handshakeQueue), and a client that would wait longer than patience is
 // refused. Once half of the connections are in use, unknown clients must prove their address with a QUIC Retry. Up to 2
 // x maxRecent addresses are remembered.
 //
-// TCP connections share all these limits and the handshake queue. They are refused with a TLS alert, wait in the queue
+// TCP connections wait for their leases in the kernel's backlog, and share the other limits and the handshake queue.
+// They are refused with a TLS alert, wait in the queue
 // for at most tcpPatience, and may have only mux.InitialWindow unread bytes until [Conn.Authenticated].
 package transport

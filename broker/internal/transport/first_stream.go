@@ -6,6 +6,8 @@ import (
 	"net"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/trunkline/trunkline/internal/budget"
 )
 
 // StreamConn is a connection of a protocol that was made for TCP, and uses only the first stream that the peer opens.
@@ -43,6 +45,9 @@ func (c *StreamConn) Open(ctx context.Context) (err error) {
 
 // Certificates is [Conn.Certificates].
 func (c *StreamConn) Certificates() []*x509.Certificate { return c.conn.Certificates() }
+
+// Lease is [LeaseOf].
+func (c *StreamConn) Lease() *budget.Lease { return LeaseOf(&c.conn) }
 
 // LocalAddr implements [net.Conn].
 func (c *StreamConn) LocalAddr() net.Addr { return c.conn.quic.LocalAddr() }

@@ -37,12 +37,11 @@ type Listener struct {
 	pending sync.WaitGroup // run, and the QUIC connections that Accept has not returned yet
 	growth  atomic.Int64   // bytes that may still be given to growing windows
 
-	tcp      net.Listener // nil: only QUIC is served
-	refusing atomic.Int32 // see refuseTCP
-	tcpErr   error
-	serving  sync.WaitGroup  // the TCP listener and its connections
-	ctx      context.Context // ends them
-	cancel   context.CancelFunc
+	tcp     net.Listener // nil: only QUIC is served
+	tcpErr  error
+	serving sync.WaitGroup  // the TCP listener and its connections
+	ctx     context.Context // ends them
+	cancel  context.CancelFunc
 
 	blackHoles *blackHoleWatcher
 
@@ -125,6 +124,7 @@ func (l *Listener) run(silence time.Duration) {
 // finish hands c to Accept once it is connected. It gives c up when nothing has come for as long as silence; quic-go itself would wait as long for
 // a client that has left as for the turn of one.
 func (l *Listener) finish(c *quic.Conn, silence time.Duration) {
+	context.AfterFunc(ticketOf(c.Context()).revoked, func() { _ = (&conn{quic: c}).Close(protocol.CodeTooManyConns, errDisplaced.Error()) })
 	look := time.NewTicker(silence)
 	defer look.Stop()
 	for heard, done := uint64(0), false; !done; {

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/mux"
@@ -25,8 +26,6 @@ const (
 	linger = 250 * time.Millisecond
 	// acceptPause follows a failed accept, which usually means that the process has no file descriptor left.
 	acceptPause = 100 * time.Millisecond
-	// maxRefusing bounds the refused connections that stay open for that long.
-	maxRefusing = 256
 	// portAttempts bounds the search for a port number that is free for UDP and TCP.
 	portAttempts = 32
 	// recoveryTrips is how many round trips, with their usual variation, TCP may need to deliver a segment that is lost
@@ -74,22 +73,25 @@ func (l *Listener) acceptTCP(cfg Config) {
 			time.Sleep(acceptPause)
 			continue
 		}
-		l.serving.Go(func() { l.serveTCP(c, secure, &cfg) })
+		if lease, err := cfg.TCPSlots.AcquireSocket(l.ctx, c); err == nil {
+			l.serving.Go(func() { l.serveTCP(c, lease, secure, &cfg) })
+		}
 	}
 }
 
 // serveTCP holds a connection's place among those of the listener until it has ended.
-func (l *Listener) serveTCP(c net.Conn, secure *tls.Config, cfg *Config) {
+func (l *Listener) serveTCP(c net.Conn, lease *budget.Lease, secure *tls.Config, cfg *Config) {
+	l.gate.open.Inc()
+	defer l.gate.leave(c.RemoteAddr(), lease)
 	defer func() { _ = c.Close() }()
 	interrupt := context.AfterFunc(l.ctx, func() { _ = c.Close() })
 	defer interrupt()
 	_ = c.SetDeadline(time.Now().Add(2 * cfg.HandshakeTimeout)) // fails only if the handshake fails too
-	if l.gate.take(c.RemoteAddr(), strangers) != nil {
-		l.refuseTCP(c)
+	if l.gate.checkQueue(c.RemoteAddr(), strangers) != nil {
+		refuseTCP(c)
 		return
 	}
-	defer l.gate.leave(portOf(c.RemoteAddr()).Addr())
-	tc := tls.Server(mux.NewSocket(c), l.gate.queuedTCP(secure, 2*cfg.HandshakeTimeout))
+	tc := tls.Server(mux.NewSocket(c), l.gate.queuedTCP(secure, lease, 2*cfg.HandshakeTimeout))
 	if err := tc.HandshakeContext(context.Background()); err != nil {
 		l.gate.brokenTCP(c.RemoteAddr(), err)
 		return
@@ -101,7 +103,7 @@ func (l *Listener) serveTCP(c net.Conn, secure *tls.Config, cfg *Config) {
 	_ = c.SetDeadline(time.Time{})
 	l.gate.tcp.Inc()
 	defer l.gate.tcp.Dec()
-	conn := &tcpConn{listener: l, cfg: cfg, shown: state.PeerCertificates}
+	conn := &tcpConn{listener: l, cfg: cfg, shown: state.PeerCertificates, lease: lease}
 	conn.Session = mux.Server(tc, mux.Config{
 		Window: cfg.StreamWindow, MaxStreams: cfg.MaxStreams, MaxUnread: mux.InitialWindow, Timeout: cfg.IdleTimeout, Linger: linger,
 	})
@@ -113,19 +115,18 @@ func (l *Listener) serveTCP(c net.Conn, secure *tls.Config, cfg *Config) {
 
 // refuseTCP sends busyAlert. It waits for the client to hang up, because a close before the ClientHello has been read
 // resets the connection, which may destroy the alert.
-func (l *Listener) refuseTCP(c net.Conn) {
+func refuseTCP(c net.Conn) {
 	_, _ = c.Write(busyAlert)
-	defer l.refusing.Add(-1)
-	if l.refusing.Add(1) <= maxRefusing {
-		_ = c.SetDeadline(time.Now().Add(linger))
-		_, _ = io.Copy(io.Discard, c)
-	}
+	_ = c.SetDeadline(time.Now().Add(linger))
+	_, _ = io.Copy(io.Discard, c)
 }
 
 // queuedTCP returns the configuration for one handshake, which waits for the queue after the ClientHello and then has
 // timeout for the rest.
-func (g *admission) queuedTCP(c *tls.Config, timeout time.Duration) *tls.Config {
+func (g *admission) queuedTCP(c *tls.Config, lease *budget.Lease, timeout time.Duration) *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		resume := lease.Pause()
+		defer resume()
 		began := time.Now()
 		served := g.queue.waitWhile(strangers, func() bool { return time.Since(began) < tcpPatience })
 		_ = hello.Conn.SetDeadline(time.Now().Add(timeout))
@@ -162,6 +163,7 @@ func (g *admission) brokenTCP(from net.Addr, why error) {
 // tcpConn is a client's connection over TCP.
 type tcpConn struct {
 	*mux.Session
+	lease    *budget.Lease
 	listener *Listener
 	cfg      *Config
 	shown    []*x509.Certificate

@@ -76,18 +76,20 @@ func requireBusy(t *testing.T, err error) {
 }
 
 func TestASilentTCPClientLosesItsPlace(t *testing.T) {
-	overTCP(t, transport.Config{MaxConnections: 1}, nil, func(s *tcpSite) {
+	overTCP(t, transport.Config{TCPSlots: slots(1)}, nil, func(s *tcpSite) {
 		silent := s.connect()
-		synctest.Wait()
+		for range 50 {
+			defer s.connect().Close()
+		}
 		_, err := s.dial()
-		requireBusy(s.T, err)
+		require.NoError(s, err)
 		began := time.Now()
 		_, err = silent.Read(make([]byte, 1))
 		require.ErrorIs(s, err, io.EOF)
-		require.LessOrEqual(s, time.Since(began), 6*time.Second)
-		synctest.Wait()
-		_, err = s.dial()
-		require.NoError(s, err)
+		require.Zero(s, time.Since(began), "it has made room")
+		_, err = s.connect().Read(make([]byte, 1))
+		require.ErrorIs(s, err, io.EOF)
+		require.LessOrEqual(s, time.Since(began), 7*time.Second, "the handshake has a timeout")
 	})
 }
 

@@ -19,6 +19,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -99,19 +100,25 @@ func (l lines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func TestConnectionLimits(t *testing.T) {
+func slots(limit int) budget.Demand {
+	return budget.Demand{new(budget.SlotTable).NewSlots("connections", "connections", limit)}
+}
+
+func TestARevokedLeaseClosesItsConnection(t *testing.T) {
 	server, client := transporttest.Certificates(t)
 	log := make(lines, 1)
-	l := transporttest.Listen(t, transport.Config{TLS: server, MaxConnections: 3, MaxPerIP: 2, Log: slog.New(slog.NewTextHandler(log, nil))})
-	echo(t, l)
-	a, b := transporttest.Dial(t, l.Addr(), client), transporttest.Dial(t, l.Addr(), client)
-	speak(t, a) // also after a Retry, which handshakes need when half of the connections are in use
-	speak(t, b)
-	_, err := transporttest.TryDial(l.Addr(), client)
-	require.True(t, transporttest.Refused(err), "%v", err)
-	require.Contains(t, <-log, "reason=full_ip")
-	b.Hangup()
-	require.Eventually(t, func() bool { return comeAndGo(l, client) == nil }, 5*time.Second, 10*time.Millisecond, "a place is free again")
+	l := transporttest.Listen(t, transport.Config{TLS: server, QUICSlots: slots(2), Log: slog.New(slog.NewTextHandler(log, nil))})
+	var conns []transport.Conn
+	for _, account := range []string{"acme", "acme", "bolt"} {
+		transporttest.Dial(t, l.Addr(), client)
+		c, err := l.Accept(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, transport.LeaseOf(c).Assign(budget.Owner{Account: account}))
+		conns = append(conns, c)
+	}
+	<-conns[1].Context().Done()
+	require.NoError(t, conns[0].Context().Err())
+	require.Contains(t, <-log, "reason=full")
 }
 
 // TestHandshakesWithoutATokenAreRateLimited: they wait for their turn, and those who were connected before do not wait for them.
@@ -145,7 +152,7 @@ func TestHandshakesWithoutATokenAreRateLimited(t *testing.T) {
 // TestForgedAddressesKeepNobodyOut: who never answers gets half of the places, and a stranger who does the rest.
 func TestForgedAddressesKeepNobodyOut(t *testing.T) {
 	server, client := transporttest.Certificates(t)
-	l := transporttest.Listen(t, transport.Config{TLS: server, MaxConnections: 20})
+	l := transporttest.Listen(t, transport.Config{TLS: server, QUICSlots: slots(20)})
 	echo(t, l)
 	for range 30 {
 		transporttest.Knock(t, l.Addr(), client)

@@ -67,8 +67,7 @@ type connection struct {
 
 // dial opens a connection, and returns the CONNACK.
 func (c *call) dial(ctx context.Context, d *device, login packet.Login, expiry uint32) (*connection, packet.Packet, error) {
-	addrs := c.endpoints(mqttPort)
-	socket, err := c.app.sockets.DialContext(ctx, "tcp", addrs[(c.Int("broker")+int(d.id[len(d.id)-1]))%len(addrs)])
+	socket, err := c.app.sockets.DialContext(ctx, "tcp", c.brokerOf(d))
 	if err != nil {
 		return nil, packet.Packet{}, fmt.Errorf("%w: %w", errConnectionClosed, err)
 	}
@@ -98,6 +97,12 @@ func (c *call) dial(ctx context.Context, d *device, login packet.Login, expiry u
 	c.update(func() { c.logins = append(c.logins, d.id) })
 	c.running.Go(conn.ping)
 	return conn, ack, nil
+}
+
+// brokerOf returns the address to which this call connects a device.
+func (c *call) brokerOf(d *device) string {
+	addrs := c.endpoints(mqttPort)
+	return addrs[(c.Int("broker")+int(d.id[len(d.id)-1]))%len(addrs)]
 }
 
 func (c *connection) close(cause error) {

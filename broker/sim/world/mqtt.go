@@ -50,8 +50,9 @@ func (d *device) connected() bool { return d.conn != nil && d.conn.ctx.Err() == 
 func (c *call) resume(ctx context.Context, d *device, login packet.Login, will *model.Message) error {
 	previous := d.conn
 	if previous != nil {
+		sameBroker := previous.socket.RemoteAddr().String() == c.brokerOf(d) // Each broker applies the quota of connections by itself.
 		c.update(func() {
-			c.record.Takeover = previous.ctx.Err() == nil || errors.Is(context.Cause(previous.ctx), errLinkDead)
+			c.record.Takeover = sameBroker && (previous.ctx.Err() == nil || errors.Is(context.Cause(previous.ctx), errLinkDead))
 		})
 		previous.abandon(errLinkDead)
 	}

@@ -169,13 +169,18 @@ func (c *Cluster) connect(
 
 // dial makes one connection and checks it.
 func (c *Cluster) dial(ctx context.Context, addr string, patience time.Duration, heard func()) (*conn.Conn, error) {
-	began := time.Now()
+	return c.dialTarget(ctx, conn.Target{Addr: addr, Patience: patience}, heard)
+}
+
+func (c *Cluster) dialTarget(ctx context.Context, target conn.Target, heard func()) (*conn.Conn, error) {
+	began, addr := time.Now(), target.Addr
 	cn, err := c.connect(ctx, addr, heard, func(ctx context.Context, at netip.AddrPort, heard func()) (*conn.Conn, error) {
+		to := target
 		c.mu.Lock()
-		topics := c.subscribed
+		to.Topics = c.subscribed
 		c.mu.Unlock()
-		tcpFailed := func(err error) { c.seedLacksTCP(addr, err) }
-		return conn.Dial(ctx, conn.Target{Addr: addr, At: at, Patience: patience, Topics: topics, Heard: heard, TCPFailed: tcpFailed}, &c.cfg.Conn)
+		to.At, to.Heard, to.TCPFailed = at, heard, func(err error) { c.seedLacksTCP(addr, err) }
+		return conn.Dial(ctx, to, &c.cfg.Conn)
 	})
 	if err == nil {
 		if err = c.checkConn(cn); err != nil {

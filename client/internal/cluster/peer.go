@@ -227,6 +227,7 @@ func (c *Cluster) reach(ctx context.Context, p *peer, b *backoff) *conn.Conn {
 	var failed error
 	for since := time.Now(); ctx.Err() == nil; {
 		due, changed := c.standbyTimer(b.attempts)
+		standby := false
 		select {
 		case cn := <-p.found:
 			return cn
@@ -242,10 +243,11 @@ func (c *Cluster) reach(ctx context.Context, p *peer, b *backoff) *conn.Conn {
 				continue
 			}
 			b.attempts++
+			standby = true
 		case <-ctx.Done():
 			return nil
 		}
-		cn, err := c.dialPeer(ctx, p)
+		cn, err := c.dialPeer(ctx, p, standby)
 		select {
 		case other := <-p.found:
 			if err == nil {
@@ -263,10 +265,11 @@ func (c *Cluster) reach(ctx context.Context, p *peer, b *backoff) *conn.Conn {
 
 // dialPeer dials a peer once, at all addresses where it may be: its own, where a seed found it, and at seeds of which nobody knows yet where they
 // lead, as through a router that forwards a port to each broker.
-func (c *Cluster) dialPeer(ctx context.Context, p *peer) (*conn.Conn, error) {
+func (c *Cluster) dialPeer(ctx context.Context, p *peer, standby bool) (*conn.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.mu.Lock()
+	standby = standby && c.live() > 0
 	if p.callOff = cancel; len(p.found) > 0 {
 		cancel()
 	}
@@ -275,7 +278,7 @@ func (c *Cluster) dialPeer(ctx context.Context, p *peer) (*conn.Conn, error) {
 	tries := make([]dialFunc, len(addrs))
 	for i, addr := range addrs {
 		tries[i] = func(ctx context.Context, heard func()) (*conn.Conn, error) {
-			cn, err := c.dial(ctx, addr, dialTimeout(len(addrs)), heard)
+			cn, err := c.dialTarget(ctx, conn.Target{Addr: addr, Patience: dialTimeout(len(addrs)), Standby: standby}, heard)
 			if err == nil && cn.Broker() != p.id {
 				err = fmt.Errorf("dial %s: found broker %d there, expected %d", addr, cn.Broker(), p.id)
 				c.adopt(cn)

@@ -92,8 +92,11 @@ func (c *Config) current(ctx context.Context) *Config {
 	return &now
 }
 
-// Crowded reports whether a broker refused an attempt because too many clients wait already.
+// Crowded reports whether a broker refused an attempt because it has too many clients.
 func Crowded(err error) bool {
+	if pe, ok := errors.AsType[*protocol.Error](err); ok {
+		return pe.Code == protocol.CodeTooManyConns
+	}
 	var te *quic.TransportError
 	return errors.Is(err, errFull) || errors.As(err, &te) && te.ErrorCode == quic.ConnectionRefused
 }
@@ -130,6 +133,7 @@ type Target struct {
 	Topics    *wire.MetadataSubscribe // what the broker is to tell of at first; nil: everything
 	Transport Transport               // overrides Config.Transport unless it is Auto
 	Optional  bool                    // see wire.Hello.Optional
+	Standby   bool                    // see wire.Hello.Standby
 	Heard     func()                  // called whenever packets have come, until connected; it must not block, and may be nil
 	TCPFailed func(error)             // called when TCP has failed and QUIC has had no answer yet; it may be nil
 }
@@ -156,7 +160,7 @@ func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 		return nil, fmt.Errorf("dial %s: %w", where, withAlert(err))
 	}
 	c.link, c.transport, c.done, c.token = a.link, a.transport, a.link.Context().Done(), d.current().Token
-	if err := c.hello(a.ctx, d.current(), to.Optional); err != nil {
+	if err := c.hello(a.ctx, d.current(), &to); err != nil {
 		c.link.close(protocol.CodeClosing, "hello failed")
 		c.release()
 		a.tickets.after(err)
@@ -271,7 +275,7 @@ func quicConfig() *quic.Config {
 }
 
 // hello opens the control stream and introduces the client. The subscription goes with that, which saves a round trip.
-func (c *Conn) hello(ctx context.Context, cfg *Config, optional bool) error {
+func (c *Conn) hello(ctx context.Context, cfg *Config, to *Target) error {
 	qs, err := c.link.open(ctx)
 	if err != nil {
 		return c.reason(ctx, err)
@@ -280,7 +284,7 @@ func (c *Conn) hello(ctx context.Context, cfg *Config, optional bool) error {
 	c.control = &Stream{qs: qs, conn: c, Reader: frame.NewReader(heard{qs, &c.heard})}
 	defer context.AfterFunc(ctx, c.control.Abort)()
 	hello := &wire.Hello{
-		ClientName: cfg.Name, ClientVersion: cfg.Version, Optional: optional,
+		ClientName: cfg.Name, ClientVersion: cfg.Version, Optional: to.Optional, Standby: to.Standby,
 		MinVersion: protocol.MinVersion, MaxVersion: protocol.MaxVersion, Features: protocol.Features(), Token: cfg.Token,
 	}
 	first := wire.AppendFrame(wire.AppendFrame(nil, protocol.KindHello, hello), protocol.KindMetadataSubscribe, c.topics.Load())

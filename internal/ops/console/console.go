@@ -14,6 +14,8 @@ import (
 	"github.com/klauspost/compress/gzhttp"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/httpbudget"
 )
 
 // Config says how the console reaches its cluster.
@@ -45,6 +47,8 @@ type Console struct {
 	sessions sessions
 	handler  http.Handler // mux with compression
 
+	standalone httpbudget.Budgets // apply unless a broker serves the console
+
 	provider  atomic.Pointer[oidc.Provider] // nil until its configuration has been fetched
 	refreshes refreshes
 
@@ -65,6 +69,7 @@ func New(cfg Config) *Console {
 	c.handler, c.refreshes.all = gzhttp.GzipHandler(c.mux), map[secretHash]*refresh{}
 	c.refreshes.stagger = rand.Float64() / 2
 	c.pool = clientPool{connect: cfg.Connect, open: map[secretHash]*pooledClient{}, logins: make(chan struct{}, maxLogins)}
+	c.standalone.Clients = budget.Demand{new(budget.SlotTable).NewSlots("console_clients", "clients", maxPooledClients)}
 	c.sessions = sessions{store: cfg.Sessions, all: map[secretHash]*session{}}
 	pages, err := fs.Sub(static, "static")
 	if err != nil {

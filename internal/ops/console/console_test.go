@@ -209,6 +209,7 @@ func TestIdleClientsAreEvicted(t *testing.T) {
 	v := open(t, Config{Local: true})
 	for i := range maxPooledClients {
 		idle := &pooledClient{tokenHash: secretHash{byte(i)}, ready: make(chan struct{}), err: errRefused}
+		require.NoError(t, v.c.pool.takeSlot(idle, v.c.standalone.Clients, idle.owner))
 		close(idle.ready)
 		v.c.pool.open[idle.tokenHash] = idle
 	}

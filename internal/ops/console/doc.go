@@ -10,7 +10,8 @@
 //	Inv3  a change needs a header that a page of another site cannot send.
 //	Inv4  a cluster is asked only while somebody looks: clients end when they were idle for idleTimeout.
 //
-// Bounds: maxPooledClients clients, maxSessions sessions, maxLogins tokens that are tried at once; of an answer pageSize topics,
+// Bounds: the broker's budgets of connections, clients and memory (package httpbudget), or else maxPooledClients clients;
+// maxSessions sessions, maxLogins unknown tokens that are tried at once; of an answer pageSize topics,
 // subscriptions or transactions, maxClients connections, maxRecords records.
 //
 // The sources of the pages are in web/src, what is served in static. `make console` builds one from the other. The built files are

@@ -811,6 +811,7 @@ components:
           leads_metadata: {type: boolean}
           certificate_ends: {type: string, format: date-time}
           overload: {$ref: '#/components/schemas/OverloadReport'}
+          budgets: {type: array, items: {$ref: '#/components/schemas/BudgetReport'}}
     BrokerForm:
       type: object
       required: [state]
@@ -1155,6 +1156,18 @@ components:
         objects: {type: array, items: {$ref: '#/components/schemas/Object'}}
         corrupt: {type: integer}
         next: {type: string}
+    BudgetReport:
+      type: object
+      required: [name, unit, limit, used, waiting, denied, largest, largest_used]
+      properties:
+        name: {type: string}
+        unit: {type: string}
+        limit: {type: integer, format: int64}
+        used: {type: integer, format: int64}
+        waiting: {type: integer, format: int64}
+        denied: {type: integer, format: int64}
+        largest: {type: string}
+        largest_used: {type: integer, format: int64}
     OverloadReport:
       type: object
       required: [cause, duration_ms, class, reduce_percent, delay_ms, held_back, held_back_total]

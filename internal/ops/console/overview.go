@@ -48,6 +48,7 @@ type brokerRow struct {
 	CertificateEnds *time.Time        `json:"certificate_ends,omitempty"`
 
 	Overload *health.OverloadReport `json:"overload,omitempty"`
+	Budgets  []health.BudgetReport  `json:"budgets,omitempty"`
 	traffic
 }
 
@@ -112,6 +113,7 @@ func newBrokerRow(b *client.BrokerStatus, leader protocol.BrokerID, f trafficRat
 	r := brokerRow{ID: b.ID, Listen: b.Listen, Admin: b.Admin, Zone: b.Zone, State: b.State.String(), Answers: b.Err == nil, Error: b.NotReady,
 		Version: b.Version, UptimeMS: b.Uptime.Milliseconds(), Leads: b.Leading, Replicas: b.Replicas, Clients: b.Clients,
 		DiskFree: b.DiskFree, DiskTotal: b.DiskTotal, LeadsMeta: b.ID == leader, Overload: health.ReportOverload(b.Overload), traffic: f.traffic()}
+	r.Budgets = health.ReportBudgets(b.Budgets)
 	if b.Err != nil {
 		r.Error = phrase.Error(b.Err)
 	}

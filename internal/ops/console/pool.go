@@ -9,20 +9,24 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/httpbudget"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
-	// maxPooledClients bounds the clients that are open at once.
+	// maxPooledClients bounds the clients of a console that no broker serves.
 	maxPooledClients = 100
-	// maxLogins bounds the concurrent login attempts, and wrongTokenDelay delays the response to a wrong token.
+	// maxLogins bounds the concurrent logins with unknown tokens, and wrongTokenDelay delays the response to a wrong token.
 	// Together they limit the rate at which tokens can be guessed.
 	maxLogins       = 4
 	wrongTokenDelay = time.Second
 	// idleTimeout is how long an unused client stays open, and sweepInterval how often that is checked.
 	idleTimeout   = time.Minute
 	sweepInterval = 15 * time.Second
+	// keepIdle is how long an unused client is safe from other accounts that have one already.
+	keepIdle = 5 * time.Second
 	// connectTimeout bounds how long somebody waits to be let in.
 	connectTimeout = 10 * time.Second
 )
@@ -39,9 +43,13 @@ type pooledClient struct {
 	cache     responseCache
 	alarms    alarms
 
-	refused chan struct{} // closed when a broker does not take the token any more
+	refused chan struct{} // closed when a broker does not take the token any more, or the lease is revoked
+	refusal error         // why refused was closed
 	once    sync.Once     // guards the closing of refused
 	evict   func()        // closes the client once it is unused
+
+	owner budget.Owner  // set before ready is closed, under clientPool.mu
+	lease *budget.Lease // likewise
 
 	users  int         // requests that are being served; guarded by clientPool.mu
 	idle   time.Time   // since when users is 0; guarded by clientPool.mu
@@ -60,15 +68,19 @@ type clientPool struct {
 	background sync.WaitGroup
 }
 
-var errOverloaded = &httpError{http.StatusTooManyRequests, "overloaded", "too many console sessions or login attempts: try again in a moment"}
+var (
+	errOverloaded = overloaded("too many console sessions or login attempts")
+	// errDisplaced is not a 429, because the request may have had an effect.
+	errDisplaced = &httpError{http.StatusServiceUnavailable, "unavailable", "the request was interrupted, because its account uses too many tokens at once"}
+)
 
 // acquire returns the pooled client of a token, which the caller must release.
-func (s *clientPool) acquire(ctx context.Context, token string) (*pooledClient, error) {
+func (s *clientPool) acquire(ctx context.Context, budgets *httpbudget.Budgets, token string) (*pooledClient, error) {
 	key := secretHash(sha256.Sum256([]byte(token)))
 	s.mu.Lock()
 	st := s.open[key]
 	if st == nil {
-		if s.closed || len(s.open) >= maxPooledClients && !s.evictIdlest() {
+		if s.closed {
 			s.mu.Unlock()
 			return nil, errOverloaded
 		}
@@ -78,7 +90,7 @@ func (s *clientPool) acquire(ctx context.Context, token string) (*pooledClient, 
 		if s.sweep == nil {
 			s.sweep = time.AfterFunc(sweepInterval, s.evictExpired)
 		}
-		s.background.Go(func() { s.dial(st, token) })
+		s.background.Go(func() { s.dial(st, budgets, token) })
 	}
 	st.users++
 	s.mu.Unlock()
@@ -89,51 +101,105 @@ func (s *clientPool) acquire(ctx context.Context, token string) (*pooledClient, 
 		return nil, ctx.Err()
 	}
 	if st.err != nil {
-		s.evict(st)
 		s.release(st)
 		return nil, st.err
 	}
 	return st, nil
 }
 
-// evictIdlest closes the client that has been idle longest, and reports whether there was one. The caller holds mu.
-func (s *clientPool) evictIdlest() bool {
+// evictIdlest frees the slot of the client that has been idle longest, among those that an account may displace. The
+// caller holds mu.
+func (s *clientPool) evictIdlest(account string) {
+	hasClient := false
+	for _, st := range s.open {
+		hasClient = hasClient || st.lease != nil && st.owner.Account == account
+	}
 	var last *pooledClient
 	for _, st := range s.open {
-		if st.users == 0 && (last == nil || st.idle.Before(last.idle)) {
+		safe := hasClient && st.owner.Account != account && time.Since(st.idle) < keepIdle
+		if st.users == 0 && st.lease != nil && !safe && (last == nil || st.idle.Before(last.idle)) {
 			last = st
 		}
 	}
 	if last != nil {
 		delete(s.open, last.tokenHash)
+		last.lease.Release()
 		s.closeClient(last)
 	}
-	return last != nil
 }
 
-// dial connects, for all who wait for it.
-func (s *clientPool) dial(st *pooledClient, token string) {
+// takeSlot counts a client against the budget.
+func (s *clientPool) takeSlot(st *pooledClient, clients budget.Demand, owner budget.Owner) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if clients.Full() {
+		s.evictIdlest(owner.Account)
+	}
+	lease, err := clients.TryAcquire(owner.Account, func() { go st.refuse(errDisplaced) }) // refuse needs mu
+	if err == nil {
+		err = lease.Assign(owner)
+	}
+	if err != nil {
+		lease.Release()
+		return overloaded(err.Error())
+	}
+	st.owner, st.lease = owner, lease
+	return nil
+}
+
+// dial connects, for all who wait for it. A token that the broker knows does not wait behind wrong ones.
+func (s *clientPool) dial(st *pooledClient, budgets *httpbudget.Budgets, token string) {
 	defer close(st.ready)
+	ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
+	defer cancel()
+	owner, known := budget.Owner{}, false
+	if budgets.Identify != nil {
+		owner, known = budgets.Identify(ctx, token)
+	}
+	if !known {
+		st.err = s.logInUnknown(ctx, st, budgets, token)
+	} else if st.err = s.takeSlot(st, budgets.Clients, owner); st.err == nil {
+		st.err = s.logIn(ctx, st, token)
+	}
+	if st.err == nil {
+		return
+	}
+	if st.client != nil {
+		_ = st.client.Close(ctx)
+	}
+	st.lease.Release()
+	s.evict(st)
+}
+
+// logInUnknown takes a slot only after the login, so that a wrong token displaces nobody.
+func (s *clientPool) logInUnknown(ctx context.Context, st *pooledClient, budgets *httpbudget.Budgets, token string) error {
 	select {
 	case s.logins <- struct{}{}:
 		defer func() { <-s.logins }()
 	case <-time.After(wrongTokenDelay):
-		st.err = errOverloaded
-		return
+		return errOverloaded
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
-	defer cancel()
-	if st.client, st.err = s.connect(ctx, token, client.WithHooks(st)); st.err == nil {
-		if _, st.err = st.identity(ctx); st.err != nil {
-			_ = st.client.Close(ctx)
+	if err := s.logIn(ctx, st, token); err != nil {
+		if isUnauthorized(err) && token != "" {
+			time.Sleep(wrongTokenDelay)
 		}
+		return err
 	}
-	if st.err != nil && wait.IsClosed(st.refused) && !isUnauthorized(st.err) {
-		st.err = errRefused
+	var owner budget.Owner
+	if budgets.Identify != nil { // the token may be so new that the broker has only just heard of it
+		owner, _ = budgets.Identify(ctx, token)
 	}
-	if errors.Is(st.err, client.ErrUnauthorized) && token != "" {
-		time.Sleep(wrongTokenDelay)
+	return s.takeSlot(st, budgets.Clients, owner)
+}
+
+func (s *clientPool) logIn(ctx context.Context, st *pooledClient, token string) (err error) {
+	if st.client, err = s.connect(ctx, token, client.WithHooks(st)); err == nil {
+		_, err = st.identity(ctx)
 	}
+	if err != nil && wait.IsClosed(st.refused) && !isUnauthorized(err) {
+		return st.refusal
+	}
+	return err
 }
 
 // errRefused is client.ErrUnauthorized for errors that say it in words alone.
@@ -142,8 +208,17 @@ var errRefused = protocol.Errorf(protocol.CodeUnauthorized, "the cluster does no
 // OnDialFailed implements client.HookDialFailed. A client goes on trying, since its token may be replaced; this one's never is.
 func (st *pooledClient) OnDialFailed(_ string, err error) {
 	if errors.Is(err, client.ErrUnauthorized) {
-		st.once.Do(func() { close(st.refused); st.evict() })
+		st.refuse(errRefused)
 	}
+}
+
+// refuse ends the client's requests with an error, and then closes it.
+func (st *pooledClient) refuse(why error) {
+	st.once.Do(func() {
+		st.refusal = why
+		close(st.refused)
+		st.evict()
+	})
 }
 
 // untilRefused returns a context that ends when the token is refused.
@@ -169,7 +244,7 @@ func (st *pooledClient) identity(ctx context.Context) (client.AccessAnswer, erro
 		case errors.Is(err, client.ErrUnsupported): // a release that has no identities
 			return client.AccessAnswer{Allowed: true}, nil
 		case err != nil && wait.IsClosed(st.refused):
-			return client.AccessAnswer{}, errRefused
+			return client.AccessAnswer{}, st.refusal
 		case err != nil:
 			return client.AccessAnswer{}, err
 		}
@@ -221,6 +296,7 @@ func (s *clientPool) closeClient(st *pooledClient) {
 		if <-st.ready; st.err != nil { // nobody may have waited for it
 			return
 		}
+		defer st.lease.Release()
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
 		_ = st.client.Close(ctx)

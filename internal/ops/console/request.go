@@ -22,7 +22,7 @@ import (
 func decodeBody(r *http.Request, into any) error {
 	body, err := io.ReadAll(r.Body)
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return badRequestf("the body is too large: the limit is %d bytes", large.Limit)
+		return bodyTooLarge(large.Limit)
 	} else if err != nil {
 		return badRequestf("invalid body: %w", err)
 	}
@@ -47,6 +47,10 @@ func decodeBody(r *http.Request, into any) error {
 		return badRequestf("the body has extra data after the JSON object")
 	}
 	return nil
+}
+
+func bodyTooLarge(limit int64) error {
+	return badRequestf("the body is too large: the limit is %d bytes", limit)
 }
 
 // millis is a duration that JSON gives in milliseconds.

@@ -43,11 +43,17 @@ func (c *Console) serve(do apiHandler) http.Handler {
 			return
 		}
 		defer c.pool.release(s)
+		charged, err := c.admit(w, r, s.owner)
+		if err != nil {
+			writeError(w, err)
+			return
+		}
+		defer charged.release()
+		w = charged
 		ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 		defer cancel()
 		ctx, stop := s.untilRefused(ctx)
 		defer stop()
-		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		out, err := do(ctx, s, r)
 		changes := isMutation(r)
 		if routine, ok := out.(unaudited); ok {
@@ -59,8 +65,11 @@ func (c *Console) serve(do apiHandler) http.Handler {
 		if changes {
 			s.cache.invalidate()
 		}
+		if _, ok := errors.AsType[*client.PublishError](err); ok && ctx.Err() != nil {
+			c.pool.evict(s) // its producer still holds the records, for which no request is charged any more
+		}
 		if err != nil && wait.IsClosed(s.refused) {
-			err = errRefused
+			err = s.refusal
 		}
 		if errors.Is(err, client.ErrUnauthorized) {
 			c.pool.evict(s) // its token was revoked: the next request finds out what holds now

@@ -63,7 +63,7 @@ func (c *Snapshot) clients() []Finding {
 			if l.limit > 0 && l.clients >= l.limit-l.limit/10 {
 				found = append(found, brokerFinding(b.ID, Warning, l.code, fmt.Sprintf("Broker %d has %s, and refuses any beyond its %s of %d.",
 					b.ID, phrase.Plural(l.clients, l.noun), l.setting, l.limit),
-					"Raise the limit, or add brokers. Refused clients keep retrying."))
+					"Raise the limit, or add brokers. `trunkline cluster budgets` shows whether open files or memory have lowered it. Refused clients keep retrying."))
 			}
 		}
 	}

@@ -66,6 +66,10 @@ type Config struct {
 	Compare func(ctx context.Context, shard uint64, with protocol.BrokerID) error
 	// OnLeader is called when a replica learns of a change of its leader. It must not block. Optional.
 	OnLeader func()
+	// MaxReplicas is the number of running replicas at which no new one is created. Optional.
+	MaxReplicas int
+	// OnSize is told the numbers of local replicas and of brokers, before new replicas start. It must not block. Optional.
+	OnSize func(replicas, brokers int)
 	// OnFatal is called when the broker must not go on, with a message for its operator; replicas may call it again. Optional.
 	OnFatal func(error)
 	// OnFault is called when Faults has a new entry. It must not block. Optional.

@@ -830,3 +830,18 @@ func TestConfigIsChecked(t *testing.T) {
 		require.Error(t, err)
 	}
 }
+
+func TestNoReplicaIsCreatedBeyondTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.meta.catchUp()
+		r.meta.register(1)
+		r.meta.create("a", 3, 1)
+		cfg, reported := r.config(), 0
+		cfg.Parallel, cfg.MaxReplicas, cfg.OnSize = 1, 2, func(replicas, _ int) { reported = replicas }
+		r.start(cfg)
+		require.Len(t, r.running(), 2)
+		r.c.Close()
+		require.Equal(t, 3, reported)
+	})
+}

@@ -247,6 +247,9 @@ func (r *reconciler) consider(ctx context.Context) {
 		}
 	}
 	r.dirty = r.dirty[:0]
+	if r.c.cfg.OnSize != nil {
+		r.c.cfg.OnSize(len(r.slots), len(r.image.Brokers()))
+	}
 	for again := true; again; { // a slot may turn out to need another action, whose queue was already served
 		again = r.pump(ctx, start, r.c.cfg.Parallel)
 		for _, a := range []action{suspend, quarantine, erase} {
@@ -334,6 +337,8 @@ func (r *reconciler) startJob(_ context.Context, s *slot) outcome {
 	prepare := c.dirs.create
 	if s.stored != 0 {
 		prepare = c.dirs.check
+	} else if err := c.checkRoom(); err != nil {
+		return outcome{err: err}
 	}
 	if err := prepare(s.spec); err != nil {
 		return outcome{err: err}
@@ -349,6 +354,16 @@ func (r *reconciler) startJob(_ context.Context, s *slot) outcome {
 	started.running = run
 	c.add(started)
 	return outcome{replica: started}
+}
+
+// checkRoom refuses a new replica whose files could take the descriptors that the journal needs.
+func (c *Controller) checkRoom() error {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if most := c.cfg.MaxReplicas; most > 0 && len(c.byShard) >= most {
+		return fmt.Errorf("the limit on open files allows only %d replicas on this broker: raise it (ulimit -n)", most)
+	}
+	return nil
 }
 
 // eraseJob stops a replica and removes all its data.

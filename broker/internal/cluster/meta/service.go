@@ -49,6 +49,8 @@ type Config struct {
 	Machine *Machine // default: a new one
 	// Avoid tells which brokers get replicas of new partitions only if there are too few others: the dead and the full. nil: none.
 	Avoid func(protocol.BrokerID) bool
+	// MaxReplicas bounds the replicas of any broker when this one is asked for new partitions; 0 means no limit.
+	MaxReplicas int
 	// ForgetProducers is how long a producer's name must not have been opened before it may make room for a new one; 0: it never does.
 	ForgetProducers time.Duration
 	Now             func() time.Time // that the brokers agree on; nil: time.Now

@@ -23,6 +23,9 @@ func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, 
 	if err := s.requireSettings(c); err != nil {
 		return nil, err
 	}
+	if err := s.checkCapacity(c, int(r.Partitions)); err != nil && !protocol.InternalTopic(r.Name, r.Config.Compacted) {
+		return nil, err
+	}
 	res, err := s.change(ctx, c)
 	if err != nil {
 		return nil, err
@@ -105,6 +108,11 @@ func (s *Service) AlterTopic(ctx context.Context, r wire.AlterTopic) (*Topic, er
 	c := &command{alter: &alterTopic{request: randomID(), AlterTopic: r}, avoid: s.avoid()}
 	if err := s.requireSettings(c); err != nil {
 		return nil, err
+	}
+	if r.Partitions != nil {
+		if err := s.checkCapacity(c, int(*r.Partitions)); err != nil {
+			return nil, err
+		}
 	}
 	if r.LogCompaction != nil || r.KafkaSettings != "" {
 		if err := s.Sync(ctx); err != nil { // a subscription may just have been made through another broker

@@ -452,3 +452,15 @@ func TestView(t *testing.T) {
 		require.NoError(t, err)
 	})
 }
+
+func TestPartitionsBeyondTheCapacityAreRefused(t *testing.T) {
+	s, _ := newTestShard(1, 0).service(1)
+	s.cfg.MaxReplicas = 4
+	register(t, t.Context(), s, 2)
+	_, err := s.CreateTopic(t.Context(), wire.CreateTopic{Name: "a", Partitions: 5, Replicas: 2})
+	require.ErrorContains(t, err, "open files")
+	_, err = s.CreateTopic(t.Context(), wire.CreateTopic{Name: "a", Partitions: 8, Replicas: 1})
+	require.NoError(t, err)
+	_, err = s.AlterTopic(t.Context(), wire.AlterTopic{Name: "a", Partitions: new(uint32(9))})
+	require.ErrorContains(t, err, "open files")
+}

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -29,14 +30,17 @@ func Pace(perSecond int) *rate.Limiter {
 	return rate.NewLimiter(rate.Limit(perSecond), perSecond)
 }
 
-// Loop passes the connections of l to serve, which must not block. It closes l and returns when ctx ends.
-func Loop(ctx context.Context, l net.Listener, pace *rate.Limiter, serve func(net.Conn), failed func(error)) {
+// Loop passes the connections of l to serve, which must not block, and must release their leases. It closes l and
+// returns when ctx ends.
+func Loop(ctx context.Context, l net.Listener, pace *rate.Limiter, slots budget.Demand, serve func(net.Conn, *budget.Lease), failed func(error)) {
 	defer func() { _ = l.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	for pace.Wait(ctx) == nil {
 		switch socket, err := l.Accept(); {
 		case err == nil:
-			serve(socket)
+			if lease, err := slots.AcquireSocket(ctx, socket); err == nil {
+				serve(socket, lease)
+			}
 		case errors.Is(err, net.ErrClosed):
 			return
 		default:

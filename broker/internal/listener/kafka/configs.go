@@ -117,7 +117,7 @@ func (c *conn) brokerConfig(ctx context.Context, name string) ([]configEntry, er
 	add("delete.topic.enable", kmsg.ConfigTypeBoolean, "true")
 	add("num.partitions", kmsg.ConfigTypeInt, decimal(cfg.DefaultPartitions))
 	add("default.replication.factor", kmsg.ConfigTypeInt, decimal(replicas))
-	add("max.connections", kmsg.ConfigTypeInt, decimal(cfg.MaxConnections))
+	add("max.connections", kmsg.ConfigTypeInt, decimal(cfg.Slots.Limit()))
 	groups := cfg.GroupTimeouts
 	add("transaction.max.timeout.ms", kmsg.ConfigTypeInt, decimal(uint64(cfg.MaxTransactionTimeout.Milliseconds())))
 	add("offsets.retention.minutes", kmsg.ConfigTypeInt, decimal(uint64(groups.Retention.Minutes())))

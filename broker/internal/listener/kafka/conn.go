@@ -20,6 +20,7 @@ import (
 type conn struct {
 	server    *Server
 	remote    net.Addr
+	lease     *budget.Lease
 	clientID  string             // of the first request
 	rdkafka   bool               // ApiVersions has named librdkafka or one of its bindings
 	principal *backend.Principal // nil until the client has authenticated
@@ -129,6 +130,9 @@ func failf(reason, format string, args ...any) error {
 // client sees nothing but a closed connection.
 func (c *conn) report() {
 	cause := context.Cause(c.ctx)
+	if err := c.lease.Err(); err != nil {
+		cause = &failure{reasonLimit, err}
+	}
 	f, failed := errors.AsType[*failure](cause)
 	if !failed {
 		c.server.cfg.Log.Debug("Kafka client disconnected", "remote", c.remote, "client", c.clientID, "cause", cause)

@@ -15,6 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/trunkline/trunkline/internal/budget"
 )
 
 // failures returns how many connections the broker has closed for a reason.
@@ -202,7 +204,7 @@ func TestNobodyIsServedBelowTheLevelOrBeyondTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var finalised atomic.Bool
 		w := newWorld(t, func(c *config) {
-			c.Kafka.MaxConnections, c.Kafka.OtherConnections = 3, func() int { return 2 }
+			c.Kafka.Slots = budget.Demand{new(budget.SlotTable).NewSlots("connections", "connections", 1)}
 			c.Kafka.Enabled = func() error {
 				if !finalised.Load() {
 					return errors.New("the level is too low")
@@ -212,11 +214,13 @@ func TestNobodyIsServedBelowTheLevelOrBeyondTheLimit(t *testing.T) {
 		})
 		w.wantFailure(w.dial(), reasonLevel)
 		finalised.Store(true)
-		first := w.dial()
-		w.wantFailure(w.dial(), reasonLimit)
+		first, second := w.dial(), w.dial()
+		roundTrip[*kmsg.MetadataResponse](first, &kmsg.MetadataRequest{Version: 4})
+		second.send(&kmsg.MetadataRequest{Version: 4})
+		w.wantFailure(second, reasonLimit)
 		first.Close()
 		synctest.Wait()
-		roundTrip[*kmsg.ApiVersionsResponse](w.dial(), apiVersionsRequest(3))
+		roundTrip[*kmsg.MetadataResponse](w.dial(), &kmsg.MetadataRequest{Version: 4})
 	})
 }
 

@@ -135,7 +135,7 @@ func (c *conn) loginWithoutSASL(silent bool) error {
 func (c *conn) login(ctx context.Context, shown backend.Credentials) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	shown.ClientName, shown.Opened = c.clientID, c.opened
+	shown.ClientName, shown.Opened, shown.Lease = c.clientID, c.opened, c.lease
 	if chain := c.chain.Load(); chain != nil {
 		shown.Certificates = *chain
 	}

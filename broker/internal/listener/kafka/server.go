@@ -16,6 +16,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/listener/accept"
+	"github.com/trunkline/trunkline/internal/budget"
 )
 
 // Config configures a Server. Only API and ClusterName are required.
@@ -40,17 +41,15 @@ type Config struct {
 	// OnBadCertificate is called for each client that is refused because of its certificate. It must not block.
 	OnBadCertificate func(from net.Addr, why error)
 
-	MaxConnections   int        // of this listener and OtherConnections together; default 10000
-	OtherConnections func() int // returns how many connections the broker's other listeners have
-	ConnectionRate   int        // new connections per second; more wait. 0 means no limit.
-	InFlightBytes    int        // of the unanswered requests of one connection; default 32 MiB
+	Slots          budget.Demand // what each connection takes
+	ConnectionRate int           // new connections per second; more wait. 0 means no limit.
+	InFlightBytes  int           // of the unanswered requests of one connection; default 32 MiB
 
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
 }
 
 func (c Config) withDefaults() Config {
-	c.MaxConnections = cmp.Or(c.MaxConnections, 10_000)
 	c.DefaultPartitions = cmp.Or(c.DefaultPartitions, 1)
 	c.InFlightBytes = cmp.Or(c.InFlightBytes, 32<<20)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
@@ -62,9 +61,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.OnBadCertificate == nil {
 		c.OnBadCertificate = func(net.Addr, error) {}
-	}
-	if c.OtherConnections == nil {
-		c.OtherConnections = func() int { return 0 }
 	}
 	return c
 }
@@ -98,7 +94,7 @@ func Start(l net.Listener, cfg Config) *Server {
 	s.metrics = newMetrics(s)
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
 	s.wg.Go(func() {
-		accept.Loop(s.ctx, l, accept.Pace(cfg.ConnectionRate), s.admit, func(err error) { s.warn("cannot accept a Kafka client", "error", err) })
+		accept.Loop(s.ctx, l, accept.Pace(cfg.ConnectionRate), cfg.Slots, s.admit, func(err error) { s.warn("cannot accept a Kafka client", "error", err) })
 	})
 	return s
 }
@@ -111,14 +107,17 @@ func (s *Server) Close() {
 }
 
 // admit serves a new connection, unless it must be refused.
-func (s *Server) admit(socket net.Conn) {
+func (s *Server) admit(socket net.Conn, lease *budget.Lease) {
 	c := newConn(s, socket)
+	c.lease = lease
 	if err := s.add(c); err != nil {
 		c.stop(err)
 		c.report()
+		lease.Release()
 		return
 	}
 	s.wg.Go(func() {
+		defer lease.Release()
 		defer s.remove(c)
 		c.serve()
 	})
@@ -129,12 +128,8 @@ func (s *Server) add(c *conn) error {
 	if err := s.cfg.Enabled(); err != nil {
 		return failf(reasonLevel, "%w", err)
 	}
-	others := s.cfg.OtherConnections()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.conns)+others >= s.cfg.MaxConnections {
-		return failf(reasonLimit, "the broker has %d connections, as many as limits.max_connections allows", s.cfg.MaxConnections)
-	}
 	s.conns[c] = struct{}{}
 	return nil
 }

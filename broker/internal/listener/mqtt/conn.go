@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -24,6 +26,7 @@ type conn struct {
 	transport Transport
 	socket    *progressConn // closing it never blocks
 	remote    net.Addr
+	lease     *budget.Lease
 	chain     atomic.Pointer[[]*x509.Certificate] // the client's verified certificates; nil if it has none
 
 	ctx    context.Context // ends when no further packet may be handled
@@ -235,6 +238,9 @@ func (c *conn) ending() (reason string, graceSeconds uint32) {
 
 // reason names the cause of the connection's end, and reports whether it deserves a warning.
 func (c *conn) reason() (reason string, notable bool) {
+	if c.lease.Err() != nil {
+		return reasonLimit, true
+	}
 	reason = reasonNetwork
 	if f, ok := errors.AsType[*failure](c.cause); ok {
 		reason, notable = f.reason, f != errDisconnected
@@ -249,7 +255,7 @@ func (c *conn) reason() (reason string, notable bool) {
 func (c *conn) report() {
 	reason, notable := c.reason()
 	c.server.metrics.closed.WithLabelValues(reason).Inc()
-	args := []any{"remote", c.remote, "client", string(c.id), "reason", reason, "error", c.cause}
+	args := []any{"remote", c.remote, "client", string(c.id), "reason", reason, "error", cmp.Or(c.lease.Err(), c.cause)}
 	if notable {
 		c.server.warn("closed the connection of an MQTT client", args...)
 	} else {

@@ -173,10 +173,15 @@ func TestClientsThatStallAreDropped(t *testing.T) {
 func TestMaxConnections(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		first := w.connect(packet.V5, "")
-		for range w.server.cfg.MaxConnections - 1 {
+		for range w.server.cfg.Slots.Limit() - 2 {
 			w.connect(packet.V5, "")
 		}
-		w.dial(packet.V5).ExpectEnd(packet.Success)
+		w.connect(packet.V5, "meter")
+		w.connect(packet.V5, "meter") // It takes the place of its own connection.
+		surplus := w.dial(packet.V5)
+		surplus.Send(packet.Packet{Type: packet.Connect, Login: &packet.Login{Clean: true}})
+		surplus.Expect(packet.ConnAck, packet.QuotaExceeded)
+		surplus.Close()
 		first.Close()
 		require.Equal(t, 1, w.closed(reasonLimit))
 		w.connect(packet.V5, "")

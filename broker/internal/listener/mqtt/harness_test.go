@@ -62,7 +62,8 @@ func newWorld(t testing.TB) *world {
 	}
 	w.server = Start(Config{
 		API: backendtest.Start(t, cfg).API(), Ports: []Port{{w.tcp, TCP, nil}, {w.webSocket, WebSocket, nil}},
-		Mapping: newMapping(t, "meters/{key}/reading=readings"), MaxSessionExpiry: maxExpiry, MaxConnections: 10, Registerer: cfg.Registerer,
+		Mapping: newMapping(t, "meters/{key}/reading=readings"), MaxSessionExpiry: maxExpiry, Registerer: cfg.Registerer,
+		Slots: budget.Demand{new(budget.SlotTable).NewSlots("mqtt_connections", "connections", 10)},
 	})
 	t.Cleanup(w.server.Close)
 	return w

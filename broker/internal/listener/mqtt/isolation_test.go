@@ -88,7 +88,7 @@ func TestAThrottledClientIsKeptAliveUntilItHangsUp(t *testing.T) {
 
 func TestAStalledPartitionLeavesRoomForOthers(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		w.server.cfg.MaxConnections = 100
+		w.server.cfg.Slots[0].SetLimit(100)
 		resume := w.readings.Stall()
 		for range 30 {
 			upload(w.connect(packet.V5, ""), "meters/1/reading", 1)

@@ -186,7 +186,7 @@ func (c *conn) negotiate(p *packet.Packet) (o backend.SessionOptions, announced 
 func (c *conn) open(token []byte, o backend.SessionOptions) (_ *backend.Session, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
 	defer cancel()
-	shown := backend.Credentials{ClientName: o.ID, Token: token}
+	shown := backend.Credentials{ClientName: o.ID, Token: token, Lease: c.lease, SessionID: o.ID}
 	if chain := c.chain.Load(); chain != nil {
 		shown.Certificates = *chain
 	}

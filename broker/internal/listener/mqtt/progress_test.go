@@ -66,7 +66,7 @@ func TestSlowLinksAreNotCutOff(t *testing.T) {
 			if transport == TLS {
 				link, secure = tls.Client(link, &tls.Config{InsecureSkipVerify: true}), selfSigned(t)
 			}
-			if w.server.admit(far, transport, secure); transport == WebSocket {
+			if w.server.admit(far, nil, transport, secure); transport == WebSocket {
 				link = overWebSocket(t, link)
 			}
 			c, payload := mqtttest.New(t, link, packet.V311), strings.Repeat("x", 20<<10)

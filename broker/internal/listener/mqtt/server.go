@@ -20,6 +20,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/listener/accept"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
 	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/budget"
 )
 
 // Transport names what carries the packets of a connection.
@@ -61,8 +62,8 @@ type Config struct {
 
 	WillGrace        time.Duration // how long a client that Evacuate or Drain has disconnected has to come back
 	MaxSessionExpiry time.Duration
-	MaxConnections   int
-	ConnectionRate   int // new connections per second on all TCP ports; more wait. 0 means no limit.
+	Slots            budget.Demand // what each connection to a TCP port takes
+	ConnectionRate   int           // new connections per second on all TCP ports; more wait. 0 means no limit.
 
 	Log        *slog.Logger          // nil: none
 	Registerer prometheus.Registerer // nil: none
@@ -110,7 +111,7 @@ func Start(cfg Config) *Server {
 	if cfg.QUIC != nil {
 		s.accepting.Go(func() {
 			for socket, err := cfg.QUIC.AcceptStreamConn(s.running); err == nil; socket, err = cfg.QUIC.AcceptStreamConn(s.running) {
-				s.admit(socket, QUIC, nil)
+				s.admit(socket, socket.Lease(), QUIC, nil)
 			}
 			cfg.QUIC.Refuse()
 		})
@@ -163,26 +164,23 @@ func (s *Server) dismissAll() {
 
 // servePort accepts clients until ctx ends, and then closes the port.
 func (s *Server) servePort(ctx context.Context, port Port) {
-	accept.Loop(ctx, port, s.pace, func(socket net.Conn) { s.admit(socket, port.Transport, port.TLS) },
+	accept.Loop(ctx, port, s.pace, s.cfg.Slots, func(socket net.Conn, lease *budget.Lease) { s.admit(socket, lease, port.Transport, port.TLS) },
 		func(err error) { s.warn("cannot accept an MQTT client", "error", err) })
 }
 
-// admit serves a new connection if there is room for it.
-func (s *Server) admit(socket net.Conn, t Transport, secure *tls.Config) {
+// admit serves a new connection unless the broker is drained.
+func (s *Server) admit(socket net.Conn, lease *budget.Lease, t Transport, secure *tls.Config) {
 	c := newConn(s, socket, t)
+	c.lease = lease
 	s.mu.Lock()
-	var refused error
-	switch {
-	case s.evacuating:
-		refused = errDrained
-	case len(s.conns) >= s.cfg.MaxConnections:
-		refused = failf(reasonLimit, "the broker has %d connections, as many as mqtt.max_connections allows", s.cfg.MaxConnections)
-	default:
+	drained := s.evacuating
+	if !drained {
 		s.conns[c] = struct{}{}
 	}
-	if s.mu.Unlock(); refused != nil {
-		c.stop(refused)
+	if s.mu.Unlock(); drained {
+		c.stop(errDrained)
 		socket.Close()
+		lease.Release()
 		c.report()
 		return
 	}
@@ -192,6 +190,7 @@ func (s *Server) admit(socket net.Conn, t Transport, secure *tls.Config) {
 }
 
 func (s *Server) remove(c *conn) {
+	c.lease.Release()
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.mu.Unlock()

@@ -46,6 +46,7 @@ type conn struct {
 	requests  chan struct{}           // holds one element per request until its response is taken
 	control   atomic.Pointer[control] // nil until the hello was accepted, and of a relayed client
 	graceful  atomic.Bool             // streams have something to say before the end
+	standby   atomic.Bool             // see wire.Hello.Standby
 	wg        sync.WaitGroup
 
 	ctx    context.Context // ends when the connection is to end, with the *protocol.Error to tell as cause
@@ -282,6 +283,7 @@ func (c *conn) endStream(st *stream, err error) {
 
 // dispatch serves the stream that began with this frame. The error is for endStream.
 func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
+	c.promoteStandby(kind)
 	switch kind {
 	case protocol.KindProduceOpen:
 		defer c.trackStream("produce")()
@@ -315,6 +317,16 @@ func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
 		return c.forward(st, body)
 	default:
 		return protocol.Errorf(protocol.CodeUnexpectedFrame, "a stream cannot begin with a %s frame", kind)
+	}
+}
+
+// promoteStandby keeps a standby connection from giving way once it has a stream that cannot move unnoticed.
+func (c *conn) promoteStandby(kind protocol.Kind) {
+	switch kind {
+	case protocol.KindConsumeOpen, protocol.KindJoin, protocol.KindWorkOpen, protocol.KindKeyOpen:
+		if c.standby.Swap(false) {
+			transport.LeaseOf(c.tc).SetOptional(false)
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/peer/relay"
+	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -104,6 +105,8 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 // authenticate obtains the connection's principal.
 func (c *conn) authenticate(h *wire.Hello) (err error) {
 	creds := backend.Credentials{ClientName: c.client, Token: h.Token, Certificates: c.tc.Certificates(), Optional: h.Optional}
+	creds.Lease, creds.Standby = transport.LeaseOf(c.tc), h.Standby
+	c.standby.Store(h.Standby)
 	if r, ok := c.tc.(*relay.Conn); ok {
 		creds.Relayed, creds.RelayedAs = true, r.Identity()
 	}

@@ -30,6 +30,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/httpbudget"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -44,6 +45,7 @@ type Config struct {
 	Gatherer prometheus.Gatherer         // metrics
 	Register prometheus.Registerer       // where the handler counts its own errors; may be nil
 	Log      *slog.Logger
+	Budgets  httpbudget.Budgets
 
 	// Login says that metrics and profiles are for those alone whom Authorize lets observe and administer; Profiles that other machines
 	// get profiles, too. Authorize returns nil if the holder of a token, "" for none, has a role.
@@ -89,6 +91,7 @@ type Server struct {
 
 // Start serves on a listener until Close, which closes it.
 func Start(ln net.Listener, cfg Config) *Server {
+	ln = cfg.Budgets.Listener(ln)
 	if cfg.TLS != nil {
 		ln = tls.NewListener(ln, cfg.TLS)
 	}
@@ -97,7 +100,8 @@ func Start(ln net.Listener, cfg Config) *Server {
 		done: make(chan struct{}),
 		http: &http.Server{
 			Handler: handler(cfg), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, ErrorLog: slog.NewLogLogger(cfg.Log.Handler(), slog.LevelDebug),
-			IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
+			IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10, ConnContext: httpbudget.ConnContext,
+			HTTP2: &http.HTTP2Config{MaxConcurrentStreams: 100, MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: 128 << 10},
 		},
 	}
 	go func() {

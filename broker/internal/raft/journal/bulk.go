@@ -32,9 +32,8 @@ type bulkFile struct {
 	pins atomic.Int32 // reads in progress; taken under the index's lock while a command in the file is live
 
 	// While it is filled; guarded by wal.mu.
-	f           storefs.File // nil until it is first written
-	end         int64        // where the next commands go
-	compactedTo uint64       // of its replica when it was begun
+	end         int64  // where the next commands go
+	compactedTo uint64 // of its replica when it was begun
 }
 
 // reference is an entry whose command is in a bulk file. It never changes once it is in the index.

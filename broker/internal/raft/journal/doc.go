@@ -104,7 +104,7 @@
 //	waiting      a writer waits only for the disk; preallocation yields to it
 //	memory       CacheBytes per WAL, the newest snapshot and bootstrap records, 64 bytes per extent (140 more in a bulk
 //	             file), and the index passed to RemoveEntriesTo, which is written with the replica's next round
-//	bulk files   live data plus less than FileBytes/bulkFiles per replica; one open file per writing replica
+//	bulk files   live data plus less than FileBytes/bulkFiles per replica; open only during a read or write
 //	extents      for short records, joinAbove per WAL or 5/4 x joinRun per replica, whichever is more
 //	goroutines   two per WAL, to prepare and to reclaim files, and up to maxSpilling during a save
 //

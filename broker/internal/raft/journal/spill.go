@@ -97,12 +97,8 @@ func (w *wal) bulkFor(node nodeID) *bulkFile {
 
 // seal ends the filling of f, if that goes on. All that was written to it is durable, or has failed the journal. mu is held.
 func (w *wal) seal(f *bulkFile) {
-	if w.filling[f.node] != f {
-		return
-	}
-	delete(w.filling, f.node)
-	if f.f != nil {
-		_ = f.f.Close()
+	if w.filling[f.node] == f {
+		delete(w.filling, f.node)
 	}
 }
 
@@ -111,7 +107,7 @@ func (w *wal) spill(spills []spill) error {
 	if len(spills) == 0 {
 		return nil
 	}
-	created := slices.ContainsFunc(spills, func(s spill) bool { return s.file.f == nil })
+	created := slices.ContainsFunc(spills, func(s spill) bool { return s.offset == 0 })
 	defer w.j.metrics.syncing()()
 	var g errgroup.Group
 	g.SetLimit(maxSpilling)
@@ -129,23 +125,26 @@ func (w *wal) spill(spills []spill) error {
 	return nil
 }
 
+// writeBulk opens the file for each save. That costs little beside the sync, and saves a descriptor for each replica.
 func (w *wal) writeBulk(s *spill) error {
-	if s.file.f == nil {
-		f, err := w.fs.OpenFile(s.file.path, os.O_RDWR|os.O_CREATE|os.O_EXCL)
-		if err != nil {
-			return err
-		}
-		s.file.f = f
+	flag := os.O_RDWR
+	if s.offset == 0 {
+		flag |= os.O_CREATE | os.O_EXCL
 	}
+	f, err := w.fs.OpenFile(s.file.path, flag)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
 	at := s.offset
 	for _, cmd := range s.commands {
-		if _, err := s.file.f.WriteAt(cmd, at); err != nil {
+		if _, err := f.WriteAt(cmd, at); err != nil {
 			return err
 		}
 		at += int64(len(cmd))
 	}
 	w.j.metrics.wrote(padded(at) - s.offset)
-	if err := s.file.f.Datasync(); err != nil {
+	if err := f.Datasync(); err != nil {
 		return err
 	}
 	if s.evict != "" {

@@ -230,9 +230,6 @@ func (w *wal) finish() error {
 	for _, f := range w.files {
 		f.retire()
 	}
-	for _, f := range w.filling {
-		w.seal(f)
-	}
 	mem := w.index.arena.mem
 	w.index.arena = arena{}
 	w.index.replicas = nil

@@ -11,7 +11,6 @@ import (
 )
 
 const (
-	maxOpenFiles    = 1024
 	fileCacheShards = 4
 
 	// compactionBytesPerSecond is lifted for a store whose writes would otherwise have to wait.
@@ -23,6 +22,8 @@ const (
 type Options struct {
 	// CacheBytes is the memory for cached blocks and for the growth of memtables, which stops at half of it; default 64 MiB.
 	CacheBytes int64
+	// OpenFiles bounds the files that stay open between reads; default 1024.
+	OpenFiles int
 	// ReclaimAfter is how long after deletions their disk space is reclaimed at the earliest; default 10 s.
 	ReclaimAfter time.Duration
 	// EraseAfter is how long after a bucket's deletion the store begins to erase the value from its files; default 20 min.
@@ -67,6 +68,7 @@ type Shared struct {
 // NewShared returns the resources for the stores of one broker.
 func NewShared(opts Options) *Shared {
 	opts.CacheBytes = cmp.Or(opts.CacheBytes, 64<<20)
+	opts.OpenFiles = cmp.Or(opts.OpenFiles, 1024)
 	opts.ReclaimAfter = cmp.Or(opts.ReclaimAfter, 10*time.Second)
 	opts.EraseAfter = cmp.Or(opts.EraseAfter, 20*time.Minute)
 	opts.IdleAfter = cmp.Or(opts.IdleAfter, time.Minute)
@@ -78,7 +80,7 @@ func (s *Shared) acquireCaches() (*pebble.Cache, *pebble.FileCache) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.open++; s.open == 1 {
-		s.blocks, s.files = pebble.NewCache(s.opts.CacheBytes), pebble.NewFileCache(fileCacheShards, maxOpenFiles)
+		s.blocks, s.files = pebble.NewCache(s.opts.CacheBytes), pebble.NewFileCache(fileCacheShards, s.opts.OpenFiles)
 	}
 	// Pebble subtracts memtables from the cache, so a few hundred nearly empty databases would leave nothing of it.
 	s.credits = append(s.credits, s.blocks.Reserve(-baseMemTableBytes))

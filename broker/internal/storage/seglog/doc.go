@@ -87,5 +87,6 @@
 //
 // Bounds: an idle log takes less than 8 KiB of memory plus about 150 bytes per segment, and the Cache may reclaim its
 // tail. At most 64 index entries are buffered. Files are opened on first use. The active segment and the 4 most
-// recently used sealed ones stay open, with their refs in memory. A linked file is open only during a read.
+// recently used sealed ones stay open within Options.Files, with their refs in memory.
+// A linked file is open only during a read.
 package seglog

@@ -325,6 +325,7 @@ func (l *Log) roll() error {
 	defer l.mu.Unlock()
 	l.segments = append(l.segments, s)
 	l.flushed = 0
+	l.countSealed()
 	l.closeIdleFiles()
 	return nil
 }

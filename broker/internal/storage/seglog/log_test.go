@@ -510,3 +510,17 @@ func TestSyncFindsTheActiveSegmentDeleted(t *testing.T) {
 	var damage *CorruptionError
 	require.ErrorAs(t, l.Sync(), &damage)
 }
+
+func TestLogsShareALimitOnOpenFiles(t *testing.T) {
+	limit, files := &FileLimit{Max: 2}, 0
+	for range 3 {
+		l := create(t, newDir(t), 0, Options{SegmentBytes: 1000, TailCacheBytes: -1, Files: limit})
+		for i := range 8 {
+			add(t, l, 1, 900, int64(i))
+			_, err := l.Read(protocol.Offset(i/2), 100, nil)
+			require.NoError(t, err)
+		}
+		files += int(l.openFiles.Load())
+	}
+	require.Equal(t, 3+limit.Max, files)
+}

@@ -48,6 +48,8 @@ type Options struct {
 	// Cache, when not nil, is the memory budget this log's tail shares with other logs. Idle logs then give their
 	// memory up to busy ones. Default: a cache of its own of TailCacheBytes.
 	Cache *Cache
+	// Files, when not nil, is shared with other logs.
+	Files *FileLimit
 	// WritebackBytes is how much is written before the kernel is asked to begin writing it back; default 1 MiB,
 	// negative for never.
 	WritebackBytes int64

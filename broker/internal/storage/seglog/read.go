@@ -45,7 +45,7 @@ func (l *Log) read(from, lo, hi protocol.Offset, maxBytes int, dst []byte) ([]by
 	}
 	t := l.target(l.segmentOf(from), key{offset: from})
 	l.mu.RUnlock()
-	defer t.seg.pins.Add(-1)
+	defer l.unpin(t.seg)
 	return l.readFile(&t, from, hi, maxBytes, dst)
 }
 
@@ -98,7 +98,6 @@ func (l *Log) readFile(t *target, from, limit protocol.Offset, maxBytes int, dst
 	if err != nil {
 		return dst, err
 	}
-	l.boundFiles()
 	keep := len(dst)
 	pos, ok := l.hints.get(t.seg.base, from)
 	offset := from // a hint points at a batch that begins there
@@ -127,9 +126,10 @@ func (l *Log) readFile(t *target, from, limit protocol.Offset, maxBytes int, dst
 	return dst, nil
 }
 
-// boundFiles closes files when the read that just opened one went over the bound.
-func (l *Log) boundFiles() {
-	if l.openFiles.Load() <= maxOpenSealed+1 {
+// unpin ends a read, and closes files if it has taken their number over a bound.
+func (l *Log) unpin(s *segment) {
+	s.pins.Add(-1)
+	if l.openFiles.Load() <= maxOpenSealed+1 && !l.opts.Files.exceeded() {
 		return
 	}
 	l.mu.Lock()

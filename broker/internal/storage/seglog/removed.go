@@ -74,12 +74,11 @@ func (l *Log) position(o protocol.Offset) (int64, batch.Header, error) {
 	}
 	t := l.target(l.segmentOf(o), key{offset: o})
 	l.mu.RUnlock()
-	defer t.seg.pins.Add(-1)
+	defer l.unpin(t.seg)
 	f, err := l.open(t.seg, t.active)
 	if err != nil {
 		return 0, batch.Header{}, err
 	}
-	l.boundFiles()
 	pos, h, ok, err := l.locate(f, &t, make([]byte, scratchBytes))
 	if err == nil && !ok {
 		err = &CorruptionError{fileName(l.dir, t.seg.base, logSuffix), pos, fmt.Sprintf("segment ends before offset %d", o)}

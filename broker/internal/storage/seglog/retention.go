@@ -172,12 +172,11 @@ func (l *Log) OffsetForTime(ms int64) (protocol.Offset, error) {
 	}
 	t := l.target(s, key{time: ms, byTime: true})
 	l.mu.RUnlock()
-	defer t.seg.pins.Add(-1)
+	defer l.unpin(t.seg)
 	f, err := l.open(t.seg, t.active)
 	if err != nil {
 		return 0, err
 	}
-	l.boundFiles()
 	_, h, ok, err := l.locate(f, &t, make([]byte, scratchBytes))
 	if err != nil {
 		return 0, err

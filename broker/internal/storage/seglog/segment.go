@@ -50,8 +50,9 @@ type segment struct {
 	pins atomic.Int32
 	used atomic.Uint64 // Log.clock at the last read
 
-	fileMu sync.Mutex
-	file   *segmentFile // nil until used; guarded by fileMu; the pointed-to file is valid while pinned
+	fileMu  sync.Mutex
+	file    *segmentFile // nil until used; guarded by fileMu; the pointed-to file is valid while pinned
+	counted bool         // in Options.Files; guarded by fileMu
 
 	indexMu sync.RWMutex // searching the .idx file, against rewriting it
 	timesMu sync.Mutex   // serialises additions to the .tix file
@@ -104,6 +105,7 @@ func (l *Log) open(s *segment, active bool) (*segmentFile, error) {
 	}
 	s.file = f
 	l.openFiles.Add(1)
+	l.opts.Files.count(s, !active)
 	return f, nil
 }
 
@@ -118,13 +120,14 @@ func (l *Log) closeFile(s *segment) error {
 	err := s.file.Close()
 	s.file = nil
 	l.openFiles.Add(-1)
+	l.opts.Files.count(s, false)
 	return err
 }
 
 // closeIdleFiles brings the number of open files back to its bound, the longest unused first. mu is write-locked.
 func (l *Log) closeIdleFiles() {
 	sealed := l.segments[:len(l.segments)-1]
-	for l.openFiles.Load() > maxOpenSealed+1 {
+	for l.openFiles.Load() > maxOpenSealed+1 || l.opts.Files.exceeded() {
 		var oldest *segment
 		for _, s := range sealed {
 			if s.pins.Load() == 0 && s.isOpen() && (oldest == nil || s.used.Load() < oldest.used.Load()) {

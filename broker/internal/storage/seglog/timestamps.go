@@ -199,7 +199,7 @@ func (l *Log) TimeBlocks(from protocol.Offset) ([]TimeBlock, error) {
 		return found, nil
 	}
 	t := l.target(l.segmentOf(from), key{offset: from})
-	defer t.seg.pins.Add(-1)
+	defer l.unpin(t.seg)
 	var newest []TimeBlock
 	if t.active { // before the file is read, to which they may move
 		newest = slices.Clone(l.times)

@@ -14,6 +14,8 @@ export interface Traffic {
   records_in_s: number | null; bytes_in_s: number | null; records_out_s: number | null; publish_p50_ms: number | null; publish_p99_ms: number | null
 }
 
+export interface Budget { name: string; unit: string; limit: number; used: number; waiting: number; largest: string; largest_used: number }
+
 export interface OverloadStatus {
   cause: string; duration_ms: number; class: number; reduce_percent: number; delay_ms: number
   held_back: { account: string; class: number; bytes: number; wait_ms: number }[]; held_back_total: number
@@ -22,6 +24,7 @@ export interface OverloadStatus {
 export interface Broker extends Traffic {
   id: number; listen: string; admin: string; zone: string; state: "active" | "drained" | "leaving"; answers: boolean; error?: string; version: string
   uptime_ms: number; leads: number; replicas: number; clients: number; disk_free: number; disk_total: number; leads_metadata: boolean; overload?: OverloadStatus
+  budgets?: Budget[]
 }
 
 export interface Overview extends Traffic {

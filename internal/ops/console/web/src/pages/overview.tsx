@@ -3,6 +3,7 @@ import { bytes, count, plural, span } from "../format"
 import { useLive, type Live } from "../live"
 import { Meter, Prose, Section, Table, Trouble } from "../ui"
 import { Brokers } from "./brokers"
+import { Budgets } from "./budgets"
 import { Health } from "./health"
 import { Rankings } from "./highlights"
 import { ClusterHistory } from "./history"
@@ -30,6 +31,7 @@ export function OverviewPage({ live }: { live: Live<Overview> }) {
       <ClusterHistory now={data} />
       <div id="brokers"><Brokers brokers={data.brokers} changed={again} /></div>
       <Moving />
+      <Budgets brokers={data.brokers} />
       <Quarters />
     </>
   )

@@ -1,0 +1,87 @@
+// Package httpbudget counts the connections of a broker's HTTP port, and passes the broker's budgets to the console.
+// They travel in the context of each request, because neither the broker nor the console may import the other.
+package httpbudget
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+
+	"github.com/trunkline/trunkline/internal/budget"
+)
+
+// Budgets holds what the users of an HTTP port share. The zero value limits nothing.
+type Budgets struct {
+	Connections budget.Demand
+	Clients     budget.Demand // of the console, which opens one for each token
+	Memory      *budget.Pool  // of requests and responses
+	// Identify returns the owner of a token, or false if the broker does not accept it. It may be nil.
+	Identify func(ctx context.Context, token string) (budget.Owner, bool)
+}
+
+// Listener returns l with a pending lease for each connection.
+func (b *Budgets) Listener(l net.Listener) net.Listener {
+	ctx, cancel := context.WithCancel(context.Background())
+	return &listener{l, b, ctx, cancel}
+}
+
+type listener struct {
+	net.Listener
+	budgets *Budgets
+	ctx     context.Context // ends with Close
+	cancel  context.CancelFunc
+}
+
+func (l *listener) Accept() (net.Conn, error) {
+	socket, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	lease, err := l.budgets.Connections.AcquireSocket(l.ctx, socket)
+	if err != nil {
+		return nil, net.ErrClosed
+	}
+	return &conn{socket, l.budgets, lease}, nil
+}
+
+func (l *listener) Close() error {
+	l.cancel()
+	return l.Listener.Close()
+}
+
+type conn struct {
+	net.Conn
+	budgets *Budgets
+	lease   *budget.Lease
+}
+
+func (c *conn) Close() error {
+	defer c.lease.Release()
+	return c.Conn.Close()
+}
+
+// CloseWrite lets net/http deliver a refusal to a client that is still sending.
+func (c *conn) CloseWrite() error {
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		return tcp.CloseWrite()
+	}
+	return nil
+}
+
+type contextKey struct{}
+
+// ConnContext is the ConnContext of a server whose connections come from [Budgets.Listener].
+func ConnContext(ctx context.Context, c net.Conn) context.Context {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
+	return context.WithValue(ctx, contextKey{}, c)
+}
+
+// From returns the budgets of a request and the lease of its connection. Both are nil on any other server.
+func From(ctx context.Context) (*Budgets, *budget.Lease) {
+	if c, ok := ctx.Value(contextKey{}).(*conn); ok {
+		return c.budgets, c.lease
+	}
+	return nil, nil
+}
