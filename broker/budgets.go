@@ -45,6 +45,7 @@ func newBudgets(cfg *Config, memory int64) *budgets {
 	t.MQTTDeliveries = t.memoryPool("mqtt_deliveries", 3, 256<<20)
 	t.MQTTReadAhead = t.memoryPool("mqtt_read_ahead", 1, 256<<20)
 	t.MQTTLoads = t.memoryPool("mqtt_loads", 1, 256<<20)
+	t.MQTTStore = t.memoryPool("mqtt_store", 1, 256<<20)
 	t.MQTTMembers = t.pool("mqtt_members", "memberships", int(min(8000, memory/(512<<10))))
 
 	t.JobRecords = t.memoryPool("job_records", 2, 256<<20)

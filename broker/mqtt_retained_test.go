@@ -11,7 +11,10 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // retainedTest is a broker with a device that publishes retained messages.
@@ -146,5 +149,20 @@ func TestRetainedMessagesWhileTheDiskIsFull(t *testing.T) {
 		x.any().controller.SetDiskReserve(false)
 		require.Equal(x.t, packet.Success, x.device.Next().Code)
 		x.expectOnly("b", "3")
+	})
+}
+
+func TestTopicsOfDevicesKeepToTheStoredQuota(t *testing.T) {
+	simulateRetained(t, func(x retainedTest) {
+		const quota = 100 << 20
+		x.must(x.c.Admin().ChangeIdentity(x.ctx, "fleet", client.IdentityChange{
+			Create: true, Grant: []client.Rule{{Role: protocol.RoleManage, Topics: "mqtt"}}, Quota: &client.QuotaChange{StoredBytes: new(uint64(quota))},
+		}))
+		x.retain("a", "1")
+		x.expectOnly("a", "1")
+		var used access.Space
+		x.any().backend.Quotas(func(_ string, _ wire.Quota, s access.Space) { used = s })
+		require.EqualValues(x.t, 2, used.Partitions)
+		require.InDelta(x.t, 0.7*quota, used.Bytes, 0.05*quota, "each has taken about half of what was left")
 	})
 }

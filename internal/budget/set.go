@@ -13,6 +13,7 @@ type Set struct {
 	MQTTDeliveries *Pool // bytes of MQTT messages that wait to be sent
 	MQTTReadAhead  *Pool // bytes of MQTT packets that have arrived and are not handled yet
 	MQTTLoads      *Pool // bytes for the reads of retained, scheduled and unacknowledged MQTT messages
+	MQTTStore      *Pool // bytes of wills, QoS 2 messages, events and session states that wait in coordinators
 	MQTTMembers    *Pool // memberships of MQTT clients in shared subscriptions
 
 	JobRecords     *Pool // bytes of records that work queues hold in memory

@@ -14,6 +14,8 @@ type SessionGroup struct {
 
 	// AwaitedTopic names a topic that is missing. Such a group has Topic 0 and no queue, and needs level 9.
 	AwaitedTopic string
+	// Owner is the SessionOpen.Owner of the group's first member or, in a request, of the session. It needs level 9.
+	Owner string
 }
 
 // GroupAction says what an [UpdateSessionGroup] asks for. The values must never change.
@@ -64,6 +66,7 @@ func (m *SessionGroup) fields(c *mpack.Codec) {
 	c.String(&m.Subscription)
 	c.String(&m.Pattern)
 	c.String(&m.AwaitedTopic)
+	c.String(&m.Owner)
 }
 
 func (m *UpdateSessionGroup) fields(c *mpack.Codec) {

@@ -124,6 +124,9 @@ type SessionResult struct {
 
 	Refused []RefusedMessage
 	Pending []PendingPartition // where the session's later messages must wait
+	// SeparateID, unless it is empty, is the ID of the session that Open has attached, because another tenant had the client ID.
+	// It needs level 9.
+	SeparateID string
 }
 
 // RefusedMessage is an element of [SessionChange.Publish] that its partition has refused.
@@ -269,6 +272,7 @@ func (m *SessionResult) fields(c *mpack.Codec) {
 	c.Bytes(&m.State)
 	mpack.Slice(c, &m.Refused, unlimited, nested)
 	mpack.Slice(c, &m.Pending, unlimited, nested)
+	c.String(&m.SeparateID)
 }
 
 func (m *RefusedMessage) fields(c *mpack.Codec) {

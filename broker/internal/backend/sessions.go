@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/session"
+	"github.com/trunkline/trunkline/broker/internal/mqtt/sessionstore"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -93,8 +95,8 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 	if err := p.revokedErr(); err != nil {
 		return nil, err
 	}
-	if o.ID == "" || len(o.ID) > MaxSessionIDBytes {
-		return nil, protocol.Errorf(protocol.CodeInvalidName, "a client ID has 1 to %d bytes", MaxSessionIDBytes)
+	if o.ID == "" || len(o.ID) > MaxSessionIDBytes || strings.Contains(o.ID, sessionstore.IDSeparator) {
+		return nil, protocol.Errorf(protocol.CodeInvalidName, "a client ID has 1 to %d bytes, none of which is zero", MaxSessionIDBytes)
 	}
 	if err := b.awaitSessionsLevel(ctx); err != nil {
 		return nil, err
@@ -116,6 +118,9 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 			p.audit("connect", describeSession(o.ID), err)
 		}
 		return nil, err
+	}
+	if open.Will != nil { // the client's first message waits for it
+		p.meter.Published(p.who.Load().Quota, len(open.Will.Record), 0, time.Now())
 	}
 	p.mqtt.Store(true)
 	return s, nil
@@ -177,6 +182,9 @@ func (s *Session) Publish(ctx context.Context, topic string, r batch.Record, id 
 	t, err := s.check(ctx, topic, &r, MaxSessionRecordBytes)
 	if err != nil {
 		return s.Refuse(ctx, err, done)
+	}
+	if !t.Config.Compacted && publisher.IsRetained(&r) { // the next record waits for the copy in the bucket
+		s.p.meter.Published(s.p.who.Load().Quota, batch.EncodedSize(&r), 0, time.Now())
 	}
 	if err := s.UseTopic(ctx, t); err != nil {
 		return err

@@ -169,3 +169,8 @@ func (g *sessionGuard) Share(topic, pattern, group string) (func(), error) {
 }
 
 func (g *sessionGuard) Holder() budget.Holder { return g.p.Holder() }
+
+// Saved counts a state as consumed bytes. The debt delays the deliveries, which are what leads to further saves.
+func (g *sessionGuard) Saved(bytes int) {
+	g.p.meter.Consumed(g.p.who.Load().Quota, bytes, 0, time.Now())
+}

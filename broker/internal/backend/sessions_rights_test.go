@@ -32,12 +32,12 @@ func mayConsume(pattern string) wire.Rule {
 var ownNames = []wire.Rule{mayPublish("meters/{identity}/+"), mayConsume("meters/{identity}/+")}
 
 // withGovernedSessions runs a test in simulated time. Ann and bob have ownNames on the topic mqtt, and ops has all of it.
-func withGovernedSessions(t *testing.T, test func(t *testing.T, w *world)) {
-	withRetainedBucket(t, func(t *testing.T, w *world, _ *backendtest.Partition) { test(t, w) })
+func withGovernedSessions(t *testing.T, test func(t *testing.T, w *world), options ...func(*backend.Config)) {
+	withRetainedBucket(t, func(t *testing.T, w *world, _ *backendtest.Partition) { test(t, w) }, options...)
 }
 
 // withRetainedBucket is withGovernedSessions for a test that looks at the partition of the retained messages.
-func withRetainedBucket(t *testing.T, test func(t *testing.T, w *world, bucket *backendtest.Partition)) {
+func withRetainedBucket(t *testing.T, test func(t *testing.T, w *world, bucket *backendtest.Partition), options ...func(*backend.Config)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := backendtest.NewCluster(t)
 		c.HostSessions()
@@ -55,6 +55,9 @@ func withRetainedBucket(t *testing.T, test func(t *testing.T, w *world, bucket *
 		}
 		w, cfg := &world{Cluster: c, t: t}, c.Config()
 		cfg.Audit, cfg.Now = w.audit.Record, time.Now
+		for _, apply := range options {
+			apply(&cfg)
+		}
 		w.backend = backendtest.Start(t, cfg)
 		require.NoError(t, w.Meta.SetStrict(t.Context(), true))
 		w.Govern(map[string][]wire.Rule{"ann": ownNames, "bob": ownNames, "ops": {{Role: protocol.RoleManage, Topics: "mqtt"}}})

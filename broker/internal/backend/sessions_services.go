@@ -52,7 +52,7 @@ func (b *Backend) newSessions() *sessionservice.Service {
 		TopicNamed: b.subscribableTopic, PartialStates: b.hasSafeguards, WaitingGroups: b.hasSafeguards, MovedNames: movedNames{b},
 		Retained: b.retainedBucket, PlaceWill: b.placeWill, CopiesRetained: b.hasSafeguards,
 		MaxBatchBytes: cfg.MaxBatchBytes, Budgets: &cfg.Budgets, RestartGrace: cfg.Sessions.RestartGrace,
-		Events: eventTopic{b}, OnGap: b.reportSessionGap, OnDropped: b.reportDroppedMessages,
+		Accounts: sessionAccounts{b}, Events: eventTopic{b}, OnGap: b.reportSessionGap, OnDropped: b.reportDroppedMessages,
 		OnAppend: func(bytes, records int, took time.Duration) {
 			b.published.Observe(&Ack{}, bytes, uint32(bytes), uint32(records), took)
 		},
@@ -71,7 +71,7 @@ func (b *Backend) subscribableTopic(name string) *wire.TopicInfo {
 // sessionTopic returns a topic for the messages of sessions, which it creates if necessary.
 func (b *Backend) sessionTopic(ctx context.Context, name string) (*wire.TopicInfo, error) {
 	c := &b.cfg.Sessions
-	t, err := b.ensureTopic(ctx, name, c.Partitions, wire.TopicConfig{RetentionMillis: uint64(c.Retention.Milliseconds())})
+	t, err := b.ensureChargedTopic(ctx, name, c.Partitions, wire.TopicConfig{RetentionMillis: uint64(c.Retention.Milliseconds())})
 	if err == nil && access.IsInternalTopic(t) {
 		return nil, protocol.Errorf(protocol.CodeForbidden, "sessions cannot use the internal topic %s", name)
 	}
@@ -91,7 +91,7 @@ func (b *Backend) retainedBucket(ctx context.Context, id protocol.TopicID) (buck
 		case t.Config.Compacted:
 			return t, nil
 		default:
-			bucket, err = b.ensureTopic(ctx, t.Name+RetainedSuffix, 1, wire.TopicConfig{Compacted: true, StrictPartitioning: b.hasSafeguards()})
+			bucket, err = b.ensureChargedTopic(ctx, t.Name+RetainedSuffix, 1, wire.TopicConfig{Compacted: true, StrictPartitioning: b.hasSafeguards()})
 		}
 		if err == nil && !bucket.Config.Compacted {
 			return nil, protocol.Errorf(protocol.CodeTopicExists, "retained messages need the topic %s, but it is not compacted", bucket.Name)

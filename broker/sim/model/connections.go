@@ -17,21 +17,23 @@ const (
 type ConnectionEvent struct {
 	ClientID          string `json:"client_id"`
 	Event, Connection string
+	Identity          string
 }
 
-// checkConnectionEvents checks that each login has an event, and that each connection of a client ID ends once before the
-// next begins.
+// checkConnectionEvents checks that each login has an event, and that each connection of a tenant's client ID ends once
+// before the next begins.
 func (c *checker) checkConnectionEvents() {
 	current, logins := map[string]string{}, map[string]int{}
 	for _, e := range c.ConnectionEvents {
+		session := e.Identity + "/" + e.ClientID
 		switch {
-		case e.Event == "connected" && current[e.ClientID] == "":
-			current[e.ClientID] = e.Connection
+		case e.Event == "connected" && current[session] == "":
+			current[session] = e.Connection
 			logins[e.ClientID]++
-		case e.Event == "disconnected" && current[e.ClientID] == e.Connection:
-			delete(current, e.ClientID)
+		case e.Event == "disconnected" && current[session] == e.Connection:
+			delete(current, session)
 		default:
-			c.report("connection-event-reordered", "%v came while the client had the connection %q", e, current[e.ClientID])
+			c.report("connection-event-reordered", "%v came while the client had the connection %q", e, current[session])
 		}
 	}
 	for _, id := range c.Logins {

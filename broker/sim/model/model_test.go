@@ -219,10 +219,10 @@ func TestRulesOfDevices(t *testing.T) {
 			s.consume(Scan, "", will)
 		}},
 		{name: "connection-event-reordered", tell: func(s *story, bad bool) {
-			s.ConnectionEvents = []ConnectionEvent{{"a", "connected", "1"}, {"a", "disconnected", choose(bad, "2", "1")}}
+			s.ConnectionEvents = []ConnectionEvent{{"a", "connected", "1", "acme.app"}, {"a", "connected", "2", "bolt.app"}, {"a", "disconnected", choose(bad, "2", "1"), "acme.app"}}
 		}},
 		{name: "pending-connection-event", tell: func(s *story, bad bool) {
-			s.ConnectionEvents, s.Logins = []ConnectionEvent{{"a", "connected", "1"}}, []string{choose(bad, "b", "a")}
+			s.ConnectionEvents, s.Logins = []ConnectionEvent{{"a", "connected", "1", ""}}, []string{choose(bad, "b", "a")}
 		}},
 		{name: "pending-will", tell: func(s *story, bad bool) {
 			s.send(Message{Client: device, Will: true, Owed: bad}).Outcome = Unknown

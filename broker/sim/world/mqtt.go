@@ -242,13 +242,13 @@ func (c *call) visit(d *device, expiry uint32, f func(context.Context, *connecti
 	return err
 }
 
-// mqttShare is a member of a shared subscription for a while.
+// mqttShare is a member of a shared subscription for a while. All tenants use the same name.
 func (c *call) mqttShare() error {
 	d := newDevice(c.record.Client, fmt.Sprint(c.record.App, "-", c.unique()))
 	d.role, d.group = model.Member, "share"
 	return c.visit(d, 0, func(ctx context.Context, conn *connection) error {
 		conn.consumer(c.topic.Name)
-		if err := conn.subscribe(ctx, "$share/"+c.record.Tenant+"/"+string(c.mqttName("")), 1); err != nil {
+		if err := conn.subscribe(ctx, "$share/workers/"+string(c.mqttName("")), 1); err != nil {
 			return err
 		}
 		c.pause("for")
@@ -256,7 +256,7 @@ func (c *call) mqttShare() error {
 	})
 }
 
-// mqttVisit connects with a client ID that other tenants use too. The operator sometimes deletes the session.
+// mqttVisit connects with a client ID that other tenants use too. The operator sometimes deletes one of those sessions.
 func (c *call) mqttVisit() error {
 	return c.exclusively("visit", func() error {
 		err := c.visit(newDevice(c.record.Client, c.Text("id")), sessionExpiry, func(context.Context, *connection) error { return nil })
@@ -266,7 +266,15 @@ func (c *call) mqttVisit() error {
 		ctx, cancel := c.request()
 		defer cancel()
 		admin := c.operator.Admin()
-		return errors.Join(errorOf(admin.DescribeSession(ctx, c.Text("id"))), admin.DeleteSession(ctx, c.Text("id"), client.DeleteSessionOptions{}))
+		page, err := admin.Sessions(ctx, client.SessionQuery{Prefix: c.Text("id")})
+		if err != nil {
+			return err
+		}
+		id := c.Text("id")
+		if n := len(page.Sessions); n > 0 {
+			id = page.Sessions[c.unique()%n].ID
+		}
+		return errors.Join(errorOf(admin.DescribeSession(ctx, id)), admin.DeleteSession(ctx, id, client.DeleteSessionOptions{}))
 	})
 }
 

@@ -1,6 +1,9 @@
 package access
 
 import (
+	"strings"
+
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -29,12 +32,32 @@ func (s Inventory) space(partitions int, c wire.TopicConfig) Space {
 func (s Inventory) UsedBy(account *Record) (all Space) {
 	rights := newRights(account.Name, account.Rules)
 	for i := range s.Topics {
-		if t := &s.Topics[i]; !IsInternalTopic(t) && rights.May(protocol.RoleManage, t.Name, "") {
+		if t := &s.Topics[i]; !IsInternalTopic(t) && rights.paysFor(t.Name) {
 			one := s.space(len(t.Partitions), t.Config)
 			all.Partitions, all.Bytes = all.Partitions+one.Partitions, all.Bytes+one.Bytes
 		}
 	}
 	return all
+}
+
+// paysFor reports whether a topic counts against the quota of an account with these rights. A bucket of retained MQTT
+// messages counts with its topic.
+func (r *Rights) paysFor(topic string) bool {
+	source, retained := strings.CutSuffix(topic, topicrules.RetainedSuffix)
+	return r.May(protocol.RoleManage, topic, "") || retained && r.May(protocol.RoleManage, source, "")
+}
+
+// RoomFor returns the bytes that are left in the tightest stored quota that covers a topic, and whether there is one.
+func (t *Table) RoomFor(topic string, inventory Inventory) (room float64, limited bool) {
+	for _, r := range t.records {
+		if r.Quota.StoredBytes == 0 || !newRights(r.Name, r.Rules).paysFor(topic) {
+			continue
+		}
+		if left := float64(r.Quota.StoredBytes) - inventory.UsedBy(r).Bytes; !limited || left < room {
+			room, limited = left, true
+		}
+	}
+	return room, limited
 }
 
 // CheckQuota refuses a new or altered topic that exceeds the quota of the client's account. old is the existing topic,

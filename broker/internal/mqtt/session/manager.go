@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math/rand/v2"
@@ -35,7 +36,7 @@ type Config struct {
 	CatchUp    func(context.Context) // waits briefly for the current metadata
 	// PartialStates reports whether all coordinators understand [wire.SessionChange.Partial].
 	PartialStates func() bool
-	// WaitingGroups reports whether all coordinators can keep groups whose topic is missing.
+	// WaitingGroups reports whether all coordinators can keep groups whose topic is missing, and their owners.
 	WaitingGroups func() bool
 	// Evict calls [Manager.Evict] on any broker, and returns when that call or ctx has ended.
 	Evict func(ctx context.Context, on protocol.BrokerID, connection uint64) wire.EvictSessionOK
@@ -85,7 +86,7 @@ func (m *Manager) Close() {
 func (m *Manager) Open(ctx context.Context, id string, open wire.SessionOpen, window int, conn Conn, guard Guard) (*Session, error) {
 	s := &Session{
 		m: m, id: id, partition: sessionstore.PartitionOf(id), connection: 1 + rand.Uint64N(1<<63), conn: conn, guard: guard,
-		expirySeconds: open.ExpirySeconds, window: min(max(window, 1), MaxWindow), ended: make(chan struct{}),
+		owner: open.Owner, expirySeconds: open.ExpirySeconds, window: min(max(window, 1), MaxWindow), ended: make(chan struct{}),
 	}
 	s.changing, s.followedAt = make(chan struct{}, 1), s.now()
 	s.ctx, s.cancel = context.WithCancel(m.ctx)
@@ -97,7 +98,7 @@ func (m *Manager) Open(ctx context.Context, id string, open wire.SessionOpen, wi
 		m.remove(s)
 		return nil, err
 	}
-	s.present = result.Present
+	s.present, s.storedID = result.Present, cmp.Or(result.SeparateID, id)
 	s.inbound.noteOutboxes(result.Pending)
 	m.cfg.Store.Hold(s.partition, s.connection, holder{s})
 	if err := s.restore(ctx, result.State); err != nil {
@@ -126,7 +127,7 @@ func (c *call) Done(result *wire.SessionResult, err error) {
 
 // ask sends a change without a state to the session's coordinator.
 func (s *Session) ask(change wire.SessionChange) (*wire.SessionResult, error) {
-	change.ID, change.Connection = s.id, s.connection
+	change.ID, change.Connection = cmp.Or(s.storedID, s.id), s.connection
 	c := &call{change: change, done: make(chan error, 1)}
 	s.m.cfg.Store.Submit(s.partition, c)
 	err := <-c.done

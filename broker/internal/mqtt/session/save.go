@@ -94,11 +94,12 @@ func (c change) Build() wire.SessionChange {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.built++
-	out := wire.SessionChange{ID: s.id, Connection: s.connection, Number: s.built, Close: s.closing}
+	out := wire.SessionChange{ID: s.storedID, Connection: s.connection, Number: s.built, Close: s.closing}
 	// After a failure the state may name a received message that the store lacks, which the client would not send again.
 	if s.persistent() && s.failed == nil {
 		out.Partial = s.nextIsPartial()
 		out.State, out.Publish = s.state(out.Partial).Append(nil), s.outgoing
+		s.guard.Saved(len(out.State))
 	}
 	s.inFlight, s.waiting, s.outgoing, s.wanted = s.waiting, nil, nil, false
 	s.unsavedAcks, s.savedPosition = 0, s.position()

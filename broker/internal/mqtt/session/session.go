@@ -45,6 +45,8 @@ type Guard interface {
 	Holder() budget.Holder
 	// Revoked reports whether the client is being disconnected, because it has lost a credential or a right.
 	Revoked() bool
+	// Saved counts the bytes of a state that is written to the store.
+	Saved(bytes int)
 	// Delivered counts the bytes of a message, and returns how long the next must wait. With 0 it only asks.
 	Delivered(bytes int) time.Duration
 }
@@ -53,7 +55,9 @@ type Guard interface {
 // goroutine at a time. The other methods are safe for concurrent use.
 type Session struct {
 	m             *Manager
-	id            string
+	id            string // of the client
+	storedID      string // see wire.SessionResult.SeparateID
+	owner         string
 	partition     protocol.Partition // of the sessions topic
 	connection    uint64
 	conn          Conn

@@ -35,19 +35,21 @@ func (s *Session) checkShared(sub *subscription) error {
 	if max(len(s.members), s.usage.groups)+len(sub.targets) > maxSessionMembers {
 		return protocol.Errorf(protocol.CodeLimitExceeded, "a session can be in %d groups", maxSessionMembers)
 	}
-	pool := s.m.cfg.Budgets.MQTTMembers
-	if !pool.TryAcquire(s.lease.Holder, len(sub.targets)) {
+	if !s.m.cfg.Budgets.MQTTMembers.Fits(s.lease.Holder, len(sub.targets)) { // each member acquires its own
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the account has used its share of this broker's memberships in shared subscriptions")
 	}
-	pool.Release(s.lease.Holder, len(sub.targets)) // each member acquires its own, also when its session resumes
 	return nil
 }
 
 func (s *Session) groupRequest(action wire.GroupAction, t *target) *wire.UpdateSessionGroup {
-	return &wire.UpdateSessionGroup{
-		Action: action, Session: s.id, Connection: s.connection, Name: t.sub.Group,
+	r := &wire.UpdateSessionGroup{
+		Action: action, Session: s.storedID, Connection: s.connection, Name: t.sub.Group,
 		Group: wire.SessionGroup{Topic: t.topicID, Subscription: t.sub.Name, Pattern: t.Pattern},
 	}
+	if s.m.cfg.WaitingGroups() {
+		r.Group.Owner = s.owner
+	}
+	return r
 }
 
 // waitingRequest is groupRequest for the group whose members wait for the target's topic to be created.

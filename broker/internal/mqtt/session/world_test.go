@@ -57,6 +57,8 @@ func simulate(t *testing.T, test func(*testing.T, *world)) {
 		cfg := w.Config()
 		cfg.Now, cfg.Peers = time.Now, network{Peers: cfg.Peers, w: w}
 		cfg.CheckSafeguards = w.checkSafeguards
+		cfg.Budgets.MQTTStore = budget.NewPool("store", "bytes", 16<<20)
+		t.Cleanup(func() { require.Zero(t, cfg.Budgets.MQTTStore.Usage().Used, "the budget has leaked") })
 		cfg.Alive = func(id protocol.BrokerID) bool { return id == 1 || !w.brokers[id].Load().dead.Load() }
 		w.leader = login(t, backendtest.Start(t, cfg), backend.Credentials{Relayed: true, RelayedAs: access.Brokers})
 		test(t, w)

@@ -37,7 +37,7 @@ func (s *Service) sessionsTopic(ctx context.Context) *wire.TopicInfo {
 
 func (s *Service) askSessionCoordinator(ctx context.Context, id string, req *wire.Request) (*wire.Response, error) {
 	t := s.sessionsTopic(ctx)
-	if t == nil || len(id) > session.MaxIDBytes {
+	if t == nil || len(id) >= protocol.MaxKeyBytes {
 		return nil, sessionstore.NotFound(id)
 	}
 	return s.cfg.AskLeader(ctx, protocol.TopicPartition{Topic: t.ID, Partition: sessionstore.PartitionOf(id)}, req)
@@ -48,7 +48,7 @@ func (s *Service) List(ctx context.Context, r wire.ListSessions) (*wire.Sessions
 	if r.Partition != nil {
 		return s.Coordinator.List(ctx, *r.Partition, &r)
 	}
-	if r.Filter > wire.OfflineSessions || max(len(r.Prefix), len(r.From)) > session.MaxIDBytes {
+	if r.Filter > wire.OfflineSessions || max(len(r.Prefix), len(sessionstore.ClientID(r.From))) > session.MaxIDBytes {
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the filter is unknown, or an ID has more than %d bytes", session.MaxIDBytes)
 	}
 	t := s.sessionsTopic(ctx)

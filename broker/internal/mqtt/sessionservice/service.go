@@ -52,6 +52,7 @@ type Config struct {
 	PartialStates  func() bool
 	WaitingGroups  func() bool
 	MovedNames     sessionstore.MovedNames
+	Accounts       sessionstore.Accounts
 	Events         sessionstore.EventTopic
 	RestartGrace   func(opened time.Time) time.Duration
 
@@ -91,7 +92,7 @@ func New(cfg Config) *Service {
 	})
 	s.Coordinator = sessionstore.NewCoordinator(sessionstore.Config{
 		Partition: cfg.InternalReplicas(protocol.SessionsTopic), Alive: cfg.Alive, PlaceWill: cfg.PlaceWill, MovedNames: cfg.MovedNames,
-		Appender: cfg.Peers, Publisher: s.publisher, Groups: sessionGroups{s},
+		Appender: cfg.Peers, Publisher: s.publisher, Groups: sessionGroups{s}, Accounts: cfg.Accounts, Budget: cfg.Budgets.MQTTStore,
 		Read: s.readPartition, HasQueueRetention: s.hasQueueRetention, RestartGrace: cfg.RestartGrace,
 		Events: cfg.Events, OnDropped: cfg.OnDropped, Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
 	})

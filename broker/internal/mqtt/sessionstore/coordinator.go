@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -19,7 +20,7 @@ const Partitions = 8
 
 // PartitionOf returns the partition that holds a session.
 func PartitionOf(id string) protocol.Partition {
-	return protocol.Partition(protocol.PartitionerFNV1a.Partition([]byte(id), Partitions))
+	return protocol.Partition(protocol.PartitionerFNV1a.Partition([]byte(ClientID(id)), Partitions))
 }
 
 // Partition is a replica of the sessions topic.
@@ -33,6 +34,8 @@ type Config struct {
 	// PlaceWill checks the rights of a will's author, and is then publisher.Place. It must not block.
 	PlaceWill  func(w *wire.SessionWill, r *batch.Record) (protocol.TopicPartition, error)
 	MovedNames MovedNames
+	Accounts   Accounts
+	Budget     *budget.Pool // for the outboxes, and for large states until they are committed
 	Appender   publisher.Appender
 	Publisher  *publisher.Publisher
 	Groups     Groups

@@ -18,6 +18,8 @@
 //	q QUEUE                           wire.SessionGroup, until its queue is deleted
 //	m QUEUE / ID                      u64: the connection by which the session has joined that group
 //
+// An ID is a client ID, which is followed by [IDSeparator] and its owner if another tenant had it first (tenants.go).
+//
 // A coordinator loads all keys except those of sessions, so an offline session costs neither memory nor time.
 //
 // A connection is a lease, which its broker renews in memory. A broker that cannot renew for giveUpAfter disconnects the
@@ -45,5 +47,6 @@
 //  3. The outbox commits the sequence numbers of a batch before it sends the batch. A successor opens a higher epoch, and
 //     the sequence that the partition then expects tells whether the batch was appended.
 //
-// Bounds: MaxKeys for each partition, and maxQueuedBytes each for its outbox and its unproposed writes.
+// Bounds: MaxKeys for each partition, maxQueuedBytes for its unproposed writes, and Config.Budget for the outboxes.
+// usage.go limits each account.
 package sessionstore

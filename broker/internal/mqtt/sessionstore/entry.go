@@ -1,12 +1,15 @@
 package sessionstore
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -89,14 +92,22 @@ func (s *store) readSession(e *entry) error {
 // edit collects the changes to an entry for one batch. The store's lock is held from its beginning to its commit.
 type edit struct {
 	*entry
-	s   *store
-	now time.Time
+	s      *store
+	now    time.Time
+	before footprint
 
 	connChanged, sessionChanged bool
 	records                     []batch.Record
 }
 
-func (s *store) edit(e *entry) *edit { return &edit{entry: e, s: s, now: s.c.cfg.Now()} }
+func (s *store) edit(e *entry) *edit {
+	return &edit{entry: e, s: s, now: s.c.cfg.Now(), before: e.footprint()}
+}
+
+// holder returns who is charged for the session's records to a partition.
+func (u *edit) holder(to protocol.TopicPartition) budget.Holder {
+	return budget.Holder{Account: u.s.c.cfg.Accounts.Account(cmp.Or(u.footprint().owner, u.before.owner)), Target: budget.Partition(to)}
+}
 
 func (u *edit) millis(afterSeconds uint32) uint64 {
 	return uint64(u.now.UnixMilli()) + 1000*uint64(afterSeconds)
@@ -199,6 +210,10 @@ func (s *store) scheduleWill(e *entry) {
 
 // commit queues the batch.
 func (u *edit) commit() {
+	if after := u.footprint(); after != u.before {
+		u.s.count(u.before, -1)
+		u.s.count(after, 1)
+	}
 	if u.connChanged && u.inGrace() {
 		u.records = append(u.records, heartbeat(u.now))
 	}

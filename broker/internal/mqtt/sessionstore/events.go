@@ -21,12 +21,9 @@ type EventTopic interface {
 	Find() (*wire.TopicInfo, error)
 }
 
-// Events are dropped while the outboxes exceed maxQueuedForEvents bytes, so that their topic cannot hold up clients. Their
-// own outbox can always hold minQueuedEvents, so that other messages cannot crowd them out.
-const (
-	maxQueuedForEvents = maxQueuedBytes / 2
-	minQueuedEvents    = 1000
-)
+// Events are dropped while the budget has no room for them, so that their topic cannot hold up clients. Their outbox can
+// always hold minQueuedEvents, so that other messages cannot crowd them out.
+const minQueuedEvents = 1000
 
 // The reasons for a disconnection that the listener has not reported.
 const (
@@ -51,7 +48,7 @@ type event struct {
 }
 
 // eventKeys turns a client ID into one level of a topic name that wildcards match.
-var eventKeys = strings.NewReplacer("%", "%25", "/", "%2F", "+", "%2B", "#", "%23", "$", "%24")
+var eventKeys = strings.NewReplacer("%", "%25", "/", "%2F", "+", "%2B", "#", "%23", "$", "%24", IDSeparator, "%00")
 
 func (u *edit) publishConnected(open *wire.SessionOpen) {
 	u.publishEvent(event{Event: "connected", Address: open.Address, SessionPresent: &u.conn.Resumed})
@@ -76,17 +73,17 @@ func (u *edit) publishEvent(e event) {
 }
 
 func (u *edit) queueEvent(t *wire.TopicInfo, e event) error {
-	e.ClientID, e.Identity, e.Connection, e.Broker, e.Timestamp = u.id, u.conn.Owner, u.conn.Connection, u.conn.Broker, u.now.UnixMilli()
+	e.ClientID, e.Identity, e.Connection, e.Broker, e.Timestamp = ClientID(u.id), u.conn.Owner, u.conn.Connection, u.conn.Broker, u.now.UnixMilli()
 	value, err := json.Marshal(e)
 	if err != nil {
 		return err
 	}
 	r := batch.Record{Key: []byte(eventKeys.Replace(u.id)), Value: value, Timestamp: e.Timestamp}
 	to := publisher.Place(t, &r, u.now)
-	if u.s.outboxBytes > maxQueuedForEvents && len(u.s.outbox(to).queue) >= minQueuedEvents {
+	encoded, err := publisher.Encode(r)
+	if len(u.s.outbox(to).queue) >= minQueuedEvents && !u.s.c.cfg.Budget.Fits(u.holder(to), len(encoded)) {
 		return errOverloaded
 	}
-	encoded, err := publisher.Encode(r)
 	if err == nil {
 		u.publish(to, encoded)
 	}

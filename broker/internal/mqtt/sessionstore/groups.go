@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -106,7 +107,7 @@ func (c *Coordinator) UpdateGroup(ctx context.Context, r *wire.UpdateSessionGrou
 	case wire.GroupJoin:
 		return s.join(ctx, r)
 	case wire.GroupLeave:
-		return &wire.SessionGroupUpdated{}, s.Await(ctx, s.removeMember(r.Group, r.Session, r.Connection))
+		return &wire.SessionGroupUpdated{}, s.Await(ctx, s.removeMember(s.findGroup(r), r.Session, r.Connection))
 	case wire.GroupTransfer:
 		return &wire.SessionGroupUpdated{}, s.transfer(ctx, r)
 	case wire.GroupCheck:
@@ -206,10 +207,11 @@ func (s *store) removeMember(id wire.SessionGroup, session string, connection ui
 
 // join adds a member, and returns when the group's queue exists on every partition.
 func (s *store) join(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.SessionGroupUpdated, error) {
-	members := s.membersOf(r.Group)
+	id := s.findGroup(r)
+	members := s.membersOf(id)
 	before, known := members[r.Session]
-	s.prune(ctx, r.Group, members, !known && len(members) >= MaxMembers) // so that a group without members has ended
-	if known && before != r.Connection {                                 // a late request must not replace the session's newer connection
+	s.prune(ctx, id, members, !known && len(members) >= MaxMembers) // so that a group without members has ended
+	if known && before != r.Connection {                            // a late request must not replace the session's newer connection
 		if is, err := s.askMember(ctx, r.Group, r.Session, r.Connection); err != nil {
 			return nil, err
 		} else if !is.Connected {
@@ -232,8 +234,22 @@ func (s *store) join(ctx context.Context, r *wire.UpdateSessionGroup) (*wire.Ses
 // transfer makes the sessions that have waited for a topic members of its group. They subscribed before its first record,
 // so the queue begins there.
 func (s *store) transfer(ctx context.Context, r *wire.UpdateSessionGroup) error {
-	from, to := r.Group, r.Group
-	from.Topic, to.AwaitedTopic = 0, ""
+	waiting := r.Group
+	waiting.Topic = 0
+	s.mu.Lock()
+	groups := s.namesakes(waiting)
+	s.mu.Unlock()
+	for _, g := range groups {
+		if err := s.transferGroup(ctx, g.SessionGroup, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *store) transferGroup(ctx context.Context, from wire.SessionGroup, r *wire.UpdateSessionGroup) error {
+	to := from
+	to.Topic, to.AwaitedTopic = r.Group.Topic, ""
 	for session := range s.membersOf(from) {
 		connection, waiting := s.membersOf(from)[session] // connected members all ask at once, and share the work
 		if !waiting {
@@ -259,18 +275,25 @@ func (s *store) addMember(r *wire.UpdateSessionGroup) (g *group, committed <-cha
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var records []batch.Record
-	switch g = s.groups.live[r.Group]; {
+	switch g = s.groups.live[s.groupFor(r)]; {
 	case g == nil:
-		count := 0
+		count, own, accounts := 0, 0, s.c.cfg.Accounts
 		for _, other := range s.groups.queues {
 			if other.Topic == r.Group.Topic {
-				count++
+				if count++; accounts.Account(other.Owner) == accounts.Account(r.Group.Owner) {
+					own++
+				}
 			}
 		}
 		if count >= MaxGroups && r.Group.Topic == 0 {
 			return nil, nil, protocol.Errorf(protocol.CodeLimitExceeded, "%d shared subscriptions wait for missing topics, the maximum", count)
 		} else if count >= MaxGroups {
 			return nil, nil, protocol.Errorf(protocol.CodeLimitExceeded, "the topic has %d shared subscriptions of MQTT clients, the maximum", count)
+		}
+		if r.Group.Owner != "" {
+			if err := access.CheckReserve(accounts.Account(r.Group.Owner), "shared subscriptions of this topic", own+1, count+1, MaxGroups); err != nil {
+				return nil, nil, err
+			}
 		}
 		g = &group{SessionGroup: r.Group, queue: protocol.NewGroupQueue(r.Name), members: map[string]uint64{}}
 		s.groups.queues[g.queue], s.groups.live[r.Group] = g, g

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -59,6 +61,8 @@ type outgoing struct {
 	number   uint64
 	session  string // whose later messages must wait for the record; empty if there is none
 	encoded  []byte
+	holder   budget.Holder
+	charged  bool
 	deadline time.Time // see publishPatience
 	done     chan struct{}
 	err      error // set before done is closed
@@ -88,7 +92,8 @@ func (s *store) loadOutgoing(key, value []byte) error {
 	if len(key) != partitionKeySize+8 {
 		return keyindex.ErrDamaged
 	}
-	s.queueOutgoing(s.outbox(parsePartition(key)), be.Uint64(key[partitionKeySize:]), bytes.Clone(value))
+	holder := budget.Holder{Account: access.Brokers, Target: budget.Partition(parsePartition(key))} // its account is not stored
+	s.queueOutgoing(s.outbox(parsePartition(key)), be.Uint64(key[partitionKeySize:]), bytes.Clone(value), holder)
 	return nil
 }
 
@@ -102,7 +107,7 @@ func (s *store) loadBatch(key, value []byte) error {
 }
 
 // queueOutgoing adds a record to the memory of an outbox; mu is held.
-func (s *store) queueOutgoing(o *outbox, number uint64, encoded []byte) *outgoing {
+func (s *store) queueOutgoing(o *outbox, number uint64, encoded []byte, holder budget.Holder) *outgoing {
 	if len(o.queue) == 0 {
 		o.progressed = time.Now()
 	}
@@ -112,7 +117,11 @@ func (s *store) queueOutgoing(o *outbox, number uint64, encoded []byte) *outgoin
 	}
 	s.countPending(m.session, o, 1)
 	o.queue = append(o.queue, m)
-	s.lastOutgoing, s.outboxBytes = max(s.lastOutgoing, number), s.outboxBytes+len(encoded)
+	s.lastOutgoing = max(s.lastOutgoing, number)
+	// A will cannot be refused any more. Forcing it into the budget would take the room of other accounts.
+	if m.holder, m.charged = holder, s.c.cfg.Budget.TryAcquire(holder, len(encoded)); !m.charged {
+		s.overdrawn.add(holder.Account, usage{bytes: len(encoded)}, 1)
+	}
 	return m
 }
 
@@ -131,18 +140,20 @@ func (s *store) countPending(session string, o *outbox, change int) {
 	}
 }
 
-// hasRoom reports whether the outboxes take a message; mu is held.
-func (s *store) hasRoom(to protocol.TopicPartition) bool {
-	if o := s.outboxes[to]; o != nil && o.full {
-		return s.outboxBytes <= maxQueuedWhileFull
+// releaseOutgoing returns the memory of a record; mu is held.
+func (s *store) releaseOutgoing(m *outgoing) {
+	if m.charged {
+		s.c.cfg.Budget.Release(m.holder, len(m.encoded))
+	} else {
+		s.overdrawn.add(m.holder.Account, usage{bytes: len(m.encoded)}, -1)
 	}
-	return s.outboxBytes <= maxQueuedBytes
+	m.charged = false
 }
 
 // publish adds a record to an outbox as part of the edit.
 func (u *edit) publish(to protocol.TopicPartition, encoded []byte) *outgoing {
 	o := u.s.outbox(to)
-	m := u.s.queueOutgoing(o, u.s.lastOutgoing+1, encoded)
+	m := u.s.queueOutgoing(o, u.s.lastOutgoing+1, encoded, u.holder(to))
 	u.records = append(u.records, batch.Record{Key: be.AppendUint64(o.key(keyOutgoing), m.number), Value: encoded})
 	u.s.startOutbox(o)
 	return m
@@ -278,7 +289,7 @@ func (s *store) finish(o *outbox, finished []*outgoing, err error) error {
 	for _, m := range finished {
 		tombstones = append(tombstones, batch.Record{Key: be.AppendUint64(o.key(keyOutgoing), m.number)})
 		s.countPending(m.session, o, -1)
-		s.outboxBytes -= len(m.encoded)
+		s.releaseOutgoing(m)
 		m.encoded, m.err = nil, err
 		close(m.done)
 	}

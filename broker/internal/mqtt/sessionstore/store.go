@@ -47,8 +47,9 @@ type store struct {
 	written      <-chan struct{} // closed when the latest write is committed
 	outboxes     map[protocol.TopicPartition]*outbox
 	lastOutgoing uint64
-	outboxBytes  int
-	pending      map[string]map[*outbox]int // the number of each session's records in the outboxes
+	overdrawn    usageByAccount // the records in the outboxes for which the budget had no room
+	ledger       ledger
+	pending      map[string]map[*outbox]int // the number of each client ID's records in the outboxes
 	publishers   map[protocol.ProducerID]*publisherEpochs
 	copiers      map[protocol.TopicPartition]*copier
 	groups       groupTable
@@ -56,7 +57,7 @@ type store struct {
 
 func (c *Coordinator) newStore(in *coordinator.Instance) *store {
 	return &store{
-		Instance: in, c: c, producer: outboxProducers[in.Number],
+		Instance: in, c: c, producer: outboxProducers[in.Number], overdrawn: usageByAccount{}, ledger: ledger{accounts: usageByAccount{}},
 		pending: map[string]map[*outbox]int{}, publishers: map[protocol.ProducerID]*publisherEpochs{}, copiers: map[protocol.TopicPartition]*copier{},
 		entries: map[string]*entry{}, connections: map[uint64]*entry{}, outboxes: map[protocol.TopicPartition]*outbox{},
 	}
@@ -68,6 +69,11 @@ func (s *store) Unload() {
 	defer s.mu.Unlock()
 	for _, e := range s.entries {
 		e.stopWillTimer()
+	}
+	for _, o := range s.outboxes {
+		for _, m := range o.queue {
+			s.releaseOutgoing(m)
+		}
 	}
 	s.entries, s.connections, s.outboxes = nil, nil, nil
 }

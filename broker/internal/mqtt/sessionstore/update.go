@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -15,11 +16,13 @@ import (
 const (
 	// MaxKeys bounds the keys of a partition. At the bound, only stored sessions can be opened.
 	MaxKeys = 1_000_000
-	// maxQueuedBytes bounds the outbox and the writer's queue. At the bound, changes are refused as overloaded.
+	// maxQueuedBytes bounds the writer's queue. At the bound, changes are refused as overloaded.
 	maxQueuedBytes = 32 << 20
-	// maxQueuedWhileFull is that bound for messages to a full partition. It may stay full for days, and must leave room
-	// for the messages to other partitions.
-	maxQueuedWhileFull = maxQueuedBytes / 4
+	// A state above smallStateBytes counts against the budget until it is committed.
+	smallStateBytes = 4 << 10
+	// maxOverdrawnBytes bounds the records of an account that are in the outboxes beyond the budget. At the bound, its
+	// clients cannot connect with a will.
+	maxOverdrawnBytes = 4 << 20
 	// maxResponseBytes bounds the states in one response in the same way.
 	maxResponseBytes = 4 << 20
 	// publishPatience is how long after the last progress of an outbox a result waits for its records. The wait lets the
@@ -50,6 +53,7 @@ type request struct {
 	response  wire.SessionsUpdated
 	bytes     int // of the states in the response
 	published []awaited
+	releases  []func() // of the budget, once the changes are committed
 }
 
 func (s *store) update(ctx context.Context, r *wire.UpdateSessions) (*wire.SessionsUpdated, error) {
@@ -57,6 +61,9 @@ func (s *store) update(ctx context.Context, r *wire.UpdateSessions) (*wire.Sessi
 	written, err := s.apply(req, r)
 	if err == nil {
 		err = s.Await(ctx, written)
+	}
+	for _, release := range req.releases {
+		release()
 	}
 	if err != nil {
 		return nil, err
@@ -86,7 +93,7 @@ func (s *store) addPredecessors(r *wire.UpdateSessions, response *wire.SessionsU
 	defer s.mu.Unlock()
 	for i := range r.Changes {
 		result := &response.Results[i]
-		for o := range s.pending[r.Changes[i].ID] {
+		for o := range s.pending[ClientID(r.Changes[i].ID)] {
 			result.Pending = append(result.Pending, wire.PendingPartition{Topic: o.to.Topic, Partition: o.to.Partition, Full: o.full})
 		}
 	}
@@ -113,7 +120,7 @@ func (s *store) apply(req *request, r *wire.UpdateSessions) (<-chan struct{}, er
 	}
 	for i := range r.Changes {
 		change := &r.Changes[i]
-		e, err := s.entry(change.ID)
+		e, err := s.entryFor(change)
 		if err == nil && change.Open != nil {
 			err = s.open(req, i, e, change)
 		} else if err == nil {
@@ -143,6 +150,9 @@ func (s *store) open(req *request, i int, e *entry, change *wire.SessionChange) 
 		u.commit()
 	}
 	e.renew(time.Now())
+	if e.id != change.ID {
+		result.SeparateID = e.id
+	}
 	if result.Present = e.conn.Resumed; e.session != nil {
 		result.State = e.session.State
 		req.bytes += len(result.State)
@@ -152,22 +162,14 @@ func (s *store) open(req *request, i int, e *entry, change *wire.SessionChange) 
 
 // admit checks that a connection may have a session.
 func (s *store) admit(u *edit, open *wire.SessionOpen, result *wire.SessionResult) error {
-	var owner string
-	switch {
-	case u.conn != nil:
-		owner = u.conn.Owner
-	case u.session != nil && !u.expired():
-		owner = u.session.Owner
-	default:
-		return s.Partition.ViewKeys(func(v *keyindex.View) error {
-			if v.Keys >= MaxKeys {
-				return protocol.Errorf(protocol.CodeLimitExceeded, "partition %d of %s is full",
-					s.Number, protocol.SessionsTopic)
-			}
-			return nil
-		})
+	owner, exists := u.owner()
+	if open.Will != nil && s.overdrawn[s.c.cfg.Accounts.Account(open.Owner)].bytes > maxOverdrawnBytes {
+		return errOverloaded
 	}
-	if open.Owner != "" && owner != "" && owner != open.Owner && owner != protocol.Anonymous {
+	if !exists {
+		return s.admitNew(u.id, open)
+	}
+	if foreign(owner, open.Owner) {
 		return protocol.Errorf(protocol.CodeForbidden, "the client ID belongs to a session of another identity")
 	}
 	if u.connected() && u.conn.Connection != open.Replace && s.c.cfg.Alive(u.conn.Broker) {
@@ -175,6 +177,17 @@ func (s *store) admit(u *edit, open *wire.SessionOpen, result *wire.SessionResul
 		return protocol.Errorf(protocol.CodeInUse, "the session is connected to broker %d", u.conn.Broker)
 	}
 	return nil
+}
+
+// admitNew checks that the partition and the owner's account have room for a further session.
+func (s *store) admitNew(id string, open *wire.SessionOpen) error {
+	wanted := entry{id: id, conn: &wire.ConnectionRecord{Will: open.Will}}
+	return s.Partition.ViewKeys(func(v *keyindex.View) error {
+		if v.Keys >= MaxKeys {
+			return protocol.Errorf(protocol.CodeLimitExceeded, "partition %d of %s is full", s.Number, protocol.SessionsTopic)
+		}
+		return s.checkUsage(open.Owner, wanted.footprint().bytes, int(v.Keys)+1)
+	})
 }
 
 // expired reports whether the session has ended, although the key index may not have deleted it yet.
@@ -224,8 +237,11 @@ func (s *store) change(req *request, i int, e *entry, change *wire.SessionChange
 		}
 		req.await(i, e.published)
 		return nil
-	case change.Close == nil && s.overloadedBy(change):
+	case change.Close == nil && !s.reserve(req, e, change):
 		return errOverloaded
+	}
+	if err := s.checkGrowth(e, change); err != nil {
+		return err
 	}
 	e.renew(time.Now())
 	u := s.edit(e)
@@ -250,14 +266,21 @@ func (s *store) change(req *request, i int, e *entry, change *wire.SessionChange
 	return nil
 }
 
-// overloadedBy reports whether a change must wait for the writer or for an outbox; mu is held.
-func (s *store) overloadedBy(change *wire.SessionChange) bool {
+// reserve reports whether the writer and the outboxes have room for a change, and charges its state; mu is held.
+func (s *store) reserve(req *request, e *entry, change *wire.SessionChange) bool {
+	pool, holder := s.c.cfg.Budget, budget.Holder{Account: s.c.cfg.Accounts.Account(e.conn.Owner)}
 	for _, m := range change.Publish {
-		if !s.hasRoom(protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}) {
-			return true
+		if !pool.Fits(holder.For(budget.Partition(protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}), 0), len(m.Record)) {
+			return false
 		}
 	}
-	return s.Writer.Queued() > maxQueuedBytes
+	if size := len(change.State); size > smallStateBytes {
+		if !pool.TryAcquire(holder, size) {
+			return false
+		}
+		req.releases = append(req.releases, func() { pool.Release(holder, size) })
+	}
+	return s.Writer.Queued() <= maxQueuedBytes
 }
 
 // await makes a result wait for records.
