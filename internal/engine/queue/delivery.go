@@ -14,6 +14,7 @@ type delivery struct {
 	lease        protocol.Lease
 	offsets      []protocol.Offset
 	attempts     []uint32
+	size         uint32      // of its records
 	confirm      bool        // a lease of its messages has expired, so their starts must be confirmed
 	backlog      uint8       // wire.Jobs.Backlog when its messages were chosen
 	sent         atomic.Bool // set before sendDeadline or never, so it is final when the lease expires
@@ -24,12 +25,17 @@ type delivery struct {
 func (q *queue) newDelivery(i *item) *delivery {
 	i.delivery = &delivery{
 		q: q, lease: i.lease, sendDeadline: q.m.monotonicMillis() + int64(q.policy.LeaseMillis)/2, offsets: []protocol.Offset{i.offset}, attempts: []uint32{i.attempts},
-		confirm: i.leaseExpired,
+		confirm: i.leaseExpired, size: i.size,
 	}
 	return i.delivery
 }
 
+// full reports whether further messages need another delivery. Each is encoded at once, so a worker's credit must not
+// decide its size.
+func (d *delivery) full() bool { return d.size >= fillBytes }
+
 func (d *delivery) add(i *item) {
+	d.size += i.size
 	i.delivery = d
 	d.offsets = append(d.offsets, i.offset)
 	d.attempts = append(d.attempts, i.attempts)

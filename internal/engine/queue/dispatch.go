@@ -120,7 +120,7 @@ func (q *queue) takeReady(t turn, priority uint8, now int64) (all []*item, full 
 }
 
 // grant leases messages to a worker, which receives them in the given order once the step is committed. Each run of
-// ascending offsets is one delivery.
+// ascending offsets begins a delivery.
 func (q *queue) grant(w *Worker, all []*item, backlog uint8) {
 	q.flush = q.flush || len(all) > 0
 	var d *delivery
@@ -129,7 +129,7 @@ func (q *queue) grant(w *Worker, all []*item, backlog uint8) {
 		q.startLease(i, q.stepNumber, w)
 		q.addChange(state.Change{Kind: state.Grant, From: i.offset, Count: 1, Holder: w.holder})
 		q.recordLease(i, q.leaseMillis(w))
-		if d == nil || i.offset < d.offsets[len(d.offsets)-1] || i.leaseExpired != d.confirm {
+		if d == nil || d.full() || i.offset < d.offsets[len(d.offsets)-1] || i.leaseExpired != d.confirm {
 			d = q.newDelivery(i)
 			d.backlog = backlog
 			q.deliveries = append(q.deliveries, pendingDelivery{w, d})

@@ -97,6 +97,26 @@ func TestPriorityBehindABacklog(t *testing.T) {
 	require.EqualValues(t, 50_000, q.ready.next(false).offset)
 }
 
+func TestFillIsBoundedWhateverTheCredit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const jobs = 40
+		c := newCluster(t, 1)
+		for range jobs {
+			c.publish(0, batch.Record{Value: make([]byte, fillBytes/2)})
+		}
+		w := c.worker(jobs, nil)
+		for total := 0; total < jobs*fillBytes/2; {
+			require.NoError(t, w.Wait(t.Context()))
+			frames, err := fill(w.Worker)
+			require.NoError(t, err)
+			require.Less(t, len(frames), 2*fillBytes)
+			total += len(frames)
+			w.decode(frames)
+		}
+		require.Len(t, w.next(jobs), jobs)
+	})
+}
+
 func TestOrderByKey(t *testing.T) { synctest.Test(t, testOrderByKey) }
 
 func testOrderByKey(t *testing.T) {

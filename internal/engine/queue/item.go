@@ -31,6 +31,7 @@ type item struct {
 	due          int64          // not before, Unix ms
 	deliverAt    int64          // set by the publisher; a lower bound for due
 	attempts     uint32
+	size         uint32 // of its record, uncompressed
 	priority     uint8
 	state        itemState
 	keyed        bool // it has a key

@@ -127,7 +127,7 @@ func (q *queue) usePregrant(i *item, epoch protocol.Epoch, now int64) bool {
 	q.m.metrics.delivered.Inc()
 	q.startLease(i, a.lease, a.w)
 	q.recordLease(i, q.leaseMillis(a.w))
-	if n := len(q.pregranted); n > 0 && q.pregranted[n-1].w == a.w && q.pregranted[n-1].d.lease == a.lease {
+	if n := len(q.pregranted); n > 0 && q.pregranted[n-1].w == a.w && q.pregranted[n-1].d.lease == a.lease && !q.pregranted[n-1].d.full() {
 		q.pregranted[n-1].d.add(i)
 		return true
 	}

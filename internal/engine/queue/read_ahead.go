@@ -7,6 +7,7 @@ import (
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 const (
@@ -250,7 +251,7 @@ func (q *queue) readItem(o protocol.Offset) (i *item, epoch protocol.Epoch, ok b
 	}
 	i = &item{
 		offset: o, key: string(r.Key), keyed: r.Key != nil, state: stateDelayed, due: a.DeliverAt, deliverAt: a.DeliverAt, expires: a.ExpiresAt,
-		priority: a.Priority, wouldLoop: attr.DiedIn(r.Headers, q.policy.DeadLetterTo),
+		size: uint32(batch.EncodedSize(r)), priority: a.Priority, wouldLoop: attr.DiedIn(r.Headers, q.policy.DeadLetterTo),
 		// Even listing dead letters acknowledges the receipts that share their topic, although nobody has read them.
 		onlyPassed: q.s.key.name == protocol.ResendSubscription && isReceipt(r),
 	}
