@@ -81,7 +81,7 @@ func withCluster(ctx context.Context, o Options, first localcluster.Place, f fun
 	ctx, cancel := context.WithTimeout(ctx, overhead)
 	defer cancel()
 	c := &cluster{Bed: testbed.New("neighbours", o.Progress)}
-	defer func() { err = errors.Join(err, c.Close(o.Keep)) }()
+	defer func() { err = errors.Join(err, c.close(o.Keep)) }()
 	err = c.Up(ctx, localcluster.Spec{
 		Brokers: o.Brokers, Binary: o.Binary, Kafka: true, MQTT: true, Places: []localcluster.Place{first},
 		Config: map[string]string{"auth.access_control": "true", "mqtt.rules": localcluster.List(rules...)},
@@ -97,6 +97,16 @@ func withCluster(ctx context.Context, o Options, first localcluster.Place, f fun
 		return err
 	}
 	return f(c)
+}
+
+// close kills the brokers, because a graceful stop would wait for the connections of the killed neighbours.
+func (c *cluster) close(keep bool) error {
+	if c.Cluster != nil {
+		for _, b := range c.Cluster.Brokers() {
+			_ = c.Cluster.Kill(context.Background(), b.ID) // It may have died, and Close reports a survivor.
+		}
+	}
+	return c.Close(keep)
 }
 
 func (c *cluster) addIdentity(ctx context.Context, name string, rule client.Rule) (endpoint, error) {
