@@ -5,7 +5,6 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/admission/fairshare"
 	"github.com/trunkline/trunkline/broker/internal/admission/overload"
-	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -14,17 +13,14 @@ const busyDisk = 2 * time.Millisecond
 
 // overloadConfig connects admission to the rest of the broker.
 func (b *Broker) overloadConfig() overload.Config {
-	return overload.Config{
-		Scarce: b.scarceResource, Busy: b.cpu.InDemand, Pacer: b.shares,
-		ConnWindow: transport.DefaultConnWindowNow, StreamWindow: transport.DefaultStreamWindow,
-	}
+	return overload.Config{Scarce: b.scarceResource, Pacer: b.shares}
 }
 
 // newShares returns the scheduler of the guaranteed shares. It must not run before the backend exists.
 func (b *Broker) newShares() *fairshare.Scheduler {
 	return fairshare.New(fairshare.Config{
 		Logs: b.controller.Logs, Log: b.controller.Log,
-		Overloaded: func() bool { return b.backend.Admission().Saturated() }, Now: b.detector.Now, Registerer: b.reg,
+		Overloaded: func() bool { return b.backend.Admission().Saturated() }, Registerer: b.reg,
 	})
 }
 

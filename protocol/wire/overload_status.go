@@ -8,7 +8,7 @@ const (
 	CauseMemory    = "memory"    // the memory for publishes is used up
 	CauseDisk      = "disk"      // the Raft log is written without a pause
 	CauseProcessor = "processor" // goroutines wait for processors
-	CauseReader    = "reader"    // publishers are paced so that a reader catches up
+	CauseReader    = "reader"    // publishers are paced so that a reader catches up; only older brokers do that
 	CauseReplica   = "replica"   // publishers are paced so that a replica catches up
 )
 

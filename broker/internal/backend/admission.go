@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/admission/overload"
 	"github.com/trunkline/trunkline/internal/engine/access"
@@ -19,6 +18,9 @@ const maxControlBytes = 4 << 10
 
 // OverloadNotice is what an overloaded broker asks of its publishers.
 type OverloadNotice = overload.Notice
+
+// OverloadNotices holds the notices by the connection of [Principal.Holder].
+type OverloadNotices = overload.Notices
 
 func (b *Backend) newAdmission() *overload.Gate {
 	cfg := b.cfg.Overload
@@ -49,17 +51,11 @@ func (p *Principal) admitBatches(ctx context.Context, flow *overload.Flow, tp pr
 		return nil, p.revokedErr()
 	}
 	who := p.who.Load()
-	r := overload.Request{Flow: flow, Partition: tp, Account: who.Account}
+	r := overload.Request{Flow: flow, Partition: tp, Account: who.Account, Connection: p.number}
 	for _, b := range batches {
 		r.Bytes += len(b)
 	}
 	r.Control = r.Bytes <= maxControlBytes && p.b.topic(tp.Topic).Config.Compacted
-	if q := who.Quota; len(batches) == 1 && q.BytesPerSecond == 0 && q.RecordsPerSecond == 0 {
-		// Kafka's frameworks keep the timestamps of their input, so an application that falls behind would look like a queue.
-		if h, err := batch.ParseHeader(batches[0]); err == nil && h.MaxTimestamp > 0 && !h.Kafka {
-			r.Created = time.UnixMilli(h.MaxTimestamp)
-		}
-	}
 	ticket, err := p.b.admission.Admit(ctx, r, func() (mix overload.Mix) {
 		for _, b := range batches {
 			p.b.classify(&mix, b, who.Priorities)
@@ -91,7 +87,7 @@ func (b *Backend) observeForwarded(batches [][]byte) {
 // admitRecord is admitBatches for the record of a session.
 func (p *Principal) admitRecord(ctx context.Context, tp protocol.TopicPartition, record *batch.Record) (*overload.Ticket, error) {
 	who := p.who.Load()
-	r := overload.Request{Flow: &p.requests, Partition: tp, Account: who.Account, Bytes: batch.EncodedSize(record)}
+	r := overload.Request{Flow: &p.requests, Partition: tp, Account: who.Account, Connection: p.number, Bytes: batch.EncodedSize(record)}
 	return p.b.admission.Admit(ctx, r, func() (mix overload.Mix) {
 		mix[classOf(record, who.Priorities)] = r.Bytes
 		return mix

@@ -19,9 +19,9 @@ import (
 // classRecorder is a pacer that delays nothing, and notes the class of the last batch.
 type classRecorder struct{ class uint8 }
 
-func (*classRecorder) Cause() string { return "reader" }
+func (*classRecorder) Cause() string { return "replica" }
 
-func (r *classRecorder) AwaitPublish(_ context.Context, _ protocol.TopicPartition, class uint8, _ int) time.Duration {
+func (r *classRecorder) AwaitPublish(_ context.Context, _ protocol.TopicPartition, _ uint64, class uint8, _ int) time.Duration {
 	r.class = class
 	return 0
 }
@@ -77,29 +77,5 @@ func TestALeaderHoldsBackItsPublishersForUrgentMessagesFromAnotherBroker(t *test
 		require.NoError(t, send(local), "a broker's own records do not count as a class")
 		require.NoError(t, send(forwarding, attr.PriorityHeader(2), batch.HeaderField{Key: attr.ClientID, Value: []byte("alarm")}))
 		require.ErrorIs(t, send(local), protocol.ErrOverloaded)
-	})
-}
-
-// Kafka Streams and MirrorMaker keep the timestamps of their input, which age while the application falls behind.
-func TestTheTimestampsOfAKafkaClientAreNoSignOfAQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, func(c *backend.Config) { c.Now, c.Overload.Busy = time.Now, func() bool { return true } })
-		c, begun := w.connect(""), time.Now()
-		for i := range protocol.Sequence(100) {
-			b := batch.NewBuilder(batch.None)
-			require.NoError(t, b.Add(batch.Record{Timestamp: begun.Add(time.Since(begun) / 2).UnixMilli()}))
-			raw, err := b.Build(nil, 7, 0, i)
-			require.NoError(t, err)
-			raw, err = batch.AppendKafka(nil, raw)
-			require.NoError(t, err)
-			request, err := c.Publish(t.Context())
-			require.NoError(t, err)
-			topic, err := request.Topic(backend.TopicRef{Name: "t"})
-			require.NoError(t, err)
-			_, err = topic.AppendKafka(t.Context(), 0, raw, func(backend.Ack) {})
-			require.NoError(t, err)
-			time.Sleep(10 * time.Millisecond)
-		}
-		require.False(t, w.backend.Admission().Saturated())
 	})
 }

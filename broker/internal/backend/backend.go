@@ -249,7 +249,7 @@ type API struct {
 	Published *PublishMetrics
 
 	// Overload returns what this broker asks of its publishers, and a channel that is closed when that changes.
-	Overload func() (OverloadNotice, <-chan struct{})
+	Overload func() (OverloadNotices, <-chan struct{})
 
 	// Leaders and Watcher tell a listener where to relay a stream. The leader checks the client's rights again.
 	Leaders routing.Leaders
@@ -279,7 +279,7 @@ func (b *Backend) API() API {
 	c := &b.cfg
 	return API{
 		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Consume.ChunkBytes,
-		budgets: b.cfg.Budgets, InFlight: b.inFlight, Published: b.published, Overload: b.admission.Notice, Leaders: c.Leaders, Watcher: b.watcher, b: b,
+		budgets: b.cfg.Budgets, InFlight: b.inFlight, Published: b.published, Overload: b.admission.Notices, Leaders: c.Leaders, Watcher: b.watcher, b: b,
 		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp, AwaitLeaders: b.awaitLeaders,
 		GroupTimeouts: c.GroupTimeouts, MaxTransactionTimeout: c.MaxTransactionTimeout,
 		UsesTransactions: func() bool { return c.transactionsTopic() != nil }, AbandonSessions: b.sessions.Manager.Abandon,

@@ -37,23 +37,53 @@ type (
 
 // delivery throttles one consumer or worker. It belongs to the goroutine that calls Wait and Fill.
 type delivery struct {
-	p      *Principal
-	tp     protocol.TopicPartition
-	due    bool // the next Wait must throttle
-	unpaid int  // bytes that it must charge
+	p     *Principal
+	tp    protocol.TopicPartition
+	debt  *access.Meter // what must be paid before the next records; nil if nothing
+	share fairshare.Reader
 }
 
-// throttle waits until the client's quota allows more.
-func (d *delivery) throttle(ctx context.Context) {
-	if d.due {
-		d.p.throttle(ctx, (*access.Meter).Consumed, d.unpaid, 0)
-		d.due, d.unpaid = false, 0
+// pausable is a stream that can hold back its records while its control messages continue.
+type pausable interface {
+	Wait(context.Context) error
+	Pause(bool)
+}
+
+// wait blocks until a stream has something to deliver. Records wait for the client's quota and for the limit on readers that
+// are behind, but confirmations and the end of the stream do not.
+func (d *delivery) wait(ctx context.Context, s pausable) error {
+	for {
+		pause := d.pause()
+		if s.Pause(pause > 0); pause == 0 {
+			return s.Wait(ctx)
+		}
+		begun := time.Now()
+		paused, cancel := context.WithTimeout(ctx, pause)
+		err := s.Wait(paused)
+		if cancel(); d.debt != nil {
+			d.p.meter.Paused(time.Since(begun))
+		}
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
 	}
 }
 
-// filled records the outcome of a Fill, and adds the current leader to its error.
+func (d *delivery) pause() time.Duration {
+	if d.debt != nil {
+		if left := d.debt.Consumed(d.p.who.Load().Quota, 0, 0, time.Now()); left > 0 {
+			return min(left, quotaPoll)
+		}
+		d.debt = nil
+	}
+	return d.p.b.cfg.Shares.ReadDelay(&d.share)
+}
+
+// filled charges the outcome of a Fill, and adds the current leader to its error. Control messages do not prolong a pause.
 func (d *delivery) filled(bytes int, err error) error {
-	d.due, d.unpaid = true, d.unpaid+bytes
+	if d.debt == nil && d.p.meter.Consumed(d.p.who.Load().Quota, bytes, 0, time.Now()) > 0 {
+		d.debt = d.p.meter.Snapshot()
+	}
 	if err == nil {
 		return nil
 	}
@@ -69,23 +99,11 @@ type Consumer struct {
 
 	*uncheckedConsumer
 	delivery
-	share    fairshare.Reader
-	name     fairshare.Name
 	position protocol.Offset // after the last Fill
-	ready    time.Time       // when Wait last returned
 }
 
-// Wait blocks until the quota and the share of readers that are behind allow more, and Fill has something to deliver.
-func (c *Consumer) Wait(ctx context.Context) error {
-	if !c.ready.IsZero() { // the listener has been reading and sending since then
-		c.share.Busy(time.Since(c.ready))
-	}
-	c.throttle(ctx)
-	c.p.b.cfg.Shares.AwaitRead(ctx, &c.share)
-	err := c.uncheckedConsumer.Wait(ctx)
-	c.ready = time.Now()
-	return err
-}
+// Wait blocks until Fill has something to deliver.
+func (c *Consumer) Wait(ctx context.Context) error { return c.wait(ctx, c.uncheckedConsumer) }
 
 // Fill is [consume.Consumer.Fill].
 func (c *Consumer) Fill(sink ConsumerSink) error {
@@ -97,18 +115,9 @@ func (c *Consumer) Fill(sink ConsumerSink) error {
 	bytes := sink.Len() - before + c.TakeScanned()/scanDiscount
 	if position := c.Position(); position != c.position && bytes > 0 {
 		c.position = position
-		c.p.b.cfg.Shares.Delivered(&c.share, c.name, c.tp, position, bytes)
+		c.p.b.cfg.Shares.Delivered(&c.share, c.p.account, c.tp, position, bytes)
 	}
 	return c.filled(bytes, err)
-}
-
-// readerName returns the name by which the client is recognised when it reads the same records again.
-func (p *Principal) readerName(subscription string) fairshare.Name {
-	name := fairshare.Name{Account: p.who.Load().Account, Subscription: subscription}
-	if subscription == "" {
-		name.Client = p.client
-	}
-	return name
 }
 
 // Consume authorises the client to consume a partition in a subscription, or to read it without one.
@@ -129,12 +138,11 @@ func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 				open.From = wire.From{Kind: wire.FromEarliest}
 			}
 		}
-		c := &Consumer{delivery: delivery{p: p, tp: tp, due: true}} // a new stream first pays for the earlier ones
-		c.name = p.readerName(o.Subscription)
+		c := &Consumer{delivery: delivery{p: p, tp: tp, debt: p.meter.Snapshot()}} // a new stream first pays for the earlier ones
 		if c.uncheckedConsumer, c.Opened, err = b.consumers.Open(ctx, part, &open); err != nil {
 			return nil, b.cfg.Hinted(tp, err)
 		}
-		c.Account = c.name.Account
+		c.Account = p.account
 		return c, nil
 	}
 	err := g.authorize()
@@ -211,11 +219,8 @@ func (p *Principal) Work(o wire.WorkOpen) (*Grant[*Worker], error) {
 	return g.unless(err)
 }
 
-// Wait blocks until the quota allows more and Fill has something to deliver.
-func (w *Worker) Wait(ctx context.Context) error {
-	w.throttle(ctx)
-	return w.queueWorker.Wait(ctx)
-}
+// Wait blocks until Fill has something to deliver.
+func (w *Worker) Wait(ctx context.Context) error { return w.wait(ctx, w.queueWorker) }
 
 // Fill is [queue.Worker.Fill].
 func (w *Worker) Fill(sink WorkerSink) error {

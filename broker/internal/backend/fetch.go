@@ -21,8 +21,7 @@ type Fetch struct {
 	// Uncommitted makes the request read the records of open and aborted transactions too.
 	Uncommitted bool
 
-	p     *Principal
-	began time.Time // after the waits for quota and share
+	p *Principal
 }
 
 // Fetch begins a request. It blocks until the account's earlier requests are paid for, or until ctx ends.
@@ -34,7 +33,6 @@ func (p *Principal) Fetch(ctx context.Context) *Fetch {
 			f.MaxBytes = int(min(rate, math.MaxInt32))
 		}
 	}
-	f.began = time.Now()
 	return f
 }
 
@@ -45,9 +43,6 @@ func (f *Fetch) Finish(bytes int, records uint64) time.Duration {
 	}
 	return f.p.meter.Consumed(f.p.who.Load().Quota, bytes, 0, time.Now())
 }
-
-// Sent reports that a response with records has been written. The time until the next request is the client's own.
-func (f *Fetch) Sent() { f.p.fetches.Busy(time.Since(f.began)) }
 
 // TopicReader reads the partitions of one topic for a [Fetch].
 type TopicReader struct {
@@ -129,7 +124,7 @@ func (r *PartitionReader) Read(from protocol.Offset, maxBytes int, dst []byte) (
 	}
 	out, err := r.read(from, maxBytes, dst)
 	tp := protocol.TopicPartition{Topic: t.topic.ID, Partition: r.partition}
-	p.b.cfg.Shares.Delivered(&p.fetches, p.readerName(""), tp, r.position, max(len(out)-len(dst), 0))
+	p.b.cfg.Shares.Delivered(&p.fetches, p.account, tp, r.position, max(len(out)-len(dst), 0))
 	return out, err
 }
 

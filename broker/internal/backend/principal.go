@@ -78,7 +78,6 @@ type Principal struct {
 	takeover takeoverKey
 
 	keyUsage keyUsage
-	window   overload.Conn    // shared by the client's produce streams
 	requests overload.Flow    // the client's publishes that have no stream
 	fetches  fairshare.Reader // all of the client's Fetch requests
 
@@ -113,7 +112,6 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 		}
 	}
 	p := &Principal{b: b, conn: conn, client: c.ClientName, relayed: c.Relayed, since: time.Now(), opened: c.Opened}
-	p.requests.ManyPartitions = true
 	var replaced *Principal
 	proof, err := b.examine(ctx, c)
 	if err == nil {

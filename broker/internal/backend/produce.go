@@ -37,7 +37,6 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 	g := &Grant[*Producer]{p: p, role: protocol.RolePublish, topic: o.Topic, checksKeys: true}
 	g.open = func(ctx context.Context) (_ *Producer, err error) {
 		pr := &Producer{p: p, tp: protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}, id: o.Producer, epoch: o.ProducerEpoch}
-		pr.flow.Conn = &p.window
 		if pr.part, err = p.b.cfg.Find(pr.tp); err != nil {
 			return nil, err
 		}
@@ -87,14 +86,9 @@ func (p *Principal) checkProducerID(ctx context.Context, id protocol.ProducerID,
 	return err
 }
 
-// BatchSize returns the largest batch that suits the client's current quota and, while the stream is held back, its
-// connection's flow-control window. Zero means any size.
+// BatchSize returns the largest batch that suits the client's current quota. Zero means any size.
 func (pr *Producer) BatchSize() (bytes, records uint32) {
-	bytes, records = access.BatchSize(pr.p.who.Load().Quota)
-	if held := pr.p.b.admission.BatchBytes(&pr.flow); held > 0 && (bytes == 0 || held < bytes) {
-		bytes = held
-	}
-	return bytes, records
+	return access.BatchSize(pr.p.who.Load().Quota)
 }
 
 // Hinted is [Cluster.Hinted] for the producer's partition.

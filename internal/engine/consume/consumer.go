@@ -45,6 +45,7 @@ type Consumer struct {
 	// wantsCursors is set for a member that asked on which partitions the subscription has a cursor.
 	wantsCursors bool
 	instance     uint64    // of a member: tells processes with the same name apart; 0: not known
+	paused       bool      // see Pause
 	joinedAt     time.Time // when this instance first joined
 
 	mu           sync.Mutex   // after group.mu, if both; guards everything below
@@ -117,7 +118,7 @@ func (c *Consumer) poll() (ready, hungry bool, pos protocol.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ready = len(c.control) > 0 || c.shareDue() || c.ackOKDue || c.err != nil || c.finished()
-	hungry = c.active && c.credit > 0 && !c.aborted.waiting
+	hungry = c.active && !c.paused && c.credit > 0 && !c.aborted.waiting
 	if hungry && c.keys != nil {
 		return ready || c.keys.ready(c.activation), c.keys.queue == nil, c.pos
 	}
@@ -166,8 +167,11 @@ func (c *Consumer) flushControl(sink Sink) (delivery, error) {
 	if c.finished() {
 		return delivery{}, io.EOF
 	}
-	return delivery{due: c.active && c.credit > 0, activation: c.activation, credit: c.credit, from: c.pos, until: c.end}, nil
+	return delivery{due: c.active && !c.paused && c.credit > 0, activation: c.activation, credit: c.credit, from: c.pos, until: c.end}, nil
 }
+
+// Pause sets whether Wait and Fill are limited to control messages. Only their goroutine may call it.
+func (c *Consumer) Pause(paused bool) { c.paused = paused }
 
 // Credit lets n more bytes of batches be delivered.
 func (c *Consumer) Credit(n uint32) {

@@ -33,6 +33,7 @@ type Worker struct {
 	leaseMillis   uint32        // as told to the worker; set before it has credit
 	wake          chan struct{} // capacity 1: something for Fill
 	settleSpace   chan struct{} // capacity 1: pending has shrunk
+	paused        bool          // see Pause
 	builder       *batch.Builder
 
 	demand // guarded by subscription.mu
@@ -60,7 +61,7 @@ type settleRequest struct {
 func (w *Worker) Wait(ctx context.Context) error {
 	for {
 		w.mu.Lock()
-		ready := len(w.deliveries) > 0 || w.settled > 0 || w.drained || w.err != nil || w.finished()
+		ready := len(w.deliveries) > 0 && !w.paused || w.settled > 0 || w.drained || w.err != nil || w.finished()
 		w.mu.Unlock()
 		if ready {
 			return nil
@@ -72,6 +73,9 @@ func (w *Worker) Wait(ctx context.Context) error {
 		}
 	}
 }
+
+// Pause sets whether Wait and Fill are limited to control messages. Only their goroutine may call it.
+func (w *Worker) Pause(paused bool) { w.paused = paused }
 
 // finished reports whether the stream has ended cleanly; mu is held.
 func (w *Worker) finished() bool { return w.left && len(w.pending) == 0 }
@@ -91,7 +95,7 @@ func (w *Worker) Fill(sink Sink) error {
 		return io.EOF
 	}
 	for n, d := range out {
-		if sink.Len() >= fillBytes {
+		if w.paused || sink.Len() >= fillBytes {
 			w.mu.Lock()
 			w.deliveries = append(out[n:], w.deliveries...)
 			w.mu.Unlock()

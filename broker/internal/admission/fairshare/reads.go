@@ -8,8 +8,6 @@ const (
 	// readsPerPublish is how many bytes those readers may always read for each byte that is published. Appending and
 	// replicating a byte costs several times as much as reading it, so fewer reads are not what overloads a broker.
 	readsPerPublish = 4
-	// Above dominantReads bytes for each published one, the readers compete with each other and not with publishers.
-	dominantReads = 16
 	// minReadRate is the rate, in bytes per second, below which they are not limited.
 	minReadRate = 4 << 20
 	// In each tick, their limit falls by the first factor if the broker is overloaded. It rises by the second if the broker
@@ -19,7 +17,7 @@ const (
 
 // readLimit limits the readers that are behind.
 type readLimit struct {
-	limiter *limiter
+	limiter limiter[string] // by account
 	active  atomic.Bool
 	total   atomic.Int64 // bytes that they have read
 
@@ -27,14 +25,13 @@ type readLimit struct {
 	history   history // of total
 	unlimited float64 // their highest rate since just before the limit began
 	limit     float64 // 0 if there is none
-	dominant  bool    // see dominantReads
 }
 
 // adjust sets the limit, given the bytes per second that are appended to the partitions that this broker leads.
 func (r *readLimit) adjust(m *moment, overloaded bool, published float64) {
 	r.history.add(r.total.Load())
 	rate := r.history.growth() / m.seconds
-	r.unlimited, r.dominant = max(r.unlimited, rate), rate > dominantReads*published
+	r.unlimited = max(r.unlimited, rate)
 	least := max(readShare*r.unlimited, readsPerPublish*published, minReadRate)
 	switch {
 	case r.limit == 0 && overloaded && published > 0 && rate > least:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/fairrate"
 	"github.com/trunkline/trunkline/internal/metric"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -33,7 +34,6 @@ type Follower struct {
 	// while the follower waits for a snapshot.
 	Position int64
 	Known    bool
-	Away     bool // it is new, or does not answer
 }
 
 // Config connects a Scheduler to the broker. Only Log and Registerer are optional.
@@ -43,8 +43,6 @@ type Config struct {
 	Log  func(protocol.TopicPartition) (Log, bool)
 	// Overloaded reports whether the broker has no spare capacity. Waits that this scheduler causes must not count.
 	Overloaded func() bool
-	// Now returns the time that the brokers agree on.
-	Now        func() time.Time
 	Registerer prometheus.Registerer
 }
 
@@ -54,13 +52,12 @@ type Scheduler struct {
 	partitions sync.Map // of *partition by protocol.TopicPartition
 	reads      readLimit
 
-	forReaders, forReplicas atomic.Int64 // how many partitions are paced
-	readWait, publishWait   prometheus.Counter
+	paced                 atomic.Int64 // how many partitions are paced
+	readWait, publishWait prometheus.Counter
 
 	// The following belong to Run.
 	began        time.Time
 	times        history // of the ticks, in nanoseconds since began
-	lastTick     int64
 	passes       int64
 	overloadedAt int64 // the last pass that found the broker overloaded
 }
@@ -68,15 +65,15 @@ type Scheduler struct {
 // New returns a scheduler, which sets no limits until it runs.
 func New(cfg Config) *Scheduler {
 	s := &Scheduler{cfg: cfg, began: time.Now(), overloadedAt: -window}
-	s.reads.limiter = newLimiter()
 	set := metric.Set{Prefix: "trunkline_fairshare_"}
-	for cause, paced := range map[string]*atomic.Int64{wire.CauseReader: &s.forReaders, wire.CauseReplica: &s.forReplicas} {
+	// The series for readers is always 0, and remains for the dashboards that use it.
+	for cause, paced := range map[string]*atomic.Int64{wire.CauseReader: new(atomic.Int64), wire.CauseReplica: &s.paced} {
 		set.Add(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: set.Prefix + "paced_partitions", Help: "Partitions whose publishers are paced so that a reader or replica catches up.",
+			Name: set.Prefix + "paced_partitions", Help: "Partitions whose publishers are paced so that a replica catches up.",
 			ConstLabels: prometheus.Labels{"cause": cause},
 		}, func() float64 { return float64(paced.Load()) }))
 	}
-	s.publishWait = set.Counter("publish_wait_seconds_total", "Time that batches have waited in favour of readers and replicas.")
+	s.publishWait = set.Counter("publish_wait_seconds_total", "Time that batches have waited in favour of replicas.")
 	s.readWait = set.Counter("read_wait_seconds_total", "Time that readers that are behind have waited in favour of publishers.")
 	set.Register(cfg.Registerer)
 	return s
@@ -84,43 +81,34 @@ func New(cfg Config) *Scheduler {
 
 // Run adjusts the limits until ctx ends, and then lifts them.
 func (s *Scheduler) Run(ctx context.Context) {
-	for wait.For(ctx, tick-time.Duration(s.cfg.Now().UnixNano())%tick) {
-		if now := s.cfg.Now().UnixNano() / int64(tick); now != s.lastTick { // the agreed time can be slower than the timer
-			s.adjust(now)
-		}
+	for wait.For(ctx, wait.Aligned(tick)) {
+		s.adjust()
 	}
 	s.forget(s.passes + 1)
 	s.reads.limiter.setRate(0)
 }
 
-func (s *Scheduler) adjust(now int64) {
+func (s *Scheduler) adjust() {
 	s.passes++
 	overloaded := s.cfg.Overloaded()
 	if overloaded {
 		s.overloadedAt = s.passes
 	}
 	s.times.add(int64(time.Since(s.began)))
-	m := &moment{
-		tick: now, previous: s.lastTick, overloaded: s.passes-s.overloadedAt < window,
-		seconds: max(time.Duration(s.times.growth()), tick).Seconds(), readsDominate: s.reads.dominant,
-	}
-	s.lastTick = now
+	m := &moment{overloaded: s.passes-s.overloadedAt < window, seconds: max(time.Duration(s.times.growth()), tick).Seconds()}
 	var published float64
-	var forReaders, forReplicas int64
+	var paced int64
 	s.visit(func(p *partition, l Log) {
 		p.seen = s.passes
 		p.adjust(l, m)
 		if grown := p.bytes.growth(); grown > 0 && l.Leads() {
 			published += grown / m.seconds
 		}
-		if p.paced.Load() && p.forReplica.Load() {
-			forReplicas++
-		} else if p.paced.Load() {
-			forReaders++
+		if p.unpaced > 0 {
+			paced++
 		}
 	})
-	s.forReaders.Store(forReaders)
-	s.forReplicas.Store(forReplicas)
+	s.paced.Store(paced)
 	s.forget(s.passes)
 	s.reads.adjust(m, overloaded, published)
 }
@@ -130,7 +118,7 @@ func (s *Scheduler) visit(f func(*partition, Log)) {
 	s.cfg.Logs(func(tp protocol.TopicPartition, l Log) { f(s.ensure(tp), l) })
 	for key, v := range s.partitions.Range {
 		tp, _ := key.(protocol.TopicPartition)
-		if p, _ := v.(*partition); p.seen < s.passes && s.cfg.Log != nil && p.hasReaders() {
+		if p, _ := v.(*partition); p.seen < s.passes && s.cfg.Log != nil && p.read.Swap(false) {
 			if l, ok := s.cfg.Log(tp); ok {
 				f(p, l)
 			}
@@ -143,7 +131,7 @@ func (s *Scheduler) ensure(tp protocol.TopicPartition) *partition {
 	if p := s.partition(tp); p != nil {
 		return p
 	}
-	v, _ := s.partitions.LoadOrStore(tp, newPartition())
+	v, _ := s.partitions.LoadOrStore(tp, &partition{})
 	p, _ := v.(*partition)
 	return p
 }
@@ -166,56 +154,69 @@ func (s *Scheduler) partition(tp protocol.TopicPartition) *partition {
 
 // Cause returns why publishers are paced now, as a cause of [wire.OverloadStatus]. It is empty if none is.
 func (s *Scheduler) Cause() string {
-	switch {
-	case s == nil:
-	case s.forReplicas.Load() > 0:
-		return wire.CauseReplica
-	case s.forReaders.Load() > 0:
-		return wire.CauseReader
+	if s == nil || s.paced.Load() == 0 {
+		return ""
 	}
-	return ""
+	return wire.CauseReplica
 }
 
-// AwaitPublish blocks until a batch may be appended to a partition, or until ctx ends. It returns how long it has waited.
-func (s *Scheduler) AwaitPublish(ctx context.Context, tp protocol.TopicPartition, class uint8, bytes int) time.Duration {
+// AwaitPublish blocks until a connection's batch may be appended to a partition, or until ctx ends. It returns how long it
+// has waited.
+func (s *Scheduler) AwaitPublish(ctx context.Context, tp protocol.TopicPartition, connection uint64, class uint8, bytes int) time.Duration {
 	if class < UrgentClasses || s.Cause() == "" {
 		return 0
 	}
 	p := s.partition(tp)
-	if p == nil || !p.paced.Load() {
+	if p == nil {
 		return 0
 	}
-	began := time.Now()
-	p.limiter.take(ctx, bytes)
-	waited := time.Since(began)
+	var waited time.Duration
+	paid := p.limiter.charge(connection, bytes)
+	for d := p.limiter.delay(paid); d > 0 && wait.For(ctx, d); d = p.limiter.delay(paid) {
+		waited += d
+	}
 	s.publishWait.Add(waited.Seconds())
 	return waited
 }
 
-// Delivered records that some bytes were read from a partition for a reader, which is now at position. The reader must
-// call AwaitRead before it reads again.
-func (s *Scheduler) Delivered(r *Reader, name Name, tp protocol.TopicPartition, position protocol.Offset, bytes int) {
+// Reader is one stream or connection that reads. It is safe for concurrent use.
+type Reader struct {
+	paid atomic.Pointer[fairrate.Mark] // nil if it owes nothing
+}
+
+// Delivered records that some bytes were read from a partition for a reader, which is now at position.
+func (s *Scheduler) Delivered(r *Reader, account string, tp protocol.TopicPartition, position protocol.Offset, bytes int) {
 	if s == nil {
 		return
 	}
-	if !s.ensure(tp).delivered(r, name, int64(position)) {
+	p := s.ensure(tp)
+	if p.read.Store(true); int64(position) >= p.old.Load() {
 		return
 	}
 	if s.reads.total.Add(int64(bytes)); s.reads.active.Load() {
-		r.owed.Add(int64(bytes))
+		r.paid.Store(new(s.reads.limiter.charge(account, bytes)))
 	}
 }
 
-// AwaitRead blocks until the limit on readers has charged a reader's deliveries. It reports false if ctx ends first.
+// ReadDelay returns 0 if a reader may read more. Otherwise the reader must pause for that time, and then ask again.
+func (s *Scheduler) ReadDelay(r *Reader) time.Duration {
+	paid := r.paid.Load()
+	if paid == nil {
+		return 0
+	}
+	d := s.reads.limiter.delay(*paid)
+	if s.readWait.Add(d.Seconds()); d == 0 {
+		r.paid.CompareAndSwap(paid, nil)
+	}
+	return d
+}
+
+// AwaitRead blocks until a reader may read more. It reports false if ctx ends first.
 func (s *Scheduler) AwaitRead(ctx context.Context, r *Reader) bool {
-	owed := r.owed.Load()
-	if owed <= 0 {
-		return true
+	for d := s.ReadDelay(r); d > 0; d = s.ReadDelay(r) {
+		if !wait.For(ctx, d) {
+			return false
+		}
 	}
-	began := time.Now()
-	paid := s.reads.limiter.take(ctx, int(owed))
-	if s.readWait.Add(time.Since(began).Seconds()); paid {
-		r.owed.Add(-owed)
-	}
-	return paid
+	return true
 }

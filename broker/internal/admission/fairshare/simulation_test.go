@@ -2,7 +2,6 @@ package fairshare
 
 import (
 	"context"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -36,10 +35,8 @@ type broker struct {
 	processor chan struct{}
 	appended  atomic.Int64 // bytes
 	delayedAt atomic.Int64 // when an append last waited for longer than it takes, in Unix nanoseconds
-	readers   atomic.Int64 // how many have been started
 	deposed   atomic.Bool
 	follower  atomic.Pointer[client]
-	away      atomic.Bool // of the follower
 }
 
 // client is a publisher, reader or follower.
@@ -58,7 +55,7 @@ func simulate(t *testing.T, backlog int64, test func(*testing.T, *broker)) {
 		b := &broker{ctx: ctx, processor: make(chan struct{}, 1)}
 		b.appended.Store(backlog)
 		b.shares = New(Config{
-			Logs: func(visit func(protocol.TopicPartition, Log)) { visit(testPartition, b) }, Now: time.Now,
+			Logs:       func(visit func(protocol.TopicPartition, Log)) { visit(testPartition, b) },
 			Overloaded: func() bool { return time.Since(time.Unix(0, b.delayedAt.Load())) < tick },
 		})
 		b.wg.Go(func() { b.shares.Run(ctx) })
@@ -74,7 +71,7 @@ func (b *broker) Bytes() int64         { return b.appended.Load() }
 
 func (b *broker) Followers() []Follower {
 	if f := b.follower.Load(); f != nil {
-		return []Follower{{Broker: 2, Position: f.bytes.Load(), Known: true, Away: b.away.Load()}}
+		return []Follower{{Broker: 2, Position: f.bytes.Load(), Known: true}}
 	}
 	return nil
 }
@@ -106,7 +103,7 @@ func (b *broker) start(rate float64, step func(context.Context, *client)) *clien
 
 func (b *broker) publish(class uint8, rate float64) *client {
 	return b.start(rate, func(ctx context.Context, c *client) {
-		c.waited.Add(int64(b.shares.AwaitPublish(ctx, testPartition, class, batchBytes)))
+		c.waited.Add(int64(b.shares.AwaitPublish(ctx, testPartition, 1, class, batchBytes)))
 		if b.work(appendCost) >= appendCost {
 			b.delayedAt.Store(time.Now().UnixNano())
 		}
@@ -128,34 +125,20 @@ func (b *broker) copyBatch(c *client, from int64) bool {
 		time.Sleep(readCost)
 		return false
 	}
-	c.reader.Busy(b.work(readCost) + readCost)
+	b.work(readCost)
 	c.bytes.Add(batchBytes)
 	return true
 }
 
-// read starts a reader with a name of its own at a position in bytes.
-func (b *broker) read(from int64, rate float64) *client {
-	return b.readAs(Name{Client: strconv.FormatInt(b.readers.Add(1), 10)}, from, rate)
-}
-
-func (b *broker) readAs(name Name, from int64, rate float64) *client {
-	return b.start(rate, func(ctx context.Context, c *client) {
+// read starts a reader at a position in bytes.
+func (b *broker) read(account string, from int64) *client {
+	return b.start(0, func(ctx context.Context, c *client) {
 		if b.copyBatch(c, from) {
 			began := time.Now()
-			b.shares.Delivered(&c.reader, name, testPartition, protocol.Offset((from+c.bytes.Load())/recordSize), batchBytes)
+			b.shares.Delivered(&c.reader, account, testPartition, protocol.Offset((from+c.bytes.Load())/recordSize), batchBytes)
 			b.shares.AwaitRead(ctx, &c.reader)
 			c.waited.Add(int64(time.Since(began)))
 		}
-	})
-}
-
-// readWithoutProcessor starts a reader to which sending takes all the time, at a rate that publishers do not affect.
-func (b *broker) readWithoutProcessor(rate func() float64) {
-	b.start(0, func(_ context.Context, c *client) {
-		sending := time.Duration(batchBytes / rate() * float64(time.Second))
-		time.Sleep(sending)
-		c.reader.Busy(sending)
-		b.shares.Delivered(&c.reader, Name{}, testPartition, protocol.Offset(c.bytes.Add(batchBytes)/recordSize), batchBytes)
 	})
 }
 

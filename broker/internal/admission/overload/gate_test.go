@@ -2,6 +2,7 @@ package overload
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,7 +55,7 @@ func TestFourTimesTheCapacity(t *testing.T) {
 				}
 				onset, _ := m.run(time.Second) // until the gate knows the capacity, its queue depends on the order of the first batches
 				results, goodput := m.run(3 * time.Second)
-				require.Greater(t, goodput, 0.85)
+				require.Greater(t, goodput, 0.9)
 				require.Zero(t, onset[1].shed+results[1].shed)
 				// An urgent record waits for the commit in progress and for its own. Each takes an fsync, and holds the limit plus one
 				// batch for each of the gate's two shares and for the one that fills it. The limit is the target latency times
@@ -65,8 +66,8 @@ func TestFourTimesTheCapacity(t *testing.T) {
 				require.NotEmpty(t, results[24].latencies, "the trickle")
 				require.Greater(t, len(results[8].latencies), 2*len(results[16].latencies))
 				require.Equal(t, wire.CauseQueue, m.gate.Status().Cause)
-				n, _ := m.gate.Notice()
-				require.Equal(t, n, Unpack(m.gate.PackedNotice()))
+				require.Zero(t, results[8].shed)
+				require.Equal(t, Notice{Class: 16, Cause: wire.CauseQueue}, Unpack(m.gate.PackedNotice()))
 
 				m.endLoad()
 				m.run(2 * time.Second)
@@ -104,10 +105,11 @@ func TestAPauseIsNotOverload(t *testing.T) {
 func TestControlTrafficDoesNotWaitBehindItsClass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate(t, Config{MaxBytes: 1000})
+		g.measured.mixedAt = time.Now()
 		urgent, more := <-ask(t, g, 0, 1, 1000), ask(t, g, 0, 1, 1000)
 		var older []<-chan *Ticket
 		for range 5 {
-			older = append(older, ask(t, g, 1, 16, 1000))
+			older = append(older, ask(t, g, 0, 16, 1000))
 		}
 		granted := make(chan *Ticket, 1)
 		go func() {
@@ -128,16 +130,16 @@ func TestUrgentBatchesOvertake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate(t, Config{MaxBytes: 1000})
 		first := <-ask(t, g, 0, 10, 1000)
-		bulk, normal := ask(t, g, 1, 30, 1000), ask(t, g, 2, 20, 1000)
+		bulk, normal := ask(t, g, 0, 30, 1000), ask(t, g, 0, 20, 1000)
 		require.Empty(t, bulk)
 		require.Empty(t, normal)
-		urgent := ask(t, g, 3, 0, 10)
+		urgent := ask(t, g, 0, 0, 10)
 		require.Len(t, urgent, 1, "less urgent batches in flight do not count")
 		(<-urgent).End(false)
 		first.End(false)
-		synctest.Wait()
+		next := <-normal
 		require.Empty(t, bulk)
-		(<-normal).End(false)
+		next.End(false)
 		(<-bulk).End(false)
 	})
 }
@@ -151,7 +153,7 @@ func TestAWaiterThatGivesUpIsRefused(t *testing.T) {
 		_, err := g.Admit(ctx, Request{Flow: new(Flow)}, only(30))
 		require.ErrorIs(t, err, protocol.ErrOverloaded)
 		first.End(true)
-		require.Zero(t, g.total+g.waiters)
+		require.Zero(t, g.total+g.waiting.Len())
 	})
 }
 
@@ -160,7 +162,6 @@ func TestAStalledPartitionHoldsUpOnlyItself(t *testing.T) {
 		g := newGate(t, Config{MaxBytes: 1 << 20})
 		stuck := <-ask(t, g, 0, 10, 2<<20)
 		time.Sleep(time.Second)
-		behind := ask(t, g, 0, 20, 1000)
 		for range 300 {
 			other := ask(t, g, 1, 30, 1000)
 			require.Len(t, other, 1)
@@ -168,53 +169,81 @@ func TestAStalledPartitionHoldsUpOnlyItself(t *testing.T) {
 			(<-other).End(true)
 			require.Nil(t, g.Status())
 		}
-		require.Empty(t, behind)
 		stuck.End(false)
-		(<-behind).End(true)
 	})
 }
 
-func TestQueuesUpstream(t *testing.T) {
-	growing := func(elapsed time.Duration) time.Duration { return elapsed / 2 }
-	for _, c := range []struct {
-		name             string
-		busy, overloaded bool
-		age              func(elapsed time.Duration) time.Duration // of the bulk records when they arrive
-	}{
-		{"a growing delay", true, true, growing},
-		{"a slow link to an idle broker", false, false, growing},
-		{"a clock that is behind", true, false, func(time.Duration) time.Duration { return time.Hour }},
-		{"a replay of old records", true, false, func(elapsed time.Duration) time.Duration { return time.Hour - 50*elapsed }},
-		{"timestamps in whole seconds", true, false, func(elapsed time.Duration) time.Duration { return elapsed % time.Second }},
-		{"unordered event times", true, false, func(elapsed time.Duration) time.Duration { return elapsed % (30 * time.Millisecond) * 1000 }},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				g, begun := newGate(t, Config{Busy: func() bool { return c.busy }}), time.Now()
-				var urgent, bulk Flow
-				for range 100 {
-					a, err := g.Admit(t.Context(), Request{Flow: &urgent, Bytes: 100, Created: time.Now()}, only(0))
-					require.NoError(t, err)
-					b, err := g.Admit(t.Context(), Request{Flow: &bulk, Bytes: 10_000, Created: time.Now().Add(-c.age(time.Since(begun)))}, only(20))
-					require.NoError(t, err)
-					time.Sleep(10 * time.Millisecond)
-					a.End(true)
-					b.End(true)
+func TestASlowPartitionHoldsUpOnlyItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGate(t, Config{})
+		ctx, stop := context.WithCancel(t.Context())
+		link := make(chan struct{}, 1)
+		var urgent sync.WaitGroup
+		defer urgent.Wait()
+		defer stop()
+		for range 100 {
+			urgent.Go(func() {
+				for ctx.Err() == nil {
+					ticket, _ := g.Admit(ctx, Request{Flow: new(Flow), Bytes: 10_000}, only(2))
+					link <- struct{}{}
+					time.Sleep(5 * time.Millisecond)
+					<-link
+					ticket.End(true)
 				}
-				n, _ := g.Notice()
-				require.Equal(t, c.overloaded, n.Active())
-				require.GreaterOrEqual(t, n.Class, uint8(20))
+			})
+		}
+		for range 1000 {
+			healthy := ask(t, g, 1, 30, 50_000)
+			require.Len(t, healthy, 1)
+			time.Sleep(3 * time.Millisecond)
+			(<-healthy).End(true)
+			require.Nil(t, g.Status())
+		}
+		require.NotZero(t, testutil.CollectAndCount(g.metrics.heldBytes), "the slow partition has reached the limit")
+	})
+}
+
+func TestOnlyTheFloodIsReduced(t *testing.T) {
+	for name, account := range map[string]string{"another account": "bolt", "the same account": "acme"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newModel(t, 2*time.Millisecond)
+				quiet := m.connect(account, 1, true, map[int]float64{16: .02})
+				m.run(200 * time.Millisecond)
+				flood := m.connect("acme", 4, true, map[int]float64{16: 4})
+				m.run(4 * time.Second)
+				m.set(func() { require.Zero(t, quiet.shed) })
+				_, goodput := m.run(2 * time.Second)
+				require.Greater(t, goodput, 0.9)
+				m.set(func() {
+					require.Zero(t, quiet.shed)
+					require.Less(t, quiet.p99(), 4*minQueue)
+					require.True(t, m.notices.For(flood.connection).Active())
+				})
 			})
 		})
 	}
 }
 
+func TestStreamsAndConnectionsBuyNoLargerShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, load := newModel(t, 10*time.Millisecond), map[int]float64{16: 1}
+		single, narrow, wide := m.connect("bolt", 1, false, load), m.connect("acme", 2, false, load), m.connect("acme", 8, false, load)
+		m.run(2 * time.Second)
+		m.run(3 * time.Second)
+		m.set(func() {
+			require.InEpsilon(t, len(single.latencies), len(narrow.latencies)+len(wide.latencies), 0.35)
+			require.InEpsilon(t, len(narrow.latencies), len(wide.latencies), 0.35)
+		})
+	})
+}
+
 // slowPacer delays every batch by a second.
 type slowPacer struct{}
 
-func (slowPacer) Cause() string { return "reader" }
+func (slowPacer) Cause() string { return "replica" }
 
-func (slowPacer) AwaitPublish(context.Context, protocol.TopicPartition, uint8, int) time.Duration {
+func (slowPacer) AwaitPublish(context.Context, protocol.TopicPartition, uint64, uint8, int) time.Duration {
 	time.Sleep(time.Second)
 	return time.Second
 }
@@ -224,44 +253,10 @@ func TestPacingIsReportedWithoutANotice(t *testing.T) {
 		g := newGate(t, Config{Pacer: slowPacer{}})
 		(<-ask(t, g, 0, 20, 1000)).End(true)
 		require.Equal(t, &wire.OverloadStatus{
-			Cause: "reader", Class: 20, HeldBackTotal: 1, HeldBack: []wire.HeldBack{{Account: "ann", Class: 20, Bytes: 1000, WaitMillis: 1000}},
+			Cause: "replica", Class: 20, HeldBackTotal: 1, HeldBack: []wire.HeldBack{{Account: "ann", Class: 20, Bytes: 1000, WaitMillis: 1000}},
 		}, g.Status())
 		require.Zero(t, g.PackedNotice())
 		require.False(t, g.Saturated())
-	})
-}
-
-// A session reports its results in order, so a message to a healthy partition is overdue behind one to a stalled partition.
-func TestAConnectionWithManyPartitionsStallsNoneOfThem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGate(t, Config{})
-		late, err := g.Admit(t.Context(), Request{Flow: &Flow{ManyPartitions: true}, Bytes: 100}, only(10))
-		require.NoError(t, err)
-		time.Sleep(time.Second)
-		stream := ask(t, g, 0, 20, 1000)
-		require.Len(t, stream, 1)
-		(<-stream).End(true)
-		late.End(true)
-		require.Zero(t, g.total)
-	})
-}
-
-func TestTheStatusOutlastsGapsInTheNotice(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGate(t, Config{})
-		reduce := func(class int, pass float64) {
-			g.mu.Lock()
-			defer g.mu.Unlock()
-			g.shedder.threshold, g.shedder.pass = class, pass
-			g.publish(time.Now())
-		}
-		reduce(20, 0.75)
-		reduce(classes, 1)
-		time.Sleep(time.Second)
-		require.Zero(t, g.PackedNotice())
-		require.Equal(t, &wire.OverloadStatus{Cause: wire.CauseQueue, SinceMillis: 1000, Class: 20, ReducePercent: 25}, g.Status())
-		time.Sleep(episodeGap)
-		require.Nil(t, g.Status())
 	})
 }
 

@@ -36,12 +36,17 @@ func newMetrics(g *Gate) *metrics {
 		})))
 	}
 	set.GaugeFunc("threshold_class", "The most urgent class that is reduced; 32 if none is.",
-		locked(func() float64 { return float64(g.shedder.threshold) }))
-	set.GaugeFunc("reduction_ratio", "By how much clients are asked to reduce the threshold class.",
-		locked(func() float64 { return float64(g.notice().ReducePercent) / 100 }))
+		locked(func() float64 {
+			if n := g.episode.reported(time.Now()); n.Active() {
+				return float64(n.Class)
+			}
+			return classes
+		}))
+	set.GaugeFunc("reduction_ratio", "The largest reduction that is asked of a client in the threshold class.",
+		locked(func() float64 { return float64(g.episode.reported(time.Now()).ReducePercent) / 100 }))
 	set.GaugeFunc("delay_seconds", "The lowest latency of an admitted batch in the last window.",
 		locked(func() float64 { return g.measured.delay.Seconds() }))
-	set.GaugeFunc("limit_bytes", "The concurrency limit, which applies while more than one class is present.",
+	set.GaugeFunc("limit_bytes", "The limit on the bytes in flight behind the admission gate.",
 		locked(func() float64 { return float64(g.measured.limit) }))
 	set.Register(g.cfg.Registerer)
 	return m

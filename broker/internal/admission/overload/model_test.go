@@ -31,7 +31,7 @@ type model struct {
 	mu        sync.Mutex // guards the following, and all producers
 	fsync     time.Duration
 	pause     time.Duration // added to the next commit
-	notice    Notice
+	notices   Notices
 	producers []*producer
 	queue     []modelBatch
 	results   [classes]result
@@ -58,10 +58,18 @@ func (r *result) p99() time.Duration {
 	return r.latencies[len(r.latencies)*99/100]
 }
 
+// client is a connection, and what has become of its records.
+type client struct {
+	account    string
+	connection uint64
+	result
+}
+
 // producer is a stream with the SDK's bounds: 16 batches of 256 records in flight, and a buffer of 8000 records.
 type producer struct {
-	load     map[int]float64 // by class, as parts of modelRate
-	obeys    bool
+	load  map[int]float64 // by class, as parts of modelRate
+	obeys bool
+	*client
 	buffer   []modelEntry
 	inFlight int
 	wake     chan struct{}
@@ -97,8 +105,8 @@ func (m *model) await(wake <-chan struct{}) bool {
 
 func (m *model) followNotices() {
 	for {
-		n, changed := m.gate.Notice()
-		m.set(func() { m.notice = n })
+		n, changed := m.gate.Notices()
+		m.set(func() { m.notices = n })
 		if !m.await(changed) {
 			return
 		}
@@ -130,6 +138,7 @@ func (m *model) commit() {
 			m.set(func() {
 				for _, r := range b.records {
 					m.results[r.class].latencies = append(m.results[r.class].latencies, time.Since(r.at))
+					b.from.latencies = append(b.from.latencies, time.Since(r.at))
 				}
 				b.from.inFlight--
 			})
@@ -138,26 +147,29 @@ func (m *model) commit() {
 	}
 }
 
-// produce starts four streams that together offer a load.
-func (m *model) produce(obeys bool, load map[int]float64) {
-	const streams = 4
+func (m *model) produce(obeys bool, load map[int]float64) { m.connect("", 4, obeys, load) }
+
+// connect starts a connection whose streams together offer a load.
+func (m *model) connect(account string, streams int, obeys bool, load map[int]float64) *client {
+	c := &client{account: account, connection: uint64(len(m.producers) + 1)}
 	for partition := range protocol.Partition(streams) {
-		p := &producer{load: load, obeys: obeys, wake: make(chan struct{}, 1)}
+		p := &producer{client: c, load: load, obeys: obeys, wake: make(chan struct{}, 1)}
 		m.set(func() { m.producers = append(m.producers, p) })
 		random := rand.New(rand.NewPCG(uint64(partition), 1))
 		m.wg.Go(func() { m.send(p, partition) })
 		m.wg.Go(func() {
 			for wait.For(m.ctx, modelStep) {
-				m.set(func() { m.offer(p, random, modelStep.Seconds()*modelRate/modelRecord/streams) })
+				m.set(func() { m.offer(p, random, modelStep.Seconds()*modelRate/modelRecord/float64(streams)) })
 				wait.Signal(p.wake)
 			}
 		})
 	}
+	return c
 }
 
 // offer generates the records of one step, and fails those that the notice or a full buffer does not allow.
 func (m *model) offer(p *producer, random *rand.Rand, atCapacity float64) {
-	n := m.notice
+	n := m.notices.For(p.connection)
 	for class, part := range p.load {
 		for range int(part*atCapacity*2*random.Float64() + random.Float64()) {
 			shed := n.Active() && (class > int(n.Class) || class == int(n.Class) && random.IntN(100) < int(n.ReducePercent))
@@ -166,6 +178,7 @@ func (m *model) offer(p *producer, random *rand.Rand, atCapacity float64) {
 			}
 			if shed && p.obeys || len(p.buffer) >= 8000 {
 				m.results[class].shed++
+				p.shed++
 			} else {
 				p.buffer = append(p.buffer, modelEntry{class, time.Now()})
 			}
@@ -190,6 +203,7 @@ func (m *model) send(p *producer, partition protocol.Partition) {
 		}
 		var err error
 		r := Request{Flow: &flow, Partition: protocol.TopicPartition{Partition: partition}, Bytes: len(b.records) * modelRecord}
+		r.Account, r.Connection = p.account, p.connection
 		b.ticket, err = m.gate.Admit(m.ctx, r, func() (mix Mix) {
 			for _, r := range b.records {
 				mix[r.class] += modelRecord
@@ -206,7 +220,12 @@ func (m *model) send(p *producer, partition protocol.Partition) {
 
 // run lets time pass, and returns the results of that time and the goodput as a part of modelRate.
 func (m *model) run(d time.Duration) (results *[classes]result, goodput float64) {
-	m.set(func() { m.results = [classes]result{} })
+	m.set(func() {
+		m.results = [classes]result{}
+		for _, p := range m.producers {
+			p.result = result{}
+		}
+	})
 	time.Sleep(d)
 	m.set(func() { results = new(m.results) })
 	for _, r := range results {

@@ -22,44 +22,12 @@ const (
 // causes lists the causes of overload. The first is the default. A packed notice has their positions, so never reorder them.
 var causes = [...]string{wire.CauseQueue, wire.CauseMemory, wire.CauseDisk, wire.CauseProcessor}
 
-// Notice is what a broker asks of its clients, as in [wire.Overload].
-type Notice struct {
-	Class, ReducePercent uint8
-	Cause                string // empty if the broker is not overloaded
-}
-
-// Active reports whether the broker is overloaded.
-func (n Notice) Active() bool { return n.Cause != "" }
-
-// PackedNotice returns the current notice as a number, which is 0 unless it is active. Brokers tell each other their notices
-// in this form. It takes no lock.
-func (g *Gate) PackedNotice() uint32 { return g.packed.Load() }
-
-func (n Notice) pack() uint32 {
-	if !n.Active() {
-		return 0
-	}
-	return uint32(slices.Index(causes[:], n.Cause)+1)<<16 | uint32(n.Class)<<8 | uint32(n.ReducePercent)
-}
-
-// Unpack decodes the result of [Gate.PackedNotice]. A cause of a later release becomes the default one.
-func Unpack(packed uint32) Notice {
-	cause := int(packed >> 16 & 0xff)
-	if cause == 0 {
-		return Notice{Class: attr.LeastPriority}
-	}
-	if cause > len(causes) {
-		cause = 1
-	}
-	return Notice{Class: uint8(packed >> 8), ReducePercent: uint8(packed), Cause: causes[cause-1]}
-}
-
 // episode describes the current overload, or the last one.
 type episode struct {
-	notice      Notice
-	changed     chan struct{} // closed when notice changes
+	notices     Notices
+	changed     chan struct{} // closed when notices is replaced
 	since, last time.Time
-	latest      Notice // the last active notice, which applied until latestAt
+	latest      Notice // the strictest of the last notices, which applied until latestAt
 	latestAt    time.Time
 	votes       [len(causes)]float64 // how often each resource was scarce, with recent windows counting most
 	heldBack    map[accountClass]heldBack
@@ -69,15 +37,14 @@ type episode struct {
 // extend continues the episode, or begins a new one.
 func (e *episode) extend(now time.Time) {
 	if now.Sub(e.last) > episodeGap {
-		e.since, e.votes, e.heldBack, e.paced = now, [len(causes)]float64{}, map[accountClass]heldBack{}, attr.LeastPriority
+		e.since, e.heldBack, e.paced = now, map[accountClass]heldBack{}, attr.LeastPriority
 	}
 	e.last = now
 }
 
-// reported returns the notice that operators see. The shedder lifts its notice now and then to probe for capacity, so
-// the last one counts until the episode is over.
+// reported returns the notice that operators see. Backlogs come and go, so the last one counts until the episode is over.
 func (e *episode) reported(now time.Time) Notice {
-	if e.notice.Active() || now.Sub(e.latestAt) <= episodeGap {
+	if now.Sub(e.latestAt) <= episodeGap {
 		return e.latest
 	}
 	return Notice{}
@@ -93,41 +60,11 @@ type heldBack struct {
 	wait  time.Duration
 }
 
-// Notice returns the current notice, and a channel that is closed when it changes.
-func (g *Gate) Notice() (Notice, <-chan struct{}) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.notice(), g.episode.changed
-}
-
-func (g *Gate) notice() Notice {
-	if n := g.episode.notice; n.Active() {
-		return n
-	}
-	return Notice{Class: attr.LeastPriority}
-}
-
-// publish updates the notice from the shedder.
-func (g *Gate) publish(now time.Time) {
-	e, s := &g.episode, &g.shedder
-	var next Notice
-	if s.active() {
-		e.extend(now)
-		next.Class, next.ReducePercent, next.Cause = uint8(s.threshold), s.percent(), g.cause()
-		e.latest, e.latestAt = next, now
-	}
-	if next != e.notice {
-		g.packed.Store(next.pack())
-		close(e.changed)
-		e.notice, e.changed = next, make(chan struct{})
-	}
-}
-
 // cause returns the resource that has been scarce most often lately.
 func (g *Gate) cause() string {
-	const decay = 0.95
+	const decay = 0.8
 	scarce := ""
-	if g.measured.limiting && g.measured.limit == g.cfg.MaxBytes {
+	if g.waiting.Len() > 0 && g.measured.limit == g.cfg.MaxBytes {
 		scarce = wire.CauseMemory
 	} else if g.cfg.Scarce != nil {
 		scarce = g.cfg.Scarce()
@@ -157,12 +94,12 @@ func (g *Gate) countPaced(t *Ticket, wait time.Duration) {
 	addHeldBack(e.heldBack, t, wait)
 }
 
-// Saturated reports whether batches have been queueing for the broker lately. Unlike a notice, that includes a single
-// class that merely uses the whole capacity.
+// Saturated reports whether batches have been queueing for the broker lately. Unlike a notice, that includes clients
+// that merely use the whole capacity.
 func (g *Gate) Saturated() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.shedder.active() || time.Since(g.measured.saturated) < saturationMemory
+	return len(g.episode.notices) > 0 || time.Since(g.measured.saturated) < period
 }
 
 // reportedCause returns why publishers are held back, or "" if they are not; mu is held.
@@ -198,11 +135,9 @@ func (g *Gate) Status() *wire.OverloadStatus {
 		s.Class = uint8(e.paced)
 	}
 	all := maps.Clone(e.heldBack)
-	for c := range g.waiting {
-		for w := g.waiting[c].Front(); w != nil; w = w.Next() {
-			t := w.Value.(*Ticket)
-			addHeldBack(all, t, now.Sub(t.arrived))
-		}
+	for w := g.waiting.Front(); w != nil; w = w.Next() {
+		t := w.Value.(*Ticket)
+		addHeldBack(all, t, now.Sub(t.arrived))
 	}
 	g.mu.Unlock()
 	for key, h := range all {

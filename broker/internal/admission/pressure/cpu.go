@@ -45,15 +45,8 @@ type CPU struct {
 	ProcessorTime func() time.Duration
 
 	starved, busy, saturated atomic.Bool
-	demanded                 atomic.Pointer[time.Time] // when the processors were last found in demand
-	idle                     bool                      // belongs to Run
-}
-
-// InDemand reports whether the process has just used much of its processors, or has waited for them. It reacts ten times
-// as fast as Saturated, and to much less load.
-func (c *CPU) InDemand() bool {
-	at := c.demanded.Load()
-	return at != nil && time.Since(*at) < demandMemory
+	demanded                 time.Time // when the processors were last found in demand; belongs to Run
+	idle                     bool      // belongs to Run
 }
 
 // available returns how many processors the process can use.
@@ -115,9 +108,9 @@ func (c *CPU) measureOversleep(ctx context.Context) float64 {
 		span := float64(max(took, demandSleeps*sampleSleep)) // an aligned sleep can be too short to judge by itself
 		overslept, processors := float64(took-asked)/span, float64(c.processorTime()-used)/span
 		if overslept > saturatedAbove || processors > demandUse*available() {
-			c.demanded.Store(new(time.Now()))
+			c.demanded = time.Now()
 		}
-		c.idle = processors < idleUse && !c.InDemand()
+		c.idle = processors < idleUse && time.Since(c.demanded) >= demandMemory
 	}
 	return 1 - float64(requested)/float64(time.Since(began))
 }

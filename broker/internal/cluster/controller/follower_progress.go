@@ -1,14 +1,9 @@
 package controller
 
 import (
-	"time"
-
 	"github.com/trunkline/trunkline/broker/internal/admission/fairshare"
 	"github.com/trunkline/trunkline/protocol"
 )
-
-// awayAfter is how long a follower must not answer in order to count as returning once it does.
-const awayAfter = 3 * time.Second
 
 // Logs is [fairshare.Config.Logs].
 func (c *Controller) Logs(visit func(protocol.TopicPartition, fairshare.Log)) {
@@ -48,13 +43,13 @@ func (l *replicaLog) Followers() (followers []fairshare.Follower) {
 	s, node := l.spec(), l.cfg.Node
 	applied := l.Bytes()
 	_, logBytes := node.LogSize(s.shard, l.applied())
-	for i, r := range s.replicas {
+	for _, r := range s.replicas {
 		if r.Broker == l.cfg.Self {
 			continue
 		}
-		match, heard, answered := node.Progress(s.shard, r.ReplicaID)
+		match, _, _ := node.Progress(s.shard, r.ReplicaID)
 		alive := l.cfg.Alive(r.Broker)
-		f := fairshare.Follower{Broker: r.Broker, Away: i >= s.voters || !alive || !answered || time.Since(heard) > awayAfter}
+		f := fairshare.Follower{Broker: r.Broker}
 		// A follower that has none of the entries that are left of the Raft log needs a snapshot.
 		if entries, has := node.LogSize(s.shard, match); entries > 0 {
 			f.Position, f.Known = applied-int64(logBytes-min(has, logBytes)), true

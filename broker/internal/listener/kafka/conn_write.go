@@ -47,10 +47,6 @@ func (c *conn) answer(r *reply) {
 	*buf = appendResponse((*buf)[:0], r.correlation, resp)
 	c.fetched.recycle()
 	c.write(*buf)
-	if sent := c.fetched.sent; sent != nil {
-		c.fetched.sent = nil
-		sent()
-	}
 	if cap(*buf) <= maxPooledBytes {
 		responseBuffers.Put(buf)
 	}

@@ -88,9 +88,6 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 		}
 	}
 	resp.ThrottleMillis = throttleMillis(request.Finish(len(records), count))
-	if len(records) > 0 {
-		c.fetched.sent = request.Sent
-	}
 	for _, e := range redirect.endpoints {
 		resp.Brokers = append(resp.Brokers, kmsg.FetchResponseBroker(e))
 	}

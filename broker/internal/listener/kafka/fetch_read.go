@@ -37,7 +37,6 @@ var (
 
 // fetched is the memory of the response that a connection's writer is working on.
 type fetched struct {
-	sent     func()  // to be called when the response has been written, if it is set
 	buf      *[]byte // needed until the response is encoded
 	reserved int     // of the budget of deliveries, until the response is written
 }

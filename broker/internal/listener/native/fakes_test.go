@@ -54,7 +54,7 @@ type config struct {
 	backend.Config
 	Limits Limits
 	Relay  *relay.Relay
-	Notice func() (backend.OverloadNotice, <-chan struct{}) // replaces the backend's
+	Notice func() (backend.OverloadNotices, <-chan struct{}) // replaces the backend's
 }
 
 // start starts a server and its backend, and closes them when the test ends.

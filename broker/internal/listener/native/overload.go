@@ -121,26 +121,31 @@ func (s *Server) sendOverloadNotices(ctx context.Context) {
 }
 
 // noticeRound queues the notices that are due. It returns their number, and whether any broker is overloaded.
-func (s *Server) noticeRound(own backend.OverloadNotice) (sent int, overloaded bool) {
+func (s *Server) noticeRound(own backend.OverloadNotices) (sent int, overloaded bool) {
 	s.notices.mu.Lock()
 	defer s.notices.mu.Unlock()
 	s.notices.sequence++
 	now := time.Now()
 	for broker, targets := range s.notices.byBroker {
-		n, m := own, wire.Overload{Sequence: s.notices.sequence, ValidMillis: uint32(noticeValidity.Milliseconds())}
+		n, active := backend.OverloadNotice{}, len(own) > 0
+		m := wire.Overload{Sequence: s.notices.sequence, ValidMillis: uint32(noticeValidity.Milliseconds())}
 		if broker != s.cfg.Self {
 			if s.cfg.PeerOverload == nil {
 				continue
 			}
 			n, m.Broker = s.cfg.PeerOverload(broker), broker
+			active = n.Active()
 		}
-		if !n.Active() && !targets.overloaded {
+		if !active && !targets.overloaded {
 			continue
 		}
-		targets.overloaded, overloaded = n.Active(), overloaded || n.Active()
-		m.Class, m.ReducePercent, m.Cause = n.Class, n.ReducePercent, n.Cause
+		targets.overloaded, overloaded = active, overloaded || active
 		for c, t := range targets.byConn {
+			if broker == s.cfg.Self {
+				n = own.For(c.principal.Holder().Connection)
+			}
 			if t.due(n, now) {
+				m.Class, m.ReducePercent, m.Cause = n.Class, n.ReducePercent, n.Cause
 				m.DefaultClass, m.MostUrgentClass = c.principal.Priorities()
 				t.control.send(protocol.KindOverload, &m)
 				sent++
