@@ -341,6 +341,7 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 		API: b.backend.API(), Metadata: b.backend.MetadataView(), Relay: b.relay, ClusterName: b.cfg.Cluster, Version: Version,
 		PeerOverload: func(id protocol.BrokerID) overload.Notice { return overload.Unpack(b.detector.Overload(id)) },
 		MaxStreams:   b.cfg.Limits.MaxStreams,
+		Windows:      b.listener.Windows(),
 		Limits: native.Limits{
 			InFlightBytes:      int(b.cfg.Limits.ConnInFlight),
 			HeartbeatConsumers: consumersPerProcessor * processors,

@@ -26,6 +26,7 @@ type produceStream struct {
 	ctxErr   func() error // not nil once the session is to end
 	cn       *conn.Conn
 	st       *conn.Stream
+	upload   *conn.Upload
 	used     func(bytes int) // tells the cluster what was written
 	answered bool            // a batch was; of the reader's goroutine
 
@@ -80,7 +81,10 @@ func (l *partitionProducer) sendInline() (*produceStream, int) {
 	s.lastProgress = time.Now()
 	l.box.Push(encoded, s.lastProgress)
 	l.armDeliveryTimer()
-	if !s.st.TryWrite(encoded) {
+	if reserved := s.upload.TryReserve(len(encoded), l.lastClass); !reserved || !s.st.TryWrite(encoded) {
+		if reserved {
+			s.upload.Release(len(encoded))
+		}
 		l.wakeWriter()
 		return nil, 0
 	}
@@ -119,17 +123,19 @@ func (l *partitionProducer) session(ctx context.Context, cn *conn.Conn, leader c
 	if err != nil {
 		return false, err
 	}
+	upload := cn.NewUpload(l.wake)
+	defer upload.Close()
 	defer l.abort(cn, st)
 	stop := context.AfterFunc(ctx, st.Abort)
 	defer stop()
-	if err := l.open(cn, st, cancel); err != nil {
+	if err := l.open(cn, st, upload, cancel); err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			return false, cause
 		}
 		return false, l.refused(err, refusedStream)
 	}
 	l.deliver() // a flush may have waited only for batches that are now withdrawn
-	s := &produceStream{ctxErr: ctx.Err, cn: cn, st: st, used: func(bytes int) { l.p.c.cluster.Used(cn, l.tp, leader, 1, bytes) }}
+	s := &produceStream{ctxErr: ctx.Err, cn: cn, st: st, upload: upload, used: func(bytes int) { l.p.c.cluster.Used(cn, l.tp, leader, 1, bytes) }}
 	l.setStream(s)
 	defer l.clearStream(s)
 	var wg sync.WaitGroup
@@ -173,7 +179,7 @@ func (l *partitionProducer) detach() {
 // open introduces the producer and takes over where the partition is in its sequence. What is in flight goes out with the
 // introduction: the partition tells by its sequence what it has, and an answer is a round trip that everybody waits for
 // after a failover.
-func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, cancel context.CancelCauseFunc) error {
+func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, upload *conn.Upload, cancel context.CancelCauseFunc) error {
 	defer cn.Watch()()
 	l.mu.Lock()
 	fences := l.mustFence
@@ -186,7 +192,7 @@ func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, cancel context.
 	l.box.Reopen()
 	out := wire.AppendFrame(nil, protocol.KindProduceOpen, msg)
 	if !fences {
-		out = l.inFlight(out)
+		out = l.inFlight(out, upload)
 	}
 	l.mu.Unlock()
 	unsent := st.Write(out)
@@ -374,6 +380,9 @@ func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) 
 	l.armDeliveryTimer()
 	now := time.Now()
 	s.lastProgress = now
+	if err == nil {
+		s.upload.Release(len(b.Frame))
+	}
 	if err == nil && b.Attempts == 1 {
 		l.window.Observe(b.InFlight, now.Sub(b.Sealed))
 	}
@@ -382,7 +391,7 @@ func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) 
 		l.expected, l.expectedUntil = l.box.Pending()+len(b.Items), now.Add(l.p.cfg.callerLinger)
 	}
 	written := b != s.writing // an answer does not prove it
-	poke := l.box.Pending() > 0 && (wasFull || l.box.InFlight() == 0)
+	poke := l.box.Pending() > 0 && (wasFull || l.box.InFlight() == 0) || l.box.PeekUnsent() != nil
 	l.mu.Unlock()
 	if err != nil {
 		return err
@@ -439,8 +448,11 @@ func writeFailure(ctx context.Context, err error) error {
 }
 
 // inFlight appends the oldest batches in flight, as far as they go into one write. Called with mu held.
-func (l *partitionProducer) inFlight(out []byte) []byte {
+func (l *partitionProducer) inFlight(out []byte, upload *conn.Upload) []byte {
 	for b := l.box.PeekUnsent(); b != nil && len(out)+len(b.Frame) <= gatherBytes; b = l.box.PeekUnsent() {
+		if !upload.TryReserve(len(b.Frame), l.lastClass) {
+			break
+		}
 		out = append(out, b.Frame...)
 		l.box.Unsent()
 	}
@@ -458,7 +470,7 @@ func (l *partitionProducer) gather(s *produceStream, buf *[]byte) (out []byte, a
 	out, again = l.due(s, buf)
 	s.idle = len(out) == 0
 	s.watch(l.box.InFlight() > 0)
-	if l.box.InFlight() == 0 {
+	if l.box.InFlight() == 0 || s.idle && s.upload.Waiting() {
 		return out, min(again, ackTimeout)
 	}
 	return out, min(again, time.Until(s.lastProgress.Add(ackTimeout)))
@@ -469,7 +481,7 @@ func (l *partitionProducer) due(s *produceStream, buf *[]byte) ([]byte, time.Dur
 	out := (*buf)[:0]
 	for l.stream == s { // otherwise the identity has changed, and its batches belong on the next stream
 		if b := l.box.PeekUnsent(); b != nil {
-			if len(out) > 0 && len(out)+len(b.Frame) > gatherBytes {
+			if len(out) > 0 && len(out)+len(b.Frame) > gatherBytes || !s.upload.Reserve(len(b.Frame), l.lastClass) {
 				return out, time.Hour
 			}
 			l.box.Unsent()

@@ -44,6 +44,8 @@ func (m *HelloOK) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.HeartbeatLostMillis)
 	mpack.Uint(c, &m.ClockMillis)
 	mpack.Uint(c, &m.MaxStreams)
+	mpack.Uint(c, &m.ConnectionWindow)
+	mpack.Uint(c, &m.StreamWindow)
 }
 
 // Append appends the encoded message to dst.

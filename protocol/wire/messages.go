@@ -28,6 +28,10 @@ type HelloOK struct {
 	HeartbeatLostMillis uint32 // the broker disconnects a client that is silent for this long
 	ClockMillis         uint64 // the broker's Unix time; 0 if not reported
 	MaxStreams          uint32 // of this connection; 0 if not reported
+	// The broker buffers at least ConnectionWindow unread bytes of the connection, and at most StreamWindow of one stream.
+	// Both are 0 if not reported.
+	ConnectionWindow uint32
+	StreamWindow     uint32
 }
 
 // Ping is answered by a Pong with the same bytes. MinPingBytes <= len(Payload) <= MaxPingBytes - 8.

@@ -40,6 +40,7 @@ const overloadTick = 10 * time.Millisecond
 
 // Metrics of a broker that say who held publishes back: the partitions, which make sessions wait, or Raft, which refused a proposal.
 const (
+	gateWaits   = "trunkline_overload_held_back_seconds_total"
 	appendWaits = "trunkline_partition_append_waits_total"
 	raftBusy    = "trunkline_partition_proposals_refused_total"
 )
@@ -194,7 +195,7 @@ func (o *overload) disperse(ctx context.Context) error {
 }
 
 func (o *overload) metrics(ctx context.Context) (map[string]float64, error) {
-	return fault.Metrics(ctx, o.Cluster, fault.IDs(o.brokers), appendWaits, raftBusy)
+	return fault.Metrics(ctx, o.Cluster, fault.IDs(o.brokers), appendWaits, gateWaits, raftBusy)
 }
 
 // Prove judges the time of overload. It is an error if there was none, or if what sheds first was not reached.
@@ -206,6 +207,9 @@ func (o *overload) Prove(ctx context.Context, _ *localcluster.Cluster, _ []int) 
 		return err
 	}
 	waits, refusals := after[appendWaits]-o.before[appendWaits], after[raftBusy]-o.before[raftBusy]
+	if after[gateWaits] > o.before[gateWaits] { // admission may keep the partitions below their bound
+		waits = max(waits, 1)
+	}
 	o.Most("offered", int64(offered))
 	o.Most("goodput", int64(good))
 	o.Count("shed", o.shed.Swap(0))

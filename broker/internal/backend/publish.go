@@ -37,15 +37,17 @@ type Publication struct {
 	transactions map[protocol.TopicPartition]membership // see Join
 }
 
-// AwaitPublishQuota blocks until the account's earlier publishes are paid for. It reports false if ctx ends first.
+// AwaitPublishQuota blocks until the connection's earlier publishes are paid for. It reports false if ctx ends first.
 func (p *Principal) AwaitPublishQuota(ctx context.Context) bool {
 	return p.awaitQuota(ctx, (*access.Meter).Published)
 }
 
-// Publish begins a request. It blocks until the account's earlier requests are paid for, and fails if ctx ends first.
+// Publish begins a request. It blocks until the connection's earlier requests are paid for. If ctx ends first, it fails,
+// and only the Pause of the result is valid.
 func (p *Principal) Publish(ctx context.Context) (*Publication, error) {
 	if !p.AwaitPublishQuota(ctx) {
-		return nil, protocol.Errorf(protocol.CodeOverloaded, "the client is over its quota; nothing was appended")
+		pause := p.meter.Published(p.who.Load().Quota, 0, 0, time.Now())
+		return &Publication{Pause: pause}, protocol.Errorf(protocol.CodeOverloaded, "the client is over its quota; nothing was appended")
 	}
 	return &Publication{p: p}, p.revokedErr()
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/mux"
 	"github.com/trunkline/trunkline/protocol/udp"
 )
 
@@ -44,10 +45,17 @@ type Listener struct {
 	cancel  context.CancelFunc
 
 	blackHoles *blackHoleWatcher
+	windows    Windows
 
 	certified certifiedConns
 	close     func() error // once
 }
+
+// Windows holds how many unread bytes a connection can buffer at least, and one of its streams at most.
+type Windows struct{ Connection, Stream int }
+
+// Windows returns the flow-control windows of an authenticated connection.
+func (l *Listener) Windows() Windows { return l.windows }
 
 // Listen binds the socket and begins to accept.
 func Listen(cfg Config) (*Listener, error) {
@@ -56,6 +64,7 @@ func Listen(cfg Config) (*Listener, error) {
 		return nil, err
 	}
 	l := &Listener{ready: make(chan Conn)}
+	l.windows = Windows{Connection: cfg.ConnWindowNow, Stream: max(cfg.StreamWindow, mux.InitialWindow)}
 	err := l.openSockets(cfg)
 	if err != nil {
 		return nil, err

@@ -34,6 +34,7 @@ type Conn struct {
 	ok        wire.HelloOK
 	greeted   time.Time // just before Hello was sent
 	done      <-chan struct{}
+	window    sendWindow
 
 	heard              atomic.Uint64                          // bytes read from the control stream
 	heartbeat          atomic.Uint32                          // milliseconds, if the broker has asked for others than in its hello
@@ -221,7 +222,15 @@ func (c *Conn) OpenStream(ctx context.Context) (*Stream, error) {
 
 // Request sends one request on a stream of its own and waits for the response.
 func (c *Conn) Request(ctx context.Context, req *wire.Request) (*wire.Response, error) {
-	resp, err := c.exchange(ctx, wire.AppendFrame(nil, req.FrameKind(), req))
+	question := wire.AppendFrame(nil, req.FrameKind(), req)
+	if req.FrameKind() == protocol.KindLargeRequest {
+		upload := c.NewUpload(make(chan struct{}, 1))
+		defer upload.Close()
+		if err := upload.await(ctx, len(question)); err != nil {
+			return nil, err
+		}
+	}
+	resp, err := c.exchange(ctx, question)
 	if err == nil && resp.Error != nil {
 		return nil, resp.Error.Err()
 	}

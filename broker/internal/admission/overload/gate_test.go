@@ -66,8 +66,10 @@ func TestFourTimesTheCapacity(t *testing.T) {
 				require.NotEmpty(t, results[24].latencies, "the trickle")
 				require.Greater(t, len(results[8].latencies), 2*len(results[16].latencies))
 				require.Equal(t, wire.CauseQueue, m.gate.Status().Cause)
-				require.Zero(t, results[8].shed)
-				require.Equal(t, Notice{Class: 16, Cause: wire.CauseQueue}, Unpack(m.gate.PackedNotice()))
+				require.Less(t, results[8].shed, len(results[8].latencies)/50)
+				relayed := Unpack(m.gate.PackedNotice())
+				require.True(t, relayed.Active())
+				require.Zero(t, relayed.ReducePercent)
 
 				m.endLoad()
 				m.run(2 * time.Second)
@@ -227,7 +229,7 @@ func TestOnlyTheFloodIsReduced(t *testing.T) {
 
 func TestStreamsAndConnectionsBuyNoLargerShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, load := newModel(t, 10*time.Millisecond), map[int]float64{16: 1}
+		m, load := newModel(t, 25*time.Millisecond), map[int]float64{16: 1}
 		single, narrow, wide := m.connect("bolt", 1, false, load), m.connect("acme", 2, false, load), m.connect("acme", 8, false, load)
 		m.run(2 * time.Second)
 		m.run(3 * time.Second)

@@ -56,6 +56,9 @@ func (c *conn) produce(ctx context.Context, req *kmsg.ProduceRequest) (await fun
 	}
 	begun := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
+	if acks != 0 { // with acks=0, a client may hang up and still expect its records to be appended
+		defer c.watchHangUp(cancel)()
+	}
 	batches := c.queueBatches(ctx, req, resp)
 	return func() *kmsg.ProduceResponse {
 		defer cancel()
@@ -97,6 +100,9 @@ func (c *conn) queueBatches(ctx context.Context, req *kmsg.ProduceRequest, resp 
 	}
 	batches := c.openBatches(publication, refusal, req, resp)
 	if refusal != nil {
+		if publication != nil {
+			resp.ThrottleMillis = throttleMillis(publication.Pause)
+		}
 		return batches
 	}
 	publication.AllInSync = req.Acks == -1

@@ -379,3 +379,23 @@ func TestARefusalListsTheRecordsAtFault(t *testing.T) {
 		require.Equal(t, tc.indexes, indexes)
 	}
 }
+
+func TestAThrottledProducerThatHangsUpIsNotServedLater(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		w.changeAnonymous(wire.Quota{BytesPerSecond: 10_000}, wire.Rule{Role: protocol.RoleManage, Topics: "t"})
+		c, begun := w.dial(), time.Now()
+		w.mustProduce(c, 0, valueBatch(strings.Repeat("v", 40_000)))
+		roundTrip[kmsg.Response](c, kmsg.NewPtrApiVersionsRequest())
+		require.Zero(t, time.Since(begun), "only Produce waits for the quota")
+
+		req := w.produceRequest(0, valueBatch("abandoned"))
+		req.TimeoutMillis = 1000
+		require.InDelta(t, 2000, roundTrip[*kmsg.ProduceResponse](c, req).ThrottleMillis, 50)
+		req.TimeoutMillis = 30_000
+		c.send(req)
+		c.Close()
+		time.Sleep(5 * time.Second)
+		require.EqualValues(t, 1, w.mustProduce(w.dial(), 0, valueBatch("next")))
+	})
+}

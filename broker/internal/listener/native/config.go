@@ -9,6 +9,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/peer/relay"
+	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -26,7 +27,8 @@ type Config struct {
 	ClusterName string
 	Version     string // of the broker's software
 	Limits      Limits
-	MaxStreams  int // of a connection, which the transport enforces and the hello reports
+	MaxStreams  int               // of a connection, which the transport enforces and the hello reports
+	Windows     transport.Windows // likewise
 
 	Log        *slog.Logger          // nil: none
 	Registerer prometheus.Registerer // nil: none

@@ -88,6 +88,8 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 		HeartbeatLostMillis: uint32(limits.HeartbeatLost.Milliseconds()),
 		ClockMillis:         uint64(c.srv.cfg.Now().UnixMilli()),
 		MaxStreams:          uint32(c.srv.cfg.MaxStreams),
+		ConnectionWindow:    uint32(c.srv.cfg.Windows.Connection),
+		StreamWindow:        uint32(c.srv.cfg.Windows.Stream),
 	}
 	st.Prefer()
 	if st.writeFrame(protocol.KindHelloOK, &ok) != nil {

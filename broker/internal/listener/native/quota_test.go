@@ -117,3 +117,24 @@ func TestFootprintCountsAsStored(t *testing.T) {
 		require.Contains(t, queued.Error.Message, "could store")
 	})
 }
+
+func TestAThrottledConsumerGetsItsConfirmations(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		w.limit(wire.Quota{BytesPerSecond: 100})
+		put := func(sequence protocol.Sequence) {
+			_, _, err := w.Partitions[tp0].Put(consumetest.MakeBatch(1, sequence, 1, 30_000))
+			require.NoError(t, err)
+		}
+		put(0)
+		c, _ := w.as("acme")
+		l := w.subscribe(c, tp0, "one")
+		a := l.wantActivate()
+		l.receive(0, 1)
+		put(1)
+		l.send(protocol.KindAck, &wire.Ack{Activation: a.Activation, Offset: 1})
+		l.want(protocol.KindAckOK, new(wire.AckOK))
+		w.limit(wire.Quota{})
+		l.receive(1, 2)
+	})
+}

@@ -2,10 +2,21 @@ package native
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
+
+// smallTransaction is the size up to which a transaction is read before it waits for the client's quota. It may hold only
+// acknowledgements, which never wait.
+const smallTransaction = 4 << 10
+
+func publishes(req *wire.Request) bool {
+	t := req.CommitTransaction
+	return t != nil && slices.ContainsFunc(t.Parts, func(p wire.TransactionPart) bool { return len(p.Batches) > 0 })
+}
 
 // largeRequest serves a request stream whose frame carries records. The budgets of batches bound such requests, and
 // hold the memory of each until it is answered.
@@ -28,6 +39,9 @@ func (c *conn) largeRequest(st *stream) error {
 	}
 	ctx, cancel := c.openContext(st, timeout)
 	defer cancel()
+	if h.Length <= smallTransaction && publishes(req) && !c.principal.AwaitPublishQuota(ctx) {
+		return protocol.Errorf(protocol.CodeOverloaded, "the client is over its quota")
+	}
 	return c.respond(st, c.answer(ctx, req))
 }
 
@@ -49,7 +63,7 @@ func (c *conn) largeBody(ctx context.Context, st *stream, n int) (body []byte, r
 	if n > protocol.MaxTransactionBytes {
 		return nil, nil, protocol.Errorf(protocol.CodeLimitExceeded, "the transaction has %d bytes, at most %d are allowed", n, protocol.MaxTransactionBytes)
 	}
-	if !c.principal.AwaitPublishQuota(ctx) { // before the body, so that a throttled client holds no memory
+	if n > smallTransaction && !c.principal.AwaitPublishQuota(ctx) { // before the body, so that a throttled client holds no memory
 		return nil, nil, protocol.Errorf(protocol.CodeOverloaded, "the client is over its quota")
 	}
 	if body, err = (bodyReader{c, st, ctx, h}).body(n, nil); err != nil && ctx.Err() != nil {
