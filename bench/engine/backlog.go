@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/results"
+	"github.com/trunkline/trunkline/bench/workload"
 )
 
 // backlogMax bounds the building of a backlog and, again, its drain.
@@ -83,9 +84,14 @@ func (r *run) catchUp(ctx context.Context, begin time.Duration) error {
 	}
 	r.opts.Log("drain the backlog")
 	delivered := func() int64 { return r.meter.deliver.counts().all }
-	drained := r.await(ctx, patience{backlogMax, drainMax}, func() bool { return r.backlog() <= left }, delivered)
+	// Publishers are not slowed for a consumer, so it may never catch up with those that saturate the system.
+	most, saturated := backlogMax, r.w.Loop == workload.Closed && !r.w.StopProducers
+	if saturated {
+		most = r.w.Measured()
+	}
+	drained := r.await(ctx, patience{most, drainMax}, func() bool { return r.backlog() <= left }, delivered)
 	r.drained = rates{delivered(), r.now() - began}
-	if !drained {
+	if !drained && !saturated {
 		r.notes.fail("the backlog was not drained in time: %d deliveries are left", r.backlog())
 	}
 	return nil

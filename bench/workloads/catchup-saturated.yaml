@@ -13,6 +13,6 @@ consumerBacklogSizeGB: 0.4
 subscriptionsPerTopic: 1
 consumerPerSubscription: 1
 
-# The backlog decides how long this takes: there is no warm-up, and the measured part ends with the drain.
+# There is no warm-up. The consumer is measured until it has caught up, or for the duration.
 warmup: 0s
 duration: 10s

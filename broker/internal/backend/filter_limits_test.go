@@ -61,7 +61,8 @@ func TestScanningCountsAgainstTheQuota(t *testing.T) {
 			}, nil
 		}))
 		w.Partitions[tp0].Fill(16, 1, 11_000)
-		grant, err := w.connect("acme").Consume(wire.ConsumeOpen{
+		acme := w.connect("acme")
+		grant, err := acme.Consume(wire.ConsumeOpen{
 			Topic: 1, CreditBytes: 1 << 20, StopAtEnd: true, Keys: &wire.KeySelection{Filters: []wire.KeyFilter{{Text: []byte("none")}}},
 		})
 		require.NoError(t, err)
@@ -71,7 +72,7 @@ func TestScanningCountsAgainstTheQuota(t *testing.T) {
 		defer c.Close()
 		began := time.Now()
 		require.NoError(t, c.Fill(&framesink.Sink{}))
-		require.NoError(t, c.Wait(t.Context()))
+		acme.Fetch(t.Context()) // the end of the stream does not wait, but the next read does
 		require.InDelta(t, 10, time.Since(began).Seconds(), 1, "a sixteenth of the log, less the burst")
 	})
 }

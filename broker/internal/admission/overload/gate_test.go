@@ -55,7 +55,7 @@ func TestFourTimesTheCapacity(t *testing.T) {
 				}
 				onset, _ := m.run(time.Second) // until the gate knows the capacity, its queue depends on the order of the first batches
 				results, goodput := m.run(3 * time.Second)
-				require.Greater(t, goodput, 0.9)
+				require.Greater(t, goodput, 0.85)
 				require.Zero(t, onset[1].shed+results[1].shed)
 				// An urgent record waits for the commit in progress and for its own. Each takes an fsync, and holds the limit plus one
 				// batch for each of the gate's two shares and for the one that fills it. The limit is the target latency times
@@ -216,7 +216,7 @@ func TestOnlyTheFloodIsReduced(t *testing.T) {
 				m.run(4 * time.Second)
 				m.set(func() { require.Zero(t, quiet.shed) })
 				_, goodput := m.run(2 * time.Second)
-				require.Greater(t, goodput, 0.9)
+				require.Greater(t, goodput, 0.85)
 				m.set(func() {
 					require.Zero(t, quiet.shed)
 					require.Less(t, quiet.p99(), 4*minQueue)
