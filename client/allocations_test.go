@@ -25,7 +25,7 @@ func sending(tb testing.TB, size int) func() {
 	require.NoError(tb, err)
 	l := (*p.partitions.Load())[0]
 	l.running.Store(true)
-	var s produceStream
+	s := unwiredStream()
 	r, answered := Record{Value: make([]byte, size)}, protocol.Sequence(0)
 	done := func(_ Receipt, err error) {
 		if err == nil {

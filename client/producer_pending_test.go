@@ -42,7 +42,7 @@ func TestSlabsKeepResultsApart(t *testing.T) {
 			cancel()
 			synctest.Wait()
 			ack := wire.ProduceAck{BaseSequence: protocol.Sequence(base), BaseOffset: protocol.Offset(base), Count: records}
-			require.NoError(t, l.acknowledge(new(produceStream), &ack))
+			require.NoError(t, l.acknowledge(new(unwiredStream()), &ack))
 			l.deliver()
 			for i, got := range results {
 				require.Len(t, got, 1)

@@ -42,7 +42,12 @@ type played struct {
 
 func play(t *testing.T, maxInFlight int) *played {
 	cfg := producerConfig{bufferBytes: 1 << 20, batchBytes: 1, maxInFlight: maxInFlight}
-	return &played{partitionProducer: newPartitionProducer(&Producer{c: &Client{hooks: newHookList(nil)}, cfg: cfg}, 0), t: t, s: produceStream{cn: new(conn.Conn)}}
+	return &played{partitionProducer: newPartitionProducer(&Producer{c: &Client{hooks: newHookList(nil)}, cfg: cfg}, 0), t: t, s: unwiredStream()}
+}
+
+func unwiredStream() produceStream {
+	cn := new(conn.Conn)
+	return produceStream{cn: cn, upload: cn.NewUpload(nil)}
 }
 
 func (p *played) queue(value []byte) {
