@@ -223,7 +223,7 @@ func TestAnnouncementsMayComeEarly(t *testing.T) {
 		b := &Broker{cfg: alone(tempDir(t)).WithDefaults(), reg: &scopedRegisterer{Registerer: prometheus.NewRegistry()}, log: slog.New(slog.DiscardHandler)}
 		b.ctx, b.cancel = context.WithCancel(t.Context())
 		b.self, _ = b.cfg.Self()
-		b.boot[0] = 1
+		b.boot[0], b.budgets = 1, &budgets{}
 		for _, step := range []func(context.Context) error{b.openDir, b.openCertificates, b.openNetwork, b.openLiveness} {
 			require.NoError(t, step(t.Context()))
 		}
