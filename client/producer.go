@@ -348,6 +348,9 @@ func (p *Producer) admit(ctx context.Context, it *outbox.Item) error {
 		return contextErr(ctx)
 	}
 	limits := p.c.cluster.Limits()
+	if p.cfg.imports {
+		limits.MaxRecordBytes, limits.MaxBatchBytes = protocol.MaxBatchBytesLimit, protocol.MaxBatchBytesLimit
+	}
 	if limit := min(limits.MaxRecordBytes+p.cfg.headroom, limits.MaxBatchBytes-batch.HeaderSize); it.Size > limit {
 		return protocol.Errorf(protocol.CodeRecordTooLarge,
 			"record of %d bytes exceeds the cluster's limit of %d", it.Size, limit)

@@ -16,6 +16,7 @@ const defaultLinger = time.Millisecond
 type ProducerOption func(*producerConfig)
 
 type producerConfig struct {
+	imports         bool
 	headroom        int // bytes that a record may have above the cluster's limit
 	name            string
 	linger          time.Duration
@@ -105,6 +106,11 @@ func WithPriority(p Priority) ProducerOption { return func(c *producerConfig) { 
 // for programs that copy or restore records, because the headers that the broker adds make a dead letter larger than
 // the original.
 func WithHeaderRoom() ProducerOption { return func(c *producerConfig) { c.headroom = 2 << 10 } }
+
+// WithImport is for copying records that a cluster has stored, which exceed the limits of native producers if they came
+// from Kafka or MQTT clients. It allows records of up to 16 MiB if the client has the manage role on the topic.
+// Otherwise the broker refuses a record above its limit.
+func WithImport() ProducerOption { return func(c *producerConfig) { c.imports = true } }
 
 // WithDeliveryTimeout limits how long a record waits to be put in a batch, after which it fails with [NotAppended], and
 // then how long the producer retries that batch, after which it fails with [Unknown]. Because the latter leaves a gap

@@ -187,7 +187,7 @@ func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, upload *conn.Up
 		l.epoch++
 	}
 	msg := &wire.ProduceOpen{
-		Topic: l.tp.Topic, Partition: l.tp.Partition, Producer: l.id, ProducerEpoch: l.epoch, Conditional: l.p.compacted,
+		Topic: l.tp.Topic, Partition: l.tp.Partition, Producer: l.id, ProducerEpoch: l.epoch, Conditional: l.p.compacted, Import: l.p.cfg.imports,
 	}
 	l.box.Reopen()
 	out := wire.AppendFrame(nil, protocol.KindProduceOpen, msg)

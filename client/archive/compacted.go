@@ -9,6 +9,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // countRecords returns the number of records in a checked batch that have offsets below end.
@@ -52,9 +53,9 @@ func (m *Manifest) requireEmpty(ctx context.Context, a *client.Admin, topic stri
 
 // explainFull says how to finish an import that has met a limit, even if the original had the same.
 func explainFull(err error, t *client.Topic) error {
-	if errors.Is(err, protocol.ErrRecordTooLarge) { // max.message.bytes lets Kafka producers exceed the limits of native ones
-		return fmt.Errorf("%w: raise the brokers' limits.max_record and limits.max_batch, and run the same import again, "+
-			"which continues where it stopped", err)
+	if errors.Is(err, protocol.ErrRecordTooLarge) || err != nil && wire.ErrorFrom(err).Code == protocol.CodeBatchTooLarge {
+		return fmt.Errorf("%w: get the manage role on the topic, or raise the brokers' limits.max_record and limits.max_batch, "+
+			"and run the same import again, which continues where it stopped", err)
 	}
 	if !t.Config.Compacted && !t.Config.QueueRetention || t.Config.RetentionBytes == 0 || !errors.Is(err, client.ErrLimitExceeded) {
 		return err

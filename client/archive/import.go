@@ -189,7 +189,7 @@ func copyIn(
 		o.Compression = client.Zstd // the originals may have met the limit only with the strongest codec
 	}
 	p, err := c.Producer(ctx, o.Topic, client.WithProducerName(fmt.Sprintf("import-%s-%d", m.ID, t.ID)),
-		client.WithCompression(o.Compression), client.WithMaxBlock(patience), client.WithHeaderRoom())
+		client.WithCompression(o.Compression), client.WithMaxBlock(patience), client.WithImport())
 	if err != nil {
 		return 0, err
 	}

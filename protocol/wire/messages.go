@@ -168,6 +168,8 @@ type ProduceOpen struct {
 	Conditional   bool // the client understands ProduceAck.Rejected, and may send records with conditions or leases
 	// IdempotencyKey, if set, replaces the producer by ProduceOpenOK.Producer with protocol.IdempotencyEpoch.
 	IdempotencyKey string
+	// Import lets a client that manages the topic send records and batches up to protocol.MaxBatchBytesLimit.
+	Import bool
 }
 
 // ProduceOpenOK accepts a produce stream. NextSequence is the first sequence the partition has not

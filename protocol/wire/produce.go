@@ -18,6 +18,7 @@ func (m *ProduceOpen) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.ProducerEpoch)
 	c.Bool(&m.Conditional)
 	c.String(&m.IdempotencyKey)
+	c.Bool(&m.Import)
 }
 
 // Append appends the encoded message to dst.

@@ -27,6 +27,7 @@ type Producer struct {
 	started bool // AwaitQuota has run
 	flow    overload.Flow
 
+	imports     bool // see wire.ProduceOpen.Import
 	conditional bool // the client can handle rejected batches
 
 	limit *keyRight // nil if the client had the whole topic when the stream opened; losing that ends the stream
@@ -44,7 +45,8 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 		if err != nil {
 			return nil, err
 		}
-		pr.conditional = o.Conditional // the topic may have been compacted when the client looked it up
+		pr.conditional = o.Conditional                                      // the topic may have been compacted when the client looked it up
+		pr.imports = o.Import && p.HasRole(protocol.RoleManage, topic.Name) // This role could also raise max.message.bytes.
 		if g.scope != nil {
 			pr.limit = &keyRight{p: p, role: protocol.RolePublish, topic: new(topic)}
 		}
@@ -91,6 +93,16 @@ func (pr *Producer) BatchSize() (bytes, records uint32) {
 	return access.BatchSize(pr.p.who.Load().Quota)
 }
 
+// MaxBatchBytes returns the size of the largest batch that the producer may send.
+func (pr *Producer) MaxBatchBytes() int { return pr.sizeLimit(pr.p.b.cfg.MaxBatchBytes) }
+
+func (pr *Producer) sizeLimit(configured int) int {
+	if pr.imports {
+		return protocol.MaxBatchBytesLimit
+	}
+	return configured
+}
+
 // Hinted is [Cluster.Hinted] for the producer's partition.
 func (pr *Producer) Hinted(err error) *protocol.Error { return pr.p.b.cfg.Hinted(pr.tp, err) }
 
@@ -114,8 +126,8 @@ func (b *CheckedBatch) Header() batch.Header { return b.header }
 
 // Check validates a batch, and rewrites the record headers that the client may not set.
 func (pr *Producer) Check(b []byte) (CheckedBatch, error) {
-	cfg := &pr.p.b.cfg
-	h, err := batch.Check(b, cfg.MaxBatchBytes)
+	maxRecord := pr.sizeLimit(pr.p.b.cfg.MaxRecordBytes)
+	h, err := batch.Check(b, pr.MaxBatchBytes())
 	if err != nil {
 		return CheckedBatch{}, err
 	}
@@ -128,8 +140,8 @@ func (pr *Producer) Check(b []byte) (CheckedBatch, error) {
 	// The largest record is at least as long as the mean. This test needs no decompression, and is exact for one record.
 	// A broker's dead letter or forward is exempt: its original may be a larger Kafka record, and it would be resent for ever.
 	// So is the message of a session, which its broker has checked.
-	if n := h.Unpacked(b) / uint64(h.Count); n > uint64(cfg.MaxRecordBytes)+recordOverhead && !pr.ofBroker() && !pr.p.IsBroker() {
-		return CheckedBatch{}, protocol.Errorf(protocol.CodeRecordTooLarge, "a record of %d bytes or more, at most %d are allowed", n, cfg.MaxRecordBytes)
+	if n := h.Unpacked(b) / uint64(h.Count); n > uint64(maxRecord)+recordOverhead && !pr.ofBroker() && !pr.p.IsBroker() {
+		return CheckedBatch{}, protocol.Errorf(protocol.CodeRecordTooLarge, "a record of %d bytes or more, at most %d are allowed", n, maxRecord)
 	}
 	if h.Producer != pr.id || h.ProducerEpoch != pr.epoch {
 		return CheckedBatch{}, protocol.Errorf(protocol.CodeInvalidRequest, "batch of producer %s epoch %d on a stream of %s epoch %d",

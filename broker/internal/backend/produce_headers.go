@@ -33,9 +33,10 @@ func mayAskForReply(r *access.Rights, h batch.HeaderField, all []batch.HeaderFie
 // vetHeaders returns the batch with the headers renamed that the client may not set, with its identity on the records that are scheduled
 // or ask for a receipt, and with the priorities that its identity prescribes. Refusing the batch instead would fail its other records, and
 // end a named producer that only passes on what it has received.
-func (p *Principal) vetHeaders(v headerVetter, tp protocol.TopicPartition, it *batch.Iterator, b []byte, timestamp int64) ([]byte, error) {
-	v.topic = p.b.topic(tp.Topic).Name
-	b, err := v.batch(it, b, p.b.cfg.MaxBatchBytes, timestamp)
+func (pr *Producer) vetHeaders(v headerVetter, it *batch.Iterator, b []byte, timestamp int64) ([]byte, error) {
+	p := pr.p
+	v.topic = p.b.topic(pr.tp.Topic).Name
+	b, err := v.batch(it, b, pr.MaxBatchBytes(), timestamp)
 	if h := v.refused; h.Key != "" {
 		p.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q, or the record has too many headers", h.Value))
 	}

@@ -60,9 +60,9 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	}
 	switch {
 	case vetsHeaders:
-		return pr.p.vetHeaders(v, pr.tp, it, b, now)
+		return pr.vetHeaders(v, it, b, now)
 	case setsTime:
-		return rewriteRecords(it, b, pr.p.b.cfg.MaxBatchBytes, now, nil)
+		return rewriteRecords(it, b, pr.MaxBatchBytes(), now, nil)
 	}
 	return b, nil
 }

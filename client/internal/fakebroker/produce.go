@@ -81,7 +81,7 @@ func (s *session) produce(ctx context.Context, st netStream, r *frame.Reader, bo
 		case <-ctx.Done():
 		}
 	}()
-	err = s.batches(st, r, tp, open.Conditional)
+	err = s.batches(st, r, tp, &open)
 	close(stop)
 	<-deposed
 	select {
@@ -97,7 +97,11 @@ func (s *session) produce(ctx context.Context, st netStream, r *frame.Reader, bo
 }
 
 // batches appends batches until the stream ends.
-func (s *session) batches(st netStream, r *frame.Reader, tp protocol.TopicPartition, conditional bool) error {
+func (s *session) batches(st netStream, r *frame.Reader, tp protocol.TopicPartition, open *wire.ProduceOpen) error {
+	conditional, limit := open.Conditional, int(s.n.c.cfg.MaxBatchBytes)
+	if open.Import {
+		limit = protocol.MaxBatchBytesLimit
+	}
 	for {
 		kind, body, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -109,7 +113,7 @@ func (s *session) batches(st netStream, r *frame.Reader, tp protocol.TopicPartit
 		if kind != protocol.KindProduce {
 			return protocol.Errorf(protocol.CodeUnexpectedFrame, "%s", kind)
 		}
-		h, err := batch.Check(body, int(s.n.c.cfg.MaxBatchBytes))
+		h, err := batch.Check(body, limit)
 		if err != nil {
 			return err
 		}

@@ -102,13 +102,12 @@ func (ps *produceStream) nextBatch() ([]byte, error) {
 	}
 	ps.c.heard.Store(true)
 	ps.notices.published()
-	limits := &ps.c.srv.cfg
 	if h.Kind != protocol.KindProduce {
 		return nil, protocol.Errorf(protocol.CodeUnexpectedFrame, "a %s frame on a produce stream", h.Kind)
 	}
-	if h.Length > limits.MaxBatchBytes {
+	if h.Length > ps.producer.MaxBatchBytes() {
 		return nil, protocol.Errorf(protocol.CodeBatchTooLarge, "batch of %d bytes, at most %d are allowed",
-			h.Length, limits.MaxBatchBytes)
+			h.Length, ps.producer.MaxBatchBytes())
 	}
 	free, drained := ps.ring.hasSpace()
 	if !free {
