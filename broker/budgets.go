@@ -3,8 +3,10 @@ package broker
 import (
 	"math"
 	"runtime/debug"
+	"sync"
 
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/internal/budget"
 )
 
@@ -12,7 +14,7 @@ import (
 // most maxMemoryParts of them. The rest is for Raft, for the state of partitions and for garbage.
 const (
 	memoryParts    = 64
-	maxMemoryParts = 48
+	maxMemoryParts = 52
 )
 
 // budgets divides the broker's memory and file descriptors among the resources that its clients share.
@@ -23,23 +25,29 @@ type budgets struct {
 	// Caches evict instead of waiting, so they need only a size.
 	tailCache, keyCache, filterCache int
 	// raftQueue bounds the messages that wait for one peer. Clients cannot use it.
-	raftQueue int
+	raftQueue      int
+	receiveBuffers int // see native.ReceiveBuffers
 
-	memory int64                 // Go's memory limit
-	parts  int64                 // the parts of it that are handed out
-	spare  int64                 // the bytes of those parts that their rows do not need
+	memory int64 // Go's memory limit
+	part   int64 // the size of one part
+	parts  int64 // the parts of it that are handed out
+	spare  int64 // the bytes that go to connections besides their parts
+
+	mu     sync.Mutex            // guards usages, which may be read while the broker starts
 	usages []func() budget.Usage // one for each budget
 }
 
 // newBudgets is the table of budgets. Each row has its parts of the memory, and its size if memory is plentiful.
 func newBudgets(cfg *Config, memory int64) *budgets {
-	t := &budgets{memory: memory}
+	t := &budgets{memory: memory, spare: memoryForFleets(cfg, memory)}
+	t.part = (memory - t.spare) / memoryParts
+	t.receiveBuffers = t.takeMemory(3, 1<<30)
 	t.Requests = t.memoryPool("requests", 4, 512<<20)
 	t.Publishes = t.memoryPool("publishes", 4, max(512<<20, 4*cfg.Limits.ConnInFlight))
-	t.Forwards = t.memoryPool("forwards", 2, 256<<20)
+	t.Forwards = t.memoryPool("forwards", 1, 256<<20)
 
 	t.Deliveries = t.memoryPool("deliveries", 4, 512<<20)
-	t.Filters = t.memoryPool("filters", 2, 384<<20)
+	t.Filters = t.memoryPool("filters", 1, 384<<20)
 
 	t.MQTTPublishes = t.memoryPool("mqtt_publishes", 3, 128<<20)
 	t.MQTTDeliveries = t.memoryPool("mqtt_deliveries", 3, 256<<20)
@@ -48,7 +56,7 @@ func newBudgets(cfg *Config, memory int64) *budgets {
 	t.MQTTStore = t.memoryPool("mqtt_store", 1, 256<<20)
 	t.MQTTMembers = t.pool("mqtt_members", "memberships", int(min(8000, memory/(512<<10))))
 
-	t.JobRecords = t.memoryPool("job_records", 2, 256<<20)
+	t.JobRecords = t.memoryPool("job_records", 1, 256<<20)
 	t.OpenJobs = t.memoryPool("open_jobs", 1, 1<<30)
 	t.PendingOutputs = t.memoryPool("pending_outputs", 1, 256<<20)
 
@@ -56,9 +64,9 @@ func newBudgets(cfg *Config, memory int64) *budgets {
 	t.TransactionalIDs = t.memoryPool("transactional_ids", 1, 1<<30)
 	t.CoordinatorWrites = t.memoryPool("coordinator_writes", 1, 256<<20)
 
-	t.tailCache = t.takeMemory(4, cfg.Limits.TailCache)
-	t.keyCache = t.takeMemory(4, cfg.Limits.KeyCache)
-	t.filterCache = t.takeMemory(2, 64<<20)
+	t.tailCache = t.takeMemory(2, cfg.Limits.TailCache)
+	t.keyCache = t.takeMemory(3, cfg.Limits.KeyCache)
+	t.filterCache = t.takeMemory(1, 64<<20)
 	t.raftQueue = t.takeMemory(4, raftnet.DefaultQueueBytes)
 
 	t.http.Memory = t.memoryPool("http_requests", 3, 512<<20)
@@ -73,8 +81,8 @@ func memoryLimit() int64 { return debug.SetMemoryLimit(-1) }
 
 func (t *budgets) takeMemory(parts int64, most Bytes) int {
 	t.parts += parts
-	t.spare += max(0, t.memory/memoryParts*parts-int64(most))
-	return int(min(int64(most), t.memory/memoryParts*parts))
+	t.spare += max(0, t.part*parts-int64(most))
+	return int(min(int64(most), t.part*parts))
 }
 
 func (t *budgets) memoryPool(name string, parts int64, most Bytes) *budget.Pool {
@@ -83,17 +91,30 @@ func (t *budgets) memoryPool(name string, parts int64, most Bytes) *budget.Pool 
 
 func (t *budgets) pool(name, unit string, limit int) *budget.Pool {
 	p := budget.NewPool(name, unit, limit)
-	t.usages = append(t.usages, p.Usage)
+	t.report(p.Usage)
 	return p
+}
+
+func (t *budgets) report(usage func() budget.Usage) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.usages = append(t.usages, usage)
+}
+
+// connectionWindow returns the flow-control window with which a native connection begins.
+func (t *budgets) connectionWindow() int {
+	return min(max(t.receiveBuffers/4, 4<<20), transport.DefaultConnWindowNow)
 }
 
 // reportCache adds a cache to the usage. A cache has no holders.
 func (t *budgets) reportCache(name string, limit int, used func() int64) {
-	t.usages = append(t.usages, func() budget.Usage { return budget.Usage{Name: name, Unit: "bytes", Limit: limit, Used: int(used())} })
+	t.report(func() budget.Usage { return budget.Usage{Name: name, Unit: "bytes", Limit: limit, Used: int(used())} })
 }
 
 // usage returns the state of all budgets, in the order of the table.
 func (t *budgets) usage() []budget.Usage {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	all := make([]budget.Usage, len(t.usages))
 	for i, usage := range t.usages {
 		all[i] = usage()

@@ -62,12 +62,23 @@ type connectionBudgets struct {
 	maxConsoleClients       int           // for which there is memory
 }
 
+// memoryForFleets returns what the configured connections get before the memory is divided into parts. A small broker
+// needs all of its memory for the parts.
+func memoryForFleets(cfg *Config, memory int64) int64 {
+	const smallBroker = 512 << 20
+	connections := int64(cfg.Limits.MaxConnections)
+	if len(cfg.MQTT.addresses()) > 0 {
+		connections += int64(cfg.MQTT.MaxConnections)
+	}
+	return min(connections, max(0, memory-smallBroker)/2/connectionBytes) * connectionBytes
+}
+
 // addConnections adds the pools of slots, given the bytes for connections and for the console's clients.
 func (t *budgets) addConnections(cfg *Config, files descriptors, memory, consoleMemory int) {
 	table := new(budget.SlotTable)
 	slots := func(name, unit string, limit int) *budget.Slots {
 		s := table.NewSlots(name, unit, limit)
-		t.usages = append(t.usages, s.Usage)
+		t.report(s.Usage)
 		return s
 	}
 	native := slots("connections", "connections", cfg.Limits.MaxConnections)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 
 	"github.com/trunkline/trunkline/broker/internal/admission/pressure"
 )
@@ -45,7 +46,9 @@ func LimitMemory() {
 // consumersPerProcessor is how many may ping at the usual pace: 170 pings a second.
 const consumersPerProcessor = 64
 
-// capToMemory returns n, or Go's memory limit divided by part if that is less.
-func capToMemory(part, n Bytes) Bytes {
-	return min(n, Bytes(debug.SetMemoryLimit(-1))/part)
+// memoryLow reports whether the objects that survived the last garbage collection take most of Go's memory limit.
+func memoryLow() bool {
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	return live[0].Value.Uint64() > uint64(memoryLimit()/3*2)
 }

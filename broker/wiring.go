@@ -305,7 +305,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Budgets: b.budgets.Set,
 		Status:  b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica, TopicStats: b.topicStats.List, History: b.topicStats.History,
-		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: b.budgets.Publishes.Limit(),
+		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),
 		Consume: consume.Config{
 			QueueBytes: b.budgets.filterCache / 2, CacheBytes: b.budgets.filterCache / 2,
 			CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") },
@@ -339,9 +339,10 @@ func (b *Broker) openBackend(context.Context) (err error) {
 func (b *Broker) openNative(ctx context.Context) (err error) {
 	b.server, err = native.NewServer(native.Config{
 		API: b.backend.API(), Metadata: b.backend.MetadataView(), Relay: b.relay, ClusterName: b.cfg.Cluster, Version: Version,
-		PeerOverload: func(id protocol.BrokerID) overload.Notice { return overload.Unpack(b.detector.Overload(id)) },
-		MaxStreams:   b.cfg.Limits.MaxStreams,
-		Windows:      b.listener.Windows(),
+		PeerOverload:   func(id protocol.BrokerID) overload.Notice { return overload.Unpack(b.detector.Overload(id)) },
+		MaxStreams:     b.cfg.Limits.MaxStreams,
+		Windows:        b.listener.Windows(),
+		ReceiveBuffers: native.ReceiveBuffers{Limit: b.budgets.receiveBuffers, MemoryLow: memoryLow},
 		Limits: native.Limits{
 			InFlightBytes:      int(b.cfg.Limits.ConnInFlight),
 			HeartbeatConsumers: consumersPerProcessor * processors,
@@ -351,6 +352,7 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	b.budgets.report(b.server.ReceiveBufferUsage)
 	b.onClose("sessions", func() error { b.server.Close(); return nil })
 	// Everything that the callbacks of network and detector use is there now.
 	b.onClose("liveness", func() error { b.takeover.Close(); b.detector.Close(); return nil })

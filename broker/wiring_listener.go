@@ -8,6 +8,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/internal/sockets"
+	"github.com/trunkline/trunkline/protocol/mux"
 )
 
 // The values of [Config.ListenTCP].
@@ -37,10 +38,12 @@ func (b *Broker) openListener(context.Context) error {
 	}
 	reset, token := transport.Key(secret[:32]), transport.Key(secret[32:])
 	taken := b.cfg.tcpPortOfMember()
+	window := b.budgets.connectionWindow()
 	b.listener, err = transport.Listen(transport.Config{
 		Listen: b.cfg.Listen, TCP: b.cfg.ListenTCP != tcpOff && taken == nil, TLS: b.certs.QUIC, ResetKey: &reset, TokenKey: &token,
 		QUICSlots: b.budgets.quic, TCPSlots: b.budgets.tcp,
 		HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors, MaxStreams: b.cfg.Limits.MaxStreams,
+		ConnWindowNow: window, StreamWindow: max(window/16, mux.InitialWindow), ConnWindow: 4 * window, GrowBudget: b.budgets.receiveBuffers,
 		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
 		Network: b.cfg.machine.Network, Log: b.log, Registerer: b.reg,
 	})

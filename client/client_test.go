@@ -394,7 +394,7 @@ func TestConnectSaysWhy(t *testing.T) {
 			var met handshakes
 			_, err := client.Connect(ctx, fc.Addrs()[:1], client.WithTLSConfig(fc.TLS()), client.WithHooks(&met))
 			require.ErrorContains(t, err, is.says)
-			require.Less(t, met.n.Load(), int64(12))
+			require.LessOrEqual(t, met.n.Load(), int64(13), "the shortest random backoffs allow no more in a second")
 		})
 	}
 }

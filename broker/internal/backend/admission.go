@@ -24,10 +24,10 @@ type OverloadNotices = overload.Notices
 
 func (b *Backend) newAdmission() *overload.Gate {
 	cfg := b.cfg.Overload
-	// The other half of the budget is for the batches that are being read or wait, so that urgent ones can still be read.
-	cfg.MaxBytes, cfg.Registerer = b.cfg.MaxInFlight/2, b.cfg.Registerer
+	// The rest of an account's share is for the batches that are being read or wait, so that urgent ones can still be read.
+	cfg.MaxBytes, cfg.Registerer = b.cfg.Budgets.Publishes.Limit()/4, b.cfg.Registerer
 	cfg.Scarce = func() string {
-		if b.inFlight.Waiting() > 0 {
+		if u := b.cfg.Budgets.Publishes.Usage(); u.Waiting > 0 && u.Used > u.Limit/2 {
 			return wire.CauseMemory
 		}
 		if scarce := b.cfg.Overload.Scarce; scarce != nil {

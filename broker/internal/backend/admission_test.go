@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
@@ -54,7 +55,7 @@ func TestTheClassOfABatchIsThatOfItsMedianByte(t *testing.T) {
 
 func TestALeaderHoldsBackItsPublishersForUrgentMessagesFromAnotherBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, func(c *backend.Config) { c.MaxInFlight, c.MaxBatchBytes = 2000, 2000 })
+		w := newWorld(t, func(c *backend.Config) { c.Budgets.Publishes, c.MaxBatchBytes = budget.NewPool("", "", 4000), 2000 })
 		local := w.connect("").producer()
 		forwarding := w.connectWith(backend.Credentials{Relayed: true, RelayedAs: access.Brokers}).producer()
 		part, _ := w.Partition(protocol.TopicPartition{Topic: 1})

@@ -81,7 +81,6 @@ type Config struct {
 
 	MaxRecordBytes int // default protocol.DefaultMaxRecordBytes
 	MaxBatchBytes  int // default protocol.DefaultMaxBatchBytes
-	MaxInFlight    int // bytes in [API.InFlight]; default 256 MiB
 
 	Budgets budget.Set
 
@@ -108,7 +107,6 @@ func (c Config) withDefaults() Config {
 	c.MaxRecordBytes = cmp.Or(c.MaxRecordBytes, protocol.DefaultMaxRecordBytes)
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
 	defaultBudgets(&c.Budgets)
-	c.MaxInFlight = max(cmp.Or(c.MaxInFlight, 256<<20), c.MaxBatchBytes)
 	c.GroupTimeouts = cmp.Or(c.GroupTimeouts, kafkagroup.DefaultTimeouts())
 	c.MaxTransactionTimeout = cmp.Or(c.MaxTransactionTimeout, transaction.DefaultMaxTimeout)
 	c.Consume.ChunkBytes = cmp.Or(c.Consume.ChunkBytes, 128<<10)
@@ -141,7 +139,6 @@ type Backend struct {
 	gate         *access.Gate
 	operators    atomic.Pointer[[][sha256.Size]byte] // hashes of the tokens that grant every right
 	meters       access.Meters
-	inFlight     *budget.Budget
 	admission    *overload.Gate
 	published    *PublishMetrics
 	watcher      *routing.LeaderWatcher
@@ -181,7 +178,7 @@ func New(cfg Config) (*Backend, error) {
 		return nil, errors.New("backend: MaxBatchBytes is above the protocol's limit")
 	}
 	b := &Backend{
-		cfg: cfg, inFlight: budget.New(cfg.MaxInFlight), creating: make(chan struct{}, 1),
+		cfg: cfg, creating: make(chan struct{}, 1),
 		inspectSlots: make(chan struct{}, runtime.GOMAXPROCS(0)), timeScanSlots: make(chan struct{}, 4),
 		watcher: routing.NewLeaderWatcher(cfg.Leaders), clients: clientSet{all: map[*Principal]struct{}{}},
 	}
@@ -241,10 +238,7 @@ type API struct {
 	GroupTimeouts         GroupTimeouts
 	MaxTransactionTimeout time.Duration
 
-	// InFlight bounds the batches of all listeners that are being read or not yet acknowledged. A listener acquires the
-	// size of a batch before it reads the batch.
-	InFlight *budget.Budget
-	budgets  budget.Set
+	budgets budget.Set
 	// Published counts the answers that a listener gets from [Producer.Append].
 	Published *PublishMetrics
 
@@ -279,7 +273,7 @@ func (b *Backend) API() API {
 	c := &b.cfg
 	return API{
 		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Consume.ChunkBytes,
-		budgets: b.cfg.Budgets, InFlight: b.inFlight, Published: b.published, Overload: b.admission.Notices, Leaders: c.Leaders, Watcher: b.watcher, b: b,
+		budgets: b.cfg.Budgets, Published: b.published, Overload: b.admission.Notices, Leaders: c.Leaders, Watcher: b.watcher, b: b,
 		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp, AwaitLeaders: b.awaitLeaders,
 		GroupTimeouts: c.GroupTimeouts, MaxTransactionTimeout: c.MaxTransactionTimeout,
 		UsesTransactions: func() bool { return c.transactionsTopic() != nil }, AbandonSessions: b.sessions.Manager.Abandon,

@@ -45,7 +45,7 @@ func (pr *Producer) vetHeaders(v headerVetter, it *batch.Iterator, b []byte, tim
 			v.priorities.MostUrgent))
 	}
 	if report := p.b.cfg.Queue.OnReceiptsDropped; report != nil && err == nil && v.receipts > 0 {
-		report(tp, "", v.receipts, fmt.Sprintf("topic %.255q: publisher %s has no right on it, or the record has too many headers", v.receiptTo, v.who.Identity))
+		report(pr.tp, "", v.receipts, fmt.Sprintf("topic %.255q: publisher %s has no right on it, or the record has too many headers", v.receiptTo, v.who.Identity))
 	}
 	return b, err
 }

@@ -30,6 +30,8 @@ type Config struct {
 	MaxStreams  int               // of a connection, which the transport enforces and the hello reports
 	Windows     transport.Windows // likewise
 
+	ReceiveBuffers ReceiveBuffers
+
 	Log        *slog.Logger          // nil: none
 	Registerer prometheus.Registerer // nil: none
 }

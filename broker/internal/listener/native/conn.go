@@ -43,6 +43,7 @@ type conn struct {
 	away      *relay.Client           // by which its streams go to other brokers; nil: they do not
 	opens     *budget.Budget          // of opening frames being read
 	inFlight  *budget.Budget          // of publishes
+	unread    atomic.Int64            // see holdBack
 	requests  chan struct{}           // holds one element per request until its response is taken
 	control   atomic.Pointer[control] // nil until the hello was accepted, and of a relayed client
 	graceful  atomic.Bool             // streams have something to say before the end

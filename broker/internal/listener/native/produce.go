@@ -114,11 +114,15 @@ func (ps *produceStream) nextBatch() ([]byte, error) {
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "more than %d batches in flight",
 			protocol.MaxInFlightBatches)
 	}
+	ps.c.holdBack(h.Length)
+	defer ps.c.holdBack(-h.Length)
 	return bodyReader{ps.c, ps.st, ps.ctx, ps.holder}.body(h.Length, drained)
 }
 
 // append checks a batch and hands it to the partition. False means that reading is over: an ack says why.
 func (ps *produceStream) append(b []byte) bool {
+	ps.c.holdBack(len(b))
+	defer ps.c.holdBack(-len(b))
 	failpoint.Hit("beforeDecode")
 	checked, err := ps.producer.Check(b)
 	if err != nil {

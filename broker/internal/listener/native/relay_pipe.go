@@ -121,6 +121,8 @@ func (u *upstream) carry(c *conn, st *stream, up *relay.Stream) error {
 			st.unread = append(bytes.Clone(b), st.unread...)
 			return errFollow
 		}
+		c.holdBack(len(b))
+		defer c.holdBack(-len(b))
 		_, err := up.Write(b)
 		return err
 	})

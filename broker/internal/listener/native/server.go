@@ -30,6 +30,7 @@ type Server struct {
 	draining   atomic.Bool
 	pacing     atomic.Bool
 	consumers  atomic.Int64   // connections that must ping often
+	evicted    atomic.Uint64  // connections that limitReceiveBuffers has closed
 	wg         sync.WaitGroup // connections
 
 	mu     sync.Mutex
@@ -61,6 +62,7 @@ func NewServer(cfg Config) (*Server, error) {
 	s.background.Go(func() { s.watchHeartbeats(ctx) })
 	s.background.Go(func() { s.sendOverloadNotices(ctx) })
 	s.background.Go(func() { s.pacer.run(ctx) })
+	s.background.Go(func() { s.limitReceiveBuffers(ctx) })
 	return s, nil
 }
 
