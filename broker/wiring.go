@@ -339,13 +339,13 @@ func (b *Broker) openBackend(context.Context) (err error) {
 func (b *Broker) openNative(ctx context.Context) (err error) {
 	b.server, err = native.NewServer(native.Config{
 		API: b.backend.API(), Metadata: b.backend.MetadataView(), Relay: b.relay, ClusterName: b.cfg.Cluster, Version: Version,
-		PeerOverload:   func(id protocol.BrokerID) overload.Notice { return overload.Unpack(b.detector.Overload(id)) },
-		MaxStreams:     b.cfg.Limits.MaxStreams,
-		Windows:        b.listener.Windows(),
-		ReceiveBuffers: native.ReceiveBuffers{Limit: b.budgets.receiveBuffers, MemoryLow: memoryLow},
+		PeerOverload: func(id protocol.BrokerID) overload.Notice { return overload.Unpack(b.detector.Overload(id)) },
+		MaxStreams:   b.cfg.Limits.MaxStreams,
+		Windows:      b.listener.Windows(),
 		Limits: native.Limits{
 			InFlightBytes:      int(b.cfg.Limits.ConnInFlight),
 			HeartbeatConsumers: consumersPerProcessor * processors,
+			ReceiveBuffers:     native.ReceiveBuffers{Limit: b.budgets.receiveBuffers, MemoryLow: memoryLow},
 		},
 		Log: b.log, Registerer: b.reg,
 	})

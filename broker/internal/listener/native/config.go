@@ -30,8 +30,6 @@ type Config struct {
 	MaxStreams  int               // of a connection, which the transport enforces and the hello reports
 	Windows     transport.Windows // likewise
 
-	ReceiveBuffers ReceiveBuffers
-
 	Log        *slog.Logger          // nil: none
 	Registerer prometheus.Registerer // nil: none
 }
@@ -42,6 +40,8 @@ type Limits struct {
 	// At the bound streams that wait for no answer go on up to four times as many, so that a stalled
 	// partition does not stall the others. Default 32 MiB.
 	InFlightBytes int
+
+	ReceiveBuffers ReceiveBuffers
 
 	// MaxRequests bounds the requests of one connection that are being served or whose responses the client
 	// has not taken yet. Default 16.

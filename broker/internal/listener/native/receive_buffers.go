@@ -65,7 +65,7 @@ func (s *Server) estimateUnread() (accounts []*unreadData, total int) {
 // ReceiveBufferUsage returns the estimated size of the unread data.
 func (s *Server) ReceiveBufferUsage() budget.Usage {
 	accounts, total := s.estimateUnread()
-	u := budget.Usage{Name: "receive_buffers", Unit: "bytes", Limit: s.cfg.ReceiveBuffers.Limit, Used: total, Denied: s.evicted.Load()}
+	u := budget.Usage{Name: "receive_buffers", Unit: "bytes", Limit: s.cfg.Limits.ReceiveBuffers.Limit, Used: total, Denied: s.evicted.Load()}
 	if total > 0 {
 		largest := slices.MaxFunc(accounts, byUnreadBytes)
 		u.Largest, u.LargestUsed = largest.account, largest.bytes
@@ -75,7 +75,7 @@ func (s *Server) ReceiveBufferUsage() budget.Usage {
 
 // limitReceiveBuffers closes the largest connections of the largest accounts whenever memory is low.
 func (s *Server) limitReceiveBuffers(ctx context.Context) {
-	for cfg := s.cfg.ReceiveBuffers; cfg.MemoryLow != nil && wait.For(ctx, memoryCheckInterval); {
+	for cfg := s.cfg.Limits.ReceiveBuffers; cfg.MemoryLow != nil && wait.For(ctx, memoryCheckInterval); {
 		if !cfg.MemoryLow() {
 			continue
 		}

@@ -11,7 +11,7 @@ import (
 func TestLowMemoryClosesTheConnectionWithMostUnreadData(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		var low atomic.Bool
-		w := newWorld(t, func(c *config) { c.ReceiveBuffers = ReceiveBuffers{Limit: 512 << 10, MemoryLow: low.Load} })
+		w := newWorld(t, func(c *config) { c.Limits.ReceiveBuffers = ReceiveBuffers{Limit: 512 << 10, MemoryLow: low.Load} })
 		release := w.Partitions[tp0].Stall()
 		defer release()
 		bulk, bulkControl := w.connect()
