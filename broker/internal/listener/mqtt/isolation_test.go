@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -164,5 +166,29 @@ func TestDevicesThatDoNotReadDelayNoOtherAccount(t *testing.T) {
 		require.Zero(t, time.Since(begun))
 		sendTo("acme", "large", picture).ExpectMessage("large", picture)
 		require.NotZero(t, w.closed(packet.ServerBusy.String()))
+	})
+}
+
+func TestTheLargestHolderGivesWayToAnotherAccount(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.connect(packet.V5, "").Subscribe("a", 0)
+		w.write(batch.Record{Key: []byte("a"), Value: []byte(picture)})
+		time.Sleep(time.Minute)
+		require.Zero(t, w.closed(packet.ServerBusy.String()), "nobody needs its memory")
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		pool, other := w.server.cfg.Budgets().MQTTDeliveries, budget.Holder{Account: "other"}
+		require.NoError(t, pool.Acquire(ctx, other, poolBytes))
+		pool.Release(other, poolBytes)
+	})
+}
+
+func TestAPingFollowsRequestsThatAreNotHeldBack(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		c := w.connect(packet.V5, "")
+		c.Send(packet.Packet{Type: packet.Subscribe, ID: 1, Filters: []packet.Filter{{Text: []byte("a")}}}, packet.Packet{Type: packet.PingReq})
+		c.Expect(packet.SubAck, packet.Success)
+		c.Expect(packet.PingResp, packet.Success)
 	})
 }

@@ -51,6 +51,8 @@ const (
 	// lastPacketsTimeout is how long the reader may go on after a write has failed.
 	lastPacketsTimeout = 30 * time.Second
 
+	// pingDelay is how long a ping waits for the requests before it.
+	pingDelay = 100 * time.Millisecond
 	// abandonedTimeout is how long the queued requests of a client that has left without DISCONNECT may delay its will.
 	abandonedTimeout = 5 * time.Second
 	// closeGrace is how long a connection that must end may take to hand over the packets that it has read, and then again

@@ -76,15 +76,19 @@ func (c *conn) awaitWriter() bool {
 		if left <= 0 {
 			return false
 		}
-		timer := time.AfterFunc(left, func() {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.changed.Broadcast()
-		})
-		c.changed.Wait()
-		timer.Stop()
+		c.awaitChange(left)
 	}
 	return true
+}
+
+// awaitChange is changed.Wait with a timeout.
+func (c *conn) awaitChange(timeout time.Duration) {
+	defer time.AfterFunc(timeout, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.changed.Broadcast()
+	}).Stop()
+	c.changed.Wait()
 }
 
 // fill reads until n bytes are unread, which must be at most largeReadBytes.
@@ -215,6 +219,7 @@ func (c *conn) servePacket(h packet.Header) error {
 		c.enqueue(&p, h.Length, &held)
 		return nil
 	case packet.PingReq:
+		c.yieldToHandler()
 		c.paused = 0
 		return c.send(&packet.Packet{Type: packet.PingResp})
 	case packet.Disconnect:

@@ -80,6 +80,16 @@ func (c *conn) awaitHandler(most int) int {
 	return q.bytes
 }
 
+// yieldToHandler lets the queued requests go first unless they are held back. Clients use a ping to learn that their
+// messages with QoS 0 have been taken.
+func (c *conn) yieldToHandler() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for until := c.requests.advanced.Add(pingDelay); c.requests.bytes > 0 && time.Now().Before(until); {
+		c.awaitChange(time.Until(until))
+	}
+}
+
 // pauseReading sends PINGRESP at intervals until resume is called; mu is held for both calls. The client's pings are
 // behind data that the broker cannot take yet, and it would otherwise give up. The write also reveals a client that has
 // hung up. Short pauses add up, because a ping may be behind many packets.

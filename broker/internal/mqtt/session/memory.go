@@ -201,8 +201,13 @@ func (s *Session) reclaim() {
 	if s.denied, s.idleChecks = false, s.idleChecks+1; s.idleChecks == 1 || s.closed {
 		return
 	}
-	s.releaseCredit()
+	if s.releaseCredit(); s.queuedBytes+s.pinnedBytes() <= minQueueBytes {
+		return
+	}
 	short, waiting := s.m.shortages.of(s.lease.Holder.Account)
+	if u := s.m.cfg.Budgets.MQTTDeliveries.Usage(); u.Waiting > 0 && u.Largest == s.lease.Holder.Account { // it makes room for other accounts too
+		short, waiting = true, u.Waiting
+	}
 	if short && !s.shed && s.queuedBytes > minQueueBytes {
 		s.shed = true
 		s.m.wg.Go(s.shedQueues)
