@@ -48,6 +48,7 @@ type conn struct {
 	aliasBytes int
 	expiry     uint32 // of the session, in seconds
 	dropWill   bool
+	uncharged  int           // bytes of the latest requests; see chargeSmall
 	paused     time.Duration // how long it has waited for room since the last PINGRESP; see pauseReading
 
 	delivered deliveredAliases // only the writer uses it

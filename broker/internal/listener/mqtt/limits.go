@@ -18,7 +18,7 @@ const (
 	smallReadBytes = 500
 	largeReadBytes = 16 << 10
 	// readAheadBytes bounds the requests of a connection that wait for the handler, apart from the last one. Each counts
-	// requestOverhead, and fieldOverhead for each property and filter. The first largeReadBytes need no budget.
+	// requestOverhead, and fieldOverhead for each property and filter. Up to largeReadBytes need no budget.
 	readAheadBytes  = 1 << 20
 	requestOverhead = 320
 	fieldOverhead   = 64

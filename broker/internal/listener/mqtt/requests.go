@@ -29,10 +29,7 @@ type requestQueue struct {
 func (c *conn) enqueue(p *packet.Packet, length int, held *charge) {
 	r := &request{packet: *p, size: length + requestOverhead + fieldOverhead*(len(p.Properties)+len(p.Filters))}
 	if r.charge, *held = *held, (charge{}); r.charge.bytes == 0 {
-		queued := c.awaitReadAhead()
-		for queued > 0 && queued+r.size > largeReadBytes && !c.tryCharge(&r.charge, r.size) {
-			queued = c.awaitHandler(queued / 2)
-		}
+		c.chargeSmall(r)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -44,6 +41,18 @@ func (c *conn) enqueue(p *packet.Packet, length int, held *charge) {
 	if q.waiting, q.bytes = append(q.waiting, r), q.bytes+r.size; p.Type == packet.Publish && p.QoS == 2 {
 		q.countExactlyOnce(p.ID, 1)
 	}
+}
+
+// chargeSmall waits for room for a request that has fitted the read buffer. In a burst, one request pays for several before it.
+func (c *conn) chargeSmall(r *request) {
+	queued := c.awaitReadAhead()
+	if c.uncharged = min(c.uncharged, queued) + r.size; c.uncharged <= largeReadBytes {
+		return
+	}
+	for queued > 0 && !c.tryCharge(&r.charge, c.uncharged) {
+		queued = c.awaitHandler(queued / 2)
+	}
+	c.uncharged = 0
 }
 
 func (q *requestQueue) countExactlyOnce(id uint16, change int) {

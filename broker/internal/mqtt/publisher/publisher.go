@@ -123,9 +123,10 @@ func Weight(r *batch.Record) int { return batch.EncodedSize(r) + recordOverhead 
 
 // Publish queues a valid record, which belongs to the publisher until done. It blocks while the partition's queue is full.
 // An error means that nothing was queued. Otherwise done is called once, and must not block. While the partition has no
-// leader, the record waits. If it must then wait for its retained copy, stored is called first.
-func (p *Publisher) Publish(ctx context.Context, lease *Lease, to protocol.TopicPartition, r batch.Record, stored func(), done func(error)) error {
-	l, weight := p.lane(to), min(Weight(&r), partitionBytes/8)
+// leader, the record waits. If it must then wait for its retained copy, stored is called first. The weight is what the
+// record takes of the queue.
+func (p *Publisher) Publish(ctx context.Context, lease *Lease, to protocol.TopicPartition, r batch.Record, weight int, stored func(), done func(error)) error {
+	l, weight := p.lane(to), min(weight, partitionBytes/8)
 	if mayDelete(&r) { // the queue may be full of records that wait for disk space
 		p.deletions.Add(1)
 		defer p.deletions.Add(-1)

@@ -43,6 +43,8 @@ const (
 
 	// Publish waits while a session has pendingBytes without a result.
 	pendingBytes = 1 << 20
+	// maxUnpaidBytes bounds the records that a later one pays for; see run.
+	maxUnpaidBytes = 8 << 10
 
 	// A session is saved at every checkpointTicks-th tick if it has made progress, and after checkpointAcks
 	// acknowledgements.

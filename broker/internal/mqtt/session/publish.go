@@ -26,16 +26,40 @@ type inbound struct {
 	outboxes []protocol.TopicPartition // where the coordinator may have earlier records of the session to append
 	delayed  *fifo[delayed]            // not nil while publishes wait for those
 	topics   []topicSize
+
+	run run // only begin uses it, without mu
+}
+
+// run describes the latest publishes that all have one target. In a long run, one record pays for several before it, because
+// the budgets would otherwise take a large part of the time for a small message.
+type run struct {
+	target        uint64
+	bytes, unpaid int
+}
+
+// charge returns what a call must acquire. One without a record has no target, and only the session bounds those.
+func (r *run) charge(target uint64, weight int) (due int) {
+	if target == 0 {
+		return 0
+	}
+	if target != r.target {
+		*r = run{target: target}
+	}
+	if r.bytes, r.unpaid = r.bytes+weight, r.unpaid+weight; r.unpaid >= min(r.bytes/8, maxUnpaidBytes) {
+		due, r.unpaid = r.unpaid, 0
+	}
+	return due
 }
 
 // pending is a call whose result has not been reported.
 type pending struct {
-	done   func(error)
-	err    error
-	weight int
-	target uint64 // in the budget; 0 for a call without a record, which only the session bounds
-	path   *int   // the counter of inbound that includes it, or nil
-	ready  bool
+	done    func(error)
+	err     error
+	weight  int
+	target  uint64 // in the budget
+	charged int
+	path    *int // the counter of inbound that includes it, or nil
+	ready   bool
 }
 
 // await waits until a condition on the fields holds, and reports false if ctx ends first.
@@ -64,10 +88,11 @@ func (s *Session) begin(ctx context.Context, weight int, target uint64, path *in
 	room := in.await(ctx, func() bool {
 		return (in.bytes == 0 || in.bytes+weight <= pendingBytes) && (path == nil || *path == in.direct+in.stored)
 	})
-	if !room || target != 0 && s.m.cfg.Budgets.MQTTPublishes.Acquire(ctx, s.holderFor(target), weight) != nil {
+	charged := in.run.charge(target, weight)
+	if !room || s.m.cfg.Budgets.MQTTPublishes.Acquire(ctx, s.holderFor(target), charged) != nil {
 		return nil, protocol.Errorf(protocol.CodeOverloaded, "too many messages are pending")
 	}
-	p := &pending{done: done, weight: weight, target: target, path: path}
+	p := &pending{done: done, weight: weight, target: target, charged: charged, path: path}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.queue.push(p)
@@ -79,9 +104,7 @@ func (s *Session) begin(ctx context.Context, weight int, target uint64, path *in
 
 // finish records the result of a call, and reports all results that no earlier call holds back.
 func (s *Session) finish(p *pending, err error) {
-	if p.target != 0 {
-		s.m.cfg.Budgets.MQTTPublishes.Release(s.holderFor(p.target), p.weight)
-	}
+	s.m.cfg.Budgets.MQTTPublishes.Release(s.holderFor(p.target), p.charged)
 	in := &s.inbound
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -152,7 +175,7 @@ func (s *Session) Publish(ctx context.Context, to protocol.TopicPartition, r bat
 		}
 		s.finish(p, err)
 	}
-	next := delayed{to: to, record: r, done: appended}
+	next := delayed{to: to, record: r, weight: p.charged, done: appended}
 	if publisher.IsRetained(&r) {
 		next.stored = func() { s.inbound.leavePath(p) }
 	}
@@ -185,7 +208,7 @@ func (s *Session) AppendAfter(ctx context.Context, result <-chan error, records 
 }
 
 func (s *Session) appendRecord(ctx context.Context, d delayed) {
-	if err := s.m.cfg.Publisher.Publish(ctx, &s.lease, d.to, d.record, d.stored, d.done); err != nil {
+	if err := s.m.cfg.Publisher.Publish(ctx, &s.lease, d.to, d.record, d.weight, d.stored, d.done); err != nil {
 		d.done(err)
 	}
 }

@@ -22,6 +22,7 @@ const (
 type delayed struct {
 	to     protocol.TopicPartition
 	record batch.Record
+	weight int
 	stored func()
 	done   func(error)
 }
