@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -139,9 +140,10 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	}
 	self, _ := cfg.Self() // Validate checked it
 	b := &Broker{
-		cfg: cfg, self: self, started: time.Now(), metrics: cfg.Registerer, budgets: newBudgets(&cfg, memoryLimit()),
-		cpu:   pressure.CPU{ProcessorTime: cfg.machine.ProcessorTime},
-		fatal: make(chan error, 1), diskChanged: make(chan struct{}, 1),
+		cfg: cfg, self: self, started: time.Now(), metrics: cfg.Registerer,
+		budgets: newBudgets(&cfg, cmp.Or(cfg.machine.Memory, memoryLimit())),
+		cpu:     pressure.CPU{ProcessorTime: cfg.machine.ProcessorTime},
+		fatal:   make(chan error, 1), diskChanged: make(chan struct{}, 1),
 	}
 	if b.metrics == nil {
 		b.metrics = prometheus.NewRegistry()

@@ -31,7 +31,7 @@ const (
 
 // clusterTemplate has the settings of the brokers. The generator adds the listeners that the world needs.
 const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 tcp? zones? large-records? small-caches? streams?=64 " +
-	"repair-after?=2s|10s rebalance-delay?=1ms|1s access? kafka? mqtt?"
+	"repair-after?=2s|10s rebalance-delay?=1ms|1s access? kafka? mqtt? small-budgets?"
 
 // topicTemplates create the topics, by kind.
 var topicTemplates = map[string]string{
@@ -143,6 +143,9 @@ var actions = []action{
 	{"tenants", 3, "quota tenant=$tenant for=8s|25s bytes?=2K|64K records?=1|5 connections?=1|3 partitions?=4 stored?=1000000K &"},
 	{"tenants", 1, "create-own app=$app partitions=1|5"},
 	{"tenants", 1, "vanish app=$app silently?"},
+
+	// A rogue is a further tenant. It uses the native protocol if the world lacks the one that the step names.
+	{"neighbours", 2, "misbehave rogue=rude|wild via=native|kafka|mqtt how=flood|not-reading|not-acking|stalled-upload|connections for=3s|15s|15s &"},
 
 	{"faults", 3, "crash broker=$broker|$broker|all" + lasting + " power? writes?=1|2|5|20 &"},
 	{"faults", 3, "cut broker=$broker" + lasting + " what=in|out|both|port|clients peer?=$broker &"},

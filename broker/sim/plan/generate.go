@@ -18,6 +18,7 @@ func Generate(seed uint64) Plan {
 	g := newGenerator(seed)
 	var chosen []action
 	breadth := pick(g, 20, 30, 40, 65)
+	g.enabled("neighbours", 15) // Their many connections are expensive.
 	for _, a := range actions {
 		if a.area == "" || g.enabled(a.area, breadth) && g.enabled(a.template, 75) {
 			chosen = append(chosen, a)
@@ -82,6 +83,10 @@ func (g *generator) cluster() Step {
 		if s = s.without(need[1]); g.switches[need[0]] {
 			s.Args = append(s.Args, need[1])
 		}
+	}
+	if g.switches["neighbours"] { // Large records need budgets that are too expensive to fill.
+		s = s.without("access").without("small-budgets").without("large-records")
+		s.Args = append(s.Args, "access", "small-budgets")
 	}
 	g.brokers = s.Int("brokers")
 	return s

@@ -55,11 +55,11 @@ func init() { // The functions refer to the table.
 
 		"drain": (*call).drain, "restart": (*call).restart, "join": (*call).join, "decommission": (*call).decommission,
 		"crash": (*call).crash, "cut": (*call).cut, "delay": (*call).delay, "fill": (*call).fill, "vanish": (*call).vanish,
-		"search-disks": (*call).searchDisks,
+		"search-disks": (*call).searchDisks, "misbehave": (*call).misbehave,
 
 		// These run only after the plan.
 		"mqtt-retained": (*call).readRetained, "read-outputs": (*call).readOutputs, "verify": (*call).verify,
-		"read-events": (*call).readConnectionEvents,
+		"read-events": (*call).readConnectionEvents, "delete-rogue-topics": (*call).deleteRogueTopics,
 	}
 }
 

@@ -28,6 +28,10 @@ const (
 	smallRecord  = 32 << 10
 	segmentBytes = 128 << 10
 	diskReserve  = 64 << 20
+
+	// A broker with small budgets has memory for as many of its largest batches as a real one with 512 MiB has.
+	smallMemoryBatches   = 96
+	smallConnectionLimit = 100
 )
 
 // cluster is the brokers and their network. The world's mutex guards nodes and requests.
@@ -79,7 +83,7 @@ func (w *world) setUp() error {
 		return fmt.Errorf("the cluster does not form: %w", err)
 	}
 	w.running.Go(func() { <-w.ctx.Done(); closing(w.operator) })
-	return errors.Join(w.createIdentities(ctx), w.createOutputs(ctx))
+	return errors.Join(w.createIdentities(ctx), w.createOutputs(ctx), w.createRogueTopics(ctx))
 }
 
 // brokerConfig makes limits and intervals so small that a few steps reach them.
@@ -106,6 +110,9 @@ func (w *world) brokerConfig(id int) broker.Config {
 		cfg.Limits.TailCache, cfg.Limits.KeyCache = 16<<10, 1<<20
 		cfg.Limits.ConnInFlight, cfg.Limits.PartitionPending = cfg.Limits.MaxBatch, cfg.Limits.MaxBatch
 	}
+	if w.config.Has("small-budgets") && len(w.rogues()) > 0 {
+		cfg.Limits.MaxConnections, cfg.MQTT.MaxConnections = smallConnectionLimit, smallConnectionLimit
+	}
 	if w.config.Has("zones") {
 		cfg.Zone = zone(id)
 	}
@@ -120,6 +127,11 @@ func (w *world) brokerConfig(id int) broker.Config {
 		for _, s := range w.planned("create") {
 			cfg.MQTT.Rules = append(cfg.MQTT.Rules, s.Text("topic")+"/{key}="+s.Text("topic"))
 		}
+		if rogues := w.rogues(); len(rogues) > 0 {
+			for _, tenant := range append(rogues, "quiet") {
+				cfg.MQTT.Rules = append(cfg.MQTT.Rules, tenant+".t/{key}="+tenant+".t")
+			}
+		}
 	}
 	return cfg
 }
@@ -129,7 +141,7 @@ func zone(n int) string { return fmt.Sprint("zone", n%3) }
 func token(identity string) []byte { return []byte(identity + "-0123456789abcdefghijklmnopqrstuv") }
 
 // connect returns a native client.
-func (w *world) connect(ctx context.Context, network sockets.Network, name, identity string) (*client.Client, error) {
+func (w *world) connect(ctx context.Context, network sockets.Network, name, identity string, more ...client.Option) (*client.Client, error) {
 	opts := []client.Option{
 		client.WithTLSConfig(w.tls), client.WithName(name), client.WithZone(zone(int(name[len(name)-1]))),
 		client.WithLogger(w.logger(name, nil)), sockets.ClientOption(network).(client.Option),
@@ -140,7 +152,7 @@ func (w *world) connect(ctx context.Context, network sockets.Network, name, iden
 	if w.config.Has("tcp") {
 		opts = append(opts, client.WithTransport(client.TransportTCP))
 	}
-	return client.Connect(ctx, w.endpoints(clientPort), opts...)
+	return client.Connect(ctx, w.endpoints(clientPort), append(opts, more...)...)
 }
 
 // liveNodes returns the brokers that have not been retired.

@@ -16,6 +16,7 @@ import (
 // finish waits until the cluster has recovered, lets well-behaved consumers drain every backlog, and reads everything.
 func (w *world) finish() {
 	time.Sleep(locked(w, w.history.Recovered) - w.now())
+	w.performAll(plan.Plan{step("delete-rogue-topics")})
 	ctx, cancel := context.WithCancel(w.ctx)
 	var consumers sync.WaitGroup
 	for _, s := range w.finalConsumers() {

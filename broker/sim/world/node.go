@@ -101,9 +101,13 @@ func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 		}
 		return nil
 	})
-	machine.Configure(&cfg, machine.Machine{
+	m := machine.Machine{
 		Network: p.sockets, FS: fillable{watched, &n.free}, JournalFileBytes: 256 << 10, ProcessorTime: func() time.Duration { return 0 },
-	})
+	}
+	if w.config.Has("small-budgets") {
+		m.Memory = smallMemoryBatches * int64(cfg.Limits.MaxBatch)
+	}
+	machine.Configure(&cfg, m)
 	b, err := broker.Open(ctx, cfg)
 	if err != nil {
 		return err

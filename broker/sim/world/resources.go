@@ -20,6 +20,13 @@ var clientGauges = []string{
 	"trunkline_queue_workers", "trunkline_keys_streams", "trunkline_transaction_open",
 }
 
+// budgetUsed begins the name of a budget's gauge.
+const budgetUsed = "the use of the budget "
+
+// lastingBudget matches the budgets of what outlasts the applications: caches, stored state, and the connections of the
+// operator and the brokers. Every other budget must return to zero.
+var lastingBudget = regexp.MustCompile(`_cache$|^(kafka_groups|transactional_ids|connections|connection_memory|sockets)$`)
+
 // servesClient matches the stack of a goroutine that exists for a connection of Kafka or MQTT, or for a native stream.
 var servesClient = regexp.MustCompile(`listener/(kafka|mqtt)\.\(\*conn\)|listener/native\.\(\*(produceStream|\w+Recipient)\)|backend\.\(\*(Producer|Consumer|Worker)`)
 
@@ -58,8 +65,11 @@ func (w *world) resources() model.Resources {
 		gauges := w.gather(p)
 		r.Replicas += int(gauges["trunkline_controller_replicas"])
 		r.Directories += len(storefs.Glob(p.disk, dataDir+"/partitions", "[0-9]*"))
-		for _, name := range clientGauges {
-			r.Gauges[name] += gauges[name]
+		for name, value := range gauges {
+			budget, isBudget := strings.CutPrefix(name, budgetUsed)
+			if slices.Contains(clientGauges, name) || isBudget && !lastingBudget.MatchString(budget) {
+				r.Gauges[name] += value
+			}
 		}
 	}
 	stacks := make([]byte, 16<<20)
@@ -78,6 +88,9 @@ func (w *world) gather(p *process) map[string]float64 {
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
 			gauges[f.GetName()] += m.GetGauge().GetValue()
+			if f.GetName() == "trunkline_budget_used" {
+				gauges[budgetUsed+m.GetLabel()[0].GetValue()] = m.GetGauge().GetValue()
+			}
 			if strings.HasSuffix(f.GetName(), "_request_seconds") && m.GetHistogram().GetSampleCount() > 0 {
 				w.update(func() { w.requests[m.GetLabel()[0].GetValue()] = true })
 			}

@@ -23,7 +23,7 @@ func (w *world) createIdentities(ctx context.Context) (err error) {
 	rules := map[string][]client.Rule{
 		"quiet": ownTopics("quiet"), "monitor": {{Role: protocol.RoleObserve}}, protocol.Receipts: {{Role: protocol.RolePublish, Topics: "*"}},
 	}
-	for _, tenant := range plan.Tenants {
+	for _, tenant := range append(w.rogues(), plan.Tenants...) {
 		rules[tenant] = ownTopics(tenant)
 	}
 	admin := w.operator.Admin()
