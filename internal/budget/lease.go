@@ -162,6 +162,15 @@ func (l *Lease) Assign(o Owner) error {
 	return nil
 }
 
+// Pending reports whether the lease still waits for an owner.
+func (l *Lease) Pending() bool {
+	if l == nil {
+		return false
+	}
+	defer l.lock().unlock()
+	return l.slots != nil && !l.assigned
+}
+
 // SetOptional changes [Owner.Optional] of an assigned lease.
 func (l *Lease) SetOptional(optional bool) {
 	if l == nil {

@@ -85,3 +85,13 @@ func From(ctx context.Context) (*Budgets, *budget.Lease) {
 	}
 	return nil, nil
 }
+
+// Claim gives a request's connection to the owner of its token, so that newcomers do not displace it while the broker
+// works on the answer. The connection stays pending if the token is unknown or its owner has no room.
+func Claim(ctx context.Context, token string) {
+	if b, lease := From(ctx); lease.Pending() && b.Identify != nil && token != "" {
+		if owner, known := b.Identify(ctx, token); known {
+			_ = lease.Assign(owner) // The console refuses such a request when it admits it.
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/httpbudget"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -68,6 +69,7 @@ func (c *Console) authenticate(r *http.Request) (*pooledClient, error) {
 
 // clientFor returns the pooled client of a token. It accepts an empty token only where no authentication is required.
 func (c *Console) clientFor(r *http.Request, token string) (*pooledClient, error) {
+	httpbudget.Claim(r.Context(), token)
 	s, err := c.pool.acquire(r.Context(), c.budgetsOf(r), token)
 	if err != nil {
 		return nil, loginOr(err, token)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/trunkline/trunkline/internal/forwarded"
+	"github.com/trunkline/trunkline/internal/httpbudget"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -43,7 +44,9 @@ func (cfg *Config) authorize(r *http.Request, role protocol.Role) error {
 	if len(cfg.TrustedProxies) > 0 {
 		remote = forwarded.ClientAddr(r, cfg.TrustedProxies)
 	}
-	return cfg.Authorize(r.Context(), remote, strings.TrimSpace(token), role)
+	token = strings.TrimSpace(token)
+	httpbudget.Claim(r.Context(), token)
+	return cfg.Authorize(r.Context(), remote, token, role)
 }
 
 // refuse answers a request with an error of authorize.
