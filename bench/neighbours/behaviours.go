@@ -74,6 +74,7 @@ type neighbour struct {
 	behaviour
 	protocol string
 	payload  []byte
+	early    chan session // see connectEarly
 
 	mu       sync.Mutex
 	activity activity
@@ -116,9 +117,28 @@ func (n *neighbour) startFeed(ctx context.Context) error {
 	return nil
 }
 
+// connectEarly logs some clients in before any misbehaves. Otherwise, one neighbour's storm could keep another's flood from
+// ever reaching the broker.
+func (n *neighbour) connectEarly(ctx context.Context) {
+	n.early = make(chan session, min(n.clients, 16))
+	defer close(n.early)
+	concurrently(cap(n.early), func(int) {
+		if s, err := n.open(ctx, n.protocol, n.link); n.count(nil, err) {
+			n.early <- s
+		}
+	})
+}
+
+func (n *neighbour) connect(ctx context.Context) (session, error) {
+	if s, ok := <-n.early; ok {
+		return s, nil
+	}
+	return n.open(ctx, n.protocol, n.link)
+}
+
 func (n *neighbour) runClient(ctx context.Context, id int) {
 	for ctx.Err() == nil {
-		s, err := n.open(ctx, n.protocol, n.link)
+		s, err := n.connect(ctx)
 		if n.count(&n.activity.Logins, err) {
 			err = n.misbehave(ctx, s, id)
 			n.count(nil, err)

@@ -67,7 +67,7 @@ func (s httpSession) subscribe(ctx context.Context, c consumer) (func() error, e
 	queue := "/api/v1/topics/" + s.Topic + "/subscriptions/" + c.group
 	_, err := s.call(ctx, http.MethodPut, queue, object{})
 	return untilError(func() error {
-		body, err := s.call(ctx, http.MethodPost, queue+"/lease", object{"max": 100, "wait_ms": 10_000})
+		body, err := s.call(ctx, http.MethodPost, queue+"/lease", object{"max": 1000, "wait_ms": 10_000})
 		if err != nil {
 			return err
 		}

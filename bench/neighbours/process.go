@@ -28,6 +28,7 @@ func Main(ctx context.Context, in io.Reader, out io.Writer) error {
 		if err := all[name].startFeed(ctx); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
+		all[name].connectEarly(ctx)
 	}
 	for _, n := range all {
 		go concurrently(n.clients, func(id int) { n.runClient(ctx, id) })
