@@ -23,7 +23,7 @@ func TestThrottledUploadsDoNotBlockTheirConnection(t *testing.T) {
 				defer p.closeAll()
 				p.awaitIdentities(1)
 				addrs := []string{p.any().listener.Addr().String()}
-				root, err := connect(ctx, addrs, trust(p.any()), client.WithToken(string(p.localTokenOf(1))))
+				root, err := connect(ctx, addrs, trust(p.any()), client.WithToken(p.localTokenOf(1)))
 				require.NoError(t, err)
 				defer root.Close(ctx)
 				_, err = root.Admin().CreateTopic(ctx, "pictures", client.TopicSpec{Partitions: 1})
@@ -34,7 +34,7 @@ func TestThrottledUploadsDoNotBlockTheirConnection(t *testing.T) {
 				require.NoError(t, err)
 				token, err := root.Admin().AddToken(ctx, "acme", client.TokenSpec{Name: "main"})
 				require.NoError(t, err)
-				app, err := connect(ctx, addrs, trust(p.any()), client.WithTransport(transport), client.WithToken(token))
+				app, err := connect(ctx, addrs, trust(p.any()), client.WithTransport(transport), client.WithToken([]byte(token)))
 				require.NoError(t, err)
 				defer func() { cancel(); app.Close(ctx) }()
 				picture := client.Record{Value: make([]byte, 900_000)}

@@ -28,7 +28,7 @@ func (b *Broker) newShares() *fairshare.Scheduler {
 // if their goroutines cannot run.
 func (b *Broker) scarceResource() string {
 	switch {
-	case b.cpu.Saturated():
+	case b.cpu.InDemand() || b.cpu.Saturated():
 		return wire.CauseProcessor
 	case b.node.StalledFor() > busyDisk:
 		return wire.CauseDisk

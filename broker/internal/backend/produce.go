@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/admission/overload"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
@@ -102,6 +103,9 @@ func (pr *Producer) sizeLimit(configured int) int {
 	}
 	return configured
 }
+
+// Received tells admission how long the listener took to read the batch that it appends next.
+func (pr *Producer) Received(took time.Duration) { pr.flow.Receiving = took }
 
 // Hinted is [Cluster.Hinted] for the producer's partition.
 func (pr *Producer) Hinted(err error) *protocol.Error { return pr.p.b.cfg.Hinted(pr.tp, err) }

@@ -85,6 +85,9 @@ func (c *checker) explains(call *Call, topic string) bool {
 	}
 	switch call.Failure {
 	case Timeout:
+		if call.Verb == "count-jobs" { // A rate quota holds back records, but not the requests on the same connection.
+			return c.during(Span{call.From - Recovery, call.To}, call.Tenant, ConnectionQuota) || c.during(call.Span, topic, Open)
+		}
 		return c.throttled(call.Client, call.Span) || topic != "" && c.during(call.Span, topic, Open)
 	case NoTopic: // A client that had no connection during a re-creation still knows the deleted topic.
 		return !call.Final && slices.ContainsFunc(c.events(topic, Recreated), func(e *Event) bool {

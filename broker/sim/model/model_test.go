@@ -350,6 +350,10 @@ func TestRulesOfTenantsAndHealth(t *testing.T) {
 			s.event(Event{Kind: Down}, time.Second)
 			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: choose(bad, "publish", "resend"), Failure: Other}}
 		}},
+		{name: "call-failed", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: ByteQuota, Target: "acme", Value: 1}, time.Second)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: choose(bad, "count-jobs", "publish"), Topic: "acme.t", Failure: Timeout}}
+		}},
 		{name: "quota-exceeded", tell: func(s *story, bad bool) {
 			s.event(Event{Kind: RecordQuota, Target: "acme", Value: 1}, 3*time.Second)
 			s.now += 2 * time.Second

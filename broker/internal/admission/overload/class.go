@@ -38,8 +38,12 @@ func (m *Mix) summary() (median, mostUrgent int) {
 	return attr.DefaultPriority, attr.DefaultPriority
 }
 
-// Flow is a sequence of batches that cannot overtake each other, such as a stream. The gate's mutex guards it.
+// Flow is a sequence of batches that cannot overtake each other, such as a stream. The gate's mutex guards its
+// unexported fields.
 type Flow struct {
+	// Receiving is how long the broker took to read the next batch, if that is known. Only a flow with one caller may set it.
+	Receiving time.Duration
+
 	class      int // of the last batch that was classified
 	classified time.Time
 	urgent     int // the most urgent class that it has carried within urgencyMemory

@@ -7,6 +7,7 @@
 //   - The gate (gate.go) gives the limit to the most urgent class, and divides it equally among the accounts of a class
 //     and among the connections of an account (queue.go).
 //   - A connection whose batches keep waiting therefore wants more than its share. Only it gets a [Notice] (notice.go).
+//     If processors are scarce, batches also wait to be read (slow_reads.go).
 //
 // Invariants:
 //

@@ -68,6 +68,7 @@ type Gate struct {
 	credit   struct{ trickle, express int }
 	measured measurements
 	backlogs map[*queue]*backlog // of the connections that have waited lately
+	reads    slowReads
 	episode  episode
 	timer    *time.Timer // nil while the gate is idle
 	closed   bool
@@ -148,6 +149,7 @@ func (g *Gate) Admit(ctx context.Context, r Request, classify func() Mix) (*Tick
 	t.queue = g.classes[t.class].child(queueKey{account: r.Account}).child(queueKey{connection: r.Connection})
 	t.queue.enter()
 	g.arrive(t)
+	g.observeReceiving(t)
 	if fits := g.fits(t); fits || g.mayExceed(t) {
 		t.exempt = !fits
 		g.admit(t, t.arrived)
@@ -241,10 +243,7 @@ func (g *Gate) enqueue(t *Ticket) {
 	if t.Control || t.Flow.urgent < t.class {
 		t.expressPlace = g.express.PushBack(t)
 	}
-	if g.backlogs[t.queue] == nil {
-		g.backlogs[t.queue] = &backlog{connection: t.Connection, class: t.class}
-		t.queue.addBacklog(1)
-	}
+	g.backlogOf(t)
 }
 
 func (g *Gate) dequeue(t *Ticket, now time.Time) {

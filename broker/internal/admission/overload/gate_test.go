@@ -277,3 +277,33 @@ func TestOnlyMoreUrgentForwardedBatchesLimitASingleClass(t *testing.T) {
 		(<-third).End(false)
 	})
 }
+
+func TestSlowReadsCountOnlyIfTheBrokerIsTheReason(t *testing.T) {
+	for name, c := range map[string]struct {
+		scarce        string
+		slow, notices int
+	}{
+		"slow links to an idle broker": {"", 2, 0}, "one slow link": {wire.CauseProcessor, 1, 0}, "scarce processors": {wire.CauseProcessor, 2, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := newGate(t, Config{Scarce: func() string { return c.scarce }})
+				for i := range 300 {
+					n := i % 3
+					r := Request{Flow: new(Flow), Connection: uint64(n), Bytes: bulkBytes}
+					if n < c.slow {
+						r.Flow.Receiving = 100 * time.Millisecond
+					}
+					ticket, err := g.Admit(t.Context(), r, only(10*n))
+					require.NoError(t, err)
+					time.Sleep(10 * time.Millisecond)
+					ticket.End(true)
+				}
+				all, _ := g.Notices()
+				require.Len(t, all, c.notices)
+				require.Zero(t, all.For(0).ReducePercent+all.For(2).ReducePercent)
+				require.Equal(t, c.notices > 0, all.For(1).ReducePercent > 90)
+			})
+		})
+	}
+}

@@ -3,6 +3,8 @@ package overload
 import (
 	"math"
 	"time"
+
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -181,8 +183,10 @@ func (g *Gate) tick() {
 		g.lastPeak[c], g.peak[c] = g.peak[c], g.classes[c].inFlight
 	}
 	g.dispatch(now)
+	cause := g.cause()
+	g.reads.scarce = cause == wire.CauseProcessor
 	g.sampleBacklogs(now, answered)
-	g.updateNotices(now)
+	g.updateNotices(now, cause)
 	if now.Sub(m.swept) >= period && g.sweep(now) {
 		g.timer = nil
 		return

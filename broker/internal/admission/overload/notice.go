@@ -16,6 +16,9 @@ const (
 	// halvingWait is the wait at which a notice asks for half. The percentage need not be exact, because a client with a
 	// notice also keeps its own queue short, and the gate enforces the shares anyway.
 	halvingWait = 200 * time.Millisecond
+	// While a more urgent class is read slowly, the part that a notice lets pass halves in each tick. It then recovers by a
+	// factor and a step.
+	minPass, passGrowth, passStep = 0.01, 1.1, 0.01
 )
 
 // Notice is what a broker asks of a client, as in [wire.Overload].
@@ -79,13 +82,26 @@ type backlog struct {
 	streak     int           // consecutive ticks in which it waited
 	hold       int           // for how many more ticks the backlog counts as standing
 	wait       time.Duration // of its oldest batch, smoothed
+	pass       float64       // the part of its records that more urgent backlogs leave it
+
+	readUntil time.Time // until when its last slow read counts as a wait
+}
+
+func (g *Gate) backlogOf(t *Ticket) *backlog {
+	b := g.backlogs[t.queue]
+	if b == nil {
+		b = &backlog{connection: t.Connection, class: t.class, pass: 1}
+		g.backlogs[t.queue] = b
+		t.queue.addBacklog(1)
+	}
+	return b
 }
 
 func (b *backlog) percent() uint8 {
 	if b.class == 0 { // it is slowed only by back-pressure
 		return 0
 	}
-	return uint8(max(1, 100*b.wait/(b.wait+halvingWait)))
+	return max(1, uint8(100*b.wait/(b.wait+halvingWait)), uint8(100*(1-b.pass)))
 }
 
 // sampleBacklogs counts one tick. Waiting counts only if the broker has answered something meanwhile.
@@ -94,27 +110,43 @@ func (g *Gate) sampleBacklogs(now time.Time, answered bool) {
 	for top < classes && len(g.classes[top].children) == 0 {
 		top++
 	}
+	unread := classes // the most urgent class that is read slowly
 	for q, b := range g.backlogs {
-		b.hold--
-		switch t := front(&q.waiting); {
-		case t == nil:
-			if b.streak, b.wait = 0, b.wait/2; b.hold <= 0 {
+		var wait time.Duration
+		t, slow := front(&q.waiting), now.Before(b.readUntil)
+		if t != nil {
+			wait = now.Sub(t.arrived)
+		} else if slow {
+			unread = min(unread, b.class)
+		}
+		if b.pass == 1 || b.hold > 1 { // a reduction ends gradually
+			b.hold--
+		}
+		switch b.wait = (b.wait + wait) / 2; {
+		case t == nil && !slow:
+			if b.streak = 0; b.hold <= 0 {
 				delete(g.backlogs, q)
 				q.addBacklog(-1)
 			}
 		case answered:
-			b.streak, b.wait = b.streak+1, (b.wait+now.Sub(t.arrived))/2
-			if b.streak >= holdTicks || b.streak >= onsetTicks && (b.class > top || b.hold > 0) {
+			if b.streak++; b.streak >= holdTicks || b.streak >= onsetTicks && (b.class > top || b.hold > 0) {
 				b.hold = holdTicks
 			}
+		}
+	}
+	for _, b := range g.backlogs {
+		if b.hold > 0 && b.class > unread && now.Sub(b.readUntil) < 2*period {
+			b.pass = max(minPass, b.pass/2)
+		} else {
+			b.pass = min(1, b.pass*passGrowth+passStep)
 		}
 	}
 }
 
 // updateNotices gives a notice to each connection with a standing backlog. If no resource is scarce and some partitions
 // are fast, the backlogs are due to slow partitions, and the broker is not overloaded.
-func (g *Gate) updateNotices(now time.Time) {
-	e, cause := &g.episode, g.cause()
+func (g *Gate) updateNotices(now time.Time, cause string) {
+	e := &g.episode
 	if len(g.backlogs)+len(e.notices) == 0 {
 		return
 	}

@@ -30,9 +30,9 @@ const (
 	enoughProcessors = 0.3
 	// The processors are saturated if the process oversleeps more than saturatedAbove, or uses saturatedUse of them.
 	saturatedAbove, saturatedUse = 0.06, 0.8
-	// They are in demand for demandMemory after demandSleeps in which it overslept as much, or used demandUse of them.
-	demandSleeps, demandUse = 5, 0.3
-	demandMemory            = 500 * time.Millisecond
+	// They are in demand for demandMemory after demandSleeps in which it overslept as much, or used as much.
+	demandSleeps = 5
+	demandMemory = 500 * time.Millisecond
 	// A process that uses less than idleUse of one processor, and does not wait for it, takes one long sleep instead of
 	// demandSleeps short ones. The short ones would be most of what it does.
 	idleUse = 0.02
@@ -45,8 +45,15 @@ type CPU struct {
 	ProcessorTime func() time.Duration
 
 	starved, busy, saturated atomic.Bool
-	demanded                 time.Time // when the processors were last found in demand; belongs to Run
-	idle                     bool      // belongs to Run
+	demanded                 atomic.Pointer[time.Time] // when the processors were last found in demand
+	idle                     bool                      // belongs to Run
+}
+
+// InDemand reports whether the process has just used most of its processors, or has waited for them. It reacts ten times
+// as fast as Saturated.
+func (c *CPU) InDemand() bool {
+	at := c.demanded.Load()
+	return at != nil && time.Since(*at) < demandMemory
 }
 
 // available returns how many processors the process can use.
@@ -107,10 +114,10 @@ func (c *CPU) measureOversleep(ctx context.Context) float64 {
 		took := time.Since(from)
 		span := float64(max(took, demandSleeps*sampleSleep)) // an aligned sleep can be too short to judge by itself
 		overslept, processors := float64(took-asked)/span, float64(c.processorTime()-used)/span
-		if overslept > saturatedAbove || processors > demandUse*available() {
-			c.demanded = time.Now()
+		if overslept > saturatedAbove || processors > saturatedUse*available() {
+			c.demanded.Store(new(time.Now()))
 		}
-		c.idle = processors < idleUse && time.Since(c.demanded) >= demandMemory
+		c.idle = processors < idleUse && !c.InDemand()
 	}
 	return 1 - float64(requested)/float64(time.Since(began))
 }

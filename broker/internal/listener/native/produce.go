@@ -132,6 +132,7 @@ func (ps *produceStream) append(b []byte) bool {
 	}
 	failpoint.Hit("beforeDispatch")
 	h := checked.Header()
+	ps.producer.Received(ps.st.lastRead)
 	ps.ring.push(&h, batch.HeaderSize+uint32(h.Unpacked(b)), time.Now())
 	if err = ps.producer.Append(ps.ctx, checked, ps.done); err == nil {
 		return true

@@ -24,6 +24,7 @@ type stream struct {
 	metrics      *metrics
 	head         [frame.HeaderSize]byte // owned by the reader
 	unread       []byte                 // taken from the peer and put back; owned by the reader
+	lastRead     time.Duration          // how long the last readFull took; owned by the reader
 	accepted     bool                   // its opening was answered; owned by its handler
 
 	written atomic.Bool // writing is over: closed or reset
@@ -105,6 +106,7 @@ func (s *stream) header() (frame.Header, error) {
 // readFull fills b. A peer that sends nothing for so long is given up, one that is slow is not.
 func (s *stream) readFull(b []byte, patience time.Duration) (n int, err error) {
 	defer s.readBy(time.Time{})
+	defer func(begun time.Time) { s.lastRead = time.Since(begun) }(time.Now())
 	for {
 		s.readBy(time.Now().Add(patience))
 		m, err := io.ReadFull(s, b[n:])
