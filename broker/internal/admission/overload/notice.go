@@ -16,9 +16,6 @@ const (
 	// halvingWait is the wait at which a notice asks for half. The percentage need not be exact, because a client with a
 	// notice also keeps its own queue short, and the gate enforces the shares anyway.
 	halvingWait = 200 * time.Millisecond
-	// While a more urgent class is read slowly, the part that a notice lets pass halves in each tick. It then recovers by a
-	// factor and a step.
-	minPass, passGrowth, passStep = 0.01, 1.1, 0.01
 )
 
 // Notice is what a broker asks of a client, as in [wire.Overload].
@@ -116,7 +113,7 @@ func (g *Gate) sampleBacklogs(now time.Time, answered bool) {
 		t, slow := front(&q.waiting), now.Before(b.readUntil)
 		if t != nil {
 			wait = now.Sub(t.arrived)
-		} else if slow {
+		} else if slow && b.streak >= onsetTicks {
 			unread = min(unread, b.class)
 		}
 		if b.pass == 1 || b.hold > 1 { // a reduction ends gradually
@@ -134,13 +131,7 @@ func (g *Gate) sampleBacklogs(now time.Time, answered bool) {
 			}
 		}
 	}
-	for _, b := range g.backlogs {
-		if b.hold > 0 && b.class > unread && now.Sub(b.readUntil) < 2*period {
-			b.pass = max(minPass, b.pass/2)
-		} else {
-			b.pass = min(1, b.pass*passGrowth+passStep)
-		}
-	}
+	g.yieldTo(unread, now)
 }
 
 // updateNotices gives a notice to each connection with a standing backlog. If no resource is scarce and some partitions

@@ -7,6 +7,11 @@ const (
 	// for twice that time, but at most for maxReadWait.
 	bulkBytes   = 16 << 10
 	maxReadWait = 300 * time.Millisecond
+
+	// These are the bound, the factors and the step by which yieldTo changes the part that a notice lets pass, in each tick.
+	minPass, passDecrease, passIncrease, passStep = 0.01, 0.8, 1.1, 0.01
+	// A class that passes less than yielded has nothing left to give.
+	yielded = 0.1
 )
 
 // slowReads detects the queue in front of the gate. A broker that is short of processor time reads its sockets slowly and
@@ -29,5 +34,28 @@ func (g *Gate) observeReceiving(t *Ticket) {
 	}
 	if r.at = now; now.Sub(r.otherAt) <= period {
 		g.backlogOf(t).readUntil = now.Add(min(2*took, maxReadWait))
+	}
+}
+
+// yieldTo reduces the connections that were read slowly in favour of a more urgent class that still is, because the gate cannot
+// order what it has not read. The least urgent class yields first, and recovers last.
+func (g *Gate) yieldTo(unread int, now time.Time) {
+	competes := func(b *backlog) bool { return b.hold > 0 && now.Sub(b.readUntil) < 2*period }
+	yielding, recovering := unread+1, classes
+	for _, b := range g.backlogs {
+		if competes(b) && b.pass > yielded {
+			yielding = max(yielding, b.class)
+		}
+		if b.pass < 1 {
+			recovering = min(recovering, b.class)
+		}
+	}
+	for _, b := range g.backlogs {
+		switch {
+		case competes(b) && (b.class >= yielding || b.class > recovering):
+			b.pass = max(minPass, b.pass*passDecrease)
+		case !competes(b) || b.class <= unread:
+			b.pass = min(1, b.pass*passIncrease+passStep)
+		}
 	}
 }
