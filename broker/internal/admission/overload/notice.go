@@ -145,7 +145,8 @@ func (g *Gate) updateNotices(now time.Time, cause string) {
 	all, strictest := Notices{}, Notice{}
 	for _, b := range g.backlogs {
 		n := Notice{Class: uint8(b.class), ReducePercent: b.percent(), Cause: cause}
-		if overloaded && b.hold > 0 && n.stricterThan(all[b.connection]) {
+		spared := b.class < g.reads.yielding && b.pass == 1 && b.wait < slowQueue // less urgent classes give way first
+		if overloaded && b.hold > 0 && !spared && n.stricterThan(all[b.connection]) {
 			if all[b.connection] = n; n.stricterThan(strictest) {
 				strictest = n
 			}

@@ -21,6 +21,7 @@ type slowReads struct {
 	scarce      bool
 	connection  uint64    // of the last slow read
 	at, otherAt time.Time // of that read, and of the last one on another connection
+	yielding    int       // the least urgent class that was read slowly and can still be reduced
 }
 
 // observeReceiving counts a slow read as a wait of its connection.
@@ -41,7 +42,7 @@ func (g *Gate) observeReceiving(t *Ticket) {
 // order what it has not read. The least urgent class yields first, and recovers last.
 func (g *Gate) yieldTo(unread int, now time.Time) {
 	competes := func(b *backlog) bool { return b.hold > 0 && now.Sub(b.readUntil) < 2*period }
-	yielding, recovering := unread+1, classes
+	yielding, recovering := 0, classes
 	for _, b := range g.backlogs {
 		if competes(b) && b.pass > yielded {
 			yielding = max(yielding, b.class)
@@ -50,9 +51,10 @@ func (g *Gate) yieldTo(unread int, now time.Time) {
 			recovering = min(recovering, b.class)
 		}
 	}
+	g.reads.yielding = yielding
 	for _, b := range g.backlogs {
 		switch {
-		case competes(b) && (b.class >= yielding || b.class > recovering):
+		case competes(b) && (b.class >= max(yielding, unread+1) || b.class > recovering):
 			b.pass = max(minPass, b.pass*passDecrease)
 		case !competes(b) || b.class <= unread:
 			b.pass = min(1, b.pass*passIncrease+passStep)
