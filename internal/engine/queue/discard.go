@@ -76,7 +76,7 @@ func (q *queue) discardSome(d *discarding) {
 		if j.Outcome != 0 || q.inTransaction(d.next) || q.isPregranted(d.next) {
 			continue
 		}
-		if !q.hasRoomForReceipt(d.next) || !budget.spend() {
+		if q.blockingFlow(d.next) != nil || !budget.spend() {
 			return
 		}
 		i, _ := q.findWaiting(d.next)

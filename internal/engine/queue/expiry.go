@@ -13,6 +13,8 @@ import (
 const (
 	// RemovalGrace is how long retention waits for leased messages and for outputs that cannot be published.
 	RemovalGrace = 5 * time.Minute
+	// stuckFlowMillis is how long retention waits at a congested flow without progress before it turns to later messages.
+	stuckFlowMillis = 20_000
 
 	removalReason = "the topic's retention removed it"
 )
@@ -119,18 +121,22 @@ func (q *queue) endRemoved() {
 	if r.activation != q.index.activation {
 		below = 0
 	}
-	if r.rescan {
+	now := q.m.monotonicMillis()
+	if r.rescan && (now >= q.nextRescan || evicted > q.st.Floor) {
 		q.removalPos, r.rescan = 0, false
 	}
 	r.mu.Unlock()
 	budget := q.newBudget()
 	for o := q.st.NextOpen(q.removalPos); o < below && q.hasRoomForDeadLetter() && budget.spend(); o = q.st.NextOpen(o + 1) {
-		if !q.hasRoomForReceipt(o) {
-			if o >= evicted || !q.outputsRefused() {
+		if f := q.blockingFlow(o); f != nil {
+			refused := o < evicted && q.outputsRefused() && q.failing(f.route)
+			if !refused && now-f.progressAt < stuckFlowMillis {
 				return
 			}
-			q.removalPos = o + 1 // it loses its receipt, so that the messages of others get theirs
-			r.progress()
+			// The messages of others get their receipts. This one loses its own, unless a later scan finds room for it.
+			if q.removalPos, q.nextRescan = o+1, now+stuckFlowMillis; o < evicted {
+				r.progress()
+			}
 			continue
 		}
 		i, ok := q.findWaiting(o)

@@ -164,7 +164,7 @@ func (q *queue) serveMessages(ctx context.Context, r messageRequest, offsets []p
 	committed := q.call(ctx, func() {
 		budget, now := q.newBudget(), q.m.wallMillis()
 		for _, o := range offsets {
-			if r.Action == wire.ActionCancel && !q.hasRoomForReceipt(o) || !budget.spend() {
+			if r.Action == wire.ActionCancel && q.blockingFlow(o) != nil || !budget.spend() {
 				break
 			}
 			s := messageResult{MessageStatus: wire.MessageStatus{Subscription: q.s.key.name, Offset: o}}

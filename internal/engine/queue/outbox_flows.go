@@ -2,6 +2,7 @@ package queue
 
 import (
 	"hash/crc32"
+	"slices"
 
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/offsetset"
@@ -29,7 +30,9 @@ type flowKey struct {
 // receipt topic, so only the messages of a congested flow of receipts are deferred. Any job may end in a dead letter or
 // a forward, so a congested flow of those stops all grants.
 type flow struct {
+	route             route
 	count, bytes      int
+	progressAt        int64 // when it began or an output last left it, in monotonic ms
 	ofBroker, ofQueue reservation
 
 	// A flow stays congested until its count has fallen to resumeAt, so that messages are seldom deferred twice.
@@ -44,7 +47,7 @@ func (q *queue) flow(k flowKey) *flow {
 	if f == nil {
 		topic, _ := q.topicOf(k.route)
 		h := budget.Holder{Account: q.m.cfg.Account(k.identity, topic), Target: 1 + uint64(crc32.ChecksumIEEE([]byte(topic)))}
-		f = &flow{ofBroker: reservation{pool: q.m.cfg.Budgets.PendingOutputs, holder: h}}
+		f = &flow{route: k.route, progressAt: q.m.monotonicMillis(), ofBroker: reservation{pool: q.m.cfg.Budgets.PendingOutputs, holder: h}}
 		if k.kind == state.Receipt {
 			f.ofQueue = reservation{pool: q.memory.receipts, holder: h}
 		}
@@ -62,6 +65,7 @@ func (q *queue) chargeOutput(i *item) {
 
 func (q *queue) dischargeOutput(i *item) {
 	q.countOutput(i, -1)
+	i.flow.progressAt = q.m.monotonicMillis()
 	i.flow = nil
 }
 
@@ -92,20 +96,27 @@ func (q *queue) congestedReceipts(topic, publisher string) *flow {
 	return nil
 }
 
-// hasRoomForReceipt reports whether a message may be ended now, as far as its receipt is concerned.
-func (q *queue) hasRoomForReceipt(o protocol.Offset) bool {
+// blockingFlow returns the congested flow that has no room for the receipt of a message, or nil if it may be ended now.
+func (q *queue) blockingFlow(o protocol.Offset) *flow {
 	if start, end := q.p.Bounds(); q.outboxes.pending < minPendingOutputs || o < start || o >= end {
-		return true
+		return nil
 	}
 	if j, _ := q.st.Job(o); j.Outcome != 0 || q.st.Final(o) {
-		return true
+		return nil
 	}
 	p, ok := q.readBatch(o)
 	if !ok || p.record(o) == nil {
-		return true
+		return nil
 	}
 	headers := p.record(o).Headers
-	return q.congestedReceipts(attr.Parse(headers).ReceiptTo, attr.PublisherOf(headers)) == nil
+	return q.congestedReceipts(attr.Parse(headers).ReceiptTo, attr.PublisherOf(headers))
+}
+
+// failing reports whether the last attempt to publish on a route has failed.
+func (q *queue) failing(r route) bool {
+	return q.outboxes.errors[r] != nil || slices.ContainsFunc(q.st.Batches(), func(f state.OutboxBatch) bool {
+		return q.outboxes.errors[(&transfer{to: f.To}).errorRoute()] != nil && q.m.cfg.TopicName(f.To.Topic) == r.to
+	})
 }
 
 // hasRoomForDeadLetter is for the messages that end without a worker. They must not congest the flow, which would stop

@@ -135,3 +135,31 @@ func TestEvictionEndsRunningJobsAndPassesStuckReceipts(t *testing.T) {
 		require.Len(t, w.stale, 1)
 	})
 }
+
+func TestRetentionPassesOnlyStuckReceipts(t *testing.T) {
+	for _, bySize := range []bool{false, true} {
+		t.Run(fmt.Sprintf("bySize=%v", bySize), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, p := smallBroker(t, state.ErrFull)
+				c.worker(0, nil)
+				c.publishMany(1000, text("", "", attr.ReceiptTo, "receipts"))
+				c.publishMany(1000, text("", "", attr.ReceiptTo, "other"))
+				retainFor := func(seconds int) {
+					for range seconds {
+						c.m.Release(firstPartition, 2000)
+						time.Sleep(time.Second)
+					}
+				}
+				if retainFor(1); bySize {
+					require.True(t, c.m.Evict(t.Context(), firstPartition, 2000))
+				} else {
+					retainFor(60)
+				}
+				require.Equal(t, 1000, p.count("other"))
+				p.room.Store(true)
+				retainFor(60)
+				require.Equal(t, 1000, p.count("receipts"))
+			})
+		})
+	}
+}

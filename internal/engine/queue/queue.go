@@ -90,6 +90,7 @@ type loopState struct {
 	postponed       postponed
 	replicatesLists bool
 	removalPos      protocol.Offset       // where endRemoved goes on
+	nextRescan      int64                 // monotonic ms before which only an eviction makes it start over
 	unreadableTo    protocol.Offset       // the end of the last batch that was reported as unreadable
 	pregrants       []pregrant            // from scanPos on
 	pregranted      []pregrantedDelivery  // of this iteration
