@@ -2,7 +2,6 @@ package backend
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/internal/engine/access"
@@ -26,13 +25,13 @@ func (b *Backend) tenancy(owner string) coordinator.Tenancy {
 // chargeGroupWrite counts records of a group as consumed bytes. It does not wait: the debt delays the account's next
 // fetches, which are what leads to further commits.
 func (p *Principal) chargeGroupWrite(group string, records, bytes int) {
-	p.meter.Consumed(p.who.Load().Quota, records*(coordinatorRecordBytes+len(group))+bytes, 0, time.Now())
+	p.meter.AddOverhead(p.who.Load().Quota, 0, records*(coordinatorRecordBytes+len(group))+bytes)
 }
 
 // chargeTransactionWrite counts records of a transaction's coordinator, and markers, as published bytes. It does not
 // wait, because an open transaction holds up readers.
 func (p *Principal) chargeTransactionWrite(id string, records int) {
-	p.meter.Published(p.who.Load().Quota, records*coordinatorRecordBytes+len(id), 0, time.Now())
+	p.meter.AddOverhead(p.who.Load().Quota, records*coordinatorRecordBytes+len(id), 0)
 }
 
 // checkTopicReserves applies [access.CheckReserve] to what a new or altered topic adds to the metadata.

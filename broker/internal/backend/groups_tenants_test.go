@@ -68,6 +68,12 @@ func TestOffsetCommitsAreChargedButNotDelayed(t *testing.T) {
 		consumed := map[string]uint64{}
 		w.backend.Usage(func(account string, u access.Usage) { consumed[account] = u.ConsumedBytes })
 		require.Greater(t, consumed["t1"], uint64(640))
+
+		fetcher := w.connect("t1") // Kafka clients fetch over another connection
+		require.Equal(t, time.Second, fetcher.Fetch(t.Context()).Finish(10, 1))
+		c.Close()
+		w.connect("t1").Fetch(t.Context())
+		require.Less(t, time.Since(begun), time.Second, "a restarted consumer does not wait for all earlier commits")
 	})
 }
 

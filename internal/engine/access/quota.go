@@ -67,9 +67,10 @@ type accountMeter struct {
 	holders     int           // connections, and clients that other brokers relay; guarded by Meters.mu
 	optional    []*func()     // closes each of the connections that make room for others, oldest first; guarded by Meters.mu
 
-	mu      sync.Mutex                     // guards the following
-	buckets [rates]fairrate.Bucket[*Meter] // the user nil stands for all closed connections
-	used    Traffic
+	mu       sync.Mutex                     // guards the following
+	buckets  [rates]fairrate.Bucket[*Meter] // the user nil stands for all closed connections
+	used     Traffic
+	overhead [rates]int // bytes that the next traffic of any connection pays for
 
 	reachedBytes, reachedRecords, reachedConnections reachedLimit
 }
@@ -208,6 +209,21 @@ func (m *Meter) Consumed(q *wire.Quota, bytes, _ int, now time.Time) time.Durati
 	return m.reachedBytes.note(q.BytesPerSecond, now, m.use(consumedBytes, bytes, q.BytesPerSecond, now))
 }
 
+// AddOverhead counts bytes that a coordinator has written for the account. Kafka clients reach a coordinator over a
+// connection that never pauses, where a debt would grow without bound. The account's next records therefore pay for
+// these bytes, up to one second of the rate.
+func (m *Meter) AddOverhead(q *wire.Quota, published, consumed int) {
+	if q.BytesPerSecond == 0 && q.RecordsPerSecond == 0 {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.used.PublishedBytes += uint64(published)
+	m.used.ConsumedBytes += uint64(consumed)
+	m.overhead[publishedBytes] = int(min(uint64(m.overhead[publishedBytes]+published), q.BytesPerSecond))
+	m.overhead[consumedBytes] = int(min(uint64(m.overhead[consumedBytes]+consumed), q.BytesPerSecond))
+}
+
 // LockTopics waits until no other topic of the account is being created or enlarged on this broker, because its share
 // of the quota is not known until then. Unless there is an error, the caller must call unlock.
 func (m *Meter) LockTopics(ctx context.Context) (unlock func(), err error) {
@@ -230,6 +246,9 @@ func (m *Meter) Paused(d time.Duration) {
 func (m *Meter) use(rate, n int, perSecond uint64, now time.Time) time.Duration {
 	b := &m.buckets[rate]
 	b.Advance(now, float64(perSecond), burst)
+	if n > 0 {
+		n, m.overhead[rate] = n+m.overhead[rate], 0
+	}
 	return b.Delay(max(b.Charge(m, float64(n)), m.inherited[rate]))
 }
 
