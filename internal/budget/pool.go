@@ -107,6 +107,11 @@ func (p *Pool) Limit() int {
 	return p.limit
 }
 
+// Clamp returns the amount to acquire for one indivisible item of n units, which is at most a quarter of the pool. A
+// larger amount would wait until its account is idle, and would then stop that account. At most three such items fit,
+// so the caller's limit on their size bounds the excess.
+func (p *Pool) Clamp(n int) int { return min(n, p.Limit()/4) }
+
 // Available returns what is left of the share of h's account, for callers that can choose how much they acquire.
 func (p *Pool) Available(h Holder) int {
 	if p == nil {
@@ -134,6 +139,9 @@ func (p *Pool) release(h Holder, n int) {
 	repaid := min(n, a.overdraft)
 	p.used, a.overdraft = p.used+repaid, a.overdraft-repaid
 	p.add(a, h, -n)
+	if a.released += n; a.borrower == h.scope() {
+		a.loan = max(0, a.loan-n)
+	}
 	p.dropIfUnused(a, h)
 	p.noteProgress(h.Target, n)
 	p.grant()
@@ -172,7 +180,7 @@ func (p *Pool) dropIfUnused(a *account, h Holder) {
 	if a.used == 0 && len(a.queues) == 0 {
 		delete(p.accounts, h.Account)
 		clear(a.scopes)
-		p.spare = a
+		p.spare, a.loan = a, 0
 	}
 }
 

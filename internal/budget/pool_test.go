@@ -134,3 +134,37 @@ func TestSmallRequestsDoNotStarveALargeOneForTheSameTarget(t *testing.T) {
 		require.Zero(t, p.Usage().Waiting)
 	})
 }
+
+func TestABusyAccountDoesNotStarveItsLargeRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const small, large = 64 << 10, 1 << 20
+		p := NewPool("", "", 24<<20)
+		held := map[Holder]int{}
+		flood := func() {
+			for i := range uint64(4000) {
+				h := Holder{Connection: 1 + i%64, Target: 1 + i%64}
+				n := min(held[h], small)
+				p.Release(h, n)
+				held[h] += fillShare(p, h, small) - n
+			}
+		}
+		flood()
+		served := make(chan Holder, 2)
+		for i := range uint64(2) {
+			go func() {
+				if h := (Holder{Connection: 100 + i, Target: 100 + i}); p.Acquire(t.Context(), h, large) == nil {
+					served <- h
+				}
+			}()
+		}
+		for range 2 {
+			synctest.Wait()
+			flood()
+			synctest.Wait()
+			require.Len(t, served, 1, "one at a time exceeds the share")
+			require.True(t, p.Fits(Holder{Connection: 200}, small))
+			require.True(t, p.Fits(Holder{Account: "other"}, large))
+			p.Release(<-served, large)
+		}
+	})
+}

@@ -12,6 +12,7 @@ type request struct {
 	account *account
 	n       int
 	number  uint64
+	since   int           // account.released when it began to wait
 	element *list.Element // nil once it is granted; guarded by Pool.mu
 	granted chan struct{}
 }
@@ -48,7 +49,7 @@ func (p *Pool) noteProgress(target uint64, n int) {
 }
 
 func (p *Pool) enqueue(a *account, h Holder, n int) *request {
-	r := &request{holder: h, account: a, n: n, number: p.denied, granted: make(chan struct{})}
+	r := &request{holder: h, account: a, n: n, number: p.denied, since: a.released, granted: make(chan struct{})}
 	key := r.key()
 	if a.queues[key] == nil {
 		a.queues[key] = new(queue)
@@ -112,12 +113,36 @@ func (p *Pool) grant() {
 			}
 		}
 		if best == nil {
-			return
+			if best = p.starved(); best == nil {
+				return
+			}
+			best.account.loan, best.account.borrower = best.n, best.holder.scope()
 		}
 		p.dequeue(best)
 		p.add(best.account, best.holder, best.n)
 		close(best.granted)
 	}
+}
+
+// starved returns the first request that may borrow, or nil. Smaller requests can keep an account's share full forever,
+// so one request of each account may exceed it once the size of the pool has passed that request. Its holder must have
+// nothing, its target must not be stalled, and it must leave room for other accounts.
+func (p *Pool) starved() (first *request) {
+	for a := range p.blocked {
+		if a.loan+a.overdraft > 0 {
+			continue
+		}
+		for key, q := range a.queues {
+			r, _ := q.Front().Value.(*request)
+			if a.released-r.since < p.limit || a.scopes[r.holder.scope()] > 0 || p.targets[key.target] > 0 && q.passed < p.limit {
+				continue
+			}
+			if p.used+r.n+r.n/4 <= p.shared && (first == nil || r.precedes(first)) {
+				first = r
+			}
+		}
+	}
+	return first
 }
 
 func (r *request) precedes(o *request) bool {

@@ -50,12 +50,19 @@ func share(capacity, others int) int {
 // scope identifies a part of an account's use: that of a connection, for a target, or both.
 type scope struct{ connection, target uint64 }
 
+func (h Holder) scope() scope { return scope{h.Connection, h.Target} }
+
 // account is the use of a pool by one account. It exists while the account holds or waits for something.
 type account struct {
 	used      int
 	overdraft int // the part of used that Pool.used leaves out; see [Pool.Resize]
 	scopes    map[scope]int
 	queues    map[queueKey]*queue
+
+	released int // the sum of its releases, by which its waiting requests age
+	// A starved request borrows beyond the account's share, so it takes nothing from the account's other connections.
+	loan     int
+	borrower scope
 }
 
 func (a *account) add(h Holder, n int) {
@@ -90,7 +97,9 @@ func withinShare(n, held, parentUsed, parentCapacity int) bool {
 
 // The following methods are called with mu held.
 
-func (p *Pool) accountShare(a *account) int { return share(p.shared, p.used-a.used+a.overdraft) }
+func (p *Pool) accountShare(a *account) int {
+	return share(p.shared, p.used-a.used+a.overdraft) + a.loan
+}
 
 func (p *Pool) fitsAccount(a *account, h Holder, n int) bool {
 	switch {

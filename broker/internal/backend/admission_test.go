@@ -49,6 +49,7 @@ func TestTheClassOfABatchIsThatOfItsMedianByte(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, publish(t.Context(), p, raw))
 		require.Equal(t, c.want, seen.class, c.priorities)
+		require.Equal(t, c.want, p.Holder().Class, "the next batch waits for memory in this class")
 		next += protocol.Sequence(len(c.priorities))
 	}
 }

@@ -13,10 +13,14 @@ func (p *Principal) Holder() budget.Holder {
 	return budget.Holder{Account: p.account, Connection: p.number, Class: p.who.Load().Priorities.Default}
 }
 
-// Holder returns the name under which the producer's batches use the broker's budgets.
+// Holder returns the name under which the producer's batches use the broker's budgets. A batch needs memory before
+// its class is known, so it waits in the class of the previous one. Only the goroutine that appends may call Holder.
 func (pr *Producer) Holder() budget.Holder {
 	h := pr.p.Holder()
 	h.Target = budget.Partition(pr.tp)
+	if pr.last != nil {
+		h.Class = pr.last.Class()
+	}
 	return h
 }
 

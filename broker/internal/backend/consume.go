@@ -41,7 +41,15 @@ type delivery struct {
 	tp    protocol.TopicPartition
 	debt  *access.Meter // what must be paid before the next records; nil if nothing
 	share fairshare.Reader
+
+	throttled bool // the last wait has ended during a pause
+	held      bool // see HoldRecords
 }
+
+// HoldRecords sets whether Wait and Fill are limited to control messages, because the listener has no memory for more.
+func (d *delivery) HoldRecords(held bool) { d.held = held }
+
+func (d *delivery) onlyControl() bool { return d.throttled || d.held }
 
 // pausable is a stream that can hold back its records while its control messages continue.
 type pausable interface {
@@ -54,7 +62,8 @@ type pausable interface {
 func (d *delivery) wait(ctx context.Context, s pausable) error {
 	for {
 		pause := d.pause()
-		if s.Pause(pause > 0); pause == 0 {
+		d.throttled = pause > 0
+		if s.Pause(d.onlyControl()); pause == 0 {
 			return s.Wait(ctx)
 		}
 		begun := time.Now()
@@ -111,6 +120,7 @@ func (c *Consumer) Fill(sink ConsumerSink) error {
 		c.End(why)
 	}
 	before := sink.Len()
+	c.Pause(c.onlyControl())
 	err := c.uncheckedConsumer.Fill(sink)
 	bytes := sink.Len() - before + c.TakeScanned()/scanDiscount
 	if position := c.Position(); position != c.position && bytes > 0 {
@@ -228,6 +238,7 @@ func (w *Worker) Fill(sink WorkerSink) error {
 		w.End(why)
 	}
 	before := sink.Len()
+	w.Pause(w.onlyControl())
 	err := w.queueWorker.Fill(sink)
 	return w.filled(sink.Len()-before, err)
 }

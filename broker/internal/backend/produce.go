@@ -27,6 +27,7 @@ type Producer struct {
 	epoch   protocol.ProducerEpoch
 	started bool // AwaitQuota has run
 	flow    overload.Flow
+	last    *overload.Ticket // of the latest batch, or nil
 
 	imports     bool // see wire.ProduceOpen.Import
 	conditional bool // the client can handle rejected batches
@@ -165,6 +166,7 @@ func (pr *Producer) Append(ctx context.Context, b CheckedBatch, done func(Ack)) 
 	if err != nil {
 		return err
 	}
+	pr.last = ticket
 	if err := pr.part.Append(ctx, b.data, func(a Ack) { ticket.End(a.Err == nil); done(a) }); err != nil {
 		ticket.End(false)
 		return err

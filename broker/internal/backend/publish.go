@@ -151,17 +151,17 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 	// The copy can outlive its request, whose bytes the listener has acquired.
 	size, unpacked := len(b), batch.HeaderSize+uint32(h.Unpacked(b))
 	memory, holder := p.b.cfg.Budgets.Publishes, pr.Holder()
-	if memory.Acquire(ctx, holder, size) != nil {
+	if memory.Acquire(ctx, holder, memory.Clamp(size)) != nil {
 		return q, protocol.Errorf(protocol.CodeOverloaded, "the broker had no memory for the batch")
 	}
 	ticket, err := p.admitBatches(ctx, &p.requests, pr.tp, b)
 	if err != nil {
-		memory.Release(holder, size)
+		memory.Release(holder, memory.Clamp(size))
 		return q, err
 	}
 	acked := func(a Ack) {
 		ticket.End(a.Err == nil)
-		memory.Release(holder, size)
+		memory.Release(holder, memory.Clamp(size))
 		p.b.published.Observe(&a, size, unpacked, h.Count, time.Since(begun))
 		done(a)
 	}
@@ -175,7 +175,7 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 	}
 	if err != nil {
 		ticket.End(false)
-		memory.Release(holder, size)
+		memory.Release(holder, memory.Clamp(size))
 		return q, err
 	}
 	w.request.Pause = p.meter.Published(p.who.Load().Quota, size, int(h.Count), time.Now())

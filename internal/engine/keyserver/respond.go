@@ -30,6 +30,7 @@ func (s *Stream) Wait(ctx context.Context) error {
 	var at time.Time
 	var appended <-chan struct{}
 	switch paused := s.indebted && time.Now().Before(s.pausedUntil); {
+	case s.held:
 	case paused:
 		at = s.pausedUntil
 	case len(s.due) > 0:
@@ -54,6 +55,9 @@ func (s *Stream) Wait(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// HoldRecords sets whether Wait and Fill leave reads unanswered. Only their goroutine may call it.
+func (s *Stream) HoldRecords(held bool) { s.held = held }
+
 // Fill passes the responses that are due to sink. An error ends the stream, and is io.EOF after Leave.
 func (s *Stream) Fill(sink Sink) error {
 	others, err := s.take()
@@ -64,7 +68,7 @@ func (s *Stream) Fill(sink Sink) error {
 		s.due, s.behind = append(s.behind, s.due...), nil
 	}
 	var answered load
-	if mayRead := len(s.due) > 0 && s.withinQuota(); mayRead || len(others) > 0 {
+	if mayRead := len(s.due) > 0 && !s.held && s.withinQuota(); mayRead || len(others) > 0 {
 		if (s.leader == nil || s.mayWait) && len(s.behind) == 0 {
 			s.appended = s.p.Appended() // before the view, so that no change is missed
 		}

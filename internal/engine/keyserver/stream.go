@@ -71,6 +71,7 @@ type Stream struct {
 	needsTick   bool            // a read waits for the clock of the key index
 	indebted    bool            // the quota must be checked before the next read
 	pausedUntil time.Time
+	held        bool // see HoldRecords
 	response    wire.KeyResponse
 	snapshots   map[uint64]*keysnapshot.Snapshot // of unfinished lists
 }

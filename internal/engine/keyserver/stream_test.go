@@ -297,3 +297,14 @@ func TestAReadIsAuthorisedWhenItIsAnswered(t *testing.T) {
 		require.Zero(t, w.proposals.Load())
 	})
 }
+
+func TestHeldRecordsDelayReadsButNotRenewals(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		c := w.openStalled(wire.KeyOpen{}, Client{})
+		c.HoldRecords(true)
+		c.serve().send(getOf("k"))
+		require.Zero(t, c.call(grantOf(1, time.Minute)).Code)
+		require.Zero(t, c.call(renewalOf(1)).Code)
+		require.Empty(t, c.received())
+	})
+}

@@ -110,6 +110,9 @@ type Ticket struct {
 	queuePlace, expressPlace *list.Element
 }
 
+// Class returns the class in which the batch was admitted. The ticket must not be nil.
+func (t *Ticket) Class() uint8 { return uint8(t.class) }
+
 func (t *Ticket) cost() int { return t.Bytes + batchOverhead }
 
 // New returns a gate. The caller must close it.

@@ -199,7 +199,7 @@ func (c *conn) acquireMemory(r *reply, size int) error {
 	r.connBytes = size
 	ctx, cancel := context.WithTimeout(c.ctx, stallTimeout)
 	defer cancel()
-	first := min(size, memory.Limit()/4) // A busy broker might never have room for more.
+	first := memory.Clamp(size)
 	if err := memory.Acquire(ctx, holder, first); err != nil {
 		return failf(reasonOverloaded, "the broker had no memory for a request for %v", stallTimeout)
 	}

@@ -132,11 +132,11 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 			// The fetch waits with only the records that it has, and then reads the batch again.
 			records, p.to = records[:p.from], p.from
 			memory.Resize(holder, reserved, p.to)
-			if reserved = p.to; memory.Acquire(ctx, holder, p.needs) != nil {
+			if reserved = p.to; memory.Acquire(ctx, holder, memory.Clamp(p.needs)) != nil {
 				break
 			}
-			reserved += p.needs
-			records = p.read(records, limit, reserved, hasRecords)
+			reserved += memory.Clamp(p.needs)
+			records = p.read(records, limit, p.to+p.needs, hasRecords)
 		}
 		hasRecords = hasRecords || p.records > 0
 		if p.records == 0 {
@@ -144,7 +144,7 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 		}
 		records = records[:p.to]
 	}
-	*c.fetched.buf, c.fetched.reserved = records, max(len(records), 1)
+	*c.fetched.buf, c.fetched.reserved = records, max(memory.Clamp(len(records)), 1)
 	memory.Resize(holder, reserved, c.fetched.reserved)
 	return records
 }

@@ -237,3 +237,15 @@ func TestAConsumerIsToldOfABatchThatCannotBeDecoded(t *testing.T) {
 	require.EqualValues(t, 1, testutil.ToFloat64(w.server.metrics.undecodable))
 	require.Regexp(t, "topic=t partition=0 .*offsets 1 to 2", log.String())
 }
+
+func TestABatchAboveTheShareOfABusyAccountIsFetched(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		memory := budget.NewPool("", "", 8*fetchChunkBytes)
+		w := newWorld(t, func(c *config) { c.Budgets.Deliveries = memory })
+		w.replica(0).Fill(1, 1, 6*fetchChunkBytes)
+		w.replica(1).Fill(1, 1, 100)
+		w.dial().send(w.fetchRequest(1, 0)) // its response stays unread
+		synctest.Wait()
+		require.Equal(t, []int{1}, countFetched(t, roundTrip[kmsg.Response](w.dial(), w.fetchRequest(0))))
+	})
+}

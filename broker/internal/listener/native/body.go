@@ -22,7 +22,8 @@ func (r bodyReader) body(n int, drained <-chan struct{}) ([]byte, error) {
 	if err := r.c.inFlight.Acquire(r.ctx, n, drained); err != nil {
 		return nil, err
 	}
-	if err := r.c.srv.cfg.Budgets().Publishes.Acquire(r.ctx, r.holder, n); err != nil {
+	memory := r.c.srv.cfg.Budgets().Publishes
+	if err := memory.Acquire(r.ctx, r.holder, memory.Clamp(n)); err != nil {
 		r.c.inFlight.Release(n)
 		return nil, err
 	}
@@ -41,5 +42,6 @@ func (r bodyReader) body(n int, drained <-chan struct{}) ([]byte, error) {
 // release returns the n bytes of a batch.
 func (c *conn) release(h budget.Holder, n int) {
 	c.inFlight.Release(n)
-	c.srv.cfg.Budgets().Publishes.Release(h, n)
+	memory := c.srv.cfg.Budgets().Publishes
+	memory.Release(h, memory.Clamp(n))
 }

@@ -55,6 +55,7 @@ func (c *conn) join(st *stream, body []byte) (err error) {
 type recipient interface {
 	Wait(context.Context) error
 	fill(*framesink.Sink) error
+	HoldRecords(bool)
 	Leave()
 	End(*protocol.Error)
 }
@@ -117,29 +118,32 @@ var buffers = sync.Pool{New: func() any { return &framesink.Sink{Frames: make([]
 // deliver writes what the consumer is due until the stream's end. A buffer is held only while there is
 // something to write, so that idle consumers cost little.
 func (c *conn) deliver(ctx context.Context, st *stream, member recipient) {
-	for expected := 0; ; {
-		err := member.Wait(ctx)
-		if err != nil && c.ctx.Err() == nil {
-			st.Reset(protocol.CodeClosing)
-			st.StopReading(protocol.CodeClosing)
+	for expected, last := 0, false; !last; {
+		if member.Wait(ctx) != nil && c.interrupt(st, member) {
 			return
 		}
-		if err != nil {
-			member.End(c.why())
-		}
-		var last bool
-		if expected, last = c.deliverOnce(st, member, expected); last {
-			return
-		}
+		expected, last = c.deliverOnce(ctx, st, member, expected)
 	}
+}
+
+// interrupt handles the end of a stream's context, and reports whether the stream has ended. Otherwise the next fill
+// tells the client why its connection closes.
+func (c *conn) interrupt(st *stream, member recipient) (ended bool) {
+	if c.ctx.Err() != nil {
+		member.End(c.why())
+		return false
+	}
+	st.Reset(protocol.CodeClosing)
+	st.StopReading(protocol.CodeClosing)
+	return true
 }
 
 // deliverOnce writes what is due now. It returns the size of that, and whether the stream has ended. The size is known
 // only afterwards, so it reserves the expected size.
-func (c *conn) deliverOnce(st *stream, member recipient, expected int) (size int, last bool) {
+func (c *conn) deliverOnce(ctx context.Context, st *stream, member recipient, expected int) (size int, last bool) {
 	memory, holder := c.srv.cfg.Budgets().Deliveries, c.principal.Holder()
-	held := max(c.srv.cfg.ChunkBytes, expected)
-	if err := memory.Acquire(st.Context(), holder, held); err != nil {
+	held := memory.Clamp(max(c.srv.cfg.ChunkBytes, expected))
+	if !memory.TryAcquire(holder, held) && !c.awaitDeliveryMemory(ctx, st, member, held) {
 		return 0, true
 	}
 	defer func() { memory.Release(holder, held) }()
@@ -147,23 +151,62 @@ func (c *conn) deliverOnce(st *stream, member recipient, expected int) (size int
 	buf := sink.Frames
 	err := member.fill(sink)
 	b := sink.Frames
-	if len(b) > held {
-		memory.Resize(holder, held, len(b))
-		held = len(b)
+	if needed := memory.Clamp(len(b)); needed > held {
+		memory.Resize(holder, held, needed)
+		held = needed
 	}
-	if pe, ok := errors.AsType[*protocol.Error](err); ok {
-		c.srv.metrics.refused(pe.Code)
-		b = appendError(b, pe)
-	}
-	if len(b) > 0 && st.write(b) != nil {
-		err = io.ErrClosedPipe
-	} else if err != nil {
-		st.end(protocol.CodeClosing)
-	}
+	last = c.writeFilled(st, b, err)
 	if cap(b) <= keepBuffer {
 		buf = b
 	}
 	sink.Frames = buf[:0]
 	buffers.Put(sink)
-	return len(b), err != nil
+	return len(b), last
+}
+
+// awaitDeliveryMemory acquires n bytes, and meanwhile writes the stream's control messages, which need no budget. If
+// the stream ends first, it reports false and holds nothing.
+func (c *conn) awaitDeliveryMemory(ctx context.Context, st *stream, member recipient, n int) (ok bool) {
+	memory, holder := c.srv.cfg.Budgets().Deliveries, c.principal.Holder()
+	waiting, stop := context.WithCancel(ctx)
+	acquired := make(chan bool, 1)
+	go func() {
+		acquired <- memory.Acquire(waiting, holder, n) == nil
+		stop()
+	}()
+	defer func() {
+		if stop(); <-acquired && !ok {
+			memory.Release(holder, n)
+		}
+	}()
+	member.HoldRecords(true)
+	defer member.HoldRecords(false)
+	for {
+		var sink framesink.Sink
+		if err := member.fill(&sink); c.writeFilled(st, sink.Frames, err) {
+			return false
+		}
+		_ = member.Wait(waiting) // the contexts tell why it has failed
+		if waiting.Err() != nil && ctx.Err() == nil {
+			return true
+		}
+		if ctx.Err() != nil && c.interrupt(st, member) {
+			return false
+		}
+	}
+}
+
+// writeFilled writes the frames and the error of a fill, and reports whether the stream has ended.
+func (c *conn) writeFilled(st *stream, b []byte, err error) (last bool) {
+	if pe, ok := errors.AsType[*protocol.Error](err); ok {
+		c.srv.metrics.refused(pe.Code)
+		b = appendError(b, pe)
+	}
+	if len(b) > 0 && st.write(b) != nil {
+		return true
+	}
+	if err != nil {
+		st.end(protocol.CodeClosing)
+	}
+	return err != nil
 }

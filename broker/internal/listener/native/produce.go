@@ -116,7 +116,7 @@ func (ps *produceStream) nextBatch() ([]byte, error) {
 	}
 	ps.c.holdBack(h.Length)
 	defer ps.c.holdBack(-h.Length)
-	return bodyReader{ps.c, ps.st, ps.ctx, ps.holder}.body(h.Length, drained)
+	return bodyReader{ps.c, ps.st, ps.ctx, ps.producer.Holder()}.body(h.Length, drained)
 }
 
 // append checks a batch and hands it to the partition. False means that reading is over: an ack says why.
