@@ -44,6 +44,7 @@ type chargedWriter struct {
 	pool   *budget.Pool
 	holder budget.Holder
 	held   int
+	excess int // of the response; it is charged without a target
 }
 
 // admit charges a request and its connection to their owner. Unless it fails, the caller must release the result.
@@ -67,7 +68,7 @@ func (c *Console) admit(w http.ResponseWriter, r *http.Request, owner budget.Own
 	// The path is the target, so that long polls or a stalled topic leave room for an account's other calls. A charge of
 	// more than half would wait until all other accounts are idle.
 	holder := budget.Holder{Account: owner.Account, Target: 1 + uint64(crc32.ChecksumIEEE([]byte(r.URL.Path)))}
-	cw := &chargedWriter{w, pool, holder, min(n, limit/2)}
+	cw := &chargedWriter{ResponseWriter: w, pool: pool, holder: holder, held: min(n, limit/2)}
 	ctx, cancel := context.WithTimeout(r.Context(), memoryWait)
 	defer cancel()
 	if pool.Acquire(ctx, holder, cw.held) != nil {
@@ -91,12 +92,15 @@ func bodySize(r *http.Request, most int64) int64 {
 
 // Write charges a response that is larger than expected. It exists already, so the account's next requests wait instead.
 func (w *chargedWriter) Write(p []byte) (int, error) {
-	if more := 2*len(p) - w.held; more > 0 { // the result and its JSON
-		w.pool.ForceAcquire(w.holder, more)
-		w.held += more
+	if excess := 2*len(p) - w.held; excess > w.excess { // the result and its JSON
+		w.pool.Resize(w.holder.For(0, 0), w.excess, excess)
+		w.excess = excess
 	}
 	_ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(writeTimeout)) // only a server has deadlines
 	return w.ResponseWriter.Write(p)
 }
 
-func (w *chargedWriter) release() { w.pool.Release(w.holder, w.held) }
+func (w *chargedWriter) release() {
+	w.pool.Release(w.holder.For(0, 0), w.excess)
+	w.pool.Release(w.holder, w.held)
+}

@@ -64,3 +64,23 @@ func TestRequestsAreChargedToTheirAccount(t *testing.T) {
 		require.Zero(t, c.standalone.Memory.Usage().Used)
 	})
 }
+
+func TestLargeResponsesKeepNoOtherAccountOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &Console{}
+		c.standalone.Memory = budget.NewPool("http_requests", "bytes", 3<<20)
+		get := func(account string) (*chargedWriter, error) {
+			return c.admit(httptest.NewRecorder(), httptest.NewRequest("GET", "/value", nil), budget.Owner{Account: account})
+		}
+		slow, err := get("acme")
+		require.NoError(t, err)
+		_, _ = slow.Write(make([]byte, 2<<20))
+		_, err = get("acme")
+		require.ErrorContains(t, err, "share")
+		other, err := get("root")
+		require.NoError(t, err)
+		slow.release()
+		other.release()
+		require.Zero(t, c.standalone.Memory.Usage().Used)
+	})
+}
