@@ -23,7 +23,7 @@ func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, 
 	if err := s.requireSettings(c); err != nil {
 		return nil, err
 	}
-	if err := s.checkCapacity(c, int(r.Partitions)); err != nil && !protocol.InternalTopic(r.Name, r.Config.Compacted) {
+	if err := s.Image().checkCapacity(c, r.Name, int(r.Partitions), s.cfg.MaxReplicas); err != nil && !protocol.InternalTopic(r.Name, r.Config.Compacted) {
 		return nil, err
 	}
 	res, err := s.change(ctx, c)
@@ -110,7 +110,7 @@ func (s *Service) AlterTopic(ctx context.Context, r wire.AlterTopic) (*Topic, er
 		return nil, err
 	}
 	if r.Partitions != nil {
-		if err := s.checkCapacity(c, int(*r.Partitions)); err != nil {
+		if err := s.Image().checkCapacity(c, r.Name, int(*r.Partitions), s.cfg.MaxReplicas); err != nil {
 			return nil, err
 		}
 	}
