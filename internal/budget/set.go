@@ -16,6 +16,8 @@ type Set struct {
 	MQTTStore      *Pool // bytes of wills, QoS 2 messages, events and session states that wait in coordinators
 	MQTTMembers    *Pool // memberships of MQTT clients in shared subscriptions
 
+	MQTTSubscriptions *Pool // bytes of the subscriptions of connected MQTT clients
+
 	JobRecords     *Pool // bytes of records that work queues hold in memory
 	OpenJobs       *Pool // bytes of the jobs that are leased, or loaded ahead of the workers
 	PendingOutputs *Pool // bytes of the jobs whose receipts, dead letters or forwards are not published yet

@@ -48,10 +48,10 @@ type conn struct {
 	aliasBytes int
 	expiry     uint32 // of the session, in seconds
 	dropWill   bool
-	uncharged  int           // bytes of the latest requests; see chargeSmall
-	paused     time.Duration // how long it has waited for room since the last PINGRESP; see pauseReading
+	uncharged  int // bytes of the latest requests; see chargeSmall
 
 	delivered deliveredAliases // only the writer uses it
+	pongs     earlyPongs
 
 	mu      sync.Mutex       // guards the following
 	changed sync.Cond        // the answers were taken, the writer has ended, the handler has made room, or there is a cause

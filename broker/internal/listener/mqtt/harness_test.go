@@ -56,7 +56,9 @@ func newWorld(t testing.TB) *world {
 	w.registry.Store(new([]backend.MQTTMapping))
 	cfg.Now, cfg.Sessions.Relocate = time.Now, Relocator(w.registry.Mappings)
 	pools := &cfg.Budgets
-	for _, pool := range []**budget.Pool{&pools.Requests, &pools.MQTTReadAhead, &pools.MQTTPublishes, &pools.MQTTDeliveries, &pools.MQTTLoads} {
+	for _, pool := range []**budget.Pool{
+		&pools.Requests, &pools.MQTTReadAhead, &pools.MQTTPublishes, &pools.MQTTDeliveries, &pools.MQTTLoads, &pools.MQTTSubscriptions,
+	} {
 		*pool = budget.NewPool("test", "bytes", poolBytes)
 		t.Cleanup(func() { require.Zero(t, (*pool).Usage().Used, "a budget has leaked") })
 	}

@@ -192,3 +192,57 @@ func TestAPingFollowsRequestsThatAreNotHeldBack(t *testing.T) {
 		c.Expect(packet.PingResp, packet.Success)
 	})
 }
+
+// The Paho client for Java closes a connection of version 3.1.1 on a PINGRESP that it has not asked for.
+func TestAThrottledClientOfVersion3GetsOneAnswerForEachPing(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		const keepAlive = 10 * time.Second
+		w.limit(wire.Quota{BytesPerSecond: 1000})
+		c := w.dial(packet.V311)
+		c.Connect(packet.Login{Clean: true, KeepAlive: 10, UserName: []byte("slow"), Password: []byte("slow")})
+		var sent []byte
+		large, ping := message("a", picture, 0), packet.Packet{Type: packet.PingReq}
+		for _, p := range []packet.Packet{large, large, large, large, ping, ping, message("a", "last", 1)} {
+			sent = p.Append(sent, packet.V311)
+		}
+		go c.Write(sent)
+		for range 2 {
+			begun := time.Now()
+			c.Expect(packet.PingResp, packet.Success)
+			require.WithinRange(t, time.Now(), begun.Add(keepAlive), begun.Add(keepAlive*5/4))
+		}
+		w.limit(wire.Quota{})
+		c.Expect(packet.PubAck, packet.Success)
+		c.Ping()
+	})
+}
+
+func TestAThrottledClientLosesNothingByDisconnecting(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.limit(wire.Quota{RecordsPerSecond: 1})
+		c := w.dial(packet.V5)
+		c.Connect(packet.Login{Password: []byte("slow")})
+		for range 400 {
+			c.Send(message("a", "x", 0))
+		}
+		c.Send(packet.Packet{Type: packet.Disconnect})
+		c.ExpectEnd(packet.Success)
+		time.Sleep(7 * time.Minute)
+		require.Len(t, w.records(w.log), 400)
+	})
+}
+
+func TestSubscriptionsTakeOnlyAShareOfTheMemory(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		subscribe := func(c *mqtttest.Client, count int) []packet.Code {
+			p := packet.Packet{Type: packet.Subscribe, ID: 1}
+			for i := range count {
+				p.Filters = append(p.Filters, packet.Filter{Text: fmt.Append(nil, i, picture[:900]), RetainHandling: 2})
+			}
+			c.Send(p)
+			return c.Next().Codes
+		}
+		require.Contains(t, subscribe(w.connect(packet.V5, ""), 1000), packet.QuotaExceeded)
+		require.Equal(t, make([]packet.Code, 100), subscribe(w.connect(packet.V5, ""), 100))
+	})
+}

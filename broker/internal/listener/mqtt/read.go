@@ -219,9 +219,7 @@ func (c *conn) servePacket(h packet.Header) error {
 		c.enqueue(&p, h.Length, &held)
 		return nil
 	case packet.PingReq:
-		c.yieldToHandler()
-		c.paused = 0
-		return c.send(&packet.Packet{Type: packet.PingResp})
+		return c.answerPing()
 	case packet.Disconnect:
 		return c.disconnect(&p)
 	}

@@ -1,7 +1,6 @@
 package mqtt
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
@@ -99,30 +98,6 @@ func (c *conn) yieldToHandler() {
 	}
 }
 
-// pauseReading sends PINGRESP at intervals until resume is called; mu is held for both calls. The client's pings are
-// behind data that the broker cannot take yet, and it would otherwise give up. The write also reveals a client that has
-// hung up. Short pauses add up, because a ping may be behind many packets.
-func (c *conn) pauseReading() (resume func()) {
-	interval, begun := cmp.Or(c.keepAlive/3, stallTimeout), time.Now()
-	var timer *time.Timer
-	timer = time.AfterFunc(interval-c.paused, func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if timer == nil {
-			return
-		}
-		if len(c.answers) == 0 && c.cause == nil {
-			c.queue(&packet.Packet{Type: packet.PingResp})
-		}
-		c.paused, begun = 0, time.Now()
-		timer.Reset(interval)
-	})
-	return func() {
-		timer.Stop()
-		timer, c.paused = nil, c.paused+time.Since(begun)
-	}
-}
-
 // timeLeft returns how much longer a silent client is excused because of its requests. A simple client sends no pings
 // while it waits for an answer.
 func (q *requestQueue) timeLeft(timeout time.Duration) time.Duration {
@@ -172,17 +147,24 @@ func (c *conn) handle(p *packet.Packet) error {
 }
 
 // finishRequests waits for the handler after the reader has ended, and calls hangUp if that takes more than a moment. A
-// client that has sent DISCONNECT will not repeat its messages, so they get much more time than those before a will.
+// client that has sent DISCONNECT will not repeat its messages, so they are handled for as long as they advance.
 func (c *conn) finishRequests(cause error, hangUp func()) {
-	timeout := abandonedTimeout
-	if errors.Is(cause, errDisconnected) {
-		timeout = stallTimeout
-	}
-	defer time.AfterFunc(timeout, c.cancel).Stop()
 	defer time.AfterFunc(closeGrace, func() {
 		c.interrupt(cause)
 		c.session.ReturnJobs()
 		hangUp()
 	}).Stop()
-	c.awaitHandler(0)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for q, until := &c.requests, time.Now().Add(abandonedTimeout); q.bytes > 0; {
+		if errors.Is(cause, errDisconnected) {
+			until = q.advanced.Add(stallTimeout)
+		}
+		if left := time.Until(until); left > 0 {
+			c.awaitChange(left)
+		} else {
+			c.cancel()
+			c.changed.Wait()
+		}
+	}
 }

@@ -186,6 +186,7 @@ func (c *conn) writeAll(out *output, b []byte) {
 		if out.failed {
 			return
 		}
+		c.pongs.written.Store(time.Now().UnixMilli())
 		if _, err := c.stream.Write(part); err != nil {
 			out.failed = true
 			c.stopWriting()

@@ -66,7 +66,7 @@ func (m *Message) Hold(account string) {
 // TryHold is [Message.Hold] within the budget, and reports whether that has room.
 func (m *Message) TryHold(h budget.Holder) bool { return m.holdCharged(h, false) }
 
-// ForceHold is [Message.TryHold] regardless of the budget's limits.
+// ForceHold is [Message.TryHold] regardless of the budget's limits. An excess delays only the holder's account.
 func (m *Message) ForceHold(h budget.Holder) { m.holdCharged(h, true) }
 
 func (m *Message) holdCharged(h budget.Holder, force bool) bool {
@@ -76,7 +76,7 @@ func (m *Message) holdCharged(h budget.Holder, force bool) bool {
 	case i >= 0 && m.holds[i].charged:
 		h = m.holds[i].holder
 	case force:
-		pool.ForceAcquire(h, m.Size)
+		pool.Resize(h, 0, m.Size)
 	case !pool.TryAcquire(h, m.Size):
 		return false
 	}

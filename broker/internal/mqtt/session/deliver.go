@@ -109,7 +109,8 @@ func (s *Session) release() {
 
 // wakeIfDue wakes the listener unless the session certainly has nothing to do; mu is held.
 func (s *Session) wakeIfDue() {
-	if len(s.queues)+s.backlog.len()+s.staged.len()+s.releases.len()+len(s.resend)+len(s.members)+len(s.retaining) > 0 || s.schedule != nil || s.refused {
+	pending := len(s.queues) + s.backlog.len() + s.staged.len() + s.releases.len() + len(s.resend) + len(s.members) + len(s.retaining)
+	if pending > 0 || s.schedule != nil || s.refused || s.shed {
 		s.conn.Wake()
 	}
 }

@@ -16,6 +16,9 @@ const (
 	maxSubscriptionBytes = 4 << 20
 	targetBytes          = 48
 	partitionBytes       = 8
+	// A target takes about targetMemoryBytes more in memory. The first freeSubscriptionBytes of a session need no budget.
+	targetMemoryBytes     = 512
+	freeSubscriptionBytes = 16 << 10
 	// A session with fewer than minPartialSubscriptions writes all of them whenever it is saved.
 	minPartialSubscriptions = 16
 	// maxRetainedKeys bounds the keys in one request for retained messages.

@@ -152,6 +152,7 @@ func (s *Session) Close(publishWill bool, expirySeconds uint32) {
 	}
 	s.closed, s.discardWill = true, !publishWill
 	s.stopSending()
+	s.m.cfg.Budgets.MQTTSubscriptions.Release(s.holderFor(0), s.usage.charge())
 	s.mu.Unlock()
 	s.cancel()
 	defer s.lockTargets()()

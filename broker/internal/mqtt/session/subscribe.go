@@ -65,7 +65,14 @@ type subscription struct {
 }
 
 // usage is what subscriptions count against the limits of a session.
-type usage struct{ bytes, groups int }
+type usage struct{ bytes, groups, targets int }
+
+// charge returns what subscriptions count against the broker's budget.
+func (u usage) charge() int { return max(0, u.bytes+u.targets*targetMemoryBytes-freeSubscriptionBytes) }
+
+func (u usage) replace(old, with usage) usage {
+	return usage{u.bytes - old.bytes + with.bytes, u.groups - old.groups + with.groups, u.targets - old.targets + with.targets}
+}
 
 type target struct {
 	Target
@@ -132,7 +139,10 @@ func (s *Session) addSubscription(sub *subscription, targets []*target) {
 // setTargets replaces the targets of a subscription; mu is held.
 func (s *Session) setTargets(sub *subscription, targets []*target) {
 	used := s.usageOf(sub, targets)
-	s.usage = usage{s.usage.bytes + used.bytes - sub.usage.bytes, s.usage.groups + used.groups - sub.usage.groups}
+	before := s.usage.charge()
+	if s.usage = s.usage.replace(sub.usage, used); !s.closed { // a session that resumes keeps its subscriptions in any case
+		s.m.cfg.Budgets.MQTTSubscriptions.Resize(s.holderFor(0), before, s.usage.charge())
+	}
 	if sub.targets, sub.usage = targets, used; s.schedule != nil {
 		s.schedule.matcher = nil
 	}
@@ -143,7 +153,7 @@ func (s *Session) usageOf(sub *subscription, targets []*target) (used usage) {
 	for _, t := range targets {
 		used.bytes += len(sub.Name) + len(t.Topic) + len(t.Pattern) + targetBytes + partitionBytes*s.m.version(t.Topic).partitions
 	}
-	if sub.Group != "" {
+	if used.targets = len(targets); sub.Group != "" {
 		used.groups = len(targets)
 	}
 	return used
@@ -227,9 +237,11 @@ func (s *Session) checkLimits(sub, old *subscription) error {
 			return err
 		}
 	}
-	switch {
-	case old == nil && (len(s.subscriptions) >= maxSubscriptions || s.usage.bytes+s.usageOf(sub, sub.targets).bytes > maxSubscriptionBytes):
+	switch grown := s.usage.replace(usage{}, s.usageOf(sub, sub.targets)); {
+	case old == nil && (len(s.subscriptions) >= maxSubscriptions || grown.bytes > maxSubscriptionBytes):
 		return protocol.Errorf(protocol.CodeLimitExceeded, "a session can have %d subscriptions with %d bytes", maxSubscriptions, maxSubscriptionBytes)
+	case old == nil && !s.m.cfg.Budgets.MQTTSubscriptions.Fits(s.holderFor(0), grown.charge()-s.usage.charge()):
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the client has used its share of this broker's memory for subscriptions")
 	case old != nil && old.Group != sub.Group:
 		return protocol.Errorf(protocol.CodeInvalidRequest, "a subscription cannot change its group")
 	case old == nil && sub.Group != "":

@@ -1,0 +1,49 @@
+package session_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+func TestASessionThatHasShedItsQueueResumesAfterAnEarlyAcknowledgement(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		e := w.start()
+		c, publisher := e.connect(backend.SessionOptions{ID: "c"}), e.connect(backend.SessionOptions{ID: "p"})
+		c.subscribe(subscription("a", 1))
+		var ids []uint16
+		large := strings.Repeat("x", 9<<10)
+		for range 9 {
+			publisher.publish(record("a", large), 0)
+			c.take(func(d backend.Delivery) { ids = append(ids, d.ID) })
+		}
+		require.Len(t, ids, 8)
+		publisher.subscribe(subscription("b", 1)) // It reads nothing, and so makes the account short of memory.
+		for range 9 {
+			publisher.publish(record("b", large), 0)
+		}
+
+		time.Sleep(time.Second)
+		slow := make(chan struct{})
+		w.served.Store(new(func(r *wire.Request) {
+			if r.ReadPartition != nil {
+				<-slow
+			}
+		}))
+		time.Sleep(12 * time.Second)
+		c.receive()
+		for _, id := range ids {
+			c.Ack(id)
+		}
+		received := len(c.receive())
+		close(slow)
+		time.Sleep(time.Second)
+		require.Zero(t, received, "the queue was shed")
+		require.Len(t, c.receive(), 1)
+	})
+}
