@@ -307,3 +307,25 @@ func TestSlowReadsCountOnlyIfTheBrokerIsTheReason(t *testing.T) {
 		})
 	}
 }
+
+func TestAQuietConnectionThatHasLeftCostsNoThroughput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, flow := New(Config{}), new(Flow)
+		defer g.Close()
+		send := func(connection uint64, bytes int) (limit int) {
+			ticket, err := g.Admit(t.Context(), Request{Flow: flow, Connection: connection, Bytes: bytes}, func() Mix { return Mix{16: bytes} })
+			require.NoError(t, err)
+			ticket.End(true)
+			time.Sleep(period / 2)
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			return g.measured.limit
+		}
+		send(1, 100)
+		var limits []int
+		for range 8 {
+			limits = append(limits, send(2, 2<<20))
+		}
+		require.Greater(t, limits[7], 10*limits[1])
+	})
+}

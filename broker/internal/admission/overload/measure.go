@@ -17,10 +17,12 @@ const (
 	queueFactor        = 6
 	// uniformQueue is added to the target while the load is uniform, because nobody would gain by a short queue.
 	uniformQueue = time.Second
-	// The load is mixed for mixedMemory after the gate has seen two classes, two accounts, or a connection that sends
-	// quietFactor times less than a busy one. Rare urgent records then still find a short queue.
+	// The load is mixed for mixedMemory after the gate has seen two classes or two accounts. Rare urgent records then
+	// still find a short queue.
 	mixedMemory = 30 * time.Second
-	quietFactor = 16
+	// It is also mixed while a connection sends quietFactor times less than a busy one. That is soon forgotten, because a
+	// busy client looks quiet when it starts, and when it leaves its relay.
+	quietFactor, quietMemory = 16, 3 * period / 2
 	// A partition is fast if none of its batches has queued for more than slowQueue within slowMemory.
 	slowQueue, slowMemory = minQueue / 2, 500 * time.Millisecond
 	// A batch is overdue after overdueFactor times the target.
@@ -52,6 +54,7 @@ type measurements struct {
 	lastArrival time.Time
 
 	mixedAt, fastAt time.Time // when the load was last seen to be mixed, and a partition to be fast
+	quietAt         time.Time // the end of the last period with a quiet and a busy connection
 	saturated       time.Time // the end of the last window with a queue
 
 	base       time.Duration // the latency of the unloaded broker
@@ -132,7 +135,7 @@ func (m *measurements) evaluate(now time.Time, loaded bool) {
 func (g *Gate) updateLimit(now time.Time) time.Duration {
 	m := &g.measured
 	target, most := m.target(), math.MaxInt
-	if now.Sub(m.mixedAt) > mixedMemory {
+	if now.Sub(m.mixedAt) > mixedMemory && now.Sub(m.quietAt) > quietMemory {
 		target += uniformQueue
 	} else if g.cfg.MaxBytes > 0 {
 		most = g.cfg.MaxBytes
@@ -148,7 +151,7 @@ func (g *Gate) sweep(now time.Time) (idle bool) {
 		g.classes[c].sweep(func(arrived int) { least, most = min(least, arrived), max(most, arrived) })
 	}
 	if g.measured.swept = now; max(least, minLimit) < most/quietFactor {
-		g.measured.mixedAt = now
+		g.measured.quietAt = now
 	}
 	for tp, p := range g.partitions {
 		if !p.used && p.inFlight == 0 {
