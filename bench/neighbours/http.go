@@ -17,7 +17,10 @@ type httpSession struct {
 type object = map[string]any
 
 func newHTTP(e endpoint, l link) httpSession {
-	const connections = 8
+	connections := 8
+	if e.Topic == quietTopic("http") { // Its open loop must not queue in the client, behind its own publishes.
+		connections = 24
+	}
 	return httpSession{e, &http.Client{
 		Transport: &http.Transport{DialContext: l.DialContext, MaxConnsPerHost: connections, MaxIdleConnsPerHost: connections},
 	}}

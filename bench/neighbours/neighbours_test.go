@@ -81,9 +81,9 @@ func TestUndeliveredMessageIsAnError(t *testing.T) {
 
 func TestVerdicts(t *testing.T) {
 	shared, apart := newResults(), newResults()
-	for i := range time.Duration(100) {
-		shared["mqtt"].add((i+1)*3*time.Millisecond, nil)
-		apart["mqtt"].add((i+1)*time.Millisecond, nil)
+	for i := range 100 {
+		shared["mqtt"].add(time.Duration(i+1)*3*time.Millisecond, nil)
+		apart["mqtt"].add(time.Duration(i+1)*time.Millisecond, nil)
 	}
 	require.Regexp(t, "297 / 99 = 3.0.*missed", row(shared, apart, shared.err("")))
 	require.Regexp(t, "met$", row(apart, shared, nil))
