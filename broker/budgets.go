@@ -14,7 +14,7 @@ import (
 // most maxMemoryParts of them. The rest is for Raft, for the state of partitions and for garbage.
 const (
 	memoryParts    = 64
-	maxMemoryParts = 52
+	maxMemoryParts = 56
 )
 
 // budgets divides the broker's memory and file descriptors among the resources that its clients share.
@@ -55,7 +55,7 @@ func newBudgets(cfg *Config, memory int64) *budgets {
 	t.MQTTLoads = t.memoryPool("mqtt_loads", 1, 256<<20)
 	t.MQTTStore = t.memoryPool("mqtt_store", 1, 256<<20)
 	t.MQTTMembers = t.pool("mqtt_members", "memberships", int(min(8000, memory/(512<<10))))
-	t.MQTTSubscriptions = t.pool("mqtt_subscriptions", "bytes", int(min(4<<30, t.part*5))) // out of the parts that stay free
+	t.MQTTSubscriptions = t.memoryPool("mqtt_subscriptions", 4, 4<<30)
 
 	t.JobRecords = t.memoryPool("job_records", 1, 256<<20)
 	t.OpenJobs = t.memoryPool("open_jobs", 1, 1<<30)

@@ -23,7 +23,7 @@ func TestBudgetsAddUpToLessThanTheMemory(t *testing.T) {
 				sum += u.Limit * connectionBytes
 			}
 		}
-		require.Less(t, int64(sum), memory/10*9)
+		require.Less(t, int64(sum), memory/16*15)
 		if memory > 1<<30 {
 			require.Equal(t, cfg.Limits.MaxConnections, b.quic.Limit())
 		}

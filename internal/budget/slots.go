@@ -138,7 +138,7 @@ func (s *Slots) placeOwned(o Owner) (_ *ranking, victim *Lease) {
 }
 
 func (s *Slots) revoke(l *Lease) {
-	s.deny(l)
+	_ = s.deny(l) // The lease keeps the error.
 	l.end()
 	s.table.revoked = append(s.table.revoked, l.revoke)
 }
