@@ -154,6 +154,7 @@ type cursorEditor struct {
 	now   []CursorMove // on the partitions that are to be changed
 
 	discards bool      // the change discards messages, which may take many requests
+	settling bool      // a new leader is waiting for consumers, and each further change of leader begins that again
 	progress time.Time // when the change began, or last discarded some
 }
 
@@ -305,6 +306,9 @@ func (c *cursorEditor) change(on []CursorMove, dry bool, of func(CursorMove) wir
 		for _, m := range made {
 			delete(left, m.Partition)
 		}
+		if c.settling {
+			patience = alterLeaderWait
+		}
 		wait := patience - time.Since(c.progress)
 		switch {
 		case len(left) == 0:
@@ -378,6 +382,7 @@ func (c *cursorEditor) try(changes map[protocol.Partition]wire.AlterCursor, dry 
 				c.progress = time.Now()
 			}
 			if m.Code != 0 {
+				c.settling = c.settling || m.Code == protocol.CodeUnavailable
 				err = morePermanent(err, &protocol.Error{Code: m.Code, Message: fmt.Sprintf("partition %d: %s", m.Partition, m.Message)})
 				continue
 			}
