@@ -176,7 +176,7 @@ func (l *Listener) deliver(c Conn, state *tls.ConnectionState) {
 	}
 }
 
-// refuseAtShutdown closes a connection that nobody will accept. Its client would otherwise take the silence for a busy
+// refuseAtShutdown closes a connection that was never accepted. Its client would otherwise take the silence for a busy
 // broker, and wait for seconds before it tries another one.
 func refuseAtShutdown(c Conn) { _ = c.Close(protocol.CodeShuttingDown, "the broker is shutting down") }
 
