@@ -71,6 +71,7 @@ func newBudgets(cfg *Config, memory int64) *budgets {
 	t.raftQueue = t.takeMemory(4, raftnet.DefaultQueueBytes)
 
 	t.http.Memory = t.memoryPool("http_requests", 3, 512<<20)
+	t.http.Parsers = t.pool("http_parsers", "requests", processors+1)
 	consoleClients := t.takeMemory(1, 256<<20)
 	connections := t.takeMemory(6, math.MaxInt64) // last, because it also gets what the other rows leave
 	t.addConnections(cfg, divideDescriptors(descriptorLimit()), connections+int(t.spare), consoleClients)

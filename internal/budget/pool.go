@@ -3,6 +3,7 @@ package budget
 import (
 	"context"
 	"math"
+	"runtime"
 	"sync"
 )
 
@@ -59,6 +60,17 @@ func (p *Pool) Acquire(ctx context.Context, h Holder, n int) error {
 		p.cancel(r)
 		return context.Cause(ctx)
 	}
+}
+
+// Compute runs f, which must not block, while it holds one unit of a pool of processors. Go shares the processors among
+// goroutines, so an account would otherwise get more of them by sending more requests at once.
+func (p *Pool) Compute(ctx context.Context, h Holder, f func() error) error {
+	if err := p.Acquire(ctx, h, 1); err != nil {
+		return err
+	}
+	defer p.Release(h, 1)
+	runtime.Gosched() // Requests that are ready to run must reach the pool's queue, or the scheduler's order would decide.
+	return f()
 }
 
 // TryAcquire acquires n units if that needs no wait, and reports whether it did.
@@ -122,6 +134,18 @@ func (p *Pool) Available(h Holder) int {
 	a := p.account(h)
 	defer p.dropIfUnused(a, h)
 	return max(0, p.accountShare(a)-a.used)
+}
+
+// Used returns what h's account holds.
+func (p *Pool) Used(h Holder) int {
+	if p == nil {
+		return 0
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	a := p.account(h)
+	defer p.dropIfUnused(a, h)
+	return a.used
 }
 
 // Release returns n of the units that h holds. It does not block.

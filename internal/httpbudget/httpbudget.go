@@ -15,6 +15,7 @@ type Budgets struct {
 	Connections budget.Demand
 	Clients     budget.Demand // of the console, which opens one for each token
 	Memory      *budget.Pool  // of requests and responses
+	Parsers     *budget.Pool  // of large bodies; see [budget.Pool.Compute]
 	// Identify returns the owner of a token, or false if the broker does not accept it. It may be nil.
 	Identify func(ctx context.Context, token string) (budget.Owner, bool)
 }

@@ -77,6 +77,23 @@ func (c *Console) admit(w http.ResponseWriter, r *http.Request, owner budget.Own
 	return cw, nil
 }
 
+// parseBody reads a request's body and parses it. A large body first waits for its account's turn.
+func parseBody[T any](ctx context.Context, s *pooledClient, r *http.Request, parse func([]byte) (T, error)) (result T, _ error) {
+	body, err := readBody(r)
+	if err != nil {
+		return result, err
+	}
+	budgets, _ := httpbudget.From(r.Context())
+	if budgets == nil || len(body) < peekBytes {
+		return parse(body)
+	}
+	err = budgets.Parsers.Compute(ctx, budget.Holder{Account: s.owner.Account}, func() (err error) {
+		result, err = parse(body)
+		return err
+	})
+	return result, err
+}
+
 // bodySize returns the length of a request's body, or most if that is unknown.
 func bodySize(r *http.Request, most int64) int64 {
 	if r.ContentLength >= 0 {

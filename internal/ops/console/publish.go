@@ -26,13 +26,9 @@ type receiptRow struct {
 
 // publish appends one record.
 func publish(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
-	var body json.RawMessage
-	if err := decodeBody(r, &body); err != nil {
-		return nil, err
-	}
-	rec, err := jsonrecord.Read(withHeaderList(body))
+	rec, err := parseBody(ctx, s, r, parseRecord)
 	if err != nil {
-		return nil, badRequest{err}
+		return nil, err
 	}
 	if keys := r.Header.Values(idempotencyHeader); len(keys) > 0 {
 		result := s.client.PublishOnce(ctx, r.PathValue("topic"), keys[0], rec)[0]
@@ -43,6 +39,42 @@ func publish(ctx context.Context, s *pooledClient, r *http.Request) (any, error)
 		return nil, err
 	}
 	return receiptRow{receipt.Partition, receipt.Offset, receipt.ID()}, nil
+}
+
+// parseRecord parses the usual form of a record only once, because parsing is most of what a large publish costs.
+func parseRecord(body []byte) (client.Record, error) {
+	rec, err := jsonrecord.Read(body)
+	if err == nil {
+		return rec, nil
+	}
+	var text json.RawMessage
+	if err := decodeJSON(body, &text); err != nil {
+		return rec, err
+	}
+	if rec, err = jsonrecord.Read(withHeaderList(text)); err != nil {
+		return rec, badRequest{err}
+	}
+	return rec, nil
+}
+
+func parseBatch(body []byte) ([]client.Record, error) {
+	var form struct {
+		Records []json.RawMessage `json:"records"`
+	}
+	if err := decodeJSON(body, &form); err != nil {
+		return nil, err
+	}
+	if len(form.Records) == 0 || len(form.Records) > maxBatchRecords {
+		return nil, badRequestf("records must have 1 to %d elements, not %d", maxBatchRecords, len(form.Records))
+	}
+	all := make([]client.Record, len(form.Records))
+	for i, text := range form.Records {
+		var err error
+		if all[i], err = parseRecord(text); err != nil {
+			return nil, badRequestf("nothing was published: records[%d]: %w", i, err)
+		}
+	}
+	return all, nil
 }
 
 // withHeaderList converts headers that are a list, as the console shows them, to header_list. It leaves any other body to the parser.
@@ -85,21 +117,9 @@ func (e batchError) Unwrap() error { return e.error }
 
 // publishBatch publishes nothing unless all records can be parsed.
 func publishBatch(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
-	var form struct {
-		Records []json.RawMessage `json:"records"`
-	}
-	if err := decodeBody(r, &form); err != nil {
+	all, err := parseBody(ctx, s, r, parseBatch)
+	if err != nil {
 		return nil, err
-	}
-	if len(form.Records) == 0 || len(form.Records) > maxBatchRecords {
-		return nil, badRequestf("records must have 1 to %d elements, not %d", maxBatchRecords, len(form.Records))
-	}
-	all := make([]client.Record, len(form.Records))
-	for i, text := range form.Records {
-		var err error
-		if all[i], err = jsonrecord.Read(withHeaderList(text)); err != nil {
-			return nil, badRequestf("nothing was published: records[%d]: %w", i, err)
-		}
 	}
 	var results client.PublishResults
 	if keys := r.Header.Values(idempotencyHeader); len(keys) > 0 {

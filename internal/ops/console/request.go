@@ -20,12 +20,24 @@ import (
 
 // decodeBody takes the JSON in the body of a request.
 func decodeBody(r *http.Request, into any) error {
+	body, err := readBody(r)
+	if err != nil {
+		return err
+	}
+	return decodeJSON(body, into)
+}
+
+func readBody(r *http.Request) ([]byte, error) {
 	body, err := io.ReadAll(r.Body)
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return bodyTooLarge(large.Limit)
+		return nil, bodyTooLarge(large.Limit)
 	} else if err != nil {
-		return badRequestf("invalid body: %w", err)
+		return nil, badRequestf("invalid body: %w", err)
 	}
+	return body, nil
+}
+
+func decodeJSON(body []byte, into any) error {
 	// Only a leading byte-order mark is removed from UTF-8, because a record may contain others.
 	if body = bytes.TrimPrefix(body, []byte("\ufeff")); !utf8.Valid(body) {
 		return badRequestf("the body is not UTF-8: convert it, and put binary data into value_base64")
