@@ -18,6 +18,9 @@ import (
 const (
 	// maxFetchBytes bounds the records of one response, apart from its first batch.
 	maxFetchBytes = 8 << 20
+	// Responses shrink to busyFetchBytes while the account's other consumers have not read theirs. Filling dozens of the
+	// largest ones at once would keep the processors from other accounts for a second.
+	busyFetchBytes = 1 << 20
 	// fetchMemoryWait is how long a fetch waits for memory before it returns no records. Responses shrink to
 	// fetchChunkBytes as an account's share runs out.
 	fetchMemoryWait = time.Second
@@ -107,7 +110,7 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 		return nil
 	}
 	memory, holder := c.server.cfg.Budgets().Deliveries, c.principal.Holder()
-	limit := min(max(memory.Available(holder)/8, fetchChunkBytes), maxFetchBytes, quotaBytes)
+	limit := min(max(memory.Available(holder)/8, fetchChunkBytes), max(maxFetchBytes-memory.Used(holder)/3, busyFetchBytes), quotaBytes)
 	reserved := max(min(limit, wanted), fetchChunkBytes)
 	ctx, cancel := context.WithTimeout(ctx, fetchMemoryWait)
 	defer cancel()
