@@ -24,8 +24,7 @@ import (
 const memoryLimit, descriptorLimit = 512 << 20, 1024
 
 // Limited runs all neighbours at once against a broker with 512 MiB and 1024 descriptors. It fails unless the broker stays
-// up and within both, and an operator can log in and remove the neighbours. The quiet tenant's results are only
-// reported, because they depend on how much processor time the neighbours' own process leaves.
+// up and within both, all messages of the quiet tenant arrive, and an operator can log in and remove the neighbours.
 func Limited(ctx context.Context, o Options) (err error) {
 	place := localcluster.Place{
 		Enter: []string{"sh", "-c", `ulimit -n "$0" && exec "$@"`, fmt.Sprint(descriptorLimit)},
@@ -79,7 +78,9 @@ func (c *cluster) runTogether(ctx context.Context, o Options, q *quietTenant, op
 	for _, name := range seriesNames {
 		fmt.Fprintf(o.Report, "%-20sp99 %.0f ms, %d errors\n", "quiet, "+name, got[name].p99(), got[name].failures)
 	}
-	return errors.Join(err, wrap("the operator", c.removeTenants(ctx, o, operator)))
+	// Before a login, the broker cannot tell the quiet tenant from the storms, which come from the same address.
+	got[connecting] = new(series)
+	return errors.Join(err, got.err("beside all neighbours"), wrap("the operator", c.removeTenants(ctx, o, operator)))
 }
 
 // removeTenants logs in to the console and the tool while all neighbours are running, and deletes half of them with each.
