@@ -142,9 +142,18 @@ type Target struct {
 // seconds.
 const turnPatience = 6 * time.Second
 
-// Dial connects to a broker, says hello and subscribes to metadata; a broker without protocol.FeatureMetadataChanges tells all of it. Nothing is read
-// or watched until Start. A refused packet ends the attempt at once. One that is answered is not given up while the broker goes on: begun anew, it would only cost both sides the work again.
+// Dial connects to a broker, says hello and subscribes to metadata. Nothing is read or watched until Start. A refused
+// packet ends the attempt at once. An attempt continues while the broker answers, because a new one would only repeat the work.
 func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
+	c, err := dialOnce(ctx, to, cfg, cfg.Known != nil)
+	if errors.Is(err, errHelloStalled) {
+		cfg.preferTCP(to.Addr, errHelloStalled)
+		return dialOnce(ctx, to, cfg, false)
+	}
+	return c, err
+}
+
+func dialOnce(ctx context.Context, to Target, cfg *Config, mayFallBack bool) (*Conn, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	where := to.Addr
@@ -160,6 +169,9 @@ func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 		return nil, fmt.Errorf("dial %s: %w", where, withAlert(err))
 	}
 	c.link, c.transport, c.done, c.token = a.link, a.transport, a.link.Context().Done(), d.current().Token
+	if mayFallBack && a.transport == QUIC && cmp.Or(to.Transport, cfg.Transport) == Auto {
+		defer watchHello(a, to.At)()
+	}
 	if err := c.hello(a.ctx, d.current(), &to); err != nil {
 		c.link.close(protocol.CodeClosing, "hello failed")
 		c.release()

@@ -88,7 +88,8 @@ type fallback struct {
 // either returns the first attempt that succeeds. The second transport starts when the first has failed, or has had no
 // answer for headStart and does not work for other dials either.
 func (d *dialer) either(ctx context.Context) (won *attempt, err error) {
-	f := &fallback{dialer: d, first: d.cfg.Known.preferred(), changed: make(chan struct{}, 1), next: time.NewTimer(headStart), giveUp: time.NewTimer(time.Hour)}
+	f := &fallback{dialer: d, first: d.cfg.Known.preferred(), changed: make(chan struct{}, 1), giveUp: time.NewTimer(time.Hour)}
+	f.next = time.NewTimer(d.cfg.Known.headStart())
 	defer func() { f.finish(won) }()
 	group, leave := joinDialGroup(d.to.At)
 	defer leave()

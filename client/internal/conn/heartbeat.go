@@ -170,6 +170,7 @@ func (c *Conn) pingLooks() int {
 func (c *Conn) listen(s *silence, v verdict, patient bool) (ping bool) {
 	switch v {
 	case fellSilent:
+		c.noteSilence(true)
 		if c.Speaks(protocol.FeatureRelay) { // else nothing can go another way while this connection is there
 			c.events.Silent(c, true)
 			return false
@@ -179,6 +180,7 @@ func (c *Conn) listen(s *silence, v verdict, patient bool) (ping bool) {
 		c.fail(protocol.CodeHeartbeatLost, ErrSilent)
 		return false
 	case speaksAgain:
+		c.noteSilence(false)
 		c.events.Silent(c, false)
 	case staysSilent:
 		return s.signs%2 == 0

@@ -25,8 +25,9 @@ type Known struct {
 	tokens map[string]*quic.ClientToken // guarded by mu; by address
 	closed map[netip.AddrPort]struct{}  // guarded by mu
 
-	paths    map[netip.AddrPort]path // guarded by mu; of the last connection that Auto made to each address
-	fellBack time.Time               // guarded by mu; when TCP last won against QUIC's head start; zero once QUIC has won
+	paths      map[netip.AddrPort]path // guarded by mu; of the last connection that Auto made to each address
+	fellBack   time.Time               // guarded by mu; when TCP last won against QUIC's head start; zero once QUIC has won
+	distrusted time.Time               // guarded by mu; when QUIC last failed after its handshake
 
 	blackHole atomic.Pointer[time.Time] // when a path last stopped carrying large packets
 }
@@ -35,6 +36,7 @@ type Known struct {
 type path struct {
 	transport Transport
 	rtt       time.Duration
+	silentAt  time.Time // when a QUIC connection fell silent, unless it has recovered
 }
 
 // preferTCPFor is how long after a fallback TCP is tried first, at all brokers.
@@ -63,7 +65,7 @@ func (k *Known) won(at netip.AddrPort, t, first Transport, rtt time.Duration) (n
 	if k.paths == nil {
 		k.paths = make(map[netip.AddrPort]path)
 	}
-	k.paths[at] = path{t, rtt}
+	k.paths[at] = path{t, rtt, k.paths[at].silentAt}
 	switch {
 	case t == QUIC:
 		k.fellBack = time.Time{}
