@@ -208,6 +208,9 @@ func (c *Snapshot) balance() []Finding {
 			replicas[b.ID], leaders[b.ID] = 0, 0
 		}
 	}
+	if zone := c.leaderZone(); zone != "" {
+		maps.DeleteFunc(leaders, func(b protocol.BrokerID, _ int) bool { return Find(c.Brokers, b).Zone != zone })
+	}
 	count := func(of map[protocol.BrokerID]int, b protocol.BrokerID) {
 		if n, counts := of[b]; counts {
 			of[b] = n + 1
