@@ -176,6 +176,7 @@ type MovesConfig struct {
 	RepairAfter time.Duration `yaml:"repair_after" doc:"the replicas of a broker that has been down for this long are re-created on other brokers"`
 	KeepLeaders bool          `yaml:"keep_leaders" doc:"do not move leaderships back to their preferred brokers"`
 	CalmAfter   time.Duration `yaml:"calm_after" doc:"rebalancing waits until all brokers have been alive for this long"`
+	LeaderZone  string        `yaml:"leader_zone" doc:"the zone whose brokers should lead all partitions"`
 }
 
 // AlarmsConfig says where alarms are sent. The metadata leader monitors the cluster, so the settings should be the same
@@ -189,7 +190,7 @@ type AlarmsConfig struct {
 }
 
 func (m *MovesConfig) limits() planner.Limits {
-	return planner.Limits{Concurrent: m.Concurrent, PerBroker: m.PerBroker, RepairAfter: m.RepairAfter, CalmAfter: m.CalmAfter}
+	return planner.Limits{Concurrent: m.Concurrent, PerBroker: m.PerBroker, RepairAfter: m.RepairAfter, CalmAfter: m.CalmAfter, LeaderZone: m.LeaderZone}
 }
 
 // WithDefaults returns a copy of c in which every unset field has its default.

@@ -93,6 +93,8 @@ func (c Config) Validate() error {
 	check(c.Moves.PerBroker > 0, "moves.per_broker", "must be above 0")
 	check(c.Moves.Rate >= 1<<20, "moves.rate", "%v is below 1MiB per second", c.Moves.Rate)
 	check(c.Moves.RepairAfter >= time.Second, "moves.repair_after", "%v is below 1s: every restart would move replicas", c.Moves.RepairAfter)
+	check(c.Moves.LeaderZone == "" || c.Zone != "", "moves.leader_zone", "needs a zone on every broker")
+	check(c.Moves.LeaderZone == "" || !c.Moves.KeepLeaders, "moves.leader_zone", "has no effect with moves.keep_leaders")
 	check(c.Moves.CalmAfter >= 0, "moves.calm_after", "must not be negative")
 	check(len(c.Zone) <= meta.MaxZoneBytes, "zone", "is longer than %d bytes", meta.MaxZoneBytes)
 	check(c.Topics.ScrubRate >= 1<<20, "topics.scrub_rate", "%v is below 1MiB per second", c.Topics.ScrubRate)

@@ -8,9 +8,9 @@
 //	repair   Replace a replica whose broker has been dead for Limits.RepairAfter.
 //	leave    Move the replicas off a leaving broker, and retire it when it has none.
 //	resize   Give a partition as many replicas as its topic specifies.
-//	spread   Move a replica to another zone if its partition then spans one more zone.
+//	spread   Move a replica to another zone if its partition is then spread more evenly, or reaches Limits.LeaderZone.
 //	balance  Make the replica counts of active brokers differ by at most one; per topic too, if that costs no more.
-//	prefer   Make the counts of preferred leaders differ by at most one.
+//	prefer   Make the counts of preferred leaders differ by at most one, within Limits.LeaderZone if that is set.
 //
 // Replicas and preferred leaderships go to active, live brokers that can serve (Facts.CanServe), and replicas go to
 // zones that their partition lacks. Only a repair does not wait for a busy broker in such a zone; spread corrects that

@@ -58,6 +58,7 @@ type Limits struct {
 	PerBroker   int           // moves into one broker, and out of one
 	RepairAfter time.Duration // a broker dead for so long loses its replicas
 	CalmAfter   time.Duration // all brokers have been alive for so long before anything is moved for balance
+	LeaderZone  string        // the zone whose brokers should lead all partitions; empty for none
 }
 
 // Plan returns what to ask for now.
@@ -71,6 +72,7 @@ func decide(im *meta.Image, f Facts, l Limits) *plan {
 	p.resize()
 	if f.Calm >= l.CalmAfter && len(p.actions) == 0 && !p.leaving {
 		p.spread()
+		p.coverLeaderZone()
 		p.balance()
 	}
 	if f.Calm >= l.CalmAfter && p.moves == 0 {

@@ -33,6 +33,8 @@ type sim struct {
 	dead map[protocol.BrokerID]time.Duration
 	poor map[protocol.BrokerID]bool // starved
 	full map[protocol.BrokerID]bool
+
+	leaderZone string
 }
 
 func newSim(t require.TestingT) *sim {
@@ -69,7 +71,9 @@ func (s *sim) facts() Facts {
 // plan makes a plan, checks it and asks for it.
 func (s *sim) plan() []Action {
 	im := s.meta.Image()
-	actions := Plan(im, s.facts(), testLimits)
+	limits := testLimits
+	limits.LeaderZone = s.leaderZone
+	actions := Plan(im, s.facts(), limits)
 	s.check(im, actions)
 	p := New(Config{Meta: s.meta})
 	for _, a := range actions {

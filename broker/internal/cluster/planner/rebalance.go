@@ -8,7 +8,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// spread moves replicas out of zones that their partitions have twice into zones that they do not have.
+// spread moves replicas out of zones into others in which their partitions have at least two fewer.
 func (p *plan) spread() {
 	brokers := p.im.Brokers()
 	if !slices.ContainsFunc(brokers, func(b meta.Broker) bool { return b.Zone != brokers[0].Zone }) {
@@ -19,7 +19,7 @@ func (p *plan) spread() {
 		zones[b.Zone] = true
 	}
 	for _, x := range p.parts {
-		if x.topic == nil || !p.lacksOne(x, zones) {
+		if x.topic == nil || !p.isSkewed(x, zones) {
 			continue
 		}
 		for _, r := range slices.Backward(x.Replicas) {
@@ -28,7 +28,7 @@ func (p *plan) spread() {
 				continue
 			}
 			to, ok := p.target(x, r.Broker, patient)
-			if t, _ := p.im.Broker(to); ok && p.sharers(x, t.Zone, r.Broker) == 0 {
+			if t, _ := p.im.Broker(to); ok && p.sharers(x, t.Zone, r.Broker) < p.sharers(x, b.Zone, r.Broker) {
 				p.begin(x, to, r.Broker, patient, "two of its replicas are in zone %q", b.Zone)
 				break
 			}
@@ -36,10 +36,15 @@ func (p *plan) spread() {
 	}
 }
 
-// lacksOne reports whether x has no replica in one of the zones.
-func (p *plan) lacksOne(x partition, zones map[string]bool) bool {
+// isSkewed reports whether one of the zones has at least two replicas of x fewer than another zone.
+func (p *plan) isSkewed(x partition, zones map[string]bool) bool {
+	most := 0
+	for _, r := range x.Replicas {
+		b, _ := p.im.Broker(r.Broker)
+		most = max(most, p.sharers(x, b.Zone, 0))
+	}
 	for zone := range zones {
-		if p.sharers(x, zone, 0) == 0 {
+		if most >= 2 && p.sharers(x, zone, 0) <= most-2 {
 			return true
 		}
 	}
@@ -99,18 +104,26 @@ func (p *plan) moveOne(from, to meta.Broker) bool {
 func (p *plan) fits(x partition, from, to meta.Broker) bool {
 	_, has := x.On(from.ID)
 	_, _, there := x.Placed(to.ID)
+	if p.leavesLeaderZone(from.ID, to.ID) && p.sharers(x, from.Zone, from.ID) == 0 {
+		return false
+	}
 	return has && !there && !p.failedBefore(x, to.ID) && p.sharers(x, to.Zone, from.ID) <= p.sharers(x, from.Zone, from.ID)
 }
 
 // prefer makes other replicas the preferred leaders of some partitions, along a chain of partitions from the broker that leads most to one
 // that leads least (broker a gives one to b, b gives one to c): one leadership less for the first, one more for the last.
 func (p *plan) prefer() {
+	p.preferLeaderZone()
 	for p.preferOnce() {
 	}
 }
 
 func (p *plan) preferOnce() bool {
-	order := slices.SortedFunc(slices.Values(p.fit), func(a, b meta.Broker) int {
+	leaders := p.fitInLeaderZone()
+	if len(leaders) == 0 {
+		leaders = p.fit
+	}
+	order := slices.SortedFunc(slices.Values(leaders), func(a, b meta.Broker) int {
 		return cmp.Or(cmp.Compare(p.of(b.ID).leaders, p.of(a.ID).leaders), cmp.Compare(a.ID, b.ID))
 	})
 	for _, from := range order {
@@ -119,15 +132,19 @@ func (p *plan) preferOnce() bool {
 		}
 		if chain := p.chain(from.ID); len(chain) > 0 {
 			for _, s := range chain {
-				p.touched[s.part.Shard] = true
-				p.of(s.part.Replicas[0].Broker).leaders--
-				p.of(s.to).leaders++
-				p.act(s.part, Action{Kind: Prefer, Broker: s.to, Reason: "to balance the leaders"})
+				p.setPreferred(s.part, s.to, "to balance the leaders")
 			}
 			return true
 		}
 	}
 	return false
+}
+
+func (p *plan) setPreferred(x partition, to protocol.BrokerID, reason string) {
+	p.touched[x.Shard] = true
+	p.of(x.Replicas[0].Broker).leaders--
+	p.of(to).leaders++
+	p.act(x, Action{Kind: Prefer, Broker: to, Reason: reason})
 }
 
 // handover is one link of a chain: the partition gets the preferred leader to.
@@ -156,7 +173,7 @@ func (p *plan) chain(from protocol.BrokerID) []handover {
 				continue
 			}
 			for _, r := range x.Replicas[1:] {
-				if _, seen := via[r.Broker]; !seen && p.isFit(r.Broker) {
+				if _, seen := via[r.Broker]; !seen && p.isFit(r.Broker) && !p.leavesLeaderZone(at, r.Broker) {
 					via[r.Broker] = handover{part: x, to: r.Broker, prev: at}
 					queue = append(queue, r.Broker)
 				}
