@@ -302,8 +302,8 @@ variable "settings" {
   nullable    = false
 
   validation {
-    condition     = alltrue([for section in try(keys(var.settings), ["?"]) : contains(["limits", "log", "raft", "topics", "moves"], section)])
-    error_message = "settings has the sections limits, log, raft, topics and moves."
+    condition     = alltrue([for section in try(keys(var.settings), ["?"]) : contains(["limits", "log", "raft", "topics", "moves", "alarms"], section)])
+    error_message = "settings has the sections limits, log, raft, topics, moves and alarms."
   }
 }
 

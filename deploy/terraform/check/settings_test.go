@@ -21,7 +21,7 @@ func TestSettingsAreTheBrokers(t *testing.T) {
 		t.Fatal(err)
 	}
 	var broker []string
-	for _, flag := range regexp.MustCompile(`--((?:limits|log|raft|topics|moves)-[a-z-]+)`).FindAllStringSubmatch(string(out), -1) {
+	for _, flag := range regexp.MustCompile(`--((?:limits|log|raft|topics|moves|alarms)-[a-z-]+)`).FindAllStringSubmatch(string(out), -1) {
 		if !slices.Contains(broker, flag[1]) && flag[1] != "raft-listen" { // whose key is raft_listen, outside of raft
 			broker = append(broker, flag[1])
 		}

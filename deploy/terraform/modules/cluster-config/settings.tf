@@ -42,6 +42,13 @@ variable "settings" {
       repair_after = optional(string)
       keep_leaders = optional(bool)
       calm_after   = optional(string)
+      leader_zone  = optional(string)
+    }), {})
+    alarms = optional(object({
+      topic               = optional(string)
+      context             = optional(string)
+      webhook             = optional(string)
+      webhook_header_file = optional(string)
     }), {})
   })
   default  = {}
@@ -69,6 +76,10 @@ variable "settings" {
   validation {
     condition     = contains(["debug", "info", "warn", "error"], coalesce(var.settings.log.level, "info"))
     error_message = "settings: log.level is none of debug, info, warn, error."
+  }
+  validation {
+    condition     = var.settings.alarms.topic != null || alltrue([for v in values(var.settings.alarms) : v == null])
+    error_message = "settings: the other keys of alarms need alarms.topic."
   }
   validation {
     condition     = contains(["text", "json"], coalesce(var.settings.log.format, "text"))
