@@ -1,7 +1,8 @@
-# Three brokers on one machine, for development: `make image`, then `docker compose -f deploy/docker/compose.yaml up --wait`.
+# This file runs three brokers on one machine, for development only: they accept every client, and fail together.
+# Run `make image`, and then `docker compose -f deploy/docker/compose.yaml up --wait`.
 #
-# Clients of this machine reach them at 127.0.0.1:7400, 7410 and 7420. The brokers share a development CA: `docker compose cp
-# b1:/etc/trunkline/tls/ca.pem .` brings what clients must trust. One machine is one point of failure: this is no production.
+# Clients of this machine connect to 127.0.0.1 on ports 7400, 7410 and 7420, and trust the CA that
+# `docker compose cp b1:/etc/trunkline/tls/ca.pem .` copies. The console and metrics are on ports 7402, 7412 and 7422.
 name: trunkline
 
 x-environment: &environment
@@ -11,7 +12,7 @@ x-environment: &environment
   TRUNKLINE_LISTEN: 0.0.0.0:7400
   TRUNKLINE_RAFT_LISTEN: 0.0.0.0:7401
   TRUNKLINE_ADMIN_LISTEN: 0.0.0.0:7402
-  TRUNKLINE_AUTH_ANONYMOUS: "true" # the ports below are on 127.0.0.1 alone
+  TRUNKLINE_AUTH_ANONYMOUS: "true" # The ports are published only on 127.0.0.1.
   TRUNKLINE_MEMBERS: >-
     [{id: 1, listen: "127.0.0.1:7400", raft: "b1:7401", admin: "b1:7402"},
      {id: 2, listen: "127.0.0.1:7410", raft: "b2:7401", admin: "b2:7402"},
@@ -35,17 +36,17 @@ services:
   b1:
     <<: *broker
     environment: {<<: *environment, TRUNKLINE_BROKER: "1"}
-    ports: ["127.0.0.1:7400:7400/udp", "127.0.0.1:7400:7400/tcp"]
+    ports: ["127.0.0.1:7400:7400/udp", "127.0.0.1:7400:7400/tcp", "127.0.0.1:7402:7402/tcp"]
     volumes: ["b1:/var/lib/trunkline", "tls:/etc/trunkline/tls"]
   b2:
     <<: *broker
     environment: {<<: *environment, TRUNKLINE_BROKER: "2"}
-    ports: ["127.0.0.1:7410:7400/udp", "127.0.0.1:7410:7400/tcp"]
+    ports: ["127.0.0.1:7410:7400/udp", "127.0.0.1:7410:7400/tcp", "127.0.0.1:7412:7402/tcp"]
     volumes: ["b2:/var/lib/trunkline", "tls:/etc/trunkline/tls"]
   b3:
     <<: *broker
     environment: {<<: *environment, TRUNKLINE_BROKER: "3"}
-    ports: ["127.0.0.1:7420:7400/udp", "127.0.0.1:7420:7400/tcp"]
+    ports: ["127.0.0.1:7420:7400/udp", "127.0.0.1:7420:7400/tcp", "127.0.0.1:7422:7402/tcp"]
     volumes: ["b3:/var/lib/trunkline", "tls:/etc/trunkline/tls"]
 
 volumes: {b1: {}, b2: {}, b3: {}, tls: {}}

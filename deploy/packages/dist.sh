@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Builds what is given to others: for each architecture a tarball, a .deb, an .rpm and a bill of materials for each program, and
-# SHA256SUMS over all of them. The files depend on the commit, the Go release and the pinned tools alone: not on this machine, its
-# clock, its user or the place of the work tree.
+# This script builds a release: a tarball, a .deb, an .rpm and bills of materials for each architecture, and SHA256SUMS.
+# The files depend only on the commit, the Go release and the pinned tools.
 #
-# usage: dist.sh OUT ARCH...      OUT is made anew; ARCH is amd64 or arm64; TOOLS is where nfpm and cyclonedx-gomod are
+# usage: dist.sh OUT ARCH...
+# OUT is replaced, and ARCH is amd64 or arm64. TOOLS is the directory of nfpm and cyclonedx-gomod. TOOL_SYSTEMS lists
+# the other operating systems for which the command-line tool is built.
 set -euo pipefail
 
 out=$1 && shift
@@ -42,6 +43,10 @@ for p in "${programs[@]}"; do
 done
 gzip -9n "$work"/man/man?/*
 
+archive() {
+	tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -C "$work" -c "$1" | gzip -9n >"$out/$1.tar.gz"
+}
+
 for arch in "$@"; do
 	name=trunkline_${PACKAGE_VERSION}_linux_$arch
 	STAGE=$work/$name
@@ -50,6 +55,8 @@ for arch in "$@"; do
 	cp -r "$work/$arch" "$STAGE/bin"
 	cp -r "$work/man" "$work/completion" "$STAGE/"
 	cp LICENSE README.md "$STAGE/"
+	install -m 644 -D -t "$STAGE/docs" docs/*
+	install -m 644 -D -t "$STAGE/systemd" deploy/packages/trunklined.service deploy/packages/trunkline.{sysusers,tmpfiles,sysctl,yaml}
 	install -m 644 -D -t "$STAGE/monitoring" deploy/monitoring/*.json deploy/monitoring/alerts.yaml
 	for p in "${programs[@]}"; do
 		"$tools/cyclonedx-gomod" bin -json -std -noserial -notimestamp -version "$PACKAGE_VERSION" \
@@ -57,7 +64,12 @@ for arch in "$@"; do
 	done
 	"$tools/nfpm" package --config deploy/packages/nfpm.yaml --packager deb --target "$out/"
 	"$tools/nfpm" package --config deploy/packages/nfpm.yaml --packager rpm --target "$out/"
-	tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -C "$work" -c "$name" |
-		gzip -9n >"$out/$name.tar.gz"
+	archive "$name"
+	for system in ${TOOL_SYSTEMS-darwin windows}; do
+		name=trunkline_${PACKAGE_VERSION}_${system}_$arch
+		GOOS=$system GOARCH=$arch go build -buildvcs=false -ldflags "-s -w $stamps" -o "$work/$name/bin/" ./cmd/trunkline
+		cp -r "$STAGE"/{LICENSE,README.md,docs} "$work/$name/"
+		archive "$name"
+	done
 done
 cd "$out" && sha256sum -- * >SHA256SUMS

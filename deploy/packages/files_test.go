@@ -169,6 +169,7 @@ func TestTheComposedBrokersFormACluster(t *testing.T) {
 		self, _ := cfg.Self()
 		require.Equal(t, name+":7401", self.Raft, "others find the broker by the name of its service")
 		require.Subset(t, s.Ports, []string{self.Listen + ":7400/udp", self.Listen + ":7400/tcp"}, "clients reach it over both transports")
+		require.Contains(t, s.Ports, fmt.Sprintf("127.0.0.1:74%d2:7402/tcp", cfg.Broker-1), "browsers reach the console")
 		stop, err := time.ParseDuration(s.Stop)
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, stop, 2*broker.DrainLimit)

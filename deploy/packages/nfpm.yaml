@@ -1,4 +1,4 @@
-# What is in the .deb and the .rpm. dist.sh makes the files below ${STAGE} and sets the variables.
+# This file describes the .deb and the .rpm. dist.sh creates the files below ${STAGE} and sets the variables.
 name: trunkline
 arch: ${ARCH}
 platform: linux
@@ -35,6 +35,7 @@ contents:
   - {src: "${STAGE}/completion/zsh/", dst: /usr/share/zsh/vendor-completions/, type: tree, expand: true, packager: deb}
   - {src: "${STAGE}/completion/zsh/", dst: /usr/share/zsh/site-functions/, type: tree, expand: true, packager: rpm}
   - {src: "${STAGE}/monitoring/", dst: /usr/share/trunkline/monitoring/, type: tree, expand: true}
+  - {src: "${STAGE}/docs/", dst: /usr/share/doc/trunkline/docs/, type: tree, expand: true}
   - {src: LICENSE, dst: /usr/share/doc/trunkline/copyright}
   - {src: deploy/packages/trunklined.service, dst: /usr/lib/systemd/system/trunklined.service}
   - {src: deploy/packages/trunkline.sysusers, dst: /usr/lib/sysusers.d/trunkline.conf}

@@ -1,4 +1,4 @@
-# Targets for packages.
+# These targets build and test the packages.
 DIST        := dist
 DIST_ARCHS  ?= amd64 arm64
 DIST_TOOLS  := $(BIN)/tools
@@ -13,17 +13,18 @@ dist: dist-tools ## build reproducible packages, tarballs, SBOMs and SHA256SUMS 
 dist-verify: dist ## rebuild dist/ in another directory with an empty build cache, and compare every byte
 	TOOLS=$(abspath $(DIST_TOOLS)) deploy/packages/reproducible.sh $(DIST) $(DIST_ARCHS)
 
-dist-tools: # without names of this machine in them, because the SBOMs name their checksum
+dist-tools: # The tools contain no paths of this machine, because the SBOMs include their checksums.
 	@test -x $(DIST_TOOLS)/nfpm || GOBIN=$(abspath $(DIST_TOOLS)) GOFLAGS=-trimpath $(GO) install $(NFPM)
 	@test -x $(DIST_TOOLS)/cyclonedx-gomod || GOBIN=$(abspath $(DIST_TOOLS)) GOFLAGS=-trimpath $(GO) install $(CYCLONEDX)
 
 dist-build: dist-tools build
 
-# Debians of 200 and 300 MB; once made they serve all later runs on this machine.
+# These Debian root file systems take 200 and 300 MB, and are kept for later runs.
 DEBIAN_CACHE ?= $(CACHE)
 DEBIAN_ROOT  := $(DEBIAN_CACHE)/debian-bookworm.tar
 CLOUD_ROOT   := $(DEBIAN_CACHE)/debian-bookworm-cloud.tar
 
+deploy-packages: export TOOL_SYSTEMS :=
 deploy-packages: DIST_ARCHS := $(shell $(GO) env GOARCH)
 deploy-packages: dist machine-tools terraform $(DEBIAN_ROOT) $(CLOUD_ROOT) ## install the packages on Debian machines that run their own systemd; needs root (installs missing tools)
 	DIST=$(abspath $(DIST)) DEBIAN_ROOT=$(DEBIAN_ROOT) CLOUD_ROOT=$(CLOUD_ROOT) $(GO) test -tags packages -count 1 -timeout 10m -v ./deploy/packages

@@ -1,10 +1,10 @@
-# The ruleset that tflint brings along; the one for AWS is a plugin from the network.
+# Only the bundled ruleset is used, because the one for AWS must be downloaded.
 plugin "terraform" {
   enabled = true
   preset  = "all"
 }
 
-# Modules are small: README.md has what the files are for.
+# The modules are small, and README.md describes their files.
 rule "terraform_standard_module_structure" {
   enabled = false
 }

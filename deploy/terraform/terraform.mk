@@ -10,8 +10,7 @@ deploy-terraform: build terraform-tools ## validate deploy/terraform, and use it
 	shellcheck deploy/terraform/*/*.sh deploy/terraform/modules/*/*.sh
 	cd deploy/terraform/check && $(GO) vet ./... && $(GO) test -count 1 -timeout 5m -v ./...
 
-# Terraform itself comes from no registry that CI reaches: it is no Go module that can be installed (its go.mod replaces others),
-# and Debian has none.
+# Terraform itself is neither an installable Go module nor a Debian package.
 terraform:
 	@command -v terraform >/dev/null || { echo 'terraform $(TERRAFORM_NEEDS) or newer is not installed: https://developer.hashicorp.com/terraform/install'; exit 1; }
 

@@ -3,7 +3,7 @@ resource "aws_placement_group" "spread" {
   strategy = "spread"
 }
 
-# The data survive the machine. A broker whose volume is lost never comes back under its ID.
+# The data volume outlives its machine.
 resource "aws_ebs_volume" "data" {
   for_each          = local.active
   availability_zone = local.subnets[each.value.zone].az

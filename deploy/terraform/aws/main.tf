@@ -1,5 +1,4 @@
-# A cluster on AWS. What brokers are told, and what the cluster is told of its machines, is decided in ../modules; here is
-# only what AWS has to provide.
+# This module provides the AWS resources of a cluster. Configuration and membership come from ../modules.
 
 terraform {
   required_version = ">= 1.11.0, < 2.0.0"
@@ -74,7 +73,7 @@ module "config" {
   blank_volumes = "zeros-or-random"
 }
 
-# Only looks whether they are there, at plan time.
+# This only checks at plan time that the certificates exist.
 module "certificates" {
   source = "../modules/certificates"
 

@@ -3,7 +3,7 @@ locals {
   own_cidr  = try(var.new_vpc.cidr, null)
   own_zones = { for i, zone in try(var.new_vpc.zones, []) : zone => i } # to its number
 
-  # Zone to subnet: one of our own in each, or those that were given.
+  # Each zone has one subnet, which is either created here or supplied.
   subnets = local.own_vpc ? {
     for zone, i in local.own_zones : zone => { id = aws_subnet.own[zone].id, cidr = cidrsubnet(local.own_cidr, 4, i), az = zone }
     } : {
@@ -177,7 +177,7 @@ resource "aws_vpc_security_group_ingress_rule" "admin" {
   to_port           = 7402
 }
 
-# QUIC's answers, the other brokers, SSM and the package.
+# Brokers send QUIC responses, and connect to other brokers, SSM and the package's server.
 resource "aws_vpc_security_group_egress_rule" "all" {
   security_group_id = aws_security_group.brokers.id
   cidr_ipv4         = "0.0.0.0/0"

@@ -4,7 +4,7 @@
 
 locals {
   pairs = module.certificates.pairs
-  # As a number of 48 bits.
+  # A version is a number of 48 bits.
   versions = { for id, path in local.pairs : id => parseint(substr(filesha256(path), 0, 12), 16) }
   tokens   = "${var.certificates}/token"
 

@@ -16,7 +16,7 @@ umask 077
 
 fail() { echo "broker.sh: $*" >&2; exit 1; }
 
-# running PIDFILE WORD prints the pid if that process is there and has WORD in its command line: a pid may be another's by now.
+# running PIDFILE WORD prints the pid if that process has WORD in its command line, because a pid can be reused.
 running() {
 	pid=$(cat "$1" 2>/dev/null) && tr '\0' '\n' <"/proc/$pid/cmdline" 2>/dev/null | grep -qxF -- "$2" && echo "$pid"
 }
@@ -57,7 +57,7 @@ start() {
 	setsid "$0" supervise "$1" "$2" >>"$1/log" 2>&1 </dev/null &
 }
 
-# end PIDFILE WORD SIGNAL SECONDS sends SIGNAL and waits so long until the process is gone.
+# end PIDFILE WORD SIGNAL SECONDS sends SIGNAL, and waits up to SECONDS for the process to exit.
 end() {
 	pid=$(running "$1" "$2") || return 0
 	kill "-$3" "$pid" 2>/dev/null || true

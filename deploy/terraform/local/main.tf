@@ -46,7 +46,7 @@ module "config" {
   client      = { ca = "pki/ca.pem", token_file = "pki/token" }
 }
 
-# Last to go.
+# This resource is destroyed last.
 resource "terraform_data" "directory" {
   input = { DIRECTORY = local.directory }
 
@@ -66,7 +66,7 @@ module "certificates" {
   generation   = var.certificate_generation
 }
 
-# What a broker keeps: it outlives its process, and goes when the broker does.
+# A broker's data outlives its process, and is deleted when the broker is removed.
 resource "terraform_data" "home" {
   for_each = local.homes
   input    = { SCRIPT = local.script, HOME_OF = each.value }
@@ -90,7 +90,7 @@ resource "terraform_data" "configuration" {
   depends_on = [terraform_data.home]
 }
 
-# The machine, so to speak: `terraform apply -replace 'terraform_data.process["2"]'` replaces it and keeps the data.
+# The process stands for a machine. `terraform apply -replace 'terraform_data.process["2"]'` replaces it and keeps the data.
 resource "terraform_data" "process" {
   for_each = local.homes
   input    = { SCRIPT = local.script, HOME_OF = each.value }

@@ -1,5 +1,5 @@
-# The certificates that ../../aws looks for: an authority, a client token, and for every broker a certificate for its name. Give it
-# the same cluster, domain and IDs. Keep the directory safe and its ca-key.pem safest: whoever has it can be any broker.
+# This example creates the CA, client token and broker certificates for ../../aws. Give it the same cluster, domain
+# and IDs. Protect the directory, because anyone with its ca-key.pem can impersonate a broker.
 
 terraform {
   required_version = ">= 1.11.0, < 2.0.0"

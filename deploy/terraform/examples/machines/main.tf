@@ -1,4 +1,4 @@
-# Three machines that exist already, of any kind: what to put on each. Copy every configuration to its machine as
+# This example writes the files for three existing machines. Copy each configuration to its machine as
 # /etc/trunkline/trunkline.yaml, the certificates to /etc/trunkline/tls, and start the unit trunklined of the package.
 
 terraform {

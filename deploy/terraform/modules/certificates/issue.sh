@@ -27,7 +27,7 @@ authority() {
 	rm "$1/openssl.log"
 }
 
-# names HOSTS URI prints the subject alternative names in openssl's words.
+# names HOSTS URI prints the subject alternative names in the syntax of openssl.
 names() {
 	printf 'URI:%s' "$2"
 	echo "$1" | tr ',' '\n' | while read -r host; do

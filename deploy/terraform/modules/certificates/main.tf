@@ -1,6 +1,5 @@
-# Certificates come about in one of two ways: openssl makes an authority and a certificate for every broker in a directory of
-# this machine, or they are there already and are only looked for. Either way no key gets into Terraform's state: it holds
-# paths and host names.
+# This module either creates a CA and the brokers' certificates with openssl, or checks that supplied ones exist.
+# Terraform's state holds only paths and host names, and never a key.
 
 terraform {
   required_version = ">= 1.11.0, < 2.0.0"
@@ -51,7 +50,7 @@ resource "terraform_data" "certificate" {
   depends_on = [terraform_data.authority]
 }
 
-# Apart from the certificate itself: a renewal replaces the file while brokers look at it, and must not remove it before.
+# Removal is a separate resource, because a renewal must replace a file that brokers are reading without deleting it first.
 resource "terraform_data" "file" {
   for_each = local.made
   input    = { script = abspath(local.script), directory = var.directory, name = each.value.name }

@@ -1,4 +1,4 @@
-# Renders what every broker of a cluster is given. Pure: it reads no file, has no provider and makes no resource.
+# This module renders the configuration of each broker. It reads no file, needs no provider and creates no resource.
 
 locals {
   active   = { for id, b in var.brokers : id => b if !b.retired }
@@ -42,7 +42,7 @@ locals {
     var.audit_topic == null ? {} : { audit_topic = var.audit_topic },
   ) }
 
-  # What a running broker goes by: a change of these needs its restart.
+  # A change of these settings requires a restart of the broker.
   lasting = { for id, b in local.active : id => merge(
     { cluster = var.cluster, broker = tonumber(id), data_dir = replace(var.data_dir, "{id}", id) },
     b.zone == "" ? {} : { zone = b.zone },
@@ -56,8 +56,8 @@ locals {
     { for section, keys in local.settings : section => keys if length(keys) > 0 },
   ) }
 
-  # What it goes by at the first start of its data directory only. A founder names all founders, retired ones as well, so
-  # that the text stays what it was; one that joins names itself and asks all others.
+  # These settings matter only for an empty data directory. A founder lists all founders, even retired ones, so that its
+  # file does not change. A later broker lists itself, and joins through all the others.
   first = { for id, b in local.active : id => b.founder ? {
     members = [for f in sort(keys(local.founders)) : local.members[f]]
     join    = []

@@ -103,7 +103,7 @@ variable "settings" {
   }
 }
 
-# What the broker would take, to refuse contradictions here: it does the same at its start, when the machine is there already.
+# These are the effective values, so that a plan can refuse contradictions before any machine exists.
 locals {
   unit_sizes = {
     B  = 1, kB = 1e3, KiB = 1024, MB = 1e6, MiB = 1048576, GB = 1e9, GiB = 1073741824, TB = 1e12, TiB = 1099511627776

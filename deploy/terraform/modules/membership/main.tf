@@ -1,7 +1,7 @@
-# Ties the making, replacing and removing of machines to what the cluster has to be told of it. Nothing but the built-in
+# This module drains and decommissions brokers when their machines are replaced or removed. It needs only the built-in
 # provider and the program `trunkline`, which must reach the brokers from where Terraform runs.
 #
-# The order of things follows from who depends on whom; Terraform destroys what depends before what it depends on:
+# Terraform destroys a resource before those that it depends on, which gives this order:
 #
 #   removed broker     member (decommission) before machine before data
 #   replaced machine   machine_of (drain) before machine; new machine before machine_of (wait, undrain)
@@ -24,7 +24,7 @@ resource "terraform_data" "context" {
   }
 }
 
-# Apart from the context itself, which is made anew whenever a broker comes or goes.
+# This is separate from the context, which is re-created whenever a broker is added or removed.
 resource "terraform_data" "notes" {
   input = local.environment
 

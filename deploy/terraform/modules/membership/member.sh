@@ -1,6 +1,6 @@
 #!/bin/sh
-# What becomes of a broker in a running cluster when Terraform makes, replaces or removes its machine. modules/membership
-# calls it; it asks the cluster through `trunkline` and keeps its notes beside the context file.
+# modules/membership calls this script when Terraform creates, replaces or removes a broker's machine. It uses
+# `trunkline`, and keeps its state beside the context file.
 #
 #   member.sh context             write the context file
 #   member.sh arrive ID KEY       wait until the broker serves and the cluster is well; take it back if it was drained
@@ -20,8 +20,8 @@ notes=$DIRECTORY/.membership
 fail() { echo "broker $id: $*" >&2; exit 1; }
 ask() { "$TRUNKLINE" --context "$context" "$@"; }
 
-# row ID prints "STATE ANSWERS" of a broker, nothing if the broker that was asked does not know it: who has just started or joined may
-# know less than the cluster. It fails if nobody could be asked. The list is indented JSON, a key a line.
+# row ID prints "STATE ANSWERS" of a broker, or nothing if the answering broker does not know it yet. It fails if no
+# broker answers. The list is indented JSON with one key on each line.
 row() {
 	list=$(ask broker list --json) || return
 	echo "$list" | awk -v id="$1" '
@@ -46,14 +46,14 @@ alone() {
 	flock -w "$WAIT" 9 || fail "another change of a broker has not ended within $WAIT s"
 }
 
-# lasting are findings that no machine causes, and that waiting does not mend.
+# lasting lists the findings that no machine causes, and that waiting does not resolve.
 lasting='fragile_topics|broker_restarts|clients_mistrust|clients_wrong_token|certificate_ends|certificates_unnamed'
 lasting="$lasting|ca_certificate_ends|client_ca_certificate_ends|client_certificate_ends|client_certificate_ended"
 lasting="$lasting|transaction_open" # an application holds it open
 lasting="$lasting|mqtt_messages_dropped|mqtt_records_missed" # devices may cause these again and again
-lasting="$lasting|kafka_listener_missing|kafka_address_shared" # only further changes of brokers mend these
+lasting="$lasting|zone_majority|kafka_listener_missing|kafka_address_shared" # only further changes of brokers mend these
 
-# ills prints what is wrong with the cluster, a sentence a line; of the codes in EXCEPT (separated by |) nothing.
+# ills EXCEPT prints the cluster's problems, one on each line, without those whose codes are in EXCEPT.
 ills() {
 	code=0
 	found=$(ask cluster health --json 2>&1) || code=$?
@@ -76,8 +76,8 @@ until_well() {
 	done
 }
 
-# gone VERB tries VERB (drain, decommission), which the metadata decide, and returns 0 if they have no such broker (any more), 1 if that is
-# begun. Only they can tell: an empty row may come from a broker that lags, and the data of the machine would go with it.
+# gone VERB tries to drain or decommission a broker. It returns 0 if the metadata has no such broker, and 1 if the change
+# has begun. An empty row is no proof, because it may come from a broker that lags.
 gone() {
 	if said=$(ask broker "$1" "$id" --wait 0 2>&1); then return 1; fi
 	case $said in
