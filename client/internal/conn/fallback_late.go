@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/trunkline/trunkline/internal/background"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -19,15 +18,16 @@ var (
 // watchHello cancels a QUIC attempt that hears nothing after its handshake, unless other dials show that the broker is
 // only busy.
 func watchHello(a *attempt, at netip.AddrPort) (stop func()) {
-	return background.Go(a.ctx, func(ctx context.Context) {
-		group, leave := joinDialGroup(at)
-		defer leave()
+	ctx, cancel := context.WithCancel(a.ctx)
+	group, leave := joinDialGroup(at)
+	go func() {
 		for pause := stalledAfter; wait.For(ctx, pause); pause = headStart {
 			if heard := a.heardAt.Load(); heard != nil && time.Since(*heard) >= stalledAfter && !group.quicWorks() {
 				a.cancel(errHelloStalled)
 			}
 		}
-	})
+	}()
+	return func() { cancel(); leave() }
 }
 
 // noteSilence makes the client prefer TCP when a second QUIC connection to one address falls silent, and the first has
