@@ -33,6 +33,7 @@ func (c *checker) checkHealth() {
 	if i := slices.IndexFunc(c.found, Violation.pending); i >= 0 && last.healthy() {
 		c.report("falsely-healthy", "the cluster is healthy at %v, despite %v", last.Span, c.found[i])
 	}
+	c.checkLeaderZone(last.Zones)
 	for _, code := range slices.Sorted(maps.Keys(last.Problems)) {
 		if !c.justifies(code) {
 			c.report("pending-health", "%s at %v: %s", code, last.Span, last.Problems[code])
@@ -44,6 +45,8 @@ func (c *checker) checkHealth() {
 func (c *checker) justifies(code string) bool {
 	anyTopic := func(match func(*topicChecker) bool) bool { return slices.ContainsFunc(c.topics, match) }
 	switch code {
+	case "zone_majority":
+		return len(c.Health[len(c.Health)-1].Zones.Brokers) < 3
 	case "clients_wrong_token":
 		return len(c.events("", Revoked)) > 0
 	case "broker_restarts":

@@ -250,5 +250,6 @@ type Hold struct {
 type Health struct {
 	Span
 	Problems map[string]string // the texts of the warnings and critical findings, by code
+	Zones    Zones
 	Final    bool
 }

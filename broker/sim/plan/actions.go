@@ -30,7 +30,7 @@ const (
 )
 
 // clusterTemplate has the settings of the brokers. The generator adds the listeners that the world needs.
-const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 tcp? zones? large-records? small-caches? streams?=64 " +
+const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 tcp? zones? leader-zone? large-records? small-caches? streams?=64 " +
 	"repair-after?=2s|10s rebalance-delay?=1ms|1s access? kafka? mqtt? small-budgets?"
 
 // topicTemplates create the topics, by kind.
@@ -150,6 +150,7 @@ var actions = []action{
 	{"faults", 3, "crash broker=$broker|$broker|all" + lasting + " power? writes?=1|2|5|20 &"},
 	{"faults", 3, "cut broker=$broker" + lasting + " what=in|out|both|port|clients peer?=$broker &"},
 	{"faults", 2, "delay broker=$broker" + lasting + " by=2ms|20ms|150ms loss?=2|20 &"},
+	{"faults", 1, "firewall" + lasting + " packets=4|8|50 &"},
 	{"faults", 1, "fill broker=$broker|all" + lasting + " completely? &"},
 	{"faults", 1, "vanish app=$app silently?"},
 	{"faults", 1, "health"},

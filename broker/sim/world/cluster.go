@@ -114,7 +114,7 @@ func (w *world) brokerConfig(id int) broker.Config {
 		cfg.Limits.MaxConnections, cfg.MQTT.MaxConnections = smallConnectionLimit, smallConnectionLimit
 	}
 	if w.config.Has("zones") {
-		cfg.Zone = zone(id)
+		cfg.Zone, cfg.Moves.LeaderZone = zone(id), w.leaderZone()
 	}
 	if w.config.Has("access") {
 		cfg.Auth = broker.AuthConfig{AccessControl: true, TokensFile: tokensFile}

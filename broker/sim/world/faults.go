@@ -159,6 +159,26 @@ func (c *call) delay() error {
 	})
 }
 
+// firewall drops each UDP flow of the applications after its first packets, and lets TCP pass.
+func (c *call) firewall() error {
+	return c.exclusively("firewall", func() error {
+		defer c.end(c.begin(model.Event{Kind: model.Fault}), 0)
+		passed, allowed := map[netip.AddrPort]int{}, c.Int("packets")
+		c.network.SetPath(func(from, to netip.AddrPort, _ int) simnet.Fate {
+			if isApplication(to.Addr()) {
+				from = to
+			}
+			if passed[from]++; isApplication(from.Addr()) && passed[from] > allowed {
+				return simnet.Dropped
+			}
+			return simnet.Delivered
+		})
+		defer c.network.SetPath(nil)
+		time.Sleep(c.Duration("for"))
+		return nil
+	})
+}
+
 func (c *call) impair(kind model.Kind, fault simnet.Links) error {
 	defer c.end(c.begin(model.Event{Kind: kind}), 0)
 	defer c.links.add(fault)()

@@ -144,6 +144,7 @@ func (c *call) health() error {
 		return err
 	}
 	snapshot.ReadTransactions(ctx, c.operator.Admin())
+	h.Zones = c.observeZones(snapshot)
 	for _, f := range snapshot.Diagnose() {
 		if f.Severity > health.Info {
 			h.Problems[f.Code] = f.Text
