@@ -89,13 +89,7 @@ func (c Config) Validate() error {
 	check(c.Topics.ForgetSubscriptions == 0 || c.Topics.ForgetSubscriptions >= time.Hour, "topics.forget_subscriptions",
 		"%v is below 1h; 0s means never", c.Topics.ForgetSubscriptions)
 	check(c.Topics.ScrubEvery >= time.Second, "topics.scrub_every", "%v is below 1s", c.Topics.ScrubEvery)
-	check(c.Moves.Concurrent > 0 && c.Moves.Concurrent <= planner.MaxConcurrent, "moves.concurrent", "%d is outside 1 to %d", c.Moves.Concurrent, planner.MaxConcurrent)
-	check(c.Moves.PerBroker > 0, "moves.per_broker", "must be above 0")
-	check(c.Moves.Rate >= 1<<20, "moves.rate", "%v is below 1MiB per second", c.Moves.Rate)
-	check(c.Moves.RepairAfter >= time.Second, "moves.repair_after", "%v is below 1s: every restart would move replicas", c.Moves.RepairAfter)
-	check(c.Moves.LeaderZone == "" || c.Zone != "", "moves.leader_zone", "needs a zone on every broker")
-	check(c.Moves.LeaderZone == "" || !c.Moves.KeepLeaders, "moves.leader_zone", "has no effect with moves.keep_leaders")
-	check(c.Moves.CalmAfter >= 0, "moves.calm_after", "must not be negative")
+	c.checkMoves(check)
 	check(len(c.Zone) <= meta.MaxZoneBytes, "zone", "is longer than %d bytes", meta.MaxZoneBytes)
 	check(c.Topics.ScrubRate >= 1<<20, "topics.scrub_rate", "%v is below 1MiB per second", c.Topics.ScrubRate)
 	return errors.Join(errs...)
@@ -200,4 +194,14 @@ func loopback(addr string) bool {
 		return ip.IsLoopback()
 	}
 	return err == nil && host == "localhost"
+}
+
+func (c Config) checkMoves(check func(ok bool, key, format string, args ...any)) {
+	check(c.Moves.Concurrent > 0 && c.Moves.Concurrent <= planner.MaxConcurrent, "moves.concurrent", "%d is outside 1 to %d", c.Moves.Concurrent, planner.MaxConcurrent)
+	check(c.Moves.PerBroker > 0, "moves.per_broker", "must be above 0")
+	check(c.Moves.Rate >= 1<<20, "moves.rate", "%v is below 1MiB per second", c.Moves.Rate)
+	check(c.Moves.RepairAfter >= time.Second, "moves.repair_after", "%v is below 1s: every restart would move replicas", c.Moves.RepairAfter)
+	check(c.Moves.LeaderZone == "" || c.Zone != "", "moves.leader_zone", "needs a zone on every broker")
+	check(c.Moves.LeaderZone == "" || !c.Moves.KeepLeaders, "moves.leader_zone", "has no effect with moves.keep_leaders")
+	check(c.Moves.CalmAfter >= 0, "moves.calm_after", "must not be negative")
 }
