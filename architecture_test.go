@@ -39,7 +39,7 @@ var allowed = []struct {
 	{"internal/engine", []string{"protocol", "internal/engine", utilities}},
 	{"internal/ops", []string{"protocol", "client", "internal/ops", utilities}},
 	{"internal/forwarded", nil},
-	{"internal/program", nil},
+	{"internal/program", []string{"internal/timetext"}},
 	{"internal", []string{"protocol", utilities}},
 	// A listener only translates. It imports none of the layers that hold data, so it cannot bypass a check.
 	{"broker/internal/listener/native", []string{

@@ -7,7 +7,7 @@ import (
 )
 
 // Bytes is a size in bytes. In a configuration it may have a binary unit (KiB, MiB, GiB, TiB) or a decimal unit (kB,
-// MB, GB, TB).
+// MB, GB, TB). The B may be left out, and the number may have a fraction.
 type Bytes int64
 
 // ParseBytes parses a size with an optional unit, such as "64MiB".

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"gopkg.in/yaml.v3"
+
+	"github.com/trunkline/trunkline/internal/timetext"
 )
 
 // decode sets target, a pointer to the whole configuration or to the value of one key, from a YAML document. What the text does not
@@ -95,8 +97,12 @@ func (r *yamlReader) read(key string, n *yaml.Node, out reflect.Value) {
 			plain.Style, plain.Tag = 0, ""
 			n = &plain
 		}
-		if _, long := out.Interface().(time.Duration); long && n.Value == "0" {
-			out.SetInt(0) // the one number that needs no unit
+		if out.Type() == reflect.TypeFor[time.Duration]() {
+			if d, err := timetext.ParseDuration(n.Value); err == nil {
+				out.SetInt(int64(d))
+			} else {
+				r.wrong(key, n, "%s is not %s", shown(n), wanted(out))
+			}
 			return
 		}
 		err := n.Decode(out.Addr().Interface())
@@ -186,7 +192,7 @@ func shown(n *yaml.Node) string {
 func wanted(v reflect.Value) string {
 	switch v.Interface().(type) {
 	case time.Duration:
-		return "a duration: write a number and one of ms, s, m, h, like 10s"
+		return "a duration: write a number and one of ms, s, m, h, d, w, like 10s or 7d"
 	case bool:
 		return "true or false"
 	case string:

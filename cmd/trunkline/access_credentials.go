@@ -20,12 +20,12 @@ import (
 // credentialFlags are what all credentials have.
 type credentialFlags struct {
 	as      string
-	expires longDuration
+	expires time.Duration
 }
 
 func (f *credentialFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.as, "as", "", "name of the credential, shown in lists and audit events (default: its kind and a number)")
-	cmd.Flags().Var(&f.expires, "expires", "time until the credential expires, like 90d (default: never)")
+	cmd.Flags().DurationVar(&f.expires, "expires", 0, "time until the credential expires, like 90d (default: never)")
 }
 
 // expiry returns when a credential that is added now is over; zero: never.
@@ -34,9 +34,9 @@ func (f *credentialFlags) expiry(cmd *cobra.Command) (time.Time, error) {
 	case !cmd.Flags().Changed("expires"):
 		return time.Time{}, nil
 	case f.expires <= 0:
-		return time.Time{}, fmt.Errorf("--expires %v would expire immediately", &f.expires)
+		return time.Time{}, fmt.Errorf("--expires %v would expire immediately", f.expires)
 	}
-	return time.Now().Add(time.Duration(f.expires)), nil
+	return time.Now().Add(f.expires), nil
 }
 
 // addWithName has a credential added under the name that was given, or else under the next free one, and returns the name.

@@ -144,7 +144,7 @@ func alarmsHistory(f *alarmFlags) *cobra.Command {
 
 func alarmsAction(f *alarmFlags, kind alarm.Kind, verb, short string) *cobra.Command {
 	var comment string
-	span := longDuration(8 * time.Hour)
+	span := 8 * time.Hour
 	cmd := &cobra.Command{
 		Use: verb + " ALARM...", Short: short, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -154,7 +154,7 @@ func alarmsAction(f *alarmFlags, kind alarm.Kind, verb, short string) *cobra.Com
 					by = u.Username // nobody has to prove who they are
 				}
 				for _, id := range args {
-					err := v.Act(ctx, c, f.topic, alarm.Action{Kind: kind, Alarm: id, By: by, Comment: comment, For: time.Duration(span)})
+					err := v.Act(ctx, c, f.topic, alarm.Action{Kind: kind, Alarm: id, By: by, Comment: comment, For: span})
 					if err != nil {
 						return addListHint("trunkline alarms list", err)
 					}
@@ -184,7 +184,7 @@ func alarmsAction(f *alarmFlags, kind alarm.Kind, verb, short string) *cobra.Com
 	}
 	cmd.Flags().StringVar(&comment, "comment", "", "comment for other operators")
 	if kind == alarm.Shelved {
-		cmd.Flags().Var(&span, "for", "how long to shelve the alarms, like 2h or 7d")
+		cmd.Flags().DurationVar(&span, "for", span, "how long to shelve the alarms, like 2h or 7d")
 	}
 	return cmd
 }

@@ -72,7 +72,7 @@ func hasDeadLetters(ctx context.Context, c *client.Client, topic string) (err er
 // deadLetterFilter says which dead letters are meant; empty fields do not matter.
 type deadLetterFilter struct {
 	subscription, outcome, reason string
-	since                         longDuration
+	since                         time.Duration
 	seen, matched                 int
 }
 
@@ -86,13 +86,13 @@ func (f *deadLetterFilter) flags(cmd *cobra.Command) {
 		return nil
 	}
 	cmd.Flags().StringVar(&f.reason, "reason", "", "select only dead letters whose reason contains this text")
-	cmd.Flags().Var(&f.since, "since", "select only dead letters newer than this, like 2h or 7d (0s: all)")
+	cmd.Flags().DurationVar(&f.since, "since", 0, "select only dead letters newer than this, like 2h or 7d (0s: all)")
 }
 
 // matches reports whether a dead letter is meant, and counts it.
 func (f *deadLetterFilter) matches(d *client.DeadLetter, now time.Time) bool {
 	meant := (f.subscription == "" || d.Subscription == f.subscription) && (f.outcome == "" || d.Outcome == f.outcome) &&
-		strings.Contains(d.Reason, f.reason) && (f.since == 0 || d.AppendTime.After(now.Add(-time.Duration(f.since))))
+		strings.Contains(d.Reason, f.reason) && (f.since == 0 || d.AppendTime.After(now.Add(-f.since)))
 	if f.seen++; meant {
 		f.matched++
 	}

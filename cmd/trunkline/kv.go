@@ -46,7 +46,7 @@ func listBuckets(ctx context.Context, a *client.Admin) ([]string, error) {
 
 // bucketCreate returns the command that creates a bucket with the compaction settings of defaults.
 func bucketCreate(contextFile *string, defaults client.BucketSpec) *cobra.Command {
-	var ttl longDuration
+	var ttl time.Duration
 	var maxBytes string
 	create := func(a *client.Admin, ctx context.Context, name string, t client.TopicSpec) (*client.Topic, error) {
 		spec := defaults
@@ -59,12 +59,12 @@ func bucketCreate(contextFile *string, defaults client.BucketSpec) *cobra.Comman
 		case err != nil:
 			err = fmt.Errorf("--max-bytes: %w", err)
 		case ttl < 0:
-			err = fmt.Errorf("--ttl %v is negative", &ttl)
+			err = fmt.Errorf("--ttl %v is negative", ttl)
 		}
-		return client.TopicConfig{Retention: time.Duration(ttl), RetentionBytes: uint64(size)}, err
+		return client.TopicConfig{Retention: ttl, RetentionBytes: uint64(size)}, err
 	})
 	cmd.Use, cmd.Short = "create BUCKET", "Create a bucket"
-	cmd.Flags().Var(&ttl, "ttl", "delete keys and objects this long after they were last written, like 10m or 7d (0: never)")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "delete keys and objects this long after they were last written, like 10m or 7d (0: never)")
 	cmd.Flags().StringVar(&maxBytes, "max-bytes", "0", "refuse writes that would make a partition larger than this, like 10GiB (0: no limit)")
 	return cmd
 }
@@ -165,7 +165,7 @@ func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
 // kvWrite returns a command, without its name and help, that sets a key. If condition returns a revision, the key must
 // have it.
 func kvWrite(contextFile *string, condition func() *client.Revision) *cobra.Command {
-	var ttl longDuration
+	var ttl time.Duration
 	cmd := &cobra.Command{
 		Args: cobra.ExactArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -175,7 +175,7 @@ func kvWrite(contextFile *string, condition func() *client.Revision) *cobra.Comm
 			}
 			var opts []client.WriteOption
 			if cmd.Flags().Changed("ttl") {
-				opts = append(opts, client.WithTTL(time.Duration(ttl)))
+				opts = append(opts, client.WithTTL(ttl))
 			}
 			return withBucket(cmd, *contextFile, args[0], func(ctx context.Context, b *client.Bucket, _ *stallTimer) (err error) {
 				var revision client.Revision
@@ -198,7 +198,7 @@ func kvWrite(contextFile *string, condition func() *client.Revision) *cobra.Comm
 			})
 		},
 	}
-	cmd.Flags().Var(&ttl, "ttl", "delete the key this long after the write, like 30s or 7d; 0 means never (default: the bucket's)")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "delete the key this long after the write, like 30s or 7d; 0 means never (default: the bucket's)")
 	return withJSON(cmd)
 }
 

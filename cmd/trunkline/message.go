@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/ops/jsonrecord"
 	"github.com/trunkline/trunkline/internal/ops/phrase"
+	"github.com/trunkline/trunkline/internal/timetext"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
@@ -49,14 +50,14 @@ one ID from each line of standard input. The exit code is 0 only if it succeeded
 }
 
 func messageReschedule(contextFile *string) *cobra.Command {
-	var in longDuration
+	var in time.Duration
 	var text string
 	var at time.Time
 	cmd := messageSubcommand(contextFile, "reschedule", "Change when waiting messages are delivered", "rescheduled",
 		func(c *client.Client, ctx context.Context, topic string, ids []client.MessageID, opts ...client.MessageOption) ([]client.MessageStatus, error) {
 			return c.RescheduleMessages(ctx, topic, ids, at, opts...)
 		})
-	cmd.Flags().Var(&in, "deliver-in", "deliver this long from now, like 10m or 2d (0s: at once)")
+	cmd.Flags().DurationVar(&in, "deliver-in", 0, "deliver this long from now, like 10m or 2d (0s: at once)")
 	cmd.Flags().StringVar(&text, "deliver-at", "", "deliver at a time, like 2026-03-01T08:00:00Z or '2026-03-01 08:00' (local)")
 	cmd.MarkFlagsMutuallyExclusive("deliver-in", "deliver-at")
 	cmd.MarkFlagsOneRequired("deliver-in", "deliver-at")
@@ -69,17 +70,17 @@ func messageReschedule(contextFile *string) *cobra.Command {
 
 // deliveryTime returns the time that the flags of reschedule give. It refuses the past, because a slip in the date or
 // the zone would deliver every message at once.
-func deliveryTime(now time.Time, in longDuration, text string, absolute bool) (time.Time, error) {
+func deliveryTime(now time.Time, in time.Duration, text string, absolute bool) (time.Time, error) {
 	if in < 0 {
-		return now, fmt.Errorf("--deliver-in %v is negative", &in)
+		return now, fmt.Errorf("--deliver-in %v is negative", in)
 	}
 	if !absolute {
-		return now.Add(time.Duration(in)), nil
+		return now.Add(in), nil
 	}
-	at, ok := parseDateTime(text)
+	at, err := timetext.ParseTime(text, time.Local)
 	switch {
-	case !ok:
-		return at, fmt.Errorf("--deliver-at %q is not a time, like 2026-03-01T08:00:00Z or '2026-03-01 08:00' (local)", text)
+	case err != nil:
+		return at, fmt.Errorf("--deliver-at %q is not a time: %w", text, err)
 	case at.Before(now):
 		return at, fmt.Errorf("--deliver-at %q is in the past (it is now %s): use --deliver-in 0s to deliver at once", text, now.Format(time.RFC3339))
 	}

@@ -37,7 +37,7 @@ type producerRow struct {
 }
 
 func producerList(contextFile *string) *cobra.Command {
-	var idle longDuration
+	var idle time.Duration
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the producer names that the cluster knows", Args: cobra.NoArgs,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
@@ -47,7 +47,7 @@ func producerList(contextFile *string) *cobra.Command {
 			}
 			rows := []producerRow{}
 			for _, p := range all {
-				if p.Opened >= time.Duration(idle) {
+				if p.Opened >= idle {
 					rows = append(rows, producerRow{Name: p.Name, Epoch: uint64(p.Epoch), OpenedMS: p.Opened.Milliseconds()})
 				}
 			}
@@ -56,7 +56,7 @@ func producerList(contextFile *string) *cobra.Command {
 			})
 		}),
 	}
-	cmd.Flags().Var(&idle, "idle", "list only names that have not been opened for this long, like 30d")
+	cmd.Flags().DurationVar(&idle, "idle", 0, "list only names that have not been opened for this long, like 30d")
 	return withJSON(cmd)
 }
 

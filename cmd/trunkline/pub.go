@@ -24,9 +24,9 @@ type pubFlags struct {
 	compression    string
 	timeout        time.Duration
 	keepCR         bool
-	deliverIn      longDuration
+	deliverIn      time.Duration
 	deliverAt      time.Time
-	expiresIn      longDuration
+	expiresIn      time.Duration
 	priority       uint8
 	priorityGiven  bool
 	receiptTo      string
@@ -81,10 +81,10 @@ with "no_value":true in JSON.`,
 	cmd.Flags().StringVar(&f.producer, "producer", "", "publish as this named producer, fencing any older producer with that name")
 	cmd.Flags().StringVar(&f.compression, "compression", "auto", "compression: auto, none, zstd or s2")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "give up if records are pending and none is acknowledged for this long (0: never)")
-	cmd.Flags().Var(&f.deliverIn, "deliver-in", "deliver each record to workers this long after it is published, like 10m or 2d (0s: at once)")
+	cmd.Flags().DurationVar(&f.deliverIn, "deliver-in", 0, "deliver each record to workers this long after it is published, like 10m or 2d (0s: at once)")
 	cmd.Flags().StringVar(&deliverAt, "deliver-at", "", "deliver the records to workers at a time, like 2026-03-01T08:00:00Z or '2026-03-01 08:00' (local)")
 	cmd.MarkFlagsMutuallyExclusive("deliver-in", "deliver-at")
-	cmd.Flags().Var(&f.expiresIn, "expires-in", "records expire for workers this long after they are published (0s: never)")
+	cmd.Flags().DurationVar(&f.expiresIn, "expires-in", 0, "records expire for workers this long after they are published (0s: never)")
 	cmd.Flags().Uint8Var(&f.priority, "priority", attr.DefaultPriority, "priority under overload and for workers, from 0 (most urgent) to 31; the identity may have another default")
 	cmd.Flags().StringVar(&f.receiptTo, "receipt-to", "", "topic that receives a receipt with the outcome when workers finish a record")
 	cmd.Flags().BoolVar(&f.printIDs, "print-ids", false, "print each record's message ID in the order of the input, or an empty line if it failed")
@@ -102,16 +102,16 @@ func (f pubFlags) options() ([]client.ProducerOption, error) {
 	if !ok {
 		return nil, fmt.Errorf("--compression %q must be auto, none, zstd or s2", f.compression)
 	}
-	for flag, d := range map[string]longDuration{"deliver-in": f.deliverIn, "expires-in": f.expiresIn} {
+	for flag, d := range map[string]time.Duration{"deliver-in": f.deliverIn, "expires-in": f.expiresIn} {
 		if d < 0 {
-			return nil, fmt.Errorf("--%s %v is negative", flag, &d)
+			return nil, fmt.Errorf("--%s %v is negative", flag, d)
 		}
 	}
 	if f.expiresIn != 0 && f.expiresIn <= f.deliverIn {
-		return nil, fmt.Errorf("--expires-in %v: the records would expire before --deliver-in %v has passed", &f.expiresIn, &f.deliverIn)
+		return nil, fmt.Errorf("--expires-in %v: the records would expire before --deliver-in %v has passed", f.expiresIn, f.deliverIn)
 	}
-	if f.expiresIn != 0 && time.Duration(f.expiresIn) <= time.Until(f.deliverAt) {
-		return nil, fmt.Errorf("--expires-in %v counts from the publish: the records would expire before --deliver-at", &f.expiresIn)
+	if f.expiresIn != 0 && f.expiresIn <= time.Until(f.deliverAt) {
+		return nil, fmt.Errorf("--expires-in %v counts from the publish: the records would expire before --deliver-at", f.expiresIn)
 	}
 	if err := (attr.Attributes{Priority: f.priority, ReceiptTo: f.receiptTo}).Check(); err != nil {
 		return nil, err
@@ -149,10 +149,10 @@ func (f pubFlags) record(line []byte, now time.Time) client.Record {
 		r.Headers = []client.Header{client.Header(attr.PriorityHeader(f.priority))}
 	}
 	if f.deliverIn != 0 {
-		r.DeliverAt = now.Add(time.Duration(f.deliverIn))
+		r.DeliverAt = now.Add(f.deliverIn)
 	}
 	if f.expiresIn != 0 {
-		r.ExpiresAt = now.Add(time.Duration(f.expiresIn))
+		r.ExpiresAt = now.Add(f.expiresIn)
 	}
 	return r
 }

@@ -136,7 +136,7 @@ func TestRecordsThatPeopleWrite(t *testing.T) {
 		`{"value":"a","headers":{"trunkline-expires-at":"1700000000"}}`:             `header trunkline-expires-at is 1970-01-20`,
 		`{"value":"a","headers":{"trunkline-deliver-at":"tomorrow"}}`:               `"tomorrow" is not a time in Unix milliseconds`,
 		`{"value_base64":"ring!"}`:                                                  `illegal base64`,
-		`{"value":"a","timestamp":"today"}`:                                         `"today" is neither a time like "2026-03-01T08:00:00Z" nor Unix milliseconds`,
+		`{"value":"a","timestamp":"today"}`:                                         `"today" is neither a time nor Unix milliseconds`,
 		"{\"value\":\"Gr\xfcezi\"}":                                                 `bytes that are not UTF-8`,
 		`{"value":"a","headers":{"a":"2"},"header_list":[{"key":"a","value":"1"}]}`: `headers and header_list differ`,
 	} {

@@ -87,7 +87,7 @@ func TestInterruptedPubPrintsResumeHint(t *testing.T) {
 func TestPubSaysWhenWorkersGetRecords(t *testing.T) {
 	f := pubFlags{
 		compression: "none", timeout: time.Minute,
-		deliverIn: longDuration(time.Minute), expiresIn: longDuration(time.Hour), priority: 0, receiptTo: "receipts",
+		deliverIn: time.Minute, expiresIn: time.Hour, priority: 0, receiptTo: "receipts",
 	}
 	_, err := f.options()
 	require.NoError(t, err)
@@ -110,8 +110,8 @@ func TestPubSaysWhenWorkersGetRecords(t *testing.T) {
 
 func TestPubRefusesWhatNoWorkerCouldGet(t *testing.T) {
 	for want, f := range map[string]pubFlags{
-		"--deliver-in -1m0s is negative":                    {deliverIn: longDuration(-time.Minute)},
-		"would expire before --deliver-in 10m0s has passed": {deliverIn: longDuration(10 * time.Minute), expiresIn: longDuration(time.Minute)},
+		"--deliver-in -1m0s is negative":                    {deliverIn: -time.Minute},
+		"would expire before --deliver-in 10m0s has passed": {deliverIn: 10 * time.Minute, expiresIn: time.Minute},
 		"priority 40: must be 0 (most urgent) to 31":        {priority: 40},
 		`invalid_name: invalid receipt topic "to whom?"`:    {receiptTo: "to whom?"},
 	} {

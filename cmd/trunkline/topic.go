@@ -38,34 +38,34 @@ func topicCommand(contextFile *string) *cobra.Command {
 
 // topicFlags are the settings that create and alter share.
 type topicFlags struct {
-	retention      longDuration
+	retention      time.Duration
 	retentionBytes string
 	segmentBytes   string
-	compactionLag  longDuration
-	tombstones     longDuration
+	compactionLag  time.Duration
+	tombstones     time.Duration
 	logAppendTime  bool
 	queueRetention bool
 	logCompaction  bool
-	segmentAge     longDuration
+	segmentAge     time.Duration
 	strict         bool
 }
 
 func (f *topicFlags) add(cmd *cobra.Command) {
-	cmd.Flags().Var(&f.retention, "retention", "remove segments whose records are all older than this, like 12h or 7d; in a bucket, the default time to live of keys (0: keep)")
+	cmd.Flags().DurationVar(&f.retention, "retention", 0, "remove segments whose records are all older than this, like 12h or 7d; in a bucket, the default time to live of keys (0: keep)")
 	cmd.Flags().StringVar(&f.retentionBytes, "retention-bytes", "0", "remove the oldest segments when a partition exceeds this size; a bucket or a topic with queue retention refuses to grow instead (0: keep)")
 	cmd.Flags().BoolVar(&f.queueRetention, "queue-retention", false, "keep each record until every subscription is done with it, and then remove it; this replaces --retention")
 	cmd.Flags().StringVar(&f.segmentBytes, "segment-bytes", "0", "size of a segment file; retention removes whole segments (0: the broker's default)")
-	cmd.Flags().Var(&f.compactionLag, "compaction-lag", "how long a compacted topic keeps superseded records (default 1m; none with --log-compaction)")
-	cmd.Flags().Var(&f.tombstones, "tombstone-retention", "how long a compacted topic remembers that a key was deleted (default 24h)")
+	cmd.Flags().DurationVar(&f.compactionLag, "compaction-lag", 0, "how long a compacted topic keeps superseded records (default 1m; none with --log-compaction)")
+	cmd.Flags().DurationVar(&f.tombstones, "tombstone-retention", 0, "how long a compacted topic remembers that a key was deleted (default 24h)")
 	cmd.Flags().BoolVar(&f.logAppendTime, "log-append-time", false, "replace the timestamp of each published record with the time of its arrival at the broker")
 	cmd.Flags().BoolVar(&f.logCompaction, "log-compaction", false, "compact by Kafka's rules; unlike --compacted, it can be turned on and off, and the topic can get more partitions")
 	cmd.Flags().BoolVar(&f.strict, "strict-partitioning", false, "make a bucket refuse a key in any partition but the one that its partitioner selects; kv create sets it")
-	cmd.Flags().Var(&f.segmentAge, "segment-age", "close a segment at this age although it is not full (0: the default)")
+	cmd.Flags().DurationVar(&f.segmentAge, "segment-age", 0, "close a segment at this age although it is not full (0: the default)")
 }
 
 func (f *topicFlags) parse() (client.TopicConfig, error) {
 	if f.retention < 0 {
-		return client.TopicConfig{}, fmt.Errorf("--retention %v is negative", &f.retention)
+		return client.TopicConfig{}, fmt.Errorf("--retention %v is negative", f.retention)
 	}
 	size, err := bytesize.Parse(f.retentionBytes)
 	if err != nil {
@@ -76,9 +76,9 @@ func (f *topicFlags) parse() (client.TopicConfig, error) {
 		return client.TopicConfig{}, fmt.Errorf("--segment-bytes: %w", err)
 	}
 	return client.TopicConfig{
-		Retention: time.Duration(f.retention), RetentionBytes: uint64(size), SegmentBytes: uint64(segment),
-		CompactionLag: time.Duration(f.compactionLag), TombstoneRetention: time.Duration(f.tombstones), LogAppendTime: f.logAppendTime,
-		QueueRetention: f.queueRetention, LogCompaction: f.logCompaction, SegmentAge: time.Duration(f.segmentAge), StrictPartitioning: f.strict,
+		Retention: f.retention, RetentionBytes: uint64(size), SegmentBytes: uint64(segment),
+		CompactionLag: f.compactionLag, TombstoneRetention: f.tombstones, LogAppendTime: f.logAppendTime,
+		QueueRetention: f.queueRetention, LogCompaction: f.logCompaction, SegmentAge: f.segmentAge, StrictPartitioning: f.strict,
 	}, nil
 }
 

@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/trunkline/trunkline/internal/timetext"
 )
 
 // decimal is a flag's number, which pflag takes for an octal one if it begins with a zero, as offsets in file names do.
@@ -19,6 +21,17 @@ func (d decimal) Set(text string) error {
 		text = text[:len(text)-len(digits)] + strings.TrimLeft(digits[:len(digits)-1], "0") + digits[len(digits)-1:]
 	}
 	return d.Value.Set(text)
+}
+
+// duration makes one of pflag's durations accept days and weeks.
+type duration struct{ pflag.Value }
+
+func (d duration) Set(text string) error {
+	parsed, err := timetext.ParseDuration(text)
+	if err != nil {
+		return err
+	}
+	return d.Value.Set(parsed.String())
 }
 
 // expectedValues says what flags with numbers take, by type.
@@ -36,8 +49,6 @@ func flagError(cmd *cobra.Command, err error) error {
 			return fmt.Errorf("--%s %s is out of range", value.GetFlag().Name, value.GetValue())
 		}
 		return fmt.Errorf("--%s %q: expected %s", value.GetFlag().Name, value.GetValue(), expectedValues[value.GetFlag().Value.Type()])
-	case errors.As(err, &value) && strings.HasPrefix(value.Unwrap().Error(), "time: "):
-		return fmt.Errorf("--%s %q: expected a number and its unit, like 500ms, 30s or 5m", value.GetFlag().Name, value.GetValue())
 	case errors.As(err, &value):
 		return fmt.Errorf("--%s %q: %w", value.GetFlag().Name, value.GetValue(), value.Unwrap())
 	case errors.As(err, new(*pflag.NotExistError)) && !cmd.HasSubCommands():

@@ -20,7 +20,8 @@ func TestFlags(t *testing.T) {
 		{arg: "--offset=99999999999999999999", fails: "--offset 99999999999999999999 is out of range"},
 		{arg: "--only=0-3", fails: `--only "0-3": expected whole numbers without spaces, like 0,3`},
 		{arg: "--offsets=1", fails: "unknown flag: --offsets: exchange dial has --help, --limit, --offset, --only, --shift"},
-		{arg: "--limit=5", fails: `--limit "5": expected a number and its unit, like 500ms, 30s or 5m`},
+		{arg: "--limit=5", fails: `--limit "5": expected a number and a unit (ms, s, m, h, d or w), like 30s or 7d`},
+		{arg: "--limit=7d"},
 	} {
 		root := &cobra.Command{Use: "exchange", SilenceErrors: true, SilenceUsage: true}
 		dial := &cobra.Command{Use: "dial", Run: func(*cobra.Command, []string) {}}

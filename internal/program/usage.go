@@ -29,7 +29,7 @@ func withoutRepeatedDefaults(flags *pflag.FlagSet) *pflag.FlagSet {
 	shown.SortFlags = flags.SortFlags
 	flags.VisitAll(func(f *pflag.Flag) {
 		flag := *f
-		if strings.Contains(flag.Usage, "(default") {
+		if strings.Contains(flag.Usage, "(default") || flag.DefValue == "0s" {
 			flag.Value, flag.DefValue = hiddenDefault{flag.Value}, ""
 		}
 		if name := flag.Annotations[typeAnnotation]; len(name) > 0 {
@@ -86,6 +86,8 @@ func validateArgs(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if strings.HasPrefix(f.Value.Type(), "int") || strings.HasPrefix(f.Value.Type(), "uint") && f.Value.Type() != "uintSlice" {
 			f.Value = decimal{f.Value}
+		} else if f.Value.Type() == "duration" {
+			f.Value = duration{f.Value}
 		}
 	})
 	for _, below := range cmd.Commands() {

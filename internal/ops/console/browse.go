@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/timetext"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -120,7 +121,7 @@ func (b *browser) begin(d *client.TopicDescription, from string) ([]*partitionCu
 	case from == "start":
 		at = 0
 	case err != nil:
-		if b.since, err = time.Parse(time.RFC3339, from); err != nil {
+		if b.since, err = timetext.ParseTime(from, nil); err != nil {
 			return nil, badRequestf("from: %q is neither start, end, an offset nor a time like 2026-03-01T08:00:00Z", from)
 		}
 	}

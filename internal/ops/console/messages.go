@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/ops/jsonrecord"
@@ -37,8 +36,8 @@ func cancelMessage(ctx context.Context, s *pooledClient, r *http.Request) (any, 
 
 func rescheduleMessage(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	var form struct {
-		Subscription string    `json:"subscription"`
-		DeliverAt    time.Time `json:"deliver_at"`
+		Subscription string          `json:"subscription"`
+		DeliverAt    jsonrecord.Time `json:"deliver_at"`
 	}
 	id, err := decodeMessageChange(r, &form)
 	if err != nil {
@@ -47,7 +46,7 @@ func rescheduleMessage(ctx context.Context, s *pooledClient, r *http.Request) (a
 	if form.DeliverAt.Unix() <= 0 {
 		return nil, badRequestf("deliver_at must be a time like 2026-03-01T08:00:00Z")
 	}
-	return struct{}{}, s.client.RescheduleMessage(ctx, r.PathValue("topic"), id, form.DeliverAt, client.InSubscription(form.Subscription))
+	return struct{}{}, s.client.RescheduleMessage(ctx, r.PathValue("topic"), id, form.DeliverAt.Time, client.InSubscription(form.Subscription))
 }
 
 // decodeMessageChange decodes the body of a request into form, and returns the ID in its path.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/timetext"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -37,7 +38,7 @@ func (f *seekForm) seek() (client.Seek, error) {
 		seek.Partitions = []protocol.Partition{*f.Partition}
 	}
 	offset, offsetErr := strconv.ParseUint(f.To, 10, 64)
-	at, timeErr := time.Parse(time.RFC3339, f.To)
+	at, timeErr := timetext.ParseTime(f.To, nil)
 	switch {
 	case f.Skip != nil && (f.To != "" || f.Partition == nil):
 		return seek, badRequestf("skip needs partition, and excludes to")

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/timetext"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
@@ -32,9 +33,9 @@ type messageRow struct {
 	Headers    map[string]string   `json:"headers,omitempty"` // of those with the same name the last
 	RawHeaders map[string][]byte   `json:"headers_base64,omitempty"`
 	HeaderList []headerRow         `json:"header_list,omitempty"` // in their order
-	Timestamp  jsonTime            `json:"timestamp"`
-	DeliverAt  jsonTime            `json:"deliver_at,omitzero"`
-	ExpiresAt  jsonTime            `json:"expires_at,omitzero"`
+	Timestamp  Time                `json:"timestamp"`
+	DeliverAt  Time                `json:"deliver_at,omitzero"`
+	ExpiresAt  Time                `json:"expires_at,omitzero"`
 	Priority   *uint8              `json:"priority,omitempty"` // not shown if it is the default
 	ReceiptTo  string              `json:"receipt_to,omitempty"`
 	Producer   string              `json:"producer"`
@@ -66,7 +67,7 @@ func Write(w io.Writer, m *client.Message, format string) error {
 	}
 	row := messageRow{Partition: &m.Partition, Offset: uint64(m.Offset), Epoch: uint64(m.Epoch),
 		Value: new(string(m.Value)), RawValue: NonUTF8(m.Value), NoValue: m.Value == nil, RawKey: NonUTF8(m.Key),
-		Timestamp: jsonTime{m.Timestamp}, DeliverAt: jsonTime{m.DeliverAt}, ExpiresAt: jsonTime{m.ExpiresAt}, ReceiptTo: m.ReceiptTo,
+		Timestamp: Time{m.Timestamp}, DeliverAt: Time{m.DeliverAt}, ExpiresAt: Time{m.ExpiresAt}, ReceiptTo: m.ReceiptTo,
 		Producer: m.ProducerID.String(), Sequence: uint64(m.Sequence)}
 	if m.Priority != (client.Priority{}) {
 		row.Priority = new(m.Priority.Level())
@@ -229,12 +230,12 @@ func decodeBytes(field string, text *string, raw []byte) ([]byte, error) {
 	return raw, nil
 }
 
-// jsonTime is a time in JSON: as in RFC 3339 or, for a year that this has not, in Unix milliseconds. Publishers say what they like, for example
+// Time is a time in JSON: as in RFC 3339 or, for a year that this has not, in Unix milliseconds. Publishers say what they like, for example
 // microseconds for milliseconds.
-type jsonTime struct{ time.Time }
+type Time struct{ time.Time }
 
 // MarshalJSON implements json.Marshaler.
-func (m jsonTime) MarshalJSON() ([]byte, error) {
+func (m Time) MarshalJSON() ([]byte, error) {
 	if t := m.UTC(); t.Year() >= 0 && t.Year() <= 9999 {
 		return t.MarshalJSON()
 	}
@@ -242,7 +243,7 @@ func (m jsonTime) MarshalJSON() ([]byte, error) {
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (m *jsonTime) UnmarshalJSON(text []byte) error {
+func (m *Time) UnmarshalJSON(text []byte) error {
 	if ms, err := strconv.ParseInt(string(text), 10, 64); err == nil {
 		m.Time = time.UnixMilli(ms)
 		if attr.OtherUnit(ms) == "seconds" { // MarshalJSON never writes such a number
@@ -250,8 +251,17 @@ func (m *jsonTime) UnmarshalJSON(text []byte) error {
 		}
 		return nil
 	}
-	if err := m.Time.UnmarshalJSON(text); err != nil {
-		return fmt.Errorf("%s is neither a time like \"2026-03-01T08:00:00Z\" nor Unix milliseconds", text)
+	if m.Time.UnmarshalJSON(text) == nil {
+		return nil
+	}
+	var spelled string
+	err := json.Unmarshal(text, &spelled)
+	if err != nil {
+		return fmt.Errorf("%.64s is neither a time like \"2026-03-01T08:00:00Z\" nor Unix milliseconds", text)
+	}
+	// A record may have been written in any zone, so it must name one.
+	if m.Time, err = timetext.ParseTime(spelled, nil); err != nil {
+		return fmt.Errorf("%.64s is neither a time nor Unix milliseconds: %w", text, err)
 	}
 	return nil
 }
