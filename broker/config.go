@@ -85,6 +85,8 @@ type Config struct {
 	loaded bool            `yaml:"-"` // by Load: a 0 was written by somebody
 	levels protocol.Levels `yaml:"-"` // that the broker understands; only tests set others than meta.Understood
 
+	unknownEnv []string `yaml:"-"` // variables with EnvPrefix that Load ignored
+
 	machine machine.Machine `yaml:"-"` // only tests set another than the real one
 }
 

@@ -2,7 +2,9 @@ package broker
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/trunkline/trunkline/internal/spelling"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -28,7 +30,23 @@ func (c *Config) ignoredKeys() (ignored []KeyError) {
 	requires("mqtt.websocket_tls", m.WebSocketTLS, "mqtt.websocket_listen", m.WebSocketListen)
 	requires("mqtt.websocket_origins", len(m.WebSocketOrigins) > 0, "mqtt.websocket_listen", m.WebSocketListen)
 	check(len(m.Rules) > 0 && len(m.addresses()) == 0, "mqtt.rules", "it requires an MQTT address such as mqtt.listen")
+	for _, name := range c.unknownEnv {
+		check(true, name, "this environment variable matches no key")
+	}
 	return ignored
+}
+
+// resemblesKey reports whether an unknown environment variable was probably meant to set a key. Ignoring it could leave
+// the broker open or on the wrong disk, whereas a variable such as TRUNKLINE_VERSION belongs to the deployment.
+func resemblesKey(variable string) bool {
+	name := strings.TrimPrefix(variable, EnvPrefix)
+	if strings.HasPrefix(name, "AUTH_") || strings.HasPrefix(name, "TLS_") {
+		return true
+	}
+	return slices.ContainsFunc(Keys(), func(k Key) bool {
+		lacksSection := strings.Contains(name, "_") && strings.HasSuffix(k.Env(), "_"+name)
+		return lacksSection || spelling.Distance(strings.ToUpper(variable), k.Env()) <= min(2, len(name)/4)
+	})
 }
 
 // warnAboutIgnoredKeys logs the settings that do not do what their author will expect.

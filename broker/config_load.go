@@ -148,7 +148,11 @@ func (c *Config) setFromEnv(environ []string) error {
 		}
 		key, ok := byEnv[name]
 		if !ok {
-			return fmt.Errorf("configuration: environment variable %s does not match a configuration key (see trunklined --help)", name)
+			if resemblesKey(name) {
+				return fmt.Errorf("configuration: environment variable %s does not match a configuration key (see trunklined --help)", name)
+			}
+			c.unknownEnv = append(c.unknownEnv, name)
+			continue
 		}
 		if text == "" {
 			continue

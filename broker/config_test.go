@@ -105,6 +105,19 @@ func TestServicesOfKubernetes(t *testing.T) {
 	}
 }
 
+func TestUnknownVariablesAreRefusedOnlyIfTheyResembleKeys(t *testing.T) {
+	for _, name := range []string{"VERSION", "IMAGE", "HOME", "POD_NAME"} {
+		c, err := Load("", []string{EnvPrefix + name + "=x"}, nil)
+		require.NoError(t, err)
+		require.Len(t, c.ignoredKeys(), 1)
+		require.Equal(t, EnvPrefix+name, c.ignoredKeys()[0].Key)
+	}
+	for _, name := range []string{"MEMBER", "ADMIN_LOGON", "AUTH_ENABLED", "TLS_CERT_FILE", "ACCESS_CONTROL", "zone"} {
+		_, err := Load("", []string{EnvPrefix + name + "=x"}, nil)
+		require.ErrorContains(t, err, "does not match a configuration key", name)
+	}
+}
+
 // TestOneItemIsAList: most people join by one address.
 func TestOneItemIsAList(t *testing.T) {
 	one, two := []string{"b1:7401"}, []string{"b1:7401", "b2:7401"}

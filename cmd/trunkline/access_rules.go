@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/spelling"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -253,7 +254,7 @@ func noSuchRule(ctx context.Context, a *client.Admin, identity string, rule clie
 		return fmt.Errorf("%s has no rules", identity)
 	}
 	slices.SortStableFunc(like, func(x, y client.Rule) int {
-		return editDistance(ruleText(x), ruleText(rule)) - editDistance(ruleText(y), ruleText(rule))
+		return spelling.Distance(ruleText(x), ruleText(rule)) - spelling.Distance(ruleText(y), ruleText(rule))
 	})
 	return fmt.Errorf("%s has no rule %s; it has: %s", identity, ruleText(rule), summariseRules(like))
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trunkline/trunkline/internal/spelling"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -26,36 +27,11 @@ func suggestOr(typed string, names []string, step string) string {
 func nearest(typed string, names []string) (near string, ok bool) {
 	least := 1 + max(1, len(typed)/3)
 	for _, name := range names {
-		if d := editDistance(strings.ToLower(typed), strings.ToLower(name)); d < least {
+		if d := spelling.Distance(strings.ToLower(typed), strings.ToLower(name)); d < least {
 			near, ok, least = name, true, d
 		}
 	}
 	return near, ok
-}
-
-// editDistance is how many letters must be added, removed, replaced, or exchanged with their neighbour to make b of a.
-func editDistance(a, b string) int {
-	var before, last []int
-	next := make([]int, len(b)+1)
-	for j := range next {
-		next[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		before, last, next = last, next, make([]int, len(b)+1)
-		next[0] = i
-		for j := 1; j <= len(b); j++ {
-			next[j] = min(last[j], next[j-1]) + 1
-			if a[i-1] == b[j-1] {
-				next[j] = min(next[j], last[j-1])
-			} else {
-				next[j] = min(next[j], last[j-1]+1)
-			}
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				next[j] = min(next[j], before[j-2]+1)
-			}
-		}
-	}
-	return next[len(b)]
 }
 
 // nearestPattern returns a pattern like the typed one that names at least one topic.
