@@ -15,6 +15,8 @@ import (
 const (
 	uriScheme    = "trunkline"
 	brokerPrefix = "broker-"
+	// anyBroker in place of a broker's name marks a certificate that brokers share, as the pods of a StatefulSet must.
+	anyBroker = "any-broker"
 )
 
 // BrokerName is the certificate name that binds a certificate to one broker.
@@ -39,7 +41,7 @@ func NamesBroker(cert *x509.Certificate) bool {
 // CheckBroker refuses a certificate that is bound to another broker. strict also refuses one without any binding.
 func CheckBroker(cert *x509.Certificate, id protocol.BrokerID, strict bool) error {
 	for _, u := range cert.URIs {
-		if u.Scheme == uriScheme && u.Host != BrokerName(id) {
+		if u.Scheme == uriScheme && u.Host != BrokerName(id) && u.Host != anyBroker {
 			return fmt.Errorf("certificate %q was issued to %s, not to broker %d", NameOf(cert), u.Host, id)
 		}
 	}

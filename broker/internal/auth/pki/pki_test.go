@@ -142,6 +142,10 @@ func TestCheckBroker(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, CheckBroker(leafOf(t, f), 7, true))
 	require.ErrorContains(t, CheckBroker(leafOf(t, f), 77, false), "was issued to broker-7")
+	shared := leafOf(t, f)
+	shared.URIs[0].Host = "any-broker"
+	require.NoError(t, CheckBroker(shared, 77, true))
+	require.True(t, NamesBroker(shared), "a client must not log in with it")
 	f, err = Issue(dir, "operators-own", nil, Peer)
 	require.NoError(t, err)
 	require.NoError(t, CheckBroker(leafOf(t, f), 7, false))
