@@ -113,6 +113,7 @@ type Broker struct {
 	cancel      context.CancelFunc
 	wg          sync.WaitGroup
 	draining    atomic.Bool
+	synced      atomic.Bool               // Synced has succeeded
 	plannedStop atomic.Pointer[time.Time] // of the previous run; nil after a crash, and after restartWindow
 	diskChanged chan struct{}             // wakes stepDownWhenUnfit
 	refused     refusals

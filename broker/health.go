@@ -60,10 +60,7 @@ func (b *Broker) CaughtUp(ctx context.Context) error {
 	if err := b.Ready(); err != nil {
 		return err
 	}
-	if waiting := b.recovering(); len(waiting) > 0 {
-		return fmt.Errorf("%d replicas are damaged or outdated and have not recovered yet, for example because %s", len(waiting), waiting[0].Reason)
-	}
-	if err := b.controller.CaughtUp(ctx); err != nil {
+	if err := b.replicasCaughtUp(ctx); err != nil {
 		return err
 	}
 	var down []protocol.BrokerID
@@ -73,6 +70,27 @@ func (b *Broker) CaughtUp(ctx context.Context) error {
 		}
 	}
 	return b.controller.Redundant(down)
+}
+
+// Synced returns nil if the broker is ready, and its replicas have caught up once since it started. It suits a readiness
+// probe that both paces a rolling update and steers clients: unlike [Broker.CaughtUp], it keeps passing when another
+// broker stops or a replica lags. Until its first success, it waits for the leaders until ctx is done.
+func (b *Broker) Synced(ctx context.Context) error {
+	if err := b.Ready(); err != nil || b.synced.Load() {
+		return err
+	}
+	if err := b.replicasCaughtUp(ctx); err != nil {
+		return err
+	}
+	b.synced.Store(true)
+	return nil
+}
+
+func (b *Broker) replicasCaughtUp(ctx context.Context) error {
+	if waiting := b.recovering(); len(waiting) > 0 {
+		return fmt.Errorf("%d replicas are damaged or outdated and have not recovered yet, for example because %s", len(waiting), waiting[0].Reason)
+	}
+	return b.controller.CaughtUp(ctx)
 }
 
 // HasMetadataLeader reports whether this broker knows which broker leads the metadata.

@@ -68,3 +68,28 @@ func TestABrokerIsAlive(t *testing.T) {
 		require.Equal(t, "liveness: its ping is 11s old, and 10s is the limit\n", body)
 	})
 }
+
+func TestSyncedWaitsForCatchingUpButIgnoresOtherBrokers(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		p := newCluster(t, 3)
+		p.topic("pairs", 6, 2)
+		p.await("settled", p.settled)
+		passes := func(query string) bool {
+			code, _ := get(t, p.brokers[1], "/readyz"+query)
+			return code == http.StatusOK
+		}
+		require.True(t, passes("?synced"))
+
+		p.close(3)
+		time.Sleep(10 * time.Second)
+		require.False(t, passes("?caught-up"))
+		require.True(t, passes("?synced"), "a survivor stays in service")
+
+		p.close(1)
+		p.open(p.founder(1))
+		p.await("ready", p.ready)
+		require.False(t, passes("?synced"), "it cannot catch up on the partitions that it shares with broker 3")
+		p.open(p.founder(3))
+		p.await("synced", func() bool { return passes("?synced") })
+	})
+}

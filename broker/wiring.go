@@ -392,7 +392,7 @@ func (b *Broker) openAdmin(context.Context) error {
 	s := admin.Start(b.adminPort, admin.Config{
 		TLS: secure, Console: b.cfg.Console, Login: b.cfg.AdminLogin, Profiles: b.cfg.AdminProfiles, Authorize: b.backend.Authorize,
 		Governed: func() bool { return b.meta.Image().Access.On || b.members.AccessUnknown() },
-		Alive:    b.Alive, Ready: b.Ready, CaughtUp: b.CaughtUp, Damage: b.controller.Damage,
+		Alive:    b.Alive, Ready: b.Ready, Synced: b.Synced, CaughtUp: b.CaughtUp, Damage: b.controller.Damage,
 		Gatherer: b.metrics, HideNames: b.hidesMetricNames, Register: b.reg, Log: b.log, TrustedProxies: proxies, Budgets: b.budgets.http,
 	})
 	b.onClose("admin", s.Close)
