@@ -16,6 +16,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/textfile"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // defaultAdmin is the admin address of a broker whose configuration names none.
@@ -28,7 +29,7 @@ const maxProbeResponse = 4 << 10
 func brokerProbe(contextFile *string) *cobra.Command {
 	var admin string
 	var ready, caughtUp bool
-	var limit time.Duration
+	var limit, patience time.Duration
 	cmd := &cobra.Command{
 		Use: "probe", Short: "Check whether one broker is alive or ready, using its admin address", Args: cobra.NoArgs,
 		Long: `Check whether one broker is alive, using its admin address. With --ready, check that it is serving.
@@ -46,14 +47,18 @@ The exit code is 0 if the check passes. Otherwise it is 1, and the reason is pri
 			case ready:
 				path = "/readyz"
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), limit)
-			defer cancel()
-			answer, err := probeAdmin(ctx, admin, path, *contextFile)
-			if err != nil {
-				return err
+			for end := time.Now().Add(patience); ; {
+				ctx, cancel := context.WithTimeout(cmd.Context(), limit)
+				answer, err := probeAdmin(ctx, admin, path, *contextFile)
+				cancel()
+				if err == nil {
+					_, err = fmt.Fprintln(cmd.OutOrStdout(), answer)
+					return err
+				}
+				if !time.Now().Before(end) || !wait.For(cmd.Context(), pollInterval) {
+					return err
+				}
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), answer)
-			return err
 		},
 	}
 	f := cmd.Flags()
@@ -61,6 +66,7 @@ The exit code is 0 if the check passes. Otherwise it is 1, and the reason is pri
 	f.BoolVar(&ready, "ready", false, "check that the broker is serving")
 	f.BoolVar(&caughtUp, "caught-up", false, "check that the broker is serving and its replicas have caught up")
 	f.DurationVar(&limit, "timeout", 10*time.Second, "maximum wait for the answer")
+	f.DurationVar(&patience, "wait", 0, "repeat a failing check for this long")
 	return cmd
 }
 
@@ -81,7 +87,7 @@ func probeAdmin(ctx context.Context, admin, path, contextFile string) (string, e
 	if err != nil {
 		return "", err
 	}
-	return probe(ctx, &http.Client{Transport: &http.Transport{TLSClientConfig: config}}, "https://"+address+path)
+	return probe(ctx, &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}, "https://"+address+path)
 }
 
 // probeTLSConfig says which certificate a broker with admin_tls must show: one that a client with the context file would accept. Whoever listens on

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -42,6 +43,21 @@ func TestProbe(t *testing.T) {
 	broker.Close()
 	_, err = run()
 	require.ErrorContains(t, err, "is not responding")
+}
+
+func TestProbeWaits(t *testing.T) {
+	var asked atomic.Int32
+	broker := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if asked.Add(1) == 1 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	defer broker.Close()
+	cmd := root()
+	cmd.SetOut(new(strings.Builder))
+	cmd.SetArgs([]string{"broker", "probe", "--admin", broker.URL, "--wait", "1h"})
+	require.NoError(t, cmd.ExecuteContext(t.Context()))
+	require.EqualValues(t, 2, asked.Load())
 }
 
 // TestProbeOfHTTPS: a health check goes on when somebody sets admin_tls.
