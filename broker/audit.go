@@ -23,6 +23,5 @@ func (b *Broker) AuditHTTP(identity, remote, request string, err error) {
 // createAuditTopic creates the topic of auth.audit_topic.
 func (b *Broker) createAuditTopic(ctx context.Context) error {
 	replicas := min(3, len(b.meta.Image().Brokers()))
-	_, err := b.meta.CreateTopic(ctx, wire.CreateTopic{Name: b.cfg.Auth.AuditTopic, Partitions: 1, Replicas: uint32(replicas)})
-	return err
+	return b.meta.CreateManagedTopic(ctx, wire.CreateTopic{Name: b.cfg.Auth.AuditTopic, Partitions: 1, Replicas: uint32(replicas)})
 }

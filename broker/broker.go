@@ -212,7 +212,7 @@ func (b *Broker) join(ctx context.Context) error { return b.members.Join(ctx) }
 func (b *Broker) background() {
 	for _, run := range []func(context.Context){
 		b.members.Run, b.comparer.Run, b.recovery.Run, b.mover.Run, b.planner.Run, b.backlog.Run, b.quarters.Run, b.shares.Run, b.topicStats.Run,
-		b.certs.FollowRotation, b.mqttRegistry().run, b.forgetPlannedStop,
+		b.certs.FollowRotation, b.mqttRegistry().run, b.forgetPlannedStop, b.followMetaReplica, b.manageSystemTopics,
 	} {
 		b.wg.Go(func() { run(b.ctx) })
 	}

@@ -268,7 +268,7 @@ func (b *Broker) openController(context.Context) error {
 	})
 	b.planner = planner.New(planner.Config{
 		Meta: b.meta, Leads: func() bool { return b.meta.Leader() == b.cfg.Broker && !b.comparer.Diverged(meta.Metadata) },
-		DeadFor: b.deadFor, CanServe: b.detector.CanServe, Starved: b.onlyStarved, Full: b.diskLow,
+		DeadFor: b.deadFor, CanServe: b.detector.CanServe, Starved: b.onlyStarved, Full: b.diskLow, HasMetadata: b.hasMetadata,
 		Limits: b.cfg.Moves.limits(), Log: b.log, Registerer: b.reg,
 	})
 	b.takeover = liveness.NewTakeover(liveness.TakeoverConfig{Detector: b.detector, Shards: c, Log: b.log, Registerer: b.reg})
@@ -302,8 +302,8 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		CheckAccessOff: b.checkAccessOff, AwaitRights: b.members.AwaitRights, CheckSafeguards: b.members.CheckSafeguards,
 		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Audit: b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic,
 		SystemTopics: []string{b.cfg.Auth.AuditTopic, b.cfg.Alarms.Topic}, StoresSettings: b.storesKafkaSettings, Replication: b.controller,
-		Budgets: b.budgets.Set,
-		Status:  b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
+		Budgets: b.budgets.Set, CreateManagedTopic: b.meta.CreateManagedTopic,
+		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica, TopicStats: b.topicStats.List, History: b.topicStats.History,
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),
 		Consume: consume.Config{

@@ -66,6 +66,8 @@ type Config struct {
 	AuditTopic string
 	// SystemTopics receive the brokers' audit events and alarms, and so must not become compacted.
 	SystemTopics []string
+	// CreateManagedTopic creates a topic whose replicas follow the size of the cluster. The default is Meta.CreateTopic.
+	CreateManagedTopic func(context.Context, wire.CreateTopic) error
 	// Footprint is [access.Inventory.Footprint]. By default only the retention bytes count.
 	Footprint func(wire.TopicConfig) float64
 

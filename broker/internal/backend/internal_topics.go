@@ -133,7 +133,12 @@ func (b *Backend) ensureTopic(ctx context.Context, name string, partitions uint3
 func (b *Backend) createOnActiveBrokers(ctx context.Context, r wire.CreateTopic) error {
 	for {
 		r.Replicas = b.wantedInternalReplicas()
-		_, err := b.cfg.Meta.CreateTopic(ctx, r)
+		var err error
+		if b.cfg.CreateManagedTopic != nil {
+			err = b.cfg.CreateManagedTopic(ctx, r)
+		} else {
+			_, err = b.cfg.Meta.CreateTopic(ctx, r)
+		}
 		if err == nil || AsError(err).Code != protocol.CodeTooManyReplicas || b.wantedInternalReplicas() >= r.Replicas {
 			return err
 		}
@@ -153,10 +158,11 @@ func (b *Backend) ensureInternalTopic(ctx context.Context, name string) (*wire.T
 }
 
 // replicateInternalTopics gives the internal topics more replicas when more brokers become active, for example because
-// one was created while a broker was drained. It does not react to an operator who lowers the number.
+// one was created while a broker was drained. It does not react to an operator who lowers the number. It ends
+// when the cluster reaches the level at which the metadata does this itself.
 func (b *Backend) replicateInternalTopics(ctx context.Context) {
 	handled := map[string]uint32{}
-	for {
+	for !b.hasSafeguards() {
 		changed, failed := b.cfg.Meta.Changed(), false
 		for name := range internalTopics {
 			want, t := b.wantedInternalReplicas(), b.cfg.InternalTopic(name)

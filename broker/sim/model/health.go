@@ -10,7 +10,7 @@ import (
 const detection = 2 * time.Second
 
 // layoutWarnings say that the world has too few replicas, which is no sign of a fault.
-var layoutWarnings = []string{"fragile_topics", "metadata_single_voter", "metadata_last_straw"}
+var layoutWarnings = []string{"fragile_topics", "metadata_last_straw"}
 
 func (h *Health) healthy() bool {
 	return !slices.ContainsFunc(slices.Collect(maps.Keys(h.Problems)), func(code string) bool { return !slices.Contains(layoutWarnings, code) })
@@ -19,6 +19,7 @@ func (h *Health) healthy() bool {
 // checkHealth checks that the cluster is not called healthy while a broker is down or work is stuck, and that every
 // problem that is reported at the end has a cause.
 func (c *checker) checkHealth() {
+	defer c.checkVoters() // afterwards, because a cluster with a surplus voter is healthy
 	for _, h := range c.Health {
 		for _, e := range c.events("", Down) {
 			if h.healthy() && e.Sure.From > 0 && (Span{e.Sure.From + detection, e.Sure.To}).contains(h.Span) {

@@ -7,6 +7,9 @@ import (
 
 // History is all that the applications and the operator of a world have done and seen.
 type History struct {
+	Layouts  []Layout
+	ShrunkTo int // the fewest brokers that the operator has tried to leave; 0 if none was decommissioned
+
 	Brokers       int // the most that the cluster has had
 	MaxRecord     int
 	AccessControl bool

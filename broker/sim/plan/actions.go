@@ -136,6 +136,7 @@ var actions = []action{
 	{"brokers", 1, "drain broker=$broker" + lasting + " &"},
 	{"brokers", 2, "restart broker=$broker" + lasting + " new-rules? &"},
 	{"brokers", 1, "join &"},
+	{"brokers", 1, "scale to=1|2|3|4|5 &"},
 	{"brokers", 1, "decommission broker=$broker &"},
 
 	{"tenants", 2, "revoke tenant=$tenant" + lasting + " suspend? &"},

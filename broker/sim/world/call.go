@@ -53,7 +53,7 @@ func init() { // The functions refer to the table.
 		"health": (*call).health, "disconnect": (*call).disconnect, "abort-transactions": (*call).abortTransactions,
 		"revoke": (*call).revoke, "grant": (*call).grant, "quota": (*call).quota, "create-own": (*call).createOwn,
 
-		"drain": (*call).drain, "restart": (*call).restart, "join": (*call).join, "decommission": (*call).decommission,
+		"drain": (*call).drain, "restart": (*call).restart, "join": (*call).join, "decommission": (*call).decommission, "scale": (*call).scale,
 		"crash": (*call).crash, "cut": (*call).cut, "delay": (*call).delay, "fill": (*call).fill, "vanish": (*call).vanish,
 		"firewall":     (*call).firewall,
 		"search-disks": (*call).searchDisks, "misbehave": (*call).misbehave,

@@ -2,7 +2,6 @@ package world
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -210,8 +209,7 @@ func (c *call) setState(n *node, state protocol.BrokerState) error {
 }
 
 // changeBroker takes a broker out of service, unless it is the last one in service.
-func (c *call) changeBroker(change func(*node) error) error {
-	n := c.targets("broker")[0]
+func (c *call) changeBroker(n *node, change func(*node) error) error {
 	if !locked(c.world, func() bool {
 		ok := n.inService() && slices.ContainsFunc(c.nodes, func(other *node) bool { return other != n && other.inService() })
 		n.inactive = n.inactive || ok
@@ -225,7 +223,7 @@ func (c *call) changeBroker(change func(*node) error) error {
 }
 
 func (c *call) drain() error {
-	return c.changeBroker(func(n *node) error {
+	return c.changeBroker(c.targets("broker")[0], func(n *node) error {
 		if err := c.setState(n, protocol.BrokerDrained); err != nil {
 			return err
 		}
@@ -247,16 +245,7 @@ func (c *call) join() error {
 	return nil
 }
 
-func (c *call) decommission() error {
-	return c.changeBroker(func(n *node) error {
-		if err := c.setState(n, protocol.BrokerLeaving); errors.Is(err, code(protocol.CodeTooManyReplicas)) {
-			return errNothingToDo
-		} else if err != nil {
-			return err
-		}
-		return c.eventually("the broker is retired", func() bool { return locked(c.world, func() bool { return n.retired }) })
-	})
-}
+func (c *call) decommission() error { return c.changeBroker(c.targets("broker")[0], c.retire) }
 
 // eventually waits for something that must happen once the faults have ended.
 func (w *world) eventually(what string, happened func() bool) error {

@@ -33,6 +33,7 @@ type node struct {
 	disk                      *storefs.Mem
 	offUntil                  time.Time
 	joined, inactive, retired bool
+	leaving                   bool
 }
 
 func (n *node) inService() bool { return n.joined && !n.inactive && !n.retired }

@@ -143,6 +143,7 @@ func (c *call) health() error {
 	if err != nil {
 		return err
 	}
+	c.recordLayout(snapshot)
 	snapshot.ReadTransactions(ctx, c.operator.Admin())
 	h.Zones = c.observeZones(snapshot)
 	for _, f := range snapshot.Diagnose() {

@@ -234,7 +234,7 @@ func (w *Watcher) maintainTopic(ctx context.Context, c *client.Client, facts *he
 		if j.renew = renewAfter; t.Config.Retention > 0 {
 			j.renew = min(renewAfter, t.Config.Retention/4)
 		}
-		if n := wantedReplicas(facts); t.Replicas < n {
+		if n := wantedReplicas(facts); t.Replicas < n && n == health.MinSafeReplicas { // two would stop with either broker
 			_, err := c.Admin().AlterTopic(ctx, t.Name, client.TopicChange{Replicas: &n})
 			return err
 		}

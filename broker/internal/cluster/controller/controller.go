@@ -304,7 +304,7 @@ func (c *Controller) Leads(shard uint64) (replica uint64, ok bool) {
 		return 0, false
 	}
 	if shard == raftnode.MetaShard {
-		return uint64(c.cfg.Self), true
+		return c.cfg.Meta.Image().MetaReplica(c.cfg.Self), true
 	}
 	c.mu.RLock()
 	defer c.mu.RUnlock()

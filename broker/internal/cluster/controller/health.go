@@ -63,7 +63,7 @@ func (c *Controller) Health() Health {
 	if l, _ := c.host.leader(raftnode.MetaShard); l.Self {
 		voters := make([]raftnode.Replica, 0, protocol.MaxReplicas)
 		for _, b := range c.metaVoters() {
-			voters = append(voters, raftnode.Replica{Broker: b, ReplicaID: uint64(b)})
+			voters = append(voters, raftnode.Replica{Broker: b, ReplicaID: c.cfg.Meta.Image().MetaReplica(b)})
 		}
 		h.behind(protocol.TopicPartition{}, c.laggingVoters(raftnode.MetaShard, voters, c.metaMark.Load(), now), len(voters))
 	}

@@ -99,7 +99,12 @@ func (c *Controller) hasMeta() bool { return slices.Contains(c.metaVoters(), c.c
 // metaVoters returns who votes in the metadata shard, the preferred leader first: what the metadata says as soon as all founding
 // brokers have registered there.
 func (c *Controller) metaVoters() []protocol.BrokerID {
-	if known := c.cfg.Meta.Image().Meta.Brokers(); len(known) >= len(c.cfg.Founders) {
+	im := c.cfg.Meta.Image()
+	absent := func(id protocol.BrokerID) bool {
+		_, registered := im.Broker(id)
+		return !registered && !im.Retired(id)
+	}
+	if known := im.Meta.Brokers(); len(known) >= len(c.cfg.Founders) || len(known) > 0 && !slices.ContainsFunc(c.cfg.Founders, absent) {
 		return known
 	}
 	return c.cfg.Founders

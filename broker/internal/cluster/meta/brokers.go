@@ -32,6 +32,7 @@ func (s *state) registerBroker(b *Broker) result {
 	}
 	old, known := s.image.Broker(b.ID)
 	next := *b
+	next.MetaReplica = old.MetaReplica
 	next.State, next.MetaRemoved = Active, false
 	if known {
 		next.State, next.MetaRemoved, next.Founder = old.State, old.MetaRemoved, old.Founder
@@ -51,7 +52,9 @@ func (s *state) registerBroker(b *Broker) result {
 	if !known {
 		s.loads[b.ID] = &Load{}
 	}
+	before := s.image.Staying()
 	s.image = s.image.withBroker(next)
+	s.resizeManaged(before)
 	if !known && b.Founder {
 		p := s.image.Meta
 		p.Replicas = append(p.Replicas[:len(p.Replicas):len(p.Replicas)], Replica{Broker: b.ID, ReplicaID: uint64(b.ID)})
@@ -103,13 +106,15 @@ func (s *state) setBrokerState(r *setState) result {
 		return refuse(err)
 	}
 	b.State = r.to
+	before := s.image.Staying()
 	s.image = s.image.withBroker(b)
+	s.resizeManaged(before)
 	return s.done(0, 0)
 }
 
 func (s *state) mayBecome(b *Broker, r *setState) *protocol.Error {
 	meta := s.image.Meta.Move
-	losing := b.MetaRemoved || meta != nil && meta.Remove.Broker == b.ID
+	losing := b.MetaRemoved || meta != nil && meta.Remove.Broker == b.ID && !s.image.Elastic()
 	switch {
 	case r.from != 0 && r.from != b.State:
 		return protocol.Errorf(protocol.CodeInvalidRequest, "broker %d is %s, not %s: nothing was changed", b.ID, b.State, r.from)
@@ -128,15 +133,18 @@ func (s *state) mayBecome(b *Broker, r *setState) *protocol.Error {
 
 // mayLeave refuses when the active brokers that stay are too few for what the cluster holds.
 func (s *state) mayLeave(id protocol.BrokerID) *protocol.Error {
-	stay := s.active(id)
+	stay, brokers := s.active(id), s.image.Staying()
+	if stay == 0 && s.image.Elastic() {
+		return protocol.Errorf(protocol.CodeTooManyReplicas, "broker %d cannot leave: no active broker would stay. Add brokers or make drained ones active", id)
+	}
 	for _, t := range s.image.byName {
-		if t.Replicas > stay {
+		if t.replicasAfter(brokers, brokers-1) > stay {
 			return protocol.Errorf(protocol.CodeTooManyReplicas,
 				"broker %d cannot leave: topic %q has %d replicas, and %d active brokers would stay. Add brokers, make drained "+
 					"ones active, or give the topic fewer replicas", id, t.Name, t.Replicas, stay)
 		}
 	}
-	if n := len(s.image.Meta.after()); n > stay {
+	if n := len(s.image.Meta.after()); n > stay && (!s.image.Elastic() || stay < min(brokers-1, 3)) {
 		return protocol.Errorf(protocol.CodeTooManyReplicas,
 			"broker %d cannot leave: the metadata has %d voters, and %d active brokers would stay. Add brokers or make "+
 				"drained ones active", id, n, stay)

@@ -19,7 +19,7 @@ const commandVersion = 2
 type commandKind uint8
 
 const (
-	kindCreateTopic     commandKind = 1  // request, name, partitions, replicas, retention ms, retention bytes, segment bytes, [avoid, [lag ms, tombstone ms, [kafkaConfig, [queue retention, [settings]]]]]
+	kindCreateTopic     commandKind = 1  // request, name, partitions, replicas (0: managed), retention ms, retention bytes, segment bytes, [avoid, [lag ms, tombstone ms, [kafkaConfig, [queue retention, [settings]]]]]
 	kindDeleteTopic     commandKind = 2  // request, name, topic id
 	kindAlterTopic      commandKind = 3  // request, name, partitions?, retention ms?, retention bytes?, segment bytes?, replicas?, [avoid, [lag ms?, tombstone ms?, [kafkaAlter, [queue retention?, [settings]]]]]
 	kindInitProducer    commandKind = 4  // nonce, name, [now ms, forget before ms, [owner]]
@@ -39,8 +39,10 @@ const (
 	kindSetSubscription commandKind = 18 // request, topic, remove, name, revision that it was made for, partitions, shared, policy
 	kindSetSession      commandKind = 19 // request, action, now ms, id, owner, data, expires ms, deadline ms
 	kindSetMQTTMapping  commandKind = 20 // broker, now ms, default topic, [rule, ...]
+	kindKeepBoth        commandKind = 21 // move
+	kindManageTopic     commandKind = 22 // topic
 
-	lastKind = kindSetMQTTMapping
+	lastKind = kindManageTopic
 )
 
 // Both stop the replica: skipping a command that other brokers understand would make the states differ.
@@ -69,6 +71,7 @@ type command struct {
 	identity *setIdentity
 	access   *switchAccess
 	strict   *setStrict
+	manage   *protocol.TopicID
 
 	subscription *setSubscription
 	session      *setSession
@@ -200,6 +203,9 @@ func (c *command) encodeMembership(e *encoder) {
 		e.uint(uint64(c.state.broker))
 		e.uint(uint64(c.state.from))
 		e.uint(uint64(c.state.to))
+	case c.manage != nil:
+		e.head(kindManageTopic, 1)
+		e.uint(uint64(*c.manage))
 	case c.retire != nil:
 		e.head(kindRetireBroker, 1)
 		e.uint(uint64(c.retire.broker))
@@ -452,7 +458,10 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 		c.begin.TP, c.begin.Add, c.begin.Remove = d.place(), protocol.BrokerID(d.uint()), protocol.BrokerID(d.uint())
 		c.begin.Brokers = d.brokers()
 		return 6
-	case kindFinishMove, kindUndoMove, kindUndoneMove:
+	case kindManageTopic:
+		c.manage = new(protocol.TopicID(d.uint()))
+		return 1
+	case kindFinishMove, kindUndoMove, kindUndoneMove, kindKeepBoth:
 		c.step = &moveStep{kind: kind, id: d.uint()}
 		return 1
 	case kindPreferLeader:

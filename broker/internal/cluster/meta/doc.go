@@ -27,14 +27,15 @@
 //	               ▼ │ cancel   ▼
 //	              leaving ◀─────┘  ──▶ retired, once it holds no replica
 //
-// A broker cannot leave if too few active brokers would remain for a topic's replicas or for the metadata's voters.
-// Leaving cannot be cancelled once the broker's metadata replica is removed (Broker.MetaRemoved), because Raft never
-// accepts that replica ID again and a broker cannot serve without metadata. For the same reason, only a leaving broker
-// can lose its vote in the metadata shard.
+// A broker cannot leave if too few active brokers would remain for a topic's replicas. The topics that brokers create
+// themselves shrink instead (Topic.Managed). Leaving cannot be cancelled after its last step, the removal of the
+// broker's metadata replica (Broker.MetaRemoved). Any other broker that loses its vote is assigned a new replica ID, and
+// continues as a learner (Broker.MetaReplica). Below LevelSafeguards, the number of voters is fixed, and only a leaving
+// broker can lose its vote.
 //
 // A move names the replicas that a partition should have. Commands begin, finish and undo it by its ID. Only the
-// shard's leader knows how far Raft has got, and it reports the actual outcome, so a move may finish despite a request
-// to undo it. A metadata voter cannot become a learner again, so its move can be undone only before the promotion.
+// shard's leader knows how far Raft has got, and it reports the actual outcome, so a move may finish, or keep both
+// replicas, despite a request to undo it.
 //
 // # Levels
 //

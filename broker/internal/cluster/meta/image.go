@@ -27,7 +27,7 @@ const (
 	Leaving = protocol.BrokerLeaving
 )
 
-// Broker is one registered broker. It registers all fields but State and MetaRemoved, which the cluster keeps.
+// Broker is one registered broker. It registers all fields but State, MetaRemoved and MetaReplica, which the cluster keeps.
 type Broker struct {
 	ID       protocol.BrokerID
 	Listen   string // host:port of the QUIC listener
@@ -42,6 +42,8 @@ type Broker struct {
 	State BrokerState
 	// MetaRemoved says that its replica of the metadata was removed, which is for good: the broker can only be retired.
 	MetaRemoved bool
+	// MetaReplica is the ID of its replica of the metadata, or 0 if that is still the first one; see Broker.Replica.
+	MetaReplica uint64
 }
 
 // Topic is one topic. It is immutable: a changed topic is another Topic with the same ID.
@@ -52,6 +54,7 @@ type Topic struct {
 	Replicas        int         // wanted for each partition; what a partition has follows by moves
 	Partitions      []Partition // Partitions[i] is partition i
 	CreateRequestID uint64
+	Managed         bool // the brokers have created it, so Replicas follows the size of the cluster; see managed_topics.go
 
 	info wire.TopicInfo // the same in the words of the protocol; see withInfo
 }
@@ -66,7 +69,7 @@ type Image struct {
 
 	NextReplica uint64    // every replica ID from FirstReplica to below it was assigned at some time
 	NextMove    uint64    // every move from 1 to below it was begun at some time
-	Meta        Partition // the metadata shard: Replicas are its voters, and a replica's ID is its broker's
+	Meta        Partition // the metadata shard: Replicas are its voters
 
 	Access *access.State // never nil
 

@@ -47,6 +47,7 @@ const (
 	// kindCreateTopic and kindAlterTopic, and snapshots of version 7. Reaching it changes topics; see migrateKafkaTopics.
 	// Partitions have markers and log compaction: control batches, more rows in a key index, and checkpoints of version 9.
 	// Brokers register their MQTT rules with kindSetMQTTMapping, and MQTT sessions may be saved as partial states.
+	// The voters and the managed topics follow the size of the cluster: Broker.MetaReplica, kindManageTopic, kindKeepBoth.
 	LevelSafeguards protocol.Level = 9
 )
 

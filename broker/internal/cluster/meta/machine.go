@@ -125,6 +125,11 @@ func (m *Machine) RecoverFromSnapshot(r io.Reader, _ []statemachine.SnapshotFile
 	if err := st.checkLevel(); err != nil {
 		return err
 	}
+	m.install(st)
+	return nil
+}
+
+func (m *Machine) install(st *state) {
 	m.marks.mu.Lock()
 	defer m.marks.mu.Unlock()
 	m.marks.reset()
@@ -132,7 +137,6 @@ func (m *Machine) RecoverFromSnapshot(r io.Reader, _ []statemachine.SnapshotFile
 	defer m.applying.Unlock()
 	m.state = st
 	m.publish()
-	return nil
 }
 
 // Close does nothing: the image stays readable.

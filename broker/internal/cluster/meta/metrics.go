@@ -69,7 +69,7 @@ func (c *command) label() string {
 		return "create_topic"
 	case c.remove != nil:
 		return "delete_topic"
-	case c.alter != nil:
+	case c.alter != nil, c.manage != nil:
 		return "alter_topic"
 	case c.producer != nil:
 		return "init_producer"
@@ -103,7 +103,7 @@ func (c *command) label() string {
 
 func (r *moveStep) label() string {
 	switch r.kind {
-	case kindFinishMove:
+	case kindFinishMove, kindKeepBoth:
 		return "finish_move"
 	case kindUndoMove:
 		return "undo_move"

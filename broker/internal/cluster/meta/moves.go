@@ -23,7 +23,7 @@ type beginMove struct {
 
 // moveStep is a step of the move with an ID.
 type moveStep struct {
-	kind commandKind // kindFinishMove, kindUndoMove or kindUndoneMove
+	kind commandKind // kindFinishMove, kindUndoMove, kindUndoneMove or kindKeepBoth
 	id   uint64
 }
 
@@ -46,7 +46,7 @@ func (s *state) beginMove(r *beginMove) result {
 	m.Remove, _ = p.On(r.Remove)
 	replica := s.image.NextReplica
 	if r.Add != 0 && r.TP == Metadata {
-		m.Add = Replica{Broker: r.Add, ReplicaID: uint64(r.Add)}
+		m.Add = Replica{Broker: r.Add, ReplicaID: s.image.MetaReplica(r.Add)}
 	} else if r.Add != 0 {
 		m.Add = Replica{Broker: r.Add, ReplicaID: replica}
 		replica++
@@ -111,8 +111,8 @@ func (s *state) mayRemove(r *MoveSpec, p *Partition) *protocol.Error {
 		return protocol.Errorf(protocol.CodeInvalidRequest,
 			"%s has its only replica on broker %d: add another in the same move", placeName(r.TP), r.Remove)
 	}
-	// A broker's replica of the metadata can never come back, and a broker without one cannot serve.
-	if b, _ := s.image.Broker(r.Remove); r.TP == Metadata && b.State != Leaving {
+	// Below LevelSafeguards, a broker gets no second replica of the metadata, and it cannot serve without one.
+	if b, _ := s.image.Broker(r.Remove); r.TP == Metadata && b.State != Leaving && !s.image.Elastic() {
 		return protocol.Errorf(protocol.CodeInvalidRequest,
 			"broker %d is %s: only one that is leaving can lose its replica of the metadata", b.ID, b.State)
 	}
@@ -134,6 +134,10 @@ func (s *state) stepMove(r *moveStep) result {
 	switch {
 	case r.kind == kindFinishMove:
 		next.Replicas, next.Move = p.after(), nil
+	case r.kind == kindKeepBoth && (at.Add.Broker == 0 || at.TP != Metadata && len(p.Replicas) >= protocol.MaxReplicas):
+		return refuse(protocol.Errorf(protocol.CodeInvalidRequest, "move %d cannot give %s one more replica", r.id, placeName(at.TP)))
+	case r.kind == kindKeepBoth:
+		next.Replicas, next.Move = append(slices.Clone(p.Replicas), at.Add), nil
 	case r.kind == kindUndoneMove && at.Undo:
 		next.Move = nil
 	case r.kind == kindUndoneMove:
@@ -147,8 +151,7 @@ func (s *state) stepMove(r *moveStep) result {
 	}
 	s.setPlacement(at.TP, next)
 	if b, ok := s.image.Broker(at.Remove.Broker); ok && at.TP == Metadata && r.kind == kindFinishMove {
-		b.MetaRemoved = true
-		s.image = s.image.withBroker(b)
+		s.voterRemoved(b)
 	}
 	return s.done(0, 0)
 }

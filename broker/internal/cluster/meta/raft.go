@@ -26,6 +26,11 @@ func (r *RaftNode) Start(m *Machine, founders []raftnode.Replica) error {
 	return r.node.StartMeta(raftnode.Start{Replicas: founders, Join: len(founders) == 0}, func(uint64, uint64) statemachine.IStateMachine { return m })
 }
 
+// Follow keeps m up to date when the broker's replica is replaced; see [raftnode.Node.FollowMeta].
+func (r *RaftNode) Follow(ctx context.Context, m *Machine) error {
+	return r.node.FollowMeta(ctx, func(uint64, uint64) statemachine.IStateMachine { return &successor{Machine: NewMachine(), public: m} })
+}
+
 // Propose implements Node.
 func (r *RaftNode) Propose(ctx context.Context, cmd []byte) ([]byte, error) {
 	p, err := r.node.Propose(raftnode.MetaShard, cmd)

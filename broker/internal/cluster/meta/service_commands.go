@@ -13,6 +13,10 @@ import (
 
 // CreateTopic creates a topic. A repeat with the same RequestID returns the topic that the first one created.
 func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, error) {
+	return s.createTopic(ctx, r, false)
+}
+
+func (s *Service) createTopic(ctx context.Context, r wire.CreateTopic, managed bool) (*Topic, error) {
 	if err := topicrules.CheckCreate(&r); err != nil {
 		return nil, err
 	}
@@ -25,6 +29,9 @@ func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, 
 	}
 	if err := s.Image().checkCapacity(c, r.Name, int(r.Partitions), s.cfg.MaxReplicas); err != nil && !protocol.InternalTopic(r.Name, r.Config.Compacted) {
 		return nil, err
+	}
+	if managed {
+		r.Replicas = 0
 	}
 	res, err := s.change(ctx, c)
 	if err != nil {

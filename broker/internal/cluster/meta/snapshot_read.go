@@ -117,6 +117,7 @@ func (d *snapshotReader) state() *state {
 		s.sessions = d.sessions()
 	}
 	if d.version >= snapshotSettings {
+		d.elastic(im)
 		im.MQTTMappings = d.mqttMappings()
 	}
 	if d.err != nil {

@@ -61,6 +61,10 @@ func countLoad(loads map[protocol.BrokerID]*Load, parts []Partition, by int) {
 // apply executes one command and returns its answer.
 func (s *state) apply(c *command) result {
 	switch {
+	case c.manage != nil:
+		return s.manageTopic(*c.manage)
+	case c.create != nil && c.create.Replicas == 0 && s.image.Elastic():
+		return s.once(c.create.RequestID, kindCreateTopic, c.create.Name, func() result { return s.createManaged(*c.create, c.avoid) })
 	case c.create != nil:
 		return s.once(c.create.RequestID, kindCreateTopic, c.create.Name, func() result { return s.createTopic(c.create, c.avoid) })
 	case c.remove != nil:

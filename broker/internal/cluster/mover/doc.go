@@ -19,12 +19,16 @@
 //	bar      The move's fence, a replica ID (the new replica's, if that is to go), is removed. Raft never forgets that.
 //	undone   The metadata forgets the move.
 //
+// If both replicas vote and the majority needs the new one, because another is lost, the move can go neither way. It then
+// bars a second fence and ends with the step keep. The partition has a surplus replica, so package planner removes the
+// lost one.
+//
 // A move is abandoned if its new replica is behind and receives nothing for Config.Patience while this broker sends no
 // snapshot. Such a replica cannot start, and would block other moves. Package planner then chooses another broker.
 //
-// Every broker already has a learner of the metadata shard, which it keeps if a move is undone. A voter cannot become a
-// learner again, so a metadata move always continues after the promotion. The metadata's leader also adds the learners
-// of registered brokers and removes those of retired ones. A leaving broker whose replica was removed gets no new one.
+// Every broker already has a learner of the metadata shard, which it keeps if a move is undone. After the promotion, such
+// a move ends with keep, or continues if the cluster's level lacks that step. The metadata's leader also adds the
+// learners that the metadata assigns to new brokers and former voters, and removes those of retired brokers.
 //
 // Invariants:
 //
@@ -35,7 +39,8 @@
 //	      majority of the other voters is alive and its replacement has completed a round too, unless the replacement
 //	      should be undone and cannot be.
 //	Inv3  The step undone is requested only when the fence is in the membership, and a leader that sees the fence only
-//	      undoes the move. The step finish is requested only when the move has irreversibly happened. Raft and the
+//	      undoes the move. The same holds for keep and its fence.
+//	      The step finish is requested only when the move has irreversibly happened. Raft and the
 //	      metadata therefore end up in agreement, however stale another leader's image or late its commands.
 //
 // Bounds: there is one job per shard and at most maxJobs in all, each limited by stepTimeout. A pass runs every

@@ -18,22 +18,22 @@ func (m *Mover) learners(ctx context.Context, im *meta.Image) error {
 	if err != nil {
 		return fmt.Errorf("read the membership: %w", err)
 	}
+	for id, b := range is.Learners { // Removals come first, because Raft refuses a second replica on a broker.
+		if im.Retired(b) && id < im.NextReplica || id < im.MetaReplica(b) {
+			m.cfg.Log.Info("removing broker from the metadata shard", "member", uint64(b))
+			return m.cfg.Raft.RemoveReplica(ctx, raftnode.MetaShard, id, is.ConfigChangeID)
+		}
+	}
 	for _, b := range im.Brokers() {
-		id := uint64(b.ID)
+		id := b.Replica()
 		_, voter := is.Voters[id]
 		_, learner := is.Learners[id]
-		_, gone := is.Removed[id] // for good: it leaves, and is about to be retired
+		_, gone := is.Removed[id] // it is about to be retired, or to be assigned a new replica
 		if voter || learner || gone {
 			continue
 		}
-		m.cfg.Log.Info("adding broker to the metadata shard", "member", id)
+		m.cfg.Log.Info("adding broker to the metadata shard", "member", uint64(b.ID))
 		return m.cfg.Raft.AddLearner(ctx, raftnode.MetaShard, raftnode.Replica{Broker: b.ID, ReplicaID: id}, is.ConfigChangeID)
-	}
-	for id, b := range is.Learners {
-		if im.Retired(b) {
-			m.cfg.Log.Info("removing broker from the metadata shard", "member", id)
-			return m.cfg.Raft.RemoveReplica(ctx, raftnode.MetaShard, id, is.ConfigChangeID)
-		}
 	}
 	m.settled.Store(im)
 	return nil

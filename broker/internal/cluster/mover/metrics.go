@@ -8,7 +8,7 @@ import (
 
 // String returns the action in one word.
 func (a action) String() string {
-	return [...]string{"wait", "add", "promote", "yield", "remove", "finish", "give_up", "bar", "undone"}[a]
+	return [...]string{"wait", "add", "promote", "yield", "remove", "finish", "give_up", "bar", "undone", "keep"}[a]
 }
 
 type metrics struct {

@@ -44,6 +44,7 @@ type Meta interface {
 	FinishMove(ctx context.Context, move uint64) error
 	UndoMove(ctx context.Context, move uint64) error
 	UndoneMove(ctx context.Context, move uint64) error
+	KeepBoth(ctx context.Context, move uint64) error
 }
 
 // Raft is the part of raftnode.Node that a mover uses.
@@ -193,12 +194,17 @@ func (m *Mover) move(ctx context.Context, mv meta.Moving, self uint64) error {
 		m.notes.step(mv.ID, "replicas differ: see `trunkline cluster health`")
 		return nil
 	}
+	if mv.Shard == raftnode.MetaShard { // A broker that needs a learner must not wait for the move.
+		if err := m.learners(ctx, m.cfg.Meta.Image()); err != nil {
+			return err
+		}
+	}
 	is, err := m.cfg.Raft.Membership(ctx, mv.Shard)
 	if err != nil {
 		return fmt.Errorf("read the membership: %w", err)
 	}
 	s := next(is, mv.Move, facts{
-		self: self, alive: m.cfg.Alive, everywhere: mv.Shard == raftnode.MetaShard,
+		self: self, alive: m.cfg.Alive, everywhere: mv.Shard == raftnode.MetaShard, mayKeep: mv.Undo && m.cfg.Meta.Image().Elastic(),
 		parts: func() bool { return m.aboutToHandOver(mv, is.Voters[self], is) },
 		lost: func(replica uint64) bool {
 			_, at, ok := m.cfg.Raft.Progress(mv.Shard, replica)
@@ -206,7 +212,7 @@ func (m *Mover) move(ctx context.Context, mv meta.Moving, self uint64) error {
 		},
 		caughtUp: func(replica uint64) bool { return m.caughtUp(mv, replica) },
 	})
-	if _, learns := is.Learners[mv.Add.ReplicaID]; learns && !mv.Undo && mv.Shard != raftnode.MetaShard && m.stuck(mv) {
+	if _, learns := is.Learners[mv.Add.ReplicaID]; learns && !mv.Undo && m.stuck(mv) {
 		s = step{do: giveUp, why: fmt.Sprintf("the replica on broker %d has received nothing for %v", mv.Add.Broker, m.cfg.Patience)}
 	}
 	m.notes.step(mv.ID, s.String())
@@ -250,6 +256,8 @@ func (m *Mover) do(ctx context.Context, mv meta.Moving, is raftnode.Membership, 
 	case giveUp:
 		m.cfg.Log.Warn("move cannot be made", "shard", mv.Shard, "move", mv.ID, "why", s.why)
 		return m.cfg.Meta.UndoMove(ctx, mv.ID)
+	case keep:
+		return m.cfg.Meta.KeepBoth(ctx, mv.ID)
 	case undone:
 		return m.cfg.Meta.UndoneMove(ctx, mv.ID)
 	}

@@ -17,6 +17,8 @@ import (
 type world struct {
 	t          *rapid.T
 	everywhere bool
+	mayKeep    bool
+	dead       protocol.BrokerID
 	is         raftnode.Membership
 	replicas   []meta.Replica
 	move       *meta.Move // nil: it ended
@@ -47,11 +49,11 @@ func (w *world) act(l *leader, self uint64) {
 		return
 	}
 	s := next(l.is, *l.move, facts{
-		self: self, everywhere: w.everywhere, alive: func(protocol.BrokerID) bool { return true }, caughtUp: func(uint64) bool { return true },
-		parts: func() bool { return false },
+		self: self, everywhere: w.everywhere, alive: func(b protocol.BrokerID) bool { return b != w.dead }, caughtUp: func(uint64) bool { return true },
+		parts: func() bool { return false }, mayKeep: w.mayKeep,
 	})
 	switch id := s.replica.ReplicaID; s.do {
-	case finish, undone, giveUp:
+	case finish, undone, giveUp, keep:
 		w.words = append(w.words, word{s.do, l.move.ID})
 		return
 	case wait, yield:
@@ -95,6 +97,8 @@ func (w *world) hear(h word) {
 	case undone:
 		require.True(w.t, m.Undo, "the metadata would refuse it")
 		w.move = nil
+	case keep:
+		w.replicas, w.move = append(w.replicas, m.Add), nil
 	case finish:
 		w.replicas = slices.DeleteFunc(w.replicas, func(r meta.Replica) bool { return r == m.Remove })
 		if m.Add.Broker != 0 {
@@ -125,6 +129,7 @@ func TestOldImagesDoNoHarm(t *testing.T) {
 			w.is.Voters[i] = protocol.BrokerID(i)
 			w.replicas = append(w.replicas, meta.Replica{Broker: protocol.BrokerID(i), ReplicaID: i})
 		}
+		w.mayKeep = rapid.Bool().Draw(t, "mayKeep")
 		kind := rapid.IntRange(0, 2).Draw(t, "kind")
 		w.move = &meta.Move{ID: 7}
 		if kind != 1 {
@@ -192,4 +197,22 @@ func (w *world) end() {
 	_, votes := want[4]
 	_, gone := w.is.Removed[4]
 	require.False(w.t, w.everywhere && !votes && gone, "a broker lost its replica of the metadata")
+}
+
+// TestAMoveThatCanGoNeitherWayKeepsBoth loses the replica that was meant to stay, after the promotion of the new one.
+func TestAMoveThatCanGoNeitherWayKeepsBoth(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		old := []meta.Replica{{Broker: 1, ReplicaID: 1}, {Broker: 2, ReplicaID: 2}}
+		w := &world{
+			t: t, mayKeep: true, dead: 2, everywhere: rapid.Bool().Draw(t, "everywhere"), replicas: old,
+			move: &meta.Move{ID: 7, Add: meta.Replica{Broker: 3, ReplicaID: 3}, Remove: old[0]},
+			is:   raftnode.Membership{Voters: map[uint64]protocol.BrokerID{1: 1, 2: 2, 3: 3}, Removed: map[uint64]struct{}{}},
+		}
+		w.look(&w.leaders[1], true, true)
+		w.hear(word{giveUp, 7})
+		w.end()
+		w.dead = 0 // A leader with an old image must not continue the move when the lost broker returns.
+		w.end()
+		require.Len(t, w.replicas, 3)
+	})
 }

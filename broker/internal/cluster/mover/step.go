@@ -21,10 +21,14 @@ const (
 	giveUp // the move cannot be made: ask for it to be undone
 	bar    // the move's fence is removed: nobody goes on with the move
 	undone
+	keep // the metadata records that both the old and the new replica stay
 )
 
 // fenceBit marks the fences that are no replica's ID: those count up from meta.FirstReplica.
 const fenceBit = 1 << 63
+
+// keepFence returns the replica ID whose removal says that a move keeps both of its replicas (Inv3).
+func keepFence(mv meta.Move) uint64 { return fenceBit | fenceBit>>1 | mv.ID }
 
 // fence returns the replica ID that a move which was undone has removed from its shard (Inv3): that of the new replica, or, where there is
 // none or it stays a learner, one that nothing else has.
@@ -63,10 +67,17 @@ type facts struct {
 	// everywhere: every broker keeps a learner of the shard, so that a move only makes voters of learners and cannot take a
 	// learner away. The metadata shard is such a one.
 	everywhere bool
+	mayKeep    bool // the level of the cluster has the step keep
 }
 
 // next decides what a move needs. It is pure.
 func next(m raftnode.Membership, mv meta.Move, f facts) step {
+	if _, kept := m.Removed[keepFence(mv)]; kept {
+		return step{do: keep}
+	}
+	if mustKeep(m, mv, f) {
+		return step{do: bar, replica: meta.Replica{ReplicaID: keepFence(mv)}}
+	}
 	_, barred := m.Removed[fence(mv, f.everywhere)]
 	_, promoted := m.Voters[mv.Add.ReplicaID]
 	over := mv.Undo && f.everywhere && promoted // it cannot become a learner again: the move goes on, whether or not it lives
@@ -82,6 +93,17 @@ func next(m raftnode.Membership, mv meta.Move, f facts) step {
 		return removeVoter(m, mv.Remove, f)
 	}
 	return step{do: finish}
+}
+
+// mustKeep reports whether a move should be undone, but its new replica cannot be removed: the majority needs it, or it
+// is a broker's replica of the metadata.
+func mustKeep(m raftnode.Membership, mv meta.Move, f facts) bool {
+	_, added := m.Voters[mv.Add.ReplicaID]
+	_, kept := m.Voters[mv.Remove.ReplicaID]
+	if !f.mayKeep || !mv.Undo || !added || !kept {
+		return false
+	}
+	return f.everywhere || len(m.Voters) <= protocol.MaxReplicas && removeVoter(m, mv.Add, f).do == wait
 }
 
 // addVoter takes a replica from nothing to a voter. arrived: it is one, and has what the leader has.

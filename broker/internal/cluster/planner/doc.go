@@ -4,7 +4,8 @@
 // [Plan] is a pure function of the image and the [Facts]. It ranks actions from safety down to rebalancing:
 //
 //	undo     Undo a move, if possible, whose target broker is dead, leaving, drained or nearly out of disk space. Also
-//	         undo a pure removal if another replica has been lost and no majority would remain alive.
+//	         undo a move if another replica has been lost and no majority would remain alive.
+//	voters   Give the metadata one, three or five voters (voterCount), spread them over the zones, and replace lost ones.
 //	repair   Replace a replica whose broker has been dead for Limits.RepairAfter.
 //	leave    Move the replicas off a leaving broker, and retire it when it has none.
 //	resize   Give a partition as many replicas as its topic specifies.
@@ -24,17 +25,18 @@
 // The actions spread, balance and prefer pause while a broker is dead or has just returned, because the imbalance of a
 // restart corrects itself. Once all of a dead broker's replicas are re-replicated, balancing continues without it. Both
 // spread and balance also pause while a leaving broker can give up a replica, which changes what is balanced, and
-// prefer pauses during any move. A metadata replica is replaced only when its broker leaves, and last of all: it could
-// never come back (see package meta), and a broker without one would not learn of moves of the shards that it leads.
+// prefer pauses during any move. A live broker that leaves gives up its metadata replica last of all, because it would
+// not learn of moves of the shards that it leads without one. Any other live voter loses its vote only while spread may
+// run and all voters are alive.
 //
 // Invariants:
 //
 //	Inv1  At most Limits.Concurrent moves are in progress, with at most Limits.PerBroker into and as many out of each
 //	      broker. The limits double for replacing replicas that are lost, or silent and leaving, so that rebalancing
-//	      never delays safety.
+//	      never delays safety. A change of the voters is exempt.
 //	Inv2  A plan has at most one action per partition.
 //	Inv3  Each spread or balance move lowers (missing zones, sum of squared counts) lexically, so these moves terminate.
-//	Inv4  A partition is moved only if a majority of its voters is alive, because Raft could change nothing otherwise.
+//	Inv4  A partition is moved only if a majority of its voters is alive, both before and after the move.
 //
 // Preview shows operators which actions are coming and which are waiting. It decides nothing.
 //

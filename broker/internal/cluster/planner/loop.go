@@ -31,17 +31,18 @@ type Meta interface {
 	PreferLeader(ctx context.Context, tp protocol.TopicPartition, b protocol.BrokerID) error
 }
 
-// Config describes a Planner. CanServe, Starved, Full, Every, Log and Registerer are optional.
+// Config describes a Planner. CanServe, Starved, Full, HasMetadata, Every, Log and Registerer are optional.
 type Config struct {
-	Meta     Meta
-	Leads    func() bool                           // this broker leads the metadata shard
-	DeadFor  func(protocol.BrokerID) time.Duration // see Facts
-	CanServe func(protocol.BrokerID) bool          // see Facts
-	Starved  func(protocol.BrokerID) bool          // see Facts
-	Full     func(protocol.BrokerID) bool          // see Facts
-	Limits   Limits
-	Every    time.Duration // between two plans; default 500 ms
-	Log      *slog.Logger
+	Meta        Meta
+	Leads       func() bool                           // this broker leads the metadata shard
+	DeadFor     func(protocol.BrokerID) time.Duration // see Facts
+	CanServe    func(protocol.BrokerID) bool          // see Facts
+	Starved     func(protocol.BrokerID) bool          // see Facts
+	Full        func(protocol.BrokerID) bool          // see Facts
+	HasMetadata func(protocol.BrokerID) bool          // see Facts
+	Limits      Limits
+	Every       time.Duration // between two plans; default 500 ms
+	Log         *slog.Logger
 	// Registerer: nil means no metrics.
 	Registerer prometheus.Registerer
 }
@@ -122,6 +123,7 @@ func (p *Planner) facts(now time.Time) Facts {
 		},
 		Starved:      func(b protocol.BrokerID) bool { return p.cfg.Starved != nil && p.cfg.Starved(b) && settled(b) },
 		Full:         p.cfg.Full,
+		HasMetadata:  p.cfg.HasMetadata,
 		FailedBefore: p.failures.failedBefore,
 	}
 }

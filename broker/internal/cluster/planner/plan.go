@@ -46,6 +46,8 @@ type Facts struct {
 	Starved func(protocol.BrokerID) bool
 	// Full tells which brokers have nearly full disks, so that moves to them are undone. nil: none.
 	Full func(protocol.BrokerID) bool
+	// HasMetadata tells which brokers keep up with the metadata's log. The others get no vote. nil: all.
+	HasMetadata func(protocol.BrokerID) bool
 	// FailedBefore tells where a replica of a shard could not be brought lately. nil: nowhere.
 	FailedBefore func(shard uint64, to protocol.BrokerID) bool
 	// Calm is how long all brokers that were not given up have been alive; spread, balance and prefer wait for Limits.CalmAfter of it.
@@ -67,6 +69,7 @@ func Plan(im *meta.Image, f Facts, l Limits) []Action { return decide(im, f, l).
 func decide(im *meta.Image, f Facts, l Limits) *plan {
 	p := newPlan(im, f, l)
 	p.undo()
+	p.voters()
 	p.repair()
 	p.leave()
 	p.resize()
@@ -184,7 +187,10 @@ func (p *plan) of(b protocol.BrokerID) *load {
 // begin asks for a move of x, if the bounds allow and it can be made; factor relaxes the bounds.
 func (p *plan) begin(x partition, add, remove protocol.BrokerID, factor int, reason string, args ...any) bool {
 	switch {
-	case p.touched[x.Shard] || !p.movable(x) || p.moves >= factor*p.limits.Concurrent:
+	case p.touched[x.Shard] || !p.movable(x) || !p.majorityAfter(x, add, remove) || p.moves >= meta.MaxMoves:
+		return false
+	case x.topic == nil && p.im.Elastic(): // a vote copies no data, and must not wait behind moves that do
+	case p.moves >= factor*p.limits.Concurrent:
 		return false
 	case add != 0 && p.of(add).into >= factor*p.limits.PerBroker:
 		return false
@@ -211,6 +217,19 @@ func (p *plan) act(x partition, a Action) {
 func (p *plan) movable(x partition) bool {
 	alive := xslices.Count(x.Replicas, func(r meta.Replica) bool { return p.alive(r.Broker) })
 	return alive > len(x.Replicas)/2
+}
+
+// majorityAfter reports whether a majority of the voters would be alive after a move. Package mover waits for that.
+func (p *plan) majorityAfter(x partition, add, remove protocol.BrokerID) bool {
+	after := slices.DeleteFunc(append(x.Brokers(), add), func(b protocol.BrokerID) bool { return b == 0 || b == remove })
+	return xslices.Count(after, p.alive) > len(after)/2
+}
+
+// lost reports whether a broker has been dead for too long, or is dead and an operator has given it up.
+func (p *plan) lost(id protocol.BrokerID) bool {
+	b, _ := p.im.Broker(id)
+	dead := p.facts.DeadFor(id)
+	return dead >= p.limits.RepairAfter || dead > unheard && b.State == meta.Leaving
 }
 
 // awaited returns the first broker that balance waits for, 0 if there is none: one that is silent and not given up. A broker is given up that
@@ -242,6 +261,10 @@ func (p *plan) alive(b protocol.BrokerID) bool { return p.facts.DeadFor(b) == 0 
 // the others do not have, then the fewest replicas. ok is false if there is none with room for a move. What is not urgent waits until a broker
 // of the best zone has room: elsewhere it would have to be copied a second time.
 func (p *plan) target(x partition, leaving protocol.BrokerID, factor int) (best protocol.BrokerID, ok bool) {
+	if x.topic == nil {
+		b, ok := p.nextVoter(leaving)
+		return b.ID, ok
+	}
 	candidates := p.candidates(x)
 	if factor == patient {
 		least := p.fewestSharers(x, candidates, leaving)
@@ -267,11 +290,16 @@ func (p *plan) fewestSharers(x partition, candidates []meta.Broker, leaving prot
 	return least
 }
 
-// dispensable reports whether x has more replicas than its topic wants.
-func (x partition) dispensable() bool { return x.topic != nil && len(x.Replicas) > x.topic.Replicas }
+// dispensable reports whether x has more replicas than it should have.
+func (p *plan) dispensable(x partition) bool {
+	if x.topic == nil {
+		return len(x.Replicas) > p.wantedVoters()
+	}
+	return len(x.Replicas) > x.topic.Replicas
+}
 
 // removable reports whether a broker can do without its replica of x: another one may get it, or none is needed in its place.
-func (p *plan) removable(x partition) bool { return x.dispensable() || len(p.candidates(x)) > 0 }
+func (p *plan) removable(x partition) bool { return p.dispensable(x) || len(p.candidates(x)) > 0 }
 
 // candidates returns the brokers that may get a replica of x: those without one that were not tried in vain.
 func (p *plan) candidates(x partition) []meta.Broker {

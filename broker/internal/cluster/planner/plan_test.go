@@ -44,7 +44,7 @@ func newSim(t require.TestingT) *sim {
 }
 
 func (s *sim) register(id protocol.BrokerID, zone string, founder bool) {
-	b := meta.Broker{ID: id, RaftAddr: fmt.Sprintf("h%d:1", id), Zone: zone, State: meta.Active, Founder: founder}
+	b := meta.Broker{ID: id, RaftAddr: fmt.Sprintf("h%d:1", id), Zone: zone, State: meta.Active, Founder: founder, Levels: meta.Understood()}
 	b.DirID[0], b.DirID[1] = byte(id), byte(id>>8)
 	require.NoError(s.t, s.meta.RegisterBroker(context.Background(), b))
 }

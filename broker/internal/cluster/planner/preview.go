@@ -66,6 +66,12 @@ func (v *Preview) explain(p *plan, b meta.Broker) {
 		v.note("Broker %d leaves, but %d of its %d replicas cannot be moved: no other active broker that answers and has room is "+
 			"without one, or fewer than a majority of their voters answer. Add a broker, or bring back those that are silent.", b.ID, stuck, held)
 	case b.State == meta.Leaving || dead == 0:
+	case dead < p.limits.RepairAfter && stuck > 0:
+		v.note("Broker %d has been silent for %v, and %d of its %d replicas cannot be re-replicated: no other active broker that answers and has room is "+
+			"without one, or fewer than a majority of their voters answer. Bring it back, or add a broker.", b.ID, dead.Round(time.Second), stuck, held)
+		if held > stuck {
+			v.note("Unless broker %d comes back, the rest of its replicas will be re-replicated to other brokers in %v.", b.ID, (p.limits.RepairAfter - dead).Round(time.Second))
+		}
 	case dead < p.limits.RepairAfter:
 		v.note("Broker %d has been silent for %v. Unless it comes back, its %d replicas will be re-replicated to other brokers in %v.",
 			b.ID, dead.Round(time.Second), held, (p.limits.RepairAfter - dead).Round(time.Second))
@@ -82,7 +88,7 @@ func (p *plan) held(b protocol.BrokerID) (held, stuck int) {
 			continue
 		}
 		held++
-		if !p.touched[x.Shard] && (!p.movable(x) || !p.removable(x)) {
+		if !p.touched[x.Shard] && (!p.movable(x) || !p.removable(x) || p.dispensable(x) && !p.majorityAfter(x, 0, b)) {
 			stuck++
 		}
 	}
@@ -91,6 +97,9 @@ func (p *plan) held(b protocol.BrokerID) (held, stuck int) {
 
 // resizes says which topics cannot get the replicas that they want.
 func (v *Preview) resizes(p *plan) {
+	if have, want := len(p.im.Meta.Replicas), p.wantedVoters(); have < want && !p.touched[p.im.Meta.Shard] {
+		v.note("The metadata should have %d voters, and has %d. It gets more when enough brokers answer, have room and have caught up.", want, have)
+	}
 	short := map[*meta.Topic]int{}
 	for _, x := range p.parts {
 		if x.topic != nil && len(x.Replicas) < x.topic.Replicas && !p.touched[x.Shard] {

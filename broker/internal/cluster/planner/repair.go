@@ -2,8 +2,10 @@ package planner
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -23,7 +25,7 @@ func (p *plan) undo() {
 			continue
 		}
 		reason := p.misplaces(x)
-		if x.Move.Add.Broker == 0 {
+		if x.Move.Add.Broker == 0 || reason == "" && p.im.Elastic() {
 			reason = p.waitsForLost(x)
 		}
 		if reason != "" {
@@ -39,7 +41,7 @@ func (p *plan) misplaces(x partition) string {
 	switch {
 	case !known || b.State != meta.Active:
 		return "its broker is not active any more"
-	case p.facts.DeadFor(to) >= p.limits.RepairAfter:
+	case p.facts.DeadFor(to) >= p.limits.RepairAfter, x.topic == nil && p.im.Elastic() && p.facts.DeadFor(to) >= promotionPatience:
 		return "its broker is dead"
 	case p.facts.Full != nil && p.facts.Full(to):
 		return "the disk of its broker is nearly full"
@@ -47,30 +49,23 @@ func (p *plan) misplaces(x partition) string {
 	return ""
 }
 
-// waitsForLost says why a move that only removes a replica of x does not get on, "" if it may: package mover takes a voter out only if a
-// majority of the others is alive, and one of them is lost. Repair makes that one anew, or resize removes it instead, which leaves a
-// majority wherever there is one now.
+// waitsForLost says why a move cannot remove its old replica, or returns "": package mover removes a voter only if a
+// majority of the others is alive, and one of them is lost. Once the move has ended, that one is replaced or removed,
+// which leaves a majority wherever there is one now.
 func (p *plan) waitsForLost(x partition) string {
-	stay, alive, lost := 0, 0, protocol.BrokerID(0)
-	for _, r := range x.Replicas {
-		if r == x.Move.Remove {
-			continue
-		}
-		stay++
-		if dead := p.facts.DeadFor(r.Broker); dead == 0 {
-			alive++
-		} else if dead >= p.limits.RepairAfter {
-			lost = r.Broker
-		}
-	}
-	if lost == 0 || alive > stay/2 {
+	from := x.Move.Remove.Broker
+	if from == 0 || p.majorityAfter(x, x.Move.Add.Broker, from) {
 		return ""
 	}
-	return fmt.Sprintf("broker %d is dead, and without the replica on broker %d no majority would be alive", lost, x.Move.Remove.Broker)
+	for _, b := range x.Brokers() {
+		if b != from && p.lost(b) {
+			return fmt.Sprintf("broker %d is dead, and without the replica on broker %d no majority would be alive", b, from)
+		}
+	}
+	return ""
 }
 
-// repair replaces the replicas of brokers that have been dead for too long, but for those of the metadata shard: a broker that lost its
-// replica there could not come back, so that waits until it is decommissioned.
+// repair replaces the replicas of topics on brokers that have been dead for too long.
 func (p *plan) repair() {
 	for _, x := range p.parts {
 		if x.topic == nil {
@@ -86,7 +81,7 @@ func (p *plan) repair() {
 
 // replace moves a replica from a broker to the best other one, or only takes it away if the partition has more than its topic wants.
 func (p *plan) replace(x partition, from protocol.BrokerID, factor int, reason string, args ...any) {
-	if x.dispensable() {
+	if p.dispensable(x) {
 		p.begin(x, 0, from, factor, reason, args...)
 		return
 	}
@@ -135,6 +130,9 @@ func (p *plan) resize() {
 			continue
 		}
 		have, want := len(x.Replicas), x.topic.Replicas
+		if have == 1 && want > 2 && x.topic.Managed && p.usableBeside(x) < 2 {
+			continue // it would be left with two replicas, and stop with either broker
+		}
 		if have < want {
 			if to, ok := p.target(x, 0, patient); ok {
 				p.begin(x, to, 0, patient, "the topic wants %d replicas, the partition has %d", want, have)
@@ -144,6 +142,11 @@ func (p *plan) resize() {
 			p.begin(x, 0, p.spare(x), patient, "the topic wants %d replicas, the partition has %d", want, have)
 		}
 	}
+}
+
+// usableBeside counts the brokers that could get a replica of x.
+func (p *plan) usableBeside(x partition) int {
+	return xslices.Count(slices.Concat(p.fit, p.starved), func(b meta.Broker) bool { _, has := x.On(b.ID); return !has })
 }
 
 // spare returns the replica of x that is missed least: of a dead broker, of one that leaves, of a zone that others of x share, of a broker with

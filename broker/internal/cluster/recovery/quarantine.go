@@ -152,7 +152,10 @@ func (m *Manager) ResetMetadata(ctx context.Context, node *raftnode.Node, onDisc
 			return err
 		}
 	}
-	self := uint64(m.cfg.Self)
+	if err := node.RemoveReplacedMeta(); err != nil {
+		return err
+	}
+	self := node.MetaReplica()
 	if err := m.moveRaftFiles(raftnode.MetaShard, r.Source != 0, node.Log(raftnode.MetaShard, self).MoveSnapshots); err != nil {
 		return err
 	}

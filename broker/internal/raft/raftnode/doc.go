@@ -101,6 +101,7 @@
 //	Inv4  A replica is bootstrapped at most once, because StartPartition consults the log store and not its caller.
 //	Inv5  Dragonboat's circuit breakers never trip, so a failed snapshot stream stops nothing else (see breakers).
 //	Inv6  A broker stores at most one replica of a shard. After RemoveData, it runs here again only behind a Fence.
+//	      While the replica of the metadata is replaced, two are stored, and the newer one counts (meta_replica.go).
 //	Inv7  Once a leader proves that a replica has lost acknowledged entries, every replica is fenced (Outdated).
 //	Inv8  No replica applies an entry before a majority of the voters has saved it, because no message carries a term or
 //	      a commit index that its sender has not saved (commitBarrier).

@@ -68,7 +68,7 @@ func newStored(db raftio.ILogDB) (*stored, error) {
 	infos, err := db.ListNodeInfo()
 	s := &stored{of: make(map[uint64]uint64, len(infos))}
 	for _, i := range infos {
-		s.of[i.ShardID] = i.ReplicaID
+		s.of[i.ShardID] = max(s.of[i.ShardID], i.ReplicaID) // see replaceMeta
 	}
 	return s, err
 }

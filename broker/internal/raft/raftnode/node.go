@@ -173,6 +173,8 @@ type Node struct {
 	ready       readySet
 	compact     chan struct{} // one token per running Compact
 
+	successors chan successor // capacity 1; Raft repeats the messages of those that are dropped
+
 	mu     sync.RWMutex
 	shards map[uint64]*shard // guarded by mu
 
@@ -256,6 +258,7 @@ func openNode(cfg Config, storage *Storage) (*Node, error) {
 		shards:  map[uint64]*shard{},
 		stop:    make(chan struct{}),
 	}
+	n.successors = make(chan successor, 1)
 	n.campaigns = newCampaigns()
 	n.voteTracker = newVoteTracker(n.refused)
 	n.preVotes = newPreVotes()

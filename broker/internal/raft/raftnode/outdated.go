@@ -72,6 +72,10 @@ func (n *Node) sent(batch *pb.MessageBatch) {
 
 // admit removes the messages for fenced replicas from a batch, and reports whether Raft may see the rest: not if that proves the node outdated.
 func (n *Node) admit(batch *pb.MessageBatch) bool {
+	if proof, lost := n.noteSuccessor(batch); lost {
+		n.isolate(proof)
+		return false
+	}
 	n.cfg.Fences.filterIncoming(batch)
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
@@ -84,14 +88,18 @@ func (n *Node) admit(batch *pb.MessageBatch) bool {
 			continue
 		}
 		if proof, lost := s.checkHeartbeat(m); lost {
-			n.cfg.Fences.SetAll(true)
-			if n.cfg.OnOutdated != nil {
-				n.cfg.OnOutdated(proof)
-			}
+			n.isolate(proof)
 			return false
 		}
 	}
 	return len(batch.Requests) > 0
+}
+
+func (n *Node) isolate(proof Outdated) {
+	n.cfg.Fences.SetAll(true)
+	if n.cfg.OnOutdated != nil {
+		n.cfg.OnOutdated(proof)
+	}
 }
 
 // checkHeartbeat compares a heartbeat with the log. It takes the commit out while the replica starts, and if the entries up to it may be

@@ -68,19 +68,6 @@ func (n *Node) StartPartition(r Start, sm statemachine.IOnDiskStateMachine) erro
 	})
 }
 
-// StartMeta starts the local replica of the metadata shard, whose ID is the broker's, as StartPartition does.
-func (n *Node) StartMeta(r Start, create statemachine.CreateStateMachineFunc) error {
-	r.Shard, r.Replica = MetaShard, uint64(n.cfg.Self)
-	cfg := n.shardConfig(r)
-	cfg.SnapshotEntries = metaSnapshotEntries
-	cfg.CompactionOverhead = metaKeepEntries
-	return n.start(cfg, r, func(s *shard, members map[uint64]string, join bool, cfg config.Config) error {
-		return n.nh.StartReplica(members, join, func(shard, replica uint64) statemachine.IStateMachine {
-			return guardedMeta{create(shard, replica), n, s}
-		}, cfg)
-	})
-}
-
 func (n *Node) shardConfig(r Start) config.Config {
 	return config.Config{
 		ShardID:             r.Shard,

@@ -63,7 +63,9 @@ func (s *Storage) Logs() (map[uint64]*ReplicaLog, error) {
 	infos, err := s.journal.ListNodeInfo()
 	logs := make(map[uint64]*ReplicaLog, len(infos))
 	for _, i := range infos {
-		logs[i.ShardID] = replicaLog(&s.cfg, s.journal, i.ShardID, i.ReplicaID)
+		if other := logs[i.ShardID]; other == nil || other.Replica < i.ReplicaID { // see replaceMeta
+			logs[i.ShardID] = replicaLog(&s.cfg, s.journal, i.ShardID, i.ReplicaID)
+		}
 	}
 	return logs, err
 }
