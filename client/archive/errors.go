@@ -25,6 +25,9 @@ var (
 	ErrTopicChanged = errors.New("the topic was deleted and created again since the export began")
 )
 
+// errChanged is damage that only a checksum reveals, so its position is unknown.
+var errChanged = errors.New("it was changed after it was written")
+
 // DamageError reports where a file is corrupt.
 type DamageError struct {
 	File string
@@ -34,6 +37,9 @@ type DamageError struct {
 
 // Error implements error.
 func (e *DamageError) Error() string {
+	if errors.Is(e.Err, errChanged) {
+		return fmt.Sprintf("%s is damaged: %v", e.File, e.Err)
+	}
 	return fmt.Sprintf("%s is damaged at byte %d: %v", e.File, e.Byte, e.Err)
 }
 

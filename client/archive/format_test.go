@@ -57,6 +57,17 @@ func TestSealedFilesCanBeReadAgain(t *testing.T) {
 	require.NoError(t, json.Indent(&indented, text, "", "  "))
 	require.NoError(t, os.WriteFile(file, indented.Bytes(), 0o600))
 	require.NoError(t, readSealed(file, clusterFormat, &got), "white space does not count")
+
+	var tree any
+	require.NoError(t, json.Unmarshal(text, &tree))
+	sorted, err := json.Marshal(tree)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(file, append([]byte("\ufeff"), sorted...), 0o600))
+	var again ClusterBackup
+	require.NoError(t, readSealed(file, clusterFormat, &again), "neither do the order of keys and a byte-order mark")
+	require.Equal(t, got, again)
+	require.NoError(t, os.WriteFile(file, bytes.Replace(sorted, []byte("billing"), []byte("filling"), 1), 0o600))
+	require.ErrorContains(t, readSealed(file, clusterFormat, new(ClusterBackup)), "is damaged: it was changed after it was written")
 }
 
 // written is a random file: what was added, and the bytes of it.

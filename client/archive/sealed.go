@@ -131,6 +131,9 @@ func readBounded(path, format string, v any, most int) error {
 	if len(text) > most {
 		return fmt.Errorf("%w: %s has more than %d bytes", ErrTooLarge, path, most)
 	}
+	if bytes.HasPrefix(text, []byte("\ufeff")) {
+		copy(text, "   ") // replacing an editor's byte-order mark keeps the positions in errors
+	}
 	var s sealed
 	if err := json.Unmarshal(text, &s); err != nil {
 		return damagedJSON(path, err)
@@ -141,7 +144,10 @@ func readBounded(path, format string, v any, most int) error {
 	}
 	sum, err := contentSum(s.Content)
 	if err == nil && sum != s.SHA256 {
-		err = fmt.Errorf("the content's SHA-256 is %s, the file says %s", sum, s.SHA256)
+		if decodeReordered(s, v) {
+			return nil
+		}
+		err = fmt.Errorf("%w: the content's SHA-256 is %s, the file says %s", errChanged, sum, s.SHA256)
 	}
 	if err == nil {
 		err = json.Unmarshal(s.Content, v)
@@ -150,6 +156,19 @@ func readBounded(path, format string, v any, most int) error {
 		return &DamageError{File: path, Err: err}
 	}
 	return nil
+}
+
+// decodeReordered decodes content whose keys or escapes a tool such as jq has rewritten. It reports whether the result
+// encodes to exactly what was sealed.
+func decodeReordered(s sealed, v any) bool {
+	dec := json.NewDecoder(bytes.NewReader(s.Content))
+	dec.DisallowUnknownFields()
+	if dec.Decode(v) != nil {
+		return false
+	}
+	content, err := json.Marshal(v)
+	sum := sha256.Sum256(content)
+	return err == nil && hex.EncodeToString(sum[:]) == s.SHA256
 }
 
 // damagedJSON says where JSON ends to be JSON.
