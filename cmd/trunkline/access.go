@@ -71,14 +71,14 @@ func withIdentity(ctx context.Context, contextFile, name string, do func(context
 }
 
 func accessCreate(contextFile *string) *cobra.Command {
-	return &cobra.Command{
+	return withIfNotExists(&cobra.Command{
 		Use: "create IDENTITY", Short: "Create an identity, initially without rights", Args: cobra.ExactArgs(1),
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			id, err := a.CreateIdentity(ctx, args[0])
 			if err != nil {
-				return err
+				return unlessExists(cmd, args[0], err, client.ErrInUse)
 			}
-			if _, err = fmt.Fprintf(cmd.OutOrStdout(), "created %s\n", id.Name); err != nil {
+			if err = printResult(cmd.OutOrStdout(), fields{"name": id.Name, "created": true}, "created %s", id.Name); err != nil {
 				return err
 			}
 			if id.Name != protocol.Anonymous && id.Name != protocol.Receipts {
@@ -86,7 +86,7 @@ func accessCreate(contextFile *string) *cobra.Command {
 			}
 			return err
 		}),
-	}
+	})
 }
 
 func accessDelete(contextFile *string) *cobra.Command {
@@ -147,8 +147,7 @@ func changeCommand(contextFile *string, use, short, done string, change func(con
 				if err := change(ctx, a, args[0]); err != nil {
 					return err
 				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), done, args[0])
-				return err
+				return printResult(cmd.OutOrStdout(), fields{"name": args[0]}, done, args[0])
 			})
 		},
 	}
@@ -342,7 +341,10 @@ func printIdentity(w io.Writer, id *client.Identity) error {
 	text.WriteString("\n")
 	now := time.Now()
 	err := table(&text, "CREDENTIAL\tPROOF\tCREATED\tEXPIRES\tSAYS", id.Credentials, func(c client.Credential) string {
-		expires := "never"
+		created, expires := "-", "never"
+		if !c.Created.IsZero() {
+			created = c.Created.Format(time.DateOnly)
+		}
 		switch {
 		case c.Expires.IsZero():
 		case c.Expires.After(now):
@@ -350,7 +352,7 @@ func printIdentity(w io.Writer, id *client.Identity) error {
 		default:
 			expires = "expired " + c.Expires.Format(time.DateOnly)
 		}
-		return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", c.Name, c.Proof, c.Created.Format(time.DateOnly), expires, cmp.Or(printable(c.Match), "-"))
+		return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", c.Name, c.Proof, created, expires, cmp.Or(printable(c.Match), "-"))
 	})
 	if err != nil {
 		return err

@@ -127,10 +127,13 @@ func addToken(ctx context.Context, cmd *cobra.Command, a *client.Admin, identity
 		return err
 	}
 	if len(spec.Token) == 0 {
-		if _, err := fmt.Fprintln(cmd.OutOrStdout(), token); err != nil { // as on a full disk: nobody will ever have it
+		result := fields{"name": identity, "credential": name, "token": token}
+		if err := printValue(cmd, result, token); err != nil { // as on a full disk: nobody will ever have it
 			_, dropped := a.ChangeIdentity(ctx, identity, client.IdentityChange{Drop: []string{name}})
 			return errors.Join(fmt.Errorf("the token could not be written, so it was removed again: %w", err), dropped)
 		}
+	} else if wantsJSON(cmd) {
+		return printJSON(cmd.OutOrStdout(), fields{"name": identity, "credential": name})
 	}
 	_, err = fmt.Fprintf(cmd.ErrOrStderr(), "added %s to %s\n", name, identity)
 	return err
@@ -193,7 +196,7 @@ func matchCommand(contextFile *string, proof protocol.Proof, cmd *cobra.Command,
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "added %s to %s\n", name, args[0])
+			err = printResult(cmd.OutOrStdout(), fields{"name": args[0], "credential": name}, "added %s to %s", name, args[0])
 			if err == nil && strings.Contains(match, "*") {
 				_, err = fmt.Fprintf(cmd.ErrOrStderr(), "a * matches only itself: to admit a fleet, write %s instead\n", protocol.SubjectPlaceholder)
 			}
@@ -220,7 +223,7 @@ func accessDrop(contextFile *string) *cobra.Command {
 					}
 				}
 				if err == nil {
-					_, err = fmt.Fprintf(cmd.OutOrStdout(), "dropped %s from %s\n", args[1], args[0])
+					err = printResult(cmd.OutOrStdout(), fields{"name": args[0], "credential": args[1]}, "dropped %s from %s", args[1], args[0])
 				}
 				return err
 			})

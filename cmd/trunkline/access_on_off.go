@@ -66,8 +66,7 @@ func switchAccess(cmd *cobra.Command, contextFile string, on, yes bool, tell fun
 			return err
 		}
 		if already = access.On == on; already {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "access control is already %s\n", state)
-			return err
+			return printResult(cmd.OutOrStdout(), fields{"access_control": on}, "access control is already %s", state)
 		}
 		if err := a.SwitchAccess(ctx, on, true); err != nil { // whoever would lock themselves out need not read on
 			return err
@@ -86,8 +85,7 @@ func switchAccess(cmd *cobra.Command, contextFile string, on, yes bool, tell fun
 		if err := a.SwitchAccess(ctx, on, false); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "access control is %s\n", state)
-		return err
+		return printResult(cmd.OutOrStdout(), fields{"access_control": on}, "access control is %s", state)
 	})
 }
 
@@ -101,7 +99,18 @@ func confirm(cmd *cobra.Command, question string) error {
 	if _, err := fmt.Fprintf(cmd.ErrOrStderr(), "%s [y/N] ", question); err != nil {
 		return err
 	}
-	answer, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+	var answer string
+	var err error
+	answered := make(chan struct{})
+	go func() {
+		defer close(answered)
+		answer, err = bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+	}()
+	select {
+	case <-answered:
+	case <-cmd.Context().Done(): // Ctrl-C does not interrupt the read
+		return errors.New("nothing was changed")
+	}
 	switch {
 	case errors.Is(err, io.EOF) && answer == "": // as from /dev/null, which cron gives
 		return errors.New("nothing was changed: there was no answer; use --yes to skip the confirmation")

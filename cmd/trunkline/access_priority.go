@@ -37,7 +37,8 @@ urgent than allowed, and record that in the audit. A change also applies to conn
 				if err != nil {
 					return err
 				}
-				if _, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", id.Name, prioritiesOf(id)); err != nil || id.Priorities.MostUrgent == nil {
+				result := fields{"name": id.Name, "owner": id.Owner, "priorities": prioritiesRow(id.Priorities)}
+				if err = printResult(cmd.OutOrStdout(), result, "%s: %s", id.Name, prioritiesOf(id)); err != nil || id.Priorities.MostUrgent == nil {
 					return err
 				}
 				if me, unknown := a.ExplainAccess(ctx, "", client.Rule{Role: protocol.RoleObserve}); unknown == nil && !me.On {

@@ -51,8 +51,7 @@ to each broker that it uses, including the broker of its standby connection.`,
 				if err != nil {
 					return err
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", id.Name, quotaOf(id))
-				return err
+				return printResult(cmd.OutOrStdout(), fields{"name": id.Name, "owner": id.Owner, "quota": quotaRow(id.Quota)}, "%s: %s", id.Name, quotaOf(id))
 			})
 		},
 	}

@@ -183,7 +183,7 @@ func accessGrant(contextFile *string) *cobra.Command {
 			if _, err := a.ChangeIdentity(ctx, identity, client.IdentityChange{Grant: []client.Rule{rule}}); err != nil {
 				return err
 			}
-			if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s may %s\n", identity, ruleText(rule)); err != nil {
+			if err := printResult(cmd.OutOrStdout(), fields{"name": identity}, "%s may %s", identity, ruleText(rule)); err != nil {
 				return err
 			}
 			return noteIneffectiveLimit(ctx, cmd, a, identity, rule)
@@ -218,7 +218,7 @@ func accessRevoke(contextFile *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if _, err = fmt.Fprintf(cmd.OutOrStdout(), "revoked from %s: %s\n", identity, ruleText(rule)); err != nil {
+			if err = printResult(cmd.OutOrStdout(), fields{"name": identity}, "revoked from %s: %s", identity, ruleText(rule)); err != nil {
 				return err
 			}
 			return noteOverlappingRules(ctx, cmd, a, id, rule)
@@ -285,8 +285,7 @@ func accessExplain(contextFile *string) *cobra.Command {
 			case !answer.On:
 				text += "; access control is off, so it is allowed anyway"
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
-			return err
+			return printResult(cmd.OutOrStdout(), fields{"allowed": allowed, "reason": answer.Reason, "access_control": answer.On}, "%s", text)
 		})
 		if err == nil && !allowed {
 			return exitCode(1)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -31,8 +30,7 @@ func accessStrict(contextFile *string) *cobra.Command {
 					return err
 				}
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "strict mode is %s\n", map[bool]string{true: "on", false: "off"}[on])
-			return err
+			return printResult(cmd.OutOrStdout(), fields{"strict": on}, "strict mode is %s", map[bool]string{true: "on", false: "off"}[on])
 		}),
 	}
 }

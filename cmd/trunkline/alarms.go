@@ -158,7 +158,7 @@ func alarmsAction(f *alarmFlags, kind alarm.Kind, verb, short string) *cobra.Com
 					if err != nil {
 						return addListHint("trunkline alarms list", err)
 					}
-					if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s %s\n", kind, id); err != nil {
+					if err := printResult(cmd.OutOrStdout(), fields{"id": id}, "%s %s", kind, id); err != nil {
 						return err
 					}
 				}

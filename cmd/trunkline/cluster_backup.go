@@ -26,8 +26,8 @@ can list.`,
 				if err != nil {
 					return addTimeoutCause(cmd.Context(), c.Admin(), err)
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "backed up cluster %s: %s, %s\n", b.Cluster, phrase.Plural(len(b.Topics), "topic"), phrase.Plural(len(b.Brokers), "broker"))
-				return err
+				return printResult(cmd.OutOrStdout(), fields{"cluster": b.Cluster, "topics": len(b.Topics), "brokers": len(b.Brokers)},
+					"backed up cluster %s: %s, %s", b.Cluster, phrase.Plural(len(b.Topics), "topic"), phrase.Plural(len(b.Brokers), "broker"))
 			})
 		},
 	}
@@ -104,7 +104,8 @@ settings, the command fails before it creates anything. An interrupted restore r
 				if err != nil {
 					return err
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "created %d topics %v, %d already existed %v\n%s%s%s%s",
+				err = printResult(cmd.OutOrStdout(), fields{"created": orEmpty(r.Created), "existing": orEmpty(r.Present)},
+					"created %d topics %v, %d already existed %v\n%s%s%s%s",
 					len(r.Created), r.Created, len(r.Present), r.Present, restoredAccess(r), notRestored, notRestoredGroups(r), notRestoredAccess(r))
 				return err
 			})

@@ -62,6 +62,7 @@ func clusterPlan(contextFile *string) *cobra.Command {
 			}
 			r := newPlanReport(plan, names)
 			if wantsJSON(cmd) {
+				r.Notes, r.Silent = orEmpty(r.Notes), orEmpty(r.Silent)
 				return printJSON(cmd.OutOrStdout(), r)
 			}
 			return r.print(cmd.OutOrStdout())

@@ -60,7 +60,7 @@ func completeFlags(cmd *cobra.Command, contextFile *string) {
 		"transport": fixed("auto", "quic", "tcp"),
 		"topic":     topics, "receipt-to": topics, "replica": brokers, "with": brokers, "skip": brokers,
 		"subscription": func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
-			if len(args) == 0 || cmd.Name() != "sub" && cmd.Parent().Name() != "message" { // that of a dead letter is of another topic
+			if len(args) == 0 || cmd.Name() != "sub" && cmd.Name() != "work" && cmd.Parent().Name() != "message" { // that of a dead letter is of another topic
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
 			return fromCluster(contextFile, subscriptionsOf(args[0]))(cmd, args, begun)

@@ -45,7 +45,8 @@ console on its admin port, where users log in with their own tokens.`,
 			var raw [24]byte
 			_, _ = rand.Read(raw[:]) // never fails: crypto/rand
 			secret := base64.RawURLEncoding.EncodeToString(raw[:])
-			if _, err := fmt.Fprintf(cmd.OutOrStdout(), "http://%s/#token=%s\n", ln.Addr(), secret); err != nil {
+			url := fmt.Sprintf("http://%s/#token=%s", ln.Addr(), secret)
+			if err := printValue(cmd, fields{"url": url}, url); err != nil {
 				return errors.Join(err, ln.Close())
 			}
 			return serveConsole(cmd.Context(), ln, *contextFile, alarms, secret)

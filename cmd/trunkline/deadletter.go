@@ -191,7 +191,7 @@ written yet.`,
 					_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "%s cannot be sent back because of truncation or an invalid origin\n", phrase.Plural(stay, "record"))
 				}
 				filter.noteNoMatch(cmd.ErrOrStderr(), args[0])
-				if _, failed := fmt.Fprintf(cmd.OutOrStdout(), "%s sent back\n", phrase.Plural(sent, "message")); err == nil {
+				if failed := printResult(cmd.OutOrStdout(), fields{"resent": sent}, "%s sent back", phrase.Plural(sent, "message")); err == nil {
 					err = failed
 				}
 				return cmp.Or(err, resumeErr)

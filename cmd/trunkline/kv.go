@@ -279,11 +279,19 @@ func kvGet(contextFile *string) *cobra.Command {
 	return cmd
 }
 
+// deleteArgs accepts a bucket and a name in it.
+func deleteArgs(cmd *cobra.Command, args []string) error {
+	if len(args) == 1 {
+		return fmt.Errorf("name what to delete in the bucket, or delete all of it with `trunkline topic delete %s`", args[0])
+	}
+	return cobra.ExactArgs(2)(cmd, args)
+}
+
 func kvDelete(contextFile *string) *cobra.Command {
 	var revision uint64
 	var prefix bool
 	cmd := &cobra.Command{
-		Use: "delete BUCKET KEY", Short: "Delete a key, or all keys with a prefix", Args: cobra.ExactArgs(2),
+		Use: "delete BUCKET KEY", Short: "Delete a key, or all keys with a prefix", Args: deleteArgs,
 		Long: `Delete a key, and succeed if it has no value. "trunkline topic delete" deletes a whole bucket.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var opts []client.WriteOption

@@ -190,8 +190,7 @@ func localAddress(dir *string) *cobra.Command {
 				return fmt.Errorf("the cluster in %s has no %s listeners: create one with `trunkline local up --listeners %s`",
 					c.Dir(), protocol, strings.ToLower(protocol))
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), strings.Join(addrs, ","))
-			return err
+			return printValue(cmd, fields{"addresses": addrs}, strings.Join(addrs, ","))
 		},
 	}
 }

@@ -64,7 +64,19 @@ func root() *cobra.Command {
 	cmd.AddCommand(localCommand(), topicCommand(&contextFile), subscriptionCommand(&contextFile), producerCommand(&contextFile), transactionCommand(&contextFile), sessionCommand(&contextFile), deadLetterCommand(&contextFile), accessCommand(&contextFile), clusterCommand(&contextFile), alarmsCommand(&contextFile), consoleCommand(&contextFile), brokerCommand(&contextFile), pubCommand(&contextFile),
 		subCommand(&contextFile), messageCommand(&contextFile), readCommand(&contextFile), kvCommand(&contextFile), objectCommand(&contextFile), program.ManualCommand("1"))
 	cmd.AddCommand(kubernetesScale(&contextFile))
+	cmd.AddCommand(workCommand(&contextFile), versionCommand())
+	eachCommand(cmd, acceptSynonyms)
+	addJSONFlags(cmd)
 	completeFlags(cmd, &contextFile)
 	program.Finish(cmd)
 	return cmd
+}
+
+func versionCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "version", Short: "Print the version of this tool", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return printResult(cmd.OutOrStdout(), fields{"version": release}, "trunkline version %s", cmd.Root().Version)
+		},
+	}
 }

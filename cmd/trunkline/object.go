@@ -166,10 +166,18 @@ On a terminal, control characters are shown as escapes like \x1b. Files and pipe
 				}
 			}
 			return withBucket(cmd, *contextFile, args[0], func(ctx context.Context, b *client.Bucket, stall *stallTimer) error {
-				return download(ctx, cmd, b, args[1], from, most, stall)
+				if !wantsJSON(cmd) {
+					return download(ctx, cmd, b, args[1], from, most, stall)
+				}
+				info, err := b.StatObject(ctx, args[1])
+				if err != nil {
+					return err
+				}
+				return printJSON(cmd.OutOrStdout(), newObjectRow(info))
 			})
 		},
 	})
+	cmd.Flags().Bool("json", false, "print the size, digest and metadata as JSON, instead of the content")
 	cmd.Flags().StringVar(&offset, "offset", "0", "skip this many bytes, like 4096 or 1GiB")
 	cmd.Flags().StringVar(&length, "length", "", "write at most this many bytes (default: all)")
 	return cmd
@@ -228,7 +236,7 @@ func objectList(contextFile *string) *cobra.Command {
 
 func objectDelete(contextFile *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete BUCKET NAME", Short: "Delete an object", Args: cobra.ExactArgs(2),
+		Use: "delete BUCKET NAME", Short: "Delete an object", Args: deleteArgs,
 		Long: `Delete an object. The exit code is 1 if there is none. "trunkline topic delete" deletes a whole bucket.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withBucket(cmd, *contextFile, args[0], func(ctx context.Context, b *client.Bucket, _ *stallTimer) error {

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// withJSON gives a command the flag --json.
+// withJSON marks a command that prints its own JSON, by giving it its own flag --json.
 func withJSON(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().Bool("json", false, "print JSON")
 	return cmd
@@ -24,7 +24,7 @@ func wantsJSON(cmd *cobra.Command) bool {
 // list prints rows as a table, or as JSON.
 func list[T any](cmd *cobra.Command, head string, rows []T, format func(T) string) error {
 	if wantsJSON(cmd) {
-		return printJSON(cmd.OutOrStdout(), rows)
+		return printJSON(cmd.OutOrStdout(), orEmpty(rows))
 	}
 	return table(cmd.OutOrStdout(), head, rows, format)
 }
@@ -52,7 +52,18 @@ func printLine(w io.Writer, inJSON bool, row any, text string) error {
 }
 
 func printJSON(w io.Writer, v any) error {
+	if m, ok := w.(*messageWriter); ok {
+		w = m.bypass()
+	}
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")
 	return enc.Encode(v)
+}
+
+// orEmpty makes an empty list [] in JSON instead of null.
+func orEmpty[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
 }

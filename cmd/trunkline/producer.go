@@ -74,7 +74,7 @@ If several identities use a name, the later ones are listed and deleted as IDENT
 					failed = errors.Join(failed, addListHint("trunkline producer list", err))
 					continue
 				}
-				if _, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted producer %s\n", name); err != nil {
+				if err := printResult(cmd.OutOrStdout(), fields{"name": name}, "deleted producer %s", name); err != nil {
 					return err
 				}
 			}

@@ -34,6 +34,8 @@ type pubFlags struct {
 	keepPartitions bool
 	tombstones     bool
 	printIDs       bool
+	skipLines      int
+	skipBlank      bool
 }
 
 func pubCommand(contextFile *string) *cobra.Command {
@@ -73,6 +75,9 @@ with "no_value":true in JSON.`,
 	}
 	complete(cmd, contextFile, listTopics)
 	cmd.Flags().StringVar(&f.format, "format", "value", "input format: value, or json with key, value, headers and more")
+	cmd.Flags().Bool("json", false, "read records in JSON; the same as --format json")
+	cmd.Flags().IntVar(&f.skipLines, "skip-lines", 0, "skip this many lines at the start, such as a title and a header")
+	cmd.Flags().BoolVar(&f.skipBlank, "skip-blank", false, "skip lines that contain only white space and field separators")
 	cmd.Flags().BoolVar(&f.keepPartitions, "keep-partitions", false, "with --format json: publish each record to the partition in its line (default: by key)")
 	cmd.Flags().IntVar(&f.keyField, "key-field", 0, "field of the line that is the record's key, counted from 1 (0: no key)")
 	cmd.Flags().BoolVar(&f.tombstones, "tombstones", false, "publish records without a value, whose key is the whole line or its --key-field")
@@ -97,6 +102,9 @@ var compressions = map[string]client.Compression{"auto": client.AutoCompression,
 func (f pubFlags) options() ([]client.ProducerOption, error) {
 	if f.keyField < 0 {
 		return nil, fmt.Errorf("--key-field %d: fields are counted from 1", f.keyField)
+	}
+	if f.skipLines < 0 {
+		return nil, fmt.Errorf("--skip-lines %d is negative", f.skipLines)
 	}
 	kind, ok := compressions[f.compression]
 	if !ok {
@@ -164,6 +172,7 @@ const (
 	splitRecord           // a quoted field goes on in the next line
 	carriageReturn        // was removed, and other lines have none
 	innerReturn           // is in the record
+	blankLine             // became a record
 	notes
 )
 
@@ -185,6 +194,7 @@ func (r *pubResult) writeNotes(w io.Writer) {
 		splitRecord:    "lines that end within quotes: %d, first line %d: each line was sent as a record of its own\n",
 		carriageReturn: "line %[2]d ended with a carriage return, which was removed, and others do not: --keep-cr keeps them\n",
 		innerReturn:    "records with carriage returns in them: %d, first line %d: only line feeds end a line\n",
+		blankLine:      "blank lines that became records: %d, first line %d: --skip-blank skips them\n",
 	} {
 		if n := r.notes[what]; n.lines > 0 && what == wholeLine {
 			_, _ = io.WriteString(w, text)
@@ -196,7 +206,8 @@ func (r *pubResult) writeNotes(w io.Writer) {
 
 // pubResult counts what became of the lines. Safe for concurrent use.
 type pubResult struct {
-	ids *idPrinter // nil without --print-ids
+	ids      *idPrinter // nil without --print-ids
+	warnings io.Writer  // for what should not wait for the end of the input
 
 	mu        sync.Mutex
 	line      int // last one that was read
@@ -322,7 +333,7 @@ func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.R
 	if err != nil {
 		return err
 	}
-	res := &pubResult{}
+	res := &pubResult{warnings: stderr}
 	if f.printIDs {
 		res.ids = newIDPrinter(stdout)
 	}

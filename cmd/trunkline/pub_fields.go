@@ -3,10 +3,16 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/trunkline/trunkline/internal/xslices"
+)
+
+var (
+	usualSeparators = []string{";", ",", "\t", "|"}
+	decimalComma    = regexp.MustCompile(`\d+,\d+`)
 )
 
 // checkSeparator refuses a --field-sep with which most lines have no key while another one gives each line one: files with semicolons look
@@ -20,7 +26,7 @@ func (f pubFlags) checkSeparator(lines [][]byte, res *pubResult) error {
 	if 2*fit >= len(lines) {
 		return nil
 	}
-	for _, other := range []string{";", ",", "\t", "|"} {
+	for _, other := range usualSeparators {
 		fits := true
 		for _, line := range lines {
 			fits = fits && field(line, max(f.keyField, 2), other) != nil
@@ -38,6 +44,54 @@ func (f pubFlags) checkSeparator(lines [][]byte, res *pubResult) error {
 	return nil
 }
 
+// evidentSeparator returns a separator that explains the lines better than --field-sep, or "". Keys may contain any
+// character, so the result justifies only a warning.
+func (f pubFlags) evidentSeparator(lines [][]byte) string {
+	most := func(has func([]byte) bool) bool { return 2*xslices.Count(lines, has) > len(lines) }
+	decimal := most(func(line []byte) bool { return !bytes.Contains(decimalComma.ReplaceAll(line, nil), []byte(",")) })
+	givenColumns, givenRows := tableShape(lines, f.fieldSep)
+	for _, other := range usualSeparators {
+		columns, rows := tableShape(lines, other)
+		if columns < max(f.keyField, 2) || 2*rows <= len(lines) || strings.Contains(separatorFlag(f.fieldSep), strings.Trim(separatorFlag(other), "'")) {
+			continue
+		}
+		if other == "," && decimal && givenColumns > 1 {
+			continue
+		}
+		wrongKeys := most(func(line []byte) bool {
+			key := field(line, f.keyField, f.fieldSep)
+			return key == nil || bytes.Contains(key, []byte(other)) && !bytes.Contains(line, []byte(`"`+string(key)+`"`))
+		})
+		if f.fieldSep == "," && decimal || wrongKeys && (rows > givenRows || columns > givenColumns) {
+			return other
+		}
+	}
+	return ""
+}
+
+// tableShape returns the most frequent number of fields, and how many lines have it.
+func tableShape(lines [][]byte, sep string) (columns, rows int) {
+	by, seen := []byte(strings.ReplaceAll(sep, `\t`, "\t")), map[int]int{}
+	for _, line := range lines {
+		n := 0
+		if sep == "" {
+			n = len(bytes.Fields(line))
+		}
+		for more := sep != ""; more; n++ {
+			_, line, more = cutField(line, by)
+		}
+		if seen[n]++; seen[n] > rows {
+			columns, rows = n, seen[n]
+		}
+	}
+	return columns, rows
+}
+
+// blank reports whether a line has no content. Spreadsheets save an empty row as separators alone.
+func (f pubFlags) blank(line []byte) bool {
+	return len(bytes.TrimSpace(bytes.Trim(line, " \r"+strings.ReplaceAll(f.fieldSep, `\t`, "\t")))) == 0
+}
+
 func separatorName(sep string) string {
 	if sep == "" {
 		return "white space"
@@ -51,8 +105,8 @@ func separatorFlag(sep string) string { return "'" + strings.ReplaceAll(sep, "\t
 // be in quotes, as spreadsheets write it when it holds the separator, and "" in it is one quote.
 func field(text []byte, n int, sep string) []byte {
 	if sep == "" {
-		if fields := bytes.Fields(text); n <= len(fields) {
-			return fields[n-1]
+		if words := bytes.Fields(text); n <= len(words) {
+			return words[n-1]
 		}
 		return nil
 	}

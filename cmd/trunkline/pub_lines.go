@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"golang.org/x/text/encoding/unicode"
@@ -29,8 +30,14 @@ func sendLines(ctx, sending context.Context, p *client.Producer, f pubFlags, in 
 		return fmt.Errorf("the input is %s, not lines of text: unpack it first; nothing was sent", kind)
 	}
 	if f.keyField > 0 {
-		if err := f.checkSeparator(bufferedLines(text), res); err != nil {
+		sample := bufferedLines(text)
+		sample = slices.DeleteFunc(sample[min(f.skipLines, len(sample)):], f.blank)
+		if err := f.checkSeparator(sample, res); err != nil {
 			return err
+		}
+		if other := f.evidentSeparator(sample); other != "" {
+			fmt.Fprintf(res.warnings, "warning: the separator of the input seems to be %s, not %s, so the keys are probably wrong: use --field-sep %[1]s\n",
+				separatorFlag(other), separatorName(f.fieldSep))
 		}
 	}
 	inJSON, limit, read := f.format == "json", maxLine, f.readLine
@@ -40,8 +47,8 @@ func sendLines(ctx, sending context.Context, p *client.Producer, f pubFlags, in 
 	lines := newLineReader(text, f.keepCR || inJSON, limit)
 	for lines.next() && ctx.Err() == nil {
 		line := lines.number
-		if inJSON && len(bytes.TrimSpace(lines.text)) == 0 {
-			continue // editors leave one at the end
+		if line <= f.skipLines || (inJSON || f.skipBlank) && f.blank(lines.text) {
+			continue
 		}
 		rec, err := read(lines.text, line, res)
 		if err != nil {
@@ -74,6 +81,9 @@ func sendLines(ctx, sending context.Context, p *client.Producer, f pubFlags, in 
 // readLine returns a line as a record, and notes what people should know of it.
 func (f pubFlags) readLine(text []byte, line int, res *pubResult) (client.Record, error) {
 	rec := f.record(bytes.Clone(text), time.Now())
+	if f.blank(text) && !f.tombstones {
+		res.note(blankLine, line)
+	}
 	if f.keyField > 0 {
 		rec.Key = field(rec.Value, f.keyField, f.fieldSep)
 		if rec.Key == nil {

@@ -121,3 +121,27 @@ func TestCompressedInputIsRefused(t *testing.T) {
 		require.Equal(t, want, detectCompression(in))
 	}
 }
+
+func TestEvidentSeparator(t *testing.T) {
+	for _, tc := range [][3]string{
+		{"a;1,5\nb;2,5", ",", ";"}, {"1,5;a\n2,5;b", ",", ";"}, {"Calls\na;1\nb;2", ",", ";"}, {"a\t1,5\t2,5", ",", "\t"},
+		{"a;Smith, Joe;1", ",", ";"}, {"a,2027-03-01 08:00,x", "", ","},
+		{"1,5;2,5;3,5", ";", ""}, {"Smith, Joe;1", ";", ""}, {"a,x;y;z", ",", ""}, {"eu|ann,x", ",", ""}, {"1,2,3", ",", ""},
+		{`k {"a":1,"b":2,"c":3}`, "", ""}, {"a\tb", `\t`, ""}, {"a\tb", "", ""}, {"a||b", "||", ""}, {`"a;b;c",1`, ",", ""},
+	} {
+		in, err := plainText(strings.NewReader(tc[0] + "\n"))
+		require.NoError(t, err)
+		require.Equal(t, tc[2], pubFlags{keyField: 1, fieldSep: tc[1]}.evidentSeparator(bufferedLines(in)), tc[0])
+	}
+}
+
+func TestPubReadsASpreadsheetExport(t *testing.T) {
+	brokerWithCalls(t)
+	const file = "Calls\r\nwho;cost\r\nann;1,5\r\n;\r\n\r\nann;2,5\r\n"
+	outputOf(t, file, "pub calls --key-field 1 --field-sep ; --skip-lines 2 --skip-blank")
+	require.Equal(t, "ann\tann;1,5\nann\tann;2,5\n", outputOf(t, "", "read calls --stop-at-end --format key-value"))
+	_, stderr, err := command(t, file, strings.Fields("pub calls --key-field 1 --field-sep ,")...)
+	require.NoError(t, err)
+	require.Contains(t, stderr, "use --field-sep ';'")
+	require.Contains(t, stderr, "blank lines that became records: 1, first line 5")
+}

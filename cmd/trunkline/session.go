@@ -212,8 +212,7 @@ The client loses its subscriptions and the messages that it has not acknowledged
 			if err := a.DeleteSession(ctx, id, o); err != nil {
 				return addListHint("trunkline session list", err)
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "deleted session %s\n", phrase.EscapeID(id))
-			return err
+			return printResult(cmd.OutOrStdout(), fields{"id": phrase.EscapeID(id)}, "deleted session %s", phrase.EscapeID(id))
 		}),
 	}
 	cmd.Flags().BoolVar(&o.DiscardWill, "discard-will", false, "do not publish the client's will")

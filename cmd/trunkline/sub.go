@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -31,6 +33,7 @@ type subFlags struct {
 	stopAtEnd    bool
 	nearest      bool
 	keys         keyFlags
+	partitions   []protocol.Partition // empty: all
 }
 
 func (f *subFlags) add(cmd *cobra.Command) {
@@ -82,6 +85,7 @@ that the key filters skip count as acknowledged, so consumers that want differen
 
 func readCommand(contextFile *string) *cobra.Command {
 	var f subFlags
+	var partitions []uint
 	cmd := &cobra.Command{
 		Use:   "read TOPIC",
 		Short: "Read records without a subscription",
@@ -92,11 +96,18 @@ func readCommand(contextFile *string) *cobra.Command {
   trunkline read calls --replica 2 --stop-at-end   # what broker 2 holds`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			for _, p := range slices.Compact(slices.Sorted(slices.Values(partitions))) {
+				if p >= protocol.MaxPartitions {
+					return fmt.Errorf("--partitions %d is above %d", p, protocol.MaxPartitions-1)
+				}
+				f.partitions = append(f.partitions, protocol.Partition(p))
+			}
 			return read(cmd.Context(), *contextFile, args[0], f, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	f.add(cmd)
 	complete(cmd, contextFile, listTopics)
+	cmd.Flags().UintSliceVar(&partitions, "partitions", nil, "read only these partitions, like 0,3 (default: all)")
 	cmd.Flags().Uint64Var(&f.replica, "replica", 0, "read from this broker's replicas, whether or not they are leaders; needs a connection to that broker")
 	cmd.Flags().BoolVar(&f.nearest, "nearest", false, "read each partition from its nearest replica, which may lag behind the leader")
 	cmd.MarkFlagsMutuallyExclusive("replica", "nearest")
@@ -187,6 +198,9 @@ func read(ctx context.Context, contextFile, topic string, f subFlags, out, stder
 	if filters := f.keys.filters(); len(filters) > 0 {
 		opts = append(opts, client.WithKeys(filters...))
 	}
+	if len(f.partitions) > 0 {
+		opts = append(opts, client.ReadPartitions(f.partitions...))
+	}
 	if f.nearest {
 		opts = append(opts, client.FromNearestReplica())
 	}
@@ -202,7 +216,7 @@ func read(ctx context.Context, contextFile, topic string, f subFlags, out, stder
 	defer func() { err = errors.Join(err, r.Close(canceled()), c.Close(canceled())) }()
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
-	go watchLeaders(reading, c.Admin(), topic, stderr)
+	go watchLeaders(reading, c.Admin(), topic, stderr, f.partitions...)
 	var watch sync.WaitGroup
 	var unreached error
 	if f.replica != 0 {
@@ -226,6 +240,9 @@ func (f subFlags) idle(ctx context.Context, c *client.Client, topic string, clos
 	var missing map[protocol.Partition]string
 	if !errors.Is(why, protocol.ErrOverloaded) { // asking takes streams too
 		missing, err = leaderless(ctx, c.Admin(), topic)
+	}
+	if len(f.partitions) > 0 {
+		maps.DeleteFunc(missing, func(p protocol.Partition, _ string) bool { return !slices.Contains(f.partitions, p) })
 	}
 	switch {
 	case len(missing) > 0:

@@ -31,7 +31,8 @@ The command is safe to repeat. An existing subscription keeps its position and i
 			return withBoundedClient(cmd.Context(), *contextFile, func(ctx context.Context, c *client.Client) error {
 				result, err := createSubscription(ctx, c, args[0], args[1], start, shared)
 				if err == nil {
-					_, err = fmt.Fprintf(cmd.OutOrStdout(), "subscription %s of %s %s\n", args[1], args[0], result)
+					err = printResult(cmd.OutOrStdout(), fields{"topic": args[0], "subscription": args[1], "shared": shared},
+						"subscription %s of %s %s", args[1], args[0], result)
 				}
 				return err
 			})
@@ -39,6 +40,7 @@ The command is safe to repeat. An existing subscription keeps its position and i
 	}
 	cmd.Flags().BoolVar(&shared, "shared", false, "create a work queue (default: an exclusive subscription)")
 	cmd.Flags().StringVar(&from, "from", "earliest", "where to start: earliest or latest")
+	cmd.Flags().Bool("if-not-exists", false, "has no effect, because this command is always safe to repeat")
 	return cmd
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/policydefaults"
 )
 
 // policyRow is a policy as JSON. Zero stands for the default.
@@ -22,6 +23,7 @@ type policyRow struct {
 	DeadLetterTopic string `json:"dead_letter_topic"`
 	KeyPattern      string `json:"key_pattern"`
 	Author          string `json:"author"`
+	Effective       fields `json:"effective"` // the durations with their defaults applied
 }
 
 func subscriptionPolicy(contextFile *string) *cobra.Command {
@@ -76,9 +78,14 @@ func mergePolicy(cmd *cobra.Command, p *client.JobPolicy, given client.JobPolicy
 
 func printPolicy(cmd *cobra.Command, p client.PolicyInfo) error {
 	if wantsJSON(cmd) {
+		minDelay := cmp.Or(p.MinDelay, policydefaults.MinDelay)
 		return printJSON(cmd.OutOrStdout(), policyRow{
 			LeaseMS: p.Lease.Milliseconds(), Ordered: p.Ordered, MaxAttempts: p.MaxAttempts, MinDelayMS: p.MinDelay.Milliseconds(),
 			MaxDelayMS: p.MaxDelay.Milliseconds(), DeadLetterTopic: p.DeadLetterTopic, KeyPattern: p.KeyPattern, Author: p.Author,
+			Effective: fields{
+				"lease_ms": cmp.Or(p.Lease, policydefaults.Lease).Milliseconds(), "min_delay_ms": minDelay.Milliseconds(),
+				"max_delay_ms": max(cmp.Or(p.MaxDelay, policydefaults.MaxDelay), minDelay).Milliseconds(),
+			},
 		})
 	}
 	duration := func(d time.Duration) string {

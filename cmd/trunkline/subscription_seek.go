@@ -120,8 +120,7 @@ Its name is released on all partitions. A consumer that uses the name again star
 			if _, err := remove(ctx, args[0], args[1]); err != nil {
 				return explainMissing(ctx, a, args[0], args[1], err)
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted subscription %s of %s\n", args[1], args[0])
-			return err
+			return printResult(cmd.OutOrStdout(), fields{"topic": args[0], "subscription": args[1]}, "deleted subscription %s of %s", args[1], args[0])
 		}),
 	}
 	cmd.Flags().BoolVar(&drop, "drop-unsent", false, "give up the receipts, dead letters and forwards that it cannot send")

@@ -71,6 +71,9 @@ a subscription shared.`,
 			if err != nil && len(moves) == 0 {
 				return addListHint("trunkline subscription list "+args[0], err)
 			}
+			if wantsJSON(cmd) {
+				return errors.Join(printJSON(cmd.OutOrStdout(), cursorMoveRows(moves)), err)
+			}
 			return errors.Join(printUnshared(cmd.OutOrStdout(), moves, dryRun), err)
 		}),
 	}
@@ -123,8 +126,7 @@ func printWoken(out, notes io.Writer, keys []string, parked []client.ParkedKey) 
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(out, "woke %s\n", phrase.Plural(woken, "key"))
-	return err
+	return printResult(out, fields{"woken": woken}, "woke %s", phrase.Plural(woken, "key"))
 }
 
 type parkedRow struct {

@@ -139,9 +139,10 @@ func createCommand(contextFile *string, create createFunc, settings func() (clie
 				}
 				t, err := create(c.Admin(), ctx, args[0], client.TopicSpec{Partitions: partitions, Replicas: replicas, TopicConfig: config})
 				if err != nil {
-					return err
+					return unlessExists(cmd, args[0], err, client.ErrTopicExists)
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "created %s: %s, %s of each\n", t.Name, phrase.Plural(len(t.Partitions), "partition"), phrase.Plural(replicas, "replica"))
+				err = printResult(cmd.OutOrStdout(), fields{"name": t.Name, "created": true, "partitions": len(t.Partitions), "replicas": replicas},
+					"created %s: %s, %s of each", t.Name, phrase.Plural(len(t.Partitions), "partition"), phrase.Plural(replicas, "replica"))
 				if chosen {
 					warnOfTwoReplicas(cmd, t)
 				} else if err == nil && replicas == 2 {
@@ -154,7 +155,21 @@ func createCommand(contextFile *string, create createFunc, settings func() (clie
 	}
 	cmd.Flags().IntVar(&partitions, "partitions", 1, "number of partitions")
 	cmd.Flags().IntVar(&replicas, "replicas", 0, "replicas of each partition, on distinct brokers (default: 3, or as many as there are brokers)")
+	return withIfNotExists(cmd)
+}
+
+// withIfNotExists gives a command the flag that unlessExists applies.
+func withIfNotExists(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().Bool("if-not-exists", false, "succeed if the name exists already, whatever its settings are")
 	return cmd
+}
+
+// unlessExists returns the error of a creation, unless it is exists and --if-not-exists was given.
+func unlessExists(cmd *cobra.Command, name string, err, exists error) error {
+	if on, _ := cmd.Flags().GetBool("if-not-exists"); on && errors.Is(err, exists) {
+		return printResult(cmd.OutOrStdout(), fields{"name": name, "created": false}, "%s exists already", name)
+	}
+	return err
 }
 
 func warnOfTwoReplicas(cmd *cobra.Command, t *client.Topic) {
@@ -214,8 +229,7 @@ func topicAlter(contextFile *string) *cobra.Command {
 				if change.Replicas != nil {
 					warnOfTwoReplicas(cmd, t)
 				}
-				_, err = io.WriteString(cmd.OutOrStdout(), altered(t))
-				return err
+				return printResult(cmd.OutOrStdout(), fields{"name": t.Name, "partitions": len(t.Partitions), "replicas": t.Replicas}, "%s", altered(t))
 			})
 		},
 	}
@@ -244,19 +258,6 @@ func altered(t *client.Topic) string {
 		}
 	}
 	return text
-}
-
-func topicDelete(contextFile *string) *cobra.Command {
-	return &cobra.Command{
-		Use: "delete NAME", Short: "Delete a topic and its data", Args: cobra.ExactArgs(1),
-		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
-			if err := a.DeleteTopic(ctx, args[0]); err != nil {
-				return err
-			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted %s\n", args[0])
-			return err
-		}),
-	}
 }
 
 func topicList(contextFile *string) *cobra.Command {
@@ -296,6 +297,7 @@ type topicRow struct {
 	Partitions     int    `json:"partitions"`
 	Replicas       int    `json:"replicas"` // wanted of each partition
 	Retention      string `json:"retention"`
+	RetentionMS    int64  `json:"retention_ms"`
 	RetentionBytes uint64 `json:"retention_bytes"`
 	QueueRetention bool   `json:"queue_retention,omitempty"`
 	compaction
@@ -407,7 +409,7 @@ func newTopicRow(t client.Topic) topicRow {
 	return topicRow{
 		ID: uint64(t.ID), Name: t.Name, Partitions: len(t.Partitions), Replicas: t.Replicas,
 		Retention: t.Config.Retention.String(), RetentionBytes: t.Config.RetentionBytes, compaction: newCompaction(t.Config),
-		QueueRetention: t.Config.QueueRetention,
+		QueueRetention: t.Config.QueueRetention, RetentionMS: t.Config.Retention.Milliseconds(),
 	}
 }
 
@@ -461,7 +463,7 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				}()
 			}
 			if wantsJSON(cmd) {
-				all := map[string]any{"id": t.ID, "name": t.Name, "retention": t.Config.Retention.String(),
+				all := map[string]any{"id": t.ID, "name": t.Name, "retention": t.Config.Retention.String(), "retention_ms": t.Config.Retention.Milliseconds(),
 					"retention_bytes": t.Config.RetentionBytes, "partitions": rows, "subscriptions": subscriptions}
 				if c := newCompaction(t.Config); c.Compacted {
 					all["compacted"], all["compaction_lag"], all["tombstone_retention"] = true, c.CompactionLag, c.TombstoneRetention

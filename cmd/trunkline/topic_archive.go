@@ -141,23 +141,23 @@ func parseThrottle(s string) (int, error) {
 }
 
 func printManifest(w io.Writer, what string, m *archive.Manifest) error {
-	_, err := fmt.Fprintf(w, "%s %s: %s in %s, %d bytes, export %s\n",
+	var text strings.Builder
+	fmt.Fprintf(&text, "%s %s: %s in %s, %d bytes, export %s\n",
 		what, m.Topic.Name, phrase.Plural(int(m.Records()), "record"), phrase.Plural(len(m.Partitions), "partition"), m.Bytes(), m.ID)
 	if len(m.Partitions) < m.Topic.Partitions {
-		_, werr := fmt.Fprintf(w, "The export has only %d of the topic's %d partitions.\n", len(m.Partitions), m.Topic.Partitions)
-		err = errors.Join(err, werr)
+		fmt.Fprintf(&text, "The export has only %d of the topic's %d partitions.\n", len(m.Partitions), m.Topic.Partitions)
 	}
 	for _, p := range m.Partitions {
 		if s := p.Salvaged; s != nil && s.Selected {
-			_, werr := fmt.Fprintf(w, "partition %d: exported the copy on broker %d, which ends at offset %d\n", p.Partition, s.Broker, p.End)
-			err = errors.Join(err, werr)
+			fmt.Fprintf(&text, "partition %d: exported the copy on broker %d, which ends at offset %d\n", p.Partition, s.Broker, p.End)
 		}
 	}
 	for _, loss := range m.Losses() {
-		_, werr := fmt.Fprintln(w, loss)
-		err = errors.Join(err, werr)
+		fmt.Fprintln(&text, loss)
 	}
-	return err
+	return printResult(w, fields{
+		"id": m.ID, "topic": m.Topic.Name, "records": m.Records(), "partitions": len(m.Partitions), "bytes": m.Bytes(), "losses": orEmpty(m.Losses()),
+	}, "%s", &text)
 }
 
 // printAge warns of an export that an earlier command began: where it ends was fixed then. Whoever exports into the same directory
@@ -225,11 +225,12 @@ Revisions start again at 1, so they go back, and so do fencing tokens.`,
 				if err != nil {
 					return addExportHint(err)
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "imported into %s: %d records, %d of them by an earlier run; %d cursors placed\n",
-					r.Topic, r.Records, r.Before, r.Cursors)
-				if err == nil && r.GroupOffsets > 0 {
-					_, err = fmt.Fprintf(cmd.OutOrStdout(), "committed %s of Kafka consumer groups\n", phrase.Plural(r.GroupOffsets, "offset"))
+				text := fmt.Sprintf("imported into %s: %d records, %d of them by an earlier run; %d cursors placed", r.Topic, r.Records, r.Before, r.Cursors)
+				if r.GroupOffsets > 0 {
+					text += fmt.Sprintf("\ncommitted %s of Kafka consumer groups", phrase.Plural(r.GroupOffsets, "offset"))
 				}
+				result := fields{"topic": r.Topic, "records": r.Records, "cursors": r.Cursors, "group_offsets": r.GroupOffsets}
+				err = printResult(cmd.OutOrStdout(), result, "%s", text)
 				if err == nil && r.Compacted {
 					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: the revisions and fencing tokens of %s may be lower than before the export. Restart "+
 						"the clients that remember revisions, and reset the highest token that each fenced resource has seen\n", r.Topic)

@@ -89,8 +89,7 @@ Give the ID as 'trunkline transaction list' prints it. It is percent-encoded, so
 			if err := a.AbortTransaction(ctx, id); err != nil {
 				return addListHint("trunkline transaction list", err)
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "aborted transaction %s\n", phrase.EscapeID(id))
-			return err
+			return printResult(cmd.OutOrStdout(), fields{"id": phrase.EscapeID(id)}, "aborted transaction %s", phrase.EscapeID(id))
 		}),
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/policydefaults"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -53,9 +54,9 @@ func (m *Manager) inherit(ctx context.Context, tp protocol.TopicPartition, c sta
 
 // Defaults of a policy.
 const (
-	defaultLease    = 30 * time.Second
-	defaultMinDelay = time.Second
-	defaultMaxDelay = 10 * time.Minute
+	defaultLease    = policydefaults.Lease
+	defaultMinDelay = policydefaults.MinDelay
+	defaultMaxDelay = policydefaults.MaxDelay
 	// MaxLease bounds a lease and what extends it.
 	MaxLease = time.Hour
 )
