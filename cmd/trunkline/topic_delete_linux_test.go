@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/client"
 )
 
 func TestDeletingATopicInUseAsksOnATerminal(t *testing.T) {
@@ -35,7 +37,7 @@ func TestDeletingATopicInUseAsksOnATerminal(t *testing.T) {
 	require.Contains(t, remove("n", "busy"), "1 unacknowledged record")
 	require.Contains(t, remove("n", "busy", "--yes"), "deleted busy")
 
-	_, err := c.Subscribe(t.Context(), "calls", "billing")
+	_, err := c.Subscribe(t.Context(), "calls", "billing", client.StartAt(client.Latest())) // Latest waits for every partition
 	require.NoError(t, err)
 	require.Contains(t, remove("n", "calls"), "billing has 1 consumer")
 	require.Contains(t, remove("y", "calls"), "deleted calls")
