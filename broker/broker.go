@@ -52,7 +52,7 @@ import (
 var Version = version.Release
 
 // ErrDecommissioned is wrapped by the error of [Open] or [Broker.Run] if the broker's ID was removed from the cluster.
-// The ID cannot be used again.
+// Its data directory cannot be used again.
 var ErrDecommissioned = membership.ErrDecommissioned
 
 // ErrRestart is wrapped by the error of [Broker.Run] if the broker has closed in order to replace its journal or its
@@ -130,7 +130,8 @@ type Broker struct {
 }
 
 // Open starts a broker and returns once it accepts clients. A majority of the cluster may not be running yet; use
-// [Broker.Ready] to find out. The context applies only to the start.
+// [Broker.Ready] to find out. With an empty data directory, Open waits for the seeds, so the seeds of a new cluster must
+// be opened concurrently. The context applies only to the start.
 func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	cfg = cfg.WithDefaults()
 	if err := cfg.Validate(); err != nil {
@@ -201,12 +202,11 @@ func (b *Broker) openDir(context.Context) (err error) {
 		KafkaAddr:  b.KafkaAddr,
 		Advertised: func(id protocol.BrokerID) bool { return b.server.Advertises(id) },
 		HasTokens:  c.Auth.TokensFile != "", OnAccessOn: b.auditAccessOn,
+		Seeds: c.seedAddrs(), CheckFounding: c.checkOpen, FenceReplicas: func() error { return b.recovery.Inherit() },
 		OnFatal: b.fail, Log: b.log, Registerer: b.reg,
 	})
 	return err
 }
-
-func (b *Broker) join(ctx context.Context) error { return b.members.Join(ctx) }
 
 // background starts the work that runs beside serving. All of it ends with b.ctx.
 func (b *Broker) background() {

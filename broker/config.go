@@ -44,7 +44,11 @@ type Config struct {
 	Cluster string            `yaml:"cluster" doc:"cluster name; brokers with a different cluster name are refused"`
 	Broker  protocol.BrokerID `yaml:"broker" doc:"ID of this broker, unique in the cluster, at least 1"`
 	DataDir string            `yaml:"data_dir" doc:"directory for all of this broker's data"`
-	Members []Member          `yaml:"members" doc:"the brokers that form the cluster at its first start"`
+
+	Seeds     []string `yaml:"seeds" doc:"hosts or Raft addresses of the brokers that found the cluster and through which others find it; the same on all brokers"`
+	Advertise string   `yaml:"advertise" doc:"host name at which clients and other brokers reach this broker"`
+
+	Members []Member `yaml:"members" doc:"the brokers that form the cluster at its first start"`
 
 	Join []string `yaml:"join" doc:"Raft addresses of a running cluster to join at first start; members then lists only this broker"`
 	Zone string   `yaml:"zone" doc:"rack or zone of this broker; replicas of a partition are spread over zones"`
@@ -215,6 +219,10 @@ func (c Config) WithDefaults() Config {
 	c.levels = cmp.Or(c.levels, meta.Understood())
 	c.machine.FS = cmp.Or(c.machine.FS, storefs.OS)
 	c.DataDir = cmp.Or(c.DataDir, "trunkline-data")
+	if len(c.Seeds) == 0 {
+		c.Seeds = nil
+	}
+	c.applyAdvertise()
 	if len(c.Members) == 0 {
 		m := Member{ID: c.Broker, Listen: c.Listen, Raft: c.RaftListen, Admin: c.AdminListen}
 		m.Listen = cmp.Or(m.Listen, hostPort("127.0.0.1", DefaultPort))
@@ -307,10 +315,10 @@ func (c Config) TrustedProxies() ([]netip.Prefix, error) {
 	return blocks, nil
 }
 
-// founders maps the members with which the broker founds a cluster to their Raft addresses. It is empty if it joins.
+// founders maps the members with which the broker founds a cluster to their Raft addresses. It is empty if it joins or has seeds.
 func (c Config) founders() map[protocol.BrokerID]string {
 	founders := map[protocol.BrokerID]string{}
-	if len(c.Join) == 0 {
+	if len(c.Join)+len(c.Seeds) == 0 {
 		for _, m := range c.Members {
 			founders[m.ID] = m.Raft
 		}

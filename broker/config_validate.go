@@ -96,6 +96,9 @@ func (c Config) Validate() error {
 }
 
 func (c Config) validateMembers() []error {
+	if err := c.validateSeeds(); err != nil {
+		return []error{err}
+	}
 	var errs []error
 	if len(c.Members) > MaxMembers {
 		errs = append(errs, keyErrorf("members", "%d members exceed the limit of %d: each initial member votes in the metadata shard", len(c.Members), MaxMembers))
@@ -123,7 +126,7 @@ func (c Config) validateMembers() []error {
 		}
 		ids = append(ids, m.ID)
 		for _, a := range []struct{ name, net, addr string }{{"listen", "udp", m.Listen}, {"raft", "tcp", m.Raft}, {"admin", "tcp", m.Admin}} {
-			if err := raftnet.CheckAdvertised(a.addr, len(c.Members) > 1 || len(c.Join) > 0); err != nil {
+			if err := raftnet.CheckAdvertised(a.addr, len(c.Members) > 1 || len(c.Join)+len(c.Seeds) > 0); err != nil {
 				errs = append(errs, keyErrorf(key+"."+a.name, "%v", err))
 				continue
 			}

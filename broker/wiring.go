@@ -63,7 +63,7 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, BootID: b.boot, DirID: b.dir.ID, Levels: b.cfg.levels,
 		Founders: b.dir.HelloFounders(), Listen: b.cfg.RaftListen, Addr: advertised(b.self.Raft), Peers: b.dir.Addresses(), TLS: b.certs.Source,
 		CheckPeer: b.dir.CheckPeer, OnRejected: b.members.OnRejected, OnPeerDown: b.onPeerDown, OnPeerUp: b.onPeerUp,
-		OnJoin: b.members.OnJoin, OnRelay: b.relay.Serve, OnUnknownPeer: b.members.OnUnknownPeer,
+		OnJoin: b.members.OnJoin, OnDiscover: b.members.OnDiscover, OnRelay: b.relay.Serve, OnUnknownPeer: b.members.OnUnknownPeer,
 		Network:                b.cfg.machine.Network,
 		OnFetch:                b.onFetch,
 		OnPeerLost:             func(id protocol.BrokerID, boot [16]byte) { b.detector.PeerLost(id, boot) },

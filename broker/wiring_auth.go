@@ -30,7 +30,7 @@ func (b *Broker) openCertificates(context.Context) (err error) {
 	b.certs, err = certs.Open(certs.Config{
 		Self: b.cfg.Broker, Files: pki.Files{CA: absPath(t.CA), Cert: absPath(t.Cert), Key: absPath(t.Key)},
 		ClientCA: absPath(t.ClientCA), CRL: absPath(t.CRL), DevDir: t.DevDir, Addrs: addrs, Dir: b.dir,
-		PeerAddr: b.self.Raft, ClientAddrs: dialled, Joins: len(b.cfg.Join) > 0 && !b.dir.Identity().Registered(),
+		PeerAddr: b.self.Raft, ClientAddrs: dialled, Joins: len(b.cfg.Join)+len(b.cfg.Seeds) > 0 && !b.dir.Identity().Registered(),
 		TryHandshake: func(ctx context.Context, id protocol.BrokerID, config pki.ClientConfig) error {
 			return b.net.TryHandshake(ctx, id, config)
 		},

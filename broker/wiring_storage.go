@@ -33,6 +33,7 @@ func (b *Broker) loadStorage(context.Context) (err error) {
 		Ask: func(ctx context.Context, to protocol.BrokerID, request []byte) ([]byte, error) {
 			return b.net.Fetch(ctx, to, request)
 		},
+		Inherits: func() bool { return b.dir.Identity().Inherits() },
 		Peers:    b.dir.PeerIDs,
 		Alive:    func(id protocol.BrokerID) bool { return b.detector.Alive(id) },
 		Diverged: func(tp protocol.TopicPartition) bool { return b.comparer.Diverged(tp) },
@@ -53,7 +54,7 @@ func (b *Broker) loadStorage(context.Context) (err error) {
 	if err != nil && !raftnode.IsDamage(err) {
 		return fmt.Errorf("raft: %w", err)
 	}
-	if b.damage = err; len(b.dir.Identity().Peers) > 1 {
+	if b.damage = err; len(b.dir.Identity().Peers) > 1 || err == nil && b.members.NeedsSeeds() {
 		return nil
 	}
 	return b.checkOnlyCopies(logs)

@@ -48,7 +48,7 @@ type Config struct {
 	Levels   protocol.Levels // the levels that this release supports
 }
 
-// Dir is a locked data directory. It is safe for concurrent use. Its exported fields never change, so reading them
+// Dir is a locked data directory. It is safe for concurrent use. Its exported fields change only in Found, so reading them
 // does not wait for a write of the identity, as the methods may.
 type Dir struct {
 	ID       ID

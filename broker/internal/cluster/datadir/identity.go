@@ -39,6 +39,15 @@ type Identity struct {
 	DirID   ID                `json:"dir_id"`
 	// Founders are the members with which this broker founds the metadata shard. A broker that joins has none.
 	Founders []protocol.BrokerID `json:"founders,omitempty"`
+	// FoundingSeeds are the Founders as they answered, if the cluster was founded through seeds. Only these directories
+	// may vote before they have registered. The map is never modified.
+	FoundingSeeds map[protocol.BrokerID]Peer `json:"founding_seeds,omitempty"`
+	// Former is set once the broker has asked its seeds to let it join. Unless it is zero, it is the directory that this
+	// one replaces.
+	Former *ID `json:"former_dir,omitempty"`
+	// Duplicate says that the broker has found another one running under its ID. It never joins, because it would
+	// otherwise replace that broker during an ordinary restart.
+	Duplicate bool `json:"duplicate,omitempty"`
 	// Peers are the brokers in the metadata, including this one once it has registered. The map is never modified.
 	Peers map[protocol.BrokerID]Peer `json:"peers,omitempty"`
 	// PeersVersion is the version of the metadata that Peers and Level come from.
@@ -137,7 +146,7 @@ func (d *Dir) loadIdentity() (err error) {
 	case errors.Is(err, os.ErrPermission):
 		return fmt.Errorf("data_dir: %w", err)
 	case err != nil:
-		return fmt.Errorf("%s is damaged (%w): restore it from a backup, or replace this broker: start a new one with an empty data_dir, `join` and an unused ID, then run "+
+		return fmt.Errorf("%s is damaged (%w): restore it from a backup, or replace this broker: start it with `seeds` and an empty data_dir, or add one with an unused ID and run "+
 			"`trunkline broker replace %d --with NEW_ID`", path, err, cfg.Broker)
 	case d.id.Version < layoutFirst || d.id.Version > layoutLevels:
 		return fmt.Errorf("%s has layout version %d, but this trunklined supports versions %d to %d: run the version that wrote it",
@@ -148,7 +157,7 @@ func (d *Dir) loadIdentity() (err error) {
 		return MismatchError(fmt.Sprintf("%s belongs to broker %d, but the configuration says %d: correct data_dir or broker%s", cfg.Path, d.id.Broker, cfg.Broker, hint))
 	case d.id.Registered():
 		return checkLevel(path, max(d.id.Level, meta.LevelFirst), cfg.Levels)
-	case !slices.Equal(d.id.Founders, founders):
+	case len(d.id.FoundingSeeds) == 0 && !slices.Equal(d.id.Founders, founders):
 		return fmt.Errorf("members, join: data_dir %s was made to %s, but the configuration says to %s. If the configuration is right, delete this data_dir, which has "+
 			"never been part of a cluster; otherwise restore the previous configuration", cfg.Path, purpose(d.id.Founders), purpose(founders))
 	}

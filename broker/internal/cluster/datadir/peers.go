@@ -35,10 +35,14 @@ func (d *Dir) CheckPeer(h raftnet.PeerHello) *raftnet.Reject {
 		return reject
 	}
 	known, ok := d.id.Peers[h.Broker]
+	retired := !ok && d.retired(h.Broker) // The metadata may be older than Peers, and the broker may have returned.
+	if !ok {
+		known, ok = d.id.FoundingSeeds[h.Broker]
+	}
 	switch {
-	case d.retired(h.Broker):
+	case retired:
 		return &raftnet.Reject{Code: raftnet.RejectRetired, Reason: fmt.Sprintf("broker ID %d was retired: its data_dir can be deleted. "+
-			"To add this machine again, join with an empty data_dir and an unused ID", h.Broker)}
+			"To add this machine again, start it with seeds and an empty data_dir", h.Broker)}
 	case !ok:
 		return d.checkFounders(h)
 	case known.Dir == ID(h.DirID):
@@ -46,8 +50,8 @@ func (d *Dir) CheckPeer(h raftnet.PeerHello) *raftnet.Reject {
 		return nil
 	}
 	return &raftnet.Reject{Code: raftnet.RejectWipedDirectory, Reason: fmt.Sprintf("the cluster knows this broker with another data directory: "+
-		"that directory holds its records and votes. Put the old data_dir back. If it is lost, join with an empty data_dir and an unused "+
-		"ID, then run `trunkline broker replace %d --with NEW_ID`", h.Broker)}
+		"that directory holds its records and votes. Put that data_dir back. If it is lost, start with seeds and an empty data_dir, or join with an unused "+
+		"ID and run `trunkline broker replace %d --with NEW_ID`", h.Broker)}
 }
 
 // HelloFounders returns the founders that this broker's handshakes ask peers to compare with their own, or "" if there
@@ -103,7 +107,7 @@ func (d *Dir) recordAddress(id protocol.BrokerID, addr, registered string) {
 	wait.Signal(d.moved)
 }
 
-// PeerMoved returns a channel that is signalled when a handshake has changed the result of [Dir.Addresses].
+// PeerMoved returns a channel that is signalled when another broker has changed the result of [Dir.Addresses].
 func (d *Dir) PeerMoved() <-chan struct{} { return d.moved }
 
 // Addresses returns the Raft addresses of the other brokers. An announced address overrides the registered one.
@@ -119,6 +123,11 @@ func (d *Dir) Addresses() map[protocol.BrokerID]string {
 	for id, addr := range d.cfg.Founders {
 		if _, known := out[id]; !known && slices.Contains(d.Founders, id) && !d.retired(id) {
 			out[id] = addr
+		}
+	}
+	for id, p := range d.id.FoundingSeeds {
+		if _, known := out[id]; !known && !d.retired(id) {
+			out[id] = p.Raft
 		}
 	}
 	delete(out, d.id.Broker)
@@ -145,7 +154,7 @@ func (d *Dir) Learn(version uint64, level protocol.Level, peers map[protocol.Bro
 		return first, nil
 	}
 	// An announcement is obsolete once its broker has registered another address or has left.
-	maps.DeleteFunc(d.announced, func(id protocol.BrokerID, _ string) bool { return peers[id].Raft != d.id.Peers[id].Raft })
+	maps.DeleteFunc(d.announced, func(id protocol.BrokerID, _ string) bool { return peers[id] != d.id.Peers[id] })
 	d.id.Peers, d.id.PeersVersion, d.id.Level = maps.Clone(peers), version, level
 	return changed || first, d.writeIdentity()
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
@@ -23,6 +24,8 @@ type joinRequest struct {
 	Raft   string `json:"raft"`
 	Admin  string `json:"admin"`
 	Zone   string `json:"zone,omitempty"`
+	// Former is set by an empty broker that may take a used ID; see meta.Service.ReplaceBroker.
+	Former *datadir.ID `json:"former,omitempty"`
 }
 
 // joinResponse lists all brokers, or says why the request was refused.
@@ -46,13 +49,7 @@ func (m *Manager) Join(ctx context.Context) error {
 		for _, addr := range m.cfg.Join {
 			resp, err := m.requestJoin(ctx, addr)
 			if err == nil {
-				m.log.Info("joined the cluster", "by", addr, "brokers", len(resp.Brokers))
-				// Access control counts as on until the local metadata has reached the version of the response.
-				if err := m.dir.LearnAccess(resp.Version, true, false); err != nil {
-					return err
-				}
-				_, err = m.dir.Learn(resp.Version, resp.Level, resp.Brokers)
-				return errors.Join(err, m.Certs.Separate(resp.Certificates))
+				return m.completeJoin(addr, resp)
 			}
 			if isPermanent(err) {
 				return fmt.Errorf("join: %s refuses this broker: %w", addr, err)
@@ -66,11 +63,31 @@ func (m *Manager) Join(ctx context.Context) error {
 	}
 }
 
+// completeJoin stores the response of the broker at addr. Learn comes last, because it makes the broker a member.
+func (m *Manager) completeJoin(addr string, resp *joinResponse) error {
+	m.log.Info("joined the cluster", "by", addr, "brokers", len(resp.Brokers))
+	if m.dir.Identity().Inherits() {
+		m.log.Warn("this broker replaces a previous data directory: its replicas vote once they are restored from the others")
+		if err := m.cfg.FenceReplicas(); err != nil {
+			return err
+		}
+	}
+	// Access control counts as on until the local metadata has reached the version of the response.
+	if err := errors.Join(m.dir.LearnAccess(resp.Version, true, false), m.Certs.Separate(resp.Certificates)); err != nil {
+		return err
+	}
+	_, err := m.dir.Learn(resp.Version, resp.Level, resp.Brokers)
+	return err
+}
+
 func (m *Manager) joining() bool { return len(m.cfg.Join) > 0 && !m.dir.Identity().Registered() }
 
 func (m *Manager) requestJoin(ctx context.Context, addr string) (*joinResponse, error) {
 	r := joinRequest{Zone: m.cfg.Zone}
 	r.Listen, r.Raft, r.Admin = m.cfg.Addrs()
+	if id := m.dir.Identity(); !id.Registered() {
+		r.Former = id.Former
+	}
 	request, _ := json.Marshal(r) // strings cannot fail
 	text, _, err := m.Net.Join(ctx, addr, request)
 	if err != nil {
@@ -119,9 +136,20 @@ func (m *Manager) admit(ctx context.Context, from raftnet.PeerHello, request []b
 	if err := m.Certs.CheckOwn(); err != nil { // a single broker may have started with any certificate
 		return protocol.Errorf(protocol.CodeUnavailable, "replace the certificate of broker %d first (it reloads the file automatically): %v", m.cfg.Self, err)
 	}
-	return m.Meta.RegisterBroker(ctx, meta.Broker{
+	b := meta.Broker{
 		Levels: from.Levels, ID: from.Broker, Listen: r.Listen, Admin: r.Admin, RaftAddr: r.Raft, Zone: r.Zone, DirID: meta.DirID(from.DirID), State: meta.Active,
-	})
+	}
+	if r.Former == nil {
+		if reject := m.dir.CheckPeer(from); reject != nil {
+			return protocol.Errorf(protocol.CodeInvalidConfig, "%s", reject.Reason)
+		}
+		return m.Meta.RegisterBroker(ctx, b)
+	}
+	if !m.Registered() { // The response could name an address that this broker no longer has.
+		return protocol.Errorf(protocol.CodeUnavailable, "broker %d has not reached the metadata's leader since its start", m.cfg.Self)
+	}
+	b.Founder = slices.Contains(m.dir.Founders, b.ID)
+	return m.Meta.ReplaceBroker(ctx, b, meta.DirID(*r.Former))
 }
 
 // announceMove asks other brokers to register this broker's new address. The broker cannot do that itself if the

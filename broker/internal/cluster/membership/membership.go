@@ -3,6 +3,19 @@
 // At its first start a broker founds a cluster or joins one. At every start it registers in the metadata, and from then
 // on it copies the list of brokers and the cluster's level to its data directory and to the network. The package also
 // raises the level, and detects a broker that has lost its disk and founded a second cluster of the same name.
+//
+// # Seeds
+//
+// A broker with an empty data directory asks all seeds what they know ([Manager.Bootstrap]):
+//
+//   - If one is a member of a cluster, the broker joins that cluster.
+//   - If all are empty, the one with the lowest ID durably records them, with their directories, as the founders. The
+//     others find themselves in that record. A seed that loses its disk afterwards is not in it, and must join.
+//   - Otherwise it waits, because a seed that does not answer may have the cluster's data.
+//
+// A broker that joins under a registered ID first checks that nobody hears its predecessor. That check only protects a
+// healthy broker from a mistake. Safety rests on the metadata, which registers one directory for each ID, on the peers,
+// which refuse any other, and on package recovery, which fences the inherited replicas.
 package membership
 
 import (
@@ -50,6 +63,7 @@ type Config struct {
 	Levels        protocol.Levels              // the levels that this release supports
 	Founders      map[protocol.BrokerID]string // the configured founders and their Raft addresses
 	Join          []string                     // Raft addresses of a cluster to join instead
+	Seeds         []string                     // sorted Raft addresses; they exclude Founders and Join
 	AccessControl bool                         // the broker keeps access control on
 	HasTokens     bool                         // clients need a token even without access control
 	SystemTopics  []string                     // topics that a cluster creates by itself
@@ -64,6 +78,10 @@ type Config struct {
 	Advertised func(protocol.BrokerID) bool
 	// OnAccessOn is called when AccessControl has turned access control on in an existing cluster.
 	OnAccessOn func()
+	// CheckFounding returns an error if the configuration must not found a cluster.
+	CheckFounding func() error
+	// FenceReplicas durably keeps all of the broker's replicas from voting until they have been restored.
+	FenceReplicas func() error
 	// OnFatal stops the broker.
 	OnFatal func(error)
 
@@ -93,34 +111,47 @@ type Manager struct {
 	admitsLogins     atomic.Bool            // see catchUp
 	catchUpEnded     chan struct{}          // see AwaitRights
 	duplicateCluster atomic.Uint64          // see DuplicateCluster
+
+	running    atomic.Bool               // Run has begun, so all parts are set
+	lastCaller atomic.Pointer[string]    // see discover
+	waiting    atomic.Pointer[waitError] // see WaitingFor
 }
 
 // New returns a Manager. It logs a warning if the configuration does not match the cluster in the data directory.
 func New(cfg Config) (*Manager, error) {
 	m := &Manager{cfg: cfg, dir: cfg.Dir, log: cfg.Log, unknownPeers: make(chan raftnet.PeerHello, 1)}
 	m.catchUpEnded = make(chan struct{})
-	if m.dir.Founding && cfg.AccessControl && !m.dir.Identity().AccessPending {
-		if err := m.dir.Update(func(id *datadir.Identity) bool { id.AccessPending = true; return true }); err != nil {
-			return nil, err
-		}
-	}
-	// A founder may be the only broker at which an operator could finalise the cluster, so it must not just wait.
-	if err := m.checkAccessLevel(); err != nil && len(m.dir.Founders) > 0 {
+	if err := m.loadState(); err != nil {
 		return nil, err
 	}
-	m.level.Store(uint32(m.dir.Identity().Level))
-	m.accessPending.Store(m.dir.Identity().AccessPending)
-	m.finalising.Store(m.dir.Founding || m.accessPending.Load())
-	m.awaitingFounders.Store(m.dir.Founding)
 	m.warnAboutConfig()
 	return m, cfg.Registerer.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "trunkline_two_clusters", Help: "1 while another cluster of this name runs, to which this broker belonged with another data directory.",
 	}, func() float64 { return float64(min(m.DuplicateCluster(), 1)) }))
 }
 
+// loadState derives from the data directory what remains to be done to found the cluster.
+func (m *Manager) loadState() error {
+	if m.dir.Founding && m.cfg.AccessControl && !m.dir.Identity().AccessPending {
+		if err := m.dir.Update(func(id *datadir.Identity) bool { id.AccessPending = true; return true }); err != nil {
+			return err
+		}
+	}
+	// A founder may be the only broker at which an operator could finalise the cluster, so it must not just wait.
+	if err := m.checkAccessLevel(); err != nil && len(m.dir.Founders) > 0 {
+		return err
+	}
+	m.level.Store(uint32(m.dir.Identity().Level))
+	m.accessPending.Store(m.dir.Identity().AccessPending)
+	m.finalising.Store(m.dir.Founding || m.accessPending.Load())
+	m.awaitingFounders.Store(m.dir.Founding)
+	return nil
+}
+
 // Run does the Manager's background work until ctx is done.
 func (m *Manager) Run(ctx context.Context) {
-	tasks := []func(context.Context){m.stayRegistered, m.followMetadata, m.watchUnknownPeers, m.bootstrapAccess, m.catchUp}
+	tasks := []func(context.Context){m.stayRegistered, m.followMetadata, m.watchUnknownPeers, m.bootstrapAccess, m.catchUp, m.rediscover}
+	m.running.Store(true)
 	_, raft, _ := m.cfg.Addrs()
 	if self, ok := m.dir.Identity().Peers[m.cfg.Self]; ok && self.Raft != raft {
 		tasks = append(tasks, m.announceMove)
@@ -231,6 +262,9 @@ func (m *Manager) followMetadata(ctx context.Context) {
 		}
 		m.level.Store(uint32(max(im.Level, m.Level())))
 		if peersChanged || moved {
+			for id, p := range m.dir.Identity().Peers {
+				m.Net.CloseReplaced(id, p.Dir)
+			}
 			peers := m.dir.Addresses()
 			m.Detector.SetPeers(slices.Collect(maps.Keys(peers))) // first, because it ignores events of unknown brokers
 			if err := m.Net.SetPeers(peers); err != nil {
@@ -249,7 +283,11 @@ func (m *Manager) followMetadata(ctx context.Context) {
 
 // store writes an image to the data directory and reports whether the brokers changed.
 func (m *Manager) store(im *meta.Image) (peersChanged bool, err error) {
-	if im.Retired(m.cfg.Self) {
+	switch self, known := im.Broker(m.cfg.Self); {
+	case im.Version < m.dir.Identity().PeersVersion: // It may describe a predecessor.
+	case known && self.DirID != meta.DirID(m.dir.ID):
+		return false, fmt.Errorf("the cluster knows broker %d with another data directory than %s", m.cfg.Self, m.cfg.DataDir)
+	case im.Retired(m.cfg.Self):
 		return false, fmt.Errorf("broker %d %w: its data_dir %s can be deleted", m.cfg.Self, ErrDecommissioned, m.cfg.DataDir)
 	}
 	// Access control comes first, because a broker admits clients once its directory lists it as registered.

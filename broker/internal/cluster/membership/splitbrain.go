@@ -32,7 +32,7 @@ const (
 // fixedPort says whether the Raft address was configured with a port, so that other brokers may remember it.
 func (m *Manager) Probe(ctx context.Context, fixedPort bool) error {
 	switch {
-	case m.dir.Identity().Registered() || len(m.cfg.Join) > 0:
+	case m.dir.Identity().Registered() || len(m.cfg.Join)+len(m.cfg.Seeds) > 0:
 		return nil
 	case len(m.dir.Founders) == 1 && fixedPort:
 		return m.awaitUnknownPeers(ctx)
@@ -78,11 +78,20 @@ func (m *Manager) OnRejected(by protocol.BrokerID, r raftnet.Reject) {
 		m.log.Error("a broker's address now belongs to another cluster", "broker", uint64(by), "reason", r.Reason)
 		return
 	}
+	// The peer may only know this broker's predecessor. If it is right, rediscover finds a newer list of brokers.
+	id := m.dir.Identity()
+	if successor := id.Inherits() || id.Former != nil && id.Level >= meta.LevelSafeguards; successor &&
+		(r.Code == raftnet.RejectWipedDirectory || r.Code == raftnet.RejectRetired) {
+		return
+	}
 	m.cfg.OnFatal(m.rejectionError(by, r))
 }
 
 // OnUnknownPeer records that an unknown broker has dialled this one. It does not block.
 func (m *Manager) OnUnknownPeer(h raftnet.PeerHello) {
+	if raftnet.CheckAdvertised(h.Addr, true) == nil {
+		m.lastCaller.Store(&h.Addr)
+	}
 	select {
 	case m.unknownPeers <- h:
 	default: // one is enough
@@ -121,6 +130,9 @@ func (m *Manager) probeUnknownPeer(ctx context.Context, h raftnet.PeerHello) err
 
 // watchUnknownPeers keeps probing while the broker runs, because the network may have been partitioned at the start.
 func (m *Manager) watchUnknownPeers(ctx context.Context) {
+	if m.dir.Identity().Former != nil { // It has founded nothing, and a peer may still know its predecessor.
+		return
+	}
 	for {
 		var h raftnet.PeerHello
 		select {
@@ -172,15 +184,20 @@ func (m *Manager) warnAboutConfig() {
 	}
 	slices.Sort(others)
 	switch namesOthers := len(m.cfg.Join) > 0 || len(m.cfg.Founders) > 1; {
+	case len(m.cfg.Seeds) > 0:
+		if _, own, _ := m.cfg.Addrs(); id.Registered() && len(others) == 0 && !slices.Contains(m.cfg.Seeds, own) {
+			m.log.Warn("this broker is alone in its cluster and is not one of its seeds, so empty seeds will found another cluster: "+
+				"add it to seeds on all brokers", "address", own)
+		}
 	case namesOthers && id.Registered() && len(id.Founders) == 1 && len(others) == 0: // no error: the others may have left
-		m.log.Warn("this broker remains in the single-broker cluster that it founded, because members and join apply only to the first start. To add it to "+
-			"the configured cluster, stop it and delete data_dir, which deletes all its topics", "data_dir", m.cfg.DataDir)
+		m.log.Warn("this broker remains in the single-broker cluster that it founded, because members and join apply only to the first start. To let empty brokers join it, "+
+			"set seeds instead. To add it to the configured cluster, stop it and delete data_dir, which deletes all its topics", "data_dir", m.cfg.DataDir)
 	case namesOthers:
 	case len(others) > 0:
-		m.log.Warn("members lists only this broker: if data_dir is ever lost, it will found a second, empty cluster. Set join to the Raft addresses of the other brokers",
-			"join", others)
+		m.log.Warn("members lists only this broker: if data_dir is ever lost, it will found a second, empty cluster. Set seeds to the Raft addresses of the other brokers",
+			"seeds", others)
 	case m.dir.Founding && m.cfg.Self > 1:
-		m.log.Warn("this broker founds a cluster of its own, since join is not set. To add it to a running one, stop it, delete data_dir and set join",
+		m.log.Warn("this broker founds a cluster of its own, since seeds is not set. To add it to a running one, stop it, delete data_dir and set seeds",
 			"data_dir", m.cfg.DataDir)
 	}
 }

@@ -41,8 +41,9 @@ const (
 	kindSetMQTTMapping  commandKind = 20 // broker, now ms, default topic, [rule, ...]
 	kindKeepBoth        commandKind = 21 // move
 	kindManageTopic     commandKind = 22 // topic
+	kindReplaceBroker   commandKind = 23 // as kindRegisterBroker up to the highest level, former directory id
 
-	lastKind = kindManageTopic
+	lastKind = kindReplaceBroker
 )
 
 // Both stop the replica: skipping a command that other brokers understand would make the states differ.
@@ -63,6 +64,7 @@ type command struct {
 	forget   *forgetProducer
 	broker   *Broker
 	state    *setState
+	replace  *replaceBroker
 	retire   *retireBroker
 	begin    *beginMove
 	step     *moveStep
@@ -206,6 +208,8 @@ func (c *command) encodeMembership(e *encoder) {
 	case c.manage != nil:
 		e.head(kindManageTopic, 1)
 		e.uint(uint64(*c.manage))
+	case c.replace != nil:
+		e.replaceBroker(c.replace)
 	case c.retire != nil:
 		e.head(kindRetireBroker, 1)
 		e.uint(uint64(c.retire.broker))
@@ -450,6 +454,9 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 	case kindSetBrokerState:
 		c.state = &setState{request: d.uint(), broker: protocol.BrokerID(d.uint()), from: d.brokerState(), to: d.brokerState()}
 		return 4
+	case kindReplaceBroker:
+		c.replace = d.replaceBroker()
+		return replaceFields
 	case kindRetireBroker:
 		c.retire = &retireBroker{broker: protocol.BrokerID(d.uint())}
 		return 1

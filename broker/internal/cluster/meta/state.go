@@ -77,6 +77,8 @@ func (s *state) apply(c *command) result {
 		return s.once(c.forget.request, kindForgetProducer, c.forget.name, func() result { return s.forgetProducer(c.forget) })
 	case c.broker != nil:
 		return s.registerBroker(c.broker)
+	case c.replace != nil:
+		return s.replaceBroker(c.replace)
 	case c.retire != nil:
 		return s.retireBroker(c.retire.broker)
 	case c.step != nil:

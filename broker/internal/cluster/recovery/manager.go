@@ -35,6 +35,8 @@ type Config struct {
 	Alive func(protocol.BrokerID) bool
 	// Diverged reports whether the replicas of a partition are known to differ. No copy of it is replaced automatically.
 	Diverged func(protocol.TopicPartition) bool
+	// Inherits reports whether the broker has taken its replicas over from another data directory.
+	Inherits func() bool
 	// DiskShort reports whether the broker is short of disk space.
 	DiskShort  func() bool
 	Log        *slog.Logger
@@ -63,6 +65,8 @@ type Manager struct {
 	allSince time.Time           // guarded by mu
 	replicas map[uint64]*replica // by shard; guarded by mu
 	unsaved  bool                // a fence was lifted that the file still has; guarded by mu
+
+	answered map[protocol.BrokerID]bool // the brokers that have answered a request since the start; guarded by mu
 }
 
 // replica is one replica that is stopped for a fault or fenced.
@@ -89,7 +93,7 @@ type replica struct {
 // Open reads which replicas are fenced, and changes nothing.
 func Open(cfg Config) (*Manager, error) {
 	cfg.FS = cmp.Or(cfg.FS, storefs.OS)
-	m := &Manager{cfg: cfg, wake: make(chan struct{}, 1), replicas: map[uint64]*replica{}}
+	m := &Manager{cfg: cfg, wake: make(chan struct{}, 1), replicas: map[uint64]*replica{}, answered: map[protocol.BrokerID]bool{}}
 	if err := m.load(); err != nil {
 		return nil, err
 	}

@@ -157,6 +157,9 @@ func (m *Manager) ask(ctx context.Context, to protocol.BrokerID, r request) (ans
 	case a.Error != "":
 		return a, fmt.Errorf("broker %d: %s", to, a.Error)
 	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.answered[to] = true
 	return a, nil
 }
 

@@ -94,6 +94,7 @@ func (m *Manager) adoptFaults() {
 	m.mu.Lock()
 	faults := map[uint64]error{}
 	for _, f := range m.parts.Controller.Faults() {
+		f.Err = m.explain(f)
 		faults[f.Shard] = f.Err
 		if m.all == "" && m.replicas[f.Shard] == nil && errors.Is(f.Err, raftnode.ErrLogBehind) && !alone {
 			proof = f.Err
@@ -217,7 +218,7 @@ func (m *Manager) attempt(ctx context.Context, r *replica) error {
 		}
 	}
 	m.fences.Set(k.Shard, fence)
-	if fence.Leader != 0 && m.catchUp(ctx, k.Shard) && m.forget(r) {
+	if fence.Leader != 0 && m.catchUp(ctx, k.Shard) && m.formerExcluded(k) && m.forget(r) {
 		m.cfg.Log.Info("replica has recovered and votes again", "shard", k.Shard)
 	}
 	return err

@@ -89,7 +89,7 @@ func (n *Network) acceptHandshake(conn *tls.Conn) (hello, error) {
 // admit answers the hello and serves the connection if it is accepted.
 func (n *Network) admit(raw *stallConn, conn *tls.Conn, h hello, began time.Time) {
 	r := n.check(h, conn)
-	if r == nil && h.kind != kindProbe {
+	if r == nil && h.kind != kindProbe && h.kind != kindDiscover {
 		r = n.waitStarted()
 	}
 	answer := hello{kind: h.kind, lane: h.lane, PeerHello: n.me()}
@@ -100,6 +100,9 @@ func (n *Network) admit(raw *stallConn, conn *tls.Conn, h hello, began time.Time
 	switch h.kind {
 	case kindProbe:
 		_ = writeHello(conn, answer)
+		return
+	case kindDiscover:
+		n.serveDiscover(conn, answer)
 		return
 	case kindJoin:
 		n.admitJoin(raw, conn, h, answer)
@@ -151,13 +154,14 @@ func (n *Network) check(h hello, conn *tls.Conn) *Reject {
 	case h.version != helloVersion:
 		return &Reject{RejectVersion,
 			fmt.Sprintf("handshake version %d is not spoken by broker %d", h.version, n.cfg.Self)}
-	case h.kind < kindRaft || h.kind > kindRelay || h.kind == kindRelay && n.cfg.OnRelay == nil || h.lane >= lanes:
+	case h.kind < kindRaft || h.kind > kindDiscover || h.kind == kindRelay && n.cfg.OnRelay == nil || h.lane >= lanes,
+		h.kind == kindDiscover && n.cfg.OnDiscover == nil:
 		return &Reject{RejectVersion,
 			fmt.Sprintf("connection of kind %d/%d is not known to broker %d", h.kind, h.lane, n.cfg.Self)}
 	case h.ClusterID == n.cfg.ClusterID && h.meant != 0 && h.meant != n.cfg.Self:
 		return &Reject{RejectWrongBroker, fmt.Sprintf("this is broker %d, not broker %d", n.cfg.Self, h.meant)}
 	}
-	return n.checkHello(h.PeerHello, h.kind, 0, n.recordCertificate(conn, h.Broker))
+	return n.checkHello(h.PeerHello, h.kind, 0, n.recordCertificate(conn, h.PeerHello))
 }
 
 func (n *Network) waitStarted() *Reject {

@@ -14,16 +14,17 @@ import (
 type identity struct {
 	cert   *x509.Certificate
 	broker protocol.BrokerID
+	dir    [16]byte
 }
 
 // recordCertificate remembers the certificate of a connection after its handshake, and returns it. It comes before the certificate is judged: one that is
 // revoked meanwhile is found by Recheck or then.
-func (n *Network) recordCertificate(conn *tls.Conn, by protocol.BrokerID) *x509.Certificate {
+func (n *Network) recordCertificate(conn *tls.Conn, by PeerHello) *x509.Certificate {
 	cert := conn.ConnectionState().PeerCertificates[0]
 	if steady, ok := conn.NetConn().(*stallConn); ok {
 		n.mu.Lock()
 		if _, open := n.conns[steady.Conn]; open {
-			n.conns[steady.Conn] = identity{cert, by}
+			n.conns[steady.Conn] = identity{cert, by.Broker, by.DirID}
 		}
 		n.mu.Unlock()
 	}

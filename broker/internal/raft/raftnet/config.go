@@ -90,9 +90,12 @@ type Config struct {
 	OnFetch func(from protocol.BrokerID, request []byte) []byte
 
 	// OnJoin answers what a broker asks with Join, with at most MaxJoinAnswer bytes; it must obey ctx, and JoinTimeout
-	// bounds it. The broker may be no peer: cluster, certificate and CheckPeer are all that was checked. It is called from
+	// bounds it. The broker may be no peer: cluster, certificate and levels are all that was checked. It is called from
 	// several goroutines, from Start on, and must not keep the request. nil: every join is refused.
 	OnJoin func(ctx context.Context, from PeerHello, request []byte) []byte
+
+	// OnDiscover answers Discover with at most MaxJoinAnswer bytes, from New on. If it is nil, Discover is refused.
+	OnDiscover func() []byte
 
 	// OnRelay serves a connection that a peer made with Relay, and returns when it is over. nil: they are refused, as releases do that
 	// know no relays.

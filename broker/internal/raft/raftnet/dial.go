@@ -139,7 +139,7 @@ func (n *Network) handshake(
 	if err != nil {
 		return PeerHello{}, err
 	}
-	cert := n.recordCertificate(conn, h.Broker)
+	cert := n.recordCertificate(conn, h.PeerHello)
 	if err := n.checkResponder(h.PeerHello, meant, cert); h.code != 0 && err != nil {
 		return h.PeerHello, refusal{&Reject{h.code, fmt.Sprintf("%v: %s", err, h.reason)}}
 	}
@@ -179,7 +179,7 @@ func (n *Network) checkHello(h PeerHello, k kind, meant protocol.BrokerID, cert 
 			h.Broker, h.ClusterID, n.cfg.Self, n.cfg.ClusterID)}
 	case meant != 0 && h.Broker != meant:
 		return &Reject{RejectWrongBroker, fmt.Sprintf("broker %d answers where broker %d was expected", h.Broker, meant)}
-	case h.Broker == n.cfg.Self:
+	case h.Broker == n.cfg.Self && k != kindDiscover:
 		return &Reject{RejectWrongBroker, fmt.Sprintf("broker ID %d is this broker's own: two brokers use one ID, or an"+
 			" address is wrong", h.Broker)}
 	}
@@ -187,11 +187,11 @@ func (n *Network) checkHello(h PeerHello, k kind, meant protocol.BrokerID, cert 
 		return &Reject{RejectCertificate, err.Error()}
 	}
 	if n.cfg.CheckPeer != nil {
-		if r := n.cfg.CheckPeer(h); r != nil {
+		if r := n.cfg.CheckPeer(h); r != nil && !k.exempts(r.Code) {
 			return r
 		}
 	}
-	if k != kindJoin && n.peer(h.Broker) == nil {
+	if k != kindJoin && k != kindDiscover && n.peer(h.Broker) == nil {
 		return n.unknown(h.Broker)
 	}
 	return nil

@@ -28,7 +28,7 @@
 //	Inv1  No method that Dragonboat or liveness calls on the message path blocks or fails. A message that does not fit
 //	      in a queue is dropped and counted, and a leader is told that its follower is unreachable.
 //	Inv2  A batch is delivered only after the handshake has identified a peer of this cluster whose certificate,
-//	      directory and incarnation are accepted. Any other broker may only probe, learn that it is no peer, and join.
+//	      directory and incarnation are accepted. Any other broker may only probe, discover and join.
 //	Inv3  A peer cannot make Dragonboat panic. Local message types, messages without a recipient and foreign source
 //	      addresses are removed, and a batch that cannot be parsed closes its connection.
 //	Inv4  OnPeerDown means that all of the incarnation's connections closed and a redial was refused, or that a new

@@ -21,6 +21,7 @@ const (
 	kindFetch    kind = 5
 	kindJoin     kind = 6
 	kindRelay    kind = 7 // for those who say wordRelay
+	kindDiscover kind = 8
 )
 
 const kindFetchName = "fetch" // in metrics

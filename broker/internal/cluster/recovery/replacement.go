@@ -1,0 +1,41 @@
+package recovery
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/internal/xslices"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+var errLost = errors.New("the replica was lost with the broker's previous data directory")
+
+// Inherit durably fences every replica of a broker that replaces its former self with an empty data directory.
+func (m *Manager) Inherit() error {
+	return m.isolate("the broker has returned with an empty data directory")
+}
+
+// explain tells an only copy that is lost from one that is merely outdated, which an operator may keep.
+func (m *Manager) explain(f controller.Fault) error {
+	stored := func(s raftnode.Stored) bool { return s.Shard == f.Shard }
+	if errors.Is(f.Err, controller.ErrOutdatedCopy) && m.cfg.Inherits() && !slices.ContainsFunc(m.parts.Node.Stored(), stored) {
+		return errLost
+	}
+	return f.Err
+}
+
+// formerExcluded reports whether the broker's previous data directory could not form a majority of a shard if it came
+// back. Until then the replica must not vote, or its ID could count in two majorities. A broker that has answered this
+// one has durably stored its directory, and refuses the previous one.
+func (m *Manager) formerExcluded(k fenceRecord) bool {
+	p, ok := m.parts.Meta.Image().Placement(k.TP)
+	if !ok || !m.cfg.Inherits() || k.Source != 0 || !m.parts.Node.Votes(k.Shard) {
+		return true
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	unaware := xslices.Count(p.Brokers(), func(b protocol.BrokerID) bool { return b != m.cfg.Self && !m.answered[b] })
+	return unaware == 0 || unaware+1 <= len(p.Replicas)/2
+}

@@ -1,0 +1,40 @@
+package broker
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"time"
+)
+
+// join makes a broker with an empty data directory a member. That lasts until its seeds run, so the admin port
+// meanwhile tells supervisors that the broker is alive, and operators what it is waiting for.
+func (b *Broker) join(ctx context.Context) error {
+	if !b.members.NeedsSeeds() {
+		return b.members.Join(ctx)
+	}
+	port, err := b.listenTCP(b.cfg.AdminListen)
+	if err != nil {
+		return fmt.Errorf("admin_listen: %w", err)
+	}
+	if b.cfg.AdminTLS {
+		port = tls.NewListener(port, b.certs.Source.Public("http/1.1"))
+	}
+	server := &http.Server{
+		ReadTimeout: 5 * time.Second, WriteTimeout: 5 * time.Second, MaxHeaderBytes: 16 << 10,
+		ErrorLog: slog.NewLogLogger(b.log.Handler(), slog.LevelDebug),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/livez" {
+				http.Error(w, b.members.WaitingFor(), http.StatusServiceUnavailable)
+			}
+		}),
+	}
+	released := make(chan error)
+	go func() { released <- server.Serve(port) }()
+	err = b.members.Bootstrap(ctx)
+	_ = server.Close() // If the port stays bound, bindAdmin reports that.
+	<-released
+	return err
+}
