@@ -105,6 +105,9 @@ type IdentityChange struct {
 	Revoke    []Rule       // must match the granted rules exactly
 
 	Priorities *PrioritiesChange
+	Password   *PasswordSpec // sets or replaces the password; see Admin.SetPassword
+	Tokens     []TokenSpec   // adds existing tokens; the call fails with ErrInUse if another token has one's name
+	DryRun     bool          // check the change and return its result, without applying it
 }
 
 // TokenSpec describes a token to add to an identity.
@@ -195,7 +198,7 @@ func (a *Admin) DeleteIdentity(ctx context.Context, name string) error {
 // ChangeIdentity atomically updates an identity and returns the result. The change takes effect within a second,
 // including on open connections.
 func (a *Admin) ChangeIdentity(ctx context.Context, name string, change IdentityChange) (*Identity, error) {
-	req := &wire.ChangeAccess{Identity: name, Create: change.Create, Suspend: change.Suspended, Drop: change.Drop}
+	req := &wire.ChangeAccess{Identity: name, Create: change.Create, Suspend: change.Suspended, Drop: change.Drop, DryRun: change.DryRun}
 	if change.Quota != nil {
 		req.Quota = new(wire.QuotaChange(*change.Quota))
 	}
@@ -220,6 +223,16 @@ func (a *Admin) ChangeIdentity(ctx context.Context, name string, change Identity
 	for _, r := range change.Revoke {
 		req.Revoke = append(req.Revoke, wire.Rule(r))
 	}
+	for _, spec := range change.Tokens {
+		credential, err := spec.credential(name)
+		if err != nil {
+			return nil, err
+		}
+		req.Add = append(req.Add, credential)
+	}
+	if change.Password != nil {
+		return a.changeWithPassword(ctx, req, *change.Password)
+	}
 	return a.changeIdentity(ctx, "change", req)
 }
 
@@ -240,30 +253,43 @@ func (a *Admin) AddToken(ctx context.Context, identity string, spec TokenSpec) (
 	if err != nil {
 		return "", fmt.Errorf("trunkline: add a token to identity %q: invalid token: %w", identity, err)
 	}
-	keys, err := scram.Keys(identity, token)
-	if err != nil {
-		return "", fmt.Errorf("trunkline: add a token to identity %q: %w", identity, err)
+	spec.Token = token
+	credential, err := spec.credential(identity)
+	if err == nil {
+		_, err = a.changeIdentity(ctx, "add a token to", &wire.ChangeAccess{Identity: identity, Add: []wire.Credential{credential}})
 	}
-	hash := sha256.Sum256(token)
-	_, err = a.changeIdentity(ctx, "add a token to", &wire.ChangeAccess{Identity: identity, Add: []wire.Credential{{
-		Name: spec.Name, Proof: protocol.ProofToken, Hash: hash[:], SCRAM: keys, ExpiresMillis: unixMillis(spec.Expires),
-	}}})
 	if err != nil {
 		return "", err
 	}
 	return string(token), nil
 }
 
+func (s TokenSpec) credential(identity string) (wire.Credential, error) {
+	var keys []byte
+	token, err := parseToken([][]byte{textfile.UTF8(s.Token)})
+	if err == nil {
+		keys, err = scram.Keys(identity, token)
+	}
+	if err != nil {
+		return wire.Credential{}, fmt.Errorf("trunkline: add a token to identity %q: invalid token: %w", identity, err)
+	}
+	hash := sha256.Sum256(token)
+	return wire.Credential{Name: s.Name, Proof: protocol.ProofToken, Hash: hash[:], SCRAM: keys, ExpiresMillis: unixMillis(s.Expires)}, nil
+}
+
 // changeIdentity returns the identity as it is afterwards.
 func (a *Admin) changeIdentity(ctx context.Context, what string, c *wire.ChangeAccess) (*Identity, error) {
-	if !protocol.ValidName(c.Identity) { // an empty name would mean access control itself
-		return nil, fmt.Errorf("trunkline: %s identity: %w", what, invalidName("identity", c.Identity))
+	if !protocol.ValidIdentity(c.Identity) { // an empty name would mean access control itself
+		return nil, fmt.Errorf("trunkline: %s identity: %w", what, invalidIdentity(c.Identity))
 	}
 	resp, unknown, err := a.c.cluster.Do(ctx, &wire.Request{ChangeAccess: c})
-	if unknown && (errors.Is(err, ErrInUse) || errors.Is(err, ErrNotFound)) { // perhaps an earlier attempt has made the change, and its answer was lost
+	if unknown && !c.DryRun && (errors.Is(err, ErrInUse) || errors.Is(err, ErrNotFound)) { // perhaps an earlier attempt has made the change, and its answer was lost
 		if now, lost := a.identity(ctx, c.Identity); lost == nil && isApplied(c, now) {
 			return new(identityOf(now)), nil
 		}
+	}
+	if refusesUser(c, err) {
+		err = protocol.Errorf(protocol.CodeUnsupported, "the broker's release has no passwords, and no names with an @: upgrade all brokers")
 	}
 	if refusesPrefix(c, err) {
 		err = protocol.Errorf(protocol.CodeUnsupported, "the broker's release has no rules with a prefix or pattern: upgrade all brokers")

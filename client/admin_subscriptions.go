@@ -331,7 +331,7 @@ func (a *Admin) SubscriptionPolicy(ctx context.Context, topic, subscription stri
 // level 8.
 func (a *Admin) SetSubscriptionPolicy(ctx context.Context, topic, subscription string, policy JobPolicy) (PolicyInfo, error) {
 	var info PolicyInfo
-	err := policy.validate()
+	err := policy.Validate()
 	if err == nil {
 		info, err = a.policy(ctx, topic, subscription, policy.wire())
 	}

@@ -34,6 +34,7 @@ var discard = slog.New(slog.DiscardHandler)
 // Client is a connection to a cluster. It is safe for concurrent use by multiple goroutines.
 type Client struct {
 	cluster       *cluster.Cluster
+	credentials   *credentials
 	hooks         *hookList
 	leaderChanges notifier // of any leader
 	log           *slog.Logger
@@ -89,7 +90,7 @@ func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, erro
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: connect: %w", err)
 	}
-	c := &Client{hooks: newHookList(cfg.hooks), log: cfg.log, open: make(map[closer]string), producers: make(map[string]*Producer)}
+	c := &Client{credentials: creds, hooks: newHookList(cfg.hooks), log: cfg.log, open: make(map[closer]string), producers: make(map[string]*Producer)}
 	c.replies = replyInbox{topic: cfg.replyTopic, lock: make(chan struct{}, 1)}
 	if cfg.responderCheck {
 		c.responders = new(responderChecks)

@@ -22,7 +22,7 @@ import (
 //
 // Relative paths are resolved against the file's directory. The cert and key fields are for clusters that require a
 // client certificate, and token_file is for those that require a token. The optional transport field is "auto", "quic"
-// or "tcp"; see [Transport].
+// or "tcp"; see [Transport]. The user and password_file fields can replace token_file.
 type ContextFile struct {
 	Brokers    []string  `json:"brokers"`
 	CA         string    `json:"ca,omitempty"`
@@ -31,6 +31,9 @@ type ContextFile struct {
 	ServerName string    `json:"server_name,omitempty"`
 	TokenFile  string    `json:"token_file,omitempty"`
 	Transport  Transport `json:"transport,omitempty"`
+
+	User         string `json:"user,omitempty"`
+	PasswordFile string `json:"password_file,omitempty"`
 }
 
 // ConnectFromEnv connects using the [ContextFile] named by the environment variable TRUNKLINE_CONTEXT. The file's
@@ -66,7 +69,7 @@ func LoadContext(path string) (*ContextFile, error) {
 	if len(c.Brokers) == 0 {
 		return nil, fmt.Errorf("context %s: brokers is empty: name at least one host:port", path)
 	}
-	for _, p := range []*string{&c.CA, &c.Cert, &c.Key, &c.TokenFile} {
+	for _, p := range []*string{&c.CA, &c.Cert, &c.Key, &c.TokenFile, &c.PasswordFile} {
 		if *p != "" && !filepath.IsAbs(*p) {
 			*p = filepath.Join(filepath.Dir(path), *p)
 		}
@@ -75,7 +78,7 @@ func LoadContext(path string) (*ContextFile, error) {
 }
 
 // contextSyntax is said to whoever gives something else.
-const contextSyntax = `a context is JSON like {"brokers": ["host:7400"], "ca": "FILE", "token_file": "FILE"}, and may have cert, key, server_name and transport`
+const contextSyntax = `a context is JSON like {"brokers": ["host:7400"], "ca": "FILE", "token_file": "FILE"}, and may have user, password_file, cert, key, server_name and transport`
 
 // lineOf names the line of text in which JSON's decoder found an error, "" if it does not tell.
 func lineOf(text []byte, err error) string {
@@ -101,6 +104,12 @@ func (c *ContextFile) Options() ([]Option, error) {
 	}
 	if c.Transport != TransportAuto {
 		opts = append(opts, WithTransport(c.Transport))
+	}
+	if c.User != "" || c.PasswordFile != "" {
+		if c.User == "" || c.PasswordFile == "" || c.TokenFile != "" {
+			return nil, errors.New("context: give either token_file, or both user and password_file")
+		}
+		opts = append(opts, WithPasswordFile(c.User, c.PasswordFile))
 	}
 	if c.TokenFile != "" {
 		token, err := textfile.Read(c.TokenFile)

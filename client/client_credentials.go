@@ -21,6 +21,7 @@ import (
 type credentials struct {
 	base *tls.Config
 	log  *slog.Logger
+	user string // empty unless the client logs in with a password
 	// tokens replaces the field token if the program has given a TokenFunc. It has its own lock.
 	tokens *tokenCache
 
@@ -28,6 +29,8 @@ type credentials struct {
 	ca    credential[*x509.CertPool]
 	pair  credential[*tls.Certificate]
 	token credential[[]byte]
+
+	nextToken string // see expectPassword
 
 	// tickets are of sessions that were begun with ca and pair as they are now: a resumed one shows no certificates. It is nil with a TLS
 	// configuration of the program's, whose callbacks would be passed over as well.
@@ -57,6 +60,11 @@ func newCredentials(ctx context.Context, cfg *config) (*credentials, error) {
 	c.token = credential[[]byte]{what: "token file", parse: parseToken, value: cfg.token}
 	if cfg.tokenFile != "" {
 		c.token.files = []string{cfg.tokenFile}
+	}
+	if cfg.user != nil {
+		if err := c.usePassword(*cfg.user); err != nil {
+			return nil, err
+		}
 	}
 	_, caErr := c.ca.renew()
 	_, pairErr := c.pair.renew()
@@ -104,6 +112,10 @@ func (c *credentials) replaced() (n uint64) {
 	_, _ = c.read()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.nextToken != "" {
+		c.token.value, c.nextToken = []byte(c.nextToken), ""
+		c.token.replaced++
+	}
 	return n + c.ca.replaced + c.pair.replaced + c.token.replaced
 }
 
@@ -196,7 +208,7 @@ type TokenFunc func(ctx context.Context) (token []byte, expires time.Time, err e
 // fifths of its lifetime, and refreshes it sooner if the brokers reject it. [Connect] fails if the first call fails.
 // After a later failure, the client logs the error, presents the previous token and calls f again.
 func WithTokenFunc(f TokenFunc) Option {
-	return func(c *config) { c.token, c.tokenFile, c.tokenFunc = nil, "", f }
+	return func(c *config) { c.token, c.tokenFile, c.tokenFunc, c.user = nil, "", f, nil }
 }
 
 const (

@@ -19,6 +19,7 @@ type config struct {
 	token      []byte
 	tokenFile  string
 	tokenFunc  TokenFunc
+	user       *string // if it is set, the token is this user's password
 	name       string
 	hooks      []Hook
 	log        *slog.Logger
@@ -58,13 +59,13 @@ func WithServerName(name string) Option { return func(c *config) { c.serverName 
 
 // WithToken sets the token for clusters that require one.
 func WithToken(token []byte) Option {
-	return func(c *config) { c.token, c.tokenFile, c.tokenFunc = token, "", nil }
+	return func(c *config) { c.token, c.tokenFile, c.tokenFunc, c.user = token, "", nil, nil }
 }
 
 // WithTokenFile is like [WithToken] but reads the token from a file for each connection, so it can be rotated while the
 // program runs. Leading and trailing white space is ignored.
 func WithTokenFile(file string) Option {
-	return func(c *config) { c.token, c.tokenFile, c.tokenFunc = nil, file, nil }
+	return func(c *config) { c.token, c.tokenFile, c.tokenFunc, c.user = nil, file, nil, nil }
 }
 
 // WithName sets the client's name in the brokers' logs. The default is the program's name.

@@ -160,10 +160,11 @@ func (c *workerConfig) validate() error {
 	if err := c.consume.validateBounds(); err != nil {
 		return err
 	}
-	return c.policy.validate()
+	return c.policy.Validate()
 }
 
-func (p *JobPolicy) validate() error {
+// Validate returns an error if a setting is out of range.
+func (p *JobPolicy) Validate() error {
 	if p == nil {
 		return nil
 	}

@@ -51,13 +51,14 @@ const (
 	ProofToken       Proof = 1 // a token, whose SHA-256 hash the cluster stores
 	ProofCertificate Proof = 2 // a client certificate, matched by URI, DNS name, e-mail address or common name
 	ProofClaim       Proof = 3 // a token from an OIDC identity provider, matched by a claim
+	ProofPassword    Proof = 4 // a password, whose salted hash the cluster stores
 )
 
-var proofNames = [...]string{ProofToken: "token", ProofCertificate: "certificate", ProofClaim: "claim"}
+var proofNames = [...]string{ProofToken: "token", ProofCertificate: "certificate", ProofClaim: "claim", ProofPassword: "password"}
 
 // String returns the proof's stable name.
 func (p Proof) String() string {
-	if p >= ProofToken && p <= ProofClaim {
+	if p >= ProofToken && p <= ProofPassword {
 		return proofNames[p]
 	}
 	return fmt.Sprintf("proof(%d)", uint8(p))

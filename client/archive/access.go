@@ -28,6 +28,8 @@ type IdentityBackup struct {
 	Rules       []RuleBackup       `json:"rules,omitempty"`
 	Quota       QuotaBackup        `json:"quota,omitzero"`
 	Priorities  PrioritiesBackup   `json:"priorities,omitzero"`
+	// PasswordHash is empty if there is no password, or the client that took the backup could not have replaced it.
+	PasswordHash string `json:"password_hash,omitempty"`
 }
 
 // PrioritiesBackup is a [client.Priorities] in a backup.
@@ -37,6 +39,10 @@ type PrioritiesBackup struct {
 }
 
 func (b IdentityBackup) hasPriorities() bool { return b.Priorities != (PrioritiesBackup{}) }
+
+func (b IdentityBackup) hasPassword() bool {
+	return slices.ContainsFunc(b.Credentials, func(c CredentialBackup) bool { return c.Proof == protocol.ProofPassword && !c.expired() })
+}
 
 // CredentialBackup is a [client.Credential] in a backup. For a token it holds only the name, because clients cannot
 // read tokens.
@@ -79,11 +85,17 @@ type RestoredAccess struct {
 	Tokens  []string // had a token that would still be valid, and now have none
 	Taken   []string // created without a certificate or claim that another identity now has
 	Owned   []string // not created, because only a tenant can create identities that share its quota
+
+	Passwords []string // had a password that would still be valid, and now have none
 }
 
 // takeAccess returns nil of a cluster that has no access control to speak of. The identities of the cluster itself are left out.
 func takeAccess(ctx context.Context, a *client.Admin) (*AccessBackup, error) {
 	now, err := a.Access(ctx)
+	if err != nil {
+		return nil, err
+	}
+	hashes, err := a.PasswordHashes(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -94,6 +106,7 @@ func takeAccess(ctx context.Context, a *client.Admin) (*AccessBackup, error) {
 		}
 		one := IdentityBackup{
 			Name: id.Name, Owner: id.Owner, Suspended: id.Suspended, Quota: QuotaBackup(id.Quota), Priorities: PrioritiesBackup(id.Priorities),
+			PasswordHash: hashes[id.Name],
 		}
 		for _, c := range id.Credentials {
 			one.Credentials = append(one.Credentials, CredentialBackup(c))
@@ -162,6 +175,9 @@ func (b *IdentityBackup) restore(ctx context.Context, a *client.Admin, taken map
 			r.Fewer = append(r.Fewer, b.Name)
 		}
 	}
+	if b.hasPassword() && !slices.ContainsFunc(now.Credentials, func(c client.Credential) bool { return c.Proof == protocol.ProofPassword }) {
+		r.Passwords = append(r.Passwords, b.Name)
+	}
 	had := slices.ContainsFunc(b.Credentials, func(c CredentialBackup) bool { return c.Proof == protocol.ProofToken && !c.expired() })
 	if had && !slices.ContainsFunc(now.Credentials, func(c client.Credential) bool { return c.Proof == protocol.ProofToken }) {
 		r.Tokens = append(r.Tokens, b.Name)
@@ -180,8 +196,12 @@ func (b *IdentityBackup) change() client.IdentityChange {
 		c.Priorities = new(client.PrioritiesChange(b.Priorities))
 	}
 	for _, one := range b.Credentials {
-		if one.Proof != protocol.ProofToken && !one.expired() {
+		switch {
+		case one.Proof == protocol.ProofToken || one.expired():
+		case one.Proof != protocol.ProofPassword:
 			c.Add = append(c.Add, client.Credential(one))
+		case b.PasswordHash != "":
+			c.Password = &client.PasswordSpec{Hash: b.PasswordHash, Expires: one.Expires}
 		}
 	}
 	for _, rule := range b.Rules {

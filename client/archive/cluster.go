@@ -116,8 +116,8 @@ func RestoreCluster(ctx context.Context, c *client.Client, file string) (*Restor
 // RestoreOptions controls how a backup is restored.
 type RestoreOptions struct {
 	Replicas int // replication factor of every topic, for a smaller cluster; 0 keeps the original
-	// Access creates the identities that the cluster lacks, with their rules, quotas, certificates and claims. It is
-	// optional because identities deleted since the backup would regain their permissions.
+	// Access creates the identities that the cluster lacks, with their rules, quotas, passwords, certificates and claims.
+	// It is optional because identities deleted since the backup would regain their permissions.
 	Access bool
 }
 

@@ -37,7 +37,7 @@ const (
 const (
 	sealedVersion    = 1
 	compactedVersion = 2 // adds compaction, Kafka's settings and groups, aborted records, policies and priorities
-	queuesVersion    = 3 // adds Manifest.Queues, log compaction, strict partitioning, the segment age and Kafka's keys
+	queuesVersion    = 3 // adds Manifest.Queues, log compaction, strict partitioning, the segment age, Kafka's keys and passwords
 )
 
 // versionFor returns the lowest version that can hold v.
@@ -52,7 +52,8 @@ func versionFor(v any) int {
 			slices.ContainsFunc(v.Partitions, func(p Partition) bool { return p.hasHoles() }) ||
 			len(v.Groups)+len(v.Changes) > 0 || slices.ContainsFunc(v.Subscriptions, Cursor.hasPolicy)
 	case *ClusterBackup:
-		if slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.needsQueuesVersion() }) {
+		if slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.needsQueuesVersion() }) ||
+			v.Access != nil && slices.ContainsFunc(v.Access.Identities, IdentityBackup.hasPassword) {
 			return queuesVersion
 		}
 		later = slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.hasNewSettings() }) ||

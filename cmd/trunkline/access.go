@@ -33,7 +33,7 @@ func accessCommand(contextFile *string) *cobra.Command {
 	cmd.AddCommand(accessCreate(contextFile), accessList(contextFile), accessOn(contextFile), accessOff(contextFile), accessStrict(contextFile), accessClients(contextFile))
 	for _, of := range []func(*string) *cobra.Command{
 		accessShow, accessDelete, accessSuspend, accessResume, accessQuota, accessPriority, accessAddToken, accessAddCertificate, accessAddClaim, accessDrop,
-		accessGrant, accessRevoke, accessExplain,
+		accessSetPassword, accessGrant, accessRevoke, accessExplain,
 	} {
 		one := of(contextFile)
 		if one.ValidArgsFunction == nil {

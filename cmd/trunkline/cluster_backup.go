@@ -17,7 +17,7 @@ func clusterBackup(contextFile *string) *cobra.Command {
 		Short: "Write topic settings, brokers, cursors, group offsets and access rights to a file",
 		Long: `Write the cluster metadata that clients can see to a file. The backup contains no records: use
 "trunkline topic export" for each topic. It also omits tokens and the identities of named producers, which no client
-can list.`,
+can list. It contains the hashes of passwords, so keep it secret.`,
 		Example: "  trunkline cluster backup --out /backup/cluster.json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -75,6 +75,9 @@ func notRestoredAccess(r *archive.Restored) (text string) {
 	if r.Access != nil && len(r.Access.Fewer) > 0 {
 		text += fmt.Sprintf("  rules                   these identities already existed, with fewer rules than in the backup: %v\n", r.Access.Fewer)
 	}
+	if r.Access != nil && len(r.Access.Passwords) > 0 {
+		text += fmt.Sprintf("  passwords               trunkline access set-password NAME, for each of %v\n", r.Access.Passwords)
+	}
 	if r.Access != nil && len(r.Access.Tokens) > 0 {
 		text += fmt.Sprintf("  tokens                  trunkline access add-token NAME --from-file FILE, for each of %v\n", r.Access.Tokens)
 	}
@@ -112,6 +115,6 @@ settings, the command fails before it creates anything. An interrupted restore r
 		},
 	}
 	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "replicas of every topic, for a cluster with fewer brokers (0: the original number)")
-	cmd.Flags().BoolVar(&o.Access, "access", false, "also create the identities that the cluster does not have, with rules and quotas; tokens must be added again")
+	cmd.Flags().BoolVar(&o.Access, "access", false, "also create the identities that the cluster does not have, with rules, quotas and passwords; tokens must be added again")
 	return cmd
 }

@@ -38,6 +38,9 @@ func authenticationAdvice(contextFile string) (advice string) {
 	var token []byte
 	var hasCert bool
 	if cf, err := client.LoadContext(contextFile); err == nil {
+		if cf.User != "" {
+			return "\n  Check user and password_file in the context file. An administrator can run `trunkline access set-password " + cf.User + "`."
+		}
 		token, _ = textfile.Read(cf.TokenFile) // without a readable token, the advice for a missing one applies
 		hasCert = cf.Cert != ""
 	}

@@ -48,3 +48,6 @@ func convert(text []byte) []byte {
 	}
 	return out
 }
+
+// Line returns the contents of a file that holds one line, without the line breaks at its end.
+func Line(text []byte) string { return string(bytes.TrimRight(UTF8(text), "\r\n")) }

@@ -5,6 +5,8 @@
 // which token the client has, so this lets all tokens of an identity work at once, and makes the answer for an unknown
 // identity the same as for a known one. A random salt would protect nothing more, because the cluster also stores the
 // token's plain SHA-256 hash.
+//
+// A password that a person has chosen is stored only as such keys, with a salt of its own; see [PasswordHash].
 package scram
 
 import (
@@ -17,7 +19,7 @@ import (
 	"fmt"
 )
 
-// Iterations is the iteration count of all keys. It is Kafka's default.
+// Iterations is the iteration count of tokens. It is Kafka's default.
 const Iterations = 4096
 
 // KeysBytes is the length of the result of [Keys].
@@ -31,9 +33,13 @@ func Salt(identity string) []byte {
 
 // Keys returns what the cluster stores for a token: StoredKey and ServerKey for SHA-256, and then both for SHA-512.
 func Keys(identity string, token []byte) ([]byte, error) {
+	return derive(string(token), Salt(identity), Iterations, crypto.SHA256, crypto.SHA512)
+}
+
+func derive(secret string, salt []byte, iterations int, hashes ...crypto.Hash) ([]byte, error) {
 	keys := make([]byte, 0, KeysBytes)
-	for _, h := range []crypto.Hash{crypto.SHA256, crypto.SHA512} {
-		salted, err := pbkdf2.Key(h.New, string(token), Salt(identity), Iterations, h.Size())
+	for _, h := range hashes {
+		salted, err := pbkdf2.Key(h.New, secret, salt, iterations, h.Size())
 		if err != nil {
 			return nil, fmt.Errorf("derive SCRAM keys: %w", err)
 		}

@@ -37,7 +37,7 @@ type IdentityRef struct {
 type Credential struct {
 	Name          string // a human-readable name, unique within the identity
 	Proof         protocol.Proof
-	Hash          []byte // the SHA-256 hash of a token
+	Hash          []byte // the SHA-256 hash of a token, or the text of a scram.PasswordHash
 	Match         string // the value that a certificate or claim must have
 	CreatedMillis uint64 // Unix time
 	ExpiresMillis uint64 // Unix time; 0 means never
@@ -141,6 +141,8 @@ func setTo[T any](field, value *T) {
 type Access struct {
 	Identity string // list only this identity; empty means all
 	After    string // list only names after this one; empty starts at the beginning
+
+	PasswordHashes bool // include the hashes of the passwords that the client could replace; encoded only if it is set
 }
 
 // AccessList is the response to [Access]. It omits the hashes of tokens.
@@ -308,6 +310,9 @@ func (m *QuotaChange) fields(c *mpack.Codec) {
 func (m *Access) fields(c *mpack.Codec) {
 	c.String(&m.Identity)
 	c.String(&m.After)
+	if c.Reading() || m.PasswordHashes {
+		c.Bool(&m.PasswordHashes)
+	}
 }
 
 func (m *AccessList) fields(c *mpack.Codec) {

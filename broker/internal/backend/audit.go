@@ -140,7 +140,7 @@ func describeChange(ch *wire.ChangeAccess) string {
 	}
 	for _, cred := range ch.Add {
 		match := ""
-		if cred.Proof != protocol.ProofToken {
+		if cred.Proof == protocol.ProofCertificate || cred.Proof == protocol.ProofClaim {
 			match = " (" + cred.Match + ")"
 		}
 		parts = append(parts, fmt.Sprintf("%s %s%s added", cred.Proof, cred.Name, match))

@@ -137,6 +137,21 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 	return p, nil
 }
 
+// SCRAMSalt returns the salt and the iteration count of a user. Like a login, it waits for the current rights, because a
+// client gives up if an outdated salt makes its proof fail.
+func (a *API) SCRAMSalt(ctx context.Context, user string) (salt []byte, iterations int, err error) {
+	if a.b.cfg.Ready != nil {
+		if err := a.b.cfg.Ready(); err != nil {
+			return nil, 0, protocol.Errorf(protocol.CodeUnavailable, "%v", err)
+		}
+	}
+	if a.b.cfg.AwaitRights != nil {
+		err = a.b.cfg.AwaitRights(ctx)
+	}
+	salt, iterations = a.b.gate.SCRAMSalt(user)
+	return salt, iterations, err
+}
+
 func (b *Backend) examine(ctx context.Context, c Credentials) (access.Proof, error) {
 	switch {
 	case c.Relayed && c.RelayedAs != "":

@@ -12,7 +12,7 @@ import (
 const accessPageBytes = 1 << 20
 
 func (p *Principal) listIdentities(r *wire.Access) *wire.AccessList {
-	return p.b.tables.Table().List(p.who.Load(), r, accessPageBytes)
+	return p.b.table().List(p.who.Load(), r, accessPageBytes)
 }
 
 // changeAccess changes an identity, or turns access control on or off.
@@ -22,6 +22,11 @@ func (p *Principal) changeAccess(ctx context.Context, r *wire.ChangeAccess) (*wi
 	}
 	if r.Identity == "" {
 		return p.switchAccess(ctx, r)
+	}
+	if check := p.b.cfg.CheckUsers; check != nil && access.NeedsUsers(r) {
+		if err := check(); err != nil {
+			return nil, err
+		}
 	}
 	var made *wire.Identity
 	change := func() (next *wire.Identity, err error) {

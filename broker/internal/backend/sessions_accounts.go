@@ -37,7 +37,7 @@ func (a sessionAccounts) Separate(x, y string) bool {
 
 func (a sessionAccounts) Deleted(owner string) bool {
 	_, exists := a.b.tables.Table().Find(identityOf(owner))
-	return !exists && protocol.ValidName(identityOf(owner)) && a.b.hasSafeguards() // the cluster's own names have no record
+	return !exists && protocol.ValidIdentity(identityOf(owner)) && a.b.hasSafeguards() // the cluster's own names have no record
 }
 
 func (a sessionAccounts) CheckStored(account string, bytes int) (limited bool, _ error) {

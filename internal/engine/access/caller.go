@@ -85,7 +85,7 @@ func ValidAuthor(principal string) bool {
 	if internal(principal) {
 		return principal != Brokers && principal != Anybody && protocol.ValidName(principal[1:])
 	}
-	return protocol.ValidName(first) && (!two || protocol.ValidName(second))
+	return protocol.ValidIdentity(first) && (!two || protocol.ValidIdentity(second))
 }
 
 // Is reports whether an identity is one of the client's.

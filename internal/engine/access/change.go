@@ -195,8 +195,8 @@ func (t *Table) supervises(by *Caller, c *wire.ChangeAccess, old *Record) bool {
 func (t *Table) checkChange(by *Caller, c *wire.ChangeAccess, old *Record) error {
 	known := old != nil
 	switch {
-	case !protocol.ValidName(c.Identity):
-		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a valid identity name: 1 to %d letters, digits, '.', '_' and '-'", c.Identity,
+	case !protocol.ValidIdentity(c.Identity):
+		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a valid identity name: 1 to %d letters, digits, '.', '_' and '-', and at most one '@'", c.Identity,
 			protocol.MaxNameBytes)
 	case !t.delegation && slices.ContainsFunc(c.Grant, wire.Rule.Limited): // both came with the same level
 		return protocol.Errorf(protocol.CodeUnsupported, "rules with a prefix or pattern need level 8: once all brokers run this release, run "+
@@ -211,6 +211,8 @@ func (t *Table) checkChange(by *Caller, c *wire.ChangeAccess, old *Record) error
 			"with a part of its name", by.Identity, c.Identity)
 	case c.Create && known:
 		return protocol.Errorf(protocol.CodeInUse, "there is an identity %s already", c.Identity)
+	case c.Create && t.hasNamesake(c.Identity):
+		return protocol.Errorf(protocol.CodeInUse, "another identity differs from %s only in @ and _at_, so both would own the same subscriptions", c.Identity)
 	case !c.Create && !known:
 		return protocol.Errorf(protocol.CodeNotFound, "there is no identity %s", c.Identity)
 	case by.Rights.All() && known && old.Owner != "" && c.Quota != nil:
@@ -251,7 +253,7 @@ func (t *Table) reserved(by *Caller, c *wire.ChangeAccess, old *Record) string {
 		return fmt.Sprintf("set the priorities of %s, which it has not created", c.Identity)
 	case old != nil && len(c.Add) > 0 && t.moreUrgentThan(old, by.Identity):
 		return fmt.Sprintf("give tokens to %s, which may use more urgent priorities", c.Identity)
-	case slices.ContainsFunc(c.Add, func(add wire.Credential) bool { return add.Proof != protocol.ProofToken }):
+	case slices.ContainsFunc(c.Add, func(add wire.Credential) bool { return add.Proof != protocol.ProofToken && !isPassword(add) }):
 		return "add certificates and claims"
 	case t.Strict && len(c.Add) > 0 && by.credential == nil: // a new token inherits the limits of the caller's credential, which is not relayed
 		return "add tokens in a request that another broker forwards"
@@ -329,6 +331,9 @@ func (t *Table) changeCredentials(by *Caller, id *wire.Identity, c *wire.ChangeA
 		if err := t.checkCredential(id.Name, add); err != nil {
 			return nil, err
 		}
+		if isPassword(add) {
+			all = slices.DeleteFunc(all, isPassword)
+		}
 		i := slices.IndexFunc(all, func(have wire.Credential) bool { return have.Name == add.Name })
 		switch {
 		case i < 0:
@@ -379,6 +384,13 @@ func (t *Table) checkCredential(identity string, c wire.Credential) error {
 			return protocol.Errorf(protocol.CodeInvalidRequest, "the token is empty")
 		}
 		other, taken = t.tokens[[sha256.Size]byte(c.Hash)]
+	case protocol.ProofPassword:
+		if _, err := scram.ParsePasswordHash(string(c.Hash)); err != nil {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "%v", err)
+		}
+		if c.Match != "" {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "a password has only a hash")
+		}
 	case protocol.ProofCertificate, protocol.ProofClaim:
 		if c.Match == "" || len(c.Match) > MaxMatch || !utf8.ValidString(c.Match) || strings.ContainsFunc(c.Match, func(r rune) bool { return r < ' ' }) {
 			return protocol.Errorf(protocol.CodeInvalidRequest, "the value of a %s must be text of 1 to %d bytes", c.Proof, MaxMatch)

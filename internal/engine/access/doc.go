@@ -1,8 +1,8 @@
 // Package access authenticates clients and decides what they may do.
 //
 // It defines identities, credentials, rules and quotas, which the metadata stores (Record). The backend calls
-// [Gate.Examine], which may verify a signature, once per connection. It calls [Gate.Admit], which is only a lookup,
-// then and after each change.
+// [Gate.Examine], which may verify a signature or a password, once per connection. It calls [Gate.Admit], which is only
+// a lookup, then and after each change.
 //
 // Invariants:
 //
@@ -10,6 +10,7 @@
 //	Inv2  With access control on, whatever no rule allows is refused. With it off, admitted clients may do anything.
 //	Inv3  No client can grant rights that it lacks. A change that goes beyond the caller's topics is refused as a whole.
 //	Inv4  Tokens are stored and compared only as SHA-256 hashes, so neither the metadata nor timing reveals them.
+//	      Passwords are stored only as salted PBKDF2 hashes.
 //	Inv5  In strict mode, whatever a tenant's identity has created, issued or granted is limited to that identity's
 //	      current rights and lifetime.
 //	Inv6  A rule with a prefix or pattern makes its topics visible, but grants something only through [Rights.Scope].

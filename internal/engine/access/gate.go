@@ -45,7 +45,10 @@ type GateConfig struct {
 }
 
 // Gate lets clients in.
-type Gate struct{ cfg GateConfig }
+type Gate struct {
+	cfg       GateConfig
+	passwords *passwordChecker
+}
 
 // NewGate returns a gate.
 func NewGate(cfg GateConfig) *Gate {
@@ -58,7 +61,7 @@ func NewGate(cfg GateConfig) *Gate {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Gate{cfg}
+	return &Gate{cfg, newPasswordChecker()}
 }
 
 // Proof is what a client has shown.
@@ -75,6 +78,9 @@ type Proof struct {
 	// scramOf is the identity whose SCRAM keys the client has proved. Whoever added those also chose the hash beside
 	// them, so the proof counts for that identity alone, even if a token elsewhere has the same hash.
 	scramOf string
+
+	user     string // the user name that came with the secret, if any
+	password []byte // the stored hash of that user's password, if the secret has matched it
 }
 
 // HasToken reports whether the client has shown a token, good or not.
@@ -83,8 +89,7 @@ func (p Proof) HasToken() bool { return p.hasToken }
 // Relayed is the proof of a client that another broker relays, and has let in as a Caller.Principal.
 func Relayed(principal string) Proof { return Proof{relayedAs: principal} }
 
-// Examine reads what a client shows. It may ask the identity provider for its keys.
-func (g *Gate) Examine(ctx context.Context, token []byte, certificates []*x509.Certificate) Proof {
+func (g *Gate) examineToken(ctx context.Context, token []byte, certificates []*x509.Certificate) Proof {
 	p := Proof{hasToken: len(token) > 0, token: sha256.Sum256(token)}
 	if len(certificates) > 0 {
 		p.names = certificateNames(certificates[0])
@@ -141,6 +146,8 @@ func (g *Gate) Admit(p Proof) (*Caller, error) {
 		return nil, err
 	case len(holders) > 0:
 		return t.callerOf(holders, p.ends), nil
+	case p.user != "" && (t.On || len(operators) > 0):
+		return nil, protocol.Errorf(protocol.CodeUnauthorized, "the password is neither that of the user %.64q nor a token of this cluster", p.user)
 	case p.hasToken && (t.On || len(operators) > 0):
 		return nil, protocol.Errorf(protocol.CodeUnauthorized, "the client's token is not one of this cluster's")
 	case !t.On && len(operators) > 0:
@@ -186,6 +193,8 @@ func (t *Table) holdersOf(p Proof, now time.Time) (valid []member, err error) {
 		if all = t.matching(protocol.ProofClaim, p.claims); len(all) == 0 {
 			return nil, protocol.Errorf(protocol.CodeUnauthorized, "no identity has the claim %s", strings.Join(p.claims, " or "))
 		}
+	case p.IsPassword():
+		all = t.passwordHolder(p)
 	case p.hasToken:
 		if h, found := t.tokens[p.token]; found && (p.scramOf == "" || p.scramOf == h.Name) {
 			all = []member{{holder: h}}

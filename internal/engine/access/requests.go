@@ -26,7 +26,7 @@ func (t *Table) List(who *Caller, r *wire.Access, pageBytes int) *wire.AccessLis
 			out.More = true
 			break
 		}
-		out.Identities = append(out.Identities, WithoutHashes(rec.Identity))
+		out.Identities = append(out.Identities, t.listed(who, rec, r.PasswordHashes))
 	}
 	return out
 }

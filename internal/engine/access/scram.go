@@ -12,7 +12,7 @@ import (
 // whether the identity exists.
 const minSCRAMChecks = 8
 
-// ExamineSCRAM finds the token for which a client has shown a SCRAM proof. A wrong proof is an error even while access
+// ExamineSCRAM finds the password or token for which a client has shown a SCRAM proof. A wrong proof is an error even while access
 // control is off, because the exchange cannot end without the token's keys.
 func (g *Gate) ExamineSCRAM(shown *scram.Proof) (Proof, error) {
 	var credentials []wire.Credential
@@ -20,6 +20,11 @@ func (g *Gate) ExamineSCRAM(shown *scram.Proof) (Proof, error) {
 		credentials = r.Credentials
 	}
 	var p Proof
+	if _, stored := g.cfg.Table().password(shown.Identity); stored != nil {
+		if hash, err := scram.ParsePasswordHash(string(stored)); err == nil && shown.Verify(hash.Keys) {
+			return passwordProof(shown.Identity, stored), nil
+		}
+	}
 	for i := range max(len(credentials), minSCRAMChecks) {
 		if i >= len(credentials) || len(credentials[i].SCRAM) == 0 || len(credentials[i].Hash) != sha256.Size {
 			decoy := *shown
@@ -34,6 +39,6 @@ func (g *Gate) ExamineSCRAM(shown *scram.Proof) (Proof, error) {
 	case g.cfg.Unsure():
 		return p, errUnsure()
 	}
-	return p, protocol.Errorf(protocol.CodeUnauthorized, "the SCRAM password is not a token of the identity %.64q, or the token was added "+
-		"before the cluster supported SCRAM", shown.Identity)
+	return p, protocol.Errorf(protocol.CodeUnauthorized, "the SCRAM password is not the password or a token of the identity %.64q, or the token was added "+
+		"after the password, or before the cluster supported SCRAM", shown.Identity)
 }

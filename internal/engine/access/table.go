@@ -68,6 +68,7 @@ func NewTable(s *State, before *Table) *Table {
 	for _, r := range t.records {
 		for i, c := range r.Credentials {
 			switch {
+			case isPassword(c): // It is found by the name of its identity.
 			case c.Proof != protocol.ProofToken:
 				hold(t, t.matches, match{c.Proof, c.Match}, holder{r, i})
 				t.addTemplate(holder{r, i})

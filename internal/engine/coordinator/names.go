@@ -34,7 +34,7 @@ func (t Tenancy) labels() (all []string) {
 	for _, prefix := range t.Prefixes(t.Account) {
 		all = append(all, prefix+"*")
 	}
-	return append(all, t.Account)
+	return append(all, strings.Replace(t.Account, "@", "%", 1)) // split looks for the last @, and no account has a %
 }
 
 // Foreign reports whether a name of an owner means something else to the caller. That always holds between two tenants,

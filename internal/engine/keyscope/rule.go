@@ -59,6 +59,8 @@ func (r Rule) Validate() error {
 		return invalid("%s, but %.64q matches none of those", Subscriptions(r.Identity), r.Subscription)
 	case r.KeyPattern != "":
 		return validatePattern(text)
+	case strings.Contains(r.Identity, "@") && strings.Contains(text, protocol.IdentityPlaceholder+"@"):
+		return invalid("in the prefix %q, %s must not be followed by @, or al would get the keys of al@example.com", text, protocol.IdentityPlaceholder)
 	}
 	return validatePrefix(text)
 }
@@ -96,7 +98,7 @@ func patternFilter(pattern string) wire.KeyFilter {
 func isUnprintable(r rune) bool { return !unicode.IsPrint(r) }
 
 func (r Rule) matchesOwnSubscription() bool {
-	return Owns(r.Identity, strings.Replace(r.Subscription, "*", "x", 1)) || protocol.MatchesPattern(r.Subscription, r.Identity+".x")
+	return Owns(r.Identity, strings.Replace(r.Subscription, "*", "x", 1)) || protocol.MatchesPattern(r.Subscription, SubscriptionOwner(r.Identity)+".x")
 }
 
 // Owns reports whether an identity may use a subscription under a limited rule. A filtered consumer moves the cursor past
@@ -104,12 +106,15 @@ func (r Rule) matchesOwnSubscription() bool {
 // have dots in their names too.
 func Owns(identity, subscription string) bool {
 	dot := strings.LastIndexByte(subscription, '.')
-	return dot >= 0 && subscription[:dot] == identity
+	return dot >= 0 && subscription[:dot] == SubscriptionOwner(identity)
 }
+
+// SubscriptionOwner spells an identity as the names of its subscriptions do, which cannot contain an @.
+func SubscriptionOwner(identity string) string { return strings.Replace(identity, "@", "_at_", 1) }
 
 // Subscriptions says which subscriptions an identity owns.
 func Subscriptions(identity string) string {
-	return "a rule with a prefix or pattern allows only subscriptions named " + identity + ".NAME, where NAME has no dot"
+	return "a rule with a prefix or pattern allows only subscriptions named " + SubscriptionOwner(identity) + ".NAME, where NAME has no dot"
 }
 
 // Use is what a client wants to do.

@@ -23,7 +23,7 @@ type httpError struct {
 func (o *httpError) Error() string { return o.text }
 
 var (
-	errLogin     = &httpError{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "log in with a token of this cluster"}
+	errLogin     = &httpError{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "log in with a password or a token of this cluster"}
 	errCrossSite = &httpError{http.StatusForbidden, "forbidden", "a change needs the header " + csrfHeader + ", or Authorization without a session"}
 	errOpen      = &httpError{http.StatusForbidden, "open_cluster", "This cluster does not authenticate clients, so anyone who can reach this page would " +
 		"have full access. The console stays closed to other machines until access control is on: run `trunkline access on` on a broker's machine, with " +
@@ -34,6 +34,9 @@ var (
 // authenticate identifies the sender of a request and returns their pooled client, which the caller must release.
 func (c *Console) authenticate(r *http.Request) (*pooledClient, error) {
 	token, bearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	if user, password, basic := r.BasicAuth(); basic && !fromBrowser(r) {
+		token, bearer = protocol.LoginToken(user, password), true
+	}
 	var secret string
 	if cookie, err := r.Cookie(cookieName(r)); err == nil {
 		// A session comes first: a sign-on proxy adds an Authorization header of its own to every request.
@@ -65,6 +68,12 @@ func (c *Console) authenticate(r *http.Request) (*pooledClient, error) {
 		_ = c.sessions.end(r.Context(), secret)
 	}
 	return s, err
+}
+
+// fromBrowser reports whether a browser has sent a request. It repeats a basic authentication that it has once been asked
+// for, even in requests that other sites cause, so that proves nothing about the user's intent.
+func fromBrowser(r *http.Request) bool {
+	return r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
 }
 
 // clientFor returns the pooled client of a token. It accepts an empty token only where no authentication is required.
@@ -170,7 +179,9 @@ func (c *Console) whoAmI(ctx context.Context, s *pooledClient, _ *http.Request) 
 
 func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 	var form struct {
-		Token string `json:"token"`
+		Token    string `json:"token"`
+		User     string `json:"user"`
+		Password string `json:"password"`
 	}
 	if r.Header.Get(csrfHeader) == "" {
 		writeError(w, errCrossSite)
@@ -181,17 +192,21 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	form.Token = strings.TrimSpace(form.Token)
-	if form.Token == "" {
-		writeError(w, badRequestf("the token is empty"))
+	secret, refusal := strings.TrimSpace(form.Token), "this token is unknown to the cluster, expired or revoked"
+	if form.Password != "" {
+		secret, refusal = form.Password, "the user name or the password is wrong, or the user is suspended"
+	}
+	if secret == "" {
+		writeError(w, badRequestf("the password or token is empty"))
 		return
 	}
 	err := error(errRefused)
-	if !strings.HasPrefix(form.Token, grantPrefix) {
-		err = c.beginSession(w, r, form.Token, form.Token)
+	if !strings.HasPrefix(secret, grantPrefix) {
+		token := protocol.LoginToken(strings.TrimSpace(form.User), secret) // It is never JSON, so it cannot pass for a grant.
+		err = c.beginSession(w, r, token, token)
 	}
 	if isUnauthorized(err) {
-		err = &httpError{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "this token is unknown to the cluster, expired or revoked"}
+		err = &httpError{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), refusal}
 	}
 	if err != nil {
 		writeError(w, err)

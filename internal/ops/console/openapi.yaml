@@ -8,7 +8,7 @@ info:
     seconds. Other rates are averages since an earlier request of the caller within 90 seconds, and are null without
     one.
 servers: [{url: /api/v1}]
-security: [{token: []}]
+security: [{token: []}, {password: []}]
 paths:
   /login:
     get:
@@ -38,7 +38,11 @@ paths:
       requestBody:
         required: true
         content:
-          application/json: {schema: {type: object, required: [token], properties: {token: {type: string}}}}
+          application/json:
+            schema:
+              type: object
+              description: Either a token, or a user and a password.
+              properties: {token: {type: string}, user: {type: string}, password: {type: string}}
       responses: {'200': {$ref: '#/components/responses/Done'}, default: {$ref: '#/components/responses/Problem'}}
     delete:
       operationId: logOut
@@ -685,7 +689,7 @@ paths:
             application/json: {schema: {type: object, required: [token], properties: {token: {type: string}}}}
         default: {$ref: '#/components/responses/Problem'}
 components:
-  securitySchemes: {token: {type: http, scheme: bearer}}
+  securitySchemes: {token: {type: http, scheme: bearer}, password: {type: http, scheme: basic}}
   parameters:
     idempotencyKey:
       name: Idempotency-Key

@@ -26,7 +26,7 @@ func checkProducerKey(key string, level protocol.Level) *protocol.Error {
 	if !qualified || level < LevelPolicies {
 		return topicrules.CheckName("producer", key)
 	}
-	if err := topicrules.CheckName("identity", account); err != nil {
+	if err := topicrules.CheckName("identity", account); err != nil && !protocol.ValidIdentity(account) {
 		return err
 	}
 	return topicrules.CheckName("producer", name)

@@ -23,11 +23,20 @@ import (
 // checks no secret itself: it calls login once it has the client's credentials, and that ends the exchange.
 type mechanism func(message string, login func(backend.Credentials) error) (answer string, err error)
 
-var mechanisms = map[string]func() mechanism{
-	"PLAIN":         func() mechanism { return plain },
-	"OAUTHBEARER":   func() mechanism { return oauthBearer },
-	"SCRAM-SHA-256": func() mechanism { return (&scramExchange{hash: crypto.SHA256}).step },
-	"SCRAM-SHA-512": func() mechanism { return (&scramExchange{hash: crypto.SHA512}).step },
+var mechanisms = map[string]func(saltFunc) mechanism{
+	"PLAIN":         func(saltFunc) mechanism { return plain },
+	"OAUTHBEARER":   func(saltFunc) mechanism { return oauthBearer },
+	"SCRAM-SHA-256": func(salt saltFunc) mechanism { return (&scramExchange{hash: crypto.SHA256, salt: salt}).step },
+	"SCRAM-SHA-512": func(salt saltFunc) mechanism { return (&scramExchange{hash: crypto.SHA512, salt: salt}).step },
+}
+
+// saltFunc returns the SCRAM parameters of a user.
+type saltFunc func(user string) (salt []byte, iterations int, err error)
+
+func (c *conn) scramSalt(user string) ([]byte, int, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, loginTimeout)
+	defer cancel()
+	return c.server.cfg.SCRAMSalt(ctx, user)
 }
 
 // saslState is a connection's progress through SASL. Only the reader uses it.
@@ -53,7 +62,7 @@ func (c *conn) saslHandshake(_ context.Context, req *kmsg.SASLHandshakeRequest) 
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 		c.sasl.failed = failf(reasonLogin, "the SASL mechanism %.64q is not supported; use one of %v", req.Mechanism, resp.SupportedMechanisms)
 	default:
-		c.sasl = saslState{name: req.Mechanism, exchange: begin(), raw: req.Version == 0}
+		c.sasl = saslState{name: req.Mechanism, exchange: begin(c.scramSalt), raw: req.Version == 0}
 	}
 	return resp
 }

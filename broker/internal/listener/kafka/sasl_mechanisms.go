@@ -9,12 +9,13 @@ import (
 	"strings"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/scram"
 )
 
 // The errors of this file never quote a message, because it may contain a secret.
 
-// plain is the mechanism PLAIN (RFC 4616). The password is the token, which alone decides the identity.
+// plain is the mechanism PLAIN (RFC 4616). The password is the user's, or a token, which alone decides the identity.
 func plain(message string, login func(backend.Credentials) error) (string, error) {
 	parts := strings.SplitN(message, "\x00", 4)
 	if len(parts) != 3 || parts[2] == "" {
@@ -23,7 +24,7 @@ func plain(message string, login func(backend.Credentials) error) (string, error
 	if err := checkAuthzID(parts[0], parts[1]); err != nil {
 		return "", err
 	}
-	return "", login(backend.Credentials{Token: []byte(parts[2])})
+	return "", login(backend.Credentials{Token: []byte(protocol.LoginToken(parts[1], parts[2]))})
 }
 
 // oauthBearer is the mechanism OAUTHBEARER (RFC 7628). The bearer token is the identity provider's or the cluster's own,
@@ -42,6 +43,7 @@ func oauthBearer(message string, login func(backend.Credentials) error) (string,
 // scramExchange is a SCRAM mechanism (RFC 5802) without channel binding. The user name is the identity.
 type scramExchange struct {
 	hash crypto.Hash
+	salt saltFunc
 
 	user, gs2Header    string
 	clientNonce, nonce string // nonce is the client's followed by the server's
@@ -57,8 +59,7 @@ func (x *scramExchange) step(message string, login func(backend.Credentials) err
 	return x.final(message, login)
 }
 
-// first answers "n,[a=AUTHZID],n=USER,r=NONCE[,EXTENSIONS]". It looks nothing up, so the answer does not show whether
-// the identity exists. No identity's name has a character that SCRAM escapes.
+// first answers "n,[a=AUTHZID],n=USER,r=NONCE[,EXTENSIONS]". No identity's name has a character that SCRAM escapes.
 func (x *scramExchange) first(message string) (string, error) {
 	fields := strings.SplitN(message, ",", 5)
 	if len(fields) < 4 || fields[0] != "n" && fields[0] != "y" {
@@ -73,8 +74,12 @@ func (x *scramExchange) first(message string) (string, error) {
 	if err := checkAuthzID(strings.TrimPrefix(fields[1], "a="), x.user); err != nil {
 		return "", err
 	}
+	salt, iterations, err := x.salt(x.user)
+	if err != nil {
+		return "", err
+	}
 	x.gs2Header, x.nonce = fields[0]+","+fields[1]+",", x.clientNonce+rand.Text()
-	answer := fmt.Sprintf("r=%s,s=%s,i=%d", x.nonce, base64.StdEncoding.EncodeToString(scram.Salt(x.user)), scram.Iterations)
+	answer := fmt.Sprintf("r=%s,s=%s,i=%d", x.nonce, base64.StdEncoding.EncodeToString(salt), iterations)
 	x.transcript = message[len(x.gs2Header):] + "," + answer
 	return answer, nil
 }

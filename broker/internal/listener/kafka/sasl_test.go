@@ -46,6 +46,8 @@ func newSASLWorld(t *testing.T, credentials ...wire.Credential) *world {
 	return w
 }
 
+func fixedSalt(user string) ([]byte, int, error) { return scram.Salt(user), scram.Iterations, nil }
+
 func plainAs(token string) sasl.Mechanism {
 	return saslplain.Auth{User: "app", Pass: token}.AsMechanism()
 }
@@ -140,7 +142,7 @@ func TestSCRAMKeysCountOnlyForTheirOwnIdentity(t *testing.T) {
 func TestSCRAMChecksTheNonce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for prefix, accepted := range map[string]bool{"": true, "mine": true, "else": false} { // old librdkafka repeats its own
-			x, checked := mechanisms["SCRAM-SHA-256"](), false
+			x, checked := mechanisms["SCRAM-SHA-256"](fixedSalt), false
 			first, err := x("n,,n=app,r=mine", nil)
 			require.NoError(t, err)
 			nonce, _, _ := strings.Cut(first[len("r="):], ",")

@@ -35,7 +35,7 @@ func (c *conn) login(secure *tls.Config) error {
 	if err != nil {
 		return err
 	}
-	session, err := c.open(p.Login.Password, options)
+	session, err := c.open([]byte(protocol.LoginToken(string(p.Login.UserName), string(p.Login.Password))), options)
 	if err != nil {
 		wait.For(c.ctx, failedLoginDelay)
 		return loginRefusal(err, p.Login.Password != nil)
@@ -165,7 +165,7 @@ func (c *conn) negotiate(p *packet.Packet) (o backend.SessionOptions, announced 
 		announced = append(announced, packet.Property{ID: packet.AssignedClientID, Data: c.id})
 	}
 	if asked.Find(packet.AuthenticationMethod) != nil {
-		return o, nil, packet.Errorf(packet.BadAuthenticationMethod, "no authentication method is supported: send a token as the password")
+		return o, nil, packet.Errorf(packet.BadAuthenticationMethod, "no authentication method is supported: send a password or a token")
 	}
 	if c.expiry = asked.Number(packet.SessionExpiry, 0); c.expiry > s.maxExpiry || c.version != packet.V5 && !l.Clean {
 		c.expiry = s.maxExpiry

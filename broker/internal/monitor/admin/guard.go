@@ -38,7 +38,8 @@ func (cfg *Config) may(w http.ResponseWriter, r *http.Request, role protocol.Rol
 func (cfg *Config) authorize(r *http.Request, role protocol.Role) error {
 	token, bearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	if !bearer {
-		_, token, _ = r.BasicAuth()
+		user, password, _ := r.BasicAuth()
+		token = protocol.LoginToken(user, strings.TrimRight(password, "\r\n"))
 	}
 	remote := r.RemoteAddr
 	if len(cfg.TrustedProxies) > 0 {
@@ -57,7 +58,7 @@ func refuse(w http.ResponseWriter, err error) {
 		status = http.StatusServiceUnavailable
 	case errors.Is(err, protocol.ErrUnauthorized):
 		status = http.StatusUnauthorized
-		w.Header().Set("WWW-Authenticate", `Basic realm="a token as the password", charset="UTF-8"`)
+		w.Header().Set("WWW-Authenticate", `Basic realm="Trunkline", charset="UTF-8"`)
 	}
 	http.Error(w, err.Error(), status)
 }

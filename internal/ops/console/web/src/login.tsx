@@ -3,8 +3,9 @@ import { ask, Problem, query } from "./api"
 import { useOnce } from "./live"
 import { Field, Prose, Trouble } from "./ui"
 
-// Login offers the identity provider and asks for a token, or says why the console is closed.
+// Login offers the identity provider and asks for a password or a token, or says why the console is closed.
 export function Login({ problem, enter }: { problem: Problem; enter: () => Promise<void> }) {
+  const [user, setUser] = useState("")
   const [token, setToken] = useState("")
   const [wrong, setWrong] = useState<Problem>()
   const [busy, setBusy] = useState(false)
@@ -14,7 +15,7 @@ export function Login({ problem, enter }: { problem: Problem; enter: () => Promi
     setBusy(true)
     setWrong(undefined)
     try {
-      await ask("POST", "session", { token })
+      await ask("POST", "session", user.trim() ? { user, password: token } : { token })
       await enter()
     } catch (e) {
       setWrong(e as Problem)
@@ -35,7 +36,8 @@ export function Login({ problem, enter }: { problem: Problem; enter: () => Promi
         {(!known || problem.code === "unavailable") && <Trouble problem={problem} />}
         {options?.error && <p class="trouble" role="alert">{options.error}</p>}
         {known && options?.provider && <a class="button" href={`/login/start${query({ next: location.pathname + location.search, prompt: options.error ? "login" : "" })}`}>Log in with single sign-on</a>}
-        {known && <Field label="Token" type="password" value={token} autofocus required hint="An access token for this cluster. The file operator-token in each broker's data directory holds one with full access."
+        {known && <Field label="User name" value={user} autofocus autocomplete="username" autocapitalize="none" onInput={(e) => setUser(e.currentTarget.value)} />}
+        {known && <Field label="Password or token" type="password" value={token} required autocomplete="current-password" hint="A token needs no user name. The file operator-token in each broker's data directory holds one with full access."
           onInput={(e) => setToken(e.currentTarget.value)} />}
         <Trouble problem={wrong} />
         {known ? <button class={options?.provider ? "" : "main"} disabled={busy}>{busy ? "Logging in …" : "Log in"}</button> : <p class="todo">Retrying …</p>}
