@@ -37,6 +37,8 @@ var allowed = []struct {
 		"protocol", "internal/engine/keyindex", "internal/engine/offsetset", "internal/engine/queuesnapshot",
 	}},
 	{"internal/engine", []string{"protocol", "internal/engine", utilities}},
+	// A preview must judge topics exactly as the brokers will.
+	{"internal/ops/definitions", []string{"protocol", "client", "internal/engine/topicrules", utilities}},
 	{"internal/ops", []string{"protocol", "client", "internal/ops", utilities}},
 	{"internal/forwarded", nil},
 	{"internal/program", []string{"internal/timetext"}},

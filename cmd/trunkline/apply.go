@@ -1,0 +1,120 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/ops/definitions"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
+	"github.com/trunkline/trunkline/internal/xslices"
+)
+
+func applyCommand(contextFile *string) *cobra.Command {
+	var dryRun, allowDataLoss bool
+	cmd := withJSON(&cobra.Command{
+		Use: "apply FILE...", Short: "Create and update the topics, subscriptions and identities that files declare", Args: cobra.MinimumNArgs(1),
+		Long: `Make the cluster match the definitions in YAML or JSON files. The file - is standard input.
+
+The command checks all definitions before it changes anything, and is safe to repeat. It deletes no topics, subscriptions or
+identities, and leaves omitted settings as they are. It revokes the grants that an identity's list does not contain.
+"trunkline cluster definitions" prints the current definitions, and docs/definitions.md describes the format.`,
+		Example: `  trunkline apply shop.yaml --dry-run
+  trunkline apply shop.yaml`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			file, err := readDefinitions(cmd.InOrStdin(), args)
+			if err != nil {
+				return err
+			}
+			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
+				plan, err := definitions.NewPlan(cmd.Context(), c, file)
+				if err != nil {
+					return fmt.Errorf("nothing was changed:\n%w", err)
+				}
+				if !dryRun {
+					err = plan.Apply(cmd.Context(), allowDataLoss)
+				}
+				if errors.Is(err, definitions.ErrDataLoss) {
+					err = fmt.Errorf("nothing was changed, because %w: add --allow-data-loss if you intend that", err)
+				}
+				return errors.Join(err, printChanges(cmd, plan, dryRun))
+			})
+		},
+	})
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the definitions and show the changes, without making them")
+	cmd.Flags().BoolVar(&allowDataLoss, "allow-data-loss", false, "allow changes that may remove records, such as a shorter retention")
+	return cmd
+}
+
+func readDefinitions(stdin io.Reader, paths []string) (_ *definitions.File, err error) {
+	var file definitions.File
+	for _, path := range paths {
+		var text []byte
+		if path == "-" {
+			text, err = io.ReadAll(stdin)
+		} else {
+			text, err = os.ReadFile(path)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if err := file.Add(text, filepath.Dir(path)); err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	return &file, nil
+}
+
+func printChanges(cmd *cobra.Command, plan *definitions.Plan, dryRun bool) error {
+	if wantsJSON(cmd) {
+		return printJSON(cmd.OutOrStdout(), plan)
+	}
+	var text strings.Builder
+	for _, c := range plan.Changes {
+		verb := "would " + c.Action
+		if c.Applied {
+			verb = c.Action + "d"
+		}
+		fmt.Fprintf(&text, "%s %s %s\n", verb, c.Kind, c.Name)
+		for _, detail := range c.Details {
+			fmt.Fprintf(&text, "  %s\n", printable(detail))
+		}
+		if c.DataLoss != "" {
+			fmt.Fprintf(&text, "  possible data loss: %s\n", c.DataLoss)
+		}
+	}
+	summary := phrase.Plural(xslices.Count(plan.Changes, func(c *definitions.Change) bool { return c.Applied }), "change") + " made"
+	if dryRun {
+		summary = phrase.Plural(len(plan.Changes), "change") + " planned"
+	}
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s%s, %d unchanged\n", &text, summary, plan.Unchanged)
+	return err
+}
+
+func clusterDefinitions(contextFile *string) *cobra.Command {
+	var passwordHashes bool
+	cmd := withJSON(&cobra.Command{
+		Use: "definitions", Short: "Print the topics, subscriptions and identities in the format of apply", Args: cobra.NoArgs,
+		Example: "  trunkline cluster definitions >cluster.yaml",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
+				file, err := definitions.Export(cmd.Context(), c, passwordHashes)
+				if err != nil {
+					return err
+				}
+				if wantsJSON(cmd) {
+					return printJSON(cmd.OutOrStdout(), file)
+				}
+				return file.WriteYAML(cmd.OutOrStdout())
+			})
+		},
+	})
+	cmd.Flags().BoolVar(&passwordHashes, "password-hashes", false, "include the hashes of passwords; keep such a file secret")
+	return cmd
+}
