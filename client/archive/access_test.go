@@ -136,3 +136,19 @@ func TestAnImportWarnsBeforeItAddsToOtherRecords(t *testing.T) {
 	require.Equal(t, []int{10}, held)
 	require.Len(t, content(t, c, "copy")[0], 20)
 }
+
+func TestPasswordsAreRestored(t *testing.T) {
+	ctx, from, to := within(t), connect(t, cluster(t)).Admin(), connect(t, cluster(t)).Admin()
+	_, err := from.ChangeIdentity(ctx, "ann@example.com", client.IdentityChange{Create: true, Password: &client.PasswordSpec{Password: "secret"}})
+	require.NoError(t, err)
+	backup, err := takeAccess(ctx, from)
+	require.NoError(t, err)
+	ann := backup.Identities[0]
+	backup.Identities = append(backup.Identities, IdentityBackup{Name: "without-hash", Credentials: ann.Credentials})
+	r, err := backup.restore(ctx, to)
+	require.NoError(t, err)
+	require.Equal(t, []string{"without-hash"}, r.Passwords)
+	hashes, err := to.PasswordHashes(ctx)
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{ann.Name: ann.PasswordHash}, hashes)
+}

@@ -34,8 +34,7 @@ that have used the previous password. "trunkline access drop-credential IDENTITY
 				if err := a.SetPassword(ctx, args[0], password); err != nil {
 					return err
 				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "set the password of %s\n", args[0])
-				return err
+				return printResult(cmd.OutOrStdout(), fields{"name": args[0]}, "set the password of %s\n", args[0])
 			})
 		},
 	}

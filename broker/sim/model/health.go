@@ -49,7 +49,7 @@ func (c *checker) justifies(code string) bool {
 	case "zone_majority":
 		return len(c.Health[len(c.Health)-1].Zones.Brokers) < 3
 	case "clients_wrong_token":
-		return len(c.events("", Revoked)) > 0
+		return len(c.events("", Revoked))+len(c.Passwords) > 0
 	case "broker_restarts":
 		return len(c.events("", Down)) > 1
 	case "records_lost", "mqtt_records_missed":

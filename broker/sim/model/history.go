@@ -24,6 +24,7 @@ type History struct {
 	Holds         []*Hold
 	Health        []*Health
 	Copies        []Copy
+	Passwords     []*PasswordChange
 
 	// The following are read at the end.
 	Receipts    []Receipt

@@ -31,7 +31,7 @@ const (
 
 // clusterTemplate has the settings of the brokers. The generator adds the listeners that the world needs.
 const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 tcp? zones? leader-zone? large-records? small-caches? streams?=64 " +
-	"repair-after?=2s|10s rebalance-delay?=1ms|1s access? kafka? mqtt? small-budgets?"
+	"repair-after?=2s|10s rebalance-delay?=1ms|1s access? passwords? kafka? mqtt? small-budgets?"
 
 // topicTemplates create the topics, by kind.
 var topicTemplates = map[string]string{
@@ -142,6 +142,7 @@ var actions = []action{
 	{"tenants", 2, "revoke tenant=$tenant" + lasting + " suspend? &"},
 	{"tenants", 2, "grant" + anyOne + " role=publish|consume" + lasting + " &"},
 	{"tenants", 3, "quota tenant=$tenant for=8s|25s bytes?=2K|64K records?=1|5 connections?=1|3 partitions?=4 stored?=1000000K &"},
+	{"tenants", 1, "change-password own? &"},
 	{"tenants", 1, "create-own app=$app partitions=1|5"},
 	{"tenants", 1, "vanish app=$app silently?"},
 

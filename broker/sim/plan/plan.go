@@ -95,7 +95,7 @@ func (s Step) Needs() string {
 		return "kafka"
 	case strings.HasPrefix(s.Verb, "mqtt-"):
 		return "mqtt"
-	case slices.Contains([]string{"revoke", "grant", "quota", "misbehave"}, s.Verb):
+	case slices.Contains([]string{"revoke", "grant", "quota", "change-password", "misbehave"}, s.Verb):
 		return "access"
 	}
 	return ""

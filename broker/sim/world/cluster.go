@@ -147,7 +147,7 @@ func (w *world) connect(ctx context.Context, network sockets.Network, name, iden
 		client.WithLogger(w.logger(name, nil)), sockets.ClientOption(network).(client.Option),
 	}
 	if w.config.Has("access") {
-		opts = append(opts, client.WithToken(token(identity)))
+		opts = append(opts, w.login(identity))
 	}
 	if w.config.Has("tcp") {
 		opts = append(opts, client.WithTransport(client.TransportTCP))

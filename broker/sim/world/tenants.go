@@ -29,7 +29,7 @@ func (w *world) createIdentities(ctx context.Context) (err error) {
 	admin := w.operator.Admin()
 	for name, granted := range rules {
 		err = errors.Join(err, errorOf(admin.ChangeIdentity(ctx, name, client.IdentityChange{Create: true, Grant: granted})),
-			errorOf(admin.AddToken(ctx, name, client.TokenSpec{Name: "token", Token: token(name)})))
+			w.addSecret(ctx, name))
 	}
 	return err
 }

@@ -66,7 +66,10 @@ func TestAProxysPasswordGetsThePublicMetrics(t *testing.T) {
 		r.SetBasicAuth("prometheus", password)
 		handler(Config{
 			Gatherer: reg, Register: reg, Login: login, HideNames: func() bool { return true },
-			Authorize: func(_ context.Context, _, token string, _ protocol.Role) error { return answers[token] },
+			Authorize: func(_ context.Context, _, token string, _ protocol.Role) error {
+				_, password := protocol.SplitLoginToken(token)
+				return answers[password]
+			},
 		}).ServeHTTP(w, r)
 		require.Equal(t, status, w.Code)
 		return w.Body.String()

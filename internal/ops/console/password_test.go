@@ -1,0 +1,29 @@
+package console
+
+import (
+	"encoding/base64"
+	"net/http"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestLoginWithAPassword(t *testing.T) {
+	v := openReal(t, nil)
+	v.do("POST", "identities", `{"name":"ann@example.com"}`)
+	require.NoError(t, v.client.Admin().SetPassword(t.Context(), "ann@example.com", "a: b "))
+	browser := testUser{t, v.c, http.Header{csrfHeader: {"1"}}}
+	require.Equal(t, 200, browser.ask("POST", "/api/v1/session", `{"user":"ann@example.com","password":"a: b "}`, nil))
+	basic := []string{"Basic " + base64.StdEncoding.EncodeToString([]byte("ann@example.com:a: b "))}
+	program := testUser{t, v.c, http.Header{"Authorization": basic}}
+	for _, user := range []testUser{browser, program} {
+		var who identity
+		user.ask("GET", "/api/v1/session", "", &who)
+		require.Equal(t, "ann@example.com", who.Identity)
+	}
+	otherSite := testUser{t, v.c, http.Header{"Authorization": basic, "Origin": {"https://other.example"}}}
+	require.Equal(t, 401, otherSite.ask("GET", "/api/v1/session", "", nil))
+
+	require.NoError(t, v.client.Admin().SetPassword(t.Context(), "ann@example.com", "another"))
+	await(t, func() bool { return browser.ask("GET", "/api/v1/session", "", nil) == 401 })
+}
