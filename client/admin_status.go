@@ -68,6 +68,7 @@ type BrokerStatus struct {
 	// a valid token. Both cover the last ten minutes.
 	Mistrusted, WrongTokens int
 	CertificateEnds         time.Time // when the broker's certificate expires; zero if not reported
+	CertificateWarnFrom     time.Time // when it is overdue for renewal; zero if not reported
 
 	// Held lists the subscriptions that are stalled on a partition led by this broker, longest stall first.
 	Held      []StalledSubscription
@@ -84,7 +85,7 @@ type BrokerStatus struct {
 	// Unnamed lists the brokers whose certificates are known not to name them. It is set only while this broker accepts
 	// such certificates.
 	Unnamed []protocol.BrokerID
-	// Expiring lists the certificates, other than the broker's own, that have expired or expire within 30 days.
+	// Expiring lists the certificates, other than the broker's own, that have expired or are overdue for renewal.
 	Expiring []ExpiringCertificate
 	// RefusedFiles says why changed files of certificates, revocations or tokens are not in use.
 	RefusedFiles []string
@@ -205,6 +206,9 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 	s.Clients, s.MaxClients = int(w.Clients), int(w.MaxClients)
 	s.MQTTClients, s.MaxMQTTClients = int(w.MQTTClients), int(w.MaxMQTTClients)
 	s.Mistrusted, s.WrongTokens = int(w.Mistrusted), int(w.WrongTokens)
+	if w.CertificateWarnFrom != 0 {
+		s.CertificateWarnFrom = time.Unix(int64(min(w.CertificateWarnFrom, math.MaxInt64)), 0)
+	}
 	if w.CertificateEnds != 0 {
 		s.CertificateEnds = time.Unix(int64(min(w.CertificateEnds, math.MaxInt64)), 0)
 	}

@@ -146,13 +146,19 @@ groups:
           action: Look for "level=ERROR" in its log, and report it.
 
       - alert: TrunklineCertificateExpired
-        expr: trunkline_certificate_expiry_timestamp_seconds - time() < 3 * 86400
+        # A short-lived certificate is critical once half of its warning period has passed.
+        expr: >-
+          trunkline_certificate_expiry_timestamp_seconds - time() < 3 * 86400
+          unless (trunkline_certificate_warning_timestamp_seconds + trunkline_certificate_expiry_timestamp_seconds) / 2 > time()
         labels: {severity: critical}
         annotations:
           summary: A certificate of {{ $labels.instance }} ends within 3 days, or has ended.
           action: Replace it now, see docs/security.md, Certificates. No restart is needed.
       - alert: TrunklineCertificateExpires
-        expr: trunkline_certificate_expiry_timestamp_seconds - time() < 30 * 86400 unless on (job, instance) ALERTS{alertname="TrunklineCertificateExpired"}
+        expr: >-
+          trunkline_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+          unless trunkline_certificate_warning_timestamp_seconds > time()
+          unless on (job, instance) ALERTS{alertname="TrunklineCertificateExpired"}
         for: 1h
         labels: {severity: warning}
         annotations:

@@ -362,3 +362,17 @@ tests:
       - expr: sum by (alertname, instance) (ALERTS{alertstate="firing", alertname=~".*(Overloaded|HeldBack|Paced)"})
         eval_time: 65m
         exp_samples: [{labels: '{alertname="TrunklinePublishersPaced", instance="c"}', value: 1}]
+  - name: 'a certificate that lasts a day is not renewed'
+    interval: 1m
+    input_series:
+      - {series: 'trunkline_certificate_expiry_timestamp_seconds{job="prod", instance="a"}', values: '28800x320'}
+      - {series: 'trunkline_certificate_warning_timestamp_seconds{job="prod", instance="a"}', values: '7200x320'}
+    promql_expr_test:
+      - expr: &certificates sum by (alertname) (ALERTS{alertstate="firing", alertname=~"TrunklineCertificate.*"})
+        eval_time: 110m
+      - expr: *certificates
+        eval_time: 190m
+        exp_samples: [{labels: '{alertname="TrunklineCertificateExpires"}', value: 1}]
+      - expr: *certificates
+        eval_time: 310m
+        exp_samples: [{labels: '{alertname="TrunklineCertificateExpired"}', value: 1}]

@@ -54,7 +54,7 @@ type ClusterStatus struct {
 
 	Open     bool                  // any client may do anything, and the configuration does not explicitly allow that
 	Unnamed  []protocol.BrokerID   // brokers whose certificates do not name them, while this one accepts that
-	Expiring []ExpiringCertificate // certificates other than its own that have expired or expire within 30 days
+	Expiring []ExpiringCertificate // certificates other than its own that have expired or are overdue for renewal
 
 	Traffic *Traffic // nil if the broker is too old to report it
 
@@ -83,6 +83,8 @@ type ClusterStatus struct {
 	RefusedFiles   []string // why changed files of certificates, revocations or tokens are not in use
 
 	Budgets []BudgetUsage
+
+	CertificateWarnFrom uint64 // when its certificate is overdue for renewal, in Unix seconds; 0 if unknown
 }
 
 // ExpiringCertificate is a certificate that some connections depend on.
@@ -226,6 +228,7 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	c.Bool(&m.RequiresAccess)
 	mpack.Slice(c, &m.RefusedFiles, unlimited, (*mpack.Codec).String)
 	mpack.Slice(c, &m.Budgets, unlimited, nested)
+	mpack.Uint(c, &m.CertificateWarnFrom)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {

@@ -101,7 +101,7 @@ func certificate(b *client.BrokerStatus) []Finding {
 	const todo = "Replace the certificate. The broker reloads the file automatically."
 	on := b.CertificateEnds.UTC().Format(time.DateTime)
 	switch left := time.Until(b.CertificateEnds); {
-	case b.CertificateEnds.IsZero() || left > expiryWarning:
+	case b.CertificateEnds.IsZero() || left > expiryWarning || time.Now().Before(b.CertificateWarnFrom):
 		return nil
 	case left <= 0:
 		return []Finding{brokerFinding(b.ID, Critical, "certificate_ended", fmt.Sprintf("The certificate of broker %d expired on %s: no client can connect any more.", b.ID, on), todo)}

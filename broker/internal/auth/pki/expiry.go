@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Soon is how long before its end an Expiry is worth a warning.
+// Soon is the longest time before its end at which an Expiry is worth a warning.
 const Soon = 30 * 24 * time.Hour
 
 // The roles of a certificate.
@@ -26,11 +26,22 @@ type Expiry struct {
 	Role string
 	Name string // of the certificate, for people
 	Ends time.Time
+
+	Lifetime time.Duration // 0 if it is unknown
+}
+
+// WarnFrom returns when the renewal is overdue. Automatic issuers renew a certificate when a third of its lifetime is
+// left, so the warning waits for the last quarter.
+func (e Expiry) WarnFrom() time.Time {
+	if e.Lifetime <= 0 {
+		return e.Ends.Add(-Soon)
+	}
+	return e.Ends.Add(-min(Soon, e.Lifetime/4))
 }
 
 // ExpiryOf returns when a certificate with that role ends.
 func ExpiryOf(role string, cert *x509.Certificate) Expiry {
-	return Expiry{role, NameOf(cert), cert.NotAfter}
+	return Expiry{role, NameOf(cert), cert.NotAfter, cert.NotAfter.Sub(cert.NotBefore)}
 }
 
 // Expiries returns the ends of the certificate and of the authority that signed it. Other authorities in the file are left out: they may be

@@ -95,6 +95,9 @@ func Open(cfg Config) (*Manager, error) {
 			Name: "trunkline_unnamed_certificates", Help: "Brokers known to have a certificate that does not name them, while such certificates are accepted.",
 		}, func() float64 { return float64(len(m.unnamed())) })),
 		cfg.Registerer.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "trunkline_certificate_warning_timestamp_seconds", Help: "When the first of this broker's certificates and CAs is overdue for renewal, in Unix time.",
+		}, m.firstWarning)),
+		cfg.Registerer.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "trunkline_certificate_expiry_timestamp_seconds", Help: "When the first of the certificate of this broker, its CA and the CA of clients ends, in Unix time.",
 		}, func() float64 { return firstExpiry(m.ownExpiries()) })))
 }

@@ -39,6 +39,15 @@ func firstExpiry(all []pki.Expiry) float64 {
 	return first
 }
 
+// firstWarning returns when the first of ownExpiries is overdue for renewal, in Unix time.
+func (m *Manager) firstWarning() float64 {
+	first := math.Inf(1)
+	for _, e := range m.ownExpiries() {
+		first = min(first, float64(e.WarnFrom().Unix()))
+	}
+	return first
+}
+
 // CheckExpiry returns an error if no client can connect because the broker's certificate or its CA has expired.
 func (m *Manager) CheckExpiry() error {
 	for _, e := range m.Source.Expiries() {
@@ -52,6 +61,7 @@ func (m *Manager) CheckExpiry() error {
 // FillStatus adds the certificates that need attention to a status. The broker's own expiry has a separate field.
 func (m *Manager) FillStatus(s *wire.ClusterStatus) {
 	s.CertificateEnds = uint64(max(0, m.Source.NotAfter().Unix()))
+	s.CertificateWarnFrom = uint64(max(0, pki.ExpiryOf(pki.RoleBroker, m.Source.Leaf()).WarnFrom().Unix()))
 	s.Unnamed = m.unnamed()
 	for _, e := range expiringSoon(append(m.ownExpiries(), m.cfg.ClientExpiries()...), m.Source.Now()) {
 		if e.Role != pki.RoleBroker && len(s.Expiring) < maxExpiring {
@@ -60,9 +70,9 @@ func (m *Manager) FillStatus(s *wire.ClusterStatus) {
 	}
 }
 
-// expiringSoon returns what expires within pki.Soon or has expired, earliest first and without duplicates.
+// expiringSoon returns what is overdue for renewal or has expired, earliest first and without duplicates.
 func expiringSoon(all []pki.Expiry, now time.Time) []pki.Expiry {
-	soon := slices.DeleteFunc(slices.Clone(all), func(e pki.Expiry) bool { return e.Ends.Sub(now) > pki.Soon })
+	soon := slices.DeleteFunc(slices.Clone(all), func(e pki.Expiry) bool { return now.Before(e.WarnFrom()) })
 	slices.SortFunc(soon, func(x, y pki.Expiry) int {
 		return cmp.Or(x.Ends.Compare(y.Ends), strings.Compare(x.Role, y.Role), strings.Compare(x.Name, y.Name))
 	})
