@@ -163,7 +163,7 @@ func (c *Snapshot) replicasOn(dead protocol.BrokerID) (held, able int) {
 		for _, p := range t.Partitions {
 			if slices.Contains(p.Replicas, dead) {
 				held++
-				if c.repairable(p, dead) {
+				if c.repairable(p, dead) || len(p.Replicas) > t.Replicas && c.hasQuorum(p.Replicas) { // a surplus one needs no successor
 					able++
 				}
 			}

@@ -221,6 +221,8 @@ func (c *Snapshot) DecommissionStatus(b *client.BrokerStatus) string {
 		return "it is not responding; its replicas are re-replicated to other brokers"
 	case b.Replicas > 0:
 		return "it has " + phrase.Plural(b.Replicas, "replica") + " left to move"
+	case slices.Contains(c.voters(), b.ID):
+		return "its replicas are gone; it still votes on the metadata"
 	}
 	return "its replicas are gone; it is about to be retired"
 }
