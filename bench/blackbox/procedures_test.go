@@ -261,7 +261,7 @@ func (s *site) operateBrokers(t *testing.T) {
 	s.changeMembers(t, p)
 	p.skip(t, "topic create", "names the command only")
 	p.refused(t, "--replicas 5", "replicas")
-	p.through(t, "broker moves")
+	p.through(t, "cluster plan")
 	p.end(t)
 	s.sent.progress(t, 50)
 }
@@ -273,6 +273,7 @@ func (s *site) changeMembers(t *testing.T, p *page) {
 	eventually(t, 30*time.Second, func() error { return s.holds(t, "calls", 4, 1) })
 	s.sent.progress(t, 50)
 
+	p.through(t, "--replicas 3")
 	s.must(t, p.take(t, "decommission 2").text+" --wait 0")
 	p.through(t, "undrain 2")
 	s.settled(t)
