@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -282,17 +281,4 @@ func (b *Broker) Close() error {
 		}
 	})
 	return b.closeErr
-}
-
-// writeContext writes a context file for clients on this machine to the data directory.
-func (b *Broker) writeContext() error {
-	ca, err := filepath.Abs(b.CAFile())
-	if err != nil {
-		return fmt.Errorf("context: %w", err)
-	}
-	if _, err := b.dir.OperatorToken(); err != nil {
-		return err
-	}
-	text := fmt.Sprintf("{\"brokers\": [%q], \"ca\": %q, \"token_file\": %q}\n", b.self.Listen, ca, datadir.OperatorTokenFile)
-	return b.dir.WriteFile("context.json", []byte(text))
 }

@@ -39,15 +39,18 @@ func (b *Broker) openListener(context.Context) error {
 	reset, token := transport.Key(secret[:32]), transport.Key(secret[32:])
 	taken := b.cfg.tcpPortOfMember()
 	window := b.budgets.connectionWindow()
-	b.listener, err = transport.Listen(transport.Config{
+	cfg := transport.Config{
 		Listen: b.cfg.Listen, TCP: b.cfg.ListenTCP != tcpOff && taken == nil, TLS: b.certs.QUIC, ResetKey: &reset, TokenKey: &token,
 		QUICSlots: b.budgets.quic, TCPSlots: b.budgets.tcp,
 		HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors, MaxStreams: b.cfg.Limits.MaxStreams,
 		ConnWindowNow: window, StreamWindow: max(window/16, mux.InitialWindow), ConnWindow: 4 * window, GrowBudget: b.budgets.receiveBuffers,
 		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
 		Network: b.cfg.machine.Network, Log: b.log, Registerer: b.reg,
-	})
-	if err != nil {
+	}
+	if err := b.acceptLocalCertificate(&cfg); err != nil {
+		return err
+	}
+	if b.listener, err = transport.Listen(cfg); err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
 	if portZero(b.self.Listen) {

@@ -67,7 +67,8 @@ type closer interface {
 }
 
 // Connect connects to a cluster, given the host:port addresses of one or more of its brokers. The other brokers are
-// discovered automatically.
+// discovered automatically. The form name@host:port is a second address of a broker whose certificate is for name. A
+// client that has such an address also asks for the status of unreachable brokers through the reachable ones.
 //
 // Connect retries until ctx is done, or for 10 seconds if ctx has no deadline. It fails early if none of the addresses
 // can ever work, for example because of a certificate error. If a broker has no cluster metadata yet, because it has
@@ -105,9 +106,10 @@ func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, erro
 	}
 	c.cluster, err = cluster.Open(ctx, cluster.Config{
 		Seeds: addrs, Warm: cfg.warm, Zone: cfg.zone, Hooks: hooks, Log: cfg.log, RequestTimeout: cfg.requestTimeout,
+		SeedsOnly: cfg.inProcess != nil || creds.isLocal(),
 		Conn: conn.Config{
 			Credentials: creds.current, Replaced: creds.replaced, Name: cfg.name, Version: version, Known: new(conn.Known),
-			Transport: conn.Transport(cfg.transport), FellBack: c.logFallback, Network: cfg.network,
+			Transport: conn.Transport(cfg.transport), FellBack: c.logFallback, Network: cfg.network, InProcess: cfg.inProcess,
 		},
 	})
 	if err != nil {

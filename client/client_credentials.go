@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/internal/textfile"
 )
 
@@ -74,6 +75,14 @@ func newCredentials(ctx context.Context, cfg *config) (*credentials, error) {
 		tokenErr = c.tokens.first(ctx)
 	}
 	return c, errors.Join(caErr, pairErr, tokenErr)
+}
+
+// isLocal reports whether the certificate is the one in a broker's data directory, which other brokers would refuse.
+func (c *credentials) isLocal() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	pair := c.pair.value
+	return pair != nil && pair.Leaf != nil && pair.Leaf.Subject.CommonName == sockets.LocalCertificateName
 }
 
 // current returns what the next connection is made with.

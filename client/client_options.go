@@ -1,8 +1,10 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/sockets"
@@ -29,6 +31,7 @@ type config struct {
 	zone       string
 	transport  Transport
 	network    sockets.Network
+	inProcess  func(context.Context) (net.Conn, error)
 
 	requestTimeout time.Duration
 	replyTopic     string
@@ -117,4 +120,7 @@ func WithResponderCheck() Option { return func(c *config) { c.responderCheck = t
 
 func init() {
 	sockets.ClientOption = func(n sockets.Network) any { return Option(func(c *config) { c.network = n }) }
+	sockets.InProcessOption = func(dial func(context.Context) (net.Conn, error)) any {
+		return Option(func(c *config) { c.inProcess, c.transport = dial, TransportTCP })
+	}
 }

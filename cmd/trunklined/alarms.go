@@ -32,11 +32,10 @@ func watchAlarms(ctx context.Context, cfg broker.Config, b *broker.Broker) (wait
 			if err != nil {
 				return nil, err
 			}
-			c, err := client.Connect(ctx, where.Brokers, append(opts, client.WithName("trunkline-alarms"))...)
-			if err != nil && cfg.TLS.ClientCA != "" && cfg.Alarms.Context == "" {
-				err = fmt.Errorf("%w: since tls.client_ca is set, alarms.context must name a context file with a certificate", err)
+			if cfg.Alarms.Context != "" && where.Cert != "" { // only TLS can prove the identity of a certificate
+				return client.Connect(ctx, where.Brokers, append(opts, client.WithName("trunkline-alarms"))...)
 			}
-			return c, err
+			return connectInProcess(ctx, b, "trunkline-alarms", opts...)
 		},
 	})
 	if err != nil {

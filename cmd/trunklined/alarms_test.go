@@ -26,10 +26,12 @@ type testCluster struct {
 	brokers [4]*broker.Broker // by ID
 	metrics [4]*prometheus.Registry
 	stop    [4]func()
+	changes []func(*broker.Config)
+	configs [4]broker.Config
 }
 
-func newTestCluster(t *testing.T) *testCluster {
-	c := &testCluster{t: t, dir: t.TempDir()}
+func newTestCluster(t *testing.T, changes ...func(*broker.Config)) *testCluster {
+	c := &testCluster{t: t, dir: t.TempDir(), changes: changes}
 	addrs, err := ports.Reserve(c.dir, 9)
 	require.NoError(t, err)
 	for i := range 3 {
@@ -52,6 +54,10 @@ func (c *testCluster) start(id int) {
 		Broker: protocol.BrokerID(id), DataDir: filepath.Join(c.dir, fmt.Sprint(id)), Members: c.members, TLS: broker.TLSConfig{DevDir: filepath.Join(c.dir, "pki")},
 		Limits: broker.LimitsConfig{DiskReserve: 1}, Log: broker.LogConfig{Level: "warn"}, Alarms: broker.AlarmsConfig{Topic: "alarms"},
 	}
+	for _, change := range c.changes {
+		change(&cfg)
+	}
+	c.configs[id] = cfg
 	c.metrics[id] = prometheus.NewRegistry()
 	cfg.Registerer = c.metrics[id]
 	b, err := broker.Open(c.t.Context(), cfg)

@@ -3,16 +3,15 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 
 	"github.com/trunkline/trunkline/broker"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/ops/console"
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -28,6 +27,8 @@ var errStarting = protocol.Errorf(protocol.CodeUnavailable, "the broker is start
 func newConsole(cfg broker.Config) *brokerConsole {
 	host, _, _ := net.SplitHostPort(cfg.AdminListen) // Validate checked it
 	ip := net.ParseIP(host)
+	// A client CA may be all that protects the cluster, so the console then admits only those whom the cluster knows.
+	needsCertificate := cfg.TLS.ClientCA != ""
 	c := &brokerConsole{}
 	proxies, _ := cfg.TrustedProxies() // Validate checked them
 	c.Console = console.New(console.Config{
@@ -45,30 +46,28 @@ func newConsole(cfg broker.Config) *brokerConsole {
 			}
 		},
 		AlarmsTopic: cfg.Alarms.Topic,
-		Local:       host == "localhost" || ip != nil && ip.IsLoopback(),
+		Local:       !needsCertificate && (host == "localhost" || ip != nil && ip.IsLoopback()),
 		Connect: func(ctx context.Context, token string, more ...client.Option) (*client.Client, error) {
-			switch b := c.broker.Load(); {
+			b := c.broker.Load()
+			switch {
 			case b == nil:
 				return nil, errStarting
-			case token == "" && b.AsksForToken(): // to try would make health warn whenever somebody opens the login page
+			case token == "" && (b.AsksForToken() || needsCertificate): // to try would make health warn whenever somebody opens the login page
 				return nil, client.ErrUnauthorized
 			}
-			where, err := client.LoadContext(filepath.Join(cfg.DataDir, "context.json"))
-			if err != nil {
-				return nil, fmt.Errorf("the broker is starting: %w", err)
-			}
-			where.TokenFile = "" // that is the operator's
-			opts, err := where.Options()
-			if err != nil {
-				return nil, err
-			}
+			var opts []client.Option
 			if token != "" {
 				opts = append(opts, client.WithToken([]byte(token)))
 			}
-			return client.Connect(ctx, where.Brokers, append(append(opts, client.WithName("trunkline-console")), more...)...)
+			return connectInProcess(ctx, b, "trunkline-console", append(opts, more...)...)
 		},
 	})
 	return c
+}
+
+// connectInProcess returns a client that depends on no client port: its broker relays to the others over the Raft port.
+func connectInProcess(ctx context.Context, b *broker.Broker, name string, opts ...client.Option) (*client.Client, error) {
+	return client.Connect(ctx, []string{b.Addr()}, append(opts, client.WithName(name), sockets.InProcessOption(b.DialInProcess).(client.Option))...)
 }
 
 // provider returns nil unless users can log in through the identity provider.

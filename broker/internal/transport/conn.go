@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -100,7 +101,7 @@ func (c *conn) Certificates() []*x509.Certificate {
 }
 
 func clientCertificates(shown []*x509.Certificate) []*x509.Certificate {
-	if len(shown) > 0 && pki.NamesBroker(shown[0]) {
+	if len(shown) > 0 && (pki.NamesBroker(shown[0]) || shown[0].Subject.CommonName == sockets.LocalCertificateName) {
 		return nil
 	}
 	return shown

@@ -44,6 +44,8 @@ type Listener struct {
 	ctx     context.Context // ends them
 	cancel  context.CancelFunc
 
+	pipes chan net.Conn // from DialInProcess
+
 	blackHoles *blackHoleWatcher
 	windows    Windows
 
@@ -63,7 +65,7 @@ func Listen(cfg Config) (*Listener, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	l := &Listener{ready: make(chan Conn)}
+	l := &Listener{ready: make(chan Conn), pipes: make(chan net.Conn)}
 	l.windows = Windows{Connection: cfg.ConnWindowNow, Stream: max(cfg.StreamWindow, mux.InitialWindow)}
 	err := l.openSockets(cfg)
 	if err != nil {
@@ -94,6 +96,7 @@ func Listen(cfg Config) (*Listener, error) {
 	if l.tcp != nil {
 		l.serving.Go(func() { l.acceptTCP(cfg) })
 	}
+	l.serving.Go(func() { l.acceptPipes(&cfg) })
 	l.blackHoles = newBlackHoleWatcher(cfg.Log)
 	go l.blackHoles.run(l.gate.queue.closed)
 	l.pending.Add(1)

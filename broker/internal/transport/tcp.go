@@ -103,12 +103,17 @@ func (l *Listener) serveTCP(c net.Conn, lease *budget.Lease, secure *tls.Config,
 	_ = c.SetDeadline(time.Time{})
 	l.gate.tcp.Inc()
 	defer l.gate.tcp.Dec()
+	l.serveSession(tc, &state, lease, cfg)
+}
+
+// serveSession hands a connection to Accept, and waits for its end.
+func (l *Listener) serveSession(c net.Conn, state *tls.ConnectionState, lease *budget.Lease, cfg *Config) {
 	conn := &tcpConn{listener: l, cfg: cfg, shown: state.PeerCertificates, lease: lease}
-	conn.Session = mux.Server(tc, mux.Config{
+	conn.Session = mux.Server(c, mux.Config{
 		Window: cfg.StreamWindow, MaxStreams: cfg.MaxStreams, MaxUnread: mux.InitialWindow, Timeout: cfg.IdleTimeout, Linger: linger,
 	})
 	defer context.AfterFunc(l.ctx, conn.Abort)()
-	l.deliver(conn, &state)
+	l.deliver(conn, state)
 	conn.Wait()
 	l.growth.Add(conn.grown.Load())
 }

@@ -130,6 +130,7 @@ var actions = []action{
 	{"operator", 1, "recreate" + anyOne},
 	{"operator", 1, "export" + anyOne + " subscriptions?"},
 	{"operator", 2, "inspect" + anyOne},
+	{"operator", 1, "console broker=$broker" + anyOne},
 	{"operator", 1, "disconnect app=$app"},
 	{"operator", 1, "abort-transactions"},
 

@@ -52,7 +52,7 @@ func init() { // The functions refer to the table.
 		"seek": (*call).seek, "unsubscribe": (*call).unsubscribe, "export": (*call).export, "inspect": (*call).inspect,
 		"health": (*call).health, "disconnect": (*call).disconnect, "abort-transactions": (*call).abortTransactions,
 		"revoke": (*call).revoke, "grant": (*call).grant, "quota": (*call).quota, "create-own": (*call).createOwn,
-		"change-password": (*call).changePassword,
+		"change-password": (*call).changePassword, "console": (*call).console,
 
 		"drain": (*call).drain, "restart": (*call).restart, "join": (*call).join, "decommission": (*call).decommission, "scale": (*call).scale,
 		"crash": (*call).crash, "cut": (*call).cut, "delay": (*call).delay, "fill": (*call).fill, "vanish": (*call).vanish,

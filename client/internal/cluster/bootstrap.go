@@ -156,7 +156,7 @@ func (c *Cluster) bootstrapDials() []dialFunc {
 	defer c.mu.Unlock()
 	var addrs []string
 	failed := make(map[string]bool)
-	if c.image != nil {
+	if c.image != nil && !c.cfg.SeedsOnly {
 		for _, b := range c.image.Brokers {
 			if p := c.peers[b.ID]; p == nil || !p.lives() {
 				addrs = append(addrs, b.Listen)

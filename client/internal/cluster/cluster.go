@@ -64,6 +64,8 @@ type Config struct {
 	Log   *slog.Logger
 	// RequestTimeout bounds each request that any broker may answer; 0: only its context does.
 	RequestTimeout time.Duration
+	// SeedsOnly keeps the client from dialling advertised addresses. The broker at the seeds relays to the others.
+	SeedsOnly bool
 }
 
 // Limits are what every broker met so far accepts.
@@ -112,6 +114,7 @@ type Cluster struct {
 // started, or whose cluster has not formed yet, is nothing, which is not to be taken for a cluster without brokers
 // and topics. It tries until ctx ends, or until every seed has failed for a reason that will not pass.
 func Open(ctx context.Context, cfg Config) (*Cluster, error) {
+	cfg.Seeds = cfg.usableSeeds()
 	c := &Cluster{
 		cfg: cfg, lost: make(chan struct{}, 1), held: make(chan struct{}, 1), usage: make(chan struct{}, 1),
 		topics: make(map[string]*usedTopic), subscribed: metadataSubscription(nil),

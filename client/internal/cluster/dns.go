@@ -41,6 +41,10 @@ type dnsEntry struct {
 
 // resolve returns the addresses of a host and port in the order in which they are to be tried.
 func (c *Cluster) resolve(ctx context.Context, addr string) ([]netip.AddrPort, error) {
+	if c.cfg.Conn.InProcess != nil {
+		return []netip.AddrPort{{}}, nil
+	}
+	addr = withoutName(addr)
 	if at, err := netip.ParseAddrPort(addr); err == nil {
 		return []netip.AddrPort{at}, nil
 	}

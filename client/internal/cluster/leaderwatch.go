@@ -42,7 +42,7 @@ func (c *Cluster) dialPastMinority(answers []*wire.Metadata) {
 			return
 		}
 	}
-	if len(unheard) > 0 {
+	if len(unheard) > 0 && !c.cfg.SeedsOnly {
 		_, _, _ = c.Conn(unheard[rand.N(len(unheard))]) // it is dialled from now on
 		c.reseed()
 	}

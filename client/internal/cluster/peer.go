@@ -129,6 +129,9 @@ func (c *Cluster) want(id protocol.BrokerID) (*peer, error) {
 	if !ok {
 		return nil, protocol.Errorf(protocol.CodeNotFound, "no broker %d in the cluster", id)
 	}
+	if c.cfg.SeedsOnly {
+		return nil, errRelayedOnly
+	}
 	return c.startPeer(id, info.Listen, "", nil), nil
 }
 
@@ -311,7 +314,9 @@ func (c *Cluster) addresses(p *peer) (addrs []string) {
 		}
 	}
 	add(p.last)
-	add(p.addr)
+	if !c.cfg.SeedsOnly {
+		add(p.addr)
+	}
 	add(p.seed)
 	for _, s := range c.cfg.Seeds {
 		if !c.leads(s) {

@@ -206,12 +206,15 @@ func (c *Cluster) changedBy(req *wire.Request) *wire.Request {
 }
 
 // DoOn asks one broker. A question whose connection ends, as when another one replaces it, is asked again; one that changes something must not be
-// sent this way. Another broker forwards it if this one is out of reach. ClusterStatus is never forwarded: it is to show which brokers clients
-// cannot reach.
+// sent this way. Another broker forwards it if this one is out of reach. ClusterStatus is to show which brokers clients cannot reach, so it is
+// forwarded only on a broker's machine, which needs no access to the client ports of the others.
 func (c *Cluster) DoOn(
 	ctx context.Context, id protocol.BrokerID, req *wire.Request,
 ) (*wire.Response, error) {
-	if req.ClusterStatus == nil && c.outOfReach(ctx, id) {
+	if c.cfg.SeedsOnly {
+		return c.doThroughSeed(ctx, id, req)
+	}
+	if (req.ClusterStatus == nil || slices.ContainsFunc(c.cfg.Seeds, isLocalSeed)) && c.outOfReach(ctx, id) {
 		if resp := c.forward(ctx, id, req); resp != nil && resp.Error != nil {
 			return nil, fmt.Errorf("broker %d: %w", id, resp.Error.Err())
 		} else if resp != nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 
@@ -72,6 +73,8 @@ type Config struct {
 	FellBack func(addr string, why error)
 	// Network opens the sockets. If it is nil, DialSocket does.
 	Network sockets.Network
+	// InProcess, if set, replaces TCP and TLS for a client inside a broker.
+	InProcess func(context.Context) (net.Conn, error)
 }
 
 // Shown returns a number that changes whenever the client has something else to show to brokers.
@@ -157,7 +160,7 @@ func dialOnce(ctx context.Context, to Target, cfg *Config, mayFallBack bool) (*C
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	where := to.Addr
-	if ip := to.At.String(); ip != to.Addr {
+	if ip := to.At.String(); ip != to.Addr && to.At.IsValid() {
 		where = fmt.Sprintf("%s (%s)", to.Addr, ip)
 	}
 	c := &Conn{cfg: cfg, addr: to.Addr, at: to.At, pongs: make(chan []byte, 4), nudged: make(chan struct{}, 1)}
@@ -236,7 +239,7 @@ func (d *dialer) tlsConfig(a *attempt) (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		t.ServerName = host
+		t.ServerName, _, _ = strings.Cut(host, "@") // see client.Connect
 	}
 	if t.ClientSessionCache != nil {
 		a.tickets = tickets{t.ClientSessionCache, t.ServerName + " " + d.to.At.String()}

@@ -32,6 +32,13 @@ func (e handshakeError) Unwrap() error { return e.error }
 
 // dialTCP connects and completes the TLS handshake.
 func (d *dialer) dialTCP(a *attempt) (link, error) {
+	if d.cfg.InProcess != nil {
+		pipe, err := d.cfg.InProcess(a.ctx)
+		if err != nil {
+			return nil, err
+		}
+		return newTCPLink(pipe), nil
+	}
 	silent := time.AfterFunc(d.patience, func() { a.cancel(noAnswer{d.patience, "TCP"}) })
 	raw, err := d.cfg.dialSocket(a.ctx, "tcp", d.to.At)
 	silent.Stop()
@@ -60,7 +67,11 @@ func (d *dialer) dialTCP(a *attempt) (link, error) {
 		_ = raw.Close()
 		return nil, err
 	}
-	return tcpLink{mux.Client(c, mux.Config{Window: maxStreamWindow, MaxStreams: 1, Timeout: idleTimeout})}, nil
+	return newTCPLink(c), nil
+}
+
+func newTCPLink(c net.Conn) tcpLink {
+	return tcpLink{mux.Client(c, mux.Config{Window: maxStreamWindow, MaxStreams: 1, Timeout: idleTimeout})}
 }
 
 // classifyHandshake makes a failure permanent only if the peer has named our protocol. Any other program may have the

@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/sockets"
 )
 
 // realCluster is a console in front of a real broker with access control, as its administrator sees it.
@@ -40,7 +41,7 @@ func openReal(t *testing.T, provider *Provider) *realCluster {
 			if token == "" {
 				return nil, client.ErrUnauthorized
 			}
-			return client.Connect(ctx, []string{b.Addr()}, append(more, client.WithCA(b.CAFile()), client.WithToken([]byte(token)))...)
+			return client.Connect(ctx, []string{b.Addr()}, append(more, sockets.InProcessOption(b.DialInProcess).(client.Option), client.WithToken([]byte(token)))...)
 		},
 	})
 	t.Cleanup(func() { require.NoError(t, c.Close()) })

@@ -124,6 +124,8 @@ func connectionAdvice(err error) string {
 			"(docs/security.md#certificates)."
 	case errors.Is(err, protocol.ErrUnauthorized):
 		return "It does not accept this client's token or certificate. The auth.* and tls.* settings must be the same on all brokers."
+	case errors.Is(err, protocol.ErrUnavailable) && strings.Contains(err.Error(), "does not reach broker"): // a relay's answer
+		return "Check the network between the two brokers' raft_listen addresses, and that each trusts the other's certificate."
 	}
 	return "Check the network between this machine and its listen address with `trunkline cluster connectivity`."
 }
