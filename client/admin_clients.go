@@ -33,9 +33,14 @@ type ConnectedClient struct {
 	// disabled, and is empty if the client would be unaffected.
 	CutOff string
 	MQTT   bool // the client has opened an MQTT session
-	// Transport is "quic" or "tcp", also for Kafka and MQTT clients. It is empty if the broker is too old to report it.
+	// Transport is "quic" or "tcp", also for Kafka and MQTT clients, and "pipe" for a broker's own console and alarms.
+	// It is empty if the broker is too old to report it.
 	Transport string
 	Number    uint64 // identifies the connection on its broker
+	// Protocol is "native", "kafka" or "mqtt". It is empty if the broker is too old to report it and the bytes.
+	Protocol string
+	// PublishedBytes and DeliveredBytes count the traffic since the client connected.
+	PublishedBytes, DeliveredBytes uint64
 }
 
 // ClientConsumer names a consumer, a worker or a member of a Kafka group that uses a connection.
@@ -90,6 +95,7 @@ func (a *Admin) fillClients(ctx context.Context, out *BrokerClients, r wire.List
 				Name: c.Name, Identity: c.Identity, Credential: c.Credential, Address: c.Address,
 				Connected: time.Duration(c.SinceMillis) * time.Millisecond, Producing: int(c.Producing), Consuming: int(c.Consuming),
 				CutOff: c.CutOff, MQTT: c.MQTT, Transport: c.Transport, Number: c.Number,
+				Protocol: c.Protocol, PublishedBytes: c.PublishedBytes, DeliveredBytes: c.DeliveredBytes,
 			}), c.Number
 		}
 		for _, c := range resp.ListClients.Consumers {

@@ -194,6 +194,8 @@ func (a *Admin) measureLag(ctx context.Context, topic protocol.TopicID, offsets 
 const (
 	// importBytes bounds the offsets of one request, so that it fits in a frame beside the group's name.
 	importBytes = protocol.MaxControlBytes / 2
+	// importedOffsetBytes is the most that an offset takes without its metadata.
+	importedOffsetBytes = 20
 	// importTimeout is how long a group may be without a coordinator before its import fails.
 	importTimeout = 30 * time.Second
 )
@@ -212,7 +214,7 @@ func (a *Admin) ImportGroupOffsets(ctx context.Context, topic string, offsets []
 		for size := 0; len(offsets) > 0 && offsets[0].Group == r.Group && size < importBytes; offsets = offsets[1:] {
 			o := &offsets[0]
 			r.Offsets = append(r.Offsets, wire.ImportedOffset{Partition: o.Partition, Offset: o.Offset, Metadata: o.Metadata})
-			size += 20 + len(o.Metadata)
+			size += importedOffsetBytes + len(o.Metadata)
 		}
 		n, err := a.importOffsets(ctx, r)
 		if err != nil {

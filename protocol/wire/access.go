@@ -229,7 +229,10 @@ type ConnectedClient struct {
 	Consuming   uint32 // open streams
 	CutOff      string // why enabling access control would end the connection or one of its streams, if it would
 	MQTT        bool   // the client has opened an MQTT session
-	Transport   string // "quic" or "tcp"
+	Transport   string // "quic" or "tcp"; "pipe" for a client inside the broker
+	Protocol    string // "native", "kafka" or "mqtt"
+
+	PublishedBytes, DeliveredBytes uint64 // since it connected
 }
 
 func (m *Identity) fields(c *mpack.Codec) {
@@ -409,4 +412,7 @@ func (m *ConnectedClient) fields(c *mpack.Codec) {
 	c.String(&m.CutOff)
 	c.Bool(&m.MQTT)
 	c.String(&m.Transport)
+	c.String(&m.Protocol)
+	mpack.Uint(c, &m.PublishedBytes)
+	mpack.Uint(c, &m.DeliveredBytes)
 }

@@ -43,6 +43,7 @@ type ImportGroupOffsets struct {
 	Group   string
 	Topic   protocol.TopicID
 	Offsets []ImportedOffset
+	Replace bool // also commit on the partitions where the group has an offset
 }
 
 // ImportedOffset is one offset of [ImportGroupOffsets].
@@ -54,7 +55,7 @@ type ImportedOffset struct {
 
 // ImportGroupOffsetsOK is the response to [ImportGroupOffsets].
 type ImportGroupOffsetsOK struct {
-	Committed uint32 // the number of offsets that the group did not have
+	Committed uint32 // the number of offsets that were committed
 }
 
 // MeasureLag asks how far some positions are behind the ends of their partitions.
@@ -107,6 +108,7 @@ func (m *ImportGroupOffsets) fields(c *mpack.Codec) {
 	c.String(&m.Group)
 	mpack.Uint(c, &m.Topic)
 	mpack.Slice(c, &m.Offsets, protocol.MaxPartitions, nested)
+	c.Bool(&m.Replace)
 }
 
 func (m *ImportedOffset) fields(c *mpack.Codec) {

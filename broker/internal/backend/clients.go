@@ -88,9 +88,13 @@ func (b *Backend) listClients(r *wire.ListClients) *wire.Clients {
 		client := wire.ConnectedClient{
 			Number: p.number, Name: p.client, Credential: who.Credential, Address: p.conn.RemoteAddr().String(),
 			SinceMillis: uint64(max(1, time.Since(p.since).Milliseconds())), MQTT: p.mqtt.Load(), Transport: "tcp",
+			Protocol: p.protocolName(), PublishedBytes: p.Traffic.Published.Load(), DeliveredBytes: p.Traffic.Delivered.Load(),
 		}
-		if p.conn.RemoteAddr().Network() == "udp" {
+		switch p.conn.RemoteAddr().Network() {
+		case "udp":
 			client.Transport = "quic"
+		case "pipe":
+			client.Transport = "pipe"
 		}
 		if who.Identity != access.Anybody {
 			client.Identity = who.Name()
@@ -128,6 +132,7 @@ func (p *Principal) cutOffReason(t *access.Table) (why string) {
 }
 
 func (p *Principal) countStreams() (producing, consuming uint32) {
+	producing, consuming = p.Traffic.written.count(), p.Traffic.read.count()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for u, n := range p.uses {

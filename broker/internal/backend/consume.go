@@ -90,6 +90,7 @@ func (d *delivery) pause() time.Duration {
 
 // filled charges the outcome of a Fill, and adds the current leader to its error. Control messages do not prolong a pause.
 func (d *delivery) filled(bytes int, err error) error {
+	d.p.Traffic.Delivered.Add(uint64(bytes))
 	if d.p.meter.Consumed(d.p.who.Load().Quota, bytes, 0, time.Now()) > 0 && d.debt == nil {
 		d.debt = d.p.meter.Snapshot()
 	}

@@ -40,6 +40,7 @@ func (p *Principal) Fetch(ctx context.Context) *Fetch {
 func (f *Fetch) Finish(bytes int, records uint64) time.Duration {
 	if bytes > 0 {
 		f.p.b.consumers.CountDelivery(bytes, records)
+		f.p.Traffic.Delivered.Add(uint64(bytes))
 	}
 	return f.p.meter.Consumed(f.p.who.Load().Quota, bytes, 0, time.Now())
 }
@@ -86,6 +87,9 @@ type PartitionReader struct {
 // Partition returns a reader if this broker leads the partition.
 func (r *TopicReader) Partition(partition protocol.Partition) (PartitionReader, error) {
 	l, err := r.request.p.b.leadership(r.topic, partition)
+	if err == nil {
+		r.request.p.Traffic.read.note(protocol.TopicPartition{Topic: r.topic.ID, Partition: partition}, time.Now())
+	}
 	return PartitionReader{Leadership: l, topic: r, partition: partition}, err
 }
 

@@ -110,6 +110,7 @@ func (k *KeyStream) chargeGrant() error {
 
 // chargeReads implements [keyserver.Client.Charge].
 func (k *KeyStream) chargeReads(bytes int) time.Duration {
+	k.p.Traffic.Delivered.Add(uint64(bytes))
 	pause := min(k.p.meter.Consumed(k.p.who.Load().Quota, bytes, 0, time.Now()), quotaPoll)
 	if pause > 0 {
 		k.p.meter.Paused(pause)

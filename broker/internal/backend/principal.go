@@ -50,6 +50,8 @@ type Credentials struct {
 	Lease *budget.Lease
 	// SessionID is the MQTT client ID. A connection that replaces another with this ID needs no place of its own.
 	SessionID string
+	// Kafka is set for a client of the Kafka listener.
+	Kafka bool
 
 	// Silent is set if the client has not tried to log in, perhaps because it was cut off. If it needs a credential, that
 	// is not a failed login.
@@ -63,11 +65,14 @@ type Credentials struct {
 // Principal is an authenticated client connection. It checks, throttles and audits everything that the client does, and
 // follows changes to the client's rights until it is closed.
 type Principal struct {
+	Traffic ClientTraffic
+
 	b       *Backend
 	conn    Conn
 	client  string
 	account string // as at the login; a change ends the connection
 	relayed bool
+	kafka   bool
 	number  uint64 // unique on this broker
 	since   time.Time
 	opened  time.Time     // see Credentials.Opened
@@ -111,7 +116,7 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 			return nil, err
 		}
 	}
-	p := &Principal{b: b, conn: conn, client: c.ClientName, relayed: c.Relayed, since: time.Now(), opened: c.Opened}
+	p := &Principal{b: b, conn: conn, client: c.ClientName, relayed: c.Relayed, since: time.Now(), opened: c.Opened, kafka: c.Kafka}
 	var replaced *Principal
 	proof, err := b.examine(ctx, c)
 	if err == nil {

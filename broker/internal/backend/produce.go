@@ -171,6 +171,7 @@ func (pr *Producer) Append(ctx context.Context, b CheckedBatch, done func(Ack)) 
 		ticket.End(false)
 		return err
 	}
+	pr.p.Traffic.Published.Add(uint64(b.header.Length))
 	pr.p.throttle(ctx, (*access.Meter).Published, int(b.header.Length), int(b.header.Count))
 	return nil
 }

@@ -178,6 +178,8 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 		memory.Release(holder, memory.Clamp(size))
 		return q, err
 	}
+	p.Traffic.Published.Add(uint64(size))
+	p.Traffic.written.note(pr.tp, begun)
 	w.request.Pause = p.meter.Published(p.who.Load().Quota, size, int(h.Count), time.Now())
 	q.Start, _ = pr.part.Bounds()
 	return q, nil

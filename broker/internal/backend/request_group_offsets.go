@@ -79,7 +79,7 @@ func (b *Backend) listGroupOffsets(r *wire.ListGroupOffsets, visible func(topic 
 	})
 }
 
-// importGroupOffsets commits the offsets that a group lacks, as a client that is not a member.
+// importGroupOffsets commits the offsets that a group lacks, or all with Replace, as a client that is not a member.
 func (p *Principal) importGroupOffsets(ctx context.Context, r *wire.ImportGroupOffsets) (*wire.ImportGroupOffsetsOK, error) {
 	if len(r.Offsets) == 0 {
 		return &wire.ImportGroupOffsetsOK{}, nil
@@ -109,7 +109,7 @@ func (p *Principal) importGroupOffsets(ctx context.Context, r *wire.ImportGroupO
 	for _, o := range found {
 		has[o.Partition] = o.Offset.Offset >= 0
 	}
-	offsets = slices.DeleteFunc(offsets, func(o GroupOffset) bool { return has[o.Partition] })
+	offsets = slices.DeleteFunc(offsets, func(o GroupOffset) bool { return has[o.Partition] && !r.Replace })
 	each, err = p.CommitOffsets(ctx, GroupCommit{Group: r.Group, Generation: -1, Offsets: offsets})
 	if err = cmp.Or(err, cmp.Or(each...)); err != nil {
 		return nil, nativeGroupError(err)

@@ -203,7 +203,11 @@ var requestTable = []requestRow{
 		},
 		audit: func(p *Principal, r *wire.ImportGroupOffsets) (string, bool) {
 			topic := p.describeTopicID(r.Topic, "")
-			return fmt.Sprintf("%s, %s, %d offsets", topic, describeGroup(r.Group), len(r.Offsets)), true
+			target := fmt.Sprintf("%s, %s, %d offsets", topic, describeGroup(r.Group), len(r.Offsets))
+			if r.Replace {
+				target += " replaced"
+			}
+			return target, true
 		},
 		serveAs: (*Principal).importGroupOffsets,
 	},

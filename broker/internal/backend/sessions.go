@@ -202,6 +202,7 @@ func (s *Session) Publish(ctx context.Context, topic string, r batch.Record, id 
 
 // pay charges a record to the client's quota, and blocks until that allows it. An error means that ctx has ended.
 func (s *Session) pay(ctx context.Context, bytes int) error {
+	s.p.Traffic.Published.Add(uint64(bytes))
 	s.p.throttle(ctx, (*access.Meter).Published, bytes, 1)
 	if ctx.Err() != nil && s.p.meter.Published(s.p.who.Load().Quota, 0, 0, time.Now()) > 0 {
 		return protocol.Errorf(protocol.CodeOverloaded, "the client is over its quota")

@@ -99,6 +99,7 @@ func (g *sessionGuard) Delivered(bytes int) time.Duration {
 	p := g.p
 	if bytes > 0 {
 		p.b.consumers.CountDelivery(bytes, 1)
+		p.Traffic.Delivered.Add(uint64(bytes))
 	}
 	pause := min(p.meter.Consumed(p.who.Load().Quota, bytes, 0, time.Now()), quotaPoll)
 	if pause > 0 {

@@ -58,6 +58,7 @@ func (p *Principal) commitTransaction(ctx context.Context, r *wire.CommitTransac
 		return nil, err
 	}
 	p.chargeTransactionWrite("", 1+len(r.Parts))
+	p.Traffic.Published.Add(uint64(bytes))
 	p.meter.Published(p.who.Load().Quota, bytes, records, time.Now())
 	resp, err := p.b.askCoordinator(ctx, transaction.PartitionOf(transaction.SessionID(r.Session)), &wire.Request{CommitTransaction: checked})
 	ticket.End(err == nil)

@@ -108,7 +108,7 @@ var actions = []action{
 	{"kafka", 3, "kafka-read" + onAny + " pause?=50ms|1s"},
 	{"kafka", 2, "kafka-configure topic=$log,table native? set=" + kafkaSettings},
 	{"kafka", 1, "kafka-forget" + onAny + " offsets?"},
-	{"kafka", 1, "kafka-overtake" + onAny + " by=commit|delete-offset|delete-group hold?=100ms|3s name-taken?"},
+	{"kafka", 1, "kafka-overtake" + onAny + " by=commit|seek|delete-offset|delete-group hold?=100ms|3s name-taken?"},
 	{"kafka", 2, "kafka-search" + onAny + " ago=100ms|2s|10s|1h"},
 	{"kafka", 1, "purge topic=$log,queue,table"},
 	{"kafka", 2, "kafka-switch-compaction topic=$log,table for=100ms|3s &"},

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -119,8 +120,25 @@ func (c *call) overtake(ctx context.Context, admin *kadm.Client, group string) (
 		return -1, cmp.Or(err, answers.Error())
 	case "delete-group":
 		return -1, errorOf(admin.DeleteGroup(ctx, group))
+	case "seek":
+		return c.seekGroup(ctx, admin, group)
 	}
 	return 0, admin.CommitAllOffsets(ctx, group, kadm.Offsets{c.topic.Name: {0: {Topic: c.topic.Name, LeaderEpoch: -1}}})
+}
+
+// seekGroup commits an offset beyond the end, which the operator then moves to the end. With name-taken, the operator
+// knows the group by another name, and leaves it alone.
+func (c *call) seekGroup(ctx context.Context, admin *kadm.Client, group string) (int64, error) {
+	const far = 1 << 40
+	err := admin.CommitAllOffsets(ctx, group, kadm.Offsets{c.topic.Name: {0: {Topic: c.topic.Name, At: far, LeaderEpoch: -1}}})
+	if err != nil || c.Has("name-taken") {
+		return far, err
+	}
+	moves, err := c.operator.Admin().SeekGroup(ctx, c.topic.Name, group, client.Seek{To: client.Latest()})
+	if err != nil {
+		return 0, err
+	}
+	return int64(moves[0].To), nil
 }
 
 // kafkaSearch searches the first partition by time, and then reads it to check that the search has passed no match.

@@ -151,6 +151,7 @@ func (c *conn) login(ctx context.Context, shown backend.Credentials) (err error)
 	if c.principal != nil {
 		return c.principal.Reauthenticate(ctx, shown)
 	}
+	shown.Kafka = true
 	c.principal, err = c.server.cfg.Authenticate(ctx, c, shown)
 	return err
 }

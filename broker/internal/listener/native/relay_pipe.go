@@ -37,8 +37,8 @@ func (c *conn) pipe(st *stream, up *relay.Stream, first []byte, led wire.Leader)
 	defer context.AfterFunc(st.Context(), giveUp)() // the client reads no more, or all was said
 	unfollow := c.srv.cfg.Watcher.After(led, func() { time.AfterFunc(lastWords, giveUp) })
 	defer unfollow()
-	var sent upstream
-	if produces(first) {
+	sent := upstream{publishes: produces(first)}
+	if sent.publishes {
 		sent.notices = c.noticeTarget(led.Leader)
 	}
 	ended := make(chan error, 1)
@@ -54,9 +54,14 @@ func (c *conn) pipe(st *stream, up *relay.Stream, first []byte, led wire.Leader)
 	var at frames
 	err := st.accept(first)
 	if err == nil {
-		err = carry(up, &at, st.write)
+		err = carry(up, &at, func(b []byte) error {
+			if !sent.publishes {
+				c.principal.Traffic.Delivered.Add(uint64(len(b)))
+			}
+			return st.write(b)
+		})
 	}
-	if produces(first) && !errors.Is(err, io.EOF) && st.Context().Err() == nil && sent.park(&at) {
+	if sent.publishes && !errors.Is(err, io.EOF) && st.Context().Err() == nil && sent.park(&at) {
 		up.Release()
 		unfollow()
 		defer context.AfterFunc(st.Context(), st.cutReading)()
@@ -100,7 +105,8 @@ func produces(first []byte) bool {
 
 // upstream is the direction of a relayed stream from the client to the leader.
 type upstream struct {
-	notices *noticeTarget // nil unless the stream publishes
+	publishes bool
+	notices   *noticeTarget // nil unless the stream publishes
 
 	mu     sync.Mutex
 	passed frames // guarded by mu, as parked
@@ -120,6 +126,9 @@ func (u *upstream) carry(c *conn, st *stream, up *relay.Stream) error {
 		if parked {
 			st.unread = append(bytes.Clone(b), st.unread...)
 			return errFollow
+		}
+		if u.publishes {
+			c.principal.Traffic.Published.Add(uint64(len(b)))
 		}
 		c.holdBack(len(b))
 		defer c.holdBack(-len(b))
