@@ -39,6 +39,9 @@ type clientRow struct {
 	MQTT        bool              `json:"mqtt"`
 	Number      uint64            `json:"number"`
 	Transport   string            `json:"transport"`
+	Protocol    string            `json:"protocol"`
+	Published   uint64            `json:"published_bytes"`
+	Delivered   uint64            `json:"delivered_bytes"`
 	Consumers   []consumerRow     `json:"consumers"` // the first few, or those that match the search
 }
 
@@ -130,7 +133,7 @@ func (s *pooledClient) clients(ctx context.Context, topic, subscription string) 
 		for _, c := range b.Clients {
 			out.Clients = append(out.Clients, clientRow{
 				b.Broker, c.Name, c.Identity, c.Credential, c.Address, c.Connected.Milliseconds(), c.Producing, c.Consuming, c.MQTT,
-				c.Number, c.Transport, append([]consumerRow{}, consumers[c.Number]...),
+				c.Number, c.Transport, c.Protocol, c.PublishedBytes, c.DeliveredBytes, append([]consumerRow{}, consumers[c.Number]...),
 			})
 		}
 	}

@@ -108,6 +108,8 @@ func (c *Console) calls() map[string]apiHandler {
 		"POST /api/v1/topics/{topic}/messages/{id}/reschedule":            rescheduleMessage,
 		"GET /api/v1/subscriptions":                                       listSubscriptions,
 		"GET /api/v1/topics/{topic}/subscription":                         showSubscription,
+		"POST /api/v1/topics/{topic}/subscriptions":                       createSubscription,
+		"POST /api/v1/topics/{topic}/group/seek":                          seekGroup,
 		"PUT /api/v1/topics/{topic}/subscriptions/{subscription}":         putQueue,
 		"DELETE /api/v1/topics/{topic}/subscriptions/{subscription}":      deleteSubscription,
 		"POST /api/v1/topics/{topic}/subscriptions/{subscription}/seek":   seekSubscription,

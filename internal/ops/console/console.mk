@@ -23,7 +23,7 @@ console-check: $(CONSOLE_KIT) ## check that the console's committed pages match 
 
 console-browser: build $(CONSOLE_KIT)
 	@command -v chromium >/dev/null || test -n "$$CHROMIUM" || $(APT_INSTALL) chromium
-	$(GO) build -o $(BIN)/examples/ ./client/examples/worker ./$(CONSOLE)/testdata/rating
+	$(GO) build -o $(BIN)/examples/ ./client/examples/worker ./$(CONSOLE)/testdata/rating ./$(CONSOLE)/testdata/kafkaapp
 
 console-test: console-browser ## test the console's pages in Chromium; one minute (SHOTS=directory for screenshots)
 	$(CONSOLE_TEST) test/console.test.js

@@ -421,6 +421,32 @@ paths:
           description: OK
           content: {application/json: {schema: {$ref: '#/components/schemas/SubscriptionDetails'}}}
         default: {$ref: '#/components/responses/Problem'}
+  /topics/{topic}/group/seek:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    post:
+      operationId: seekGroup
+      summary: Moves the offsets of a Kafka consumer group on a topic.
+      description: Unless it is a dry run, it fails with in_use while the group has members, even with force.
+      parameters:
+      - {name: name, in: query, required: true, schema: {type: string}}
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/SeekForm'}}}
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {$ref: '#/components/schemas/SeekResult'}}}
+        default: {$ref: '#/components/responses/Problem'}
+  /topics/{topic}/subscriptions:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    post:
+      operationId: createSubscription
+      summary: Creates a subscription, which is shared if it has a policy.
+      description: It fails with in_use if the subscription exists.
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/NewSubscription'}}}
+      responses: {'200': {$ref: '#/components/responses/Done'}, default: {$ref: '#/components/responses/Problem'}}
   /topics/{topic}/subscriptions/{subscription}:
     parameters:
     - {$ref: '#/components/parameters/topic'}
@@ -813,6 +839,10 @@ components:
           disk_free: {type: integer, format: int64}
           disk_total: {type: integer, format: int64}
           leads_metadata: {type: boolean}
+          needed_for_majority:
+            type: boolean
+            description: Without this broker and the drained ones, the metadata or a partition with three or more
+              replicas would have no majority.
           certificate_ends: {type: string, format: date-time}
           overload: {$ref: '#/components/schemas/OverloadReport'}
           budgets: {type: array, items: {$ref: '#/components/schemas/BudgetReport'}}
@@ -864,6 +894,9 @@ components:
         mqtt: {type: boolean}
         number: {type: integer, format: int64}
         transport: {type: string}
+        protocol: {type: string, description: 'native, kafka or mqtt; empty if the broker is too old to report it.'}
+        published_bytes: {type: integer, format: int64}
+        delivered_bytes: {type: integer, format: int64}
         consumers: {type: array, items: {$ref: '#/components/schemas/Consumer'}}
     ConnectionForm:
       type: object
@@ -1183,6 +1216,13 @@ components:
         delay_ms: {type: number}
         held_back: {type: array, items: {$ref: '#/components/schemas/HeldBackReport'}}
         held_back_total: {type: integer}
+    NewSubscription:
+      type: object
+      required: [name]
+      properties:
+        name: {type: string}
+        from: {type: string, enum: [start, end], description: The default is start.}
+        policy: {$ref: '#/components/schemas/Policy'}
     Overview:
       allOf:
       - {$ref: '#/components/schemas/Traffic'}
@@ -1200,6 +1240,7 @@ components:
           brokers: {type: array, items: {$ref: '#/components/schemas/Broker'}}
           topics: {type: integer}
           partitions: {type: integer}
+          internal_partitions: {type: integer, description: 'These count as replicas of brokers, but not as partitions.'}
           clients: {type: integer}
           mqtt: {type: boolean}
     Partition:

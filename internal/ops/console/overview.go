@@ -24,8 +24,9 @@ type overview struct {
 	Brokers    []brokerRow       `json:"brokers"`
 	Topics     int               `json:"topics"`
 	Partitions int               `json:"partitions"`
-	Clients    int               `json:"clients"` // connections
-	MQTT       bool              `json:"mqtt"`    // the cluster has had an MQTT session
+	Internal   int               `json:"internal_partitions"` // not in Partitions, but in the brokers' figures
+	Clients    int               `json:"clients"`             // connections
+	MQTT       bool              `json:"mqtt"`                // the cluster has had an MQTT session
 	traffic
 }
 
@@ -45,6 +46,7 @@ type brokerRow struct {
 	DiskFree        uint64            `json:"disk_free"`
 	DiskTotal       uint64            `json:"disk_total"` // 0: not known
 	LeadsMeta       bool              `json:"leads_metadata"`
+	Needed          bool              `json:"needed_for_majority"`
 	CertificateEnds *time.Time        `json:"certificate_ends,omitempty"`
 
 	Overload *health.OverloadReport `json:"overload,omitempty"`
@@ -78,6 +80,8 @@ func (s *pooledClient) overview(ctx context.Context) (*overview, error) {
 		if !t.Internal() { // as on the page of topics
 			o.Topics++
 			o.Partitions += len(t.Partitions)
+		} else {
+			o.Internal += len(t.Partitions)
 		}
 	}
 	leader := facts.MetadataLeader()
@@ -87,7 +91,9 @@ func (s *pooledClient) overview(ctx context.Context) (*overview, error) {
 		o.Cluster = cmp.Or(o.Cluster, b.Cluster)
 		f := s.cache.trafficRatesOf(&b)
 		all.add(f)
-		o.Brokers = append(o.Brokers, newBrokerRow(&b, leader, f))
+		row := newBrokerRow(&b, leader, f)
+		row.Needed = facts.NeededForMajority(b.ID)
+		o.Brokers = append(o.Brokers, row)
 	}
 	o.traffic = all.traffic()
 	return o, nil

@@ -61,6 +61,17 @@ func (f *seekForm) seek() (client.Seek, error) {
 }
 
 func seekSubscription(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	return seekWith(ctx, r, r.PathValue("subscription"), s.client.Admin().SeekSubscription)
+}
+
+// seekGroup takes the name from the query, because that of a Kafka group may be any text.
+func seekGroup(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	return seekWith(ctx, r, r.URL.Query().Get("name"), s.client.Admin().SeekGroup)
+}
+
+type seekFunc func(ctx context.Context, topic, name string, seek client.Seek) ([]client.CursorMove, error)
+
+func seekWith(ctx context.Context, r *http.Request, name string, move seekFunc) (any, error) {
 	var f seekForm
 	if err := decodeBody(r, &f); err != nil {
 		return nil, err
@@ -69,8 +80,8 @@ func seekSubscription(ctx context.Context, s *pooledClient, r *http.Request) (an
 	if err != nil {
 		return nil, err
 	}
-	topic, name := r.PathValue("topic"), r.PathValue("subscription")
-	moves, err := s.client.Admin().SeekSubscription(ctx, topic, name, seek)
+	topic := r.PathValue("topic")
+	moves, err := move(ctx, topic, name, seek)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +97,7 @@ func seekSubscription(ctx context.Context, s *pooledClient, r *http.Request) (an
 	})
 	if seek.DryRun = f.DryRun; !f.DryRun && len(moves) > 0 {
 		seek.Partitions = xslices.Map(moves, func(m client.CursorMove) protocol.Partition { return m.Partition })
-		moves, err = s.client.Admin().SeekSubscription(ctx, topic, name, seek)
+		moves, err = move(ctx, topic, name, seek)
 	}
 	out := seekResult{Partitions: len(moves)}
 	for _, m := range moves {

@@ -67,10 +67,6 @@ func putQueue(ctx context.Context, s *pooledClient, r *http.Request) (any, error
 		return nil, err
 	}
 	topic, name := r.PathValue("topic"), r.PathValue("subscription")
-	policy := client.JobPolicy{
-		Lease: time.Duration(f.Lease), Ordered: f.Ordered, MaxAttempts: int(f.MaxAttempts), MinDelay: time.Duration(f.MinDelay), MaxDelay: time.Duration(f.MaxDelay),
-		DeadLetterTopic: f.DeadLetterTopic, KeyPattern: f.KeyPattern,
-	}
 	states, err := s.client.Admin().Subscriptions(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -78,13 +74,58 @@ func putQueue(ctx context.Context, s *pooledClient, r *http.Request) (any, error
 	if slices.ContainsFunc(states, func(s client.SubscriptionState) bool { return s.Subscription == name && s.Queue == nil }) {
 		return nil, protocol.Errorf(protocol.CodeInUse, "subscription %s is exclusive, and sharing it would lock out its consumers: use another name", name)
 	}
-	w, err := s.client.Worker(ctx, topic, name, client.WithPolicy(policy), client.WithPrefetch(0))
+	return f.apply(ctx, s.client, topic, name, client.Earliest())
+}
+
+// apply gives the policy to a shared subscription, which begins at start if it is new.
+func (f *policyForm) apply(ctx context.Context, c *client.Client, topic, name string, start client.Start) (any, error) {
+	policy := client.JobPolicy{
+		Lease: time.Duration(f.Lease), Ordered: f.Ordered, MaxAttempts: int(f.MaxAttempts), MinDelay: time.Duration(f.MinDelay), MaxDelay: time.Duration(f.MaxDelay),
+		DeadLetterTopic: f.DeadLetterTopic, KeyPattern: f.KeyPattern,
+	}
+	w, err := c.Worker(ctx, topic, name, client.WithPolicy(policy), client.WithPrefetch(0), client.StartAt(start))
 	if err != nil && ctx.Err() == nil && !errors.As(err, new(*protocol.Error)) { // the library has refused the policy
 		return nil, badRequest{err}
 	} else if err != nil {
 		return nil, err
 	}
 	return struct{}{}, w.Close(ctx)
+}
+
+type subscriptionForm struct {
+	Name   string      `json:"name"`
+	From   string      `json:"from"`   // start or end
+	Policy *policyForm `json:"policy"` // null for an exclusive subscription
+}
+
+// createSubscription refuses an existing one, because joining it would take partitions from its consumers.
+func createSubscription(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	var f subscriptionForm
+	if err := decodeBody(r, &f); err != nil {
+		return nil, err
+	}
+	// Unlike Earliest, these two make the call wait for every partition.
+	start, known := map[string]client.Start{"start": client.AtOffsets(nil), "end": client.Latest()}[cmp.Or(f.From, "start")]
+	if !known {
+		return nil, badRequestf("from: %.40q is neither start nor end", f.From)
+	}
+	topic := r.PathValue("topic")
+	states, err := s.client.Admin().Subscriptions(ctx, topic)
+	switch {
+	case err != nil:
+		return nil, err
+	case slices.ContainsFunc(states, func(s client.SubscriptionState) bool { return s.Subscription == f.Name }):
+		return nil, protocol.Errorf(protocol.CodeInUse, "topic %s already has a subscription %s", topic, f.Name)
+	case f.Policy != nil && f.From == "end":
+		return f.Policy.apply(ctx, s.client, topic, f.Name, start)
+	case f.Policy != nil:
+		return f.Policy.apply(ctx, s.client, topic, f.Name, client.Earliest())
+	}
+	sub, err := s.client.Subscribe(ctx, topic, f.Name, client.StartAt(start))
+	if err != nil {
+		return nil, err
+	}
+	return struct{}{}, sub.Close(ctx)
 }
 
 func deleteSubscription(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {

@@ -24,12 +24,12 @@ export interface OverloadStatus {
 export interface Broker extends Traffic {
   id: number; listen: string; admin: string; zone: string; state: "active" | "drained" | "leaving"; answers: boolean; error?: string; version: string
   uptime_ms: number; leads: number; replicas: number; clients: number; disk_free: number; disk_total: number; leads_metadata: boolean; overload?: OverloadStatus
-  budgets?: Budget[]
+  needed_for_majority: boolean; budgets?: Budget[]
 }
 
 export interface Overview extends Traffic {
   time: string; cluster: string; status: "healthy" | "warning" | "critical"; causes: Cause[]; brokers: Broker[]
-  topics: number; partitions: number; clients: number; mqtt: boolean
+  topics: number; partitions: number; internal_partitions: number; clients: number; mqtt: boolean
 }
 
 export interface Moves {
@@ -65,7 +65,9 @@ export interface Subscriptions { total: number; subscriptions: Subscription[]; i
 
 export interface Cursor { partition: number; cursor: number; lag: number; oldest_ms: number; consumer: string }
 
-export interface Policy { lease_ms: number; ordered: boolean; max_attempts: number; key_pattern: string }
+export interface Policy {
+  lease_ms: number; ordered: boolean; max_attempts: number; min_delay_ms: number; max_delay_ms: number; dead_letter_topic: string; key_pattern: string
+}
 
 export interface SubscriptionView extends Subscription { partitions?: Cursor[]; total_partitions: number; incomplete: boolean; policy: Policy | null }
 
@@ -136,6 +138,7 @@ export interface MQTTSessionDetails extends MQTTSession {
 
 export interface Connection {
   broker: number; number: number; name: string; identity: string; credential: string; address: string; transport: string; connected_ms: number
+  protocol: "native" | "kafka" | "mqtt" | ""; published_bytes: number; delivered_bytes: number
   producing: number; consuming: number; mqtt: boolean; consumers: { topic: string; subscription: string; name: string }[]
 }
 

@@ -3,6 +3,9 @@ import { ask, Problem, query } from "./api"
 import { useOnce } from "./live"
 import { Field, Prose, Trouble } from "./ui"
 
+// The browser decides whether this applies, because only it knows whether a proxy or a tunnel protects the connection.
+const plainHTTP = "This page uses plain HTTP, so anyone on the network can read your login and your session. Set `admin_tls: true` on the brokers, or run `trunkline console` on your own machine."
+
 // Login offers the identity provider and asks for a password or a token, or says why the console is closed.
 export function Login({ problem, enter }: { problem: Problem; enter: () => Promise<void> }) {
   const [user, setUser] = useState("")
@@ -32,6 +35,7 @@ export function Login({ problem, enter }: { problem: Problem; enter: () => Promi
     <main class="login">
       <form onSubmit={submit}>
         <h1><img src="/icon.svg" alt="" width="28" height="28" /> Trunkline</h1>
+        {known && !isSecureContext && <p class="notice" role="alert"><Prose text={plainHTTP} /></p>}
         {problem.code === "open_cluster" && <p class="trouble"><Prose text={problem.message} /></p>}
         {(!known || problem.code === "unavailable") && <Trouble problem={problem} />}
         {options?.error && <p class="trouble" role="alert">{options.error}</p>}

@@ -22,7 +22,10 @@ function browserPath() {
 export async function launch(home) {
   const browser = await chromium.launch({
     executablePath: browserPath(),
-    args: ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
+    args: [
+      "--no-proxy-server", "--host-resolver-rules=MAP console.test 127.0.0.1", // a name that looks like another machine
+      "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync",
+    ],
   })
   const wrongs = []
   const open = async () => {

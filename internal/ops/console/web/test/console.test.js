@@ -1,5 +1,5 @@
 // Goes through every page in Chromium, against a real cluster of which a broker is killed and comes back.
-// BIN has trunkline, trunklined and examples/worker; SHOTS is a directory for pictures of the pages.
+// BIN has trunkline, trunklined, examples/worker and examples/kafkaapp; SHOTS is a directory for pictures of the pages.
 import assert from "node:assert/strict"
 import { once } from "node:events"
 import { connect } from "node:net"
@@ -16,7 +16,7 @@ const places = {
 let browser, open, wrongs, page, up
 
 before(async () => {
-  up = await local("up --brokers 3 --listeners mqtt --set alarms.topic=alarms")
+  up = await local("up --brokers 3 --listeners mqtt,kafka --set alarms.topic=alarms")
   for (const topic of ["calls --partitions 3", "texts --partitions 1", "texts.dead --partitions 1"]) await trunkline(`topic create ${topic}`)
   // Each partition has a record, or the consumer may be gone before it has a cursor there.
   const records = [[0, "rome", "busy"], [1, "paris", "up"], [2, "berlin", "ringing"], [2, "berlin", html]]
@@ -241,6 +241,10 @@ step("a broker is drained once it is known what that does", async () => {
   await dialog().getByText(/Other brokers take over/).waitFor()
   await confirm("Drain")
   await broker(2).getByText("drained").waitFor()
+  await broker(1).getByText("needed for the majority").waitFor()
+  assert.equal(await page.getByRole("button", { name: /^Drain/ }).count(), 0)
+  await broker(3).scrollIntoViewIfNeeded()
+  await photograph("drained")
   await button("Make active broker 2").click()
   await confirm("Make active")
   await broker(2).getByText("serving").waitFor()
@@ -265,6 +269,7 @@ step("every page says within two seconds what the cluster knows, while a broker 
   await local("kill 3")
   await knows("cluster status", three("dead"))
   await then(["overview", third, /not responding/], ["clients", "main", /clients of broker 3 are not shown/], ["partitions", "tbody", /(3 down.*){3}/])
+  assert.equal(await button("Drain broker 1", tabs.overview).count(), 0, "the majority needs it")
   await knows("topic describe calls", ({ partitions }) => partitions.every((p) => p.leader === 1 || p.leader === 2))
   await then(["partitions", "tbody", /^(?!.*(broker 3|none))0 broker/], ["topics", "tbody", /calls 3 under-replicated/])
   await knows("cluster health", (health) => JSON.stringify(health).includes('"broker_dead"'))
@@ -362,7 +367,7 @@ step("MQTT sessions appear once there are any, stay text, and are found and dele
   await once(parked.end(Buffer.from([0xe0, 0])).resume(), "close")
   const phone = await device(up.brokers[1], "../phone", html)
   await page.getByRole("link", { name: "Clients" }).click()
-  await row("Connections", /phone MQTT/).waitFor()
+  await row("Connections", /phoneMQTT/).waitFor()
   await link.click()
   await row("Sessions", /meter%201.*offline/).waitFor()
   await photograph("mqtt")
@@ -382,6 +387,54 @@ step("MQTT sessions appear once there are any, stay text, and are found and dele
   await knows("session describe meter%201", (d) => d.topics[0].behind === 1) // the will
   await page.getByLabel("Client ID prefix").fill("..")
   await page.getByText("No sessions found.").waitFor()
+})
+
+step("a Kafka client's records and traffic are shown, and its group moves once it has stopped", async () => {
+  await trunkline("topic create orders --partitions 1")
+  const app = start("examples/kafkaapp", up.brokers[0].kafka)
+  await page.goto("/topics/orders")
+  await page.getByRole("button", { name: /0x0{15}2 empty/ }).waitFor()
+  await page.getByRole("button", { name: /0x0{15}3 null/ }).click()
+  await says(page, ".whole", /value is null.*\(3 as int64\) timestamp 2024-05-06 05:30:00.*retries 0x00000007 \(7 as int32\) header trace null/)
+  await photograph("binary")
+  await page.goto("/clients")
+  for (const column of ["Published", "Received"]) await row("Connections", "shopKafka").locator(`[data-name="${column}"]`).filter({ hasText: /[1-9]\d+ B1 partition/ }).first().waitFor()
+  await photograph("clients")
+  await page.goto("/subscriptions")
+  await page.getByRole("link", { name: "shipping/EU" }).click()
+  await button("Replay").click()
+  await dialog().getByText("3 messages on 1 partition").waitFor()
+  await dialog().getByText("Stop them first").waitFor()
+  await photograph("group")
+  const refused = await page.request.post("/api/v1/topics/orders/group/seek?name=shipping/EU", { headers: { "X-Trunkline-Console": "1" }, data: { to: "start", force: true } })
+  assert.equal((await refused.json()).code, "in_use")
+  app.stdin.end()
+  await confirm("Replay")
+  await button("Set offset").click()
+  await page.getByLabel("Next offset").fill("2")
+  await dialog().getByText("2 messages will be skipped").waitFor()
+  await confirm("Set offset")
+  await says(page, '[aria-label="Cursors"] tbody', /^0 2 1 /)
+  await page.goto("/")
+  await page.locator(".figures").getByText(/\+ \d+ internal/).waitFor()
+  await page.getByText(/^lag \d+, oldest \d/).first().waitFor()
+  await photograph("overview")
+})
+
+step("a work queue is created, and an edit keeps the rest of its policy", async () => {
+  await page.goto("/topics/orders?tab=subscriptions")
+  await button("New subscription").click()
+  await dialog().getByLabel("Name").fill("packing")
+  await page.getByLabel("Shared").check()
+  await page.getByLabel("Lease (seconds)").fill("1.5")
+  await page.getByLabel("Dead-letter topic").fill("texts.dead")
+  await photograph("new-subscription")
+  await confirm("Create")
+  await page.getByRole("link", { name: "packing" }).click()
+  await button("Edit policy").click()
+  await page.getByLabel("Maximum attempts").fill("4")
+  await confirm("Save")
+  await knows("subscription policy orders packing", (p) => p.max_attempts === 4 && p.lease_ms === 1500 && p.dead_letter_topic === "texts.dead")
 })
 
 step("rights are granted and revoked, and who logs in has theirs", async () => {
@@ -408,6 +461,7 @@ step("rights are granted and revoked, and who logs in has theirs", async () => {
 
   await trunkline("access on --yes")
   await page.locator("input[type=password]").fill(token)
+  assert.equal(await page.getByText("plain HTTP").count(), 0, "loopback crosses no network")
   await button("Log in").click()
   await button("Log out").waitFor()
   await page.goto("/")
@@ -416,6 +470,13 @@ step("rights are granted and revoked, and who logs in has theirs", async () => {
   assert.equal(await page.getByRole("link", { name: "Overview" }).count(), 0, "it does not observe")
   await trunkline("access suspend billing")
   await button("Log in").waitFor()
+})
+
+step("the login page warns of plain HTTP on another machine", async () => {
+  page = await browser.newPage()
+  await page.goto(`http://console.test:${up.brokers[0].admin.split(":")[1]}`)
+  await page.getByRole("alert").getByText("plain HTTP").waitFor()
+  await photograph("login")
 })
 
 step("nothing was asked of other hosts, and no script failed", () => assert.deepEqual(wrongs, []))

@@ -20,17 +20,19 @@ export function Brokers({ brokers, changed }: { brokers: Broker[]; changed: () =
   const columns: Column<Broker>[] = [
     { name: "Broker", of: (b) => <><strong>{b.id}</strong> <small title={b.version && `Release ${b.version}`}>{b.listen}{b.zone && `, zone ${b.zone}`}</small></> },
     { name: "State", of: state },
-    { name: "Leads", number: true, of: told((b) => count(b.leads)) },
-    { name: "Replicas", number: true, of: told((b) => count(b.replicas)) },
+    { name: "Leaders", hint: "partitions that it leads, including internal ones", number: true, of: told((b) => count(b.leads)) },
+    { name: "Replicas", hint: "partitions that it stores, including internal ones", number: true, of: told((b) => count(b.replicas)) },
     { name: "Records/s", number: true, of: told((b) => rate(b.records_in_s)) },
-    { name: "p99", hint: "99th percentile of publish latency", number: true, minor: true, of: told((b) => latency(b.publish_p99_ms)) },
+    { name: "Publish p99", hint: "99th percentile of publish latency", number: true, minor: true, of: told((b) => latency(b.publish_p99_ms)) },
     { name: "Disk free", number: true, of: disk },
     { name: "Uptime", minor: true, number: true, of: told((b) => span(b.uptime_ms)) },
   ]
   if (useWho().administers) {
     columns.push({ name: "", of: (b) => (
       <span class="actions">
-        {changes.filter((c) => c.from.includes(b.state)).map((change) => (
+        {changes.filter((c) => c.from.includes(b.state)).map((change) => change.to === "drained" && b.needed_for_majority ? (
+          <small key={change.name} title="Stopping this broker would make the metadata or some partitions unavailable. Restore or add another broker before you drain it.">needed for the majority</small>
+        ) : (
           <button key={change.name} class="small" aria-label={`${change.name} broker ${b.id}`} onClick={() => setChosen({ id: b.id, change })}>{change.name}</button>
         ))}
       </span>

@@ -1,9 +1,9 @@
 import { useState } from "preact/hooks"
 import { ask, query, type Clients, type Connection } from "../api"
-import { count, label, plural, span } from "../format"
+import { bytes, count, label, plural, span } from "../format"
 import { useLive, useWho } from "../live"
 import { identityPath, Link, subscriptionPath, useListing } from "../router"
-import { Badge, Dialog, Search, Section, Table, Trouble } from "../ui"
+import { Dialog, Search, Section, Table, Trouble } from "../ui"
 
 export function ClientsPage() {
   const listing = useListing()
@@ -34,13 +34,14 @@ export function Connections({ list, changed, empty }: { list: Clients | undefine
   return (
     <>
       <Table label="Connections" rows={list?.clients} id={(c) => `${c.broker} ${c.number}`} empty={empty} columns={[
-        { name: "Program", of: (c) => <><strong><bdi>{c.name || "(no name)"}</bdi></strong> {c.mqtt && <Badge tone="quiet">MQTT</Badge>}</> },
+        { name: "Program", of: (c) => <strong><bdi>{c.name || "(no name)"}</bdi></strong> },
+        { name: "Protocol", of: (c) => protocols[c.mqtt ? "mqtt" : c.protocol] },
         { name: "Consumers", wide: true, of: consumers },
         { name: "Identity", of: (c) => (c.identity ? <span title={c.credential}><Link to={identityPath(c.identity)}>{c.identity}</Link></span> : <span class="todo">none</span>) },
         { name: "Address", of: (c) => <span title={c.transport}>{c.address}</span> },
         { name: "Broker", number: true, of: (c) => c.broker },
-        { name: "Publishing", hint: "partitions", number: true, minor: true, of: (c) => count(c.producing) },
-        { name: "Reading", hint: "partitions or subscriptions", number: true, minor: true, of: (c) => count(c.consuming) },
+        { name: "Published", hint: "since it connected, and to how many partitions now", number: true, of: (c) => traffic(c, c.published_bytes, c.producing, "partition") },
+        { name: "Received", hint: "since it connected; a stream reads a partition or a subscription", number: true, of: (c) => traffic(c, c.delivered_bytes, c.consuming, c.protocol === "kafka" ? "partition" : "stream") },
         { name: "Age", number: true, of: (c) => span(c.connected_ms) },
         ...(useWho().administers ? [{ name: "", of: close }] : []),
       ]} />
@@ -57,6 +58,11 @@ export function Connections({ list, changed, empty }: { list: Clients | undefine
     </>
   )
 }
+
+const protocols = { native: "native", kafka: "Kafka", mqtt: "MQTT", "": "–" }
+
+// A broker that reports no protocol is too old to count bytes.
+const traffic = (c: Connection, total: number, open: number, unit: string) => <>{c.protocol ? bytes(total) : "–"}{open > 0 && <div><small>{plural(open, unit)}</small></div>}</>
 
 function consumers({ consumers }: Connection) {
   const path = (c: Connection["consumers"][number]) => (c.topic ? subscriptionPath(c) : `/subscriptions${query({ kind: "group", search: c.subscription })}`)

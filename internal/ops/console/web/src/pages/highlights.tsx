@@ -11,11 +11,11 @@ export function Rankings() {
   return (
     <div class="charts">
       <Ranking title="Busiest topics" all="/topics?sort=-records_in_s" empty="Nothing is being published."
-        rows={data?.busiest.map((t) => [topicPath(t.name), t.name, `${rate(t.records_in_s)}/s`])} />
+        rows={data?.busiest.map((t) => [topicPath(t.name), t.name, `${rate(t.records_in_s)} records/s`])} />
       <Ranking title="Furthest behind" all="/subscriptions" empty="All subscriptions have caught up."
-        rows={data?.behind.map((s) => [subscriptionPath(s), <><bdi>{label(s.subscription)}</bdi> <small>{s.topic}</small></>, `${short(s.lag)}, ${span(s.oldest_ms)}`])} />
+        rows={data?.behind.map((s) => [subscriptionPath(s), <><bdi>{label(s.subscription)}</bdi> <small>{s.topic}</small></>, `lag ${short(s.lag)}, oldest ${span(s.oldest_ms)}`])} />
       <Ranking title="Dead letters" all="/subscriptions?kind=shared&sort=-dead_letters" empty="No dead letters are waiting."
-        rows={data?.dead_letters.map((s) => [topicPath(s.dead_letter_topic, { tab: "dead-letters" }), s.dead_letter_topic, short(s.dead_letters ?? 0)])} />
+        rows={data?.dead_letters.map((s) => [topicPath(s.dead_letter_topic, { tab: "dead-letters" }), s.dead_letter_topic, `${short(s.dead_letters ?? 0)} waiting`])} />
     </div>
   )
 }

@@ -1,10 +1,9 @@
 import { useEffect, useState } from "preact/hooks"
 import { query, type Entry, type Key, type StoredObject } from "../api"
-import { line } from "../bytes"
 import { bytes, count, moment, plural } from "../format"
 import { seldom, useLive, useOnce } from "../live"
 import { Search, Section, Table, Trouble } from "../ui"
-import { Value } from "./record"
+import { Datum, Value } from "./record"
 
 // usePrefixList pages through keys, objects or MQTT sessions. The brokers cannot count the matches or list backwards, so
 // it remembers where each earlier page began.
@@ -41,7 +40,7 @@ function KeyRow({ of, path }: { of: Key; path: string }) {
   return (
     <li>
       <button class="row" aria-expanded={open} onClick={() => setOpen(!open)}>
-        <span class="key">{line(of.key, of.key_base64).replace(/\s/g, " ")}{of.cut && "…"}</span>
+        <span class="key"><Datum text={of.key} base64={of.key_base64} />{of.cut && "…"}</span>
       </button>
       {open && <KeyValue path={`${path}/value?id=${of.id}`} />}
     </li>

@@ -21,7 +21,7 @@ export function OverviewPage({ live }: { live: Live<Overview> }) {
         <dl class="figures">
           <div><dt>Brokers</dt><dd>{up === data.brokers.length ? up : <>{up}<small> of {data.brokers.length}</small></>}</dd></div>
           <div><dt>Topics</dt><dd>{count(data.topics)}</dd></div>
-          <div><dt>Partitions</dt><dd>{count(data.partitions)}</dd></div>
+          <div><dt>Partitions</dt><dd>{count(data.partitions)}{data.internal_partitions > 0 && <small title="for Kafka groups, transactions and MQTT sessions"> + {count(data.internal_partitions)} internal</small>}</dd></div>
           <div><dt>Connections</dt><dd>{count(data.clients)}</dd></div>
         </dl>
       </header>

@@ -1,7 +1,7 @@
 import type { ComponentChildren } from "preact"
 import { useEffect, useMemo, useState } from "preact/hooks"
 import { get, query, topicAPI, type KeyAndValue, type Message, type Messages } from "../api"
-import { dump, indented, line, raw } from "../bytes"
+import { binary, dump, escaped, hex, indented, integer, raw } from "../bytes"
 import { bytes, moment } from "../format"
 import { Badge } from "../ui"
 import { Delivery } from "./delivery"
@@ -22,8 +22,8 @@ export function Row({ m, topic, deliverable, opened, children }: { m: Message; t
       <button class="row" aria-expanded={open} onClick={() => { setOpen(!open); opened?.() }}>
         <span class="place">{m.partition}/{m.offset}</span>
         <time dateTime={m.appended} title={m.appended}>{moment(m.appended)}</time>
-        <span class="key">{oneLine(line(m.key, m.key_base64))}</span>
-        <span class="value">{m.deliver_at && Date.parse(m.deliver_at) > Date.now() && <><Badge tone="info">published for {moment(m.deliver_at).slice(0, 16)}</Badge> </>}{m.deleted ? <Badge tone="warn">deleted</Badge> : m.bytes > 0 ? oneLine(line(m.value, m.value_base64)) : <span class="todo">empty</span>}</span>
+        <span class="key"><Datum text={m.key} base64={m.key_base64} /></span>
+        <span class="value">{m.deliver_at && Date.parse(m.deliver_at) > Date.now() && <><Badge tone="info">published for {moment(m.deliver_at).slice(0, 16)}</Badge> </>}{m.deleted ? <Badge tone="warn">deleted</Badge> : <Datum text={m.value} base64={m.value_base64} />}</span>
       </button>
       {open && <Whole m={whole ?? m} />}
       {open && deliverable && (
@@ -36,9 +36,27 @@ export function Row({ m, topic, deliverable, opened, children }: { m: Message; t
   )
 }
 
-const oneLine = (text: string) => text.slice(0, 300).replace(/\s+/g, " ")
+// Datum shows a key, a header or the start of a value. Unless it is full, it takes one line.
+export function Datum({ text, base64, full }: { text: string | null; base64: string | undefined; full?: boolean }) {
+  const room = full ? 2000 : 300
+  const data = binary(text?.slice(0, room) ?? null, base64?.slice(0, room))
+  const rest = full && (text ?? base64 ?? "").length > room && <span class="todo"> … truncated</span>
+  if (data) {
+    const number = integer(data)
+    const reading = number !== undefined ? `${number} as int${8 * data.length}` : text ? escaped(text.slice(0, room)) : undefined
+    return <><span class="binary" title={reading}>0x{hex(data, "")}</span>{full && reading?.trim() && <span class="todo"> ({reading})</span>}{rest}</>
+  }
+  if (!text) return <i class="todo">{text === null ? "null" : "empty"}</i>
+  return <>{full ? text.slice(0, room) : text.slice(0, room).replace(/\s+/g, " ")}{rest}</>
+}
 
-const shortened = (text: string) => (text.length > 2000 ? <>{text.slice(0, 2000)} <span class="todo">… truncated</span></> : text)
+// timestamp is the record's own time. A publisher may choose any number, and -1 is Kafka's way to give none.
+function timestamp(ms: number) {
+  if (ms === -1) return <i class="todo">none</i>
+  return ms < 0 || ms > Date.UTC(9999, 0) ? `${ms} ms` : <>{moment(new Date(ms).toISOString())} <span class="todo">({ms} ms)</span></>
+}
+
+type Named = [name: ComponentChildren, value: ComponentChildren]
 
 type Form = "JSON" | "Text" | "Hex"
 
@@ -48,18 +66,19 @@ const most = 128 << 10
 export function Whole({ m }: { m: Message }) {
   const origin = /^0+$/.test(m.producer) ? "" : ` · producer ${m.producer}, sequence ${m.sequence}` // compaction drops them
   const expiry = m.expires_at ? ` · expires ${moment(m.expires_at)}` : ""
-  return <Value m={m} file={`${m.partition}-${m.offset}.bin`} note={origin + expiry} deleted={m.deleted} fields={m.headers.map((h) => [h.name, line(h.value, h.value_base64)])} />
+  const headers = m.headers.map((h): Named => [<><small>header</small> {escaped(h.name)}</>, <Datum text={h.value} base64={h.value_base64} full />])
+  return <Value m={m} file={`${m.partition}-${m.offset}.bin`} note={origin + expiry} deleted={m.deleted} fields={[["timestamp", timestamp(m.time_ms)], ...headers]} />
 }
 
 // Value shows a key, some named fields, and the value as JSON, text or hex.
-export function Value({ m, file, note, deleted, fields }: { m: KeyAndValue; file: string; note?: string; deleted?: boolean | undefined; fields: [string, string][] }) {
+export function Value({ m, file, note, deleted, fields }: { m: KeyAndValue; file: string; note?: string; deleted?: boolean | undefined; fields: Named[] }) {
   const pretty = useMemo(() => (m.value === null ? undefined : indented(m.value)), [m])
   const data = useMemo(() => (m.value_base64 ? raw(m.value_base64) : new TextEncoder().encode(m.value ?? "")), [m])
-  const forms: Form[] = m.value === null ? ["Hex", "Text"] : pretty === undefined ? ["Text", "Hex"] : ["JSON", "Text", "Hex"]
+  const forms: Form[] = binary(m.value, m.value_base64?.slice(0, 4)) ? ["Hex", "Text"] : pretty === undefined ? ["Text", "Hex"] : ["JSON", "Text", "Hex"]
   const [chosen, setChosen] = useState<Form>()
   const form = chosen ?? forms[0]
   const all = form === "Hex" ? data : form === "JSON" ? pretty ?? "" : m.value ?? new TextDecoder().decode(data)
-  const text = useMemo(() => (typeof all === "string" ? all.slice(0, most) : dump(all.subarray(0, most), innerWidth < 720 ? 8 : 16)), [m, form])
+  const text = useMemo(() => (typeof all === "string" ? escaped(all.slice(0, most)) : dump(all.subarray(0, most), innerWidth < 720 ? 8 : 16)), [m, form])
   const save = () => {
     const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(new Blob([data], { type: "application/octet-stream" })), download: file })
     link.click()
@@ -67,11 +86,12 @@ export function Value({ m, file, note, deleted, fields }: { m: KeyAndValue; file
   }
   const details = (
     <dl class="headers">
-      {(m.key || m.key_base64) && <div><dt>key</dt><dd>{shortened(line(m.key, m.key_base64))}</dd></div>}
-      {fields.map(([name, value], i) => <div key={i}><dt>{name}</dt><dd>{shortened(value)}</dd></div>)}
+      <div><dt>key</dt><dd><Datum text={m.key} base64={m.key_base64} full /></dd></div>
+      {fields.map(([name, value], i) => <div key={i}><dt>{name}</dt><dd>{value}</dd></div>)}
     </dl>
   )
   if (deleted) return <div class="whole"><small>This tombstone deleted the key{note}</small>{details}</div>
+  if (m.bytes === 0) return <div class="whole"><small>The value is {m.value === null ? "null" : "empty"}{note}</small>{details}</div>
   return (
     <div class="whole">
       <div class="tabs" role="group" aria-label="Show as">

@@ -6,7 +6,8 @@ import { Link, topicPath, useAddress } from "../router"
 import { Pager, Section, Table, Trouble } from "../ui"
 import { Connections } from "./clients"
 import { SubscriptionHistory } from "./history"
-import { Delete, Inspect, Purge, Replay } from "./seek"
+import { EditPolicy } from "./policy"
+import { Delete, Inspect, Purge, Replay, SetOffset } from "./seek"
 import { deadLetters, Kind } from "./subscriptions"
 
 export function SubscriptionPage({ topic }: { topic: string }) {
@@ -16,8 +17,8 @@ export function SubscriptionPage({ topic }: { topic: string }) {
   const { data, problem, again } = useLive<SubscriptionView>(`${topicAPI(topic)}/subscription${query({ name, group, from })}`)
   const who = useWho()
   const may = usePermissions(topic, name)
-  const changes = may?.consume === true && !group && name !== "trunkline-resend" // moving that would lose or repeat resends
-  const [open, setOpen] = useState<"replay" | "purge" | "delete" | Cursor>()
+  const changes = may?.consume === true && (group || name !== "trunkline-resend") // moving that would lose or repeat resends
+  const [open, setOpen] = useState<"replay" | "purge" | "offset" | "policy" | "delete" | Cursor>()
   const [outcome, setOutcome] = useState("")
   const dialog = data && { of: data, close: () => setOpen(undefined), done: (text: string) => { setOutcome(text); again() } }
   const consumer = ({ consumer }: Cursor) => (!consumer ? <span class="todo">none</span> : who.observes ? <Link to={`/clients${query({ search: consumer })}`}>{label(consumer)}</Link> : label(consumer))
@@ -27,7 +28,10 @@ export function SubscriptionPage({ topic }: { topic: string }) {
         <div><h1><bdi>{label(name)}</bdi></h1> {data && <Kind of={data} />} <span class="todo">on <Link to={topicPath(topic)}>{topic}</Link></span></div>
         {data && changes && (
           <span class="actions">
-            <button onClick={() => setOpen("replay")}>Replay</button><button onClick={() => setOpen("purge")}>Purge</button><button onClick={() => setOpen("delete")}>Delete</button>
+            {data.policy && <button onClick={() => setOpen("policy")}>Edit policy</button>}
+            {!data.shared && <button onClick={() => setOpen("offset")}>Set offset</button>}
+            <button onClick={() => setOpen("replay")}>Replay</button><button onClick={() => setOpen("purge")}>Purge</button>
+            {!group && <button onClick={() => setOpen("delete")}>Delete</button>}
           </span>
         )}
       </header>
@@ -38,7 +42,7 @@ export function SubscriptionPage({ topic }: { topic: string }) {
         <>
           {data.queue && <QueueFigures of={data} queue={data.queue} />}
           <SubscriptionHistory of={data} />
-          <Section title="Partitions" aside={<small>{group ? "Use Kafka's tools to move or delete a group." : "The one that has waited longest is first."}</small>}>
+          <Section title="Partitions" aside={<small>The one that has waited longest is first.</small>}>
             <Table label="Cursors" rows={data.partitions ?? []} id={(p) => p.partition} empty="" columns={[
               { name: "Partition", of: (p) => <strong>{p.partition}</strong> },
               { name: "Cursor", hint: "every message below this offset is done", number: true, of: (p) => count(p.cursor) },
@@ -56,6 +60,8 @@ export function SubscriptionPage({ topic }: { topic: string }) {
       )}
       {dialog && open === "replay" && <Replay {...dialog} />}
       {dialog && open === "purge" && <Purge {...dialog} />}
+      {dialog && open === "offset" && <SetOffset {...dialog} />}
+      {dialog && open === "policy" && <EditPolicy {...dialog} />}
       {dialog && open === "delete" && <Delete {...dialog} />}
       {dialog && typeof open === "object" && <Inspect {...dialog} at={open} skippable={changes} />}
     </>

@@ -1,9 +1,11 @@
+import { useState } from "preact/hooks"
 import { query, type Queue, type Subscription, type Subscriptions } from "../api"
 import { label, plural, rate, short, span } from "../format"
 import { useLive } from "../live"
 import { Link, subscriptionPath, topicPath, useListing, type Listing } from "../router"
 import { Badge, Kinds, Pager, Search, Section, Table, Trouble, type Column } from "../ui"
 import { FindMessage } from "./delivery"
+import { NewSubscription } from "./policy"
 
 export function SubscriptionsPage() {
   const listing = useListing("-oldest_ms")
@@ -21,13 +23,17 @@ export function SubscriptionsPage() {
   )
 }
 
-export function TopicSubscriptions({ topic }: { topic: string }) {
+export function TopicSubscriptions({ topic, compacted, mayCreate }: { topic: string; compacted: boolean; mayCreate: boolean }) {
   const listing = useListing("subscription")
-  const { data, problem } = useLive<Subscriptions>(`subscriptions${query({ ...listing.params, topic, brief: true })}`)
+  const [creating, setCreating] = useState(false)
+  const { data, problem, again } = useLive<Subscriptions>(`subscriptions${query({ ...listing.params, topic, brief: true })}`)
   return (
     <>
       <Trouble problem={problem} />
-      <Section title={data ? plural(data.total, "subscription") : "Subscriptions"}><List data={data} listing={listing} /></Section>
+      <Section title={data ? plural(data.total, "subscription") : "Subscriptions"} aside={mayCreate && <button onClick={() => setCreating(true)}>New subscription</button>}>
+        <List data={data} listing={listing} />
+      </Section>
+      {creating && <NewSubscription topic={topic} compacted={compacted} close={() => setCreating(false)} done={again} />}
       {data?.subscriptions.some((s) => s.shared) && <FindMessage topic={topic} />}
     </>
   )

@@ -57,7 +57,7 @@ export function TopicPage({ name }: { name: string }) {
           {tab === "keys" && <Keys path={path} />}
           {tab === "objects" && <Objects path={path} />}
           {tab === "messages" && <Records topic={data} published={sent} />}
-          {tab === "subscriptions" && <TopicSubscriptions topic={name} />}
+          {tab === "subscriptions" && <TopicSubscriptions topic={name} compacted={data.compacted} mayCreate={may.read} />}
           {tab === "dead-letters" && <DeadLettersTab topic={name} />}
           {tab === "partitions" && <Partitions all={data.partition_list} compacted={data.compacted} />}
         </>
