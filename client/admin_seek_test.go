@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/internal/fakebroker"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -102,5 +103,21 @@ func TestDeleteSubscription(t *testing.T) {
 		s, err := c.Subscribe(within(t), "t", "s")
 		require.NoError(t, err)
 		receive(t, s, 30) // it is new
+	})
+}
+
+func TestSeekWaitsForTwoNewLeadersInARow(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		settled := time.Now().Add(6 * time.Second)
+		fc := start(t, fakebroker.Config{AlterCursor: func() error {
+			if time.Now().Before(settled) {
+				return protocol.Errorf(protocol.CodeUnavailable, "the new leader is waiting for consumers")
+			}
+			return nil
+		}})
+		fc.CreateTopic("t", 1)
+		_, err := connect(t, fc).Admin().SeekSubscription(within(t), "t", "missing", client.Seek{})
+		require.ErrorIs(t, err, client.ErrNotFound, "the last leader has answered")
+		require.False(t, time.Now().Before(settled))
 	})
 }

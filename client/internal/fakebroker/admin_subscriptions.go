@@ -34,6 +34,9 @@ func (s *session) alterCursor(
 ) (done wire.AlteredCursor, err error) {
 	tp, name := protocol.TopicPartition{Topic: r.Topic, Partition: change.Partition}, r.Subscription
 	p, err := s.leaderReplica(tp)
+	if hook := s.n.c.cfg.AlterCursor; err == nil && hook != nil {
+		err = hook()
+	}
 	if err != nil {
 		return done, err
 	}

@@ -63,6 +63,8 @@ type Config struct {
 	// Transaction is asked about every attempt to commit a transaction, and may return Append, Refuse, Swallow, LoseAck or
 	// AppendRefuse. It is called without locks, and may be nil.
 	Transaction func(*wire.CommitTransaction) Fault
+	// AlterCursor may refuse a change of a cursor. It is called without locks, and may be nil.
+	AlterCursor func() error
 	// Opening is told of every produce stream before it is answered. Called without locks. May be nil.
 	Opening func()
 	// Opened may change the answer to a ProduceOpen.
