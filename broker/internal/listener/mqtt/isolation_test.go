@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -244,5 +245,20 @@ func TestSubscriptionsTakeOnlyAShareOfTheMemory(t *testing.T) {
 		}
 		require.Contains(t, subscribe(w.connect(packet.V5, ""), 1000), packet.QuotaExceeded)
 		require.Equal(t, make([]packet.Code, 100), subscribe(w.connect(packet.V5, ""), 100))
+	})
+}
+
+func TestAMessageAgesWhileItWaitsInTheBroker(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		c, resume := w.connect(packet.V5, ""), w.readings.Stall()
+		upload(c, "meters/1/reading", 2)
+		p, expiry := message("news", "", 0), time.Now().Add(time.Minute)
+		p.Properties = packet.Properties{number(packet.MessageExpiry, 60)}
+		c.Send(p)
+		time.Sleep(5 * time.Second)
+		require.Empty(t, w.records(w.log))
+		resume()
+		time.Sleep(time.Second)
+		require.Equal(t, expiry.UnixMilli(), attr.Parse(w.records(w.log)[0].Headers).ExpiresAt)
 	})
 }

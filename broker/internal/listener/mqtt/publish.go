@@ -13,15 +13,14 @@ import (
 )
 
 // publish hands a message to the session.
-func (c *conn) publish(p *packet.Packet) error {
+func (c *conn) publish(p *packet.Packet, expiresAt int64) error {
 	qos, id, onceID := p.QoS, p.ID, uint16(0)
 	if qos == 2 {
 		onceID = id
 	}
 	topic, r := c.record(&p.Message, p.Properties)
-	if seconds := p.Properties.Number(packet.MessageExpiry, 0); seconds > 0 { // clients send 0 for none
-		at := c.server.cfg.Now().UnixMilli() + int64(seconds)*1000
-		r.Headers = append(r.Headers, batch.HeaderField{Key: attr.ExpiresAt, Value: strconv.AppendInt(nil, at, 10)})
+	if expiresAt != 0 {
+		r.Headers = append(r.Headers, batch.HeaderField{Key: attr.ExpiresAt, Value: strconv.AppendInt(nil, expiresAt, 10)})
 	}
 	var former []backend.Location
 	if p.Retain {

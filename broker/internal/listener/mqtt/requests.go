@@ -9,9 +9,10 @@ import (
 
 // request is a packet whose handling may have to wait for a quota, for admission or for a partition.
 type request struct {
-	packet packet.Packet
-	size   int // in memory
-	charge charge
+	packet    packet.Packet
+	size      int // in memory
+	charge    charge
+	expiresAt int64 // in Unix milliseconds, or 0; the wait in the queue counts against a message's expiry
 }
 
 // requestQueue holds the requests that have been read ahead. The reader waits while it has readAheadBytes. conn.mu guards it.
@@ -27,6 +28,9 @@ type requestQueue struct {
 // enqueue passes a packet to the handler, which takes over its charge.
 func (c *conn) enqueue(p *packet.Packet, length int, held *charge) {
 	r := &request{packet: *p, size: length + requestOverhead + fieldOverhead*(len(p.Properties)+len(p.Filters))}
+	if seconds := p.Properties.Number(packet.MessageExpiry, 0); seconds > 0 { // clients send 0 for none
+		r.expiresAt = c.server.cfg.Now().UnixMilli() + int64(seconds)*1000
+	}
 	if r.charge, *held = *held, (charge{}); r.charge.bytes == 0 {
 		c.chargeSmall(r)
 	}
@@ -111,7 +115,7 @@ func (q *requestQueue) timeLeft(timeout time.Duration) time.Duration {
 func (c *conn) handleRequests() {
 	for r := c.nextRequest(0); r != nil; r = c.nextRequest(r.size) {
 		if c.ctx.Err() == nil {
-			if err := c.guard(func() error { return c.handle(&r.packet) }); err != nil {
+			if err := c.guard(func() error { return c.handle(r) }); err != nil {
 				c.stop(err)
 			}
 		}
@@ -136,10 +140,11 @@ func (c *conn) nextRequest(finished int) (r *request) {
 	return r
 }
 
-func (c *conn) handle(p *packet.Packet) error {
+func (c *conn) handle(r *request) error {
+	p := &r.packet
 	switch p.Type {
 	case packet.Publish:
-		return c.publish(p)
+		return c.publish(p, r.expiresAt)
 	case packet.PubRel:
 		return c.session.Release(c.ctx, p.ID, c.completion(p.ID))
 	}
