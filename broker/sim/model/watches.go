@@ -94,6 +94,11 @@ func (t *topicChecker) checkWatch(r *Consumer) {
 	}
 	for _, m := range t.accepted() {
 		since, delay := max(t.applied(m), r.Opened), watchDelay
+		for _, e := range t.events(t.Name, Open) { // A table is read in the order of its log, up to the last stable offset.
+			if t.Table && e.From < m.To {
+				since = max(since, e.To)
+			}
+		}
 		if t.Calm(r.Span) {
 			delay = propagation
 		} else if !claimsCurrent && t.disturbed(Span{r.From, r.Opened + propagation}, Partition) { // It may never have caught up.
