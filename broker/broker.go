@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -96,17 +95,13 @@ type Broker struct {
 	backlog      *backlog.Watcher
 	topicStats   *topicstats.Recorder
 	problems     backlog.Problems
-	listener     *transport.Listener
+	listener     *transport.Listener // the default native one
 	audit        *audit.Trail
 	provider     *oidc.Verifier // nil: there is no identity provider
 	quarters     *intervalstats.Recorder
-	adminPort    net.Listener
-	kafkaPort    net.Listener  // nil without kafka.listen
-	kafkaAddr    string        // as advertised
-	kafka        *kafka.Server // nil without kafka.listen
-	mqttPorts    []mqtt.Port
-	mqttQUIC     *transport.Listener // nil without mqtt.quic_listen
-	mqtt         *mqtt.Server        // nil without an address for MQTT
+	listeners    []*listener
+	kafka        *kafka.Server // nil without a listener for Kafka
+	mqtt         *mqtt.Server  // nil without one for MQTT
 
 	ctx         context.Context // of background work; ends with Close
 	cancel      context.CancelFunc
@@ -141,7 +136,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	}
 	self, _ := cfg.Self() // Validate checked it
 	b := &Broker{
-		cfg: cfg, self: self, started: time.Now(), metrics: cfg.Registerer,
+		cfg: cfg, self: self, started: time.Now(), metrics: cfg.Registerer, listeners: cfg.listeners(),
 		budgets: newBudgets(&cfg, cmp.Or(cfg.machine.Memory, memoryLimit())),
 		cpu:     pressure.CPU{ProcessorTime: cfg.machine.ProcessorTime},
 		fatal:   make(chan error, 1), diskChanged: make(chan struct{}, 1),
@@ -158,7 +153,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	for _, step := range []func(context.Context) error{
 		// What can refuse the start comes before openRaft, which is the first step to change stored data.
 		b.openDir, b.checkDisk, b.loadStorage, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.readCredentials,
-		b.bindAdmin, b.bindKafka, b.replaceDamaged, b.openAudit, b.bindMQTT, b.openListener, b.openRaft, b.openMeta, b.openController,
+		b.bindTCP, b.replaceDamaged, b.openAudit, b.bindMQTTQUIC, b.openListener, b.openRaft, b.openMeta, b.openController,
 		b.readPlannedStop, b.openBackend, b.openNative, b.openKafka, b.openMQTT, b.openAdmin,
 	} {
 		if err := step(ctx); err != nil {
@@ -166,6 +161,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 		}
 	}
 	b.background()
+	b.logListeners()
 	b.log.Info("broker serves clients", "listen", b.self.Listen, "raft", b.self.Raft, "admin", b.self.Admin, "version", Version)
 	return b, nil
 }
@@ -199,6 +195,7 @@ func (b *Broker) openDir(context.Context) (err error) {
 		AccessControl: c.Auth.AccessControl, SystemTopics: []string{c.Alarms.Topic, c.Auth.AuditTopic}, DataDir: c.DataDir, Dir: b.dir,
 		Addrs:      func() (listen, raft, admin string) { return b.self.Listen, b.self.Raft, b.self.Admin },
 		KafkaAddr:  b.KafkaAddr,
+		Listeners:  b.namedListeners,
 		Advertised: func(id protocol.BrokerID) bool { return b.server.Advertises(id) },
 		HasTokens:  c.Auth.TokensFile != "", OnAccessOn: b.auditAccessOn,
 		Seeds: c.seedAddrs(), CheckFounding: c.checkOpen, FenceReplicas: func() error { return b.recovery.Inherit() },

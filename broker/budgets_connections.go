@@ -67,7 +67,7 @@ type connectionBudgets struct {
 func memoryForFleets(cfg *Config, memory int64) int64 {
 	const smallBroker = 512 << 20
 	connections := int64(cfg.Limits.MaxConnections)
-	if len(cfg.MQTT.addresses()) > 0 {
+	if cfg.serves(mqttProtocols...) {
 		connections += int64(cfg.MQTT.MaxConnections)
 	}
 	return min(connections, max(0, memory-smallBroker)/2/connectionBytes) * connectionBytes
@@ -108,7 +108,7 @@ func (t *budgets) logLoweredLimits(cfg *Config, log *slog.Logger) {
 		}
 	}
 	check("limits.max_connections", cfg.Limits.MaxConnections, t.tcp, t.quic)
-	if len(cfg.MQTT.addresses()) > 0 {
+	if cfg.serves(mqttProtocols...) {
 		check("mqtt.max_connections", cfg.MQTT.MaxConnections, t.mqttTCP, t.mqttQUIC)
 	}
 }

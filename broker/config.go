@@ -66,6 +66,8 @@ type Config struct {
 
 	AdminTrustedProxies string `yaml:"admin_trusted_proxies" doc:"address blocks, separated by commas, of proxies whose X-Forwarded-For header is trusted in audit events"`
 
+	Listeners []ListenerConfig `yaml:"listeners" doc:"further listeners, each with its own address, certificates and logins; see docs/networking.md"`
+
 	TLS    TLSConfig    `yaml:"tls"`
 	Auth   AuthConfig   `yaml:"auth"`
 	Limits LimitsConfig `yaml:"limits"`
@@ -112,7 +114,7 @@ type TLSConfig struct {
 	CA       string `yaml:"ca" doc:"PEM file of the CA that signed the certificates of all brokers"`
 	Cert     string `yaml:"cert" doc:"PEM file of this broker's certificate (server and client usage)"`
 	Key      string `yaml:"key" doc:"PEM file of the certificate's private key"`
-	ClientCA string `yaml:"client_ca" doc:"PEM file; if set, clients must present a certificate signed by this CA"`
+	ClientCA string `yaml:"client_ca" doc:"PEM file; if set, clients of the default listeners must present a certificate signed by this CA"`
 	CRL      string `yaml:"crl" doc:"PEM or DER file of revocation lists; certificates of clients and brokers in them are refused"`
 }
 
@@ -206,6 +208,9 @@ func (c Config) WithDefaults() Config {
 	}
 	if len(c.Join) == 0 {
 		c.Join = nil // an empty list says the same
+	}
+	if len(c.Listeners) == 0 {
+		c.Listeners = nil
 	}
 	if len(c.MQTT.Rules) == 0 {
 		c.MQTT.Rules = nil

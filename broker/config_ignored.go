@@ -6,6 +6,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/spelling"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // ignoredKeys lists the keys that are set but have no effect. None of them opens the broker, and earlier releases
@@ -18,7 +19,7 @@ func (c *Config) ignoredKeys() (ignored []KeyError) {
 	}
 	requires := func(key string, set bool, other, value string) { check(set && value == "", key, "it requires "+other) }
 	a, k, m := &c.Auth, &c.Kafka, &c.MQTT
-	check(a.Anonymous && (a.AccessControl || a.TokensFile != "" || c.TLS.ClientCA != ""), "auth.anonymous",
+	check(a.Anonymous && (a.AccessControl || a.TokensFile != "" || c.TLS.ClientCA != "" && !c.open()), "auth.anonymous",
 		"auth.access_control, auth.tokens_file and tls.client_ca take precedence")
 	check(c.AdminPublicMetrics && c.AdminLogin, "admin_public_metrics", "admin_login takes precedence")
 	requires("auth.oidc_audience", a.OIDCAudience != "", "auth.oidc_issuer", a.OIDCIssuer)
@@ -26,10 +27,10 @@ func (c *Config) ignoredKeys() (ignored []KeyError) {
 	requires("alarms.context", c.Alarms.Context != "", "alarms.topic", c.Alarms.Topic)
 	requires("alarms.webhook_header_file", c.Alarms.WebhookHeaderFile != "", "alarms.webhook", c.Alarms.Webhook)
 	requires("kafka.tls", k.TLS, "kafka.listen", k.Listen)
-	requires("kafka.auto_create_topics", k.AutoCreateTopics, "kafka.listen", k.Listen)
+	check(k.AutoCreateTopics && !c.serves(wire.ListenerKafka), "kafka.auto_create_topics", "it requires kafka.listen")
 	requires("mqtt.websocket_tls", m.WebSocketTLS, "mqtt.websocket_listen", m.WebSocketListen)
-	requires("mqtt.websocket_origins", len(m.WebSocketOrigins) > 0, "mqtt.websocket_listen", m.WebSocketListen)
-	check(len(m.Rules) > 0 && len(m.addresses()) == 0, "mqtt.rules", "it requires an MQTT address such as mqtt.listen")
+	check(len(m.WebSocketOrigins) > 0 && !c.serves(wire.ListenerMQTTWebSocket), "mqtt.websocket_origins", "it requires mqtt.websocket_listen")
+	check(len(m.Rules) > 0 && !c.serves(mqttProtocols...), "mqtt.rules", "it requires an MQTT address such as mqtt.listen")
 	for _, name := range c.unknownEnv {
 		check(true, name, "this environment variable matches no key")
 	}

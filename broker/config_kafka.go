@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"math"
-	"net"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/internal/engine/transaction"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // KafkaConfig configures the listener for Kafka clients, which is off unless Listen is set.
@@ -65,6 +65,9 @@ func (k *KafkaConfig) validateTimeouts() error {
 
 func (c *Config) validateKafka() error {
 	k := c.Kafka
+	if c.serves(wire.ListenerKafka) && (k.DefaultPartitions < 1 || k.DefaultPartitions > protocol.MaxPartitions) {
+		return keyErrorf("kafka.default_partitions", "must be from 1 to %d", protocol.MaxPartitions)
+	}
 	if k.Listen == "" {
 		if k.Advertise != "" {
 			return keyErrorf("kafka.advertise", "requires kafka.listen, which turns the Kafka listener on")
@@ -75,9 +78,6 @@ func (c *Config) validateKafka() error {
 		return keyErrorf("kafka.listen", "%v", err)
 	}
 	var errs []error
-	if k.DefaultPartitions < 1 || k.DefaultPartitions > protocol.MaxPartitions {
-		errs = append(errs, keyErrorf("kafka.default_partitions", "must be from 1 to %d", protocol.MaxPartitions))
-	}
 	if k.Advertise != "" && raftnet.CheckAdvertised(k.Advertise, false) != nil {
 		errs = append(errs, keyErrorf("kafka.advertise", "%q is not a host and port that clients can dial", k.Advertise))
 	}
@@ -97,16 +97,3 @@ func (c *Config) validateKafka() error {
 
 // kafkaExposed reports whether other machines can reach the Kafka listener.
 func (c *Config) kafkaExposed() bool { return c.Kafka.Listen != "" && !loopback(c.Kafka.Listen) }
-
-// kafkaAdvertised returns the address to give to Kafka clients. Its port is 0 if the system chooses it.
-func (c *Config) kafkaAdvertised() string {
-	if c.Kafka.Listen == "" || c.Kafka.Advertise != "" {
-		return c.Kafka.Advertise
-	}
-	host, port, _ := net.SplitHostPort(c.Kafka.Listen) // Validate checked the addresses
-	if host == "" || net.ParseIP(host).IsUnspecified() {
-		self, _ := c.Self()
-		host, _, _ = net.SplitHostPort(self.Listen)
-	}
-	return net.JoinHostPort(host, port)
-}

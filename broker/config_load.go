@@ -58,7 +58,7 @@ func (k Key) Type() string {
 			name = "size"
 		case int, protocol.BrokerID:
 			name = "int"
-		case []string, []Member:
+		case []string, []Member, []ListenerConfig:
 			name = "yaml-list"
 		}
 	})

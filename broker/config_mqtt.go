@@ -10,6 +10,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // MQTTConfig configures the listener for MQTT clients, which is off unless one of its addresses is set. Topic, Rules and
@@ -35,7 +36,7 @@ const maxSessionExpiry = 10 * 365 * 24 * time.Hour
 
 // mqttAddress is an address of the MQTT listener.
 type mqttAddress struct {
-	transport mqtt.Transport
+	protocol  string
 	key, addr string
 	secure    bool
 	remedy    string // how to make it secure
@@ -44,10 +45,10 @@ type mqttAddress struct {
 // addresses returns the addresses that are set.
 func (m *MQTTConfig) addresses() (set []mqttAddress) {
 	for _, a := range []mqttAddress{
-		{mqtt.TCP, "mqtt.listen", m.Listen, false, "use mqtt.tls_listen instead"},
-		{mqtt.TLS, "mqtt.tls_listen", m.TLSListen, true, ""},
-		{mqtt.WebSocket, "mqtt.websocket_listen", m.WebSocketListen, m.WebSocketTLS, "set mqtt.websocket_tls: true"},
-		{mqtt.QUIC, "mqtt.quic_listen", m.QUICListen, true, ""},
+		{wire.ListenerMQTT, "mqtt.listen", m.Listen, false, "use mqtt.tls_listen instead"},
+		{wire.ListenerMQTT, "mqtt.tls_listen", m.TLSListen, true, ""},
+		{wire.ListenerMQTTWebSocket, "mqtt.websocket_listen", m.WebSocketListen, m.WebSocketTLS, "set mqtt.websocket_tls: true"},
+		{wire.ListenerMQTTQUIC, "mqtt.quic_listen", m.QUICListen, true, ""},
 	} {
 		if a.addr != "" {
 			set = append(set, a)

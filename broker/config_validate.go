@@ -42,7 +42,7 @@ func (c Config) Validate() error {
 	check(protocol.ValidName(c.Cluster), "cluster", "%q is not a valid name (use letters, digits, '.', '_' and '-')", c.Cluster)
 	check(slices.Contains([]string{"", tcpAuto, tcpOn, tcpOff}, c.ListenTCP), "listen_tcp", "%q is not auto, on or off", c.ListenTCP)
 	check(c.Broker > 0, "broker", "must be at least 1")
-	errs = append(append(errs, c.validateMembers()...), c.validateKafka(), c.Kafka.validateTimeouts(), c.validateMQTT())
+	errs = append(append(errs, c.validateMembers()...), c.validateKafka(), c.Kafka.validateTimeouts(), c.validateMQTT(), c.validateListeners())
 	for _, a := range []struct{ key, addr string }{
 		{"listen", c.Listen}, {"raft_listen", c.RaftListen}, {"admin_listen", c.AdminListen},
 	} {
@@ -173,21 +173,17 @@ func (c *Config) checkOpen() error {
 
 // open reports whether clients on other machines need no credential while access control is off.
 func (c *Config) open() bool {
-	return c.Auth.TokensFile == "" && c.TLS.ClientCA == "" && !loopback(c.exposedAddr())
+	return c.Auth.TokensFile == "" && c.exposedAddr() != ""
 }
 
-// exposedAddr returns an address for clients that other machines can reach, if there is one.
+// exposedAddr returns the address of a listener that other machines can reach and that asks for no credential itself, or "".
 func (c *Config) exposedAddr() string {
-	addrs := []string{c.Listen, c.Kafka.Listen}
-	for _, a := range c.MQTT.addresses() {
-		addrs = append(addrs, a.addr)
-	}
-	for _, addr := range addrs {
-		if addr != "" && !loopback(addr) {
-			return addr
+	for _, l := range c.listeners() {
+		if l.asksForNothing() && (!loopback(l.Listen) || len(l.ProxyProtocolFrom) > 0) {
+			return l.Listen
 		}
 	}
-	return c.Listen
+	return ""
 }
 
 // loopback reports whether only clients on this machine reach an address.

@@ -92,12 +92,20 @@ func (b *Broker) evacuateMQTT(ctx context.Context) {
 // peerServesMQTT reports whether another broker is active and has room for MQTT clients.
 func (b *Broker) peerServesMQTT(ctx context.Context) bool {
 	return slices.ContainsFunc(b.meta.Image().Brokers(), func(m meta.Broker) bool {
-		if m.ID == b.cfg.Broker || m.State != protocol.BrokerActive || !b.detector.Alive(m.ID) {
+		if m.ID == b.cfg.Broker || m.State != protocol.BrokerActive || !b.detector.Alive(m.ID) || b.lacksMQTTListener(m) {
 			return false
 		}
 		ctx, cancel := context.WithTimeout(ctx, mqttPeerPoll)
 		defer cancel()
 		resp, err := b.leaderClient.AskBroker(ctx, m.ID, &wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}})
 		return err == nil && !resp.ClusterStatus.Draining && resp.ClusterStatus.MQTTClients < resp.ClusterStatus.MaxMQTTClients
+	})
+}
+
+// lacksMQTTListener reports whether the clients of one of this broker's named listeners could not connect to a peer.
+func (b *Broker) lacksMQTTListener(peer meta.Broker) bool {
+	return slices.ContainsFunc(b.listenersOf(mqttProtocols...), func(l *listener) bool {
+		_, has := peer.Listeners.Find(l.id())
+		return l.Name != "" && !has
 	})
 }

@@ -40,7 +40,7 @@ func (b *Broker) Ready() error {
 	if err := b.members.CheckAccess(); err != nil {
 		return err
 	}
-	if err := b.members.CheckKafkaAddress(); err != nil {
+	if err := b.members.CheckListeners(); err != nil {
 		return err
 	}
 	if !b.controller.Ready() {

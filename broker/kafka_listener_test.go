@@ -42,7 +42,7 @@ func TestKafkaConfiguration(t *testing.T) {
 			continue
 		}
 		require.NoError(t, cfg.Validate(), name)
-		require.Equal(t, c.advertise, cfg.kafkaAdvertised(), name)
+		require.Equal(t, c.advertise, (&Broker{cfg: cfg, listeners: cfg.listeners()}).KafkaAddr(), name)
 		require.Equal(t, cfg.kafkaExposed(), cfg.checkOpen() != nil, "%s: a new cluster must not be open to all", name)
 	}
 }

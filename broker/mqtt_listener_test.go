@@ -98,7 +98,7 @@ func (s quicStream) Close() error         { return s.conn.CloseWithError(0, "") 
 func (d mqttDialer) quic(b *Broker) *mqtttest.Client {
 	cfg := d.tls.Clone()
 	cfg.NextProtos = []string{"mqtt"}
-	conn, err := quic.Dial(d.ctx, udpSocket(d.t), b.mqttQUIC.Addr(), cfg, nil)
+	conn, err := quic.Dial(d.ctx, udpSocket(d.t), b.listenersOf("mqtt_quic")[0].quic.Addr(), cfg, nil)
 	require.NoError(d.t, err)
 	stream, err := conn.OpenStream()
 	return d.client(quicStream{stream, conn}, err)

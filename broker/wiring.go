@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -40,6 +39,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -338,10 +338,12 @@ func (b *Broker) openBackend(context.Context) (err error) {
 
 // openNative starts the listener for the native protocol, and then everything that waited for it.
 func (b *Broker) openNative(ctx context.Context) (err error) {
+	listeners := b.listenersOf(wire.ListenerNative)
 	b.server, err = native.NewServer(native.Config{
 		API: b.backend.API(), Metadata: b.backend.MetadataView(), Relay: b.relay, ClusterName: b.cfg.Cluster, Version: Version,
 		PeerOverload: func(id protocol.BrokerID) overload.Notice { return overload.Unpack(b.detector.Overload(id)) },
 		MaxStreams:   b.cfg.Limits.MaxStreams,
+		Listeners:    xslices.Map(listeners[1:], (*listener).forBackend),
 		Windows:      b.listener.Windows(),
 		Limits: native.Limits{
 			InFlightBytes:      int(b.cfg.Limits.ConnInFlight),
@@ -363,9 +365,13 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 	if err := b.controller.Start(ctx); err != nil {
 		return err
 	}
-	for _, clients := range []transport.Source{b.listener, b.relay} {
+	sources := map[transport.Source]backend.Listener{b.relay: {}}
+	for _, l := range listeners {
+		sources[l.quic] = l.forBackend()
+	}
+	for clients, l := range sources {
 		b.wg.Go(func() {
-			if err := b.server.Serve(b.ctx, clients); err != nil && b.ctx.Err() == nil {
+			if err := b.server.ServeListener(b.ctx, clients, l); err != nil && b.ctx.Err() == nil {
 				b.fail(fmt.Errorf("client listener: %w", err))
 			}
 		})
@@ -373,32 +379,18 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 	return nil
 }
 
-// bindAdmin binds the admin port, which openAdmin serves.
-func (b *Broker) bindAdmin(context.Context) (err error) {
-	if b.adminPort, err = b.listenTCP(b.cfg.AdminListen); err != nil {
-		return fmt.Errorf("admin_listen: %w", err)
-	}
-	b.onClose("admin port", func() error { _ = b.adminPort.Close(); return nil }) // the server may have closed it
-	return nil
-}
-
 func (b *Broker) openAdmin(context.Context) error {
 	b.probe.parts = b.probeTargets()
-	var secure *tls.Config
-	if b.cfg.AdminTLS {
-		secure = b.certs.Source.Public("h2", "http/1.1")
-	}
 	proxies, _ := b.cfg.TrustedProxies() // Validate checked them
 	b.budgets.http.Identify = b.backend.Identify
-	s := admin.Start(b.adminPort, admin.Config{
-		TLS: secure, Console: b.cfg.Console, Login: b.cfg.AdminLogin, Profiles: b.cfg.AdminProfiles, Authorize: b.backend.Authorize,
+	b.serveHTTP(admin.Config{
+		Console: b.cfg.Console, Login: b.cfg.AdminLogin, Profiles: b.cfg.AdminProfiles, Authorize: b.backend.Authorize,
 		Governed: func() bool { return b.meta.Image().Access.On || b.members.AccessUnknown() },
 		Alive:    b.Alive, Ready: b.Ready, Synced: b.Synced, CaughtUp: b.CaughtUp, Damage: b.controller.Damage,
 		Gatherer: b.metrics, HideNames: b.hidesMetricNames, Register: b.reg, Log: b.log, TrustedProxies: proxies, Budgets: b.budgets.http,
 	})
-	b.onClose("admin", s.Close)
 	if portZero(b.self.Admin) {
-		b.self.Admin = s.Addr()
+		b.self.Admin = b.ListenerAddr(wire.ListenerHTTP, "")
 	}
 	return b.writeContext()
 }

@@ -12,25 +12,15 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 func (b *Broker) openCertificates(context.Context) (err error) {
 	t := b.cfg.TLS
-	addrs := []string{b.self.Listen, b.self.Raft, b.cfg.Listen, b.cfg.RaftListen, b.cfg.kafkaAdvertised()}
-	dialled := []string{b.self.Listen}
-	if b.cfg.Kafka.TLS {
-		dialled = append(dialled, b.cfg.kafkaAdvertised())
-	}
-	if b.cfg.AdminTLS {
-		addrs, dialled = append(addrs, b.self.Admin), append(dialled, b.self.Admin)
-	}
-	for _, a := range b.cfg.MQTT.addresses() {
-		addrs = append(addrs, a.addr)
-	}
-	b.certs, err = certs.Open(certs.Config{
+	cfg := certs.Config{
 		Self: b.cfg.Broker, Files: pki.Files{CA: absPath(t.CA), Cert: absPath(t.Cert), Key: absPath(t.Key)},
-		ClientCA: absPath(t.ClientCA), CRL: absPath(t.CRL), DevDir: t.DevDir, Addrs: addrs, Dir: b.dir,
-		PeerAddr: b.self.Raft, ClientAddrs: dialled, Joins: len(b.cfg.Join)+len(b.cfg.Seeds) > 0 && !b.dir.Identity().Registered(),
+		CRL: absPath(t.CRL), DevDir: t.DevDir, Addrs: []string{b.self.Raft, b.cfg.RaftListen}, Dir: b.dir,
+		PeerAddr: b.self.Raft, Joins: len(b.cfg.Join)+len(b.cfg.Seeds) > 0 && !b.dir.Identity().Registered(),
 		TryHandshake: func(ctx context.Context, id protocol.BrokerID, config pki.ClientConfig) error {
 			return b.net.TryHandshake(ctx, id, config)
 		},
@@ -38,7 +28,9 @@ func (b *Broker) openCertificates(context.Context) (err error) {
 			return b.net.Certificate(ctx, id)
 		},
 		ClientExpiries: b.clientExpiries, FS: b.cfg.machine.FS, Log: b.log, Registerer: b.reg,
-	})
+	}
+	addListenerTLS(&cfg, b.listeners)
+	b.certs, err = certs.Open(cfg)
 	b.members.Certs = b.certs
 	return err
 }
@@ -54,7 +46,10 @@ func (b *Broker) refusedFiles() []string {
 
 // clientExpiries lists the certificates and credentials of the connected clients.
 func (b *Broker) clientExpiries() (all []pki.Expiry) {
-	shown := b.listener.Certificates()
+	var shown []*x509.Certificate
+	for _, l := range b.listenersOf(wire.ListenerNative) {
+		shown = append(shown, l.quic.Certificates()...)
+	}
 	if b.kafka != nil {
 		shown = append(shown, b.kafka.Certificates()...)
 	}
@@ -72,7 +67,9 @@ func (b *Broker) clientExpiries() (all []pki.Expiry) {
 
 // recheckCertificates closes the connections whose certificates are no longer accepted.
 func (b *Broker) recheckCertificates() {
-	b.listener.Recheck()
+	for _, l := range b.listenersOf(wire.ListenerNative, wire.ListenerMQTTQUIC) {
+		l.quic.Recheck()
+	}
 	b.net.Recheck()
 	if b.kafka != nil {
 		b.kafka.Recheck()

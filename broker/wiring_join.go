@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"net/http"
 	"time"
+
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // join makes a broker with an empty data directory a member. That lasts until its seeds run, so the admin port
@@ -15,7 +17,7 @@ func (b *Broker) join(ctx context.Context) error {
 	if !b.members.NeedsSeeds() {
 		return b.members.Join(ctx)
 	}
-	port, err := b.listenTCP(b.cfg.AdminListen)
+	port, err := b.listenTCP(b.listenersOf(wire.ListenerHTTP)[0], b.cfg.AdminListen)
 	if err != nil {
 		return fmt.Errorf("admin_listen: %w", err)
 	}

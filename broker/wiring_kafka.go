@@ -2,54 +2,50 @@ package broker
 
 import (
 	"context"
-	"fmt"
-	"net"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/listener/kafka"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// KafkaAddr returns the address at which Kafka clients reach the broker, or "" if it has no Kafka listener.
-func (b *Broker) KafkaAddr() string { return b.kafkaAddr }
-
-// bindKafka binds the port that openKafka serves.
-func (b *Broker) bindKafka(context.Context) (err error) {
+// KafkaAddr returns the address at which clients reach the default Kafka listener, or "" without kafka.listen.
+func (b *Broker) KafkaAddr() string {
 	if b.cfg.Kafka.Listen == "" {
-		return nil
+		return ""
 	}
-	if b.kafkaPort, err = b.listenTCP(b.cfg.Kafka.Listen); err != nil {
-		return fmt.Errorf("kafka.listen: %w", err)
-	}
-	b.onClose("Kafka port", func() error { _ = b.kafkaPort.Close(); return nil }) // the server may have closed it
-	if b.kafkaAddr = b.cfg.kafkaAdvertised(); portZero(b.kafkaAddr) {
-		host, _, _ := net.SplitHostPort(b.kafkaAddr)
-		b.kafkaAddr = hostPort(host, b.kafkaPort.Addr().(*net.TCPAddr).Port)
-	}
-	return nil
+	return b.listenersOf(wire.ListenerKafka)[0].advertised
 }
 
 // openKafka starts the listener for Kafka clients. It keeps serving while the broker drains, because its refusals are
 // what tells clients about the new leaders. It closes before the native listener, which waits for its clients.
 func (b *Broker) openKafka(context.Context) error {
-	if b.kafkaPort == nil {
+	var ports []kafka.Port
+	for _, l := range b.listenersOf(wire.ListenerKafka) {
+		ports = append(ports, kafka.Port{Socket: l.port, Policy: l.policy()})
+	}
+	if len(ports) == 0 {
 		return nil
 	}
 	k, l := b.cfg.Kafka, b.cfg.Limits
 	cfg := kafka.Config{
 		API: b.backend.API(), ClusterName: b.cfg.Cluster, AutoCreateTopics: k.AutoCreateTopics,
 		DefaultPartitions: k.DefaultPartitions, DataDir: b.cfg.DataDir, SegmentBytes: int64(b.cfg.Topics.SegmentBytes),
-		Enabled:     func() error { return b.meta.Require(meta.LevelPolicies, "Kafka clients") },
-		CheckClient: b.certs.CheckClient, OnBadCertificate: b.onBadCertificate,
+		Enabled: b.kafkaEnabled, OnBadCertificate: b.onBadCertificate,
 		Slots: b.budgets.tcp, ConnectionRate: l.HandshakeRate,
 		InFlightBytes: int(l.ConnInFlight), Log: b.log, Registerer: b.reg,
 	}
-	if k.TLS {
-		cfg.TLS = b.certs.ForClients()
-	}
-	b.kafka = kafka.Start(b.kafkaPort, cfg)
+	b.kafka = kafka.Start(ports, cfg)
 	b.onClose("Kafka listener", func() error { b.kafka.Close(); return nil })
-	b.log.Info("broker listens for Kafka clients", "listen", b.kafkaPort.Addr(), "advertise", b.kafkaAddr, "tls", k.TLS)
 	return nil
+}
+
+// kafkaEnabled returns an error while the metadata cannot hold the addresses of a listener.
+func (b *Broker) kafkaEnabled(l backend.Listener) error {
+	if l.Name != "" {
+		return b.meta.Require(meta.LevelSafeguards, "named Kafka listeners")
+	}
+	return b.meta.Require(meta.LevelPolicies, "Kafka clients")
 }
 
 func (b *Broker) storesKafkaSettings() error {

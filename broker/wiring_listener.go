@@ -7,8 +7,9 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/broker/internal/transport"
-	"github.com/trunkline/trunkline/internal/sockets"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/mux"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // The values of [Config.ListenTCP].
@@ -17,11 +18,6 @@ const (
 	tcpOn   = "on"
 	tcpOff  = "off"
 )
-
-// listenTCP binds a port whose connections have the default keep-alive.
-func (b *Broker) listenTCP(addr string) (net.Listener, error) {
-	return sockets.Or(b.cfg.machine.Network, sockets.Kernel{}).Listen("tcp", addr)
-}
 
 // openAudit comes before the listeners, which report refused handshakes.
 func (b *Broker) openAudit(context.Context) error {
@@ -32,31 +28,26 @@ func (b *Broker) openAudit(context.Context) error {
 // openListener binds the sockets for clients. It comes before the sessions because it must be closed after them, and
 // after all other listeners because an older configuration may give its TCP port to one of them.
 func (b *Broker) openListener(context.Context) error {
-	secret, err := b.dir.QUICSecret()
-	if err != nil {
-		return err
-	}
-	reset, token := transport.Key(secret[:32]), transport.Key(secret[32:])
 	taken := b.cfg.tcpPortOfMember()
 	window := b.budgets.connectionWindow()
-	cfg := transport.Config{
-		Listen: b.cfg.Listen, TCP: b.cfg.ListenTCP != tcpOff && taken == nil, TLS: b.certs.QUIC, ResetKey: &reset, TokenKey: &token,
-		QUICSlots: b.budgets.quic, TCPSlots: b.budgets.tcp,
-		HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors, MaxStreams: b.cfg.Limits.MaxStreams,
-		ConnWindowNow: window, StreamWindow: max(window/16, mux.InitialWindow), ConnWindow: 4 * window, GrowBudget: b.budgets.receiveBuffers,
-		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
-		Network: b.cfg.machine.Network, Log: b.log, Registerer: b.reg,
-	}
-	if err := b.acceptLocalCertificate(&cfg); err != nil {
-		return err
-	}
-	if b.listener, err = transport.Listen(cfg); err != nil {
-		return fmt.Errorf("listen: %w", err)
+	for _, l := range b.listenersOf(wire.ListenerNative) {
+		err := b.bindQUIC(l, transport.Config{
+			ALPN: protocol.ALPN, TCP: l.Name != "" || b.cfg.ListenTCP != tcpOff && taken == nil, WrapTCP: b.proxyProtocol(l, b.budgets.tcp).Wrap,
+			QUICSlots: b.budgets.quic, TCPSlots: b.budgets.tcp, MaxStreams: b.cfg.Limits.MaxStreams,
+			ConnWindowNow: window, StreamWindow: max(window/16, mux.InitialWindow), ConnWindow: 4 * window, GrowBudget: b.budgets.receiveBuffers,
+		})
+		switch {
+		case err != nil:
+			return err
+		case l.Name == "":
+			b.listener = l.quic
+		case l.quic.TCPError() != nil:
+			return fmt.Errorf("%s: %w", l.listenKey, l.quic.TCPError())
+		}
 	}
 	if portZero(b.self.Listen) {
 		b.self.Listen = b.listener.Addr().String()
 	}
-	b.onClose("client listener", b.listener.Close)
 	if taken == nil {
 		taken = b.listener.TCPError()
 	}

@@ -2,17 +2,14 @@ package broker
 
 import (
 	"context"
-	"crypto/sha256"
-	"fmt"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
 	"github.com/trunkline/trunkline/broker/internal/transport"
-	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -31,95 +28,64 @@ type MQTTAddrs struct {
 	TCP, TLS, WebSocket, QUIC string
 }
 
-// MQTTAddrs returns the addresses that the MQTT listener has bound.
+// MQTTAddrs returns the addresses that the default MQTT listeners have bound.
 func (b *Broker) MQTTAddrs() MQTTAddrs {
-	var addrs MQTTAddrs
-	for _, p := range b.mqttPorts {
-		switch addr := p.Addr().String(); p.Transport {
-		case mqtt.TCP:
-			addrs.TCP = addr
-		case mqtt.TLS:
-			addrs.TLS = addr
-		case mqtt.WebSocket:
-			addrs.WebSocket = addr
+	bound := map[mqtt.Transport]string{}
+	for _, l := range b.listenersOf(mqttProtocols...) {
+		if l.Name == "" {
+			bound[l.mqttTransport()] = l.bound
 		}
 	}
-	if b.mqttQUIC != nil {
-		addrs.QUIC = b.mqttQUIC.Addr().String()
-	}
-	return addrs
+	return MQTTAddrs{TCP: bound[mqtt.TCP], TLS: bound[mqtt.TLS], WebSocket: bound[mqtt.WebSocket], QUIC: bound[mqtt.QUIC]}
 }
 
-// bindMQTT binds the ports that openMQTT serves.
-func (b *Broker) bindMQTT(context.Context) error {
-	for _, a := range b.cfg.MQTT.addresses() {
-		bind := b.bindMQTTPort
-		if a.transport == mqtt.QUIC {
-			bind = b.bindMQTTQUIC
-		}
-		if err := bind(a); err != nil {
-			return fmt.Errorf("%s: %w", a.key, err)
+func (l *listener) mqttTransport() mqtt.Transport {
+	switch {
+	case l.Protocol == wire.ListenerMQTTQUIC:
+		return mqtt.QUIC
+	case l.Protocol == wire.ListenerMQTTWebSocket:
+		return mqtt.WebSocket
+	case l.Plaintext:
+		return mqtt.TCP
+	}
+	return mqtt.TLS
+}
+
+func (b *Broker) bindMQTTQUIC(context.Context) error {
+	for _, l := range b.listenersOf(wire.ListenerMQTTQUIC) {
+		err := b.bindQUIC(l, transport.Config{
+			ALPN: "mqtt", IdleTimeout: mqttQUICIdle, HandshakeTimeout: mqttQUICHandshake,
+			QUICSlots: b.budgets.mqttQUIC, MaxStreams: 1, StreamWindow: mqttQUICWindow, MetricPrefix: "trunkline_mqtt_quic_",
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil
-}
-
-func (b *Broker) listenMQTT(addr string) (net.Listener, error) {
-	return sockets.Or(b.cfg.machine.Network, sockets.Kernel{KeepAlive: mqttProbeAfter}).Listen("tcp", addr)
-}
-
-func (b *Broker) bindMQTTPort(a mqttAddress) error {
-	l, err := b.listenMQTT(a.addr)
-	if err != nil {
-		return err
-	}
-	b.onClose("MQTT port", func() error { _ = l.Close(); return nil }) // the server may have closed it
-	port := mqtt.Port{Listener: l, Transport: a.transport}
-	if a.secure {
-		port.TLS = b.certs.ForDevices()
-	}
-	b.mqttPorts = append(b.mqttPorts, port)
-	return nil
-}
-
-func (b *Broker) bindMQTTQUIC(a mqttAddress) error {
-	const alpn = "mqtt"
-	secret, err := b.dir.QUICSecret()
-	if err != nil {
-		return err
-	}
-	// With the key of the native listener, this port would reveal the reset tokens of that one's connections.
-	reset := transport.Key(sha256.Sum256(slices.Concat([]byte(alpn), secret[:])))
-	b.mqttQUIC, err = transport.Listen(transport.Config{
-		Listen: a.addr, TLS: b.certs.ForClients(alpn), ALPN: alpn, ResetKey: &reset, IdleTimeout: mqttQUICIdle, HandshakeTimeout: mqttQUICHandshake,
-		QUICSlots: b.budgets.mqttQUIC, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors,
-		Network: b.cfg.machine.Network, MaxStreams: 1, StreamWindow: mqttQUICWindow,
-		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
-		Log: b.log, Registerer: b.reg, MetricPrefix: "trunkline_mqtt_quic_",
-	})
-	if err == nil {
-		b.onClose("MQTT port", b.mqttQUIC.Close)
-	}
-	return err
 }
 
 // openMQTT starts the listener for MQTT clients. It closes before the other listeners, because its sessions need the
 // cluster to be saved.
 func (b *Broker) openMQTT(context.Context) error {
 	m := &b.cfg.MQTT
-	if len(m.addresses()) == 0 {
+	var ports []mqtt.Port
+	for _, l := range b.listenersOf(mqttProtocols...) {
+		ports = append(ports, mqtt.Port{
+			Policy: l.policy(), Transport: l.mqttTransport(), Socket: l.port, QUIC: l.quic,
+			Reopen: func() (net.Listener, error) { return b.listenTCP(l, l.bound) },
+		})
+	}
+	if len(ports) == 0 {
 		return nil
 	}
 	mapping, _ := m.mapping() // Validate checked it
 	b.mqtt = mqtt.Start(mqtt.Config{
-		API: b.backend.API(), Ports: b.mqttPorts, Listen: b.listenMQTT, QUIC: b.mqttQUIC, Mapping: mapping, Origins: m.WebSocketOrigins,
-		Registry: b.mqttRegistry(), CheckClient: b.certs.CheckClient, OnBadCertificate: b.onBadCertificate,
+		API: b.backend.API(), Ports: ports, Mapping: mapping, Origins: m.WebSocketOrigins,
+		Registry: b.mqttRegistry(), OnBadCertificate: b.onBadCertificate,
 		WillGrace: m.WillGrace, MaxSessionExpiry: m.MaxSessionExpiry, Slots: b.budgets.mqttTCP, ConnectionRate: b.cfg.Limits.HandshakeRate,
 		Log: b.log, Registerer: b.reg,
 	})
 	b.onClose("MQTT listener", func() error { b.mqtt.Close(); return nil })
-	addrs := b.MQTTAddrs()
-	b.log.Info("broker listens for MQTT clients", "tcp", addrs.TCP, "tls", addrs.TLS, "websocket", addrs.WebSocket, "quic", addrs.QUIC)
 	return nil
 }
 
@@ -132,7 +98,7 @@ type mqttRegistry struct {
 
 func (b *Broker) mqttRegistry() mqttRegistry {
 	r := mqttRegistry{meta: b.meta}
-	if m := &b.cfg.MQTT; len(m.addresses()) > 0 {
+	if m := &b.cfg.MQTT; b.cfg.serves(mqttProtocols...) {
 		mapping, _ := m.mapping() // Validate checked it
 		r.topic, r.rules = m.Topic, mapping.Rules()
 	}
@@ -163,9 +129,9 @@ func (r mqttRegistry) run(ctx context.Context) {
 // maxMQTTClients returns how many MQTT clients the broker admits if it has no others.
 func (b *Broker) maxMQTTClients() int {
 	switch {
-	case b.mqttQUIC != nil:
+	case len(b.listenersOf(wire.ListenerMQTTQUIC)) > 0:
 		return b.budgets.mqttQUIC.Limit()
-	case len(b.mqttPorts) > 0:
+	case len(b.listenersOf(mqttProtocols...)) > 0:
 		return b.budgets.mqttTCP.Limit()
 	}
 	return 0

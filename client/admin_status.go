@@ -111,7 +111,7 @@ type BrokerStatus struct {
 
 // ExpiringCertificate is a certificate that some of a broker's connections depend on.
 type ExpiringCertificate struct {
-	Role string // "ca" (the broker's issuer), "client_ca" (an issuer of clients), or "client" (a connected client)
+	Role string // "ca" (the broker's issuer), "client_ca" (an issuer of clients), "listener", or "client" (a connected client)
 	Name string
 	Ends time.Time
 }

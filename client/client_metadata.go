@@ -22,6 +22,9 @@ type Broker struct {
 	Zone      string
 	State     protocol.BrokerState // active, drained or leaving
 	Kafka     string               // host:port of the Kafka listener; empty if the broker has none
+
+	// Listeners has the named listeners. For a client of one, Listen is its address, and empty if the broker lacks it.
+	Listeners wire.Listeners
 }
 
 // Brokers lists the cluster's brokers from the client's latest metadata. The list is never empty.
@@ -31,7 +34,7 @@ func (c *Client) Brokers() []Broker {
 	for _, b := range image.Brokers {
 		list = append(list, Broker{
 			ID: b.ID, Listen: b.Listen, Admin: b.Admin, Alive: b.Alive, Connected: c.cluster.Connected(b.ID),
-			Zone: b.Zone, State: b.State, Kafka: b.Kafka,
+			Zone: b.Zone, State: b.State, Kafka: b.Kafka, Listeners: b.Listeners,
 		})
 	}
 	return list

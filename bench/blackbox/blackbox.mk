@@ -18,6 +18,11 @@ keycloak: build ## log in with tokens from a real Keycloak, downloaded from Mave
 	@test -f $(PEERS)/keycloak-quarkus-dist-$(KEYCLOAK).tar.gz || mvn -q dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:$(KEYCLOAK):tar.gz -DoutputDirectory=$(abspath $(PEERS))
 	KEYCLOAK=$(abspath $(PEERS))/keycloak-quarkus-dist-$(KEYCLOAK).tar.gz $(GO_TEST) -count 1 -timeout 15m -v -run TestKeycloak ./bench/blackbox
 
+.PHONY: haproxy
+haproxy: ## serve Kafka, MQTT and native clients behind a real HAProxy, with the PROXY protocol
+	@test -x /usr/sbin/haproxy || $(APT_INSTALL) haproxy
+	HAPROXY=/usr/sbin/haproxy $(GO_TEST) -count 1 -v -run TestBehindHAProxy ./broker
+
 compat: build ## check that the previous release's API, flags, configuration keys and metrics still exist
 	$(GO_TEST) -tags mix -count 1 -timeout 8m -v -run TestReleased ./bench/blackbox
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // ClusterBackup is the part of a cluster's metadata that is visible to clients.
@@ -148,7 +149,7 @@ func reserves(name string, brokers []client.Broker, topics []client.Topic) bool 
 		return topics[i].Internal()
 	}
 	if name == protocol.GroupsTopic {
-		return slices.ContainsFunc(brokers, func(b client.Broker) bool { return b.Kafka != "" })
+		return slices.ContainsFunc(brokers, func(b client.Broker) bool { return b.Kafka != "" || b.Listeners.Serves(wire.ListenerKafka) })
 	}
 	return protocol.InternalTopic(name, true)
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"net/http"
 
 	"github.com/trunkline/trunkline/internal/budget"
 )
@@ -18,6 +19,11 @@ type Budgets struct {
 	Parsers     *budget.Pool  // of large bodies; see [budget.Pool.Compute]
 	// Identify returns the owner of a token, or false if the broker does not accept it. It may be nil.
 	Identify func(ctx context.Context, token string) (budget.Owner, bool)
+
+	// CheckLogin returns an error if the port does not accept the kind of a token. It may be nil.
+	CheckLogin func(r *http.Request, token string) error
+	// Exposed is set if the port is meant for other machines, so that a request from this one may come from a proxy.
+	Exposed bool
 }
 
 // Listener returns l with a pending lease for each connection.
@@ -63,7 +69,7 @@ func (c *conn) Close() error {
 
 // CloseWrite lets net/http deliver a refusal to a client that is still sending.
 func (c *conn) CloseWrite() error {
-	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+	if tcp, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return tcp.CloseWrite()
 	}
 	return nil
@@ -95,4 +101,12 @@ func Claim(ctx context.Context, token string) {
 			_ = lease.Assign(owner) // The console refuses such a request when it admits it.
 		}
 	}
+}
+
+// CheckLogin applies [Budgets.CheckLogin] of a request's port.
+func CheckLogin(r *http.Request, token string) error {
+	if b, _ := From(r.Context()); b != nil && b.CheckLogin != nil {
+		return b.CheckLogin(r, token)
+	}
+	return nil
 }

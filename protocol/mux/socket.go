@@ -59,7 +59,7 @@ type Socket struct {
 // NewSocket wraps a connection.
 func NewSocket(c net.Conn) *Socket {
 	s := &Socket{Conn: c}
-	if tcp, ok := c.(*net.TCPConn); ok {
+	if tcp, ok := c.(syscall.Conn); ok {
 		s.raw, _ = tcp.SyscallConn() // fails only for a nil connection
 	}
 	s.setQuantum(minQuantum)

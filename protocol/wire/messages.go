@@ -56,6 +56,9 @@ type BrokerInfo struct {
 	Zone   string // the failure domain, as named by the operator
 	State  protocol.BrokerState
 	Kafka  string // advertised host:port of the Kafka listener; empty if the broker has none
+
+	// Listeners has the named listeners. For a client of one, Listen is its address, and empty if the broker lacks it.
+	Listeners Listeners
 }
 
 // TopicConfig holds the settings of a topic. A retention of zero means no limit.

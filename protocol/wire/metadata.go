@@ -13,6 +13,7 @@ func (m *BrokerInfo) fields(c *mpack.Codec) {
 	c.String(&m.Zone)
 	mpack.Uint(c, &m.State)
 	c.String(&m.Kafka)
+	c.String((*string)(&m.Listeners))
 }
 
 func (m *TopicConfig) fields(c *mpack.Codec) {

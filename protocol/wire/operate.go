@@ -89,7 +89,7 @@ type ClusterStatus struct {
 
 // ExpiringCertificate is a certificate that some connections depend on.
 type ExpiringCertificate struct {
-	Role string // "ca" (the broker's issuer), "client_ca" (an issuer of clients), or "client" (a connected client)
+	Role string // "ca" (the broker's issuer), "client_ca" (an issuer of clients), "listener", or "client" (a connected client)
 	Name string
 	Ends uint64 // in Unix seconds
 }

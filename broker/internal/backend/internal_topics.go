@@ -78,7 +78,9 @@ func (b *Backend) reservesName(name string) bool {
 	if t := FindTopic(m.Topics, name); t != nil {
 		return access.IsInternalTopic(t)
 	}
-	return slices.ContainsFunc(m.Brokers, func(broker wire.BrokerInfo) bool { return broker.Kafka != "" })
+	return slices.ContainsFunc(m.Brokers, func(broker wire.BrokerInfo) bool {
+		return broker.Kafka != "" || broker.Listeners.Serves(wire.ListenerKafka)
+	})
 }
 
 // wantedInternalReplicas counts brokers that are down, but not those that may not receive replicas.

@@ -19,10 +19,16 @@ const syncTimeout = time.Second
 // MetadataView reads the metadata of all topics, whoever may see them. It is not part of [API]. The broker gives it
 // only to a listener that encodes each change once and pushes it to many clients, and that listener must apply each
 // client's [Principal.TopicFilter].
-type MetadataView struct{ cfg *Config }
+type MetadataView struct {
+	cfg      *Config
+	listener Listener
+}
 
 // MetadataView returns the unfiltered metadata.
-func (b *Backend) MetadataView() MetadataView { return MetadataView{&b.cfg} }
+func (b *Backend) MetadataView() MetadataView { return MetadataView{cfg: &b.cfg} }
+
+// For returns the view with the addresses for the clients of a listener.
+func (v MetadataView) For(l Listener) MetadataView { return MetadataView{v.cfg, l} }
 
 // Changed is [Meta.Changed].
 func (v MetadataView) Changed() <-chan struct{} { return v.cfg.Meta.Changed() }
@@ -36,6 +42,7 @@ func (v MetadataView) Current() wire.Metadata {
 	m.Brokers = slices.Clone(m.Brokers)
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
+		*b = v.listener.Advertise(*b)
 		b.Alive = b.ID == v.cfg.Self || v.cfg.Alive(b.ID)
 	}
 	return m
@@ -80,7 +87,7 @@ func (v MetadataView) WithLeaders(t *wire.TopicInfo) wire.TopicInfo {
 // metadata answers with the topics that the client may see. It catches up with the cluster before it reports a topic as
 // missing, because the topic may have been created on another broker a moment ago.
 func (p *Principal) metadata(ctx context.Context, q *wire.MetadataRequest) *wire.Metadata {
-	view := p.b.MetadataView()
+	view := p.b.MetadataView().For(p.listener)
 	if m := view.Select(q, p.TopicFilter()); len(m.Missing) == 0 {
 		return m
 	}

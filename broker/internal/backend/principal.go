@@ -38,6 +38,9 @@ type Credentials struct {
 	Certificates []*x509.Certificate // verified by the listener's TLS handshake
 	SCRAM        *scram.Proof        // replaces the token and certificates; it gets its ServerSignature if the client is admitted
 
+	// Listener is zero for a relayed client, whose login the other broker has checked.
+	Listener Listener
+
 	// Relayed is set if another broker relays the client, whose connection counts there. If that broker has sent the
 	// client's [Principal.Name], RelayedAs holds it and replaces the token and certificates.
 	Relayed   bool
@@ -79,6 +82,7 @@ type Principal struct {
 	meter   *access.Meter // of the client's account
 	unmeter func()
 
+	listener Listener
 	lease    *budget.Lease
 	takeover takeoverKey
 
@@ -116,7 +120,7 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 			return nil, err
 		}
 	}
-	p := &Principal{b: b, conn: conn, client: c.ClientName, relayed: c.Relayed, since: time.Now(), opened: c.Opened, kafka: c.Kafka}
+	p := &Principal{b: b, conn: conn, client: c.ClientName, relayed: c.Relayed, since: time.Now(), opened: c.Opened, kafka: c.Kafka, listener: c.Listener}
 	var replaced *Principal
 	proof, err := b.examine(ctx, c)
 	if err == nil {
@@ -158,11 +162,18 @@ func (a *API) SCRAMSalt(ctx context.Context, user string) (salt []byte, iteratio
 }
 
 func (b *Backend) examine(ctx context.Context, c Credentials) (access.Proof, error) {
+	if !c.Listener.Logins.Accepts(access.LoginCertificate) {
+		c.Certificates = nil
+	}
 	switch {
 	case c.Relayed && c.RelayedAs != "":
 		return access.Relayed(c.RelayedAs), nil
 	case c.SCRAM != nil:
-		return b.gate.ExamineSCRAM(c.SCRAM)
+		proof, err := b.gate.ExamineSCRAM(c.SCRAM)
+		if logins := c.Listener.Logins; errors.Is(err, protocol.ErrUnauthorized) && !logins.Accepts(access.LoginPassword) {
+			err = logins.Refusal() // as for the right password
+		}
+		return proof, err
 	}
 	return b.gate.Examine(ctx, c.Token, c.Certificates), nil
 }
@@ -181,7 +192,7 @@ func (p *Principal) refuseLogin(err error) error {
 // admit identifies the client and counts its connection against the quota of its account. It returns the connection
 // that this one replaces, if any.
 func (p *Principal) admit(c *Credentials) (replaced *Principal, _ error) {
-	who, err := p.b.gate.Admit(*p.proof.Load())
+	who, err := p.identify(*p.proof.Load())
 	if err != nil {
 		return nil, err
 	}
@@ -248,7 +259,7 @@ func (p *Principal) recheck() {
 	p.checkMu.Lock()
 	defer p.checkMu.Unlock()
 	before := p.who.Load()
-	who, err := p.b.gate.Admit(*p.proof.Load())
+	who, err := p.identify(*p.proof.Load())
 	if err != nil { // the code must be retryable: the client may have another credential by now, and then loses nothing
 		p.revoke("the client must authenticate again: %s", AsError(err).Message)
 		return

@@ -17,7 +17,7 @@ func (p *Principal) Reauthenticate(ctx context.Context, c Credentials) error {
 	if err != nil {
 		return p.refuseLogin(err)
 	}
-	who, err := p.b.gate.Admit(proof)
+	who, err := p.identify(proof)
 	if err != nil {
 		return p.refuseLogin(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/metric"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 var (
@@ -59,7 +60,7 @@ type admission struct {
 	often      rate.Sometimes // bounds what is logged of refusals
 	mistrust   rate.Sometimes // likewise of certificates
 	open       prometheus.Gauge
-	tcp        prometheus.Gauge // nil without Config.TCP
+	tcp        prometheus.Gauge // nil for a protocol without TCP
 
 	mu    sync.Mutex
 	asked *recentAddrs // guarded by mu; who was sent a Retry: its token is that of a stranger
@@ -82,7 +83,12 @@ func newAdmission(cfg Config) *admission {
 		resumed: set.Counter("resumed_handshakes_total", "Handshakes that resumed a TLS session."),
 		open:    set.Gauge("connections", "Connections of clients, handshakes included."),
 	}
-	if cfg.TCP {
+	if cfg.Sibling != nil {
+		first := cfg.Sibling.gate
+		g.refused, g.broke, g.retries, g.resumed, g.open, g.tcp = first.refused, first.broke, first.retries, first.resumed, first.open, first.tcp
+		return g
+	}
+	if cfg.ALPN == protocol.ALPN || cfg.TCP {
 		g.tcp = set.Gauge("tcp_connections", "Connections of clients over TCP, without handshakes.")
 	}
 	set.Register(cfg.Registerer)

@@ -28,7 +28,7 @@ func clientsOf(t *testing.T) (server *tls.Config, client func(name string, made 
 	require.NoError(t, err)
 	clients, err := pki.NewClients(storefs.OS, ca, nil)
 	require.NoError(t, err)
-	return clients.Require(server), func(name string, made time.Time) *tls.Config {
+	return clients.Ask(server, tls.RequireAndVerifyClientCert), func(name string, made time.Time) *tls.Config {
 		files, err := pki.IssueAt(storefs.OS, dir, name, nil, pki.Client, made)
 		require.NoError(t, err)
 		pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)

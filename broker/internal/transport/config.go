@@ -29,6 +29,10 @@ type Config struct {
 	Socket net.PacketConn
 	// TCP also accepts connections on the TCP port with the number of the UDP port; see [Listener.TCPError].
 	TCP bool
+	// WrapTCP, if set, is applied to the TCP port.
+	WrapTCP func(net.Listener) net.Listener
+	// Sibling, if set, is an earlier listener whose metrics and GrowBudget this one shares.
+	Sibling *Listener
 	// Network opens the sockets. The default is the kernel's.
 	Network sockets.Network
 	// TLS has the certificates. The application protocol and TLS 1.3 are set here.

@@ -36,7 +36,7 @@ type Listener struct {
 	ready   chan Conn           // those that are connected; closed when there will be no more
 	gate    *admission
 	pending sync.WaitGroup // run, and the QUIC connections that Accept has not returned yet
-	growth  atomic.Int64   // bytes that may still be given to growing windows
+	growth  *atomic.Int64  // bytes that may still be given to growing windows
 
 	tcp     net.Listener // nil: only QUIC is served
 	tcpErr  error
@@ -75,7 +75,12 @@ func Listen(cfg Config) (*Listener, error) {
 	l.gate = newAdmission(cfg)
 	l.certified = certifiedConns{check: cfg.CheckClient, gate: l.gate, conns: map[Conn][]*x509.Certificate{}}
 	l.gate.tell = func(to net.Addr) { _, _ = socket.WriteTo(nil, to) }
-	l.growth.Store(int64(cfg.GrowBudget))
+	if cfg.Sibling != nil {
+		l.growth = cfg.Sibling.growth
+	} else {
+		l.growth = new(atomic.Int64)
+		l.growth.Store(int64(cfg.GrowBudget))
+	}
 	l.quic = &quic.Transport{
 		Conn:                socket,
 		ConnContext:         l.gate.admit,

@@ -47,6 +47,9 @@ func (l *Listener) openSockets(cfg Config) (err error) {
 		// Heartbeats find dead clients, and TCP's own probes would only wake resting ones.
 		l.tcp, err = sockets.Or(cfg.Network, sockets.Kernel{KeepAlive: -1}).Listen("tcp", l.socket.LocalAddr().String())
 		if err == nil {
+			if cfg.WrapTCP != nil {
+				l.tcp = cfg.WrapTCP(l.tcp)
+			}
 			return nil
 		}
 		if port != "0" || attempt == portAttempts {

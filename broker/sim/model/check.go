@@ -69,6 +69,7 @@ func (c *checker) checkAll() {
 	}
 	c.checkTransactions()
 	c.checkConnectionEvents()
+	c.checkListeners()
 	c.checkQuotas()
 	c.checkHealth()
 }

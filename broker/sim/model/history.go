@@ -25,6 +25,7 @@ type History struct {
 	Health        []*Health
 	Copies        []Copy
 	Passwords     []*PasswordChange
+	Dials         []Dial
 
 	// The following are read at the end.
 	Receipts    []Receipt

@@ -71,7 +71,7 @@ func (c *call) native() (connected *client.Client, err error) {
 	defer cancel()
 	err = holding(ctx, c.app.connecting, func() (err error) {
 		if c.app.client == nil {
-			c.app.client, err = c.connect(ctx, c.app.sockets, c.record.App, c.record.Tenant)
+			c.app.client, err = c.connect(ctx, c.networkOf(c.app), c.record.App, c.record.Tenant)
 		}
 		connected = c.app.client
 		return err

@@ -133,6 +133,7 @@ func (w *world) brokerConfig(id int) broker.Config {
 			}
 		}
 	}
+	w.addListeners(&cfg)
 	return cfg
 }
 
@@ -152,7 +153,8 @@ func (w *world) connect(ctx context.Context, network sockets.Network, name, iden
 	if w.config.Has("tcp") {
 		opts = append(opts, client.WithTransport(client.TransportTCP))
 	}
-	return client.Connect(ctx, w.endpoints(clientPort), append(opts, more...)...)
+	_, direct := network.(*simnet.Process) // see networkOf
+	return client.Connect(ctx, w.seeds(clientPort, !direct), append(opts, more...)...)
 }
 
 // liveNodes returns the brokers that have not been retired.

@@ -67,7 +67,7 @@ type connection struct {
 
 // dial opens a connection, and returns the CONNACK.
 func (c *call) dial(ctx context.Context, d *device, login packet.Login, expiry uint32) (*connection, packet.Packet, error) {
-	socket, err := c.app.sockets.DialContext(ctx, "tcp", c.brokerOf(d))
+	socket, err := c.networkOf(c.app).DialContext(ctx, "tcp", c.brokerOf(d))
 	if err != nil {
 		return nil, packet.Packet{}, fmt.Errorf("%w: %w", errConnectionClosed, err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/sim/model"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
@@ -28,9 +29,9 @@ var codecs = map[string]kgo.CompressionCodec{
 
 // kafkaOptions returns the options of a new client. That of a step without an application is the operator's.
 func (c *call) kafkaOptions(identity string, opts ...kgo.Opt) []kgo.Opt {
-	sockets := c.network.Process(operatorAddr)
+	var network sockets.Network = c.network.Process(operatorAddr)
 	if c.app != nil {
-		sockets = c.app.sockets
+		network = c.networkOf(c.app)
 	}
 	batchBytes := 60 << 10
 	if c.Int("size") > 0 { // As with Kafka, a producer must not join records beyond the default of max.message.bytes.
@@ -40,7 +41,7 @@ func (c *call) kafkaOptions(identity string, opts ...kgo.Opt) []kgo.Opt {
 	if c.Has("compressible") {
 		codec = cmp.Or(codec, "gzip")
 	}
-	opts = append(opts, kgo.SeedBrokers(c.endpoints(kafkaPort)...), kgo.Dialer(sockets.DialContext), kgo.ClientID(c.record.App),
+	opts = append(opts, kgo.SeedBrokers(c.seeds(kafkaPort, c.app != nil)...), kgo.Dialer(network.DialContext), kgo.ClientID(c.record.App),
 		kgo.MetadataMinAge(250*time.Millisecond), kgo.FetchMaxWait(time.Second), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ProducerBatchCompression(codecs[codec]), kgo.ProducerLinger(0), kgo.DisableClientMetrics(),
 		kgo.ProducerBatchMaxBytes(int32(max(batchBytes, c.Int("compressible")+4<<10))),

@@ -86,7 +86,7 @@ func (c *call) misbehave() error {
 		ctx, cancel := c.lifetime()
 		defer cancel()
 		r := rogue{call: c, misbehaviour: misbehaviours[c.Text("how")], tenant: tenant, topic: tenant + ".t"}
-		r.network = stallingNetwork{c.app.sockets, r.misbehaviour}
+		r.network = stallingNetwork{c.networkOf(c.app), r.misbehaviour}
 		run := rogue.runNative
 		if via := c.Text("via"); c.config.Has(via) {
 			run = map[string]func(rogue, context.Context, int) error{"kafka": rogue.runKafka, "mqtt": rogue.runMQTT}[via]
@@ -97,7 +97,7 @@ func (c *call) misbehave() error {
 		}
 		if r.receives > 0 {
 			time.Sleep(500 * time.Millisecond) // The consumers subscribe.
-			feeder := rogue{c, misbehaviour{publishes: r.receives}, tenant, r.topic, c.app.sockets}
+			feeder := rogue{c, misbehaviour{publishes: r.receives}, tenant, r.topic, c.networkOf(c.app)}
 			all.Go(func() { r.traceError(untilEnd(ctx, feeder.runNative(ctx, 0))) })
 		}
 		if r.stallWrites || r.publishes == 0 { // A flood is over as soon as time passes.

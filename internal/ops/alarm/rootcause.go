@@ -21,6 +21,7 @@ var alarmTypes = map[string]string{
 	"certificate_ends": "certificate_expiry", "certificate_ended": "certificate_expiry",
 	"ca_certificate_ends": "ca_certificate_expiry", "ca_certificate_ended": "ca_certificate_expiry",
 	"client_ca_certificate_ends": "client_ca_certificate_expiry", "client_ca_certificate_ended": "client_ca_certificate_expiry",
+	"listener_certificate_ends": "listener_certificate_expiry", "listener_certificate_ended": "listener_certificate_expiry",
 	"credential_ends": "credential_expiry", "credential_ended": "credential_expiry",
 	"client_certificate_ends": "client_certificate_expiry", "client_certificate_ended": "client_certificate_expiry",
 }

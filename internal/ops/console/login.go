@@ -78,6 +78,9 @@ func fromBrowser(r *http.Request) bool {
 
 // clientFor returns the pooled client of a token. It accepts an empty token only where no authentication is required.
 func (c *Console) clientFor(r *http.Request, token string) (*pooledClient, error) {
+	if err := httpbudget.CheckLogin(r, token); err != nil {
+		return nil, loginOr(err, token)
+	}
 	httpbudget.Claim(r.Context(), token)
 	s, err := c.pool.acquire(r.Context(), c.budgetsOf(r), token)
 	if err != nil {
@@ -90,7 +93,7 @@ func (c *Console) clientFor(r *http.Request, token string) (*pooledClient, error
 			c.pool.evict(s)
 		}
 		err = loginOr(err, token)
-	case token != "" && (isAuthenticated(who) || c.cfg.Trusted), c.cfg.Local && isLocalRequest(r) && !who.On:
+	case token != "" && (isAuthenticated(who) || c.cfg.Trusted), c.cfg.Local && !c.budgetsOf(r).Exposed && isLocalRequest(r) && !who.On:
 		return s, nil
 	case who.On:
 		err = errLogin

@@ -7,6 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/ops/phrase"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // kafkaAddresses finds brokers that Kafka clients cannot reach although they can reach others. Such a broker is
@@ -33,4 +34,48 @@ func (c *Snapshot) kafkaAddresses() []Finding {
 		}
 	}
 	return found
+}
+
+// namedListeners finds native and Kafka listeners whose clients cannot reach every broker. Clients of the other protocols
+// need only one.
+func (c *Snapshot) namedListeners() (found []Finding) {
+	var missing, shared []string
+	seen := map[wire.ListenerID]bool{}
+	for _, b := range c.responding() {
+		for id := range b.Listeners.All() {
+			if seen[id] || id.Protocol != wire.ListenerKafka && id.Protocol != wire.ListenerNative {
+				continue
+			}
+			seen[id] = true
+			for address, ids := range c.byListenerAddress(id) {
+				text := fmt.Sprintf("%s listener %q on %s", id.Protocol, id.Name, phrase.Brokers(ids))
+				if address == "" {
+					missing = append(missing, text)
+				} else if len(ids) > 1 && id.Protocol == wire.ListenerKafka {
+					shared = append(shared, text)
+				}
+			}
+		}
+	}
+	if slices.Sort(missing); len(missing) > 0 {
+		found = append(found, clusterFinding(Warning, "listener_missing",
+			"Some brokers lack a listener that others have, so its clients cannot connect to them: "+firstFew(missing)+".",
+			"Add it to the listeners of every broker, and restart those that lack it."))
+	}
+	if slices.Sort(shared); len(shared) > 0 {
+		found = append(found, clusterFinding(Warning, "listener_address_shared",
+			"Kafka clients must reach each broker separately, but some advertise the same address: "+firstFew(shared)+".",
+			"Give the listener another host or port to advertise on each broker, and restart the brokers."))
+	}
+	return found
+}
+
+func (c *Snapshot) byListenerAddress(id wire.ListenerID) map[string][]protocol.BrokerID {
+	byAddress := map[string][]protocol.BrokerID{}
+	for _, b := range c.responding() {
+		if address, _ := b.Listeners.Find(id); b.State == protocol.BrokerActive {
+			byAddress[address] = append(byAddress[address], b.ID)
+		}
+	}
+	return byAddress
 }

@@ -137,6 +137,8 @@ var expiryTexts = []struct {
 		"Replace it in the three rounds described in docs/security.md#certificates."},
 	{"client_ca", "client_ca_certificate", "The CA of clients' certificates expires within 30 days", "The CA of clients' certificates has expired, and these clients cannot connect any more", Critical,
 		"Add its successor to the file of tls.client_ca, then give the clients new certificates."},
+	{"listener", "listener_certificate", "The certificates of listeners expire soon", "The certificates of listeners have expired, and their clients cannot connect any more", Critical,
+		"Replace the files that the listeners name. The brokers reload them automatically."},
 	{"client", "client_certificate", "The certificates of clients expire within 30 days", "The certificates of clients have expired; these clients stay connected, but cannot connect again", Warning,
 		"Give the clients new certificates. They reload changed files automatically."},
 	{"credential", "credential", "Tokens that clients use expire within 30 days", "Tokens that clients use have expired and are no longer accepted", Warning,

@@ -216,6 +216,13 @@ func TestFindings(t *testing.T) {
 		{"one replica", func(c *health.Snapshot) { c.Topics[0].Replicas = 1 }, "fragile_topics", health.Warning, "1 topic with one replica (calls). Such a topic is unavailable while its broker is down"},
 		{"two replicas", func(c *health.Snapshot) { c.Topics[0].Replicas = 2 }, "fragile_topics", health.Warning, "(calls). Such a topic is unavailable while either broker is down. Run `trunkline topic alter NAME --replicas 3`"},
 		{"one replica, one broker", func(c *health.Snapshot) { c.Topics[0].Replicas, c.Brokers = 1, c.Brokers[:1] }, "fragile_topics", health.Info, "Once three brokers are active"},
+		{"one named listener", func(c *health.Snapshot) { c.Brokers[0].Listeners = "mqtt/in= native/out=b1:1" }, "listener_missing", health.Warning,
+			`connect to them: native listener "out" on brokers 2`},
+		{"a named listener's address is shared", func(c *health.Snapshot) {
+			for i := range c.Brokers {
+				c.Brokers[i].Listeners = "native/out=lb:1 kafka/out=lb:2"
+			}
+		}, "listener_address_shared", health.Warning, `address: kafka listener "out"`},
 		{"one Kafka listener", func(c *health.Snapshot) { c.Brokers[0].Kafka = "b1:9092" }, "kafka_listener_missing", health.Warning, "not on brokers 2, 3."},
 		{"copied Kafka address", func(c *health.Snapshot) {
 			c.Brokers[0].Kafka, c.Brokers[1].Kafka, c.Brokers[2].Kafka = "b1:9092", "b2:9092", "b1:9092"

@@ -56,12 +56,12 @@ func NewClients(fsys storefs.FS, file string, log *slog.Logger) (*Clients, error
 	return &Clients{cas: cas}, nil
 }
 
-// Require returns the configuration of a server that asks each client for a certificate of the CAs that are in the file then.
-func (c *Clients) Require(server *tls.Config) *tls.Config {
+// Ask returns the configuration of a server that asks each client for a certificate of the CAs that are in the file then.
+func (c *Clients) Ask(server *tls.Config, auth tls.ClientAuthType) *tls.Config {
 	asking := server.Clone()
 	asking.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		now := server.Clone()
-		now.ClientAuth, now.ClientCAs = tls.RequireAndVerifyClientCert, c.cas.current().pool
+		now.ClientAuth, now.ClientCAs = auth, c.cas.current().pool
 		return now, nil
 	}
 	return asking

@@ -16,6 +16,7 @@ const (
 	RolePeer     = "peer"      // shown by another broker
 	RoleCA       = "ca"        // signed the certificate of this broker
 	RoleClientCA = "client_ca" // signs the certificates of clients
+	RoleListener = "listener"  // shown by one listener instead of the broker's
 	RoleClient   = "client"    // shown by a client
 	// RoleCredential is no certificate: it is what an identity has, like a token.
 	RoleCredential = "credential"

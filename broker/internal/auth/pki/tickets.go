@@ -11,7 +11,9 @@ import (
 
 // Resumable returns server with session tickets for as long as the broker's key is an RSA key. Its signature nearly doubles what a
 // connection costs a broker, and a resumed session needs none. With an elliptic curve a ticket costs as much as it saves.
-func (s *Source) Resumable(server *tls.Config) *tls.Config {
+func (s *Source) Resumable(server *tls.Config) *tls.Config { return withTickets(server, s.inUse) }
+
+func withTickets(server *tls.Config, inUse func() *loaded) *tls.Config {
 	resumable := server.Clone()
 	resumable.SessionTicketsDisabled = true
 	resumable.GetConfigForClient = func(hello *tls.ClientHelloInfo) (c *tls.Config, err error) {
@@ -20,7 +22,7 @@ func (s *Source) Resumable(server *tls.Config) *tls.Config {
 				return nil, err
 			}
 		}
-		keys := s.inUse().ticketKeys
+		keys := inUse().ticketKeys
 		switch {
 		case c == nil && keys == nil:
 			return nil, nil //nolint:nilnil // TLS takes it for "the same"

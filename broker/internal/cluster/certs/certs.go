@@ -7,7 +7,6 @@ package certs
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -34,14 +33,15 @@ const (
 
 // Config names a broker's certificate files.
 type Config struct {
-	Self     protocol.BrokerID
-	Files    pki.Files  // without a CA, development certificates are issued in DevDir
-	FS       storefs.FS // default: storefs.OS
-	DevDir   string
-	Addrs    []string // the broker's addresses, whose hosts a development certificate names
-	ClientCA string   // if empty, clients need no certificate
-	CRL      string   // if empty, no certificate is revoked
-	Dir      *datadir.Dir
+	Self   protocol.BrokerID
+	Files  pki.Files  // without a CA, development certificates are issued in DevDir
+	FS     storefs.FS // default: storefs.OS
+	DevDir string
+	Addrs  []string // the broker's addresses, whose hosts a development certificate names
+	CRL    string   // if empty, no certificate is revoked
+	Dir    *datadir.Dir
+
+	Listeners []*Listener // Open loads their files
 
 	PeerAddr    string   // the address that other brokers dial
 	ClientAddrs []string // the addresses that clients dial with TLS
@@ -62,13 +62,12 @@ type Config struct {
 type Manager struct {
 	Files  pki.Files   // the files in use
 	Source *pki.Source // the broker's own certificate
-	QUIC   *tls.Config // for the client listener
 
-	cfg      Config
-	clients  *pki.Clients     // nil without Config.ClientCA
-	revoked  *pki.Revocations // nil without Config.CRL
-	peers    peerCertificates
-	warnings expiryLog
+	cfg       Config
+	clientCAs []clientCA
+	revoked   *pki.Revocations // nil without Config.CRL
+	peers     peerCertificates
+	warnings  expiryLog
 }
 
 // Open loads the certificates. Unless the broker is alone, it refuses a certificate that other brokers would refuse.
@@ -122,15 +121,12 @@ func (m *Manager) load() (err error) {
 		m.Files.CA = ca
 		renew = func() error { _, err := issue(m.Source.Now()); return err }
 	}
-	cas := []string{m.Files.CA}
-	if cfg.ClientCA != "" {
-		if m.clients, err = pki.NewClients(cfg.FS, cfg.ClientCA, cfg.Log); err != nil {
-			return fmt.Errorf("tls.client_ca: %w", err)
-		}
-		cas = append(cas, cfg.ClientCA)
+	cas, err := m.loadClientCAs()
+	if err != nil {
+		return err
 	}
 	if cfg.CRL != "" {
-		if m.revoked, err = pki.NewRevocations(cfg.FS, cfg.CRL, cas, cfg.Log); err != nil {
+		if m.revoked, err = pki.NewRevocations(cfg.FS, cfg.CRL, append(cas, m.Files.CA), cfg.Log); err != nil {
 			return fmt.Errorf("tls.crl: %w", err)
 		}
 	}
@@ -141,28 +137,7 @@ func (m *Manager) load() (err error) {
 	if err != nil {
 		return fmt.Errorf("tls: %w", err)
 	}
-	m.QUIC = m.ForClients(protocol.ALPN)
-	return nil
-}
-
-// ForClients returns the TLS configuration of a listener for clients. It follows changed files, and asks for a
-// certificate if there is a client CA.
-func (m *Manager) ForClients(alpn ...string) *tls.Config {
-	return m.forClients(m.Source.Public(alpn...))
-}
-
-// ForDevices is ForClients for clients that may have only TLS 1.2.
-func (m *Manager) ForDevices() *tls.Config {
-	c := m.Source.Public()
-	c.MinVersion = tls.VersionTLS12
-	return m.forClients(c)
-}
-
-func (m *Manager) forClients(c *tls.Config) *tls.Config {
-	if m.clients != nil {
-		c = m.clients.Require(c)
-	}
-	return m.Source.Resumable(c)
+	return m.loadListenerCertificates()
 }
 
 // hostOf returns the host of an address, or "" if it names none.
@@ -187,24 +162,17 @@ func hostsOf(addrs []string) (hosts []string) {
 // CheckOwn returns an error if other brokers would refuse this broker's certificate.
 func (m *Manager) CheckOwn() error { return m.Source.CheckOwn() }
 
-// CheckClient returns an error if a client with this verified chain must be refused.
-func (m *Manager) CheckClient(chain []*x509.Certificate) error {
-	if err := cmp.Or(m.revoked.Check(chain), m.clients.Check(chain)); err != nil {
-		return err
-	}
-	if m.separation() == datadir.SeparateAll && pki.NamesBroker(chain[0]) {
-		return fmt.Errorf("certificate %q is a broker's: a client needs one of its own", pki.NameOf(chain[0]))
-	}
-	return nil
-}
-
 // WatchRevocations calls recheck whenever the revocation lists or the client CAs change, until ctx is done.
 func (m *Manager) WatchRevocations(ctx context.Context, recheck func()) {
-	if m.revoked == nil && m.clients == nil {
+	if m.revoked == nil && len(m.clientCAs) == 0 {
 		return
 	}
 	for seen := 0; wait.For(ctx, wait.Aligned(filePoll)); {
-		if version := m.revoked.Version() + m.clients.Version(); version != seen {
+		version := m.revoked.Version()
+		for _, ca := range m.clientCAs {
+			version += ca.Version()
+		}
+		if version != seen {
 			seen = version
 			recheck()
 		}

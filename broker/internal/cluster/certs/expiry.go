@@ -22,9 +22,18 @@ const (
 	maxExpiring = 100
 )
 
-// ownExpiries lists the broker's certificate, its CA and the client CAs.
+// ownExpiries lists the broker's certificate, its CA, the client CAs and the listeners' certificates.
 func (m *Manager) ownExpiries() []pki.Expiry {
-	return append(m.Source.Expiries(), m.clients.Expiries(m.Source.Now())...)
+	all := m.Source.Expiries()
+	for _, ca := range m.clientCAs {
+		all = append(all, ca.Expiries(m.Source.Now())...)
+	}
+	for _, l := range m.cfg.Listeners {
+		if l.own != nil {
+			all = append(all, l.own.Expiry())
+		}
+	}
+	return all
 }
 
 // FirstClientExpiry returns when the first certificate or credential of a connected client expires, in Unix time. It
@@ -106,6 +115,7 @@ var expiryMessages = map[string][2]string{
 		"the CA of the brokers' certificates expires soon",
 		"the CA of the brokers' certificates has expired: no client can connect until they are replaced, and other brokers accept them for 30 days only",
 	},
+	pki.RoleListener: {"the certificate of a listener expires soon", "the certificate of a listener has expired: its clients cannot connect"},
 	pki.RolePeer:     {"the certificate of another broker expires soon", "the certificate of another broker has expired"},
 	pki.RoleClientCA: {"the CA of the clients' certificates expires soon", "the CA of the clients' certificates has expired: these clients cannot connect any more"},
 	pki.RoleClient:   {"certificates of clients expire soon", "certificates of clients have expired: their next connections will be refused"},

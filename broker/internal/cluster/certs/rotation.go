@@ -63,7 +63,14 @@ func (m *Manager) RefusedFiles() (reasons []string) {
 		}
 	}
 	add("tls", m.Source.Refusal())
-	add("tls.client_ca", m.clients.Refusal())
+	for _, ca := range m.clientCAs {
+		add(ca.configKey, ca.Refusal())
+	}
+	for _, l := range m.cfg.Listeners {
+		if l.own != nil {
+			add(l.ConfigKey, l.own.Refusal())
+		}
+	}
 	add("tls.crl", m.revoked.Refusal())
 	return reasons
 }

@@ -37,6 +37,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -74,6 +75,8 @@ type Config struct {
 	Addrs func() (listen, raft, admin string)
 	// KafkaAddr returns the advertised address of the Kafka listener. It is nil or returns "" if there is none.
 	KafkaAddr func() string
+	// Listeners returns the named listeners. It may be nil.
+	Listeners func() wire.Listeners
 	// Advertised reports whether clients are currently told about a broker.
 	Advertised func(protocol.BrokerID) bool
 	// OnAccessOn is called when AccessControl has turned access control on in an existing cluster.
@@ -172,39 +175,48 @@ func (m *Manager) Run(ctx context.Context) {
 // Registered reports whether the broker has registered in the metadata since its start.
 func (m *Manager) Registered() bool { return m.registered.Load() }
 
-// CheckKafkaAddress returns an error while this broker's Kafka address is about to be registered. A cluster that stays
-// below the level for it until an operator acts is no reason for an error.
-func (m *Manager) CheckKafkaAddress() error {
-	if m.kafkaAddr(meta.LevelPolicies) == "" {
+// CheckListeners returns an error while the addresses of this broker's Kafka listener and named listeners are about to be
+// registered. A cluster that stays below the level for them until an operator acts is no reason for an error.
+func (m *Manager) CheckListeners() error {
+	im, all := m.Meta.Image(), m.listenersAt(meta.LevelSafeguards)
+	if all == (listenerAddrs{}) {
 		return nil
 	}
-	im := m.Meta.Image()
-	if im.Level < meta.LevelPolicies && m.Finalising() && len(m.AbsentFounders(im)) == 0 || !m.kafkaRegistered() {
-		return errors.New("the address of the Kafka listener is not in the cluster's metadata yet")
+	if m.listenersAt(im.Level) != all && m.Finalising() && len(m.AbsentFounders(im)) == 0 || !m.listenersRegistered() {
+		return errors.New("the addresses of the listeners are not in the cluster's metadata yet")
 	}
 	return nil
 }
 
-// kafkaRegistered reports whether the metadata has this broker's Kafka address, as far as the cluster's level allows.
-func (m *Manager) kafkaRegistered() bool {
+// listenerAddrs holds the addresses whose registration depends on the cluster's level.
+type listenerAddrs struct {
+	kafka string
+	named wire.Listeners
+}
+
+// listenersRegistered reports whether the metadata has this broker's listeners, as far as the cluster's level allows.
+func (m *Manager) listenersRegistered() bool {
 	im := m.Meta.Image()
 	self, _ := im.Broker(m.cfg.Self)
-	return self.Kafka == m.kafkaAddr(im.Level)
+	return listenerAddrs{self.Kafka, self.Listeners} == m.listenersAt(im.Level)
 }
 
-// kafkaAddr returns the Kafka address that this broker registers at a level.
-func (m *Manager) kafkaAddr(level protocol.Level) string {
-	if m.cfg.KafkaAddr == nil || level < meta.LevelPolicies {
-		return ""
+// listenersAt returns what this broker registers at a level.
+func (m *Manager) listenersAt(level protocol.Level) (addrs listenerAddrs) {
+	if m.cfg.KafkaAddr != nil && level >= meta.LevelPolicies {
+		addrs.kafka = m.cfg.KafkaAddr()
 	}
-	return m.cfg.KafkaAddr()
+	if m.cfg.Listeners != nil && level >= meta.LevelSafeguards {
+		addrs.named = m.cfg.Listeners()
+	}
+	return addrs
 }
 
-// stayRegistered registers the broker, and does so again whenever the metadata lacks its Kafka address. That happens
+// stayRegistered registers the broker, and does so again whenever the metadata lacks its listeners. That happens
 // when the level is raised, and when another broker has registered this one on its behalf.
 func (m *Manager) stayRegistered(ctx context.Context) {
-	for m.register(ctx) && m.kafkaAddr(meta.LevelPolicies) != "" {
-		for changed := m.Meta.Changed(); m.kafkaRegistered(); changed = m.Meta.Changed() {
+	for m.register(ctx) && m.listenersAt(meta.LevelSafeguards) != (listenerAddrs{}) {
+		for changed := m.Meta.Changed(); m.listenersRegistered(); changed = m.Meta.Changed() {
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -219,7 +231,8 @@ func (m *Manager) register(ctx context.Context) bool {
 	self := meta.Broker{ID: m.cfg.Self, DirID: meta.DirID(m.dir.ID), Zone: m.cfg.Zone, Levels: m.cfg.Levels, Founder: len(m.dir.Founders) > 0}
 	self.Listen, self.RaftAddr, self.Admin = m.cfg.Addrs()
 	for ctx.Err() == nil {
-		self.Kafka = m.kafkaAddr(max(m.Meta.Image().Level, m.dir.Identity().Level)) // the image may be older after a restart
+		addrs := m.listenersAt(max(m.Meta.Image().Level, m.dir.Identity().Level)) // the image may be older after a restart
+		self.Kafka, self.Listeners = addrs.kafka, addrs.named
 		attempt, cancel := context.WithTimeout(ctx, registerTimeout)
 		err := m.Meta.RegisterBroker(attempt, self)
 		cancel()

@@ -43,6 +43,9 @@ func (s *state) registerBroker(b *Broker) result {
 	if s.image.Level < LevelPolicies {
 		next.Kafka = ""
 	}
+	if s.image.Level < LevelSafeguards {
+		next.Listeners = ""
+	}
 	if known && old == next {
 		return s.done(0, 0)
 	}
@@ -203,6 +206,9 @@ func checkState(r *setState) *protocol.Error {
 		"leaving (3)", r.broker, r.to)
 }
 
+// MaxListenersBytes bounds [Broker.Listeners].
+const MaxListenersBytes = 5 << 10
+
 func checkBroker(b *Broker) *protocol.Error {
 	if b.ID == 0 {
 		return protocol.Errorf(protocol.CodeInvalidConfig, "broker id is 0: ids begin at 1")
@@ -216,6 +222,9 @@ func checkBroker(b *Broker) *protocol.Error {
 	if len(b.Zone) > MaxZoneBytes {
 		return protocol.Errorf(protocol.CodeInvalidConfig, "broker %d: the zone's name has %d bytes, at most %d are allowed",
 			b.ID, len(b.Zone), MaxZoneBytes)
+	}
+	if len(b.Listeners) > MaxListenersBytes {
+		return protocol.Errorf(protocol.CodeInvalidConfig, "broker %d: its listeners have more than %d bytes", b.ID, MaxListenersBytes)
 	}
 	if b.DirID == (DirID{}) {
 		return protocol.Errorf(protocol.CodeInvalidConfig, "broker %d has no data directory id", b.ID)

@@ -23,7 +23,7 @@ const (
 	kindDeleteTopic     commandKind = 2  // request, name, topic id
 	kindAlterTopic      commandKind = 3  // request, name, partitions?, retention ms?, retention bytes?, segment bytes?, replicas?, [avoid, [lag ms?, tombstone ms?, [kafkaAlter, [queue retention?, [settings]]]]]
 	kindInitProducer    commandKind = 4  // nonce, name, [now ms, forget before ms, [owner]]
-	kindRegisterBroker  commandKind = 5  // id, listen, admin, raft address, directory id, zone, founder, lowest, highest level, [Kafka address]
+	kindRegisterBroker  commandKind = 5  // id, listen, admin, raft address, directory id, zone, founder, lowest, highest level, [Kafka address, [listeners]]
 	kindSetBrokerState  commandKind = 6  // request, broker, from (0: any), to
 	kindRetireBroker    commandKind = 7  // broker
 	kindBeginMove       commandKind = 8  // request, topic, partition, add, remove, [brokers]
@@ -289,6 +289,8 @@ func (e *encoder) producerOpened(r *initProducer) {
 func (e *encoder) register(b *Broker) {
 	fields := brokerFields
 	switch {
+	case b.Listeners != "":
+		fields = registerFields + 2
 	case b.Kafka != "":
 		fields = registerFields + 1
 	case b.Levels != (protocol.Levels{}):
@@ -301,6 +303,9 @@ func (e *encoder) register(b *Broker) {
 	}
 	if fields > registerFields {
 		e.str(b.Kafka)
+	}
+	if fields > registerFields+1 {
+		e.str(string(b.Listeners))
 	}
 }
 
@@ -397,7 +402,11 @@ func (c *command) decodeFields(d *decoder, kind commandKind, n int) int {
 			return registerFields
 		}
 		b.Kafka = d.str(MaxAddressBytes)
-		return registerFields + 1
+		if n == registerFields+1 {
+			return n
+		}
+		b.Listeners = wire.Listeners(d.str(MaxListenersBytes))
+		return registerFields + 2
 	}
 	return c.decodeMembership(d, kind, n)
 }

@@ -39,6 +39,8 @@ type Broker struct {
 	Levels   protocol.Levels // that it understands; zero until the cluster is at LevelInMetadata
 	Founder  bool            // voted in the metadata shard from its founding; what it registers with first counts
 
+	Listeners wire.Listeners // at most MaxListenersBytes; empty below LevelSafeguards
+
 	State BrokerState
 	// MetaRemoved says that its replica of the metadata was removed, which is for good: the broker can only be retired.
 	MetaRemoved bool

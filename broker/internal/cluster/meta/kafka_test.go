@@ -62,6 +62,21 @@ func TestKafkaSettingsSurviveCommandsAndSnapshots(t *testing.T) {
 	require.Equal(t, s.Image().metadata(), loaded.image.metadata())
 }
 
+func TestListenersSurviveCommandsAndSnapshots(t *testing.T) {
+	for level, want := range map[protocol.Level]wire.Listeners{LevelPolicies: "", LevelSafeguards: "kafka/out=b1:9094"} {
+		s, b := avoiding(t, level), *testBroker(1)
+		b.Levels, b.Listeners = Understood(), "kafka/out=b1:9094"
+		require.NoError(t, s.RegisterBroker(t.Context(), b))
+		saved := newState()
+		saved.image = s.Image()
+		var buf bytes.Buffer
+		require.NoError(t, saveSnapshot(&buf, saved, nil))
+		loaded, err := loadSnapshot(&buf, nil)
+		require.NoError(t, err)
+		require.Equal(t, want, loaded.image.metadata().Brokers[0].Listeners)
+	}
+}
+
 func TestValidateTopicChangesNothing(t *testing.T) {
 	s := avoiding(t, LevelPolicies)
 	before := s.Image().metadata()

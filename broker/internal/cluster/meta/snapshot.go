@@ -151,19 +151,19 @@ func (w *snapshotWriter) image(im *Image, nextProducer uint64) {
 	w.array(len(im.brokers))
 	for i := range im.brokers {
 		b := &im.brokers[i]
-		fields := memberFields + more(w.version, memberStated)
-		if b.Kafka != "" { // only from snapshotPolicies on
-			fields++
+		optional := []string{b.Kafka, string(b.Listeners)} // only from snapshotPolicies and snapshotSettings on
+		for len(optional) > 0 && optional[len(optional)-1] == "" {
+			optional = optional[:len(optional)-1]
 		}
-		w.array(fields)
+		w.array(memberFields + more(w.version, memberStated) + len(optional))
 		w.broker(b)
 		w.uint(uint64(b.State))
 		w.bool(b.MetaRemoved)
 		if w.version >= snapshotStated {
 			w.levels(b.Levels)
 		}
-		if b.Kafka != "" {
-			w.str(b.Kafka)
+		for _, text := range optional {
+			w.str(text)
 		}
 	}
 	w.array(len(im.retired))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // sumReader sums up what is read through it, byte by byte, so that the sum covers exactly what was decoded.
@@ -144,6 +145,10 @@ func (d *snapshotReader) addBroker(im *Image) {
 	}
 	if d.version >= snapshotPolicies && extra > 0 {
 		b.Kafka = d.str(MaxAddressBytes)
+		extra--
+	}
+	if d.version >= snapshotSettings && extra > 0 {
+		b.Listeners = wire.Listeners(d.str(MaxListenersBytes))
 		extra--
 	}
 	d.rest(extra)

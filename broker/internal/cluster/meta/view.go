@@ -162,7 +162,7 @@ func (im *Image) metadata() wire.Metadata {
 	}
 	for _, b := range im.brokers {
 		m.Brokers = append(m.Brokers, wire.BrokerInfo{
-			ID: b.ID, Listen: b.Listen, Admin: b.Admin, Alive: true, Zone: b.Zone, State: b.State, Kafka: b.Kafka,
+			ID: b.ID, Listen: b.Listen, Admin: b.Admin, Alive: true, Zone: b.Zone, State: b.State, Kafka: b.Kafka, Listeners: b.Listeners,
 		})
 	}
 	for _, t := range im.byName {

@@ -15,9 +15,18 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/wait"
 )
+
+// Policy says how one listener treats its clients. The zero value is a default listener without TLS.
+type Policy struct {
+	backend.Listener
+	TLS *tls.Config // nil for plain text
+	// CheckClient returns an error if a client with this verified chain of certificates must be refused.
+	CheckClient func([]*x509.Certificate) error
+}
 
 // pause follows a failure to accept, such as a lack of file descriptors.
 const pause = 100 * time.Millisecond

@@ -12,9 +12,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
+
+// brokers returns all brokers, with their addresses for the client's listener.
+func (c *conn) brokers() []wire.BrokerInfo {
+	return xslices.Map(c.server.cfg.Brokers(), c.port.Advertise)
+}
 
 // brokerNode returns a broker as Kafka clients see it. It reports false if the broker has no Kafka listener.
 func brokerNode(b wire.BrokerInfo) (kmsg.MetadataResponseBroker, bool) {
@@ -95,7 +101,7 @@ func (c *conn) describeCluster(_ context.Context, req *kmsg.DescribeClusterReque
 		resp.ErrorCode, resp.ErrorMessage = kerr.MismatchedEndpointType.Code, new("Trunkline has no controller endpoints: connect to the brokers")
 		return resp
 	}
-	brokers := c.server.cfg.Brokers()
+	brokers := c.brokers()
 	resp.ClusterID = c.server.cfg.ClusterName
 	_, resp.ControllerID = liveNodes(brokers)
 	for _, b := range brokers {

@@ -81,7 +81,7 @@ func decimal[N int | int64 | uint32 | uint64](n N) string { return strconv.Forma
 
 // brokerKeyDocs tell an operator where a value comes from, since it cannot be changed through Kafka's protocol.
 var brokerKeyDocs = map[string]string{
-	"advertised.listeners":             "Set by kafka.advertise. The same listener also serves SASL.",
+	"advertised.listeners":             "The listener that this client uses. It also serves SASL.",
 	"log.dirs":                         "Set by data_dir.",
 	"auto.create.topics.enable":        "Set by kafka.auto_create_topics.",
 	"num.partitions":                   "Set by kafka.default_partitions.",
@@ -126,10 +126,10 @@ func (c *conn) brokerConfig(ctx context.Context, name string) ([]configEntry, er
 	add("group.max.session.timeout.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.MaxSession.Milliseconds())))
 	add("group.initial.rebalance.delay.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.InitialDelay.Milliseconds())))
 	scheme := "PLAINTEXT://"
-	if cfg.TLS != nil {
+	if c.port.TLS != nil {
 		scheme = "SSL://"
 	}
-	for _, b := range cfg.Brokers() {
+	for _, b := range c.brokers() {
 		if b.ID == cfg.Self {
 			add("advertised.listeners", kmsg.ConfigTypeList, scheme+b.Kafka)
 		}

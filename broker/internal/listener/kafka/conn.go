@@ -19,6 +19,7 @@ import (
 // conn is one client connection.
 type conn struct {
 	server    *Server
+	port      *Port
 	remote    net.Addr
 	lease     *budget.Lease
 	clientID  string             // of the first request

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/budget"
 )
 
@@ -205,7 +206,7 @@ func TestNobodyIsServedBelowTheLevelOrBeyondTheLimit(t *testing.T) {
 		var finalised atomic.Bool
 		w := newWorld(t, func(c *config) {
 			c.Kafka.Slots = budget.Demand{new(budget.SlotTable).NewSlots("connections", "connections", 1)}
-			c.Kafka.Enabled = func() error {
+			c.Kafka.Enabled = func(backend.Listener) error {
 				if !finalised.Load() {
 					return errors.New("the level is too low")
 				}

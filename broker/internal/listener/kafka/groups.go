@@ -97,9 +97,9 @@ func (c *conn) coordinator(ctx context.Context, keyType int8, key string) kmsg.F
 	case err != nil:
 		return refuse(kerr.CoordinatorNotAvailable, *errorMessage(err))
 	}
-	node, ok := brokerNode(broker)
+	node, ok := brokerNode(c.port.Advertise(broker))
 	if !ok {
-		return refuse(kerr.CoordinatorNotAvailable, "the coordinator has no Kafka listener: set kafka.listen on all brokers")
+		return refuse(kerr.CoordinatorNotAvailable, "the coordinator lacks this Kafka listener: configure it on all brokers")
 	}
 	return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: node.NodeID, Host: node.Host, Port: node.Port}
 }

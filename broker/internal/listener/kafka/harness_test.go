@@ -62,7 +62,7 @@ func newWorld(t testing.TB, change func(*config)) *world {
 	}
 	w.backend = backendtest.Start(t, cfg.Config)
 	cfg.Kafka.API = w.backend.API()
-	w.server = Start(w.listener, cfg.Kafka)
+	w.server = Start([]Port{{Socket: w.listener}}, cfg.Kafka)
 	t.Cleanup(w.server.Close)
 	return w
 }

@@ -39,7 +39,7 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) *kmsg.Me
 	}
 	s.cfg.AwaitLeaders(ctx, backend.MaxLeaderHold, partitions...)
 
-	brokers := s.cfg.Brokers()
+	brokers := c.brokers()
 	resp.ClusterID = &s.cfg.ClusterName
 	resp.Brokers, resp.ControllerID = liveNodes(brokers)
 	if lost := s.lost.recent(brokers); c.rdkafka && len(req.Topics) > 0 && s.cfg.UsesTransactions() {

@@ -81,7 +81,7 @@ func (r *redirector) leader(topic backend.TopicRef, partition int32, code int16)
 	if err != nil {
 		return -1, -1
 	}
-	node, ok := brokerNode(l.Broker)
+	node, ok := brokerNode(r.c.port.Advertise(l.Broker))
 	if !ok {
 		return -1, -1
 	}

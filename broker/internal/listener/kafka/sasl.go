@@ -144,7 +144,7 @@ func (c *conn) loginWithoutSASL(silent bool) error {
 func (c *conn) login(ctx context.Context, shown backend.Credentials) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	shown.ClientName, shown.Opened, shown.Lease = c.clientID, c.opened, c.lease
+	shown.ClientName, shown.Opened, shown.Lease, shown.Listener = c.clientID, c.opened, c.lease, c.port.Listener
 	if chain := c.chain.Load(); chain != nil {
 		shown.Certificates = *chain
 	}

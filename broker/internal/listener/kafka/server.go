@@ -3,8 +3,6 @@ package kafka
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"log/slog"
 	"maps"
 	"net"
@@ -19,6 +17,12 @@ import (
 	"github.com/trunkline/trunkline/internal/budget"
 )
 
+// Port is a TCP port for clients.
+type Port struct {
+	Socket net.Listener
+	accept.Policy
+}
+
 // Config configures a Server. Only API and ClusterName are required.
 type Config struct {
 	backend.API
@@ -31,13 +35,9 @@ type Config struct {
 	// DataDir and SegmentBytes are the broker's settings, which admin clients can ask for.
 	DataDir      string
 	SegmentBytes int64
-	// Enabled returns an error while the cluster's level is too low for Kafka clients. Connections are closed meanwhile.
-	Enabled func() error
+	// Enabled returns an error while the cluster's level is too low for a listener. Its connections are closed meanwhile.
+	Enabled func(backend.Listener) error
 
-	// TLS is the configuration for handshakes. If it is nil, the listener speaks plain text.
-	TLS *tls.Config
-	// CheckClient returns an error if a client with this verified chain of certificates must be refused.
-	CheckClient func([]*x509.Certificate) error
 	// OnBadCertificate is called for each client that is refused because of its certificate. It must not block.
 	OnBadCertificate func(from net.Addr, why error)
 
@@ -54,10 +54,7 @@ func (c Config) withDefaults() Config {
 	c.InFlightBytes = cmp.Or(c.InFlightBytes, 32<<20)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Enabled == nil {
-		c.Enabled = func() error { return nil }
-	}
-	if c.CheckClient == nil {
-		c.CheckClient = func([]*x509.Certificate) error { return nil }
+		c.Enabled = func(backend.Listener) error { return nil }
 	}
 	if c.OnBadCertificate == nil {
 		c.OnBadCertificate = func(net.Addr, error) {}
@@ -82,8 +79,8 @@ type Server struct {
 	conns map[*conn]struct{} // guarded by mu
 }
 
-// Start serves the clients of l. The caller must close the server before the backend, and that closes l.
-func Start(l net.Listener, cfg Config) *Server {
+// Start serves the clients of the ports. The caller must close the server before the backend, and that closes them.
+func Start(ports []Port, cfg Config) *Server {
 	s := &Server{
 		cfg: cfg.withDefaults(), apis: map[int16]*api{}, uuidPrefix: uuidPrefix(cfg.ClusterName),
 		logLimit: rate.NewLimiter(1, 20), conns: map[*conn]struct{}{},
@@ -93,9 +90,13 @@ func Start(l net.Listener, cfg Config) *Server {
 	}
 	s.metrics = newMetrics(s)
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
-	s.wg.Go(func() {
-		accept.Loop(s.ctx, l, accept.Pace(cfg.ConnectionRate), cfg.Slots, s.admit, func(err error) { s.warn("cannot accept a Kafka client", "error", err) })
-	})
+	pace := accept.Pace(cfg.ConnectionRate)
+	for _, port := range ports {
+		s.wg.Go(func() {
+			accept.Loop(s.ctx, port.Socket, pace, cfg.Slots, func(socket net.Conn, lease *budget.Lease) { s.admit(&port, socket, lease) },
+				func(err error) { s.warn("cannot accept a Kafka client", "error", err) })
+		})
+	}
 	return s
 }
 
@@ -107,9 +108,9 @@ func (s *Server) Close() {
 }
 
 // admit serves a new connection, unless it must be refused.
-func (s *Server) admit(socket net.Conn, lease *budget.Lease) {
+func (s *Server) admit(port *Port, socket net.Conn, lease *budget.Lease) {
 	c := newConn(s, socket)
-	c.lease = lease
+	c.port, c.lease = port, lease
 	if err := s.add(c); err != nil {
 		c.stop(err)
 		c.report()
@@ -125,7 +126,7 @@ func (s *Server) admit(socket net.Conn, lease *budget.Lease) {
 
 // add admits a new connection, or returns why not.
 func (s *Server) add(c *conn) error {
-	if err := s.cfg.Enabled(); err != nil {
+	if err := s.cfg.Enabled(c.port.Listener); err != nil {
 		return failf(reasonLevel, "%w", err)
 	}
 	s.mu.Lock()

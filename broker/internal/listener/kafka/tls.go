@@ -13,11 +13,11 @@ const tlsHandshakeRecord = accept.TLSHandshakeRecord
 // handshake starts TLS, if the listener has it.
 func (c *conn) handshake() error {
 	cfg := &c.server.cfg
-	if cfg.TLS == nil {
+	if c.port.TLS == nil {
 		return nil
 	}
 	_ = c.socket.SetDeadline(c.opened.Add(loginTimeout))
-	secure, chain, err := accept.Handshake(c.ctx, c.socket, cfg.TLS, cfg.OnBadCertificate)
+	secure, chain, err := accept.Handshake(c.ctx, c.socket, c.port.TLS, cfg.OnBadCertificate)
 	switch {
 	case errors.Is(err, accept.ErrNotTLS):
 		return failf(reasonTLS, "%w: set its security.protocol to SSL or SASL_SSL", err)
@@ -38,14 +38,14 @@ func (c *conn) checkCertificate() error {
 	if chain == nil {
 		return nil
 	}
-	if err := cfg.CheckClient(*chain); err != nil {
+	if err := c.port.CheckClient(*chain); err != nil {
 		cfg.OnBadCertificate(c.remote, err)
 		return failf(reasonTLS, "%w", err)
 	}
 	return nil
 }
 
-// Recheck closes the connections whose certificates [Config.CheckClient] refuses now.
+// Recheck closes the connections whose certificates are refused now.
 func (s *Server) Recheck() {
 	for _, c := range s.all() {
 		if err := c.checkCertificate(); err != nil {

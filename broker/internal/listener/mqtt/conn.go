@@ -3,7 +3,6 @@ package mqtt
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -22,12 +21,12 @@ import (
 
 // conn is one client connection.
 type conn struct {
-	server    *Server
-	transport Transport
-	socket    *progressConn // closing it never blocks
-	remote    net.Addr
-	lease     *budget.Lease
-	chain     atomic.Pointer[[]*x509.Certificate] // the client's verified certificates; nil if it has none
+	server *Server
+	port   *Port
+	socket *progressConn // closing it never blocks
+	remote net.Addr
+	lease  *budget.Lease
+	chain  atomic.Pointer[[]*x509.Certificate] // the client's verified certificates; nil if it has none
 
 	ctx    context.Context // ends when no further packet may be handled
 	cancel context.CancelFunc
@@ -68,8 +67,8 @@ type conn struct {
 	requests requestQueue
 }
 
-func newConn(s *Server, socket net.Conn, t Transport) *conn {
-	c := &conn{server: s, transport: t, remote: socket.RemoteAddr(), maxPacket: packet.MaxLength}
+func newConn(s *Server, socket net.Conn, port *Port) *conn {
+	c := &conn{server: s, port: port, remote: socket.RemoteAddr(), maxPacket: packet.MaxLength}
 	c.socket = &progressConn{Conn: socket, c: c}
 	c.changed.L = &c.mu
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -77,8 +76,8 @@ func newConn(s *Server, socket net.Conn, t Transport) *conn {
 }
 
 // serve runs the connection until it ends.
-func (c *conn) serve(secure *tls.Config) {
-	if err := c.guard(func() error { return c.login(secure) }); err != nil {
+func (c *conn) serve() {
+	if err := c.guard(c.login); err != nil {
 		c.finish(err)
 		return
 	}
@@ -203,6 +202,9 @@ func (c *conn) queueFarewell(why *packet.Error) {
 		if !p.Code.Fits(p.Type, c.version) && (p.Code == packet.ServerShuttingDown || p.Code == packet.ServerBusy || p.Code == packet.QuotaExceeded) {
 			p.Code = packet.ServerUnavailable
 		}
+	}
+	if why.Code == packet.ServerShuttingDown {
+		c.referElsewhere(&p)
 	}
 	if !p.Code.Fits(p.Type, c.version) {
 		p.Code = packet.UnspecifiedError

@@ -41,7 +41,9 @@ func TestBridgeGetsRetainFlagsButNotItsOwnMessages(t *testing.T) {
 
 func TestEvacuationIsGradualAndCanBeCancelled(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		w.server.cfg.Listen = func(string) (net.Listener, error) { return newPipeListener(), nil }
+		for i := range w.server.cfg.Ports {
+			w.server.cfg.Ports[i].Reopen = func() (net.Listener, error) { return newPipeListener(), nil }
+		}
 		for range 8 {
 			w.connect(packet.V5, "")
 		}

@@ -2,11 +2,13 @@ package mqtt
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
@@ -37,7 +39,9 @@ func (s *Server) Evacuate(on bool) {
 	}
 	s.cfg.Log.Info("accepting MQTT clients again")
 	for _, port := range s.cfg.Ports {
-		s.accepting.Go(func() { s.reopen(ctx, port) })
+		if port.QUIC == nil {
+			s.accepting.Go(func() { s.reopen(ctx, port) })
+		}
 	}
 }
 
@@ -61,12 +65,30 @@ func (s *Server) dismissGradually(ctx context.Context) {
 
 // reopen is servePort for a port that has been closed.
 func (s *Server) reopen(ctx context.Context, port Port) {
-	for addr := port.Addr().String(); ctx.Err() == nil; wait.For(ctx, rebindPause) {
+	for addr := port.Socket.Addr().String(); ctx.Err() == nil; wait.For(ctx, rebindPause) {
 		var err error
-		if port.Listener, err = s.cfg.Listen(addr); err == nil {
+		if port.Socket, err = port.Reopen(); err == nil {
 			s.servePort(ctx, port)
 			return
 		}
 		s.warn("cannot bind an MQTT port again", "address", addr, "error", err)
+	}
+}
+
+// referElsewhere turns a farewell into a reference to the client's listener on another broker, if one advertises it. The
+// choice is random, so that the clients spread.
+func (c *conn) referElsewhere(p *packet.Packet) {
+	if c.version != packet.V5 || c.port.Name == "" {
+		return
+	}
+	var others []string
+	for _, b := range c.server.cfg.Brokers() {
+		if addr, _ := b.Listeners.Find(c.port.ListenerID); addr != "" && b.ID != c.server.cfg.Self && b.Alive && b.State == protocol.BrokerActive {
+			others = append(others, addr)
+		}
+	}
+	if len(others) > 0 {
+		p.Code = packet.UseAnotherServer
+		p.Properties = append(p.Properties, packet.Property{ID: packet.ServerReference, Data: []byte(others[rand.IntN(len(others))])})
 	}
 }

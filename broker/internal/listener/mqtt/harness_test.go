@@ -63,7 +63,7 @@ func newWorld(t testing.TB) *world {
 		t.Cleanup(func() { require.Zero(t, (*pool).Usage().Used, "a budget has leaked") })
 	}
 	w.server = Start(Config{
-		API: backendtest.Start(t, cfg).API(), Ports: []Port{{w.tcp, TCP, nil}, {w.webSocket, WebSocket, nil}},
+		API: backendtest.Start(t, cfg).API(), Ports: []Port{{Socket: w.tcp, Transport: TCP}, {Socket: w.webSocket, Transport: WebSocket}},
 		Mapping: newMapping(t, "meters/{key}/reading=readings"), MaxSessionExpiry: maxExpiry, Registerer: cfg.Registerer,
 		Slots: budget.Demand{new(budget.SlotTable).NewSlots("mqtt_connections", "connections", 10)},
 	})

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"io"
@@ -23,8 +22,8 @@ import (
 const assignedIDBytes = 23
 
 // login takes a new connection up to its CONNACK.
-func (c *conn) login(secure *tls.Config) error {
-	if err := c.handshake(secure); err != nil {
+func (c *conn) login() error {
+	if err := c.handshake(); err != nil {
 		return err
 	}
 	p, err := c.readConnect()
@@ -54,7 +53,8 @@ func (c *conn) login(secure *tls.Config) error {
 }
 
 // handshake starts the layers between the socket and the packets.
-func (c *conn) handshake(secure *tls.Config) error {
+func (c *conn) handshake() error {
+	secure := c.port.TLS
 	if quic, ok := c.socket.Conn.(*transport.StreamConn); ok {
 		ctx, cancel := context.WithTimeout(c.ctx, loginTimeout)
 		defer cancel()
@@ -68,7 +68,7 @@ func (c *conn) handshake(secure *tls.Config) error {
 	}
 	c.socket.limitUnsent()
 	var stream io.ReadWriter = c.socket
-	if secure != nil {
+	if secure != nil && c.port.Transport != QUIC {
 		encrypted, chain, err := accept.Handshake(c.ctx, c.socket, secure, c.server.cfg.OnBadCertificate)
 		if accept.Abandoned(err) {
 			return err
@@ -78,7 +78,7 @@ func (c *conn) handshake(secure *tls.Config) error {
 		stream = encrypted
 		c.remember(chain) // before the check, so that a concurrent Recheck cannot miss it
 	}
-	if c.transport != WebSocket {
+	if c.port.Transport != WebSocket {
 		c.stream = stream
 		return c.checkCertificate()
 	}
@@ -99,10 +99,10 @@ func (c *conn) remember(chain []*x509.Certificate) {
 // checkCertificate returns an error if the client's certificate is refused now.
 func (c *conn) checkCertificate() error {
 	chain, cfg := c.chain.Load(), &c.server.cfg
-	if chain == nil || c.transport == QUIC {
+	if chain == nil || c.port.Transport == QUIC {
 		return nil
 	}
-	if err := cfg.CheckClient(*chain); err != nil {
+	if err := c.port.CheckClient(*chain); err != nil {
 		cfg.OnBadCertificate(c.remote, err)
 		return packet.Errorf(packet.NotAuthorised, "%v", err)
 	}
@@ -187,6 +187,7 @@ func (c *conn) open(token []byte, o backend.SessionOptions) (_ *backend.Session,
 	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
 	defer cancel()
 	shown := backend.Credentials{ClientName: o.ID, Token: token, Lease: c.lease, SessionID: o.ID}
+	shown.Listener = c.port.Listener
 	if chain := c.chain.Load(); chain != nil {
 		shown.Certificates = *chain
 	}

@@ -25,7 +25,7 @@ func (r *fakeRegistry) Mappings() []backend.MQTTMapping { return *r.Load() }
 func (w *world) withRules(registry MappingRegistry, rules []string) *world {
 	other, cfg := *w, w.server.cfg
 	other.tcp = newPipeListener()
-	cfg.Ports, cfg.Mapping, cfg.Registry, cfg.Registerer = []Port{{other.tcp, TCP, nil}}, newMapping(w.t, rules...), registry, prometheus.NewRegistry()
+	cfg.Ports, cfg.Mapping, cfg.Registry, cfg.Registerer = []Port{{Socket: other.tcp, Transport: TCP}}, newMapping(w.t, rules...), registry, prometheus.NewRegistry()
 	other.server = Start(cfg)
 	w.t.Cleanup(other.server.Close)
 	return &other

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -106,7 +107,7 @@ func (p *progressConn) limitUnsent() {
 
 // controlTCP calls f if the socket is an open TCP socket of the kernel.
 func (p *progressConn) controlTCP(f func(fd int)) {
-	if tcp, ok := p.Conn.(*net.TCPConn); ok {
+	if tcp, ok := p.Conn.(syscall.Conn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil {
 			_ = raw.Control(func(fd uintptr) { f(int(fd)) })
 		}

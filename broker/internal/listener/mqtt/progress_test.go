@@ -17,6 +17,7 @@ import (
 	"github.com/coder/websocket"
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/listener/accept"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
 	"github.com/trunkline/trunkline/internal/budget"
@@ -66,7 +67,7 @@ func TestSlowLinksAreNotCutOff(t *testing.T) {
 			if transport == TLS {
 				link, secure = tls.Client(link, &tls.Config{InsecureSkipVerify: true}), selfSigned(t)
 			}
-			if w.server.admit(far, nil, transport, secure); transport == WebSocket {
+			if w.server.admit(far, nil, &Port{Policy: accept.Policy{TLS: secure}, Transport: transport}); transport == WebSocket {
 				link = overWebSocket(t, link)
 			}
 			c, payload := mqtttest.New(t, link, packet.V311), strings.Repeat("x", 20<<10)

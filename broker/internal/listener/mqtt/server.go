@@ -3,7 +3,6 @@ package mqtt
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"log/slog"
 	"maps"
@@ -34,30 +33,28 @@ const (
 	QUIC      Transport = "quic"
 )
 
-// Port is a TCP port for clients.
+// Port is a port for clients. It has either Socket and Reopen, or QUIC.
 type Port struct {
-	net.Listener
-	Transport Transport   // not QUIC
-	TLS       *tls.Config // nil for plain text
+	accept.Policy
+	Transport Transport
+	Socket    net.Listener
+	// Reopen binds the address of Socket again, after [Server.Evacuate] has closed it.
+	Reopen func() (net.Listener, error)
+	// QUIC does the handshakes and checks certificates itself. The caller must close it after the server.
+	QUIC *transport.Listener
 }
 
 // Config configures a Server.
 type Config struct {
 	backend.API
-	Ports []Port
-	// QUIC may be nil. It checks certificates itself. The caller must close it after the server.
-	QUIC    *transport.Listener
+	Ports   []Port
 	Mapping *Mapping
 	// Registry may be nil, in which case subscribers know only Mapping.
 	Registry MappingRegistry
-	// Listen binds the address of a port again, after [Server.Evacuate] has closed it.
-	Listen func(addr string) (net.Listener, error)
 
 	// Origins has the patterns of further sites whose pages may connect over WebSocket; see allowsOrigin.
 	Origins []string
-	// CheckClient returns an error if a client with this verified chain of certificates must be refused. OnBadCertificate is
-	// called for each client that is refused because of its certificate, and must not block. A port with TLS needs both.
-	CheckClient      func([]*x509.Certificate) error
+	// OnBadCertificate is called for each client that is refused because of its certificate. It must not block.
 	OnBadCertificate func(from net.Addr, why error)
 
 	WillGrace        time.Duration // how long a client that Evacuate or Drain has disconnected has to come back
@@ -106,15 +103,11 @@ func Start(cfg Config) *Server {
 	s.pace = accept.Pace(cfg.ConnectionRate)
 	ctx := s.beginPhase()
 	for _, port := range cfg.Ports {
-		s.accepting.Go(func() { s.servePort(ctx, port) })
-	}
-	if cfg.QUIC != nil {
-		s.accepting.Go(func() {
-			for socket, err := cfg.QUIC.AcceptStreamConn(s.running); err == nil; socket, err = cfg.QUIC.AcceptStreamConn(s.running) {
-				s.admit(socket, socket.Lease(), QUIC, nil)
-			}
-			cfg.QUIC.Refuse()
-		})
+		if port.QUIC != nil {
+			s.accepting.Go(func() { s.serveQUIC(&port) })
+		} else {
+			s.accepting.Go(func() { s.servePort(ctx, port) })
+		}
 	}
 	return s
 }
@@ -164,13 +157,24 @@ func (s *Server) dismissAll() {
 
 // servePort accepts clients until ctx ends, and then closes the port.
 func (s *Server) servePort(ctx context.Context, port Port) {
-	accept.Loop(ctx, port, s.pace, s.cfg.Slots, func(socket net.Conn, lease *budget.Lease) { s.admit(socket, lease, port.Transport, port.TLS) },
+	accept.Loop(ctx, port.Socket, s.pace, s.cfg.Slots, func(socket net.Conn, lease *budget.Lease) { s.admit(socket, lease, &port) },
 		func(err error) { s.warn("cannot accept an MQTT client", "error", err) })
 }
 
+func (s *Server) serveQUIC(port *Port) {
+	defer port.QUIC.Refuse()
+	for {
+		socket, err := port.QUIC.AcceptStreamConn(s.running)
+		if err != nil {
+			return
+		}
+		s.admit(socket, socket.Lease(), port)
+	}
+}
+
 // admit serves a new connection unless the broker is drained.
-func (s *Server) admit(socket net.Conn, lease *budget.Lease, t Transport, secure *tls.Config) {
-	c := newConn(s, socket, t)
+func (s *Server) admit(socket net.Conn, lease *budget.Lease, port *Port) {
+	c := newConn(s, socket, port)
 	c.lease = lease
 	s.mu.Lock()
 	drained := s.evacuating
@@ -185,8 +189,8 @@ func (s *Server) admit(socket net.Conn, lease *budget.Lease, t Transport, secure
 		return
 	}
 	s.serving.Add(1)
-	s.metrics.connections.WithLabelValues(string(t)).Inc()
-	go c.serve(secure)
+	s.metrics.connections.WithLabelValues(string(port.Transport)).Inc()
+	go c.serve()
 }
 
 func (s *Server) remove(c *conn) {
@@ -194,7 +198,7 @@ func (s *Server) remove(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.mu.Unlock()
-	s.metrics.connections.WithLabelValues(string(c.transport)).Dec()
+	s.metrics.connections.WithLabelValues(string(c.port.Transport)).Dec()
 	s.serving.Done()
 }
 
@@ -204,11 +208,8 @@ func (s *Server) all() []*conn {
 	return slices.Collect(maps.Keys(s.conns))
 }
 
-// Recheck closes the connections whose certificates are refused now.
+// Recheck closes the TCP connections whose certificates are refused now.
 func (s *Server) Recheck() {
-	if s.cfg.QUIC != nil {
-		s.cfg.QUIC.Recheck()
-	}
 	for _, c := range s.all() {
 		if err := c.checkCertificate(); err != nil {
 			c.stop(err)

@@ -42,9 +42,9 @@ func TestTopicsOfOthersAreNotThere(t *testing.T) {
 		w.Meta.Add(wire.TopicInfo{ID: 2, Name: "u1", Partitions: make([]wire.PartitionInfo, 1)})
 		w.Govern(backendtest.EveryRole())
 		require.Eventually(t, func() bool { // news of the metadata are collected for a moment
-			w.srv.metadata.mu.Lock()
-			defer w.srv.metadata.mu.Unlock()
-			return backend.FindTopic(w.srv.metadata.now.Topics, "u1") != nil
+			w.srv.hubs[""].mu.Lock()
+			defer w.srv.hubs[""].mu.Unlock()
+			return backend.FindTopic(w.srv.hubs[""].now.Topics, "u1") != nil
 		}, patience, time.Millisecond)
 		c, ctl := w.as("stranger")
 		names := func(topics []wire.TopicInfo) (all []string) {

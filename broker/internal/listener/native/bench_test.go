@@ -118,7 +118,7 @@ func BenchmarkMetadataChange(b *testing.B) {
 			cfg := config{Config: backendtest.NewCluster(b).Config()}
 			manyTopics(&cfg)
 			srv, _ := cfg.start(b)
-			h := srv.metadata
+			h := srv.hubs[""]
 			clients := make([]*control, 10_000)
 			for i := range clients {
 				clients[i] = &control{c: &conn{srv: new(Server)}, writing: true}

@@ -15,6 +15,9 @@ import (
 
 // Config configures a Server.
 type Config struct {
+	// Listeners has the named listeners that [Server.ServeListener] may be given.
+	Listeners []backend.Listener
+
 	backend.API
 	// Metadata is what the server pushes to clients, after it has applied each one's topic filter.
 	Metadata backend.MetadataView

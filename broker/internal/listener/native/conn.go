@@ -36,6 +36,7 @@ type conn struct {
 
 	srv       *Server
 	tc        transport.Conn
+	listener  backend.Listener
 	client    string                  // from its hello, for logs
 	principal *backend.Principal      // nil until the client has authenticated
 	features  []string                // that both sides speak, from its hello
@@ -65,6 +66,8 @@ func newConn(s *Server, tc transport.Conn) *conn {
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	return c
 }
+
+func (c *conn) hub() *metadataHub { return c.srv.hubs[c.listener.Name] }
 
 // serve runs the connection until its end.
 func (c *conn) serve() {
@@ -102,7 +105,7 @@ func (c *conn) RemoteAddr() net.Addr { return c.tc.RemoteAddr() }
 // RightsChanged implements [backend.Conn].
 func (c *conn) RightsChanged() {
 	if ctl := c.control.Load(); ctl != nil {
-		c.srv.metadata.resync(ctl)
+		c.hub().resync(ctl)
 	}
 }
 

@@ -107,7 +107,7 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 // authenticate obtains the connection's principal.
 func (c *conn) authenticate(h *wire.Hello) (err error) {
 	creds := backend.Credentials{ClientName: c.client, Token: h.Token, Certificates: c.tc.Certificates(), Optional: h.Optional}
-	creds.Lease, creds.Standby = transport.LeaseOf(c.tc), h.Standby
+	creds.Lease, creds.Standby, creds.Listener = transport.LeaseOf(c.tc), h.Standby, c.listener
 	c.standby.Store(h.Standby)
 	if r, ok := c.tc.(*relay.Conn); ok {
 		creds.Relayed, creds.RelayedAs = true, r.Identity()
@@ -211,7 +211,7 @@ func (s *control) end() {
 
 // read serves the client's frames. The end of the control stream is the client's goodbye.
 func (s *control) read() {
-	defer s.c.srv.metadata.unsubscribe(s)
+	defer s.c.hub().unsubscribe(s)
 	r := frame.NewReader(s.st)
 	r.Only(protocol.KindPing, protocol.KindPong, protocol.KindMetadataSubscribe)
 	for {
@@ -253,7 +253,7 @@ func (s *control) handle(k protocol.Kind, body []byte) error {
 				return err
 			}
 		}
-		s.c.srv.metadata.subscribe(s, &m)
+		s.c.hub().subscribe(s, &m)
 		s.flushNow()
 	}
 	return nil
@@ -291,7 +291,7 @@ func (s *control) queued() [][]byte {
 		frames = append(frames, pending)
 	}
 	if begin {
-		frames = append(frames, s.c.srv.metadata.first(s)...) // after snapshotDue was set, so that nothing is missing
+		frames = append(frames, s.c.hub().first(s)...) // after snapshotDue was set, so that nothing is missing
 	}
 	return append(frames, news...)
 }

@@ -168,7 +168,7 @@ func TestSubscriptionsFollowTheirTopics(t *testing.T) {
 
 		require.NoError(t, ctl.Close())
 		require.Eventually(t, func() bool {
-			h := w.srv.metadata
+			h := w.srv.hubs[""]
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			return len(h.topics)+len(h.byID)+len(h.named)+len(h.all) == 0
@@ -200,7 +200,7 @@ func TestWhoReadsSlowlyBeginsAgain(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		s := &control{c: &conn{srv: w.srv}, writing: true}
-		h := w.srv.metadata
+		h := w.srv.hubs[""]
 		h.subscribe(s, &wire.MetadataSubscribe{Changes: true, Named: true, Topics: []string{"t"}})
 		defer h.unsubscribe(s)
 		require.Len(t, s.queued(), 2)
@@ -232,7 +232,7 @@ func TestWhoNamesTooMuchHearsOfAll(t *testing.T) {
 		ctl.want(protocol.KindMetadata, &m)
 		require.False(t, m.Named)
 		require.Len(t, m.Topics, 1)
-		require.Empty(t, w.srv.metadata.topics)
+		require.Empty(t, w.srv.hubs[""].topics)
 	})
 }
 
@@ -258,7 +258,7 @@ func TestASubscriptionBeforeTheReview(t *testing.T) {
 		s := &control{c: &conn{srv: w.srv}, writing: true, view: func() func(string) bool {
 			return func(string) bool { return !blind.Load() }
 		}}
-		h := w.srv.metadata
+		h := w.srv.hubs[""]
 		h.subscribe(s, &wire.MetadataSubscribe{Changes: true, Named: true, Topics: []string{"t"}})
 		blind.Store(true)
 		h.subscribe(s, &wire.MetadataSubscribe{Changes: true, Named: true, Topics: []string{"t", "u"}})

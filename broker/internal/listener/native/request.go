@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -120,5 +121,16 @@ func (c *conn) forward(st *stream, body []byte) error {
 		return err
 	}
 	up.Release()
-	return writeResponse(st, response)
+	return writeResponse(st, c.readvertise(response))
+}
+
+// readvertise puts the addresses of the client's listener into metadata from another broker, which does not know where
+// the client has connected.
+func (c *conn) readvertise(response []byte) []byte {
+	var resp wire.Response
+	if c.listener.Name == "" || resp.Decode(response[frame.HeaderSize:]) != nil || resp.Metadata == nil {
+		return response
+	}
+	resp.Metadata.Brokers = xslices.Map(resp.Metadata.Brokers, c.listener.Advertise)
+	return wire.AppendFrame(nil, protocol.KindResponse, &resp)
 }

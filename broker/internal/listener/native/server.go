@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -19,11 +20,11 @@ import (
 
 // Server serves native connections from one or more sources.
 type Server struct {
-	cfg      Config
-	metrics  *metrics
-	metadata *metadataHub
-	pacer    *pushPacer
-	notices  noticeTargets
+	cfg     Config
+	metrics *metrics
+	hubs    map[string]*metadataHub // by the name of the listener, because the addresses of brokers differ
+	pacer   *pushPacer
+	notices noticeTargets
 
 	background sync.WaitGroup     // the goroutines that serve all connections
 	stop       context.CancelFunc // ends them
@@ -49,13 +50,18 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	s := &Server{
-		cfg:      cfg,
-		metrics:  newMetrics(cfg.Registerer),
-		metadata: newMetadataHub(cfg),
-		pacer:    newPushPacer(),
-		closed:   make(chan struct{}),
-		conns:    make(map[*conn]struct{}),
-		live:     make(map[*conn]struct{}),
+		cfg:     cfg,
+		metrics: newMetrics(cfg.Registerer),
+		hubs:    map[string]*metadataHub{"": newMetadataHub(cfg)},
+		pacer:   newPushPacer(),
+		closed:  make(chan struct{}),
+		conns:   make(map[*conn]struct{}),
+		live:    make(map[*conn]struct{}),
+	}
+	for _, l := range cfg.Listeners {
+		own := cfg
+		own.Metadata = cfg.Metadata.For(l)
+		s.hubs[l.Name] = newMetadataHub(own)
 	}
 	var ctx context.Context
 	ctx, s.stop = context.WithCancel(context.Background())
@@ -68,6 +74,11 @@ func NewServer(cfg Config) (*Server, error) {
 
 // Serve accepts connections from src until ctx or the server ends. It does not close src.
 func (s *Server) Serve(ctx context.Context, src transport.Source) error {
+	return s.ServeListener(ctx, src, backend.Listener{})
+}
+
+// ServeListener is like Serve for the clients of a particular listener.
+func (s *Server) ServeListener(ctx context.Context, src transport.Source, l backend.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -81,7 +92,7 @@ func (s *Server) Serve(ctx context.Context, src transport.Source) error {
 		tc, err := src.Accept(ctx)
 		switch {
 		case err == nil:
-			s.start(tc)
+			s.start(tc, l)
 		case ctx.Err() != nil || errors.Is(err, transport.ErrClosed):
 			return nil
 		default:
@@ -91,8 +102,9 @@ func (s *Server) Serve(ctx context.Context, src transport.Source) error {
 }
 
 // start serves one connection in a goroutine of its own.
-func (s *Server) start(tc transport.Conn) {
+func (s *Server) start(tc transport.Conn, l backend.Listener) {
 	c := newConn(s, tc)
+	c.listener = l
 	if !s.addConn(c) {
 		c.hangUp(errShuttingDown())
 		return
@@ -123,10 +135,21 @@ func (s *Server) removeConn(c *conn) {
 }
 
 // Refresh pushes the list of brokers again, because one has failed or returned.
-func (s *Server) Refresh() { s.metadata.refresh() }
+func (s *Server) Refresh() {
+	for _, h := range s.hubs {
+		h.refresh()
+	}
+}
 
 // Advertises reports whether the metadata for new clients includes a broker. It lags the metadata slightly.
-func (s *Server) Advertises(id protocol.BrokerID) bool { return s.metadata.hasBroker(id) }
+func (s *Server) Advertises(id protocol.BrokerID) bool {
+	for _, h := range s.hubs {
+		if !h.hasBroker(id) {
+			return false
+		}
+	}
+	return true
+}
 
 // Drain tells all clients that this broker leaves after grace and refuses new ones.
 func (s *Server) Drain(grace time.Duration) {
@@ -191,7 +214,9 @@ func (s *Server) Close() {
 	s.wg.Wait()
 	s.stop()
 	s.background.Wait()
-	s.metadata.close()
+	for _, h := range s.hubs {
+		h.close()
+	}
 }
 
 func errShuttingDown() *protocol.Error {

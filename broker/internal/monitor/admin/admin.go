@@ -49,6 +49,9 @@ type Config struct {
 	Log      *slog.Logger
 	Budgets  httpbudget.Budgets
 
+	// CheckClient, if set, may refuse each request, because a connection can outlive the trust in its certificate.
+	CheckClient func(*http.Request) error
+
 	// Login says that metrics and profiles are for those alone whom Authorize lets observe and administer; Profiles that other machines
 	// get profiles, too. Authorize returns nil if the holder of a token, "" for none, has a role.
 	Login, Profiles bool
@@ -151,7 +154,7 @@ func handler(cfg Config) http.Handler {
 	if failpoint.Enabled {
 		mux.Handle("/debug/failpoints", failpoint.Handler())
 	}
-	return mux
+	return cfg.checkingClients(mux)
 }
 
 // Addr returns the bound address.

@@ -25,6 +25,21 @@ func (cfg *Config) profile(serve http.HandlerFunc) http.Handler {
 	})
 }
 
+// checkingClients applies CheckClient.
+func (cfg *Config) checkingClients(next http.Handler) http.Handler {
+	if cfg.CheckClient == nil {
+		return next
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := cfg.CheckClient(r); err != nil {
+			w.Header().Set("Connection", "close")
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 // may reports whether who sends a request has a role, and refuses the request if not.
 func (cfg *Config) may(w http.ResponseWriter, r *http.Request, role protocol.Role) bool {
 	err := cfg.authorize(r, role)
@@ -46,6 +61,9 @@ func (cfg *Config) authorize(r *http.Request, role protocol.Role) error {
 		remote = forwarded.ClientAddr(r, cfg.TrustedProxies)
 	}
 	token = strings.TrimSpace(token)
+	if err := httpbudget.CheckLogin(r, token); err != nil {
+		return err
+	}
 	httpbudget.Claim(r.Context(), token)
 	return cfg.Authorize(r.Context(), remote, token, role)
 }

@@ -48,10 +48,10 @@ alone() {
 
 # lasting lists the findings that no machine causes, and that waiting does not resolve.
 lasting='fragile_topics|broker_restarts|clients_mistrust|clients_wrong_token|certificate_ends|certificates_unnamed'
-lasting="$lasting|ca_certificate_ends|client_ca_certificate_ends|client_certificate_ends|client_certificate_ended"
+lasting="$lasting|listener_certificate_ends|ca_certificate_ends|client_ca_certificate_ends|client_certificate_ends|client_certificate_ended"
 lasting="$lasting|transaction_open" # an application holds it open
 lasting="$lasting|mqtt_messages_dropped|mqtt_records_missed" # devices may cause these again and again
-lasting="$lasting|zone_majority|kafka_listener_missing|kafka_address_shared" # only further changes of brokers mend these
+lasting="$lasting|zone_majority|listener_missing|listener_address_shared|kafka_listener_missing|kafka_address_shared" # only further changes of brokers mend these
 
 # ills EXCEPT prints the cluster's problems, one on each line, without those whose codes are in EXCEPT.
 ills() {

@@ -31,6 +31,7 @@ const (
 	TopicAliasInvalid       Code = 0x94
 	PacketTooLarge          Code = 0x95
 	QuotaExceeded           Code = 0x97
+	UseAnotherServer        Code = 0x9C
 	AdministrativeAction    Code = 0x98
 )
 
@@ -75,7 +76,7 @@ var codes = [256]struct {
 	0x99:                    {"payload_format_invalid", in(ConnAck, PubAck, PubRec, Disconnect)},
 	0x9A:                    {"retain_not_supported", in(ConnAck, Disconnect)},
 	0x9B:                    {"qos_not_supported", in(ConnAck, Disconnect)},
-	0x9C:                    {"use_another_server", in(ConnAck, Disconnect)},
+	UseAnotherServer:        {"use_another_server", in(ConnAck, Disconnect)},
 	0x9D:                    {"server_moved", in(ConnAck, Disconnect)},
 	0x9E:                    {"shared_subscriptions_not_supported", in(SubAck, Disconnect)},
 	0x9F:                    {"connection_rate_exceeded", in(ConnAck, Disconnect)},

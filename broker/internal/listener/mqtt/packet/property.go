@@ -19,6 +19,7 @@ const (
 	AuthenticationData     PropertyID = 0x16
 	RequestProblemInfo     PropertyID = 0x17
 	WillDelay              PropertyID = 0x18
+	ServerReference        PropertyID = 0x1C
 	ReasonString           PropertyID = 0x1F
 	ReceiveMaximum         PropertyID = 0x21
 	TopicAliasMaximum      PropertyID = 0x22
@@ -60,9 +61,9 @@ var properties = [...]struct {
 	AuthenticationData:     {kindBinary, in(Connect, ConnAck, Auth)},
 	RequestProblemInfo:     {kindFlag, in(Connect)},
 	WillDelay:              {kindUint32, in(will)},
-	0x19:                   {kindFlag, in(Connect)},             // Request Response Information
-	0x1A:                   {kindText, in(ConnAck)},             // Response Information
-	0x1C:                   {kindText, in(ConnAck, Disconnect)}, // Server Reference
+	0x19:                   {kindFlag, in(Connect)}, // Request Response Information
+	0x1A:                   {kindText, in(ConnAck)}, // Response Information
+	ServerReference:        {kindText, in(ConnAck, Disconnect)},
 	ReasonString:           {kindText, acknowledgements | in(ConnAck, Disconnect, Auth)},
 	ReceiveMaximum:         {kindUint16, in(Connect, ConnAck)},
 	TopicAliasMaximum:      {kindUint16, in(Connect, ConnAck)},

@@ -1,0 +1,253 @@
+package broker
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// ListenerConfig describes a further listener for clients. Its clients are told the addresses of the listeners with the
+// same protocol and name on the other brokers.
+type ListenerConfig struct {
+	Name      string `yaml:"name"`
+	Protocol  string `yaml:"protocol"`  // native, kafka, mqtt, mqtt_websocket, mqtt_quic or http
+	Listen    string `yaml:"listen"`    // host:port to bind
+	Advertise string `yaml:"advertise"` // host or host:port that clients dial; default: this broker's host and the bound port
+
+	TLS       ListenerTLSConfig `yaml:"tls"`
+	Plaintext bool              `yaml:"plaintext"` // serve without TLS
+
+	// Logins has any of token, password, certificate, oidc and anonymous. If it is empty, the listener accepts all that the
+	// cluster does.
+	Logins []string `yaml:"logins"`
+	// ProxyProtocolFrom has the addresses or address blocks of proxies, which must send a PROXY protocol header.
+	ProxyProtocolFrom []string `yaml:"proxy_protocol_from"`
+}
+
+// ListenerTLSConfig configures the TLS of one listener.
+type ListenerTLSConfig struct {
+	Cert string `yaml:"cert"` // PEM file; default: the broker's certificate
+	Key  string `yaml:"key"`
+	// ClientCA is a PEM file. Each client needs a certificate from it, unless the logins name certificate and another way.
+	ClientCA   string   `yaml:"client_ca"`
+	MinVersion string   `yaml:"min_version"` // 1.2 or 1.3
+	Ciphers    []string `yaml:"ciphers"`     // IANA names of cipher suites of TLS 1.2
+}
+
+// These limits keep a broker's listeners within meta.MaxListenersBytes.
+const maxListeners, maxListenerName = 16, 32
+
+var (
+	mqttProtocols     = []string{wire.ListenerMQTT, wire.ListenerMQTTWebSocket, wire.ListenerMQTTQUIC}
+	listenerProtocols = slices.Concat([]string{wire.ListenerNative, wire.ListenerKafka}, mqttProtocols, []string{wire.ListenerHTTP})
+)
+
+// listeners describes all listeners. The default ones, which have keys of their own and no name, come first.
+func (c *Config) listeners() (all []*listener) {
+	self, _ := c.Self()
+	add := func(key, protocol, listen, advertise string, secure bool) {
+		l := ListenerConfig{Protocol: protocol, Listen: listen, Advertise: advertise, Plaintext: !secure}
+		if protocol != wire.ListenerHTTP {
+			l.TLS.ClientCA = c.TLS.ClientCA
+		}
+		if listen != "" {
+			all = append(all, &listener{ListenerConfig: l, listenKey: key, tlsKey: "tls"})
+		}
+	}
+	add("listen", wire.ListenerNative, c.Listen, self.Listen, true)
+	add("admin_listen", wire.ListenerHTTP, c.AdminListen, self.Admin, c.AdminTLS)
+	add("kafka.listen", wire.ListenerKafka, c.Kafka.Listen, c.Kafka.Advertise, c.Kafka.TLS)
+	for _, a := range c.MQTT.addresses() {
+		add(a.key, a.protocol, a.addr, "", a.secure)
+	}
+	for i, l := range c.Listeners {
+		key := fmt.Sprintf("listeners[%d]", i)
+		all = append(all, &listener{ListenerConfig: l, listenKey: key + ".listen", tlsKey: key + ".tls"})
+	}
+	for _, l := range all {
+		l.advertised = l.advertisedAddr(self)
+	}
+	return all
+}
+
+// serves reports whether there is a listener for one of the protocols.
+func (c *Config) serves(protocols ...string) bool {
+	return slices.ContainsFunc(c.listeners(), func(l *listener) bool { return slices.Contains(protocols, l.Protocol) })
+}
+
+func (l *ListenerConfig) id() wire.ListenerID {
+	return wire.ListenerID{Protocol: l.Protocol, Name: l.Name}
+}
+
+func (l *ListenerConfig) usesQUIC() bool {
+	return l.Protocol == wire.ListenerNative || l.Protocol == wire.ListenerMQTTQUIC
+}
+
+// advertisedAddr returns the address to give to clients. Its port is 0 if the system chooses it. MQTT and HTTP have no
+// default, because their clients need no particular broker, and often know only a load balancer.
+func (l *ListenerConfig) advertisedAddr(self Member) string {
+	if _, _, err := net.SplitHostPort(l.Advertise); err == nil {
+		return l.Advertise
+	}
+	host, port, _ := net.SplitHostPort(l.Listen) // Validate checks the addresses
+	switch {
+	case l.Advertise != "":
+		host = strings.Trim(l.Advertise, "[]")
+	case l.Protocol != wire.ListenerNative && l.Protocol != wire.ListenerKafka:
+		return ""
+	case host == "" || net.ParseIP(host).IsUnspecified():
+		host, _, _ = net.SplitHostPort(self.Listen)
+	}
+	return net.JoinHostPort(host, port)
+}
+
+func (l *ListenerConfig) logins() access.Logins {
+	logins, _ := access.ParseLogins(l.Logins) // Validate checks them
+	return logins
+}
+
+// clientAuth makes a certificate optional only where it is one of several ways to log in.
+func (l *ListenerConfig) clientAuth() tls.ClientAuthType {
+	switch logins := l.logins(); {
+	case l.TLS.ClientCA == "":
+		return tls.NoClientCert
+	case logins&access.LoginCertificate != 0 && logins != access.LoginCertificate:
+		return tls.VerifyClientCertIfGiven
+	}
+	return tls.RequireAndVerifyClientCert
+}
+
+// asksForNothing reports whether the listener itself lets a client without any credential use the cluster. The console
+// never does that for other machines.
+func (l *ListenerConfig) asksForNothing() bool {
+	return l.Protocol != wire.ListenerHTTP && l.clientAuth() != tls.RequireAndVerifyClientCert && l.logins().Accepts(access.LoginAnonymous)
+}
+
+func (l *ListenerConfig) minVersion() (uint16, error) {
+	switch version := strings.TrimPrefix(strings.ToLower(l.TLS.MinVersion), "tlsv"); {
+	case version == "1.3", version == "" && (l.usesQUIC() || l.Protocol == wire.ListenerHTTP):
+		return tls.VersionTLS13, nil
+	case version != "1.2" && version != "":
+		return 0, fmt.Errorf("%q is neither 1.2 nor 1.3", l.TLS.MinVersion)
+	case l.usesQUIC():
+		return 0, fmt.Errorf("the protocol %s needs TLS 1.3", l.Protocol)
+	}
+	return tls.VersionTLS12, nil
+}
+
+// ciphers also accepts the AES suites that Go no longer offers by default, because some devices have no others.
+func (l *ListenerConfig) ciphers() (ids []uint16, _ error) {
+	known := slices.Concat(tls.CipherSuites(), tls.InsecureCipherSuites())
+	version, _ := l.minVersion()
+	for _, name := range l.TLS.Ciphers {
+		switch i := slices.IndexFunc(known, func(s *tls.CipherSuite) bool { return s.Name == name }); {
+		case version == tls.VersionTLS13 || l.Protocol == wire.ListenerHTTP:
+			return nil, errors.New("applies only to Kafka and MQTT listeners that accept TLS 1.2")
+		case i < 0 || known[i].Insecure && !strings.Contains(name, "_AES_"):
+			return nil, fmt.Errorf("%q is not the IANA name of a supported suite, such as TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", name)
+		case !slices.Contains(known[i].SupportedVersions, tls.VersionTLS12):
+			return nil, fmt.Errorf("%s belongs to TLS 1.3, whose suites are always enabled: list only those of TLS 1.2", name)
+		default:
+			ids = append(ids, known[i].ID)
+		}
+	}
+	return ids, nil
+}
+
+func (l *ListenerConfig) proxies() (blocks []netip.Prefix, _ error) {
+	for _, text := range l.ProxyProtocolFrom {
+		block, err := netip.ParsePrefix(text)
+		if addr, notAddr := netip.ParseAddr(text); notAddr == nil {
+			block = netip.PrefixFrom(addr, addr.BitLen())
+		} else if err != nil {
+			return nil, fmt.Errorf("%q is neither an IP address nor a block such as 10.0.0.0/24", text)
+		}
+		blocks = append(blocks, block)
+	}
+	return blocks, nil
+}
+
+func (c *Config) validateListeners() error {
+	if len(c.Listeners) > maxListeners {
+		return keyErrorf("listeners", "%d listeners exceed the limit of %d", len(c.Listeners), maxListeners)
+	}
+	var errs []error
+	for i := range c.Listeners {
+		errs = append(errs, c.validateListener(i)...)
+	}
+	all := c.listeners()
+	for i, l := range all {
+		if j := slices.IndexFunc(all[:i], l.sharesPort); l.Name != "" && j >= 0 {
+			errs = append(errs, keyErrorf(l.listenKey, "%s is already taken by %s", l.Listen, all[j].listenKey))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// sharesPort reports whether two listeners evidently cannot both be bound.
+func (l *listener) sharesPort(o *listener) bool {
+	host, port, err := net.SplitHostPort(l.Listen)
+	otherHost, otherPort, _ := net.SplitHostPort(o.Listen)
+	all := func(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
+	bothTCP := l.Protocol != wire.ListenerMQTTQUIC && o.Protocol != wire.ListenerMQTTQUIC
+	return err == nil && port == otherPort && port != "0" && (host == otherHost || all(host) || all(otherHost)) &&
+		(bothTCP || l.usesQUIC() && o.usesQUIC())
+}
+
+func (c *Config) validateListener(i int) (errs []error) {
+	l, t := &c.Listeners[i], &c.Listeners[i].TLS
+	check := func(ok bool, key, format string, args ...any) {
+		if !ok {
+			errs = append(errs, keyErrorf(fmt.Sprintf("listeners[%d].%s", i, key), format, args...))
+		}
+	}
+	check(protocol.ValidName(l.Name) && len(l.Name) <= maxListenerName, "name",
+		"%q is not a valid name (use 1 to %d letters, digits, '.', '_' and '-')", l.Name, maxListenerName)
+	check(!slices.ContainsFunc(c.Listeners[:i], func(o ListenerConfig) bool { return o.id() == l.id() }), "name",
+		"another %s listener is named %q", l.Protocol, l.Name)
+	check(slices.Contains(listenerProtocols, l.Protocol), "protocol", "%q is not one of %s", l.Protocol, strings.Join(listenerProtocols, ", "))
+	check(l.Protocol != wire.ListenerKafka || c.Broker <= math.MaxInt32, "protocol", "Kafka's broker IDs end at %d", math.MaxInt32)
+	err := raftnet.CheckAddress(l.Listen)
+	check(err == nil, "listen", "%v", err)
+	check(err != nil || l.Advertise == "" || dialable(l.advertisedAddr(Member{})), "advertise",
+		"%q is not a host, or a host and port, that clients can dial", l.Advertise)
+
+	check(!l.Plaintext || !l.usesQUIC(), "plaintext", "the protocol %s always has TLS", l.Protocol)
+	check(!l.Plaintext || cmp.Or(t.Cert, t.Key, t.ClientCA, t.MinVersion) == "" && len(t.Ciphers) == 0, "plaintext", "conflicts with tls")
+	check((t.Cert == "") == (t.Key == ""), "tls", "set both cert and key, or neither")
+	_, err = l.minVersion()
+	check(err == nil, "tls.min_version", "%v", err)
+	_, err = l.ciphers()
+	check(err == nil, "tls.ciphers", "%v", err)
+
+	logins, err := access.ParseLogins(l.Logins)
+	check(err == nil, "logins", "%v", err)
+	if logins&access.LoginCertificate != 0 {
+		check(t.ClientCA != "", "logins", "certificate requires tls.client_ca in this listener")
+		check(l.Protocol != wire.ListenerHTTP, "logins", "HTTP clients cannot log in by certificate; tls.client_ca requires one besides the login")
+	}
+	check(logins&access.LoginOIDC == 0 || c.Auth.OIDCIssuer != "", "logins", "oidc requires auth.oidc_issuer")
+
+	proxies, err := l.proxies()
+	check(err == nil, "proxy_protocol_from", "%v", err)
+	check(len(proxies) == 0 || l.Protocol != wire.ListenerMQTTQUIC, "proxy_protocol_from", "the PROXY protocol needs TCP")
+	return errs
+}
+
+func dialable(addr string) bool {
+	return raftnet.CheckAdvertised(addr, false) == nil && len(addr) <= meta.MaxAddressBytes &&
+		!strings.ContainsFunc(addr, func(r rune) bool { return r == '/' || unicode.IsSpace(r) })
+}

@@ -1,0 +1,36 @@
+package broker
+
+import (
+	"net/http"
+
+	"github.com/trunkline/trunkline/broker/internal/monitor/admin"
+	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/forwarded"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// serveHTTP starts a server for each HTTP listener.
+func (b *Broker) serveHTTP(shared admin.Config) {
+	for _, l := range b.listenersOf(wire.ListenerHTTP) {
+		cfg, logins := shared, l.logins()
+		cfg.TLS = l.secure.Config("h2", "http/1.1")
+		cfg.Login = cfg.Login || !logins.Accepts(access.LoginAnonymous)
+		if logins != 0 {
+			cfg.Budgets.CheckLogin = func(r *http.Request, token string) error {
+				return b.backend.CheckLogin(r.Context(), logins, forwarded.ClientAddr(r, shared.TrustedProxies), token)
+			}
+		}
+		if l.TLS.ClientCA != "" {
+			cfg.CheckClient = func(r *http.Request) error {
+				err := l.secure.CheckClient(r.TLS.VerifiedChains[0]) // the handshake has required a certificate
+				if err != nil {
+					b.AuditHTTP("", r.RemoteAddr, r.Method+" "+r.URL.Path, protocol.Errorf(protocol.CodeUnauthorized, "%v", err))
+				}
+				return err
+			}
+		}
+		cfg.Budgets.Exposed = !loopback(l.Listen) || len(l.ProxyProtocolFrom) > 0
+		b.onClose(l.listenKey, admin.Start(l.port, cfg).Close)
+	}
+}
