@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -29,6 +30,9 @@ that have used the previous password. "trunkline access drop-credential IDENTITY
 			password, err := readPassword(cmd, file)
 			if err != nil {
 				return err
+			}
+			if strings.TrimSpace(password) != password {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: the password begins or ends with a space, which is part of it")
 			}
 			return withIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
 				if err := a.SetPassword(ctx, args[0], password); err != nil {

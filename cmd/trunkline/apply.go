@@ -32,6 +32,9 @@ identities, and leaves omitted settings as they are. It revokes the grants that 
 			if err != nil {
 				return err
 			}
+			if len(file.Topics)+len(file.Buckets)+len(file.Identities) == 0 {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: the files declare nothing")
+			}
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
 				plan, err := definitions.NewPlan(cmd.Context(), c, file)
 				if err != nil {

@@ -18,7 +18,7 @@ func withManualDefinitions(t *testing.T) {
 	example := strings.TrimPrefix(strings.Split(string(page), "```")[1], "yaml")
 	t.Setenv("TRUNKLINE_CONTEXT", clienttest.New(t).ContextFile(t))
 	t.Chdir(t.TempDir())
-	for name, text := range map[string]string{"shop.yaml": example, "ann.password": "\ufeffsecret one \r\n", "billing.token": "secret-two\n"} {
+	for name, text := range map[string]string{"shop.yaml": example, "ann.password": "\ufeffsecret one \r\n \r\n", "billing.token": "secret-two\n"} {
 		require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
 	}
 }
@@ -41,6 +41,7 @@ func TestApplyConverges(t *testing.T) {
 	require.Equal(t, "{}\n", exportedDefinitions(t))
 	out := applyText(t, "", "shop.yaml")
 	require.Contains(t, out, "7 changes made")
+	require.Contains(t, out, "ends with a space")
 	require.NotContains(t, out, "secret")
 	_, _, err := command(t, "secret one \n", "access", "set-password", "ann@example.com")
 	require.NoError(t, err)

@@ -49,5 +49,11 @@ func convert(text []byte) []byte {
 	return out
 }
 
-// Line returns the contents of a file that holds one line, without the line breaks at its end.
-func Line(text []byte) string { return string(bytes.TrimRight(UTF8(text), "\r\n")) }
+// Line returns the contents of a file that holds one line, without its line break and any blank lines after it.
+func Line(text []byte) string {
+	text = UTF8(text)
+	if end := bytes.IndexAny(text, "\r\n"); end >= 0 && len(bytes.TrimSpace(text[end:])) == 0 {
+		text = text[:end]
+	}
+	return string(text)
+}

@@ -91,6 +91,9 @@ func (u *identityUpdate) planPassword(id *Identity, stored string) error {
 	if id.PasswordHash != "" && id.PasswordHash != stored || id.password != "" && (err != nil || !hash.Matches(id.password)) {
 		u.request.Password = &client.PasswordSpec{Password: id.password, Hash: id.PasswordHash}
 		u.note("set the password")
+		if strings.TrimSpace(id.password) != id.password {
+			u.note("the password begins or ends with a space, which is part of it")
+		}
 	}
 	return nil
 }

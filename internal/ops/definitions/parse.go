@@ -37,7 +37,7 @@ func (f *File) Add(text []byte, dir string) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			return fmt.Errorf("%w; indent with spaces, and put quotes around a value that begins with *, { or @", err)
+			return fmt.Errorf("%w; use plain spaces, begin comments with #, and put quotes around a value that begins with *, { or @", err)
 		}
 		var part File
 		shape := shapeChecker{seen: map[visit]bool{}}
