@@ -1,4 +1,4 @@
-# Adds the MQTT listener to compose.yaml, in plain text and without a password:
+# This file adds the MQTT listener to compose.yaml, in plain text and without a password:
 #
 #   docker compose -f deploy/docker/compose.yaml -f deploy/docker/compose.mqtt.yaml up --wait
 #

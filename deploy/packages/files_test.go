@@ -135,6 +135,7 @@ func TestTheComposedKafkaListenersArePublished(t *testing.T) {
 	for name, cfg := range configs {
 		require.Equal(t, []string{cfg.Kafka.Advertise + ":9092/tcp"}, overlay.Services[name].Ports)
 		require.Equal(t, "0.0.0.0:9092", cfg.Kafka.Listen)
+		require.Equal(t, name, cfg.Listeners[0].Advertise, "other containers use the name of the service")
 	}
 }
 

@@ -11,14 +11,14 @@ variable "cluster" {
 }
 
 variable "founders" {
-  description = "How many brokers form the cluster at its first start; they vote in the metadata. It cannot change later: further brokers join."
+  description = "How many brokers form the cluster at its first start. It cannot change later: further brokers join."
   type        = number
   default     = 3
   nullable    = false
 
   validation {
     condition     = contains([1, 3, 5, 7], var.founders)
-    error_message = "founders = ${var.founders}: found with 1, 3, 5 or 7 brokers. They vote, and an even number survives no more losses than the odd one below it (two none at all). Further brokers join: joined = [${var.founders + 1}]."
+    error_message = "founders = ${var.founders}: found with 1, 3, 5 or 7 brokers. An even number survives no more losses than the odd one below it (two none at all). Further brokers join: joined = [${var.founders + 1}]."
   }
 }
 

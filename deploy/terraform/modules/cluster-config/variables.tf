@@ -41,11 +41,11 @@ variable "brokers" {
   }
   validation {
     condition     = length([for b in var.brokers : b if b.founder]) % 2 == 1
-    error_message = "brokers: ${length([for b in var.brokers : b if b.founder])} founding brokers: as many vote in the metadata for ever, and it must be an odd number. An even one survives no more losses than the odd one below it: found with 1, 3, 5 or 7, and let further brokers join (founder = false)."
+    error_message = "brokers: ${length([for b in var.brokers : b if b.founder])} founding brokers: it must be an odd number. An even one survives no more losses than the odd one below it: found with 1, 3, 5 or 7, and let further brokers join (founder = false)."
   }
   validation {
     condition     = length([for b in var.brokers : b if b.founder]) <= 7
-    error_message = "brokers: ${length([for b in var.brokers : b if b.founder])} founding brokers, but at most 7 vote in the metadata: let the others join (founder = false)."
+    error_message = "brokers: ${length([for b in var.brokers : b if b.founder])} founding brokers, but at most 7 can found a cluster: let the others join (founder = false)."
   }
   validation {
     condition     = !contains([0, 2], length([for b in var.brokers : b if !b.retired]))
