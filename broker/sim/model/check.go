@@ -72,6 +72,7 @@ func (c *checker) checkAll() {
 	c.checkListeners()
 	c.checkQuotas()
 	c.checkHealth()
+	c.checkReplaced()
 }
 
 type checker struct {

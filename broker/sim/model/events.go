@@ -43,6 +43,7 @@ const (
 	Inactive         Kind = "broker drained or leaving"
 	Stopped          Kind = "broker stopped gracefully" // The target of this and the previous kind is its MQTT address.
 	Rebalanced       Kind = "replicas moved"            // because a broker has joined, or a topic has another number of them
+	FormerRuns       Kind = "replaced disk runs"        // and was found ready Value times
 	AbortedByCommand Kind = "transactions aborted"
 )
 

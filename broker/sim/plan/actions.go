@@ -30,7 +30,7 @@ const (
 )
 
 // clusterTemplate has the settings of the brokers. The generator adds the listeners that the world needs.
-const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 tcp? zones? leader-zone? large-records? small-caches? streams?=64 " +
+const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 seeds? tcp? zones? leader-zone? large-records? small-caches? streams?=64 " +
 	"repair-after?=2s|10s rebalance-delay?=1ms|1s access? passwords? kafka? mqtt? small-budgets? listeners?"
 
 // topicTemplates create the topics, by kind.
@@ -152,6 +152,7 @@ var actions = []action{
 
 	{"faults", 3, "crash broker=$broker|$broker|all" + lasting + " power? writes?=1|2|5|20 &"},
 	{"faults", 3, "cut broker=$broker" + lasting + " what=in|out|both|port|clients peer?=$broker &"},
+	{"faults", 3, "wipe broker=$broker" + lasting + " disk-returns? &"},
 	{"faults", 2, "delay broker=$broker" + lasting + " by=2ms|20ms|150ms loss?=2|20 &"},
 	{"faults", 1, "firewall" + lasting + " packets=4|8|50 &"},
 	{"faults", 1, "fill broker=$broker|all" + lasting + " completely? &"},

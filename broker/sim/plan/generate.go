@@ -88,6 +88,10 @@ func (g *generator) cluster() Step {
 		s = s.without("access").without("small-budgets").without("large-records")
 		s.Args = append(s.Args, "access", "small-budgets")
 	}
+	if g.switches["faults"] && g.chance(75) { // Only brokers with seeds can return with an empty disk.
+		s = s.without("seeds")
+		s.Args = append(s.Args, "seeds")
+	}
 	g.brokers = s.Int("brokers")
 	return s
 }

@@ -56,7 +56,7 @@ func init() { // The functions refer to the table.
 
 		"drain": (*call).drain, "restart": (*call).restart, "join": (*call).join, "decommission": (*call).decommission, "scale": (*call).scale,
 		"crash": (*call).crash, "cut": (*call).cut, "delay": (*call).delay, "fill": (*call).fill, "vanish": (*call).vanish,
-		"firewall":     (*call).firewall,
+		"wipe": (*call).wipe, "firewall": (*call).firewall,
 		"search-disks": (*call).searchDisks, "misbehave": (*call).misbehave,
 
 		// These run only after the plan.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -27,10 +29,12 @@ type node struct {
 	newRules atomic.Bool // it starts with another default topic for MQTT, which gives each wildcard subscription a new target
 
 	id      int
+	addr    netip.Addr
 	free    atomic.Uint64 // the free bytes of its disk while it is full, and otherwise 0
 	process atomic.Pointer[process]
 
 	disk                      *storefs.Mem
+	wiped                     bool // it has lost its disk, and has not caught up yet
 	offUntil                  time.Time
 	joined, inactive, retired bool
 	leaving                   bool
@@ -55,12 +59,18 @@ func (n *node) ready() bool {
 	return p != nil && !wait.IsClosed(p.ended) && p.broker.Load() != nil && p.broker.Load().Ready() == nil
 }
 
+// addNode adds a machine. With seeds it takes the name of a retired one, as a pod of a StatefulSet does.
 func (w *world) addNode() *node {
 	n := &node{disk: w.image.Clone()}
 	w.update(func() {
+		if i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.retired }); i >= 0 && w.config.Has("seeds") {
+			n.id, w.nodes[i] = i+1, n
+			return
+		}
 		w.nodes = append(w.nodes, n)
 		n.id, n.joined, w.history.Brokers = len(w.nodes), len(w.nodes) <= len(w.founders), len(w.nodes)
 	})
+	n.addr = brokerAddr(n.id)
 	w.running.Go(func() { w.supervise(n) })
 	return n
 }
@@ -90,6 +100,12 @@ func (w *world) supervise(n *node) {
 
 func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 	cfg := w.brokerConfig(n.id)
+	if n.addr != brokerAddr(n.id) { // see runFormer
+		cfg.Kafka, cfg.MQTT, cfg.Listeners = broker.KafkaConfig{}, broker.MQTTConfig{}, nil
+	}
+	if w.config.Has("seeds") {
+		w.useSeeds(&cfg, n.addr)
+	}
 	if n.newRules.Load() {
 		cfg.MQTT.Topic = "unmapped"
 	}

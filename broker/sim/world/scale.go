@@ -53,6 +53,9 @@ func (c *call) limitReplicas(most int) {
 
 // retire decommissions a broker, and watches the voters meanwhile.
 func (c *call) retire(n *node) error {
+	if locked(c.world, func() bool { return n.wiped }) { // Its empty disk would rightly bring it back.
+		return errNothingToDo
+	}
 	c.update(func() {
 		n.leaving = true
 		staying := xslices.Count(c.nodes, func(n *node) bool { return n.joined && !n.leaving && !n.retired })

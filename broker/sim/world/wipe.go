@@ -1,0 +1,107 @@
+package world
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/broker"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/internal/ops/health"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+// useSeeds gives a broker the configuration that all brokers share, in which the seeds are the first three members.
+func (w *world) useSeeds(cfg *broker.Config, addr netip.Addr) {
+	at := func(port uint16) string { return netip.AddrPortFrom(addr, port).String() }
+	cfg.Members, cfg.Join, cfg.Advertise = nil, nil, addr.String()
+	cfg.Listen, cfg.RaftListen, cfg.AdminListen = at(clientPort), at(raftPort), at(adminPort)
+	cfg.Seeds = w.endpoints(raftPort)
+	for id := len(cfg.Seeds) + 1; w.now() == 0 && id <= len(w.founders); id++ { // setUp is still adding the machines
+		cfg.Seeds = append(cfg.Seeds, endpoint(id, raftPort))
+	}
+	cfg.Seeds = cfg.Seeds[:min(len(cfg.Seeds), 3)]
+}
+
+// wipe destroys a broker's disk, and starts the broker with an empty one. Other faults continue meanwhile, but only
+// one disk is lost at a time, and never one with an only copy. The model therefore accepts no loss of data.
+func (c *call) wipe() error {
+	return c.exclusively("wipe", func() error {
+		n := c.targets("broker")[0]
+		if !c.config.Has("seeds") || !c.redundant() || !locked(c.world, func() bool {
+			n.wiped = n.joined && !n.retired && !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.leaving })
+			return n.wiped
+		}) {
+			return errNothingToDo
+		}
+		defer c.update(func() { n.wiped = false })
+		p, down := n.process.Load(), c.begin(model.Event{Kind: model.Down})
+		c.gather(p)
+		c.keepOff(n, c.Duration("for"))
+		c.kill(n, p, (*storefs.Mem).Clone)
+		former := &node{id: n.id, addr: brokerAddr(100 + n.id)}
+		c.update(func() { former.disk, n.disk = n.disk, c.image.Clone() })
+		time.Sleep(c.Duration("for"))
+		c.end(down, 0)
+		err := c.eventually("the empty broker is admitted", func() bool {
+			next := n.process.Load()
+			return next != p && next.broker.Load() != nil
+		})
+		if err == nil && c.Has("disk-returns") {
+			err = c.runFormer(former)
+		}
+		if err != nil {
+			return err
+		}
+		return c.eventually("the empty broker has caught up", func() bool {
+			ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+			defer cancel()
+			b := n.process.Load().broker.Load()
+			return b != nil && n.ready() && b.CaughtUp(ctx) == nil
+		})
+	})
+}
+
+// redundant reports whether the metadata has a majority, and each partition a copy, without any one broker.
+func (c *call) redundant() bool {
+	ctx, cancel := context.WithTimeout(c.ctx, 10*time.Second)
+	defer cancel()
+	s, err := health.Read(ctx, c.operator.Admin())
+	ok := err == nil && len(c.liveNodes()) >= 3
+	if !ok {
+		return false
+	}
+	for _, b := range s.Brokers {
+		ok = ok && (b.Err != nil || len(b.MetadataVoters) >= 3)
+	}
+	for _, t := range s.Topics {
+		for _, p := range t.Partitions {
+			ok = ok && min(t.Replicas, len(p.Replicas)) >= 2
+		}
+	}
+	return ok
+}
+
+// runFormer starts a replaced disk in another machine, which its successor's faults do not affect, until it exits.
+func (c *call) runFormer(n *node) error {
+	ctx, stop := context.WithCancel(c.ctx)
+	defer stop()
+	p := &process{sockets: c.network.Process(n.addr), disk: n.disk, metrics: prometheus.NewRegistry(), stop: stop, ended: make(chan struct{})}
+	n.process.Store(p)
+	e := c.begin(model.Event{Kind: model.FormerRuns, Target: endpoint(n.id, raftPort)})
+	defer c.end(e, 0)
+	c.running.Go(func() {
+		c.tracef("the former broker %d exits: %v", n.id, c.runBroker(ctx, n, p))
+		c.kill(n, p, (*storefs.Mem).Clone)
+	})
+	return c.eventually("the replaced broker has exited", func() bool {
+		if n.ready() {
+			c.update(func() { e.Value++ })
+		}
+		return wait.IsClosed(p.ended)
+	})
+}
