@@ -156,7 +156,7 @@ func drainProgress(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (l
 }
 
 // retiredMessage is what is said of a broker that has left.
-const retiredMessage = "retired: its process can be stopped and its data_dir deleted; its ID is never reused"
+const retiredMessage = "retired: its process can be stopped and its data_dir deleted"
 
 // decommissionProgress says what keeps a broker that leaves. That it is gone is the word of the metadata, not of the list, which is that of a broker
 // that may lag: what is done to the broker then cannot be undone.
@@ -251,9 +251,9 @@ func checkReplacement(ctx context.Context, a clusterAdmin, id, successor protoco
 	}
 	switch b := health.Find(brokers, successor); {
 	case successor == id:
-		return fmt.Errorf("--with %d: a broker cannot replace itself: the ID of a broker that lost its data is never reused", successor)
+		return fmt.Errorf("--with %d: a broker cannot replace itself: to keep the ID, start it with `seeds` and an empty data_dir", successor)
 	case b == nil:
-		return fmt.Errorf("--with %d: there is no such broker yet: start it with an empty data_dir and `join`, then try again", successor)
+		return fmt.Errorf("--with %d: there is no such broker yet: start it with an empty data_dir and `seeds`, then try again", successor)
 	case b.Err != nil:
 		return fmt.Errorf("--with %d: the broker is not responding (%w): start it, then try again", successor, b.Err)
 	case b.State != protocol.BrokerActive:

@@ -39,9 +39,9 @@ func (f brokerForm) check(broker string, brokers []client.BrokerStatus) (protoco
 	case to != protocol.BrokerLeaving:
 		return 0, 0, badRequestf("with: only a leaving broker can be replaced")
 	case f.With == id:
-		return 0, 0, badRequestf("a broker cannot replace itself: the ID of a broker that lost its data is never reused")
+		return 0, 0, badRequestf("a broker cannot replace itself: to keep the ID, start it with `seeds` and an empty data_dir")
 	case successor == nil:
-		return 0, 0, badRequestf("there is no broker %d yet: start it with an empty `data_dir` and `join`", f.With)
+		return 0, 0, badRequestf("there is no broker %d yet: start it with an empty `data_dir` and `seeds`", f.With)
 	case successor.Err != nil || successor.State != protocol.BrokerActive:
 		return 0, 0, badRequestf("broker %d must be active and responding to replace another", f.With)
 	}

@@ -235,7 +235,7 @@ func (c *Snapshot) metadata() []Finding {
 	for _, id := range voters {
 		if Find(c.Brokers, id) == nil {
 			found = append(found, brokerFinding(id, Warning, "founder_missing", fmt.Sprintf("Broker %d is a founding member of the cluster but has never connected.", id),
-				"Start it. If it is running, its address in `members` may be wrong. Its log says which brokers it cannot reach."))
+				"Start it. If it is running, its address in `seeds` or `members` may be wrong. Its log says which brokers it cannot reach."))
 		}
 	}
 	switch {
