@@ -128,6 +128,7 @@ func TestSeedsFoundOnlyTogether(t *testing.T) {
 }
 
 func TestSeedsReplaceAFounderThatNeverRegistered(t *testing.T) {
+	skipIfShort(t)
 	simulateSeeds(t, func(t *testing.T, p *testCluster) {
 		founders := map[protocol.BrokerID]datadir.Peer{}
 		for id := protocol.BrokerID(3); id > 0; id-- {
@@ -147,6 +148,7 @@ func TestSeedsReplaceAFounderThatNeverRegistered(t *testing.T) {
 }
 
 func TestSeedsGrowASingleBroker(t *testing.T) {
+	skipIfShort(t)
 	simulateSeeds(t, func(t *testing.T, p *testCluster) {
 		p.open(alone(p.seeded(1, 0).DataDir).WithDefaults()) // It has other addresses and another CA.
 		p.await("founded", func() bool { return p.ready() && !p.any().members.Finalising() })
@@ -184,6 +186,7 @@ func TestSeedsReplaceEveryDiskOfThree(t *testing.T) {
 }
 
 func TestSeedsEmptyBrokerFormsNoMajorityWithAStaleOne(t *testing.T) {
+	skipIfShort(t)
 	simulateSeeds(t, func(t *testing.T, p *testCluster) {
 		p.seedWithData(1, 2, 3)
 		p.close(3)
@@ -199,6 +202,7 @@ func TestSeedsEmptyBrokerFormsNoMajorityWithAStaleOne(t *testing.T) {
 }
 
 func TestSeedsThatAreAllWipedFindTheOtherBrokers(t *testing.T) {
+	skipIfShort(t)
 	simulateSeeds(t, func(t *testing.T, p *testCluster) {
 		p.seedWithData(1, 2, 3)
 		p.close(1)
@@ -211,6 +215,7 @@ func TestSeedsThatAreAllWipedFindTheOtherBrokers(t *testing.T) {
 }
 
 func TestSeedsDuplicateEvictsNobody(t *testing.T) {
+	skipIfShort(t)
 	simulateSeeds(t, func(t *testing.T, p *testCluster) {
 		p.seedWithData(1, 2, 3, 4)
 		for _, id := range []protocol.BrokerID{1, 4} {
@@ -226,6 +231,7 @@ func TestSeedsDuplicateEvictsNobody(t *testing.T) {
 }
 
 func TestSeedsReportALostOnlyCopy(t *testing.T) {
+	skipIfShort(t)
 	simulateSeeds(t, func(t *testing.T, p *testCluster) {
 		p.seedWithData(1, 2, 3)
 		p.topic("solo", 1, 1)
@@ -252,6 +258,7 @@ func TestSeedsReportALostOnlyCopy(t *testing.T) {
 }
 
 func TestSeedsReuseDecommissionedIDs(t *testing.T) {
+	skipIfShort(t)
 	simulateSeeds(t, func(t *testing.T, p *testCluster) {
 		p.seedWithData(1, 2, 3, 4, 5)
 		p.retire(5)
@@ -268,6 +275,7 @@ func TestSeedsReuseDecommissionedIDs(t *testing.T) {
 }
 
 func TestSeedsTellAStaleBrokerOfAReplacedLeader(t *testing.T) {
+	skipIfShort(t)
 	simulateSeeds(t, func(t *testing.T, p *testCluster) {
 		p.launch(0, 1, 2, 3, 4)()
 		p.await("founded", func() bool { return p.settled() && p.any().members.Level() >= meta.LevelSafeguards })
@@ -283,6 +291,7 @@ func TestSeedsTellAStaleBrokerOfAReplacedLeader(t *testing.T) {
 }
 
 func TestSeedsReconnectABrokerWhosePeersHaveAllLeft(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		p := newCluster(t, 1)
 		absent := p.joiner(2)
@@ -299,6 +308,7 @@ func TestSeedsReconnectABrokerWhosePeersHaveAllLeft(t *testing.T) {
 }
 
 func TestSeedsReconnectBrokersThatHaveAllMoved(t *testing.T) {
+	skipIfShort(t)
 	simulateSeeds(t, func(t *testing.T, p *testCluster) {
 		p.seedWithData(1, 2, 3, 4)
 		p.closeAll()

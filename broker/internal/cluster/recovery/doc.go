@@ -29,7 +29,7 @@
 // every majority included both. An operator who names a source with Keep accepts losing what only other copies hold.
 //
 // A broker that returns with an empty data directory takes all of its replicas through these steps. Its previous
-// directory may still exist, so step 5 also waits until too many voters refuse that directory for it to find a majority.
+// directory may still exist, so step 4 also waits until too many voters refuse that directory for it to find a majority.
 //
 // Invariants:
 //

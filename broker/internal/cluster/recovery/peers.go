@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -34,6 +35,8 @@ type request struct {
 	After uint64 `json:"after"`
 	// Pair asks for answer.Paired, which is costly.
 	Pair bool `json:"pair,omitempty"`
+	// Voters asks a leader that readmits the replica for answer.Voters, unless it answers Paired.
+	Voters bool `json:"voters,omitempty"`
 	// Incapable lists brokers that cannot readmit a replica. If one of them leads, the broker that is asked stands for election.
 	Incapable []protocol.BrokerID `json:"incapable,omitempty"`
 	// Chosen asks for the replicas that the broker's own metadata places, although that may have no majority.
@@ -53,7 +56,8 @@ type answer struct {
 	Leads      bool   `json:"leads,omitempty"`
 	Readmitted bool   `json:"readmitted,omitempty"` // it leads in Term, which is above request.After
 
-	Placed []placed `json:"placed,omitempty"`
+	Voters []protocol.BrokerID `json:"voters,omitempty"`
+	Placed []placed            `json:"placed,omitempty"`
 }
 
 // placed is a partition that has a replica on some broker.
@@ -127,8 +131,13 @@ func (m *Manager) answerState(ctx context.Context, from protocol.BrokerID, r req
 	a := answer{Fenced: node.Fenced(r.Shard), Diverged: m.cfg.Diverged(r.TP), Paired: r.Pair && node.Paired(r.Shard, from)}
 	if l, _ := node.Leader(r.Shard); l.Self && r.After != 0 && !a.Fenced && !a.Diverged {
 		term, err := node.Readmit(ctx, r.Shard, r.After)
+		var members raftnode.Membership
+		if err == nil && r.Voters && !a.Paired {
+			members, err = node.Membership(ctx, r.Shard)
+		}
 		if err == nil {
-			return answer{Running: true, Votes: true, Term: term, Leads: true, Readmitted: true, Paired: a.Paired}
+			voters := slices.Collect(maps.Values(members.Voters))
+			return answer{Running: true, Votes: true, Term: term, Leads: true, Readmitted: true, Paired: a.Paired, Voters: voters}
 		}
 		m.cfg.Log.Info("a replica was not readmitted yet", "shard", r.Shard, "error", err)
 	}

@@ -218,7 +218,7 @@ func (m *Manager) attempt(ctx context.Context, r *replica) error {
 		}
 	}
 	m.fences.Set(k.Shard, fence)
-	if fence.Leader != 0 && m.catchUp(ctx, k.Shard) && m.formerExcluded(k) && m.forget(r) {
+	if fence.Leader != 0 && m.catchUp(ctx, k.Shard) && m.forget(r) {
 		m.cfg.Log.Info("replica has recovered and votes again", "shard", k.Shard)
 	}
 	return err
@@ -299,7 +299,7 @@ func (m *Manager) survey(ctx context.Context, r *replica, g group) (raftnode.Fen
 			if b == g.source || a.Paired {
 				fence.After, fence.Candidate, fence.Complete = max(fence.After, r.terms[b]), b, g.pair || a.Paired
 			}
-			if a.Readmitted && a.Term >= highest {
+			if a.Readmitted && a.Term >= highest && m.formerExcluded(a.Voters) {
 				fence.After, fence.Leader = max(fence.After, a.Term-1), b
 			}
 		}
@@ -327,7 +327,9 @@ func (m *Manager) askAll(ctx context.Context, r *replica, g group) map[protocol.
 			continue
 		}
 		wg.Go(func() {
-			a, err := m.ask(ctx, b, request{Shard: r.Shard, TP: r.TP, After: r.terms[b], Pair: g.unsure, Incapable: known})
+			a, err := m.ask(ctx, b, request{
+				Shard: r.Shard, TP: r.TP, After: r.terms[b], Pair: g.unsure, Incapable: known, Voters: g.source == 0 && m.cfg.Inherits(),
+			})
 			mu.Lock()
 			defer mu.Unlock()
 			switch {

@@ -26,16 +26,12 @@ func (m *Manager) explain(f controller.Fault) error {
 	return f.Err
 }
 
-// formerExcluded reports whether the broker's previous data directory could not form a majority of a shard if it came
-// back. Until then the replica must not vote, or its ID could count in two majorities. A broker that has answered this
-// one has durably stored its directory, and refuses the previous one.
-func (m *Manager) formerExcluded(k fenceRecord) bool {
-	p, ok := m.parts.Meta.Image().Placement(k.TP)
-	if !ok || !m.cfg.Inherits() || k.Source != 0 || !m.parts.Node.Votes(k.Shard) {
-		return true
-	}
+// formerExcluded reports whether the broker's previous data directory could not form a majority with the other voters
+// if it came back. Until then the replica must not even acknowledge entries, or its ID could count in two majorities.
+// A broker that has answered this one has durably stored its directory, and refuses the previous one.
+func (m *Manager) formerExcluded(voters []protocol.BrokerID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	unaware := xslices.Count(p.Brokers(), func(b protocol.BrokerID) bool { return b != m.cfg.Self && !m.answered[b] })
-	return unaware == 0 || unaware+1 <= len(p.Replicas)/2
+	unaware := xslices.Count(voters, func(b protocol.BrokerID) bool { return b != m.cfg.Self && !m.answered[b] })
+	return !slices.Contains(voters, m.cfg.Self) || unaware+1 <= len(voters)/2
 }

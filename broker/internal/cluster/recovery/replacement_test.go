@@ -1,0 +1,41 @@
+package recovery
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/protocol"
+)
+
+func TestAReplacementFollowsNobodyWhileItsPredecessorCouldFindAMajority(t *testing.T) {
+	type ids = []protocol.BrokerID
+	for _, c := range []struct {
+		voters, unaware ids
+		follows         bool
+	}{
+		{ids{1, 2, 3}, nil, true},
+		{ids{1, 2, 3}, ids{3}, false},
+		{ids{1, 2, 3, 4}, ids{3}, true},
+		{ids{1, 2, 3, 4, 5}, ids{3}, true},
+		{ids{1, 2, 3, 4, 5}, ids{3, 4}, false},
+		{ids{2, 3, 4}, ids{3}, true},
+	} {
+		m := &Manager{answered: map[protocol.BrokerID]bool{}, cfg: Config{
+			Self: 1, Inherits: func() bool { return true }, Alive: func(protocol.BrokerID) bool { return true },
+			Diverged: func(protocol.TopicPartition) bool { return false },
+			Ask: func(_ context.Context, to protocol.BrokerID, _ []byte) ([]byte, error) {
+				if slices.Contains(c.unaware, to) {
+					return nil, errors.New("refused")
+				}
+				return json.Marshal(answer{Running: true, Term: 7, Leads: to == 2, Readmitted: to == 2, Voters: c.voters})
+			},
+		}}
+		fence, _ := m.survey(t.Context(), &replica{}, group{others: ids{2, 3, 4, 5}})
+		require.Equal(t, c.follows, fence.Leader == 2, "%+v", c)
+	}
+}
