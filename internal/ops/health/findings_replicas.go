@@ -99,7 +99,8 @@ func (c *Snapshot) offlineAdvice(b *client.BrokerStatus) string {
 		advice += " Where the other brokers are running, `trunkline cluster diff` shows the copies, and `trunkline cluster keep` chooses an intact one."
 	}
 	if only {
-		advice += " If the only copy is damaged, salvage it. If it is outdated, `trunkline cluster keep` accepts it."
+		advice += " If the only copy is damaged, salvage it. If it is outdated, `trunkline cluster keep` accepts it. " +
+			"If its disk is lost, export the other partitions and re-create the topic."
 	}
 	return advice + " See docs/recovery.md."
 }
