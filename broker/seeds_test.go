@@ -318,3 +318,16 @@ func TestSeedsReconnectBrokersThatHaveAllMoved(t *testing.T) {
 		p.awaitRestored()
 	})
 }
+
+func TestSeedsReplaceNobodyBeforeTheClusterIsFinalised(t *testing.T) {
+	skipIfShort(t)
+	simulate(t, func(t *testing.T) {
+		p := newClusterWith(t, 3, func(cfg Config) Config {
+			cfg.levels = protocol.Levels{Lowest: meta.LevelFirst, Highest: meta.LevelPolicies}
+			return cfg
+		})
+		p.await("founded", func() bool { return !p.any().members.Finalising() })
+		p.close(3)
+		require.ErrorContains(t, p.refused(p.seeded(3, 1)), "join with an unused ID")
+	})
+}

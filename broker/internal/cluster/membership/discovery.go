@@ -39,6 +39,7 @@ type contact struct {
 	addr   string
 	broker protocol.BrokerID
 	dir    datadir.ID
+	levels protocol.Levels
 	legacy bool // its release has no discovery, so it has founded or joined a cluster without seeds
 	err    error
 }
@@ -83,7 +84,7 @@ func (m *Manager) discover(ctx context.Context, addrs []string) []contact {
 
 func (m *Manager) contact(ctx context.Context, addr string) contact {
 	hello, text, err := m.Net.Discover(ctx, addr)
-	c := contact{addr: addr, broker: hello.Broker, dir: hello.DirID, err: err}
+	c := contact{addr: addr, broker: hello.Broker, dir: hello.DirID, levels: hello.Levels, err: err}
 	_, own, _ := m.cfg.Addrs()
 	switch reject, refused := errors.AsType[*raftnet.Reject](err); {
 	case err == nil:
@@ -91,7 +92,7 @@ func (m *Manager) contact(ctx context.Context, addr string) contact {
 	case refused && reject.Code == raftnet.RejectVersion:
 		c.legacy, c.err = true, nil
 	case addr == own: // Behind NAT, a machine may not reach its own address.
-		return contact{view: m.view(), addr: addr, broker: m.cfg.Self, dir: m.dir.ID}
+		return contact{view: m.view(), addr: addr, broker: m.cfg.Self, dir: m.dir.ID, levels: m.cfg.Levels}
 	}
 	return c
 }

@@ -63,6 +63,10 @@ func (m *Manager) supportedLevels(im *meta.Image) (supported []meta.SupportedLev
 			levels, known = m.Net.Levels(b.ID)
 			known = known && m.Detector.Alive(b.ID)
 		}
+		if seed := m.dir.Identity().FoundingSeeds[b.ID]; !known && im.Level == meta.LevelFirst && meta.DirID(seed.Dir) == b.DirID {
+			// Seeds found a cluster only with equal levels. One that has lost its disk since needs the level to return.
+			levels, known = m.cfg.Levels, true
+		}
 		if !known {
 			unreachable = append(unreachable, fmt.Sprintf("broker %d is not heard by broker %d, so what it understands is not known", b.ID, m.cfg.Self))
 			continue
@@ -78,9 +82,10 @@ func (m *Manager) supportedLevels(im *meta.Image) (supported []meta.SupportedLev
 //
 // Only a founder's first run takes part, for at most finaliseTimeout. The exception is a cluster that starts with
 // access control. It needs the level for that and admits no operator before, so it keeps trying until it succeeds.
+// So does one that seeds have founded.
 func (m *Manager) finaliseNewCluster(ctx context.Context) {
 	defer m.finalising.Store(false)
-	if !m.accessPending.Load() {
+	if !m.accessPending.Load() && !m.seedAtFirstLevel() {
 		limited, cancel := context.WithTimeout(ctx, finaliseTimeout)
 		defer cancel()
 		ctx = limited
@@ -122,6 +127,12 @@ func (m *Manager) finaliseNewCluster(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// seedAtFirstLevel reports whether this broker has founded its cluster as a seed, and has not seen the level raised.
+func (m *Manager) seedAtFirstLevel() bool {
+	id := m.dir.Identity()
+	return len(id.FoundingSeeds) > 0 && id.Level <= meta.LevelFirst
 }
 
 func highestCommonLevel(supported []meta.SupportedLevels) protocol.Level {

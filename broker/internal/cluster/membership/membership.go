@@ -146,7 +146,7 @@ func (m *Manager) loadState() error {
 	}
 	m.level.Store(uint32(m.dir.Identity().Level))
 	m.accessPending.Store(m.dir.Identity().AccessPending)
-	m.finalising.Store(m.dir.Founding || m.accessPending.Load())
+	m.finalising.Store(m.dir.Founding || m.accessPending.Load() || m.seedAtFirstLevel())
 	m.awaitingFounders.Store(m.dir.Founding)
 	return nil
 }

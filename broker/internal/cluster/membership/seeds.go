@@ -99,6 +99,8 @@ func (m *Manager) emptySeeds(contacts []contact) (map[protocol.BrokerID]datadir.
 			return nil, waitf("%s has begun to found or join a cluster, of which no member answers yet", c.addr)
 		case !slices.Equal(c.Seeds, m.cfg.Seeds):
 			return nil, waitf("founding a cluster requires the same seeds everywhere, but %s has %v, and this broker has %v", c.addr, c.Seeds, m.cfg.Seeds)
+		case c.levels != m.cfg.Levels:
+			return nil, waitf("founding a cluster requires the same release everywhere, but %s understands %s", c.addr, c.levels)
 		case twice && other.Dir != c.dir:
 			return nil, waitf("%s and %s are both broker %d: give each its own number", other.Raft, c.addr, c.broker)
 		}

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -29,8 +30,11 @@ func (s *Service) ReplaceBroker(ctx context.Context, b Broker, former DirID) err
 	if old, known := im.Broker(b.ID); old.DirID == b.DirID || !known && !im.Retired(b.ID) {
 		return s.RegisterBroker(ctx, b)
 	}
-	if err := s.Require(LevelSafeguards, "empty data directories under a used broker ID"); err != nil {
+	if err := s.Require(LevelSafeguards, "empty data directories under a used broker ID"); errors.Is(err, protocol.ErrUnavailable) {
 		return err
+	} else if err != nil { // The cluster cannot be finalised while the former broker is down.
+		return protocol.Errorf(protocol.CodeUnsupported, "broker ID %d has been used, and a cluster below level %d cannot reuse it: "+
+			"delete data_dir, join with an unused ID, and decommission broker %d if it is still listed", b.ID, LevelSafeguards, b.ID)
 	}
 	if err := checkBroker(&b); err != nil {
 		return err

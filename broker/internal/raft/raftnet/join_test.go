@@ -44,6 +44,9 @@ func TestJoin(t *testing.T) {
 		return append([]byte{byte(from.Broker), from.DirID[1]}, request...)
 	}
 	cfg.CheckPeer = func(h PeerHello) *Reject {
+		if h.DirID == [16]byte{1} {
+			return &Reject{RejectVersion, "it is too old"}
+		}
 		if h.DirID != dirID(h.Broker) {
 			return &Reject{RejectRetired, "it was taken out"}
 		}
@@ -62,6 +65,8 @@ func TestJoin(t *testing.T) {
 	require.Len(t, answer, MaxJoinAnswer)
 	_, _, err = nine.Join(t.Context(), c.addrs[1], []byte("too large"))
 	require.Error(t, err)
+	_, _, err = c.stranger(func(cfg *Config) { cfg.DirID[1]++ }).Join(t.Context(), c.addrs[1], nil)
+	require.NoError(t, err, "OnJoin decides whether a used ID may return")
 	before := asked.Load()
 
 	refusals := map[string]struct {
@@ -71,7 +76,7 @@ func TestJoin(t *testing.T) {
 	}{
 		"certificate of another": {c.addrs[1], c.stranger(func(cfg *Config) { cfg.TLS = c.source(pki.BrokerName(3)) }), RejectCertificate},
 		"foreign cluster":        {c.addrs[1], c.stranger(func(cfg *Config) { cfg.ClusterID++ }), RejectForeignCluster},
-		"retired":                {c.addrs[1], c.stranger(func(cfg *Config) { cfg.DirID[1]++ }), RejectRetired},
+		"too old":                {c.addrs[1], c.stranger(func(cfg *Config) { cfg.DirID = [16]byte{1} }), RejectVersion},
 		"the other's own name":   {c.addrs[1], c.stranger(func(cfg *Config) { cfg.Self, cfg.TLS = 1, c.source(pki.BrokerName(1)) }), RejectWrongBroker},
 		"nobody may join there":  {c.addrs[2], nine, RejectOther},
 	}
@@ -86,7 +91,7 @@ func TestJoin(t *testing.T) {
 	_, _, err = nine.Join(t.Context(), c.addrs[1], make([]byte, MaxJoinRequest+1))
 	require.ErrorContains(t, err, "limit")
 	picky := c.stranger(func(cfg *Config) {
-		cfg.CheckPeer = func(PeerHello) *Reject { return &Reject{RejectWipedDirectory, "not that one"} }
+		cfg.CheckPeer = func(PeerHello) *Reject { return &Reject{RejectOther, "not that one"} }
 	})
 	_, _, err = picky.Join(t.Context(), c.addrs[1], nil)
 	require.ErrorContains(t, err, "not that one", "the newcomer may refuse, too")
