@@ -61,7 +61,7 @@ func (c *Snapshot) Consequences(id protocol.BrokerID, to protocol.BrokerState) [
 		}
 		return append([]string{
 			fmt.Sprintf("The cluster moves %s from broker %d to other brokers, a few at a time.", phrase.Plural(replicas, "replica"), id),
-			"Then the broker is retired permanently, and its ID can never be reused. Until then, you can cancel the change.",
+			"Then the broker is retired permanently. Its ID can return only with an empty data directory. Until then, you can cancel the change.",
 		}, after.stopWarning(id)...)
 	}
 	stay := after.WithoutSuccessor(id)

@@ -80,7 +80,7 @@ function Confirm({ id, change, brokers, close, done }: { id: number; change: Cha
             <option value="">Select the new broker …</option>
             {heirs.map((b) => <option key={b.id} value={b.id}>broker {b.id}, up for {span(b.uptime_ms)}</option>)}
           </select>
-          <small><Prose text="Start it first, with a new ID, an empty `data_dir` and `join`. It appears here when it has joined." /></small>
+          <small><Prose text="Start it first, with a new ID, an empty `data_dir` and the same `seeds`. It appears here when it has joined." /></small>
         </label>
       )}
       <Trouble problem={problem} />

@@ -29,7 +29,7 @@ function Seek({ of, close, done, title, action, target, effect, outcome, childre
       <Trouble problem={problem} />
       {data?.partitions === 0 && <p class="notice">This would change nothing.</p>}
       {!!data?.partitions && <ul class="says"><li class="warn">{effect(data)}</li>{!blocked && (of.consumer_count > 0 || !!of.queue?.running) && <li>{interruption}</li>}</ul>}
-      {blocked && <p class="notice">The group has {plural(of.consumer_count, "consumer")}. Stop them first, because they would overwrite the new offsets.</p>}
+      {blocked && <p class="notice">The group has active consumers. Stop them first, because they would overwrite the new offsets.</p>}
       {target && !data && !problem && <p class="empty">Checking the impact …</p>}
     </Dialog>
   )
