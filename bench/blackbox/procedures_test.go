@@ -269,7 +269,7 @@ func (s *site) operateBrokers(t *testing.T) {
 // changeMembers adds broker 4 with the configuration of the manual, begins to remove broker 2 and thinks better of it, and then loses it for good.
 func (s *site) changeMembers(t *testing.T, p *page) {
 	t.Helper()
-	s.startJoining(t, p.take(t, "join:").text)
+	s.startJoining(t, p.take(t, "seeds:").text)
 	eventually(t, 30*time.Second, func() error { return s.holds(t, "calls", 4, 1) })
 	s.sent.progress(t, 50)
 
@@ -284,6 +284,8 @@ func (s *site) changeMembers(t *testing.T, p *page) {
 	require.NoError(t, s.Remove(2))
 	p.skip(t, "decommission 2", "the same without a new broker")
 	s.settled(t)
+	p.through(t, "cluster health")
+	p.skip(t, "cluster health", "names a finding only")
 }
 
 // startJoining starts broker 4, which ends with the test.
@@ -292,8 +294,10 @@ func (s *site) startJoining(t *testing.T, config string) {
 	at, err := ports.Reserve(t.TempDir(), 3)
 	require.NoError(t, err)
 	b := s.Brokers()
-	config = strings.NewReplacer("b1.example:7401", b[0].Raft, "b2.example:7401", b[1].Raft, "b4.example:7400", at[0].String(), "b4.example:7401", at[1].String(),
-		"b4.example:7402", at[2].String(), "/var/lib/trunkline", filepath.Join(s.dir, "data4"), "broker.pem", "b4.pem", "broker-key.pem", "b4-key.pem").Replace(config)
+	config = strings.NewReplacer("b1.example", b[0].Raft, "b2.example", b[1].Raft, "b3.example", b[2].Raft, "b4.example", "127.0.0.1",
+		"/var/lib/trunkline", filepath.Join(s.dir, "data4"), "/etc/trunkline/tls/", "", "broker.pem", "b4.pem", "broker-key.pem", "b4-key.pem",
+		"access_control: true", "access_control: false").Replace(config) // as on the other brokers
+	config += fmt.Sprintf("\nlisten: %s\nraft_listen: %s\nadmin_listen: %s\n", at[0], at[1], at[2])
 	require.NotContains(t, config, "example")
 	s.write(t, "b4.yaml", config)
 	s.begin(t, "trunklined --config b4.yaml")

@@ -74,7 +74,7 @@ func found(t *testing.T, o *operator, more string) *founded {
 	f.config = p.take(t, "members:").text + more
 	require.Contains(t, f.onMachine(t, 1).must(t, p.take(t, "--print-config").text), "access_control: true")
 	f.command = p.take(t, "trunklined --config").text
-	require.Contains(t, p.through(t, "--join"), "broker: 4")
+	require.Contains(t, p.through(t, "--seeds"), "broker: 4")
 	p.skip(t, "trunkline local", "names the command only")
 	p.end(t)
 	for id := 1; id <= 3; id++ {

@@ -50,7 +50,7 @@ func (d *Dir) CheckPeer(h raftnet.PeerHello) *raftnet.Reject {
 		return nil
 	}
 	return &raftnet.Reject{Code: raftnet.RejectWipedDirectory, Reason: fmt.Sprintf("the cluster knows this broker with another data directory: "+
-		"that directory holds its records and votes. Put that data_dir back. If it is lost, start with seeds and an empty data_dir, or join with an unused "+
+		"that directory holds its records and votes. Put the old data_dir back. If it is lost, start with seeds and an empty data_dir, or join with an unused "+
 		"ID and run `trunkline broker replace %d --with NEW_ID`", h.Broker)}
 }
 
