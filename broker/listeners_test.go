@@ -17,6 +17,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
 	"github.com/trunkline/trunkline/client"
@@ -345,5 +346,24 @@ func TestHTTPListener(t *testing.T) {
 		cert, _ := secure.GetClientCertificate(nil)
 		staff.revoke(list, *cert)
 		require.Equal(t, 403, status("token", token))
+	})
+}
+
+func TestNamedListenersForWebSocketAndQUIC(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		logins := []string{"token"}
+		b := withListeners(t, 1,
+			ListenerConfig{Name: "open", Protocol: "mqtt_quic"}, ListenerConfig{Name: "closed", Protocol: "mqtt_quic", Logins: logins},
+			ListenerConfig{Name: "open", Protocol: "mqtt_websocket"}, ListenerConfig{Name: "closed", Protocol: "mqtt_websocket", Logins: logins}).any()
+		dial := mqttDialer{t, t.Context(), trusting(b)}
+		for i, code := range []packet.Code{packet.Success, packet.NotAuthorised} {
+			for _, device := range []*mqtttest.Client{
+				dial.quicTo(b.listenersOf("mqtt_quic")[i].quic.Addr()), dial.webSocketTo("wss://" + b.listenersOf("mqtt_websocket")[i].bound),
+			} {
+				device.Send(packet.Packet{Type: packet.Connect, Login: &packet.Login{}})
+				device.Expect(packet.ConnAck, code)
+				device.Close()
+			}
+		}
 	})
 }

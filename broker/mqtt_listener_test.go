@@ -78,7 +78,11 @@ func (d mqttDialer) tls12(b *Broker) *mqtttest.Client {
 
 func (d mqttDialer) webSocket(b *Broker) *mqtttest.Client {
 	scheme := map[bool]string{false: "ws://", true: "wss://"}[b.cfg.MQTT.WebSocketTLS]
-	ws, _, err := websocket.Dial(d.ctx, scheme+b.MQTTAddrs().WebSocket+"/mqtt", &websocket.DialOptions{
+	return d.webSocketTo(scheme + b.MQTTAddrs().WebSocket)
+}
+
+func (d mqttDialer) webSocketTo(url string) *mqtttest.Client {
+	ws, _, err := websocket.Dial(d.ctx, url+"/mqtt", &websocket.DialOptions{
 		Subprotocols: []string{"mqtt"},
 		HTTPClient:   &http.Client{Transport: &http.Transport{DialContext: host.Network.DialContext, TLSClientConfig: d.tls}},
 	})
@@ -96,9 +100,13 @@ func (s quicStream) RemoteAddr() net.Addr { return s.conn.RemoteAddr() }
 func (s quicStream) Close() error         { return s.conn.CloseWithError(0, "") }
 
 func (d mqttDialer) quic(b *Broker) *mqtttest.Client {
+	return d.quicTo(b.listenersOf("mqtt_quic")[0].quic.Addr())
+}
+
+func (d mqttDialer) quicTo(addr net.Addr) *mqtttest.Client {
 	cfg := d.tls.Clone()
 	cfg.NextProtos = []string{"mqtt"}
-	conn, err := quic.Dial(d.ctx, udpSocket(d.t), b.listenersOf("mqtt_quic")[0].quic.Addr(), cfg, nil)
+	conn, err := quic.Dial(d.ctx, udpSocket(d.t), addr, cfg, nil)
 	require.NoError(d.t, err)
 	stream, err := conn.OpenStream()
 	return d.client(quicStream{stream, conn}, err)
