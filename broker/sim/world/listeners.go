@@ -18,6 +18,7 @@ func (w *world) addListeners(cfg *broker.Config) {
 	if !w.config.Has("listeners") {
 		return
 	}
+	cfg.Auth.Anonymous = !w.config.Has("access") // a listener behind a proxy counts as open to the network
 	add := func(protocol string, port uint16) {
 		l := broker.ListenerConfig{
 			Name: "outside", Protocol: protocol, Listen: endpoint(int(cfg.Broker), port), Plaintext: protocol != "native",
