@@ -148,6 +148,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	b.reg = &scopedRegisterer{Registerer: b.metrics}
 	b.onClose("metrics", b.reg.close)
 	b.log = cfg.newLogger(Stderr).With("broker", uint64(cfg.Broker))
+	b.logWarnings(cfg.warnings)
 	_, _ = rand.Read(b.boot[:]) // never fails: crypto/rand
 	b.ctx, b.cancel = context.WithCancel(context.Background())
 	for _, step := range []func(context.Context) error{
@@ -230,7 +231,7 @@ func (b *Broker) background() {
 		b.wg.Go(func() { b.evacuateMQTT(b.ctx) })
 	}
 	b.warnIfOpen()
-	b.budgets.logLoweredLimits(&b.cfg, b.log)
+	b.logWarnings(b.budgets.loweredLimits(&b.cfg))
 	b.warnAboutIgnoredKeys()
 }
 

@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"log/slog"
+	"fmt"
 	"math"
 	"syscall"
 
@@ -99,16 +99,17 @@ func (t *connectionBudgets) setClusterSize(replicas, brokers int) {
 	t.consoleClients.SetLimit(max(minConsoleClients, min(t.maxConsoleClients, t.files.console/max(1, brokers))))
 }
 
-// logLoweredLimits warns of each configured limit that the broker cannot reach.
-func (t *budgets) logLoweredLimits(cfg *Config, log *slog.Logger) {
+// loweredLimits lists each configured limit that the broker cannot reach.
+func (t *budgets) loweredLimits(cfg *Config) (lowered []KeyError) {
 	check := func(key string, configured int, tcp, quic budget.Demand) {
 		if tcp.Limit() < configured {
-			log.Warn("the limits on open files and memory allow fewer connections than configured", "key", key, "configured", configured,
-				"over_tcp", tcp.Limit(), "over_quic", quic.Limit(), "open_files", t.files.limit, "memory", t.memory)
+			lowered = append(lowered, KeyError{key, fmt.Sprintf("the limits on open files (%d) and memory allow fewer connections than the "+
+				"configured %d: %d over TCP, and %d over QUIC", t.files.limit, configured, tcp.Limit(), quic.Limit())})
 		}
 	}
 	check("limits.max_connections", cfg.Limits.MaxConnections, t.tcp, t.quic)
 	if cfg.serves(mqttProtocols...) {
 		check("mqtt.max_connections", cfg.MQTT.MaxConnections, t.mqttTCP, t.mqttQUIC)
 	}
+	return lowered
 }

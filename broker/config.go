@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -92,6 +91,8 @@ type Config struct {
 	levels protocol.Levels `yaml:"-"` // that the broker understands; only tests set others than meta.Understood
 
 	unknownEnv []string `yaml:"-"` // variables with EnvPrefix that Load ignored
+
+	warnings []KeyError `yaml:"-"` // of Check, for Open to log
 
 	machine machine.Machine `yaml:"-"` // only tests set another than the real one
 }
@@ -313,7 +314,7 @@ func (c Config) TrustedProxies() ([]netip.Prefix, error) {
 	for text := range strings.FieldsSeq(strings.ReplaceAll(c.AdminTrustedProxies, ",", " ")) {
 		block, err := netip.ParsePrefix(text)
 		if err != nil {
-			return nil, fmt.Errorf("admin_trusted_proxies: %q is not an address block such as 10.0.0.0/24", text)
+			return nil, keyErrorf("admin_trusted_proxies", "%q is not an address block such as 10.0.0.0/24", text)
 		}
 		blocks = append(blocks, block)
 	}

@@ -111,32 +111,34 @@ func (c *Config) Set(key, text string) error {
 // is empty), then the variables in environ, and then flags, which maps key names to values. An explicit 0 means zero,
 // not the default.
 func Load(path string, environ []string, flags map[string]string) (Config, error) {
+	c, err := readConfig(path, environ, flags)
+	if err != nil {
+		return c, err
+	}
+	return c, c.Validate()
+}
+
+// readConfig is Load without the validation. If its error wraps a KeyError, the other keys of the file have been read.
+func readConfig(path string, environ []string, flags map[string]string) (_ Config, err error) {
 	c := Config{loaded: true}
 	c.setNumbers()
 	if path != "" {
-		text, err := os.ReadFile(path)
-		if err != nil {
+		var text []byte
+		if text, err = os.ReadFile(path); err != nil {
 			return c, fmt.Errorf("configuration: %w", err)
 		}
-		if err := decode(text, "", path, &c); errors.As(err, new(*KeyError)) {
-			return c, err
-		} else if err != nil {
+		if err = decode(text, "", path, &c); err != nil && !errors.As(err, new(*KeyError)) {
 			return c, fmt.Errorf("configuration: %s: %w", path, err)
 		}
 	}
-	if err := c.setFromEnv(environ); err != nil {
-		return c, err
-	}
-	if err := c.setFromFlags(flags); err != nil {
-		return c, err
-	}
-	c = c.WithDefaults()
-	return c, c.Validate()
+	err = errors.Join(err, c.setFromEnv(environ), c.setFromFlags(flags))
+	return c.WithDefaults(), err
 }
 
 // setFromEnv sets what variables say. An empty one says nothing: it is what a template leaves whose value is missing, and must not switch
 // authentication off or choose another data directory.
 func (c *Config) setFromEnv(environ []string) error {
+	var errs []error
 	byEnv := map[string]string{}
 	for _, k := range Keys() {
 		byEnv[k.Env()] = k.Name
@@ -149,7 +151,8 @@ func (c *Config) setFromEnv(environ []string) error {
 		key, ok := byEnv[name]
 		if !ok {
 			if resemblesKey(name) {
-				return fmt.Errorf("configuration: environment variable %s does not match a configuration key (see trunklined --help)", name)
+				errs = append(errs, fmt.Errorf("configuration: environment variable %s does not match a configuration key (see trunklined --help)", name))
+				continue
 			}
 			c.unknownEnv = append(c.unknownEnv, name)
 			continue
@@ -158,32 +161,32 @@ func (c *Config) setFromEnv(environ []string) error {
 			continue
 		}
 		if err := c.Set(key, text); err != nil {
-			return fmt.Errorf("environment variable %s: %w", name, err)
+			errs = append(errs, fmt.Errorf("environment variable %s: %w", name, err))
 		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // setFromFlags sets what flags say. An empty one that would take back what the file or the environment says is refused: most often a shell
 // variable was not set.
 func (c *Config) setFromFlags(flags map[string]string) error {
-	var err error
+	var errs []error
 	walkKeys(reflect.ValueOf(c).Elem(), "", func(k Key, field reflect.Value) {
 		text, given := flags[k.Name]
 		switch {
-		case err != nil || !given:
+		case !given:
 		case text == "" && field.Kind() == reflect.String && !field.IsZero():
-			err = keyErrorf(k.Name, "--%s is empty and would override %q: omit the flag", k.Flag(), field.Interface())
+			errs = append(errs, keyErrorf(k.Name, "--%s is empty and would override %q: omit the flag", k.Flag(), field.Interface()))
 		default:
-			err = c.Set(k.Name, text)
+			errs = append(errs, c.Set(k.Name, text))
 		}
 	})
 	for key := range flags {
-		if err == nil && !slices.ContainsFunc(Keys(), func(k Key) bool { return k.Name == key }) {
-			err = c.Set(key, "") // which says that there is no such key
+		if !slices.ContainsFunc(Keys(), func(k Key) bool { return k.Name == key }) {
+			errs = append(errs, c.Set(key, "")) // which says that there is no such key
 		}
 	}
-	return err
+	return errors.Join(errs...)
 }
 
 // YAML encodes the configuration in the format that [Load] reads.

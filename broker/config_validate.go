@@ -30,10 +30,8 @@ func keyErrorf(key, format string, args ...any) error {
 
 // Validate checks a configuration whose defaults have been filled in. Its error lists the problems that it found.
 func (c Config) Validate() error {
-	if _, err := c.TrustedProxies(); err != nil {
-		return err
-	}
-	var errs []error
+	_, proxiesErr := c.TrustedProxies()
+	errs := []error{proxiesErr}
 	check := func(ok bool, key, format string, args ...any) {
 		if !ok {
 			errs = append(errs, keyErrorf(key, format, args...))

@@ -178,7 +178,9 @@ func TestSeedsReplaceEveryDiskOfThree(t *testing.T) {
 		}
 		p.close(1)
 		for disk := range 2 { // The first was a founder's, and the second a replacement's.
-			require.ErrorContains(t, ended(t, p.open(p.seeded(1, disk))), "another data directory")
+			err := ended(t, p.open(p.seeded(1, disk)))
+			require.ErrorContains(t, err, "another data directory")
+			require.ErrorIs(t, err, ErrPermanent)
 		}
 		p.launch(4, 1)()
 		p.awaitRestored()

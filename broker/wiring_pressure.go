@@ -30,13 +30,18 @@ func (e *DiskFullError) Error() string {
 
 // checkDisk refuses to start on a full disk.
 func (b *Broker) checkDisk(context.Context) error {
-	b.disk = &pressure.Disk{
-		FS: b.cfg.machine.FS, Dir: b.cfg.DataDir, Reserve: uint64(b.cfg.Limits.DiskReserve), Log: b.log,
+	b.disk = b.cfg.newDisk(b.cfg.DataDir)
+	b.disk.Log = b.log
+	return b.disk.CheckStart()
+}
+
+func (c *Config) newDisk(dir string) *pressure.Disk {
+	return &pressure.Disk{
+		FS: c.machine.FS, Dir: dir, Reserve: uint64(c.Limits.DiskReserve),
 		FullError: func(v storefs.Volume, floor uint64) error {
 			return &DiskFullError{Dir: v.Path, Free: v.Free, Floor: floor}
 		},
 	}
-	return b.disk.CheckStart()
 }
 
 // watchDisk refuses publishes and gives up leaderships while the disk is low, and stops the broker when it is full.

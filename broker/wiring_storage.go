@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"syscall"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/cluster/membership"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/cluster/recovery"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
@@ -65,7 +67,7 @@ func (b *Broker) checkOnlyCopies(logs map[uint64]*raftnode.ReplicaLog) error {
 	const advice = "nothing was changed, and there is no other copy: restore the missing or damaged files, or see `trunklined salvage --help`"
 	switch {
 	case b.damage != nil:
-		return fmt.Errorf("%w; %s", b.damage, advice)
+		return membership.Permanent(fmt.Errorf("%w; %s", b.damage, advice))
 	case b.recovery.Isolated():
 		return fmt.Errorf("data_dir %s %w, and there is no other broker to restore it from", b.cfg.DataDir, ErrOutdated)
 	case b.cfg.Topics.SkipDamaged:
@@ -75,7 +77,11 @@ func (b *Broker) checkOnlyCopies(logs map[uint64]*raftnode.ReplicaLog) error {
 		Self: b.cfg.Broker, FS: b.cfg.machine.FS, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID),
 	}
 	if err := controller.Check(cfg, logs); err != nil {
-		return fmt.Errorf("%w; %s. To serve the other partitions in the meantime, set topics.skip_damaged", err, advice)
+		err = fmt.Errorf("%w; %s. To serve the other partitions in the meantime, set topics.skip_damaged", err, advice)
+		if errors.As(err, new(syscall.Errno)) && !errors.Is(err, syscall.ENOENT) { // the next read may succeed
+			return err
+		}
+		return membership.Permanent(err)
 	}
 	return nil
 }

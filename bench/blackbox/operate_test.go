@@ -216,11 +216,12 @@ func TestWipedAndForeignDirectoriesAreRefused(t *testing.T) {
 	require.NoError(t, os.Rename(data+".old", data))
 	require.NoError(t, e.Start(ctx, 2))
 
-	out, err := exec.CommandContext(ctx, filepath.Join(binaries, "trunklined"), "--data-dir", data).CombinedOutput()
+	args := []string{"--data-dir", data, "--listen", "127.0.0.1:0", "--raft-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}
+	out, err := exec.CommandContext(ctx, filepath.Join(binaries, "trunklined"), args...).CombinedOutput()
 	require.Error(t, err)
 	require.Contains(t, string(out), "in use by another broker process")
 	require.NoError(t, e.Kill(ctx, 2))
-	out, err = exec.CommandContext(ctx, filepath.Join(binaries, "trunklined"), "--data-dir", data).CombinedOutput()
+	out, err = exec.CommandContext(ctx, filepath.Join(binaries, "trunklined"), args...).CombinedOutput()
 	require.Error(t, err)
 	require.Contains(t, string(out), `belongs to cluster "local"`)
 }

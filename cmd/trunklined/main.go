@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"syscall"
@@ -37,7 +38,8 @@ func exitCode(err error) int {
 	if errors.Is(err, errLosses) {
 		return exitLosses
 	}
-	if errors.As(err, &permanentError{}) || errors.As(err, new(*broker.KeyError)) || errors.Is(err, broker.ErrDecommissioned) || errors.Is(err, broker.ErrOutdated) {
+	if errors.As(err, &permanentError{}) || errors.As(err, new(*broker.KeyError)) || errors.Is(err, broker.ErrPermanent) ||
+		errors.Is(err, broker.ErrDecommissioned) || errors.Is(err, broker.ErrOutdated) {
 		return exitPermanent
 	}
 	return 1
@@ -45,7 +47,7 @@ func exitCode(err error) int {
 
 func command() *cobra.Command {
 	var file string
-	var printConfig bool
+	var printConfig, checkOnly bool
 	values := map[string]*string{}
 	cmd := &cobra.Command{
 		Use:   "trunklined",
@@ -55,11 +57,13 @@ func command() *cobra.Command {
 Settings come from a YAML file, environment variables (log.level is TRUNKLINE_LOG_LEVEL) and flags (--log-level), each
 overriding the one before. On SIGTERM the broker redirects its clients, hands over its leaderships and exits.
 
-The exit code is 0 after SIGTERM. It is 78 if a restart will not help, because the configuration is invalid, the data
-is outdated or the broker was decommissioned. It is 1 after any other failure. The broker reports its readiness, the
-reason if it is not ready, and its liveness to a service manager that supports sd_notify(3).`,
+The exit code is 0 after SIGTERM. It is 78 if a restart will not help, because the configuration or one of its files
+is invalid, the data cannot be used, or the cluster refuses the broker. It is 1 after any other failure, such as a busy
+port or a full disk. The broker reports its readiness, the reason if it is not ready, and its liveness to a service
+manager that supports sd_notify(3).`,
 		Example: `  trunklined
   trunklined --config /etc/trunkline/trunkline.yaml
+  trunklined --config /etc/trunkline/trunkline.yaml --check
   trunklined --config trunkline.yaml --log-format json --print-config`,
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
@@ -72,17 +76,13 @@ reason if it is not ready, and its liveness to a service manager that supports s
 					flags[k.Name] = *values[k.Name]
 				}
 			}
-			cfg, err := broker.Load(file, os.Environ(), flags)
-			if err != nil {
-				return permanentError{err}
-			}
 			if printConfig {
-				text, err := cfg.YAML()
-				if err != nil {
-					return err
-				}
-				_, err = cmd.OutOrStdout().Write(text)
-				return err
+				return writeConfig(cmd.OutOrStdout(), file, flags)
+			}
+			broker.LimitMemory() // the check compares the configured limits with it
+			cfg, warnings, err := broker.Check(cmd.Context(), file, os.Environ(), flags)
+			if err != nil || checkOnly {
+				return reportCheck(cmd, warnings, err)
 			}
 			for {
 				if err := run(cmd.Context(), cfg); !errors.Is(err, broker.ErrRestart) {
@@ -93,6 +93,8 @@ reason if it is not ready, and its liveness to a service manager that supports s
 	}
 	cmd.Flags().StringVar(&file, "config", "", "YAML configuration file")
 	cmd.Flags().BoolVar(&printConfig, "print-config", false, "print the effective configuration and exit")
+	cmd.Flags().BoolVar(&checkOnly, "check", false, "list all problems with the configuration, its files and this machine, and exit")
+	cmd.MarkFlagsMutuallyExclusive("check", "print-config")
 	for _, k := range broker.Keys() {
 		values[k.Name] = cmd.Flags().String(k.Flag(), "", k.Doc)
 		program.ShowType(cmd.Flags().Lookup(k.Flag()), k.Type())
@@ -100,12 +102,37 @@ reason if it is not ready, and its liveness to a service manager that supports s
 	cmd.AddCommand(salvageCommand())
 	cmd.AddCommand(program.ManualCommand("8"))
 	program.Finish(cmd)
+	explain := cmd.FlagErrorFunc()
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return permanentError{explain(cmd, err)} })
 	return cmd
+}
+
+func writeConfig(w io.Writer, file string, flags map[string]string) error {
+	cfg, err := broker.Load(file, os.Environ(), flags)
+	if err != nil {
+		return permanentError{err}
+	}
+	text, err := cfg.YAML()
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(text)
+	return err
+}
+
+// reportCheck prints the warnings, and leaves the errors to main.
+func reportCheck(cmd *cobra.Command, warnings []broker.KeyError, err error) error {
+	for _, w := range warnings {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s: %s\n", w.Key, w.Reason)
+	}
+	if err == nil {
+		fmt.Fprintln(cmd.OutOrStdout(), "The check found no errors.")
+	}
+	return err
 }
 
 func run(ctx context.Context, cfg broker.Config) error {
 	broker.RaiseProcs()
-	broker.LimitMemory()
 	ignoreSignals()
 	pages := newConsole(cfg)
 	defer func() { _ = pages.Close() }()

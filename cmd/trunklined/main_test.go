@@ -16,9 +16,9 @@ import (
 func TestExitCodes(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "trunkline.yaml")
 	require.NoError(t, os.WriteFile(file, []byte("brokr: 1\n"), 0o600))
-	for _, args := range [][]string{{"--config", file}, {"--config", file + ".missing"}, {"--broker", "zero"}} {
+	for _, args := range [][]string{{"--config", file}, {"--config", file + ".missing"}, {"--broker", "zero"}, {"--brokr", "1"}} {
 		cmd := command()
-		cmd.SetArgs(args)
+		cmd.SetArgs(append(args, "--listen", "127.0.0.1:0", "--raft-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"))
 		err := cmd.ExecuteContext(t.Context())
 		require.Error(t, err, args)
 		require.Equal(t, exitPermanent, exitCode(err), "%v: %v", args, err)

@@ -12,9 +12,11 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"fmt"
 	"math/big"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -121,6 +123,9 @@ func TestRenewalsThatOthersWouldRefuse(t *testing.T) {
 			}
 
 			restarted := must(NewSource(cfg))
+			found := Examine(cfg, true)
+			require.Contains(t, fmt.Sprint(found), c.reason)
+			require.Equal(t, restarted.CheckOwn() == nil, len(found.ForBrokers) == 0, found)
 			err := cmp.Or(handshake(t, s, restarted, cfg.PeerHost), handshake(t, restarted, s, cfg.PeerHost))
 			require.Equal(t, c.peersAccept, err == nil, "%v", err)
 			require.Equal(t, c.peersAccept, cmp.Or(restarted.CheckOwn(), restarted.checkGrace(restarted.inUse())) == nil)
@@ -128,6 +133,15 @@ func TestRenewalsThatOthersWouldRefuse(t *testing.T) {
 			issueOrder(t, dir, "own", correct)
 			require.NoError(t, cmp.Or(s.Refusal(), restarted.Refusal(), restarted.CheckOwn()))
 		})
+	}
+}
+
+func TestExamineListsEveryProblemOnce(t *testing.T) {
+	files, other := issueOrder(t, withRootCA(t), "own", serverOnly), issueOrder(t, withRootCA(t), "other", correct)
+	files.CA, files.Key = other.CA, other.Key
+	found := fmt.Sprint(Examine(SourceConfig{Files: files, Broker: 2, PeerHost: "b2", ClientHosts: []string{"b2", "kafka"}}, true))
+	for _, text := range []string{"does not match", "no CA in", "clientAuth", "not to broker 2", "name b2", "name kafka", "keyCertSign"} {
+		require.Equal(t, 1, strings.Count(found, text), "%s: %s", text, found)
 	}
 }
 

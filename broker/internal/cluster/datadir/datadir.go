@@ -87,11 +87,32 @@ func Open(cfg Config) (*Dir, error) {
 		cfg: cfg, lock: lock, moved: make(chan struct{}, 1), announced: map[protocol.BrokerID]string{},
 		retired: func(protocol.BrokerID) bool { return false },
 	}
-	if err := d.loadIdentity(); err != nil {
+	if err := d.loadIdentity(d.writeIdentity); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	d.ID, d.Founders, d.Founding = d.id.DirID, d.id.Founders, len(d.id.Founders) > 0 && !d.id.Registered()
 	return d, nil
+}
+
+// Inspect returns the identity with which Open would proceed, or why it would refuse it. It neither locks nor writes.
+func Inspect(cfg Config) (Identity, error) {
+	cfg.FS = cmp.Or(cfg.FS, storefs.OS)
+	d := &Dir{cfg: cfg}
+	err := d.loadIdentity(func() error { return nil })
+	return d.id, err
+}
+
+// InUse reports whether a process has a directory open.
+func InUse(cfg Config) bool {
+	fsys, path := cmp.Or(cfg.FS, storefs.OS), filepath.Join(cfg.Path, "lock")
+	if _, err := fsys.Stat(path); err != nil { // Lock would create it
+		return false
+	}
+	lock, err := fsys.Lock(path, false)
+	if err == nil {
+		lock.Close()
+	}
+	return errors.Is(err, storefs.ErrLocked)
 }
 
 // Close releases the lock.

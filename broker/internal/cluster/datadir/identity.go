@@ -126,8 +126,8 @@ func (d *Dir) Update(change func(*Identity) bool) error {
 	return d.writeIdentity()
 }
 
-// loadIdentity reads and checks the identity, or creates one in a new directory.
-func (d *Dir) loadIdentity() (err error) {
+// loadIdentity reads and checks the identity. In a new directory, it creates one and calls store.
+func (d *Dir) loadIdentity(store func() error) (err error) {
 	cfg, path := d.cfg, d.File(identityFile)
 	founders := slices.Sorted(maps.Keys(cfg.Founders))
 	d.id, err = d.readIdentity(path)
@@ -142,7 +142,7 @@ func (d *Dir) loadIdentity() (err error) {
 	}
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return d.createIdentity(founders)
+		return d.createIdentity(founders, store)
 	case errors.Is(err, os.ErrPermission):
 		return fmt.Errorf("data_dir: %w", err)
 	case err != nil:
@@ -185,7 +185,7 @@ func purpose(founders []protocol.BrokerID) string {
 }
 
 // createIdentity initialises a directory that has no identity. It refuses one that holds data.
-func (d *Dir) createIdentity(founders []protocol.BrokerID) error {
+func (d *Dir) createIdentity(founders []protocol.BrokerID, store func() error) error {
 	for _, name := range []string{"raft", "partitions"} {
 		entries, _ := d.cfg.FS.ReadDir(d.File(name)) // it may be a new volume
 		if slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != "lost+found" }) {
@@ -197,7 +197,7 @@ func (d *Dir) createIdentity(founders []protocol.BrokerID) error {
 		d.id.Certificates = SeparateAll
 	}
 	_, _ = rand.Read(d.id.DirID[:]) // crypto/rand never fails
-	return d.writeIdentity()
+	return store()
 }
 
 // checksumField matches the checksum in an identity file. The checksum covers the text with that value left empty, so

@@ -52,7 +52,7 @@ func (m *Manager) Join(ctx context.Context) error {
 				return m.completeJoin(addr, resp)
 			}
 			if isPermanent(err) {
-				return fmt.Errorf("join: %s refuses this broker: %w", addr, err)
+				return Permanent(fmt.Errorf("join: %s refuses this broker: %w", addr, err))
 			}
 			m.log.Info("not joined yet", "asked", addr, "error", err)
 			last = err

@@ -299,7 +299,7 @@ func (m *Manager) store(im *meta.Image) (peersChanged bool, err error) {
 	switch self, known := im.Broker(m.cfg.Self); {
 	case im.Version < m.dir.Identity().PeersVersion: // It may describe a predecessor.
 	case known && self.DirID != meta.DirID(m.dir.ID):
-		return false, fmt.Errorf("the cluster knows broker %d with another data directory than %s", m.cfg.Self, m.cfg.DataDir)
+		return false, Permanent(fmt.Errorf("the cluster knows broker %d with another data directory than %s", m.cfg.Self, m.cfg.DataDir))
 	case im.Retired(m.cfg.Self):
 		return false, fmt.Errorf("broker %d %w: its data_dir %s can be deleted", m.cfg.Self, ErrDecommissioned, m.cfg.DataDir)
 	}

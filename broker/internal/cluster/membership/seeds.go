@@ -117,7 +117,7 @@ func (m *Manager) found(founders map[protocol.BrokerID]datadir.Peer) error {
 		return err
 	}
 	if err := m.Certs.CheckOwn(); err != nil {
-		return fmt.Errorf("tls.cert: other brokers would refuse the certificate: %w", err)
+		return Permanent(fmt.Errorf("tls.cert: other brokers would refuse the certificate: %w", err))
 	}
 	if err := m.dir.Found(founders); err != nil {
 		return err
@@ -158,7 +158,7 @@ func (m *Manager) joinThrough(ctx context.Context, contacts []contact) error {
 			return m.completeJoin(c.addr, resp)
 		}
 		if last = err; isPermanent(err) {
-			return fmt.Errorf("seeds: %s refuses this broker: %w", c.addr, err)
+			return Permanent(fmt.Errorf("seeds: %s refuses this broker: %w", c.addr, err))
 		}
 	}
 	return waitf("the cluster has not admitted this broker yet, which requires a majority of the metadata's voters: %v", last)
@@ -180,6 +180,6 @@ func (m *Manager) checkGone(former datadir.ID, contacts []contact) error {
 }
 
 func (m *Manager) duplicateError() error {
-	return fmt.Errorf("another broker %d was running when this one tried to join: delete data_dir %s, which holds no records, and then "+
-		"either give this broker an unused number, or stop the other one to replace it", m.cfg.Self, m.cfg.DataDir)
+	return Permanent(fmt.Errorf("another broker %d was running when this one tried to join: delete data_dir %s, which holds no records, and then "+
+		"either give this broker an unused number, or stop the other one to replace it", m.cfg.Self, m.cfg.DataDir))
 }

@@ -69,7 +69,11 @@ func (m *Manager) rejectionError(by protocol.BrokerID, r raftnet.Reject) error {
 	if r.Code == raftnet.RejectUnknownBroker && m.dir.Founding {
 		r.Reason += ": if the cluster was founded without this broker, delete its data_dir and set join"
 	}
-	return fmt.Errorf("broker %d refuses this broker (ID %d, data_dir %s): %s", by, m.cfg.Self, m.cfg.DataDir, r.Reason)
+	err := fmt.Errorf("broker %d refuses this broker (ID %d, data_dir %s): %s", by, m.cfg.Self, m.cfg.DataDir, r.Reason)
+	if r.Code == raftnet.RejectWipedDirectory { // other refusals may end when the other broker is corrected
+		return Permanent(err)
+	}
+	return err
 }
 
 // OnRejected stops the broker when a peer refuses it, unless it is the peer that belongs to another cluster.
