@@ -31,6 +31,7 @@ var notRun = []exception{
 	{"install", "apt-get install", "make deploy-packages does it, on machines with systemd"},
 	{"install", "systemctl enable --now", "the same"},
 	{"install", "docker compose", "needs a Docker engine; deploy/packages checks the files only"},
+	{"production", "", "make production runs it, on machines with systemd"},
 	{"architecture", "", "drawings"},
 	{"benchmarks", "", "measurements, which need an idle machine"},
 }

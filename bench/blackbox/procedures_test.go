@@ -138,7 +138,6 @@ func (s *site) settled(t *testing.T) {
 
 func (s *site) install(t *testing.T) {
 	p := s.open(t, "install")
-	p.through(t, "cluster health")
 	p.skip(t, "decommission N", "brokers.md")
 	p.end(t)
 }

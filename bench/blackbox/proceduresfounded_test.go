@@ -24,6 +24,7 @@ type founded struct {
 
 type machine struct {
 	admin string
+	ports string // flags that replace the default ports
 	end   func(os.Signal) string
 }
 
@@ -65,14 +66,16 @@ func found(t *testing.T, o *operator, more string) *founded {
 		for i, address := range at {
 			o.standIns = append(o.standIns, fmt.Sprintf("b%d.example:740%d", id, i), address.String())
 		}
-		f.machines[id] = &machine{admin: at[2].String()}
+		f.machines[id] = &machine{admin: at[2].String(), ports: fmt.Sprintf(" --listen %s --raft-listen %s --admin-listen %s", at[0], at[1], at[2])}
 		o.standIns = append(o.standIns, fmt.Sprintf("broker%d:7402", id), at[2].String())
 	}
-	o.standIns = append(o.standIns, "127.0.0.1:7402", f.machines[1].admin, "/var/lib/trunkline", "data")
+	o.standIns = append(o.standIns, "127.0.0.1:7402", f.machines[1].admin, "/var/lib/trunkline", "data", "/etc/trunkline/tls/", "",
+		"advertise: b1.example", "advertise: 127.0.0.1")
 
 	p := o.open(t, "configuration")
-	f.config = p.take(t, "members:").text + more
+	f.config = strings.Replace(p.take(t, "seeds:").text, "admin_tls: true", "", 1) + more // it is turned on later
 	require.Contains(t, f.onMachine(t, 1).must(t, p.take(t, "--print-config").text), "access_control: true")
+	f.onMachine(t, 1).must(t, p.take(t, "--check").text+f.machines[1].ports)
 	f.command = p.take(t, "trunklined --config").text
 	require.Contains(t, p.through(t, "--seeds"), "broker: 4")
 	p.skip(t, "trunkline local", "names the command only")
@@ -106,7 +109,7 @@ func (f *founded) onMachine(t *testing.T, id int) *operator {
 
 func (f *founded) startBroker(t *testing.T, id int) {
 	t.Helper()
-	f.machines[id].end = f.onMachine(t, id).begin(t, f.command)
+	f.machines[id].end = f.onMachine(t, id).begin(t, f.command+f.machines[id].ports)
 }
 
 func (f *founded) awaitBroker(t *testing.T, id int) {

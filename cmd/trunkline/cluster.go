@@ -44,7 +44,7 @@ type brokerRow struct {
 
 func clusterCommand(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "cluster", Short: "Check, restart, upgrade and back up the cluster",
+		Use: "cluster", Short: "Set up, check, restart, upgrade and back up the cluster",
 		Example: `  trunkline cluster status --json
   trunkline cluster health      # exit code 0 healthy, 2 warnings, 3 critical
   trunkline cluster budgets     # who uses the memory and the connections
@@ -74,7 +74,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
 			return printOverload(cmd.OutOrStdout(), brokers)
 		}),
 	}
-	cmd.AddCommand(clusterDefinitions(contextFile))
+	cmd.AddCommand(clusterInit(), clusterDefinitions(contextFile))
 	cmd.AddCommand(withJSON(status), clusterHealth(contextFile), clusterConnectivity(contextFile), clusterVerify(contextFile), clusterDiff(contextFile), clusterKeep(contextFile),
 		clusterBudgets(contextFile), clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
 	return cmd

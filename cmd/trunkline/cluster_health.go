@@ -1,47 +1,74 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/ops/health"
 	"github.com/trunkline/trunkline/internal/ops/phrase"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 func clusterHealth(contextFile *string) *cobra.Command {
-	return withJSON(&cobra.Command{
+	var patience time.Duration
+	cmd := &cobra.Command{
 		Use: "health", Short: "Show problems of the cluster and what to do about them", Args: cobra.NoArgs,
 		Long: `Show problems of the cluster and what to do about them.
 
 The exit code is 0 if there are no problems, 2 for warnings, 3 for critical problems, and 1 if the cluster did not respond.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			worst := health.Info
-			err := withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				facts, err := health.ReadSettled(ctx, a)
-				if err != nil {
-					return err
-				}
-				facts.ReadTransactions(ctx, a)
-				found := facts.Diagnose()
-				for _, f := range found {
-					worst = max(worst, f.Severity)
-				}
-				if wantsJSON(cmd) {
-					return printHealthJSON(cmd.OutOrStdout(), worst, found)
-				}
-				return printHealth(cmd.OutOrStdout(), facts, worst, found)
-			})
-			if err == nil && worst > health.Info {
-				return exitCode(worst)
+			if _, _, err := loadContext(cmd.Context(), *contextFile); err != nil { // waiting would not help
+				return err
 			}
-			return err
+			return repeatCheck(cmd.Context(), cmd.OutOrStdout(), patience, func(out io.Writer) error {
+				return checkHealth(cmd.Context(), *contextFile, out, wantsJSON(cmd))
+			})
 		},
+	}
+	cmd.Flags().DurationVar(&patience, "wait", 0, "wait up to this long for the cluster to respond and be healthy")
+	return withJSON(cmd)
+}
+
+// repeatCheck runs a check until it passes or the time is up, and prints the output of its last run.
+func repeatCheck(ctx context.Context, out io.Writer, patience time.Duration, check func(io.Writer) error) error {
+	for began := time.Now(); ; {
+		var text bytes.Buffer
+		if err := check(&text); err == nil || time.Since(began) >= patience || !wait.For(ctx, time.Second) {
+			_, writeErr := text.WriteTo(out)
+			return cmp.Or(writeErr, err)
+		}
+	}
+}
+
+func checkHealth(ctx context.Context, contextFile string, out io.Writer, inJSON bool) error {
+	worst := health.Info
+	err := withAdmin(ctx, contextFile, func(ctx context.Context, a *client.Admin) error {
+		facts, err := health.ReadSettled(ctx, a)
+		if err != nil {
+			return err
+		}
+		facts.ReadTransactions(ctx, a)
+		found := facts.Diagnose()
+		for _, f := range found {
+			worst = max(worst, f.Severity)
+		}
+		if inJSON {
+			return printHealthJSON(out, worst, found)
+		}
+		return printHealth(out, facts, worst, found)
 	})
+	if err == nil && worst > health.Info {
+		return exitCode(worst)
+	}
+	return err
 }
 
 func printHealthJSON(w io.Writer, worst health.Severity, found []health.Finding) error {

@@ -2,8 +2,11 @@ package main
 
 import (
 	"bytes"
+	"fmt"
+	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -29,4 +32,21 @@ func TestHealthInWordsAndJSON(t *testing.T) {
 	out.Reset()
 	require.NoError(t, printHealthJSON(&out, health.Critical, found[:1]))
 	require.Contains(t, out.String(), `"severity": "critical"`)
+}
+
+func TestHealthWaitsAndPrintsOnlyItsLastResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for patience, want := range map[time.Duration]string{0: "1", time.Second: "2", time.Hour: "3"} {
+			runs, out := 0, new(strings.Builder)
+			err := repeatCheck(t.Context(), out, patience, func(w io.Writer) error {
+				runs++
+				if fmt.Fprint(w, runs); runs < 3 {
+					return exitCode(2)
+				}
+				return nil
+			})
+			require.Equal(t, want, out.String())
+			require.Equal(t, want == "3", err == nil)
+		}
+	})
 }

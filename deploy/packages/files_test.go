@@ -89,7 +89,7 @@ func TestTheShippedConfiguration(t *testing.T) {
 			require.Equal(t, "prod", cfg.Cluster)
 			require.Len(t, cfg.Members, 1)
 		case "all lines":
-			require.Len(t, cfg.Members, 3)
+			require.Len(t, cfg.Seeds, 3)
 			require.NotEmpty(t, cfg.TLS.Key)
 			require.True(t, cfg.Kafka.TLS)
 			require.NotEmpty(t, cfg.MQTT.TLSListen)

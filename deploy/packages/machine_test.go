@@ -124,14 +124,14 @@ type machine struct {
 	pid  int // of its systemd, as this machine counts
 }
 
-// boot starts a machine on a copy of the root file system, which stays as it is. netns is the name of a network namespace, or "" for
+// boot starts a machine on a copy of the root file system, which stays as it is. netns is the path of a network namespace, or "" for
 // one of its own without any connection; more are arguments of systemd-nspawn. The machine ends with the test.
 func boot(t *testing.T, name, base, netns string, more ...string) *machine {
 	t.Helper()
 	m := &machine{t: t, root: layer(t, base)}
 	network := "--private-network"
 	if netns != "" {
-		network = "--network-namespace-path=/run/netns/" + netns
+		network = "--network-namespace-path=" + netns
 	}
 	groups := cgroups(t, name)
 	nspawn := exec.Command("sh", append([]string{

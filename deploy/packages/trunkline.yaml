@@ -1,19 +1,18 @@
-# The configuration of this broker: man trunklined has all keys, `trunklined --config FILE --print-config` shows what is in force.
-# The broker reads it when it starts. Fix `cluster` and `broker` before the first start: they cannot change later.
+# The broker reads this file when it starts. `man trunklined` lists all keys, and `trunklined --config FILE --check` finds mistakes.
+# For a secured cluster, let `trunkline cluster init` write this file and the certificates: see docs/production.md.
 
 data_dir: /var/lib/trunkline
 
-# The two lines that a broker on its own needs. It serves this machine alone.
+# Set these two keys before the first start, because they cannot change later. Without others, the broker serves only this machine.
 #cluster: prod
 #broker: 1
 
 # To protect the admin port, and for an audit topic or an identity provider, see the keys admin_* and auth.* in man trunklined.
 
-# A broker of three that other machines reach: the same members on all of them, each with its own `broker` above.
-#members:
-#  - {id: 1, listen: "b1.example:7400", raft: "b1.example:7401", admin: "b1.example:7402"}
-#  - {id: 2, listen: "b2.example:7400", raft: "b2.example:7401", admin: "b2.example:7402"}
-#  - {id: 3, listen: "b3.example:7400", raft: "b3.example:7401", admin: "b3.example:7402"}
+# To configure a cluster by hand, give each machine its own `broker` and `advertise`, and the same seeds.
+#advertise: b1.example
+#seeds: [b1.example, b2.example, b3.example]
+#admin_tls: true
 #zone: a
 #tls:
 #  ca: /etc/trunkline/tls/ca.pem
