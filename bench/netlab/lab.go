@@ -69,7 +69,7 @@ func (l *Lab) build(ctx context.Context, n int) error {
 		}
 		l.hosts = append(l.hosts, space)
 		hub = append(hub,
-			fmt.Sprintf("link add %s%d type veth peer name eth0 netns %s", portPrefix, id, l.path(id)),
+			fmt.Sprintf("link add %s%d type veth peer name eth0 netns %s", portPrefix, id, l.Namespace(id)),
 			fmt.Sprintf("link set %s%d master %s gso_max_segs 1 up", portPrefix, id, bridge))
 	}
 	if _, err := run(ctx, strings.Join(hub, "\n"), "ip", "-batch", "-"); err != nil {
@@ -94,9 +94,10 @@ func (l *Lab) Address(host int) string {
 
 // Enter returns the beginning of a command that runs the rest of it on a host. It becomes that rest by exec, so that the process
 // stays the same.
-func (l *Lab) Enter(host int) []string { return []string{"nsenter", "--net=" + l.path(host)} }
+func (l *Lab) Enter(host int) []string { return []string{"nsenter", "--net=" + l.Namespace(host)} }
 
-func (l *Lab) path(host int) string {
+// Namespace returns the path of a host's network namespace, which is valid until Close.
+func (l *Lab) Namespace(host int) string {
 	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), l.hosts[host-1].Fd())
 }
 

@@ -5,7 +5,7 @@ DIST_TOOLS  := $(BIN)/tools
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2
 CYCLONEDX   := github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 
-.PHONY: dist dist-verify dist-tools dist-build deploy-packages machine-tools
+.PHONY: dist dist-verify dist-tools dist-build deploy-packages production machine-tools
 
 dist: dist-tools ## build reproducible packages, tarballs, SBOMs and SHA256SUMS in dist/ (DIST_ARCHS)
 	TOOLS=$(abspath $(DIST_TOOLS)) deploy/packages/dist.sh $(DIST) $(DIST_ARCHS)
@@ -23,11 +23,16 @@ dist-build: dist-tools build
 DEBIAN_CACHE ?= $(CACHE)
 DEBIAN_ROOT  := $(DEBIAN_CACHE)/debian-bookworm.tar
 CLOUD_ROOT   := $(DEBIAN_CACHE)/debian-bookworm-cloud.tar
+FIREWALL_ROOT := $(DEBIAN_CACHE)/debian-bookworm-nftables.tar
 
-deploy-packages: export TOOL_SYSTEMS :=
-deploy-packages: DIST_ARCHS := $(shell $(GO) env GOARCH)
+deploy-packages production: export TOOL_SYSTEMS :=
+deploy-packages production: DIST_ARCHS := $(shell $(GO) env GOARCH)
 deploy-packages: dist machine-tools terraform $(DEBIAN_ROOT) $(CLOUD_ROOT) ## install the packages on Debian machines that run their own systemd; needs root (installs missing tools)
-	DIST=$(abspath $(DIST)) DEBIAN_ROOT=$(DEBIAN_ROOT) CLOUD_ROOT=$(CLOUD_ROOT) $(GO) test -tags packages -count 1 -timeout 10m -v ./deploy/packages
+	DIST=$(abspath $(DIST)) DEBIAN_ROOT=$(DEBIAN_ROOT) CLOUD_ROOT=$(CLOUD_ROOT) $(GO) test -tags packages -count 1 -timeout 10m -v -skip TestProduction ./deploy/packages
+
+production: dist machine-tools $(FIREWALL_ROOT) ## follow docs/production.md verbatim on such machines, with its firewall and clients of all protocols; needs root
+	@which kcat mosquitto_pub jq curl nft >/dev/null || $(APT_INSTALL) kcat mosquitto-clients jq curl nftables
+	DIST=$(abspath $(DIST)) DEBIAN_ROOT=$(FIREWALL_ROOT) $(GO) test -tags packages -count 1 -timeout 20m -v -run TestProduction ./deploy/packages
 
 machine-tools:
 	@for tool in mmdebstrap:mmdebstrap systemd-nspawn:systemd-container rpm:rpm ip:iproute2 openssl:openssl; do \
@@ -35,7 +40,8 @@ machine-tools:
 	done; test -z "$$lacking" || $(APT_INSTALL) $$lacking
 
 $(CLOUD_ROOT): DEBIAN_MORE := ,cloud-init,e2fsprogs
-$(DEBIAN_ROOT) $(CLOUD_ROOT): | machine-tools
+$(FIREWALL_ROOT): DEBIAN_MORE := ,nftables
+$(DEBIAN_ROOT) $(CLOUD_ROOT) $(FIREWALL_ROOT): | machine-tools
 	@mkdir -p $(@D)
 	mmdebstrap --variant=minbase --include=systemd,systemd-sysv,dbus$(DEBIAN_MORE) --dpkgopt=force-unsafe-io bookworm $@.part.tar
 	@mv $@.part.tar $@
