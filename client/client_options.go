@@ -121,6 +121,6 @@ func WithResponderCheck() Option { return func(c *config) { c.responderCheck = t
 func init() {
 	sockets.ClientOption = func(n sockets.Network) any { return Option(func(c *config) { c.network = n }) }
 	sockets.InProcessOption = func(dial func(context.Context) (net.Conn, error)) any {
-		return Option(func(c *config) { c.inProcess, c.transport = dial, TransportTCP })
+		return Option(func(c *config) { c.inProcess = dial })
 	}
 }

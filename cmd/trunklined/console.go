@@ -3,8 +3,10 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 
@@ -55,7 +57,15 @@ func newConsole(cfg broker.Config) *brokerConsole {
 			case token == "" && (b.AsksForToken() || needsCertificate): // to try would make health warn whenever somebody opens the login page
 				return nil, client.ErrUnauthorized
 			}
-			var opts []client.Option
+			where, err := client.LoadContext(filepath.Join(cfg.DataDir, "context.json"))
+			if err != nil {
+				return nil, fmt.Errorf("the broker is starting: %w", err)
+			}
+			where.TokenFile = "" // that is the operator's
+			opts, err := where.Options()
+			if err != nil {
+				return nil, err
+			}
 			if token != "" {
 				opts = append(opts, client.WithToken([]byte(token)))
 			}
@@ -66,6 +76,7 @@ func newConsole(cfg broker.Config) *brokerConsole {
 }
 
 // connectInProcess returns a client that depends on no client port: its broker relays to the others over the Raft port.
+// Where that fails, the client dials the advertised address with the TLS settings in opts.
 func connectInProcess(ctx context.Context, b *broker.Broker, name string, opts ...client.Option) (*client.Client, error) {
 	return client.Connect(ctx, []string{b.Addr()}, append(opts, client.WithName(name), sockets.InProcessOption(b.DialInProcess).(client.Option))...)
 }

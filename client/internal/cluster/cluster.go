@@ -66,6 +66,8 @@ type Config struct {
 	RequestTimeout time.Duration
 	// SeedsOnly keeps the client from dialling advertised addresses. The broker at the seeds relays to the others.
 	SeedsOnly bool
+	// Detours makes an exception to SeedsOnly once the relay to a broker has failed.
+	Detours bool
 }
 
 // Limits are what every broker met so far accepts.

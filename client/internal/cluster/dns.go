@@ -41,7 +41,7 @@ type dnsEntry struct {
 
 // resolve returns the addresses of a host and port in the order in which they are to be tried.
 func (c *Cluster) resolve(ctx context.Context, addr string) ([]netip.AddrPort, error) {
-	if c.cfg.Conn.InProcess != nil {
+	if c.cfg.Conn.InProcess != nil && slices.Contains(c.cfg.Seeds, addr) {
 		return []netip.AddrPort{{}}, nil
 	}
 	addr = withoutName(addr)

@@ -42,8 +42,13 @@ func (c *Cluster) dialPastMinority(answers []*wire.Metadata) {
 			return
 		}
 	}
-	if len(unheard) > 0 && !c.cfg.SeedsOnly {
-		_, _, _ = c.Conn(unheard[rand.N(len(unheard))]) // it is dialled from now on
+	if len(unheard) == 0 {
+		return
+	}
+	id := unheard[rand.N(len(unheard))]
+	c.allowDetour(id)
+	_, _, _ = c.Conn(id) // it is dialled from now on
+	if !c.cfg.SeedsOnly {
 		c.reseed()
 	}
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/trunkline/trunkline/client/internal/conn"
 	"github.com/trunkline/trunkline/protocol"
@@ -36,24 +38,102 @@ func (cfg *Config) usableSeeds() []string {
 	return cfg.Seeds
 }
 
+// allowDetour lets a client with Detours dial a broker from now on.
+func (c *Cluster) allowDetour(id protocol.BrokerID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cfg.Detours && c.peers[id] == nil && c.image != nil {
+		if info, ok := c.image.broker(id); ok {
+			c.startPeer(id, info.Listen, "", nil)
+		}
+	}
+}
+
+// dialDetours allows a detour to a leader, and dials a third broker. That one can relay if the broken link has cut off the
+// leader's client port too.
+func (c *Cluster) dialDetours(leader protocol.BrokerID) {
+	image, _ := c.Image()
+	if !c.cfg.Detours || image == nil {
+		return
+	}
+	c.allowDetour(leader)
+	for _, i := range rand.Perm(len(image.Brokers)) {
+		if b := &image.Brokers[i]; b.Alive && b.ID != leader && !c.Connected(b.ID) {
+			c.allowDetour(b.ID)
+			_, _, _ = c.Conn(b.ID) // it is dialled from now on
+			return
+		}
+	}
+}
+
+// seedOrDetour returns a working connection to a broker, or else the one to the seed, which may be nil. It also returns a
+// channel for the next change.
+func (c *Cluster) seedOrDetour(id protocol.BrokerID) (*conn.Conn, <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p := c.peers[id]; p != nil && p.lives() {
+		return p.conn, c.liveChanged
+	}
+	for _, p := range c.peers {
+		if p.seed != "" && p.conn != nil {
+			return p.conn, c.liveChanged
+		}
+	}
+	return nil, c.liveChanged
+}
+
 // doThroughSeed is DoOn for SeedsOnly.
 func (c *Cluster) doThroughSeed(ctx context.Context, id protocol.BrokerID, req *wire.Request) (*wire.Response, error) {
 	for {
-		list, changed := c.connected()
+		cn, changed := c.seedOrDetour(id)
 		err := c.unreachable()
-		if len(list) > 0 {
+		if cn != nil {
 			var resp *wire.Response
-			if resp, err = askThrough(ctx, list[0], id, req); err == nil {
+			if resp, err = c.askWithDetour(ctx, cn, id, req); err == nil {
 				return resp, nil
 			}
 		}
-		if len(list) > 0 && list[0].Err() == nil || len(list) == 0 && conn.Permanent(err) || sleep(ctx, longDelay, changed, c.ctx.Done()) != nil {
+		if cn != nil && cn.Err() == nil || cn == nil && conn.Permanent(err) || sleep(ctx, longDelay, changed, c.ctx.Done()) != nil {
 			return nil, fmt.Errorf("broker %d: %w", id, ended(ctx, err))
 		}
 		if c.ctx.Err() != nil {
 			return nil, context.Cause(c.ctx)
 		}
 	}
+}
+
+// askWithDetour dials a broker if the relay fails or is slow, and asks again once that has succeeded. Otherwise it returns
+// what the relay says, because the client port may be closed between brokers on purpose.
+func (c *Cluster) askWithDetour(ctx context.Context, cn *conn.Conn, id protocol.BrokerID, req *wire.Request) (*wire.Response, error) {
+	if !c.cfg.Detours || cn.Broker() == id {
+		return askThrough(ctx, cn, id, req)
+	}
+	relayed, cancel := context.WithCancel(ctx)
+	defer cancel()
+	connects := func(ctx context.Context) bool {
+		c.allowDetour(id)
+		direct, err := c.WaitConn(ctx, id)
+		failing, _ := c.ends(direct)
+		return err == nil && !failing
+	}
+	slow := time.AfterFunc(2*reachSoon, func() {
+		if connects(relayed) {
+			cancel()
+		}
+	})
+	defer slow.Stop()
+	resp, err := askThrough(relayed, cn, id, req)
+	if err == nil || ctx.Err() != nil || relayed.Err() == nil && !errors.Is(err, protocol.ErrUnavailable) {
+		return resp, err
+	}
+	soon, stop := context.WithTimeout(ctx, directSoon)
+	defer stop()
+	if connects(soon) || relayed.Err() != nil {
+		if next, _ := c.seedOrDetour(id); next != nil {
+			return askThrough(ctx, next, id, req)
+		}
+	}
+	return nil, err
 }
 
 func askThrough(ctx context.Context, cn *conn.Conn, id protocol.BrokerID, req *wire.Request) (*wire.Response, error) {

@@ -314,7 +314,7 @@ func (c *Cluster) addresses(p *peer) (addrs []string) {
 		}
 	}
 	add(p.last)
-	if !c.cfg.SeedsOnly {
+	if !c.cfg.SeedsOnly || p.seed == "" {
 		add(p.addr)
 	}
 	add(p.seed)

@@ -169,6 +169,7 @@ func (c *Cluster) unrelayed(f *Follow, cn *conn.Conn, l Leader, err error, dial 
 	if !dial {
 		return nil
 	}
+	c.dialDetours(l.Broker)
 	_, changed, _ := c.Conn(l.Broker)
 	return changed
 }

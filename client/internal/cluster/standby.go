@@ -28,6 +28,8 @@ const (
 // another one stands by, over which it goes on when the first broker dies.
 func (c *Cluster) standby() int {
 	switch {
+	case c.cfg.SeedsOnly:
+		return 1
 	case c.cfg.Warm > 0:
 		return c.cfg.Warm
 	case !c.relays:

@@ -73,7 +73,7 @@ type Config struct {
 	FellBack func(addr string, why error)
 	// Network opens the sockets. If it is nil, DialSocket does.
 	Network sockets.Network
-	// InProcess, if set, replaces TCP and TLS for a client inside a broker.
+	// InProcess, if set, replaces TCP and TLS for a target without an IP address, which is the broker around the client.
 	InProcess func(context.Context) (net.Conn, error)
 }
 
@@ -196,9 +196,14 @@ type dialer struct {
 	portRefused func() // is told of ICMP refusals once the connection is made
 }
 
+func (d *dialer) inProcess() bool { return d.cfg.InProcess != nil && !d.to.At.IsValid() }
+
 // connect returns an attempt that has succeeded.
 func (d *dialer) connect(ctx context.Context) (*attempt, error) {
 	t := cmp.Or(d.to.Transport, d.cfg.Transport)
+	if d.inProcess() {
+		t = TCP
+	}
 	if t == Auto {
 		return d.either(ctx)
 	}

@@ -32,7 +32,7 @@ func (e handshakeError) Unwrap() error { return e.error }
 
 // dialTCP connects and completes the TLS handshake.
 func (d *dialer) dialTCP(a *attempt) (link, error) {
-	if d.cfg.InProcess != nil {
+	if d.inProcess() {
 		pipe, err := d.cfg.InProcess(a.ctx)
 		if err != nil {
 			return nil, err
