@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -80,6 +82,13 @@ func TestPasswordsOnEveryProtocol(t *testing.T) {
 		require.Equal(t, all, passwordLogins(t, b, ann, token))
 		_, err = own.Admin().Identity(ctx, ann)
 		require.NoError(t, err, "a client continues with the password that it has set for itself")
+
+		began := time.Now()
+		for i := range 10 { // Each round counts three times: twice for SCRAM, and once for the rest.
+			require.Empty(t, passwordLogins(t, b, ann, fmt.Sprint("guess", i)))
+		}
+		require.GreaterOrEqual(t, time.Since(began), 20*time.Second, "guesses are throttled")
+		require.Equal(t, all, passwordLogins(t, b, ann, "second"))
 		require.Zero(t, p.log.count(first)+p.log.count("scram:"))
 	})
 }

@@ -12,6 +12,9 @@ import (
 
 // serveHTTP starts a server for each HTTP listener.
 func (b *Broker) serveHTTP(shared admin.Config) {
+	shared.Budgets.ThrottleLogin = func(r *http.Request, token string) error {
+		return b.backend.ThrottleLogin(r.Context(), forwarded.ClientAddr(r, shared.TrustedProxies), token)
+	}
 	for _, l := range b.listenersOf(wire.ListenerHTTP) {
 		cfg, logins := shared, l.logins()
 		cfg.TLS = l.secure.Config("h2", "http/1.1")

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
+	"strings"
 
 	"github.com/trunkline/trunkline/internal/budget"
 )
@@ -22,6 +23,8 @@ type Budgets struct {
 
 	// CheckLogin returns an error if the port does not accept the kind of a token. It may be nil.
 	CheckLogin func(r *http.Request, token string) error
+	// ThrottleLogin returns an error if the sender has tried too many wrong passwords. It may be nil.
+	ThrottleLogin func(r *http.Request, token string) error
 	// Exposed is set if the port is meant for other machines, so that a request from this one may come from a proxy.
 	Exposed bool
 }
@@ -107,6 +110,15 @@ func Claim(ctx context.Context, token string) {
 func CheckLogin(r *http.Request, token string) error {
 	if b, _ := From(r.Context()); b != nil && b.CheckLogin != nil {
 		return b.CheckLogin(r, token)
+	}
+	return nil
+}
+
+// ThrottleLogin applies [Budgets.ThrottleLogin] of a request's port. It must precede every other use of a token that the
+// request itself carries. The token of a session is no guess, so it is exempt.
+func ThrottleLogin(r *http.Request, token string) error {
+	if b, _ := From(r.Context()); b != nil && b.ThrottleLogin != nil {
+		return b.ThrottleLogin(r, strings.TrimSpace(token))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -48,4 +49,13 @@ func (b *Backend) CheckLogin(ctx context.Context, logins access.Logins, remote, 
 		}
 	}
 	return err
+}
+
+// ThrottleLogin counts a wrong password of an HTTP request, and returns an error only if the request must be retried
+// later. It must precede every other use of the token, because those do not know the client's address.
+func (b *Backend) ThrottleLogin(ctx context.Context, remote, token string) error {
+	if user, _ := protocol.SplitLoginToken(token); user == "" {
+		return nil
+	}
+	return b.gate.ExamineFrom(ctx, remote, []byte(token), nil).Postponed()
 }

@@ -122,7 +122,7 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 	}
 	p := &Principal{b: b, conn: conn, client: c.ClientName, relayed: c.Relayed, since: time.Now(), opened: c.Opened, kafka: c.Kafka, listener: c.Listener}
 	var replaced *Principal
-	proof, err := b.examine(ctx, c)
+	proof, err := p.examine(ctx, c)
 	if err == nil {
 		p.proof.Store(&proof)
 		replaced, err = p.admit(&c)
@@ -161,7 +161,11 @@ func (a *API) SCRAMSalt(ctx context.Context, user string) (salt []byte, iteratio
 	return salt, iterations, err
 }
 
-func (b *Backend) examine(ctx context.Context, c Credentials) (access.Proof, error) {
+func (p *Principal) examine(ctx context.Context, c Credentials) (access.Proof, error) {
+	remote := ""
+	if addr := p.conn.RemoteAddr(); addr != nil && !c.Relayed {
+		remote = addr.String()
+	}
 	if !c.Listener.Logins.Accepts(access.LoginCertificate) {
 		c.Certificates = nil
 	}
@@ -169,13 +173,13 @@ func (b *Backend) examine(ctx context.Context, c Credentials) (access.Proof, err
 	case c.Relayed && c.RelayedAs != "":
 		return access.Relayed(c.RelayedAs), nil
 	case c.SCRAM != nil:
-		proof, err := b.gate.ExamineSCRAM(c.SCRAM)
+		proof, err := p.b.gate.ExamineSCRAM(ctx, remote, c.SCRAM)
 		if logins := c.Listener.Logins; errors.Is(err, protocol.ErrUnauthorized) && !logins.Accepts(access.LoginPassword) {
 			err = logins.Refusal() // as for the right password
 		}
 		return proof, err
 	}
-	return b.gate.Examine(ctx, c.Token, c.Certificates), nil
+	return p.b.gate.ExamineFrom(ctx, remote, c.Token, c.Certificates), nil
 }
 
 // refuseLogin counts and audits a failure to authenticate, and returns it.

@@ -13,7 +13,7 @@ func (p *Principal) Reauthenticate(ctx context.Context, c Credentials) error {
 	if err := p.revokedErr(); err != nil {
 		return err
 	}
-	proof, err := p.b.examine(ctx, c)
+	proof, err := p.examine(ctx, c)
 	if err != nil {
 		return p.refuseLogin(err)
 	}

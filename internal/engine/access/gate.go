@@ -48,6 +48,7 @@ type GateConfig struct {
 type Gate struct {
 	cfg       GateConfig
 	passwords *passwordChecker
+	throttle  loginThrottle
 }
 
 // NewGate returns a gate.
@@ -61,7 +62,7 @@ func NewGate(cfg GateConfig) *Gate {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Gate{cfg, newPasswordChecker()}
+	return &Gate{cfg: cfg, passwords: newPasswordChecker()}
 }
 
 // Proof is what a client has shown.
@@ -79,8 +80,9 @@ type Proof struct {
 	// them, so the proof counts for that identity alone, even if a token elsewhere has the same hash.
 	scramOf string
 
-	user     string // the user name that came with the secret, if any
-	password []byte // the stored hash of that user's password, if the secret has matched it
+	user      string // the user name that came with the secret, if any
+	password  []byte // the stored hash of that user's password, if the secret has matched it
+	postponed error  // why the secret was not compared with that password
 }
 
 // HasToken reports whether the client has shown a token, good or not.
@@ -134,6 +136,9 @@ func (g *Gate) Admit(p Proof) (*Caller, error) {
 	operators := g.cfg.Operators()
 	if p.hasToken && p.scramOf == "" && containsSum(p.token, operators) {
 		return internalCaller(Operators, "a token of auth.tokens_file"), nil
+	}
+	if p.postponed != nil && p.claims == nil {
+		return nil, p.postponed
 	}
 	if p.key != "" && !g.cfg.Verifier.Trusts(p.key) {
 		p.tokenErr = protocol.Errorf(protocol.CodeUnauthorized, "the identity provider has withdrawn the key that signed the token")

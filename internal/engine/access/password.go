@@ -47,11 +47,19 @@ func (t *Table) passwordHolder(p Proof) []member {
 	return nil
 }
 
-// Examine reads what a client shows. It may wait for its turn to hash a password, or ask the identity provider for its keys.
+// Postponed returns a retryable error if the client's password did not get its turn to be checked.
+func (p Proof) Postponed() error { return p.postponed }
+
+// Examine is ExamineFrom for a secret that has already passed the throttle of failed logins.
+func (g *Gate) Examine(ctx context.Context, token []byte, certificates []*x509.Certificate) Proof {
+	return g.ExamineFrom(ctx, "", token, certificates)
+}
+
+// ExamineFrom reads what the client at an address shows. It may wait for its turn to check a password, or ask the identity provider for its keys.
 //
 // A user's password counts before the tokens of other identities. Otherwise a tenant could register common passwords as
 // its tokens, and so capture the users who have chosen them.
-func (g *Gate) Examine(ctx context.Context, token []byte, certificates []*x509.Certificate) Proof {
+func (g *Gate) ExamineFrom(ctx context.Context, remote string, token []byte, certificates []*x509.Certificate) Proof {
 	user, secret := protocol.SplitLoginToken(string(token))
 	if user == "" {
 		return g.examineToken(ctx, token, certificates)
@@ -63,16 +71,15 @@ func (g *Gate) Examine(ctx context.Context, token []byte, certificates []*x509.C
 	case isToken && owner.Name == user:
 	case hash != nil:
 		var right bool
-		if right, undecided = g.passwords.check(ctx, t.tenantOf(h.Record), user, hash, secret); right {
+		check := func() (bool, error) { return g.passwords.check(ctx, t.tenantOf(h.Record), user, hash, secret) }
+		if right, undecided = g.throttle.do(ctx, user, remote, fastHash(hash, secret), check); right {
 			return passwordProof(user, hash)
 		}
 	case unsure && !t.On && !isToken: // Admit may have a newer table, but cannot check a password.
 		undecided = errUnsure()
 	}
 	p := g.examineToken(ctx, []byte(secret), certificates)
-	if p.user = user; undecided != nil && p.claims == nil {
-		p.tokenErr = undecided
-	}
+	p.user, p.postponed = user, undecided
 	return p
 }
 

@@ -43,9 +43,7 @@ func newPasswordChecker() *passwordChecker {
 
 // check reports whether a password matches the stored hash of a user.
 func (c *passwordChecker) check(ctx context.Context, tenant, user string, stored []byte, password string) (bool, error) {
-	mac := hmac.New(sha256.New, stored)
-	mac.Write([]byte(password))
-	shown := verifiedPassword{stored, mac.Sum(nil)}
+	shown := verifiedPassword{stored, fastHash(stored, password)}
 	if right, known := c.recall(user, shown); known {
 		return right, nil
 	}
@@ -69,6 +67,12 @@ func (c *passwordChecker) check(ctx context.Context, tenant, user string, stored
 		c.remember(user, shown)
 	}
 	return right, nil
+}
+
+func fastHash(stored []byte, password string) []byte {
+	mac := hmac.New(sha256.New, stored)
+	mac.Write([]byte(password))
+	return mac.Sum(nil)
 }
 
 func errLoginsWait() error {

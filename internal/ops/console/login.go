@@ -56,6 +56,8 @@ func (c *Console) authenticate(r *http.Request) (*pooledClient, error) {
 	g := grant{Token: token}
 	if secret != "" {
 		g, err = c.currentGrant(r.Context(), secret, token)
+	} else {
+		err = httpbudget.ThrottleLogin(r, token)
 	}
 	if err == nil {
 		s, err = c.clientFor(r, strings.TrimSpace(g.Token))
@@ -220,6 +222,9 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 
 // beginSession sets the cookie of a session that holds stored, if the cluster accepts the token.
 func (c *Console) beginSession(w http.ResponseWriter, r *http.Request, token, stored string) error {
+	if err := httpbudget.ThrottleLogin(r, token); err != nil {
+		return err
+	}
 	s, err := c.clientFor(r, token)
 	if err == nil || isUnauthorized(err) {
 		c.audit(r, s, err)

@@ -61,6 +61,9 @@ func (cfg *Config) authorize(r *http.Request, role protocol.Role) error {
 		remote = forwarded.ClientAddr(r, cfg.TrustedProxies)
 	}
 	token = strings.TrimSpace(token)
+	if err := httpbudget.ThrottleLogin(r, token); err != nil {
+		return err
+	}
 	if err := httpbudget.CheckLogin(r, token); err != nil {
 		return err
 	}
