@@ -139,7 +139,11 @@ func TestListenersHaveTheirOwnCAsAndLogins(t *testing.T) {
 				}
 				cancel()
 			}
-			require.Equal(t, [][]string{c.admitted, c.admitted}, [][]string{mqtt, native}, name)
+			require.Equal(t, c.admitted, native, name)
+			if name == "device with token" { // MQTT ignores the password where only certificates count.
+				c.admitted = append([]string{"devices"}, c.admitted...)
+			}
+			require.Equal(t, c.admitted, mqtt, name)
 		}
 
 		device := mqttDialer{t: t}.client(dialTLS(b.ListenerAddr("mqtt", "devices"), showing(b, devices)))

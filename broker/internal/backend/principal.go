@@ -169,6 +169,9 @@ func (p *Principal) examine(ctx context.Context, c Credentials) (access.Proof, e
 	if !c.Listener.Logins.Accepts(access.LoginCertificate) {
 		c.Certificates = nil
 	}
+	if c.Listener.Logins == access.LoginCertificate && c.SessionID != "" {
+		c.Token = nil // Some MQTT firmware always sends a password, which Mosquitto and EMQX ignore on such a listener.
+	}
 	switch {
 	case c.Relayed && c.RelayedAs != "":
 		return access.Relayed(c.RelayedAs), nil
