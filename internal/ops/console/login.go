@@ -114,6 +114,9 @@ func loginOr(err error, token string) error {
 	if token == "" && isUnauthorized(err) {
 		return errLogin
 	}
+	if refusal, ok := errors.AsType[*protocol.Error](err); ok && isUnauthorized(refusal) {
+		return refusal // without the client's "no broker reachable"
+	}
 	return err
 }
 

@@ -3,6 +3,7 @@ package console
 import (
 	"encoding/base64"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -26,4 +27,9 @@ func TestLoginWithAPassword(t *testing.T) {
 
 	require.NoError(t, v.client.Admin().SetPassword(t.Context(), "ann@example.com", "another"))
 	await(t, func() bool { return browser.ask("GET", "/api/v1/session", "", nil) == 401 })
+	await(t, func() bool {
+		var problem struct{ Error string }
+		program.ask("GET", "/api/v1/session", "", &problem)
+		return strings.HasPrefix(problem.Error, "the password is neither")
+	})
 }

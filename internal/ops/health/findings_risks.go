@@ -89,8 +89,9 @@ func (c *Snapshot) credentials() []Finding {
 				b.ID, phrase.Plural(b.Mistrusted, "time")), "Its log gives the client's address and says whose certificate was refused. Give these clients the current CA file, or a new certificate."))
 		}
 		if b.WrongTokens > 0 {
-			found = append(found, brokerFinding(b.ID, Warning, "clients_wrong_token", fmt.Sprintf("Broker %d refused clients because of their token, %s in the last ten minutes.",
-				b.ID, phrase.Plural(b.WrongTokens, "time")), "Create a token with `trunkline access add-token` and put it in their token_file. Clients reload it without a restart."))
+			found = append(found, brokerFinding(b.ID, Warning, "clients_wrong_token", fmt.Sprintf("Broker %d refused clients because of their token or password, %s in the last ten minutes.",
+				b.ID, phrase.Plural(b.WrongTokens, "time")), "Its log gives their addresses and the reasons. Use `trunkline access add-token` or `set-password`, "+
+				"and update their token_file or password_file. Clients reload these without a restart."))
 		}
 		found = slices.Concat(found, certificate(&b), refusedFiles(&b))
 	}

@@ -229,7 +229,7 @@ func TestFindings(t *testing.T) {
 		}, "kafka_address_shared", health.Warning, `"b1:9092" is advertised by brokers 1, 3,`},
 		{"crash loop", func(c *health.Snapshot) { c.Brokers[0].Peers[1].Starts = 9 }, "broker_restarts", health.Warning, "Broker 3 was started 9 times in the last ten minutes."},
 		{"an old CA", func(c *health.Snapshot) { c.Brokers[0].Mistrusted = 9 }, "clients_mistrust", health.Warning, "because of certificates, 9 times"},
-		{"an old token", func(c *health.Snapshot) { c.Brokers[0].WrongTokens = 1 }, "clients_wrong_token", health.Warning, "refused clients because of their token, 1 time"},
+		{"an old token", func(c *health.Snapshot) { c.Brokers[0].WrongTokens = 1 }, "clients_wrong_token", health.Warning, "refused clients because of their token or password, 1 time"},
 		{"certificate ends", func(c *health.Snapshot) { c.Brokers[0].CertificateEnds = time.Now().Add(time.Hour) }, "certificate_ends", health.Warning, "The certificate of broker 1 expires on"},
 		{"certificate ended", func(c *health.Snapshot) { c.Brokers[0].CertificateEnds = time.Unix(1, 0) }, "certificate_ended", health.Critical, "expired on 1970-01-01 00:00:01"},
 		{"certificate ends in a month", func(c *health.Snapshot) { c.Brokers[0].CertificateEnds = time.Now().Add(29 * 24 * time.Hour) }, "certificate_ends", health.Warning,
