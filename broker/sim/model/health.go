@@ -35,6 +35,9 @@ func (c *checker) checkHealth() {
 		c.report("falsely-healthy", "the cluster is healthy at %v, despite %v", last.Span, c.found[i])
 	}
 	c.checkLeaderZone(last.Zones)
+	for _, reason := range last.Unsynced {
+		c.report("pending-readiness", "the cluster has recovered, but a readiness probe fails: %s", reason)
+	}
 	for _, code := range slices.Sorted(maps.Keys(last.Problems)) {
 		if !c.justifies(code) {
 			c.report("pending-health", "%s at %v: %s", code, last.Span, last.Problems[code])

@@ -257,4 +257,5 @@ type Health struct {
 	Problems map[string]string // the texts of the warnings and critical findings, by code
 	Zones    Zones
 	Final    bool
+	Unsynced []string // why brokers fail their readiness probes; only if Final
 }

@@ -366,6 +366,9 @@ func TestRulesOfTenantsAndHealth(t *testing.T) {
 			s.now += 5 * time.Second
 			s.Health = []*Health{{Span: s.tick(), Problems: choose(bad, nil, map[string]string{"broker_dead": ""})}}
 		}},
+		{name: "pending-readiness", tell: func(s *story, bad bool) {
+			s.Health = []*Health{{Span: s.tick(), Final: true, Unsynced: choose(bad, []string{"broker 1 is behind"}, nil)}}
+		}},
 		{name: "pending-health", tell: func(s *story, bad bool) {
 			s.Health = []*Health{{Span: s.tick(), Final: true, Problems: map[string]string{choose(bad, "broker_dead", "fragile_topics"): ""}}}
 		}},

@@ -146,6 +146,9 @@ func (c *call) health() error {
 	c.recordLayout(snapshot)
 	snapshot.ReadTransactions(ctx, c.operator.Admin())
 	h.Zones = c.observeZones(snapshot)
+	if c.final {
+		h.Unsynced = c.probeReadiness(ctx)
+	}
 	for _, f := range snapshot.Diagnose() {
 		if f.Severity > health.Info {
 			h.Problems[f.Code] = f.Text
@@ -153,6 +156,20 @@ func (c *call) health() error {
 	}
 	c.update(func() { h.To, c.history.Health = c.now(), append(c.history.Health, h) })
 	return nil
+}
+
+// probeReadiness returns the reasons of the brokers that serve clients, but would hold up a rolling update.
+func (c *call) probeReadiness(ctx context.Context) (reasons []string) {
+	for _, n := range c.liveNodes() {
+		if p := n.process.Load(); p != nil && p.broker.Load() != nil && n.ready() {
+			probe, cancel := context.WithTimeout(ctx, 5*time.Second)
+			if err := p.broker.Load().Synced(probe); err != nil {
+				reasons = append(reasons, fmt.Sprintf("broker %d: %v", n.id, err))
+			}
+			cancel()
+		}
+	}
+	return reasons
 }
 
 // disconnect closes the connections of an application.
