@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -74,4 +76,19 @@ func TestRefusedScalingKeepsAllBrokers(t *testing.T) {
 	s := scaling{out: io.Discard, surplus: []protocol.BrokerID{4, 5}}
 	require.ErrorContains(t, s.run(t.Context(), c), "too few brokers")
 	require.False(t, slices.ContainsFunc(c.Brokers, isLeaving))
+}
+
+func TestPreStopWaitsOnlyForOtherBrokersToCatchUp(t *testing.T) {
+	var brokers []client.Broker
+	for i, status := range []int{http.StatusOK, http.StatusServiceUnavailable} {
+		admin := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Query().Has("synced") {
+				w.WriteHeader(status)
+			}
+		}))
+		t.Cleanup(admin.Close)
+		brokers = append(brokers, client.Broker{ID: protocol.BrokerID(i + 1), Admin: admin.Listener.Addr().String()})
+	}
+	require.ErrorContains(t, probeOthers(t.Context(), brokers, 1, ""), "broker 2")
+	require.NoError(t, probeOthers(t.Context(), brokers, 2, ""))
 }
