@@ -1,6 +1,6 @@
 version: "2"
 run:
-  build-tags: [mix, packages, synctests]
+  build-tags: [helm, mix, packages, synctests]
 linters:
   default: none
   enable:

@@ -121,5 +121,6 @@ include client/examples/chat/chat.mk
 include deploy/monitoring/monitoring.mk
 include deploy/packages/packages.mk
 include deploy/docker/docker.mk
+include deploy/helm/helm.mk
 include deploy/terraform/terraform.mk
 include .ci/ci.mk

@@ -2,14 +2,14 @@
 
 # Each step of CI_ALONE fills the machine. The others often wait, so CI_JOBS of them run at a time, the longest first.
 CI_JOBS   ?= 2
-CI_STATIC := lint tool-everywhere console-check chat-check
+CI_STATIC := lint tool-everywhere console-check chat-check helm-check
 CI_ALONE  := test-all race
 CI_TESTS  := deploy-if-changed kafka-diff-short mix console-test compat conformance mqtt-diff-short mqtt-clients-short kafka-clients-short
 
 # These run one at a time, because many of them judge how long a recovery takes.
 RELEASE_CHECKS := deploy-test sim planted chaos-smoke procedures production steps sweep hostile fuzz demo kafka-clients kafka-exactly-once \
 	kafka-suites kafka-diff mqtt-diff mqtt-clients mqtt-conformance haproxy keycloak console-incidents chat-test chaos-matrix chaos-power chaos-kafka \
-	chaos-transactions chaos-mqtt members neighbours neighbours-limited peers test-peers test race-all dist-verify image-rootfs
+	chaos-transactions chaos-mqtt members neighbours neighbours-limited peers test-peers test race-all dist-verify image-rootfs helm-test
 
 # The deployment tests depend on these files, and on the behaviour of brokers, which the other tests cover.
 DEPLOY_INPUTS := deploy Makefile go.mod docs/security.md 'broker/config*' cmd/trunklined 'cmd/trunkline/broker*' \
