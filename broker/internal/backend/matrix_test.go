@@ -100,7 +100,7 @@ func TestTheMatrixIsComplete(t *testing.T) {
 		}
 	}
 	for m := range reflect.TypeFor[*backend.API]().Methods() {
-		require.Contains(t, []string{"Authenticate", "Budgets"}, m.Name, "make it a method of Principal")
+		require.Contains(t, []string{"Authenticate", "SCRAMSalt", "Budgets"}, m.Name, "make it a method of Principal")
 	}
 	requests := backendtest.Requests()
 	for f := range reflect.TypeFor[wire.Request]().Fields() {
