@@ -1,6 +1,6 @@
 {{/* The brokers' configuration, without what differs between pods or depends on their number. */}}
 {{- define "trunkline.config" -}}
-{{- $config := deepCopy .Values.config -}}
+{{- $config := deepCopy (.Values.config | default dict) -}}
 {{- range list "cluster" "broker" "data_dir" "seeds" "members" "join" "advertise" "listen" "raft_listen" "admin_listen" "admin_tls" "listeners" -}}
 {{- if hasKey $config . }}{{ fail (printf "config.%s is set by the chart" .) }}{{ end -}}
 {{- end -}}
@@ -27,6 +27,12 @@
     {{- $port := printf "%d/%s" (int .port) .protocol -}}
     {{- if has $port $taken }}{{ fail (printf "listeners.%s: port %s is in use" $name $port) }}{{ end -}}
     {{- $taken = append $taken $port -}}
+  {{- end -}}
+  {{- if and $l.plaintext (or $l.tls $l.tlsSecret (has $l.protocol (list "native" "mqtt_quic"))) -}}
+    {{- fail (printf "listeners.%s: plaintext conflicts with tls, tlsSecret, and the protocols native and mqtt_quic" $name) -}}
+  {{- end -}}
+  {{- if and (has "certificate" ($l.logins | default list)) (not ($l.tls).client_ca) -}}
+    {{- fail (printf "listeners.%s: the login certificate needs tls.client_ca, a file that you add with extraVolumes" $name) -}}
   {{- end -}}
   {{- $domain := include "trunkline.domain" $ -}}
   {{- if $l.external }}{{ $domain = required "an external listener needs external.domain" $.Values.external.domain }}{{ end -}}

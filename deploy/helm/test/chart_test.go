@@ -65,6 +65,7 @@ func TestChartRestartsBrokersOnlyForTheirConfiguration(t *testing.T) {
 	before := brokerPod(t, render(t))
 	require.Equal(t, before, brokerPod(t, render(t, "--set=replicas=5,definitions.topics[0].name=calls")))
 	require.NotEqual(t, before, brokerPod(t, render(t, "--set=config.log.level=warn")))
+	require.NotEqual(t, before, brokerPod(t, render(t, "--set=config=null")))
 }
 
 func TestChartRendersObjectsForOperators(t *testing.T) {
@@ -90,6 +91,10 @@ func TestChartRefusesMistakes(t *testing.T) {
 		"config.kafka.listen=:9092":                 "use listeners",
 		listener + "7401":                           "is in use",
 		listener + "9094,listeners.a.external=true": "needs external.domain",
+
+		listener + "9094,listeners.a.logins={plain}":                         "logins",
+		listener + "9094,listeners.a.logins={certificate}":                   "needs tls.client_ca",
+		listener + "9094,listeners.a.plaintext=true,listeners.a.tlsSecret=s": "plaintext conflicts",
 	} {
 		_, err := try("helm", "template", "prod", chart, "--set", values)
 		require.ErrorContains(t, err, reason)
