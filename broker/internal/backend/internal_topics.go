@@ -159,6 +159,16 @@ func (b *Backend) ensureInternalTopic(ctx context.Context, name string) (*wire.T
 	return t, err
 }
 
+// raiseReplicas gives an internal topic the wanted replicas, if the current metadata confirms that it has fewer. A
+// starting broker replays the metadata's history, and a number from back then would lower today's.
+func (b *Backend) raiseReplicas(ctx context.Context, name string) error {
+	err := b.cfg.Meta.Sync(ctx)
+	if want, t := b.wantedInternalReplicas(), b.cfg.InternalTopic(name); err == nil && !b.hasSafeguards() && t != nil && want > t.Replicas {
+		_, err = b.cfg.Meta.AlterTopic(ctx, wire.AlterTopic{Name: name, Replicas: &want})
+	}
+	return err
+}
+
 // replicateInternalTopics gives the internal topics more replicas when more brokers become active, for example because
 // one was created while a broker was drained. It does not react to an operator who lowers the number. It ends
 // when the cluster reaches the level at which the metadata does this itself.
@@ -172,7 +182,7 @@ func (b *Backend) replicateInternalTopics(ctx context.Context) {
 				continue
 			}
 			if want > handled[name] && want > t.Replicas {
-				if _, err := b.cfg.Meta.AlterTopic(ctx, wire.AlterTopic{Name: name, Replicas: &want}); err != nil {
+				if b.raiseReplicas(ctx, name) != nil {
 					failed = true
 					continue
 				}
