@@ -147,7 +147,7 @@ func (c *barrierConnection) SendMessageBatch(batch pb.MessageBatch) error {
 		}
 		s, running := c.node.shard(m.ShardID)
 		running = running && s.self == m.From
-		if running && s.barrier.open(m) {
+		if running && (s.barrier.open(m) || len(m.Entries) == 0 && s.removed.Load()) { // see answerForRemoved
 			continue
 		}
 		// Earlier messages go first, because the save may complete and release this one at any moment.

@@ -25,6 +25,7 @@ type stallingCluster struct {
 	*cluster
 	next         atomic.Pointer[stall]
 	noHeartbeats atomic.Bool
+	hiddenCommit atomic.Uint64 // if not 0, messages that commit this index are dropped
 }
 
 // stall stops the next save that carries entries.
@@ -182,6 +183,9 @@ type mutingConnection struct {
 }
 
 func (c mutingConnection) SendMessageBatch(batch pb.MessageBatch) error {
+	if hidden := c.c.hiddenCommit.Load(); hidden != 0 {
+		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), func(m pb.Message) bool { return m.Commit >= hidden })
+	}
 	if c.c.noHeartbeats.Load() {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), func(m pb.Message) bool { return m.Type == pb.Heartbeat })
 	}

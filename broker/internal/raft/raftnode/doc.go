@@ -54,7 +54,8 @@
 // with the same ID, even if Stored no longer lists the replica.
 //
 // Raft applies a change when it is committed. While a shard grows from one voter to two, or from two to three, the old
-// voters decide, so the shard briefly still needs all of them.
+// voters decide, so the shard briefly still needs all of them. Until it is stopped, a removed replica tells the
+// candidates that still count on its vote that its removal is committed (removed.go).
 //
 // The node learns each replica's broker from the replica's messages (see peers), so it can identify the leader even if
 // the caller's view of the members lags behind Raft's.

@@ -187,6 +187,7 @@ func (n *Node) members() {
 		if !ok || s.self != r.ReplicaID {
 			continue
 		}
+		s.removed.Store(true)
 		if e, ok := n.inbox.newest(s.id); ok {
 			n.wg.Go(func() { n.resign(s, e.Term) })
 		}

@@ -58,6 +58,7 @@ func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 		due := f.node.preVotes.received(&batch)
 		h(batch)
 		f.node.answerLeaderQuery(&batch)
+		f.node.answerForRemoved(&batch)
 		if next := f.node.ownBatch(f.node.parts.due(&batch)); len(next.Requests) > 0 {
 			h(next)
 		}

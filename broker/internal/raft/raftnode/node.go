@@ -209,6 +209,9 @@ type shard struct {
 
 	learnerHeartbeat atomic.Pointer[time.Time] // when Node.heartbeatLearners last sent one
 
+	removed    atomic.Bool               // it has applied its own removal
+	firstAsked atomic.Pointer[time.Time] // when it was first asked for its vote after that
+
 	failed  atomic.Bool   // its log cannot be read
 	stopped chan struct{} // closed once Dragonboat has stopped it
 }

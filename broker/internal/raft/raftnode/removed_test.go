@@ -1,0 +1,35 @@
+package raftnode
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestSurvivorOfTwoVotersMissesTheCommitOfTheRemoval(t *testing.T) {
+	for name, restart := range map[string]bool{"running": false, "restarted": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newStallingCluster(t, 2, 2)
+			leaver, survivor := c.start(1), c.start(2)
+			c.elect(leaver)
+			last, _ := leaver.node.LastIndex(testShard)
+			c.hiddenCommit.Store(last + 1)
+			_, err := leaver.node.nh.RequestDeleteReplica(testShard, 1, c.membership(leaver).ConfigChangeID, soon)
+			require.NoError(t, err)
+			require.Eventually(t, func() bool { return len(leaver.removed) == 1 }, soon, time.Millisecond)
+			survivor.await(t, "its candidacy", func(l Leadership) bool { return l.Leader == 0 && l.Last == 1 })
+			if restart {
+				c.kill(1)
+				c.kill(2)
+				leaver = c.start(1)
+				require.Eventually(t, func() bool { return len(leaver.removed) == 1 }, soon, time.Millisecond)
+				survivor = c.start(2)
+			}
+			c.hiddenCommit.Store(0)
+			c.elect(survivor)
+			require.Len(t, c.membership(survivor).Voters, 1)
+		})
+	}
+}
