@@ -26,6 +26,25 @@ func (p *plan) fitInLeaderZone() []meta.Broker {
 	return xslices.Filter(p.fit, func(b meta.Broker) bool { return p.inLeaderZone(b.ID) })
 }
 
+// checkLeaderZone says why a leader zone has no effect, or returns "".
+func checkLeaderZone(im *meta.Image, zone string) string {
+	zones := xslices.Map(im.Brokers(), func(b meta.Broker) string { return b.Zone })
+	if zone == "" || slices.Contains(zones, zone) {
+		return ""
+	}
+	slices.Sort(zones)
+	return fmt.Sprintf("The setting moves.leader_zone has no effect, because no broker is in zone %q. The zones are %q.", zone, slices.Compact(zones))
+}
+
+// warnAboutLeaderZone logs each result of checkLeaderZone once.
+func (p *Planner) warnAboutLeaderZone(im *meta.Image) {
+	problem := checkLeaderZone(im, p.cfg.Limits.LeaderZone)
+	if problem != "" && problem != p.zoneProblem {
+		p.cfg.Log.Warn("the leader zone is unknown", "reason", problem)
+	}
+	p.zoneProblem = problem
+}
+
 // coverLeaderZone gives each partition a replica in the leader zone. It has work only if there are more zones than
 // replicas, and it takes no zone from a partition without adding one.
 func (p *plan) coverLeaderZone() {

@@ -32,6 +32,8 @@ func TestLeadersSettleInTheLeaderZone(t *testing.T) {
 		}
 		s.leaderZone = "unknown"
 		s.settle()
+		require.Contains(t, checkLeaderZone(s.meta.Image(), s.leaderZone), `no broker is in zone "unknown"`)
+		require.Empty(t, checkLeaderZone(s.meta.Image(), zones[0]))
 		s.leaderZone = ""
 		require.Zero(t, s.settle(), "a zone without brokers is the same as none")
 	})

@@ -54,6 +54,8 @@ type Planner struct {
 	gone     *downtimes
 	failures *failedMoves
 	calm     atomic.Pointer[time.Time] // since when no broker is awaited, nil: one is; set by Run
+
+	zoneProblem string // see warnAboutLeaderZone; belongs to Run
 }
 
 // New returns a planner that does nothing until Run.
@@ -92,6 +94,9 @@ func (p *Planner) planOnce(ctx context.Context, now time.Time) {
 	}
 	if since := p.calm.Load(); since != nil {
 		facts.Calm = now.Sub(*since)
+	}
+	if facts.Calm >= p.cfg.Limits.CalmAfter { // The brokers of a new cluster have registered by then.
+		p.warnAboutLeaderZone(im)
 	}
 	for _, a := range Plan(im, facts, p.cfg.Limits) {
 		failpoint.Step("beforePlanStep", a.Kind.String())

@@ -51,6 +51,9 @@ func simulate(im *meta.Image, f Facts, l Limits) Preview {
 		v.explain(now, b)
 	}
 	v.resizes(now)
+	if problem := checkLeaderZone(im, l.LeaderZone); problem != "" {
+		v.Notes = append(v.Notes, problem)
+	}
 	v.LeftOut = max(0, len(v.Actions)-previewLimit)
 	v.Actions = v.Actions[:len(v.Actions)-v.LeftOut]
 	return v

@@ -15,7 +15,7 @@ const promotionPatience = 5 * time.Second
 
 // voterCount returns how many of some brokers should vote on the metadata, given how many voters there are.
 //
-// Two voters tolerate no more failures than one, but survive the loss of a disk, so two brokers keep what they have. A
+// Two voters tolerate no more failures than one, but can repair a damaged copy, so two brokers keep what they have. A
 // cluster that was founded with seven keeps them too. Fewer voters are preferred if only they survive the loss of a zone.
 func voterCount(brokers []meta.Broker, have int) int {
 	if len(brokers) < 3 {
