@@ -92,6 +92,15 @@ func (p *testCluster) requireWaiting(id protocol.BrokerID, reason string) {
 	}
 }
 
+// waitsInVain opens a broker, gives up after a while, and returns the error.
+func (p *testCluster) waitsInVain(cfg Config) error {
+	ctx, cancel := context.WithTimeout(p.t.Context(), 30*time.Second)
+	defer cancel()
+	_, err := Open(ctx, cfg)
+	require.ErrorIs(p.t, err, context.DeadlineExceeded)
+	return err
+}
+
 func TestSeedsConfiguration(t *testing.T) {
 	cfg, err := Load("", nil, map[string]string{"seeds": "b2:9,b1,::1", "advertise": "b4", "broker": "4", "listen": ":80"})
 	require.NoError(t, err)
@@ -232,7 +241,7 @@ func TestSeedsDuplicateEvictsNobody(t *testing.T) {
 	})
 }
 
-func TestSeedsReportALostOnlyCopy(t *testing.T) {
+func TestSeedsKeepAnOnlyCopyUntilItsTopicIsDeleted(t *testing.T) {
 	skipIfShort(t)
 	simulateSeeds(t, func(t *testing.T, p *testCluster) {
 		p.seedWithData(1, 2, 3)
@@ -240,21 +249,51 @@ func TestSeedsReportALostOnlyCopy(t *testing.T) {
 		p.topic("pairs", 3, 2)
 		p.awaitRestored()
 		solo, _ := p.any().meta.Image().TopicNamed("solo")
-		id, tp := solo.Partitions[0].Replicas[0].Broker, protocol.TopicPartition{Topic: solo.ID}
-		for range 2 { // The report survives a restart.
-			p.close(id)
-			p.launch(1, id)()
-			b := p.brokers[id]
-			p.await("the rest is restored", func() bool { s := b.recovering(); return len(s) == 1 && s[0].Offline })
-			require.Contains(t, b.recovering()[0].Reason, "was lost")
-			require.ErrorContains(t, b.keepCopy(t.Context(), tp, id), "was lost")
-			_, runs := b.controller.Get(tp)
-			require.False(t, runs)
-		}
+		id := solo.Partitions[0].Replicas[0].Broker
+		p.close(id)
+		require.ErrorContains(t, p.waitsInVain(p.seeded(id, 1)), "only copy of partitions of these topics: solo.")
+		p.launch(0, id)() // The volume was merely not mounted.
+		p.awaitRestored()
+		p.close(id)
+		empty := p.launch(1, id)
+		p.requireWaiting(id, "delete the topics")
 		c, err := connect(t.Context(), []string{p.any().Addr()}, trust(p.any()))
 		require.NoError(t, err)
 		defer c.Close(t.Context())
 		require.NoError(t, c.Admin().DeleteTopic(t.Context(), "solo"))
+		empty()
+		p.awaitRestored()
+	})
+}
+
+func TestSeedsExplainTheLossOfAnIndispensableVoter(t *testing.T) {
+	skipIfShort(t)
+	for voters := 1; voters <= 2; voters++ {
+		simulate(t, func(t *testing.T) {
+			p := newCluster(t, voters)
+			p.await("founded", func() bool { return !p.any().members.Finalising() })
+			if voters == 1 {
+				p.open(p.joiner(2))
+			}
+			p.await("settled", p.settled)
+			cfg := p.config(1)
+			other, _ := p.any().meta.Image().Broker(2)
+			cfg.DataDir, cfg.Members, cfg.Seeds = cfg.DataDir+"-empty", p.members[:1], []string{other.RaftAddr}
+			p.close(1)
+			require.ErrorContains(t, p.waitsInVain(cfg), "no majority without the previous data directory of broker 1")
+		})
+	}
+}
+
+func TestSeedsThatHaveAllLeftReturnToTheirCluster(t *testing.T) {
+	skipIfShort(t)
+	simulateSeeds(t, func(t *testing.T, p *testCluster) {
+		p.seedWithData(1, 2, 3, 4, 5, 6)
+		for id := protocol.BrokerID(1); id <= 3; id++ {
+			p.retire(id)
+		}
+		p.launch(1, 1, 2, 3)()
+		require.Empty(t, p.brokers[1].dir.Founders)
 		p.awaitRestored()
 	})
 }

@@ -73,7 +73,7 @@ func (d *Dir) checkFounders(h raftnet.PeerHello) *raftnet.Reject {
 	}
 	return &raftnet.Reject{Code: raftnet.RejectOther, Reason: fmt.Sprintf("members differ: broker %d has the founders %s, but broker %d has %s. The list must be "+
 		"the same on all brokers: correct it, and delete any data_dir that was created with the wrong list. To add a broker to a running cluster, delete its "+
-		"data_dir and set join", h.Broker, h.Founders, d.id.Broker, ours)}
+		"data_dir and set seeds", h.Broker, h.Founders, d.id.Broker, ours)}
 }
 
 // checkLevels refuses a broker that is too old for the cluster's level, or shares no level with this one. It accepts a

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/internal/xslices"
@@ -31,6 +32,8 @@ type view struct {
 	Level    protocol.Level                     `json:"level,omitempty"`
 	Brokers  map[protocol.BrokerID]datadir.Peer `json:"brokers,omitempty"`
 	Hears    []protocol.BrokerID                `json:"hears,omitempty"` // the peers that it takes for alive
+
+	HasLeader bool `json:"has_leader,omitempty"` // it hears a leader of the metadata
 }
 
 // contact is the outcome of asking one address for its view.
@@ -59,7 +62,7 @@ func (m *Manager) view() view {
 		Seeds: m.cfg.Seeds, Founders: id.FoundingSeeds, Version: id.PeersVersion, Level: id.Level, Brokers: id.Peers,
 	}
 	if m.running.Load() {
-		v.Hears = xslices.Filter(m.dir.PeerIDs(), m.Detector.Alive)
+		v.Hears, v.HasLeader = xslices.Filter(m.dir.PeerIDs(), m.Detector.Alive), m.hasLeader()
 	}
 	return v
 }
@@ -101,7 +104,8 @@ func (m *Manager) contact(ctx context.Context, addr string) contact {
 // leader is a broker that it does not know, knows with another data directory, or looks for at an old address.
 func (m *Manager) rediscover(ctx context.Context) {
 	for wait.For(ctx, wait.Aligned(rediscoverEvery)) {
-		if leader := m.Meta.Leader(); m.Registered() && (leader == m.cfg.Self || leader != 0 && m.Detector.Alive(leader)) {
+		if m.Registered() && m.hasLeader() {
+			m.greetFormerSeeds(ctx)
 			continue
 		}
 		known := slices.Collect(maps.Values(m.dir.Addresses()))
@@ -112,6 +116,32 @@ func (m *Manager) rediscover(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// hasLeader reports whether the metadata has a leader that this broker hears.
+func (m *Manager) hasLeader() bool {
+	leader := m.Meta.Leader()
+	return leader == m.cfg.Self || leader != 0 && m.Detector.Alive(leader)
+}
+
+// greetFormerSeeds lets the metadata's leader dial the seeds if none of them is a member. Nobody else would, so they
+// would found a second cluster if they returned with empty disks.
+func (m *Manager) greetFormerSeeds(ctx context.Context) {
+	isSeed := func(b meta.Broker) bool { return slices.Contains(m.cfg.Seeds, b.RaftAddr) }
+	if m.Meta.Leader() != m.cfg.Self || slices.ContainsFunc(m.Meta.Image().Brokers(), isSeed) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, addr := range m.cfg.Seeds {
+		wg.Go(func() {
+			if c := m.contact(ctx, addr); c.Empty {
+				m.Net.Greet(ctx, addr, c.broker) // The seed refuses, but remembers the caller; see discover.
+			}
+		})
+	}
+	wg.Wait()
 }
 
 // adoptView stores a newer list of brokers. It returns an error if this broker has been replaced or retired.

@@ -145,6 +145,10 @@ func (m *Manager) admit(ctx context.Context, from raftnet.PeerHello, request []b
 		}
 		return m.Meta.RegisterBroker(ctx, b)
 	}
+	// With a live leader, the image merely lacks a voter that Raft already has.
+	if err := m.Meta.Image().CheckMajorityWithout(b); err != nil && !m.hasLeader() {
+		return err
+	}
 	if !m.Registered() { // The response could name an address that this broker no longer has.
 		return protocol.Errorf(protocol.CodeUnavailable, "broker %d has not reached the metadata's leader since its start", m.cfg.Self)
 	}

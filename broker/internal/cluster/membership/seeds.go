@@ -52,13 +52,15 @@ func (m *Manager) Bootstrap(ctx context.Context) error {
 		if !waits {
 			return err
 		}
-		m.waiting.Store(&reason)
+		if ctx.Err() == nil { // An interrupted attempt says nothing about the seeds.
+			m.waiting.Store(&reason)
+		}
 		if time.Since(logged) >= waitLogEvery {
 			logged = time.Now()
 			m.log.Info("not in a cluster yet", "reason", err)
 		}
 		if !wait.For(ctx, seedPause) {
-			return fmt.Errorf("seeds: %w: %w", err, ctx.Err())
+			return fmt.Errorf("seeds: %s: %w", m.WaitingFor(), ctx.Err())
 		}
 	}
 }
@@ -160,6 +162,9 @@ func (m *Manager) joinThrough(ctx context.Context, contacts []contact) error {
 		if last = err; isPermanent(err) {
 			return Permanent(fmt.Errorf("seeds: %s refuses this broker: %w", c.addr, err))
 		}
+	}
+	if slices.ContainsFunc(contacts, func(c contact) bool { return c.HasLeader }) {
+		return waitf("the cluster has not admitted this broker yet: %v", last)
 	}
 	return waitf("the cluster has not admitted this broker yet, which requires a majority of the metadata's voters: %v", last)
 }

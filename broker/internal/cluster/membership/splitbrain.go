@@ -67,7 +67,7 @@ func (m *Manager) rejectionError(by protocol.BrokerID, r raftnet.Reject) error {
 		return fmt.Errorf("broker %d refuses this broker (data_dir %s), which %w: %s", by, m.cfg.DataDir, ErrDecommissioned, r.Reason)
 	}
 	if r.Code == raftnet.RejectUnknownBroker && m.dir.Founding {
-		r.Reason += ": if the cluster was founded without this broker, delete its data_dir and set join"
+		r.Reason += ": if the cluster was founded without this broker, delete its data_dir and set seeds"
 	}
 	err := fmt.Errorf("broker %d refuses this broker (ID %d, data_dir %s): %s", by, m.cfg.Self, m.cfg.DataDir, r.Reason)
 	if r.Code == raftnet.RejectWipedDirectory { // other refusals may end when the other broker is corrected
@@ -190,7 +190,7 @@ func (m *Manager) warnAboutConfig() {
 	switch namesOthers := len(m.cfg.Join) > 0 || len(m.cfg.Founders) > 1; {
 	case len(m.cfg.Seeds) > 0:
 		if _, own, _ := m.cfg.Addrs(); id.Registered() && len(others) == 0 && !slices.Contains(m.cfg.Seeds, own) {
-			m.log.Warn("this broker is alone in its cluster and is not one of its seeds, so empty seeds will found another cluster: "+
+			m.log.Warn("this broker is alone in its cluster and is not one of its seeds, so empty seeds may found another cluster: "+
 				"add it to seeds on all brokers", "address", own)
 		}
 	case namesOthers && id.Registered() && len(id.Founders) == 1 && len(others) == 0: // no error: the others may have left

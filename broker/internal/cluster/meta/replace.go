@@ -3,7 +3,9 @@ package meta
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -39,8 +41,48 @@ func (s *Service) ReplaceBroker(ctx context.Context, b Broker, former DirID) err
 	if err := checkBroker(&b); err != nil {
 		return err
 	}
+	if err := im.checkOnlyCopies(b.ID); err != nil { // A broker that keeps asking must not fill the log.
+		return err
+	}
 	_, err := s.change(ctx, &command{replace: &replaceBroker{Broker: b, former: former}})
 	return err
+}
+
+// CheckMajorityWithout explains why an empty broker cannot replace one of at most two voters.
+// The error is retryable, because the image may be old.
+func (im *Image) CheckMajorityWithout(b Broker) error {
+	old, _ := im.Broker(b.ID)
+	if _, votes := im.Meta.On(b.ID); !votes || old.DirID == b.DirID || len(im.Meta.Replicas) > 2 {
+		return nil
+	}
+	return protocol.Errorf(protocol.CodeUnavailable, "the metadata has the voters %v, and so no majority without the previous data directory of broker %d. "+
+		"Restart the broker with that directory. If it is lost, copy the surviving records to a new cluster: see \"A majority is gone for good\" "+
+		"in docs/backup.md", im.Meta.Brokers(), b.ID)
+}
+
+// maxNamedTopics bounds the topics that a refusal lists.
+const maxNamedTopics = 5
+
+// checkOnlyCopies refuses to replace a directory that has the only copy of a partition. A volume that is not mounted
+// looks like a lost one, and a replaced directory can never return. Internal topics do not count, because an operator
+// could not delete them.
+func (im *Image) checkOnlyCopies(id protocol.BrokerID) *protocol.Error {
+	var names []string
+	isOnlyCopy := func(p Partition) bool { return len(p.Replicas) == 1 && p.Replicas[0].Broker == id }
+	for _, t := range im.byName {
+		if !protocol.InternalTopic(t.Name, t.Config.Compacted) && slices.ContainsFunc(t.Partitions, isOnlyCopy) {
+			names = append(names, t.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	if more := len(names) - maxNamedTopics; more > 0 {
+		names = append(names[:maxNamedTopics], fmt.Sprintf("and %d more", more))
+	}
+	return protocol.Errorf(protocol.CodeUnavailable, "the previous data directory of broker %d has the only copy of partitions of these topics: %s. "+
+		"Check data_dir and its mount, and restart the broker. If the disk is lost, export the other partitions and delete the topics; "+
+		"the broker then joins by itself", id, strings.Join(names, ", "))
 }
 
 func (s *state) replaceBroker(r *replaceBroker) result {
@@ -64,6 +106,9 @@ func (s *state) replaceBroker(r *replaceBroker) result {
 	case slices.ContainsFunc(before.brokers, func(b Broker) bool { return b.DirID == r.DirID }):
 		return refuse(protocol.Errorf(protocol.CodeInvalidConfig, "data directory %s belongs to another broker", r.DirID))
 	default:
+		if err := before.checkOnlyCopies(r.ID); err != nil {
+			return refuse(err)
+		}
 		old.DirID = r.DirID
 		s.image = before.withBroker(old)
 	}

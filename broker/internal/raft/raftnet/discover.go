@@ -25,6 +25,13 @@ func (n *Network) Discover(ctx context.Context, addr string) (PeerHello, []byte,
 	return d.hello, answer, err
 }
 
+// Greet dials a broker as if it were a peer, so that its Config.OnUnknownPeer is called if it does not know this one.
+func (n *Network) Greet(ctx context.Context, addr string, broker protocol.BrokerID) {
+	if d, err := n.dial(ctx, addr, broker, kindProbe, 0); err == nil {
+		_ = d.conn.Close()
+	}
+}
+
 // serveDiscover answers within the deadline of the handshake.
 func (n *Network) serveDiscover(conn *tls.Conn, answer hello) {
 	if writeHello(conn, answer) == nil {
