@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -33,10 +34,10 @@ func (b *Broker) join(ctx context.Context) error {
 			}
 		}),
 	}
-	released := make(chan error)
-	go func() { released <- server.Serve(port) }()
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = server.Serve(port) }) // It returns when the server is closed.
 	err = b.members.Bootstrap(ctx)
 	_ = server.Close() // If the port stays bound, bindAdmin reports that.
-	<-released
+	serving.Wait()
 	return err
 }

@@ -14,7 +14,7 @@ var (
 	errTooLong     = errors.New("the duration is longer than 292 years")
 
 	durationTerm = regexp.MustCompile(`^(\d+\.?\d*|\.\d+) ?(ns|[uµμ]s|ms|[smhdw]) ?`)
-	hoursIn      = map[string]time.Duration{"d": 24, "w": 7 * 24}
+	hoursIn      = map[string]int{"d": 24, "w": 7 * 24}
 )
 
 // ParseDuration is [time.ParseDuration] with two more units: d is 24 hours, and w is 7 days. The error does not repeat
@@ -31,15 +31,15 @@ func ParseDuration(text string) (time.Duration, error) {
 		if term == nil {
 			return 0, errNotDuration
 		}
-		unit, factor := term[2], time.Duration(1)
+		unit, factor := term[2], 1
 		if hours, long := hoursIn[unit]; long {
 			unit, factor = "h", hours
 		}
 		d, err := time.ParseDuration(term[1] + unit)
-		if err != nil || d > (math.MaxInt64-sum)/factor {
+		if err != nil || d > (math.MaxInt64-sum)/time.Duration(factor) {
 			return 0, errTooLong
 		}
-		sum, rest = sum+d*factor, rest[len(term[0]):]
+		sum, rest = sum+d*time.Duration(factor), rest[len(term[0]):]
 	}
 	if negative {
 		return -sum, nil
