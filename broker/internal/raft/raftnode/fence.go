@@ -171,7 +171,7 @@ func (n *Node) Empty(id uint64) bool {
 }
 
 // Paired reports whether the only voters of a shard are the local replica and one on another broker, and the local log holds no later change of
-// the members. Every entry that was ever committed is then in the local log. It reads the log from the last change or snapshot on.
+// the voters. Every entry that was ever committed is then in the local log. It reads the log from the last change or snapshot on.
 func (n *Node) Paired(id uint64, other protocol.BrokerID) bool {
 	s, ok := n.shard(id)
 	if !ok || !n.gate.enter() {
@@ -191,11 +191,16 @@ func (n *Node) Paired(id uint64, other protocol.BrokerID) bool {
 	ss, _, err := log.bounds()
 	if err == nil {
 		err = log.entries(max(infos[i].ConfigChangeIndex, ss.Index), func(e *pb.Entry, _ bool) bool {
-			changed = e.Type == pb.ConfigChangeEntry
+			changed = mayChangeVoters(e)
 			return !changed
 		})
 	}
 	return err == nil && !changed && ss.Membership.ConfigChangeId <= infos[i].ConfigChangeIndex
+}
+
+func mayChangeVoters(e *pb.Entry) bool {
+	var change pb.ConfigChange
+	return e.Type == pb.ConfigChangeEntry && (change.Unmarshal(e.Cmd) != nil || change.Type != pb.AddNonVoting)
 }
 
 // Barrier returns once the local replica of a shard has applied everything that was committed before the call.

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 )
 
 func TestSurvivorOfTwoVotersMissesTheCommitOfTheRemoval(t *testing.T) {
@@ -30,6 +32,28 @@ func TestSurvivorOfTwoVotersMissesTheCommitOfTheRemoval(t *testing.T) {
 			c.hiddenCommit.Store(0)
 			c.elect(survivor)
 			require.Len(t, c.membership(survivor).Voters, 1)
+		})
+	}
+}
+
+func TestVotersStayPairedUntilTheLogMayPromoteALearner(t *testing.T) {
+	for name, paired := range map[string]bool{"added": true, "promoted": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newStallingCluster(t, 3, 2)
+			leader, follower := c.start(1), c.start(2)
+			c.elect(leader)
+			request := leader.node.nh.RequestAddNonVoting
+			if !paired {
+				request = leader.node.nh.RequestAddReplica
+			}
+			require.Eventually(t, func() bool { return follower.node.Paired(testShard, 1) }, soon, time.Millisecond)
+			last, _ := leader.node.LastIndex(testShard)
+			c.hiddenCommit.Store(last + 1)
+			_, err := request(testShard, 3, raftnet.Target(3), c.membership(leader).ConfigChangeID, soon)
+			require.NoError(t, err)
+			require.Eventually(t, func() bool { now, _ := follower.node.LastIndex(testShard); return now > last }, soon, time.Millisecond)
+			require.Equal(t, paired, follower.node.Paired(testShard, 1))
 		})
 	}
 }
