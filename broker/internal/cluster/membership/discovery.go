@@ -104,6 +104,9 @@ func (m *Manager) contact(ctx context.Context, addr string) contact {
 // leader is a broker that it does not know, knows with another data directory, or looks for at an old address.
 func (m *Manager) rediscover(ctx context.Context) {
 	for wait.For(ctx, wait.Aligned(rediscoverEvery)) {
+		if m.Level() < meta.LevelSafeguards && len(m.cfg.Seeds) == 0 { // A peer of an earlier release would refuse the question.
+			continue
+		}
 		if m.Registered() && m.hasLeader() {
 			m.greetFormerSeeds(ctx)
 			continue
