@@ -207,6 +207,8 @@ func (s *site) controlAccess(t *testing.T, p *page, certificates string) {
 	p.through(t, "publish invoices")
 	p.refused(t, "access explain", "no: ")
 	p.confirmed(t, "access on")
+	p.through(t, "create ann@example.com")
+	s.must(t, "echo 'a long enough password' | "+p.take(t, "set-password").text)
 	p.through(t, "--reply-prefix")
 	p.skipBlock(t, "create anonymous")
 	s.must(t, "trunkline access create acme.admin; trunkline access create night-shift; trunkline topic create invoices")
