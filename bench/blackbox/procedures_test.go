@@ -260,6 +260,7 @@ func (s *site) operateBrokers(t *testing.T) {
 	s.sent.progress(t, 50)
 
 	s.changeMembers(t, p)
+	p.through(t, "cluster plan") // on a leader zone without brokers
 	p.skip(t, "topic create", "names the command only")
 	p.refused(t, "--replicas 5", "replicas")
 	p.through(t, "cluster plan")
