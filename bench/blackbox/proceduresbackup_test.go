@@ -16,7 +16,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// backUp does the first part of backup.md while records flow, and restores to another cluster. It returns the rest of the page.
+// backUp does the first part of export.md while records flow, and restores to another cluster. It returns the rest of the page.
 func (s *site) backUp(t *testing.T) *page {
 	dir := filepath.Join(s.dir, "backup")
 	require.NoError(t, os.Mkdir(dir, 0o700))
@@ -38,7 +38,7 @@ func (s *site) backUp(t *testing.T) *page {
 	return p
 }
 
-// salvage loses two of the brokers 1, 3 and 4 for good, and goes on in a new cluster as backup.md says.
+// salvage loses two of the brokers 1, 3 and 4 for good, and goes on in a new cluster as export.md says.
 func (s *site) salvage(t *testing.T, p *page) {
 	p.through(t, "cluster backup --out FILE")
 	want, acked := recordsOf(t, s.env, "calls"), s.sent.ackedOf()
@@ -59,7 +59,7 @@ func (s *site) salvage(t *testing.T, p *page) {
 	requireSubscription(t, fresh)
 }
 
-// salvageWithin goes the other way of backup.md: two of five brokers are lost, and with them the majority of a partition, but
+// salvageWithin goes the other way of export.md: two of five brokers are lost, and with them the majority of a partition, but
 // the metadata has a leader. Records flow all the time on a topic with five replicas.
 func salvageWithin(t *testing.T, done ledger) {
 	m := &mix{env: up(t, 5, map[string]string{"moves.calm_after": "500ms", "moves.repair_after": "2s"})}
@@ -84,7 +84,7 @@ func salvageWithin(t *testing.T, done ledger) {
 	for _, id := range lost {
 		require.NoError(t, m.Kill(deadline(t, soon), int(id)))
 	}
-	o.wrong(t, "trunkline cluster health", "backup.md#a-majority-is-gone-for-good")
+	o.wrong(t, "trunkline cluster health", "export.md#a-majority-is-gone-for-good")
 	m.awaitNoLeader(t)
 	p.through(t, "topic verify DIR")
 	o.must(t, "trunkline topic import DIR --topic look")
@@ -111,7 +111,7 @@ func salvageWithin(t *testing.T, done ledger) {
 	readSturdy.requireAll(t, len(h[0]))
 }
 
-// awaitNoLeader waits for what step 3 of backup.md describes: who has lost its majority leads for some seconds more.
+// awaitNoLeader waits for what step 3 of export.md describes: who has lost its majority leads for some seconds more.
 func (e *env) awaitNoLeader(t *testing.T) {
 	t.Helper()
 	e.awaitReplicas(t, "nobody leads without a majority", func(p *client.PartitionDescription, r client.ReplicaState) bool {

@@ -57,7 +57,7 @@
 // behind.
 //
 // The cursors come from the same replica. ImportOptions.Cursors can take from a cluster backup any that the replica
-// lacked or an older broker did not report. docs/decisions.md explains this design, and docs/backup.md describes the
+// lacked or an older broker did not report. docs/decisions.md explains this design, and docs/export.md describes the
 // procedure.
 //
 // # Directory layout

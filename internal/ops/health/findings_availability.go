@@ -291,7 +291,7 @@ func (c *Snapshot) unavailablePartitions() []Finding {
 		absent := slices.Sorted(maps.Keys(missing))
 		found = append(found, clusterFinding(Critical, "partitions_stopped", fmt.Sprintf("Quorum is lost on %s, so publishing fails there: %s. Most of their replicas are on "+
 			"brokers that are not responding.", phrase.Plural(len(lost), "partition"), c.Names(lost)), fmt.Sprintf("Bring back %s. No acknowledged record is lost as long as "+
-			"their data is intact. If the data is permanently lost, see docs/backup.md#a-majority-is-gone-for-good.", phrase.Brokers(absent))).
+			"their data is intact. If the data is permanently lost, see docs/export.md#a-majority-is-gone-for-good.", phrase.Brokers(absent))).
 			causedBy(absent).affecting(c.topicsOf(lost)))
 	}
 	if len(leaderless) > 0 {

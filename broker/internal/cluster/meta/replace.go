@@ -57,7 +57,7 @@ func (im *Image) CheckMajorityWithout(b Broker) error {
 	}
 	return protocol.Errorf(protocol.CodeUnavailable, "the metadata has the voters %v, and so no majority without the previous data directory of broker %d. "+
 		"Restart the broker with that directory. If it is lost, copy the surviving records to a new cluster: see \"A majority is gone for good\" "+
-		"in docs/backup.md", im.Meta.Brokers(), b.ID)
+		"in docs/export.md", im.Meta.Brokers(), b.ID)
 }
 
 // maxNamedTopics bounds the topics that a refusal lists.
