@@ -42,8 +42,11 @@ const (
 	kindKeepBoth        commandKind = 21 // move
 	kindManageTopic     commandKind = 22 // topic
 	kindReplaceBroker   commandKind = 23 // as kindRegisterBroker up to the highest level, former directory id
+	kindBeginTimeline   commandKind = 24 // request, id, number, site, generation, time ms, lost since ms, sealed for, forced, [broker, ...]
+	kindNameTimeline    commandKind = 25 // as kindBeginTimeline; only id and site count
+	kindSeal            commandKind = 26 // as kindBeginTimeline; only request and sealed for count
 
-	lastKind = kindReplaceBroker
+	lastKind = kindSeal
 )
 
 // Both stop the replica: skipping a command that other brokers understand would make the states differ.
@@ -78,6 +81,7 @@ type command struct {
 	subscription *setSubscription
 	session      *setSession
 	mapping      *setMQTTMapping
+	timeline     *timelineCommand
 }
 
 type removeTopic struct {
@@ -205,6 +209,8 @@ func (c *command) encodeMembership(e *encoder) {
 		e.uint(uint64(c.state.broker))
 		e.uint(uint64(c.state.from))
 		e.uint(uint64(c.state.to))
+	case c.timeline != nil:
+		e.timelineCommand(c.timeline)
 	case c.manage != nil:
 		e.head(kindManageTopic, 1)
 		e.uint(uint64(*c.manage))
@@ -391,6 +397,9 @@ func (c *command) decodeFields(d *decoder, kind commandKind, n int) int {
 		}
 		c.producer.owner = d.str(name)
 		return producerOwnedFields
+	case kindBeginTimeline, kindNameTimeline, kindSeal:
+		c.timeline = d.timelineCommand(kind)
+		return timelineCommandFields
 	case kindRegisterBroker:
 		b := d.broker()
 		c.broker = &b

@@ -14,7 +14,7 @@
 //	Inv4  An Image and everything reachable from it are immutable. Version increases with every visible change.
 //	Inv5  Partitions[i] is partition i, and Replicas[0] is its preferred leader. Its replicas are on distinct brokers.
 //	Inv6  An image is published before the command's result is delivered, so callers see their own changes.
-//	Inv7  Only ReplaceBroker gives a broker ID to another directory, and a replica ID is never reused within its shard.
+//	Inv7  Within a timeline, only ReplaceBroker gives a broker ID to another directory, and no shard reuses a replica ID.
 //	Inv8  A partition has at most one move. Its replicas and the joining one are on distinct brokers, and at least one
 //	      replica stays. The same holds for the metadata shard once a founder has registered.
 //

@@ -77,6 +77,8 @@ type Image struct {
 
 	MQTTMappings []MQTTMapping // the oldest first
 
+	Timeline Timeline // zero below LevelSafeguards
+
 	brokers []Broker            // by ID
 	retired []protocol.BrokerID // sorted
 	byID    []*Topic            // by ID

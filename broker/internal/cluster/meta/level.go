@@ -48,6 +48,7 @@ const (
 	// Partitions have markers and log compaction: control batches, more rows in a key index, and checkpoints of version 9.
 	// Brokers register their MQTT rules with kindSetMQTTMapping, and MQTT sessions may be saved as partial states.
 	// The voters and the managed topics follow the size of the cluster: Broker.MetaReplica, kindManageTopic, kindKeepBoth.
+	// The cluster has a timeline: kindBeginTimeline, kindNameTimeline, kindSeal.
 	LevelSafeguards protocol.Level = 9
 )
 

@@ -93,6 +93,8 @@ func (c *command) label() string {
 		return "set_mqtt_mapping"
 	case c.session != nil:
 		return "set_session"
+	case c.timeline != nil:
+		return "set_timeline"
 	case c.strict != nil:
 		return "set_strict"
 	case c.access != nil:

@@ -120,6 +120,7 @@ func (d *snapshotReader) state() *state {
 	if d.version >= snapshotSettings {
 		d.elastic(im)
 		im.MQTTMappings = d.mqttMappings()
+		im.Timeline = d.timeline()
 	}
 	if d.err != nil {
 		return nil

@@ -61,6 +61,10 @@ func countLoad(loads map[protocol.BrokerID]*Load, parts []Partition, by int) {
 // apply executes one command and returns its answer.
 func (s *state) apply(c *command) result {
 	switch {
+	case s.image.Timeline.SealedFor != "" && !s.passesSeal(c):
+		return refuse(protocol.Errorf(protocol.CodeUnavailable, "the cluster is switching to site %s; nothing was changed", s.image.Timeline.SealedFor))
+	case c.timeline != nil:
+		return s.once(c.timeline.request, c.timeline.kind, "", func() result { return s.changeTimeline(c.timeline) })
 	case c.manage != nil:
 		return s.manageTopic(*c.manage)
 	case c.create != nil && c.create.Replicas == 0 && s.image.Elastic():
