@@ -231,19 +231,51 @@ func (j *Journal) RemoveNodeData(shard, replicaID uint64) error {
 
 // ImportSnapshot implements raftio.ILogDB: the replica begins anew with the snapshot, in one round.
 func (j *Journal) ImportSnapshot(s pb.Snapshot, replicaID uint64) error {
-	if pb.IsEmptySnapshot(s) {
-		return fmt.Errorf("journal: import of shard %d: the snapshot is empty", s.ShardID)
-	}
-	node := nodeID{s.ShardID, replicaID}
-	return j.wal(s.ShardID).change(func(b *batch) error {
-		b.sync = true
-		b.add(recordRemoved, node)
-		b.add(recordState, node).putState(pb.State{Term: s.Term, Commit: s.Index})
-		if err := b.add(recordBootstrap, node).putBootstrap(&pb.Bootstrap{Join: true, Type: s.Type}); err != nil {
+	return j.ImportAll([]Import{{Snapshot: s, Replica: replicaID}})
+}
+
+// Import lets a replica begin anew with a snapshot.
+type Import struct {
+	Snapshot pb.Snapshot
+	Replica  uint64
+	Replaces uint64 // a replica of the same shard that is removed in the same round, or 0
+}
+
+// ImportAll is ImportSnapshot for many replicas, which share their syncs.
+func (j *Journal) ImportAll(imports []Import) error {
+	for _, w := range j.wals {
+		err := w.change(func(b *batch) (err error) {
+			for i := 0; i < len(imports) && err == nil; i++ {
+				if j.wal(imports[i].Snapshot.ShardID) == w {
+					err = b.addImport(&imports[i])
+				}
+			}
+			return err
+		})
+		if err != nil {
 			return err
 		}
-		return b.add(recordSnapshot, node).putSnapshot(&s)
-	})
+	}
+	return nil
+}
+
+func (b *batch) addImport(i *Import) error {
+	s := &i.Snapshot
+	if pb.IsEmptySnapshot(*s) {
+		return fmt.Errorf("journal: import of shard %d: the snapshot is empty", s.ShardID)
+	}
+	defer b.close()
+	b.sync = true
+	if i.Replaces != 0 && i.Replaces != i.Replica {
+		b.add(recordRemoved, nodeID{s.ShardID, i.Replaces})
+	}
+	node := nodeID{s.ShardID, i.Replica}
+	b.add(recordRemoved, node)
+	b.add(recordState, node).putState(pb.State{Term: s.Term, Commit: s.Index})
+	if err := b.add(recordBootstrap, node).putBootstrap(&pb.Bootstrap{Join: true, Type: s.Type}); err != nil {
+		return err
+	}
+	return b.add(recordSnapshot, node).putSnapshot(s)
 }
 
 func (rec *record) putBootstrap(info *pb.Bootstrap) error {
