@@ -20,7 +20,7 @@ func (v Violation) pending() bool { return strings.HasPrefix(v.Rule, "pending-")
 
 // Check returns the promises that a history breaks.
 func Check(h *History) []Violation {
-	c := newChecker(h)
+	c := newChecker(h.surviving())
 	c.checkAll()
 	for _, t := range c.topics {
 		if t.Compacted && t.born < Never {
@@ -29,12 +29,12 @@ func Check(h *History) []Violation {
 	}
 	c.checkCalls()
 	c.checkPasswords()
-	return c.found
+	return append(c.found, checkSites(h)...)
 }
 
 // Pending returns the work that the cluster has yet to do. It suits a history that is still growing.
 func Pending(h *History) []Violation {
-	c := newChecker(h)
+	c := newChecker(h.surviving())
 	c.checkAll()
 	return slices.DeleteFunc(c.found, func(v Violation) bool { return !v.pending() })
 }

@@ -14,6 +14,9 @@
 //	devices.go        An MQTT session gets its messages in order, and retained values and wills are true.
 //	calls.go          A call fails only for a reason, and rights and quotas hold.
 //	health.go         The health check tells the truth, and resources are released.
+//	restores.go       A restored state is one that a power failure could have left, and a drill disturbs nothing.
+//	promotions.go     One site wins and serves, and no offset, revision or fencing token is issued twice.
+//	surviving.go      A forced promotion makes only the answers since its cut uncertain, and all other rules still hold.
 //
 // An operation takes effect at some moment of its [Span], or at any later time if its outcome is unknown. A rule
 // therefore asks what may have happened, and reports only what no order of the events explains.

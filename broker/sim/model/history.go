@@ -13,6 +13,7 @@ type History struct {
 	Brokers       int // the most that the cluster has had
 	MaxRecord     int
 	AccessControl bool
+	Lease         time.Duration // how long a site may serve without the store; 0 without limit
 
 	Topics        []*Topic
 	Messages      []*Message // in the order of their IDs, which begin at 1
@@ -26,6 +27,8 @@ type History struct {
 	Copies        []Copy
 	Passwords     []*PasswordChange
 	Dials         []Dial
+	Restores      []*Restore
+	Promotions    []*Promotion
 
 	// The following are read at the end.
 	Receipts    []Receipt
@@ -124,6 +127,7 @@ type Message struct {
 	WantsReceipt bool
 	Compressible bool
 	Malformed    bool
+	Repeated     bool // it is sent again after its answer, under the same idempotency key
 
 	Delete      bool
 	Conditional bool
@@ -198,6 +202,8 @@ type Delivery struct {
 	Retained bool
 	Expired  bool // it is a deletion by the time to live
 	Reset    bool // it is not a record: the watch starts again
+
+	inDoubt bool // a forced promotion may have lost the record afterwards
 }
 
 // Deliveries that carry no message.

@@ -131,7 +131,7 @@ func (c *checker) firstEffects() map[int]time.Duration {
 	first := map[int]time.Duration{}
 	for _, r := range c.Consumers {
 		for _, d := range r.Deliveries {
-			if m := c.message(d); m != nil && m.Transaction != 0 && (first[m.Transaction] == 0 || d.From < first[m.Transaction]) {
+			if m := c.message(d); m != nil && m.Transaction != 0 && !d.inDoubt && (first[m.Transaction] == 0 || d.From < first[m.Transaction]) {
 				first[m.Transaction] = d.From
 			}
 		}

@@ -1,0 +1,153 @@
+package model
+
+import (
+	"testing"
+	"time"
+)
+
+// restore records a restored state that has some messages, and whose old site is dead.
+func (s *story) restore(cut time.Duration, messages ...*Message) *Restore {
+	r := &Restore{Target: s.tick().To, Cut: cut, Fenced: s.tick().To, Began: s.tick().To}
+	r.Scans = []*Consumer{s.consume(Scan, "", messages...)}
+	s.Consumers, s.Restores = s.Consumers[:len(s.Consumers)-1], append(s.Restores, r)
+	return r
+}
+
+func (s *story) drill(cut time.Duration, messages ...*Message) *Restore {
+	r := s.restore(cut, messages...)
+	r.Drill = true
+	return r
+}
+
+func TestRulesOfRestoredStates(t *testing.T) {
+	check(t, []rule{
+		{name: "not-restored", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			s.restore(choose(bad, m.To+1, m.From))
+		}},
+		{name: "not-restored", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			m.Outcome = Unknown
+			s.drill(choose(bad, s.consume(Scan, "", m).To, m.To+1))
+		}},
+		{name: "not-restored", topic: Topic{Compacted: true}, tell: func(s *story, bad bool) {
+			a, b := s.send(Message{}), s.send(Message{})
+			s.drill(b.To+1, choose(bad, a, b))
+		}},
+		{name: "archive-lags", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			s.event(Event{Kind: choose(bad, Rebalanced, StoreFault)}, 0)
+			s.now += maxLoss
+			s.restore(m.From)
+		}},
+		{name: "restored-too-much", tell: func(s *story, bad bool) {
+			s.now += time.Minute
+			m := s.send(Message{})
+			s.drill(choose(bad, time.Second, m.To), m)
+		}},
+		{name: "restored-too-much", tell: func(s *story, bad bool) { s.drill(time.Minute).Named = bad }},
+		{name: "restored-elsewhere", tell: func(s *story, bad bool) {
+			s.drill(s.now, s.send(Message{})).Scans[0].Deliveries[0].Place.Offset = choose[int64](bad, 1, 0)
+		}},
+		{name: "transaction-torn", tell: func(s *story, bad bool) {
+			a, _ := s.send(Message{Transaction: 1}), s.send(Message{Transaction: choose(bad, 1, 2)})
+			s.restore(a.From, a)
+		}},
+		{name: "effect-without-cause", tell: func(s *story, bad bool) {
+			a, b := s.send(Message{}), s.send(Message{})
+			s.restore(a.From, choose(bad, b, a))
+		}},
+		{name: "effect-without-cause", tell: func(s *story, bad bool) {
+			a, b := s.send(Message{}), s.send(Message{})
+			s.drill(a.From, a).Results = []Result{{Message: choose(bad, b, a).ID}}
+		}},
+		{name: "drill-disturbs", tell: func(s *story, bad bool) { s.drill(0).Touched = choose(bad, []string{"written a cut"}, nil) }},
+		{name: "offset-reused", tell: func(s *story, bad bool) {
+			s.drill(s.send(Message{}).From).Probes = []*Message{{Topic: "acme.t", Place: &Place{Offset: choose[int64](bad, 0, 1)}}}
+		}},
+	})
+}
+
+func TestRulesAfterAForcedPromotion(t *testing.T) {
+	bucket := Topic{Compacted: true}
+	check(t, []rule{
+		{name: "offset-reused", tell: func(s *story, bad bool) {
+			s.restore(s.send(Message{}).From)
+			s.next = choose[int64](bad, 0, 1000)
+			s.consume(Scan, "", s.send(Message{}))
+		}},
+		{name: "revision-reused", topic: bucket, tell: func(s *story, bad bool) {
+			s.restore(s.send(Message{}).From)
+			s.send(Message{}).Revision = choose[int64](bad, 1, 2)
+		}},
+		{name: "token-reused", topic: bucket, tell: func(s *story, bad bool) {
+			r := s.restore(s.now)
+			both := s.tick()
+			s.Holds, r.Fenced = []*Hold{{both, "acme.t", 1}, {both, "acme.t", choose[uint64](bad, 1, 2)}}, s.tick().To
+		}},
+		{name: "two-holders", topic: bucket, tell: func(s *story, bad bool) {
+			r := s.restore(s.now)
+			both := s.tick()
+			s.Holds, r.Fenced, s.Lease = []*Hold{{both, "acme.t", 1}, {both, "acme.t", 2}}, s.tick().To, choose(bad, time.Second, 0)
+		}},
+		{name: "lost", tell: func(s *story, bad bool) { // What has survived the promotion must stay.
+			m := s.send(Message{})
+			s.restore(m.From, choose(bad, []*Message{m}, nil)...)
+			s.consume(Scan, "")
+		}},
+		{name: "pending-delivery", tell: func(s *story, bad bool) {
+			lost := s.send(Message{})
+			s.consume(Subscriber, "audit", lost)
+			s.restore(lost.From)
+			s.consume(Subscriber, "audit", choose(bad, nil, []*Message{s.send(Message{})})...)
+		}},
+		{name: "redelivered", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			first := s.consume(Subscriber, "audit", m)
+			first.Deliveries[0].Committed = first.To
+			s.restore(choose(bad, first.To+1, first.From), m)
+			s.consume(Subscriber, "audit", m)
+		}},
+		{name: "not-linearizable", topic: bucket, tell: func(s *story, bad bool) {
+			a, b := s.send(Message{}), s.send(Message{})
+			s.consume(Getter, "", b)
+			s.restore(b.From, a)
+			s.consume(Getter, "", choose(bad, nil, a))
+		}},
+		{name: "watch-stale", topic: bucket, tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			r := s.consume(Watcher, "", m)
+			s.restore(m.From)
+			r.To, r.CaughtUp, r.Deliveries = s.now+watchDelay, true, append(r.Deliveries, choose(bad, nil, []*Delivery{{Reset: true}})...)
+		}},
+	})
+}
+
+func TestRulesOfPromotions(t *testing.T) {
+	promote := func(s *story, forced bool) *Promotion {
+		s.Promotions = []*Promotion{{Span: s.tick(), Forced: forced, Won: []string{"b"}, Active: []string{"b"}}}
+		return s.Promotions[0]
+	}
+	check(t, []rule{
+		{name: "not-one-winner", tell: func(s *story, bad bool) { promote(s, true).Won = choose(bad, []string{"b", "c"}, []string{"b"}) }},
+		{name: "not-one-winner", tell: func(s *story, bad bool) { promote(s, true).Active = choose(bad, []string{"b", "b"}, []string{"b"}) }},
+		{name: "two-active-sites", tell: func(s *story, bad bool) { promote(s, !bad).OldServed = 2 * time.Second }},
+		{name: "two-active-sites", tell: func(s *story, bad bool) {
+			promote(s, true).OldServed, s.Lease = 2*time.Second, choose(bad, time.Second, 0)
+		}},
+		{name: "not-fenced", tell: func(s *story, bad bool) {
+			p := promote(s, true)
+			p.OldServed, p.OldCutOff = time.Minute, choose(bad, 0, time.Minute)
+		}},
+		{name: "promotion-slow", tell: func(s *story, bad bool) { promote(s, !bad).To += maxSwitchover }},
+		{name: "lost", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			promote(s, false)
+			s.consume(Scan, "", choose(bad, nil, []*Message{m})...)
+		}},
+		{name: "call-failed", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: choose(bad, StoreFault, Fault)}, time.Second)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Topic: "acme.t", Failure: Timeout}}
+		}},
+	})
+}
