@@ -73,6 +73,7 @@ var keepers = map[string][]string{
 	"github.com/eclipse":             {"bench/chaos/devices", "bench/fleet", "bench/neighbours"},
 	"github.com/nats-io":             {"bench/driver/jetstream"},
 	"github.com/twmb/franz-go":       {"bench/driver/kafka", "bench/kafkaclients/franz", "bench/kafkadiff", "bench/chaos", "bench/neighbours", "broker/internal/listener/kafka", "broker/sim/world"},
+	"github.com/minio":               {"internal/objectstore"},
 	"go.etcd.io":                     {"bench/driver/etcd"},
 	"go.uber.org/zap":                {"bench/driver/etcd"},
 	"github.com/rabbitmq":            {"bench/driver/rabbitmq"},
