@@ -1,0 +1,148 @@
+package archive
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"iter"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/objectstore"
+)
+
+const (
+	// A request may take requestTimeout, plus a second for each minBytesPerSecond that it transfers.
+	requestTimeout    = 10 * time.Second
+	minBytesPerSecond = 256 << 10
+
+	parallelism = 16
+	listPage    = 1000
+
+	cutsDir, commandsDir, basesDir = "cuts/", "commands/", "bases/"
+	maxSeq                         = 999_999_999_999
+)
+
+// The errors of this package wrap these where they apply.
+var (
+	ErrEmpty    = errors.New("the archive is empty")
+	ErrConflict = errors.New("another writer has changed the archive")
+	ErrMissing  = objectstore.ErrNotFound
+	ErrDamaged  = errors.New("the object is damaged")
+	ErrKey      = errors.New("the key does not fit")
+	ErrPruned   = errors.New("that is before the oldest restorable moment")
+
+	errTimeout = fmt.Errorf("the store did not answer in time: %w", context.DeadlineExceeded)
+)
+
+// ObjectError reports an object that could not be read or written.
+type ObjectError struct {
+	Object string
+	Err    error
+}
+
+func (e *ObjectError) Error() string { return "archive object " + e.Object + ": " + e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e *ObjectError) Unwrap() error { return e.Err }
+
+// IsDamage reports whether err is about a missing or damaged object, as opposed to a store that failed to answer.
+func IsDamage(err error) bool { return errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) }
+
+// Archive gives access to one archive. It keeps no state, and is safe for concurrent use.
+type Archive struct {
+	store objectstore.Store
+	key   *Key
+}
+
+// New returns the archive in a store. The key is nil unless the archive is encrypted.
+func New(store objectstore.Store, key *Key) *Archive { return &Archive{store: store, key: key} }
+
+// request gives f a deadline that suits a transfer of the given size.
+func request(ctx context.Context, name string, size int64, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout+time.Duration(size/minBytesPerSecond)*time.Second, errTimeout)
+	defer cancel()
+	err := context.Cause(ctx)
+	if err == nil {
+		err = f(ctx)
+	}
+	if err != nil {
+		return &ObjectError{name, err}
+	}
+	return nil
+}
+
+func (a *Archive) get(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
+	err = request(ctx, name, length, func(ctx context.Context) (err error) {
+		data, err = a.store.Get(ctx, name, offset, length)
+		return err
+	})
+	return data, err
+}
+
+func (a *Archive) put(ctx context.Context, name string, data []byte) error {
+	return request(ctx, name, int64(len(data)), func(ctx context.Context) error { return a.store.Put(ctx, name, data) })
+}
+
+func (a *Archive) create(ctx context.Context, name string, data []byte) error {
+	return request(ctx, name, int64(len(data)), func(ctx context.Context) error { return a.store.Create(ctx, name, data) })
+}
+
+func (a *Archive) remove(ctx context.Context, name string) error {
+	return request(ctx, name, 0, func(ctx context.Context) error { return a.store.Delete(ctx, name) })
+}
+
+// list yields the names below dir that sort after the given one, and asks for page of them at a time.
+func (a *Archive) list(ctx context.Context, dir, after string, page int) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for more := true; more; {
+			var names []string
+			err := request(ctx, dir, 0, func(ctx context.Context) (err error) {
+				names, err = a.store.List(ctx, dir, after, page)
+				return err
+			})
+			if err != nil {
+				yield("", err)
+				return
+			}
+			for _, after = range names {
+				if !yield(after, nil) {
+					return
+				}
+			}
+			more = len(names) == page
+		}
+	}
+}
+
+// Probe checks that the store can be written and refuses to create an object twice, on which fencing depends.
+func (a *Archive) Probe(ctx context.Context) error {
+	name := "probe-" + rand.Text()
+	if err := a.put(ctx, name, []byte{1}); err != nil {
+		return err
+	}
+	err := a.create(ctx, name, []byte{2})
+	if err == nil {
+		err = errors.New("the store ignores If-None-Match, so it cannot keep two sites from writing the same archive")
+	} else if errors.Is(err, objectstore.ErrExists) {
+		err = nil
+	}
+	return errors.Join(err, a.remove(ctx, name))
+}
+
+// numbered returns a name that sorts by n. The slash keeps the folders of a directory small.
+func numbered(dir string, n uint64) string {
+	return fmt.Sprintf("%s%08d/%04d", dir, n/10_000, n%10_000)
+}
+
+// numberOf is the inverse of numbered. It reports false for a name that this package has not made.
+func numberOf(dir, name string) (uint64, bool) {
+	stem, _, _ := strings.Cut(name, "-")
+	n, err := strconv.ParseUint(strings.ReplaceAll(strings.TrimPrefix(stem, dir), "/", ""), 10, 64)
+	return n, err == nil && n <= maxSeq && numbered(dir, n) == stem
+}
+
+// CutName returns the name of a cut's object.
+func CutName(seq uint64) string { return numbered(cutsDir, maxSeq-seq) }

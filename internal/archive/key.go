@@ -1,0 +1,83 @@
+package archive
+
+import (
+	"bytes"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"unicode/utf8"
+
+	"github.com/trunkline/trunkline/internal/textfile"
+)
+
+const minKeyBytes = 32
+
+// Key encrypts an archive. Its methods accept nil, which leaves data as it is.
+type Key struct{ secret []byte }
+
+// ParseKey returns the key in the contents of a file. In a text file, the encoding and white space do not matter.
+func ParseKey(file []byte) (*Key, error) {
+	if text := textfile.UTF8(file); len(file) > minKeyBytes && utf8.Valid(text) {
+		file = bytes.Join(bytes.Fields(text), nil)
+	}
+	if len(file) < minKeyBytes {
+		return nil, fmt.Errorf("the key has %d bytes and needs at least %d: create one with `openssl rand -hex 32`", len(file), minKeyBytes)
+	}
+	return &Key{secret: bytes.Clone(file)}, nil
+}
+
+func (k *Key) derive(purpose string) []byte {
+	key, _ := hkdf.Key(sha256.New, k.secret, nil, "trunkline archive "+purpose, sha256.Size) // it fails only for other lengths
+	return key
+}
+
+// id distinguishes a wrong key from damage. It is zero without a key.
+func (k *Key) id() (id [8]byte) {
+	if k != nil {
+		copy(id[:], k.derive("key ID"))
+	}
+	return id
+}
+
+// cipher returns a different cipher for each object, so that random nonces cannot collide however large the archive gets.
+func (k *Key) cipher(object string) cipher.AEAD {
+	block, _ := aes.NewCipher(k.derive("object " + object)) // the length is valid
+	gcm, _ := cipher.NewGCMWithRandomNonce(block)           // the block is AES
+	return gcm
+}
+
+// seal appends data to dst, which holds the object so far.
+func (k *Key) seal(dst []byte, object string, data []byte) []byte {
+	if k == nil {
+		return append(dst, data...)
+	}
+	return k.cipher(object).Seal(dst, nil, data, binary.BigEndian.AppendUint64(nil, uint64(len(dst))))
+}
+
+// open reverses seal for what was appended at an offset.
+func (k *Key) open(object string, offset int64, sealed []byte) ([]byte, error) {
+	if k == nil {
+		return sealed, nil
+	}
+	data, err := k.cipher(object).Open(nil, nil, sealed, binary.BigEndian.AppendUint64(nil, uint64(offset)))
+	if err != nil {
+		return nil, fmt.Errorf("%w: it cannot be decrypted at byte %d", ErrDamaged, offset)
+	}
+	return data, nil
+}
+
+// check compares the key with the ID that a document carries.
+func (k *Key) check(id [8]byte) error {
+	switch {
+	case id == k.id():
+		return nil
+	case k == nil:
+		return fmt.Errorf("%w: the archive is encrypted, and no key file was given", ErrKey)
+	case id == [8]byte{}:
+		return fmt.Errorf("%w: the archive is not encrypted, and encryption can begin only with a new URL", ErrKey)
+	}
+	return fmt.Errorf("%w: the archive is encrypted with another key", ErrKey)
+}
