@@ -78,6 +78,9 @@ type Config struct {
 	Kafka  KafkaConfig  `yaml:"kafka"`
 	MQTT   MQTTConfig   `yaml:"mqtt"`
 
+	Archive ArchiveConfig `yaml:"archive"`
+	Restore RestoreConfig `yaml:"restore"`
+
 	// The following fields are for programs that embed a broker, and have no configuration key.
 	//
 	// If Logger is nil, the broker creates one from Log. Console, if set, handles the requests to the admin port that
@@ -220,6 +223,7 @@ func (c Config) WithDefaults() Config {
 		c.MQTT.WebSocketOrigins = nil
 	}
 	c.MQTT.Topic = cmp.Or(c.MQTT.Topic, "mqtt")
+	c.Archive.Site = cmp.Or(c.Archive.Site, defaultSite)
 	c.Cluster = cmp.Or(c.Cluster, "trunkline")
 	c.ListenTCP = cmp.Or(c.ListenTCP, tcpAuto)
 	c.levels = cmp.Or(c.levels, meta.Understood())
@@ -251,6 +255,7 @@ func (c Config) WithDefaults() Config {
 
 // setNumbers sets every number, size and duration that is 0 and has another default.
 func (c *Config) setNumbers() {
+	c.Archive.Retention = cmp.Or(c.Archive.Retention, defaultArchiveRetention)
 	c.Broker = cmp.Or(c.Broker, 1)
 	c.Limits.MaxRecord = cmp.Or(c.Limits.MaxRecord, protocol.DefaultMaxRecordBytes)
 	c.Limits.MaxBatch = cmp.Or(c.Limits.MaxBatch, protocol.DefaultMaxBatchBytes)

@@ -40,7 +40,7 @@ func (c Config) Validate() error {
 	check(protocol.ValidName(c.Cluster), "cluster", "%q is not a valid name (use letters, digits, '.', '_' and '-')", c.Cluster)
 	check(slices.Contains([]string{"", tcpAuto, tcpOn, tcpOff}, c.ListenTCP), "listen_tcp", "%q is not auto, on or off", c.ListenTCP)
 	check(c.Broker > 0, "broker", "must be at least 1")
-	errs = append(append(errs, c.validateMembers()...), c.validateKafka(), c.Kafka.validateTimeouts(), c.validateMQTT(), c.validateListeners())
+	errs = append(append(errs, c.validateMembers()...), c.validateKafka(), c.Kafka.validateTimeouts(), c.validateMQTT(), c.validateListeners(), c.validateArchive())
 	for _, a := range []struct{ key, addr string }{
 		{"listen", c.Listen}, {"raft_listen", c.RaftListen}, {"admin_listen", c.AdminListen},
 	} {

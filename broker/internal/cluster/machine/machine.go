@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/internal/objectstore"
 	"github.com/trunkline/trunkline/internal/sockets"
 )
 
@@ -14,6 +15,8 @@ type Machine struct {
 	Network sockets.Network
 	// FS holds the data directory, and the certificates and tokens that the configuration names.
 	FS storefs.FS
+	// Store returns the object store that a URL of the configuration stands for.
+	Store func(url string) objectstore.Store
 	// ProcessorTime returns how much the broker has used. Against a simulated clock, the real value would look like
 	// overload at random moments.
 	ProcessorTime func() time.Duration

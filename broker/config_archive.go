@@ -1,0 +1,83 @@
+package broker
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/objectstore"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	defaultArchiveRetention = 7 * 24 * time.Hour
+	defaultSite             = "primary"
+	// minArchiveLease leaves time for a cut after the leader of the metadata has changed.
+	minArchiveLease = 5 * time.Second
+)
+
+// ArchiveConfig describes the continuous backup, and the place of this broker's site in it.
+type ArchiveConfig struct {
+	URL       string        `yaml:"url" doc:"file:///DIRECTORY or s3://BUCKET/PREFIX for the continuous backup; the same store on all brokers"`
+	KeyFile   string        `yaml:"key_file" doc:"file with the key that encrypts the archive"`
+	Retention time.Duration `yaml:"retention" doc:"how far back the archive can restore"`
+	Site      string        `yaml:"site" doc:"name of this broker's site; the archive records which site is active"`
+	Lease     time.Duration `yaml:"lease" doc:"stop serving after this long without the archive, so that two sites never serve at once; 0s: never"`
+	Standby   bool          `yaml:"standby" doc:"with an empty data directory, follow the archive instead of founding a cluster"`
+}
+
+// RestoreConfig makes empty brokers a copy of an archived cluster. They only read that archive.
+type RestoreConfig struct {
+	URL     string `yaml:"url" doc:"archive to copy at the first start; it is only read"`
+	At      string `yaml:"at" doc:"time to restore, such as 2026-05-04T12:30:00Z; default: the latest"`
+	KeyFile string `yaml:"key_file" doc:"file with the key of that archive"`
+}
+
+func (c Config) validateArchive() error {
+	var errs []error
+	check := func(ok bool, key, format string, args ...any) {
+		if !ok {
+			errs = append(errs, keyErrorf(key, format, args...))
+		}
+	}
+	a, r := c.Archive, c.Restore
+	if a.URL != "" {
+		_, err := objectstore.Open(a.URL)
+		check(err == nil, "archive.url", "%v", err)
+		check(a.Retention > 0, "archive.retention", "must be above 0")
+		check(protocol.ValidName(a.Site) && a.Site[0] != '.', "archive.site", "%q is not a valid name (use letters, digits, '_' and '-')", a.Site)
+	}
+	if r.URL != "" {
+		_, err := objectstore.Open(r.URL)
+		check(err == nil, "restore.url", "%v", err)
+	}
+	check(a.URL != "" || !a.Standby && a.Lease == 0, "archive.url", "archive.standby and archive.lease require it")
+	check(a.Lease == 0 || a.Lease >= minArchiveLease, "archive.lease", "%v is below %v; 0s means no lease", a.Lease, minArchiveLease)
+	check(r.URL != "" || r.At == "", "restore.url", "restore.at requires it")
+	return errors.Join(errs...)
+}
+
+// openArchive returns the archive of archive.url, without contacting its store.
+func (c Config) openArchive() (*archive.Archive, error) {
+	return c.archiveAt("archive", c.Archive.URL, c.Archive.KeyFile)
+}
+
+// archiveAt opens the archive that a section of the configuration names.
+func (c Config) archiveAt(section, url, keyFile string) (*archive.Archive, error) {
+	store, err := objectstore.Open(url)
+	if err != nil {
+		return nil, keyErrorf(section+".url", "%v", err)
+	}
+	if c.machine.Store != nil {
+		store = c.machine.Store(url)
+	}
+	var key *archive.Key
+	if keyFile != "" {
+		file, readErr := c.machine.FS.ReadAll(keyFile)
+		if key, err = archive.ParseKey(file); err != nil {
+			return nil, keyErrorf(section+".key_file", "%v", cmp.Or(readErr, err))
+		}
+	}
+	return archive.New(store, key), nil
+}
