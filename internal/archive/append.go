@@ -19,7 +19,8 @@ const (
 	maxGaps   = 16
 	// recheckAfter is the pause after which a writer makes sure that its next name is not free merely because it was pruned.
 	recheckAfter = 10 * time.Second
-	// commandSlack is how many cuts may be published between the upload of commands and the cut that uses them.
+	// commandSlack is how many cuts may be published between the upload of commands and the cut that uses them,
+	// unless Cut.Uploading protects them.
 	commandSlack = 16
 )
 
@@ -93,7 +94,7 @@ func (s *State) continueGroups(c *Cut) (_ []Group, err error) {
 func (s *State) since(g Group) (uint64, error) {
 	old, next := s.Groups[g.Shard], s.Cut.Seq+1
 	for _, r := range g.Commands {
-		if n, _ := numberOf(commandsDir, r.Object); n+commandSlack < next {
+		if n, _ := numberOf(commandsDir, r.Object); n+commandSlack <= s.Cut.firstUpload() {
 			return 0, fmt.Errorf("its commands were uploaded for cut %d", n)
 		}
 	}

@@ -25,7 +25,7 @@ func (a *Archive) Horizon(ctx context.Context, head *Cut, t time.Time) (uint64, 
 			return 0, err
 		}
 		oldest = min(oldest, timeline.Parent)
-		if c, err = a.Cut(ctx, c.TimelineSeq-1); err != nil {
+		if c, err = a.readable(ctx, timeline.Parent, c.TimelineSeq-1); err != nil {
 			return 0, err
 		}
 	}
@@ -45,11 +45,31 @@ func (a *Archive) Prune(ctx context.Context, oldest uint64) error {
 		return err
 	}
 	first := min(s.FirstNeeded(), s.Cut.firstUpload()+1)
+	commands, err := a.firstCommands(ctx, first)
+	if err != nil {
+		return err
+	}
 	return errors.Join(
-		a.sweep(ctx, commandsDir, "", max(first, commandSlack)-commandSlack, func(string, uint64) (bool, error) { return false, nil }),
+		a.sweep(ctx, commandsDir, "", commands, func(string, uint64) (bool, error) { return false, nil }),
 		a.sweep(ctx, basesDir, "", s.Cut.firstUpload(), func(name string, _ uint64) (bool, error) { return live[name], nil }),
 		a.sweepCuts(ctx, first),
 	)
+}
+
+// firstCommands returns the lowest number in the names of the commands that the cuts from seq on can use.
+func (a *Archive) firstCommands(ctx context.Context, seq uint64) (uint64, error) {
+	c, err := a.Cut(ctx, seq)
+	if err != nil {
+		return 0, err
+	}
+	first := max(c.firstUpload(), commandSlack) - commandSlack
+	for _, g := range c.Groups {
+		for _, r := range g.Commands {
+			n, _ := numberOf(commandsDir, r.Object)
+			first = min(first, n)
+		}
+	}
+	return first, nil
 }
 
 // baseObjects returns the objects that the bases of a state use.

@@ -41,6 +41,28 @@ func (a *Archive) State(ctx context.Context, seq uint64) (_ *State, err error) {
 	return s, nil
 }
 
+// Tip returns what [NewTimeline] needs to know about the end of the archive, which excludes the groups. It succeeds even
+// if the last cuts are damaged, so that an earlier one can be restored, and then assumes that they began a timeline.
+func (a *Archive) Tip(ctx context.Context) (*State, error) {
+	head, err := a.Head(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := new(State)
+	if s.Cut, err = a.readable(ctx, 1, head); err != nil {
+		return nil, err
+	}
+	if s.Timeline, err = a.TimelineOf(ctx, s.Cut); err != nil {
+		return nil, err
+	}
+	if s.Cut.Seq != head {
+		s.Cut.Seq, s.Cut.SealedFor = head, ""
+		s.Cut.Generation++
+		s.Timeline.Number++
+	}
+	return s, nil
+}
+
 // Next returns the state at the following cut, or at any full one of the same timeline or that begins a timeline.
 func (s *State) Next(c *Cut) *State {
 	next := &State{Timeline: s.Timeline, Groups: make(map[uint64]Group, len(s.Groups))}
