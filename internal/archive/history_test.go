@@ -65,6 +65,9 @@ func (h *history) cut(oldest uint64) {
 		case h.oneIn(100):
 			c.Removed = append(c.Removed, shard)
 			delete(now, shard)
+			if b := h.uploading[shard]; b != nil { // nothing will refer to it
+				require.NoError(h, h.store.Delete(h.Context(), b.Manifest.Object))
+			}
 			delete(h.uploading, shard)
 			continue
 		case h.uploading[shard] == nil && h.oneIn(10):
