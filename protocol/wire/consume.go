@@ -48,6 +48,7 @@ func (m *ConsumeOpenOK) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Next)
 	c.Bool(&m.Extends)
 	c.Bool(&m.Selects)
+	mpack.Optional(c, &m.Skipped, nested)
 }
 
 // Append appends the encoded message to dst.

@@ -46,6 +46,9 @@ func (m *HelloOK) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.MaxStreams)
 	mpack.Uint(c, &m.ConnectionWindow)
 	mpack.Uint(c, &m.StreamWindow)
+	mpack.Uint(c, &m.Timeline)
+	mpack.Uint(c, &m.Generation)
+	mpack.Uint(c, &m.LostSinceMillis)
 }
 
 // Append appends the encoded message to dst.

@@ -32,6 +32,10 @@ type HelloOK struct {
 	// Both are 0 if not reported.
 	ConnectionWindow uint32
 	StreamWindow     uint32
+	// Timeline grows with each switch of sites and each restore, and Generation with each recovery that may have lost data.
+	// LostSinceMillis is the Unix time from which the latest of those may have lost changes, or 0 if that is not known.
+	Timeline, Generation uint32
+	LostSinceMillis      uint64
 }
 
 // Ping is answered by a Pong with the same bytes. MinPingBytes <= len(Payload) <= MaxPingBytes - 8.
@@ -183,6 +187,7 @@ type ProduceOpenOK struct {
 	BatchBytes   uint32 // see ProduceAck
 	BatchRecords uint32
 	Producer     protocol.ProducerID // for ProduceOpen.IdempotencyKey; 0 if the broker has ignored it
+	Skipped      *Skipped
 }
 
 // ProduceAck is the response to one batch. Responses arrive in the order of the batches. If Code is not 0, neither this
@@ -200,8 +205,9 @@ type ProduceAck struct {
 	// batch is still accepted, but is followed by a long pause.
 	BatchBytes   uint32
 	BatchRecords uint32
-	// Rejected is CodeConditionFailed or CodeLeaseNotFound if none of the records was appended for that reason. Unlike
-	// Code, it uses up the batch's sequence numbers, and the stream continues.
+	// Rejected is CodeConditionFailed, CodeLeaseNotFound or, for a lock just after a recovery, CodeUnavailable, if none
+	// of the records was appended for that reason.
+	// Unlike Code, it uses up the batch's sequence numbers, and the stream continues.
 	Rejected protocol.Code
 }
 
@@ -274,6 +280,7 @@ type ConsumeOpenOK struct {
 	Extends bool
 	// Selects reports that the serving broker applies ConsumeOpen.Keys.
 	Selects bool
+	Skipped *Skipped
 }
 
 // Activate makes this consumer the active one from offset From on.
@@ -556,6 +563,7 @@ type PartitionState struct {
 	Applied   uint64 // Raft index
 	Keys      uint64 // keys that have a value, if the topic is compacted
 	KeyBytes  uint64 // size of the latest records of all keys
+	Skipped   *Skipped
 }
 
 // PartitionStates is the response to [PartitionStateRequest].

@@ -36,6 +36,7 @@ func (m *ProduceOpenOK) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.BatchBytes)
 	mpack.Uint(c, &m.BatchRecords)
 	mpack.Uint(c, &m.Producer)
+	mpack.Optional(c, &m.Skipped, nested)
 }
 
 // Append appends the encoded message to dst.

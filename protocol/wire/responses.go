@@ -25,6 +25,7 @@ func (m *PartitionState) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Applied)
 	mpack.Uint(c, &m.Keys)
 	mpack.Uint(c, &m.KeyBytes)
+	mpack.Optional(c, &m.Skipped, nested)
 }
 
 func (m *PartitionStates) fields(c *mpack.Codec) {

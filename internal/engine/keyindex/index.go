@@ -91,7 +91,7 @@ func Decode(b, buffer []byte) ([]Write, error) {
 func (x *Index) Rejects(writes []Write) protocol.Code {
 	for i := range writes {
 		w := &writes[i]
-		if w.Lease != 0 && x.lease(w.Lease) == nil || w.ReleaseLease != 0 && x.lease(w.ReleaseLease) == nil {
+		if w.Lease != 0 && !x.lease(w.Lease).usable() || w.ReleaseLease != 0 && !x.lease(w.ReleaseLease).usable() {
 			return protocol.CodeLeaseNotFound
 		}
 		if w.Conditional && x.entry(w.Key).Revision() != w.IfRevision {

@@ -8,10 +8,34 @@ func (x *Index) lease(id protocol.LeaseID) *Lease {
 	return l
 }
 
+func (l *Lease) usable() bool { return l != nil && !l.Orphaned }
+
+// LeaseTTL returns the time to live of a lease in milliseconds, or 0 if there is no such lease.
+func (x *Index) LeaseTTL(id protocol.LeaseID) uint32 {
+	if l := x.lease(id); l != nil {
+		return l.TTLMillis
+	}
+	return 0
+}
+
+// OrphanLeases sets Lease.Orphaned in all leases, and returns their longest time to live.
+func (x *Index) OrphanLeases() (longest uint32) {
+	var all []Lease
+	x.fail((&View{r: x.store}).AllLeases(func(l Lease) { all = append(all, l) }))
+	for _, l := range all {
+		l.Orphaned, longest = true, max(longest, l.TTLMillis)
+		x.set(row(rowLease, uint64(l.ID)), l.append(nil))
+	}
+	return longest
+}
+
 // Grant creates a lease, and returns 0 or the reason why it cannot. Granting the same lease again does nothing.
 func (x *Index) Grant(l Lease) protocol.Code {
 	s := x.summary
 	if old := x.lease(l.ID); old != nil {
+		if old.Orphaned {
+			return protocol.CodeLeaseNotFound
+		}
 		if *old != l {
 			return protocol.CodeInUse
 		}

@@ -202,14 +202,24 @@ type Lease struct {
 	ID        protocol.LeaseID
 	TTLMillis uint32
 	Owner     string // the account that may renew and revoke it; "" means any
+	// Orphaned says that the lease is from before a recovery, which may have lost some of its keys. It can only expire or
+	// be revoked, so its client learns that it must write them again.
+	Orphaned bool
 }
 
+// orphanedBit is stored with the time to live.
+const orphanedBit = 1 << 32
+
 func (l *Lease) append(dst []byte) []byte {
-	return append(appendVarints(dst, uint64(l.TTLMillis)), l.Owner...)
+	ttl := uint64(l.TTLMillis)
+	if l.Orphaned {
+		ttl |= orphanedBit
+	}
+	return append(appendVarints(dst, ttl), l.Owner...)
 }
 
 func parseLease(id protocol.LeaseID, b []byte) (Lease, error) {
 	d := decoder{b: b}
 	ttl := d.varint()
-	return Lease{ID: id, TTLMillis: uint32(ttl), Owner: string(d.b)}, d.err
+	return Lease{ID: id, TTLMillis: uint32(ttl), Owner: string(d.b), Orphaned: ttl&orphanedBit != 0}, d.err
 }

@@ -25,7 +25,7 @@ type lease struct {
 	deadline time.Time
 	index    int // in the heap; -1 while the leader revokes the lease, and after it has been removed
 
-	ending    bool   // its revocation may have been proposed
+	ending    bool   // its revocation may have been proposed, or it is orphaned
 	granting  int    // grants that are in flight
 	uncertain bool   // a grant has failed, but may still be committed
 	granted   uint64 // the value of leaseTable.grants when its latest grant was answered
@@ -64,7 +64,7 @@ type leaseTable struct {
 
 // add starts the timer of a new lease. The caller holds t.mu.
 func (t *leaseTable) add(l keyindex.Lease) *lease {
-	e := &lease{Lease: l}
+	e := &lease{Lease: l, ending: l.Orphaned}
 	e.deadline = time.Now().Add(e.ttl())
 	t.byID[l.ID] = e
 	heap.Push(&t.byDeadline, e)

@@ -11,7 +11,7 @@ import (
 
 // A checkpoint, integers big-endian. The head of a snapshot stream is the same with another magic and generation 0.
 //
-//	 0 u32 magic          4 u16 version         6 u16 zero         8 u32 length of all, CRC included
+//	 0 u32 magic          4 u16 version         6 u16 flags        8 u32 length of all, CRC included
 //	12 u64 topic         20 u32 partition      24 u64 generation
 //	32 u64 applied       40 u64 epoch          48 u64 leader      56 u64 term       64 u64 attempt
 //	72 u64 start         80 u64 next           88 i64 last append time
@@ -27,6 +27,7 @@ import (
 //	     version 7: the removed offsets (appendSet); u8 1 if the fields of version 6 follow, else 0
 //	     version 8: as version 7, but always with the u8 for a compacted partition; then appendSafeguards
 //	     version 9: as version 8; then appendCompaction
+//	 ... with flagRecoveries, which only commands of VersionSafeguards bring about: recoveries.append
 //	 ... u32 CRC32C over all before
 //
 // The layouts are frozen: a change is a new version. Version 2 is written once the use of producers is tracked (producerTable): then
@@ -47,6 +48,8 @@ const (
 	checkpointRemovedRanges      = 7
 	checkpointSafeguards         = 8
 	checkpointMarkers            = 9
+
+	flagRecoveries = 0x8000
 
 	CheckpointPrefix = 12
 	minCheckpoint    = 148 // no producers, no cursors
@@ -123,6 +126,10 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 	if s.markers.tracked {
 		dst = s.appendCompaction(dst)
 	}
+	if s.recoveries.used() {
+		be.PutUint16(dst[at+6:], flagRecoveries)
+		dst = s.recoveries.append(dst)
+	}
 	be.PutUint32(dst[at+8:], uint32(len(dst)-at+4))
 	return be.AppendUint32(dst, crc32.Checksum(dst[at:], castagnoli))
 }
@@ -186,7 +193,7 @@ func CheckpointLength(b []byte, magic uint32) (int, error) {
 		return 0, &Damage{len(b), "shorter than its prefix"}
 	case be.Uint32(b) != magic:
 		return 0, &Damage{0, fmt.Sprintf("magic is %08x, not %08x", be.Uint32(b), magic)}
-	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:]) != 0:
+	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:])&^flagRecoveries != 0:
 		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointMarkers)}
 	}
 	n := be.Uint32(b[8:])
@@ -225,6 +232,9 @@ func (s *State) DecodeCheckpoint(b []byte, magic uint32, tp protocol.TopicPartit
 		d.fail("start %d is above next %d", s.Start, s.Next)
 	}
 	d.tables(s, binary.BigEndian.Uint16(b[4:]))
+	if binary.BigEndian.Uint16(b[6:]) == flagRecoveries {
+		d.recoveries(s)
+	}
 	if d.err == nil && d.at != len(d.b) {
 		d.fail("%d bytes too many", len(d.b)-d.at)
 	}

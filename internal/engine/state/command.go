@@ -41,6 +41,8 @@ const (
 	kindEpochBegin = 1
 	kindOps        = 2
 	kindTimedOps   = 3 // from VersionSafeguards on; see Builder.ConfirmTime
+	kindSeal       = 4 // likewise
+	kindTimeline   = 5 // likewise
 )
 
 const (
@@ -151,11 +153,13 @@ func Parse(b []byte) (Command, error) {
 		return c, nil
 	case c.kind == kindEpochBegin && len(b) == epochBeginSize:
 		return c, nil
+	case c.version >= VersionSafeguards && (c.kind == kindSeal && len(b) == CommandHeaderSize || c.kind == kindTimeline && len(b) == timelineSize):
+		return c, nil
 	}
 	return Command{}, ErrMalformed
 }
 
-// BeginsEpoch tells the two kinds of commands apart: State.BeginEpoch is for this one.
+// BeginsEpoch reports whether the command is for [State.BeginEpoch].
 func (c *Command) BeginsEpoch() bool { return c.kind == kindEpochBegin }
 
 // ConfirmsTime reports whether [Builder.ConfirmTime] has marked the command.
@@ -175,7 +179,7 @@ func (c *Command) countOps() bool {
 
 // Next takes the first operation that was not taken yet. head is what stands before its payload.
 func (c *Command) Next() (o Op, head []byte, ok bool) {
-	if len(c.body) < OpHeaderSize {
+	if len(c.body) < OpHeaderSize || c.kind == kindTimeline {
 		return Op{}, nil, false
 	}
 	n := int64(binary.BigEndian.Uint32(c.body[1:]))

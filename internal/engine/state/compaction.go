@@ -28,8 +28,8 @@ func (s *State) compacts() bool { return s.Keys.Compacted && s.Keys.Mode != keyi
 // configureKeys applies a KeysConfigure, and reports whether the partition can have the settings.
 func (s *State) configureKeys(x *keyindex.Index, c keyindex.Config) bool {
 	switch {
-	case c.Mode == keyindex.Bucket && (s.Keys.IsBucket() || !s.Keys.Compacted && s.Next == 0):
-		s.Keys.Config = c
+	case c.Mode == keyindex.Bucket && (s.Keys.IsBucket() || !s.Keys.Compacted && s.Gaps().Count(0, s.Next) == 0):
+		s.Keys.Config, s.Keys.Next = c, s.Next
 	case c.Mode != keyindex.Bucket && s.safeguards:
 		if !s.Keys.Compacted {
 			s.first = s.Start

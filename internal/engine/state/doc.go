@@ -9,6 +9,8 @@
 //	1, epoch-begin: u64 broker | u64 attempt
 //	2, ops:         [u8 code | u32 payload length | payload]*
 //	3:              like 2, with a time on which the brokers agree
+//	4, seal:        empty
+//	5, timeline:    see [TimelineCommand]
 //
 // # Adding an operation
 //

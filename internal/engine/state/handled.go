@@ -67,7 +67,7 @@ func (s *State) unhandled() (rest offsetset.Set) {
 		aborted.AddRange(a.from, a.to)
 	}
 	rest = offsetset.Range(s.Start, s.Next)
-	for _, other := range []*offsetset.Set{&s.handled, &s.removed, &aborted} {
+	for _, other := range []*offsetset.Set{&s.handled, s.absent(), &aborted} {
 		rest = rest.Without(other)
 	}
 	return rest

@@ -116,6 +116,9 @@ func (s *State) appendIndexed(k *keyOperation, b []byte, h *batch.Header) (Resul
 	x := k.index()
 	k.deleteEnded(x, writes)
 	code := x.Rejects(writes)
+	if code == 0 {
+		code = k.admitLocks(x, writes)
+	}
 	rejects := code != 0 && !bug("bug.ignore-conditions")
 	if !rejects {
 		switch k.makeRoom(x, writes, intentSize{}) {

@@ -126,7 +126,7 @@ func (s *State) queueOpen(payload []byte) Result {
 	c, q := t.byName[string(name)], t.queues[string(name)]
 	if q == nil {
 		q = newQueue(c.Offset)
-		q.skipRemoved(&s.removed)
+		q.skipRemoved(s.absent())
 		c.Offset = q.Floor
 		t.queues[string(name)] = q
 		c.Activation++
@@ -195,5 +195,5 @@ func (s *State) queueClose(name []byte) Result {
 		return Result{}
 	}
 	delete(s.cursors.queues, string(name))
-	return Result{A: 1, B: q.FinalCount()}
+	return Result{A: 1, B: q.FinalCount() - s.skipped(q.Floor)}
 }

@@ -34,7 +34,7 @@ func (s *State) queueReplay(payload []byte) Result {
 		wanted = s.unhandled()
 	} else {
 		wanted = offsetset.Range(max(s.First(), protocol.Offset(binary.BigEndian.Uint64(from))), s.Next)
-		wanted = wanted.Without(&s.removed)
+		wanted = wanted.Without(s.absent())
 	}
 	again := q.Replay(wanted)
 	q.FirstActivation = cmp.Or(q.FirstActivation, c.Activation)

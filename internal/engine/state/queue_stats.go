@@ -38,7 +38,7 @@ func (q *Queue) QueueStats(start, next protocol.Offset) QueueStats {
 		}
 	}
 	from := max(q.Floor, start)
-	t.Final = q.final.CountFrom(from)
+	t.Final = q.final.CountFrom(from) - q.final.CountFrom(max(next, from))
 	if all, known := uint64(max(next, from)-from), t.Final+t.Open(); all > known {
 		t.Waiting = all - known
 	}
@@ -51,5 +51,8 @@ func (s *State) QueueStats(subscription string) (QueueStats, bool) {
 	if !ok {
 		return QueueStats{}, false
 	}
-	return q.QueueStats(s.First(), s.Stable()), true // no worker can receive the messages beyond it yet
+	t := q.QueueStats(s.First(), s.Stable()) // no worker can receive the messages beyond it yet
+	from := max(q.Floor, s.First())
+	t.Final -= s.skipped(from) - s.skipped(max(from, s.Stable()))
+	return t, true
 }

@@ -29,6 +29,7 @@ type State struct {
 	first protocol.Offset // see First
 
 	markers      markers
+	recoveries   recoveries
 	producers    producerTable
 	cursors      cursorTable
 	transactions transactionTable
@@ -45,7 +46,7 @@ func New(maxProducers, maxSubscriptions int) State {
 
 // What the state says about a whole command, with data.
 const (
-	ValueFenced    uint64 = 0 // nothing was applied: another epoch is current; data: ParseFenced
+	ValueFenced    uint64 = 0 // nothing was applied: another epoch is current, or the partition is sealed; data: ParseFenced
 	ValueOK        uint64 = 1 // epoch-begin: ParseEpoch; operations: one ParseResult each
 	ValueMalformed uint64 = 2 // nothing was applied: the bytes are not a command; no data
 )
@@ -66,6 +67,7 @@ func (s *State) BeginEpoch(c *Command) (value uint64, data []byte) {
 	s.term, s.attempt = term, attempt
 	s.Epoch++
 	s.Leader = broker
+	s.recoveries.locks.noteLeader(c.TimeMs)
 	return ValueOK, be.AppendUint64(nil, uint64(s.Epoch))
 }
 

@@ -55,8 +55,17 @@ func (a *applier) apply(e *sm.Entry) error {
 	switch {
 	case errors.Is(err, state.ErrNewerCommand):
 		return err
+	case a.st.Ignores(&c):
+		e.Result.Value, e.Result.Data = a.st.Fenced()
+		a.st.Applied = e.Index
+		return nil
 	case err != nil:
 		e.Result = sm.Result{Value: state.ValueMalformed}
+	case c.ConcernsTimeline():
+		e.Result = sm.Result{Value: state.ValueOK}
+		if err := a.timeline(&c); err != nil {
+			return err
+		}
 	case c.BeginsEpoch():
 		e.Result.Value, e.Result.Data = a.st.BeginEpoch(&c)
 		if err := a.injectedReuse(); err != nil {
@@ -81,7 +90,8 @@ func (a *applier) apply(e *sm.Entry) error {
 // head and first bytes, for an appended batch its stamped header | value | data). A batch's header holds the CRC of its
 // body, so that the link stands for the whole batch and costs the same for a small one and a large one.
 // An operation that deletes keys adds the stamped header of their tombstones before its head, and one of a transaction
-// likewise adds the stamped headers of the batches that it appends.
+// likewise adds the stamped headers of the batches that it appends, as does a timeline command. A command that the
+// seal ignores adds no link.
 // Brokers of different releases compare it, so its definition is frozen.
 
 func (a *applier) beginLink(e *sm.Entry) {
@@ -190,7 +200,7 @@ func (a *applier) appendStamped(batches []byte, leaderMs int64) error {
 }
 
 func (m *Machine) countAppended(h *batch.Header) {
-	if m.applied.Load() >= m.replaysTo.Load() {
+	if m.applied.Load() >= m.replaysTo.Load() && !h.Sparse {
 		m.appendedRecords.Add(uint64(h.Count))
 		m.appendedBytes.Add(uint64(h.Length))
 	}

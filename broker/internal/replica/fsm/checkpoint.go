@@ -98,7 +98,7 @@ func (m *Machine) inspect() (inspection, error) {
 // checkRaftLog makes sure that Raft can continue from the checkpoint. Open cuts off the tail bytes above the checkpoint. If no
 // other replica has them, the Raft log must hold at least as many bytes of batches to replay.
 func (m *Machine) checkRaftLog(st *state.State, tail int64, checkpoint string) error {
-	applied, compacted := st.Applied, st.Keys.Compacted || st.Next == 0 // an empty partition may become a bucket
+	applied, compacted := st.Applied, st.Keys.Compacted || st.Gaps().Count(0, st.Next) == 0 // an empty partition may become a bucket
 	if m.cfg.RaftLog == nil {
 		return nil
 	}
@@ -110,7 +110,9 @@ func (m *Machine) checkRaftLog(st *state.State, tail int64, checkpoint string) e
 	}
 	var replayed int64
 	replays, err := m.cfg.RaftLog.Replay(applied, func(cmd []byte) {
-		if c, err := state.Parse(cmd); err == nil && !c.BeginsEpoch() {
+		if c, err := state.Parse(cmd); err == nil && c.ConcernsTimeline() {
+			replayed += tail // the size of its gap depends on the state
+		} else if err == nil && !c.BeginsEpoch() {
 			replayed += maxAppendedBytes(&c, compacted)
 		}
 	})

@@ -16,7 +16,8 @@
 //	Inv1  An entry's effect depends only on the state and on the entry's bytes and index. Replicas that have applied the
 //	      same entries have the same state, results, batches and Hash.
 //	Inv2  A batch is appended only under the current leader epoch, and only at its producer's next sequence number.
-//	Inv3  Offsets are dense: the next offset grows by exactly the number of records in each appended batch.
+//	Inv3  Offsets are dense: the next offset grows by exactly the number of records in each appended batch. Empty
+//	      batches cover the gap of a forced timeline.
 //	Inv4  The checkpoint covers only what is durable in the log. Open truncates the rest, and Raft replays it.
 //	Inv5  A segment is deleted only when the durable checkpoint puts it below the start of the log, and no snapshot in
 //	      progress needs it. Likewise, a record above the start is discarded only when that checkpoint has it removed.

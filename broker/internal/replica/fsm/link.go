@@ -12,7 +12,7 @@ import (
 // operations. Each linked batch costs a reference and a read of its own, and whatever else the command holds stays on the disk with it.
 func Bulky(cmd []byte, bytesPerOp int) bool {
 	c, err := state.Parse(cmd)
-	if err != nil || c.BeginsEpoch() {
+	if err != nil || c.Ops == 0 {
 		return false
 	}
 	appended := batchBytes(&c)

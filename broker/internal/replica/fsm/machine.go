@@ -152,7 +152,9 @@ type Machine struct {
 
 	appendedRecords, appendedBytes atomic.Uint64 // see AppendedTotals
 
-	first atomic.Uint64 // state.State.First
+	first  atomic.Uint64 // state.State.First
+	sealed atomic.Bool
+	gaps   atomic.Pointer[protocol.Gaps]
 
 	replaysTo atomic.Uint64          // see ReplaysTo
 	last      atomic.Pointer[extent] // of the log that Close closed
@@ -236,6 +238,7 @@ func (m *Machine) install(st state.State, generation uint64, log *seglog.Log, ke
 	// Readers must know that the partition is compacted before they see the log's start, and a view must never be ahead
 	// of the log.
 	m.first.Store(uint64(st.First()))
+	m.gaps.Store(new(st.Gaps()))
 	if keys != nil {
 		m.keySummary.Store(&keyindex.Summary{Compacted: true, Config: st.Keys.Config})
 	}
@@ -258,6 +261,7 @@ func (m *Machine) publish() {
 	}
 	m.stable.Store(uint64(m.st.Stable()))
 	m.applied.Store(m.st.Applied)
+	m.sealed.Store(m.st.Sealed())
 	if l := m.leader.Load(); l.epoch != m.st.Epoch || l.broker != m.st.Leader {
 		m.leader.Store(&leadership{epoch: m.st.Epoch, broker: m.st.Leader})
 	}

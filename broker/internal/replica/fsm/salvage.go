@@ -96,6 +96,10 @@ func Replay(st *state.State, keys keyindex.Store, cmd []byte) (appended [][]byte
 	switch {
 	case errors.Is(err, state.ErrNewerCommand):
 		return nil, err
+	case st.Ignores(&c):
+	case err == nil && c.ConcernsTimeline():
+		gap, err := st.ApplyTimeline(keys, &c)
+		return slices.Collect(slices.Chunk(gap, batch.HeaderSize)), err
 	case err == nil && c.BeginsEpoch():
 		st.BeginEpoch(&c)
 	case err == nil && c.Epoch == st.Epoch:

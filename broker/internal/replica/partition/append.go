@@ -23,8 +23,9 @@ type Ack struct {
 	Epoch     protocol.Epoch  // in which it was answered
 	Duplicate bool            // it was in the log already, by an earlier request or an earlier proposal of this one
 	Err       *protocol.Error // nil: committed and applied
-	// Rejected is CodeConditionFailed or CodeLeaseNotFound if a compacted partition left the batch out of its log for that
-	// reason. The batch has used up its sequence numbers, Err is nil, and Offset means nothing.
+	// Rejected is CodeConditionFailed, CodeLeaseNotFound or, for a lock just after a recovery, CodeUnavailable, if a
+	// compacted partition left the batch out of its log for that reason.
+	// The batch has used up its sequence numbers, Err is nil, and Offset means nothing.
 	Rejected protocol.Code
 }
 

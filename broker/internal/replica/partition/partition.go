@@ -223,6 +223,8 @@ func (p *Partition) refusal() *protocol.Error {
 	case p.noQuorum:
 		return protocol.Errorf(protocol.CodeNoQuorum, "broker %d does not hear a majority of the replicas of %s",
 			p.cfg.Self, p.cfg.TP)
+	case p.fsm.Sealed():
+		return p.sealedError()
 	}
 	return nil
 }

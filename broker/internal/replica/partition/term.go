@@ -134,6 +134,10 @@ func (p *Partition) claim(t *term, attempt uint64, halt <-chan struct{}) (protoc
 	if p.keys.Load() != nil && p.cfg.Version() < state.VersionKeys {
 		return 0, false // the broker is still writing the cluster's level to its disk
 	}
+	if p.fsm.Sealed() {
+		p.fail(t, p.sealedError())
+		return 0, false
+	}
 	begun := time.Now()
 	p.metrics.claims.Inc()
 	cmd := state.EpochBegin(t.number, p.cfg.Self, attempt, p.cfg.Now().UnixMilli())

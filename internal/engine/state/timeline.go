@@ -1,0 +1,199 @@
+package state
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/offsetset"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// A forced timeline advances each counter by its step for every generation. The steps are part of the format.
+const (
+	// OffsetStep is at least twice what a partition can have used in a lost tail.
+	OffsetStep = 100_000_000_000
+	// epochStep lets 2000 generations fit into the 31 bits of Kafka's leader epoch.
+	epochStep = 1_000_000
+	// activationStep advances job leases too, because leaders derive them from the activation.
+	activationStep = 100_000
+
+	// A gap ends at or below maxGapEnd, so that JavaScript can hold every offset.
+	maxGapEnd = 90_000 * OffsetStep
+)
+
+// The body of a timeline command is u8 forced | u32 generation | u64 greatest offset | i64 lost since.
+const timelineSize = CommandHeaderSize + 21
+
+// Timeline describes how a partition goes on after a switch of sites, a restore or the loss of its majority.
+type Timeline struct {
+	// Forced says that clients may have seen a later state. Without it, the command only unseals the partition.
+	Forced bool
+	// Generation counts the forced timelines, including this one. One that the partition has reached skips nothing.
+	Generation uint32
+	// MaxOffset is the highest offset that is known to have been used.
+	MaxOffset protocol.Offset
+	// TimeMs is when the timeline began, and LostSinceMs from when on changes may be lost, in Unix ms.
+	TimeMs, LostSinceMs int64
+}
+
+// TimelineCommand returns the first command of a timeline. Like [Seal] and [Unseal], it is valid under any epoch, and
+// needs VersionSafeguards.
+func TimelineCommand(t Timeline) []byte {
+	be := binary.BigEndian
+	b := appendBool(appendCommandHeader(nil, VersionSafeguards, kindTimeline, 0, t.TimeMs), t.Forced)
+	return be.AppendUint64(be.AppendUint64(be.AppendUint32(b, t.Generation), uint64(t.MaxOffset)), uint64(t.LostSinceMs))
+}
+
+// Seal returns the command after which the partition ignores all others, until [Unseal] or a [TimelineCommand].
+func Seal() []byte { return appendCommandHeader(nil, VersionSafeguards, kindSeal, 0, 0) }
+
+// Unseal returns the command that ends a [Seal].
+func Unseal() []byte { return TimelineCommand(Timeline{}) }
+
+// recoveries is what a partition keeps of its timelines.
+type recoveries struct {
+	sealed     bool
+	generation uint32
+	gaps       protocol.Gaps // at most one for each generation; replaced rather than changed
+	locks      lockDelay
+}
+
+// Sealed reports whether a [Seal] is in force.
+func (s *State) Sealed() bool { return s.recoveries.sealed }
+
+// Generation returns that of the last forced timeline, or 0.
+func (s *State) Generation() uint32 { return s.recoveries.generation }
+
+// Gaps returns the offsets that forced timelines have skipped, including those below the start. The result never changes.
+func (s *State) Gaps() protocol.Gaps { return s.recoveries.gaps }
+
+// Ignores reports whether the seal keeps a command from changing anything, including the hash. Its answer is
+// [State.Fenced]. Replicas that have applied different numbers of such commands differ only in Applied.
+func (s *State) Ignores(c *Command) bool { return s.recoveries.sealed && c.kind != kindTimeline }
+
+// ConcernsTimeline reports whether the command is for [State.ApplyTimeline].
+func (c *Command) ConcernsTimeline() bool { return c.kind == kindSeal || c.kind == kindTimeline }
+
+// ApplyTimeline applies a command for which ConcernsTimeline is true. It returns the empty stamped batches that cover the
+// gap, which the caller must append to the log. It uses the store only if the partition is compacted. An error comes
+// from the store, and is final for the replica.
+func (s *State) ApplyTimeline(store keyindex.Store, c *Command) (batches []byte, err error) {
+	r := &s.recoveries
+	if r.sealed = c.kind == kindSeal; r.sealed {
+		return nil, nil
+	}
+	d := decoder{b: c.body}
+	t := Timeline{Forced: d.u8() != 0, Generation: d.u32(), MaxOffset: d.offset(), LostSinceMs: int64(d.u64())}
+	if !t.Forced || t.Generation <= r.generation {
+		return nil, nil
+	}
+	s.BeginOps(c)
+	steps := uint64(t.Generation - r.generation)
+	round := (min(max(s.Next, t.MaxOffset), maxGapEnd)+OffsetStep/2)/OffsetStep + protocol.Offset(steps)
+	gap := protocol.Gap{
+		From: s.Next, To: max(s.Next+1, min(round, maxGapEnd/OffsetStep)*OffsetStep),
+		LastEpoch: s.Epoch, Epoch: s.Epoch + protocol.Epoch(steps*epochStep), LostSinceMs: uint64(t.LostSinceMs), TimeMs: uint64(c.TimeMs),
+	}
+	r.generation, r.gaps = t.Generation, append(slices.Clip(r.gaps), gap)
+	s.Epoch, s.Leader = gap.Epoch, 0
+	s.cursors.skipGap(gap, protocol.Activation(steps*activationStep))
+	for s.Next < gap.To {
+		h := batch.Header{Count: uint32(min(gap.To-s.Next, math.MaxUint32))}
+		s.place(&h, c.TimeMs)
+		batches = batch.AppendEmpty(batches, &h)
+	}
+	if !s.Keys.Compacted {
+		r.locks.begin(0)
+		return batches, nil
+	}
+	x := keyindex.Begin(store, &s.Keys)
+	if r.locks.begin(x.OrphanLeases()); s.Keys.IsBucket() {
+		s.Keys.Next = s.Next
+	}
+	return batches, cmp.Or(x.Finish(), s.followLog(store, batches))
+}
+
+// skipGap ends all activations, and makes a gap final in all queues. Exclusive cursors stay before it.
+func (t *cursorTable) skipGap(gap protocol.Gap, by protocol.Activation) {
+	highest := t.maxDeletedActivation
+	for name, c := range t.byName {
+		if q := t.queues[name]; q != nil {
+			q.DropPregrants(gap.From)
+			q.extended, q.FirstActivation = true, cmp.Or(q.FirstActivation, c.Activation)
+			q.final.AddRange(gap.From, gap.To)
+			q.skip(q.Floor)
+			c.Offset = q.Floor
+		}
+		highest = max(highest, c.Activation)
+	}
+	// In the lost tail, a subscription may have been created anew and gone on from the activation of any other.
+	t.maxDeletedActivation = highest + by
+	for _, c := range t.byName {
+		if c.Filtered != 0 && c.Filtered == c.Activation { // an open transaction may still acknowledge for that consumer
+			c.Filtered = t.maxDeletedActivation
+		}
+		c.Activation = t.maxDeletedActivation
+	}
+}
+
+// absent returns the offsets that are in gaps or that queue retention has removed. They are final in every queue.
+func (s *State) absent() *offsetset.Set {
+	if len(s.recoveries.gaps) == 0 {
+		return &s.removed
+	}
+	all := s.removed.Clone()
+	for _, g := range s.recoveries.gaps {
+		all.AddRange(g.From, g.To)
+	}
+	return &all
+}
+
+// skipped returns how many offsets from o on are in gaps.
+func (s *State) skipped(o protocol.Offset) uint64 {
+	return uint64(s.Next-min(o, s.Next)) - s.Gaps().Count(o, s.Next)
+}
+
+func (r *recoveries) used() bool { return r.sealed || r.generation > 0 || r.locks != lockDelay{} }
+
+const gapSize = 6 * 8
+
+// append appends u8 sealed | u32 generation | the fields of lockDelay | u32 gaps, each with the fields of protocol.Gap.
+// All those fields have 64 bits.
+func (r *recoveries) append(dst []byte) []byte {
+	be := binary.BigEndian
+	dst = be.AppendUint32(appendBool(dst, r.sealed), r.generation)
+	for _, f := range r.locks.fields() {
+		dst = be.AppendUint64(dst, uint64(*f))
+	}
+	dst = be.AppendUint32(dst, uint32(len(r.gaps)))
+	for _, g := range r.gaps {
+		for _, v := range [...]uint64{uint64(g.From), uint64(g.To), uint64(g.LastEpoch), uint64(g.Epoch), g.LostSinceMs, g.TimeMs} {
+			dst = be.AppendUint64(dst, v)
+		}
+	}
+	return dst
+}
+
+func (d *decoder) recoveries(s *State) {
+	r := &s.recoveries
+	r.sealed, r.generation = d.u8() != 0, d.u32()
+	for _, f := range r.locks.fields() {
+		*f = int64(d.u64())
+	}
+	var end protocol.Offset
+	for range d.count(gapSize) {
+		g := protocol.Gap{From: d.offset(), To: d.offset(), LastEpoch: protocol.Epoch(d.u64()), Epoch: protocol.Epoch(d.u64())}
+		g.LostSinceMs, g.TimeMs = d.u64(), d.u64()
+		if g.From < end || g.To <= g.From || g.To > s.Next {
+			d.fail("the gap [%d, %d) is out of order", g.From, g.To)
+		}
+		r.gaps, end = append(r.gaps, g), g.To
+	}
+	if !r.used() {
+		d.fail("the section on recoveries is empty")
+	}
+}
