@@ -345,6 +345,10 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 		MaxStreams:   b.cfg.Limits.MaxStreams,
 		Listeners:    xslices.Map(listeners[1:], (*listener).forBackend),
 		Windows:      b.listener.Windows(),
+		Timeline: func() (uint32, uint32, uint64) {
+			t := b.meta.Image().Timeline
+			return t.Number, t.Generation, uint64(t.LostSinceMs)
+		},
 		Limits: native.Limits{
 			InFlightBytes:      int(b.cfg.Limits.ConnInFlight),
 			HeartbeatConsumers: consumersPerProcessor * processors,

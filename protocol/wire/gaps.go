@@ -7,27 +7,37 @@ import (
 
 // Skipped lists the offsets that recoveries have skipped in a partition. Messages have nil if there are none.
 type Skipped struct {
-	Ranges []protocol.Gap
+	Ranges []SkippedRange
 }
+
+// SkippedRange is one gap.
+type SkippedRange protocol.Gap
 
 // NewSkipped returns the field for a partition's gaps.
 func NewSkipped(gaps protocol.Gaps) *Skipped {
 	if len(gaps) == 0 {
 		return nil
 	}
-	return &Skipped{gaps}
+	m := &Skipped{}
+	for _, g := range gaps {
+		m.Ranges = append(m.Ranges, SkippedRange(g))
+	}
+	return m
 }
 
 // Gaps returns the gaps. The receiver may be nil.
-func (m *Skipped) Gaps() protocol.Gaps {
+func (m *Skipped) Gaps() (gaps protocol.Gaps) {
 	if m == nil {
 		return nil
 	}
-	return m.Ranges
+	for _, r := range m.Ranges {
+		gaps = append(gaps, protocol.Gap(r))
+	}
+	return gaps
 }
 
 func (m *Skipped) fields(c *mpack.Codec) {
-	mpack.Slice(c, &m.Ranges, unlimited, func(c *mpack.Codec, g *protocol.Gap) {
+	mpack.Slice(c, &m.Ranges, unlimited, func(c *mpack.Codec, g *SkippedRange) {
 		c.Message(func(c *mpack.Codec) {
 			mpack.Uint(c, &g.From)
 			mpack.Uint(c, &g.To)

@@ -52,6 +52,8 @@ type Hooks struct {
 	LeaderChanged func(tp protocol.TopicPartition, l Leader)
 	// Overloaded gets each overload notice, with a channel that is closed when its connection ends.
 	Overloaded func(sender protocol.BrokerID, ended <-chan struct{}, m *wire.Overload)
+	// DataLost gets wire.HelloOK.LostSinceMillis when the generation has grown.
+	DataLost func(sinceMillis uint64)
 }
 
 // Config configures a Cluster.
@@ -96,6 +98,7 @@ type Cluster struct {
 	name         string     // of the cluster, from the first hello
 	image        *Image     // nil until the first one
 	imageChanged chan struct{}
+	site         site
 	leaders      map[protocol.TopicPartition]*leaderEntry
 	topics       map[string]*usedTopic
 	subscribed   *wire.MetadataSubscribe // what every broker is asked for
@@ -132,6 +135,7 @@ func Open(ctx context.Context, cfg Config) (*Cluster, error) {
 		},
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	c.site.probes = rand.N(1 << 16) // a fleet spreads over the seeds
 	c.head, c.brokerHead = headStart, brokerStart
 	if by, ok := ctx.Deadline(); ok {
 		share := time.Until(by) / time.Duration(len(cfg.Seeds)+1)
@@ -140,6 +144,9 @@ func Open(ctx context.Context, cfg Config) (*Cluster, error) {
 	c.wg.Go(c.runBootstrap)
 	c.wg.Go(c.runRefresh)
 	c.wg.Go(c.runUsage)
+	if len(cfg.Seeds) > 1 {
+		c.wg.Go(c.runProbes)
+	}
 	for {
 		image, changed := c.Image()
 		if image.formed() {
@@ -230,6 +237,9 @@ func (c *Cluster) runRefresh() {
 			c.dialPastMinority(answers)
 		}
 		cancel()
+		if pause > refreshEvery { // the brokers that answer may be the remains of a former site
+			c.wg.Go(func() { _ = c.probe() })
+		}
 		certain := min(pause, 2*refreshEvery) // the rest ends when a broker refuses
 		if sleep(c.ctx, certain) != nil || sleep(c.ctx, pause-certain, c.lost) != nil {
 			return

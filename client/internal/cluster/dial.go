@@ -183,7 +183,10 @@ func (c *Cluster) dialTarget(ctx context.Context, target conn.Target, heard func
 		return conn.Dial(ctx, to, &c.cfg.Conn)
 	})
 	if err == nil {
-		if err = c.checkConn(cn); err != nil {
+		if err = c.checkConn(cn); err == nil {
+			err = c.checkSite(cn)
+		}
+		if err != nil {
 			cn.Close(err)
 		}
 	}

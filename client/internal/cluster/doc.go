@@ -16,12 +16,14 @@
 //  6. Every connected broker pushes updates for the topics in use, so a dead or isolated broker withholds nothing.
 //     While a partition is stuck, the brokers are polled too. A broker with many clients delays leader updates unless
 //     it is pinged, so a client that waits for one pings it.
+//  7. Once a broker has reported a timeline, no connection to a broker of an earlier one is kept or made.
 //
 // A consumer that reads a backlog may have a second connection to a broker; see [Bulk].
 //
 // All addresses of a host name are dialled, each with a head start over the next (see connect).
 //
-// Bounds: there is one goroutine per broker, one that refreshes metadata, one that reports the topics in use, and two
-// that run and cancel the search for a first broker. Dialling adds one per address and one per name, and each Bulk in
-// use has one. The first retry is immediate; later delays grow from 10 ms to 250 ms, and to 1 s in long outages.
+// Bounds: there is one goroutine per broker, one that refreshes metadata, one that reports the topics in use, one that
+// looks for another site, and two that run and cancel the search for a first broker.
+// Dialling adds one per address and one per name, and each Bulk in use has one.
+// The first retry is immediate; later delays grow from 10 ms to 250 ms, and to 1 s in long outages.
 package cluster

@@ -162,6 +162,11 @@ func (c *Cluster) reconcilePeers() {
 	}
 	for id, p := range c.peers {
 		if info, ok := c.image.broker(id); ok {
+			if p.addr != "" && p.addr != info.Listen && p.conn == nil { // an attempt at the former address may hang
+				p.last, p.lastErr = "", nil
+				p.callOff()
+				c.wakePeer(p)
+			}
 			if p.addr = info.Listen; p.conn != nil {
 				p.conn.Doubt(!info.Alive)
 			}
@@ -348,6 +353,7 @@ func (c *Cluster) setConn(p *peer, cn *conn.Conn, why error) {
 		c.disruptedAt = time.Now()
 	}
 	p.conn, p.leaving, p.silent, p.calming, p.lastErr = cn, false, false, false, why
+	c.dropIfFormer(p)
 	c.wakePeer(p)
 	c.notifyLiveChanged()
 }

@@ -177,6 +177,7 @@ func (c *Cluster) learnTopics(m *wire.MetadataChange, all bool) (news bool) {
 			return
 		}
 		if t.asOf = m.Version; !sameTopic(t.info, info) {
+			c.forgetLostPartitions(t.info, info)
 			t.info, news = info, true
 		}
 	}
@@ -198,6 +199,19 @@ func (c *Cluster) learnTopics(m *wire.MetadataChange, all bool) (news bool) {
 		}
 	}
 	return news
+}
+
+// forgetLostPartitions drops the leaders of partitions that a recovery has undone, and wakes who waited for them. If they
+// are added again, their epochs begin anew. Called with mu held.
+func (c *Cluster) forgetLostPartitions(was, is *wire.TopicInfo) {
+	if was == nil || is == nil || was.ID != is.ID {
+		return
+	}
+	for p := len(is.Partitions); p < len(was.Partitions); p++ {
+		tp := protocol.TopicPartition{Topic: is.ID, Partition: protocol.Partition(p)}
+		close(c.leaderEntry(tp).changed)
+		delete(c.leaders, tp)
+	}
 }
 
 // sameTopic compares topics, which may be nil, without their leaders.

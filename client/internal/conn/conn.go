@@ -100,6 +100,9 @@ func (c *Conn) Close(cause error) {
 	c.wg.Wait()
 }
 
+// Abandon ends the connection. Its owner must still call Close.
+func (c *Conn) Abandon(cause error) { c.fail(protocol.CodeClosing, cause) }
+
 // Renew ends the connection if the client has another token now than the one it showed, and reports whether it has.
 func (c *Conn) Renew(ctx context.Context) bool {
 	if c.cfg == nil || c.cfg.Credentials == nil {

@@ -120,6 +120,12 @@ func (r replica) Compacted() bool {
 	return r.p.st.Keys.Compacted
 }
 
+// Gaps implements consume.Partition.
+func (r replica) Gaps() protocol.Gaps {
+	defer r.lock()()
+	return r.p.st.Gaps()
+}
+
 // TailStart implements consume.Partition.
 func (r replica) TailStart() protocol.Offset {
 	defer r.lock()()

@@ -35,6 +35,8 @@ type Partition interface {
 	Bounds() (start, next protocol.Offset)
 	// End returns the offset of the next record. It is beyond Bounds while a transaction is open.
 	End() protocol.Offset
+	// Gaps returns the offsets that recoveries have skipped. Batches without records cover them.
+	Gaps() protocol.Gaps
 	// Read appends to dst whole batches from the one that holds from on: at least one, if there is
 	// one, and else no more than maxBytes. A sparse batch without records replaces each marker and aborted batch.
 	Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error)

@@ -67,7 +67,7 @@ func (c *Consumer) deliver(sink Sink, d delivery) error {
 		return nil // the activation ended during the read, so these records belong to another consumer
 	}
 	sink.Deliver(wire.DeliverHeader{Activation: d.activation, Next: upTo}, buf[:first+size])
-	c.m.metrics.delivered(size, uint64(upTo-from))
+	c.m.metrics.delivered(size, c.p.Gaps().Count(from, upTo))
 	return nil
 }
 

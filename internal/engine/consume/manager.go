@@ -81,7 +81,7 @@ func (m *Manager) Open(ctx context.Context, p Partition, o *wire.ConsumeOpen) (*
 		return nil, wire.ConsumeOpenOK{}, err
 	}
 	c.gauge.Inc()
-	ok.Selects = o.Keys != nil
+	ok.Selects, ok.Skipped = o.Keys != nil, wire.NewSkipped(p.Gaps())
 	return c, ok, nil
 }
 

@@ -108,8 +108,25 @@ func (s *selection) opened(ok *wire.ConsumeOpenOK, first bool) error {
 	if first {
 		s.Since = ok.Next
 	}
+	if err := s.checkLost(ok.From); err != nil && !first {
+		return err
+	}
 	if end := max(s.viewed, ok.From); s.Latest && s.Since > end && s.Since > s.c.p.End() { // an open transaction holds the view back
 		return protocol.Errorf(protocol.CodeOffsetOutOfRange, "the consumer began at offset %d, but the log ends at %d", s.Since, end)
+	}
+	return nil
+}
+
+// checkLost refuses a consumer that keeps a copy of the keys, if that reflects writes which a recovery has lost. No
+// later record would undo them.
+func (s *selection) checkLost(from protocol.Offset) error {
+	if !s.NeedsTombstones {
+		return nil
+	}
+	// Below Since, the consumer is reading the values of a later state, and may have paused anywhere in an older gap.
+	if gap, lost := s.c.p.Gaps().Lost(max(from, s.Since)); lost {
+		return protocol.Errorf(protocol.CodeOffsetOutOfRange,
+			"the changes from offset %d on were lost in a recovery, so the consumer must read the keys again from the beginning", gap.From)
 	}
 	return nil
 }

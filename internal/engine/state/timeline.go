@@ -93,7 +93,11 @@ func (s *State) ApplyTimeline(store keyindex.Store, c *Command) (batches []byte,
 	}
 	s.BeginOps(c)
 	steps := uint64(t.Generation - r.generation)
-	round := (min(max(s.Next, t.MaxOffset), maxGapEnd)+OffsetStep/2)/OffsetStep + protocol.Offset(steps)
+	round := (min(max(s.Next, t.MaxOffset), maxGapEnd) + OffsetStep/2) / OffsetStep
+	if s.Epoch == 0 { // It may replace a partition without a survivor, which generation n has moved by at most n steps.
+		round = max(round, protocol.Offset(steps*(steps-1)/2))
+	}
+	round += protocol.Offset(steps)
 	gap := protocol.Gap{
 		From: s.Next, To: max(s.Next+1, min(round, maxGapEnd/OffsetStep)*OffsetStep),
 		LastEpoch: s.Epoch, Epoch: s.Epoch + protocol.Epoch(steps*epochStep), LostSinceMs: uint64(t.LostSinceMs), TimeMs: uint64(c.TimeMs),

@@ -28,10 +28,13 @@ type Config struct {
 	PeerOverload func(protocol.BrokerID) backend.OverloadNotice
 
 	ClusterName string
-	Version     string // of the broker's software
-	Limits      Limits
-	MaxStreams  int               // of a connection, which the transport enforces and the hello reports
-	Windows     transport.Windows // likewise
+	// Timeline returns the fields of the same names in wire.HelloOK. It may be nil.
+	Timeline func() (timeline, generation uint32, lostSinceMillis uint64)
+
+	Version    string // of the broker's software
+	Limits     Limits
+	MaxStreams int               // of a connection, which the transport enforces and the hello reports
+	Windows    transport.Windows // likewise
 
 	Log        *slog.Logger          // nil: none
 	Registerer prometheus.Registerer // nil: none

@@ -91,6 +91,9 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 		ConnectionWindow:    uint32(c.srv.cfg.Windows.Connection),
 		StreamWindow:        uint32(c.srv.cfg.Windows.Stream),
 	}
+	if timeline := c.srv.cfg.Timeline; timeline != nil {
+		ok.Timeline, ok.Generation, ok.LostSinceMillis = timeline()
+	}
 	st.Prefer()
 	if st.writeFrame(protocol.KindHelloOK, &ok) != nil {
 		return errGone

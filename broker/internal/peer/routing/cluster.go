@@ -184,6 +184,8 @@ type Partition interface {
 	// OpenTransaction returns the open transaction of a producer, and OpenTransactions all of them.
 	OpenTransaction(protocol.ProducerID) (state.OpenTransaction, bool)
 	OpenTransactions() []state.OpenTransaction
+	// Generation is state.State.Generation.
+	Generation() uint32
 	// SkipAborted is state.State.SkipAborted.
 	SkipAborted(protocol.Offset) protocol.Offset
 	// End and ReadUncommitted are the end of Bounds and Read with the records of open and aborted transactions.

@@ -86,6 +86,7 @@ func (r Replica) State() wire.PartitionState {
 		Bytes: uint64(max(0, r.LogBytes())), Applied: r.Applied(),
 	}
 	s.Start, s.Next = r.LogicalBounds()
+	s.Skipped = wire.NewSkipped(r.Gaps())
 	keys := r.KeySummary()
 	s.Keys, s.KeyBytes, s.Bytes = keys.Keys, keys.Bytes, s.Bytes+keys.Bytes
 	return s

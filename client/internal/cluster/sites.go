@@ -1,0 +1,131 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/client/internal/conn"
+)
+
+const (
+	// probeEvery is the mean pause between two attempts to find another site.
+	probeEvery = 300 * time.Millisecond
+	// probePatience is how long such an attempt waits for a first packet. A firewall may hide that a standby's ports are
+	// closed, and a handshake that goes on would repeat its packets ever more slowly.
+	probePatience = 700 * time.Millisecond
+)
+
+var errFormerSite = errors.New("the cluster has moved to another site")
+
+// site is what the client knows of where the cluster runs. Guarded by Cluster.mu.
+type site struct {
+	timeline, generation uint32   // the highest that any broker has reported
+	seeds                []string // those that have led to this timeline
+	probes               int
+}
+
+// checkSite refuses a broker of an earlier timeline, and leaves the current site for a later one. Metadata needs no such
+// care, because versions and epochs grow across timelines.
+func (c *Cluster) checkSite(cn *conn.Conn) error {
+	h, s := cn.Hello(), &c.site
+	c.mu.Lock()
+	if h.Timeline < s.timeline {
+		c.mu.Unlock()
+		return fmt.Errorf("dial %s: %w", cn.Addr(), errFormerSite)
+	}
+	if h.Timeline > s.timeline {
+		s.timeline, s.seeds = h.Timeline, nil
+		for _, p := range c.peers {
+			p.seed, p.last = "", ""
+			c.dropIfFormer(p)
+		}
+		c.notifyLiveChanged()
+	}
+	if slices.Contains(c.cfg.Seeds, cn.Addr()) && !slices.Contains(s.seeds, cn.Addr()) {
+		s.seeds = append(s.seeds, cn.Addr())
+	}
+	lost := c.image.formed() && h.Generation > s.generation
+	s.generation = max(s.generation, h.Generation)
+	c.mu.Unlock()
+	if lost && c.cfg.Hooks.DataLost != nil {
+		c.cfg.Hooks.DataLost(h.LostSinceMillis)
+	}
+	return nil
+}
+
+// dropIfFormer ends a peer's connection if it belongs to an earlier timeline. Called with mu held.
+func (c *Cluster) dropIfFormer(p *peer) {
+	if cn := p.conn; cn != nil && cn.Hello().Timeline < c.site.timeline {
+		p.silent = true // so that the peer accepts its successor at once
+		c.wg.Go(func() { cn.Abandon(errFormerSite) })
+	}
+}
+
+// runProbes looks for another site while no connection works. The bootstrap would find it too, but only after it has
+// waited for the silent brokers of the former site.
+func (c *Cluster) runProbes() {
+	var b backoff
+	for c.ctx.Err() == nil {
+		c.mu.Lock()
+		needed, changed := c.live() == 0 && len(c.foreignSeeds()) > 0, c.liveChanged
+		c.mu.Unlock()
+		if !needed {
+			b.reset()
+			select {
+			case <-changed:
+			case <-c.ctx.Done():
+			}
+			continue
+		}
+		_ = sleep(c.ctx, probeEvery/2+rand.N(probeEvery))
+		c.mu.Lock()
+		needed = c.live() == 0
+		c.mu.Unlock()
+		if !needed {
+			continue
+		}
+		if err := c.probe(); conn.Permanent(err) {
+			_ = sleep(c.ctx, maxOverloadBackoff)
+		} else if conn.Crowded(err) {
+			_ = sleep(c.ctx, b.after(err))
+		}
+	}
+}
+
+// foreignSeeds returns the seeds that are not known to belong to the current site. Called with mu held.
+func (c *Cluster) foreignSeeds() []string {
+	if !c.image.formed() {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(c.cfg.Seeds), func(s string) bool { return c.image.lists(s) || slices.Contains(c.site.seeds, s) })
+}
+
+// probe dials the next foreign seed, if there is one.
+func (c *Cluster) probe() error {
+	c.mu.Lock()
+	c.site.probes++
+	seeds, turn := c.foreignSeeds(), c.site.probes
+	c.mu.Unlock()
+	if len(seeds) == 0 {
+		return nil
+	}
+	try := func(ctx context.Context, heard func()) (*conn.Conn, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		silent := time.AfterFunc(probePatience, cancel)
+		defer silent.Stop()
+		return c.dial(ctx, seeds[turn%len(seeds)], singleDialTimeout, func() {
+			silent.Stop()
+			heard()
+		})
+	}
+	cn, err := c.limitedRace(c.ctx, func() []dialFunc { return []dialFunc{try} })
+	if err == nil {
+		c.adopt(cn)
+	}
+	return err
+}
