@@ -134,6 +134,9 @@ type Timeline struct {
 	WaitMs int64 `json:"wait,omitempty"`
 	// Members are the brokers that run it at first.
 	Members []Member `json:"members,omitempty"`
+	// Fences are the IDs of the earlier timelines and of their members' directories. They tell a broker that it has been
+	// replaced, as opposed to having been given the archive of another cluster.
+	Fences []string `json:"fences,omitempty"`
 }
 
 // FirstIndex returns the Raft index of the timeline's first command, which exceeds every index of earlier timelines.

@@ -1,0 +1,171 @@
+package promotion
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	// downAfter is how long a standby broker may take to answer a forced request.
+	downAfter = 2500 * time.Millisecond
+	// yieldAfter is the number of lost races after which the active site is asked to pause. That increases the loss.
+	yieldAfter = 3
+)
+
+// target is what a forced promotion is going to publish.
+type target struct {
+	brokers []protocol.BrokerID
+	parent  *archive.State
+	checked uint64 // the cut up to which the brokers have the data or can get it
+}
+
+func (p *promoter) force(ctx context.Context) error {
+	t, err := p.chooseBrokers(ctx)
+	if err != nil {
+		return err
+	}
+	p.progress("checking that site %s can restore what it lacks", p.Site)
+	if err := retry(ctx, func() error { return p.chooseParent(ctx, &t) }); err != nil {
+		return err
+	}
+	conflicts, uncertain := 0, false
+	err = retry(ctx, func() (err error) {
+		if err := p.refresh(ctx); err != nil || p.Timeline != nil {
+			return err
+		}
+		if err := p.chooseParent(ctx, &t); err != nil {
+			return err
+		}
+		p.Timeline, err = p.head.Begin(ctx, p.request.ID, t.parent, p.site, t.brokers)
+		if uncertain = !errors.Is(err, archive.ErrConflict); uncertain {
+			return err
+		}
+		if conflicts++; conflicts == yieldAfter {
+			p.progress("site %s is still running: asking it to pause its cuts", p.From)
+			p.request.Yield = true
+			return errors.Join(err, p.announce(ctx))
+		}
+		return err
+	})
+	if err != nil && uncertain && !isFinal(err) {
+		return fmt.Errorf("%w; %w", err, ErrUnknown)
+	}
+	for _, g := range t.parent.Groups {
+		if g.Excluded {
+			p.Excluded = append(p.Excluded, g.Name())
+		}
+	}
+	slices.Sort(p.Excluded)
+	return err
+}
+
+func (p *promoter) chooseBrokers(ctx context.Context) (t target, err error) {
+	if p.From == p.Site { // Its brokers need not run, because stopping them is a natural response to a mistake.
+		all := p.head.Cut.Brokers
+		t.brokers = slices.DeleteFunc(slices.Clone(all), func(id protocol.BrokerID) bool { return p.site.Report(id).Broker == 0 })
+		if len(t.brokers) <= len(all)/2 {
+			return t, fmt.Errorf("only %d of the %d brokers of site %s have reported to the archive", len(t.brokers), len(all), p.Site)
+		}
+		return t, nil
+	}
+	p.progress("asking the brokers of site %s for their state", p.Site)
+	if err := p.announce(ctx); err != nil {
+		return t, err
+	}
+	before, began := p.site, time.Now()
+	err = retry(ctx, func() (err error) {
+		waited := time.Since(began) >= downAfter
+		if p.site, err = ReadSite(ctx, p.a, p.Site); err != nil {
+			return err
+		}
+		if t, err = p.standbys(before, waited); err != nil {
+			return errors.Join(p.refresh(ctx), err)
+		}
+		return nil
+	})
+	return t, err
+}
+
+// standbys returns the brokers of the new timeline. Those that are down stay members, and catch up when they return,
+// unless a partition would lack its majority. In that case the others restore their replicas.
+func (p *promoter) standbys(before Site, waited bool) (target, error) {
+	all := p.site.Standbys()
+	t, spare := target{checked: p.head.Cut.Seq}, len(all)
+	errs := []error{fmt.Errorf("at least half of the brokers of site %s must be following the archive", p.Site)}
+	p.Down = nil
+	for _, id := range all {
+		r := p.site.Report(id)
+		if err := p.checkStandby(r, before.Report(id)); err != nil {
+			p.Down, errs = append(p.Down, id), append(errs, fmt.Errorf("broker %d %w", id, err))
+			if r.Broker == 0 {
+				spare = 0
+			}
+			continue
+		}
+		t.brokers, t.checked, spare = append(t.brokers, id), min(t.checked, r.Seq), min(spare, r.Spare)
+		if !slices.Equal(r.Brokers, all) {
+			t.checked = 0
+		}
+	}
+	switch {
+	case len(t.brokers) == 0 || len(p.Down) > len(t.brokers) || len(p.Down) > 0 && !waited:
+		return t, errors.Join(errs...)
+	case len(p.Down) <= spare:
+		t.brokers = all
+	default:
+		t.checked = 0
+	}
+	return t, nil
+}
+
+func (p *promoter) checkStandby(r, before Report) error {
+	switch {
+	case r.Serves != "" || r.Broker == 0 || r.TimeMs == before.TimeMs && r.Request == before.Request:
+		return errors.New("does not answer")
+	case !p.At.IsZero(): // An earlier time may be the way around its problem.
+	case r.Problem != "":
+		return errors.New("cannot follow the archive: " + r.Problem)
+	}
+	return nil
+}
+
+// chooseParent sets the cut from which the site continues, and proves that it can be restored.
+func (p *promoter) chooseParent(ctx context.Context, t *target) error {
+	if t.parent != nil && !p.At.IsZero() {
+		return nil
+	}
+	parent, err := p.stateAt(ctx)
+	if err != nil {
+		return err
+	}
+	for _, id := range t.brokers {
+		if level := parent.Cut.Level; !slices.Contains(p.Down, id) && !p.site.Report(id).Levels.Has(level) {
+			return finalError{fmt.Errorf("broker %d of site %s must be upgraded to a release that supports level %d", id, p.Site, level)}
+		}
+	}
+	if !p.At.IsZero() || t.checked < max(parent.Cut.TimelineSeq, parent.Cut.Oldest) {
+		t.checked = 0
+	}
+	if err := p.verify(ctx, parent, t.checked); err != nil {
+		return fmt.Errorf("cut %d cannot be restored: %w", parent.Cut.Seq, err)
+	}
+	t.parent, t.checked = parent, parent.Cut.Seq
+	return nil
+}
+
+func (p *promoter) stateAt(ctx context.Context) (*archive.State, error) {
+	if p.At.IsZero() {
+		return p.head.State(ctx)
+	}
+	c, err := p.a.At(ctx, p.At)
+	if err != nil {
+		return nil, err
+	}
+	return p.a.State(ctx, c.Seq)
+}

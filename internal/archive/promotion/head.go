@@ -1,0 +1,112 @@
+package promotion
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	// listEvery is how often a Head lists the cuts. That costs more than asking for the next, but finds lost ones.
+	listEvery = 10 * time.Second
+	// maxSteps is how many cuts a Head reads one by one before it skips to the latest.
+	maxSteps = 4
+	// maxFences bounds Timeline.Fences.
+	maxFences = 4096
+)
+
+// Head tracks the latest cut of an archive. It is not safe for concurrent use.
+type Head struct {
+	Archive *archive.Archive
+	// Cut and Timeline are nil until Refresh has succeeded.
+	Cut      *archive.Cut
+	Timeline *archive.Timeline
+
+	state  *archive.State // at Cut, or nil
+	listed time.Time
+}
+
+// Refresh moves to the latest cut.
+func (h *Head) Refresh(ctx context.Context) error {
+	for i := 0; i < maxSteps && time.Since(h.listed) < listEvery; i++ {
+		c, err := h.Archive.Cut(ctx, h.Cut.Seq+1)
+		switch {
+		case errors.Is(err, archive.ErrMissing):
+			return nil
+		case archive.IsDamage(err):
+			h.listed = time.Time{}
+			continue
+		case err != nil:
+			return err
+		}
+		if err := h.move(ctx, c); err != nil {
+			return err
+		}
+	}
+	c, err := h.Archive.Latest(ctx)
+	if err == nil {
+		err = h.move(ctx, c)
+	}
+	if err == nil {
+		h.listed = time.Now()
+	}
+	return err
+}
+
+func (h *Head) move(ctx context.Context, c *archive.Cut) error {
+	if h.Cut == nil || h.Cut.TimelineSeq != c.TimelineSeq || c.Seq < h.Cut.Seq {
+		t, err := h.Archive.TimelineOf(ctx, c)
+		if err != nil {
+			return err
+		}
+		h.Timeline = t
+	}
+	switch {
+	case h.state == nil || c.Seq == h.Cut.Seq:
+	case c.Seq == h.Cut.Seq+1:
+		h.state = h.state.Next(c)
+	default:
+		h.state = nil
+	}
+	h.Cut = c
+	return nil
+}
+
+// State returns the state at Cut. After the first call, it usually needs no request.
+func (h *Head) State(ctx context.Context) (_ *archive.State, err error) {
+	if h.state == nil {
+		h.state, err = h.Archive.State(ctx, h.Cut.Seq)
+	}
+	return h.state, err
+}
+
+// Begin publishes, as the cut after Cut, a timeline in which some brokers of a site continue from parent.
+func (h *Head) Begin(ctx context.Context, id string, parent *archive.State, site Site, brokers []protocol.BrokerID) (*archive.Timeline, error) {
+	t := archive.Timeline{ID: id, Site: site.Name, TimeMs: time.Now().UnixMilli()}
+	for _, broker := range brokers {
+		m := site.Report(broker).Member
+		if m.Broker == 0 {
+			return nil, fmt.Errorf("broker %d of site %s has not reported", broker, site.Name)
+		}
+		m.DirID = DirID(m.DirID, id)
+		t.Members = append(t.Members, m)
+	}
+	t.Fences = append(slices.Clone(h.Timeline.Fences), h.Timeline.ID)
+	for _, m := range h.Timeline.Members {
+		t.Fences = append(t.Fences, m.DirID)
+	}
+	t.Fences = t.Fences[max(0, len(t.Fences)-maxFences):]
+	c, err := archive.NewTimeline(&archive.State{Cut: h.Cut, Timeline: h.Timeline}, parent, t)
+	if err == nil {
+		err = h.Archive.Publish(ctx, c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return c.Timeline, h.move(ctx, c)
+}
