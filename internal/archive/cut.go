@@ -92,6 +92,8 @@ type Base struct {
 	// Bytes is the size of all parts, and RecordBytes of those that the next base can reuse.
 	Bytes       int64 `json:"bytes"`
 	RecordBytes int64 `json:"record_bytes,omitempty"`
+	// Generation is that of the group's state. A copy with a lower one has missed a recovery, whatever its index is.
+	Generation uint32 `json:"generation,omitempty"`
 }
 
 // Part is a block of a base. It is either new or taken from the group's previous base, which pruning relies on.
@@ -100,6 +102,8 @@ type Part struct {
 	// From and To are the offsets that a block of whole batches covers. Both are zero for other state.
 	From protocol.Offset `json:"from,omitempty"`
 	To   protocol.Offset `json:"to,omitempty"`
+	// Last identifies the block's last batch. It is empty if no later base may reuse the block.
+	Last string `json:"last,omitempty"`
 }
 
 // Ref locates a block in an object.

@@ -403,6 +403,7 @@ func (m *Machine) PrepareSnapshot() (any, error) {
 	if err == nil {
 		var f *snapshotState
 		if f, err = m.freeze(); err == nil {
+			m.streams.begin(f)
 			return f, nil
 		}
 	}

@@ -131,7 +131,6 @@ func (m *Machine) freeze() (*snapshotState, error) {
 		}
 	}
 	f.unsent.Store(log.Bytes() + int64(m.st.Keys.Bytes))
-	m.streams.begin(f)
 	return f, nil
 }
 
@@ -159,6 +158,11 @@ func (f *snapshotState) save(m *Machine, w io.Writer) error {
 			return err
 		}
 	}
+	return f.saveEnd(m, w)
+}
+
+// saveEnd writes what follows the batches.
+func (f *snapshotState) saveEnd(m *Machine, w io.Writer) error {
 	if _, err := w.Write(binary.BigEndian.AppendUint32(nil, snapshotEnd)); err != nil || f.keys == nil {
 		return err
 	}

@@ -167,7 +167,7 @@ func (l *Log) makeRoom(h *batch.Header, size, time int64) error {
 		return fmt.Errorf("seglog: append of %d bytes at offset %d, but the header says %d bytes and the log ends at %d",
 			size, h.BaseOffset, h.Length, l.Next())
 	}
-	if a := l.active(); a.size > 0 && a.size+size > l.opts.segmentBytes() || a.goesBack(time) {
+	if a := l.active(); a.size > 0 && a.size+size > l.opts.segmentBytes() || a.goesBack(time) || l.exceedsSpan(time) {
 		if err := l.roll(); err != nil {
 			return l.fail("begin segment", err)
 		}

@@ -40,6 +40,9 @@ type Options struct {
 	SegmentBytes int64
 	// Resized, when not nil, is asked at each append and must not block. What it returns counts in place of SegmentBytes, unless it is 0.
 	Resized func() int64
+	// SpanMillis, if it is set and returns more than 0, bounds the period that a segment's batches cover. It is for a
+	// log that receives old batches, which SealOld would find too late. It must not block.
+	SpanMillis func() uint64
 	// IndexEveryBytes is the distance between index entries; default 4 KiB.
 	IndexEveryBytes int64
 	// TailCacheBytes bounds the newest batches this log keeps in memory; default 1 MiB, negative for none. Batches

@@ -283,6 +283,19 @@ func (v *View) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, err
 	return v.l.read(from, v.start, v.next, maxBytes, dst)
 }
 
+// Header returns the header of the batch that contains an offset, without reading its records.
+func (v *View) Header(o protocol.Offset) (batch.Header, error) {
+	_, h, err := v.l.position(o)
+	return h, err
+}
+
+// Release gives up the offsets below o, so that DropBelow may delete their files. No Read may run.
+func (v *View) Release(o protocol.Offset) {
+	v.l.mu.Lock()
+	defer v.l.mu.Unlock()
+	v.start = max(v.start, o)
+}
+
 // Close lets the next DropBelow delete the view's files. No Read may run or follow. A second Close does nothing.
 func (v *View) Close() {
 	v.l.mu.Lock()

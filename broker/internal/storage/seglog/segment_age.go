@@ -48,6 +48,15 @@ func foundBy(h *batch.Header, leaderMs int64) int64 {
 // goesBack reports whether a time needs a segment of its own: inside of one they are sorted.
 func (s *segment) goesBack(time int64) bool { return s.size > 0 && time < s.lastTime-maxAhead }
 
+// exceedsSpan reports whether a batch is too late for the active segment; see Options.SpanMillis.
+func (l *Log) exceedsSpan(time int64) bool {
+	if l.opts.SpanMillis == nil {
+		return false
+	}
+	a, span := l.active(), l.opts.SpanMillis()
+	return span > 0 && a.size > 0 && time > a.firstTime && uint64(time-a.firstTime) > span
+}
+
 // Date says what time it is: nowMs by the wall clock, upMs by a monotonic one. Each segment that has grown since the last call, and each
 // that ends at or below again, is dated: its age is taken from the wall clock, or with arrived from when it came. From then on the age
 // grows by the monotonic clock alone, whatever becomes of the other one.

@@ -1,0 +1,234 @@
+package replay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/trunkline/trunkline/broker/internal/backup/base"
+	"github.com/trunkline/trunkline/internal/archive"
+)
+
+const (
+	// maxLoadBytes bounds the memory of the bases that are loaded at the same time. Each needs loadBuffers besides its blocks.
+	maxLoadBytes = 2 * (base.ReadAheadBytes + loadBuffers)
+	loadBuffers  = 2 << 20
+)
+
+var errRecovered = errors.New("the source was recovered to another state")
+
+// restore brings groups to the target. Those whose local state turns out to be useless begin again from their bases.
+func (r *Replayer) restore(ctx context.Context, h *history, groups []*group) error {
+	for {
+		reused := map[*group]bool{}
+		for _, g := range groups {
+			reused[g] = g.Through > 0
+		}
+		err := r.attempt(ctx, h, groups)
+		var final error
+		again := false
+		for _, g := range groups {
+			if archive.IsDamage(err) && reused[g] && g.from > 0 && !hasBase(g, h.target.Groups[g.shard]) && errors.As(err, new(*replayError)) {
+				g.rejected = err // the base may be newer than the object
+			}
+			if g.rejected == nil {
+				continue
+			}
+			if again = true; reused[g] {
+				r.cfg.Log.Warn("restoring a replica again from its base", "group", g.name, "reason", g.rejected)
+			} else {
+				final = fmt.Errorf("%s: %w", g.name, g.rejected)
+			}
+			if err := r.discard(g, 0); err != nil {
+				return err
+			}
+		}
+		if final != nil || !again || err != nil && !archive.IsDamage(err) {
+			return cmp.Or(final, err)
+		}
+	}
+}
+
+// replayError marks an error that occurred while commands were replayed.
+type replayError struct{ error }
+
+func (e *replayError) Unwrap() error { return e.error }
+
+// attempt brings each group to the target, or rejects it.
+func (r *Replayer) attempt(ctx context.Context, h *history, groups []*group) error {
+	closed := slices.DeleteFunc(slices.Clone(groups), (*group).isOpen)
+	if err := each(closed, func(g *group) error { return g.open(r.cfg.Machine) }); err != nil {
+		return err
+	}
+	if err := h.locate(ctx, groups); err != nil {
+		return err
+	}
+	if err := r.loadBases(ctx, h.target, groups); err != nil {
+		return err
+	}
+	if err := r.replay(ctx, h, groups); err != nil {
+		return &replayError{err}
+	}
+	for _, g := range groups {
+		switch want, listed := h.target.Groups[g.shard]; {
+		case g.rejected != nil:
+		case listed && g.Applied > want.Index, want.Base != nil && g.generation() < want.Base.Generation:
+			g.rejected = errRecovered
+		default:
+			g.Through = max(g.Through, want.Index)
+		}
+	}
+	return nil
+}
+
+// loadBases loads the bases of the groups that are empty.
+func (r *Replayer) loadBases(ctx context.Context, target *archive.State, groups []*group) error {
+	var empty []*group
+	for _, g := range groups {
+		if b := target.Groups[g.shard].Base; b != nil && g.Through == 0 && g.rejected == nil {
+			empty, r.progress.BaseBytes = append(empty, g), r.progress.BaseBytes+b.Bytes
+		}
+	}
+	memory := semaphore.NewWeighted(maxLoadBytes)
+	return each(empty, func(g *group) error {
+		b := target.Groups[g.shard].Base
+		need := min(b.Bytes, base.ReadAheadBytes) + loadBuffers
+		if err := memory.Acquire(ctx, need); err != nil {
+			return err
+		}
+		defer memory.Release(need)
+		err := base.Load(ctx, r.cfg.Archive, b, g.machine(), func(n int) { r.report(func(p *Progress) { p.Bytes += int64(n) }) })
+		if g.failed = err != nil; g.failed {
+			return err
+		}
+		if g.Applied, g.Through = b.Index, b.Index; g.partition != nil {
+			g.Applied = g.partition.Applied()
+		}
+		return nil
+	})
+}
+
+// step is the part of a cut's commands for one group that one read brings.
+type step struct {
+	*archive.Group
+	first, end int  // its blocks among those of the read
+	last       bool // the cut has no more for the group
+}
+
+// replay applies the commands that the groups lack.
+func (r *Replayer) replay(ctx context.Context, h *history, groups []*group) error {
+	behind, from := map[uint64]*group{}, uint64(math.MaxUint64)
+	for _, g := range groups {
+		g.since = 0
+		if want := h.target.Groups[g.shard]; hasBase(g, want) {
+			g.since = want.Since
+		}
+		if g.from > 0 {
+			behind[g.shard], from = g, min(from, g.from)
+		}
+	}
+	if len(behind) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	reads := &base.Prefetcher{Archive: r.cfg.Archive}
+	for c, err := range h.cuts(ctx, from) {
+		if err != nil { // what has arrived is progress
+			return cmp.Or(reads.Flush(), err)
+		}
+		if err := r.readCut(ctx, reads, c, behind); err != nil {
+			return err
+		}
+	}
+	return reads.Flush()
+}
+
+// readCut has the commands of a cut read, and applied when they arrive.
+func (r *Replayer) readCut(ctx context.Context, reads *base.Prefetcher, c *archive.Cut, groups map[uint64]*group) error {
+	var refs []archive.Ref
+	var size int64
+	steps := map[*group]step{}
+	read := func() error {
+		these, blocks := steps, refs
+		steps, refs, size = map[*group]step{}, nil, 0
+		return reads.Read(ctx, blocks, func(blocks [][]byte) error { return r.applySteps(ctx, c, these, blocks) })
+	}
+	for i := range c.Groups {
+		at := &c.Groups[i]
+		g := groups[at.Shard]
+		if g == nil || g.rejected != nil || c.Seq < g.from || at.Index <= g.Through {
+			continue
+		}
+		first := len(refs)
+		for _, ref := range at.Commands {
+			if size >= base.ReadBytes {
+				steps[g] = step{at, first, len(refs), false}
+				if err := read(); err != nil {
+					return err
+				}
+				first = 0
+			}
+			refs, size = append(refs, ref), size+ref.Length
+		}
+		steps[g] = step{at, first, len(refs), true}
+	}
+	if len(steps) == 0 {
+		return nil
+	}
+	return read()
+}
+
+func (r *Replayer) applySteps(ctx context.Context, c *archive.Cut, steps map[*group]step, blocks [][]byte) error {
+	err := each(slices.Collect(maps.Keys(steps)), func(g *group) error {
+		s := steps[g]
+		if err := g.take(c, s, blocks[s.first:s.end]); err != nil {
+			return fmt.Errorf("cut %d: %w", c.Seq, err)
+		}
+		return g.maintain(ctx, c.TimeMs)
+	})
+	r.report(func(p *Progress) {
+		if _, isMetadata := steps[r.metadata]; !isMetadata {
+			p.Cut = c.Seq
+		}
+		for _, block := range blocks {
+			p.Bytes += int64(len(block))
+		}
+	})
+	return cmp.Or(err, ctx.Err())
+}
+
+// take applies a step.
+func (g *group) take(c *archive.Cut, s step, blocks [][]byte) error {
+	// Between a base and the cut Since, a group has only entries of Raft.
+	if g.rejected == nil && s.After > g.Through && c.Seq != g.since {
+		g.rejected = errBehind
+	}
+	if g.rejected != nil {
+		return nil
+	}
+	g.Through = max(g.Through, s.After)
+	if t := c.Timeline; t != nil && t.Parent > 0 {
+		return g.begin(t)
+	}
+	for _, block := range blocks {
+		entries, err := archive.Entries(block)
+		if err != nil {
+			return err
+		}
+		entries = slices.DeleteFunc(entries, func(e archive.Entry) bool { return e.Index > s.Index })
+		if err := g.apply(entries, s.Check); err != nil {
+			return err
+		}
+	}
+	if s.last {
+		g.Through = max(g.Through, s.Index)
+	}
+	return nil
+}
