@@ -199,7 +199,8 @@ func (b *Broker) openDir(context.Context) (err error) {
 		Listeners:  b.namedListeners,
 		Advertised: func(id protocol.BrokerID) bool { return b.server.Advertises(id) },
 		HasTokens:  c.Auth.TokensFile != "", OnAccessOn: b.auditAccessOn,
-		Seeds: c.seedAddrs(), CheckFounding: c.checkOpen, FenceReplicas: func() error { return b.recovery.Inherit() },
+		Source: c.Restore.source(), Restorer: restorer{b},
+		Seeds: c.bootstrapSeeds(), CheckFounding: c.checkOpen, FenceReplicas: func() error { return b.recovery.Inherit() },
 		OnFatal: b.fail, Log: b.log, Registerer: b.reg,
 	})
 	return err

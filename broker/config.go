@@ -173,6 +173,7 @@ type RaftConfig struct {
 type TopicsConfig struct {
 	SegmentBytes        Bytes         `yaml:"segment_bytes" doc:"size of a log segment file"`
 	RetainEvery         time.Duration `yaml:"retain_every" doc:"how often leaders apply retention by age"`
+	PauseRetention      bool          `yaml:"pause_retention" doc:"delete no records, subscriptions or Kafka offsets for their age, for example after a restore"`
 	ForgetSubscriptions time.Duration `yaml:"forget_subscriptions" doc:"subscriptions unused for this long are deleted; 0: never"`
 	ScrubEvery          time.Duration `yaml:"scrub_every" doc:"how often all segments are read and checked for damage"`
 	ScrubRate           Bytes         `yaml:"scrub_rate" doc:"bytes per second read while scrubbing"`
@@ -326,10 +327,10 @@ func (c Config) TrustedProxies() ([]netip.Prefix, error) {
 	return blocks, nil
 }
 
-// founders maps the members with which the broker founds a cluster to their Raft addresses. It is empty if it joins or has seeds.
+// founders maps the members with which the broker founds a cluster to their Raft addresses. It is empty if it joins, restores or has seeds.
 func (c Config) founders() map[protocol.BrokerID]string {
 	founders := map[protocol.BrokerID]string{}
-	if len(c.Join)+len(c.Seeds) == 0 {
+	if len(c.Join)+len(c.Seeds) == 0 && c.Restore.URL == "" {
 		for _, m := range c.Members {
 			founders[m.ID] = m.Raft
 		}

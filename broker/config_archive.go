@@ -55,7 +55,7 @@ func (c Config) validateArchive() error {
 	check(a.URL != "" || !a.Standby && a.Lease == 0, "archive.url", "archive.standby and archive.lease require it")
 	check(a.Lease == 0 || a.Lease >= minArchiveLease, "archive.lease", "%v is below %v; 0s means no lease", a.Lease, minArchiveLease)
 	check(r.URL != "" || r.At == "", "restore.url", "restore.at requires it")
-	return errors.Join(errs...)
+	return errors.Join(append(errs, c.validateRestore())...)
 }
 
 // openArchive returns the archive of archive.url, without contacting its store.

@@ -39,10 +39,10 @@ func (k *KafkaConfig) setNumbers() {
 	k.InitialRebalanceDelay = cmp.Or(k.InitialRebalanceDelay, groups.InitialDelay)
 }
 
-func (k *KafkaConfig) groupTimeouts() kafkagroup.Timeouts {
+func (k *KafkaConfig) groupTimeouts(topics TopicsConfig) kafkagroup.Timeouts {
 	return kafkagroup.Timeouts{
 		MinSession: k.MinSessionTimeout, MaxSession: k.MaxSessionTimeout,
-		InitialDelay: k.InitialRebalanceDelay, Retention: k.OffsetRetention,
+		InitialDelay: k.InitialRebalanceDelay, Retention: topics.unlessPaused(k.OffsetRetention),
 	}
 }
 

@@ -244,7 +244,7 @@ func (b *Broker) openController(context.Context) error {
 			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Room: b.roomForSnapshot, Log: b.log, Metrics: fsm.NewMetrics(b.reg),
 		},
 		Partition: partition.Config{
-			MaxPendingBytes: int(b.cfg.Limits.PartitionPending), RetentionEvery: b.cfg.Topics.RetainEvery,
+			MaxPendingBytes: int(b.cfg.Limits.PartitionPending), RetentionEvery: b.cfg.Topics.RetainEvery, PauseRetention: b.cfg.Topics.PauseRetention,
 			Now: b.detector.Now, TimeKnown: func() bool { return b.detector.Clocks().Known },
 			Version: b.members.CommandVersion, Queues: b.startedQueues, Reserve: b.disk,
 			CompactBytes: uint64(b.cfg.Raft.CompactBytes), CompactAfter: b.cfg.Raft.CompactAfter,
@@ -315,7 +315,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 			CheckEnabled: b.members.CheckWorkQueues, OnReceiptsDropped: b.receiptsDropped,
 			CheckExtended: func() error { return b.meta.Require(meta.LevelPolicies, "cancelling and rescheduling messages") },
 		},
-		GroupTimeouts: b.cfg.Kafka.groupTimeouts(), MaxTransactionTimeout: b.cfg.Kafka.MaxTransactionTimeout,
+		GroupTimeouts: b.cfg.Kafka.groupTimeouts(b.cfg.Topics), MaxTransactionTimeout: b.cfg.Kafka.MaxTransactionTimeout,
 		Overload: b.overloadConfig(), Shares: b.shares,
 		Sessions: backend.SessionsConfig{
 			OnProblem: b.sessionProblem, SubscriberCreates: b.mqttSubscriberCreates, EventsTopic: b.cfg.MQTT.EventsTopic,

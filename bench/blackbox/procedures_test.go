@@ -35,6 +35,7 @@ func TestProcedures(t *testing.T) {
 		name string
 		run  func(*testing.T, ledger)
 	}{{"upgraded", operateUpgraded}, {"salvaged", salvageWithin}, {"founded", operateFounded}, {"local", operateLocal},
+		{"restore", restoreLocally},
 		{"only-copy", salvageOnlyCopy}, {"offline-partition", salvageOfflinePartition}}
 	done, passed := ledger{}, 0
 	for _, p := range procedures {

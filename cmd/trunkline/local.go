@@ -34,6 +34,7 @@ func localCommand() *cobra.Command {
   trunkline local up --dir /tmp/tk --listeners kafka,mqtt
   trunkline local address kafka --dir /tmp/tk
   trunkline local up --dir /tmp/tm --listeners mqtt --mqtt-rule 'meters/{key}/reading=readings'
+  trunkline local up --dir /tmp/copy --restore file:///var/backups/trunkline --at 2026-05-04T12:30:00Z
   trunkline local kill 2 --dir /tmp/tl     # SIGKILL
   trunkline local start 2 --dir /tmp/tl
   trunkline local join --dir /tmp/tl       # one more broker
@@ -99,11 +100,15 @@ func (a localAction) command(dir *string) *cobra.Command {
 func localUp(dir *string) *cobra.Command {
 	var brokers int
 	var set, listeners, rules []string
+	var archives localArchiveFlags
 	cmd := &cobra.Command{
 		Use: "up", Short: "Start a new or stopped cluster and wait until it is ready", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			spec, err := localSpec(listeners, set, rules)
 			if err != nil {
+				return err
+			}
+			if err := archives.apply(cmd, &spec); err != nil {
 				return err
 			}
 			spec.Dir, spec.Brokers = *dir, brokers
@@ -112,6 +117,9 @@ func localUp(dir *string) *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), startTimeout)
 			defer cancel()
+			if spec.Restores() {
+				ctx = cmd.Context()
+			}
 			c, err := localcluster.UpAgain(ctx, spec)
 			if errors.Is(err, localcluster.ErrNoCluster) {
 				c, err = localcluster.Up(ctx, spec)
@@ -119,12 +127,14 @@ func localUp(dir *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			archives.warn(cmd)
 			if has := len(c.Brokers()); cmd.Flags().Changed("brokers") && has != brokers {
 				fmt.Fprintf(cmd.ErrOrStderr(), "the existing cluster has %s, not %d: `trunkline local join` adds one\n", phrase.Plural(has, "broker"), brokers)
 			}
 			return printLocal(cmd.OutOrStdout(), c)
 		},
 	}
+	archives.register(cmd)
 	cmd.Flags().IntVar(&brokers, "brokers", 3, "number of brokers in a new cluster")
 	cmd.Flags().StringArrayVar(&set, "set", nil, "key=value for the configuration of every broker (repeatable)")
 	cmd.Flags().StringSliceVar(&listeners, "listeners", nil, "listeners of a new cluster besides the native one: kafka, mqtt (on loopback, without a password)")

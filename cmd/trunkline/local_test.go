@@ -106,3 +106,16 @@ func TestLocalFlags(t *testing.T) {
 	_, err = localSpec([]string{"amqp"}, nil, nil)
 	require.ErrorContains(t, err, "native, kafka and mqtt")
 }
+
+func TestALocalRestoreIsResumedOnlyByTheSameCommand(t *testing.T) {
+	idle := filepath.Join(t.TempDir(), "idle")
+	require.NoError(t, os.WriteFile(idle, []byte("#!/bin/sh\nexec sleep 60\n"), 0o700))
+	spec := localcluster.Spec{Dir: t.TempDir(), Brokers: 1, Binary: idle, Config: map[string]string{"restore.url": "file:///a"}}
+	_, err := localcluster.Up(canceled(), spec)
+	require.ErrorContains(t, err, "the same command resumes it")
+	_, err = localcluster.UpAgain(canceled(), spec)
+	require.ErrorContains(t, err, "the same command resumes it")
+	spec.Config["restore.url"] = "file:///b"
+	_, err = localcluster.UpAgain(canceled(), spec)
+	require.ErrorIs(t, err, localcluster.ErrNoCluster)
+}

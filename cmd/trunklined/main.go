@@ -45,6 +45,9 @@ func exitCode(err error) int {
 	return 1
 }
 
+// shortFlags gives some keys a second flag, which is the one that `trunkline local up` has.
+var shortFlags = map[string]string{"restore.url": "restore", "restore.at": "at"}
+
 func command() *cobra.Command {
 	var file string
 	var printConfig, checkOnly bool
@@ -72,7 +75,7 @@ manager that supports sd_notify(3).`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			flags := map[string]string{}
 			for _, k := range broker.Keys() {
-				if cmd.Flags().Changed(k.Flag()) {
+				if cmd.Flags().Changed(k.Flag()) || cmd.Flags().Changed(shortFlags[k.Name]) {
 					flags[k.Name] = *values[k.Name]
 				}
 			}
@@ -98,6 +101,9 @@ manager that supports sd_notify(3).`,
 	for _, k := range broker.Keys() {
 		values[k.Name] = cmd.Flags().String(k.Flag(), "", k.Doc)
 		program.ShowType(cmd.Flags().Lookup(k.Flag()), k.Type())
+		if short := shortFlags[k.Name]; short != "" {
+			cmd.Flags().StringVar(values[k.Name], short, "", "short for --"+k.Flag())
+		}
 	}
 	cmd.AddCommand(salvageCommand())
 	cmd.AddCommand(program.ManualCommand("8"))
@@ -137,7 +143,9 @@ func run(ctx context.Context, cfg broker.Config) error {
 	pages := newConsole(cfg)
 	defer func() { _ = pages.Close() }()
 	cfg.Console = pages
+	opened := extendStartWhileRestoring(cfg)
 	b, err := broker.Open(ctx, cfg)
+	opened()
 	if err != nil {
 		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 			return nil // asked to stop while starting

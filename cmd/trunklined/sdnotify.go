@@ -10,6 +10,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/trunkline/trunkline/broker"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Times of what the service manager is told.
@@ -121,4 +122,16 @@ func (n *notifier) send(status string, states ...string) {
 		n.lastStatus = status
 		n.log(status)
 	}
+}
+
+// extendStartWhileRestoring keeps the service manager from ending a long restore, until the result is called.
+func extendStartWhileRestoring(cfg broker.Config) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		state := fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=restoring; the log shows the progress", startupExtension.Microseconds())
+		for cfg.Restore.URL != "" && wait.For(ctx, heartbeatInterval) {
+			_, _ = daemon.SdNotify(false, state) // At worst the broker is restarted, and resumes.
+		}
+	}()
+	return cancel
 }

@@ -12,18 +12,22 @@ import (
 
 // UpAgain starts all brokers of a cluster of which none runs, as after a restart of the machine, and waits until all are ready: one
 // alone would wait for a majority. It fails with ErrNoCluster if spec.Dir holds none, or one whose brokers were never ready, for instance
-// because of a mistake in their configuration: that is removed. The cluster is as it was: of spec only Dir, Config and the
+// because of a mistake in their configuration: that is removed, unless spec resumes its restore.
+// The cluster is as it was: of spec only Dir, Config and the
 // listeners count, and the last two must be unset or what the cluster has. If one broker fails to start, the others keep running.
 func UpAgain(ctx context.Context, spec Spec) (*Cluster, error) {
 	c, err := Open(spec.Dir)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.locked(c.removeUntried); err != nil {
-		return nil, err
+	resumes := c.state.Untried && c.resumes(spec)
+	if !resumes {
+		if err := c.locked(c.removeUntried); err != nil {
+			return nil, err
+		}
 	}
 	if len(spec.Config) > 0 && !maps.Equal(spec.Config, c.state.Config) {
-		return nil, fmt.Errorf("%s holds a cluster with another configuration: start it without --set and --mqtt-rule, or remove it with `local down`", c.dir)
+		return nil, fmt.Errorf("%s holds a cluster with another configuration: start it without --set and --mqtt-rule or the flags for archives, or remove it with `local down`", c.dir)
 	}
 	if spec.Kafka && c.KafkaAddresses() == nil {
 		return nil, fmt.Errorf("%s holds a cluster without Kafka listeners: start it without --listeners, or remove it with `local down`", c.dir)
@@ -43,7 +47,10 @@ func UpAgain(ctx context.Context, spec Spec) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c, c.waitAllReady(ctx)
+	if err = c.waitAllReady(ctx, spec); err != nil && resumes {
+		return nil, errors.Join(err, c.killAll())
+	}
+	return c, err
 }
 
 // removeUntried removes the cluster and fails with ErrNoCluster if none of its brokers runs or was ever ready. The lock file is held.
@@ -78,7 +85,12 @@ func (c *Cluster) ids() []int {
 	return xslices.Map(c.Brokers(), func(b Broker) int { return b.ID })
 }
 
-func (c *Cluster) waitAllReady(ctx context.Context) error {
+func (c *Cluster) waitAllReady(ctx context.Context, spec Spec) error {
+	if spec.Restores() {
+		if err := c.awaitRestore(ctx, spec.OnProgress); err != nil {
+			return err
+		}
+	}
 	ids := c.ids()
 	if c.KafkaAddresses() != nil || c.MQTTAddresses() != nil {
 		// A broker is ready without its Kafka and MQTT listeners for as long as another founder is absent, so all are asked twice.

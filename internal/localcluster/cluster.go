@@ -61,6 +61,8 @@ type Spec struct {
 	// Front returns the addresses that clients (UDP and TCP) and brokers (TCP) use instead of a broker's own, so that something can
 	// stand between; empty ones change nothing. It is called once a broker, before any of them starts; nil: nobody stands between.
 	Front func(Broker) (listen, raft string, err error)
+	// OnProgress, if set, receives a line about each broker that is still restoring an archive, every few seconds.
+	OnProgress func(line string)
 }
 
 // Place says where and how one broker runs. The zero value is this machine's loopback and the cluster's binary.
@@ -118,7 +120,7 @@ func Up(ctx context.Context, spec Spec) (*Cluster, error) {
 		return c.launch(c.ids()...)
 	})
 	if err == nil {
-		err = c.waitAllReady(ctx)
+		err = c.waitAllReady(ctx, spec)
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.killAll())

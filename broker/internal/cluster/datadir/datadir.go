@@ -11,6 +11,7 @@
 //	outdated           present while replicas are fenced (package recovery)
 //	quic.key           secrets of the QUIC endpoint
 //	quarters.json      counters of the last day (package intervalstats)
+//	restored.json      the result of a restore, until the broker has become a member
 //	stopped            the time of a graceful stop, until the next start
 //	raft/              Raft logs, and a copy of the identity
 //	partitions/SHARD/  segments and checkpoint of a partition

@@ -14,6 +14,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -45,6 +46,10 @@ type Identity struct {
 	// Former is set once the broker has asked its seeds to let it join. Unless it is zero, it is the directory that this
 	// one replaces.
 	Former *ID `json:"former_dir,omitempty"`
+	// Source is what the broker was configured to restore when it became a member.
+	Source Source `json:"restore_source,omitzero"`
+	// Restore is the timeline on which the seeds of a copy have agreed. It stays for those that have yet to learn of it.
+	Restore *archive.Timeline `json:"restore,omitempty"`
 	// Duplicate says that the broker has found another one running under its ID. It never joins, because it would
 	// otherwise replace that broker during an ordinary restart.
 	Duplicate bool `json:"duplicate,omitempty"`

@@ -50,8 +50,12 @@ func (m *Manager) checkAccessLevel() error {
 		meta.LevelAccessControl, max(id.Level, meta.LevelFirst))
 }
 
-// CheckAccess returns an error while the broker admits no client because of [Manager.AccessUnknown].
+// CheckAccess returns an error while the broker admits no client because of [Manager.AccessUnknown], or would
+// refuse its own operator after a restore.
 func (m *Manager) CheckAccess() error {
+	if im := m.Meta.Image(); im.Timeline.Number > 0 && im.Access.On && !m.tokenSettled.Load() {
+		return errors.New("the restored cluster does not know this broker's operator token yet")
+	}
 	if !m.AccessUnknown() {
 		return nil
 	}
@@ -61,6 +65,7 @@ func (m *Manager) CheckAccess() error {
 // bootstrapAccess maintains the identity that gives the operator token in the data directory full access. If the
 // configuration requires access control, it then switches that on, so that the operator is never locked out.
 func (m *Manager) bootstrapAccess(ctx context.Context) {
+	defer m.tokenSettled.Store(true)
 	token, err := m.dir.OperatorToken()
 	if err != nil {
 		m.log.Error("cannot set up the local operator token", "error", err)
@@ -98,6 +103,7 @@ func (m *Manager) reconcileAccess(ctx context.Context, im *meta.Image, hash []by
 			return err
 		}
 	}
+	m.tokenSettled.Store(true)
 	if m.accessPending.Load() && !im.Access.Decided {
 		if err := m.Meta.FoundAccess(ctx); err != nil {
 			return err

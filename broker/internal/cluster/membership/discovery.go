@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
@@ -34,6 +35,10 @@ type view struct {
 	Hears    []protocol.BrokerID                `json:"hears,omitempty"` // the peers that it takes for alive
 
 	HasLeader bool `json:"has_leader,omitempty"` // it hears a leader of the metadata
+
+	Source  datadir.Source    `json:"source,omitzero"`
+	Member  archive.Member    `json:"member,omitzero"` // itself, once it asks its seeds
+	Restore *archive.Timeline `json:"restore,omitempty"`
 }
 
 // contact is the outcome of asking one address for its view.
@@ -58,8 +63,12 @@ func (m *Manager) OnDiscover() []byte {
 func (m *Manager) view() view {
 	id := m.dir.Identity()
 	v := view{
-		Empty: len(id.Peers) == 0 && len(id.Founders) == 0 && id.Former == nil,
+		Empty:  len(id.Peers) == 0 && len(id.Founders) == 0 && id.Former == nil && id.Restore == nil,
+		Source: id.Source, Restore: id.Restore,
 		Seeds: m.cfg.Seeds, Founders: id.FoundingSeeds, Version: id.PeersVersion, Level: id.Level, Brokers: id.Peers,
+	}
+	if self := m.member.Load(); self != nil {
+		v.Member = *self
 	}
 	if m.running.Load() {
 		v.Hears, v.HasLeader = xslices.Filter(m.dir.PeerIDs(), m.Detector.Alive), m.hasLeader()
@@ -95,9 +104,14 @@ func (m *Manager) contact(ctx context.Context, addr string) contact {
 	case refused && reject.Code == raftnet.RejectVersion:
 		c.legacy, c.err = true, nil
 	case addr == own: // Behind NAT, a machine may not reach its own address.
-		return contact{view: m.view(), addr: addr, broker: m.cfg.Self, dir: m.dir.ID, levels: m.cfg.Levels}
+		return m.ownContact()
 	}
 	return c
+}
+
+func (m *Manager) ownContact() contact {
+	_, own, _ := m.cfg.Addrs()
+	return contact{view: m.view(), addr: own, broker: m.cfg.Self, dir: m.dir.ID, levels: m.cfg.Levels}
 }
 
 // rediscover reconnects a broker that has missed changes of the membership. Raft cannot tell it about them if the

@@ -35,6 +35,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/cluster/liveness"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
+	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -70,6 +71,10 @@ type Config struct {
 	SystemTopics  []string                     // topics that a cluster creates by itself
 	DataDir       string                       // the path of Dir, for messages
 	Dir           *datadir.Dir
+
+	// Source, if set, makes the seeds, or this broker alone, call Restorer instead of founding a cluster. It excludes Founders.
+	Source   datadir.Source
+	Restorer Restorer
 
 	// Addrs returns the broker's addresses. A port 0 is resolved once its socket is bound.
 	Addrs func() (listen, raft, admin string)
@@ -107,6 +112,7 @@ type Manager struct {
 
 	registered       atomic.Bool            // since this start
 	accessPending    atomic.Bool            // see datadir.Identity.AccessPending
+	tokenSettled     atomic.Bool            // the metadata has the operator token, or there is none
 	finalising       atomic.Bool            // finaliseNewCluster has not finished
 	awaitingFounders atomic.Bool            // awaitFounders has not finished
 	level            atomic.Uint32          // see Level
@@ -115,15 +121,19 @@ type Manager struct {
 	catchUpEnded     chan struct{}          // see AwaitRights
 	duplicateCluster atomic.Uint64          // see DuplicateCluster
 
-	running    atomic.Bool               // Run has begun, so all parts are set
-	lastCaller atomic.Pointer[string]    // see discover
-	waiting    atomic.Pointer[waitError] // see WaitingFor
+	running    atomic.Bool                    // Run has begun, so all parts are set
+	member     atomic.Pointer[archive.Member] // see view.Member
+	lastCaller atomic.Pointer[string]         // see discover
+	waiting    atomic.Pointer[waitError]      // see WaitingFor
 }
 
 // New returns a Manager. It logs a warning if the configuration does not match the cluster in the data directory.
 func New(cfg Config) (*Manager, error) {
 	m := &Manager{cfg: cfg, dir: cfg.Dir, log: cfg.Log, unknownPeers: make(chan raftnet.PeerHello, 1)}
 	m.catchUpEnded = make(chan struct{})
+	if err := m.recordSource(); err != nil {
+		return nil, err
+	}
 	if err := m.loadState(); err != nil {
 		return nil, err
 	}

@@ -32,7 +32,8 @@ func waitf(format string, args ...any) error { return waitError(fmt.Sprintf(form
 
 // NeedsSeeds reports whether the broker must call Bootstrap instead of Join.
 func (m *Manager) NeedsSeeds() bool {
-	return len(m.cfg.Seeds) > 0 && len(m.dir.Founders) == 0 && !m.dir.Identity().Registered()
+	restores := m.cfg.Source.URL != "" && len(m.cfg.Join) == 0
+	return (len(m.cfg.Seeds) > 0 || restores) && len(m.dir.Founders) == 0 && !m.dir.Identity().Registered()
 }
 
 // WaitingFor says why Bootstrap has not returned yet.
@@ -40,11 +41,12 @@ func (m *Manager) WaitingFor() string {
 	return string(*cmp.Or(m.waiting.Load(), new(waitError("asking the seeds for the cluster"))))
 }
 
-// Bootstrap asks the seeds until this broker has founded or joined their cluster. A crash may interrupt it anywhere.
+// Bootstrap asks the seeds until this broker has founded, restored or joined their cluster. A crash may interrupt it anywhere.
 func (m *Manager) Bootstrap(ctx context.Context) error {
 	if m.dir.Identity().Duplicate {
 		return m.duplicateError()
 	}
+	m.member.Store(new(m.asMember()))
 	var logged time.Time
 	for began := time.Now(); ; {
 		err := m.askSeeds(ctx, time.Since(began) >= foundingDelay)
@@ -67,8 +69,20 @@ func (m *Manager) Bootstrap(ctx context.Context) error {
 
 // askSeeds makes one attempt. mayFound says that a running cluster has had the time to dial this broker.
 func (m *Manager) askSeeds(ctx context.Context, mayFound bool) error {
+	if t := m.dir.Identity().PendingRestore(); t != nil {
+		return m.restore(ctx, t)
+	}
 	contacts := m.discover(ctx, m.cfg.Seeds)
+	if len(m.cfg.Seeds) == 0 { // It restores alone.
+		contacts = append(contacts, m.ownContact())
+	}
 	for _, c := range contacts {
+		if m.isMemberOf(c.Restore) {
+			if c.Source != m.cfg.Source {
+				return waitf("%s has begun to restore %s with this broker, which now restores %s", c.addr, c.Source, m.cfg.Source)
+			}
+			return m.restore(ctx, c.Restore)
+		}
 		if c.Founders[m.cfg.Self].Dir == m.dir.ID {
 			return m.found(c.Founders)
 		}
@@ -84,6 +98,9 @@ func (m *Manager) askSeeds(ctx context.Context, mayFound bool) error {
 	if founders[first].Dir != m.dir.ID || !mayFound {
 		return waitf("all seeds are empty, and broker %d is about to found the cluster", first)
 	}
+	if m.cfg.Source.URL != "" {
+		return m.planRestore(ctx, contacts)
+	}
 	return m.found(founders)
 }
 
@@ -97,10 +114,16 @@ func (m *Manager) emptySeeds(contacts []contact) (map[protocol.BrokerID]datadir.
 			return nil, waitf("%s refuses this broker: %v", c.addr, c.err)
 		case c.err != nil:
 			return nil, waitf("no seed has a cluster to join, and founding one requires all of them, but %s does not answer: %v", c.addr, c.err)
+		case c.Restore != nil:
+			return nil, waitf("%s is restoring the cluster, which this broker joins afterwards", c.addr)
 		case !c.Empty:
 			return nil, waitf("%s has begun to found or join a cluster, of which no member answers yet", c.addr)
 		case !slices.Equal(c.Seeds, m.cfg.Seeds):
 			return nil, waitf("founding a cluster requires the same seeds everywhere, but %s has %v, and this broker has %v", c.addr, c.Seeds, m.cfg.Seeds)
+		case c.Source != m.cfg.Source:
+			return nil, waitf("all seeds need the same restore.url and restore.at, but %s restores %s, and this broker %s", c.addr, c.Source, m.cfg.Source)
+		case c.Source.URL != "" && c.Member.Broker == 0:
+			return nil, waitf("%s is starting", c.addr)
 		case c.levels != m.cfg.Levels:
 			return nil, waitf("founding a cluster requires the same release everywhere, but %s understands %s", c.addr, c.levels)
 		case twice && other.Dir != c.dir:
@@ -111,15 +134,23 @@ func (m *Manager) emptySeeds(contacts []contact) (map[protocol.BrokerID]datadir.
 	return seeds, nil
 }
 
-func (m *Manager) found(founders map[protocol.BrokerID]datadir.Peer) error {
+// prepareFounding applies the rules for the configuration and the certificates of a new cluster.
+func (m *Manager) prepareFounding() error {
 	if err := m.cfg.CheckFounding(); err != nil {
 		return err
 	}
 	if err := m.Certs.Separate(datadir.SeparateAll); err != nil {
 		return err
 	}
-	if err := m.Certs.CheckOwn(); err != nil {
+	if err := m.Certs.CheckOwn(); err != nil && len(m.cfg.Seeds) > 0 {
 		return Permanent(fmt.Errorf("tls.cert: other brokers would refuse the certificate: %w", err))
+	}
+	return nil
+}
+
+func (m *Manager) found(founders map[protocol.BrokerID]datadir.Peer) error {
+	if err := m.prepareFounding(); err != nil {
+		return err
 	}
 	if err := m.dir.Found(founders); err != nil {
 		return err
@@ -130,6 +161,9 @@ func (m *Manager) found(founders map[protocol.BrokerID]datadir.Peer) error {
 
 // joinThrough asks the members among the contacts to register this broker.
 func (m *Manager) joinThrough(ctx context.Context, contacts []contact) error {
+	if err := m.checkCopy(contacts); err != nil {
+		return err
+	}
 	newest := slices.MaxFunc(contacts, func(a, b contact) int { return cmp.Compare(a.Version, b.Version) })
 	former := newest.Brokers[m.cfg.Self].Dir
 	for _, c := range contacts {

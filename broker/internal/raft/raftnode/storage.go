@@ -83,6 +83,18 @@ func MoveAll(fsys storefs.FS, dir, to string) error {
 	return moveInto(fsys, filepath.Join(dir, hostDir), to)
 }
 
+// RemoveAll deletes everything that a node has stored in dir. A crash leaves all of it or nothing.
+func RemoveAll(fsys storefs.FS, dir string) error {
+	bin := filepath.Join(dir, "discarded")
+	if err := errors.Join(fsys.RemoveAll(bin), storefs.CreateDir(fsys, bin, 0o755)); err != nil {
+		return err
+	}
+	if err := MoveAll(fsys, dir, bin); err != nil {
+		return err
+	}
+	return fsys.RemoveAll(bin)
+}
+
 // ForgetRemovals lets replicas that were removed here start again under their IDs. It is for a broker whose metadata is replaced with
 // another history, which assigns the same shards again. No partition may run.
 func (n *Node) ForgetRemovals() (err error) {

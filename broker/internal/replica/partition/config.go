@@ -60,6 +60,8 @@ type Config struct {
 
 	// RetentionEvery is how often the leader looks for records that are too old. Default 1 min. See SetRetention.
 	RetentionEvery time.Duration
+	// PauseRetention keeps records however old they are. Limits on the size still apply, because they protect the disk.
+	PauseRetention bool
 	// Subscriptions returns the names of the topic's subscriptions, including those without a cursor here. It must not
 	// block. Optional; see SetQueueRetention.
 	Subscriptions func() []string

@@ -132,7 +132,8 @@ func (p *Partition) retain(byAge bool) {
 		move = state.SetStart // this precedes the limits, which SetLogCompaction stores first
 	}
 	maxAge, maxBytes := p.maintenance.maxAgeMs.Load(), p.maintenance.maxBytes.Load() // before the mode, which SetQueueRetention stores first
-	if !byAge {
+	keys := p.keys.Load()
+	if isBucket := keys != nil && keys.Mode == keyindex.Bucket; !byAge || p.cfg.PauseRetention && !isBucket { // A bucket only shortens its tail.
 		maxAge = 0
 	}
 	if _, _, leading := p.Leading(); !leading || maxAge == 0 && maxBytes == 0 || p.queueRetention.on.Load() || p.changesMode() {

@@ -33,6 +33,7 @@ variable "settings" {
       forget_subscriptions = optional(string)
       scrub_every          = optional(string)
       scrub_rate           = optional(string)
+      pause_retention      = optional(bool)
       skip_damaged         = optional(bool)
     }), {})
     moves = optional(object({

@@ -1,0 +1,269 @@
+package broker
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/trunkline/trunkline/broker/internal/backup/replay"
+	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/cluster/membership"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
+	"github.com/trunkline/trunkline/broker/internal/storage/keystore"
+	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
+	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/timetext"
+	"github.com/trunkline/trunkline/internal/xslices"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const restoreLogEvery = 10 * time.Second
+
+// time returns the time to restore, which is zero for the latest.
+func (r RestoreConfig) time() (time.Time, error) {
+	if r.At == "" {
+		return time.Time{}, nil
+	}
+	return timetext.ParseTime(r.At, nil)
+}
+
+// source returns the configuration in a form that brokers can compare.
+func (r RestoreConfig) source() datadir.Source {
+	s := datadir.Source{URL: archiveLocation(r.URL)}
+	if at, _ := r.time(); !at.IsZero() { // Validate reports the error.
+		s.At = at.UTC().Format(time.RFC3339Nano)
+	}
+	return s
+}
+
+// archiveLocation omits the parameters of a URL, which an operator may have to correct during a restore.
+func archiveLocation(url string) string {
+	location, _, _ := strings.Cut(url, "?")
+	return strings.TrimRight(location, "/")
+}
+
+const ownArchiveAdvice = "a copy needs an empty archive of its own. To continue the archived cluster instead, " +
+	"start standbys and run `trunkline archive promote --force` (docs/standby.md)"
+
+func (c Config) validateRestore() error {
+	switch _, err := c.Restore.time(); {
+	case c.Restore.URL == "":
+	case err != nil:
+		return keyErrorf("restore.at", "%q: %v", c.Restore.At, err)
+	case c.Archive.Standby:
+		return keyErrorf("restore.url", "conflicts with archive.standby: a standby restores archive.url by itself")
+	case strings.TrimRight(c.Archive.URL, "/") == strings.TrimRight(c.Restore.URL, "/"):
+		return keyErrorf("archive.url", "it is also restore.url, but %s", ownArchiveAdvice)
+	}
+	return nil
+}
+
+// bootstrapSeeds returns the brokers that an empty one asks. The members of a copy act as seeds, because unlike founders
+// they must agree on something before they start.
+func (c Config) bootstrapSeeds() []string {
+	if c.Restore.URL == "" || len(c.Members) < 2 || len(c.Join) > 0 {
+		return c.seedAddrs()
+	}
+	return slices.Sorted(slices.Values(xslices.Map(c.Members, func(m Member) string { return m.Raft })))
+}
+
+// restorer implements [membership.Restorer]. It never writes to the archive.
+type restorer struct{ *Broker }
+
+func (r restorer) open() (*archive.Archive, error) {
+	return r.cfg.archiveAt("restore", r.cfg.Restore.URL, r.cfg.Restore.KeyFile)
+}
+
+func (r restorer) Plan(ctx context.Context, members []archive.Member) (*archive.Timeline, error) {
+	at, _ := r.cfg.Restore.time() // Validate checked it.
+	if at.After(time.Now()) {
+		return nil, keyErrorf("restore.at", "%s is in the future: check its time zone, or omit it to restore the latest state", r.cfg.Restore.At)
+	}
+	head, parent, err := r.states(ctx, at)
+	switch {
+	case err != nil:
+		return nil, restoreError(err)
+	case head.Timeline.Cluster != r.cfg.Cluster:
+		return nil, keyErrorf("cluster", "the archive holds the cluster %q, not %q: a copy keeps the name, by which clients recognise it",
+			head.Timeline.Cluster, r.cfg.Cluster)
+	case !r.cfg.levels.Has(parent.Cut.Level):
+		return nil, keyErrorf("restore.url", "the archived cluster is at level %d, and this release understands %s", parent.Cut.Level, r.cfg.levels)
+	case r.ownArchiveIsUsed(ctx):
+		return nil, keyErrorf("archive.url", "it already holds a cluster, but %s", ownArchiveAdvice)
+	}
+	for _, gap := range head.Cut.Gaps {
+		if ms := at.UnixMilli(); gap.FromMs < ms && ms < gap.ToMs {
+			r.log.Warn("the cluster was not being archived at restore.at, so an earlier state is restored", "time", parent.Cut.Time())
+		}
+	}
+	for _, g := range parent.Groups {
+		if g.Excluded {
+			r.log.Warn("a partition was excluded from archiving, so its state is older than that of the others", "partition", g.Name())
+		}
+	}
+	first, err := archive.NewTimeline(head, parent, archive.Timeline{Site: r.cfg.Archive.Site, Members: members, TimeMs: time.Now().UnixMilli(), Forced: true})
+	if err != nil {
+		return nil, restoreError(err)
+	}
+	return first.Timeline, nil
+}
+
+// states returns the latest state of the archive, and the one at a time.
+func (r restorer) states(ctx context.Context, at time.Time) (head, parent *archive.State, err error) {
+	a, err := r.open()
+	if err != nil {
+		return nil, nil, err
+	}
+	cut, err := a.At(ctx, at)
+	if err != nil {
+		return nil, nil, err
+	}
+	if parent, err = a.State(ctx, cut.Seq); err != nil {
+		return nil, nil, err
+	}
+	head, err = a.Tip(ctx)
+	return head, parent, err
+}
+
+// ownArchiveIsUsed also recognises the source under another URL. If the store does not answer, the archiver checks later.
+func (r restorer) ownArchiveIsUsed(ctx context.Context) bool {
+	own, err := r.cfg.openArchive()
+	if err == nil {
+		_, err = own.Head(ctx)
+	}
+	return err == nil
+}
+
+func (r restorer) Restore(ctx context.Context, t *archive.Timeline, progress func(string)) error {
+	at := time.UnixMilli(t.ParentTimeMs).UTC().Format(time.RFC3339Nano)
+	logged := rate.Sometimes{Interval: restoreLogEvery}
+	progress("restoring the state of " + at)
+	replayed, err := r.loadReplayed()
+	if errors.Is(err, fs.ErrNotExist) {
+		replayed, err = r.replay(ctx, t, func(p replay.Progress) {
+			progress(fmt.Sprintf("restoring the state of %s: %s", at, describeRestore(p)))
+			logged.Do(func() { r.log.Info("restoring", "state_of", at, "progress", describeRestore(p)) })
+		})
+	}
+	if err != nil {
+		return restoreError(err)
+	}
+	if err := r.closeStorage(); err != nil {
+		return err
+	}
+	if err := activateDir(r.cfg, r.dir, t, replayed); err != nil {
+		return fmt.Errorf("restore: %w", err)
+	}
+	r.log.Info("restored", "state_of", at, "from", r.cfg.Restore.source().URL)
+	if replayed.Meta.Image().Access.On {
+		r.log.Warn("tokens, passwords and rights that were revoked after the restored time are valid again: revoke them once more", "state_of", at)
+	}
+	if !r.cfg.Topics.PauseRetention {
+		r.log.Warn("retention will soon delete the records that have expired since the restored time: set topics.pause_retention to keep them")
+	}
+	_, err = r.loadJournal()
+	return errors.Join(err, r.cfg.machine.FS.Remove(r.dir.File(replayedFile)))
+}
+
+// replay brings this broker's replicas to the beginning of a timeline.
+func (r restorer) replay(ctx context.Context, t *archive.Timeline, onProgress func(replay.Progress)) (*replay.Result, error) {
+	a, err := r.open()
+	if err != nil {
+		return nil, err
+	}
+	replayer, err := replay.Open(replay.Config{
+		Archive: a, FS: r.cfg.machine.FS, Dir: r.dir.File("partitions"), Self: r.cfg.Broker, OnProgress: onProgress, Log: r.log,
+		Machine: fsm.Config{
+			Seglog: seglog.Options{SegmentBytes: int64(r.cfg.Topics.SegmentBytes), Files: &seglog.FileLimit{Max: r.budgets.files.sealedSegments}},
+			Keys:   keystore.NewShared(keystore.Options{OpenFiles: r.budgets.files.keyFiles, CacheBytes: int64(r.budgets.keyCache)}),
+			Log:    r.log,
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err = replayer.Advance(ctx, t.Parent, xslices.Map(t.Members, func(m archive.Member) protocol.BrokerID { return m.Broker })); err == nil {
+		err = replayer.Begin(t)
+	}
+	if err != nil {
+		return nil, errors.Join(err, replayer.Close())
+	}
+	replayed, err := replayer.Finish()
+	if err != nil {
+		return nil, err
+	}
+	return replayed, r.saveReplayed(replayed)
+}
+
+func describeRestore(p replay.Progress) string {
+	if p.Bytes < p.BaseBytes {
+		return fmt.Sprintf("%d of %d MiB of bases loaded", p.Bytes>>20, p.BaseBytes>>20)
+	}
+	return fmt.Sprintf("at cut %d of %d, %d MiB loaded", p.Cut, p.Target, p.Bytes>>20)
+}
+
+// replayedFile holds a savedReplay until the directory is activated. The replicas are then beyond anything that the
+// archive has, so a second replay would download them again.
+const replayedFile = "restored.json"
+
+type savedReplay struct {
+	Groups   map[uint64]replay.Group `json:"groups"`
+	Metadata []byte                  `json:"metadata"`
+}
+
+func (r restorer) saveReplayed(replayed *replay.Result) error {
+	var snapshot bytes.Buffer
+	if err := replayed.Meta.SaveSnapshot(&snapshot, nil, nil); err != nil {
+		return err
+	}
+	text, _ := json.Marshal(savedReplay{replayed.Groups, snapshot.Bytes()}) // None of its types can fail.
+	return r.dir.WriteFile(replayedFile, text)
+}
+
+func (r restorer) loadReplayed() (*replay.Result, error) {
+	text, err := r.cfg.machine.FS.ReadAll(r.dir.File(replayedFile))
+	if err != nil {
+		return nil, err
+	}
+	var saved savedReplay
+	if err := json.Unmarshal(text, &saved); err != nil {
+		return nil, fmt.Errorf("%s: %w", r.dir.File(replayedFile), err)
+	}
+	replayed := &replay.Result{Meta: meta.NewMachine(), Groups: saved.Groups}
+	return replayed, replayed.Meta.RecoverFromSnapshot(bytes.NewReader(saved.Metadata), nil, nil)
+}
+
+// restoreError tells what an operator must correct from what may pass.
+func restoreError(err error) error {
+	switch {
+	case errors.Is(err, archive.ErrKey):
+		return keyErrorf("restore.key_file", "%v", err)
+	case errors.Is(err, archive.ErrEmpty):
+		return keyErrorf("restore.url", "%v", err)
+	case errors.Is(err, archive.ErrPruned):
+		return keyErrorf("restore.at", "%v", err)
+	case archive.IsDamage(err), errors.Is(err, replay.ErrDiverged):
+		return membership.Permanent(fmt.Errorf("restore: %w. `trunkline archive verify` shows which times can be restored", err))
+	case errors.As(err, new(*archive.ObjectError)):
+		return fmt.Errorf("%w: %w", membership.ErrRetry, err)
+	}
+	return err
+}
+
+// unlessPaused returns the age at which something is deleted, which nothing reaches while retention is paused.
+func (t TopicsConfig) unlessPaused(age time.Duration) time.Duration {
+	if t.PauseRetention && age > 0 {
+		return math.MaxInt64
+	}
+	return age
+}
