@@ -11,12 +11,16 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/objectstore"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
 	// A request may take requestTimeout, plus a second for each minBytesPerSecond that it transfers.
 	requestTimeout    = 10 * time.Second
 	minBytesPerSecond = 256 << 10
+
+	readRetries     = 5
+	firstRetryPause = 50 * time.Millisecond
 
 	parallelism = 16
 	listPage    = 1000
@@ -55,6 +59,8 @@ func IsDamage(err error) bool { return errors.Is(err, ErrMissing) || errors.Is(e
 type Archive struct {
 	store objectstore.Store
 	key   *Key
+
+	retries int // of each read
 }
 
 // New returns the archive in a store. The key is nil unless the archive is encrypted.
@@ -74,12 +80,23 @@ func request(ctx context.Context, name string, size int64, f func(context.Contex
 	return nil
 }
 
+// WithRetries returns the same archive for a long job, which should not begin again because one read has failed.
+func (a *Archive) WithRetries() *Archive {
+	patient := *a
+	patient.retries = readRetries
+	return &patient
+}
+
 func (a *Archive) get(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
-	err = request(ctx, name, length, func(ctx context.Context) (err error) {
-		data, err = a.store.Get(ctx, name, offset, length)
-		return err
-	})
-	return data, err
+	for retry := 0; ; retry++ {
+		err = request(ctx, name, length, func(ctx context.Context) (err error) {
+			data, err = a.store.Get(ctx, name, offset, length)
+			return err
+		})
+		if err == nil || IsDamage(err) || retry == a.retries || !wait.For(ctx, firstRetryPause<<retry) {
+			return data, err
+		}
+	}
 }
 
 func (a *Archive) put(ctx context.Context, name string, data []byte) error {

@@ -5,10 +5,8 @@ import (
 	"context"
 	"io"
 	"slices"
-	"time"
 
 	"github.com/trunkline/trunkline/internal/archive"
-	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -17,10 +15,6 @@ const (
 	// ReadAheadBytes bounds what a Prefetcher holds, apart from one read. It allows 640 MiB/s from a store 50 ms away.
 	ReadAheadBytes = maxReads * ReadBytes
 	maxReads       = 16
-
-	// A failed read is repeated, because a base can only be loaded from its beginning.
-	readAttempts = 6
-	firstPause   = 50 * time.Millisecond
 )
 
 // Machine is the state machine of a partition or of the metadata.
@@ -95,18 +89,13 @@ func (p *Prefetcher) Read(ctx context.Context, refs []archive.Ref, use func(bloc
 	for _, ref := range refs {
 		r.bytes += ref.Length
 	}
-	go func() { r.done <- r.run(ctx, p.Archive, refs) }()
+	go func() {
+		var err error
+		r.blocks, err = p.Archive.ReadBlocks(ctx, refs...)
+		r.done <- err
+	}()
 	p.reads, p.bytes = append(p.reads, r), p.bytes+r.bytes
 	return p.deliver(maxReads)
-}
-
-func (r *read) run(ctx context.Context, a *archive.Archive, refs []archive.Ref) (err error) {
-	for attempt := 0; ; attempt++ {
-		r.blocks, err = a.ReadBlocks(ctx, refs...)
-		if err == nil || archive.IsDamage(err) || attempt+1 == readAttempts || !wait.For(ctx, firstPause<<attempt) {
-			return err
-		}
-	}
 }
 
 // Flush finishes all reads.

@@ -45,9 +45,9 @@ type Config struct {
 	Log        *slog.Logger
 }
 
-// Progress describes a call of Advance. It loads bases, and then replays cuts.
+// Progress describes a call of Advance. It loads bases and replays cuts, first for the metadata and then for the partitions.
 type Progress struct {
-	Cut, Target uint64 // the cut that the partitions have reached, and the one that was asked for
+	Cut, Target uint64 // the cut that is being replayed, and the one that was asked for
 	Bytes       int64  // of the bases and commands that were applied
 	BaseBytes   int64  // of all bases that must be loaded
 }
@@ -86,6 +86,9 @@ type Replayer struct {
 // Open inspects the directory, which need not exist. It does not use the archive yet.
 func Open(cfg Config) (*Replayer, error) {
 	cfg.FS, cfg.Log = cmp.Or(cfg.FS, storefs.OS), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	if cfg.Archive != nil {
+		cfg.Archive = cfg.Archive.WithRetries()
+	}
 	cfg.Machine.FS, cfg.Machine.Room = cfg.FS, nil
 	cfg.Machine.Seglog.TailCacheBytes = -1 // nobody reads
 	cfg.Machine.Metrics = cmp.Or(cfg.Machine.Metrics, fsm.NewMetrics(nil))
@@ -99,14 +102,6 @@ func Open(cfg Config) (*Replayer, error) {
 
 // Image returns the metadata as far as it has been replayed.
 func (r *Replayer) Image() *meta.Image { return r.metadata.metadata.Image() }
-
-// Partition returns the machine of a shard that Advance has restored, or nil.
-func (r *Replayer) Partition(shard uint64) *fsm.Machine {
-	if g := r.groups[shard]; g != nil {
-		return g.partition
-	}
-	return nil
-}
 
 // Advance brings the directory to exactly the cut seq, with the replicas that this broker has among the given ones (see
 // [meta.Reassign]). It may be called again after an error.

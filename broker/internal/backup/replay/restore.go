@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 
 	"golang.org/x/sync/semaphore"
@@ -123,28 +122,37 @@ type step struct {
 
 // replay applies the commands that the groups lack.
 func (r *Replayer) replay(ctx context.Context, h *history, groups []*group) error {
-	behind, from := map[uint64]*group{}, uint64(math.MaxUint64)
-	for _, g := range groups {
-		g.since = 0
-		if want := h.target.Groups[g.shard]; hasBase(g, want) {
-			g.since = want.Since
-		}
-		if g.from > 0 {
-			behind[g.shard], from = g, min(from, g.from)
-		}
-	}
-	if len(behind) == 0 {
-		return nil
-	}
+	waiting := slices.DeleteFunc(slices.Clone(groups), func(g *group) bool { return g.from == 0 })
+	slices.SortFunc(waiting, func(a, b *group) int { return cmp.Compare(a.from, b.from) })
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	reads := &base.Prefetcher{Archive: r.cfg.Archive}
-	for c, err := range h.cuts(ctx, from) {
-		if err != nil { // what has arrived is progress
-			return cmp.Or(reads.Flush(), err)
+	reads, active := &base.Prefetcher{Archive: r.cfg.Archive}, map[uint64]*group{}
+	for len(waiting) > 0 {
+		first := waiting[0]
+		for c, err := range h.cuts(ctx, first.from) {
+			if err != nil { // what has arrived is progress
+				return cmp.Or(reads.Flush(), err)
+			}
+			for ; len(waiting) > 0 && waiting[0].from <= c.Seq; waiting = waiting[1:] {
+				g, want := waiting[0], h.target.Groups[waiting[0].shard]
+				if active[g.shard], g.since = g, 0; hasBase(g, want) {
+					g.since = want.Since
+				}
+			}
+			if err := r.readCut(ctx, reads, c, active); err != nil {
+				return err
+			}
+			for _, at := range c.Groups {
+				if at.Position == h.target.Groups[at.Shard].Position {
+					delete(active, at.Shard)
+				}
+			}
+			if len(active) == 0 && (len(waiting) == 0 || waiting[0].from > c.Seq+maxFollowed) {
+				break // no group needs the next cuts
+			}
 		}
-		if err := r.readCut(ctx, reads, c, behind); err != nil {
-			return err
+		if len(waiting) > 0 && waiting[0] == first {
+			return fmt.Errorf("%s needs cut %d, which does not precede cut %d", first.name, first.from, h.target.Cut.Seq)
 		}
 	}
 	return reads.Flush()
@@ -163,7 +171,7 @@ func (r *Replayer) readCut(ctx context.Context, reads *base.Prefetcher, c *archi
 	for i := range c.Groups {
 		at := &c.Groups[i]
 		g := groups[at.Shard]
-		if g == nil || g.rejected != nil || c.Seq < g.from || at.Index <= g.Through {
+		if g == nil || g.rejected != nil || at.Index <= g.Through {
 			continue
 		}
 		first := len(refs)
@@ -179,7 +187,7 @@ func (r *Replayer) readCut(ctx context.Context, reads *base.Prefetcher, c *archi
 		}
 		steps[g] = step{at, first, len(refs), true}
 	}
-	if len(steps) == 0 {
+	if len(steps) == 0 && c.FullSeq != c.Seq { // an empty read reports progress
 		return nil
 	}
 	return read()
@@ -194,9 +202,7 @@ func (r *Replayer) applySteps(ctx context.Context, c *archive.Cut, steps map[*gr
 		return g.maintain(ctx, c.TimeMs)
 	})
 	r.report(func(p *Progress) {
-		if _, isMetadata := steps[r.metadata]; !isMetadata {
-			p.Cut = c.Seq
-		}
+		p.Cut = c.Seq
 		for _, block := range blocks {
 			p.Bytes += int64(len(block))
 		}
