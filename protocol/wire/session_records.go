@@ -46,6 +46,8 @@ type SessionState struct {
 	MergingMillis  uint64 // when names have moved between partitions, Unix ms; 0 once the session has passed that
 	Schedule       *SessionSchedule
 	Unsubscribed   []string // only in a partial state; see SessionChange
+
+	NewestMillis uint64 // the greatest timestamp of a message that the session has sent, Unix ms
 }
 
 // SessionSubscription is one subscription of a session.
@@ -70,6 +72,9 @@ type SessionTarget struct {
 
 	StartMillis uint64 // where it begins, Unix ms; 0 once it has a position
 	UntilMillis uint64 // when its rule has ended, Unix ms; 0 if it has not
+	// HistoryMillis is the timestamp up to which records that are imported into the topic are not sent. It is 0 unless the
+	// topic was missing at some time.
+	HistoryMillis uint64
 }
 
 // SessionPosition has an offset for each partition of a topic. That of a missing partition is 0.
@@ -177,6 +182,7 @@ func (m *SessionState) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.MergingMillis)
 	mpack.Optional(c, &m.Schedule, nested)
 	mpack.Slice(c, &m.Unsubscribed, unlimited, (*mpack.Codec).String)
+	mpack.Uint(c, &m.NewestMillis)
 }
 
 func (m *SessionSubscription) fields(c *mpack.Codec) {
@@ -197,6 +203,7 @@ func (m *SessionTarget) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.Retained, nested)
 	mpack.Uint(c, &m.StartMillis)
 	mpack.Uint(c, &m.UntilMillis)
+	mpack.Uint(c, &m.HistoryMillis)
 }
 
 func (m *SessionPosition) fields(c *mpack.Codec) {

@@ -5,8 +5,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -41,8 +41,8 @@ func (h *Hub) LatestOfKeys(ctx context.Context, tp protocol.TopicPartition, keys
 	if err != nil {
 		return nil, 0, err
 	}
-	h.decode(tp, page.Batches, 0, func(_ protocol.Offset, _ int64, r *batch.Record) {
-		found = append(found, h.NewMessage(tp, page.Offsets[len(found)], 0, r))
+	h.decode(tp, page.Batches, 0, func(r *keyscan.Record) {
+		found = append(found, h.NewMessage(tp, page.Offsets[len(found)], 0, &r.Record))
 	})
 	return found, 1 + int(page.MoreKeys), nil
 }

@@ -69,9 +69,9 @@ func (h *Hub) Get(ctx context.Context, tp protocol.TopicPartition, from protocol
 		return nil, err
 	}
 	var found []*Message
-	h.decode(tp, page.Batches, from, func(offset protocol.Offset, appendTime int64, r *batch.Record) {
-		if wanted(offset) {
-			found = append(found, h.NewMessage(tp, offset, appendTime, r))
+	h.decode(tp, page.Batches, from, func(r *keyscan.Record) {
+		if wanted(r.Offset) {
+			found = append(found, h.NewMessage(tp, r.Offset, r.Batch.AppendTime, &r.Record))
 		}
 	})
 	return found, nil
@@ -87,18 +87,18 @@ func (h *Hub) Latest(ctx context.Context, tp protocol.TopicPartition, pattern st
 		return nil, nil, err
 	}
 	var found []*Message
-	h.decode(tp, page.Batches, 0, func(_ protocol.Offset, _ int64, r *batch.Record) {
-		found = append(found, h.NewMessage(tp, page.Offsets[len(found)], 0, r))
+	h.decode(tp, page.Batches, 0, func(r *keyscan.Record) {
+		found = append(found, h.NewMessage(tp, page.Offsets[len(found)], 0, &r.Record))
 	})
 	return found, page.Resume, nil
 }
 
 // decode visits the records of batches from an offset on.
-func (h *Hub) decode(tp protocol.TopicPartition, batches []byte, from protocol.Offset, visit func(protocol.Offset, int64, *batch.Record)) {
+func (h *Hub) decode(tp protocol.TopicPartition, batches []byte, from protocol.Offset, visit func(*keyscan.Record)) {
 	skipped := func(err error) {
 		h.cfg.Log.Warn("sessions skip a batch that cannot be decoded", "partition", tp, "err", err)
 	}
-	if err := keyscan.Each(batches, from, func(r *keyscan.Record) { visit(r.Offset, r.Batch.AppendTime, &r.Record) }, skipped); err != nil {
+	if err := keyscan.Each(batches, from, visit, skipped); err != nil {
 		skipped(err)
 	}
 }

@@ -3,6 +3,7 @@ package fanout
 import (
 	"slices"
 
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -23,9 +24,16 @@ type Filter struct {
 	Pattern string            // a valid pattern of package keyfilter
 	From    []protocol.Offset // for each partition, the first offset to which the filter applies
 	Owner   any               // for the sink's use
+	// History, unless it is 0, leaves out the imported records whose timestamps are not above it.
+	History int64
 
 	reader *Reader // nil once the filter is removed; guarded by topic.mu
 	index  int     // in the filters of the reader
+}
+
+// isHistory recognises an import by its named producer. Neither MQTT nor Kafka clients have one.
+func (f *Filter) isHistory(r *keyscan.Record) bool {
+	return f.History != 0 && r.Record.Timestamp <= f.History && r.Batch.Producer.Named() && !r.Batch.Producer.Internal()
 }
 
 func (f *Filter) keyFilter() wire.KeyFilter {

@@ -5,7 +5,6 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
 )
 
@@ -70,10 +69,10 @@ func (p *partition) scan(from protocol.Offset) {
 		}
 		t.hub.scanned.Add(float64(max(uint64(len(page.Batches)), page.ScannedBytes)))
 		members = p.admit(members, from, page.End, len(filters) > 0)
-		t.hub.decode(p.id, page.Batches, from, func(offset protocol.Offset, appendTime int64, r *batch.Record) {
+		t.hub.decode(p.id, page.Batches, from, func(r *keyscan.Record) {
 			t.mu.Lock()
 			defer t.mu.Unlock()
-			p.deliver(&p.scanMatcher, scanning, offset, appendTime, r)
+			p.deliver(&p.scanMatcher, scanning, r)
 		})
 		if members = p.advance(members, from, page.End, chunk == turnChunks); len(members) == 0 {
 			return

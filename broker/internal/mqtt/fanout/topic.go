@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -102,11 +102,11 @@ func (p *partition) tail() {
 		if page == nil {
 			return
 		}
-		t.hub.decode(p.id, page.Batches, next, func(offset protocol.Offset, appendTime int64, r *batch.Record) {
+		t.hub.decode(p.id, page.Batches, next, func(r *keyscan.Record) {
 			t.mu.Lock()
 			defer t.mu.Unlock()
-			p.deliver(&t.matcher, live, offset, appendTime, r)
-			p.head = offset + 1
+			p.deliver(&t.matcher, live, r)
+			p.head = r.Offset + 1
 		})
 		next = page.End
 		t.mu.Lock()
@@ -140,11 +140,11 @@ func (p *partition) read(from protocol.Offset, maxBytes uint32, filters ...wire.
 }
 
 // deliver offers a record to the cursors in one state whose filters match it; topic.mu is held.
-func (p *partition) deliver(m *keyfilter.Matcher[*Filter], state cursorState, offset protocol.Offset, appendTime int64, r *batch.Record) {
-	t, n, overlap := p.topic, int(p.id.Partition), false
+func (p *partition) deliver(m *keyfilter.Matcher[*Filter], state cursorState, r *keyscan.Record) {
+	t, n, offset, overlap := p.topic, int(p.id.Partition), r.Offset, false
 	t.stamp++
-	m.Match(r, func(f *Filter) {
-		if f.reader == nil || n < len(f.From) && offset < f.From[n] {
+	m.Match(&r.Record, func(f *Filter) {
+		if f.reader == nil || n < len(f.From) && offset < f.From[n] || f.isHistory(r) {
 			return
 		}
 		if c := f.reader.cursors[n]; c.state == state && offset >= c.next {
@@ -158,7 +158,7 @@ func (p *partition) deliver(m *keyfilter.Matcher[*Filter], state cursorState, of
 	if overlap {
 		slices.SortFunc(t.hits, func(a, b *Filter) int { return cmp.Compare(a.reader.number, b.reader.number) })
 	}
-	message := t.hub.NewMessage(p.id, offset, appendTime, r)
+	message := t.hub.NewMessage(p.id, offset, r.Batch.AppendTime, &r.Record)
 	for hits := t.hits; len(hits) > 0; {
 		reader, count := hits[0].reader, 1
 		for count < len(hits) && hits[count].reader == reader {

@@ -59,6 +59,7 @@ type outbound struct {
 	unacked     []*unacked
 	inWindow    int
 	lastID      uint16
+	newest      int64 // see wire.SessionState.NewestMillis
 
 	started   bool
 	holds     int         // nothing but releases is sent while it is positive
@@ -282,6 +283,9 @@ func (s *Session) expired(m *fanout.Message) bool {
 
 // stageNew stages the first delivery of a message that is held. The job is nil unless the message is a group's.
 func (s *Session) stageNew(d Delivery, m *fanout.Message, j *job) {
+	if m.AppendTime != 0 { // a publisher's wrong clock must not hide later messages
+		s.newest = max(s.newest, min(m.Record.Timestamp, m.AppendTime+clockErrorMillis))
+	}
 	var save uint64
 	if d.QoS > 0 {
 		d.ID = s.newID()

@@ -170,6 +170,9 @@ func (s *Session) revise(t *target, v topicVersion) (idle bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t.topicID != v.id {
+		if t.topicID != 0 {
+			s.noteDeletedTopic(t)
+		}
 		t.topicID, t.queue = v.id, ""
 	}
 	switch {
@@ -184,6 +187,13 @@ func (s *Session) revise(t *target, v topicVersion) (idle bool) {
 		t.topic.grow(v.partitions)
 	}
 	return false
+}
+
+// noteDeletedTopic keeps a target from repeating its topic's messages if they are imported into a successor. An import
+// may change their offsets, but keeps their timestamps; mu is held.
+func (s *Session) noteDeletedTopic(t *target) {
+	t.history = max(t.history, s.newest, int64(t.sub.SinceMillis)-1)
+	s.touch(t.sub)
 }
 
 // startLate binds targets whose first records may lie behind the session's position. One without a start time reads all of
@@ -235,10 +245,12 @@ func (s *Session) restoreSubscriptions(ctx context.Context, state *wire.SessionS
 		var targets []*target
 		for _, st := range stored.Targets {
 			t := newTarget(sub, Target{Topic: st.Topic, Pattern: st.Pattern, Until: int64(st.UntilMillis)})
-			t.start, targets = int64(st.StartMillis), append(targets, t)
+			t.start, t.history, targets = int64(st.StartMillis), int64(st.HistoryMillis), append(targets, t)
 			if p, ok := positions[st.Topic]; ok && sub.Group == "" && t.start == 0 && !t.past() {
 				t.topicID = p.Topic
 				s.bind(t, offsetsIn(st.From, p.Topic), p.Offsets)
+			} else if sub.Group == "" && t.start == 0 {
+				s.noteDeletedTopic(t)
 			}
 			if st.Retained != nil && st.Retained.Ends != nil {
 				for _, p := range st.Retained.After {

@@ -161,6 +161,7 @@ func (s *Session) position() (sum protocol.Offset) {
 // state returns what a successor needs; mu is held.
 func (s *Session) state(partial bool) *wire.SessionState {
 	state := &wire.SessionState{LastID: s.lastID, Final: s.closing != nil, FollowedMillis: uint64(s.followedAt)}
+	state.NewestMillis = uint64(s.newest)
 	names := maps.Keys(s.subscriptions)
 	if partial {
 		names = maps.Keys(s.changed)
@@ -211,6 +212,7 @@ func (s *Session) restore(ctx context.Context, encoded []byte) error {
 		return err
 	}
 	s.mu.Lock()
+	s.newest = int64(state.NewestMillis)
 	if s.lastID, s.resumedAt = state.LastID, s.m.cfg.Now().UnixMilli(); !state.Final {
 		s.lastID += idGap
 	}

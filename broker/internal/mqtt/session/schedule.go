@@ -194,7 +194,7 @@ func (s *Session) refillLoad() load {
 	for _, sub := range s.subscriptions {
 		for _, t := range sub.targets {
 			if scan := scans[t.topic]; scan != nil {
-				scan.filters = append(scan.filters, &fanout.Filter{Pattern: t.Pattern, From: t.filter.From})
+				scan.filters = append(scan.filters, &fanout.Filter{Pattern: t.Pattern, From: t.filter.From, History: t.history})
 			}
 		}
 	}

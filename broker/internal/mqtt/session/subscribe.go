@@ -80,6 +80,7 @@ type target struct {
 	topicID protocol.TopicID // 0 while the topic is missing
 	release func()           // of the client's right; nil if it has none
 	start   int64            // the time at which it begins, in Unix milliseconds, until that is known as offsets
+	history int64            // see fanout.Filter.History
 
 	topic  *topicReader // nil unless it reads its topic
 	filter *fanout.Filter
@@ -115,6 +116,7 @@ func (s *Session) stored(sub *subscription) wire.SessionSubscription {
 	out := sub.SessionSubscription
 	for _, t := range sub.targets {
 		stored := wire.SessionTarget{Topic: t.Topic, Pattern: t.Pattern, Retained: t.retained, StartMillis: uint64(t.start), UntilMillis: uint64(t.Until)}
+		stored.HistoryMillis = uint64(t.history)
 		for i := 0; t.topic != nil && i < len(t.filter.From); i++ {
 			if s.schedule != nil || i >= len(t.topic.partitions) || t.topic.partitions[i].position() < t.filter.From[i] {
 				stored.From = &wire.SessionPosition{Topic: t.topicID, Offsets: t.filter.From}
@@ -283,6 +285,9 @@ func (s *Session) locate(ctx context.Context, t *target, view *topicView) (err e
 	view.expect(ctx, t.Topic)
 	if t.topicID = view.lookUp(t.Topic).id; t.sub.Group == "" {
 		_, err = view.endsOf(ctx, t.topicID)
+	}
+	if t.topicID == 0 {
+		t.history = t.start
 	}
 	return err
 }

@@ -72,7 +72,7 @@ func (s *Session) bind(t *target, from, position []protocol.Offset) {
 		}
 		s.topics = append(slices.Clip(s.topics), t.topic)
 	}
-	t.start, t.filter = 0, &fanout.Filter{Pattern: t.Pattern, From: from, Owner: t}
+	t.start, t.filter = 0, &fanout.Filter{Pattern: t.Pattern, From: from, History: t.history, Owner: t}
 	t.topic.targets++
 	t.topic.unopened = append(t.topic.unopened, t.filter)
 }
