@@ -317,6 +317,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		},
 		GroupTimeouts: b.cfg.Kafka.groupTimeouts(b.cfg.Topics), MaxTransactionTimeout: b.cfg.Kafka.MaxTransactionTimeout,
 		Overload: b.overloadConfig(), Shares: b.shares,
+		Generation: func() uint32 { return b.meta.Image().Timeline.Generation },
 		Sessions: backend.SessionsConfig{
 			OnProblem: b.sessionProblem, SubscriberCreates: b.mqttSubscriberCreates, EventsTopic: b.cfg.MQTT.EventsTopic,
 			Relocate: mqtt.Relocator(b.mqttRegistry().Mappings), RestartGrace: b.restartGrace,

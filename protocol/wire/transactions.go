@@ -123,6 +123,9 @@ type TransactionRecord struct {
 	PreviousEpoch    protocol.ProducerEpoch
 	UpdateMillis     uint64 // Unix ms
 	Reason           *Error // why the latest transaction was aborted, unless its client asked for that
+	// Generation is the number of recoveries with data loss that the cluster had when the producer got its ID, or when a
+	// native transaction began.
+	Generation uint32
 }
 
 // ListTransactions requests the open transactions of the whole cluster, of which it returns those that the client owns
@@ -271,6 +274,7 @@ func (m *TransactionRecord) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.PreviousEpoch)
 	mpack.Uint(c, &m.UpdateMillis)
 	mpack.Optional(c, &m.Reason, nested)
+	mpack.Uint(c, &m.Generation)
 }
 
 func (m *ListTransactions) fields(c *mpack.Codec) { mpack.Optional(c, &m.Partition, mpack.Uint) }

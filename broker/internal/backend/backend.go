@@ -37,6 +37,8 @@ type Config struct {
 	Peers Peers
 	Alive func(protocol.BrokerID) bool // default: every broker is alive
 	Now   func() time.Time             // the time that the brokers agree on; default time.Now
+	// Generation counts the cluster's recoveries that may have lost data. By default there are none.
+	Generation func() uint32
 
 	// Tokens grant every right. If there are any, clients need a token even while access control is off.
 	Tokens [][]byte
@@ -122,6 +124,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.StoresSettings == nil {
 		c.StoresSettings = func() error { return nil }
+	}
+	if c.Generation == nil {
+		c.Generation = func() uint32 { return 0 }
 	}
 	if c.Now == nil {
 		c.Now = time.Now

@@ -20,6 +20,7 @@ func (b *Backend) newTransactions() *transaction.Coordinator {
 	return transaction.New(transaction.Config{
 		Now: b.cfg.Now, Log: b.cfg.Log, Registerer: b.cfg.Registerer, Offline: b.offline, MaxTimeout: b.cfg.MaxTransactionTimeout,
 		Partition: b.cfg.InternalReplicas(protocol.TransactionsTopic), Budgets: b.cfg.Budgets, Tenancy: b.tenancy,
+		Generation: b.cfg.Generation,
 		Compacted: func(id protocol.TopicID) bool {
 			t := b.findTopic(TopicRef{ID: id})
 			return t != nil && t.Config.Compacted
@@ -111,36 +112,45 @@ func (b *Backend) checkTransaction(ctx context.Context, t state.Transaction) (*w
 }
 
 // abortOrphans ends the transactions that are open in a partition although their coordinator has finished with them. Only
-// a wrong clock or the loss of a coordinator's records leaves such a transaction, which would hold up readers for ever.
+// a wrong clock or a recovery with data loss leaves such a transaction, which would hold up readers for ever.
 func (b *Backend) abortOrphans(ctx context.Context) {
+	var checked map[protocol.TopicPartition]uint32 // the generation in which all of a partition's transactions were checked
 	wait.Every(ctx, orphanInterval, func() {
 		if b.cfg.transactionsTopic() == nil {
 			return
 		}
+		before, generation := checked, b.cfg.Generation()
+		checked = map[protocol.TopicPartition]uint32{}
 		for _, t := range b.cfg.Meta.Metadata().Topics {
 			for _, p := range t.Partitions {
 				tp := protocol.TopicPartition{Topic: t.ID, Partition: p.Partition}
-				if part, ok := b.cfg.Partitions.Partition(tp); ok {
-					b.abortOrphansOf(ctx, tp, part)
+				if part, ok := b.cfg.Partitions.Partition(tp); ok && b.abortOrphansOf(ctx, tp, part, before[tp] < generation) && generation > 0 {
+					checked[tp] = generation
 				}
 			}
 		}
 	})
 }
 
-func (b *Backend) abortOrphansOf(ctx context.Context, tp protocol.TopicPartition, part Partition) {
+// abortOrphansOf checks the overdue transactions of a partition that this broker leads, or all of them. It reports whether
+// it has dealt with each.
+func (b *Backend) abortOrphansOf(ctx context.Context, tp protocol.TopicPartition, part Partition, all bool) bool {
 	if _, _, leads := part.Leading(); !leads {
-		return
+		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+	finished := true
 	for _, t := range part.OpenTransactions() {
-		if b.cfg.Now().UnixMilli() <= t.Deadline {
+		if !all && b.cfg.Now().UnixMilli() <= t.Deadline {
 			continue
 		}
-		if status, err := b.checkTransaction(ctx, t.Transaction); err == nil && !status.Open {
+		status, err := b.checkTransaction(ctx, t.Transaction)
+		if now, open := part.OpenTransaction(t.Producer); err == nil && !status.Open && open && now.Number == t.Number {
 			_, err = part.Do(ctx, state.TransactionEndMarked(t.Transaction, false))
 			b.cfg.Log.Warn("aborting a transaction that its coordinator does not know", "partition", tp, "producer", t.Producer, "err", err)
 		}
+		finished = finished && err == nil
 	}
+	return finished
 }

@@ -28,6 +28,8 @@ type Partition interface {
 	ProposeIn(lost <-chan struct{}, o state.Op, patient bool, done func(state.Result, error))
 	ViewKeys(f func(*keyindex.View) error) error
 	OpenTransaction(protocol.ProducerID) (state.OpenTransaction, bool)
+	// Generation grows whenever the partition may have lost changes that clients have seen.
+	Generation() uint32
 }
 
 // State is a coordinator's memory of one partition. It belongs to one Instance.

@@ -53,6 +53,7 @@ func (c *Coordinator) Check(ctx context.Context, producer protocol.ProducerID, n
 	}
 	s.each(false, func(t *entry) {
 		if t.Writer == producer && t.Number == number {
+			t.abortIfStale()
 			out.Open, out.Committed = true, t.committed()
 		}
 	})

@@ -18,7 +18,8 @@ import (
 // Partition is a replica of the transactions topic.
 type Partition = coordinator.Partition
 
-// Config connects a Coordinator to the broker. Compacted, MaxTimeout, Registerer, Budgets and Tenancy are optional.
+// Config connects a Coordinator to the broker. Compacted, MaxTimeout, Registerer, Budgets, Tenancy and Generation are
+// optional.
 type Config struct {
 	// Partition returns the local replica of a partition of the transactions topic, if there is one.
 	Partition func(protocol.Partition) (Partition, bool)
@@ -36,6 +37,8 @@ type Config struct {
 	Budgets    budget.Set // has the pools TransactionalIDs and CoordinatorWrites
 	// Tenancy returns the tenant of a [Caller.Account]. It must not block.
 	Tenancy func(account string) coordinator.Tenancy
+	// Generation returns the highest generation of any partition in the cluster. It must not block.
+	Generation func() uint32
 }
 
 // Caller is the client on whose behalf a call is made. The zero value may use every ID.

@@ -22,6 +22,7 @@
 //     that its coordinator no longer has open can therefore be aborted wherever it is found.
 //  4. A call that writes nothing confirms the leadership before it answers.
 //  5. No lock is held while a call waits.
+//  6. No transaction is committed by an identity from before a recovery with data loss (recovery.go).
 //
 // The bounds are in limits.go. An idle coordinator has one goroutine for each partition that it leads, and one timer for
 // each ID.

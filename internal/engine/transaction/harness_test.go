@@ -41,6 +41,8 @@ type world struct {
 	data     [2]*consumetest.Partition
 	stalled  [2]atomic.Pointer[string] // the operation that a partition does not answer
 	offline  [2]error
+
+	generation atomic.Uint32 // of the cluster
 }
 
 func simulate(t *testing.T, test func(*world)) {
@@ -50,7 +52,7 @@ func simulate(t *testing.T, test func(*world)) {
 			w.replicas[i] = replica{consumetest.NewCompacted(keyindex.Config{}), &w.deposed}
 		}
 		w.Coordinator = New(Config{
-			Now: time.Now, Log: slog.New(slog.DiscardHandler), Apply: w.apply,
+			Now: time.Now, Log: slog.New(slog.DiscardHandler), Apply: w.apply, Generation: w.generation.Load,
 			Offline:   func(tp protocol.TopicPartition) error { return w.offline[tp.Partition] },
 			Partition: func(p protocol.Partition) (Partition, bool) { return w.replicas[p], true },
 		})

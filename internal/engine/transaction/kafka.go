@@ -41,6 +41,8 @@ func (t *entry) checkProducer(p Producer) error {
 	switch {
 	case !t.exists() || t.Native:
 		return protocol.Errorf(protocol.CodeProducerUnknown, "transactional ID %.255q is not known, or has expired", t.ID)
+	case t.isSurvivor(p):
+		return errRecovered
 	case p == t.producer():
 		return nil
 	case t.isPrevious(p) && t.aborted() && t.Reason != nil:
@@ -73,7 +75,7 @@ func (c *Coordinator) Init(ctx context.Context, by Caller, id string, timeout ti
 		switch {
 		case t.Native:
 			return protocol.Errorf(protocol.CodeForbidden, "transactional ID %.255q belongs to a native client", id)
-		case known && has.ID != 0 && has != t.producer() && !repeated:
+		case known && has.ID != 0 && has != t.producer() && !repeated && !t.isSurvivor(has):
 			return t.checkProducer(has)
 		case t.State == wire.TransactionOngoing:
 			t.Reason = &wire.Error{Code: protocol.CodeProducerFenced, Message: "a producer has initialised the transactional ID again"}
@@ -87,7 +89,9 @@ func (c *Coordinator) Init(ctx context.Context, by Caller, id string, timeout ti
 		if err := t.s.claim(t, by); err != nil {
 			return err
 		}
-		if known && !repeated {
+		if t.stale() {
+			t.renew()
+		} else if known && !repeated {
 			t.bumpEpoch()
 		}
 		t.State, t.Reason, t.PreviousProducer, t.PreviousEpoch = wire.TransactionEmpty, nil, has.ID, has.Epoch
@@ -145,10 +149,17 @@ func (t *entry) withPartitions(more []wire.Participant) []wire.Participant {
 // every transaction has its own epoch. Such a commit may be repeated without bump, as Flink does when it recovers.
 func (c *Coordinator) End(ctx context.Context, by Caller, id string, p Producer, commit, bump bool) (next Producer, err error) {
 	err = c.update(ctx, by, id, func(t *entry) (err error) {
-		if t.isPrevious(p) && (bump && t.State != wire.TransactionEmpty || t.committed()) {
+		switch {
+		case t.isPrevious(p) && t.committed():
 			err = t.checkOutcome(commit)
-		} else if err = t.checkProducer(p); err == nil {
-			err = t.end(by, commit, bump)
+		case bump && !commit && t.isSurvivor(p):
+			err = t.abortSurvivor(p)
+		case bump && t.isPrevious(p) && t.State != wire.TransactionEmpty:
+			err = t.checkOutcome(commit)
+		default:
+			if err = t.checkProducer(p); err == nil {
+				err = t.end(by, commit, bump)
+			}
 		}
 		if commit && errors.Is(err, protocol.ErrTransactionAborted) && bug("bug.late-commit") {
 			err = nil

@@ -61,7 +61,7 @@ func (t *entry) beginNative(by Caller, r *wire.CommitTransaction) (prepare func(
 	if err := t.s.claim(t, by); err != nil {
 		return nil, err
 	}
-	t.Native, t.TimeoutMillis = true, uint32(prepareTimeout.Milliseconds())
+	t.Native, t.TimeoutMillis, t.Generation = true, uint32(prepareTimeout.Milliseconds()), t.s.generation()
 	t.begin(r.Sequence)
 	// The other partitions would hold up their readers and lock their keys until the timeout, and again with every retry.
 	for _, p := range r.Parts {
@@ -108,6 +108,8 @@ func (t *entry) prepare(id state.Transaction, parts []wire.TransactionPart, writ
 	defer s.mu.Unlock()
 	switch {
 	case s.Stopped() || wait.IsClosed(decided):
+	case t.stale():
+		t.abort(errRecoveredNative)
 	case err == nil:
 		t.decide(true)
 	case errors.As(err, new(*protocol.Error)):

@@ -70,6 +70,7 @@ func (s *store) Load() error {
 		t.TransactionRecord, t.connected = r, time.Now()
 		s.add(t)
 		t.resume()
+		t.abortIfStale()
 	}
 	return nil
 }
@@ -106,7 +107,7 @@ func (s *store) claim(t *entry, by Caller) error {
 	case !s.c.cfg.Budgets.TransactionalIDs.Fits(coordinator.HolderOf(by.Account), t.size()):
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the account has used up its share of the broker's memory for transactional IDs; idle ones expire")
 	default:
-		t.Producer = newProducer(s.Number)
+		t.renew()
 	}
 	t.Owner, t.Client = cmp.Or(t.Owner, by.Account), fmt.Sprintf("%.*s", maxClientBytes, by.Client)
 	s.add(t)
@@ -177,6 +178,7 @@ func (s *store) call(by Caller, id string, f func(*entry) error) (next <-chan st
 		t = s.newEntry(id)
 	}
 	before := t.saves
+	t.abortIfStale()
 	if by.Account != "" && t.Owner != "" && t.Owner != by.Account {
 		err = protocol.Errorf(protocol.CodeForbidden, "transactional ID %.255q belongs to another account", id)
 	} else if err = f(t); errors.Is(err, errCompleting) {
