@@ -48,6 +48,9 @@ func (l *Leadership) Stable() protocol.Offset {
 	return stable
 }
 
+// Gaps returns the offsets that recoveries have skipped.
+func (l *Leadership) Gaps() protocol.Gaps { return l.part.Gaps() }
+
 // awaitStable waits until no open transaction has a record below an offset.
 func (l *Leadership) awaitStable(ctx context.Context, offset protocol.Offset) error {
 	for {

@@ -53,6 +53,9 @@ func (t *TopicOffsets) Partition(ctx context.Context, partition protocol.Partiti
 // Stable is [Leadership.Stable].
 func (o *PartitionOffsets) Stable() protocol.Offset { return o.l.Stable() }
 
+// Gaps is [Leadership.Gaps].
+func (o *PartitionOffsets) Gaps() protocol.Gaps { return o.l.Gaps() }
+
 // TimedOffset is the position of a record and its timestamp.
 type TimedOffset struct {
 	Offset    protocol.Offset

@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -37,14 +38,22 @@ func (o *PartitionOffsets) EpochAt(ctx context.Context, offset protocol.Offset) 
 
 // EpochEnd returns the offset of the first record of a later epoch, or else Next. Aborted and removed records count
 // towards the earlier epoch: a client passes them without learning theirs, and would believe the log to be truncated.
+// An epoch from before a recovery ends no later than where its gap begins, which tells a client that it has read lost records.
 func (o *PartitionOffsets) EpochEnd(ctx context.Context, epoch protocol.Epoch) (protocol.Offset, error) {
 	if epoch >= o.Epoch {
 		return o.Next, nil
 	}
+	end := o.Next
+	if i := slices.IndexFunc(o.Gaps(), func(g protocol.Gap) bool { return epoch < g.Epoch }); i >= 0 {
+		gap := o.Gaps()[i]
+		if end = gap.From; o.Start > o.Gaps().Skip(gap.From) { // the client could not fetch from there
+			end = o.Start
+		}
+	}
 	// Consumers ask just after an election, so the binary search begins with growing steps back from the end.
-	low, high, end := o.Start, o.Next, o.Next
+	low, high, last := o.Start, end, end
 	for low < high {
-		probe := high - 1 - min(o.Next-high, (high-low)/2)
+		probe := high - 1 - min(last-high, (high-low)/2)
 		r, err := o.nextRange(ctx, probe, true)
 		switch {
 		case err != nil:
@@ -61,7 +70,7 @@ func (o *PartitionOffsets) EpochEnd(ctx context.Context, epoch protocol.Epoch) (
 // nextRange returns the first record from an offset on, and the rest of its batch.
 func (o *PartitionOffsets) nextRange(ctx context.Context, from protocol.Offset, skipAborted bool) (epochRange, error) {
 	for part := o.l.part; ctx.Err() == nil; {
-		if skipAborted {
+		if from = part.Gaps().Skip(from); skipAborted {
 			from = part.SkipAborted(from)
 		}
 		if from >= part.End() {

@@ -19,10 +19,10 @@ var ErrResend = errors.New("the partition does not know the producer; it continu
 // unknownProducers decides where a Kafka producer continues that a replica does not know, and whose first batch there
 // does not have sequence 0.
 //
-// Either the topic was re-created or the producer evicted, and a refusal would be fatal for some clients. Or the batch
-// has overtaken an earlier one, which accepting it would lose (KAFKA-15591). Only the producer can tell which: after a
-// retriable error it resends from its oldest unacknowledged batch. It therefore continues at the lowest sequence that has
-// arrived in this leadership, once that arrives for the second time.
+// Either the topic was re-created, the producer evicted or its latest batches lost in a recovery, and a refusal would be
+// fatal for some clients. Or the batch has overtaken an earlier one, which accepting it would lose (KAFKA-15591). Only the
+// producer can tell which: after a retriable error it resends from its oldest unacknowledged batch. It therefore continues
+// at the lowest sequence that has arrived in this leadership, once that arrives for the second time.
 type unknownProducers struct {
 	mu     sync.Mutex
 	lowest map[protocol.ProducerID]firstSequence // guarded by mu

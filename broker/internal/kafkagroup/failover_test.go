@@ -145,3 +145,23 @@ func (c *client) consume(topic protocol.TopicID) {
 		}
 	}
 }
+
+func TestARecoveryReusesNoGeneration(t *testing.T) {
+	simulate(t, func(w *world) {
+		survivor, lost := w.client("static"), w.client("")
+		w.settle(survivor, lost)
+		w.part.ForceTimeline()
+		require.ErrorIs(w, survivor.heartbeat(), ErrUnknownMember)
+		require.ErrorIs(w, survivor.commit(Offset{Partition: protocol.TopicPartition{Topic: 1}}), ErrUnknownMember)
+		survivor.Member.ID = ""
+		w.settle(survivor)
+		w.failover()
+		w.want(stable, generationStep+2, 1)
+
+		require.NoError(w, survivor.leave())
+		require.NoError(w, w.Delete(w.Context(), Caller{}, name))
+		w.settle(w.client(""))
+		w.failover()
+		w.want(stable, generationStep+1, 1)
+	})
+}

@@ -1,6 +1,7 @@
 package kafkagroup
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -66,6 +67,7 @@ func (g *group) load() error {
 	if g.loaded = err == nil; err != nil {
 		return err
 	}
+	g.skipLostGenerations()
 	for _, r := range g.Members {
 		m := &member{unsynced: g.State == grouprecord.CompletingRebalance}
 		m.set(r)
@@ -84,6 +86,25 @@ func (g *group) load() error {
 		g.schedule(&g.timer, g.rebalanceTimeout(), g.removeUnsynced)
 	}
 	return nil
+}
+
+// generationStep exceeds the rebalances that a recovery can lose.
+const generationStep = 1_000_000
+
+// skipLostGenerations adapts a record from before a recovery with data loss. Its members are removed, because they may
+// have other assignments by now, or have been lost with their site. The survivors join again, and continue at the stored
+// offsets, which agree with the transactions that were kept.
+func (g *group) skipLostGenerations() {
+	recoveries := g.s.Partition.Generation()
+	if g.Recoveries >= recoveries {
+		return
+	}
+	g.Generation = (g.Generation + int32(recoveries-g.Recoveries)*generationStep) & math.MaxInt32
+	if g.Recoveries = recoveries; g.State != grouprecord.Empty {
+		g.Members, g.Protocol, g.Leader = nil, "", ""
+		g.setState(grouprecord.Empty)
+		g.save()
+	}
 }
 
 func (g *group) unloadIfIdle() {

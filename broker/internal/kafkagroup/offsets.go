@@ -287,5 +287,6 @@ func (g *group) delete() error {
 	g.written = g.s.Writer.EnqueueFor(g.Owner, batch.Record{Key: grouprecord.GroupKey(g.name)})
 	g.s.charge(g.Owner, g.usage().negated())
 	g.Group, g.exists, g.charged = grouprecord.Group{}, false, 0
+	g.skipLostGenerations()
 	return nil
 }

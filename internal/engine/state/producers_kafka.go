@@ -2,6 +2,7 @@ package state
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -55,8 +56,22 @@ func (s *State) admitNewKafka(h *batch.Header) (*producer, Result, bool) {
 // unknownRun is the offset of a run whose fate the partition does not know.
 const unknownRun = rejectedBit + protocol.Offset(protocol.CodeProducerUnknown)
 
-// ProducerResume lets a Kafka producer that the partition does not know continue at a sequence other than 0. It does
-// not affect a producer that is known. It needs VersionSafeguards.
+// KnowsSequence reports whether the partition knows where a Kafka producer continues. After a recovery it does not, until
+// the producer has appended again, because its latest batches may be lost. An intent, whose run has only rejectedBit,
+// counts as an append: no transactional producer outlives a recovery.
+func (s *State) KnowsSequence(id protocol.ProducerID) bool {
+	p, gaps := s.producers.byID[id], s.Gaps()
+	return p != nil && (len(gaps) == 0 ||
+		slices.ContainsFunc(p.runs, func(r run) bool { return r.offset >= gaps[len(gaps)-1].To && r.offset <= rejectedBit }))
+}
+
+// precedes reports whether a Kafka producer must skip sequences to get to one.
+func (p *producer) precedes(epoch protocol.ProducerEpoch, next protocol.Sequence) bool {
+	return epoch > p.epoch || epoch == p.epoch && (p.next-next)%batch.KafkaSequences > min(p.next, batch.KafkaSequences/2)
+}
+
+// ProducerResume lets a Kafka producer continue at a sequence other than 0, unless [State.KnowsSequence]. It never
+// moves a producer back. It needs VersionSafeguards.
 func ProducerResume(id protocol.ProducerID, epoch protocol.ProducerEpoch, next protocol.Sequence) Op {
 	return Op{codeProducerResume, binary.BigEndian.AppendUint64(ProducerOpen(id, epoch).payload, uint64(next))}
 }
@@ -64,17 +79,18 @@ func ProducerResume(id protocol.ProducerID, epoch protocol.ProducerEpoch, next p
 func (s *State) producerResume(payload []byte) Result {
 	d := decoder{b: payload}
 	id, epoch, next := protocol.ProducerID(d.u64()), protocol.ProducerEpoch(d.u32()), protocol.Sequence(d.u64())
+	p := s.producers.byID[id]
 	switch {
 	case s.cursors.version < VersionSafeguards || d.err != nil || id == 0 || id.Named() || next == 0 || next >= batch.KafkaSequences:
 		return Result{Code: protocol.CodeInvalidRequest}
-	case s.producers.byID[id] != nil:
+	case p == nil:
+		if p = s.producers.admit(id, epoch); p == nil {
+			return Result{Code: protocol.CodeLimitExceeded}
+		}
+	case s.KnowsSequence(id) || !p.precedes(epoch, next):
 		return Result{}
 	}
-	p := s.producers.admit(id, epoch)
-	if p == nil {
-		return Result{Code: protocol.CodeLimitExceeded}
-	}
-	p.next = next - 1
+	p.epoch, p.next, p.runs = epoch, next-1, nil
 	p.record(unknownRun, 1)
 	return Result{}
 }

@@ -26,6 +26,9 @@ func (g *Group) Append(dst []byte) []byte {
 	appendList(&e, g.Topics, func(id protocol.TopicID) { e.int(int64(id)) })
 	appendList(&e, g.Members, e.member)
 	e.int(int64(g.OffsetBytes))
+	if g.Recoveries > 0 {
+		e.int(int64(g.Recoveries))
+	}
 	return e
 }
 
@@ -37,6 +40,9 @@ func ParseGroup(b []byte) (Group, error) {
 		ProtocolType: d.string(), Protocol: d.string(), Leader: d.string(),
 		Topics:  parseList(d, func() protocol.TopicID { return protocol.TopicID(d.int()) }),
 		Members: parseList(d, d.member), OffsetBytes: int(d.int()),
+	}
+	if len(d.rest) > 0 {
+		g.Recoveries = uint32(d.int())
 	}
 	return g, d.err
 }

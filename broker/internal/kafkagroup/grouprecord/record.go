@@ -71,6 +71,7 @@ type Group struct {
 	Topics       []protocol.TopicID // those with committed offsets, ascending; some may have been deleted
 	Members      []Member           // in the order in which they joined
 	OffsetBytes  int                // about how much its offsets take, so that a new coordinator need not read them to enforce its bounds
+	Recoveries   uint32             // the generation of the groups topic's partition, which counts its losses of data; omitted if it is 0
 }
 
 // Member is one member of a group.

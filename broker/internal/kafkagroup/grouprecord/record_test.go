@@ -12,7 +12,7 @@ import (
 // checkValue checks an encoding that must never change, and that it may grow but not shrink.
 func checkValue[T any](t *testing.T, value T, b []byte, parse func([]byte) (T, error), want string) {
 	require.Equal(t, want, hex.EncodeToString(b))
-	got, err := parse(append(b, 1, 2))
+	got, err := parse(append(b, 0, 1, 2)) // the 0 stands for Group.Recoveries
 	require.NoError(t, err)
 	require.Equal(t, value, got)
 	for n := range b {

@@ -116,9 +116,7 @@ func (c *conn) openPartitions(ctx context.Context, request *backend.Fetch, req *
 			asked := &t.Partitions[i]
 			results[i].Default()
 			results[i].Partition = asked.Partition
-			offset := protocol.Offset(asked.FetchOffset)
 			p := fetchPartition{topic: ref, result: &results[i], err: err, maxBytes: int(asked.PartitionMaxBytes)}
-			p.offset, p.gapEnd, p.awaited, p.counted = offset, offset, offset, offset
 			if err == nil {
 				p.err = p.open(ctx, topic, asked)
 			}
@@ -142,6 +140,8 @@ func (p *fetchPartition) open(ctx context.Context, topic *backend.TopicReader, a
 		defer cancel()
 		start, next, err = p.reader.ConfirmedBounds(ctx)
 	}
+	offset := p.reader.Gaps().Skip(protocol.Offset(asked.FetchOffset))
+	p.offset, p.gapEnd, p.awaited, p.counted = offset, offset, offset, offset
 	if err == nil && (p.offset < start || p.offset > next) {
 		return kerr.OffsetOutOfRange
 	}
@@ -220,7 +220,9 @@ func (p *fetchPartition) finish(records []byte, committed bool) {
 	if r.ErrorCode = errorCode(p.err); p.err != nil {
 		return
 	}
-	r.LogStartOffset, r.HighWatermark, r.LastStableOffset = int64(start), int64(next), int64(max(start, stable))
+	gaps := p.reader.Gaps()
+	stable, next = beforeGaps(gaps, max(start, stable)), beforeGaps(gaps, next)
+	r.LogStartOffset, r.HighWatermark, r.LastStableOffset = int64(min(start, stable)), int64(next), int64(stable)
 	if p.to > p.from {
 		r.RecordBatches = records[p.from:p.to]
 	}

@@ -161,6 +161,7 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 func (p *fetchPartition) read(records []byte, limit, reserved int, hasRecords bool) []byte {
 	p.from, p.to, p.needs, p.aborted = len(records), len(records), 0, abortedList{}
 	next, _ := p.reader.Readable() // finish reports a lost leadership
+	gaps := p.reader.Gaps()
 	var damage error
 	kept, skippedBytes := p.from, 0 // kept is the end of the last batch with records
 	err := p.eachBatch(p.offset, next, min(p.maxBytes, limit-p.from), func(h *batch.Header, b []byte, last bool) bool {
@@ -170,6 +171,9 @@ func (p *fetchPartition) read(records []byte, limit, reserved int, hasRecords bo
 		}
 		if records, damage = batch.AppendKafkaTyped(records, b, p.reader.LogAppendTime(), conditionHeaders...); damage != nil {
 			return false
+		}
+		if records = trimGaps(gaps, records, p.to); len(records) == p.to {
+			return true
 		}
 		added, count := len(records)-p.to, countRecords(records[p.to:])
 		size := kept - p.from + added
@@ -184,7 +188,7 @@ func (p *fetchPartition) read(records []byte, limit, reserved int, hasRecords bo
 		}
 		if p.to, p.records = len(records), p.records+count; count == 0 {
 			if p.records == 0 {
-				p.gapEnd = h.Next()
+				p.gapEnd = gaps.Skip(h.Next())
 			}
 			skippedBytes += len(b)
 			return skippedBytes < maxWastedBytes

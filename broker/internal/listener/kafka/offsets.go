@@ -107,9 +107,10 @@ func listOffset(ctx context.Context, topic *backend.TopicOffsets, committed bool
 	var found *backend.TimedOffset
 	switch p.Timestamp {
 	case latestTimestamp:
-		found = &backend.TimedOffset{Offset: o.Next, Epoch: o.EpochAt(ctx, o.Next), Timestamp: -1}
+		found = &backend.TimedOffset{Offset: beforeGaps(o.Gaps(), o.Next), Epoch: o.EpochAt(ctx, o.Next), Timestamp: -1}
 	case earliestTimestamp, earliestLocalTimestamp:
-		found = &backend.TimedOffset{Offset: o.Start, Epoch: o.EpochAt(ctx, o.Start), Timestamp: -1}
+		start := min(o.Start, beforeGaps(o.Gaps(), max(o.Start, o.Next)))
+		found = &backend.TimedOffset{Offset: start, Epoch: o.EpochAt(ctx, o.Start), Timestamp: -1}
 	case latestTieredTimestamp, pendingUploadTimestamp: // there is no tiered storage
 	case maxTimestamp:
 		found, err = o.MaxTimestamp(ctx)
@@ -123,7 +124,7 @@ func listOffset(ctx context.Context, topic *backend.TopicOffsets, committed bool
 }
 
 // offsetForLeaderEpoch lets a consumer check that a new leader has not truncated what it has read. That happens only
-// if an operator has restored or kept an older copy of the partition.
+// if an operator has recovered the partition with data loss, or kept an older copy of it.
 func (c *conn) offsetForLeaderEpoch(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequest) *kmsg.OffsetForLeaderEpochResponse {
 	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
 	ctx, cancel := context.WithTimeout(ctx, defaultRecordsTimeout)

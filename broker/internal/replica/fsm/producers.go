@@ -9,8 +9,7 @@ import (
 func (m *Machine) KnowsProducer(id protocol.ProducerID) bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	_, _, known := m.st.Producer(id)
-	return known
+	return m.st.KnowsSequence(id)
 }
 
 // ActiveProducers is state.State.ActiveProducers.

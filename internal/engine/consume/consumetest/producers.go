@@ -9,8 +9,7 @@ import (
 func (p *Partition) KnowsProducer(id protocol.ProducerID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	_, _, known := p.st.Producer(id)
-	return known
+	return p.st.KnowsSequence(id)
 }
 
 // ActiveProducers is state.State.ActiveProducers.
