@@ -71,12 +71,17 @@ func (b *Broker) mayReceiveLeadership(unheard bool) bool {
 const mqttPeerPoll = 2 * time.Second
 
 // evacuateMQTT sends MQTT clients away while this broker is drained or leaving, unless they would have nowhere to go.
+// It also does so while the cluster switches to another site.
 func (b *Broker) evacuateMQTT(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := b.meta.Changed()
 		self, _ := b.meta.Image().Broker(b.cfg.Broker)
 		inactive := self.State == meta.Drained || self.State == meta.Leaving
-		b.mqtt.Evacuate(inactive && b.peerServesMQTT(ctx))
+		if b.meta.Image().Timeline.SealedFor != "" {
+			b.mqtt.EvacuateSite()
+		} else {
+			b.mqtt.Evacuate(inactive && b.peerServesMQTT(ctx))
+		}
 		var poll <-chan time.Time
 		if inactive {
 			poll = time.After(mqttPeerPoll)

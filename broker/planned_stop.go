@@ -45,6 +45,9 @@ func (b *Broker) forgetPlannedStop(ctx context.Context) {
 // restartGrace implements the field of [backend.SessionsConfig]. Clients back off for about as long as they have waited.
 func (b *Broker) restartGrace(opened time.Time) time.Duration {
 	stopped := b.plannedStop.Load()
+	if t := b.meta.Image().Timeline; t.LostSinceMs == 0 && opened.UnixMilli() < t.TimeMs { // it was sealed in by a planned switch
+		stopped = new(time.UnixMilli(t.TimeMs))
+	}
 	if stopped == nil || opened.After(b.started) {
 		return 0
 	}

@@ -48,6 +48,13 @@ type SessionState struct {
 	Unsubscribed   []string // only in a partial state; see SessionChange
 
 	NewestMillis uint64 // the greatest timestamp of a message that the session has sent, Unix ms
+
+	// Generation is the [SessionResult.Generation] of the connection that has saved the state.
+	Generation uint32
+	// ReservedID, unless it is 0, begins the range of IDs that exactly-once deliveries have used since changes were lost.
+	// MustRelease is set while the client may remember some of those IDs for lost deliveries.
+	ReservedID  uint16
+	MustRelease bool
 }
 
 // SessionSubscription is one subscription of a session.
@@ -183,6 +190,9 @@ func (m *SessionState) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.Schedule, nested)
 	mpack.Slice(c, &m.Unsubscribed, unlimited, (*mpack.Codec).String)
 	mpack.Uint(c, &m.NewestMillis)
+	mpack.Uint(c, &m.Generation)
+	mpack.Uint(c, &m.ReservedID)
+	c.Bool(&m.MustRelease)
 }
 
 func (m *SessionSubscription) fields(c *mpack.Codec) {

@@ -127,6 +127,8 @@ type SessionResult struct {
 	// SeparateID, unless it is empty, is the ID of the session that Open has attached, because another tenant had the client ID.
 	// It needs level 9.
 	SeparateID string
+	// Generation grows whenever the session's partition may have lost changes. Only Open sets it.
+	Generation uint32
 }
 
 // RefusedMessage is an element of [SessionChange.Publish] that its partition has refused.
@@ -179,6 +181,8 @@ type PartitionRecords struct {
 	MoreKeys uint32 // how many of the further keys were looked up; each one that exists adds a batch
 
 	ScannedBytes uint64 // what was read to apply Filters; 0 if they were ignored
+
+	Skipped *Skipped // only with Start and End
 }
 
 func (m *UpdateSessions) fields(c *mpack.Codec) {
@@ -273,6 +277,7 @@ func (m *SessionResult) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Refused, unlimited, nested)
 	mpack.Slice(c, &m.Pending, unlimited, nested)
 	c.String(&m.SeparateID)
+	mpack.Uint(c, &m.Generation)
 }
 
 func (m *RefusedMessage) fields(c *mpack.Codec) {
@@ -311,4 +316,5 @@ func (m *PartitionRecords) fields(c *mpack.Codec) {
 	c.Bytes(&m.Resume)
 	mpack.Uint(c, &m.MoreKeys)
 	mpack.Uint(c, &m.ScannedBytes)
+	mpack.Optional(c, &m.Skipped, nested)
 }

@@ -114,3 +114,16 @@ func (b *Backend) reportDroppedMessages(p protocol.Partition, messages int, why 
 		report(protocol.ProblemMQTTMessagesDropped, protocol.TopicPartition{Topic: t.ID, Partition: p}, uint64(messages), Truncate(why.Error(), maxAuditText))
 	}
 }
+
+// MayHaveConnectedSessions reports false if the stored sessions of the whole cluster show no connection.
+func (b *Backend) MayHaveConnectedSessions(ctx context.Context) bool {
+	for r := (wire.ListSessions{Filter: wire.ConnectedSessions, Limit: 1}); ; {
+		page, err := b.sessions.List(ctx, r)
+		if err != nil || len(page.Sessions)+len(page.Unavailable) > 0 {
+			return true
+		}
+		if r.From = page.Next; r.From == "" {
+			return false
+		}
+	}
+}

@@ -203,7 +203,7 @@ func (c *conn) queueFarewell(why *packet.Error) {
 			p.Code = packet.ServerUnavailable
 		}
 	}
-	if why.Code == packet.ServerShuttingDown {
+	if why.Code == packet.ServerShuttingDown && !errors.Is(why, errSwitchover) {
 		c.referElsewhere(&p)
 	}
 	if !p.Code.Fits(p.Type, c.version) {
@@ -230,7 +230,7 @@ func (c *conn) linger() {
 
 // ending returns the reason for the disconnection event, and the grace period of the will.
 func (c *conn) ending() (reason string, graceSeconds uint32) {
-	if errors.Is(c.cause, errDrained) || errors.Is(c.cause, errShuttingDown) {
+	if errors.Is(c.cause, errDrained) || errors.Is(c.cause, errShuttingDown) || errors.Is(c.cause, errSwitchover) {
 		graceSeconds = uint32(c.server.cfg.WillGrace / time.Second)
 	}
 	if reason, _ = c.reason(); c.dropWill { // the client's next connection may have overtaken its DISCONNECT

@@ -45,6 +45,16 @@ func (s *Server) Evacuate(on bool) {
 	}
 }
 
+var errSwitchover = packet.Errorf(packet.ServerShuttingDown, "the cluster is moving to another site: connect again")
+
+// EvacuateSite is Evacuate(true) for a switch to another site, which waits for it. All clients therefore leave at once.
+func (s *Server) EvacuateSite() {
+	s.Evacuate(true)
+	for _, c := range s.all() {
+		c.dismiss(errSwitchover)
+	}
+}
+
 // beginPhase returns the context that endPhase ends.
 func (s *Server) beginPhase() (ctx context.Context) {
 	ctx, s.endPhase = context.WithCancel(s.running)

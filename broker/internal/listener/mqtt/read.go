@@ -208,7 +208,10 @@ func (c *conn) servePacket(h packet.Header) error {
 			c.enqueue(&p, h.Length, &held)
 		}
 		return nil
-	case packet.PubAck, packet.PubComp, packet.PubRec:
+	case packet.PubComp:
+		c.session.Completed(p.ID)
+		return nil
+	case packet.PubAck, packet.PubRec:
 		if p.Type != packet.PubRec || p.Code.Failed() {
 			c.session.Ack(p.ID)
 		} else if !c.session.Received(p.ID) {

@@ -124,7 +124,7 @@ func (p *partition) read(from protocol.Offset, maxBytes uint32, filters ...wire.
 			Topic: t.id, Partition: p.id.Partition, From: from, MaxBytes: maxBytes, WaitMillis: pollMillis, Filters: filters,
 		})
 		if err == nil && maxBytes > 0 {
-			if page.Start > from {
+			if page.Skipped.Gaps().Count(from, page.Start) > 0 {
 				t.hub.reportGap(p.id, from, page.Start)
 			}
 			page.End, err = endOf(page.Batches, max(from, page.Start))

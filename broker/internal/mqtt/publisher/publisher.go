@@ -219,8 +219,7 @@ func (p *Publisher) appendItems(l *lane, items []item) error {
 		}
 		err := p.Append(p.ctx, l.to, s.producer, s.epoch, first, records)
 		s.opened, s.next = err == nil, first+protocol.Sequence(len(records))
-		if !errors.Is(err, protocol.ErrProducerFenced) && !errors.Is(err, protocol.ErrProducerUnknown) &&
-			!errors.Is(err, state.ErrEarlierAttempt) {
+		if !errors.Is(err, protocol.ErrProducerFenced) && !MustReopen(err) && !errors.Is(err, state.ErrEarlierAttempt) {
 			return err
 		}
 		// A new epoch ends all earlier attempts, and its first sequence tells whether one of them has succeeded.
@@ -229,6 +228,12 @@ func (p *Publisher) appendItems(l *lane, items []item) error {
 			return err
 		}
 	}
+}
+
+// MustReopen reports whether a partition has refused a batch only because it expects another sequence. It has then
+// forgotten an idle producer, or lost its latest batches in a recovery.
+func MustReopen(err error) bool {
+	return errors.Is(err, protocol.ErrProducerUnknown) || errors.Is(err, protocol.ErrOutOfSequence)
 }
 
 // open moves a lane to the publisher's current epoch.
@@ -252,7 +257,7 @@ func (p *Publisher) appendNext(ctx context.Context, to protocol.TopicPartition, 
 		}
 		err = p.Append(ctx, to, s.producer, s.epoch, s.next, records)
 		s.opened, s.next = err == nil, s.next+protocol.Sequence(len(records))
-		if !errors.Is(err, protocol.ErrProducerUnknown) {
+		if !MustReopen(err) {
 			break
 		}
 	}

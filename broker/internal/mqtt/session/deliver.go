@@ -144,7 +144,7 @@ func (s *Session) next() (Delivery, bool) {
 	if r := s.releases.front(); r != nil && r.save <= s.saved {
 		return Delivery{ID: s.releases.pop().id, Release: true}, true
 	}
-	if s.holds > 0 || s.pause != nil {
+	if s.holds > 0 || s.pause != nil || s.releasing != nil {
 		return Delivery{}, false
 	}
 	ready := func() bool { return s.staged.len() > 0 && s.staged.front().save <= s.saved }
@@ -288,7 +288,7 @@ func (s *Session) stageNew(d Delivery, m *fanout.Message, j *job) {
 	}
 	var save uint64
 	if d.QoS > 0 {
-		d.ID = s.newID()
+		d.ID = s.newID(d.QoS)
 		s.inWindow++
 		s.unacked = append(s.unacked, &unacked{counted: true, job: j, SessionDelivery: wire.SessionDelivery{
 			ID: d.ID, QoS: d.QoS, Retain: d.Retain, Identifiers: d.Identifiers, Subscribed: d.Topic,
@@ -303,9 +303,14 @@ func (s *Session) stageNew(d Delivery, m *fanout.Message, j *job) {
 	s.stagedBytes += m.Size
 }
 
-func (s *Session) newID() uint16 {
+func (s *Session) newID(qos uint8) uint16 {
+	if qos == 2 {
+		if id := s.newReservedID(); id != 0 {
+			return id
+		}
+	}
 	for {
-		if s.lastID++; s.lastID != 0 && s.find(s.lastID) < 0 {
+		if s.lastID++; s.lastID != 0 && !s.isReserved(s.lastID) && s.find(s.lastID) < 0 {
 			return s.lastID
 		}
 	}

@@ -19,6 +19,8 @@
 //   - together with each exactly-once message of the client, and before a release is confirmed;
 //   - within checkpointTicks seconds of other progress, which a successor repeats if this broker dies.
 //
+// A recovery with data loss may return a session to an earlier state than its client remembers (recovery.go).
+//
 // Invariants:
 //
 //  1. The messages of a partition, other than jobs, are sent in order, and so are those of a name that has moved

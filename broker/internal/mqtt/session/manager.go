@@ -101,7 +101,7 @@ func (m *Manager) Open(ctx context.Context, id string, open wire.SessionOpen, wi
 	s.present, s.storedID = result.Present, cmp.Or(result.SeparateID, id)
 	s.inbound.noteOutboxes(result.Pending)
 	m.cfg.Store.Hold(s.partition, s.connection, holder{s})
-	if err := s.restore(ctx, result.State); err != nil {
+	if err := s.restore(ctx, result.State, result.Generation); err != nil {
 		s.mu.Lock()
 		s.failed = err // so that the incomplete state is not saved
 		s.mu.Unlock()

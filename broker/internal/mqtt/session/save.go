@@ -162,6 +162,7 @@ func (s *Session) position() (sum protocol.Offset) {
 func (s *Session) state(partial bool) *wire.SessionState {
 	state := &wire.SessionState{LastID: s.lastID, Final: s.closing != nil, FollowedMillis: uint64(s.followedAt)}
 	state.NewestMillis = uint64(s.newest)
+	state.Generation, state.ReservedID, state.MustRelease = s.generation, s.reservedID, s.mustRelease
 	names := maps.Keys(s.subscriptions)
 	if partial {
 		names = maps.Keys(s.changed)
@@ -203,15 +204,18 @@ func (s *Session) state(partial bool) *wire.SessionState {
 }
 
 // restore continues from an encoded state, which may be empty.
-func (s *Session) restore(ctx context.Context, encoded []byte) error {
-	if len(encoded) == 0 {
-		return nil
-	}
+func (s *Session) restore(ctx context.Context, encoded []byte, generation uint32) error {
 	var state wire.SessionState
-	if err := state.Decode(encoded); err != nil {
-		return err
+	if len(encoded) > 0 {
+		if err := state.Decode(encoded); err != nil {
+			return err
+		}
 	}
 	s.mu.Lock()
+	if s.restoreRecovery(&state, generation); len(encoded) == 0 {
+		s.mu.Unlock()
+		return nil
+	}
 	s.newest = int64(state.NewestMillis)
 	if s.lastID, s.resumedAt = state.LastID, s.m.cfg.Now().UnixMilli(); !state.Final {
 		s.lastID += idGap

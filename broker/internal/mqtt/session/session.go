@@ -91,6 +91,7 @@ type Session struct {
 	outbound
 	memory
 	saving
+	recovery
 }
 
 // Present reports whether the connection has resumed a stored session.

@@ -133,6 +133,9 @@ func (s *Session) addSubscription(sub *subscription, targets []*target) {
 	if s.subscriptions == nil {
 		s.subscriptions = map[string]*subscription{}
 	}
+	if sub.QoS == 2 {
+		s.releaseReserved()
+	}
 	s.subscribed++
 	sub.number, s.subscriptions[sub.Name] = s.subscribed, sub
 	s.setTargets(sub, targets)

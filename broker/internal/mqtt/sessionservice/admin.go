@@ -152,8 +152,8 @@ func (s *Service) sessionLags(ctx context.Context, positions []wire.SessionPosit
 					*lag = wire.SessionLag{Topic: t.Name}
 					return err
 				}
-				from := max(next, bounds.Start)
-				lag.Behind, lag.Removed = lag.Behind+uint64(max(bounds.End, from)-from), lag.Removed+uint64(from-next)
+				from, gaps := max(next, bounds.Start), bounds.Skipped.Gaps()
+				lag.Behind, lag.Removed = lag.Behind+gaps.Count(from, bounds.End), lag.Removed+gaps.Count(next, from)
 				return nil
 			})
 		}

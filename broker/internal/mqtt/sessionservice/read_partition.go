@@ -74,6 +74,7 @@ func (s *Service) ServeReadPartition(ctx context.Context, r *wire.ReadPartition)
 func readBatches(part routing.Partition, r *wire.ReadPartition) (_ *wire.PartitionRecords, err error) {
 	page := &wire.PartitionRecords{}
 	page.Start, page.End = part.Bounds()
+	page.Skipped = wire.NewSkipped(part.Gaps())
 	switch from := max(r.From, page.Start); {
 	case r.MaxBytes == 0 || from >= page.End:
 	case len(r.Filters) == 0 || keyfilter.Validate(r.Filters...) != nil:

@@ -226,7 +226,7 @@ func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 		return err
 	}
 	err := s.c.cfg.Publisher.Append(s.Context(), o.to, s.producer, s.epoch, o.next, records)
-	if o.opened, o.next = err == nil, o.next+protocol.Sequence(len(records)); errors.Is(err, protocol.ErrProducerUnknown) {
+	if o.opened, o.next = err == nil, o.next+protocol.Sequence(len(records)); publisher.MustReopen(err) {
 		return nil
 	}
 	if state.IsFull(err) { // the records are acknowledged, and the partition's subscriptions will make room

@@ -17,6 +17,8 @@ const (
 	// leaseTime is how long a connection lasts without a renewal. A new coordinator starts it again.
 	leaseTime     = 12 * time.Second
 	sweepInterval = time.Second
+	// epochsPerGeneration puts the epoch of a recovered store above the lost ones, which other partitions may remember.
+	epochsPerGeneration = 1_000_000
 )
 
 // The first bytes of the keys.
@@ -98,7 +100,7 @@ func (s *store) Load() error {
 		return err
 	}
 	s.c.cfg.Publisher.Fence(s.fences()...)
-	s.epoch++
+	s.epoch = max(s.epoch, protocol.ProducerEpoch(s.Partition.Generation())*epochsPerGeneration) + 1
 	s.write(batch.Record{Key: []byte{keyEpoch}, Value: be.AppendUint32(nil, uint32(s.epoch))})
 	for _, e := range s.entries {
 		s.extendGrace(e)

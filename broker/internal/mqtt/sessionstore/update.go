@@ -150,7 +150,7 @@ func (s *store) open(req *request, i int, e *entry, change *wire.SessionChange) 
 		u.commit()
 	}
 	e.renew(time.Now())
-	if e.id != change.ID {
+	if result.Generation = s.Partition.Generation(); e.id != change.ID {
 		result.SeparateID = e.id
 	}
 	if result.Present = e.conn.Resumed; e.session != nil {
