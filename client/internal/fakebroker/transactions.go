@@ -190,3 +190,6 @@ func (r replica) KeyQueue() *keyqueue.Queue { return &r.p.keyQueue }
 
 // AgreedTime implements keyserver.Partition.
 func (replica) AgreedTime() int64 { return time.Now().UnixMilli() }
+
+// Generation is 0, because the coordinators' records are never lost.
+func (coordinatorReplica) Generation() uint32 { return 0 }
