@@ -23,6 +23,7 @@ type marks struct {
 	now     consistency.Mark
 	history consistency.History
 	tables  consistency.Digest // of the current state; zero until it is needed
+	trail   *Trail             // nil: none is open
 }
 
 // advance records a command and the version of the image after it. It is called with mu held.

@@ -70,6 +70,7 @@ func (m *Machine) Update(e statemachine.Entry) (statemachine.Result, error) {
 		return statemachine.Result{}, fmt.Errorf("apply metadata entry %d: %w", e.Index, err)
 	}
 	m.marks.advance(e.Index, e.Cmd, m.Image().Version)
+	m.marks.trail.add(e.Index, m.Image())
 	value := uint64(0)
 	if ok {
 		value = 1
@@ -133,6 +134,7 @@ func (m *Machine) install(st *state) {
 	m.marks.mu.Lock()
 	defer m.marks.mu.Unlock()
 	m.marks.reset()
+	m.marks.trail.reset()
 	m.applying.Lock()
 	defer m.applying.Unlock()
 	m.state = st

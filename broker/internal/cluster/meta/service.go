@@ -56,6 +56,8 @@ type Config struct {
 	Now             func() time.Time // that the brokers agree on; nil: time.Now
 	// LevelComing tells that the image is about to have a level without anybody asking for it. nil: never.
 	LevelComing func(protocol.Level) bool
+	// BeforeDelete is called before the deletion of a topic is proposed, and may delay it. Optional.
+	BeforeDelete func(context.Context)
 
 	Log        *slog.Logger
 	Registerer prometheus.Registerer // nil: no metrics

@@ -103,6 +103,9 @@ func (s *Service) DeleteTopic(ctx context.Context, r wire.DeleteTopic) (protocol
 	if err := topicrules.CheckDelete(&r); err != nil {
 		return 0, err
 	}
+	if s.cfg.BeforeDelete != nil {
+		s.cfg.BeforeDelete(ctx)
+	}
 	res, err := s.change(ctx, &command{remove: &removeTopic{request: randomID(), DeleteTopic: r}})
 	return protocol.TopicID(res.a), err
 }

@@ -115,8 +115,8 @@ func (n *Network) admit(raw *stallConn, conn *tls.Conn, h hello, began time.Time
 	}
 	defer context.AfterFunc(p.ctx, func() { _ = raw.Close() })()
 	// A snapshot's reader may be busy with its disk, so the end of its connection is no timely sign of anything; that of a
-	// fetch or a relay is no sign at all.
-	counts := h.kind != kindSnapshot && h.kind != kindFetch && h.kind != kindRelay
+	// fetch, a call or a relay is no sign at all.
+	counts := h.kind != kindSnapshot && h.kind != kindFetch && h.kind != kindRelay && h.kind != kindCall
 	if !p.observeIncarnation(h.PeerHello, false, began, counts) {
 		p.kick()
 		n.refuse(conn, answer, &Reject{RejectBusy, "an earlier incarnation is not yet gone"}, h)
@@ -154,7 +154,7 @@ func (n *Network) check(h hello, conn *tls.Conn) *Reject {
 	case h.version != helloVersion:
 		return &Reject{RejectVersion,
 			fmt.Sprintf("handshake version %d is not spoken by broker %d", h.version, n.cfg.Self)}
-	case h.kind < kindRaft || h.kind > kindDiscover || h.kind == kindRelay && n.cfg.OnRelay == nil || h.lane >= lanes,
+	case h.kind < kindRaft || h.kind > kindCall || h.kind == kindRelay && n.cfg.OnRelay == nil || h.lane >= lanes,
 		h.kind == kindDiscover && n.cfg.OnDiscover == nil:
 		return &Reject{RejectVersion,
 			fmt.Sprintf("connection of kind %d/%d is not known to broker %d", h.kind, h.lane, n.cfg.Self)}
@@ -197,6 +197,8 @@ func (n *Network) serve(conn *tls.Conn, p *peer, h hello) error {
 		limit, name = MaxLivenessBytes, laneLiveness.String()
 	case kindFetch:
 		limit, name = maxFetchRequest, kindFetchName
+	case kindCall:
+		limit, name = maxCallBytes, kindCallName
 	}
 	fr := newFrameReader(conn, limit)
 	received := n.met.received.WithLabelValues(label(p.id), name)
@@ -232,6 +234,8 @@ func (n *Network) frame(conn *tls.Conn, p *peer, h hello, typ byte, b []byte) er
 		return nil
 	case typ == frameFetch && h.kind == kindFetch:
 		return n.answer(conn, p, b)
+	case typ == frameFetch && h.kind == kindCall:
+		return n.answerCall(conn, p, b)
 	case typ == frameEcho && len(b) == 8:
 		return reply(conn, frameEchoReply, b)
 	}

@@ -97,6 +97,8 @@ type Config struct {
 	// OnDiscover answers Discover with at most MaxJoinAnswer bytes, from New on. If it is nil, Discover is refused.
 	OnDiscover func() []byte
 
+	// OnCall answers a peer's Call, and may block. The request is valid until it returns. Optional.
+	OnCall func(request []byte) []byte
 	// OnRelay serves a connection that a peer made with Relay, and returns when it is over. nil: they are refused, as releases do that
 	// know no relays.
 	OnRelay func(from protocol.BrokerID, conn net.Conn)

@@ -52,6 +52,10 @@ func limits(k kind, dialled bool) (read, write time.Duration) {
 		return 0, writeTimeout // chunks come as slowly as their sender reads and is throttled
 	case k == kindFetch && dialled:
 		return fetchTimeout, writeTimeout
+	case k == kindCall && dialled:
+		return 0, writeTimeout // the caller has a deadline
+	case k == kindCall:
+		return callIdle, writeTimeout
 	case k == kindJoin && dialled:
 		return JoinTimeout + handshakeTimeout, writeTimeout
 	}

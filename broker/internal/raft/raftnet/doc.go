@@ -10,7 +10,8 @@
 //
 // A broker dials three connections to each peer: urgent (heartbeats, votes, responses), bulk (entries) and liveness. It
 // dials another for each snapshot stream, each Fetch (replica repair) and each Join, and one for Relay while it
-// forwards client streams there (package relay). The dialler sends data or requests, and receives echoes,
+// forwards client streams there (package relay). Call, which the archive uses, keeps a few connections open.
+// The dialler sends data or requests, and receives echoes,
 // acknowledgements and responses. Both ends read continuously, so they notice a dead process as soon as its kernel
 // closes the connections.
 //

@@ -62,9 +62,7 @@ func (n *Network) fetch(ctx context.Context, p *peer, request []byte) ([]byte, e
 func exchange(ctx context.Context, conn net.Conn, ask byte, request []byte, want byte, limit int) ([]byte, error) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
-	b := make([]byte, frameHeader, frameHeader+len(request))
-	putHeader(b, ask, len(request))
-	if _, err := conn.Write(append(b, request...)); err != nil {
+	if _, err := conn.Write(framed(ask, request)); err != nil {
 		return nil, errors.Join(err, ctx.Err())
 	}
 	typ, answer, err := newFrameReader(conn, limit).next()
@@ -86,9 +84,7 @@ func (n *Network) answer(conn *tls.Conn, p *peer, request []byte) error {
 	if len(answer) > MaxFetchBytes {
 		return fmt.Errorf("answer of %d bytes, limit %d", len(answer), MaxFetchBytes)
 	}
-	b := make([]byte, frameHeader, frameHeader+len(answer))
-	putHeader(b, frameFetched, len(answer))
-	b = append(b, answer...)
+	b := framed(frameFetched, answer)
 	sent := n.met.sent.WithLabelValues(label(p.id), kindFetchName)
 	for len(b) > 0 {
 		piece := b[:min(len(b), snapshotPiece)]

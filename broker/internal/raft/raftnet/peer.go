@@ -38,6 +38,8 @@ type peer struct {
 
 	inbound   map[inboundKey]net.Conn // the newest of each; an older one is closed
 	snapshots int                     // open inbound snapshot connections
+	calls     int                     // inbound
+	callers   []*caller               // unused outbound connections, the oldest first
 	fetches   int                     // open inbound fetch connections
 }
 
@@ -230,6 +232,8 @@ func (p *peer) counted(k kind) (count *int, limit int) {
 		return &p.snapshots, maxSnapshotsPerPeer
 	case kindFetch:
 		return &p.fetches, maxFetchesPerPeer
+	case kindCall:
+		return &p.calls, maxCallsPerPeer
 	}
 	return nil, 0
 }

@@ -13,6 +13,10 @@ const (
 	commandAt    = 1
 )
 
+func isCommand(e *pb.Entry) bool {
+	return e.Type == pb.EncodedEntry && len(e.Cmd) > commandAt && e.Cmd[0] == plainCommand
+}
+
 // bulky turns Config.Bulky into the journal's question.
 func bulky(command func([]byte) bool) func(uint64, *pb.Entry) bool {
 	if command == nil {

@@ -228,7 +228,7 @@ func (n *Node) LogSize(id, upTo uint64) (entries, bytes uint64) {
 	if !runs || !ok {
 		return 0, 0
 	}
-	return j.LogSize(id, s.self, upTo)
+	return n.logs.ledger.liveSize(j, s, upTo)
 }
 
 // EraseCompacted is journal.Journal.EraseCompacted of a shard's local replica.

@@ -27,6 +27,9 @@ func (f timedFactory) Create(cfg config.NodeHostConfig, cb config.LogDBCallback,
 	if f.node.logs.stored, err = newStored(db); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
+	if f.node.cfg.Archived {
+		f.node.logs.ledger = newLedger(f.node)
+	}
 	return f.node.logs, nil
 }
 
@@ -36,6 +39,7 @@ type timedLogDB struct {
 	saves   *saveTimes
 	metrics *metrics
 	stored  *stored
+	ledger  *Ledger                       // nil without an archive
 	fail    func(shard uint64, err error) // see IterateEntries
 }
 
@@ -53,6 +57,7 @@ func (t *timedLogDB) RemoveNodeData(shard, replica uint64) error {
 	err := t.ILogDB.RemoveNodeData(shard, replica)
 	if err == nil {
 		t.stored.remove(shard, replica)
+		t.ledger.forget(shard, replica)
 	}
 	return err
 }
@@ -116,6 +121,9 @@ func (t *timedLogDB) SaveRaftState(updates []pb.Update, worker uint64) error {
 	took := t.saves.end(worker, begun)
 	if syncs {
 		t.metrics.saved(took, bytes)
+	}
+	if syncs && err == nil {
+		t.ledger.saved(updates)
 	}
 	return err
 }

@@ -102,6 +102,9 @@ type Config struct {
 	Packs func() bool
 	// Fits is journal.Options.Fits.
 	Fits func(bytes uint64) bool
+	// Archived gives the node a Ledger. It retains no entries while the optional DiskLow, which must not block, is true.
+	Archived bool
+	DiskLow  func() bool
 	// OnOutdated is called when a replica turns out to have lost what it acknowledged. All replicas are isolated by then (Fences.SetAll).
 	// Optional.
 	OnOutdated func(Outdated)

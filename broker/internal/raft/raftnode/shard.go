@@ -129,6 +129,7 @@ func (n *Node) launch(cfg config.Config, r Start, run runFunc) (err error) {
 		n.learners.Add(1)
 	}
 	n.muted.shards.Delete(s.id)
+	n.logs.ledger.load(s.id, s.self)
 	if err = run(s, members, join, cfg); err == nil {
 		n.noteLog(s)
 		err = n.startTicking(s)

@@ -221,8 +221,7 @@ func (l *ReplicaLog) Replay(after uint64, visit func(cmd []byte)) (bool, error) 
 // committed. It fails unless the log continues from that index to its end.
 func (l *ReplicaLog) Commands(after uint64, visit func(cmd []byte, committed bool) bool) error {
 	return l.entries(after, func(e *pb.Entry, committed bool) bool {
-		isCommand := e.Type == pb.EncodedEntry && len(e.Cmd) > commandAt && e.Cmd[0] == plainCommand
-		return !isCommand || visit(e.Cmd[commandAt:], committed)
+		return !isCommand(e) || visit(e.Cmd[commandAt:], committed)
 	})
 }
 
