@@ -107,6 +107,11 @@ type BrokerStatus struct {
 	// number of keys that the broker has.
 	ProviderError string
 	ProviderKeys  int
+
+	Archive *ArchiveStatus // nil unless the broker has an archive
+	// RecoveredAt is the time of the last restore, forced promotion or recovery of a lost majority, and is zero if there
+	// was none. The changes from LostSince until then may be lost.
+	RecoveredAt, LostSince time.Time
 }
 
 // ExpiringCertificate is a certificate that some of a broker's connections depend on.
@@ -223,6 +228,7 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 		s.Budgets = append(s.Budgets, BudgetUsage(u))
 	}
 	s.fillReplicas(w)
+	s.fillArchive(w)
 	s.RefusedFiles = w.RefusedFiles
 	s.Unnamed, s.Traffic, s.Overload = w.Unnamed, trafficOf(w.Traffic), overloadStatusOf(w.Overload)
 	for _, e := range w.Expiring {

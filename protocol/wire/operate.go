@@ -85,6 +85,11 @@ type ClusterStatus struct {
 	Budgets []BudgetUsage
 
 	CertificateWarnFrom uint64 // when its certificate is overdue for renewal, in Unix seconds; 0 if unknown
+
+	Archive *ArchiveStatus // nil unless the broker has an archive
+	// RecoveredAt is the time of the last recovery that may have lost data, and LostSince the beginning of that loss. Both
+	// are in Unix milliseconds, and 0 if there was none or the time is unknown.
+	RecoveredAt, LostSince uint64
 }
 
 // ExpiringCertificate is a certificate that some connections depend on.
@@ -229,6 +234,9 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.RefusedFiles, unlimited, (*mpack.Codec).String)
 	mpack.Slice(c, &m.Budgets, unlimited, nested)
 	mpack.Uint(c, &m.CertificateWarnFrom)
+	mpack.Optional(c, &m.Archive, nested)
+	mpack.Uint(c, &m.RecoveredAt)
+	mpack.Uint(c, &m.LostSince)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {

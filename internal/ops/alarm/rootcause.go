@@ -17,6 +17,7 @@ const overloaded = "broker_overloaded"
 // alarmTypes has findings that are stages of one fault; the type of others is their code.
 var alarmTypes = map[string]string{
 	"broker_dead": unreachable, "broker_no_answer": unreachable, "broker_cut_off": unreachable,
+	"archive_failing": "archive", "archive_behind": "archive", "archive_foreign": "archive",
 	"disk_filling": "disk_space", "disk_full": "disk_space",
 	"certificate_ends": "certificate_expiry", "certificate_ended": "certificate_expiry",
 	"ca_certificate_ends": "ca_certificate_expiry", "ca_certificate_ended": "ca_certificate_expiry",
@@ -37,7 +38,7 @@ var majorCodes = []string{
 	"broker_dead", "broker_no_answer", "broker_starved", "broker_not_ready", "broker_restarts", "link_down", "under_replicated", "too_few_replicas",
 	"founder_missing", "metadata_last_straw", "metadata_single_voter", "disk_filling", "damaged", "replica_recovering", "many_clients", "open_to_all",
 	string(protocol.ProblemRecordsLost), string(protocol.ProblemAlarmsSkipped), string(protocol.ProblemPartitionFull),
-	"files_refused",
+	"files_refused", "archive_behind", "archive_foreign",
 	"many_mqtt_clients", string(protocol.ProblemMQTTMessagesDropped), overloaded, string(protocol.ProblemQueueFull),
 }
 

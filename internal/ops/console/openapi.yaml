@@ -1243,6 +1243,36 @@ components:
           internal_partitions: {type: integer, description: 'These count as replicas of brokers, but not as partitions.'}
           clients: {type: integer}
           mqtt: {type: boolean}
+          archive: {$ref: '#/components/schemas/Archive'}
+          last_recovery:
+            type: object
+            description: The last restore, forced promotion or recovery of a lost majority.
+            required: [time]
+            properties:
+              time: {type: string, format: date-time}
+              lost_since: {type: string, format: date-time}
+    Archive:
+      type: object
+      required: [url, site, cut, lag_ms, retained_bytes]
+      properties:
+        url: {type: string}
+        site: {type: string}
+        cut: {type: integer, format: int64}
+        cut_time: {type: string, format: date-time}
+        lag_ms: {type: integer, format: int64, description: The age of the oldest change that cannot be restored.}
+        retained_bytes: {type: integer, format: int64}
+        error: {type: string}
+        standbys:
+          type: array
+          items:
+            type: object
+            required: [site, broker, lag_ms, silent]
+            properties:
+              site: {type: string}
+              broker: {type: integer, format: int64}
+              lag_ms: {type: integer, format: int64}
+              silent: {type: boolean}
+              error: {type: string}
     Partition:
       type: object
       required: [partition, leader, start, next, bytes, records_in_s, keys, key_bytes, replicas]

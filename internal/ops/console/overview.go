@@ -27,6 +27,9 @@ type overview struct {
 	Internal   int               `json:"internal_partitions"` // not in Partitions, but in the brokers' figures
 	Clients    int               `json:"clients"`             // connections
 	MQTT       bool              `json:"mqtt"`                // the cluster has had an MQTT session
+
+	Archive      *health.ArchiveReport  `json:"archive,omitempty"`
+	LastRecovery *health.RecoveryReport `json:"last_recovery,omitempty"`
 	traffic
 }
 
@@ -67,6 +70,7 @@ func (s *pooledClient) overview(ctx context.Context) (*overview, error) {
 		facts.Transactions, facts.TransactionsErr = s.cache.recentTransactions(ctx, s.client.Admin())
 	}
 	o := &overview{Time: time.Now().UTC(), Findings: []health.Finding{}, Brokers: []brokerRow{}, MQTT: facts.HasInternalTopic(protocol.SessionsTopic)}
+	o.Archive, o.LastRecovery = facts.Archive(), facts.LastRecovery()
 	worst := health.Info
 	for _, f := range facts.Diagnose() {
 		worst = max(worst, f.Severity)

@@ -30,7 +30,12 @@ export interface Broker extends Traffic {
 export interface Overview extends Traffic {
   time: string; cluster: string; status: "healthy" | "warning" | "critical"; causes: Cause[]; brokers: Broker[]
   topics: number; partitions: number; internal_partitions: number; clients: number; mqtt: boolean
+  archive?: Archive; last_recovery?: { time: string; lost_since?: string }
 }
+
+export interface Archive { url: string; site: string; cut_time?: string; lag_ms: number; retained_bytes: number; error?: string; standbys?: Standby[] }
+
+export interface Standby { site: string; broker: number; lag_ms: number; silent: boolean; error?: string }
 
 export interface Moves {
   moves: { id: number; text: string; reason: string; step: string; bytes: number; bytes_copied: number; since_ms: number }[]

@@ -2,6 +2,7 @@ import type { Moves, Overview } from "../api"
 import { bytes, count, plural, span } from "../format"
 import { useLive, type Live } from "../live"
 import { Meter, Prose, Section, Table, Trouble } from "../ui"
+import { Backup } from "./backup"
 import { Brokers } from "./brokers"
 import { Budgets } from "./budgets"
 import { Health } from "./health"
@@ -31,6 +32,7 @@ export function OverviewPage({ live }: { live: Live<Overview> }) {
       <ClusterHistory now={data} />
       <div id="brokers"><Brokers brokers={data.brokers} changed={again} /></div>
       <Moving />
+      <Backup {...data} />
       <Budgets brokers={data.brokers} />
       <Quarters />
     </>
