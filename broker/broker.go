@@ -19,6 +19,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/auth/audit"
 	"github.com/trunkline/trunkline/broker/internal/auth/oidc"
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/backup/archiver"
 	"github.com/trunkline/trunkline/broker/internal/cluster/certs"
 	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
@@ -85,6 +86,8 @@ type Broker struct {
 	meta         *meta.Service
 	controller   *controller.Controller
 	comparer     *comparer
+	archiver     *archiver.Archiver // nil without archive.url
+	archiving    atomic.Bool        // archiver is set
 	mover        *mover.Mover
 	planner      *planner.Planner
 	leaderClient *leaderclient.Client
@@ -155,7 +158,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 		// What can refuse the start comes before openRaft, which is the first step to change stored data.
 		b.openDir, b.checkDisk, b.loadStorage, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.readCredentials,
 		b.bindTCP, b.replaceDamaged, b.openAudit, b.bindMQTTQUIC, b.openListener, b.openRaft, b.openMeta, b.openController,
-		b.readPlannedStop, b.openBackend, b.openNative, b.openKafka, b.openMQTT, b.openAdmin,
+		b.openArchiver, b.readPlannedStop, b.openBackend, b.openNative, b.openKafka, b.openMQTT, b.openAdmin,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, b.Close())
@@ -224,6 +227,9 @@ func (b *Broker) background() {
 		}
 	})
 	b.wg.Go(func() { b.tokenFile.Watch(b.ctx, b.log, b.backend.SetTokens) })
+	if b.archiver != nil {
+		b.wg.Go(func() { b.archiver.Run(b.ctx) })
+	}
 	if b.provider != nil {
 		b.wg.Go(func() { b.provider.Run(b.ctx) })
 	}

@@ -64,6 +64,7 @@ func (c *checker) run(ctx context.Context) error {
 	c.checkDataDir()
 	c.checkCertificates()
 	c.checkCredentials()
+	c.checkArchive()
 	c.checkAddresses(ctx)
 	c.checkConsole()
 	c.checkUDPBuffers()

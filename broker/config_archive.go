@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/archive"
@@ -12,6 +13,7 @@ import (
 
 const (
 	defaultArchiveRetention = 7 * 24 * time.Hour
+	defaultArchiveBuffer    = 1 << 30
 	defaultSite             = "primary"
 	// minArchiveLease leaves time for a cut after the leader of the metadata has changed.
 	minArchiveLease = 5 * time.Second
@@ -25,6 +27,12 @@ type ArchiveConfig struct {
 	Site      string        `yaml:"site" doc:"name of this broker's site; the archive records which site is active"`
 	Lease     time.Duration `yaml:"lease" doc:"stop serving after this long without the archive, so that two sites never serve at once; 0s: never"`
 	Standby   bool          `yaml:"standby" doc:"with an empty data directory, follow the archive instead of founding a cluster"`
+	Buffer    Bytes         `yaml:"buffer" doc:"Raft log that this broker keeps on its disk while the archive is behind"`
+	Exclude   string        `yaml:"exclude" doc:"topics, separated by commas, whose partitions do not hold up the archive while they have no majority"`
+}
+
+func (c ArchiveConfig) excluded() []string {
+	return strings.Fields(strings.ReplaceAll(c.Exclude, ",", " "))
 }
 
 // RestoreConfig makes empty brokers a copy of an archived cluster. They only read that archive.
@@ -45,6 +53,7 @@ func (c Config) validateArchive() error {
 	if a.URL != "" {
 		_, err := objectstore.Open(a.URL)
 		check(err == nil, "archive.url", "%v", err)
+		check(a.Buffer >= 0, "archive.buffer", "must not be negative")
 		check(a.Retention > 0, "archive.retention", "must be above 0")
 		check(protocol.ValidName(a.Site) && a.Site[0] != '.', "archive.site", "%q is not a valid name (use letters, digits, '_' and '-')", a.Site)
 	}

@@ -43,6 +43,7 @@ func (b *Broker) status() wire.ClusterStatus {
 	b.fillReplicas(&s)
 	b.fillProvider(&s)
 	b.fillAuthorless(&s)
+	b.fillArchive(&s, im.Timeline)
 	s.RequiresAccess, s.RefusedFiles = b.cfg.Auth.AccessControl, b.refusedFiles()
 	s.Open, s.NotStrict = b.openToAll(), im.Access.On && !im.Access.Strict
 	for _, v := range b.detector.Views() {

@@ -66,6 +66,7 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 		OnJoin: b.members.OnJoin, OnDiscover: b.members.OnDiscover, OnRelay: b.relay.Serve, OnUnknownPeer: b.members.OnUnknownPeer,
 		Network:                b.cfg.machine.Network,
 		OnFetch:                b.onFetch,
+		OnCall:                 b.onCall,
 		OnPeerLost:             func(id protocol.BrokerID, boot [16]byte) { b.detector.PeerLost(id, boot) },
 		HoldFrom:               raftnode.FirstPartitionShard, // the metadata is read on every broker
 		QueueBytes:             b.budgets.raftQueue,
@@ -131,8 +132,8 @@ func (b *Broker) onPeerUp(id protocol.BrokerID, boot [16]byte) {
 // may announce leaders as soon as Raft has started.
 func (b *Broker) openLiveness(context.Context) error {
 	b.meta = meta.New(meta.Config{Self: b.cfg.Broker, Avoid: b.avoidForPlacement, ForgetProducers: b.cfg.Limits.ForgetProducers,
-		MaxReplicas: b.budgets.files.plannedReplicas(),
-		Now:         func() time.Time { return b.detector.Now() }, LevelComing: b.members.LevelComing, Log: b.log, Registerer: b.reg})
+		MaxReplicas: b.budgets.files.plannedReplicas(), BeforeDelete: b.archiveBeforeDelete,
+		Now: func() time.Time { return b.detector.Now() }, LevelComing: b.members.LevelComing, Log: b.log, Registerer: b.reg})
 	b.onClose("metadata", func() error { b.meta.Close(); return nil })
 	b.dir.SetRetired(func(id protocol.BrokerID) bool { return b.meta.Image().Retired(id) })
 	if err := b.net.SetPeers(b.dir.Addresses()); err != nil {

@@ -145,6 +145,7 @@ func (b *Broker) openRaft(ctx context.Context) error {
 	cfg := b.raftConfig()
 	cfg.Net, cfg.Guard, cfg.Storage = b.net, b.comparer, b.storage
 	cfg.Trusted = b.trusted
+	cfg.Archived, cfg.DiskLow = b.cfg.Archive.URL != "", b.disk.Low
 	node, err := raftnode.Open(cfg)
 	if err != nil {
 		return fmt.Errorf("raft: %w", err)

@@ -118,6 +118,9 @@ func (s *State) since(g Group) (uint64, error) {
 	}
 }
 
+// Protects reports whether the next cut may use an upload that began after the cut begun.
+func (c *Cut) Protects(begun uint64) bool { return begun >= c.firstUpload() }
+
 // firstUpload returns the lowest Begun that the bases of later cuts can have. An upload may have begun while this cut
 // was being published.
 func (c *Cut) firstUpload() uint64 {

@@ -18,7 +18,8 @@ import (
 // Errors of [Ledger.Await] and [Ledger.Commands].
 var (
 	ErrOverwritten = errors.New("another entry was committed at that index")
-	ErrGone        = errors.New("the Raft log does not continue from that entry")
+	ErrGone        = errors.New("the Raft log no longer has those entries")
+	ErrRewound     = errors.New("the Raft log belongs to another history")
 )
 
 // commandsBytes bounds what Commands reads at once.
@@ -158,10 +159,10 @@ func (l *Ledger) term(shard, index uint64) (term uint64, known bool) {
 }
 
 // Commands calls visit with each command above after and up to last, which must be applied here. If after has a term,
-// and the log has another one at that index, the log belongs to another history and the error is ErrGone.
+// and the log has another one at that index, the error is ErrRewound.
 func (l *Ledger) Commands(shard uint64, after Position, last uint64, visit func(index uint64, cmd []byte) error) error {
 	if term, known := l.term(shard, after.Index); known && after.Term != 0 && term != after.Term {
-		return ErrGone
+		return ErrRewound
 	}
 	replica, _ := l.node.logs.stored.replica(shard)
 	var entries []pb.Entry

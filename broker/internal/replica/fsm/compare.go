@@ -54,6 +54,15 @@ func (m *Machine) Summary(tables bool) consistency.Summary {
 	return s
 }
 
+// TryHash is [Machine.Hash], but reports false instead of waiting for entries that are being applied.
+func (m *Machine) TryHash() (applied uint64, hash [32]byte, ok bool) {
+	if !m.mu.TryRLock() {
+		return 0, hash, false
+	}
+	defer m.mu.RUnlock()
+	return m.st.Applied, m.st.Hash, true
+}
+
 // HashAt implements consistency.Replica.
 func (m *Machine) HashAt(index uint64) (consistency.Digest, bool) {
 	m.mu.RLock()

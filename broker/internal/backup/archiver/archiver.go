@@ -1,0 +1,153 @@
+package archiver
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
+	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	roundEvery = time.Second
+	// flushLimit is how long Flush waits for a cut.
+	flushLimit = 5 * time.Second
+)
+
+// Config describes the archiver of one broker. Optional fields say so.
+type Config struct {
+	Self          protocol.BrokerID
+	Cluster, Site string
+	Archive       *archive.Archive
+	// Location names the archive. Only brokers with the same one work together.
+	Location  string
+	Retention time.Duration
+	// BufferBytes bounds the Raft log that is kept only because it has not been archived.
+	BufferBytes uint64
+	// Exclude lists the topics whose unavailable partitions do not block cuts.
+	Exclude []string
+
+	Meta   *meta.Service
+	Ledger *raftnode.Ledger
+	// Machine returns the state machine of a local replica of a partition, or nil.
+	Machine func(shard uint64) *fsm.Machine
+	// Diverged reports whether the replicas of a shard differ, so that none of them may be archived.
+	Diverged func(shard uint64) bool
+	// Call passes a request to another broker's [Archiver.Answer].
+	Call  func(ctx context.Context, to protocol.BrokerID, request []byte) ([]byte, error)
+	Alive func(protocol.BrokerID) bool // true for Self
+	Now   func() time.Time             // the time that the brokers agree on
+
+	// OnFenced is called on the coordinator, perhaps repeatedly, when the cluster has been continued elsewhere. Optional.
+	OnFenced func(*archive.Timeline)
+	// With a Lease, cuts are published even if nothing changes, and OnLease is told how long this broker may serve. Optional.
+	Lease   time.Duration
+	OnLease func(until time.Time)
+	// SealedFor is asked on the coordinator before each round, and its answer is published in that round's cut. Optional.
+	SealedFor func(context.Context) string
+
+	Log        *slog.Logger
+	Registerer prometheus.Registerer // nil: no metrics
+}
+
+// Archiver is a broker's part in writing the archive. It is safe for concurrent use.
+type Archiver struct {
+	cfg     Config
+	metrics *metrics
+	uploads *uploader
+	wake    chan struct{}
+
+	synced atomic.Bool           // the metadata has been current, so an outdated data directory would have been fenced
+	board  atomic.Pointer[board] // nil unless this broker is the coordinator
+	owned  bool                  // the archive was this cluster's, and its store passed the probe; belongs to Run
+
+	mu      sync.Mutex
+	status  wire.ArchiveStatus // without the durations
+	behind  time.Time          // of the oldest local change that is not archived; zero if there is none
+	failing time.Time          // since when status.Error is set
+}
+
+// New returns an archiver that does nothing until Run.
+func New(cfg Config) *Archiver {
+	a := &Archiver{cfg: cfg, wake: make(chan struct{}, 1)}
+	a.metrics = newMetrics(cfg.Registerer, a)
+	a.cfg.Archive = cfg.Archive.Metered(func(bytes int) { a.metrics.uploaded.Add(float64(bytes)) })
+	a.uploads = newUploader(&a.cfg, a.metrics)
+	return a
+}
+
+// Run does the broker's part until ctx ends.
+func (a *Archiver) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { (&follower{Archiver: a}).run(ctx) })
+	if a.cfg.Meta.Sync(ctx) != nil {
+		return
+	}
+	a.synced.Store(true)
+	for ctx.Err() == nil {
+		if a.leads() {
+			newCoordinator(a).run(ctx)
+		}
+		a.sleep(ctx, wait.Aligned(roundEvery))
+	}
+}
+
+func (a *Archiver) enabled() bool { return a.cfg.Meta.Image().Level >= meta.LevelSafeguards }
+
+func (a *Archiver) leads() bool { return a.enabled() && a.cfg.Meta.Leader() == a.cfg.Self }
+
+func (a *Archiver) sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-a.wake:
+	case <-time.After(d):
+	}
+}
+
+// Trigger starts a round at once, if this broker is the coordinator.
+func (a *Archiver) Trigger() { wait.Signal(a.wake) }
+
+// Flush returns nil once everything that was committed before the call can be restored. It waits for at most flushLimit,
+// and leaves the caller half of its time.
+func (a *Archiver) Flush(ctx context.Context) error {
+	limit := flushLimit
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for {
+		_, err := a.askCoordinator(ctx, &request{Flush: true})
+		if err == nil || !wait.For(ctx, retryPause) {
+			return err
+		}
+	}
+}
+
+// Status returns what this broker knows about the archive.
+func (a *Archiver) Status() *wire.ArchiveStatus {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	s := a.status
+	s.URL, s.Site = a.cfg.Location, a.cfg.Site
+	s.LagMillis, s.ErrorMillis = millisSince(a.behind), millisSince(a.failing)
+	return &s
+}
+
+func millisSince(t time.Time) uint64 {
+	if t.IsZero() {
+		return 0
+	}
+	return uint64(max(1, time.Since(t).Milliseconds()))
+}

@@ -1,0 +1,156 @@
+package archiver
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// request is a call between archivers, in JSON. It has exactly one of the fields after Location.
+type request struct {
+	Location string
+
+	Report   *reportRequest   `json:",omitempty"`
+	Release  uint64           `json:",omitempty"` // the ID of a hold
+	Upload   *uploadRequest   `json:",omitempty"`
+	Base     *baseRequest     `json:",omitempty"`
+	Progress *progressRequest `json:",omitempty"`
+	Flush    bool             `json:",omitempty"`
+}
+
+type response struct {
+	Error string `json:",omitempty"`
+
+	Report   report       `json:",omitzero"`
+	Upload   uploadResult `json:",omitzero"`
+	Base     baseResult   `json:",omitzero"`
+	Progress progress     `json:",omitzero"`
+}
+
+type reportRequest struct {
+	Since raftnode.LedgerVersion
+	Hold  uint64        // the ID of a hold to begin first; 0 in a poll
+	Limit time.Duration // of that hold
+}
+
+type report struct {
+	raftnode.LedgerReport
+	LagMillis uint64
+	Exclude   []string `json:",omitempty"`
+}
+
+var errLevel = fmt.Errorf("the archive needs cluster level %d: finish the upgrade", meta.LevelSafeguards)
+
+// Refusal returns the answer of a broker that has no archiver.
+func Refusal(reason string) []byte { return encode(response{Error: reason}) }
+
+func encode(v any) []byte {
+	b, _ := json.Marshal(v) // the messages have no type that could fail
+	return b
+}
+
+// Answer serves a call of another broker. Uploads that it begins end with ctx.
+func (a *Archiver) Answer(ctx context.Context, data []byte) []byte {
+	var req request
+	if err := json.Unmarshal(data, &req); err != nil {
+		return Refusal(err.Error())
+	}
+	if req.Location != a.cfg.Location {
+		return Refusal(fmt.Sprintf("its archive.url is %s instead of %s", a.cfg.Location, req.Location))
+	}
+	resp, err := a.serve(ctx, &req)
+	if err != nil {
+		return Refusal(err.Error())
+	}
+	return encode(resp)
+}
+
+func (a *Archiver) serve(ctx context.Context, req *request) (resp response, err error) {
+	switch board := a.board.Load(); {
+	case !a.synced.Load():
+		err = errors.New("it is starting")
+	case req.Report != nil:
+		resp.Report, err = a.report(req.Report)
+	case req.Release != 0:
+		if !a.cfg.Ledger.Release(req.Release) {
+			err = errors.New("its hold has expired")
+		}
+	case req.Upload != nil:
+		resp.Upload, err = a.uploads.commands(ctx, req.Upload)
+	case req.Base != nil:
+		resp.Base, err = a.uploads.base(ctx, req.Base)
+	case board == nil:
+		a.Trigger()
+		err = errors.New("it does not coordinate the archive yet")
+	case req.Progress != nil:
+		resp.Progress = board.progress(req.Progress)
+	case req.Flush:
+		err = board.awaitRound(ctx, a.Trigger)
+	default:
+		err = errors.New("it does not know this request")
+	}
+	return resp, err
+}
+
+func (a *Archiver) report(req *reportRequest) (report, error) {
+	if req.Hold != 0 && !a.cfg.Ledger.Hold(req.Hold, min(req.Limit, maxHold)) {
+		return report{}, errors.New("it is held for another cut")
+	}
+	r := report{LedgerReport: a.cfg.Ledger.Report(req.Since), LagMillis: a.Status().LagMillis, Exclude: a.cfg.Exclude}
+	if req.Hold == 0 {
+		a.uploads.sampleHashes(r.Logs)
+	}
+	return r, nil
+}
+
+// ask calls a broker, which may be this one. It gives up on another broker after the limit, or when that broker dies.
+func (a *Archiver) ask(ctx context.Context, to protocol.BrokerID, limit time.Duration, req *request) (resp response, err error) {
+	if to == a.cfg.Self {
+		resp, err = a.serve(ctx, req)
+	} else {
+		resp, err = a.call(ctx, to, limit, req)
+	}
+	if err != nil {
+		err = fmt.Errorf("broker %d: %w", to, err)
+	}
+	return resp, err
+}
+
+func (a *Archiver) call(ctx context.Context, to protocol.BrokerID, limit time.Duration, req *request) (resp response, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	go func() {
+		for wait.For(ctx, roundEvery/2) {
+			if !a.cfg.Alive(to) {
+				cancel()
+			}
+		}
+	}()
+	req.Location = a.cfg.Location
+	data, err := a.cfg.Call(ctx, to, encode(req))
+	if err == nil {
+		err = json.Unmarshal(data, &resp)
+	}
+	if err == nil && resp.Error != "" {
+		err = errors.New(resp.Error)
+	}
+	return resp, err
+}
+
+func (a *Archiver) askCoordinator(ctx context.Context, req *request) (response, error) {
+	switch leader := a.cfg.Meta.Leader(); {
+	case leader == 0:
+		return response{}, errors.New("the metadata has no leader")
+	case !a.enabled():
+		return response{}, errLevel
+	default:
+		return a.ask(ctx, leader, flushLimit, req)
+	}
+}

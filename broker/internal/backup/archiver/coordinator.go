@@ -1,0 +1,264 @@
+package archiver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	// The first quickRetries failed rounds in a row are repeated after retryPause, and are not logged.
+	quickRetries = 3
+	retryPause   = 100 * time.Millisecond
+	// minPause keeps triggers from holding the brokers all the time.
+	minPause = 20 * time.Millisecond
+	logEvery = time.Minute
+	// gapAfter is the lag from which a cut records a gap.
+	gapAfter = 5 * time.Second
+)
+
+var errAwaitsBases = errors.New("the next cut waits for snapshots")
+
+// coordinator runs the rounds while this broker leads the metadata. One goroutine owns all of it but the board.
+type coordinator struct {
+	*Archiver
+	board *board
+	wg    sync.WaitGroup
+
+	state   *archive.State // with Seq 0 if the archive is empty; nil before it is read, and if it is not ours
+	checked time.Time      // when state was last known to be the latest; zero after a failure
+	renewed time.Time      // when the last successful renewal of the lease began
+
+	peers   map[protocol.BrokerID]*peer
+	polled  chan polled
+	expired int // grows when holds expire, and doubles their limit
+
+	drafts    map[uint64]*draft // by shard
+	baseSlots map[baseQueue]chan struct{}
+	basesFrom time.Time // periodic bases pause until then, after a failure
+	maxOffset protocol.Offset
+
+	dirty      bool      // a ledger or the archive has changed since they were last found equal
+	completeAt time.Time // the archive has everything that was committed before this time
+	logged     time.Time
+}
+
+func newCoordinator(a *Archiver) *coordinator {
+	return &coordinator{
+		Archiver: a, board: &board{success: make(chan struct{})}, peers: map[protocol.BrokerID]*peer{}, polled: make(chan polled),
+		drafts: map[uint64]*draft{}, baseSlots: map[baseQueue]chan struct{}{},
+	}
+}
+
+func (c *coordinator) run(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer c.wg.Wait()
+	defer cancel()
+	b := c.board
+	c.Archiver.board.Store(b)
+	defer c.Archiver.board.Store(nil)
+	c.wg.Go(func() { c.prune(ctx) })
+	c.wg.Go(func() { c.watchStandbys(ctx) })
+	for failures := 0; ctx.Err() == nil && c.leads(); {
+		next := time.Now().Add(wait.Aligned(roundEvery))
+		b.with(func() { b.begun++ })
+		err := c.load(ctx)
+		if err == nil {
+			err = c.round(ctx)
+			err = cmp.Or(c.maintain(ctx), err)
+		}
+		if err = c.finishRound(err); err == nil || ctx.Err() != nil {
+			failures = 0
+		} else if failures++; failures <= quickRetries {
+			next = time.Now().Add(retryPause)
+		} else {
+			c.failed("the archive is not advancing", err)
+		}
+		wait.For(ctx, minPause)
+		c.sleep(ctx, time.Until(next))
+	}
+}
+
+// finishRound posts the result of a round, and returns it unless it is no failure.
+func (c *coordinator) finishRound(err error) error {
+	b := c.board
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err == nil {
+		close(b.success)
+		b.succeeded, b.success = b.begun, make(chan struct{})
+	} else if errors.Is(err, errAwaitsBases) {
+		err = nil
+	}
+	b.roundErr, b.status.MissingBases = err, 0
+	for _, d := range c.drafts {
+		if d.awaitsBase() {
+			b.status.MissingBases++
+		}
+	}
+	return err
+}
+
+func (c *coordinator) failed(what string, err error) {
+	if c.metrics.errors.Inc(); time.Since(c.logged) >= logEvery {
+		c.logged = time.Now()
+		c.cfg.Log.Warn(what, "archive", c.cfg.Location, "error", err)
+	}
+}
+
+// round returns nil once the archive has everything that was committed before the call.
+func (c *coordinator) round(ctx context.Context) error {
+	var sealedFor string
+	if c.cfg.SealedFor != nil {
+		sealedFor = c.cfg.SealedFor(ctx)
+	}
+	c.collectBases() // before the positions are taken, so that no base is ahead of them
+	begun, im := c.cfg.Now(), c.cfg.Meta.Image()
+	polled := c.poll(ctx, im)
+	sameSeal := sealedFor == c.state.Cut.SealedFor
+	if !c.dirty && sameSeal && len(polled) == len(im.Brokers()) {
+		c.completeAt = begun
+		return nil
+	}
+	c.dirty = true
+	p := c.plan(im, polled, polled)
+	c.startBases(ctx, im, polled)
+	switch {
+	case p.blocked != nil:
+		return cmp.Or(c.upload(ctx, c.endangered(p.targets), polled), p.blocked)
+	case len(p.targets) == 0 && (sameSeal || p.incomplete):
+		c.dirty, c.completeAt = p.incomplete || time.Now().Before(c.basesFrom), begun
+		return nil
+	}
+	trail := c.cfg.Meta.Machine().Trail()
+	held, moment := c.hold(ctx, polled.fewest(im))
+	im, err := c.imageAt(ctx, held, trail)
+	if trail.Close(); err != nil {
+		return err
+	}
+	if p = c.plan(im, held, polled); p.blocked != nil {
+		return p.blocked
+	}
+	if err := c.upload(ctx, p.targets, polled); err != nil {
+		return err
+	}
+	cut := c.newCut(im, &p, moment, polled)
+	if !p.incomplete {
+		cut.SealedFor = sealedFor
+	}
+	return c.publishRound(ctx, cut)
+}
+
+// target is a group that the next cut must list.
+type target struct {
+	group
+	at         raftnode.Position
+	compacted  uint64
+	excludable bool
+	excluded   bool
+}
+
+// plan is the difference between the cluster and the latest cut.
+type plan struct {
+	targets    []*target
+	removed    []uint64
+	incomplete bool  // a group is excluded
+	blocked    error // why there can be no cut now
+}
+
+// plan takes the positions from w. A group is excluded only if not even all polled brokers have a majority of it.
+func (c *coordinator) plan(im *meta.Image, w, polled witnesses) (p plan) {
+	exists := make(map[uint64]bool, im.Partitions+1)
+	for g := range groupsOf(im) {
+		exists[g.Shard] = true
+		t, d := target{group: g}, c.drafts[g.Shard]
+		t.excludable = g.topic != "" && slices.ContainsFunc(polled, func(p *peer) bool { return slices.Contains(p.Exclude, g.topic) })
+		old, archived := c.state.Groups[g.Shard]
+		switch {
+		case w.haveMajority(g):
+			t.at, t.compacted = w.highest(g)
+			if d.awaitsBase() {
+				p.blocked = cmp.Or(p.blocked, errAwaitsBases)
+			} else if archived && !old.Excluded && t.at == raftnode.Position(old.Position) && (d == nil || d.Base == nil) {
+				continue
+			}
+		case t.excludable && !polled.haveMajority(g):
+			if t.excluded, p.incomplete = true, true; old.Excluded {
+				continue
+			}
+		default:
+			if p.blocked == nil || errors.Is(p.blocked, errAwaitsBases) {
+				p.blocked = c.errNoMajority(g)
+			}
+			continue
+		}
+		p.targets = append(p.targets, new(t))
+	}
+	for shard := range c.state.Groups {
+		if !exists[shard] {
+			p.removed = append(p.removed, shard)
+		}
+	}
+	slices.Sort(p.removed)
+	c.discardDrafts(func(d *draft) bool { return !exists[d.Shard] })
+	return p
+}
+
+func (c *coordinator) newCut(im *meta.Image, p *plan, moment time.Time, polled witnesses) archive.Cut {
+	cut := archive.Cut{TimeMs: moment.UnixMilli(), Removed: p.removed, Level: im.Level, MaxOffset: c.maxOffset, Generation: im.Timeline.Generation}
+	for _, b := range im.Brokers() {
+		cut.Brokers = append(cut.Brokers, b.ID)
+	}
+	for _, t := range p.targets {
+		if t.excluded {
+			p.incomplete = true
+			c.draft(t.group).cancelBase()
+			delete(c.drafts, t.Shard)
+		}
+		g := c.draft(t.group).Group
+		g.Excluded = t.excluded
+		cut.Groups = append(cut.Groups, g)
+	}
+	if c.state.Cut.Seq == 0 {
+		cut.Timeline = c.firstTimeline(im, cut.TimeMs)
+		return cut
+	}
+	// A lag begins up to one round after the change. It is unknown if the brokers have restarted since.
+	from := max(c.state.Cut.TimeMs, c.completeAt.UnixMilli())
+	lag := slices.MaxFunc(polled, func(a, b *peer) int { return cmp.Compare(a.LagMillis, b.LagMillis) }).LagMillis
+	if !slices.ContainsFunc(slices.Collect(maps.Values(c.drafts)), func(d *draft) bool { return d.broken }) {
+		from = max(from, cut.TimeMs-int64(lag)-roundEvery.Milliseconds())
+	}
+	if cut.TimeMs-from > gapAfter.Milliseconds() {
+		cut.Gaps = []archive.Gap{{FromMs: from, ToMs: cut.TimeMs}}
+	}
+	return cut
+}
+
+func (c *coordinator) publishRound(ctx context.Context, cut archive.Cut) error {
+	if err := c.publish(ctx, cut); err != nil {
+		return err
+	}
+	for _, g := range cut.Groups {
+		if d := c.drafts[g.Shard]; d.job == nil {
+			delete(c.drafts, g.Shard)
+		} else {
+			d.restart(c.state.Groups[g.Shard])
+		}
+	}
+	for _, gap := range cut.Gaps {
+		c.cfg.Log.Info("the archive has caught up; the moments in between cannot be restored",
+			"from", time.UnixMilli(gap.FromMs), "to", time.UnixMilli(gap.ToMs))
+	}
+	return nil
+}

@@ -1,0 +1,79 @@
+package broker
+
+import (
+	"context"
+	"strings"
+
+	"github.com/trunkline/trunkline/broker/internal/backup/archiver"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// openArchiver creates the archiver, if there is an archive. The store is not contacted, so it cannot prevent a start.
+func (b *Broker) openArchiver(context.Context) error {
+	c := b.cfg.Archive
+	if c.URL == "" {
+		return nil
+	}
+	a, err := b.cfg.openArchive()
+	if err != nil {
+		return err
+	}
+	location, _, _ := strings.Cut(c.URL, "?") // brokers may reach one bucket through different endpoints
+	b.archiver = archiver.New(archiver.Config{
+		Self: b.cfg.Broker, Cluster: b.cfg.Cluster, Site: c.Site, Archive: a, Location: strings.TrimRight(location, "/"),
+		Retention: c.Retention, BufferBytes: uint64(c.Buffer), Exclude: c.excluded(), Lease: c.Lease,
+		Meta: b.meta, Ledger: b.node.Ledger(), Machine: b.machineOf, Diverged: b.shardDiverged,
+		Call: b.net.Call, Alive: b.aliveOrSelf, Now: b.detector.Now, Log: b.log, Registerer: b.reg,
+	})
+	b.archiving.Store(true)
+	return nil
+}
+
+func (b *Broker) machineOf(shard uint64) *fsm.Machine {
+	tp, _ := b.controller.PartitionOf(shard)
+	if p, ok := b.controller.Get(tp); ok {
+		return p.FSM()
+	}
+	return nil
+}
+
+func (b *Broker) shardDiverged(shard uint64) bool {
+	if shard == raftnode.MetaShard {
+		return b.comparer.Diverged(meta.Metadata)
+	}
+	tp, ok := b.controller.PartitionOf(shard)
+	return ok && b.comparer.Diverged(tp)
+}
+
+// onCall answers another broker's archiver. The network accepts calls before the local one exists.
+func (b *Broker) onCall(request []byte) []byte {
+	switch {
+	case b.cfg.Archive.URL == "":
+		return archiver.Refusal("it has no archive.url")
+	case !b.archiving.Load():
+		return archiver.Refusal("it is starting")
+	}
+	return b.archiver.Answer(b.ctx, request)
+}
+
+// archiveBeforeDelete gives a topic's last records a cut. The deletion proceeds without one, since it may have to free a disk.
+func (b *Broker) archiveBeforeDelete(ctx context.Context) {
+	if b.archiver == nil {
+		return
+	}
+	if err := b.archiver.Flush(ctx); err != nil {
+		b.log.Warn("a topic is being deleted although its last records may not be archived", "error", err)
+	}
+}
+
+func (b *Broker) fillArchive(s *wire.ClusterStatus, t meta.Timeline) {
+	if b.archiver != nil {
+		s.Archive = b.archiver.Status()
+	}
+	if t.LostSinceMs > 0 {
+		s.RecoveredAt, s.LostSince = uint64(t.TimeMs), uint64(t.LostSinceMs)
+	}
+}
