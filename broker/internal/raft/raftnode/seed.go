@@ -87,6 +87,18 @@ func (l *ReplicaLog) prepareSeed(seed Seed, stored bool) (pb.Snapshot, error) {
 	return ss, storefs.WriteFileAtomic(l.fs, ss.Filepath, file)
 }
 
+// storedVoters returns the voters in a replica's snapshot. Seeded replicas have no founders, so they would otherwise not
+// know whom to ask for a pre-vote, and wait for Raft's election timeout. It is called inside the gate.
+func (n *Node) storedVoters(r Start) (voters []Replica) {
+	ss, _ := n.logs.GetSnapshot(r.Shard, r.Replica) // The start meets the same error.
+	for id, target := range ss.Membership.Addresses {
+		if broker, ok := raftnet.ParseTarget(target); ok {
+			voters = append(voters, Replica{Broker: broker, ReplicaID: id})
+		}
+	}
+	return voters
+}
+
 func targetsOf(replicas []Replica) map[uint64]string {
 	targets := make(map[uint64]string, len(replicas))
 	for _, r := range replicas {

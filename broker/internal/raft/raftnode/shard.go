@@ -99,7 +99,7 @@ func (n *Node) launch(cfg config.Config, r Start, run runFunc) (err error) {
 	}
 	defer n.gate.leave()
 	s := &shard{
-		id: r.Shard, self: r.Replica, peers: newPeers(r.Replicas), session: n.nh.GetNoOPSession(r.Shard),
+		id: r.Shard, self: r.Replica, peers: newPeers(append(n.storedVoters(r), r.Replicas...)), session: n.nh.GetNoOPSession(r.Shard),
 		onLeader: r.OnLeader, onRemoved: r.OnRemoved, stopped: make(chan struct{}),
 	}
 	if on := s.peers.broker(s.self); on != 0 && on != n.cfg.Self {
