@@ -147,7 +147,6 @@ func (r restorer) ownArchiveIsUsed(ctx context.Context) bool {
 func (r restorer) Restore(ctx context.Context, t *archive.Timeline, progress func(string)) error {
 	at := time.UnixMilli(t.ParentTimeMs).UTC().Format(time.RFC3339Nano)
 	logged := rate.Sometimes{Interval: restoreLogEvery}
-	progress("restoring the state of " + at)
 	replayed, err := r.loadReplayed()
 	if errors.Is(err, fs.ErrNotExist) {
 		replayed, err = r.replay(ctx, t, func(p replay.Progress) {

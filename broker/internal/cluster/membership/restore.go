@@ -91,10 +91,14 @@ func (m *Manager) restore(ctx context.Context, t *archive.Timeline) error {
 	if err := m.prepareFounding(); err != nil {
 		return err
 	}
+	progress := func(text string) { m.waiting.Store(new(waitError(text))) }
+	if m.dir.Identity().Restore == nil || m.waiting.Load() == nil { // A later attempt keeps showing why the last one failed.
+		progress("restoring the metadata")
+	}
 	if err := m.dir.Update(func(id *datadir.Identity) bool { id.Restore = t; return true }); err != nil {
 		return err
 	}
-	if err := m.cfg.Restorer.Restore(ctx, t, func(text string) { m.waiting.Store(new(waitError(text))) }); err != nil {
+	if err := m.cfg.Restorer.Restore(ctx, t, progress); err != nil {
 		return waitIfRetry(err)
 	}
 	return m.loadState()
