@@ -15,17 +15,9 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// activate turns an unlocked data directory, into which the beginning of a timeline has been replayed, into that of a
+// activateDir turns a data directory, into which the beginning of a timeline has been replayed, into that of a
 // member. It discards the Raft logs that were there. After a crash the caller must repeat it, but never once the broker
 // has started, because the broker would forget its votes.
-func activate(cfg Config, t *archive.Timeline, replayed *replay.Result) error {
-	dir, err := datadir.Open(cfg.dataDirConfig())
-	if err != nil {
-		return err
-	}
-	return errors.Join(activateDir(cfg, dir, t, replayed), dir.Close())
-}
-
 func activateDir(cfg Config, dir *datadir.Dir, t *archive.Timeline, replayed *replay.Result) error {
 	fsys, im := cfg.machine.FS, replayed.Meta.Image()
 	self, member := im.Broker(cfg.Broker)

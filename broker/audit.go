@@ -12,6 +12,9 @@ import (
 // through a client that has the broker's own address, so only this event shows the user's address. Pass a nil err if
 // the request succeeded.
 func (b *Broker) AuditHTTP(identity, remote, request string, err error) {
+	if b.Standby() {
+		return
+	}
 	e := &audit.Event{Time: b.detector.Now(), Identity: identity, Remote: remote, Action: "http", Target: fmt.Sprintf("%.512s", request), Result: audit.OK}
 	if err != nil {
 		failure := wire.ErrorFrom(err)

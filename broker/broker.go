@@ -20,6 +20,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/auth/oidc"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backup/archiver"
+	"github.com/trunkline/trunkline/broker/internal/backup/site"
 	"github.com/trunkline/trunkline/broker/internal/cluster/certs"
 	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
@@ -40,6 +41,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/failpoint"
@@ -55,7 +57,8 @@ var Version = version.Release
 var ErrDecommissioned = membership.ErrDecommissioned
 
 // ErrRestart is wrapped by the error of [Broker.Run] if the broker has closed in order to replace its journal or its
-// copy of the metadata. Open it again with the same configuration, as trunklined does.
+// copy of the metadata, or because a promotion has changed its role. Open it again with the same configuration, as
+// trunklined does.
 var ErrRestart = errors.New("the broker must restart")
 
 // Broker is a running broker. It is safe for concurrent use.
@@ -106,6 +109,11 @@ type Broker struct {
 	kafka        *kafka.Server // nil without a listener for Kafka
 	mqtt         *mqtt.Server  // nil without one for MQTT
 
+	archive *archive.Archive // nil without archive.url
+	gate    site.Gate
+	active  atomic.Pointer[site.Active]  // nil without an archive, and during the start
+	standby atomic.Pointer[site.Standby] // if it is set, most other parts are nil
+
 	ctx         context.Context // of background work; ends with Close
 	cancel      context.CancelFunc
 	wg          sync.WaitGroup
@@ -128,7 +136,7 @@ type Broker struct {
 
 // Open starts a broker and returns once it accepts clients. A majority of the cluster may not be running yet; use
 // [Broker.Ready] to find out. With an empty data directory, Open waits for the seeds, so the seeds of a new cluster must
-// be opened concurrently. The context applies only to the start.
+// be opened concurrently. A standby is returned at once; see [Broker.Standby]. The context applies only to the start.
 func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	cfg = cfg.WithDefaults()
 	if err := cfg.Validate(); err != nil {
@@ -154,20 +162,46 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	b.logWarnings(cfg.warnings)
 	_, _ = rand.Read(b.boot[:]) // never fails: crypto/rand
 	b.ctx, b.cancel = context.WithCancel(context.Background())
-	for _, step := range []func(context.Context) error{
-		// What can refuse the start comes before openRaft, which is the first step to change stored data.
-		b.openDir, b.checkDisk, b.loadStorage, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.readCredentials,
-		b.bindTCP, b.replaceDamaged, b.openAudit, b.bindMQTTQUIC, b.openListener, b.openRaft, b.openMeta, b.openController,
-		b.openArchiver, b.readPlannedStop, b.openBackend, b.openNative, b.openKafka, b.openMQTT, b.openAdmin,
-	} {
+	if cfg.Archive.Lease > 0 {
+		b.gate.NeedsLease = b.needsLease
+	}
+	switch err := runSteps(ctx, b.openDir, b.start); {
+	case errors.Is(err, errBecameStandby) && b.Close() == nil:
+		return Open(ctx, cfg)
+	case err != nil:
+		return nil, errors.Join(err, b.Close())
+	}
+	return b, nil
+}
+
+func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
-			return nil, errors.Join(err, b.Close())
+			return err
 		}
+	}
+	return nil
+}
+
+func (b *Broker) start(ctx context.Context) error {
+	if standby, err := b.chooseRole(ctx); err != nil {
+		return err
+	} else if standby {
+		return b.openStandby(ctx)
+	}
+	err := runSteps(ctx,
+		// What can refuse the start comes before openRaft, which is the first step to change stored data.
+		b.openMembers, b.checkDisk, b.loadStorage, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.readCredentials,
+		b.bindTCP, b.replaceDamaged, b.openAudit, b.bindMQTTQUIC, b.openListener, b.openRaft, b.openMeta, b.openController,
+		b.openArchiver, b.readPlannedStop, b.openBackend, b.openNative, b.openKafka, b.openMQTT, b.openAdmin, b.openSite,
+	)
+	if err != nil {
+		return err
 	}
 	b.background()
 	b.logListeners()
 	b.log.Info("broker serves clients", "listen", b.self.Listen, "raft", b.self.Raft, "admin", b.self.Admin, "version", Version)
-	return b, nil
+	return nil
 }
 
 // onClose registers the function that undoes a step of the start.
@@ -181,16 +215,20 @@ func (b *Broker) onClose(what string, undo func() error) {
 }
 
 func (b *Broker) openDir(context.Context) (err error) {
-	c := b.cfg
-	b.dir, err = datadir.Open(c.dataDirConfig())
+	b.dir, err = datadir.Open(b.cfg.dataDirConfig())
 	if mismatch, ok := errors.AsType[datadir.MismatchError](err); ok {
 		return keyErrorf("data_dir", "%v", mismatch)
 	} else if err != nil {
 		return err
 	}
 	b.onClose("data directory", b.dir.Close)
+	return nil
+}
+
+func (b *Broker) openMembers(ctx context.Context) (err error) {
+	c, checkFounding := b.cfg, func() error { return b.checkFounding(ctx) }
 	if b.dir.Founding {
-		if err := c.checkOpen(); err != nil {
+		if err := checkFounding(); err != nil {
 			return err
 		}
 	}
@@ -203,7 +241,7 @@ func (b *Broker) openDir(context.Context) (err error) {
 		Advertised: func(id protocol.BrokerID) bool { return b.server.Advertises(id) },
 		HasTokens:  c.Auth.TokensFile != "", OnAccessOn: b.auditAccessOn,
 		Source: c.Restore.source(), Restorer: restorer{b},
-		Seeds: c.bootstrapSeeds(), CheckFounding: c.checkOpen, FenceReplicas: func() error { return b.recovery.Inherit() },
+		Seeds: c.bootstrapSeeds(), CheckFounding: checkFounding, FenceReplicas: func() error { return b.recovery.Inherit() },
 		OnFatal: b.fail, Log: b.log, Registerer: b.reg,
 	})
 	return err
@@ -250,7 +288,11 @@ func (b *Broker) age() time.Duration { return time.Since(b.started) }
 func (b *Broker) Run(ctx context.Context) error {
 	select {
 	case err := <-b.fatal:
-		b.log.Error("broker stops", "error", err)
+		if err = b.stopReason(ctx, err); errors.Is(err, ErrRestart) {
+			b.log.Warn("broker restarts", "reason", err)
+		} else {
+			b.log.Error("broker stops", "error", err)
+		}
 		return errors.Join(err, b.Close())
 	case <-ctx.Done():
 	}

@@ -51,7 +51,7 @@ func (c *checker) checkDataDir() {
 		return
 	}
 	switch open := c.checkOpen(); {
-	case open == nil || c.identity.Registered() || len(c.Join) > 0:
+	case open == nil || c.identity.Registered() || c.identity.WasStandby() || len(c.Join) > 0:
 	case len(c.Seeds) > 0: // only the seeds know whether the cluster is new
 		c.note("auth", "the broker will not found a cluster without authentication: set auth.access_control, or else auth.anonymous")
 	default:

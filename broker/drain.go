@@ -18,7 +18,7 @@ const DrainLimit = 8 * time.Second
 // that this one is stopping and transfer none back. The broker keeps serving the partitions that it could not transfer
 // until [Broker.Close] is called.
 func (b *Broker) Drain(ctx context.Context) error {
-	if b.draining.Swap(true) {
+	if b.draining.Swap(true) || b.Standby() {
 		return nil
 	}
 	b.log.Info("draining")

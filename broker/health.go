@@ -27,12 +27,17 @@ const (
 // replicas are running. Otherwise the error says what is missing.
 func (b *Broker) Ready() error {
 	switch {
+	case b.Standby():
+		return errStandby
 	case b.draining.Load():
 		return errors.New("draining")
 	case b.meta.Leader() == 0:
 		return fmt.Errorf("the metadata shard has no leader: check that a majority of the members are running and can reach this broker at %s", b.self.Raft)
 	case !b.members.Registered():
 		return errors.New("not registered in the cluster's metadata yet")
+	}
+	if err := b.gate.Refusal(); err != nil {
+		return err
 	}
 	if err := b.members.CheckFounded(); err != nil {
 		return err
@@ -57,6 +62,9 @@ func (b *Broker) Ready() error {
 // [Broker.Ready] does not require this, because it steers clients and supervisors. A broker that lags on a few
 // partitions still serves all the others, and taking it out of service would make the lag worse.
 func (b *Broker) CaughtUp(ctx context.Context) error {
+	if b.Standby() {
+		return following(b.standby.Load().Status())
+	}
 	if err := b.Ready(); err != nil {
 		return err
 	}
@@ -75,7 +83,15 @@ func (b *Broker) CaughtUp(ctx context.Context) error {
 // Synced returns nil if the broker is ready, and its replicas have caught up once since it started. It suits a readiness
 // probe that both paces a rolling update and steers clients: unlike [Broker.CaughtUp], it keeps passing when another
 // broker stops or a replica lags. Until its first success, it waits for the leaders until ctx is done.
+//
+// A standby is synced once it has caught up with the archive, although it is not ready.
 func (b *Broker) Synced(ctx context.Context) error {
+	if s := b.standby.Load(); s != nil {
+		if status := s.Status(); !status.Synced {
+			return following(status)
+		}
+		return nil
+	}
 	if err := b.Ready(); err != nil || b.synced.Load() {
 		return err
 	}
@@ -94,7 +110,7 @@ func (b *Broker) replicasCaughtUp(ctx context.Context) error {
 }
 
 // HasMetadataLeader reports whether this broker knows which broker leads the metadata.
-func (b *Broker) HasMetadataLeader() bool { return b.meta.Leader() != 0 }
+func (b *Broker) HasMetadataLeader() bool { return !b.Standby() && b.meta.Leader() != 0 }
 
 // Alive returns nil if every essential part of the broker responds before ctx is done. Otherwise the error names the
 // part that does not, and only restarting the process helps. Use Alive for a watchdog and [Broker.Ready] for a load

@@ -39,6 +39,9 @@ func (b *Broker) acceptLocalCertificate(cfg *transport.Config) error {
 // DialInProcess opens a connection to the native listener that needs no socket, no TLS and no client certificate. The
 // client logs in and is authorised like any other. The connection does not count towards limits.max_connections.
 func (b *Broker) DialInProcess(ctx context.Context) (net.Conn, error) {
+	if b.Standby() {
+		return nil, errStandby
+	}
 	return b.listener.DialInProcess(ctx)
 }
 

@@ -180,14 +180,9 @@ func (r restorer) replay(ctx context.Context, t *archive.Timeline, onProgress fu
 	if err != nil {
 		return nil, err
 	}
-	replayer, err := replay.Open(replay.Config{
-		Archive: a, FS: r.cfg.machine.FS, Dir: r.dir.File("partitions"), Self: r.cfg.Broker, OnProgress: onProgress, Log: r.log,
-		Machine: fsm.Config{
-			Seglog: seglog.Options{SegmentBytes: int64(r.cfg.Topics.SegmentBytes), Files: &seglog.FileLimit{Max: r.budgets.files.sealedSegments}},
-			Keys:   keystore.NewShared(keystore.Options{OpenFiles: r.budgets.files.keyFiles, CacheBytes: int64(r.budgets.keyCache)}),
-			Log:    r.log,
-		},
-	})
+	cfg := r.replayConfig(a)
+	cfg.OnProgress = onProgress
+	replayer, err := replay.Open(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -265,4 +260,15 @@ func (t TopicsConfig) unlessPaused(age time.Duration) time.Duration {
 		return math.MaxInt64
 	}
 	return age
+}
+
+func (b *Broker) replayConfig(a *archive.Archive) replay.Config {
+	return replay.Config{
+		Archive: a, FS: b.cfg.machine.FS, Dir: b.dir.File("partitions"), Self: b.cfg.Broker, Log: b.log,
+		Machine: fsm.Config{
+			Seglog: seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Files: &seglog.FileLimit{Max: b.budgets.files.sealedSegments}},
+			Keys:   keystore.NewShared(keystore.Options{OpenFiles: b.budgets.files.keyFiles, CacheBytes: int64(b.budgets.keyCache)}),
+			Log:    b.log,
+		},
+	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/admission/overload"
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/backup/site"
 	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
 	"github.com/trunkline/trunkline/broker/internal/cluster/liveness"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
@@ -92,6 +93,8 @@ func (b *Broker) onFetch(from protocol.BrokerID, request []byte) []byte {
 		return b.comparer.Answer(from, request)
 	case !b.comparer.started.Load():
 		return append(binary.BigEndian.AppendUint16(nil, uint16(protocol.CodeUnavailable)), "this broker is starting"...)
+	case site.IsRequest(request) && b.active.Load() != nil:
+		return b.active.Load().Answer(b.ctx, request)
 	}
 	if answer, ok := b.recovery.Answer(b.ctx, from, request); ok {
 		return answer
@@ -132,7 +135,7 @@ func (b *Broker) onPeerUp(id protocol.BrokerID, boot [16]byte) {
 // may announce leaders as soon as Raft has started.
 func (b *Broker) openLiveness(context.Context) error {
 	b.meta = meta.New(meta.Config{Self: b.cfg.Broker, Avoid: b.avoidForPlacement, ForgetProducers: b.cfg.Limits.ForgetProducers,
-		MaxReplicas: b.budgets.files.plannedReplicas(), BeforeDelete: b.archiveBeforeDelete,
+		MaxReplicas: b.budgets.files.plannedReplicas(), BeforeDelete: b.archiveBeforeDelete, Refusal: b.gate.Refusal,
 		Now: func() time.Time { return b.detector.Now() }, LevelComing: b.members.LevelComing, Log: b.log, Registerer: b.reg})
 	b.onClose("metadata", func() error { b.meta.Close(); return nil })
 	b.dir.SetRetired(func(id protocol.BrokerID) bool { return b.meta.Image().Retired(id) })
@@ -247,7 +250,7 @@ func (b *Broker) openController(context.Context) error {
 		Partition: partition.Config{
 			MaxPendingBytes: int(b.cfg.Limits.PartitionPending), RetentionEvery: b.cfg.Topics.RetainEvery, PauseRetention: b.cfg.Topics.PauseRetention,
 			Now: b.detector.Now, TimeKnown: func() bool { return b.detector.Clocks().Known },
-			Version: b.members.CommandVersion, Queues: b.startedQueues, Reserve: b.disk,
+			Version: b.members.CommandVersion, Queues: b.startedQueues, Reserve: b.disk, Refusal: b.gate.Refusal,
 			CompactBytes: uint64(b.cfg.Raft.CompactBytes), CompactAfter: b.cfg.Raft.CompactAfter,
 			Log: b.log, Metrics: partition.NewMetrics(b.reg),
 		},

@@ -17,15 +17,12 @@ func (b *Broker) openArchiver(context.Context) error {
 	if c.URL == "" {
 		return nil
 	}
-	a, err := b.cfg.openArchive()
-	if err != nil {
-		return err
-	}
 	location, _, _ := strings.Cut(c.URL, "?") // brokers may reach one bucket through different endpoints
 	b.archiver = archiver.New(archiver.Config{
-		Self: b.cfg.Broker, Cluster: b.cfg.Cluster, Site: c.Site, Archive: a, Location: strings.TrimRight(location, "/"),
+		Self: b.cfg.Broker, Cluster: b.cfg.Cluster, Site: c.Site, Archive: b.archive, Location: strings.TrimRight(location, "/"),
 		Retention: c.Retention, BufferBytes: uint64(c.Buffer), Exclude: c.excluded(), Lease: c.Lease,
 		Meta: b.meta, Ledger: b.node.Ledger(), Machine: b.machineOf, Diverged: b.shardDiverged,
+		OnLease: b.gate.Extend, OnFenced: b.onFenced, SealedFor: func(ctx context.Context) string { return b.active.Load().SealedFor(ctx) },
 		Call: b.net.Call, Alive: b.aliveOrSelf, Now: b.detector.Now, Log: b.log, Registerer: b.reg,
 	})
 	b.archiving.Store(true)

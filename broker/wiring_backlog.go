@@ -88,6 +88,9 @@ func (b *Broker) sessionProblem(kind protocol.Problem, tp protocol.TopicPartitio
 // ReportSkippedAlarms records that a subscription of the alarm topic has skipped events. The broker's status reports
 // this for ten minutes; a call with 0 events extends that time.
 func (b *Broker) ReportSkippedAlarms(subscription string, events int, why string) {
+	if b.Standby() {
+		return
+	}
 	if t, ok := b.meta.Image().TopicNamed(b.cfg.Alarms.Topic); ok {
 		b.problems.Add(protocol.ProblemAlarmsSkipped, protocol.TopicPartition{Topic: t.ID}, subscription, uint64(events), why)
 	}

@@ -16,24 +16,29 @@ func (b *Broker) serveHTTP(shared admin.Config) {
 		return b.backend.ThrottleLogin(r.Context(), forwarded.ClientAddr(r, shared.TrustedProxies), token)
 	}
 	for _, l := range b.listenersOf(wire.ListenerHTTP) {
-		cfg, logins := shared, l.logins()
-		cfg.TLS = l.secure.Config("h2", "http/1.1")
-		cfg.Login = cfg.Login || !logins.Accepts(access.LoginAnonymous)
+		cfg, logins := b.httpConfig(l, shared), l.logins()
 		if logins != 0 {
 			cfg.Budgets.CheckLogin = func(r *http.Request, token string) error {
 				return b.backend.CheckLogin(r.Context(), logins, forwarded.ClientAddr(r, shared.TrustedProxies), token)
 			}
 		}
-		if l.TLS.ClientCA != "" {
-			cfg.CheckClient = func(r *http.Request) error {
-				err := l.secure.CheckClient(r.TLS.VerifiedChains[0]) // the handshake has required a certificate
-				if err != nil {
-					b.AuditHTTP("", r.RemoteAddr, r.Method+" "+r.URL.Path, protocol.Errorf(protocol.CodeUnauthorized, "%v", err))
-				}
-				return err
-			}
-		}
-		cfg.Budgets.Exposed = !loopback(l.Listen) || len(l.ProxyProtocolFrom) > 0
 		b.onClose(l.listenKey, admin.Start(l.port, cfg).Close)
 	}
+}
+
+// httpConfig adds the settings of a listener to cfg.
+func (b *Broker) httpConfig(l *listener, cfg admin.Config) admin.Config {
+	cfg.TLS = l.secure.Config("h2", "http/1.1")
+	cfg.Login = cfg.Login || !l.logins().Accepts(access.LoginAnonymous)
+	if l.TLS.ClientCA != "" {
+		cfg.CheckClient = func(r *http.Request) error {
+			err := l.secure.CheckClient(r.TLS.VerifiedChains[0]) // the handshake has required a certificate
+			if err != nil {
+				b.AuditHTTP("", r.RemoteAddr, r.Method+" "+r.URL.Path, protocol.Errorf(protocol.CodeUnauthorized, "%v", err))
+			}
+			return err
+		}
+	}
+	cfg.Budgets.Exposed = !loopback(l.Listen) || len(l.ProxyProtocolFrom) > 0
+	return cfg
 }

@@ -36,7 +36,7 @@ func (b *Broker) join(ctx context.Context) error {
 	}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(port) }) // It returns when the server is closed.
-	err = b.members.Bootstrap(ctx)
+	err = b.bootstrap(ctx)
 	_ = server.Close() // If the port stays bound, bindAdmin reports that.
 	serving.Wait()
 	return err

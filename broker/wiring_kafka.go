@@ -11,7 +11,7 @@ import (
 
 // KafkaAddr returns the address at which clients reach the default Kafka listener, or "" without kafka.listen.
 func (b *Broker) KafkaAddr() string {
-	if b.cfg.Kafka.Listen == "" {
+	if b.cfg.Kafka.Listen == "" || b.Standby() {
 		return ""
 	}
 	return b.listenersOf(wire.ListenerKafka)[0].advertised

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/archive/promotion"
 	"github.com/trunkline/trunkline/internal/ops/phrase"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -28,6 +29,7 @@ type archiveSummary struct {
 	Lost       *archivePeriod      `json:"lost,omitempty"`
 	Topics     []string            `json:"topics"`
 	Excluded   []string            `json:"excluded"`
+	Standbys   []promotion.Site    `json:"standbys"`
 }
 
 type archivePeriod struct {
@@ -98,7 +100,9 @@ func summariseArchive(ctx context.Context, a *archive.Archive) (*archiveSummary,
 	}
 	slices.Sort(s.Topics)
 	slices.Sort(s.Excluded)
-	return s, nil
+	sites, err := promotion.Sites(ctx, a)
+	s.Standbys = orEmpty(slices.DeleteFunc(sites, func(site promotion.Site) bool { return site.Name == s.Site }))
+	return s, err
 }
 
 func (s *archiveSummary) print(w io.Writer) error {
@@ -108,6 +112,11 @@ func (s *archiveSummary) print(w io.Writer) error {
 	}
 	line("Cluster", "%s, with %s on %s", s.Cluster, phrase.Plural(len(s.Topics), "topic"), phrase.Brokers(s.Brokers))
 	line("Active site", "%s (timeline %d)", s.Site, s.Timeline)
+	for _, site := range s.Standbys {
+		for _, text := range describeStandby(site, time.Now()) {
+			line("Standby", "%s", text)
+		}
+	}
 	if s.SealedFor != "" {
 		line("Switching", "to site %s", s.SealedFor)
 	}

@@ -13,7 +13,7 @@ import (
 
 // watchAlarms watches the cluster whenever this broker leads its metadata, until ctx ends. The caller must call wait when ctx has ended.
 func watchAlarms(ctx context.Context, cfg broker.Config, b *broker.Broker) (wait func(), err error) {
-	if cfg.Alarms.Topic == "" {
+	if cfg.Alarms.Topic == "" || b.Standby() {
 		return func() {}, nil
 	}
 	w, err := alarm.NewWatcher(alarm.Config{

@@ -137,7 +137,7 @@ func reportCheck(cmd *cobra.Command, warnings []broker.KeyError, err error) erro
 	return err
 }
 
-func run(ctx context.Context, cfg broker.Config) error {
+func run(ctx context.Context, cfg broker.Config) (err error) {
 	broker.RaiseProcs()
 	ignoreSignals()
 	pages := newConsole(cfg)
@@ -154,13 +154,13 @@ func run(ctx context.Context, cfg broker.Config) error {
 	}
 	pages.broker.Store(b)
 	fmt.Fprintln(broker.Stderr, b.Welcome())
-	beside, cancel := context.WithCancel(ctx)
+	beside, cancel := context.WithCancelCause(ctx)
 	wait := supervise(beside, b)
-	defer func() { cancel(); wait() }()
+	defer func() { cancel(err); wait() }()
 	end, err := watchAlarms(beside, cfg, b)
 	if err != nil {
 		return errors.Join(err, b.Close())
 	}
-	defer func() { cancel(); end() }()
+	defer func() { cancel(err); end() }()
 	return b.Run(ctx)
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -25,14 +26,15 @@ const (
 // supervised is what of a broker the service manager is told.
 type supervised interface {
 	Ready() error
+	Standby() bool
 	Alive(context.Context) error
 }
 
 // notifier tells the service manager that started this process, with the messages of sd_notify(3), how the broker is:
 //
 //	before it is ready   EXTEND_TIMEOUT_USEC, as long as it is alive: a broker may wait long for the majority of a cluster, and to start
-//	                     it again would not bring the others
-//	once it is           READY=1
+//	                     it again would not bring the others. WATCHDOG=1 too, because the process may have been ready before a change of role
+//	once it is           READY=1, which a standby sends at once
 //	from then on         WATCHDOG=1, as long as it is alive, ready or not
 //	at the end           STOPPING=1
 //	always               STATUS, in words
@@ -74,7 +76,11 @@ func (n *notifier) run(ctx context.Context) {
 		n.heartbeat(ctx)
 		select {
 		case <-ctx.Done():
-			n.send("draining, then closing", daemon.SdNotifyStopping)
+			if errors.Is(context.Cause(ctx), broker.ErrRestart) { // After STOPPING=1, systemd would expect the process to end.
+				n.send("restarting", daemon.SdNotifyWatchdog)
+			} else {
+				n.send("draining, then closing", daemon.SdNotifyStopping)
+			}
 			return
 		case <-time.After(n.interval()):
 		}
@@ -100,6 +106,9 @@ func (n *notifier) heartbeat(ctx context.Context) {
 	switch {
 	case alive != nil:
 		n.send("not alive: " + alive.Error())
+	case n.broker.Standby():
+		n.ready = true
+		n.send("standby", daemon.SdNotifyReady, daemon.SdNotifyWatchdog)
 	case ready == nil && !n.ready:
 		n.ready = true
 		n.send("serving", daemon.SdNotifyReady, daemon.SdNotifyWatchdog)
@@ -108,7 +117,7 @@ func (n *notifier) heartbeat(ctx context.Context) {
 	case n.ready:
 		n.send("not serving: "+ready.Error(), daemon.SdNotifyWatchdog)
 	default:
-		n.send("waiting: "+ready.Error(), fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", startupExtension.Microseconds()))
+		n.send("waiting: "+ready.Error(), fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", startupExtension.Microseconds()), daemon.SdNotifyWatchdog)
 	}
 }
 

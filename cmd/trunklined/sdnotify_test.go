@@ -12,14 +12,17 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker"
 )
 
 // fakeBroker is a broker as the service manager is told of it.
 type fakeBroker struct {
-	mu    sync.Mutex
-	ready error
-	alive error
-	hangs bool // until the deadline
+	mu      sync.Mutex
+	ready   error
+	alive   error
+	standby bool
+	hangs   bool // until the deadline
 }
 
 func (p *fakeBroker) set(change func(*fakeBroker)) {
@@ -33,6 +36,8 @@ func (p *fakeBroker) Ready() error {
 	defer p.mu.Unlock()
 	return p.ready
 }
+
+func (p *fakeBroker) Standby() bool { return p.standby }
 
 func (p *fakeBroker) Alive(ctx context.Context) error {
 	p.mu.Lock()
@@ -84,9 +89,8 @@ func TestNotifierLifecycle(t *testing.T) {
 		wait := w.watch(ctx, 30*time.Second)
 
 		waiting := w.during(time.Hour) // the others are started an hour later
-		require.GreaterOrEqual(t, strings.Count(waiting, "EXTEND_TIMEOUT_USEC=60000000\nSTATUS=waiting: the metadata shard has no leader"), 3600)
+		require.GreaterOrEqual(t, strings.Count(waiting, "EXTEND_TIMEOUT_USEC=60000000\nWATCHDOG=1\nSTATUS=waiting: the metadata shard has no leader"), 3600)
 		require.NotContains(t, waiting, "READY")
-		require.NotContains(t, waiting, "WATCHDOG")
 
 		w.set(func(p *fakeBroker) { p.ready = nil })
 		require.Contains(t, w.during(2*time.Second), "READY=1\nWATCHDOG=1\nSTATUS=serving")
@@ -161,4 +165,16 @@ func receive(t *testing.T, socket *net.UnixConn) string {
 	n, err := socket.Read(buf)
 	require.NoError(t, err)
 	return string(buf[:n])
+}
+
+func TestAStandbyIsStartedAndItsPromotionIsNoStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		w := &fakeServiceManager{fakeBroker: fakeBroker{standby: true, ready: errors.New("standby")}}
+		wait := w.watch(ctx, 30*time.Second)
+		require.Contains(t, w.during(time.Minute), "READY=1\nWATCHDOG=1\nSTATUS=standby")
+		cancel(broker.ErrRestart)
+		wait()
+		require.NotContains(t, strings.Join(w.told, "\n"), "STOPPING")
+	})
 }

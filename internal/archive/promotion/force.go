@@ -14,8 +14,10 @@ import (
 const (
 	// downAfter is how long a standby broker may take to answer a forced request.
 	downAfter = 2500 * time.Millisecond
-	// yieldAfter is the number of lost races after which the active site is asked to pause. That increases the loss.
-	yieldAfter = 3
+	// yieldAfter is how long the tool races the active site before it asks that to pause, which increases the loss.
+	yieldAfter = time.Second
+	// maxYields bounds how often it asks.
+	maxYields = 5
 )
 
 // target is what a forced promotion is going to publish.
@@ -34,27 +36,15 @@ func (p *promoter) force(ctx context.Context) error {
 	if err := retry(ctx, func() error { return p.chooseParent(ctx, &t) }); err != nil {
 		return err
 	}
-	conflicts, uncertain := 0, false
-	err = retry(ctx, func() (err error) {
-		if err := p.refresh(ctx); err != nil || p.Timeline != nil {
-			return err
-		}
-		if err := p.chooseParent(ctx, &t); err != nil {
-			return err
-		}
-		p.Timeline, err = p.head.Begin(ctx, p.request.ID, t.parent, p.site, t.brokers)
-		if uncertain = !errors.Is(err, archive.ErrConflict); uncertain {
-			return err
-		}
-		if conflicts++; conflicts == yieldAfter {
+	err = p.publish(ctx, &t)
+	for began, yields := time.Now(), 0; errors.Is(err, archive.ErrConflict) && yields < maxYields; err = p.publish(ctx, &t) {
+		if time.Since(began) >= yieldAfter {
 			p.progress("site %s is still running: asking it to pause its cuts", p.From)
-			p.request.Yield = true
-			return errors.Join(err, p.announce(ctx))
+			p.request.Yield, yields, began = true, yields+1, time.Now()
+			if err := p.announce(ctx); err != nil {
+				return err
+			}
 		}
-		return err
-	})
-	if err != nil && uncertain && !isFinal(err) {
-		return fmt.Errorf("%w; %w", err, ErrUnknown)
 	}
 	for _, g := range t.parent.Groups {
 		if g.Excluded {
@@ -62,6 +52,31 @@ func (p *promoter) force(ctx context.Context) error {
 		}
 	}
 	slices.Sort(p.Excluded)
+	return err
+}
+
+// publish tries to create the next cut. The error wraps archive.ErrConflict if another writer has.
+func (p *promoter) publish(ctx context.Context, t *target) error {
+	uncertain, tried := false, uint64(0)
+	err := retry(ctx, func() (err error) {
+		if err := p.refresh(ctx); err != nil || p.Timeline != nil {
+			return err
+		}
+		uncertain = uncertain && p.head.Cut.Seq == tried
+		tried = p.head.Cut.Seq
+		if err := p.chooseParent(ctx, t); err != nil {
+			return err
+		}
+		p.Timeline, err = p.head.Begin(ctx, p.request.ID, t.parent, p.site, t.brokers)
+		if errors.Is(err, archive.ErrConflict) && !uncertain { // Otherwise the other writer may be an earlier attempt.
+			return finalError{err}
+		}
+		uncertain = true
+		return err
+	})
+	if err != nil && uncertain && !isFinal(err) {
+		return fmt.Errorf("%w; %w", err, ErrUnknown)
+	}
 	return err
 }
 

@@ -1,6 +1,7 @@
 package promotion
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,50 +32,35 @@ type Head struct {
 	listed time.Time
 }
 
-// Refresh moves to the latest cut.
+// Refresh moves to the latest cut. If that is damaged, Cut is as [archive.Archive.Tip] describes, and State fails.
 func (h *Head) Refresh(ctx context.Context) error {
-	for i := 0; i < maxSteps && time.Since(h.listed) < listEvery; i++ {
+	for i := 0; i < maxSteps && h.Cut != nil; i++ {
 		c, err := h.Archive.Cut(ctx, h.Cut.Seq+1)
-		switch {
-		case errors.Is(err, archive.ErrMissing):
+		if errors.Is(err, archive.ErrMissing) && time.Since(h.listed) < listEvery {
 			return nil
-		case archive.IsDamage(err):
-			h.listed = time.Time{}
-			continue
-		case err != nil:
+		} else if err != nil && !archive.IsDamage(err) {
 			return err
+		} else if err != nil || c.Timeline == nil && c.TimelineSeq != h.Cut.TimelineSeq {
+			break
 		}
-		if err := h.move(ctx, c); err != nil {
-			return err
-		}
+		h.move(c, cmp.Or(c.Timeline, h.Timeline))
 	}
-	c, err := h.Archive.Latest(ctx)
-	if err == nil {
-		err = h.move(ctx, c)
+	tip, err := h.Archive.Tip(ctx)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		h.listed = time.Now()
-	}
-	return err
-}
-
-func (h *Head) move(ctx context.Context, c *archive.Cut) error {
-	if h.Cut == nil || h.Cut.TimelineSeq != c.TimelineSeq || c.Seq < h.Cut.Seq {
-		t, err := h.Archive.TimelineOf(ctx, c)
-		if err != nil {
-			return err
-		}
-		h.Timeline = t
-	}
-	switch {
-	case h.state == nil || c.Seq == h.Cut.Seq:
-	case c.Seq == h.Cut.Seq+1:
-		h.state = h.state.Next(c)
-	default:
+	if h.Cut != nil && tip.Cut.Seq != h.Cut.Seq { // A stand-in for a damaged cut must not enter the state.
 		h.state = nil
 	}
-	h.Cut = c
+	h.Cut, h.Timeline, h.listed = tip.Cut, tip.Timeline, time.Now()
 	return nil
+}
+
+// move advances to the next cut.
+func (h *Head) move(c *archive.Cut, t *archive.Timeline) {
+	if h.Cut, h.Timeline = c, t; h.state != nil {
+		h.state = h.state.Next(c)
+	}
 }
 
 // State returns the state at Cut. After the first call, it usually needs no request.
@@ -108,5 +94,6 @@ func (h *Head) Begin(ctx context.Context, id string, parent *archive.State, site
 	if err != nil {
 		return nil, err
 	}
-	return c.Timeline, h.move(ctx, c)
+	h.move(c, c.Timeline)
+	return c.Timeline, nil
 }

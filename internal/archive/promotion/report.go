@@ -56,6 +56,8 @@ func (r Report) Lag() time.Duration { return time.Duration(r.LagMs) * time.Milli
 // Trouble says why a broker of a standby site is not following, or returns "" if it is.
 func (r Report) Trouble(now time.Time) string {
 	switch silent := now.Sub(time.UnixMilli(r.TimeMs)); {
+	case r.Broker == 0:
+		return "it has not reported"
 	case r.Serves != "":
 		return "it has not reported since its site was active"
 	case silent > 3*Heartbeat:

@@ -103,6 +103,12 @@ func Open(cfg Config) (*Replayer, error) {
 // Image returns the metadata as far as it has been replayed.
 func (r *Replayer) Image() *meta.Image { return r.metadata.metadata.Image() }
 
+// Unsealed reports whether a shard is restored here, and is not sealed.
+func (r *Replayer) Unsealed(shard uint64) bool {
+	g := r.groups[shard]
+	return g != nil && !g.partition.Sealed()
+}
+
 // Advance brings the directory to exactly the cut seq, with the replicas that this broker has among the given ones (see
 // [meta.Reassign]). It may be called again after an error.
 func (r *Replayer) Advance(ctx context.Context, seq uint64, brokers []protocol.BrokerID) error {

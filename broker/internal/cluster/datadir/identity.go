@@ -66,6 +66,8 @@ type Identity struct {
 	// admitted until the metadata has caught up.
 	AccessOn      bool   `json:"governed,omitempty"`
 	AccessVersion uint64 `json:"governed_version,omitempty"`
+	// Site is zero without an archive.
+	Site Site `json:"site,omitzero"`
 	// Mounts are the subdirectories that were separate file systems at the last start.
 	Mounts []string `json:"mounts,omitempty"`
 	// Certificates only becomes stricter. An older release drops the field, which resets it to SeparateNone.
@@ -142,7 +144,7 @@ func (d *Dir) loadIdentity(store func() error) (err error) {
 		}
 	}
 	hint := ""
-	if !d.id.Registered() { // the first start may have had the wrong configuration
+	if !d.id.Registered() && !d.id.WasStandby() { // the first start may have had the wrong configuration
 		hint = ". If both are correct, delete data_dir, which has never been part of a cluster"
 	}
 	switch {
@@ -160,7 +162,7 @@ func (d *Dir) loadIdentity(store func() error) (err error) {
 		return MismatchError(fmt.Sprintf("%s belongs to cluster %q, but the configuration says %q: correct data_dir or cluster%s", cfg.Path, d.id.Cluster, cfg.Cluster, hint))
 	case d.id.Broker != cfg.Broker:
 		return MismatchError(fmt.Sprintf("%s belongs to broker %d, but the configuration says %d: correct data_dir or broker%s", cfg.Path, d.id.Broker, cfg.Broker, hint))
-	case d.id.Registered():
+	case d.id.Registered() || d.id.WasStandby():
 		return checkLevel(path, max(d.id.Level, meta.LevelFirst), cfg.Levels)
 	case len(d.id.FoundingSeeds) == 0 && !slices.Equal(d.id.Founders, founders):
 		return fmt.Errorf("members, join: data_dir %s was made to %s, but the configuration says to %s. If the configuration is right, delete this data_dir, which has "+

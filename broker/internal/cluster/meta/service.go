@@ -58,6 +58,8 @@ type Config struct {
 	LevelComing func(protocol.Level) bool
 	// BeforeDelete is called before the deletion of a topic is proposed, and may delay it. Optional.
 	BeforeDelete func(context.Context)
+	// Refusal, if set, returns why the broker must neither make nor acknowledge a client's change now, or nil.
+	Refusal func() *protocol.Error
 
 	Log        *slog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
@@ -206,6 +208,9 @@ func randomID() uint64 {
 
 // change proposes a command until it is answered and the answer is visible here, or ctx ends.
 func (s *Service) change(ctx context.Context, c *command) (result, error) {
+	if err := s.refusal(c); err != nil {
+		return result{}, err
+	}
 	started := time.Now()
 	r, err := s.propose(ctx, c.encode())
 	if err == nil {
@@ -213,6 +218,9 @@ func (s *Service) change(ctx context.Context, c *command) (result, error) {
 	}
 	if err == nil {
 		err = s.visible(ctx, r.version)
+	}
+	if late := s.refusal(c); err == nil && late != nil {
+		err = protocol.Errorf(protocol.CodeUnavailable, "%s; the change may still happen", late.Message)
 	}
 	s.metrics.observe(c, started, err)
 	if err != nil {

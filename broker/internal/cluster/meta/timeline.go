@@ -34,6 +34,7 @@ type Timeline struct {
 	// LostSinceMs is the time after which changes may have been lost. It is 0 unless the timeline was forced.
 	LostSinceMs int64
 	// SealedFor names the site that is about to take over. While it is set, clients cannot change the metadata.
+	// It equals Site while the switch is being called off.
 	SealedFor string
 }
 
@@ -41,6 +42,7 @@ type Timeline struct {
 type timelineCommand struct {
 	kind    commandKind // kindBeginTimeline, kindNameTimeline or kindSeal
 	request uint64      // of a seal, so that a late copy cannot undo the next one
+	version uint64      // of the metadata that a seal must find, or 0
 	Timeline
 	forced  bool
 	members []Broker // by ID
@@ -74,7 +76,22 @@ func (s *Service) NameTimeline(ctx context.Context, id, site string) error {
 // Seal makes the metadata refuse clients' changes with CodeUnavailable, so that a site can take over without losing
 // any. The site "" lifts the seal.
 func (s *Service) Seal(ctx context.Context, site string) error {
-	return s.changeTimeline(ctx, &timelineCommand{kind: kindSeal, request: randomID(), Timeline: Timeline{SealedFor: site}})
+	return s.Reseal(ctx, site, 0)
+}
+
+// Reseal is Seal, but fails if the metadata has changed since a version.
+func (s *Service) Reseal(ctx context.Context, site string, version uint64) error {
+	return s.changeTimeline(ctx, &timelineCommand{kind: kindSeal, request: randomID(), version: version, Timeline: Timeline{SealedFor: site}})
+}
+
+// refusal applies Config.Refusal, except to what a cluster needs in order to start, to heal and to let operators in.
+func (s *Service) refusal(c *command) *protocol.Error {
+	own := c.identity != nil && c.identity.name == access.Local(s.cfg.Self)
+	members := c.broker != nil || c.replace != nil || c.state != nil || c.retire != nil || c.begin != nil || c.step != nil
+	if s.cfg.Refusal == nil || own || members || c.timeline != nil || c.raise != nil || c.session != nil || !s.Image().Access.Decided && c.access != nil {
+		return nil
+	}
+	return s.cfg.Refusal()
 }
 
 func (s *Service) changeTimeline(ctx context.Context, r *timelineCommand) error {
@@ -92,6 +109,8 @@ func (s *state) changeTimeline(r *timelineCommand) result {
 		return refuse(protocol.Errorf(protocol.CodeUnsupported, "timelines need level %d", LevelSafeguards))
 	case r.kind == kindBeginTimeline:
 		return s.beginTimeline(r)
+	case r.version != 0 && r.version != s.image.Version:
+		return refuse(protocol.Errorf(protocol.CodeUnavailable, "the metadata has changed since version %d", r.version))
 	case r.kind == kindSeal:
 		next.SealedFor = r.SealedFor
 	case next.ID == "":
@@ -271,7 +290,7 @@ func Reassign(p Partition, brokers []protocol.BrokerID) []Replica {
 	return replicas
 }
 
-const timelineCommandFields = 10
+const timelineCommandFields = 11
 
 func (e *encoder) timeline(t *Timeline) {
 	e.str(t.ID)
@@ -293,6 +312,7 @@ func (d *decoder) timeline() Timeline {
 func (e *encoder) timelineCommand(r *timelineCommand) {
 	e.head(r.kind, timelineCommandFields)
 	e.uint(r.request)
+	e.uint(r.version)
 	e.timeline(&r.Timeline)
 	e.bool(r.forced)
 	e.array(brokerFields * len(r.members))
@@ -302,7 +322,7 @@ func (e *encoder) timelineCommand(r *timelineCommand) {
 }
 
 func (d *decoder) timelineCommand(kind commandKind) *timelineCommand {
-	r := &timelineCommand{kind: kind, request: d.uint(), Timeline: d.timeline(), forced: d.bool()}
+	r := &timelineCommand{kind: kind, request: d.uint(), version: d.uint(), Timeline: d.timeline(), forced: d.bool()}
 	for range d.array(brokerFields*MaxBrokers) / brokerFields {
 		r.members = append(r.members, d.broker())
 	}

@@ -49,6 +49,9 @@ type Config struct {
 	Log      *slog.Logger
 	Budgets  httpbudget.Budgets
 
+	// Page, if set, returns the plain text for the root path. It is told whether the reader may observe the cluster.
+	Page func(trusted bool) string
+
 	// CheckClient, if set, may refuse each request, because a connection can outlive the trust in its certificate.
 	CheckClient func(*http.Request) error
 
@@ -88,6 +91,13 @@ func (cfg *Config) ready(r *http.Request) error {
 		return cfg.Synced(ctx)
 	}
 	return cfg.Ready()
+}
+
+func (cfg *Config) page(w http.ResponseWriter, r *http.Request) {
+	if login := cfg.Login || r.Header.Get("Authorization") != ""; !login || cfg.may(w, r, protocol.RoleObserve) {
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		_, _ = w.Write([]byte(cfg.Page(login)))
+	}
 }
 
 // Server is a running admin server.
@@ -148,6 +158,9 @@ func handler(cfg Config) http.Handler {
 	mux.Handle("/debug/pprof/profile", cfg.profile(pprof.Profile))
 	mux.Handle("/debug/pprof/trace", cfg.profile(pprof.Trace))
 	mux.Handle("/debug/pprof/symbol", cfg.profile(pprof.Symbol))
+	if cfg.Page != nil {
+		mux.HandleFunc("GET /{$}", cfg.page)
+	}
 	if cfg.Console != nil {
 		mux.Handle("/", cfg.Console)
 	}

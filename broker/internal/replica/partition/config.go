@@ -81,6 +81,9 @@ type Config struct {
 	Now       func() time.Time
 	TimeKnown func() bool
 
+	// Refusal returns why the broker must neither accept nor acknowledge anything now, or nil. It is optional.
+	Refusal func() *protocol.Error
+
 	// Version is the newest version of commands that all brokers know; it never falls. It is asked for each proposal. nil:
 	// state.VersionFirst.
 	Version func() state.Version
@@ -110,6 +113,9 @@ func (c Config) withDefaults() Config {
 	c.MaintenanceEvery = cmp.Or(c.MaintenanceEvery, 2*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.Refusal == nil {
+		c.Refusal = func() *protocol.Error { return nil }
 	}
 	if c.TimeKnown == nil {
 		c.TimeKnown = func() bool { return true }

@@ -226,7 +226,7 @@ func (p *Partition) refusal() *protocol.Error {
 	case p.fsm.Sealed():
 		return p.sealedError()
 	}
-	return nil
+	return p.cfg.Refusal()
 }
 
 // notLeader points at the leader that Raft believes in, with its epoch if that was applied here. p.mu is held.

@@ -234,12 +234,16 @@ func (p *Partition) reply(f *epochPipeline, s pendingProposal, r raftnode.Result
 		p.log.Error("the state machine does not understand a command", "epoch", f.epoch, "value", r.Value)
 		r.Data = nil // every operation is answered as CodeInternal
 	}
+	withheld := p.cfg.Refusal()
+	if withheld != nil { // Another site may already have continued without this command.
+		withheld = protocol.Errorf(protocol.CodeOutcomeUnknown, "%s; the operation was in flight", withheld.Message)
+	}
 	for i := range ops {
 		result := state.ParseResult(r.Data, i)
 		if ops[i].IsAppend() && result.Rejected() != 0 {
 			p.metrics.rejected.Inc()
 		}
-		ops[i].answer(result, f.epoch, nil)
+		ops[i].answer(result, f.epoch, withheld)
 	}
 	p.wakeSweeper()
 }

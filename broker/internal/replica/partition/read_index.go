@@ -18,6 +18,9 @@ func (p *Partition) ReadIndex(ctx context.Context) error {
 	if err := p.Barrier(ctx); err != nil {
 		return err
 	}
+	if err := p.cfg.Refusal(); err != nil {
+		return err
+	}
 	// Raft forwards the request of a replica that has just become a follower, and the new leader then confirms it.
 	if _, leader := p.fsm.Leader(); leader != 0 && leader != p.cfg.Self {
 		return protocol.Errorf(protocol.CodeNotLeader, "broker %d has taken over partition %s", leader, p.cfg.TP)

@@ -1,0 +1,183 @@
+package site
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/archive/promotion"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+const (
+	// switchTimeout is how long a site stays sealed before it calls the switch off.
+	switchTimeout = 8 * time.Second
+	// yieldTime is how long a site pauses its cuts for a forced promotion that asks for it.
+	yieldTime = 30 * time.Second
+)
+
+// SealedFor implements the archiver's hook of that name.
+func (a *Active) SealedFor(ctx context.Context) string {
+	if until := a.yieldUntil.Load(); until != nil && time.Until(*until) > 0 {
+		wait.For(ctx, time.Until(*until))
+	}
+	im := a.cfg.Meta.Image()
+	if im.Version != a.sealedAt.Load() || a.cfg.Meta.Sync(ctx) != nil || a.cfg.Meta.Image().Version != im.Version {
+		return ""
+	}
+	return im.Timeline.SealedFor
+}
+
+// coordinator drives planned switches while its broker leads the metadata. One goroutine uses it.
+type coordinator struct {
+	*Active
+	head    promotion.Head
+	yielded string    // the ID of the last request for which cuts have paused
+	since   time.Time // when it first saw the current seal
+	reason  error     // why the current switch has not finished
+}
+
+func (c *coordinator) run(ctx context.Context) {
+	for c.head.Archive = c.cfg.Archive; c.pause(ctx); {
+		var err error
+		switch im := c.cfg.Meta.Image(); {
+		case im.Timeline.ID == "" || c.cfg.Meta.Leader() != c.cfg.Self.Broker:
+			c.since, c.reason = time.Time{}, nil
+		case im.Timeline.SealedFor == "":
+			c.since, c.reason = time.Time{}, nil
+			err = c.answerRequest(ctx, im)
+		case im.Timeline.SealedFor == im.Timeline.Site:
+			err = c.callOff(ctx, im)
+		default:
+			err = c.handOver(ctx, im)
+		}
+		if err != nil {
+			c.cfg.Log.Debug("a step of switching sites failed, and will be repeated", "error", err)
+		}
+	}
+}
+
+func (c *coordinator) answerRequest(ctx context.Context, im *meta.Image) error {
+	r, err := promotion.ReadRequest(ctx, c.cfg.Archive)
+	if err != nil || !r.Ends(im.Timeline.ID) {
+		return err
+	}
+	if r.Force {
+		if r.Yield && c.yielded != r.ID {
+			c.yielded = r.ID
+			c.yieldUntil.Store(new(time.Now().Add(yieldTime)))
+		}
+		return nil
+	}
+	answer, err := promotion.ReadAnswer(ctx, c.cfg.Archive)
+	if err != nil || answer.ID == r.ID && answer.Waiting == "" {
+		return err
+	}
+	answer = promotion.Answer{ID: r.ID}
+	if err := c.checkReady(ctx, r, im); err != nil {
+		answer.Waiting = err.Error()
+	}
+	// The request is used up before the seal, so that it pauses clients at most once.
+	if err := answer.Put(ctx, c.cfg.Archive); err != nil || answer.Waiting != "" {
+		return err
+	}
+	c.cfg.Log.Info("sealing the cluster for a planned switch", "to", r.Site)
+	ctx, cancel := context.WithTimeout(ctx, switchTimeout)
+	defer cancel()
+	return c.cfg.Meta.Seal(ctx, r.Site)
+}
+
+func (c *coordinator) checkReady(ctx context.Context, r promotion.Request, im *meta.Image) error {
+	if lag := c.cfg.ArchiveLag(); lag > promotion.MaxLag {
+		return fmt.Errorf("the archive is %v behind site %s: see `trunkline cluster health`", lag.Round(time.Second), im.Timeline.Site)
+	}
+	state, err := c.latest(ctx, im)
+	if err != nil {
+		return err
+	}
+	if err := checkComplete(state); err != nil {
+		return err
+	}
+	standby, err := promotion.ReadSite(ctx, c.cfg.Archive, r.Site)
+	if err != nil {
+		return err
+	}
+	return standby.CheckReady(r.ID, im.Level)
+}
+
+func checkComplete(s *archive.State) error {
+	for _, g := range s.Groups {
+		if g.Excluded {
+			return fmt.Errorf("%s is excluded from the archive (archive.exclude), so a switch would lose its changes", g.Name())
+		}
+	}
+	return nil
+}
+
+// latest returns the state of the archive, provided that its timeline is still that of the image.
+func (c *coordinator) latest(ctx context.Context, im *meta.Image) (*archive.State, error) {
+	if err := c.head.Refresh(ctx); err != nil {
+		return nil, err
+	}
+	if c.head.Timeline.ID != im.Timeline.ID {
+		return nil, ErrFenced
+	}
+	return c.head.State(ctx)
+}
+
+func (c *coordinator) handOver(ctx context.Context, im *meta.Image) error {
+	if c.since.IsZero() {
+		c.since = time.Now()
+		c.cfg.BeforeSeal(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	switch {
+	case time.Since(c.since) > switchTimeout:
+		c.cfg.Log.Warn("calling the planned switch off; clients resume as soon as the archive has recorded that", "reason", c.reason)
+		return c.cfg.Meta.Reseal(ctx, im.Timeline.Site, im.Version)
+	case c.sealedAt.Load() == im.Version:
+		return nil
+	}
+	if c.reason = c.sealAll(ctx, im); c.reason != nil {
+		return c.reason
+	}
+	c.reason = fmt.Errorf("site %s did not take over within %v", im.Timeline.SealedFor, switchTimeout)
+	c.sealedAt.Store(im.Version)
+	c.cfg.Cut()
+	return nil
+}
+
+// callOff publishes a cut even if the latest is not final, because a final one may still be on its way to the store.
+func (c *coordinator) callOff(ctx context.Context, im *meta.Image) error {
+	state, err := c.latest(ctx, im)
+	if err != nil {
+		return err
+	}
+	last := state.Cut
+	empty := archive.Cut{Brokers: last.Brokers, Level: last.Level, LeaseMs: last.LeaseMs, Uploading: last.Uploading}
+	if empty.Uploading == 0 { // An upload may have begun since.
+		empty.Uploading = last.Seq
+	}
+	if _, err := c.cfg.Archive.Append(ctx, state, empty); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	if err := c.cfg.Meta.Reseal(ctx, "", im.Version); err != nil {
+		return err
+	}
+	c.cfg.Log.Info("the planned switch is called off, and this site serves again")
+	answer, err := promotion.ReadAnswer(ctx, c.cfg.Archive)
+	if err != nil {
+		return err
+	}
+	if c.reason == nil {
+		c.reason = errors.New("the switch did not finish in time")
+	}
+	answer.Failed = c.reason.Error()
+	return answer.Put(ctx, c.cfg.Archive)
+}

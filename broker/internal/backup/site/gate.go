@@ -1,0 +1,41 @@
+package site
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// Gate says whether a broker may answer clients. Callers ask it after a commit as well as before, and it reads the
+// clock each time, so a broker that was paused beyond its lease acknowledges nothing. The zero value is open.
+type Gate struct {
+	// NeedsLease, if set, reports whether the broker may serve only under a lease.
+	NeedsLease func() bool
+
+	lease          atomic.Pointer[time.Time]
+	sealed, fenced atomic.Bool
+}
+
+// Extend lets the broker serve until a time.
+func (g *Gate) Extend(until time.Time) {
+	for old := g.lease.Load(); old == nil || until.After(*old); old = g.lease.Load() {
+		g.lease.CompareAndSwap(old, &until)
+	}
+}
+
+// Refusal returns why the broker must not answer, or nil. The error is retryable.
+func (g *Gate) Refusal() *protocol.Error {
+	switch {
+	case g.fenced.Load():
+		return protocol.Errorf(protocol.CodeUnavailable, "a promotion has replaced this site")
+	case g.sealed.Load():
+		return protocol.Errorf(protocol.CodeUnavailable, "the cluster is switching to another site")
+	case g.NeedsLease == nil:
+		return nil
+	}
+	if until := g.lease.Load(); until != nil && time.Until(*until) > 0 || !g.NeedsLease() {
+		return nil
+	}
+	return protocol.Errorf(protocol.CodeUnavailable, "this site has no lease (archive.lease), and serves again when it can write to the archive")
+}

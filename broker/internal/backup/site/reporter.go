@@ -1,0 +1,126 @@
+package site
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/internal/archive/promotion"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// progressEvery is how often a standby reports progress while no promotion is waiting for it.
+const progressEvery = 2 * time.Second
+
+// reporter exchanges documents with the store. It has its own goroutine, because a replay may take hours.
+type reporter struct {
+	*Standby
+	sent             promotion.Report
+	sentAt, listedAt time.Time
+	heard            map[protocol.BrokerID]heard
+}
+
+// heard is the time in a broker's last report, and for how long that has been seen not to change.
+type heard struct {
+	timeMs int64
+	silent time.Duration
+}
+
+func (r *reporter) run(ctx context.Context) {
+	for failing := false; ctx.Err() == nil; {
+		err := errors.Join(r.send(ctx), r.readRequest(ctx), r.readBrokers(ctx))
+		if err != nil && !failing && ctx.Err() == nil {
+			r.cfg.Log.Warn("the standby cannot report to the archive, so it cannot be promoted", "error", err)
+		}
+		failing = err != nil
+		select {
+		case <-r.changed:
+		case <-time.After(standbyPoll):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (r *reporter) readRequest(ctx context.Context) error {
+	request, err := promotion.ReadRequest(ctx, r.cfg.Archive)
+	if err != nil {
+		return err
+	}
+	seen := request.ID
+	if request.Site != r.cfg.Site || !request.Ends(request.From) {
+		request = promotion.Request{}
+	}
+	r.locked(func() { r.request, r.status.Request = request, seen })
+	if seen == r.sent.Request {
+		return nil
+	}
+	r.listedAt = time.Time{}
+	return r.send(ctx)
+}
+
+func (r *reporter) send(ctx context.Context) error {
+	status, due := r.Status(), promotion.Heartbeat
+	switch progressed := status.Seq != r.sent.Seq || status.LagMs != r.sent.LagMs; {
+	case r.cfg.Dir.Identity().Site.Timeline == "": // The archive may be that of another cluster.
+		return nil
+	case status.Request != r.sent.Request, status.Problem != r.sent.Problem, !slices.Equal(status.Brokers, r.sent.Brokers),
+		progressed && status.Request != "" && r.pollPause() == switchPoll:
+		due = 0
+	case progressed:
+		due = progressEvery
+	}
+	if time.Since(r.sentAt) < due {
+		return nil
+	}
+	if err := status.Put(ctx, r.cfg.Archive); err != nil {
+		return err
+	}
+	r.sent, r.sentAt = status.Report, time.Now()
+	return nil
+}
+
+// readBrokers finds the brokers of the site: those that the data directory expects, and those that have reported.
+func (r *reporter) readBrokers(ctx context.Context) error {
+	elapsed := min(time.Since(r.listedAt), promotion.Heartbeat) // An outage of the store says nothing about a broker.
+	if elapsed < promotion.Heartbeat && (r.sent.Seq > 0 || len(r.heard) >= r.cfg.Size) {
+		return nil
+	}
+	site, err := promotion.ReadSite(ctx, r.cfg.Archive, r.cfg.Site)
+	if err != nil {
+		return err
+	}
+	previous := r.heard
+	r.listedAt, r.heard = time.Now(), map[protocol.BrokerID]heard{}
+	ids := append([]protocol.BrokerID{r.cfg.Self.Broker}, r.cfg.Dir.Identity().Site.Brokers...)
+	for _, report := range site.Reports {
+		if report.Serves == "" {
+			ids = append(ids, report.Broker)
+		}
+	}
+	slices.Sort(ids)
+	ids = slices.Compact(ids)
+	for _, id := range ids {
+		h := heard{timeMs: site.Report(id).TimeMs}
+		if old, known := previous[id]; known && (old.timeMs == h.timeMs || h.timeMs == 0) {
+			h.silent = old.silent + elapsed
+		}
+		r.heard[id] = h
+	}
+	r.locked(func() { r.brokers = ids })
+	for _, id := range ids {
+		if len(ids) > r.cfg.Size && id != r.cfg.Self.Broker && r.heard[id].silent > max(r.cfg.ForgetAfter, 3*promotion.Heartbeat) {
+			return r.forget(ctx, id)
+		}
+	}
+	return nil
+}
+
+func (r *reporter) forget(ctx context.Context, gone protocol.BrokerID) error {
+	r.cfg.Log.Warn("a standby broker has stopped reporting, so the others restore its replicas", "peer", uint64(gone))
+	return errors.Join(promotion.Forget(ctx, r.cfg.Archive, r.cfg.Site, gone), r.cfg.Dir.Update(func(id *datadir.Identity) bool {
+		id.Site.Brokers = slices.DeleteFunc(slices.Clone(id.Site.Brokers), func(b protocol.BrokerID) bool { return b == gone })
+		return true
+	}))
+}

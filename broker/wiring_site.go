@@ -1,0 +1,183 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/broker/internal/backup/site"
+	"github.com/trunkline/trunkline/broker/internal/cluster/membership"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/archive/promotion"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
+)
+
+const (
+	// roleTimeout is how long a start waits for the store. The broker then keeps the role that it had.
+	roleTimeout = 2 * time.Second
+	// foundingTimeout replaces it before a cluster is founded.
+	foundingTimeout = 5 * time.Second
+	roleRetry       = 200 * time.Millisecond
+)
+
+// errBecameStandby makes Open begin again.
+var errBecameStandby = errors.New("another site has become active")
+
+// latestTimeline asks the store until it answers or the time is up. It returns nil for an empty archive.
+func (b *Broker) latestTimeline(ctx context.Context, timeout time.Duration) (*archive.Timeline, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		switch tip, err := b.archive.Tip(ctx); {
+		case err == nil:
+			return tip.Timeline, nil
+		case errors.Is(err, archive.ErrEmpty):
+			return nil, nil
+		case errors.Is(err, archive.ErrKey) || archive.IsDamage(err) || !wait.For(ctx, roleRetry):
+			return nil, err
+		}
+	}
+}
+
+// isEmpty reports whether the data directory is neither part of a cluster nor about to become part of a copy.
+func (b *Broker) isEmpty() bool {
+	id := b.dir.Identity()
+	_, err := b.cfg.machine.FS.Stat(b.dir.File("raft/host"))
+	return err != nil && !id.Registered() && len(id.FoundingSeeds) == 0 && (b.cfg.Restore.URL == "" || id.WasStandby())
+}
+
+// mustFollow reports whether the archive's latest timeline, which may be nil, makes this broker a standby.
+func (b *Broker) mustFollow(t *archive.Timeline) bool {
+	if t != nil && b.isEmpty() {
+		return t.Cluster == b.cfg.Cluster && t.Site != b.cfg.Archive.Site
+	}
+	return t != nil && site.Fences(t, b.dir.Identity())
+}
+
+// chooseRole reports whether the broker is a standby.
+func (b *Broker) chooseRole(ctx context.Context) (standby bool, err error) {
+	c, id := &b.cfg, b.dir.Identity()
+	if c.Archive.URL == "" {
+		if id.Site.Standby {
+			return false, keyErrorf("archive.url", "is required, because data_dir %s belongs to a standby, which serves only after `trunkline archive promote`", c.DataDir)
+		}
+	} else if b.archive, err = c.openArchive(); err != nil {
+		return false, err
+	} else if standby = id.Site.Standby || c.Archive.Standby && b.isEmpty() && !id.WasStandby(); !standby {
+		t, err := b.latestTimeline(ctx, roleTimeout)
+		if err != nil {
+			b.log.Warn("the archive cannot be read, so this broker assumes that its site is active", "error", err)
+		}
+		standby = b.mustFollow(t)
+	}
+	if !standby && id.WasStandby() && !id.Registered() && len(c.Seeds) == 0 { // Its site was promoted without it.
+		c.Seeds, c.Join = slices.Concat(c.Join, xslices.Map(c.Members, func(m Member) string { return m.Raft })), nil
+	}
+	role := prometheus.NewGauge(prometheus.GaugeOpts{Name: "trunkline_standby", Help: "1 while this broker is a standby, which follows the archive and serves no clients."})
+	if standby {
+		role.Set(1)
+	}
+	lag := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "trunkline_standby_lag_seconds", Help: "Time since this standby last had everything that was in the archive; 0 if it has, or is active.",
+	}, func() float64 {
+		if s := b.standby.Load(); s != nil {
+			return s.Status().Lag().Seconds()
+		}
+		return 0
+	})
+	return standby, errors.Join(b.reg.Register(role), b.reg.Register(lag))
+}
+
+// checkFounding returns an error if this broker must not found a cluster.
+func (b *Broker) checkFounding(ctx context.Context) error {
+	if err := b.cfg.checkOpen(); err != nil || b.archive == nil || !b.isEmpty() {
+		return err
+	}
+	switch t, err := b.latestTimeline(ctx, foundingTimeout); {
+	case b.mustFollow(t):
+		return errBecameStandby
+	case t != nil || b.dir.Identity().WasStandby() || errors.Is(err, archive.ErrKey) || archive.IsDamage(err):
+		return keyErrorf("archive.url", "the archive already holds a cluster, so this empty broker will not found another. To join that cluster, "+
+			"set seeds to its running brokers. If they are lost, give the new brokers another archive.site and run "+
+			"`trunkline archive promote --force` (docs/standby.md). A new cluster needs a new archive.url")
+	}
+	return ctx.Err()
+}
+
+// bootstrap waits for the seeds, unless a promotion makes them standbys, which would never answer.
+func (b *Broker) bootstrap(ctx context.Context) error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watching.Go(func() {
+		for head := (promotion.Head{Archive: b.archive}); b.archive != nil && wait.For(ctx, time.Second); {
+			if head.Refresh(ctx) == nil && b.mustFollow(head.Timeline) {
+				cancel(errBecameStandby)
+			}
+		}
+	})
+	err := b.members.Bootstrap(ctx)
+	if err != nil && errors.Is(context.Cause(ctx), errBecameStandby) {
+		return errBecameStandby
+	}
+	return err
+}
+
+func (b *Broker) siteConfig() site.Config {
+	return site.Config{
+		Archive: b.archive, Site: b.cfg.Archive.Site, Levels: b.cfg.levels, Dir: b.dir, Log: b.log,
+		Self: archive.Member{Broker: b.cfg.Broker, Listen: b.self.Listen, Raft: b.self.Raft, Admin: b.self.Admin, Zone: b.cfg.Zone},
+	}
+}
+
+// needsLease implements the field of [site.Gate]. Below the archive's level, there can be no other site.
+func (b *Broker) needsLease() bool {
+	return max(b.members.Level(), b.meta.Image().Level) >= meta.LevelSafeguards
+}
+
+// openSite comes last, because it reports the addresses that the broker has bound.
+func (b *Broker) openSite(context.Context) error {
+	if b.archive == nil {
+		return nil
+	}
+	active := site.NewActive(site.ActiveConfig{
+		Config: b.siteConfig(), Gate: &b.gate, Meta: b.meta, Partitions: b.controller.All, Alive: b.aliveOrSelf, Ask: b.net.Fetch,
+		Ready: b.Ready, Cut: b.archiver.Trigger, BeforeSeal: b.awaitMQTTSaved, Stop: b.fail,
+		ArchiveLag: func() time.Duration { return time.Duration(b.archiver.Status().LagMillis) * time.Millisecond },
+	})
+	b.active.Store(active)
+	b.wg.Go(func() { active.Run(b.ctx) })
+	return nil
+}
+
+// onFenced is called when the archiver finds that the archive has gone on without this cluster.
+func (b *Broker) onFenced(t *archive.Timeline) {
+	if !b.active.Load().Observe(b.ctx, t) && t.ID == b.meta.Image().Timeline.ID {
+		b.fail(membership.Permanent(fmt.Errorf("the archive shows that `trunkline cluster recover` has given this broker up: "+
+			"salvage what you need from %s, and then empty it", b.cfg.DataDir)))
+	}
+}
+
+// stopReason returns the error of Run for a failure.
+func (b *Broker) stopReason(ctx context.Context, err error) error {
+	if errors.Is(err, site.ErrFenced) {
+		b.server.Close() // Clients must not wait for the slower parts to close before they try the other site.
+		return fmt.Errorf("%w as a standby: %w", ErrRestart, err)
+	}
+	// When a site returns to an earlier time, a peer may refuse this broker before it has read the new timeline.
+	if b.active.Load() != nil && errors.Is(err, ErrPermanent) {
+		t, unread := b.latestTimeline(ctx, roleTimeout)
+		if b.mustFollow(t) || unread != nil && !errors.Is(unread, archive.ErrKey) && !archive.IsDamage(unread) {
+			return fmt.Errorf("%w to look for a promotion: %s", ErrRestart, err.Error())
+		}
+	}
+	return err
+}
