@@ -20,7 +20,6 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/cluster/mover"
 	"github.com/trunkline/trunkline/broker/internal/cluster/planner"
-	"github.com/trunkline/trunkline/broker/internal/cluster/recovery"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
 	"github.com/trunkline/trunkline/broker/internal/listener/native"
 	"github.com/trunkline/trunkline/broker/internal/monitor/admin"
@@ -263,7 +262,7 @@ func (b *Broker) openController(context.Context) error {
 		return err
 	}
 	b.controller = c
-	b.recovery.Attach(recovery.Parts{Node: b.node, Meta: b.meta, Controller: c, Replayed: func() bool { return b.comparer.replayed(b.meta.Machine()) }})
+	b.attachRecovery()
 	b.comparer.started.Store(true)
 	b.onClose("controller", func() error { c.Close(); return nil })
 	alive := func(id protocol.BrokerID) bool { return b.deadFor(id) == 0 }
@@ -308,7 +307,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Audit: b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic,
 		SystemTopics: []string{b.cfg.Auth.AuditTopic, b.cfg.Alarms.Topic}, StoresSettings: b.storesKafkaSettings, Replication: b.controller,
 		Budgets: b.budgets.Set, CreateManagedTopic: b.meta.CreateManagedTopic,
-		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
+		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters, RecoverCluster: b.recovery.RecoverMajority,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica, TopicStats: b.topicStats.List, History: b.topicStats.History,
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),
 		Consume: consume.Config{

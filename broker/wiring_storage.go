@@ -161,6 +161,14 @@ func (b *Broker) openRaft(ctx context.Context) error {
 	return b.recovery.ResetMetadata(ctx, node, b.dir.ResetVersions)
 }
 
+func (b *Broker) attachRecovery() {
+	b.recovery.Attach(recovery.Parts{
+		Node: b.node, Meta: b.meta, Controller: b.controller, Replayed: func() bool { return b.comparer.replayed(b.meta.Machine()) },
+		Dir: b.dir, Net: b.net, Now: b.detector.Now, DeadFor: b.deadFor,
+		Restart: func(cause error) { b.fail(fmt.Errorf("%w: %w", ErrRestart, cause)) },
+	})
+}
+
 // trusted is [raftnode.Config.Trusted]. The detector asks the node for its generation, so it is left alone until both exist.
 func (b *Broker) trusted() map[protocol.BrokerID]uint64 {
 	if !b.comparer.started.Load() {

@@ -10,6 +10,7 @@ procedures: build ## run the manual's commands for installation, upgrades, certi
 
 sweep: build ## damage each kind of data file in every way: three brokers must recover, and a single one must serve everything or refuse to start and change nothing (SEED, CASE=indexes or 3-killed/checkpoint)
 	SWEEP=all SEED=$(SEED) $(GO_TEST) -count 1 -timeout 3h -parallel 4 -v -run 'TestSweep/$(CASE)' ./bench/blackbox
+	SWEEP=all $(GO_TEST) -count 1 -run TestRecoverySurvivesPowerLosses ./broker
 
 KEYCLOAK := 26.4.0
 

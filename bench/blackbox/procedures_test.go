@@ -34,7 +34,7 @@ func TestProcedures(t *testing.T) {
 	procedures := []struct {
 		name string
 		run  func(*testing.T, ledger)
-	}{{"upgraded", operateUpgraded}, {"salvaged", salvageWithin}, {"founded", operateFounded}, {"local", operateLocal},
+	}{{"upgraded", operateUpgraded}, {"majority", recoverPartitions}, {"founded", operateFounded}, {"local", operateLocal},
 		{"restore", restoreLocally},
 		{"only-copy", salvageOnlyCopy}, {"offline-partition", salvageOfflinePartition}}
 	done, passed := ledger{}, 0
@@ -57,9 +57,9 @@ func operateUpgraded(t *testing.T, done ledger) {
 	s.exchangeCertificates(t)
 	s.monitor(t)
 	s.operateBrokers(t)
-	recovery := s.backUp(t)
+	s.backUp(t)
 	s.requireFlowed(t, "calls")
-	s.salvage(t, recovery)
+	s.recoverAlone(t)
 }
 
 // newSite makes the certificates as security.md says, and starts three brokers of the release before with them.

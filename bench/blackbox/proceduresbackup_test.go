@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -16,13 +15,13 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// backUp does the first part of export.md while records flow, and restores to another cluster. It returns the rest of the page.
-func (s *site) backUp(t *testing.T) *page {
+// backUp does what export.md says while records flow, and restores to another cluster.
+func (s *site) backUp(t *testing.T) {
 	dir := filepath.Join(s.dir, "backup")
 	require.NoError(t, os.Mkdir(dir, 0o700))
 	o := *s.operator
-	o.standIns = []string{"/backup", dir, "NAME", "calls", "DIR", filepath.Join(dir, "salvaged"), "FILE", filepath.Join(dir, "last")}
-	p := o.open(t, "backup")
+	o.standIns = []string{"/backup", dir}
+	p := o.open(t, "export")
 	acked := s.sent.ackedOf()
 	p.through(t, "cluster backup")
 
@@ -34,34 +33,35 @@ func (s *site) backUp(t *testing.T) *page {
 	p.must(t, "trunkline topic create copy; echo '+41-44 ring' | trunkline pub calls --key-field 1")
 	p.must(t, p.take(t, "pipefail").text+"\n"+p.take(t, "| jq").text)
 	require.Equal(t, "+41-44 ring\n", p.must(t, "trunkline read copy --stop-at-end"))
-	o.context = s.Context()
-	return p
 }
 
-// salvage loses two of the brokers 1, 3 and 4 for good, and goes on in a new cluster as export.md says.
-func (s *site) salvage(t *testing.T, p *page) {
-	p.through(t, "cluster backup --out FILE")
+// recoverAlone loses two of the brokers 1, 3 and 4, and with them every majority.
+func (s *site) recoverAlone(t *testing.T) {
 	want, acked := recordsOf(t, s.env, "calls"), s.sent.ackedOf()
 	s.settled(t)
-	for _, id := range []int{1, 3} {
-		require.NoError(t, s.Kill(deadline(t, 10*time.Second), id))
-	}
-	s.awaitNoLeader(t)
-	p.context = filepath.Join(s.dir, "data4", "context.json")
-	p.through(t, "topic verify DIR")
-
-	fresh := up(t, 3, nil)
-	p.context = fresh.Context()
-	p.through(t, "cluster restore FILE")
-	p.must(t, p.take(t, "topic import --cursors FILE").text+" DIR")
-	p.end(t)
-	requireBeginnings(t, want, recordsOf(t, fresh, "calls"), acked)
-	requireSubscription(t, fresh)
+	o := *s.operator
+	o.context = filepath.Join(s.dir, "data4", "context.json")
+	o.recoverWithout(t, s.env, 1, 3)
+	requireBeginnings(t, want, recordsOf(t, s.env, "calls"), acked)
+	o.must(t, "trunkline topic create afterwards; echo ring | trunkline pub calls")
 }
 
-// salvageWithin goes the other way of export.md: two of five brokers are lost, and with them the majority of a partition, but
-// the metadata has a leader. Records flow all the time on a topic with five replicas.
-func salvageWithin(t *testing.T, done ledger) {
+// recoverWithout kills two brokers, and follows recovery.md.
+func (o *operator) recoverWithout(t *testing.T, e *env, first, second protocol.BrokerID) {
+	lost := fmt.Sprintf("--lost %d,%d", min(first, second), max(first, second))
+	require.NoError(t, e.Kill(deadline(t, soon), int(first)))
+	o.wrong(t, "trunkline cluster recover --yes "+lost, "is not lost")
+	require.NoError(t, e.Kill(deadline(t, soon), int(second)))
+	o.await(t, "trunkline cluster health", "recovery.md#a-majority-is-lost")
+	o.standIns = []string{"--lost 4,5", lost}
+	p := o.openFrom(t, "recovery", "cluster recover")
+	require.Contains(t, p.through(t, "--dry-run"), "calls/0")
+	require.Contains(t, p.confirmed(t, "cluster recover"), "has recovered")
+}
+
+// recoverPartitions loses two of five brokers, and with them the majority of a partition, but not that of the metadata.
+// Records flow all the time on a topic with five replicas.
+func recoverPartitions(t *testing.T, done ledger) {
 	m := &mix{env: up(t, 5, map[string]string{"moves.calm_after": "500ms", "moves.repair_after": "2s"})}
 	m.createTopic(t, "calls", procedurePartitions, 3)
 	m.createTopic(t, "sturdy", 1, 5)
@@ -75,49 +75,27 @@ func salvageWithin(t *testing.T, done ledger) {
 	want := recordsOf(t, m.env, "calls")
 
 	o := newOperator(t, done, binaries)
-	o.context, o.standIns = m.Context(), []string{"NAME", "calls", "DIR", "salvaged", "FILE", "last"}
-	p := o.openFrom(t, "backup", "cluster backup --out FILE")
-	p.through(t, "cluster backup")
+	o.context = m.Context()
 	d, err := m.client.Admin().DescribeTopic(deadline(t, soon), "calls")
 	require.NoError(t, err)
 	lost := d.Partitions[0].Replicas[:2]
-	for _, id := range lost {
-		require.NoError(t, m.Kill(deadline(t, soon), int(id)))
-	}
-	o.wrong(t, "trunkline cluster health", "export.md#a-majority-is-gone-for-good")
-	m.awaitNoLeader(t)
-	p.through(t, "topic verify DIR")
-	o.must(t, "trunkline topic import DIR --topic look")
-	require.Equal(t, want, recordsOf(t, m.env, "look"))
-	o.must(t, "trunkline topic delete calls")
-	p.skip(t, "cluster restore", "the metadata has a leader")
-	o.must(t, p.take(t, "topic import --cursors FILE").text+" DIR")
-	p.end(t)
-
-	o.wrong(t, fmt.Sprint("trunkline broker decommission ", lost[0]), "Add brokers")
+	o.recoverWithout(t, m.env, lost[0], lost[1])
 	for range lost {
 		_, err := m.Join(deadline(t, time.Minute))
 		require.NoError(t, err)
 	}
 	for _, id := range lost {
-		o.must(t, fmt.Sprint("trunkline broker decommission ", id))
 		require.NoError(t, m.Remove(int(id)))
 	}
+	m.awaitReplicas(t, "replication has returned", func(p *client.PartitionDescription, r client.ReplicaState) bool {
+		return len(p.Replicas) == 3 && r.Err == nil && r.Next == p.Next
+	})
 	require.Equal(t, want, recordsOf(t, m.env, "calls"))
 	requireSubscription(t, m.env)
 	sturdy.progress(t, 10)
 	h := sturdy.finish(t)
 	m.requireKept(t, "sturdy", h)
 	readSturdy.requireAll(t, len(h[0]))
-}
-
-// awaitNoLeader waits for what step 3 of export.md describes: who has lost its majority leads for some seconds more.
-func (e *env) awaitNoLeader(t *testing.T) {
-	t.Helper()
-	e.awaitReplicas(t, "nobody leads without a majority", func(p *client.PartitionDescription, r client.ReplicaState) bool {
-		answering := slices.DeleteFunc(slices.Clone(p.States), func(r client.ReplicaState) bool { return r.Err != nil })
-		return !r.Leading || len(answering) > len(p.Replicas)/2
-	})
 }
 
 // awaitReplicas waits until something is true of each replica of calls.

@@ -76,7 +76,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
 	}
 	cmd.AddCommand(clusterInit(), clusterDefinitions(contextFile))
 	cmd.AddCommand(withJSON(status), clusterHealth(contextFile), clusterConnectivity(contextFile), clusterVerify(contextFile), clusterDiff(contextFile), clusterKeep(contextFile),
-		clusterBudgets(contextFile), clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
+		clusterRecover(contextFile), clusterBudgets(contextFile), clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
 	return cmd
 }
 

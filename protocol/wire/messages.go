@@ -397,6 +397,7 @@ type Request struct {
 	ReadPermissions    *ReadPermissions
 	ExportQueue        *ExportQueue
 	ImportQueue        *ImportQueue
+	RecoverCluster     *RecoverCluster
 }
 
 // InitProducer opens a named producer and fences the previous one with that name.
@@ -538,6 +539,7 @@ type Response struct {
 	ReadPermissions    *Permissions
 	ExportQueue        *QueueSnapshot
 	ImportQueue        *ImportQueueOK
+	RecoverCluster     *RecoverClusterOK
 }
 
 // InitProducerOK holds the producer's identity for use in produce streams.

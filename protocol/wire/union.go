@@ -61,6 +61,7 @@ const (
 	tagReadPermissions    = 49
 	tagExportQueue        = 50
 	tagImportQueue        = 51
+	tagRecoverCluster     = 52
 )
 
 // Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
@@ -143,6 +144,7 @@ func (m *Request) variants(u *union) {
 	variant(u, tagReadPermissions, &m.ReadPermissions)
 	variant(u, tagExportQueue, &m.ExportQueue)
 	variant(u, tagImportQueue, &m.ImportQueue)
+	variant(u, tagRecoverCluster, &m.RecoverCluster)
 }
 
 func (m *Response) variants(u *union) {
@@ -198,6 +200,7 @@ func (m *Response) variants(u *union) {
 	variant(u, tagReadPermissions, &m.ReadPermissions)
 	variant(u, tagExportQueue, &m.ExportQueue)
 	variant(u, tagImportQueue, &m.ImportQueue)
+	variant(u, tagRecoverCluster, &m.RecoverCluster)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.

@@ -83,6 +83,7 @@ type Config struct {
 	History        func(*wire.ReadHistory) *wire.History
 	VerifyReplicas func(ctx context.Context, topic string) (*wire.ReplicaReports, error)
 	KeepReplica    func(ctx context.Context, tp protocol.TopicPartition, keep protocol.BrokerID) error
+	RecoverCluster func(ctx context.Context, r *wire.RecoverCluster) (*wire.RecoverClusterOK, error)
 	RaiseLevel     func(context.Context, protocol.Level) (protocol.Level, error)
 
 	MaxRecordBytes int // default protocol.DefaultMaxRecordBytes

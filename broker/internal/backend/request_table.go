@@ -294,6 +294,18 @@ var requestTable = []requestRow{
 			return &wire.KeepReplicaOK{}, b.cfg.KeepReplica(ctx, tp, r.Broker)
 		},
 	},
+	row[*wire.RecoverCluster, *wire.RecoverClusterOK]{
+		allow: administrators,
+		audit: func(_ *Principal, r *wire.RecoverCluster) (string, bool) {
+			return fmt.Sprintf("lost brokers %v", r.Lost), !r.DryRun
+		},
+		serve: func(b *Backend, ctx context.Context, r *wire.RecoverCluster) (*wire.RecoverClusterOK, error) {
+			if b.cfg.RecoverCluster == nil {
+				return nil, errUnknownRequest
+			}
+			return b.cfg.RecoverCluster(ctx, r)
+		},
+	},
 
 	// Statistics.
 

@@ -228,9 +228,13 @@ func (c *Snapshot) metadata() []Finding {
 	dead := slices.DeleteFunc(slices.Clone(voters), c.alive)
 	leader := c.MetadataLeader() != 0 && c.hasQuorum(voters) // who is left believes in a leader for some seconds
 	if !leader {
+		advice := ""
+		if !c.hasQuorum(voters) {
+			advice = c.recoveryAdvice()
+		}
 		found = append(found, clusterFinding(Critical, "metadata_leaderless", fmt.Sprintf("The cluster's metadata has no leader: partitions that have a leader keep working, but topics, "+
 			"brokers and replicas cannot be changed. %s", describeUnreachable(dead)),
-			fmt.Sprintf("A majority of its voters, which are %s, must be running and able to reach each other.", phrase.Brokers(voters))).causedBy(dead))
+			fmt.Sprintf("A majority of its voters, which are %s, must be running and able to reach each other.", phrase.Brokers(voters))+advice).causedBy(dead))
 	}
 	for _, id := range voters {
 		if Find(c.Brokers, id) == nil {
@@ -241,7 +245,7 @@ func (c *Snapshot) metadata() []Finding {
 	switch {
 	case len(voters) == 1 && len(c.Brokers) > 2:
 		found = append(found, clusterFinding(Warning, "metadata_single_voter", fmt.Sprintf("The cluster's metadata depends on broker %d alone: "+
-			"if that broker is lost, topics, brokers and replicas can never be changed again.", voters[0]),
+			"if that broker is lost, topics, brokers and replicas cannot be changed until you recover the cluster.", voters[0]),
 			"The cluster adds voters as soon as three brokers are active and have caught up; `trunkline cluster plan` shows what it waits for. "+
 				"After an upgrade, run `trunkline cluster finalize` first."))
 	case len(voters)%2 == 0:
@@ -253,6 +257,21 @@ func (c *Snapshot) metadata() []Finding {
 			"one more fails, topics, brokers and replicas cannot be changed.", phrase.Brokers(dead), len(voters)), fmt.Sprintf("Bring back %s.", phrase.Brokers(dead))).causedBy(dead))
 	}
 	return found
+}
+
+// recoveryAdvice names all absent brokers, because the command refuses to run while any other is down.
+func (c *Snapshot) recoveryAdvice() string {
+	var absent []string
+	for _, b := range c.Brokers {
+		if !c.alive(b.ID) {
+			absent = append(absent, fmt.Sprint(uint64(b.ID)))
+		}
+	}
+	if len(absent) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" If the data is permanently lost, run `trunkline cluster recover --lost %s --dry-run`, and see "+
+		"docs/recovery.md#a-majority-is-lost.", strings.Join(absent, ","))
 }
 
 func describeUnreachable(ids []protocol.BrokerID) string {
@@ -291,12 +310,13 @@ func (c *Snapshot) unavailablePartitions() []Finding {
 		absent := slices.Sorted(maps.Keys(missing))
 		found = append(found, clusterFinding(Critical, "partitions_stopped", fmt.Sprintf("Quorum is lost on %s, so publishing fails there: %s. Most of their replicas are on "+
 			"brokers that are not responding.", phrase.Plural(len(lost), "partition"), c.Names(lost)), fmt.Sprintf("Bring back %s. No acknowledged record is lost as long as "+
-			"their data is intact. If the data is permanently lost, see docs/export.md#a-majority-is-gone-for-good.", phrase.Brokers(absent))).
+			"their data is intact.", phrase.Brokers(absent))+c.recoveryAdvice()).
 			causedBy(absent).affecting(c.topicsOf(lost)))
 	}
 	if len(leaderless) > 0 {
 		found = append(found, clusterFinding(Critical, "partitions_leaderless", fmt.Sprintf("There is no leader for %s, although most of the brokers involved are responding: %s.",
-			phrase.Plural(len(leaderless), "partition"), c.Names(leaderless)), "An election should finish within seconds. If it does not, check the logs of these brokers.").
+			phrase.Plural(len(leaderless), "partition"), c.Names(leaderless)), "An election should finish within seconds. If it does not, check the logs of these brokers. "+
+			"If `trunkline cluster recover` was interrupted, run it again.").
 			causedBy(c.absentFrom(leaderless)).affecting(c.topicsOf(leaderless)))
 	}
 	return found

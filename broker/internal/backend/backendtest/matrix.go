@@ -94,6 +94,7 @@ func Requests() map[string]RequestRow {
 		"ListQuarters":               {wire.Request{ListQuarters: &wire.ListQuarters{}}, watchers},
 		"VerifyReplicas":             {wire.Request{VerifyReplicas: &wire.VerifyReplicas{}}, onlyRoot},
 		"KeepReplica":                {wire.Request{KeepReplica: &wire.KeepReplica{Topic: 1, Broker: 2}}, onlyRoot},
+		"RecoverCluster":             {wire.Request{RecoverCluster: &wire.RecoverCluster{DryRun: true}}, onlyRoot},
 		"CommitTransaction":          {commitRequest(wire.TransactionPart{Batches: [][]byte{consumetest.MakeBatch(0, 0, 1, 1)}}), []string{"publish", "manage", "administer"}},
 		"CommitTransaction cursor":   {commitRequest(wire.TransactionPart{Cursors: []wire.CursorAck{{Subscription: "billing"}}}), consumers},
 		"CommitTransaction other":    {commitRequest(wire.TransactionPart{Cursors: []wire.CursorAck{{Subscription: "other"}}}), managers},

@@ -63,13 +63,26 @@ func (c *Controller) Resume(ctx context.Context, shard uint64) error {
 // Recreate stops the local replica of a shard, moves its directory to the given path, removes its Raft log, and lets it start empty.
 // The replica must have a durable fence. If ctx ends first, the work continues.
 func (c *Controller) Recreate(ctx context.Context, shard uint64, quarantine string) error {
+	job := &stoppedJob{run: func(ctx context.Context) error {
+		if err := c.host.removeData(ctx, shard); err != nil {
+			return err
+		}
+		return c.dirs.move(shard, quarantine) // After a crash before this step, the replica has a fault again.
+	}}
+	return c.whileStopped(ctx, shard, func(*slot) (*stoppedJob, error) { return job, nil })
+}
+
+// whileStopped runs the job that plan returns, if any, and waits for it. The reconcile goroutine calls plan.
+func (c *Controller) whileStopped(ctx context.Context, shard uint64, plan func(*slot) (*stoppedJob, error)) error {
 	done := make(chan error, 1)
 	err := c.request(ctx, shard, func(s *slot) {
-		if s.recreate != nil {
-			done <- fmt.Errorf("the replica of shard %d is already being moved to %s", shard, s.recreate.to)
-			return
+		if s.job != nil {
+			done <- fmt.Errorf("the files of shard %d are already being replaced", shard)
+		} else if job, err := plan(s); job == nil || err != nil {
+			done <- err
+		} else {
+			s.job, job.done = job, done
 		}
-		s.recreate = &recreation{to: quarantine, done: done}
 	})
 	if err != nil {
 		return err
@@ -84,10 +97,11 @@ func (c *Controller) Recreate(ctx context.Context, shard uint64, quarantine stri
 	}
 }
 
-// recreation is a call of Recreate that waits.
-type recreation struct {
-	to   string
-	done chan<- error // has room for the result
+// stoppedJob changes the files of a replica, which is stopped meanwhile.
+type stoppedJob struct {
+	run   func(context.Context) error
+	keeps bool         // the replica still has its directory and a Raft log afterwards
+	done  chan<- error // has room for the result
 }
 
 // request has the reconcile goroutine change the slot of a shard, and waits for that.
@@ -116,7 +130,7 @@ func (c *Controller) request(ctx context.Context, shard uint64, change func(*slo
 // publishFault makes Faults agree with a slot.
 func (r *reconciler) publishFault(s *slot) {
 	c := r.c
-	is := s.fault != nil && s.spec != nil && s.replica == nil && !s.busy && s.recreate == nil
+	is := s.fault != nil && s.spec != nil && s.replica == nil && !s.busy && s.job == nil
 	if is == s.published {
 		return
 	}
@@ -145,14 +159,12 @@ func (r *reconciler) suspendJob(ctx context.Context, s *slot) outcome {
 	return outcome{err: s.fault}
 }
 
-// quarantineJob removes the Raft log of a stopped replica and moves its directory away. After a crash between the two steps, the
-// replica has a fault again.
-func (r *reconciler) quarantineJob(ctx context.Context, s *slot) outcome {
-	err := r.c.host.removeData(ctx, s.shard)
-	if err == nil {
-		err = r.c.dirs.move(s.shard, s.recreate.to)
+// rewriteJob runs a stoppedJob. Once ctx has ended, suspendJob may not have waited for the state machine.
+func (r *reconciler) rewriteJob(ctx context.Context, s *slot) outcome {
+	if err := ctx.Err(); err != nil {
+		return outcome{err: err}
 	}
-	return outcome{err: err}
+	return outcome{err: s.job.run(ctx)}
 }
 
 // Local is what the directory of a replica says of it. Its fields are zero if the identity file is unreadable.

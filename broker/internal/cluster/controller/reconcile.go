@@ -34,7 +34,7 @@ type slot struct {
 
 	fault     error       // why the replica must not run; nil: it may
 	published bool        // the slot is among Controller.Faults
-	recreate  *recreation // nil: none is asked for
+	job       *stoppedJob // nil: none is asked for
 }
 
 // action is what a slot needs.
@@ -45,7 +45,7 @@ const (
 	start
 	erase
 	suspend
-	quarantine
+	rewrite
 	actions // how many there are
 )
 
@@ -241,7 +241,7 @@ func (r *reconciler) consider(ctx context.Context) {
 		s.dirty = false
 		r.configure(s)
 		r.enqueue(s)
-		if s.spec == nil && s.replica == nil && s.stored == 0 && !s.dir && !s.marked && !s.busy && !s.queued && s.recreate == nil {
+		if s.spec == nil && s.replica == nil && s.stored == 0 && !s.dir && !s.marked && !s.busy && !s.queued && s.job == nil {
 			delete(r.slots, s.shard)
 			delete(r.unwanted, s)
 		}
@@ -252,7 +252,7 @@ func (r *reconciler) consider(ctx context.Context) {
 	}
 	for again := true; again; { // a slot may turn out to need another action, whose queue was already served
 		again = r.pump(ctx, start, r.c.cfg.Parallel)
-		for _, a := range []action{suspend, quarantine, erase} {
+		for _, a := range []action{suspend, rewrite, erase} {
 			again = r.pump(ctx, a, removeParallel) || again
 		}
 	}
@@ -278,10 +278,10 @@ func (r *reconciler) needs(s *slot) action {
 			return none
 		}
 		return erase
-	case s.replica != nil && (s.fault != nil || s.recreate != nil):
+	case s.replica != nil && (s.fault != nil || s.job != nil):
 		return suspend
-	case s.recreate != nil:
-		return quarantine
+	case s.job != nil:
+		return rewrite
 	case s.spec == nil || s.fault != nil || s.replica != nil:
 		return none
 	case s.stored == s.spec.replica || s.stored == 0 && r.current:
@@ -318,7 +318,7 @@ func (r *reconciler) pump(ctx context.Context, a action, bound int) (moved bool)
 		s.busy = true
 		r.working[a]++
 		job := [actions]func(context.Context, *slot) outcome{
-			start: r.startJob, erase: r.eraseJob, suspend: r.suspendJob, quarantine: r.quarantineJob,
+			start: r.startJob, erase: r.eraseJob, suspend: r.suspendJob, rewrite: r.rewriteJob,
 		}[a]
 		// The job works on a copy: the slot belongs to this goroutine, and the outcome comes back to it.
 		view := *s
@@ -396,9 +396,12 @@ func (r *reconciler) settle(o outcome) {
 	s.busy = false
 	r.working[o.did]--
 	s.failing, s.replica = false, o.replica
-	if o.did == quarantine {
-		s.recreate.done <- o.err
-		s.recreate = nil
+	if o.did == rewrite {
+		job := s.job
+		job.done <- o.err
+		if s.job = nil; job.keeps { // The next start finds any damage.
+			return
+		}
 	}
 	if o.err != nil {
 		r.failed(s, o)
@@ -412,7 +415,7 @@ func (r *reconciler) settle(o outcome) {
 		r.c.metrics.removed.Inc()
 		r.c.log.Info("replica removed", "shard", s.shard)
 		fallthrough
-	case quarantine:
+	case rewrite:
 		s.stored, s.dir, s.marked, s.fault = 0, false, false, nil
 		return
 	}
@@ -428,7 +431,7 @@ func (r *reconciler) failed(s *slot, o outcome) {
 		s.dir = true // perhaps
 	}
 	switch {
-	case o.did == quarantine: // the replica has lost some of its files; the caller tries again
+	case o.did == rewrite: // the replica has lost some of its files; the caller tries again
 		s.fault = cmp.Or(s.fault, o.err)
 		return
 	case o.did == start && isFault(o.err):

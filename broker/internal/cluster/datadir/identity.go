@@ -57,6 +57,8 @@ type Identity struct {
 	Peers map[protocol.BrokerID]Peer `json:"peers,omitempty"`
 	// PeersVersion is the version of the metadata that Peers and Level come from.
 	PeersVersion uint64 `json:"peers_version,omitempty"`
+	// Lost are the directories without which the cluster was recovered, the newest last. The slice is never modified.
+	Lost []ID `json:"lost_dirs,omitempty"`
 	// Level is the cluster's level. 0 means meta.LevelFirst.
 	Level protocol.Level `json:"level,omitempty"`
 	// AccessPending is set while a cluster that is founded with access control has not switched it on yet. No client

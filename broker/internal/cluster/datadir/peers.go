@@ -40,6 +40,9 @@ func (d *Dir) CheckPeer(h raftnet.PeerHello) *raftnet.Reject {
 		known, ok = d.id.FoundingSeeds[h.Broker]
 	}
 	switch {
+	case slices.Contains(d.id.Lost, ID(h.DirID)):
+		return &raftnet.Reject{Code: raftnet.RejectLost, Reason: "the cluster was recovered without this data directory, which can never return. " +
+			"It may hold records that the cluster has lost: `trunklined salvage` exports them. Then start the broker with seeds and an empty data_dir"}
 	case retired:
 		return &raftnet.Reject{Code: raftnet.RejectRetired, Reason: fmt.Sprintf("broker ID %d was retired: its data_dir can be deleted. "+
 			"To add this machine again, start it with seeds and an empty data_dir", h.Broker)}
@@ -52,6 +55,17 @@ func (d *Dir) CheckPeer(h raftnet.PeerHello) *raftnet.Reject {
 	return &raftnet.Reject{Code: raftnet.RejectWipedDirectory, Reason: fmt.Sprintf("the cluster knows this broker with another data directory: "+
 		"that directory holds its records and votes. Put the old data_dir back. If it is lost, start with seeds and an empty data_dir, or join with an unused "+
 		"ID and run `trunkline broker replace %d --with NEW_ID`", h.Broker)}
+}
+
+// RefuseLost makes CheckPeer durably refuse a directory, whatever the metadata says. Only the last meta.MaxBrokers are
+// remembered; the metadata has long since replaced the older ones.
+func (d *Dir) RefuseLost(dir ID) error {
+	return d.Update(func(id *Identity) bool {
+		if !slices.Contains(id.Lost, dir) {
+			id.Lost = append(slices.Clone(id.Lost[max(0, len(id.Lost)+1-meta.MaxBrokers):]), dir)
+		}
+		return true // An earlier write may have failed.
+	})
 }
 
 // HelloFounders returns the founders that this broker's handshakes ask peers to compare with their own, or "" if there

@@ -164,7 +164,7 @@ func (m *Manager) greetFormerSeeds(ctx context.Context) {
 // adoptView stores a newer list of brokers. It returns an error if this broker has been replaced or retired.
 func (m *Manager) adoptView(ctx context.Context, c contact) error {
 	switch {
-	case c.Version <= m.dir.Identity().PeersVersion:
+	case c.Version <= m.dir.Identity().PeersVersion, slices.Contains(m.dir.Identity().Lost, c.dir):
 		return nil
 	case c.Brokers[m.cfg.Self].Dir != m.dir.ID: // The list may also be that of another cluster with the same name.
 		return m.probeUnknownPeer(ctx, raftnet.PeerHello{Broker: c.broker, Addr: c.addr})

@@ -145,6 +145,10 @@ func (m *Manager) admit(ctx context.Context, from raftnet.PeerHello, request []b
 		}
 		return m.Meta.RegisterBroker(ctx, b)
 	}
+	// A recovery that was interrupted can be repeated only while the lost brokers are absent.
+	if old, _ := m.Meta.Image().Broker(b.ID); slices.Contains(m.dir.Identity().Lost, datadir.ID(old.DirID)) {
+		return protocol.Errorf(protocol.CodeUnavailable, "broker %d can be replaced once `trunkline cluster recover` has finished", b.ID)
+	}
 	// With a live leader, the image merely lacks a voter that Raft already has.
 	if err := m.Meta.Image().CheckMajorityWithout(b); err != nil && !m.hasLeader() {
 		return err

@@ -70,7 +70,7 @@ func (m *Manager) rejectionError(by protocol.BrokerID, r raftnet.Reject) error {
 		r.Reason += ": if the cluster was founded without this broker, delete its data_dir and set seeds"
 	}
 	err := fmt.Errorf("broker %d refuses this broker (ID %d, data_dir %s): %s", by, m.cfg.Self, m.cfg.DataDir, r.Reason)
-	if r.Code == raftnet.RejectWipedDirectory { // other refusals may end when the other broker is corrected
+	if r.Code == raftnet.RejectWipedDirectory || r.Code == raftnet.RejectLost { // other refusals may end when the other broker is corrected
 		return Permanent(err)
 	}
 	return err
@@ -126,7 +126,8 @@ func (m *Manager) probeUnknownPeer(ctx context.Context, h raftnet.PeerHello) err
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	_, reject, err := m.Net.Probe(ctx, h.Addr)
-	if err != nil || reject == nil || reject.Code != raftnet.RejectWipedDirectory && reject.Code != raftnet.RejectRetired {
+	final := []raftnet.RejectCode{raftnet.RejectWipedDirectory, raftnet.RejectRetired, raftnet.RejectLost}
+	if err != nil || reject == nil || !slices.Contains(final, reject.Code) {
 		return nil
 	}
 	return m.rejectionError(h.Broker, *reject)

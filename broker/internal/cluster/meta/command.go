@@ -45,8 +45,9 @@ const (
 	kindBeginTimeline   commandKind = 24 // request, version, id, number, site, generation, time ms, lost since ms, sealed for, forced, [broker, ...]
 	kindNameTimeline    commandKind = 25 // as kindBeginTimeline; only id and site count
 	kindSeal            commandKind = 26 // as kindBeginTimeline; only request, version and sealed for count
+	kindRecover         commandKind = 27 // request, [lost broker, ...], generation, time ms, lost since ms, finish, [topic, partition, broker, empty, ...]
 
-	lastKind = kindSeal
+	lastKind = kindRecover
 )
 
 // Both stop the replica: skipping a command that other brokers understand would make the states differ.
@@ -82,6 +83,7 @@ type command struct {
 	session      *setSession
 	mapping      *setMQTTMapping
 	timeline     *timelineCommand
+	recovery     *recoveryCommand
 }
 
 type removeTopic struct {
@@ -211,6 +213,8 @@ func (c *command) encodeMembership(e *encoder) {
 		e.uint(uint64(c.state.to))
 	case c.timeline != nil:
 		e.timelineCommand(c.timeline)
+	case c.recovery != nil:
+		e.recovery(c.recovery)
 	case c.manage != nil:
 		e.head(kindManageTopic, 1)
 		e.uint(uint64(*c.manage))
@@ -400,6 +404,9 @@ func (c *command) decodeFields(d *decoder, kind commandKind, n int) int {
 	case kindBeginTimeline, kindNameTimeline, kindSeal:
 		c.timeline = d.timelineCommand(kind)
 		return timelineCommandFields
+	case kindRecover:
+		c.recovery = d.recovery()
+		return recoveryFields
 	case kindRegisterBroker:
 		b := d.broker()
 		c.broker = &b

@@ -95,6 +95,8 @@ func (c *command) label() string {
 		return "set_session"
 	case c.timeline != nil:
 		return "set_timeline"
+	case c.recovery != nil:
+		return "recover"
 	case c.strict != nil:
 		return "set_strict"
 	case c.access != nil:

@@ -56,8 +56,7 @@ func (im *Image) CheckMajorityWithout(b Broker) error {
 		return nil
 	}
 	return protocol.Errorf(protocol.CodeUnavailable, "the metadata has the voters %v, and so no majority without the previous data directory of broker %d. "+
-		"Restart the broker with that directory. If it is lost, copy the surviving records to a new cluster: see \"A majority is gone for good\" "+
-		"in docs/export.md", im.Meta.Brokers(), b.ID)
+		"Restart the broker with that directory. If it is lost, run `trunkline cluster recover --lost %[2]d`", im.Meta.Brokers(), b.ID)
 }
 
 // maxNamedTopics bounds the topics that a refusal lists.
@@ -81,7 +80,7 @@ func (im *Image) checkOnlyCopies(id protocol.BrokerID) *protocol.Error {
 		names = append(names[:maxNamedTopics], fmt.Sprintf("and %d more", more))
 	}
 	return protocol.Errorf(protocol.CodeUnavailable, "the previous data directory of broker %d has the only copy of partitions of these topics: %s. "+
-		"Check data_dir and its mount, and restart the broker. If the disk is lost, export the other partitions and delete the topics; "+
+		"Check data_dir and its mount, and restart the broker. If the disk is lost, delete the topics, or run `trunkline cluster recover --lost %[1]d`; "+
 		"the broker then joins by itself", id, strings.Join(names, ", "))
 }
 
@@ -109,8 +108,12 @@ func (s *state) replaceBroker(r *replaceBroker) result {
 		if err := before.checkOnlyCopies(r.ID); err != nil {
 			return refuse(err)
 		}
+		if old.DirID.Lost() { // It was leaving only for want of a replacement.
+			old.State = Active
+		}
 		old.DirID = r.DirID
 		s.image = before.withBroker(old)
+		s.resizeManaged(before.Staying())
 	}
 	if refusal := s.registerBroker(&r.Broker); refusal.code != 0 {
 		s.image = before

@@ -65,6 +65,8 @@ func (s *state) apply(c *command) result {
 		return refuse(protocol.Errorf(protocol.CodeUnavailable, "the cluster is switching to site %s; nothing was changed", s.image.Timeline.SealedFor))
 	case c.timeline != nil:
 		return s.once(c.timeline.request, c.timeline.kind, "", func() result { return s.changeTimeline(c.timeline) })
+	case c.recovery != nil:
+		return s.once(c.recovery.request, kindRecover, "", func() result { return s.recover(&c.recovery.Recovery) })
 	case c.manage != nil:
 		return s.manageTopic(*c.manage)
 	case c.create != nil && c.create.Replicas == 0 && s.image.Elastic():

@@ -31,6 +31,22 @@
 // A broker that returns with an empty data directory takes all of its replicas through these steps. Its previous
 // directory may still exist, so step 4 also waits until too many voters refuse that directory for it to find a majority.
 //
+// # A lost majority
+//
+// When an operator names brokers as lost, the survivor with the lowest ID coordinates these steps. No broker restarts.
+//
+//  1. All survivors answer, and none reaches a lost broker.
+//  2. All survivors durably refuse the lost directories, so a shard without a majority can commit nothing more.
+//  3. If the metadata has no majority, the broker with the best log replaces its replica with a new one that is the only
+//     voter. The other brokers get new replicas as learners.
+//  4. The metadata drains the lost brokers. It then places each partition without a majority on its best copy alone, or
+//     on an empty one. A new generation begins here or in step 3.
+//  5. Each such replica applies its whole log, and restarts as the only voter with a forced timeline.
+//  6. The metadata forgets the lost directories, and lets their brokers leave or be replaced. Package planner does the rest.
+//
+// The coordinator stores nothing. Steps 3 and 5 take effect with one write to the journal, and what remains to be done
+// follows from the members in the survivors' logs, so the next attempt continues after any crash.
+//
 // Invariants:
 //
 //	Inv1  A replica loses no file before its fence is durable.

@@ -13,7 +13,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
+	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -46,10 +48,24 @@ type Config struct {
 // Parts are the parts of a broker that are made after the Manager.
 type Parts struct {
 	Node       *raftnode.Node
-	Meta       controller.Meta
+	Meta       Metadata
 	Controller *controller.Controller
 	// Replayed reports whether the local metadata has applied everything that was committed before this start.
 	Replayed func() bool
+
+	// Only RecoverMajority needs the following.
+	Dir     *datadir.Dir
+	Net     *raftnet.Network
+	Now     func() time.Time // the cluster's time
+	DeadFor func(protocol.BrokerID) time.Duration
+	Restart func(cause error) // restarts the broker
+}
+
+// Metadata is the part of meta.Service that a Manager uses.
+type Metadata interface {
+	controller.Meta
+	Machine() *meta.Machine
+	Recover(context.Context, meta.Recovery) error
 }
 
 // Manager recovers the replicas of one broker. Its methods may be called from any goroutine.
@@ -67,6 +83,9 @@ type Manager struct {
 	unsaved  bool                // a fence was lifted that the file still has; guarded by mu
 
 	answered map[protocol.BrokerID]bool // the brokers that have answered a request since the start; guarded by mu
+
+	coordinator  *coordinator      // runs, or has a result that nobody has fetched; guarded by mu
+	coordinators chan *coordinator // hands it to Run; capacity 1
 }
 
 // replica is one replica that is stopped for a fault or fenced.
@@ -94,6 +113,7 @@ type replica struct {
 func Open(cfg Config) (*Manager, error) {
 	cfg.FS = cmp.Or(cfg.FS, storefs.OS)
 	m := &Manager{cfg: cfg, wake: make(chan struct{}, 1), replicas: map[uint64]*replica{}, answered: map[protocol.BrokerID]bool{}}
+	m.coordinators = make(chan *coordinator, 1)
 	if err := m.load(); err != nil {
 		return nil, err
 	}
@@ -248,16 +268,33 @@ func (m *Manager) Keep(ctx context.Context, tp protocol.TopicPartition, keep pro
 	if err := m.checkKept(ctx, request{Shard: shard, TP: tp}, keep); err != nil {
 		return false, err
 	}
-	m.mu.Lock()
-	r := m.replica(shard, tp, "")
-	m.mu.Unlock()
-	defer m.Wake()
-	r.work <- struct{}{}
-	defer func() { <-r.work }()
 	if keep == m.cfg.Self {
-		return false, m.keepOwn(ctx, r)
+		return false, m.exclusively(ctx, shard, tp, func(r *replica) error { return m.keepOwn(ctx, r) })
 	}
-	return shard == raftnode.MetaShard, m.discard(ctx, r, keep)
+	return shard == raftnode.MetaShard, m.exclusively(ctx, shard, tp, func(r *replica) error { return m.discard(ctx, r, keep) })
+}
+
+// exclusively calls do while nothing else works on a replica.
+func (m *Manager) exclusively(ctx context.Context, shard uint64, tp protocol.TopicPartition, do func(*replica) error) error {
+	defer m.Wake()
+	current := func() *replica {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return m.replica(shard, tp, "")
+	}
+	for {
+		r := current()
+		select {
+		case r.work <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if r == current() { // Otherwise an attempt has finished it meanwhile.
+			defer func() { <-r.work }()
+			return do(r)
+		}
+		<-r.work
+	}
 }
 
 // checkKept refuses a copy from which the others could not be re-created.
@@ -309,7 +346,6 @@ func (m *Manager) keepOwn(ctx context.Context, r *replica) error {
 // discard replaces the local replica with the copy of another broker.
 func (m *Manager) discard(ctx context.Context, r *replica, keep protocol.BrokerID) error {
 	m.mu.Lock()
-	m.replicas[r.Shard] = r // an attempt may have finished it meanwhile
 	r.due, r.problem = time.Time{}, nil
 	m.mu.Unlock()
 	r.terms = nil

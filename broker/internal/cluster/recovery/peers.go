@@ -41,6 +41,8 @@ type request struct {
 	Incapable []protocol.BrokerID `json:"incapable,omitempty"`
 	// Chosen asks for the replicas that the broker's own metadata places, although that may have no majority.
 	Chosen bool `json:"chosen,omitempty"`
+	// Order excludes the other fields. It is sent only from meta.LevelSafeguards on.
+	Order *order `json:"order,omitempty"`
 }
 
 type answer struct {
@@ -58,6 +60,7 @@ type answer struct {
 
 	Voters []protocol.BrokerID `json:"voters,omitempty"`
 	Placed []placed            `json:"placed,omitempty"`
+	Report report              `json:"report,omitzero"`
 }
 
 // placed is a partition that has a replica on some broker.
@@ -97,6 +100,8 @@ func (m *Manager) Answer(ctx context.Context, from protocol.BrokerID, raw []byte
 	err := json.Unmarshal(raw, &r)
 	switch {
 	case err != nil:
+	case r.Order != nil:
+		a.Report, err = m.execute(ctx, r.Order)
 	case r.Shard != 0:
 		a = m.answerState(ctx, from, r)
 	case r.Chosen && !m.parts.Replayed():

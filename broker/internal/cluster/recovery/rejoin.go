@@ -44,6 +44,9 @@ var (
 
 // Run recovers replicas and cleans the quarantine until ctx ends.
 func (m *Manager) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { m.coordinate(ctx) })
 	clean := time.Tick(cleanEvery)
 	for {
 		var again <-chan time.Time

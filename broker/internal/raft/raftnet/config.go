@@ -156,15 +156,16 @@ type RejectCode uint16
 
 // The reasons to refuse a handshake.
 const (
-	RejectVersion        RejectCode = 1 // the handshake version is not spoken here, or CheckPeer says that the level of the cluster is not understood there
-	RejectForeignCluster RejectCode = 2 // the cluster ID differs
-	RejectUnknownBroker  RejectCode = 3 // the broker is not in the address table, or not yet
-	RejectWrongBroker    RejectCode = 4 // the connection reached another broker than it was meant for
-	RejectCertificate    RejectCode = 5 // the certificate was issued to another broker
-	RejectWipedDirectory RejectCode = 6 // the data directory is not the one the broker registered with
-	RejectBusy           RejectCode = 7 // not now: starting, or the previous incarnation is not yet gone
-	RejectOther          RejectCode = 8 // refused by CheckPeer for a reason of its own
-	RejectRetired        RejectCode = 9 // the broker was taken out of the cluster for good; said by CheckPeer
+	RejectVersion        RejectCode = 1  // the handshake version is not spoken here, or CheckPeer says that the level of the cluster is not understood there
+	RejectForeignCluster RejectCode = 2  // the cluster ID differs
+	RejectUnknownBroker  RejectCode = 3  // the broker is not in the address table, or not yet
+	RejectWrongBroker    RejectCode = 4  // the connection reached another broker than it was meant for
+	RejectCertificate    RejectCode = 5  // the certificate was issued to another broker
+	RejectWipedDirectory RejectCode = 6  // the data directory is not the one the broker registered with
+	RejectBusy           RejectCode = 7  // not now: starting, or the previous incarnation is not yet gone
+	RejectOther          RejectCode = 8  // refused by CheckPeer for a reason of its own
+	RejectRetired        RejectCode = 9  // the broker was taken out of the cluster for good; said by CheckPeer
+	RejectLost           RejectCode = 10 // the cluster was recovered without this data directory; said by CheckPeer
 )
 
 // Retryable reports whether trying again without any change can help. RejectUnknownBroker is retryable however long it
@@ -191,6 +192,8 @@ func (c RejectCode) String() string {
 		return "busy"
 	case RejectRetired:
 		return "retired"
+	case RejectLost:
+		return "lost"
 	}
 	return "other"
 }

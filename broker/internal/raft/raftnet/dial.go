@@ -154,6 +154,8 @@ func (n *Network) handshake(
 			return PeerHello{}, refusal{r}
 		}
 		return PeerHello{}, r
+	case h.code != 0 && n.isLost(h.PeerHello):
+		return h.PeerHello, refusal{&Reject{RejectLost, fmt.Sprintf("broker %d was given up as lost: %s", h.Broker, h.reason)}}
 	case h.code != 0:
 		return h.PeerHello, &Reject{h.code, h.reason}
 	}
@@ -163,6 +165,16 @@ func (n *Network) handshake(
 		}
 	}
 	return h.PeerHello, nil
+}
+
+// isLost reports whether the cluster was recovered without a peer's directory. The refusal of such a peer must not stop
+// this broker, which the lost majority may have retired or replaced.
+func (n *Network) isLost(h PeerHello) bool {
+	if n.cfg.CheckPeer == nil || h.ClusterID != n.cfg.ClusterID {
+		return false
+	}
+	r := n.cfg.CheckPeer(h)
+	return r != nil && r.Code == RejectLost
 }
 
 // checkResponder returns why somebody else answers than who was meant, or no broker at all. What he thinks of this broker says nothing about it: a new

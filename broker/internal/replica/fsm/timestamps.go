@@ -23,3 +23,10 @@ func dropSegments(l *seglog.Log, st *state.State) error {
 	}
 	return l.DropBelow(st.Start)
 }
+
+// LastAppend returns the append time of the newest batch in Unix milliseconds, or 0 if there has been none.
+func (m *Machine) LastAppend() int64 {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.st.LastAppend
+}
