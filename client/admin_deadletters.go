@@ -221,7 +221,7 @@ type resendPartition struct {
 // begin notes what is due.
 func (r *resendPass) begin(logs []PartitionDescription, states []SubscriptionState) {
 	for _, l := range logs {
-		r.partitions = append(r.partitions, resendPartition{end: l.Next, left: uint64(l.Next - l.Start), kept: map[protocol.Offset]bool{}})
+		r.partitions = append(r.partitions, resendPartition{end: l.Next, left: l.Gaps.Count(l.Start, l.Next), kept: map[protocol.Offset]bool{}})
 	}
 	for p, s := range r.known(states) {
 		p.left = s.Queue.Waiting + s.Queue.Held + s.Queue.Delayed

@@ -143,7 +143,7 @@ func (a *Admin) GroupLag(ctx context.Context, topic string, offsets []GroupOffse
 			out = append(out, SubscriptionLag{Subscription: o.Group, Group: true})
 		}
 		l := PartitionLag{Partition: o.Partition, Cursor: max(o.Offset, m.Start), Active: o.Consumer, Oldest: time.Duration(m.OldestMillis) * time.Millisecond}
-		l.End = max(l.Cursor, m.Next)
+		l.setEnd(m.Next, m.Skipped.Gaps())
 		sum := &out[len(out)-1]
 		if sum.add(l); o.Consumer != "" {
 			sum.Consumers = append(sum.Consumers, o.Consumer)

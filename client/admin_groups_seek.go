@@ -74,7 +74,7 @@ func (a *Admin) planGroupSeek(ctx context.Context, info *wire.TopicInfo, group s
 		m.Existed, m.From = m.Existed && m.From >= log.Start, max(m.From, log.Start)
 		switch to := seek.To.of(m.Partition); {
 		case seek.Shift != 0:
-			m.To = shifted(m.From, seek.Shift)
+			m.To = shifted(m.From, seek.Shift, log.Skipped.Gaps())
 		case to.kind == startOffset:
 			m.To = protocol.Offset(to.value)
 		case to.kind == startLatest:

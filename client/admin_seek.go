@@ -200,14 +200,21 @@ func (a *Admin) alterSubscription(
 
 // plan finds out where the cursors would be, and records in skips which of them skip messages instead of replaying them.
 func (c *cursorEditor) plan(seek Seek, skips map[protocol.Partition]bool) ([]CursorMove, error) {
-	from := c.now
+	from, gaps := c.now, map[protocol.Partition]protocol.Gaps{}
 	if seek.Shift != 0 {
+		d, err := c.a.DescribeTopic(c.ctx, c.info.Name)
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range d.Partitions {
+			gaps[p.Partition] = p.Gaps
+		}
 		from = slices.DeleteFunc(slices.Clone(from), func(m CursorMove) bool { return !m.Existed })
 	}
 	return c.change(from, true, func(m CursorMove) wire.AlterCursor {
 		to := seek.To.of(m.Partition)
 		if seek.Shift != 0 {
-			to = AtOffset(shifted(m.From, seek.Shift))
+			to = AtOffset(shifted(m.From, seek.Shift, gaps[m.Partition]))
 		}
 		target := wire.From{Kind: wire.FromKind(to.kind), Value: to.value}
 		skips[m.Partition] = seek.ForwardOnly ||
@@ -252,14 +259,14 @@ func (c *cursorEditor) move(plan []CursorMove, skips map[protocol.Partition]bool
 	return moves, err
 }
 
-func shifted(o protocol.Offset, by int64) protocol.Offset {
+func shifted(o protocol.Offset, by int64, gaps protocol.Gaps) protocol.Offset {
 	switch {
-	case by < 0 && uint64(o) < -uint64(by):
-		return 0
-	case by > 0 && uint64(o) > math.MaxUint64-uint64(by):
+	case by < 0:
+		return gaps.Back(o, -uint64(by))
+	case o > math.MaxUint64-protocol.Offset(by)-gaps.End():
 		return math.MaxUint64
 	}
-	return o + protocol.Offset(by)
+	return gaps.Forward(o, uint64(by))
 }
 
 // changeAll changes every partition of the topic, including those that are added meanwhile. Brokers extend a subscription to an added

@@ -169,7 +169,7 @@ func (a *Admin) fillOlderStats(ctx context.Context, broker protocol.BrokerID, t 
 	for _, p := range resp.PartitionState.Partitions {
 		if logs[p.Partition] = p; p.Leading {
 			t.Partitions++
-			t.Records, t.Bytes, t.Keys, t.KeyBytes = t.Records+uint64(p.Next-p.Start), t.Bytes+p.Bytes, t.Keys+p.Keys, t.KeyBytes+p.KeyBytes
+			t.Records, t.Bytes, t.Keys, t.KeyBytes = t.Records+p.Skipped.Gaps().Count(p.Start, p.Next), t.Bytes+p.Bytes, t.Keys+p.Keys, t.KeyBytes+p.KeyBytes
 		}
 	}
 	if t.Replicas = uint32(len(logs)); !subscriptions || t.Partitions == 0 {
@@ -180,7 +180,8 @@ func (a *Admin) fillOlderStats(ctx context.Context, broker protocol.BrokerID, t 
 	}
 	for _, s := range resp.Subscriptions.Subscriptions {
 		log := logs[s.Partition]
-		lag := PartitionLag{Cursor: min(max(s.Cursor, log.Start), log.Next), End: log.Next, Queue: queueState(s.Queue)}
+		lag := PartitionLag{Cursor: min(max(s.Cursor, log.Start), log.Next), Queue: queueState(s.Queue)}
+		lag.setEnd(log.Next, log.Skipped.Gaps())
 		t.Subscriptions = append(t.Subscriptions, wire.SubscriptionStats{
 			Name: s.Subscription, Lag: lag.Records(), OldestMillis: s.OldestMillis, Active: uint32(min(1, len(s.Active))),
 			Consumers: s.Consumers, Queue: s.Queue, DeadLetterTo: s.DeadLetterTo,

@@ -258,6 +258,12 @@ type PartitionLag struct {
 	Active    string          // the active consumer; empty if there is none
 	Oldest    time.Duration   // age of the record at Cursor; 0 if none or not reported
 	Queue     *QueueState     // nil for an exclusive subscription
+	Skipped   uint64          `json:",omitempty"` // offsets between Cursor and End that recoveries have skipped
+}
+
+func (l *PartitionLag) setEnd(end protocol.Offset, gaps protocol.Gaps) {
+	l.End = max(l.Cursor, end)
+	l.Skipped = uint64(l.End-l.Cursor) - gaps.Count(l.Cursor, l.End)
 }
 
 // Records returns the number of unacknowledged records. It counts offsets, so it is an upper bound on a compacted topic
@@ -266,7 +272,7 @@ func (l PartitionLag) Records() uint64 {
 	if l.Queue != nil {
 		return l.Queue.Open()
 	}
-	return uint64(l.End - l.Cursor)
+	return uint64(l.End-l.Cursor) - l.Skipped
 }
 
 // Lag reports how far each subscription of a topic is behind, sorted by name. If some leaders do not respond within two
@@ -290,7 +296,7 @@ func (a *Admin) Lag(ctx context.Context, topic string) ([]SubscriptionLag, error
 		}
 		p := &d.Partitions[s.Partition]
 		l := PartitionLag{Partition: s.Partition, Cursor: max(s.Cursor, p.Start), Active: s.Active, Oldest: s.Oldest, Queue: s.Queue}
-		l.End = max(l.Cursor, p.Next)
+		l.setEnd(p.Next, p.Gaps)
 		sum := &out[len(out)-1]
 		sum.add(l)
 		if s.Queue != nil {

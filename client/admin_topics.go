@@ -178,6 +178,8 @@ type PartitionDescription struct {
 	// Keys and KeyBytes are those of [ReplicaState].
 	Keys     uint64
 	KeyBytes uint64
+	// Gaps are the offsets that recoveries have skipped, including those below Start.
+	Gaps protocol.Gaps `json:",omitempty"`
 }
 
 // ReplicaState is the state of one replica, as reported by its broker.
@@ -392,6 +394,7 @@ func describe(p TopicPartition, answers map[protocol.BrokerID]brokerResponse) Pa
 		// The leader's offsets count; without an answer from it, those of the replica that is ahead.
 		if err == nil && (b == p.Leader || (silent != nil && r.Next >= d.Next)) {
 			d.Start, d.Next, d.Bytes, d.Keys, d.KeyBytes = r.Start, r.Next, r.Bytes, r.Keys, r.KeyBytes
+			d.Gaps = s.Skipped.Gaps()
 		}
 		d.States = append(d.States, r)
 	}

@@ -25,6 +25,9 @@ var errLockKeyChanged = errors.New("its key was deleted or overwritten")
 // lockWatchDelay is how long a lock is held before its key is watched, so that a short critical section opens no stream.
 const lockWatchDelay = 100 * time.Millisecond
 
+// lockDelayPoll is how often a waiter tries again while a recovered partition grants no locks.
+const lockDelayPoll = 500 * time.Millisecond
+
 // Lock is a lock that has been acquired. It is safe for concurrent use by multiple goroutines.
 //
 // A lock is a key that is bound to a [Session], and it is held for as long as that key has a value. It needs the rights
@@ -313,6 +316,12 @@ func (r *lockRequest) try(ctx context.Context) (*Lock, error) {
 			return nil, ErrLocked
 		}
 		l, err := r.create(ctx, s)
+		if r.wait && errors.Is(err, errLockDelayed) { // no change of the key announces the end of the delay
+			if !wait.For(ctx, lockDelayPoll) {
+				return nil, fmt.Errorf("%w (%w)", contextErr(ctx), errLockDelayed)
+			}
+			continue
+		}
 		if err == nil || r.shared != nil || s.Err() == nil || ctx.Err() != nil {
 			return l, err
 		}
@@ -348,6 +357,8 @@ func (r *lockRequest) create(ctx context.Context, s *Session) (*Lock, error) {
 	switch {
 	case errors.Is(err, ErrKeyExists):
 		return nil, ErrLocked
+	case errors.Is(err, errLockDelayed):
+		return nil, fmt.Errorf("%w: %w", ErrLocked, errLockDelayed)
 	case err != nil:
 		return nil, errors.Unwrap(err) // without the outcome, because no lock remains
 	case s.Err() != nil:

@@ -99,6 +99,7 @@ func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, erro
 	c.overloadPolicy = cfg.overloadPolicy
 	hooks := c.hooks.cluster()
 	hooks.Overloaded = c.notices.Observe
+	hooks.DataLost = func(since uint64) { c.dataLost(DataLossEvent{What: "cluster", Since: lostSince(since)}) }
 	observe := hooks.LeaderChanged
 	hooks.LeaderChanged = func(tp protocol.TopicPartition, l cluster.Leader) {
 		c.leaderChanges.notify()

@@ -149,6 +149,7 @@ type hookList struct {
 	leader     []HookLeaderChange
 	retry      []HookRetry
 	stall      []HookStall
+	dataLoss   []HookDataLoss
 	record     []HookRecord
 	publish    []HookPublish
 	failure    []HookFailure
@@ -168,6 +169,7 @@ func newHookList(hooks []Hook) *hookList {
 		collect(h, &l.leader)
 		collect(h, &l.retry)
 		collect(h, &l.stall)
+		collect(h, &l.dataLoss)
 		collect(h, &l.record)
 		collect(h, &l.publish)
 		collect(h, &l.failure)

@@ -85,6 +85,13 @@ func (f *subscriptionPartition) request(o *wire.ConsumeOpen, shares bool) {
 	}
 }
 
+// recovered ends the assignment. Resuming it would acknowledge records again whose effects in the cluster may be lost.
+func (f *subscriptionPartition) recovered(*wire.ConsumeOpenOK) error {
+	_ = f.checkLoss(f.pos)
+	f.endAssignment(Lost)
+	return nil
+}
+
 func (f *subscriptionPartition) attach(ok *wire.ConsumeOpenOK) error {
 	f.since, f.logEnd = time.Now(), ok.Next
 	f.released, f.extends = false, ok.Extends

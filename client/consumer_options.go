@@ -57,6 +57,8 @@ func Latest() Start { return Start{kind: startLatest} }
 // Keys that were deleted before the reader or subscription began are skipped. An existing subscription resumes at its
 // cursor as usual, but a consumer with this option skips superseded records whenever it takes over a partition, and
 // may then receive earlier deletions too.
+//
+// A reader fails with [ErrDataLost] if a recovery of the cluster has lost values that it may have delivered.
 func LatestPerKey() Start { return Start{kind: startEarliest, perKey: true} }
 
 // ResumeLatestPerKey is like [LatestPerKey] for a reader of one partition that keeps its own position, such as a backup.

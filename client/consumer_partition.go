@@ -20,6 +20,8 @@ import (
 type consumeMode interface {
 	// request completes the opening frame; shares: the broker knows memberships.
 	request(o *wire.ConsumeOpen, shares bool)
+	// recovered precedes attach if the partition has a gap that the previous stream did not know.
+	recovered(*wire.ConsumeOpenOK) error
 	// attach begins a stream that was accepted, detach ends it.
 	attach(*wire.ConsumeOpenOK) error
 	detach()
@@ -65,10 +67,11 @@ type partitionConsumer struct {
 	wanted     bool  // called for since the last stream was asked for
 	lastErr    error // why nothing moves at the moment, for error texts
 	wasOpened  bool
-	streaming  bool        // a stream is open
-	live       bool        // the broker sends records on it for the application
-	gen        uint64      // grows when what was fetched becomes void
-	assignment *assignment // what was handed out and is to be acknowledged; nil: nothing is
+	gaps       protocol.Gaps // of recoveries, as of the latest stream
+	streaming  bool          // a stream is open
+	live       bool          // the broker sends records on it for the application
+	gen        uint64        // grows when what was fetched becomes void
+	assignment *assignment   // what was handed out and is to be acknowledged; nil: nothing is
 
 	// These describe the latest stream, from the moment at which its opening frame was built.
 	endStream   context.CancelCauseFunc
@@ -237,7 +240,7 @@ func (f *partitionConsumer) nextBatch() popResult {
 			f.assignment.skipTo(g.To)
 			f.wakeWriter()
 		}
-		if f.s.cfg.gap != nil {
+		if f.s.cfg.gap != nil && f.gaps.Count(g.From, g.To) > 0 {
 			f.s.queueCallback(func() { f.s.cfg.gap(*g) })
 		}
 		return gotBatchEnd

@@ -52,6 +52,19 @@ func (f *readerPartition) request(o *wire.ConsumeOpen, _ bool) {
 	o.StopAtEnd = o.StopAtEnd && !f.start.perKey
 }
 
+// recovered ends a reader of the latest values that may have seen lost ones, because no later record would undo them.
+func (f *readerPartition) recovered(ok *wire.ConsumeOpenOK) error {
+	switch {
+	case f.start.perKey:
+		return f.checkLoss(max(f.pos, f.since))
+	case f.wasOpened:
+		_ = f.checkLoss(f.pos)
+	case f.start.kind == startOffset: // the application may have stored the position
+		_ = f.checkLoss(ok.From)
+	}
+	return nil
+}
+
 // attach sets where the stream begins. A leader whose log ends below the reader's position has lost committed records, unless it was
 // deposed and does not know it yet. Others take their offsets: the reader goes through the log again for what is new to it.
 func (f *readerPartition) attach(ok *wire.ConsumeOpenOK) error {

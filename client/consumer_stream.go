@@ -165,6 +165,12 @@ func (f *partitionConsumer) accepted(ok *wire.ConsumeOpenOK) error {
 		return errNoKeys()
 	}
 	f.drop()
+	if gaps := ok.Skipped.Gaps(); gaps.End() > f.gaps.End() {
+		f.gaps = gaps
+		if err := f.mode.recovered(ok); err != nil {
+			return cluster.Stop(err)
+		}
+	}
 	if err := f.mode.attach(ok); err != nil {
 		return err
 	}

@@ -21,6 +21,6 @@ func init() {
 		if f == nil || f.assignment == nil || f.assignment.assigned != assigned {
 			return friend.Position{}, false
 		}
-		return friend.Position{Since: max(f.assignment.from, f.assignment.jumped), Oldest: f.assignment.win.Prefix()}, true
+		return friend.Position{Since: max(f.assignment.from, f.assignment.jumped), Oldest: f.assignment.win.Prefix(), Gaps: f.gaps}, true
 	}
 }

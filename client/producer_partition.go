@@ -36,8 +36,9 @@ type partitionProducer struct {
 	slabs         slabAllocator
 	id            protocol.ProducerID
 	epoch         protocol.ProducerEpoch
-	ackEpoch      protocol.Epoch // of the leader that sent the last acknowledgement
-	deposedSince  time.Time      // since when only leaders of older epochs have answered
+	ackEpoch      protocol.Epoch  // of the leader that sent the last acknowledgement
+	ackedEnd      protocol.Offset // after the last acknowledged record
+	deposedSince  time.Time       // since when only leaders of older epochs have answered
 	wasOpened     bool
 	dead          error     // lastErr nothing is accepted any more
 	lastErr       error     // why nothing moves at the moment

@@ -206,6 +206,9 @@ func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, upload *conn.Up
 	if err := ok.Decode(body); err != nil {
 		return err
 	}
+	if err := l.checkLoss(&ok); err != nil {
+		return err
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.id != msg.Producer {
@@ -372,7 +375,12 @@ func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) 
 	wasFull := l.full()
 	l.ackEpoch = ack.Epoch
 	result := outbox.Result{Offset: ack.BaseOffset, Epoch: ack.Epoch, Duplicate: ack.Duplicate}
-	if ack.Rejected != 0 {
+	switch ack.Rejected {
+	case 0:
+		l.ackedEnd = ack.BaseOffset + protocol.Offset(ack.Count)
+	case protocol.CodeUnavailable:
+		result.Outcome, result.Err = NotAppended, errLockDelayed
+	default:
 		result.Outcome, result.Err = NotAppended, &protocol.Error{Code: ack.Rejected, Message: ack.Message}
 	}
 	b, err := l.box.Ack(ack.BaseSequence, ack.Count, result)

@@ -66,6 +66,9 @@ type oncePartition struct {
 	batches []*onceBatch // that are not acknowledged yet
 	next    protocol.Sequence
 	unknown bool // the first of the batches may have been appended
+
+	all      []*onceBatch
+	ackedEnd protocol.Offset // after the last acknowledged record
 }
 
 type onceBatch struct {
@@ -122,6 +125,7 @@ func (o *oncePartition) add(it *outbox.Item, result *PublishResult) error {
 // publish sets the results of the partition's records.
 func (o *oncePartition) publish(ctx context.Context) {
 	c := o.p.c
+	o.all = o.batches
 	err := c.cluster.Run(ctx, cluster.Follow{
 		Partition: protocol.TopicPartition{Topic: o.open.Topic, Partition: o.open.Partition},
 		May:       &wire.ExplainAccess{Role: protocol.RolePublish, Topic: o.p.topic},
@@ -141,7 +145,7 @@ func (o *oncePartition) fail(cause error) {
 		err.Outcome = Unknown
 	}
 	for _, r := range o.batches[0].results {
-		r.Err = err
+		r.Err, r.Receipt = err, Receipt{}
 	}
 	o.batches, o.unknown = o.batches[1:], false
 }
@@ -160,6 +164,9 @@ func (o *oncePartition) session(ctx context.Context, cn *conn.Conn, _ cluster.Le
 	}
 	if ok.Producer == 0 {
 		return false, protocol.Errorf(protocol.CodeUnsupported, "a broker does not support idempotency keys: upgrade the cluster to level 9")
+	}
+	if _, lost := ok.Skipped.Gaps().Lost(o.ackedEnd); lost { // the batches that have survived are recognised as repeats
+		o.batches, o.next, o.ackedEnd = o.all, 0, 0
 	}
 	for ; len(o.batches) > 0; progress = true {
 		if err := o.send(st, ok.Producer); err != nil {
@@ -195,11 +202,11 @@ func (o *oncePartition) send(st *conn.Stream, id protocol.ProducerID) error {
 		return nil
 	}
 	for i, r := range b.results {
-		r.Receipt = Receipt{
+		r.Err, r.Receipt = nil, Receipt{
 			TopicID: o.open.Topic, Partition: o.open.Partition, Offset: ack.BaseOffset + protocol.Offset(i), Epoch: ack.Epoch, Duplicate: ack.Duplicate,
 		}
 	}
-	o.batches = o.batches[1:]
+	o.batches, o.ackedEnd = o.batches[1:], ack.BaseOffset+protocol.Offset(len(b.results))
 	return nil
 }
 

@@ -22,8 +22,9 @@ const (
 
 // ResumeFrom makes a watcher continue after a position that [Watcher.Position] returned, in any process, for the same
 // bucket and filters. The watcher reports what has changed since, and then [WatchCaughtUp]. It reports [WatchReset] if
-// deletions have expired in the meantime, or if the bucket was deleted and created again. A position does not identify
-// its cluster, so discard it when you restore the bucket into another one.
+// deletions have expired in the meantime, if a recovery has lost changes that the position covers, or if the bucket was
+// deleted and created again. A position does not identify its cluster, so discard it when you
+// import the bucket into another one.
 //
 // The option overrides [ChangesOnly]. An empty position has no effect, which suits a program's first run.
 func ResumeFrom(position string) WatchOption {

@@ -242,7 +242,11 @@ func (s *watchStream) accept(ok *wire.ConsumeOpenOK) error {
 	if !ok.Selects { // a newer broker has relayed the stream to an older one
 		return errNoKeys()
 	}
+	gaps := ok.Skipped.Gaps()
 	for c := range s.cursors {
+		if g, lost := gaps.Lost(max(c.next, c.since)); lost { // the broker has checked only the lowest cursor
+			return protocol.Errorf(protocol.CodeOffsetOutOfRange, "a recovery has lost the changes from offset %d on", g.From)
+		}
 		if !s.replica.AnyReplica { // the partition may have lost records
 			c.floor = min(c.floor, ok.Next)
 		}

@@ -56,3 +56,22 @@ func (gaps Gaps) Lost(position Offset) (Gap, bool) {
 	}
 	return Gap{}, false
 }
+
+// Forward returns the offset that lies n after from if the gaps are not counted. The sum must not overflow.
+func (gaps Gaps) Forward(from Offset, n uint64) Offset {
+	to := from + Offset(n)
+	for _, g := range gaps {
+		if first := max(from, g.From); first < min(to, g.To) {
+			to += g.To - first
+		}
+	}
+	return to
+}
+
+// End returns the offset after the last gap, or 0. It grows with every recovery, also with one that undoes earlier gaps.
+func (gaps Gaps) End() Offset {
+	if len(gaps) == 0 {
+		return 0
+	}
+	return gaps[len(gaps)-1].To
+}

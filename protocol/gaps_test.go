@@ -14,6 +14,7 @@ func TestGapsAgreeWithCountingOneByOne(t *testing.T) {
 		require.Zero(t, gaps.Count(end, 0))
 		require.Zero(t, gaps.Back(end, 99))
 		for i, o := range used {
+			require.Equal(t, o+1, gaps.Forward(0, uint64(i+1)))
 			require.Equal(t, o, gaps.Back(end, uint64(len(used)-i)))
 		}
 		if gaps.Skip(end) == end {

@@ -77,7 +77,7 @@ func (g *sizeGuard) finish(ctx context.Context, a *client.Admin, m *Manifest, o 
 	var size, removed uint64
 	for _, p := range m.Partitions {
 		d := &t.Partitions[p.Partition]
-		removed += p.Records - min(p.Records, uint64(d.Next-d.Start))
+		removed += p.Records - min(p.Records, d.Gaps.Count(d.Start, d.Next))
 		for _, s := range d.States {
 			// A topic that is in use may be above its limit for other reasons.
 			if s.Leading && (g.limit != 0 || uint64(s.Next) == p.Records) {

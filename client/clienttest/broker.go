@@ -142,3 +142,15 @@ func (b *Broker) Start(t TB) {
 		t.Fatalf("restart the broker: %v", err)
 	}
 }
+
+// Backup saves the topics and their subscriptions. The function that it returns restarts the broker with them, as a forced
+// promotion or a restore does. Use it to test how a program copes with lost records; see [client.HookDataLoss].
+func (b *Broker) Backup(t TB) (restore func()) {
+	backup := b.cluster.Backup()
+	return func() {
+		t.Helper()
+		if err := b.cluster.Restore(backup); err != nil {
+			t.Fatalf("restore the broker: %v", err)
+		}
+	}
+}

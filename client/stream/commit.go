@@ -51,6 +51,7 @@ func (t *task) commit(ctx context.Context, messages []*client.Message) (err erro
 	if err != nil {
 		return t.handleAbort(ctx, err, messages)
 	}
+	t.state.commits++
 	t.queue.drop(t.batch.inputs)
 	t.dirty, t.backoff, t.maxChanges = false, 0, min(2*t.maxChanges, batchChanges)
 	return t.batch.failure // the work before it is committed, so a restart begins at its cause

@@ -11,7 +11,7 @@
 // A partition's state is held in memory, and as JSON in the compacted topic [Config.StateTopic]. Input partition P uses
 // the partition P modulo the number of that topic's partitions, and these keys:
 //
-//	P/owner/N          a random token; N is the first number for which a bucket finds the key in this partition
+//	P/owner/N          a random token and its commits; N is the first number that puts the key in this partition
 //	P/checkpoint       the watermark, the input topic, and the offset and hash of the last processed record
 //	P/state/START/KEY  a value; START is the beginning of its window in Unix ms, or 0 without windows
 //

@@ -51,6 +51,15 @@ func (p *processor) ignores(err error) bool {
 // position must have been read before the checkpoint, so that a commit of another process cannot look like a gap.
 func (t *task) reconcile(ctx context.Context, at friend.Position) error {
 	s, was := t.state, t.state.checkpoint
+	if at.Oldest > s.Next { // the position may be from a lost tail, if the subscription has not reconnected yet
+		p, err := t.describe(ctx)
+		if err != nil {
+			return err
+		}
+		if p.Gaps.End() > at.Gaps.End() {
+			return client.ErrDataLost
+		}
+	}
 	err := t.locate(ctx, at)
 	if err == nil && s.binding == t.binding {
 		err = t.checkTombstones(ctx)
@@ -97,20 +106,26 @@ func (t *task) locate(ctx context.Context, at friend.Position) error {
 		}
 		return err
 	case s.Input != 0 && at.Since > s.Next: // in a checkpoint without a binding, Next may be too low
-		return t.checkGap(ctx, at.Since)
+		return t.checkGap(ctx, at.Since, at.Gaps)
+	case s.Input != 0:
+		m, err := t.firstRecord(ctx, s.Next, at.Oldest)
+		if m != nil {
+			return mismatch("a recovery of topic %q has lost the state of the records from offset %d on; seek the subscription back there", t.cfg.StateTopic(), m.Offset)
+		}
+		return err
 	}
 	return nil
 }
 
 // checkGap explains a cursor that is ahead of the checkpoint. They commit together, so only retention, a seek or offsets
 // without records can separate them. A seek is how an operator skips a record.
-func (t *task) checkGap(ctx context.Context, cursor protocol.Offset) error {
+func (t *task) checkGap(ctx context.Context, cursor protocol.Offset, skipped protocol.Gaps) error {
 	start, _, err := t.bounds(ctx)
 	if err != nil {
 		return err
 	}
 	// Queue retention follows the cursor, and compaction removes only superseded records.
-	c, next := t.input.Config, t.state.Next
+	c, next := t.input.Config, skipped.Skip(t.state.Next)
 	if start > next && !c.QueueRetention && (!c.Compacted || c.RetentionMillis > 0 || c.RetentionBytes > 0) {
 		return mismatch("retention or a purge removed offsets %d to %d before they were processed; set IgnoreMismatch to continue without them", next, start-1)
 	}
@@ -203,15 +218,25 @@ func (p *processor) read(ctx context.Context, partition protocol.Partition, from
 
 // bounds returns the first offset of the task's partition and its end, which includes the records of open transactions.
 func (t *task) bounds(ctx context.Context) (start, end protocol.Offset, err error) {
-	d, err := t.c.Admin().DescribeTopic(ctx, t.cfg.Input)
+	p, err := t.describe(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
-	if d.ID != t.binding.Input || int(t.partition) >= len(d.Partitions) {
-		return 0, 0, errDeleted(t.cfg.Input)
+	end, err = endOf(*p)
+	return p.Start, end, err
+}
+
+// describe returns the task's partition, if its leader responds.
+func (t *task) describe(ctx context.Context) (*client.PartitionDescription, error) {
+	d, err := t.c.Admin().DescribeTopic(ctx, t.cfg.Input)
+	if err != nil {
+		return nil, err
 	}
-	end, err = endOf(d.Partitions[t.partition])
-	return d.Partitions[t.partition].Start, end, err
+	if d.ID != t.binding.Input || int(t.partition) >= len(d.Partitions) {
+		return nil, errDeleted(t.cfg.Input)
+	}
+	_, err = endOf(d.Partitions[t.partition])
+	return &d.Partitions[t.partition], err
 }
 
 // endOf consults all replicas, because a leader may have been deposed without knowing it.

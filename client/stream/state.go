@@ -77,11 +77,21 @@ type checkpoint struct {
 // state is the state of one input partition, including the changes that are not committed yet.
 type state struct {
 	checkpoint
-	token    string // in the owner key
+	token    string // of the claim
+	commits  int    // since the claim
 	values   map[slot][]byte
 	windowed bool
 	windows  windowHeap    // the keys of values, if windowed; a deleted one stays until it is the earliest
 	deleted  map[slot]bool // the deleted keys that are still in windows
+}
+
+// owner returns the value of the owner key after a number of commits. It changes with each, so that a state which is
+// ahead of its topic after a recovery cannot be saved.
+func (s *state) owner(commits int) string {
+	if commits == 0 {
+		return s.token
+	}
+	return s.token + "/" + strconv.Itoa(commits)
 }
 
 // earliest returns the next window to close.
@@ -205,7 +215,7 @@ func (s *state) restore(key string, value []byte) error {
 // claim. The map has the values that the topic holds for those slots.
 func (s *store) save(ctx context.Context, tx *client.Transaction, st *state, changed map[slot][]byte) error {
 	owner, err := tx.Get(ctx, s.bucket, s.ownerKey)
-	if errors.Is(err, client.ErrKeyNotFound) || err == nil && string(owner.Value) != st.token {
+	if errors.Is(err, client.ErrKeyNotFound) || err == nil && string(owner.Value) != st.owner(st.commits) {
 		return errFenced
 	}
 	if err != nil {
@@ -213,7 +223,7 @@ func (s *store) save(ctx context.Context, tx *client.Transaction, st *state, cha
 	}
 	// Writing the key makes the next transaction wait until the partition has applied this one. It could otherwise be
 	// applied first, and its values be overwritten by older ones.
-	if err := tx.Put(s.bucket, s.ownerKey, owner.Value); err != nil {
+	if err := tx.Put(s.bucket, s.ownerKey, []byte(st.owner(st.commits+1))); err != nil {
 		return err
 	}
 	put := func(key string, value []byte) error {

@@ -245,3 +245,45 @@ func TestTotalsAreExactThroughRebalancesAndNewPartitions(t *testing.T) {
 		require.Equal(r, slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(r.values("out"))))
 	})
 }
+
+func TestLostWorkIsRepeatedAfterARestore(t *testing.T) {
+	simulate(t, func(r *rig) {
+		stop := r.start(totals)
+		r.send(event("a", 0, "1"))
+		r.expect("a=1")
+		require.NoError(r, stop())
+		r.send(event("a", 0, "2"))
+		backup := r.fc.Backup()
+		stop = r.start(totals)
+		r.send(event("a", 0, "100"))
+		r.expect("a=1", "a=3", "a=103")
+
+		require.NoError(r, r.fc.Restore(backup))
+		r.send(event("a", 0, "4"))
+		r.expect("a=1", "a=3", "a=7")
+		require.NoError(r, stop())
+	})
+}
+
+// The recovery of a lost majority may take only the state topic back.
+func TestStateThatIsBehindItsOwnerIsAMismatch(t *testing.T) {
+	simulate(t, func(r *rig) {
+		stop := r.start(totals)
+		r.send(event("a", 0, "1"))
+		r.expect("a=1")
+		earlier := r.fc.Log(r.cfg.StateTopic(), 0)
+		r.send(event("a", 0, "2"))
+		r.expect("a=1", "a=3")
+		b, err := r.c.Bucket(r.Context(), r.cfg.StateTopic())
+		require.NoError(r, err)
+		for _, e := range earlier {
+			if strings.HasPrefix(e.Key, "0/") {
+				_, err = b.Put(r.Context(), e.Key, []byte(e.Value))
+				require.NoError(r, err)
+			}
+		}
+		r.send(event("a", 0, "4"))
+		r.expect("a=1", "a=3")
+		require.ErrorIs(r, stop(), stream.ErrMismatch)
+	})
+}

@@ -92,7 +92,7 @@ func (t *task) run(ctx context.Context) error {
 func classify(err error) error {
 	var refusal *protocol.Error
 	switch {
-	case errors.Is(err, errFenced), errors.Is(err, client.ErrTransactionUnknown), errors.Is(err, client.ErrPartitionLost),
+	case errors.Is(err, errFenced), errors.Is(err, client.ErrTransactionUnknown), errors.Is(err, client.ErrPartitionLost), errors.Is(err, client.ErrDataLost),
 		errors.Is(err, protocol.ErrStaleActivation), errors.Is(err, client.ErrNoBroker), errors.As(err, &refusal) && refusal.Code.Retryable():
 		return fmt.Errorf("%w: %w", errReload, err)
 	}

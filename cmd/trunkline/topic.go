@@ -433,6 +433,7 @@ type partitionRow struct {
 	Keys      uint64       `json:"keys,omitempty"`
 	KeyBytes  uint64       `json:"key_bytes,omitempty"`
 	States    []replicaRow `json:"states"`
+	Gaps      []gapRow     `json:"gaps,omitempty"`
 }
 
 func topicDescribe(contextFile *string) *cobra.Command {
@@ -484,7 +485,7 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				return fmt.Sprintf("%d\t%s\t%d\t%v\t%d\t%d\t%d", r.Partition, orNone(r.Leader), r.Epoch, r.Replicas, r.Start, r.Next, r.Bytes)
 			})
 			return errors.Join(err, printCompaction(cmd.OutOrStdout(), t), printQueueRetention(cmd.OutOrStdout(), t.Config),
-				printKafkaSettings(cmd.OutOrStdout(), t.Config), printSlowestSubscriptions(cmd.OutOrStdout(), subscriptions))
+				printKafkaSettings(cmd.OutOrStdout(), t.Config), printGaps(cmd.OutOrStdout(), rows), printSlowestSubscriptions(cmd.OutOrStdout(), subscriptions))
 		}),
 	})
 }
@@ -512,7 +513,7 @@ func (r partitionRow) known() bool {
 
 func newPartitionRow(p client.PartitionDescription) partitionRow {
 	r := partitionRow{Partition: int(p.Partition), Leader: uint64(p.Leader), Epoch: uint64(p.Epoch),
-		Start: uint64(p.Start), Next: uint64(p.Next), Bytes: p.Bytes, Keys: p.Keys, KeyBytes: p.KeyBytes}
+		Start: uint64(p.Start), Next: uint64(p.Next), Bytes: p.Bytes, Keys: p.Keys, KeyBytes: p.KeyBytes, Gaps: xslices.Map(p.Gaps, newGapRow)}
 	for _, b := range p.Replicas {
 		r.Replicas = append(r.Replicas, uint64(b))
 	}

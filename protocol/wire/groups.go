@@ -81,6 +81,7 @@ type MeasuredLag struct {
 	Start        protocol.Offset
 	Next         protocol.Offset
 	OldestMillis uint64 // as in [SubscriptionState]
+	Skipped      *Skipped
 }
 
 func (m *ListGroupOffsets) fields(c *mpack.Codec) {
@@ -136,4 +137,5 @@ func (m *MeasuredLag) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Start)
 	mpack.Uint(c, &m.Next)
 	mpack.Uint(c, &m.OldestMillis)
+	mpack.Optional(c, &m.Skipped, nested)
 }

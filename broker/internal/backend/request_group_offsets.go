@@ -149,6 +149,7 @@ func (b *Backend) measureLag(r *wire.MeasureLag) (*wire.MeasuredLags, error) {
 			continue
 		}
 		l.Start, l.Next = part.Bounds()
+		l.Skipped = wire.NewSkipped(part.Gaps())
 		position := max(at.Offset, l.Start)
 		from := part.SkipAborted(position)
 		if from >= l.Next { // most clients never commit past aborted records at the end

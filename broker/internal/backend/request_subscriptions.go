@@ -26,7 +26,7 @@ func (p *Principal) listSubscriptions(r *wire.SubscriptionsRequest) (*wire.Subsc
 				Partition: tp.Partition, Subscription: name, Cursor: cur.Offset, Activation: cur.Activation,
 			}
 			s.Active, s.Consumers = p.b.Consumers(tp, name)
-			if from := max(cur.Offset, start); from < next {
+			if from := part.Gaps().Skip(max(cur.Offset, start)); from < next {
 				s.OldestMillis = p.b.millisSince(dates.Of(from))
 			}
 			if t, shared := part.QueueStats(name); shared {

@@ -248,6 +248,7 @@ func (s *session) states(id protocol.TopicID) *wire.PartitionStates {
 		out.Partitions = append(out.Partitions, wire.PartitionState{
 			Partition: p.tp.Partition, Leader: p.leader, Epoch: p.st.Epoch,
 			Leading: p.leader == s.n.id, Start: p.start(), Next: p.st.Next, Keys: p.st.Keys.Keys, KeyBytes: p.st.Keys.Bytes,
+			Skipped: wire.NewSkipped(p.st.Gaps()),
 		})
 	}
 	return out

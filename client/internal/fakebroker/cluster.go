@@ -140,6 +140,7 @@ type Cluster struct {
 	mu        sync.Mutex // guards the following
 	nodes     map[protocol.BrokerID]*node
 	version   uint64
+	timeline  timeline
 	topics    map[string]*topic
 	nextTopic protocol.TopicID
 	producers map[string]*wire.InitProducerOK

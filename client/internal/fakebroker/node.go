@@ -124,6 +124,8 @@ func (n *node) helloOK(hello *wire.Hello) *wire.HelloOK {
 		Features: n.features(hello.Features),
 	}
 	if !n.c.cfg.Old {
+		t := n.c.timeline // it changes only while all nodes are down
+		ok.Timeline, ok.Generation, ok.LostSinceMillis = t.generation, t.generation, uint64(t.lostSinceMs)
 		ok.MaxStreams = uint32(n.c.cfg.MaxStreams)
 		ok.ClockMillis = uint64(time.Now().Add(n.c.cfg.ClockAhead).UnixMilli())
 	}

@@ -45,12 +45,17 @@ func newPartition(c *Cluster, tp protocol.TopicPartition, leader protocol.Broker
 func newState(epoch protocol.Epoch) state.State {
 	st := state.New(10_000, 1000)
 	st.Epoch = epoch
+	beginOps(&st)
+	return st
+}
+
+// beginOps makes all later operations part of one command of the newest version.
+func beginOps(st *state.State) {
 	var b state.Builder
-	b.Reset(state.VersionSafeguards, epoch, 0)
+	b.Reset(state.VersionSafeguards, st.Epoch, 0)
 	b.ConfirmTime()
 	c, _ := state.Parse(b.Bytes()) // a command without operations is valid
 	st.BeginOps(&c)
-	return st
 }
 
 // lead ends the current leadership and begins another.
@@ -222,7 +227,7 @@ func (p *partition) restoreCursor(name string, c state.Cursor) {
 
 // ageMillis returns how long ago the first record from an offset on was appended: at least 1, or 0 if there is none.
 func (p *partition) ageMillis(o protocol.Offset) uint64 {
-	if i := p.search(o); i < len(p.log) {
+	if i := p.search(p.st.Gaps().Skip(o)); i < len(p.log) {
 		return uint64(max(1, time.Now().UnixMilli()-p.log[i].AppendTime))
 	}
 	return 0

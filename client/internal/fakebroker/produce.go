@@ -57,7 +57,7 @@ func (s *session) produce(ctx context.Context, st netStream, r *frame.Reader, bo
 		open.Producer, open.ProducerEpoch = derived, protocol.IdempotencyEpoch
 	}
 	opened, err := p.do(state.ProducerOpen(open.Producer, open.ProducerEpoch))
-	ok := &wire.ProduceOpenOK{Epoch: p.st.Epoch, NextSequence: protocol.Sequence(opened.A), Producer: derived}
+	ok := &wire.ProduceOpenOK{Epoch: p.st.Epoch, NextSequence: protocol.Sequence(opened.A), Producer: derived, Skipped: wire.NewSkipped(p.st.Gaps())}
 	lost := p.lost
 	c.mu.Unlock()
 	if err != nil {

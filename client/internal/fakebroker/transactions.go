@@ -38,7 +38,7 @@ func (c *Cluster) transactionCoordinator() *transaction.Coordinator {
 	if c.coordinator != nil {
 		return c.coordinator
 	}
-	for n := range protocol.Partition(transaction.Partitions) {
+	for n := protocol.Partition(len(c.transactions.parts)); n < transaction.Partitions; n++ { // a restore brings them along
 		c.transactions.parts = append(c.transactions.parts, newPartition(c, protocol.TopicPartition{Topic: transactionsTopic, Partition: n}, 0))
 	}
 	c.transactions.configure(wire.TopicConfig{Compacted: true})
@@ -191,5 +191,8 @@ func (r replica) KeyQueue() *keyqueue.Queue { return &r.p.keyQueue }
 // AgreedTime implements keyserver.Partition.
 func (replica) AgreedTime() int64 { return time.Now().UnixMilli() }
 
-// Generation is 0, because the coordinators' records are never lost.
-func (coordinatorReplica) Generation() uint32 { return 0 }
+// Generation implements transaction.Partition.
+func (r coordinatorReplica) Generation() uint32 {
+	defer r.lock()()
+	return r.p.st.Generation()
+}

@@ -9,6 +9,7 @@ import (
 
 // Position is the progress of a consumer in a partition that is assigned to it.
 type Position struct {
+	Gaps protocol.Gaps // of the recoveries before the assignment
 	// Since is the offset from which the consumer has received every record. It rises when retention, a seek or another
 	// consumer moves the cursor, and does so before a later record is delivered.
 	Since protocol.Offset

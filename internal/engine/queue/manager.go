@@ -42,6 +42,8 @@ type Partition interface {
 	QueueProgress(subscription string, a protocol.Activation) (state.QueueProgress, bool)
 	Ready() error
 	End() protocol.Offset
+	// Gaps returns the offsets that recoveries have skipped. They are final in every queue.
+	Gaps() protocol.Gaps
 	// Transactional reports whether the partition has seen a transaction. From then on, every operation of a
 	// transaction closes the channel of Appended.
 	Transactional() bool

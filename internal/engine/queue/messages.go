@@ -221,6 +221,9 @@ func (q *queue) serveMessage(r messageRequest, s *messageResult, now int64) bool
 			s.refuse(protocol.CodeTooLate, "the message has already ended")
 		}
 		return true
+	case q.p.Gaps().Skip(s.Offset) != s.Offset:
+		s.refuse(protocol.CodeMessageNotFound, "a recovery of the cluster has lost the message, or it never existed")
+		return true
 	case record == nil:
 		s.refuse(protocol.CodeMessageNotFound, "retention has removed the message, or it never existed")
 		return true

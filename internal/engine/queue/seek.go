@@ -127,6 +127,15 @@ func (m *Manager) seekExclusive(ctx context.Context, s seek) error {
 	return err
 }
 
+// gaps returns the offsets that are final although they never had a message.
+func (s seek) gaps() *offsetset.Set {
+	var all offsetset.Set
+	for _, g := range s.part.Gaps() {
+		all.AddRange(g.From, g.To)
+	}
+	return &all
+}
+
 // unfinished counts the messages that the seek would pass.
 func (s seek) unfinished(q *state.Queue) uint64 {
 	all, _ := q.Unfinished(s.done.To)
@@ -145,7 +154,7 @@ func (m *Manager) skipQueue(ctx context.Context, s seek, q *state.Queue) error {
 	// Clients of earlier releases cannot confirm, but must be able to shift by one. They ask for the next offset in a
 	// dry run, and then for the position that it has returned.
 	shiftsByOne := waiting == 1 && (!s.DryRun || s.done.To == s.done.From+1)
-	if waiting > 0 && q.FinalCountFrom(s.done.To) > 0 && !s.Discard && !shiftsByOne {
+	if waiting > 0 && q.FinalCountFrom(s.done.To) > s.gaps().CountFrom(s.done.To) && !s.Discard && !shiftsByOne {
 		return protocol.Errorf(protocol.CodeInvalidRequest, "the seek would discard %d unfinished messages before offset %d: "+
 			"seek to a time to replay messages, or confirm with `subscription seek --discard`", waiting, s.done.To)
 	}
@@ -169,7 +178,7 @@ func (m *Manager) replayQueue(ctx context.Context, s seek, q *state.Queue) error
 	if m.checkSafeguards() != nil {
 		return resetQueue(ctx, s, q)
 	}
-	s.done.Again = q.Replay(offsetset.Range(s.done.To, s.part.End()))
+	s.done.Again = q.Replay(new(offsetset.Range(s.done.To, s.part.End())).Without(s.gaps()))
 	if s.DryRun || s.done.Again == 0 {
 		return nil
 	}

@@ -16,10 +16,16 @@ func (s *State) Stable() protocol.Offset {
 // Aborted reports whether the record at an offset belongs to an aborted transaction.
 func (s *State) Aborted(o protocol.Offset) bool { return s.transactions.aborted.has(o) }
 
-// SkipAborted returns the first offset from o on that does not belong to an aborted transaction, or the last stable
-// offset if only markers and aborted records lie before that.
+// SkipAborted returns the first offset from o on that does not belong to an aborted transaction or a gap, or the last
+// stable offset if only markers and aborted records lie before that.
 func (s *State) SkipAborted(o protocol.Offset) protocol.Offset {
-	if o = s.transactions.aborted.next(o); s.markers.tracked && o >= s.markers.committedEnd {
+	o = s.transactions.aborted.next(o)
+	for _, g := range s.Gaps() {
+		if g.From <= o && o < g.To {
+			o = s.transactions.aborted.next(g.To)
+		}
+	}
+	if s.markers.tracked && o >= s.markers.committedEnd {
 		return max(o, s.Stable())
 	}
 	return o

@@ -226,14 +226,14 @@ func (b *browser) scanBackward(ctx context.Context, s *partitionCursor) error {
 	window := protocol.Offset(b.limit)
 	if b.filter.selective() {
 		// The first window is small, so that the search advances even under a low quota.
-		window = min(window, 1+fitting(uint64(s.Next-s.Start), s.Bytes)*minCredit/windowBytes)
+		window = min(window, 1+fitting(s.Gaps.Count(s.Start, s.Next), s.Bytes)*minCredit/windowBytes)
 	}
 	for s.at > s.Start && len(s.found) < b.limit && !b.exhausted() {
-		from := s.at - min(window, s.at-s.Start)
+		from := max(s.Start, s.Gaps.Back(s.at, uint64(window)))
 		var rows []recordRow
 		left := from
 		seen, size, crowded := 0, int64(0), false
-		window = 8 * (s.at - from) // without a bound while there are no records, as compaction leaves long holes
+		window = protocol.Offset(8 * s.Gaps.Count(from, s.at)) // without a bound while there are no records, as compaction leaves long holes
 		err := b.scan(ctx, s, client.AtOffset(from), func(m *client.Message) bool {
 			if m.Offset < s.at {
 				rows, size = b.take(rows, m), size+max(1, recordSize(m))
@@ -242,11 +242,11 @@ func (b *browser) scanBackward(ctx context.Context, s *partitionCursor) error {
 				left, rows = rows[0].Offset+1, rows[1:]
 			}
 			// A window that grew across a hole may hold millions of records before it. Bisect to find the last of them.
-			if seen++; seen > b.maxScanned() && m.Offset+1 < s.at {
-				window, crowded = (s.at-m.Offset)/2, true
+			if seen++; seen > b.maxScanned() && s.Gaps.Skip(m.Offset+1) < s.at {
+				window, crowded = protocol.Offset(s.Gaps.Count(m.Offset, s.at)/2), true
 				return false
 			}
-			return m.Offset+1 < s.at
+			return s.Gaps.Skip(m.Offset+1) < s.at
 		})
 		if err != nil {
 			return err
@@ -255,7 +255,7 @@ func (b *browser) scanBackward(ctx context.Context, s *partitionCursor) error {
 			continue
 		}
 		if size > 0 {
-			window = min(window, fitting(uint64(s.at-from), uint64(size)))
+			window = min(window, fitting(s.Gaps.Count(from, s.at), uint64(size)))
 		}
 		slices.Reverse(rows)
 		s.at = left

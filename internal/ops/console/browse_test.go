@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/clienttest"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -56,4 +57,26 @@ func TestLongRecordsAreCut(t *testing.T) {
 	require.Equal(t, "€€", *r.Value)
 	require.Equal(t, []headerRow{{Name: "a", RawValue: []byte{0xff, 1, 2}}}, r.Headers)
 	require.False(t, newRecordRow(&m, 10).Cut)
+}
+
+func TestLastRecordsReachBackAcrossAGap(t *testing.T) {
+	b := clienttest.New(t)
+	c := b.Connect(t)
+	_, err := c.Admin().CreateTopic(t.Context(), "calls", client.TopicSpec{})
+	require.NoError(t, err)
+	for range 50 {
+		_, err = c.Publish(t.Context(), "calls", client.Record{})
+		require.NoError(t, err)
+	}
+	require.NoError(t, c.Close(t.Context()))
+	b.Backup(t)()
+	v := openOn(t, b, Config{Local: true})
+	require.Equal(t, 200, v.ask("POST", "/api/v1/topics/calls/records", `{"value":"new"}`, nil))
+	var r records
+	require.Equal(t, 200, v.ask("GET", "/api/v1/topics/calls/records?limit=3&from=end", "", &r))
+	require.EqualValues(t, 3, r.Looked)
+	require.EqualValues(t, 48, r.Records[2].Offset)
+	var topic topicView
+	require.Equal(t, 200, v.ask("GET", "/api/v1/topics/calls", "", &topic))
+	require.EqualValues(t, 51, topic.Records)
 }

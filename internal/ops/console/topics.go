@@ -57,6 +57,8 @@ type partitionRow struct {
 	Keys            uint64             `json:"keys"`
 	KeyBytes        uint64             `json:"key_bytes"`
 	Replicas        []replicaRow       `json:"replicas"`
+
+	appended uint64 // Next without the offsets that recoveries have skipped
 }
 
 type replicaRow struct {
@@ -151,13 +153,14 @@ func settings(name string, partitions, replicas int, c client.TopicConfig) topic
 
 func (v *topicView) add(p *client.PartitionDescription) {
 	row := partitionRow{Partition: p.Partition, Leader: p.Leader, Start: p.Start, Next: p.Next, Bytes: p.Bytes, Keys: p.Keys, KeyBytes: p.KeyBytes}
+	row.appended = p.Gaps.Count(0, p.Next)
 	degraded := false
 	for _, st := range p.States {
 		replica := replicaRow{Broker: st.Broker}
 		if st.Err != nil {
 			replica.Error, degraded = phrase.Error(st.Err), true
 		} else {
-			replica.Behind = uint64(max(p.Next, st.Next) - st.Next)
+			replica.Behind = p.Gaps.Count(st.Next, p.Next)
 		}
 		row.Replicas = append(row.Replicas, replica)
 	}
@@ -167,7 +170,7 @@ func (v *topicView) add(p *client.PartitionDescription) {
 		v.Degraded++
 	}
 	if !v.Compacted {
-		v.Records += uint64(p.Next - p.Start)
+		v.Records += p.Gaps.Count(p.Start, p.Next)
 	}
 	v.Keys += p.Keys
 	v.KeyBytes += p.KeyBytes
@@ -179,7 +182,7 @@ func (v *topicView) add(p *client.PartitionDescription) {
 // their return would look like a burst.
 func (v *topicView) addRates(m *responseCache, id protocol.TopicID) {
 	counter := fmt.Sprintln(id, v.Leaderless)
-	next := xslices.Map(v.Parts, func(p partitionRow) uint64 { return uint64(p.Next) })
+	next := xslices.Map(v.Parts, func(p partitionRow) uint64 { return p.appended })
 	v.BytesInSecond = m.rate("bytes "+counter, v.Bytes)
 	if rates := m.rates("records "+counter, next...); rates != nil {
 		v.RecordsInSecond = new(0.0)

@@ -70,7 +70,7 @@ func (w *Watcher) pollGroups(ctx context.Context) {
 			start, next := l.Bounds()
 			// Most clients commit only after a record, so a group that has caught up stays before aborted ones at the end.
 			if from := l.SkipAborted(max(o.Offset, start)); from < next {
-				sums.add(o.Topic, groupLabel(o.Group), uint64(next-from), l.dates.Of(from))
+				sums.add(o.Topic, groupLabel(o.Group), l.Gaps().Count(from, next), l.dates.Of(from))
 				key := cursorKey{l.tp, groupLabel(o.Group)}
 				positions[key] = w.watchGroup(key, l.Log, &o, from, next, now)
 			} else {

@@ -51,7 +51,7 @@ func (w *Watcher) watchGroup(k cursorKey, l Log, o *wire.GroupOffset, from, next
 		p.stalledFor += now.Sub(w.lastGroupPoll)
 	}
 	if p.assigned = now; p.stalled() {
-		why := fmt.Sprintf("its offset is %d, its lag is %d, and its member is %.255q", o.Offset, next-from, o.Consumer)
+		why := fmt.Sprintf("its offset is %d, its lag is %d, and its member is %.255q", o.Offset, l.Gaps().Count(from, next), o.Consumer)
 		w.cfg.Problems.add(problemKey{protocol.ProblemGroupStalled, k}, problem{first: now.Add(-p.stalledFor), last: now, why: why})
 	}
 	return p

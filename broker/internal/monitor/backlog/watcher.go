@@ -26,6 +26,7 @@ const (
 // Log is a partition as its readers see it. Compaction does not move its start.
 type Log interface {
 	Bounds() (start, next protocol.Offset)
+	Gaps() protocol.Gaps
 	SkipAborted(protocol.Offset) protocol.Offset
 	// Read appends committed batches, of which those without records have only a header.
 	Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error)
@@ -157,20 +158,20 @@ func (w *Watcher) poll(now time.Time) {
 			unclaimed[p.TP] = true
 		}
 		start, next := p.Log.Bounds()
-		dates := AppendTimes{Log: p.Log}
+		dates, gaps := AppendTimes{Log: p.Log}, p.Log.Gaps()
 		for name, c := range p.Log.Cursors() {
 			key := cursorKey{p.TP, name}
-			n := &cursorLag{offset: max(c.Offset, start), activation: c.Activation}
+			n := &cursorLag{offset: gaps.Skip(max(c.Offset, start)), activation: c.Activation}
 			old := before[key]
 			tally, shared := p.Log.QueueStats(name)
-			removed[key] = w.watchRetention(key, removedBefore[key], c.Offset, start, now)
+			removed[key] = w.watchRetention(key, removedBefore[key], gaps.Skip(c.Offset), start, now)
 			var q queue.Status
 			if shared {
 				q, _ = w.cfg.Queue(p.TP, name)
 				n.records = tally.Open()
 				sums.add(p.Topic, name, 0, 0).addQueue(tally, q)
-			} else if n.offset < next {
-				n.records = uint64(next - n.offset)
+			} else {
+				n.records = gaps.Count(n.offset, next)
 			}
 			if n.records == 0 {
 				sums.add(p.Topic, name, 0, 0)

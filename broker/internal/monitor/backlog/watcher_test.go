@@ -34,6 +34,7 @@ func (l *fakeLog) QueueStats(s string) (state.QueueStats, bool) {
 	t, ok := l.queues[s]
 	return t, ok
 }
+func (l *fakeLog) Gaps() protocol.Gaps                           { return nil }
 func (l *fakeLog) SkipAborted(o protocol.Offset) protocol.Offset { return max(o, l.aborted[o]) }
 
 func (l *fakeLog) Read(from protocol.Offset, _ int, dst []byte) ([]byte, error) {

@@ -54,8 +54,9 @@ func (r *Recorder) ObserveGroups(source GroupSource) GroupSource {
 
 func (s *snapshot) addGroup(last *snapshot, p *Replica, o *wire.GroupOffset) {
 	start, next := p.Log.Bounds()
-	name, c := cursorName{o.Group, true}, cursor{offset: p.Log.SkipAborted(max(o.Offset, start)), done: uint64(o.Offset), consumer: o.Consumer}
-	c.lag = increase(uint64(c.offset), uint64(next))
+	gaps := p.Log.Gaps()
+	name, c := cursorName{o.Group, true}, cursor{offset: p.Log.SkipAborted(max(o.Offset, start)), done: gaps.Count(0, o.Offset), consumer: o.Consumer}
+	c.lag = gaps.Count(c.offset, next)
 	if last != nil {
 		if old, known := last.readings[p.TP].cursors[name]; known {
 			c.perMinute = perMinute(old.done, c.done, s.at.Sub(last.at))

@@ -47,7 +47,7 @@ func (r *Recorder) List(q *wire.ListTopicStats, visible func(topic string) bool)
 			continue
 		}
 		t.Partitions++
-		t.Records += uint64(s.Next - s.Start)
+		t.Records += p.Log.Gaps().Count(s.Start, s.Next)
 		t.Bytes, t.Keys, t.KeyBytes = t.Bytes+s.Bytes, t.Keys+s.Keys, t.KeyBytes+s.KeyBytes
 		t.RecordsPerMinute += perMinute(before.records, p.Records, l.elapsed)
 		t.BytesPerMinute += perMinute(before.bytes, p.Bytes, l.elapsed)

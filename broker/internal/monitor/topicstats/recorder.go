@@ -103,9 +103,10 @@ func (r *Recorder) Run(ctx context.Context) {
 func (r *Recorder) read(p *Replica) reading {
 	out := reading{records: p.Records, bytes: p.Bytes, cursors: r.groups.of(p.TP)}
 	start, next := p.Log.Bounds()
+	gaps := p.Log.Gaps()
 	for name, stored := range p.Log.Cursors() {
-		c := cursor{offset: max(stored.Offset, start), done: uint64(stored.Offset), policy: stored.Policy}
-		c.lag = increase(uint64(c.offset), uint64(next))
+		c := cursor{offset: gaps.Skip(max(stored.Offset, start)), done: gaps.Count(0, stored.Offset), policy: stored.Policy}
+		c.lag = gaps.Count(c.offset, next)
 		if q, shared := p.Log.QueueStats(name); shared {
 			c.queue, c.lag, c.done = &q, q.Open(), c.done+q.Final
 		}

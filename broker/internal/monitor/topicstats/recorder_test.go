@@ -19,6 +19,7 @@ import (
 
 // fakeLog grows by rate records of 10 bytes a second, and has a subscription that finishes half as many.
 type fakeLog struct {
+	gaps    protocol.Gaps
 	began   time.Time
 	rate    int
 	follows bool
@@ -29,6 +30,7 @@ func (l *fakeLog) next() protocol.Offset {
 	return protocol.Offset(l.rate * int(time.Since(l.began).Seconds()))
 }
 func (l *fakeLog) Bounds() (_, _ protocol.Offset)                            { return 0, l.next() }
+func (l *fakeLog) Gaps() protocol.Gaps                                       { return l.gaps }
 func (l *fakeLog) SkipAborted(o protocol.Offset) protocol.Offset             { return o }
 func (l *fakeLog) Read(_ protocol.Offset, _ int, dst []byte) ([]byte, error) { return dst, nil }
 func (l *fakeLog) Cursors() map[string]state.Cursor {
@@ -146,5 +148,14 @@ func TestManyTopicsArePagedAndTheirMetricsBounded(t *testing.T) {
 			"published_records_total": 60, "published_bytes_total": 600, "stored_bytes": 600, "unacknowledged_records": 30,
 			"led_partitions": MaxTopics, "metrics_omitted": topics - MaxTopics,
 		}, sums)
+	})
+}
+
+func TestGapsAreNeitherRecordsNorLag(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRecorder([]*fakeLog{{rate: 10, gaps: protocol.Gaps{{From: 400, To: 590}}}})
+		run(t, r, time.Minute)
+		topic := r.List(&wire.ListTopicStats{Subscriptions: true}, nil).Topics[0]
+		require.Equal(t, []uint64{410, 110}, []uint64{topic.Records, topic.Subscriptions[0].Lag})
 	})
 }

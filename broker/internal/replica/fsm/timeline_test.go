@@ -7,9 +7,12 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // do applies an operation in the current epoch.
@@ -123,4 +126,49 @@ func TestLocksWaitForHoldersOfTheLostTail(t *testing.T) {
 	require.Equal(t, protocol.CodeLeaseNotFound, lock(120_000, "released", 2, 1000))
 	require.Equal(t, protocol.CodeUnavailable, lock(120_000, "released", 4, 30_000))
 	require.Zero(t, lock(120_000, "released", 3, 1000))
+}
+
+// scanned is a machine as package keyscan sees it.
+type scanned struct{ *Machine }
+
+func (scanned) TailStart() protocol.Offset { return 0 }
+
+func TestQueueRetentionAndFiltersPassAGap(t *testing.T) {
+	r, l := emptyReplica(t), keyLog{}
+	put := func(keys ...string) {
+		for _, key := range keys {
+			r.do(1, l.put(key, largeValue, attr.KeyOptions{}))
+		}
+	}
+	r.do(1, state.QueueOpen("s", 0, nil))
+	put("open", "done")
+	r.force(1, 0)
+	put("done", "open", "other")
+	r.do(1, state.QueueStep("s", &state.Step{Number: 1, Changes: []state.Change{
+		{Kind: state.End, From: 1, Count: 1, Outcome: state.Done}, {Kind: state.End, From: state.OffsetStep, Count: 1, Outcome: state.Done},
+	}}))
+	require.True(t, new(r.m.Unclaimed()).Empty())
+	r.do(1, state.RemoveFinished(0, r.m.Finished()))
+	r.m.MeasureRemoved(true)
+	require.NoError(t, r.m.Clean(t.Context(), true))
+	records, err := readLogically(r.m, 1000)
+	require.NoError(t, err)
+	require.Equal(t, []string{"0 open=large", "100000000001 open=large", "100000000002 other=large"}, records)
+
+	var found []protocol.Offset
+	for at, steps := protocol.Offset(0), 0; at < state.OffsetStep+3; steps++ {
+		require.Less(t, steps, 50)
+		rest, _, err := keyscan.Read(scanned{r.m}, []wire.KeyFilter{{Kind: wire.FilterExact, Text: []byte("open")}}, at, 1<<20)
+		for require.NoError(t, err); len(rest) > 0; {
+			var b []byte
+			b, rest, _ = batch.Split(rest)
+			it, err := batch.Records(b, batch.ReadOptions{})
+			require.NoError(t, err)
+			for _, ok := it.Next(); ok; _, ok = it.Next() {
+				found = append(found, it.Offset())
+			}
+			at += protocol.Offset(it.Header().Count)
+		}
+	}
+	require.Equal(t, []protocol.Offset{0, state.OffsetStep + 1}, found)
 }

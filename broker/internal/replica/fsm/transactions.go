@@ -81,7 +81,7 @@ func (m *Machine) readFiltered(from protocol.Offset, maxBytes int, dst []byte,
 // SkipAborted is state.State.SkipAborted.
 func (m *Machine) SkipAborted(o protocol.Offset) protocol.Offset {
 	if !m.transactional.Load() {
-		return o
+		return m.Gaps().Skip(o)
 	}
 	m.mu.RLock()
 	defer m.mu.RUnlock()

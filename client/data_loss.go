@@ -1,0 +1,107 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// ErrDataLost means that a named producer, or a reader with [LatestPerKey], cannot continue, because a recovery of the
+// cluster has lost records that it had written or read. Open it again.
+var ErrDataLost = errors.New("trunkline: a recovery of the cluster has lost records")
+
+// errLockDelayed is why a partition rejects a key that is created with a session just after a recovery.
+var errLockDelayed = fmt.Errorf("%w: the partition has just been recovered, and a lost lock may still be held", protocol.ErrUnavailable)
+
+// HookDataLoss is called when the client finds that the cluster has lost acknowledged changes through a forced
+// promotion, a restore or the recovery of a lost majority. Without such a hook or a logger, the client warns through
+// [slog.Default].
+type HookDataLoss interface {
+	OnDataLoss(e DataLossEvent)
+}
+
+// DataLossEvent describes a loss. A client reports one for the cluster when it next connects to a broker, and one for each
+// partition in which one of its producers, readers or consumers has lost records.
+type DataLossEvent struct {
+	What  string    // "cluster", "produce" or "consume"
+	Since time.Time // changes after this time may be lost; zero if it is not known
+
+	// The records that the client has written or received from offset From up to, but excluding, To no longer exist. These
+	// fields are zero in the event for the cluster.
+	Topic     string
+	Partition protocol.Partition
+	From, To  protocol.Offset
+}
+
+func (e DataLossEvent) err() error {
+	return fmt.Errorf("%w: offsets %d to %d", ErrDataLost, e.From, e.To-1)
+}
+
+// lossBelow returns the event for a client whose records end at an offset, if some of them are lost.
+func lossBelow(end protocol.Offset, gaps protocol.Gaps, what, topic string, p protocol.Partition) (DataLossEvent, bool) {
+	g, lost := gaps.Lost(end)
+	return DataLossEvent{What: what, Since: lostSince(g.LostSinceMs), Topic: topic, Partition: p, From: g.From, To: end}, lost
+}
+
+func lostSince(ms uint64) time.Time {
+	if ms == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(int64(ms))
+}
+
+func (c *Client) dataLost(e DataLossEvent) {
+	log := c.log
+	if log == discard && len(c.hooks.dataLoss) == 0 {
+		log = slog.Default()
+	}
+	if e.Topic != "" {
+		log = log.With("topic", e.Topic, "partition", e.Partition, "from", e.From, "to", e.To)
+	}
+	log.Warn("a recovery of the cluster has lost its latest changes", "what", e.What, "since", e.Since)
+	for _, h := range c.hooks.dataLoss {
+		h.OnDataLoss(e)
+	}
+}
+
+// checkLoss reports acknowledged records that the partition has lost, and returns why the session must end then.
+func (l *partitionProducer) checkLoss(ok *wire.ProduceOpenOK) error {
+	l.mu.Lock()
+	e, lost := lossBelow(l.ackedEnd, ok.Skipped.Gaps(), "produce", l.p.topic, l.partition)
+	if lost {
+		defer l.p.c.dataLost(e)
+		l.ackedEnd = 0
+	}
+	defer l.mu.Unlock()
+	if !lost {
+		return nil
+	}
+	forgotten := l.box.Accepted(ok.NextSequence)
+	if forgotten == nil { // the lost records were those of an earlier identity
+		return nil
+	}
+	if l.p.cfg.name != "" {
+		return fmt.Errorf("%w; %w", e.err(), forgotten)
+	}
+	// The batches in flight follow lost ones, so the partition can never accept them under the old identity.
+	l.box.Reopen()
+	l.box.Withdraw(0)
+	l.newIdentity()
+	l.armDeliveryTimer()
+	return e.err()
+}
+
+// checkLoss reports the records below a position that the partition has lost, and returns them as an error. Called with
+// mu held; the caller must run the callbacks.
+func (f *partitionConsumer) checkLoss(position protocol.Offset) error {
+	e, lost := lossBelow(position, f.gaps, "consume", f.s.topic, f.partition)
+	if !lost {
+		return nil
+	}
+	f.s.queueCallback(func() { f.s.c.dataLost(e) })
+	return e.err()
+}
