@@ -19,9 +19,6 @@ const (
 	maxGaps   = 16
 	// recheckAfter is the pause after which a writer makes sure that its next name is not free merely because it was pruned.
 	recheckAfter = 10 * time.Second
-	// commandSlack is how many cuts may be published between the upload of commands and the cut that uses them,
-	// unless Cut.Uploading protects them.
-	commandSlack = 16
 )
 
 // Append publishes the cut after prev, and returns the new state. The first cut of an archive has a Timeline, and prev is
@@ -38,7 +35,7 @@ func (a *Archive) Append(ctx context.Context, prev *State, c Cut) (_ *State, err
 		prev = &State{Cut: &Cut{TimelineSeq: 1, FullSeq: 1, Oldest: 1}}
 	}
 	c.follow(prev.Cut)
-	if c.Seq-c.FullSeq >= fullEvery {
+	if c.Seq-c.FullSeq >= fullEvery || c.Oldest > c.FullSeq { // an expired full cut would keep all later ones
 		c.FullSeq = c.Seq
 	}
 	if c.Groups, err = prev.continueGroups(&c); err != nil {
@@ -94,7 +91,7 @@ func (s *State) continueGroups(c *Cut) (_ []Group, err error) {
 func (s *State) since(g Group) (uint64, error) {
 	old, next := s.Groups[g.Shard], s.Cut.Seq+1
 	for _, r := range g.Commands {
-		if n, _ := numberOf(commandsDir, r.Object); n+commandSlack <= s.Cut.firstUpload() {
+		if n, _ := numberOf(commandsDir, r.Object); n <= s.Cut.firstUpload() {
 			return 0, fmt.Errorf("its commands were uploaded for cut %d", n)
 		}
 	}

@@ -37,7 +37,7 @@ type Writer struct {
 	err     error
 }
 
-// NewCommandWriter returns a writer for the commands of the cut seq. A cut with a slightly higher number may use them too.
+// NewCommandWriter returns a writer for the commands of the cut seq. Later cuts may use them if Cut.Uploading protects them.
 func (a *Archive) NewCommandWriter(seq uint64) *Writer {
 	return &Writer{archive: a, prefix: numbered(commandsDir, seq)}
 }

@@ -62,7 +62,7 @@ func (a *Archive) firstCommands(ctx context.Context, seq uint64) (uint64, error)
 	if err != nil {
 		return 0, err
 	}
-	first := max(c.firstUpload(), commandSlack) - commandSlack
+	first := c.firstUpload() + 1
 	for _, g := range c.Groups {
 		for _, r := range g.Commands {
 			n, _ := numberOf(commandsDir, r.Object)
