@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -278,8 +279,7 @@ func TestArchiverPrunesAndComesToRest(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		r.hangs.Store("")
 		r.restart(1)
-		early := r.store.Names("commands/")
-		for i := range 40 {
+		for i := range 12 {
 			r.publish(1)
 			s := r.flush()
 			if i%4 == 0 {
@@ -291,8 +291,8 @@ func TestArchiverPrunesAndComesToRest(t *testing.T) {
 		writes := r.writes.Load()
 		time.Sleep(30 * time.Second)
 		require.Equal(t, writes, r.writes.Load())
-		require.False(t, slices.ContainsFunc(r.store.Names("commands/"), func(name string) bool { return slices.Contains(early, name) }))
-		require.Equal(t, []int{41, 41}, r.restored(r.flush().Cut.Oldest, "t"))
+		require.Empty(t, r.store.Names("commands/"))
+		require.Equal(t, []int{13, 13}, r.restored(r.flush().Cut.Oldest, "t"))
 	})
 }
 
@@ -325,6 +325,7 @@ func TestArchiverDoesNotWriteAForeignArchive(t *testing.T) {
 		r.flush()
 		r.closeAll()
 		r.testCluster = newCluster(t, 1)
+		r.await("the level", func() bool { return r.any().meta.Image().Level >= meta.LevelSafeguards })
 		writes := r.writes.Load()
 		r.restart(1)
 		require.True(t, r.awaitError("belongs to another cluster").Foreign)
@@ -351,4 +352,62 @@ func TestArchiverNamesBrokersWithAnotherStore(t *testing.T) {
 			r.awaitError(want)
 		})
 	}
+}
+
+func TestArchiverFinishesBeforeAStop(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newArchiverRig(t, 1, nil)
+		r.topic("t", 1, 1)
+		r.publish(3)
+		require.NoError(t, r.any().Drain(t.Context()))
+		r.closeAll()
+		head, err := r.archive.Head(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, []int{3}, r.restored(head, "t"))
+	})
+}
+
+// fillingFS has little free space once low is set.
+type fillingFS struct {
+	storefs.FS
+	low atomic.Bool
+}
+
+func (f *fillingFS) Space(name string) (storefs.Volume, error) {
+	v, err := f.FS.Space(name)
+	if f.low.Load() {
+		v.Free = 900 << 20
+	}
+	return v, err
+}
+
+func TestArchiverKeepsNoLogOnALowDisk(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		disk := &fillingFS{FS: host.FS}
+		r := newArchiverRig(t, 1, func(c *Config) { c.machine.FS, c.Limits.DiskReserve = disk, 1<<30 })
+		r.topic("t", 1, 1)
+		r.flush()
+		r.hangs.Store("c")
+		r.fill()
+		require.NotZero(t, r.any().status().Archive.RetainedBytes)
+		disk.low.Store(true)
+		r.await("the buffer is given up", func() bool { return r.any().status().Archive.RetainedBytes == 0 })
+		r.hangs.Store("")
+		require.Equal(t, []int{16}, r.restored(r.flush().Cut.Seq, "t"))
+	})
+}
+
+func TestArchiverSettingsAreChecked(t *testing.T) {
+	dir := t.TempDir()
+	key := filepath.Join(dir, "key")
+	require.NoError(t, os.WriteFile(key, []byte("short"), 0o600))
+	c := checker{Config: Config{DataDir: dir, Archive: ArchiveConfig{URL: "file://" + key + "/below", KeyFile: key}}}
+	c.checkArchive()
+	require.ErrorContains(t, errors.Join(c.errs...), "needs at least 32")
+	require.Regexp(t, "inside data_dir.*cannot write", fmt.Sprint(c.warnings))
+
+	c = checker{Config: Config{DataDir: dir + "/data", Archive: ArchiveConfig{URL: "file://" + dir + "/not/yet"}}}
+	c.checkArchive()
+	require.Empty(t, c.warnings)
+	require.Empty(t, c.errs)
 }

@@ -29,6 +29,7 @@ func (b *Broker) Drain(ctx context.Context) error {
 	if b.mqtt != nil { // first, because its sessions are saved through partitions that are about to move
 		b.mqtt.Drain(ctx)
 	}
+	b.archiveBeforeStop(ctx)
 	b.server.Drain(time.Until(deadline))
 	err := b.controller.Drain(ctx)
 	b.linger(ctx)

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backup/archiver"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
@@ -63,6 +64,15 @@ func (b *Broker) archiveBeforeDelete(ctx context.Context) {
 	}
 	if err := b.archiver.Flush(ctx); err != nil {
 		b.log.Warn("a topic is being deleted although its last records may not be archived", "error", err)
+	}
+}
+
+// archiveBeforeStop completes the archive while there still is a majority, in case the whole cluster is being stopped.
+func (b *Broker) archiveBeforeStop(ctx context.Context) {
+	if b.archiver != nil {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // Flush takes half of it
+		defer cancel()
+		_ = b.archiver.Flush(ctx) // the other brokers or the next start continue
 	}
 }
 

@@ -35,9 +35,10 @@ type coordinator struct {
 	board *board
 	wg    sync.WaitGroup
 
-	state   *archive.State // with Seq 0 if the archive is empty; nil before it is read, and if it is not ours
-	checked time.Time      // when state was last known to be the latest; zero after a failure
-	renewed time.Time      // when the last successful renewal of the lease began
+	state      *archive.State // with Seq 0 if the archive is empty; nil before it is read, and if it is not ours
+	checked    time.Time      // when state was last known to be the latest; zero after a failure
+	renewed    time.Time      // when the last successful renewal of the lease began
+	lastChange uint64         // no later cut has changed a group
 
 	peers   map[protocol.BrokerID]*peer
 	polled  chan polled
@@ -249,6 +250,7 @@ func (c *coordinator) publishRound(ctx context.Context, cut archive.Cut) error {
 	if err := c.publish(ctx, cut); err != nil {
 		return err
 	}
+	c.lastChange = c.state.Cut.Seq
 	for _, g := range cut.Groups {
 		if d := c.drafts[g.Shard]; d.job == nil {
 			delete(c.drafts, g.Shard)

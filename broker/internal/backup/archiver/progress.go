@@ -171,7 +171,7 @@ func (f *follower) refresh(ctx context.Context) (wire.ArchiveStatus, error) {
 	f.extendLease(asked, p.Lease)
 	if p.Epoch == 0 { // a new coordinator has not read the archive yet
 		last := f.Status()
-		p.Status.Cut, p.Status.CutTime = last.Cut, last.CutTime
+		p.Status.Cut, p.Status.CutTime, p.Status.Excluded = last.Cut, last.CutTime, last.Excluded
 		return p.Status, nil
 	}
 	if p.Epoch != f.known.Epoch {

@@ -42,6 +42,7 @@ func (c *coordinator) load(ctx context.Context) error {
 			return err
 		}
 		c.setState(s)
+		c.lastChange = head
 	}
 	c.checked = time.Now()
 	if c.renewed.IsZero() { // the lease of the previous coordinator is running out
@@ -177,7 +178,9 @@ func (c *coordinator) grantLease(from time.Time, lease time.Duration) {
 func (c *coordinator) maintain(ctx context.Context) error {
 	lease, horizon := c.obligations()
 	last, now := c.state.Cut, time.Now()
-	if c.checked.IsZero() || (lease == 0 || now.Sub(c.renewed) < lease/renewals) && horizon <= last.Oldest {
+	renew := lease > 0 && now.Sub(c.renewed) >= lease/renewals
+	expire := min(horizon, c.lastChange) > last.Oldest // the expiry of an empty cut must not cause another
+	if c.checked.IsZero() || !renew && !expire {
 		return nil
 	}
 	if last.Seq > 0 {
@@ -228,10 +231,7 @@ func (c *coordinator) prune(ctx context.Context) {
 			}
 		}
 		published = s.Cut.Oldest
-		horizon, err := published, error(nil)
-		if published+1 < s.Cut.Seq || len(s.Cut.Groups) > 0 { // else each cut that moves the horizon would need another
-			horizon, err = c.cfg.Archive.Horizon(ctx, s.Cut, c.cfg.Now().Add(-c.cfg.Retention))
-		}
+		horizon, err := c.cfg.Archive.Horizon(ctx, s.Cut, c.cfg.Now().Add(-c.cfg.Retention))
 		if err = cmp.Or(pruneErr, err); err != nil && ctx.Err() == nil {
 			c.metrics.errors.Inc()
 			c.cfg.Log.Warn("pruning the archive failed", "archive", c.cfg.Location, "error", err)
