@@ -25,6 +25,7 @@ var notRun = []exception{
 	{"README", "mosquitto_pub", "needs Mosquitto's clients, which make mqtt-clients installs and tests"},
 	{"mqtt", "", "need MQTT clients; make mqtt-clients tests the settings, and the tool's tests the commands"},
 	{"security", "--key-pattern", "needs devices; the tests of packages access and backend cover these rules"},
+	{"backup", "s3://backups", "needs a bucket; the tests of package broker enable an archive on existing data"},
 	{"console", "oidc_issuer", "needs an identity provider"},
 	{"tutorial", "", "TestTutorial runs it"},
 	{"examples", "", "TestExamples runs them"},
