@@ -56,16 +56,17 @@ module "config" {
   admin             = var.admin
   kafka             = var.kafka
   mqtt              = var.mqtt
+  archive           = local.archive
 
   machine = {
     package = var.package.url
     sha256  = var.package.sha256
-    files = [
+    files = concat([
       { path = "/etc/trunkline/trunkline.yaml", command = "${local.get}/config/{id}" },
       { path = "/etc/trunkline/tls/ca.pem", command = "${local.get}/ca" },
       { path = "/etc/trunkline/tls/tokens", command = "${local.get}/tokens" },
       { path = "/etc/trunkline/tls/broker.pem", command = "${local.get}/pair/{id}" },
-    ]
+    ], local.archive_files)
   }
   data_devices = { for id, v in aws_ebs_volume.data : id => "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_${replace(v.id, "-", "")}" }
 
@@ -91,6 +92,7 @@ module "membership" {
   trunkline     = var.membership.trunkline
   wait          = var.membership.wait
   accept_pauses = var.membership.accept_pauses
+  archive       = var.archive == null ? null : { url = local.archive_url, site = var.archive.site, key_file = local.archive_key }
   members = { for id in keys(local.active) : id => {
     machine         = aws_instance.broker[id].id
     restart_key     = module.config.restart_keys[id]
@@ -99,6 +101,6 @@ module "membership" {
   depends_on = [
     aws_volume_attachment.data, aws_route53_record.broker, aws_ssm_parameter.config, aws_ssm_parameter.pair,
     aws_vpc_security_group_ingress_rule.raft, aws_vpc_security_group_ingress_rule.clients, aws_vpc_security_group_egress_rule.all,
-    aws_iam_role_policy.parameters, aws_iam_role_policy.session,
+    aws_iam_role_policy.parameters, aws_iam_role_policy.session, aws_iam_role_policy.archive,
   ]
 }

@@ -8,6 +8,9 @@ locals {
   versions = { for id, path in local.pairs : id => parseint(substr(filesha256(path), 0, 12), 16) }
   tokens   = "${var.certificates}/token"
 
+  # The names of roles are global, and a standby has the cluster's name.
+  role_prefix = try(var.archive.standby == true, false) ? "${var.cluster}-${var.archive.site}" : var.cluster
+
   # A parameter of the standard tier holds 4096 bytes. length() counts characters, so sizes are taken from base64.
   max_bytes    = 4096
   config_bytes = { for id, text in module.config.configurations : id => floor(length(replace(base64encode(text), "=", "")) * 3 / 4) }
@@ -77,7 +80,7 @@ resource "aws_ssm_parameter" "tokens" {
 # A role for each broker: it reads its own key and nobody else's.
 resource "aws_iam_role" "broker" {
   for_each = local.active
-  name     = "${var.cluster}-broker-${each.key}"
+  name     = "${local.role_prefix}-broker-${each.key}"
   assume_role_policy = jsonencode({
     Version   = "2012-10-17"
     Statement = [{ Effect = "Allow", Action = "sts:AssumeRole", Principal = { Service = "ec2.amazonaws.com" } }]
@@ -127,6 +130,6 @@ resource "aws_iam_role_policy" "session" {
 
 resource "aws_iam_instance_profile" "broker" {
   for_each = local.active
-  name     = "${var.cluster}-broker-${each.key}"
+  name     = "${local.role_prefix}-broker-${each.key}"
   role     = aws_iam_role.broker[each.key].name
 }

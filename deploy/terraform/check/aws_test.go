@@ -25,6 +25,7 @@ func TestAWS(t *testing.T) {
 	}
 	for name, test := range map[string]func(*testing.T, *account){
 		"changes": awsChanges, "existing VPC": awsInAnExistingVPC, "refusals": awsRefusals, "parameter sizes": awsParameterSizes,
+		"archive": awsArchive,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -269,5 +270,25 @@ func awsParameterSizes(t *testing.T, a *account) {
 	}
 	if _, errs, _ := strings.Cut(said, "Error:"); strings.Contains(errs, "broker-1.pem has") || strings.Contains(errs, "secreté") {
 		t.Errorf("a file of 4096 bytes is refused, or a secret is shown:\n%s", out)
+	}
+}
+
+func awsArchive(t *testing.T, a *account) {
+	a.certify(1, 2, 3)
+	if err := os.WriteFile(filepath.Join(a.certs, "archive.key"), []byte("the secret archive key"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	archive := map[string]any{"bucket": "backups", "region": "eu-west-1", "encrypted": true, "site": "west", "standby": true}
+	if out, err := a.run(append([]string{"apply", "-auto-approve"}, a.values(map[string]any{"archive": archive})...)...); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	r := a.roles()["trunkline-west-broker-1"]
+	if !r.allow("s3:PutObject", "arn:aws:s3:::backups/trunkline/cut") || r.allow("s3:GetObject", "arn:aws:s3:::backups/other/cut") ||
+		!r.allow("ssm:GetParameter", "/trunkline/archive-key/arn") {
+		t.Errorf("a broker must reach its own archive and no other: %v", r)
+	}
+	state, err := os.ReadFile(a.state)
+	if err != nil || strings.Contains(string(state), "secret archive key") || !strings.Contains(string(state), "s3://backups/trunkline?region=eu-west-1") {
+		t.Errorf("the state must have the URL but not the key (%v)", err)
 	}
 }

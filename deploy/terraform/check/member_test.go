@@ -86,3 +86,15 @@ func TestMachinesGoOnlyByTheWordOfTheMetadata(t *testing.T) {
 		})
 	}
 }
+
+func TestStandbysAreNotDrained(t *testing.T) {
+	t.Setenv("ARCHIVE", "file:///archive")
+	t.Setenv("KEY_FILE", "")
+	for site, active := range map[string]bool{"east": true, "west": false} {
+		t.Setenv("SITE", site)
+		asked, out, err := member(t, "depart", itsRow+`file:*) echo '  "site": "east",' ;;`)
+		if err != nil || strings.Contains(asked, "broker drain 3") != active {
+			t.Errorf("site %s: %v; trunkline was asked %q\n%s", site, err, asked, out)
+		}
+	}
+}

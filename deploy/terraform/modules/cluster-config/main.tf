@@ -53,6 +53,7 @@ locals {
     length(local.auth[id]) == 0 ? {} : { auth = local.auth[id] },
     var.kafka == null ? {} : { kafka = local.kafka[id] },
     var.mqtt == null ? {} : { mqtt = local.mqtt[id] },
+    local.archive,
     { for section, keys in local.settings : section => keys if length(keys) > 0 },
   ) }
 
@@ -67,6 +68,7 @@ locals {
   } }
   configs = { for id in keys(local.active) : id => merge(
     local.lasting[id], { members = local.first[id].members }, length(local.first[id].join) == 0 ? {} : { join = local.first[id].join },
+    local.restore,
   ) }
 
   # First and last address of every zone, as numbers.

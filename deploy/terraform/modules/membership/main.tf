@@ -12,7 +12,10 @@ terraform {
 }
 
 locals {
-  environment = { DIRECTORY = var.directory, TRUNKLINE = var.trunkline, WAIT = var.wait, SCRIPT = abspath("${path.module}/member.sh") }
+  environment = {
+    DIRECTORY = var.directory, TRUNKLINE = var.trunkline, WAIT = var.wait, SCRIPT = abspath("${path.module}/member.sh")
+    ARCHIVE   = var.archive.url, SITE = var.archive.site, KEY_FILE = var.archive.key_file
+  }
 }
 
 resource "terraform_data" "context" {

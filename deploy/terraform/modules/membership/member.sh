@@ -11,7 +11,7 @@
 #   member.sh forget              remove the notes
 #
 # Environment: DIRECTORY (of the context file and the notes), TRUNKLINE (the program), WAIT (seconds, bound of every wait),
-# CONTEXT (for context), ROLL_FLAGS (for restart).
+# CONTEXT (for context), ROLL_FLAGS (for restart), and optionally ARCHIVE, KEY_FILE and SITE.
 set -eu
 umask 077
 
@@ -148,8 +148,27 @@ restart() {
 	printf '%s' "$1" >"$notes/keys/$id"
 }
 
+# standby reports whether the archive says that another site is active. If it cannot be read, the site counts as active.
+standby() {
+	[ -n "${ARCHIVE:-}" ] || return 1
+	status=$("$TRUNKLINE" archive status "$ARCHIVE" --key-file "$KEY_FILE" --json) || return 1
+	! echo "$status" | grep -qxF "  \"site\": \"$SITE\","
+}
+
+# on_standby VERB ID KEY CMD replaces the functions above. A standby has no clients, and restores what a machine lacks.
+on_standby() {
+	alone
+	mkdir -p "$notes/keys"
+	if [ "$1" = restart ] && [ "$(cat "$notes/keys/$id" 2>/dev/null)" != "$3" ]; then sh -c "$4" 9>&-; fi
+	printf '%s' "${3:-}" >"$notes/keys/$id"
+}
+
 verb=$1
 id=${2:-}
+if [ -n "$id" ] && standby; then
+	on_standby "$@"
+	exit
+fi
 case $verb in
 context) write_context ;;
 arrive) arrive "$3" ;;

@@ -70,3 +70,10 @@ variable "accept_pauses" {
     error_message = "accept_pauses must be true or false."
   }
 }
+
+variable "archive" {
+  description = "The archive as this machine reaches it, and the name of this site. While the site is a standby, its brokers are neither drained nor waited for."
+  type        = object({ url = string, site = optional(string, "primary"), key_file = optional(string, "") })
+  default     = { url = "" }
+  nullable    = false
+}

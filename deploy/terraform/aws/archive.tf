@@ -1,0 +1,60 @@
+# The bucket must outlive the cluster and its region, so this module only grants access to it.
+
+variable "archive" {
+  description = <<-EOT
+    The continuous backup in an existing bucket, which is best in another region. prefix defaults to the cluster's name. With
+    encrypted, the key is the text file archive.key among the certificates. The other keys are those of docs/configuration.md.
+  EOT
+  type = object({
+    bucket    = string
+    region    = string
+    prefix    = optional(string)
+    encrypted = optional(bool, false)
+    retention = optional(string)
+    site      = optional(string)
+    standby   = optional(bool)
+    lease     = optional(string)
+    buffer    = optional(string)
+    exclude   = optional(list(string))
+  })
+  default = null
+
+  validation {
+    condition     = try(var.archive.prefix, null) == null || can(regex("^[\\w.-]+(/[\\w.-]+)*$", var.archive.prefix))
+    error_message = "archive.prefix may have letters, digits, '.', '_' and '-', with slashes between them."
+  }
+}
+
+locals {
+  archive_path = var.archive == null ? null : "${var.archive.bucket}/${coalesce(var.archive.prefix, var.cluster)}"
+  archive_url  = var.archive == null ? null : "s3://${local.archive_path}?region=${var.archive.region}"
+  archive_key  = try(var.archive.encrypted, false) ? "${var.certificates}/archive.key" : null
+  archive = var.archive == null ? null : merge(var.archive, {
+    url      = "${local.archive_url}&credentials=iam"
+    key_file = local.archive_key == null ? null : "/etc/trunkline/tls/archive.key"
+  })
+  archive_files = local.archive_key == null ? [] : [{ path = local.archive.key_file, command = "${local.get}/archive-key" }]
+}
+
+resource "aws_ssm_parameter" "archive_key" {
+  count            = local.archive_key == null ? 0 : 1
+  name             = "${local.path}/archive-key"
+  type             = "SecureString"
+  key_id           = var.kms_key_arn
+  value_wo         = file(local.archive_key)
+  value_wo_version = parseint(substr(filesha256(local.archive_key), 0, 12), 16)
+}
+
+resource "aws_iam_role_policy" "archive" {
+  for_each = { for id, b in local.active : id => b if var.archive != null }
+  name     = "archive"
+  role     = aws_iam_role.broker[each.key].name
+  policy = jsonencode({
+    Version = "2012-10-17"
+    Statement = concat([
+      { Effect = "Allow", Action = ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"], Resource = "arn:aws:s3:::${local.archive_path}/*" },
+      # Without this permission on the bucket, S3 answers 403 instead of 404 for a cut that does not exist yet.
+      { Effect = "Allow", Action = ["s3:ListBucket"], Resource = "arn:aws:s3:::${var.archive.bucket}" },
+    ], [for key in aws_ssm_parameter.archive_key : { Effect = "Allow", Action = ["ssm:GetParameter"], Resource = key.arn }])
+  })
+}
