@@ -51,6 +51,11 @@ external:
   annotations: {}
   sourceRanges: []
 
+# What the brokers need for config.archive and config.restore.
+archive:
+  credentialsSecret: ""    # has AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+  keySecret: ""            # has the "key" that encrypts the archive
+
 # Further keys of docs/configuration.md. A change restarts the brokers one by one.
 config:
   log: {format: json}
@@ -92,6 +97,7 @@ tolerations: []
 priorityClassName: ""
 
 # These apply only to the brokers.
+serviceAccountName: ""     # for example one with a cloud role for the archive
 nodeAffinity: {}
 extraEnv: []
 extraVolumes: []

@@ -7,6 +7,14 @@
 {{- $fixed := dict
   "tls" (dict "ca" "/etc/trunkline/tls/ca.crt" "cert" "/etc/trunkline/tls/tls.crt" "key" "/etc/trunkline/tls/tls.key")
   "auth" (dict "access_control" true "tokens_file" "/etc/trunkline/operator/token") -}}
+{{- range $section := list "archive" "restore" -}}
+{{- $url := dig $section "url" "" $config -}}
+{{- if hasPrefix "file:///var/lib/trunkline/" (print $url "/") }}{{ fail (printf "config.%s.url must be a store that all brokers share" $section) }}{{ end -}}
+{{- if and $url $.Values.archive.keySecret }}{{ $_ := set $fixed $section (dict "key_file" "/etc/trunkline/archive/key") }}{{ end -}}
+{{- end -}}
+{{- if and ($config.archive).standby (not (and .Values.auth.existingSecret (or .Values.tls.existingSecret .Values.tls.issuerRef))) -}}
+{{- fail "a standby needs the other site's token and CA: set auth.existingSecret, and tls.existingSecret or tls.issuerRef" -}}
+{{- end -}}
 {{- range $section, $keys := $fixed }}{{ range keys $keys -}}
 {{- if hasKey (get $config $section | default dict) . }}{{ fail (printf "config.%s.%s is set by the chart" $section .) }}{{ end -}}
 {{- end }}{{ end -}}

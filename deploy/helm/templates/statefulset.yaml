@@ -19,6 +19,9 @@ spec:
     spec:
       {{- include "trunkline.pod" . | nindent 6 }}
       automountServiceAccountToken: false
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ add .Values.safeStopSeconds 60 }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
@@ -43,6 +46,9 @@ spec:
         - name: broker
           {{- include "trunkline.container" . | nindent 10 }}
           command: [/usr/bin/trunklined, --config=/etc/trunkline/config/trunkline.yaml]
+          {{- with .Values.archive.credentialsSecret }}
+          envFrom: [{secretRef: {name: {{ quote . }}}}]
+          {{- end }}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -100,6 +106,9 @@ spec:
             - {name: listener-{{ $name }}, mountPath: /etc/trunkline/listeners/{{ $name }}, readOnly: true}
             {{- end }}
             {{- end }}
+            {{- if .Values.archive.keySecret }}
+            - {name: archive, mountPath: /etc/trunkline/archive, readOnly: true}
+            {{- end }}
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
@@ -114,6 +123,10 @@ spec:
         - name: listener-{{ $name }}
           secret: {secretName: {{ $l.tlsSecret }}, defaultMode: 0440}
         {{- end }}
+        {{- end }}
+        {{- with .Values.archive.keySecret }}
+        - name: archive
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}

@@ -82,10 +82,19 @@ func TestChartRendersObjectsForOperators(t *testing.T) {
 	require.NotContains(t, objects, "Secret/prod-operator")
 }
 
+func TestChartGivesBrokersTheArchive(t *testing.T) {
+	objects := render(t, "--set=config.archive.url=s3://backups/prod,archive.credentialsSecret=login,archive.keySecret=cipher")
+	require.Contains(t, objects["ConfigMap/prod-config"], `key_file: /etc/trunkline/archive/key\n  url: s3://backups/prod`)
+	for _, part := range []string{`"secretRef":{"name":"login"}`, `"secretName":"cipher"`, `"mountPath":"/etc/trunkline/archive"`} {
+		require.Contains(t, objects["StatefulSet/prod"], part)
+	}
+}
+
 func TestChartRefusesMistakes(t *testing.T) {
 	const listener = "listeners.a.protocol=kafka,listeners.a.port="
 	for values, reason := range map[string]string{
 		"replicaCount=5":                            "replicaCount",
+		"config.archive.standby=true":               "token and CA",
 		"replicas=0":                                "replicas",
 		"config.auth.access_control=false":          "is set by the chart",
 		"config.kafka.listen=:9092":                 "use listeners",
