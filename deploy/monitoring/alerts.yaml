@@ -1,4 +1,5 @@
 # Prometheus alert rules for Trunkline. Scrape the brokers of a cluster as one job: alerts tell clusters apart by its name.
+# A standby site needs a job of its own.
 #
 # severity is critical (something does not work: now), warning (before the next fault: today) or info (when there is time).
 # Causes come first: what merely follows from one that fires is not told, see "unless".
@@ -19,6 +20,7 @@ groups:
         expr: >-
           max by (job) (last_over_time(trunkline_meta_brokers[1d]))
           unless on (job) (up == 1 and on (job, instance) last_over_time(trunkline_meta_brokers[1d]))
+          unless on (job) trunkline_standby == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -288,6 +290,27 @@ groups:
         annotations:
           summary: "{{ $value }} replicas of {{ $labels.job }} do not run, though their brokers do."
           action: Look for "replica start failed" in the logs of the brokers.
+      - alert: TrunklineArchiveBehind
+        expr: max by (job) (trunkline_archive_lag_seconds) > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The changes of the last {{ $value | humanizeDuration }} in {{ $labels.job }} cannot be restored.
+          action: Run "trunkline cluster health", which names the cause.
+      - alert: TrunklineStandbyBehind
+        expr: max by (job) (trunkline_standby_lag_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The standby {{ $labels.job }} is {{ $value | humanizeDuration }} behind the archive, so a promotion would be slow.
+          action: Run "trunkline archive status URL", which shows each standby broker.
+      - alert: TrunklineStandbyDown
+        expr: last_over_time(trunkline_standby[1d]) == 1 and on (job, instance) up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The standby broker {{ $labels.instance }} of {{ $labels.job }} does not answer.
+          action: Start it again. Its log says why it stopped.
       - alert: TrunklineMovesStuck
         expr: max by (job) (trunkline_meta_moves) > 0 unless on (job) ALERTS{alertname="TrunklineBrokerDown"}
         for: 6h

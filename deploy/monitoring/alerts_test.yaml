@@ -376,3 +376,19 @@ tests:
       - expr: *certificates
         eval_time: 310m
         exp_samples: [{labels: '{alertname="TrunklineCertificateExpired"}', value: 1}]
+  - name: 'the store fails, and a standby broker stops'
+    interval: 1m
+    input_series:
+      - {series: 'trunkline_archive_lag_seconds{job="east", instance="a"}', values: '1x10 60+60x20'}
+      - {series: 'trunkline_standby_lag_seconds{job="west", instance="b"}', values: '0x10 60+60x20'}
+      - {series: 'trunkline_standby{job="west", instance="c"}', values: '1x10'}
+      - {series: 'up{job="west", instance="c"}', values: '1x10 0x20'}
+    promql_expr_test:
+      - expr: &sites sum by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+      - expr: *sites
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="TrunklineArchiveBehind"}', value: 1}
+          - {labels: '{alertname="TrunklineStandbyBehind"}', value: 1}
+          - {labels: '{alertname="TrunklineStandbyDown"}', value: 1}

@@ -119,7 +119,7 @@ func exported(t *testing.T) map[string][]string {
 	b, err := broker.Open(t.Context(), broker.Config{
 		DataDir: t.TempDir(), Listen: "127.0.0.1:0", RaftListen: "127.0.0.1:0", AdminListen: "127.0.0.1:0",
 		Limits: broker.LimitsConfig{DiskReserve: 1}, Log: broker.LogConfig{Level: "error"}, Registerer: registry,
-		MQTT: broker.MQTTConfig{Listen: "127.0.0.1:0"},
+		MQTT: broker.MQTTConfig{Listen: "127.0.0.1:0"}, Archive: broker.ArchiveConfig{URL: "file://" + t.TempDir()},
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, b.Close()) })
