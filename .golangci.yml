@@ -1,6 +1,6 @@
 version: "2"
 run:
-  build-tags: [helm, mix, packages, synctests]
+  build-tags: [helm, mix, packages, sites, synctests]
 linters:
   default: none
   enable:

@@ -110,6 +110,7 @@ include broker/sim/sim.mk
 include bench/bench.mk
 include bench/blackbox/blackbox.mk
 include bench/chaos/chaos.mk
+include bench/sites/sites.mk
 include client/conformance/conformance.mk
 include bench/kafkaclients/kafkaclients.mk
 include bench/kafkadiff/kafkadiff.mk

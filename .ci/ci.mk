@@ -9,7 +9,7 @@ CI_TESTS  := deploy-if-changed kafka-diff-short mix console-test compat conforma
 # These run one at a time, because many of them judge how long a recovery takes.
 RELEASE_CHECKS := deploy-test sim planted chaos-smoke procedures production steps sweep hostile fuzz demo kafka-clients kafka-exactly-once \
 	kafka-suites kafka-diff mqtt-diff mqtt-clients mqtt-conformance haproxy keycloak console-incidents chat-test chaos-matrix chaos-power chaos-kafka \
-	chaos-transactions chaos-mqtt members neighbours neighbours-limited peers test-peers test race-all dist-verify image-rootfs helm-test
+	chaos-transactions chaos-mqtt members sites neighbours neighbours-limited peers test-peers test race-all dist-verify image-rootfs helm-test
 
 # The deployment tests depend on these files, and on the behaviour of brokers, which the other tests cover.
 DEPLOY_INPUTS := deploy Makefile go.mod docs/security.md 'broker/config*' cmd/trunklined 'cmd/trunkline/broker*' \

@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/bench/mixedload"
 	"github.com/trunkline/trunkline/bench/netlab"
 )
 
@@ -75,30 +76,30 @@ const singleBroker = `data_dir: /var/lib/trunkline
 listen: 10.77.0.1:7400
 auth: {anonymous: true}
 kafka: {listen: "0.0.0.0:9092"}
-mqtt: {listen: "0.0.0.0:1883", rules: ["orders/{key}=` + loadTopic + `"]}
+mqtt: {listen: "0.0.0.0:1883", rules: ["orders/{key}=` + mixedload.Topic + `"]}
 `
 
 func (s *site) growCluster() {
 	t, first := s.t, s.machines[1]
 	first.write("/etc/trunkline/trunkline.yaml", singleBroker)
 	first.run("systemctl", "enable", "--now", "trunklined")
-	first.trunkline("topic create " + loadTopic + " --partitions 3")
-	l := newLoad(t)
-	stop := l.start(s.unsecured())
+	first.trunkline("topic create " + mixedload.Topic + " --partitions 3")
+	l := mixedload.New(t)
+	stop := l.Start(s.unsecured())
 	s.follow("hosts", "firewall")
-	l.awaitProgress()
+	l.AwaitProgress()
 	stop()
-	first.sh("echo waiting:waiting | trunkline --context /var/lib/trunkline/context.json pub --field-sep : --key-field 1 " + loadTopic)
-	l.acknowledged("tool", "waiting:waiting") // every consumer has a backlog during the adoption
+	first.sh("echo waiting:waiting | trunkline --context /var/lib/trunkline/context.json pub --field-sep : --key-field 1 " + mixedload.Topic)
+	l.Acknowledged("tool", "waiting:waiting") // every consumer has a backlog during the adoption
 
 	s.follow("adopt", "console", "identity")
-	stop = l.start(s.secured())
-	l.awaitProgress()
+	stop = l.Start(s.secured())
+	l.AwaitProgress()
 	require.Contains(t, s.follow("grow"), "Healthy: 3 brokers")
 	s.requireExamples()
 	s.sh("(hosts=b4.example\n" + s.block("firewall") + ")")
 	for _, block := range []string{"add", "remove", "settings"} {
-		l.awaitProgress()
+		l.AwaitProgress()
 		s.follow(block)
 	}
 	require.Equal(t, "0", first.unit()["MainPID"])
@@ -113,10 +114,10 @@ func (s *site) growCluster() {
 	// The remaining brokers tolerate a failure only if the votes and all replicas have followed.
 	s.machines[3].sh("systemctl kill --signal=KILL trunklined; systemctl stop trunklined")
 	s.sh("trunkline access create after-failure")
-	l.awaitProgress()
-	l.requireDelivered()
+	l.AwaitProgress()
+	l.RequireDelivered()
 	stop()
-	l.requireStored(s.sh("trunkline read " + loadTopic + " --stop-at-end"))
+	l.RequireStored(s.sh("trunkline read " + mixedload.Topic + " --stop-at-end"))
 }
 
 // site is the machines, and the shell of their operator.
@@ -212,7 +213,7 @@ func (s *site) requireFirewall(broker, peer int) {
 
 // serial identifies the certificate that broker 2 presents.
 func (s *site) serial() string {
-	conn, err := tls.Dial("tcp", "b2.example:9092", s.secured().tls)
+	conn, err := tls.Dial("tcp", "b2.example:9092", s.secured().TLS)
 	require.NoError(s.t, err)
 	defer conn.Close()
 	return conn.ConnectionState().PeerCertificates[0].SerialNumber.String()

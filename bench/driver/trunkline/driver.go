@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/url"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -27,6 +28,7 @@ const (
 	packed   = "compressed"
 	overQUIC = "quic"
 	overTCP  = "tcp"
+	archived = "archive"
 
 	viaKafka    = "kafka"
 	viaKafkaLZ4 = "kafka-lz4"
@@ -51,6 +53,7 @@ func (Driver) Profiles() []driver.Profile {
 		{Name: packed, Doc: "the same with the client's own compression, which decides by itself"},
 		{Name: overQUIC, Doc: "as default, but clients use only QUIC, also to catch up"},
 		{Name: overTCP, Doc: "as default, but clients use only TLS over TCP"},
+		{Name: archived, Doc: "as default, with a continuous backup to a directory beside the brokers' data"},
 		{Name: viaKafka, Doc: "as default, through the Kafka listener, with the client and settings of kafka:tls-flush", Features: ofKafka},
 		{Name: viaKafkaLZ4, Doc: "the same with those of kafka:tls-flush-lz4", Features: ofKafka},
 	}
@@ -111,6 +114,7 @@ type system struct {
 	admin   *client.Client        // nil: not connected
 	version string                // of the brokers
 	profile string
+	archive string // the directory of the backup, if any
 }
 
 // boot starts own brokers.
@@ -123,6 +127,13 @@ func (s *system) boot(ctx context.Context, opts driver.Options) error {
 	spec.Transport = transports[s.profile].String() // for the processes of a fleet, which get only the context file
 	if kafkaProfiles[s.profile] != "" {
 		spec.Kafka, spec.Config = true, map[string]string{"kafka.tls": "true"}
+		maps.Copy(spec.Config, opts.Config)
+	}
+	if s.profile == archived {
+		if s.archive, err = filepath.Abs(filepath.Join(opts.Dir, "archive")); err != nil {
+			return err
+		}
+		spec.Config = map[string]string{"archive.url": (&url.URL{Scheme: "file", Path: s.archive}).String()}
 		maps.Copy(spec.Config, opts.Config)
 	}
 	for _, data := range opts.Data {
@@ -289,5 +300,7 @@ func (s *system) Close(ctx context.Context) error {
 	if s.cluster == nil {
 		return nil
 	}
-	return s.cluster.Down(ctx)
+	err := errors.Join(s.cluster.Down(ctx), os.RemoveAll(s.archive))
+	_ = os.Remove(s.cluster.Dir()) // Down leaves it while it holds the archive
+	return err
 }
