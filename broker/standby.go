@@ -16,12 +16,13 @@ import (
 	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/archive/promotion"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/readiness"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-var errStandby = protocol.Errorf(protocol.CodeUnavailable, "this broker is a standby, and serves no clients")
+var errStandby = protocol.Errorf(protocol.CodeUnavailable, readiness.Standby)
 
 // Standby reports whether the broker follows the archive of another site instead of serving clients. That does not
 // change while it is open: [Broker.Run] returns [ErrRestart] when it must.

@@ -96,6 +96,7 @@ func TestSwitchAndLoseASite(t *testing.T) {
 			require.Empty(t, e.load.Missing(c.read(site, mixedload.Topic), now))
 		}
 		c.awaitRole("west", false)
+		require.Contains(t, c.on("west", "apply", os.DevNull, "--unless-standby", c.sites["west"].Brokers()[0].Admin), "is a standby")
 		c.kill("east")
 		killed := time.Now()
 		c.succeeds(c.archive("promote", "--site", "west", "--force"))

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,11 +14,13 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/ops/definitions"
 	"github.com/trunkline/trunkline/internal/ops/phrase"
+	"github.com/trunkline/trunkline/internal/readiness"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 func applyCommand(contextFile *string) *cobra.Command {
 	var dryRun, allowDataLoss bool
+	var admin string
 	cmd := withJSON(&cobra.Command{
 		Use: "apply FILE...", Short: "Create and update the topics, subscriptions and identities that files declare", Args: cobra.MinimumNArgs(1),
 		Long: `Make the cluster match the definitions in YAML or JSON files. The file - is standard input.
@@ -34,6 +37,9 @@ identities, and leaves omitted settings as they are. It revokes the grants that 
 			}
 			if len(file.Topics)+len(file.Buckets)+len(file.Identities) == 0 {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning: the files declare nothing")
+			}
+			if admin != "" && isStandby(cmd.Context(), admin, *contextFile) {
+				return printResult(cmd.OutOrStdout(), fields{}, "nothing was applied, because this site is a standby")
 			}
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
 				plan, err := definitions.NewPlan(cmd.Context(), c, file)
@@ -52,7 +58,16 @@ identities, and leaves omitted settings as they are. It revokes the grants that 
 	})
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the definitions and show the changes, without making them")
 	cmd.Flags().BoolVar(&allowDataLoss, "allow-data-loss", false, "allow changes that may remove records, such as a shorter retention")
+	cmd.Flags().StringVar(&admin, "unless-standby", "", "do nothing if the broker at this admin address is a standby")
+	cmd.Flags().Lookup("unless-standby").Hidden = true // it serves the Helm chart
 	return cmd
+}
+
+func isStandby(ctx context.Context, admin, contextFile string) bool {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	_, err := probeAdmin(ctx, admin, "/readyz", contextFile)
+	return readiness.IsStandby(err)
 }
 
 func readDefinitions(stdin io.Reader, paths []string) (_ *definitions.File, err error) {

@@ -28,7 +28,7 @@ const maxProbeResponse = 4 << 10
 // brokerProbe asks a broker's admin endpoint, for health checks where there is nothing but this program.
 func brokerProbe(contextFile *string) *cobra.Command {
 	var admin string
-	var ready, caughtUp bool
+	var ready, synced, caughtUp bool
 	var limit, patience time.Duration
 	cmd := &cobra.Command{
 		Use: "probe", Short: "Check whether one broker is alive or ready, using its admin address", Args: cobra.NoArgs,
@@ -44,6 +44,8 @@ The exit code is 0 if the check passes. Otherwise it is 1, and the reason is pri
 			switch {
 			case caughtUp:
 				path = "/readyz?caught-up"
+			case synced:
+				path = "/readyz?synced"
 			case ready:
 				path = "/readyz"
 			}
@@ -64,6 +66,7 @@ The exit code is 0 if the check passes. Otherwise it is 1, and the reason is pri
 	f := cmd.Flags()
 	f.StringVar(&admin, "admin", defaultAdmin, "the broker's admin address")
 	f.BoolVar(&ready, "ready", false, "check that the broker is serving")
+	f.BoolVar(&synced, "synced", false, "check that the broker has caught up since its start; a standby can pass this too")
 	f.BoolVar(&caughtUp, "caught-up", false, "check that the broker is serving and its replicas have caught up")
 	f.DurationVar(&limit, "timeout", 10*time.Second, "maximum wait for the answer")
 	f.DurationVar(&patience, "wait", 0, "repeat a failing check for this long")

@@ -108,7 +108,7 @@ func (c *Cluster) writeFiles() error {
 // writeContext writes the file for clients, which names all brokers.
 func (c *Cluster) writeContext() error {
 	addrs := xslices.Map(c.state.Brokers, func(b Broker) string { return cmp.Or(b.FrontListen, b.Listen) })
-	ca := cmp.Or(c.state.Config["tls.ca"], filepath.Join(c.pki(), "ca.pem"))
+	ca := cmp.Or(c.state.Config["tls.ca"], filepath.Join(cmp.Or(c.state.Config["tls.dev_dir"], c.pki()), "ca.pem"))
 	fields := map[string]any{"brokers": addrs, "ca": ca, "token_file": tokenFile}
 	if t := c.state.Transport; t != "" && t != "auto" { // older clients refuse a context file with this field
 		fields["transport"] = t

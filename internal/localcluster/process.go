@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/background"
+	"github.com/trunkline/trunkline/internal/readiness"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
@@ -112,7 +113,7 @@ func brokerEnv(environ []string, processors int) []string {
 	return append(out, xslices.Filter(environ, func(kv string) bool { return !strings.HasPrefix(kv, "TRUNKLINE_") })...)
 }
 
-// WaitReady waits until broker id says that it is ready to serve.
+// WaitReady waits until broker id says that it is ready to serve, or that it is a standby.
 func (c *Cluster) WaitReady(ctx context.Context, id int) error {
 	b, err := c.Broker(id)
 	if err != nil {
@@ -120,7 +121,7 @@ func (c *Cluster) WaitReady(ctx context.Context, id int) error {
 	}
 	for {
 		last := ready(ctx, b.Admin)
-		if last == nil {
+		if last == nil || readiness.IsStandby(last) {
 			return c.tried()
 		}
 		if now, err := c.Broker(id); err == nil && now.PID == 0 {

@@ -26,12 +26,12 @@ spec:
         # A topic's default number of replicas depends on the brokers that have registered.
         {{- range until (min .Values.replicas 3 | int) }}
         - name: wait-{{ add1 . }}
-          args: [broker, probe, --ready, --wait=15m, "--admin=https://{{ $name }}-{{ add1 . }}.{{ include "trunkline.domain" $ }}:7402"]
+          args: [broker, probe, --synced, --wait=15m, "--admin=https://{{ $name }}-{{ add1 . }}.{{ include "trunkline.domain" $ }}:7402"]
           {{- include "trunkline.tool" $ | nindent 10 }}
         {{- end }}
       containers:
         - name: apply
-          args: [apply, /etc/trunkline/definitions.yaml]
+          args: [apply, /etc/trunkline/definitions.yaml, "--unless-standby=https://{{ $name }}-1.{{ include "trunkline.domain" . }}:7402"]
           {{- include "trunkline.tool" . | nindent 10 }}
             - {name: definitions, mountPath: /etc/trunkline/definitions.yaml, subPath: definitions.yaml, readOnly: true}
             {{- range $i, $secret := .Values.definitionSecrets }}
