@@ -218,6 +218,38 @@ func TestLearnersRecoverTheCluster(t *testing.T) {
 	})
 }
 
+// The lease expires meanwhile, because no cut succeeds without a majority.
+func TestTheArchiveContinuesAfterARecovery(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newArchiverRig(t, 3, func(c *Config) { c.Archive.Lease = minArchiveLease; *c = withoutRebalancing(*c) })
+		r.placeTopic("calls", wire.TopicConfig{}, 1, 2, 3)
+		r.placeTopic("gone", wire.TopicConfig{}, 2)
+		r.publish(2)
+		r.await("settled", r.settled)
+		r.close(3)
+		r.publish(2)
+		before := r.flush()
+		r.closeAll()
+		r.open(r.configure(r.founder(3)))
+		_, err := r.recoverWithout(false, 1, 2)
+		require.NoError(t, err)
+		r.requireContinues("calls", 2)
+		r.requireContinues("gone", 0)
+
+		after := r.flush()
+		require.Equal(t, before.Timeline.ID, after.Timeline.ID)
+		require.EqualValues(t, 1, after.Cut.Generation)
+		require.Equal(t, []int{state.OffsetStep + 1}, r.restored(after.Cut.Seq, "calls"))
+		require.Equal(t, []int{4}, r.restored(before.Cut.Seq, "gone"), "the archive still has what the cluster has lost")
+		r.requireRunning()
+
+		r.close(3)
+		r.open(r.configure(r.founder(1)))
+		r.open(r.configure(r.founder(2)))
+		r.await("the archive stops the lost majority", func() bool { return len(r.brokers[1].fatal)+len(r.brokers[2].fatal) > 0 })
+	})
+}
+
 // TestRecoverySurvivesPowerLosses repeats a recovery from what two survivors have on their disks before a sync.
 // `make sweep` tries every sync.
 func TestRecoverySurvivesPowerLosses(t *testing.T) {

@@ -87,7 +87,7 @@ func (s *Service) Reseal(ctx context.Context, site string, version uint64) error
 // refusal applies Config.Refusal, except to what a cluster needs in order to start, to heal and to let operators in.
 func (s *Service) refusal(c *command) *protocol.Error {
 	own := c.identity != nil && c.identity.name == access.Local(s.cfg.Self)
-	members := c.broker != nil || c.replace != nil || c.state != nil || c.retire != nil || c.begin != nil || c.step != nil
+	members := c.broker != nil || c.replace != nil || c.state != nil || c.retire != nil || c.begin != nil || c.step != nil || c.recovery != nil
 	if s.cfg.Refusal == nil || own || members || c.timeline != nil || c.raise != nil || c.session != nil || !s.Image().Access.Decided && c.access != nil {
 		return nil
 	}

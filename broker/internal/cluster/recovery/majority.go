@@ -151,7 +151,8 @@ func (c *coordinator) preview(ctx context.Context) (casualties []casualty, err e
 		}
 	}
 	if site := im.Timeline.SealedFor; site != "" { // That site may already have taken over.
-		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the cluster is switching to site %s: finish with `trunkline archive promote --force`", site)
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the cluster is switching to site %s: wait until that is called off, "+
+			"or finish it with `trunkline archive promote --force` if the metadata has no leader", site)
 	}
 	c.result.Resumed = found.begun
 	if casualties, _ = found.partitions(im); lost {
