@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -287,4 +288,29 @@ func TestClientFollowsToAnotherSiteAndNeverReturns(t *testing.T) {
 			require.Empty(t, a.Log("t", 1))
 		})
 	}
+}
+
+func TestClosedPortsOfAStandbyDoNotHideARefusedToken(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var handshakes atomic.Int32
+		fc := start(t, fakebroker.Config{Nodes: 1, Dialled: func(bool) { handshakes.Add(1) }})
+		standby := start(t, fakebroker.Config{})
+		standby.Close()
+		dial := func(token string) (*client.Client, error) {
+			return client.Connect(within(t), slices.Concat(fc.Addrs(), standby.Addrs()), client.WithTLSConfig(fc.TLS()), client.WithToken([]byte(token)))
+		}
+		fc.Admit("old")
+		_, err := dial("wrong")
+		require.ErrorIs(t, err, client.ErrUnauthorized)
+		require.NotErrorIs(t, err, context.DeadlineExceeded)
+
+		c, err := dial("old")
+		require.NoError(t, err)
+		fc.Admit("new")
+		time.Sleep(time.Second)
+		_, err = c.Admin().CreateTopic(within(t), "t", client.TopicSpec{})
+		require.ErrorIs(t, err, client.ErrUnauthorized)
+		require.Less(t, handshakes.Load(), int32(20))
+		require.NoError(t, c.Close(within(t)))
+	})
 }

@@ -56,6 +56,11 @@ func (c *Cluster) runBootstrap() {
 			c.awaitUse(cn)
 		}
 		found()
+		if errors.Is(err, conn.ErrRefused) {
+			c.mu.Lock()
+			c.dialErr = err
+			c.mu.Unlock()
+		}
 		if !isUnauthorized(err) {
 			refused = 0
 		} else if refused++; refused > 1 {
@@ -278,7 +283,7 @@ func (c *Cluster) seedFailed(addr string, err error) {
 	c.seedErrs[addr] = err
 	hopeless := !c.image.formed() && c.live() == 0 // a broker may have let the client in, and sent it away before it told of the cluster
 	for _, s := range c.cfg.Seeds {
-		hopeless = hopeless && conn.Permanent(c.seedErrs[s])
+		hopeless = hopeless && (conn.Permanent(c.seedErrs[s]) || outweighs(c.dialErr, c.seedErrs[s]))
 	}
 	c.mu.Unlock()
 	if hopeless {

@@ -92,7 +92,7 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []dialFunc,
 			if t.err == nil {
 				return t.conn, nil
 			}
-			if errors.Is(failed, ErrNoBroker) || conn.Permanent(failed) {
+			if errors.Is(failed, ErrNoBroker) || outweighs(t.err, failed) || conn.Permanent(failed) && !outweighs(failed, t.err) {
 				failed = t.err // what may pass decides whether it is worth another try
 			}
 			if !conn.Permanent(t.err) && !conn.Crowded(t.err) && ctx.Err() == nil {
@@ -106,6 +106,12 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []dialFunc,
 		}
 	}
 	return nil, failed
+}
+
+// outweighs reports whether one address has refused the client's credentials and the other is a closed port. A standby
+// keeps its ports closed, so they are no reason to try the same credentials again.
+func outweighs(err, other error) bool {
+	return isUnauthorized(err) && errors.Is(other, conn.ErrRefused)
 }
 
 // limitedRace races brokers once the dial limiter admits this client, and only then asks which to try.
@@ -210,6 +216,9 @@ func (c *Cluster) dialTarget(ctx context.Context, target conn.Target, heard func
 func (c *Cluster) dialled(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if outweighs(c.dialErr, err) { // until runBootstrap finds all ports closed
+		return
+	}
 	news := err != nil && (c.dialErr == nil || isUnauthorized(err) != isUnauthorized(c.dialErr))
 	if c.dialErr = err; news {
 		c.notifyLiveChanged()
