@@ -56,7 +56,7 @@ func raftSeeds(self protocol.BrokerID, replayed *replay.Result) ([]raftnode.Seed
 	seedOf := func(p meta.Partition, replica uint64) raftnode.Seed {
 		g := replayed.Groups[p.Shard]
 		return raftnode.Seed{
-			Shard: p.Shard, Replica: replica, Term: g.Position.Term, Index: g.Position.Index, Applied: g.Applied,
+			Shard: p.Shard, Replica: replica, Term: g.Term, Index: g.Index, Applied: g.Applied,
 			Voters: xslices.Map(p.Replicas, func(r meta.Replica) raftnode.Replica { return raftnode.Replica(r) }),
 		}
 	}

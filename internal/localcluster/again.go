@@ -27,7 +27,7 @@ func UpAgain(ctx context.Context, spec Spec) (*Cluster, error) {
 		}
 	}
 	if len(spec.Config) > 0 && !maps.Equal(spec.Config, c.state.Config) {
-		return nil, fmt.Errorf("%s holds a cluster with another configuration: start it without --set and --mqtt-rule or the flags for archives, or remove it with `local down`", c.dir)
+		return nil, fmt.Errorf("%s holds a cluster with another configuration: start it with no flag but --dir, or remove it with `local down`", c.dir)
 	}
 	if spec.Kafka && c.KafkaAddresses() == nil {
 		return nil, fmt.Errorf("%s holds a cluster without Kafka listeners: start it without --listeners, or remove it with `local down`", c.dir)

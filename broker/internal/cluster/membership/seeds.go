@@ -96,6 +96,9 @@ func (m *Manager) askSeeds(ctx context.Context, mayFound bool) error {
 	}
 	first := slices.Min(slices.Collect(maps.Keys(founders)))
 	if founders[first].Dir != m.dir.ID || !mayFound {
+		if m.cfg.Source.URL != "" {
+			return waitf("all seeds are empty, and broker %d is about to choose the cut to restore", first)
+		}
 		return waitf("all seeds are empty, and broker %d is about to found the cluster", first)
 	}
 	if m.cfg.Source.URL != "" {
