@@ -26,6 +26,8 @@ var notRun = []exception{
 	{"mqtt", "", "need MQTT clients; make mqtt-clients tests the settings, and the tool's tests the commands"},
 	{"security", "--key-pattern", "needs devices; the tests of packages access and backend cover these rules"},
 	{"backup", "s3://backups", "needs a bucket; the tests of package broker enable an archive on existing data"},
+	{"export", "restore-topic", "TestRestoreTopic runs it"},
+	{"export", "unreplicated/1", "TestTheTailCompletesTheArchive of trunklined covers it"},
 	{"console", "oidc_issuer", "needs an identity provider"},
 	{"tutorial", "", "TestTutorial runs it"},
 	{"examples", "", "TestExamples runs them"},

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"path/filepath"
 
+	"github.com/trunkline/trunkline/broker/internal/backup/replay"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
@@ -29,6 +30,8 @@ type Replica struct {
 	checkpoint    *state.State         // nil if checkpointErr says why
 	checkpointErr error
 	newest        func() *state.State // replayNewest, called once
+	complete      bool                // the checkpoint covers everything, so no Raft log is needed
+	fork          *replay.Fork        // nil unless only the unreplicated tail is read
 
 	subscriptions  []meta.Subscription
 	queueRetention bool
@@ -58,19 +61,38 @@ type Result struct {
 // batches yields checked batches by rising offset.
 type batches = iter.Seq2[batch.Header, []byte]
 
-// Start returns the offset below which records were deleted. The first batch may begin earlier.
-func (r *Replica) Start() protocol.Offset {
-	if st := r.newest(); st != nil {
-		return st.First()
+// Start returns the offset below which records were deleted, or are in the archive. The first batch may begin earlier.
+func (r *Replica) Start() (start protocol.Offset) {
+	if st := r.newest(); st != nil && !st.Keys.IsBucket() {
+		start = st.First()
 	}
-	return 0
+	if r.fork != nil {
+		return max(start, r.fork.Stable)
+	}
+	return start
+}
+
+// Exceeds reports whether the replica is known to be newer than one that ends with the given epoch and offset.
+func (r *Replica) Exceeds(epoch protocol.Epoch, end protocol.Offset) bool {
+	st := r.newest()
+	return st != nil && (st.Epoch > epoch || st.Epoch == epoch && st.Next > end)
+}
+
+// warnOfOverlap says which records of an unreplicated tail the active site may have too.
+func (r *Replica) warnOfOverlap() {
+	if f := r.fork; f.Next == 0 {
+		r.warn(fmt.Errorf("partition %d is exported whole, because it was empty at the fork, or the fork is not known", r.Partition))
+	} else if f.Stable < f.Next {
+		r.warn(fmt.Errorf("partition %d had an open transaction at the fork, so the active site may have offsets %d to %d too",
+			r.Partition, f.Stable, f.Next-1))
+	}
 }
 
 // Read passes add every intact batch once, by rising offset. It can be called once, and fails only if add does. The batches
 // that come from a key index are sparse, and those of Kafka producers are converted to version 1. A sparse batch without
 // records replaces each one of a transaction that is aborted or still open.
 func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
-	var res Result
+	res := Result{EndKnown: r.complete}
 	st := r.checkpoint
 	if st != nil {
 		res.Start, res.End = st.Start, st.Next
@@ -128,7 +150,11 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 		r.loseIntents(st)
 		res.Epoch = st.Epoch
 	}
-	r.readSubscriptions(st, &res)
+	if r.fork == nil {
+		r.readSubscriptions(st, &res)
+	} else {
+		r.warnOfOverlap()
+	}
 	res.Losses = r.losses
 	return res, nil
 }
@@ -161,7 +187,7 @@ func withTails(all batches, logs []*seglog.Salvage, replayed *state.State, res *
 				return
 			}
 		}
-		res.EndKnown = res.EndKnown && replayed.Next >= res.End // an old copy of the journal ends before the segments do
+		res.EndKnown = res.EndKnown && replayed != nil && replayed.Next >= res.End // an old copy of the journal ends before the segments do
 		for i := 0; i < len(logs) && !res.EndKnown; i++ {
 			for h, b := range logs[i].Tail(res.End) {
 				if res.Uncommitted += uint64(h.Count); !yield(h, b) {

@@ -1,4 +1,5 @@
-// Package salvage reads the records of replicas from a broker's files, without a broker, whatever is damaged or missing. It never writes.
+// Package salvage reads the records of replicas from a broker's files, without a broker, whatever is damaged or missing. It never writes
+// to them. [Replay] builds such files from an archive.
 //
 // A replica's records have two sources, which are merged by offset: its segments, and a replay of its Raft log, which alone has the newest
 // records after a crash. The checkpoint, the replica's identity file and the metadata each say which partition it is; one of them is enough.
@@ -19,6 +20,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/trunkline/trunkline/broker/internal/backup/replay"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
@@ -33,11 +35,14 @@ type Source struct {
 	Cluster string            // empty if unknown
 	Broker  protocol.BrokerID // 0 if unknown
 	Topics  []*Topic
+	// Tail says that a former primary has set these replicas aside. They yield only the records that the archive lacks.
+	Tail bool
 
-	warn    func(error)
-	storage *raftnode.Storage               // nil if the journal is not readable
-	logs    map[uint64]*raftnode.ReplicaLog // of storage, by shard
-	image   *meta.Image
+	partitions string // the directory of the replicas that the journal belongs to
+	warn       func(error)
+	storage    *raftnode.Storage               // nil if the journal is not readable
+	logs       map[uint64]*raftnode.ReplicaLog // of storage, by shard
+	image      *meta.Image
 }
 
 // Topic is a topic of which the source has replicas.
@@ -50,8 +55,8 @@ type Topic struct {
 	Replicas                []*Replica
 }
 
-// Open finds the replicas in path, which is the data directory of a stopped broker or one partition directory. warn is told of each file
-// that a salvage has to do without.
+// Open finds the replicas in path, which is the data directory of a stopped broker, one partition directory, or a
+// directory partitions/unreplicated/N. warn is told of each file that a salvage has to do without.
 func Open(path string, warn func(error)) (*Source, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -60,18 +65,26 @@ func Open(path string, warn func(error)) (*Source, error) {
 	s := &Source{Root: path, warn: warn, image: &meta.Image{}}
 	dirs := []string{path}
 	switch {
+	case replay.JournalOf(path) != "":
+		s.Root, s.Tail = filepath.Join(path, "../../.."), true
+		s.openRaft(path, replay.JournalOf(path))
+		dirs = storefs.Glob(storefs.OS, path, "[0-9]*")
 	case holdsAny(path, "identity", "data/checkpoint") || hasLog(path):
 		for up := filepath.Dir(path); up != filepath.Dir(up) && s.Root == path; up = filepath.Dir(up) {
 			if filepath.Base(up) == "partitions" {
 				s.Root = filepath.Dir(up)
 			}
 		}
-		s.openRaft()
+		if parent := filepath.Dir(path); replay.JournalOf(parent) != "" {
+			s.openRaft(parent, replay.JournalOf(parent))
+		} else {
+			s.openRaft(filepath.Join(s.Root, "partitions"), filepath.Join(s.Root, "raft"))
+		}
 	case holdsAny(path, "partitions", "raft"):
 		if inUse(path) {
 			return nil, fmt.Errorf("a broker is running in %s: stop it, or name the directory of one offline partition", path)
 		}
-		s.openRaft()
+		s.openRaft(filepath.Join(path, "partitions"), filepath.Join(path, "raft"))
 		dirs = s.partitionDirs()
 	default:
 		return nil, fmt.Errorf("%s is neither a data directory nor a partition directory", path)
@@ -134,10 +147,11 @@ func readJSON(path string, v any) error {
 }
 
 // openRaft opens the journal and replays the metadata, as far as they are readable.
-func (s *Source) openRaft() {
+func (s *Source) openRaft(partitions, raft string) {
+	s.partitions = partitions
 	var err error
 	for range 3 { // a running broker may write to the journal while it is read, which looks like damage
-		if s.storage, err = raftnode.LoadOffline(filepath.Join(s.Root, "raft")); err == nil || !inUse(s.Root) {
+		if s.storage, err = raftnode.LoadOffline(raft); err == nil || !inUse(s.Root) {
 			break
 		}
 	}
@@ -180,7 +194,7 @@ func replayMetadata(log *raftnode.ReplicaLog, machine *meta.Machine) error {
 // partitionDirs returns the directory of each replica that the broker had, even if only its Raft log is left. It leaves out those
 // whose removal had begun, and the quarantine.
 func (s *Source) partitionDirs() (dirs []string) {
-	root, shards := filepath.Join(s.Root, "partitions"), map[uint64]bool{}
+	root, shards := s.partitions, map[uint64]bool{}
 	entries, err := os.ReadDir(root)
 	if err != nil {
 		s.warn(err)
@@ -209,15 +223,18 @@ type identity struct {
 }
 
 // add finds out which partition a directory holds, and adds it to its topic.
-func (s *Source) add(dir string) {
+func (s *Source) add(dir string) *Replica {
 	r := &Replica{Dir: dir, warn: s.warn}
+	if s.Tail {
+		r.fork = new(replay.ReadFork(storefs.OS, dir))
+	}
 	var id identity
 	if readJSON(filepath.Join(dir, "identity"), &id) != nil || id.Partition >= protocol.MaxPartitions {
 		id = identity{}
 	}
 	var placed protocol.TopicPartition
 	// The Raft log belongs to the directory in its regular place. A quarantined copy may have another history.
-	if shard, err := strconv.ParseUint(filepath.Base(dir), 10, 64); err == nil && filepath.Dir(dir) == filepath.Join(s.Root, "partitions") {
+	if shard, err := strconv.ParseUint(filepath.Base(dir), 10, 64); err == nil && filepath.Dir(dir) == s.partitions {
 		r.log, placed = s.logs[shard], s.partitionOf(shard)
 	}
 	var tp protocol.TopicPartition
@@ -239,6 +256,7 @@ func (s *Source) add(dir string) {
 	case t.Name == "" && id.Topic == tp.Topic && protocol.ValidName(id.Name):
 		t.Name = id.Name
 	}
+	return r
 }
 
 // partitionOf returns the partition of a shard, or zero if the metadata does not have it.

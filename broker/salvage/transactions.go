@@ -10,7 +10,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// replayNewest returns the newest state of the partition, or nil if it is a bucket or its state is lost. Deletions and
+// replayNewest returns the newest state of the partition, or nil if it is lost. Deletions and
 // the outcomes of transactions follow their records, so this takes a replay of its own.
 func (r *Replica) replayNewest() *state.State {
 	st, _, err := fsm.ReadCheckpoint(storefs.OS, filepath.Join(r.Dir, "data")) // a copy, because a replay changes it
@@ -32,16 +32,13 @@ func (r *Replica) replayNewest() *state.State {
 	if r.log != nil && (keys != nil || !st.Keys.Compacted) {
 		quiet.replay(st, keys, &Result{})(func(batch.Header, []byte) bool { return true })
 	}
-	if st.Keys.IsBucket() {
-		return nil
-	}
 	return st
 }
 
 // outcomes returns the newest state with its open transactions aborted, or nil if no state tells of any transaction.
 func (r *Replica) outcomes() *state.State {
 	st := r.newest()
-	if st == nil || !st.UsesTransactions() {
+	if st == nil || st.Keys.IsBucket() || !st.UsesTransactions() {
 		return nil
 	}
 	for _, t := range st.OpenTransactions() {

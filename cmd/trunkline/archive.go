@@ -11,7 +11,7 @@ import (
 	"github.com/trunkline/trunkline/internal/objectstore"
 )
 
-func archiveCommand() *cobra.Command {
+func archiveCommand(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "archive", Short: "Inspect the continuous backup, and switch sites",
 		Long: `Work with the archive that brokers write when archive.url is set.
@@ -20,7 +20,7 @@ These commands read the store directly, so they also work when the cluster is lo
 s3://BUCKET/PREFIX, and docs/backup.md describes its parameters and credentials.`,
 	}
 	cmd.PersistentFlags().String("key-file", "", "file with the key of an encrypted archive")
-	cmd.AddCommand(archiveStatus(), archiveVerify(), archivePromote())
+	cmd.AddCommand(archiveStatus(), archiveVerify(), archivePromote(), archiveRestoreTopic(contextFile))
 	return cmd
 }
 

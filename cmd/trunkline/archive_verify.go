@@ -15,6 +15,7 @@ const verifyProgressEvery = 5 * time.Second
 
 func archiveVerify() *cobra.Command {
 	var since string
+	var replay bool
 	cmd := withJSON(&cobra.Command{
 		Use: "verify URL", Short: "Read everything that a restore needs, and name what is missing or damaged", Args: cobra.ExactArgs(1),
 		Example: `  trunkline archive verify s3://backups/calls
@@ -35,6 +36,9 @@ func archiveVerify() *cobra.Command {
 					fmt.Fprintf(cmd.ErrOrStderr(), "read %d of %d cuts, %s\n", r.Cuts, r.TotalCuts, phrase.Size(uint64(r.Bytes)))
 				}
 			})
+			if err == nil && replay && len(report.Problems) == 0 {
+				err = verifyByReplay(cmd, args[0], cuts.To)
+			}
 			if err != nil {
 				return err
 			}
@@ -42,6 +46,7 @@ func archiveVerify() *cobra.Command {
 		},
 	})
 	cmd.Flags().StringVar(&since, "since", "", "verify only the moments from this time or age on")
+	cmd.Flags().BoolVar(&replay, "replay", false, "also restore the latest moment into $TMPDIR with trunklined, and compare its hashes with the cluster's")
 	return cmd
 }
 

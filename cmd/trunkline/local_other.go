@@ -18,3 +18,7 @@ func localCommand() *cobra.Command {
 }
 
 func (f *rollFlags) restartLocally(*roller) error { return errNoBrokersHere }
+
+func daemonBinary() (string, error) {
+	return "", errors.New("this command runs trunklined, so it works only on Linux")
+}

@@ -220,27 +220,7 @@ Revisions start again at 1, so they go back, and so do fencing tokens.`,
 				return err
 			}
 			o.Warnings = cmd.ErrOrStderr()
-			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
-				r, err := archive.Import(cmd.Context(), c, args[0], o)
-				if err != nil {
-					return addExportHint(err)
-				}
-				text := fmt.Sprintf("imported into %s: %d records, %d of them by an earlier run; %d cursors placed", r.Topic, r.Records, r.Before, r.Cursors)
-				if r.GroupOffsets > 0 {
-					text += fmt.Sprintf("\ncommitted %s of Kafka consumer groups", phrase.Plural(r.GroupOffsets, "offset"))
-				}
-				result := fields{"topic": r.Topic, "records": r.Records, "cursors": r.Cursors, "group_offsets": r.GroupOffsets}
-				err = printResult(cmd.OutOrStdout(), result, "%s", text)
-				if err == nil && r.Compacted {
-					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: the revisions and fencing tokens of %s may be lower than before the export. Restart "+
-						"the clients that remember revisions, and reset the highest token that each fenced resource has seen\n", r.Topic)
-				}
-				if err == nil && r.Others > 0 && r.Before < r.Records {
-					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has %d other records too. If they are from another export of the same topic, "+
-						"they are now duplicated: delete the topic and import one export\n", r.Topic, r.Others)
-				}
-				return err
-			})
+			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error { return importTopic(cmd, c, args[0], o) })
 		},
 	}
 	cmd.Flags().StringVar(&o.Topic, "topic", "", "topic to write to (default: the original name)")
@@ -253,4 +233,27 @@ Revisions start again at 1, so they go back, and so do fencing tokens.`,
 	cmd.Flags().StringVar(&compression, "compression", "auto", "compression of the written batches: auto, none, zstd or s2")
 	cmd.Flags().StringVar(&throttle, "throttle", "0", "maximum bytes per second, like 20MiB (0: no limit)")
 	return cmd
+}
+
+// importTopic imports an export, and prints the result.
+func importTopic(cmd *cobra.Command, c *client.Client, dir string, o archive.ImportOptions) error {
+	r, err := archive.Import(cmd.Context(), c, dir, o)
+	if err != nil {
+		return addExportHint(err)
+	}
+	text := fmt.Sprintf("imported into %s: %d records, %d of them by an earlier run; %d cursors placed", r.Topic, r.Records, r.Before, r.Cursors)
+	if r.GroupOffsets > 0 {
+		text += fmt.Sprintf("\ncommitted %s of Kafka consumer groups", phrase.Plural(r.GroupOffsets, "offset"))
+	}
+	result := fields{"topic": r.Topic, "records": r.Records, "cursors": r.Cursors, "group_offsets": r.GroupOffsets}
+	err = printResult(cmd.OutOrStdout(), result, "%s", text)
+	if err == nil && r.Compacted {
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: the revisions and fencing tokens of %s may be lower than before the export. Restart "+
+			"the clients that remember revisions, and reset the highest token that each fenced resource has seen\n", r.Topic)
+	}
+	if err == nil && r.Others > 0 && r.Before < r.Records {
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has %d other records too. If they are from another export of the same topic, "+
+			"they are now duplicated: delete the topic and import one export\n", r.Topic, r.Others)
+	}
+	return err
 }

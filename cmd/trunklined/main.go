@@ -105,7 +105,7 @@ manager that supports sd_notify(3).`,
 			cmd.Flags().StringVar(values[k.Name], short, "", "short for --"+k.Flag())
 		}
 	}
-	cmd.AddCommand(salvageCommand())
+	cmd.AddCommand(salvageCommand(), replayCommand())
 	cmd.AddCommand(program.ManualCommand("8"))
 	program.Finish(cmd)
 	explain := cmd.FlagErrorFunc()

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,6 +34,7 @@ type salvager struct {
 
 	groups       map[protocol.TopicID][]wire.GroupOffset
 	hasAllGroups bool
+	tail         bool // see salvage.Source.Tail
 	lost         bool // the report has listed a loss
 }
 
@@ -47,7 +49,10 @@ offline in a running broker. The command changes nothing there. For each topic i
 
 The command copies every intact batch from the segments and the journal, with the subscriptions and the offsets of Kafka
 consumer groups. It skips damage, and prints what is missing. The exit code is 0 if nothing is, 3 if the exports can be
-imported but lack something, and 1 if they could not be written.`,
+imported but lack something, and 1 if they could not be written.
+
+Given a directory partitions/unreplicated/N of a former primary, the command exports only the records that were not in
+the archive when another site was promoted. The broker may be running.`,
 		Example: `  trunklined salvage /var/lib/trunkline --out /backup/salvaged
   trunklined salvage /var/lib/trunkline/partitions/17 --out /backup/salvaged`,
 		Args: cobra.ExactArgs(1),
@@ -68,25 +73,32 @@ imported but lack something, and 1 if they could not be written.`,
 // printf prints a line of the report. A report that cannot be printed must not stop a salvage: the manifest has the losses too.
 func (s *salvager) printf(format string, args ...any) { _, _ = fmt.Fprintf(s.report, format, args...) }
 
+func (s *salvager) warn(err error) { s.printf("warning: %v\n", err) }
+
 // lose reports something that the exports lack.
 func (s *salvager) lose(format string, args ...any) {
 	s.lost = true
 	s.printf(format+"\n", args...)
 }
 
-func (s *salvager) run(ctx context.Context, dir string) (err error) {
+func (s *salvager) run(ctx context.Context, dir string) error {
 	if s.partitions < 0 || s.partitions > protocol.MaxPartitions {
 		return fmt.Errorf("--partitions must be from 1 to %d", protocol.MaxPartitions)
 	}
-	source, err := salvage.Open(dir, func(err error) { s.printf("warning: %v\n", err) })
+	source, err := salvage.Open(dir, s.warn)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, source.Close()) }()
+	return errors.Join(s.copySource(ctx, source, dir), source.Close())
+}
+
+func (s *salvager) copySource(ctx context.Context, source *salvage.Source, name string) error {
 	if within(s.out, source.Root) {
 		return fmt.Errorf("--out %s is inside %s, which must stay unchanged: choose another directory", s.out, source.Root)
 	}
-	s.groups, s.hasAllGroups = source.GroupOffsets()
+	if s.tail, s.hasAllGroups = source.Tail, true; !s.tail { // the positions of consumers do not fit a part of a topic
+		s.groups, s.hasAllGroups = source.GroupOffsets()
+	}
 	var errs []error
 	for _, t := range source.Topics {
 		if !t.Internal() && (s.topic == "" || s.topic == t.Name) {
@@ -94,9 +106,9 @@ func (s *salvager) run(ctx context.Context, dir string) (err error) {
 		}
 	}
 	if len(errs) == 0 {
-		return fmt.Errorf("%s holds no partition of %s", dir, cmp.Or(s.topic, "any topic that can be exported"))
+		return fmt.Errorf("%s holds no partition of %s", name, cmp.Or(s.topic, "any topic that can be exported"))
 	}
-	if source.HasSessions() {
+	if !s.tail && source.HasSessions() {
 		s.lose("warning: exports do not include MQTT sessions, so their clients must subscribe again, and miss their backlog")
 	}
 	if err := errors.Join(errs...); err != nil || !s.lost {
@@ -141,6 +153,9 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 		b.Manifest.GroupsLost = !s.hasAllGroups
 	}
 	for _, r := range t.Replicas {
+		b.Manifest.Partitions = slices.DeleteFunc(b.Manifest.Partitions, func(p archive.Partition) bool {
+			return s.tail && p.Partition == r.Partition && p.Salvaged != nil && p.Start == r.Start() && r.Exceeds(p.Salvaged.Epoch, p.End)
+		})
 		if b.Has(r.Partition) {
 			s.printf("partition %d: %s is skipped, because the export already has this partition\n", r.Partition, r.Dir)
 		} else if err := s.copyReplica(ctx, b, source.Broker, r); err != nil {
@@ -156,7 +171,7 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 			t.Name, phrase.Plural(m.Topic.Partitions, "partition"))
 	}
 	s.printf("%s holds %s in %d of %s\n", dir, phrase.Plural(int(m.Records()), "record"), len(m.Partitions), phrase.Plural(m.Topic.Partitions, "partition"))
-	if guessed || len(m.Partitions) < m.Topic.Partitions {
+	if !s.tail && (guessed || len(m.Partitions) < m.Topic.Partitions) {
 		s.lose("warning: other brokers may hold more partitions of %s. Save them before you delete the topic (see docs/recovery.md)", t.Name)
 	}
 	return nil
@@ -176,7 +191,7 @@ func (s *salvager) copyReplica(ctx context.Context, b *archive.Builder, broker p
 	}
 	s.printf("partition %d: %s from offset %d on and %s, from %s\n", p.Partition, phrase.Plural(int(p.Records), "record"), p.Start,
 		phrase.Plural(len(res.Cursors), "cursor"), r.Dir)
-	if res.Cursors == nil && p.Start > 0 {
+	if res.Cursors == nil && p.Start > 0 && !s.tail {
 		s.printf("partition %d: offsets below %d are missing, unless retention had removed them\n", p.Partition, p.Start)
 	}
 	if res.Uncommitted > 0 {

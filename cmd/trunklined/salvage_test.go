@@ -19,7 +19,7 @@ import (
 )
 
 // startAlone starts a cluster of one broker, and returns a client and a function that stops both.
-func startAlone(ctx context.Context, t *testing.T, dir string) (c *client.Client, stop func()) {
+func startAlone(ctx context.Context, t *testing.T, dir string, changes ...func(*broker.Config)) (c *client.Client, stop func()) {
 	at, err := ports.Reserve(t.TempDir(), 3)
 	require.NoError(t, err)
 	cfg := broker.Config{
@@ -27,6 +27,9 @@ func startAlone(ctx context.Context, t *testing.T, dir string) (c *client.Client
 		Members: []broker.Member{{ID: 1, Listen: at[0].String(), Raft: at[1].String(), Admin: at[2].String()}},
 	}
 	cfg.Kafka.Listen = "127.0.0.1:0"
+	for _, change := range changes {
+		change(&cfg)
+	}
 	b, err := broker.Open(ctx, cfg)
 	require.NoError(t, err)
 	c, err = client.Connect(ctx, []string{b.Addr()}, client.WithCA(b.CAFile()))

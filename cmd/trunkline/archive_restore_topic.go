@@ -1,0 +1,201 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trunkline/trunkline/client"
+	export "github.com/trunkline/trunkline/client/archive"
+	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// topicRestore is one run of `archive restore-topic`.
+type topicRestore struct {
+	url, name, at, dir string
+	options            export.ImportOptions
+}
+
+func archiveRestoreTopic(contextFile *string) *cobra.Command {
+	var r topicRestore
+	cmd := &cobra.Command{
+		Use:   "restore-topic URL NAME",
+		Short: "Recover one topic from the archive into a running cluster",
+		Long: `Recover a topic as it was just before its latest deletion, or at the time given with --at. The topic gets
+its settings, its committed records, its subscriptions and the offsets of its Kafka groups. As with 'trunkline topic
+import', the records get new offsets.
+
+The command runs trunklined on this machine, and needs room for two copies of the topic in --dir. If it is interrupted,
+run it again for the same time. The exit code is 3 if the topic lacks something that the command has listed.`,
+		Example: `  trunkline archive restore-topic s3://backups/prod calls
+  trunkline archive restore-topic s3://backups/prod calls --at 2026-03-01T09:30:00Z --topic calls-morning`,
+		Args: cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r.url, r.name = args[0], args[1]
+			r.options.Topic, r.options.Warnings = cmp.Or(r.options.Topic, r.name), cmd.ErrOrStderr()
+			for _, name := range []string{r.name, r.options.Topic} {
+				if !protocol.ValidName(name) {
+					return fmt.Errorf("%q is not a valid topic name", name)
+				}
+			}
+			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error { return r.run(cmd, c) })
+		},
+	}
+	cmd.Flags().StringVar(&r.at, "at", "", "time or age to restore (default: just before the topic was deleted)")
+	cmd.Flags().StringVar(&r.options.Topic, "topic", "", "topic to create (default: the original name)")
+	cmd.Flags().IntVar(&r.options.Replicas, "replicas", 0, "number of replicas (default: the original number)")
+	cmd.Flags().BoolVar(&r.options.Subscriptions, "subscriptions", true, "restore the subscriptions and Kafka consumer groups too")
+	cmd.Flags().StringVar(&r.dir, "dir", ".", "where to create the working directory, which is removed at the end")
+	return cmd
+}
+
+func (r *topicRestore) run(cmd *cobra.Command, c *client.Client) error {
+	ctx := cmd.Context()
+	cut, err := r.findCut(cmd)
+	if err != nil {
+		return err
+	}
+	work := filepath.Join(r.dir, fmt.Sprintf("restore-%s-%d", r.name, cut.TimeMs))
+	if _, err := os.Stat(work); err != nil {
+		if err := requireNoRecords(ctx, c.Admin(), r.options.Topic); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "restoring %s as of %s, by way of %s\n", r.name, archiveTime(cut.Time()), work)
+	if err := os.MkdirAll(work, 0o700); err != nil {
+		return err
+	}
+	// Both steps skip what an earlier run has done.
+	exports := filepath.Join(work, "export")
+	losses := runReplay(cmd, r.url, cut.Seq, filepath.Join(work, "replicas"), "--topic="+r.name, "--out="+exports)
+	if losses != nil && !errors.Is(losses, exitLosses) {
+		return losses
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "importing into %s\n", r.options.Topic)
+	if err := importTopic(cmd, c, filepath.Join(exports, r.name), r.options); err != nil {
+		return fmt.Errorf("%w; to continue, repeat the command with --at %s", err, archiveTime(cut.Time()))
+	}
+	return cmp.Or(os.RemoveAll(work), losses)
+}
+
+// requireNoRecords fails early for a topic that the import would refuse or add to.
+func requireNoRecords(ctx context.Context, admin *client.Admin, topic string) error {
+	d, err := admin.DescribeTopic(ctx, topic)
+	if errors.Is(err, protocol.ErrTopicNotFound) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	for i := range d.Partitions {
+		if d.Partitions[i].Next > 0 {
+			return fmt.Errorf("topic %s exists and has been written to: choose another name with --topic", topic)
+		}
+	}
+	return nil
+}
+
+func (r *topicRestore) findCut(cmd *cobra.Command) (*archive.Cut, error) {
+	a, err := openArchive(cmd, r.url)
+	if err != nil {
+		return nil, err
+	}
+	if !cmd.Flags().Changed("at") {
+		fmt.Fprintf(cmd.ErrOrStderr(), "searching the archive for the deletion of %s\n", r.name)
+		return beforeDeletion(cmd.Context(), a.WithRetries(), r.name)
+	}
+	at, err := parseTime(time.Now(), r.at)
+	if err != nil {
+		return nil, fmt.Errorf("--at: %w", err)
+	}
+	c, err := a.At(cmd.Context(), at)
+	if err != nil {
+		return nil, err
+	}
+	s, err := a.State(cmd.Context(), c.Seq)
+	if err == nil && !slices.ContainsFunc(slices.Collect(maps.Values(s.Groups)), func(g archive.Group) bool { return g.Topic == r.name }) {
+		err = fmt.Errorf("topic %s did not exist at %s", r.name, archiveTime(c.Time()))
+	}
+	return c, err
+}
+
+// beforeDeletion returns the last cut before the latest deletion of a topic. It reads the archive backwards in growing
+// windows, since a deletion is usually recent.
+func beforeDeletion(ctx context.Context, a *archive.Archive, topic string) (*archive.Cut, error) {
+	head, err := a.Latest(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ranges, err := a.Ancestry(ctx, head.Oldest, head.Seq)
+	if err != nil {
+		return nil, err
+	}
+	window := uint64(256)
+	for _, r := range slices.Backward(ranges) {
+		for ; r.To > r.From; window *= 2 {
+			from := r.To - min(window, r.To-r.From)
+			if c, err := lastDeletion(ctx, a, topic, from, r.To); c != nil || err != nil {
+				return c, err
+			}
+			r.To = from
+		}
+	}
+	return nil, fmt.Errorf("the archive has no deletion of topic %s up to %s: choose a time with --at", topic, archiveTime(head.Time()))
+}
+
+// lastDeletion is beforeDeletion within some cuts of one timeline. It returns nil if they have none.
+func lastDeletion(ctx context.Context, a *archive.Archive, topic string, from, to uint64) (found *archive.Cut, _ error) {
+	s, err := a.State(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	for c, err := range a.Replay(ctx, from+1, to) {
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(c.Removed, func(shard uint64) bool { return s.Groups[shard].Topic == topic }) {
+			found = s.Cut
+		}
+		s = s.Next(c)
+	}
+	return found, nil
+}
+
+// runReplay runs `trunklined replay`, because this program does not contain the state machines.
+func runReplay(cmd *cobra.Command, url string, cut uint64, dir string, flags ...string) error {
+	daemon, err := daemonBinary()
+	if err != nil {
+		return err
+	}
+	keyFile, _ := cmd.Flags().GetString("key-file")
+	args := append([]string{"replay", url, fmt.Sprint("--cut=", cut), "--dir=" + dir, "--key-file=" + keyFile}, flags...)
+	child := exec.CommandContext(cmd.Context(), daemon, args...)
+	child.Stdout, child.Stderr = cmd.ErrOrStderr(), cmd.ErrOrStderr()
+	child.Cancel = func() error { return child.Process.Signal(syscall.SIGTERM) } // it then saves its progress
+	if err = child.Run(); err == nil {
+		return nil
+	}
+	if child.ProcessState.ExitCode() == int(exitLosses) {
+		return exitLosses
+	}
+	return fmt.Errorf("trunklined replay: %w", err)
+}
+
+// verifyByReplay restores a cut into a temporary directory.
+func verifyByReplay(cmd *cobra.Command, url string, cut uint64) error {
+	dir, err := os.MkdirTemp("", "trunkline-replay-")
+	if err != nil {
+		return err
+	}
+	return errors.Join(runReplay(cmd, url, cut, dir), os.RemoveAll(dir))
+}
