@@ -15,6 +15,8 @@ const (
 	// ReadAheadBytes bounds what a Prefetcher holds, apart from one read. It allows 640 MiB/s from a store 50 ms away.
 	ReadAheadBytes = maxReads * ReadBytes
 	maxReads       = 16
+	// LoadBytes is what [Load] reads ahead, unless the batches are larger than a block.
+	LoadBytes = maxReads * blockBytes
 )
 
 // Machine is the state machine of a partition or of the metadata.
@@ -57,7 +59,7 @@ func writeParts(ctx context.Context, p *Prefetcher, parts []archive.Part, w io.W
 	}
 	for len(parts) > 0 {
 		var refs []archive.Ref
-		for size := int64(0); len(parts) > 0 && size < ReadBytes; parts = parts[1:] {
+		for size := int64(0); len(parts) > 0 && size < blockBytes/2; parts = parts[1:] {
 			refs, size = append(refs, parts[0].Ref), size+parts[0].Length
 		}
 		if err := p.Read(ctx, refs, write); err != nil {

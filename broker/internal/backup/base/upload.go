@@ -10,7 +10,7 @@
 //	Inv2  A part is reused only if it has all of its records. A recovery may undo the removal of a record.
 //	Inv3  A base has no batch below the start of the log, so that deleted records leave the archive.
 //
-// Bounds: an upload holds one block and the buffers of an [archive.Writer], and a load holds [ReadAheadBytes]. Both
+// Bounds: an upload holds one block and the buffers of an [archive.Writer], and a load holds [LoadBytes]. Both
 // hold the list of parts. An upload ends if a request exceeds its deadline, or if [fsm.Frozen.PinsTooMuch].
 package base
 

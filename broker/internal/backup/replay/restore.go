@@ -16,7 +16,7 @@ import (
 
 const (
 	// maxLoadBytes bounds the memory of the bases that are loaded at the same time. Each needs loadBuffers besides its blocks.
-	maxLoadBytes = 2 * (base.ReadAheadBytes + loadBuffers)
+	maxLoadBytes = 2 * (base.LoadBytes + loadBuffers)
 	loadBuffers  = 2 << 20
 )
 
@@ -97,7 +97,7 @@ func (r *Replayer) loadBases(ctx context.Context, target *archive.State, groups 
 	memory := semaphore.NewWeighted(maxLoadBytes)
 	return each(empty, func(g *group) error {
 		b := target.Groups[g.shard].Base
-		need := min(b.Bytes, base.ReadAheadBytes) + loadBuffers
+		need := min(b.Bytes, base.LoadBytes) + loadBuffers
 		if err := memory.Acquire(ctx, need); err != nil {
 			return err
 		}
