@@ -61,7 +61,7 @@ func TestManualNamesOnlyKeysThatExist(t *testing.T) {
 	for _, k := range Keys() {
 		known[k.Name] = true
 	}
-	form := regexp.MustCompile("`((?:tls|auth|limits|log|raft|topics|moves|alarms|kafka|mqtt)\\.[a-z_]+)`")
+	form := regexp.MustCompile("`((?:tls|auth|limits|log|raft|topics|moves|alarms|kafka|mqtt|archive|restore)\\.[a-z_]+)`")
 	eachPage(t, func(page, text string) {
 		for _, m := range form.FindAllStringSubmatch(text, -1) {
 			assert.True(t, known[m[1]], "%s names the key %s", page, m[1])
