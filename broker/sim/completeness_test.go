@@ -33,8 +33,9 @@ var ungeneratedRequests = map[string]string{
 func TestEveryRequestIsGenerated(t *testing.T) {
 	needsWorlds(t)
 	p := readPlan(t, "testdata/every-verb.plan")
+	steps := slices.Concat(p, readPlan(t, "testdata/every-site-verb.plan"))
 	for _, verb := range plan.Verbs() {
-		assert.True(t, slices.ContainsFunc(p, func(s plan.Step) bool { return s.Verb == verb }), "the plan lacks %s", verb)
+		assert.True(t, slices.ContainsFunc(steps, func(s plan.Step) bool { return s.Verb == verb }), "the plan lacks %s", verb)
 	}
 	res, err := runner{}.run(p)
 	require.NoError(t, err)

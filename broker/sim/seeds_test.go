@@ -35,6 +35,24 @@ func TestFixedSeeds(t *testing.T) {
 	require.Greater(t, s.operations, 100*s.worlds, "the worlds are nearly idle")
 }
 
+func TestSitesSwitchAndFailOver(t *testing.T) {
+	needsWorlds(t)
+	t.Parallel()
+	res, err := runner{}.run(readPlan(t, "testdata/every-site-verb.plan"))
+	require.NoError(t, err)
+	require.Empty(t, res.Violations, "%s", res.trace)
+	require.Subset(t, res.Features, []feature{{Verb: "drill"}, {Verb: "switch-over"}, {Verb: "fail-over"}})
+}
+
+// TestTornRestoreIsRejected restores groups from neighbouring cuts, which no comparison of hashes can detect.
+func TestTornRestoreIsRejected(t *testing.T) {
+	needsWorlds(t)
+	t.Parallel()
+	res, err := runner{}.run(readPlan(t, "testdata/torn-restore.plan"))
+	require.NoError(t, err)
+	require.Contains(t, res.names(), "transaction-torn", "%s", res.trace)
+}
+
 func eachPlan(t *testing.T, pattern string, test func(t *testing.T, name string, p plan.Plan)) {
 	needsWorlds(t)
 	files, err := filepath.Glob(filepath.Join("testdata", pattern+".plan"))

@@ -67,6 +67,6 @@ func (h *History) mustBeSpared(will *Message) bool {
 	away := Span{will.Dismissed, will.To}
 	return will.Dismissed > 0 && will.Owed && away.To-away.From < willGrace-propagation &&
 		!slices.ContainsFunc(h.events("", Down, Partition, Fault), func(e *Event) bool {
-			return away.overlaps(Span{e.From, e.To + Recovery}) && (e.Target != will.Broker || e.To < away.From)
+			return away.overlaps(Span{e.From, e.To + Recovery}) && e.Target != Switchover && (e.Target != will.Broker || e.To < away.From)
 		})
 }

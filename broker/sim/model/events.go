@@ -111,7 +111,7 @@ func (h *History) Recovered() (t time.Duration) {
 	for _, e := range h.Events {
 		switch {
 		case e.To >= Never:
-		case slices.Contains([]Kind{Down, Partition, Fault, StoreFault, ByteQuota, RecordQuota, ConnectionQuota}, e.Kind):
+		case slices.Contains([]Kind{Down, Partition, Fault, StoreFault, StandbyDown, ByteQuota, RecordQuota, ConnectionQuota}, e.Kind):
 			t = max(t, h.settled(e.To)+propagation, e.To+Recovery+2*propagation)
 		default:
 			t = max(t, h.settled(e.To))

@@ -8,9 +8,13 @@ import (
 const (
 	// maxSwitchover and maxFailover are how long a planned and a forced promotion may take if nothing else fails.
 	maxSwitchover, maxFailover = 5 * time.Second, 10 * time.Second
-	// maxFencing is how long a site that reaches the store may serve after it was replaced.
-	maxFencing = 5 * time.Second
+	// maxFencing is how long a site that reaches the store may serve after it was replaced. It covers a request
+	// that was hanging when the store came back.
+	maxFencing = 12 * time.Second
 )
+
+// Switchover is the target of the outage of a planned promotion.
+const Switchover = "switchover"
 
 // Promotion makes another site the active one. For the other rules, a planned one is only a restart of all brokers.
 type Promotion struct {
@@ -29,8 +33,8 @@ func checkSites(h *History) []Violation {
 	known.Topics, known.Events = h.doubts().configuration(h)
 	c := newChecker(&known)
 	for _, p := range h.Promotions {
-		others := History{Events: slices.DeleteFunc(slices.Clone(h.Events), func(e *Event) bool { return e == p.Outage })}
-		c.checkPromotion(p, !others.disturbed(Span{p.From, max(p.To, p.OldServed)}, Down, Partition, Fault, StoreFault))
+		others := History{Events: slices.DeleteFunc(slices.Clone(h.Events), func(e *Event) bool { return e == p.Outage || e.Target == Switchover })}
+		c.checkPromotion(p, !others.disturbed(Span{p.From, max(p.To, p.OldServed)}, Down, Partition, Fault, StoreFault, StandbyDown))
 	}
 	for _, r := range h.Restores {
 		c.found = append(c.found, CheckRestore(h, r)...)
@@ -49,6 +53,7 @@ func (c *checker) checkPromotion(p *Promotion, calm bool) {
 		limit = maxFailover + 2*c.Lease
 	}
 	switch {
+	case !calm && len(p.Won)+len(p.Active) == 0: // A planned switch can be called off.
 	case len(p.Active) != 1 || len(p.Won) > 0 && !slices.Equal(p.Won, p.Active) || calm && len(p.Won) == 0:
 		c.report("not-one-winner", "the promotions of %v succeeded at %v, and the archive made %v active", p.Won, p.Span, p.Active)
 	case (!p.Forced || c.Lease > 0) && p.OldServed > p.To:

@@ -8,8 +8,11 @@ import (
 // maxLoss is how old a change may be that a working cluster has not yet written to a working store.
 const maxLoss = 3 * time.Second
 
-// StoreFault is a period in which the archive's store fails. It excuses no failure of a client.
-const StoreFault Kind = "store fault"
+// These faults excuse no failure of a client.
+const (
+	StoreFault  Kind = "store fault"
+	StandbyDown Kind = "standby down"
+)
 
 // Restore is a state that was taken from the archive, by a drill or by a forced promotion.
 type Restore struct {
@@ -22,6 +25,7 @@ type Restore struct {
 	// Began is a time before which the restored cluster served nobody, and Fenced one after which the old site did not.
 	// Fenced is Never while a promotion runs.
 	Began, Fenced time.Duration
+	Unreachable   Span // in which no client could reach the old site
 
 	Scans   []*Consumer // of the restored topics; that of a missing topic is empty
 	Results []Result    // in a drill's copy
@@ -58,7 +62,7 @@ func CheckRestore(h *History, r *Restore) []Violation {
 	c := restoreChecker{checker: newChecker(&known), Restore: r}
 	for _, other := range h.Restores {
 		if !other.Drill && other != r && other.Began < r.read() {
-			c.earlier = append(c.earlier, h.doubt(other))
+			c.earlier = append(c.earlier, h.doubtsOf(other)...)
 		}
 	}
 	for _, what := range r.Touched {

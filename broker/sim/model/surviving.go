@@ -13,14 +13,19 @@ type doubt struct {
 
 type doubts []doubt
 
-func (h *History) doubt(r *Restore) doubt {
-	return doubt{Span{min(h.safe(r), r.Fenced), r.Fenced}, r.Began}
+// doubtsOf leaves out the time in which only the new site can have answered.
+func (h *History) doubtsOf(r *Restore) doubts {
+	whole, away := Span{min(h.safe(r), r.Fenced), r.Fenced}, r.Unreachable
+	if away.To == 0 || whole.To < away.To {
+		return doubts{{whole, r.Began}}
+	}
+	return doubts{{Span{min(whole.From, away.From), away.From}, r.Began}, {Span{away.To, whole.To}, max(r.Began, away.To)}}
 }
 
 func (h *History) doubts() (all doubts) {
 	for _, r := range h.Restores {
 		if !r.Drill {
-			all = append(all, h.doubt(r))
+			all = append(all, h.doubtsOf(r)...)
 		}
 	}
 	return all
@@ -38,6 +43,11 @@ func (all doubts) split(s Span) bool {
 // InDoubt reports whether a forced promotion may have lost what happened during a span.
 func (h *History) InDoubt(s Span) bool { return h.doubts().cover(s) }
 
+// MayBeLost reports whether a device has subscribed in such a period.
+func (h *History) MayBeLost(s *DeviceSubscription) bool {
+	return h.InDoubt(Span{s.From - propagation, s.From})
+}
+
 // surviving returns the history to which all ordinary rules apply. It differs only in the periods of doubt, where it
 // makes answers uncertain. This file is thus the list of all that a forced promotion may do to a client.
 func (h *History) surviving() *History {
@@ -48,9 +58,7 @@ func (h *History) surviving() *History {
 	s := *h
 	s.Topics, s.Events = all.configuration(h)
 	s.Messages, s.Consumers = all.messages(h), all.consumers(h)
-	s.Subscriptions = slices.DeleteFunc(slices.Clone(h.Subscriptions), func(d *DeviceSubscription) bool {
-		return all.cover(Span{d.From - propagation, d.From})
-	})
+	s.Subscriptions = slices.DeleteFunc(slices.Clone(h.Subscriptions), h.MayBeLost)
 	// Only a lease keeps two sites from granting the same lock. The tokens differ even so; see checkReuse.
 	s.Holds = slices.DeleteFunc(slices.Clone(h.Holds), func(hold *Hold) bool { return h.Lease == 0 && all.split(hold.Span) })
 	return &s

@@ -39,6 +39,9 @@ func Generate(seed uint64) Plan {
 			p = append(p, s)
 		}
 	}
+	if hasArchive(seed) {
+		return g.addSites(p)
+	}
 	return p
 }
 

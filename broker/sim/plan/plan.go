@@ -58,8 +58,11 @@ func (p Plan) admits(s Step) error {
 	if (s.Verb == "cluster") != (len(p) == 0) {
 		return errors.New("the first step, and no other, must be cluster")
 	}
-	if len(p) == 0 && (s.Int("brokers") < 1 || s.Int("brokers") > 7) {
+	if s.Has("brokers") && (s.Int("brokers") < 1 || s.Int("brokers") > 7) {
 		return errors.New("brokers must be from 1 to 7")
+	}
+	if s.Has("sites") && (s.Int("sites") < 1 || s.Int("sites") > 3) {
+		return errors.New("sites must be from 1 to 3")
 	}
 	joins := len(slices.DeleteFunc(slices.Clone(p), func(earlier Step) bool { return earlier.Verb != "join" }))
 	for _, arg := range []string{"broker", "peer"} {
@@ -97,6 +100,8 @@ func (s Step) Needs() string {
 		return "mqtt"
 	case slices.Contains([]string{"revoke", "grant", "quota", "change-password", "misbehave"}, s.Verb):
 		return "access"
+	case slices.Contains([]string{"store", "drill", "switch-over", "fail-over", "crash-standby"}, s.Verb):
+		return "sites"
 	}
 	return ""
 }

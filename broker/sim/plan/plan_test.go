@@ -12,7 +12,7 @@ func TestASeedGivesOnePlanThatCanBeReadBack(t *testing.T) {
 	for seed := range uint64(200) {
 		p := Generate(seed)
 		require.Equal(t, p, Generate(seed))
-		if seed < 20 {
+		if seed%10 == 0 {
 			parsed, err := Parse(p.String())
 			require.NoError(t, err, seed)
 			require.Equal(t, p.String(), parsed.String())

@@ -59,6 +59,9 @@ func init() { // The functions refer to the table.
 		"wipe": (*call).wipe, "firewall": (*call).firewall,
 		"search-disks": (*call).searchDisks, "misbehave": (*call).misbehave,
 
+		"store": (*call).breakStore, "drill": (*call).restoreCopy, "switch-over": (*call).switchOver, "fail-over": (*call).failOver,
+		"crash-standby": (*call).crashStandby, "keep-transacting": (*call).keepTransacting,
+
 		// These run only after the plan.
 		"mqtt-retained": (*call).readRetained, "read-outputs": (*call).readOutputs, "verify": (*call).verify,
 		"read-events": (*call).readConnectionEvents, "delete-rogue-topics": (*call).deleteRogueTopics,
@@ -102,7 +105,7 @@ func (w *world) perform(ctx context.Context, s plan.Step, final bool) {
 	}
 	w.update(func() { w.history.Calls = append(w.history.Calls, c.record) })
 	w.tracef("%v", s)
-	err := verbs[s.Verb](c)
+	err := c.run()
 	if err != nil {
 		w.tracef("%v: %v", s, err)
 	}

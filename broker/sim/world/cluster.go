@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/broker"
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/objectstore/objectstoretest"
 	"github.com/trunkline/trunkline/internal/simnet"
 	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/protocol"
@@ -34,23 +36,36 @@ const (
 	smallConnectionLimit = 100
 )
 
-// cluster is the brokers and their network. The world's mutex guards nodes and requests.
+// cluster is the brokers and their network. The world's mutex guards the fields from site on.
 type cluster struct {
-	network  simnet.Network
-	links    links
-	image    *storefs.Mem // the disk of a new machine
-	tls      *tls.Config
-	founders []broker.Member
-	nodes    []*node // in the order of their IDs, which begin at 1
-	requests map[string]bool
+	network       simnet.Network
+	links         links
+	image         *storefs.Mem // the disk of a new machine
+	tls           *tls.Config
+	sites         []*site
+	store         objectstoretest.Memory
+	archivedAt    time.Duration // the earliest time that the operator restores
+	memberChanges atomic.Int32  // the steps of changesMembers that are running
+
+	*site       // the active one
+	requests    map[string]bool
+	storeFaults []*storeFault
+	promoting   bool
+	liftings    []lifting
+	copiedAt    time.Duration // the time of the state that the latest drill has restored
 }
 
-func brokerAddr(id int) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, byte(id)}) }
+func brokerAddr(host int) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, byte(host)}) }
 
-func endpoint(id int, port uint16) string { return netip.AddrPortFrom(brokerAddr(id), port).String() }
+func endpoint(host int, port uint16) string {
+	return netip.AddrPortFrom(brokerAddr(host), port).String()
+}
 
-func member(id int) broker.Member {
-	return broker.Member{ID: protocol.BrokerID(id), Listen: endpoint(id, clientPort), Raft: endpoint(id, raftPort), Admin: endpoint(id, adminPort)}
+func (n *node) endpoint(port uint16) string { return endpoint(n.site.base+n.id, port) }
+
+func (s *site) member(id int) broker.Member {
+	at := func(port uint16) string { return endpoint(s.base+id, port) }
+	return broker.Member{ID: protocol.BrokerID(id), Listen: at(clientPort), Raft: at(raftPort), Admin: at(adminPort)}
 }
 
 // setUp starts the founders, and creates the identities and topics that the applications take for granted.
@@ -62,18 +77,14 @@ func (w *world) setUp() error {
 		return err
 	}
 	ca, err := w.image.ReadAll(caFile)
-	if err = errors.Join(err, storefs.ReplaceFile(w.image, tokensFile, token("operator"), 0o600)); err != nil {
+	if err = errors.Join(err, storefs.ReplaceFile(w.image, tokensFile, token("operator"), 0o600),
+		storefs.ReplaceFile(w.image, archiveKeyFile, token("archive"), 0o600)); err != nil {
 		return err
 	}
 	w.tls = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost"}
 	w.tls.RootCAs.AppendCertsFromPEM(ca)
-	for id := 1; id <= w.config.Int("brokers"); id++ {
-		w.founders = append(w.founders, member(id))
-	}
-	w.history.AccessControl, w.history.MaxRecord = w.config.Has("access"), int(w.brokerConfig(1).Limits.MaxRecord)
-	for range w.founders {
-		w.addNode()
-	}
+	w.history.AccessControl = w.config.Has("access")
+	w.startSites()
 	ctx, cancel := context.WithTimeout(w.ctx, time.Minute)
 	defer cancel()
 	for slices.ContainsFunc(w.liveNodes(), func(n *node) bool { return !n.ready() }) && ctx.Err() == nil {
@@ -83,13 +94,13 @@ func (w *world) setUp() error {
 		return fmt.Errorf("the cluster does not form: %w", err)
 	}
 	w.running.Go(func() { <-w.ctx.Done(); closing(w.operator) })
-	return errors.Join(w.createIdentities(ctx), w.createOutputs(ctx), w.createRogueTopics(ctx))
+	return errors.Join(w.createIdentities(ctx), w.createOutputs(ctx), w.createRogueTopics(ctx), w.awaitArchive(ctx))
 }
 
 // brokerConfig makes limits and intervals so small that a few steps reach them.
-func (w *world) brokerConfig(id int) broker.Config {
+func (w *world) brokerConfig(at *site, id int) broker.Config {
 	cfg := broker.Config{
-		Broker: protocol.BrokerID(id), DataDir: dataDir, Members: w.founders, TLS: broker.TLSConfig{DevDir: caDir},
+		Broker: protocol.BrokerID(id), DataDir: dataDir, Members: at.founders, TLS: broker.TLSConfig{DevDir: caDir},
 		Limits: broker.LimitsConfig{
 			MaxRecord: smallRecord, MaxBatch: segmentBytes, MaxStreams: w.config.Int("streams"), DiskReserve: diskReserve,
 		},
@@ -97,10 +108,10 @@ func (w *world) brokerConfig(id int) broker.Config {
 		Topics: broker.TopicsConfig{SegmentBytes: segmentBytes, RetainEvery: time.Second, ScrubEvery: time.Minute},
 		Moves:  broker.MovesConfig{CalmAfter: time.Second, RepairAfter: w.config.Duration("repair-after")},
 	}
-	if id > len(w.founders) {
-		cfg.Members = []broker.Member{member(id)}
+	if id > len(at.founders) {
+		cfg.Members = []broker.Member{at.member(id)}
 		for other := 1; other < id; other++ {
-			cfg.Join = append(cfg.Join, endpoint(other, raftPort))
+			cfg.Join = append(cfg.Join, endpoint(at.base+other, raftPort))
 		}
 	}
 	if w.config.Has("large-records") {
@@ -120,10 +131,10 @@ func (w *world) brokerConfig(id int) broker.Config {
 		cfg.Auth = broker.AuthConfig{AccessControl: true, TokensFile: tokensFile}
 	}
 	if w.config.Has("kafka") {
-		cfg.Kafka.Listen, cfg.Kafka.InitialRebalanceDelay = endpoint(id, kafkaPort), w.config.Duration("rebalance-delay")
+		cfg.Kafka.Listen, cfg.Kafka.InitialRebalanceDelay = endpoint(at.base+id, kafkaPort), w.config.Duration("rebalance-delay")
 	}
 	if w.config.Has("mqtt") {
-		cfg.MQTT.Listen, cfg.MQTT.EventsTopic = endpoint(id, mqttPort), eventsTopic
+		cfg.MQTT.Listen, cfg.MQTT.EventsTopic = endpoint(at.base+id, mqttPort), eventsTopic
 		for _, s := range w.planned("create") {
 			cfg.MQTT.Rules = append(cfg.MQTT.Rules, s.Text("topic")+"/{key}="+s.Text("topic"))
 		}
@@ -133,7 +144,7 @@ func (w *world) brokerConfig(id int) broker.Config {
 			}
 		}
 	}
-	w.addListeners(&cfg)
+	w.addListeners(&cfg, at.base+id)
 	return cfg
 }
 
@@ -143,6 +154,11 @@ func token(identity string) []byte { return []byte(identity + "-0123456789abcdef
 
 // connect returns a native client.
 func (w *world) connect(ctx context.Context, network sockets.Network, name, identity string, more ...client.Option) (*client.Client, error) {
+	_, direct := network.(*simnet.Process) // see networkOf
+	return client.Connect(ctx, w.seeds(clientPort, !direct), append(w.clientOptions(network, name, identity), more...)...)
+}
+
+func (w *world) clientOptions(network sockets.Network, name, identity string) []client.Option {
 	opts := []client.Option{
 		client.WithTLSConfig(w.tls), client.WithName(name), client.WithZone(zone(int(name[len(name)-1]))),
 		client.WithLogger(w.logger(name, nil)), sockets.ClientOption(network).(client.Option),
@@ -153,22 +169,25 @@ func (w *world) connect(ctx context.Context, network sockets.Network, name, iden
 	if w.config.Has("tcp") {
 		opts = append(opts, client.WithTransport(client.TransportTCP))
 	}
-	_, direct := network.(*simnet.Process) // see networkOf
-	return client.Connect(ctx, w.seeds(clientPort, !direct), append(opts, more...)...)
+	return opts
 }
 
-// liveNodes returns the brokers that have not been retired.
-func (w *world) liveNodes() []*node {
+// liveNodes returns the active site's brokers that have not been retired.
+func (w *world) liveNodes() []*node { return w.nodesOf(w.activeSite()) }
+
+func (w *world) nodesOf(s *site) []*node {
 	return locked(w, func() []*node {
-		return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n.retired })
+		return slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool { return n.retired })
 	})
 }
 
 // endpoints returns the addresses that an administrator would give to applications: those of the cluster's members.
-func (w *world) endpoints(port uint16) (addrs []string) {
-	for _, n := range w.liveNodes() {
+func (w *world) endpoints(port uint16) []string { return w.endpointsOf(w.activeSite(), port) }
+
+func (w *world) endpointsOf(s *site, port uint16) (addrs []string) {
+	for _, n := range w.nodesOf(s) {
 		if locked(w, func() bool { return n.joined }) {
-			addrs = append(addrs, endpoint(n.id, port))
+			addrs = append(addrs, n.endpoint(port))
 		}
 	}
 	return addrs

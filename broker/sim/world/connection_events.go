@@ -2,7 +2,6 @@ package world
 
 import (
 	"encoding/json"
-	"slices"
 
 	"github.com/trunkline/trunkline/broker/sim/model"
 	"github.com/trunkline/trunkline/client"
@@ -10,9 +9,21 @@ import (
 
 const eventsTopic = "connections"
 
+type mqttLogin struct {
+	clientID string
+	model.Span
+}
+
 // readConnectionEvents reads the events of all devices.
 func (c *call) readConnectionEvents() error {
-	logins := locked(c.world, func() []string { return slices.Clone(c.logins) })
+	var logins []string
+	c.update(func() {
+		for _, l := range c.logins {
+			if !c.history.InDoubt(l.Span) {
+				logins = append(logins, l.clientID)
+			}
+		}
+	})
 	if len(logins) == 0 {
 		return errNothingToDo
 	}

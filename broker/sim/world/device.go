@@ -94,7 +94,7 @@ func (c *call) dial(ctx context.Context, d *device, login packet.Login, expiry u
 		conn.close(err)
 		return nil, ack, err
 	}
-	c.update(func() { c.logins = append(c.logins, d.id) })
+	c.update(func() { c.logins = append(c.logins, mqttLogin{d.id, model.Span{From: conn.began, To: c.now()}}) })
 	c.running.Go(conn.ping)
 	return conn, ack, nil
 }

@@ -72,7 +72,7 @@ func (c *call) crashNode(n *node) {
 	survivors, heal := (*storefs.Mem).Clone, func() {}
 	crash := sync.OnceFunc(func() {
 		if c.Has("power") {
-			survivors, heal = losePower(len(c.plan)+n.id), c.links.unplug(brokerAddr(n.id))
+			survivors, heal = losePower(len(c.plan)+n.id), c.links.unplug(n.addr)
 		}
 		c.keepOff(n, c.Duration("for"))
 		c.kill(n, p, survivors)
@@ -91,7 +91,7 @@ func (c *call) crashNode(n *node) {
 	time.Sleep(c.Duration("for"))
 	heal()
 	c.update(func() {
-		if wasMember && n.inService() { // A broker that leaves may be retired while it is down.
+		if wasMember && n.inService() && !c.promotedSince(e.From) { // A broker that leaves may be retired while it is down.
 			e.Sure = down
 		}
 	})
@@ -108,8 +108,8 @@ func (c *call) restart() error {
 		n.newRules.Store(!n.newRules.Load())
 	}
 	c.gather(p)
-	defer c.end(c.begin(model.Event{Kind: model.Down, Target: endpoint(n.id, mqttPort)}), 0)
-	defer c.end(c.begin(model.Event{Kind: model.Stopped, Target: endpoint(n.id, mqttPort)}), 0)
+	defer c.end(c.begin(model.Event{Kind: model.Down, Target: n.endpoint(mqttPort)}), 0)
+	defer c.end(c.begin(model.Event{Kind: model.Stopped, Target: n.endpoint(mqttPort)}), 0)
 	c.keepOff(n, c.Duration("for"))
 	if p.stop(); !await(p.ended, 2*time.Minute) {
 		return fmt.Errorf("%w: broker %d does not stop", errWrong, n.id)
@@ -120,10 +120,10 @@ func (c *call) restart() error {
 
 // cut breaks links of one broker. The operator always reaches it.
 func (c *call) cut() error {
-	self, what := brokerAddr(c.targets("broker")[0].id), c.Text("what")
+	self, what := c.targets("broker")[0].addr, c.Text("what")
 	isPeer := func(a netip.Addr) bool { return a != self && a.As4()[2] == 0 && a != operatorAddr }
 	if c.Has("peer") {
-		peer := brokerAddr(c.targets("peer")[0].id)
+		peer := c.targets("peer")[0].addr
 		isPeer = func(a netip.Addr) bool { return a != self && a == peer }
 	}
 	blocked := func(mine, other netip.AddrPort, inbound bool) bool {
@@ -148,7 +148,7 @@ func (c *call) cut() error {
 
 // delay makes all links of one broker slow and lossy.
 func (c *call) delay() error {
-	self, by, loss := brokerAddr(c.targets("broker")[0].id), c.Duration("by"), c.Int("loss")
+	self, by, loss := c.targets("broker")[0].addr, c.Duration("by"), c.Int("loss")
 	random := rand.New(rand.NewPCG(uint64(len(c.plan)), 0))
 	return c.impair(model.Fault, func(from, to netip.AddrPort) simnet.Link {
 		if (from.Addr() == self) == (to.Addr() == self) {
@@ -218,7 +218,7 @@ func (c *call) changeBroker(n *node, change func(*node) error) error {
 		return errNothingToDo
 	}
 	defer c.update(func() { n.inactive = false })
-	defer c.end(c.begin(model.Event{Kind: model.Inactive, Target: endpoint(n.id, mqttPort)}), 0)
+	defer c.end(c.begin(model.Event{Kind: model.Inactive, Target: n.endpoint(mqttPort)}), 0)
 	return change(n)
 }
 
@@ -228,7 +228,7 @@ func (c *call) drain() error {
 			return err
 		}
 		time.Sleep(c.Duration("for"))
-		return c.setState(n, protocol.BrokerActive)
+		return c.lift(func() error { return c.setState(n, protocol.BrokerActive) })
 	})
 }
 

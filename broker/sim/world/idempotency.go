@@ -13,6 +13,7 @@ import (
 func (c *call) publishTwice() error {
 	return c.withClient(func(ctx context.Context, nc *client.Client) error {
 		m, r := c.newRecord(c.topic, 0, c.unique())
+		c.update(func() { m.Repeated = true })
 		key := fmt.Sprint(m.ID)
 		first := nc.PublishOnce(ctx, c.topic.Name, key, r)[0]
 		if c.answer(outcomeOf(first.Err), m); first.Err != nil {

@@ -167,7 +167,7 @@ func (c *call) kafkaSearch() error {
 				}
 			})
 		}
-		if passed < limit && !c.recreatedSince(c.record.From) {
+		if passed < limit && !c.inDoubtSince(c.record.From) && !c.recreatedSince(c.record.From) {
 			return fmt.Errorf("%w: the search by time has passed offset %d, and found %d", errWrong, passed, limit)
 		}
 		return nil

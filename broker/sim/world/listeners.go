@@ -14,14 +14,14 @@ import (
 // With the setting "listeners", applications use named listeners behind a proxy, and the operator uses the default ones.
 const outsideOffset = 10 // from the port of a default listener to that of the named one
 
-func (w *world) addListeners(cfg *broker.Config) {
+func (w *world) addListeners(cfg *broker.Config, host int) {
 	if !w.config.Has("listeners") {
 		return
 	}
 	cfg.Auth.Anonymous = !w.config.Has("access") // a listener behind a proxy counts as open to the network
 	add := func(protocol string, port uint16) {
 		l := broker.ListenerConfig{
-			Name: "outside", Protocol: protocol, Listen: endpoint(int(cfg.Broker), port), Plaintext: protocol != "native",
+			Name: "outside", Protocol: protocol, Listen: endpoint(host, port), Plaintext: protocol != "native",
 			Logins: []string{"anonymous"}, ProxyProtocolFrom: []string{"127.0.0.0/16"},
 		}
 		if w.config.Has("access") {
@@ -39,11 +39,14 @@ func (w *world) addListeners(cfg *broker.Config) {
 }
 
 // seeds returns the addresses that an application or the operator is given, for the port of a default listener.
-func (w *world) seeds(port uint16, application bool) []string {
+func (w *world) seeds(port uint16, application bool) (addrs []string) {
 	if application && w.config.Has("listeners") {
 		port += outsideOffset
 	}
-	return w.endpoints(port)
+	for _, s := range w.sites {
+		addrs = append(addrs, w.endpointsOf(s, port)...)
+	}
+	return addrs
 }
 
 // networkOf returns the network through which an application dials.

@@ -72,7 +72,8 @@ func (c *call) resume(ctx context.Context, d *device, login packet.Login, will *
 		if d.conn, conn.will = conn, will; previous != nil && previous.will != nil {
 			previous.will.To, previous.will.Owed = c.now(), true
 		}
-		if len(d.subscriptions) > 0 && !ack.SessionPresent {
+		certain := func(s *model.DeviceSubscription) bool { return !c.history.MayBeLost(s) }
+		if slices.ContainsFunc(slices.Collect(maps.Values(d.subscriptions)), certain) && !ack.SessionPresent {
 			return fmt.Errorf("%w: the session is lost", errWrong)
 		}
 		return nil
@@ -132,7 +133,10 @@ func (c *call) mqttSubscribe() error {
 		}
 		s := &model.DeviceSubscription{Client: c.record.Client, Span: c.open(), Topic: c.topic.Name, Key: c.Text("key")}
 		c.update(func() {
-			if conn.device.subscriptions[filter] == nil {
+			if old := conn.device.subscriptions[filter]; old == nil || c.history.MayBeLost(old) {
+				if old != nil {
+					old.To = s.From
+				}
 				conn.device.subscriptions[filter], c.history.Subscriptions = s, append(c.history.Subscriptions, s)
 			}
 		})

@@ -28,6 +28,7 @@ import (
 type node struct {
 	newRules atomic.Bool // it starts with another default topic for MQTT, which gives each wildcard subscription a new target
 
+	site    *site
 	id      int
 	addr    netip.Addr
 	free    atomic.Uint64 // the free bytes of its disk while it is full, and otherwise 0
@@ -40,7 +41,7 @@ type node struct {
 	leaving                   bool
 }
 
-func (n *node) inService() bool { return n.joined && !n.inactive && !n.retired }
+func (n *node) inService() bool { return n.joined && !n.inactive && !n.retired && !n.site.standby }
 
 // process is one run of a broker.
 type process struct {
@@ -63,14 +64,15 @@ func (n *node) ready() bool {
 func (w *world) addNode() *node {
 	n := &node{disk: w.image.Clone()}
 	w.update(func() {
+		n.site = w.site
 		if i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.retired }); i >= 0 && w.config.Has("seeds") {
 			n.id, w.nodes[i] = i+1, n
 			return
 		}
 		w.nodes = append(w.nodes, n)
-		n.id, n.joined, w.history.Brokers = len(w.nodes), len(w.nodes) <= len(w.founders), len(w.nodes)
+		n.id, w.history.Brokers = len(w.nodes), max(w.history.Brokers, len(w.nodes))
 	})
-	n.addr = brokerAddr(n.id)
+	n.addr = brokerAddr(n.site.base + n.id)
 	w.running.Go(func() { w.supervise(n) })
 	return n
 }
@@ -83,7 +85,7 @@ func (w *world) supervise(n *node) {
 		}
 		ctx, stop := context.WithCancel(w.ctx)
 		p := &process{
-			sockets: w.network.Process(brokerAddr(n.id)), disk: locked(w, func() *storefs.Mem { return n.disk }),
+			sockets: w.network.Process(n.addr), disk: locked(w, func() *storefs.Mem { return n.disk }),
 			metrics: prometheus.NewRegistry(), stop: stop, ended: make(chan struct{}),
 		}
 		n.process.Store(p)
@@ -99,17 +101,17 @@ func (w *world) supervise(n *node) {
 }
 
 func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
-	cfg := w.brokerConfig(n.id)
-	if n.addr != brokerAddr(n.id) { // see runFormer
+	cfg := w.brokerConfig(n.site, n.id)
+	if !n.site.has(n.addr) { // see runFormer
 		cfg.Kafka, cfg.MQTT, cfg.Listeners = broker.KafkaConfig{}, broker.MQTTConfig{}, nil
 	}
 	if w.config.Has("seeds") {
-		w.useSeeds(&cfg, n.addr)
+		w.useSeeds(&cfg, n)
 	}
 	if n.newRules.Load() {
 		cfg.MQTT.Topic = "unmapped"
 	}
-	cfg.Logger, cfg.Registerer = w.logger("broker", p.ended), p.metrics
+	cfg.Logger, cfg.Registerer = w.logger("site "+n.site.name, p.ended), p.metrics
 	watched := storefs.Faulty(p.disk, func(op storefs.Op, _ string) error {
 		changes := op == storefs.OpWrite || op == storefs.OpSync || op == storefs.OpDatasync || op == storefs.OpSyncDir ||
 			op == storefs.OpRename || op == storefs.OpRemove
@@ -120,6 +122,7 @@ func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 	})
 	m := machine.Machine{
 		Network: p.sockets, FS: fillable{watched, &n.free}, JournalFileBytes: 256 << 10, ProcessorTime: func() time.Duration { return 0 },
+		Store: w.useArchive(&cfg, n, p),
 	}
 	if w.config.Has("small-budgets") {
 		m.Memory = smallMemoryBatches * int64(cfg.Limits.MaxBatch)
@@ -136,7 +139,14 @@ func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 
 // exited handles a broker that has stopped by itself.
 func (w *world) exited(n *node, err error) {
-	w.tracef("broker %d exits: %v", n.id, err)
+	w.tracef("broker %d of site %s exits: %v", n.id, n.site.name, err)
+	if d := n.site.drill; d != nil {
+		w.update(func() { d.exit, n.retired = err, true })
+		return
+	} else if errors.Is(err, broker.ErrRestart) { // Its role has changed.
+		w.keepOff(n, time.Millisecond)
+		return
+	}
 	_, full := errors.AsType[*broker.DiskFullError](err)
 	joining := locked(w, func() bool { return !n.joined && !w.history.Calm(model.Span{From: w.now() - time.Minute, To: w.now()}) })
 	switch {
@@ -217,6 +227,7 @@ func (l logWriter) Write(line []byte) (int, error) {
 	}
 	text := string(bytes.TrimSpace(line))
 	l.tracef("    %s: %s", l.program, text)
+	l.noteRestored(text)
 	// No fault of the simulator damages what was synced.
 	if !strings.HasPrefix(text, "level=INFO") && (verify.DefaultAlarm.MatchString(text) || strings.Contains(text, "damaged")) {
 		l.report("alarming-log", "%s at %v: %s", l.program, l.now(), text)

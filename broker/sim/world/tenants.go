@@ -55,16 +55,18 @@ func (c *call) restrict(tenant string, change, undo client.IdentityChange, event
 		sure := c.open()
 		time.Sleep(c.Duration("for"))
 		sure.To = c.now()
-		// If the answer to a revocation is lost, its repetition finds no such rule.
-		if err := unless(apply(undo), client.ErrNotFound); err != nil {
-			return err
-		}
-		c.update(func() {
-			for _, e := range begun {
-				e.Sure, e.To = sure, c.now()
+		return c.lift(func() error {
+			// If the answer to a revocation is lost, its repetition finds no such rule.
+			if err := unless(apply(undo), client.ErrNotFound); err != nil {
+				return err
 			}
+			c.update(func() {
+				for _, e := range begun {
+					e.Sure, e.To = sure, c.now()
+				}
+			})
+			return nil
 		})
-		return nil
 	})
 }
 

@@ -101,7 +101,7 @@ func (w *world) initialSettings(t *topic) model.Settings {
 	}
 	return model.Settings{
 		Span: w.open(), Partitions: s.Int("partitions"), Retention: s.Duration("retention"), Limit: s.Int("limit"),
-		Segment: cmp.Or(s.Int("segment"), int(w.brokerConfig(1).Topics.SegmentBytes)), Lag: lag,
+		Segment: cmp.Or(s.Int("segment"), int(w.brokerConfig(w.sites[0], 1).Topics.SegmentBytes)), Lag: lag,
 		Queue: s.Text("kind") == "queue", SegmentAge: s.Duration("segment-age"),
 	}
 }
@@ -148,7 +148,7 @@ var refusals = []error{
 // configure records a change of the topic's settings, which request makes.
 func (c *call) configure(change func(*model.Settings), request func() error) error {
 	t, s := c.topic, c.settings(c.topic)
-	if s.To == model.Never { // The last change may or may not have happened.
+	if s.To == model.Never || locked(c.world, func() bool { return c.history.InDoubt(s.Span) }) { // The last change may or may not have happened.
 		return errNothingToDo
 	}
 	s.Span = c.open()
@@ -253,7 +253,8 @@ func (c *call) recreate() error {
 		if err == nil {
 			err = c.createTopic(t, s)
 		}
-		if isAny(err, client.ErrTopicExists, kerr.TopicAlreadyExists) && c.record.Via == model.Native && !c.devicePublishedSince(e.From) {
+		if isAny(err, client.ErrTopicExists, kerr.TopicAlreadyExists) && c.record.Via == model.Native && !c.devicePublishedSince(e.From) &&
+			!c.inDoubtSince(e.From) {
 			return fmt.Errorf("%w: the topic that the operator has deleted exists again", errWrong)
 		} else if err != nil {
 			return err

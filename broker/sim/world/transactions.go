@@ -70,6 +70,14 @@ func (c *call) transact() error {
 	})
 }
 
+// keepTransacting runs one transaction after the other, whatever becomes of each.
+func (c *call) keepTransacting() error {
+	for end := c.now() + c.Duration("for"); c.now() < end && c.pause("pause"); {
+		c.perform(c.ctx, step("transact", c.Args...), false)
+	}
+	return nil
+}
+
 // contend runs several transactions on the same keys at once. The model requires that each of them finishes.
 func (c *call) contend() error {
 	var all errgroup.Group

@@ -16,14 +16,11 @@ import (
 )
 
 // useSeeds gives a broker the configuration that all brokers share, in which the seeds are the first three members.
-func (w *world) useSeeds(cfg *broker.Config, addr netip.Addr) {
-	at := func(port uint16) string { return netip.AddrPortFrom(addr, port).String() }
-	cfg.Members, cfg.Join, cfg.Advertise = nil, nil, addr.String()
+func (w *world) useSeeds(cfg *broker.Config, n *node) {
+	at := func(port uint16) string { return netip.AddrPortFrom(n.addr, port).String() }
+	cfg.Members, cfg.Join, cfg.Advertise = nil, nil, n.addr.String()
 	cfg.Listen, cfg.RaftListen, cfg.AdminListen = at(clientPort), at(raftPort), at(adminPort)
-	cfg.Seeds = w.endpoints(raftPort)
-	for id := len(cfg.Seeds) + 1; w.now() == 0 && id <= len(w.founders); id++ { // setUp is still adding the machines
-		cfg.Seeds = append(cfg.Seeds, endpoint(id, raftPort))
-	}
+	cfg.Seeds = w.endpointsOf(n.site, raftPort)
 	cfg.Seeds = cfg.Seeds[:min(len(cfg.Seeds), 3)]
 }
 
@@ -43,7 +40,7 @@ func (c *call) wipe() error {
 		c.gather(p)
 		c.keepOff(n, c.Duration("for"))
 		c.kill(n, p, (*storefs.Mem).Clone)
-		former := &node{id: n.id, addr: brokerAddr(100 + n.id)}
+		former := &node{site: n.site, id: n.id, addr: brokerAddr(100 + n.id)}
 		c.update(func() { former.disk, n.disk = n.disk, c.image.Clone() })
 		time.Sleep(c.Duration("for"))
 		c.end(down, 0)
@@ -92,7 +89,7 @@ func (c *call) runFormer(n *node) error {
 	defer stop()
 	p := &process{sockets: c.network.Process(n.addr), disk: n.disk, metrics: prometheus.NewRegistry(), stop: stop, ended: make(chan struct{})}
 	n.process.Store(p)
-	e := c.begin(model.Event{Kind: model.FormerRuns, Target: endpoint(n.id, raftPort)})
+	e := c.begin(model.Event{Kind: model.FormerRuns, Target: n.endpoint(raftPort)})
 	defer c.end(e, 0)
 	c.running.Go(func() {
 		c.tracef("the former broker %d exits: %v", n.id, c.runBroker(ctx, n, p))

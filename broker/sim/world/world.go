@@ -55,7 +55,7 @@ type world struct {
 	topics     map[string]*topic
 	apps       map[string]*app
 	devices    map[string]*device
-	logins     []string        // the client IDs of all MQTT logins that have succeeded
+	logins     []mqttLogin     // those that have succeeded
 	busy       map[string]bool // see exclusively
 	numbers    int             // see unique
 }

@@ -1,0 +1,69 @@
+package plan
+
+import (
+	"slices"
+	"strings"
+)
+
+// archiveSettings are the arguments of the cluster in a world with an archive. The first site is active at first, and
+// the others have as many brokers, or one more.
+const archiveSettings = " sites=1|2|2|2|2|3 larger-standby? encrypted? archive-retention?=20s site-lease?=10s"
+
+// siteActions are what happens to the archive and the sites. The generator never chooses one without weight.
+var siteActions = []action{
+	{"sites", 4, "store how=fails|hangs|loses-answers|delays|flaky" + lasting + " broker?=$broker &"},
+	{"sites", 3, "drill brokers=1|1|2|3 ago?=1s|4s|12s interrupted? &"},
+	{"sites", 3, "switch-over race?"},
+	{"sites", 4, "fail-over old=dead|dead|cut-off|without-store|alive for=300ms|3s|8s|8s|25s ago?=2s|6s race?"},
+	{"sites", 1, "crash-standby broker=$broker" + lasting + " power? empty? &"},
+	{"sites", 0, "drill brokers=1 torn?=$log"}, // tests the model: the topic is restored from the previous cut
+	{"sites", 0, keepTransacting},
+}
+
+const (
+	steady          = " key=$key spread? count=20 pause=100ms|300ms|700ms"
+	keepTransacting = "keep-transacting" + onAny + " key=$key also?=$log,queue,bucket,table for=3s|10s pause=100ms|300ms &"
+)
+
+// traffic are steps that are still running when a site action begins.
+var traffic = []string{
+	"publish" + onLog + steady + " receipt? named? job?=transact &",
+	"put" + onKeys + steady + " if?=unchanged &",
+	"kafka-produce" + onAny + steady + " &",
+	"mqtt-publish" + onLog + steady + " qos=1|2 &",
+	"mqtt-subscribe" + onLog + " qos=1|2",
+	strings.Replace(keepTransacting, "also?", "also", 1),
+	"kafka-transact" + onAny + " key=$key also=$log,queue,bucket,table count=2 hold=3s classic? &",
+	"subscribe" + onAny + " for=30s &",
+	"kafka-consume" + onAny + " for=30s &",
+	"watch" + onKeys + " for=30s resume? &",
+	"lock" + onKeys + " hold=2s &",
+}
+
+// hasArchive chooses three in ten seeds.
+func hasArchive(seed uint64) bool { return seed%100 >= 70 }
+
+// addSites gives a finished plan an archive, and inserts a few site actions after the creation of its topics.
+func (g *generator) addSites(p Plan) Plan {
+	settings, _ := g.step("cluster" + archiveSettings)
+	p[0].Args = append(p[0].Args, settings.Args...)
+	var weighted []action
+	for _, a := range siteActions {
+		weighted = append(weighted, slices.Repeat([]action{a}, a.weight)...)
+	}
+	first := 1 + len(g.topics)
+	for range 2 + g.IntN(4) {
+		var steps Plan
+		for range g.IntN(8) {
+			if s, ok := g.step(pick(g, traffic...)); ok && p.admits(s) == nil {
+				steps = append(steps, s)
+			}
+		}
+		pause, _ := g.step("wait for=50ms|700ms|1300ms|2500ms|4s")
+		s, _ := g.step(pick(g, weighted...).template)
+		s.Background = s.Background || g.chance(60)
+		p = slices.Insert(p, first+g.IntN(len(p)-first), append(steps, pause, s)...)
+	}
+	// The model knows little about a topic whose creation may be lost.
+	return slices.Insert(p, first, Step{Verb: "wait", Args: []string{"for=3s"}})
+}
