@@ -40,6 +40,7 @@ const (
 	FewBrokers   Failure = "too few brokers"
 	Aborted      Failure = "aborted"
 	SnapshotLost Failure = "lost snapshot"
+	DataLost     Failure = "lost data"
 	Mismatch     Failure = "state mismatch"
 	Closed       Failure = "closed connection"
 	Wrong        Failure = "wrong answer" // the answer contradicts the request
@@ -68,6 +69,8 @@ func (c *checker) explains(call *Call, topic string) bool {
 	switch {
 	case call.Failure == Mismatch: // No fault separates a processor's state from its input.
 		return t != nil && t.mayMismatch(call)
+	case call.Failure == DataLost:
+		return c.InDoubt(call.Span)
 	case call.Verb == Count && call.Failure == NoTopic && c.during(call.Span, topic, StateDeleted):
 		return true
 	case !c.Calm(call.Span) && (call.Via != Native || administrative || call.Failure != Other):

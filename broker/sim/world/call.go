@@ -183,6 +183,7 @@ var failures = []struct {
 }{
 	{model.Wrong, []error{errWrong}},
 	{model.Mismatch, []error{stream.ErrMismatch}},
+	{model.DataLost, []error{client.ErrDataLost}},
 	{model.Timeout, []error{context.DeadlineExceeded, context.Canceled, kgo.ErrRecordTimeout, kerr.RequestTimedOut, client.ErrBusy}},
 	{model.Closed, []error{errConnectionClosed, io.EOF}},
 	{model.Forbidden, []error{

@@ -182,6 +182,11 @@ func (w *world) receiveKafka(r *model.Consumer, record *kgo.Record) *model.Deliv
 // rebalanced lists the errors after which a member of a group joins it again.
 var rebalanced = []error{kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID}
 
+// toldOfLoss reports whether franz-go has noticed a forced promotion. The consumer carries on, and must miss nothing new.
+func (c *call) toldOfLoss(err error) bool {
+	return classify(err) == model.BeyondEnd && c.inDoubtSince(c.record.From)
+}
+
 // group returns the name of a consumer group that only one tenant uses, and only for one topic.
 func (c *call) group(purpose string) string {
 	return c.record.Tenant + "-" + c.topic.Name + "-" + purpose
@@ -207,7 +212,7 @@ func (c *call) kafkaConsume() error {
 				c.committed(d, err)
 				c.followUp(d)
 			}
-			if unless(err, rebalanced...) != nil {
+			if unless(err, rebalanced...) != nil && !c.toldOfLoss(err) {
 				return untilEnd(ctx, err)
 			}
 		}
@@ -231,7 +236,7 @@ func (c *call) kafkaCopy() error {
 	defer cancel()
 	for {
 		fetched := s.PollRecords(ctx, 5)
-		if err := unless(fetched.Err(), rebalanced...); err != nil {
+		if err := unless(fetched.Err(), rebalanced...); err != nil && !c.toldOfLoss(err) {
 			return untilEnd(ctx, err)
 		}
 		if err := c.copyRecords(s, group, fetched.Records()); err != nil {
