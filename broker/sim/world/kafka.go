@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/broker/sim/model"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/sockets"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
@@ -41,7 +42,7 @@ func (c *call) kafkaOptions(identity string, opts ...kgo.Opt) []kgo.Opt {
 	if c.Has("compressible") {
 		codec = cmp.Or(codec, "gzip")
 	}
-	opts = append(opts, kgo.SeedBrokers(c.seeds(kafkaPort, c.app != nil)...), kgo.Dialer(network.DialContext), kgo.ClientID(c.record.App),
+	opts = append(opts, kgo.SeedBrokers(c.kafkaSeeds()...), c.kafkaDialer(network), kgo.ClientID(c.record.App),
 		kgo.MetadataMinAge(250*time.Millisecond), kgo.FetchMaxWait(time.Second), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ProducerBatchCompression(codecs[codec]), kgo.ProducerLinger(0), kgo.DisableClientMetrics(),
 		kgo.ProducerBatchMaxBytes(int32(max(batchBytes, c.Int("compressible")+4<<10))),
@@ -182,9 +183,11 @@ func (w *world) receiveKafka(r *model.Consumer, record *kgo.Record) *model.Deliv
 // rebalanced lists the errors after which a member of a group joins it again.
 var rebalanced = []error{kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID}
 
-// toldOfLoss reports whether franz-go has noticed a forced promotion. The consumer carries on, and must miss nothing new.
-func (c *call) toldOfLoss(err error) bool {
-	return classify(err) == model.BeyondEnd && c.inDoubtSince(c.record.From)
+// outlives reports whether a consumer carries on after an error that a promotion may have caused. It must miss nothing new.
+func (c *call) outlives(ctx context.Context, err error) bool {
+	expected := classify(err) == model.BeyondEnd && c.inDoubtSince(c.record.From) ||
+		errors.Is(err, errNoBroker) && locked(c.world, func() bool { return c.promotedSince(c.record.From) })
+	return expected && wait.For(ctx, 100*time.Millisecond)
 }
 
 // group returns the name of a consumer group that only one tenant uses, and only for one topic.
@@ -212,7 +215,7 @@ func (c *call) kafkaConsume() error {
 				c.committed(d, err)
 				c.followUp(d)
 			}
-			if unless(err, rebalanced...) != nil && !c.toldOfLoss(err) {
+			if unless(err, rebalanced...) != nil && !c.outlives(ctx, err) {
 				return untilEnd(ctx, err)
 			}
 		}
@@ -236,7 +239,7 @@ func (c *call) kafkaCopy() error {
 	defer cancel()
 	for {
 		fetched := s.PollRecords(ctx, 5)
-		if err := unless(fetched.Err(), rebalanced...); err != nil && !c.toldOfLoss(err) {
+		if err := unless(fetched.Err(), rebalanced...); err != nil && !c.outlives(ctx, err) {
 			return untilEnd(ctx, err)
 		}
 		if err := c.copyRecords(s, group, fetched.Records()); err != nil {

@@ -40,13 +40,17 @@ func (w *world) addListeners(cfg *broker.Config, host int) {
 
 // seeds returns the addresses that an application or the operator is given, for the port of a default listener.
 func (w *world) seeds(port uint16, application bool) (addrs []string) {
-	if application && w.config.Has("listeners") {
-		port += outsideOffset
-	}
 	for _, s := range w.sites {
-		addrs = append(addrs, w.endpointsOf(s, port)...)
+		addrs = append(addrs, w.endpointsOf(s, w.portFor(port, application))...)
 	}
 	return addrs
+}
+
+func (w *world) portFor(port uint16, application bool) uint16 {
+	if application && w.config.Has("listeners") {
+		return port + outsideOffset
+	}
+	return port
 }
 
 // networkOf returns the network through which an application dials.

@@ -157,7 +157,7 @@ func (r rogue) runNative(ctx context.Context, id int) error {
 }
 
 func (r rogue) runKafka(ctx context.Context, id int) error {
-	opts := append(r.kafkaOptions(r.tenant), kgo.Dialer(r.network.DialContext), kgo.ClientID(r.tenant))
+	opts := append(r.kafkaOptions(r.tenant), r.kafkaDialer(r.network), kgo.ClientID(r.tenant))
 	if r.receives > 0 {
 		opts = append(opts, kgo.ConsumeTopics(r.topic), kgo.FetchMinBytes(int32(r.receives*rogueMessage)))
 	}

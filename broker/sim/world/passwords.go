@@ -39,6 +39,8 @@ func (c *call) changePassword() error {
 	change := &model.PasswordChange{Span: c.open(), User: name + ".ann@example.com"}
 	c.update(func() { c.history.Passwords = append(c.history.Passwords, change) })
 	connect := func(password string) (*client.Client, error) {
+		ctx, cancel := c.request()
+		defer cancel()
 		return c.connect(ctx, c.network.Process(operatorAddr), name, change.User, client.WithPassword(change.User, password))
 	}
 	create := client.IdentityChange{Create: true, Grant: ownTopics(name), Password: &client.PasswordSpec{Password: "old"}}
@@ -58,7 +60,9 @@ func (c *call) changePassword() error {
 		}
 		defer closing(by)
 	}
-	if err := by.Admin().SetPassword(ctx, change.User, "new"); err != nil {
+	asking, stopAsking := c.request() // A forced promotion may have lost the user.
+	defer stopAsking()
+	if err := by.Admin().SetPassword(asking, change.User, "new"); err != nil {
 		return err
 	}
 	time.Sleep(settle)
