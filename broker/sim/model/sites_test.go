@@ -114,6 +114,12 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			s.restore(b.From, a)
 			s.consume(Getter, "", choose(bad, nil, a))
 		}},
+		{name: "watch-reordered", topic: bucket, tell: func(s *story, bad bool) {
+			a, b := s.send(Message{}), s.send(Message{})
+			r := s.consume(Watcher, "", b, a, a)
+			r.Deliveries[1].Reset = !bad
+			s.restore(b.From, a)
+		}},
 		{name: "watch-stale", topic: bucket, tell: func(s *story, bad bool) {
 			m := s.send(Message{})
 			r := s.consume(Watcher, "", m)

@@ -33,7 +33,8 @@ func (t *topicChecker) checkSubscription(group string, via Protocol) {
 		if earlier, ok := committed[m.ID]; ok && (earlier.Committed < d.by.From || earlier.by == d.by) && !moved {
 			t.report("redelivered", "%v got %v, which was committed at %v", d.by, m, earlier.Committed)
 		}
-		if !seen[m.ID] && d.Place.Offset < highest[d.Place.Partition] && !moved {
+		if !seen[m.ID] && d.Place.Offset < highest[d.Place.Partition] && !moved &&
+			!(t.InDoubt(Span{m.From, d.From}) && t.mayMiss(m, group, via, d.From)) { // Its removal may have been lost.
 			t.report("reordered", "%v first got %v after offset %d", d.by, m, highest[d.Place.Partition])
 		}
 		seen[m.ID], highest[d.Place.Partition] = true, max(d.Place.Offset, highest[d.Place.Partition])

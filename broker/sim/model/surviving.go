@@ -49,7 +49,7 @@ func (h *History) MayBeLost(s *DeviceSubscription) bool {
 }
 
 // surviving returns the history to which all ordinary rules apply. It differs only in the periods of doubt, where it
-// makes answers uncertain. This file is thus the list of all that a forced promotion may do to a client.
+// makes answers uncertain. This file and the calls of InDoubt are all that a forced promotion may do to a client.
 func (h *History) surviving() *History {
 	all := h.doubts()
 	if len(all) == 0 {

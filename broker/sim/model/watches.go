@@ -68,7 +68,10 @@ func (t *topicChecker) checkWatch(r *Consumer) {
 	var order verify.Watch
 	previous := map[string]*Delivery{}
 	for _, d := range r.Deliveries {
-		switch {
+		switch found := order.Findings(); {
+		case d.Reset && t.InDoubt(Span{r.From, d.From}) && found.OK(): // Its keys may return to older values.
+			order = verify.Watch{}
+			clear(previous)
 		case d.Reset:
 			order.Reset()
 			clear(previous)

@@ -14,7 +14,8 @@ import (
 	"github.com/trunkline/trunkline/internal/sockets"
 )
 
-// balancer leads to the active site. franz-go gives up some requests if several of its seeds are standbys.
+// balancer leads to the active site. With the seeds of all sites, franz-go would try only one
+// after each round over the brokers that it knows, which takes longer than a step lasts.
 const balancer = "active.invalid:9092"
 
 var errNoBroker = errors.New("the broker cannot be reached")

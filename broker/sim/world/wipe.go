@@ -46,7 +46,7 @@ func (c *call) wipe() error {
 		c.end(down, 0)
 		err := c.eventually("the empty broker is admitted", func() bool {
 			next := n.process.Load()
-			return next != p && next.broker.Load() != nil
+			return next != p && n.runsAs(false)
 		})
 		if err == nil && c.Has("disk-returns") {
 			err = c.runFormer(former)
