@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
 	"github.com/trunkline/trunkline/internal/archive"
@@ -19,6 +20,14 @@ import (
 
 func createsCut(c objectstoretest.Call) bool {
 	return c.Method == "Create" && strings.HasPrefix(c.Name, "cuts/")
+}
+
+// connectDevice connects an MQTT client whose will is retained under "offline".
+func connectDevice(s testSite) *mqtttest.Client {
+	c, will := mqttDialer{t: s[0].t}.tcp(s[0].broker.Load()), mqtttest.Message("offline", "device", 1)
+	will.Retain = true
+	c.Connect(packet.Login{ClientID: []byte("device"), Clean: true, Will: &packet.Will{Message: will.Message}})
+	return c
 }
 
 func (w *siteWorld) awaitFinalCut() {
@@ -69,13 +78,7 @@ func TestSitesSwitchAndSwitchBack(t *testing.T) {
 func TestSitesSwitchCopiesNothingBackAndFiresNoWill(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w, a, b := twoSites(t, 1, func(c *Config) { c.MQTT.Listen = free(t) })
-		device := func(s testSite) *mqtttest.Client {
-			c, will := mqttDialer{t: t}.tcp(s[0].broker.Load()), mqtttest.Message("offline", "device", 1)
-			will.Retain = true
-			c.Connect(packet.Login{ClientID: []byte("device"), Clean: true, Will: &packet.Will{Message: will.Message}})
-			return c
-		}
-		device(a)
+		connectDevice(a)
 		w.awaitCopied(a, b)
 		time.Sleep(3 * time.Second)
 		before := w.store.Names("commands/")
@@ -90,10 +93,20 @@ func TestSitesSwitchCopiesNothingBackAndFiresNoWill(t *testing.T) {
 		_, err := dialTCP(a[0].cfg.MQTT.Listen)
 		require.Error(t, err)
 		time.Sleep(15 * time.Second)
-		c := device(b)
+		c := connectDevice(b)
 		c.Subscribe("offline", 0)
 		time.Sleep(time.Second)
 		c.Ping()
+
+		a.refuse(createsCut)
+		_, err = promotion.Promote(t.Context(), w.tool, promotion.Options{Site: "a"})
+		require.ErrorContains(t, err, "site b stays active")
+		time.Sleep(10 * time.Second)
+		c = connectDevice(b)
+		c.Subscribe("offline", 0)
+		time.Sleep(time.Second)
+		c.Ping()
+		a.refuse(func(c objectstoretest.Call) bool { return slices.Contains(records, c.Name) })
 		w.promote(promotion.Options{Site: "a"})
 		w.requireValues(a, "one")
 	})
@@ -209,6 +222,7 @@ func TestSitesPromotionWithoutABroker(t *testing.T) {
 }
 
 func TestSitesRewindInPlace(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		w := newSiteWorld(t)
 		a, b := w.configure("a", 3), w.configure("b", 1)
@@ -262,8 +276,9 @@ func TestSitesRacingPromotions(t *testing.T) {
 func TestSitesLease(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		const lease = 10 * time.Second
-		w, a, b := twoSites(t, 1, func(c *Config) { c.Archive.Lease = lease })
-		c := w.connect(a)
+		w, a, b := twoSites(t, 1, func(c *Config) { c.Archive.Lease, c.MQTT.Listen = lease, free(t) })
+		c, both := w.connect(a), w.connect(w.all)
+		connectDevice(a)
 		a.setStore(false)
 		require.NoError(t, publishCall(t.Context(), c, "within the lease", time.Second))
 		time.Sleep(lease)
@@ -271,13 +286,16 @@ func TestSitesLease(t *testing.T) {
 		require.Error(t, publishCall(t.Context(), c, "late", time.Second))
 		a.setStore(true)
 		w.publish(a, "resumed")
+		connectDevice(a).Publish(mqtttest.Message("state", "resumed", 1))
+		require.NoError(t, publishCall(t.Context(), both, "before", soon))
 
 		a.setStore(false)
 		w.promote(promotion.Options{Site: "b", Force: true})
 		require.Error(t, publishCall(t.Context(), c, "twice", time.Second))
 		_, err := a[0].broker.Load().meta.InitProducer(t.Context(), "name", "")
 		require.ErrorContains(t, err, "no lease")
-		w.publish(b, "new")
+		require.NoError(t, publishCall(t.Context(), both, "new", soon), "clients leave a site that has no lease")
+		b.awaitServing()
 	})
 }
 
@@ -347,5 +365,53 @@ func TestSitesNeverMixClusters(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		require.Contains(t, b[0].get("/", ""), "does not continue the history")
 		w.publish(a, "the archive of another cluster fences nobody")
+	})
+}
+
+func TestSitesActivationIsRepeatedAfterACrash(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w, a, b := twoSites(t, 1)
+		w.publish(a, "kept")
+		b.stop()
+		standby, err := Open(t.Context(), b[0].cfg)
+		require.NoError(t, err)
+		w.requestSwitch("b")
+		require.ErrorIs(t, standby.Run(t.Context()), ErrRestart)
+		require.NoError(t, standby.dir.Update(func(id *datadir.Identity) bool { id.Site.Standby = true; return true }))
+		b.start()
+		b.awaitServing()
+		w.requireValues(b, "kept")
+	})
+}
+
+func TestSitesWithSeedsChangeTheirBrokers(t *testing.T) {
+	skipIfShort(t)
+	simulate(t, func(t *testing.T) {
+		seeded := func(c *Config) {
+			for _, m := range c.Members[:3] {
+				c.Seeds = append(c.Seeds, m.Raft)
+			}
+			c.Members, c.Moves.RepairAfter = c.Members[c.Broker-1:c.Broker], 30*time.Second
+			c.Auth.AccessControl, c.Archive.Lease = true, 10*time.Second
+		}
+		w := newSiteWorld(t)
+		a, b := w.configure("a", 3, seeded), w.configure("b", 4, seeded)
+		w.all.start()
+		a.awaitServing()
+		w.awaitCopied(a, b)
+		b[3:].stop()
+		time.Sleep(time.Minute)
+		require.Len(t, w.promote(promotion.Options{Site: "b"}).Timeline.Members, 3)
+
+		b[:3].awaitServing()
+		wiped := testSite{a[0], b[0]}
+		wiped.stop()
+		for _, n := range wiped {
+			n.cfg.DataDir = tempDir(t)
+		}
+		append(wiped, b[3]).start()
+		b.awaitServing()
+		w.promote(promotion.Options{Site: "a"})
+		b.awaitFollowing()
 	})
 }

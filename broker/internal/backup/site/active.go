@@ -173,6 +173,9 @@ func (a *Active) report(ctx context.Context) {
 		t := a.cfg.Meta.Image().Timeline
 		r.Site, r.Serves = t.Site, t.ID
 		if t.ID != "" && a.cfg.Ready() == nil && head.Refresh(ctx) == nil && head.Timeline.ID == t.ID && r.Put(ctx, a.cfg.Archive) == nil {
+			if t.Site != a.cfg.Site {
+				a.cfg.Log.Warn("archive.site differs from this site's name in the archive, so new brokers would become standbys", "name", t.Site)
+			}
 			return
 		}
 	}

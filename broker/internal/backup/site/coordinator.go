@@ -36,6 +36,7 @@ type coordinator struct {
 	*Active
 	head    promotion.Head
 	yielded string    // the ID of the last request for which cuts have paused
+	unsure  string    // the ID of a request that the store may have marked as used up, although no switch began
 	since   time.Time // when it first saw the current seal
 	reason  error     // why the current switch has not finished
 }
@@ -73,17 +74,19 @@ func (c *coordinator) answerRequest(ctx context.Context, im *meta.Image) error {
 		return nil
 	}
 	answer, err := promotion.ReadAnswer(ctx, c.cfg.Archive)
-	if err != nil || answer.ID == r.ID && answer.Waiting == "" {
+	if err != nil || answer.ID == r.ID && answer.Waiting == "" && c.unsure != r.ID {
 		return err
 	}
 	answer = promotion.Answer{ID: r.ID}
 	if err := c.checkReady(ctx, r, im); err != nil {
 		answer.Waiting = err.Error()
 	}
+	c.unsure = r.ID
 	// The request is used up before the seal, so that it pauses clients at most once.
 	if err := answer.Put(ctx, c.cfg.Archive); err != nil || answer.Waiting != "" {
 		return err
 	}
+	c.unsure = ""
 	c.cfg.Log.Info("sealing the cluster for a planned switch", "to", r.Site)
 	ctx, cancel := context.WithTimeout(ctx, switchTimeout)
 	defer cancel()

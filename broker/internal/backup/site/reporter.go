@@ -108,7 +108,11 @@ func (r *reporter) readBrokers(ctx context.Context) error {
 		}
 		r.heard[id] = h
 	}
-	r.locked(func() { r.brokers = ids })
+	r.locked(func() {
+		if r.brokers = ids; r.status.Seq == 0 { // A promotion during the first restore must know the whole site.
+			r.status.Brokers = ids
+		}
+	})
 	for _, id := range ids {
 		if len(ids) > r.cfg.Size && id != r.cfg.Self.Broker && r.heard[id].silent > max(r.cfg.ForgetAfter, 3*promotion.Heartbeat) {
 			return r.forget(ctx, id)

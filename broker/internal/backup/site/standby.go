@@ -146,7 +146,7 @@ func (s *Standby) step(ctx context.Context) (promoted bool, _ error) {
 	if err := s.refresh(ctx); err != nil {
 		return false, err
 	}
-	if s.head.Timeline.Site == s.cfg.Site {
+	if s.head.Timeline.Site == s.cfg.Site || s.isMember() { // A member may have been given another archive.site since.
 		return s.prepare(ctx)
 	}
 	var brokers []protocol.BrokerID
