@@ -114,6 +114,9 @@ type Broker struct {
 	active  atomic.Pointer[site.Active]  // nil without an archive, and during the start
 	standby atomic.Pointer[site.Standby] // if it is set, most other parts are nil
 
+	leaseLost    atomic.Bool   // see watchLease
+	leaseChanged chan struct{} // wakes evacuateMQTT
+
 	ctx         context.Context // of background work; ends with Close
 	cancel      context.CancelFunc
 	wg          sync.WaitGroup
@@ -163,7 +166,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	_, _ = rand.Read(b.boot[:]) // never fails: crypto/rand
 	b.ctx, b.cancel = context.WithCancel(context.Background())
 	if cfg.Archive.Lease > 0 {
-		b.gate.NeedsLease = b.needsLease
+		b.gate.NeedsLease, b.leaseChanged = b.needsLease, make(chan struct{}, 1)
 	}
 	switch err := runSteps(ctx, b.openDir, b.start); {
 	case errors.Is(err, errBecameStandby) && b.Close() == nil:

@@ -72,13 +72,13 @@ func (b *Broker) mayReceiveLeadership(unheard bool) bool {
 const mqttPeerPoll = 2 * time.Second
 
 // evacuateMQTT sends MQTT clients away while this broker is drained or leaving, unless they would have nowhere to go.
-// It also does so while the cluster switches to another site.
+// It also does so while the cluster switches to another site, or has lost its lease.
 func (b *Broker) evacuateMQTT(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := b.meta.Changed()
 		self, _ := b.meta.Image().Broker(b.cfg.Broker)
 		inactive := self.State == meta.Drained || self.State == meta.Leaving
-		if b.meta.Image().Timeline.SealedFor != "" {
+		if b.meta.Image().Timeline.SealedFor != "" || b.leaseLost.Load() {
 			b.mqtt.EvacuateSite()
 		} else {
 			b.mqtt.Evacuate(inactive && b.peerServesMQTT(ctx))
@@ -89,6 +89,7 @@ func (b *Broker) evacuateMQTT(ctx context.Context) {
 		}
 		select {
 		case <-changed:
+		case <-b.leaseChanged:
 		case <-poll:
 		case <-ctx.Done():
 		}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -276,7 +277,7 @@ func TestSitesRacingPromotions(t *testing.T) {
 func TestSitesLease(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		const lease = 10 * time.Second
-		w, a, b := twoSites(t, 1, func(c *Config) { c.Archive.Lease, c.MQTT.Listen = lease, free(t) })
+		w, a, b := twoSites(t, 1, func(c *Config) { c.Archive.Lease, c.MQTT.Listen, c.Kafka.Listen = lease, free(t), free(t) })
 		c, both := w.connect(a), w.connect(w.all)
 		connectDevice(a)
 		a.setStore(false)
@@ -284,15 +285,24 @@ func TestSitesLease(t *testing.T) {
 		time.Sleep(lease)
 		require.Contains(t, a[0].get("/readyz", ""), "no lease")
 		require.Error(t, publishCall(t.Context(), c, "late", time.Second))
+		_, err := dialTCP(a[0].cfg.MQTT.Listen)
+		require.Error(t, err)
+		kafka, err := dialTCP(a[0].cfg.Kafka.Listen)
+		require.NoError(t, err)
+		defer kafka.Close()
+		kafka.SetDeadline(time.Now().Add(time.Second))
+		_, err = kafka.Read(make([]byte, 1))
+		require.ErrorIs(t, err, io.EOF)
 		a.setStore(true)
 		w.publish(a, "resumed")
+		time.Sleep(2 * leasePoll)
 		connectDevice(a).Publish(mqtttest.Message("state", "resumed", 1))
 		require.NoError(t, publishCall(t.Context(), both, "before", soon))
 
 		a.setStore(false)
 		w.promote(promotion.Options{Site: "b", Force: true})
 		require.Error(t, publishCall(t.Context(), c, "twice", time.Second))
-		_, err := a[0].broker.Load().meta.InitProducer(t.Context(), "name", "")
+		_, err = a[0].broker.Load().meta.InitProducer(t.Context(), "name", "")
 		require.ErrorContains(t, err, "no lease")
 		require.NoError(t, publishCall(t.Context(), both, "new", soon), "clients leave a site that has no lease")
 		b.awaitServing()

@@ -40,8 +40,11 @@ func (b *Broker) openKafka(context.Context) error {
 	return nil
 }
 
-// kafkaEnabled returns an error while the metadata cannot hold the addresses of a listener.
+// kafkaEnabled returns an error while the metadata cannot hold the addresses of a listener, or the site has no lease.
 func (b *Broker) kafkaEnabled(l backend.Listener) error {
+	if err := b.gate.Refusal(); err != nil && b.gate.LacksLease() {
+		return err
+	}
 	if l.Name != "" {
 		return b.meta.Require(meta.LevelSafeguards, "named Kafka listeners")
 	}

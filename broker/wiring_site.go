@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/internal/archive/promotion"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/internal/xslices"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
@@ -24,6 +25,7 @@ const (
 	roleTimeout = 2 * time.Second
 	// foundingTimeout replaces it before a cluster is founded.
 	foundingTimeout = 5 * time.Second
+	leasePoll       = 250 * time.Millisecond
 	roleRetry       = 200 * time.Millisecond
 )
 
@@ -155,7 +157,30 @@ func (b *Broker) openSite(context.Context) error {
 	})
 	b.active.Store(active)
 	b.wg.Go(func() { active.Run(b.ctx) })
+	if b.cfg.Archive.Lease > 0 {
+		b.wg.Go(b.watchLease)
+	}
 	return nil
+}
+
+// watchLease disconnects the clients when the lease is lost, so that they look for another site. Native ones may return,
+// because operators need the cluster's status. Safety rests on the gate alone.
+func (b *Broker) watchLease() {
+	for wait.For(b.ctx, wait.Aligned(leasePoll)) {
+		lost := b.gate.LacksLease() && b.age() > minArchiveLease // The first lease takes a moment.
+		if b.leaseLost.Swap(lost) == lost {
+			continue
+		}
+		if wait.Signal(b.leaseChanged); !lost {
+			b.log.Info("the site has its lease again, and serves")
+			continue
+		}
+		b.log.Error("the site has lost its lease, and acknowledges nothing until it can write to the archive")
+		b.server.DisconnectAll(protocol.Errorf(protocol.CodeShuttingDown, "this site has lost its lease"))
+		if b.kafka != nil {
+			b.kafka.DisconnectAll()
+		}
+	}
 }
 
 // onFenced is called when the archiver finds that the archive has gone on without this cluster.

@@ -29,6 +29,7 @@ var notRun = []exception{
 	{"export", "restore-topic", "TestRestoreTopic runs it"},
 	{"export", "unreplicated/1", "TestTheTailCompletesTheArchive of trunklined covers it"},
 	{"console", "oidc_issuer", "needs an identity provider"},
+	{"standby", "", "need a store and two sites; make sites and the tests of package broker run them"},
 	{"tutorial", "", "TestTutorial runs it"},
 	{"examples", "", "TestExamples runs them"},
 	{"install", "apt-get install", "make deploy-packages does it, on machines with systemd"},

@@ -24,6 +24,12 @@ func (g *Gate) Extend(until time.Time) {
 	}
 }
 
+// LacksLease reports whether the broker needs a lease and has none.
+func (g *Gate) LacksLease() bool {
+	until := g.lease.Load()
+	return g.NeedsLease != nil && (until == nil || time.Until(*until) <= 0) && g.NeedsLease()
+}
+
 // Refusal returns why the broker must not answer, or nil. The error is retryable.
 func (g *Gate) Refusal() *protocol.Error {
 	switch {
@@ -31,10 +37,7 @@ func (g *Gate) Refusal() *protocol.Error {
 		return protocol.Errorf(protocol.CodeUnavailable, "a promotion has replaced this site")
 	case g.sealed.Load():
 		return protocol.Errorf(protocol.CodeUnavailable, "the cluster is switching to another site")
-	case g.NeedsLease == nil:
-		return nil
-	}
-	if until := g.lease.Load(); until != nil && time.Until(*until) > 0 || !g.NeedsLease() {
+	case !g.LacksLease():
 		return nil
 	}
 	return protocol.Errorf(protocol.CodeUnavailable, "this site has no lease (archive.lease), and serves again when it can write to the archive")

@@ -35,7 +35,7 @@ type Config struct {
 	// DataDir and SegmentBytes are the broker's settings, which admin clients can ask for.
 	DataDir      string
 	SegmentBytes int64
-	// Enabled returns an error while the cluster's level is too low for a listener. Its connections are closed meanwhile.
+	// Enabled returns an error while a listener cannot serve, as at too low a level. Its connections are closed meanwhile.
 	Enabled func(backend.Listener) error
 
 	// OnBadCertificate is called for each client that is refused because of its certificate. It must not block.
@@ -105,6 +105,13 @@ func Start(ports []Port, cfg Config) *Server {
 func (s *Server) Close() {
 	s.stop(net.ErrClosed)
 	s.wg.Wait()
+}
+
+// DisconnectAll closes the current connections.
+func (s *Server) DisconnectAll() {
+	for _, c := range s.all() {
+		c.stop(net.ErrClosed)
+	}
 }
 
 // admit serves a new connection, unless it must be refused.

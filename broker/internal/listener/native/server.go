@@ -208,14 +208,19 @@ func (s *Server) Close() {
 	}
 	s.mu.Unlock()
 	s.draining.Store(true)
-	for _, c := range s.all() {
-		c.Disconnect(errShuttingDown())
-	}
+	s.DisconnectAll(errShuttingDown())
 	s.wg.Wait()
 	s.stop()
 	s.background.Wait()
 	for _, h := range s.hubs {
 		h.close()
+	}
+}
+
+// DisconnectAll closes the current connections.
+func (s *Server) DisconnectAll(why *protocol.Error) {
+	for _, c := range s.all() {
+		c.Disconnect(why)
 	}
 }
 
