@@ -135,6 +135,7 @@ func Open(ctx context.Context, cfg Config) (*Cluster, error) {
 		},
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	c.site.doubted = make(chan struct{}, 1)
 	c.site.probes = rand.N(1 << 16) // a fleet spreads over the seeds
 	c.head, c.brokerHead = headStart, brokerStart
 	if by, ok := ctx.Deadline(); ok {

@@ -174,6 +174,7 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 			return err
 		}
 		c.learn(f.Partition, err)
+		c.doubtSite(&b, err)
 		var dialled <-chan struct{}
 		if !progress {
 			dialled = c.unrelayed(&f, cn, l, err, cn == served || time.Since(began) < promptly || b.attempts >= relayAttempts)

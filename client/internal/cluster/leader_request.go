@@ -27,6 +27,7 @@ func (c *Cluster) DoOnLeader(ctx context.Context, tp protocol.TopicPartition, re
 			return resp, err
 		}
 		c.learn(tp, err)
+		c.doubtSite(&b, err)
 		free := c.WatchLeaders()
 		ended := sleep(ctx, max(b.next(), firstDelay), moved, c.ctx.Done())
 		free()

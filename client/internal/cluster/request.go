@@ -56,6 +56,7 @@ func (c *Cluster) Do(ctx context.Context, req *wire.Request) (resp *wire.Respons
 				unknown = true
 			}
 			last = err
+			c.doubtSite(&b, err)
 		}
 		if len(list) == 0 {
 			select {

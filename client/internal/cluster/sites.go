@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/conn"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
@@ -26,6 +28,7 @@ type site struct {
 	timeline, generation uint32   // the highest that any broker has reported
 	seeds                []string // those that have led to this timeline
 	probes               int
+	doubted              chan struct{} // see doubtSite; it never changes
 }
 
 // checkSite refuses a broker of an earlier timeline, and leaves the current site for a later one. Metadata needs no such
@@ -77,6 +80,10 @@ func (c *Cluster) runProbes() {
 			b.reset()
 			select {
 			case <-changed:
+			case <-c.site.doubted:
+				if sleep(c.ctx, rand.N(2*refreshEvery), changed) == nil && conn.Permanent(c.probe()) {
+					_ = sleep(c.ctx, maxOverloadBackoff, changed)
+				}
 			case <-c.ctx.Done():
 			}
 			continue
@@ -93,6 +100,13 @@ func (c *Cluster) runProbes() {
 		} else if conn.Crowded(err) {
 			_ = sleep(c.ctx, b.after(err))
 		}
+	}
+}
+
+// doubtSite has another site looked for if a broker keeps refusing, as one does whose site has lost its lease.
+func (c *Cluster) doubtSite(b *backoff, err error) {
+	if b.attempts > 1 && errors.Is(err, protocol.ErrUnavailable) {
+		wait.Signal(c.site.doubted)
 	}
 }
 
