@@ -56,6 +56,7 @@ type conn struct {
 	changed sync.Cond        // the answers were taken, the writer has ended, the handler has made room, or there is a cause
 	session *backend.Session // nil until the client is connected; the reader, which sets it, needs no lock
 	cause   error            // why the connection ends; nil until then
+	leaving bool             // it gets no further deliveries; see Server.EvacuateSite
 	reading bool             // the socket has deadlines
 	answers []byte           // encoded packets for the writer
 	writing bool             // the writer is running

@@ -18,13 +18,17 @@ const (
 	evacuationPause = 100 * time.Millisecond
 	// rebindPause is the time between two attempts to bind a port again.
 	rebindPause = time.Second
+	// lastAcksTime is how long clients have to acknowledge their last deliveries, which another site would otherwise repeat.
+	lastAcksTime = 250 * time.Millisecond
 )
 
 var errDrained = packet.Errorf(packet.ServerShuttingDown, "this broker is drained: connect to another one")
 
 // Evacuate starts or ends sending clients to other brokers. It does not block. The TCP ports are closed meanwhile, because
 // load balancers and clients then try the next address, whereas many clients give up after a refused login.
-func (s *Server) Evacuate(on bool) {
+func (s *Server) Evacuate(on bool) { s.evacuate(on, s.dismissGradually) }
+
+func (s *Server) evacuate(on bool, dismiss func(context.Context)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if on == s.evacuating || s.running.Err() != nil {
@@ -34,7 +38,7 @@ func (s *Server) Evacuate(on bool) {
 	ctx := s.beginPhase()
 	if s.evacuating = on; on {
 		s.cfg.Log.Info("moving MQTT clients to other brokers", "clients", len(s.conns))
-		s.accepting.Go(func() { s.dismissGradually(ctx) })
+		s.accepting.Go(func() { dismiss(ctx) })
 		return
 	}
 	s.cfg.Log.Info("accepting MQTT clients again")
@@ -47,12 +51,20 @@ func (s *Server) Evacuate(on bool) {
 
 var errSwitchover = packet.Errorf(packet.ServerShuttingDown, "the cluster is moving to another site: connect again")
 
-// EvacuateSite is Evacuate(true) for a switch to another site, which waits for it. All clients therefore leave at once.
+// EvacuateSite is Evacuate(true) for a switch to another site, which waits for it. All clients therefore leave together.
 func (s *Server) EvacuateSite() {
-	s.Evacuate(true)
-	for _, c := range s.all() {
-		c.dismiss(errSwitchover)
+	s.evacuate(true, func(context.Context) {})
+	all := s.all()
+	for _, c := range all {
+		c.mu.Lock()
+		c.leaving = true
+		c.mu.Unlock()
 	}
+	time.AfterFunc(lastAcksTime, func() {
+		for _, c := range all {
+			c.dismiss(errSwitchover)
+		}
+	})
 }
 
 // beginPhase returns the context that endPhase ends.

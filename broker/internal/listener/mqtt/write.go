@@ -108,7 +108,7 @@ func (c *conn) takeAnswers(out *output) *backend.Session {
 		out.buffer, c.answers = append(out.buffer, c.answers...), c.answers[:0]
 		c.changed.Broadcast()
 	}
-	if c.cause != nil || c.closed {
+	if c.cause != nil || c.closed || c.leaving {
 		return nil
 	}
 	return c.session
