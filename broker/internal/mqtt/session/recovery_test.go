@@ -150,3 +150,18 @@ func TestAnImportRepeatsNoMessage(t *testing.T) {
 		})
 	}
 }
+
+func TestAGroupContinuesOnPartitionsThatHaveLostItsQueue(t *testing.T) {
+	simulateGroups(t, func(t *testing.T, w *world, publisher *conn) {
+		member := w.start().member("member", 0)
+		w.generation.Add(1)
+		for n := range 3 {
+			empty := backendtest.NewPartition(t)
+			empty.ForceTimeline()
+			w.partition(topicID, n).Lose()
+			w.Host(protocol.TopicPartition{Topic: topicID, Partition: protocol.Partition(n)}, empty)
+			w.reelect(topicID, n)
+		}
+		require.ElementsMatch(t, publisher.publishJobs(0, 6), member.receiveFor(10*time.Second))
+	})
+}

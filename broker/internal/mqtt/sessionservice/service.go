@@ -48,6 +48,7 @@ type Config struct {
 	Retained   func(context.Context, protocol.TopicID) (*wire.TopicInfo, error)
 	PlaceWill  func(*wire.SessionWill, *batch.Record) (protocol.TopicPartition, error)
 
+	Generation     func() uint32
 	CopiesRetained func() bool
 	PartialStates  func() bool
 	WaitingGroups  func() bool
@@ -93,7 +94,7 @@ func New(cfg Config) *Service {
 	s.Coordinator = sessionstore.NewCoordinator(sessionstore.Config{
 		Partition: cfg.InternalReplicas(protocol.SessionsTopic), Alive: cfg.Alive, PlaceWill: cfg.PlaceWill, MovedNames: cfg.MovedNames,
 		Appender: cfg.Peers, Publisher: s.publisher, Groups: sessionGroups{s}, Accounts: cfg.Accounts, Budget: cfg.Budgets.MQTTStore,
-		Read: s.readPartition, HasQueueRetention: s.hasQueueRetention, RestartGrace: cfg.RestartGrace,
+		Read: s.readPartition, HasQueueRetention: s.hasQueueRetention, RestartGrace: cfg.RestartGrace, Generation: cfg.Generation,
 		Events: cfg.Events, OnDropped: cfg.OnDropped, Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
 	})
 	s.store = sessionstore.NewClient(cfg.Self, s.publisher, s.updateSessions)

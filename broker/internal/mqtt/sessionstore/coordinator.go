@@ -31,6 +31,8 @@ type Config struct {
 	// Partition returns the local replica of a partition of the sessions topic, if there is one.
 	Partition func(protocol.Partition) (Partition, bool)
 	Alive     func(protocol.BrokerID) bool
+	// Generation grows before any partition of the cluster is recovered with data loss. It must not block.
+	Generation func() uint32
 	// PlaceWill checks the rights of a will's author, and is then publisher.Place. It must not block.
 	PlaceWill  func(w *wire.SessionWill, r *batch.Record) (protocol.TopicPartition, error)
 	MovedNames MovedNames

@@ -29,6 +29,8 @@ const (
 	checkTimeout = 2 * time.Second
 	// groupParallel bounds the groups that are swept at a time, and the members of each that are checked at a time.
 	groupParallel = 32
+	// repairLookBack is how long before its repair a queue begins. It covers the time until a sweep notices a recovery.
+	repairLookBack = time.Minute
 )
 
 // The first bytes of the keys of groups.
@@ -64,6 +66,8 @@ type group struct {
 	queue   string
 	members map[string]uint64 // the connection by which each session has joined last
 	opening int               // calls of OpenQueue in flight, which a deletion must not overtake
+
+	generation uint32 // in which the queue was last checked; only the sweep uses it
 }
 
 func (g *group) memberKey(session string) []byte { return keyOf(keyMember, g.queue+"/"+session) }
@@ -295,7 +299,7 @@ func (s *store) addMember(r *wire.UpdateSessionGroup) (g *group, committed <-cha
 				return nil, nil, err
 			}
 		}
-		g = &group{SessionGroup: r.Group, queue: protocol.NewGroupQueue(r.Name), members: map[string]uint64{}}
+		g = &group{SessionGroup: r.Group, queue: protocol.NewGroupQueue(r.Name), members: map[string]uint64{}, generation: s.c.cfg.Generation()}
 		s.groups.queues[g.queue], s.groups.live[r.Group] = g, g
 		records = append(records, batch.Record{Key: keyOf(keyQueue, g.queue), Value: g.Append(nil)})
 	case len(g.members) >= MaxMembers && g.members[r.Session] == 0:
@@ -321,7 +325,7 @@ func (s *store) sweepGroups() {
 		})
 	}
 	if err := sweeps.Wait(); err != nil {
-		s.c.cfg.Log.Debug("the queue of a group that has ended is not deleted yet", "err", err)
+		s.c.cfg.Log.Debug("the queue of a group is not deleted or repaired yet", "err", err)
 	}
 }
 
@@ -333,7 +337,7 @@ func (s *store) sweepGroup(ctx context.Context, g *group) error {
 	s.mu.Lock()
 	ended, committed := len(g.members) == 0 && g.opening == 0, s.written
 	if s.mu.Unlock(); !ended {
-		return nil
+		return s.repairQueue(ctx, g)
 	}
 	if err := s.Await(ctx, committed); err != nil {
 		return err
@@ -348,4 +352,22 @@ func (s *store) sweepGroup(ctx context.Context, g *group) error {
 	delete(s.groups.queues, g.queue)
 	s.write(batch.Record{Key: keyOf(keyQueue, g.queue)})
 	return nil
+}
+
+// repairQueue creates a group's queue again on the partitions that have lost it in a recovery. Members that stay connected
+// would otherwise never get their messages.
+func (s *store) repairQueue(ctx context.Context, g *group) error {
+	cfg := &s.c.cfg
+	generation := cfg.Generation()
+	if g.generation == generation || g.Topic == 0 {
+		return nil
+	}
+	err := s.Confirm(ctx) // a successor may have deleted the queue
+	if err == nil {
+		err = cfg.Groups.OpenQueue(ctx, g.SessionGroup, g.queue, uint64(cfg.Now().Add(-repairLookBack).UnixMilli()))
+	}
+	if err == nil {
+		g.generation = generation
+	}
+	return err
 }
