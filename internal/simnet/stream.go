@@ -50,7 +50,7 @@ func (n *Network) dialStream(ctx context.Context, source netip.Addr, remote neti
 	defer n.mu.Unlock()
 	l := cmp.Or(n.listeners[remote], n.listeners[wildcard(remote)])
 	if l == nil {
-		return nil, syscall.ECONNREFUSED
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED} // clients try another address only for this type
 	}
 	changed := sync.NewCond(&n.mu)
 	near, far := &stream{network: n, local: local, changed: changed}, &stream{network: n, local: remote, changed: changed}
