@@ -45,7 +45,8 @@ func (b *Broker) forgetPlannedStop(ctx context.Context) {
 // restartGrace implements the field of [backend.SessionsConfig]. Clients back off for about as long as they have waited.
 func (b *Broker) restartGrace(opened time.Time) time.Duration {
 	stopped := b.plannedStop.Load()
-	if t := b.meta.Image().Timeline; t.LostSinceMs == 0 && opened.UnixMilli() < t.TimeMs { // it was sealed in by a planned switch
+	// A planned switch may have sealed the sessions before the end of the connection was recorded.
+	if t := b.meta.Image().Timeline; t.TimeMs != 0 && t.LostSinceMs == 0 && opened.UnixMilli() < t.TimeMs {
 		stopped = new(time.UnixMilli(t.TimeMs))
 	}
 	if stopped == nil || opened.After(b.started) {
