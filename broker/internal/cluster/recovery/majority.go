@@ -214,8 +214,9 @@ func (c *coordinator) recoverMetadata(ctx context.Context) error {
 			return err
 		}
 		top := found.highest()
+		partitions, _ := found.partitions(im)
 		c.record(k)
-		if _, err := c.send(ctx, k.Broker, order{Force: k.restart(c.timeline(im, &top), &top)}); err != nil {
+		if _, err := c.send(ctx, k.Broker, order{Force: k.restart(c.timeline(im, &top, partitions), &top)}); err != nil {
 			return err
 		}
 	}
@@ -224,13 +225,23 @@ func (c *coordinator) recoverMetadata(ctx context.Context) error {
 
 // timeline returns the timeline in which the casualties continue. Its generation is new, even if the metadata has
 // forgotten one that a partition knows.
-func (c *coordinator) timeline(im *meta.Image, top *survivingCopy) meta.Timeline {
+func (c *coordinator) timeline(im *meta.Image, top *survivingCopy, casualties []casualty) meta.Timeline {
 	t, now := im.Timeline, c.parts.Now()
 	if c.generation == 0 {
 		c.generation = max(t.Generation, top.Generation) + 1
 	}
 	t.Generation, t.TimeMs = max(t.Generation, c.generation), now.UnixMilli()
 	t.LostSinceMs = now.Add(-slices.Max(xslices.Map(c.Lost, c.parts.DeadFor))).UnixMilli()
+	// A source may have been down or cut off before the loss. Its newest record shows until when it kept up.
+	newest := map[protocol.BrokerID]int64{}
+	for _, k := range casualties {
+		if ms := k.best.LastAppendMs; ms > newest[k.Broker] {
+			newest[k.Broker] = ms
+		}
+	}
+	for _, ms := range newest {
+		t.LostSinceMs = min(t.LostSinceMs, ms)
+	}
 	return t
 }
 
@@ -280,7 +291,7 @@ func (c *coordinator) restartAll(ctx context.Context, found *census, casualties 
 		}
 	}
 	top := found.highest()
-	t := c.timeline(c.parts.Meta.Image(), &top)
+	t := c.timeline(c.parts.Meta.Image(), &top, casualties)
 	c.record(casualties...)
 	for some := range slices.Chunk(xslices.Map(casualties, func(k casualty) meta.Source { return k.Source }), meta.MaxSources) {
 		if err := c.commit(ctx, meta.Recovery{Generation: t.Generation, TimeMs: t.TimeMs, LostSinceMs: t.LostSinceMs, Sources: some}); err != nil {
