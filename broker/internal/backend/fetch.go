@@ -146,9 +146,9 @@ func (r *PartitionReader) read(from protocol.Offset, maxBytes int, dst []byte) (
 		return out, err
 	}
 	// The first batch is empty, perhaps in place of an aborted one without a marker. Reading all of those could take longer
-	// than the client waits for its fetch, which it would then repeat for ever.
-	if end := min(r.part.SkipAborted(from), r.Stable()); end > h.Next() {
-		h.Count = uint32(min(end-h.BaseOffset, math.MaxInt32))
+	// than the client waits for its fetch, which it would then repeat for ever. A batch must never shrink, or it could end before from.
+	if end := min(r.part.SkipAborted(from), r.Stable(), h.BaseOffset+math.MaxInt32); end > h.Next() {
+		h.Count = uint32(end - h.BaseOffset)
 		return batch.AppendEmpty(out[:len(dst)], &h), nil
 	}
 	return out, nil
