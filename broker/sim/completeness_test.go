@@ -22,7 +22,6 @@ var ungeneratedRequests = map[string]string{
 	"AlterConfigs":      "It resets the settings that it omits, which the model does not follow. IncrementalAlterConfigs is generated.",
 	"raise_level":       "All brokers of a world are of one release. `make mix` tests upgrades.",
 	"keep_replica":      "It resolves replicas that have diverged, which no fault of the simulator may cause.",
-	"recover_cluster":   "No fault of the simulator loses a majority.",
 	"delete_producer":   "The model has no rule for the sequences of named producers.",
 	"responders":        "The model has no rule for requests and replies.",
 	"check_transaction": "Only brokers send it, and only for a transaction that a partition has held for long.",

@@ -27,6 +27,9 @@ type Restore struct {
 	Began, Fenced time.Duration
 	Unreachable   Span // in which no client could reach the old site
 
+	InPlace bool   // it is no restore, but the recovery of a lost majority
+	Stated  []Loss // by that recovery; the zero Loss stands for the metadata
+
 	Scans   []*Consumer // of the restored topics; that of a missing topic is empty
 	Results []Result    // in a drill's copy
 	Probes  []*Message  // what the operator has written to a drill's copy; only Topic and Place are set
@@ -74,6 +77,7 @@ func CheckRestore(h *History, r *Restore) []Violation {
 	c.checkContents()
 	c.checkMissing(h.safe(r))
 	c.checkProbes()
+	c.checkStated()
 	c.checkWatchers()
 	return c.found
 }

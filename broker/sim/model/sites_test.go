@@ -34,6 +34,11 @@ func TestRulesOfRestoredStates(t *testing.T) {
 			a, b := s.send(Message{}), s.send(Message{})
 			s.drill(b.To+1, choose(bad, a, b))
 		}},
+		{name: "loss-not-stated", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			r := s.restore(m.From)
+			r.InPlace, r.Stated = true, []Loss{{m.Topic, Place{Offset: choose[int64](bad, 1, 0)}}}
+		}},
 		{name: "archive-lags", tell: func(s *story, bad bool) {
 			m := s.send(Message{})
 			s.event(Event{Kind: choose(bad, Rebalanced, StoreFault)}, 0)

@@ -29,7 +29,7 @@ func (w *world) useSeeds(cfg *broker.Config, n *node) {
 func (c *call) wipe() error {
 	return c.exclusively("wipe", func() error {
 		n := c.targets("broker")[0]
-		if !c.config.Has("seeds") || !c.redundant() || !locked(c.world, func() bool {
+		if !c.config.Has("seeds") || !c.redundant(2) || !locked(c.world, func() bool {
 			n.wiped = n.joined && !n.retired && !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.leaving })
 			return n.wiped
 		}) {
@@ -63,8 +63,8 @@ func (c *call) wipe() error {
 	})
 }
 
-// redundant reports whether the metadata has a majority, and each partition a copy, without any one broker.
-func (c *call) redundant() bool {
+// redundant reports whether the metadata has at least three voters, and each partition a number of replicas.
+func (c *call) redundant(replicas int) bool {
 	ctx, cancel := context.WithTimeout(c.ctx, 10*time.Second)
 	defer cancel()
 	s, err := health.Read(ctx, c.operator.Admin())
@@ -77,7 +77,7 @@ func (c *call) redundant() bool {
 	}
 	for _, t := range s.Topics {
 		for _, p := range t.Partitions {
-			ok = ok && min(t.Replicas, len(p.Replicas)) >= 2
+			ok = ok && min(t.Replicas, len(p.Replicas)) >= replicas
 		}
 	}
 	return ok
