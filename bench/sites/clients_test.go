@@ -32,10 +32,13 @@ func (c *cluster) repeat(name string, step func(ctx context.Context, n int) erro
 	c.Cleanup(func() { <-done })
 	go func() {
 		defer close(done)
-		for n, failing := 0, false; wait.For(c.Context(), stepPause); n++ {
+		for n, failing, last := 0, false, time.Now(); wait.For(c.Context(), stepPause); n++ {
 			err := step(c.Context(), n)
 			if err == nil {
-				successes.Add(1)
+				if successes.Add(1); time.Since(last) > 2*time.Second {
+					c.Logf("%s: paused for %v", name, time.Since(last).Round(time.Millisecond))
+				}
+				last = time.Now()
 			} else if !failing && c.Context().Err() == nil {
 				c.Logf("%s: %v", name, err)
 			}
@@ -87,9 +90,12 @@ func (c *cluster) startClients() (awaitProgress func()) {
 
 // kafkaTransfer replaces its client after an error, as an application whose producer was fenced must.
 func (c *cluster) kafkaTransfer() func(context.Context, int) error {
-	opts := []kgo.Opt{kgo.SeedBrokers(c.endpoints.Kafka...), kgo.TransactionalID("transfers"), kgo.MetadataMinAge(100 * time.Millisecond), kgo.WithContext(c.Context())}
-	k := must(kgo.NewClient(opts...))
-	c.Cleanup(func() { k.Close() })
+	opts := []kgo.Opt{kgo.SeedBrokers(c.endpoints.Kafka...), kgo.TransactionalID("transfers"), kgo.MetadataMinAge(100 * time.Millisecond)}
+	connect := func() (*kgo.Client, func() bool) {
+		k := must(kgo.NewClient(opts...))
+		return k, context.AfterFunc(c.Context(), k.Close) // only Close interrupts a record in flight
+	}
+	k, keep := connect()
 	return func(ctx context.Context, n int) error {
 		err := k.BeginTransaction()
 		for _, topic := range []string{"debits", "credits"} {
@@ -100,9 +106,9 @@ func (c *cluster) kafkaTransfer() func(context.Context, int) error {
 		if err == nil {
 			err = k.EndTransaction(ctx, kgo.TryCommit)
 		}
-		if err != nil {
+		if err != nil && keep() {
 			k.Close()
-			k = must(kgo.NewClient(opts...))
+			k, keep = connect()
 		}
 		return err
 	}

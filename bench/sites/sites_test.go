@@ -118,6 +118,8 @@ func TestOneOfTwoPromotionsWins(t *testing.T) {
 		}
 		e := startExercise(c)
 		c.awaitCut(time.Now())
+		c.awaitRole("west", false)
+		c.awaitRole("north", false)
 		c.kill("east")
 		killed, winners := time.Now(), make(chan string, 2)
 		var operators sync.WaitGroup

@@ -29,6 +29,8 @@ const (
 	poll = 100 * time.Millisecond
 	// patience is how long the tool repeats one step.
 	patience = 20 * time.Second
+	// firstReport is how long a standby that has just been started may take to report.
+	firstReport = 3 * time.Second
 	// requestLifetime covers a whole planned switch, and clocks that differ by a minute.
 	requestLifetime = 2 * time.Minute
 )
@@ -133,10 +135,14 @@ func (p *promoter) prepare(ctx context.Context) (err error) {
 	if p.From == p.Site && p.At.IsZero() {
 		return finalError{fmt.Errorf("site %s %w", p.Site, ErrActive)}
 	}
-	if p.site, err = ReadSite(ctx, p.a, p.Site); err == nil && len(p.site.Reports) == 0 {
-		return finalError{fmt.Errorf("no broker of site %s has reported to this archive: `trunkline archive status` lists the sites", p.Site)}
+	for began := time.Now(); ; {
+		if p.site, err = ReadSite(ctx, p.a, p.Site); err != nil || len(p.site.Reports) > 0 {
+			return err
+		}
+		if time.Since(began) > firstReport || !wait.For(ctx, poll) {
+			return finalError{fmt.Errorf("no broker of site %s has reported to this archive: `trunkline archive status` lists the sites", p.Site)}
+		}
 	}
-	return err
 }
 
 func (p *promoter) announce(ctx context.Context) error {
