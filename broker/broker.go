@@ -33,6 +33,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/listener/kafka"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
 	"github.com/trunkline/trunkline/broker/internal/listener/native"
+	"github.com/trunkline/trunkline/broker/internal/monitor/admin"
 	"github.com/trunkline/trunkline/broker/internal/monitor/backlog"
 	"github.com/trunkline/trunkline/broker/internal/monitor/intervalstats"
 	"github.com/trunkline/trunkline/broker/internal/monitor/topicstats"
@@ -108,6 +109,7 @@ type Broker struct {
 	listeners    []*listener
 	kafka        *kafka.Server // nil without a listener for Kafka
 	mqtt         *mqtt.Server  // nil without one for MQTT
+	http         []*admin.Server
 
 	archive *archive.Archive // nil without archive.url
 	gate    site.Gate

@@ -22,7 +22,9 @@ func (b *Broker) serveHTTP(shared admin.Config) {
 				return b.backend.CheckLogin(r.Context(), logins, forwarded.ClientAddr(r, shared.TrustedProxies), token)
 			}
 		}
-		b.onClose(l.listenKey, admin.Start(l.port, cfg).Close)
+		server := admin.Start(l.port, cfg)
+		b.http = append(b.http, server)
+		b.onClose(l.listenKey, server.Close)
 	}
 }
 

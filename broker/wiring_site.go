@@ -194,7 +194,7 @@ func (b *Broker) onFenced(t *archive.Timeline) {
 // stopReason returns the error of Run for a failure.
 func (b *Broker) stopReason(ctx context.Context, err error) error {
 	if errors.Is(err, site.ErrFenced) {
-		b.server.Close() // Clients must not wait for the slower parts to close before they try the other site.
+		b.closeListeners()
 		return fmt.Errorf("%w as a standby: %w", ErrRestart, err)
 	}
 	// When a site returns to an earlier time, a peer may refuse this broker before it has read the new timeline.
@@ -205,4 +205,21 @@ func (b *Broker) stopReason(ctx context.Context, err error) error {
 		}
 	}
 	return err
+}
+
+// closeListeners sends the clients of a fenced broker to the other site. It closes all listeners at once, because each
+// may then wait for seconds for writes that can no longer succeed.
+func (b *Broker) closeListeners() {
+	for _, server := range b.http {
+		server.Abort()
+	}
+	var wg sync.WaitGroup
+	if b.kafka != nil {
+		wg.Go(b.kafka.Close)
+	}
+	if b.mqtt != nil {
+		wg.Go(b.mqtt.Close)
+	}
+	b.server.Close()
+	wg.Wait()
 }

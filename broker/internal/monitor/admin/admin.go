@@ -184,3 +184,6 @@ func (s *Server) Close() error {
 	<-s.done
 	return err
 }
+
+// Abort closes the port and all connections without waiting for requests. Close must still be called.
+func (s *Server) Abort() { _ = s.http.Close() }
