@@ -106,7 +106,19 @@ func Sites(ctx context.Context, a *archive.Archive) (sites []Site, _ error) {
 		last := &sites[len(sites)-1]
 		last.Reports = append(last.Reports, r)
 	}
+	for i := range sites {
+		sites[i].omitDeparted()
+	}
 	return sites, err
+}
+
+// omitDeparted drops the reports of brokers that were decommissioned while the site was active. The others do not
+// expect them, and they will never report again.
+func (s *Site) omitDeparted() {
+	if slices.ContainsFunc(s.Reports, func(r Report) bool { return r.Serves == "" && r.Seq > 0 }) {
+		expected := s.Standbys()
+		s.Reports = slices.DeleteFunc(s.Reports, func(r Report) bool { return !slices.Contains(expected, r.Broker) })
+	}
 }
 
 // ReadSite returns one site, which may have no reports.
