@@ -100,7 +100,7 @@ func (s Step) Needs() string {
 		return "mqtt"
 	case slices.Contains([]string{"revoke", "grant", "quota", "change-password", "misbehave"}, s.Verb):
 		return "access"
-	case slices.Contains([]string{"store", "drill", "switch-over", "fail-over", "crash-standby"}, s.Verb):
+	case slices.Contains([]string{"store", "drill", "switch-over", "fail-over", "rewind", "crash-standby"}, s.Verb):
 		return "sites"
 	}
 	return ""

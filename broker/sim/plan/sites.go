@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -15,6 +16,7 @@ var siteActions = []action{
 	{"sites", 3, "drill brokers=1|1|2|3 ago?=1s|4s|12s interrupted? &"},
 	{"sites", 3, "switch-over race?"},
 	{"sites", 4, "fail-over old=dead|dead|cut-off|without-store|alive for=300ms|3s|8s|8s|25s ago?=2s|6s race?"},
+	{"sites", 1, "rewind ago=2s|6s race?"},
 	{"sites", 1, "crash-standby broker=$broker" + lasting + " power? empty? &"},
 	{"sites", 0, "drill brokers=1 torn?=$log"}, // tests the model: the topic is restored from the previous cut
 	{"sites", 0, keepTransacting},
@@ -40,6 +42,14 @@ var traffic = []string{
 	"lock" + onKeys + " hold=2s &",
 }
 
+// mishaps strike in the middle of a site action.
+var mishaps = []string{
+	"store how=fails|hangs|loses-answers|delays|flaky for=300ms|3s|8s broker?=$broker &",
+	"crash broker=$broker|$broker|all for=300ms|3s power? writes?=1|2|5|20 &",
+	"crash-standby broker=$broker for=300ms|3s|8s power? &",
+	"cut broker=$broker for=3s what=in|out|both &",
+}
+
 // hasArchive chooses three in ten seeds.
 func hasArchive(seed uint64) bool { return seed%100 >= 70 }
 
@@ -62,7 +72,11 @@ func (g *generator) addSites(p Plan) Plan {
 		pause, _ := g.step("wait for=50ms|700ms|1300ms|2500ms|4s")
 		s, _ := g.step(pick(g, weighted...).template)
 		s.Background = s.Background || g.chance(60)
-		p = slices.Insert(p, first+g.IntN(len(p)-first), append(steps, pause, s)...)
+		if steps = append(steps, pause, s); s.Background && g.chance(50) {
+			mishap, _ := g.step(pick(g, mishaps...))
+			steps = append(steps, Step{Verb: "wait", Args: []string{fmt.Sprint("for=", g.IntN(1500), "ms")}}, mishap)
+		}
+		p = slices.Insert(p, first+g.IntN(len(p)-first), steps...)
 	}
 	// The model knows little about a topic whose creation may be lost.
 	return slices.Insert(p, first, Step{Verb: "wait", Args: []string{"for=3s"}})

@@ -60,7 +60,7 @@ func init() { // The functions refer to the table.
 		"search-disks": (*call).searchDisks, "misbehave": (*call).misbehave,
 
 		"store": (*call).breakStore, "drill": (*call).restoreCopy, "switch-over": (*call).switchOver, "fail-over": (*call).failOver,
-		"crash-standby": (*call).crashStandby, "keep-transacting": (*call).keepTransacting,
+		"rewind": (*call).failOver, "crash-standby": (*call).crashStandby, "keep-transacting": (*call).keepTransacting,
 
 		// These run only after the plan.
 		"mqtt-retained": (*call).readRetained, "read-outputs": (*call).readOutputs, "verify": (*call).verify,

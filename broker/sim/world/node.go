@@ -33,6 +33,8 @@ type node struct {
 	addr    netip.Addr
 	free    atomic.Uint64 // the free bytes of its disk while it is full, and otherwise 0
 	process atomic.Pointer[process]
+	// followed is the first cut of the latest timeline in which it has run as a standby.
+	followed atomic.Uint64
 
 	disk                      *storefs.Mem
 	wiped                     bool // it has lost its disk, and has not caught up yet
@@ -132,7 +134,9 @@ func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 	if err != nil {
 		return err
 	}
-	p.broker.Store(b)
+	if p.broker.Store(b); b.Standby() {
+		defer w.noteFollowed(n)
+	}
 	defer context.AfterFunc(w.ctx, p.sockets.Kill)() // The end of the world needs no orderly handover.
 	return b.Run(ctx)
 }

@@ -46,7 +46,7 @@ func within(condition func() bool) bool {
 
 // withPromoter calls f after the previous promotion and all changes of members have ended.
 func (c *call) withPromoter(f func(*promoter) error) error {
-	if len(c.sites) < 2 || !within(func() bool {
+	if len(c.sites) < 2 && c.Verb != "rewind" || !within(func() bool {
 		return locked(c.world, func() bool { busy := c.promoting; c.promoting = true; return !busy })
 	}) {
 		return errNothingToDo
@@ -59,7 +59,7 @@ func (c *call) withPromoter(f func(*promoter) error) error {
 	if err != nil {
 		return err
 	}
-	p := &promoter{call: c, old: c.liveNodes(), head: head, Promotion: &model.Promotion{Span: c.open(), Forced: c.Verb == "fail-over"}}
+	p := &promoter{call: c, old: c.liveNodes(), head: head, Promotion: &model.Promotion{Span: c.open(), Forced: c.Verb != "switch-over"}}
 	outage := model.Event{Kind: model.Fault}
 	if !p.Forced {
 		outage.Target = model.Switchover
@@ -77,11 +77,15 @@ func (c *call) withPromoter(f func(*promoter) error) error {
 	return f(p)
 }
 
+// rewound reports whether a broker has left the old timeline of a site that returns to an earlier time.
+func (p *promoter) rewound(n *node) bool { return p.Verb == "rewind" && n.followed.Load() > p.head }
+
 func (p *promoter) watchOld() {
-	if slices.ContainsFunc(p.old, func(n *node) bool { return n.runsAs(false) }) {
+	old := slices.DeleteFunc(slices.Clone(p.old), p.rewound)
+	if slices.ContainsFunc(old, func(n *node) bool { return n.runsAs(false) }) {
 		p.update(func() { p.lastRan = p.now() + sitePoll })
 	}
-	if slices.ContainsFunc(p.old, (*node).ready) {
+	if slices.ContainsFunc(old, (*node).ready) {
 		p.update(func() { p.OldServed = p.now() })
 	}
 }
@@ -89,6 +93,9 @@ func (p *promoter) watchOld() {
 // command runs `trunkline archive promote`. In a race, two operators have both read the archive before either writes.
 func (p *promoter) command(at time.Time) error {
 	standbys := p.standbys()
+	if p.Verb == "rewind" {
+		standbys = []*site{p.activeSite()}
+	}
 	rivals := []*site{standbys[0]}
 	if p.Has("race") {
 		rivals = append(rivals, standbys[len(standbys)-1])
@@ -126,13 +133,14 @@ func (p *promoter) follow() error {
 		p.site.standby, next.standby, p.site = true, false, next
 		p.history.ShrunkTo = min(cmp.Or(p.history.ShrunkTo, members), members)
 	})
-	if !within(func() bool { return xslices.Count(p.liveNodes(), (*node).ready) > members/2 }) {
+	serves := func(n *node) bool { return n.ready() && (p.Verb != "rewind" || p.rewound(n)) }
+	if !within(func() bool { return xslices.Count(p.liveNodes(), serves) > members/2 }) {
 		return fmt.Errorf("%w: site %s does not serve", errWrong, next.name)
 	}
 	p.tracef("site %s serves", next.name)
 	p.update(func() { p.To = p.now() })
 	for _, n := range p.old {
-		if !within(func() bool { return n.runsAs(true) }) {
+		if !within(func() bool { return n.runsAs(true) || p.rewound(n) }) {
 			return fmt.Errorf("%w: broker %d of the old site does not become a standby", errWrong, n.id)
 		}
 	}
@@ -154,7 +162,8 @@ func (c *call) switchOver() error {
 	})
 }
 
-// failOver strikes the active site, and repeats a forced promotion until it has taken effect.
+// failOver strikes the active site, and repeats a forced promotion until it has taken effect. The step rewind
+// promotes the active site itself, to an earlier time.
 func (c *call) failOver() error {
 	return c.withPromoter(func(p *promoter) error {
 		r := c.newRestore(p.From)
@@ -167,7 +176,7 @@ func (c *call) failOver() error {
 				time.Sleep(lateWrite)
 			}
 			if errors.Is(err, archive.ErrPruned) && !p.tookEffect() {
-				c.update(func() { r.Named, r.Target = false, p.From })
+				c.update(func() { r.Target = c.now() })
 			} else if c.now() > p.From+promotionPatience {
 				c.update(func() { r.Fenced = c.now() })
 				return fmt.Errorf("%w: no promotion succeeds: %w", errWrong, err)
@@ -192,7 +201,7 @@ func (p *promoter) strike(r *model.Restore) (healed <-chan struct{}) {
 	how, lasts, old := p.Text("old"), p.Duration("for"), p.activeSite()
 	var heals []func()
 	switch how {
-	case "alive":
+	case "alive", "":
 		lasts = 0
 	case "dead":
 		for _, n := range p.old {

@@ -114,5 +114,11 @@ func (w *world) timelinesAfter(seq uint64) (found []*archive.Timeline) {
 	return found
 }
 
+func (w *world) noteFollowed(n *node) {
+	if c, err := w.archiveIn(&w.store).Latest(w.ctx); err == nil {
+		n.followed.Store(c.TimelineSeq)
+	}
+}
+
 // timeOf converts the archive's times to the world's.
 func (w *world) timeOf(unixMilli int64) time.Duration { return time.UnixMilli(unixMilli).Sub(w.began) }
