@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/broker/internal/raft/journal"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
@@ -53,6 +54,9 @@ func (s *Storage) Seed(seeds ...Seed) (err error) {
 		if imports[i].Snapshot, err = log.prepareSeed(seed, imports[i].Replaces == seed.Replica); err != nil {
 			return fmt.Errorf("raftnode: seed shard %d: %w", seed.Shard, err)
 		}
+	}
+	if err := s.createSnapshotDirs(seeds); err != nil {
+		return err
 	}
 	if err := s.journal.Start(); err != nil {
 		return err
@@ -122,4 +126,25 @@ func encodeSnapshot(content []byte) (file, sum []byte) {
 	binary.LittleEndian.PutUint64(file, uint64(len(header)))
 	copy(file[8:], binary.BigEndian.AppendUint32(header, crc32.ChecksumIEEE(header)))
 	return file, sum
+}
+
+// createSnapshotDirs does in one pass what Dragonboat would do under its only lock, with two fsyncs for each replica.
+func (s *Storage) createSnapshotDirs(seeds []Seed) error {
+	const parallelSyncs = 16
+	c := &s.cfg
+	parents := []string{deploymentDir(c.Dir, c.ClusterID)}
+	for _, seed := range seeds {
+		dir := snapshotDir(c.Dir, c.ClusterID, seed.Shard, seed.Replica)
+		if err := c.FS.MkdirMode(dir, 0o750); err != nil {
+			return err
+		}
+		parents = append(parents, filepath.Dir(dir))
+	}
+	slices.Sort(parents)
+	var group errgroup.Group
+	group.SetLimit(parallelSyncs)
+	for _, dir := range slices.Compact(parents) {
+		group.Go(func() error { return c.FS.SyncDir(dir) })
+	}
+	return group.Wait()
 }

@@ -41,6 +41,7 @@ func TestSeededReplicasLeadAndFillEmptyOnes(t *testing.T) {
 		Seed{Shard: testShard, Replica: 1, Term: led.Term, Index: 1 << 44, Applied: applied, Voters: voters, Learners: learners},
 		Seed{Shard: MetaShard, Replica: 1, Index: 1 << 44, Snapshot: content, Voters: voters, Learners: learners},
 	))
+	require.DirExists(t, snapshotDir(filepath.Join(c.dir, "raft1"), testCluster, testShard, 1), "Dragonboat would create these one by one")
 
 	seeded, empty := c.start(1), c.start(2)
 	_, epoch = c.elect(seeded)
