@@ -24,7 +24,8 @@ func (b *Broker) openArchiver(context.Context) error {
 		Retention: c.Retention, BufferBytes: uint64(c.Buffer), Exclude: c.excluded(), Lease: c.Lease,
 		Meta: b.meta, Ledger: b.node.Ledger(), Machine: b.machineOf, Diverged: b.shardDiverged,
 		OnLease: b.gate.Extend, OnFenced: b.onFenced, SealedFor: func(ctx context.Context) string { return b.active.Load().SealedFor(ctx) },
-		Call: b.net.Call, Alive: b.aliveOrSelf, Now: b.detector.Now, Log: b.log, Registerer: b.reg,
+		Fences: func() []string { return b.dir.Identity().Site.Fences },
+		Call:   b.net.Call, Alive: b.aliveOrSelf, Now: b.detector.Now, Log: b.log, Registerer: b.reg,
 	})
 	b.archiving.Store(true)
 	return nil

@@ -148,7 +148,13 @@ func readJSON(path string, v any) error {
 
 // openRaft opens the journal and replays the metadata, as far as they are readable.
 func (s *Source) openRaft(partitions, raft string) {
-	s.partitions = partitions
+	if s.partitions = partitions; !holdsAny(raft, "host") {
+		if im := replay.StoredImage(storefs.OS, partitions); im != nil {
+			s.image = im
+			s.warn(errors.New("this is the directory of a standby, which has no journal and may lack the latest records"))
+			return
+		}
+	}
 	var err error
 	for range 3 { // a running broker may write to the journal while it is read, which looks like damage
 		if s.storage, err = raftnode.LoadOffline(raft); err == nil || !inUse(s.Root) {

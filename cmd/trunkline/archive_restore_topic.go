@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -129,46 +130,32 @@ func (r *topicRestore) findCut(cmd *cobra.Command) (*archive.Cut, error) {
 	return c, err
 }
 
-// beforeDeletion returns the last cut before the latest deletion of a topic. It reads the archive backwards in growing
-// windows, since a deletion is usually recent.
+// beforeDeletion returns the last cut before the latest deletion of a topic.
 func beforeDeletion(ctx context.Context, a *archive.Archive, topic string) (*archive.Cut, error) {
+	const maxSuggestions = 10
 	head, err := a.Latest(ctx)
 	if err != nil {
 		return nil, err
 	}
-	ranges, err := a.Ancestry(ctx, head.Oldest, head.Seq)
-	if err != nil {
-		return nil, err
-	}
-	window := uint64(256)
-	for _, r := range slices.Backward(ranges) {
-		for ; r.To > r.From; window *= 2 {
-			from := r.To - min(window, r.To-r.From)
-			if c, err := lastDeletion(ctx, a, topic, from, r.To); c != nil || err != nil {
-				return c, err
-			}
-			r.To = from
-		}
-	}
-	return nil, fmt.Errorf("the archive has no deletion of topic %s up to %s: choose a time with --at", topic, archiveTime(head.Time()))
-}
-
-// lastDeletion is beforeDeletion within some cuts of one timeline. It returns nil if they have none.
-func lastDeletion(ctx context.Context, a *archive.Archive, topic string, from, to uint64) (found *archive.Cut, _ error) {
-	s, err := a.State(ctx, from)
-	if err != nil {
-		return nil, err
-	}
-	for c, err := range a.Replay(ctx, from+1, to) {
+	var others []string
+	for c, err := range a.Deletions(ctx, head) {
 		if err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(c.Removed, func(shard uint64) bool { return s.Groups[shard].Topic == topic }) {
-			found = s.Cut
+		for _, name := range c.Deleted {
+			if name == topic {
+				return a.Cut(ctx, c.Seq-1)
+			}
+			if len(others) < maxSuggestions && !slices.Contains(others, name) {
+				others = append(others, name)
+			}
 		}
-		s = s.Next(c)
 	}
-	return found, nil
+	err = fmt.Errorf("the archive has no deletion of topic %s up to %s: choose a time with --at", topic, archiveTime(head.Time()))
+	if len(others) > 0 {
+		err = fmt.Errorf("%w, or a topic that was deleted, such as %s", err, strings.Join(others, ", "))
+	}
+	return nil, err
 }
 
 // runReplay runs `trunklined replay`, because this program does not contain the state machines.

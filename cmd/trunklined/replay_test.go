@@ -85,9 +85,12 @@ func TestTheTailCompletesTheArchive(t *testing.T) {
 	tail, report, err := runSalvage(t, filepath.Join(crashed, "partitions/unreplicated/1"))
 	require.NoError(t, err, report)
 	require.NoDirExists(t, filepath.Join(tail, "idle"))
+	require.NoError(t, standby.Close())
+	whole, _, _ := runSalvage(t, crashed) // without a journal, it cannot vouch for the ends
 	c, _ = startAlone(ctx, t, t.TempDir())
 	for _, topic := range []string{"calls", "keys"} {
 		require.Equal(t, []string{"archived"}, exported(ctx, t, c, before.out, topic))
+		require.Equal(t, []string{"archived"}, exported(ctx, t, c, whole, topic), "a standby outlives its archive")
 		require.Equal(t, []string{"lost"}, exported(ctx, t, c, tail, topic), report)
 	}
 }

@@ -26,7 +26,7 @@ const (
 // caller must expect a conflict and then read the state again.
 //
 // The caller lists only the groups that have changed, and only new Gaps. Append sets the numbers and each Since, and
-// keeps TimeMs, Oldest, MaxOffset and Generation from decreasing.
+// keeps TimeMs, Oldest, MaxOffset and Generation from decreasing. Any FullSeq but 0 asks for a full cut.
 func (a *Archive) Append(ctx context.Context, prev *State, c Cut) (_ *State, err error) {
 	if (prev == nil) != (c.Timeline != nil) {
 		return nil, errors.New("archive: exactly the first cut must have a timeline")
@@ -34,8 +34,10 @@ func (a *Archive) Append(ctx context.Context, prev *State, c Cut) (_ *State, err
 	if prev == nil {
 		prev = &State{Cut: &Cut{TimelineSeq: 1, FullSeq: 1, Oldest: 1}}
 	}
+	full := c.FullSeq != 0
 	c.follow(prev.Cut)
-	if c.Seq-c.FullSeq >= fullEvery || c.Oldest > c.FullSeq { // an expired full cut would keep all later ones
+	c.Deleted, c.LastDeletion = prev.topicsOf(c.Removed), prev.Cut.latestDeletion()
+	if full || c.Seq-c.FullSeq >= fullEvery || c.Oldest > c.FullSeq { // an expired full cut would keep all later ones
 		c.FullSeq = c.Seq
 	}
 	if c.Groups, err = prev.continueGroups(&c); err != nil {
@@ -43,8 +45,10 @@ func (a *Archive) Append(ctx context.Context, prev *State, c Cut) (_ *State, err
 	}
 	if c.Seq == 1 || time.Since(prev.Cut.Time()) > recheckAfter {
 		err = a.checkHead(ctx, prev.Cut.Seq)
+	} else if _, err = a.get(ctx, CutName(prev.Cut.Seq), 0, 1); errors.Is(err, ErrMissing) {
+		err = fmt.Errorf("%w: %w", ErrConflict, err) // the store was emptied, or has returned to an older state
 	}
-	if err == nil && c.FullSeq == c.Seq { // this notices a store that somebody has emptied
+	if err == nil && c.FullSeq == c.Seq { // nothing can be restored without the timeline
 		_, err = a.TimelineOf(ctx, &c)
 	}
 	if err != nil {
@@ -59,6 +63,7 @@ func (a *Archive) Append(ctx context.Context, prev *State, c Cut) (_ *State, err
 // follow sets what a cut inherits from the one before it.
 func (c *Cut) follow(prev *Cut) {
 	c.Seq, c.TimelineSeq, c.FullSeq = prev.Seq+1, prev.TimelineSeq, prev.FullSeq
+	c.PreviousMs = prev.TimeMs
 	c.TimeMs, c.Oldest = max(c.TimeMs, prev.TimeMs), max(c.Oldest, prev.Oldest)
 	c.MaxOffset, c.Generation = max(c.MaxOffset, prev.MaxOffset), max(c.Generation, prev.Generation)
 	c.Gaps = slices.Concat(prev.Gaps, c.Gaps)
@@ -152,7 +157,7 @@ func NewTimeline(head, parent *State, t Timeline) (*Cut, error) {
 	}
 	c := &Cut{TimeMs: t.TimeMs, Timeline: &t, Level: parent.Cut.Level, LeaseMs: head.Cut.LeaseMs, Groups: sortedGroups(parent.Groups)}
 	c.follow(head.Cut)
-	c.TimelineSeq, c.FullSeq = c.Seq, c.Seq
+	c.TimelineSeq, c.FullSeq, c.LastDeletion = c.Seq, c.Seq, parent.Cut.latestDeletion()
 	t.Cluster, t.ID, t.Number = head.Timeline.Cluster, cmp.Or(t.ID, rand.Text()), head.Timeline.Number+1
 	t.Parent, t.ParentTimeMs = parent.Cut.Seq, parent.Cut.TimeMs
 	t.Forced = t.Forced || parent.Cut.Seq != head.Cut.Seq || t.Site == "" || head.Cut.SealedFor != t.Site

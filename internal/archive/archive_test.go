@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +30,7 @@ func TestPruningKeepsEveryRetainedCut(t *testing.T) {
 					require.Equal(t, h.want[seq], h.restore(seq), "seed %d, cut %d", seed, seq)
 				}
 				require.Empty(t, h.problems())
+				require.Empty(t, must(h.archive.Audit(t.Context(), h.head)))
 			default:
 				h.cut(0)
 			}
@@ -160,4 +163,54 @@ func TestKeyFiles(t *testing.T) {
 	}
 	_, err := ParseKey([]byte(half))
 	require.ErrorContains(t, err, "at least 32")
+}
+
+func TestDeletionsReadNoOtherCuts(t *testing.T) {
+	h, ctx := newHistory(t, 0), t.Context()
+	var seqs []uint64
+	for shard, topic := range []string{"expired", "kept", "undone", "last"} {
+		for _, c := range []Cut{{Groups: []Group{{Shard: uint64(shard), Topic: topic}}}, {Removed: []uint64{uint64(shard)}}, {Oldest: 3}} {
+			h.head = must(h.archive.Append(ctx, h.head, c))
+		}
+		if seqs = append(seqs, h.head.Cut.Seq-1); topic == "undone" {
+			h.promote(seqs[1])
+		}
+	}
+	for _, name := range h.store.Names(cutsDir) {
+		if name != CutName(seqs[1]) && name != CutName(seqs[3]) {
+			require.NoError(t, h.store.Delete(ctx, name))
+		}
+	}
+	var topics []string
+	for c, err := range h.archive.Deletions(ctx, h.head.Cut) {
+		topics = append(topics, must(c, err).Deleted...)
+	}
+	require.Equal(t, []string{"last", "kept"}, topics)
+}
+
+func TestVerifyOutlastsAFailedRead(t *testing.T) {
+	h := newHistory(t, 0)
+	var failed atomic.Bool
+	h.archive = New(&objectstoretest.Faulty{Store: h.store, Intercept: func(_ context.Context, _ objectstoretest.Call, do func() error) error {
+		if !failed.Swap(true) {
+			return errors.New("slow down")
+		}
+		return do()
+	}}, nil)
+	require.Empty(t, h.problems())
+}
+
+func TestAuditFindsWhatTheLatestCutLacks(t *testing.T) {
+	h, ctx := newHistory(t, 0), t.Context()
+	for range 80 {
+		h.cut(0)
+	}
+	seq := h.head.Cut.Seq
+	for _, name := range slices.DeleteFunc(h.store.Names(""), func(name string) bool { return strings.HasPrefix(name, cutsDir) }) {
+		data := must(h.store.Get(ctx, name, 0, 0))
+		require.NoError(t, h.store.Delete(ctx, name))
+		problems := must(h.archive.Verify(ctx, Range{seq, seq}, func(Report) {})).Problems
+		require.Equal(t, len(problems) > 0, len(must(h.archive.Audit(ctx, h.head))) > 0, name)
+		require.NoError(t, h.store.Put(ctx, name, data))
+	}
 }

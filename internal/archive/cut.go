@@ -12,6 +12,8 @@ type Cut struct {
 	Seq uint64 `json:"seq"`
 	// TimeMs is when the positions were taken, in Unix time. It never decreases.
 	TimeMs int64 `json:"time"`
+	// PreviousMs is the TimeMs of the cut before it; see [Cut.Follows].
+	PreviousMs int64 `json:"previous,omitempty"`
 	// Timeline is set in the first cut of a timeline, and TimelineSeq is the number of that cut.
 	Timeline    *Timeline `json:"timeline,omitempty"`
 	TimelineSeq uint64    `json:"timeline_seq"`
@@ -20,6 +22,9 @@ type Cut struct {
 	Groups  []Group `json:"groups,omitempty"`
 	// Removed are the shards that the metadata of this cut no longer has.
 	Removed []uint64 `json:"removed,omitempty"`
+	// Deleted names their topics, and LastDeletion is the latest earlier cut of this history that names any.
+	Deleted      []string `json:"deleted,omitempty"`
+	LastDeletion uint64   `json:"last_deletion,omitempty"`
 	// Brokers are the cluster's members, and Level is its level.
 	Brokers []protocol.BrokerID `json:"brokers"`
 	Level   protocol.Level      `json:"level"`
@@ -41,6 +46,9 @@ type Cut struct {
 
 // Time returns TimeMs as a time.
 func (c *Cut) Time() time.Time { return time.UnixMilli(c.TimeMs).UTC() }
+
+// Follows reports whether c was written after prev. Numbers repeat if a store is emptied or returns to an older state.
+func (c *Cut) Follows(prev *Cut) bool { return c.Seq == prev.Seq+1 && c.PreviousMs == prev.TimeMs }
 
 // Gap is a period, in Unix milliseconds, for which a restore yields the state at its beginning.
 type Gap struct {

@@ -81,3 +81,9 @@ func (k *Key) check(id [8]byte) error {
 	}
 	return fmt.Errorf("%w: the archive is encrypted with another key", ErrKey)
 }
+
+// KeyID identifies the key without revealing it. It is zero without a key.
+func (a *Archive) KeyID() uint64 {
+	id := a.key.id()
+	return binary.BigEndian.Uint64(id[:])
+}

@@ -38,7 +38,7 @@ type Problem struct {
 // Verify reads everything that a restore of any cut in r needs, and checks its checksums. It returns an error only if
 // it could not find out. It calls progress after each cut.
 func (a *Archive) Verify(ctx context.Context, r Range, progress func(Report)) (Report, error) {
-	v := &verifier{archive: a, bases: map[uint64]map[Ref]bool{}, problems: map[string]Problem{}}
+	v := &verifier{archive: a.WithRetries(), bases: map[uint64]map[Ref]bool{}, problems: map[string]Problem{}}
 	v.reads, ctx = errgroup.WithContext(ctx)
 	v.reads.SetLimit(verifyReads)
 	err := v.run(ctx, r, progress)
@@ -104,7 +104,7 @@ func (v *verifier) run(ctx context.Context, r Range, progress func(Report)) erro
 func (s *State) needs(c *Cut) (groups []Group) {
 	for _, g := range c.Groups {
 		if since := s.Groups[g.Shard].Since; since != 0 && since <= c.Seq {
-			groups = append(groups, Group{Commands: g.Commands})
+			groups = append(groups, Group{Shard: g.Shard, Commands: g.Commands})
 		}
 	}
 	return groups

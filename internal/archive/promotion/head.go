@@ -40,7 +40,7 @@ func (h *Head) Refresh(ctx context.Context) error {
 			return nil
 		} else if err != nil && !archive.IsDamage(err) {
 			return err
-		} else if err != nil || c.Timeline == nil && c.TimelineSeq != h.Cut.TimelineSeq {
+		} else if err != nil || !c.Follows(h.Cut) || c.Timeline == nil && c.TimelineSeq != h.Cut.TimelineSeq {
 			break
 		}
 		h.move(c, cmp.Or(c.Timeline, h.Timeline))
@@ -49,7 +49,7 @@ func (h *Head) Refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if h.Cut != nil && tip.Cut.Seq != h.Cut.Seq { // A stand-in for a damaged cut must not enter the state.
+	if h.Cut != nil && (tip.Cut.Seq != h.Cut.Seq || tip.Cut.TimeMs != h.Cut.TimeMs) { // A stand-in for a damaged cut must not enter the state.
 		h.state = nil
 	}
 	h.Cut, h.Timeline, h.listed = tip.Cut, tip.Timeline, time.Now()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -145,9 +146,9 @@ func readReports(ctx context.Context, a *archive.Archive, dir string) ([]Report,
 	return slices.DeleteFunc(reports, func(r Report) bool { return r.Broker == 0 }), nil
 }
 
-// getOptional leaves v alone if a document is missing or damaged. Its writer will replace it.
+// getOptional leaves v alone if a document is missing, damaged or has another key. Its writer will replace it.
 func getOptional(ctx context.Context, a *archive.Archive, name string, v any) error {
-	if err := a.GetDocument(ctx, name, v); !archive.IsDamage(err) {
+	if err := a.GetDocument(ctx, name, v); !archive.IsDamage(err) && !errors.Is(err, archive.ErrKey) {
 		return err
 	}
 	return nil

@@ -48,6 +48,8 @@ type Config struct {
 	Alive func(protocol.BrokerID) bool // true for Self
 	Now   func() time.Time             // the time that the brokers agree on
 
+	// Fences returns the Timeline.Fences that a new archive inherits from the previous one.
+	Fences func() []string
 	// OnFenced is called on the coordinator, perhaps repeatedly, when the cluster has been continued elsewhere. Optional.
 	OnFenced func(*archive.Timeline)
 	// With a Lease, cuts are published even if nothing changes, and OnLease is told how long this broker may serve. Optional.

@@ -70,7 +70,8 @@ func (c *coordinator) startBases(ctx context.Context, im *meta.Image, polled wit
 		if d != nil && (d.job != nil || d.Base != nil) {
 			continue
 		}
-		if d.awaitsBase() || !paused && running < maxPeriodicBases && baseDue(c.state.Groups[g.Shard], c.state.Cut) {
+		due := c.repairs[g.Shard] || baseDue(c.state.Groups[g.Shard], c.state.Cut)
+		if d.awaitsBase() || due && !paused && running < maxPeriodicBases {
 			if sources := c.sources(g, polled); len(sources) > 0 && polled.haveMajority(g) {
 				running++
 				c.startBase(ctx, c.draft(g), sources[0])
@@ -93,7 +94,9 @@ func (c *coordinator) startBase(ctx context.Context, d *draft, from *peer) {
 	ctx, cancel := context.WithCancel(ctx)
 	job, slots := &baseJob{peer: from, cancel: cancel, done: make(chan struct{})}, c.baseSlots[queue]
 	req := &baseRequest{ID: rand.Uint64(), Shard: d.Shard, Begun: d.begun, AtLeast: d.After, Previous: d.previous}
-	d.job = job
+	if d.job = job; c.repairs[d.Shard] {
+		req.Previous = nil
+	}
 	c.wg.Go(func() {
 		select {
 		case slots <- struct{}{}:

@@ -13,9 +13,10 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// request is a call between archivers, in JSON. It has exactly one of the fields after Location.
+// request is a call between archivers, in JSON. It has exactly one of the fields after KeyID.
 type request struct {
 	Location string
+	KeyID    uint64 `json:",omitempty"`
 
 	Report   *reportRequest   `json:",omitempty"`
 	Release  uint64           `json:",omitempty"` // the ID of a hold
@@ -64,6 +65,9 @@ func (a *Archiver) Answer(ctx context.Context, data []byte) []byte {
 	}
 	if req.Location != a.cfg.Location {
 		return Refusal(fmt.Sprintf("its archive.url is %s instead of %s", a.cfg.Location, req.Location))
+	}
+	if req.KeyID != a.cfg.Archive.KeyID() { // a reader without a key cannot tell an encrypted block from a valid one
+		return Refusal("the brokers have different keys (archive.key_file), and a new key needs a new archive.url")
 	}
 	resp, err := a.serve(ctx, &req)
 	if err != nil {
@@ -133,7 +137,7 @@ func (a *Archiver) call(ctx context.Context, to protocol.BrokerID, limit time.Du
 			}
 		}
 	}()
-	req.Location = a.cfg.Location
+	req.Location, req.KeyID = a.cfg.Location, a.cfg.Archive.KeyID()
 	data, err := a.cfg.Call(ctx, to, encode(req))
 	if err == nil {
 		err = json.Unmarshal(data, &resp)

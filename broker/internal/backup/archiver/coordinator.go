@@ -45,6 +45,7 @@ type coordinator struct {
 	expired int // grows when holds expire, and doubles their limit
 
 	drafts    map[uint64]*draft // by shard
+	repairs   map[uint64]bool   // the shards that need a base that reuses nothing
 	baseSlots map[baseQueue]chan struct{}
 	basesFrom time.Time // periodic bases pause until then, after a failure
 	maxOffset protocol.Offset
@@ -57,7 +58,7 @@ type coordinator struct {
 func newCoordinator(a *Archiver) *coordinator {
 	return &coordinator{
 		Archiver: a, board: &board{success: make(chan struct{})}, peers: map[protocol.BrokerID]*peer{}, polled: make(chan polled),
-		drafts: map[uint64]*draft{}, baseSlots: map[baseQueue]chan struct{}{},
+		drafts: map[uint64]*draft{}, repairs: map[uint64]bool{}, baseSlots: map[baseQueue]chan struct{}{},
 	}
 }
 
@@ -123,6 +124,7 @@ func (c *coordinator) round(ctx context.Context) error {
 	if c.cfg.SealedFor != nil {
 		sealedFor = c.cfg.SealedFor(ctx)
 	}
+	c.planRepairs()
 	c.collectBases() // before the positions are taken, so that no base is ahead of them
 	begun, im := c.cfg.Now(), c.cfg.Meta.Image()
 	polled := c.poll(ctx, im)
@@ -228,7 +230,9 @@ func (c *coordinator) newCut(im *meta.Image, p *plan, moment time.Time, polled w
 		}
 		g := c.draft(t.group).Group
 		g.Excluded = t.excluded
-		cut.Groups = append(cut.Groups, g)
+		if cut.Groups = append(cut.Groups, g); g.Base != nil && c.repairs[g.Shard] {
+			cut.FullSeq = c.state.Cut.Seq + 1 // the lost object may be a recent cut
+		}
 	}
 	if c.state.Cut.Seq == 0 {
 		cut.Timeline = c.firstTimeline(im, cut.TimeMs)
@@ -252,6 +256,9 @@ func (c *coordinator) publishRound(ctx context.Context, cut archive.Cut) error {
 	}
 	c.lastChange = c.state.Cut.Seq
 	for _, g := range cut.Groups {
+		if g.Base != nil {
+			delete(c.repairs, g.Shard)
+		}
 		if d := c.drafts[g.Shard]; d.job == nil {
 			delete(c.drafts, g.Shard)
 		} else {

@@ -42,6 +42,9 @@ type board struct {
 	roundErr, baseErr, pruneErr error
 	horizon                     uint64 // the Cut.Oldest that the retention allows
 
+	lost    []uint64 // the shards that an audit has found broken, until a round takes them
+	lossErr error    // set until they are repaired
+
 	leaseEnd    time.Time
 	wantedLease time.Duration // by another broker, while the setting is being rolled out
 	wantedAt    time.Time
@@ -87,7 +90,7 @@ func (b *board) progress(req *progressRequest) progress {
 		b.wantedLease, b.wantedAt = req.Lease, time.Now()
 	}
 	p := progress{Status: b.status, Epoch: b.epoch, Lease: max(0, time.Until(b.leaseEnd)), Indexes: map[uint64]uint64{}}
-	if err := cmp.Or(b.roundErr, b.baseErr, b.pruneErr); err != nil {
+	if err := cmp.Or(b.roundErr, b.lossErr, b.baseErr, b.pruneErr); err != nil {
 		p.Status.Error, p.Status.Foreign = err.Error(), errors.Is(err, errForeign)
 	}
 	if req.Epoch != b.epoch || req.Cut != b.status.Cut {

@@ -39,7 +39,12 @@ func (c *coordinator) load(ctx context.Context) error {
 			c.setState(nil)
 		}
 		if err != nil {
-			return err
+			return beyondRepair(err)
+		}
+		if c.state != nil && head < c.state.Cut.Seq {
+			c.completeAt = time.Time{}
+			c.metrics.errors.Inc()
+			c.cfg.Log.Error("the store has lost cuts, so the cluster uploads what is missing", "had", c.state.Cut.Seq, "has", head)
 		}
 		c.setState(s)
 		c.lastChange = head
@@ -124,6 +129,7 @@ func (c *coordinator) setState(s *archive.State) {
 func (c *coordinator) firstTimeline(im *meta.Image, timeMs int64) *archive.Timeline {
 	t := &archive.Timeline{
 		Cluster: c.cfg.Cluster, ID: im.Timeline.ID, Number: im.Timeline.Number, Site: c.cfg.Site, TimeMs: timeMs, Generation: im.Timeline.Generation,
+		Fences: c.cfg.Fences(),
 	}
 	for _, b := range im.Brokers() {
 		t.Members = append(t.Members, archive.Member{Broker: b.ID, DirID: b.DirID.String(), Listen: b.Listen, Raft: b.RaftAddr, Admin: b.Admin, Zone: b.Zone})
@@ -157,7 +163,7 @@ func (c *coordinator) publish(ctx context.Context, cut archive.Cut) error {
 		if c.checked = (time.Time{}); !errors.Is(err, archive.ErrConflict) && !errors.As(err, new(*archive.ObjectError)) {
 			c.discardDrafts(func(*draft) bool { return true }) // the archive would refuse them again
 		}
-		return err
+		return beyondRepair(err)
 	}
 	c.metrics.cuts.Inc()
 	c.state, c.checked, c.dirty = s, time.Now(), true
@@ -214,8 +220,8 @@ func (c *coordinator) whileMaintaining(ctx context.Context, f func(context.Conte
 	return err
 }
 
-// prune advances the horizon, and deletes what has been behind the published one for a whole period. It shares only the
-// board with the rounds, so neither delays the other.
+// prune advances the horizon, and deletes what has been behind the published one for a whole period. It then audits the
+// rest. It shares only the board with the rounds, so neither delays the other.
 func (c *coordinator) prune(ctx context.Context) {
 	b, every := c.board, min(max(c.cfg.Retention/8, roundEvery), maxPruneEvery)
 	for published, pruned := uint64(0), uint64(1); wait.For(ctx, every); {
@@ -237,6 +243,8 @@ func (c *coordinator) prune(ctx context.Context) {
 			c.cfg.Log.Warn("pruning the archive failed", "archive", c.cfg.Location, "error", err)
 			err = fmt.Errorf("pruning: %w", err)
 		}
-		b.with(func() { b.horizon, b.pruneErr = horizon, err })
+		b.with(func() { b.horizon = horizon })
+		err = cmp.Or(c.audit(ctx), err)
+		b.with(func() { b.pruneErr = err })
 	}
 }

@@ -2,6 +2,7 @@ package archiver
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/archive/promotion"
@@ -20,8 +21,9 @@ func (c *coordinator) watchStandbys(ctx context.Context) {
 		}
 		var all []wire.StandbyStatus
 		for _, site := range sites {
+			members := site.Standbys() // without the brokers that had left the site while it was active
 			for _, r := range site.Reports {
-				if site.Name != c.cfg.Site {
+				if site.Name != c.cfg.Site && (len(members) == 0 || slices.Contains(members, r.Broker)) {
 					silent := r.Serves != "" || c.cfg.Now().Sub(time.UnixMilli(r.TimeMs)) > 3*promotion.Heartbeat
 					all = append(all, wire.StandbyStatus{Site: site.Name, Broker: r.Broker, LagMillis: uint64(max(0, r.LagMs)), Silent: silent, Error: r.Problem})
 				}

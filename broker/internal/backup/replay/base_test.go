@@ -103,3 +103,17 @@ func TestAHangingStoreDoesNotPinSegments(t *testing.T) {
 		require.False(t, a.partition.HasRemovableSegment())
 	})
 }
+
+// In redpanda#26052, uploads were stuck once retention had passed the uploaded end, into the middle of a segment.
+func TestABaseFollowsRecordsThatExpiredBeforeTheirUpload(t *testing.T) {
+	s := newSource(t)
+	a, f := s.create("a", plain), s.follower(storefs.NewMem())
+	s.publish(a, 2, 100<<10)
+	f.reach(s.cut())
+	s.nextBase(a)
+	s.publish(a, 5, 10)
+	s.do(a, state.DeleteBelow(4))
+	s.loseLog(a)
+	f.reach(s.cut())
+	s.nextBase(a)
+}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io/fs"
+	"log/slog"
 	"math"
 	"path/filepath"
 	"strconv"
@@ -35,10 +36,26 @@ type checkpoint struct {
 	Demotion int               `json:"demotion,omitempty"`
 	Groups   map[uint64]extent `json:"groups"`
 	Metadata []byte            `json:"metadata"`
+	Moment   moment            `json:"moment"`
+}
+
+// moment identifies a cut in any archive of the cluster, unlike its number.
+type moment struct {
+	Timeline string `json:"timeline"`
+	TimeMs   int64  `json:"time"`
+}
+
+// StoredImage returns the metadata in the partitions/ of a standby, or nil. It is older than the partitions after a crash.
+func StoredImage(fsys storefs.FS, dir string) *meta.Image {
+	r, m := Replayer{cfg: Config{FS: fsys, Dir: dir, Log: slog.New(slog.DiscardHandler)}}, meta.NewMachine()
+	if c, err := r.load(); err != nil || len(c.Metadata) == 0 || m.Restore(bytes.NewReader(c.Metadata), nil) != nil {
+		return nil
+	}
+	return m.Image()
 }
 
 func (r *Replayer) save() (err error) {
-	c := checkpoint{Demotion: r.demotion, Groups: map[uint64]extent{}}
+	c := checkpoint{Demotion: r.demotion, Moment: r.moment, Groups: map[uint64]extent{}}
 	for _, g := range r.all() {
 		c.Groups[g.shard] = g.extent
 	}
@@ -86,7 +103,7 @@ func (r *Replayer) scan() error {
 	if err != nil {
 		return err
 	}
-	r.demotion = c.Demotion
+	r.demotion, r.moment = c.Demotion, c.Moment
 	if at := c.Groups[raftnode.MetaShard]; at.Applied > 0 && r.metadata.metadata.Restore(bytes.NewReader(c.Metadata), nil) == nil {
 		r.metadata.extent = at
 	}

@@ -66,6 +66,7 @@ type group struct {
 	// These belong to one attempt to reach a cut.
 	from     uint64 // the first cut to replay, or 0 if there is none
 	since    uint64 // archive.Group.Since, if the state includes that base
+	replace  bool   // the state stays on the disk until its base has been loaded
 	rejected error  // why the state cannot reach it
 }
 

@@ -43,7 +43,7 @@ func (r *Replayer) historyOf(ctx context.Context, seq uint64) (_ *history, err e
 func (h *history) follow(ctx context.Context, before *archive.State, seq uint64) error {
 	s := before
 	for c, err := range h.archive.Replay(ctx, before.Cut.Seq+1, seq) {
-		if err != nil || c.Timeline != nil && c.Timeline.Parent != s.Cut.Seq {
+		if err != nil || c.Timeline == nil && !c.Follows(s.Cut) || c.Timeline != nil && c.Timeline.Parent != s.Cut.Seq {
 			return err
 		}
 		s, h.recent = s.Next(c), append(h.recent, c)
@@ -98,7 +98,7 @@ func (h *history) locate(ctx context.Context, groups []*group) error {
 		want := h.target.Groups[g.shard]
 		switch g.from = 0; {
 		case g.rejected != nil, g.Through >= want.Index:
-		case g.Through == 0 || want.Since == 0 && hasBase(g, want):
+		case g.Through == 0 || g.replace || want.Since == 0 && hasBase(g, want):
 			g.from = want.Since
 		case h.before != nil && h.before.Groups[g.shard].Index <= g.Through:
 			g.from = h.before.Cut.Seq + 1

@@ -72,6 +72,7 @@ type Replayer struct {
 	demotion int               // the N of unreplicated/N while directories of a former primary remain, or 0
 
 	reached *archive.State // by the last Advance that succeeded
+	moment  moment         // of that state, which may be from before a restart
 	exact   bool           // nothing was changed since then
 	pending *history       // of the Advance that failed last, so that a repetition need not read it again
 
@@ -102,6 +103,11 @@ func Open(cfg Config) (*Replayer, error) {
 
 // Image returns the metadata as far as it has been replayed.
 func (r *Replayer) Image() *meta.Image { return r.metadata.metadata.Image() }
+
+// Passed reports whether the directory is known to hold a later moment of a timeline than a cut does.
+func (r *Replayer) Passed(t *archive.Timeline, c *archive.Cut) bool {
+	return r.moment.Timeline == t.ID && r.moment.TimeMs > c.TimeMs
+}
 
 // Unsealed reports whether a shard is restored here, and is not sealed.
 func (r *Replayer) Unsealed(shard uint64) bool {
@@ -146,6 +152,7 @@ func (r *Replayer) Advance(ctx context.Context, seq uint64, brokers []protocol.B
 		return err
 	}
 	r.reached, r.exact, r.pending = h.target, true, nil
+	r.moment = moment{h.target.Timeline.ID, h.target.Cut.TimeMs}
 	r.report(func(p *Progress) { p.Cut = p.Target })
 	return nil
 }

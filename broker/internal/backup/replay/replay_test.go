@@ -314,3 +314,41 @@ func TestAFormerPrimaryKeepsWhatTheArchiveLacks(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 7, st.Next)
 }
+
+func TestAnOldCopyStaysUntilItsBaseIsLoaded(t *testing.T) {
+	for _, config := range []wire.TopicConfig{plain, {Compacted: true}} {
+		s := newSource(t)
+		a, f := s.create("a", config), s.follower(storefs.NewMem())
+		s.publish(a, 5, 10)
+		f.reach(s.cut())
+		s.publish(a, 1, 10)
+		s.loseLog(a)
+		object := a.next.Base.Manifest.Object
+		require.NoError(t, s.store.Delete(t.Context(), object))
+		for range 2 {
+			require.ErrorContains(t, f.Advance(t.Context(), s.cut(), one), object)
+			st, _, err := fsm.ReadCheckpoint(f.cfg.FS, filepath.Join(f.groups[a.next.Shard].dir, dataDir))
+			require.NoError(t, err)
+			require.EqualValues(t, 5, st.Next)
+		}
+		s.base(a)
+		s.publish(a, 1, 10)
+		f.reach(s.cut())
+	}
+}
+
+func TestACutWhoseNumberWasReusedIsNotSkipped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSource(t)
+		a, f := s.create("a", plain), s.follower(storefs.NewMem())
+		s.cut()
+		older := s.state
+		f.reach(s.cut())
+		require.NoError(t, s.store.Delete(t.Context(), archive.CutName(s.seq())))
+		s.state = older
+		time.Sleep(time.Second)
+		s.publish(a, 1, 10)
+		s.cut()
+		f.reach(s.cut())
+	})
+}

@@ -24,6 +24,11 @@ var errRecovered = errors.New("the source was recovered to another state")
 
 // restore brings groups to the target. Those whose local state turns out to be useless begin again from their bases.
 func (r *Replayer) restore(ctx context.Context, h *history, groups []*group) error {
+	defer func() {
+		for _, g := range groups {
+			g.replace = false
+		}
+	}()
 	for {
 		reused := map[*group]bool{}
 		for _, g := range groups {
@@ -44,7 +49,9 @@ func (r *Replayer) restore(ctx context.Context, h *history, groups []*group) err
 			} else {
 				final = fmt.Errorf("%s: %w", g.name, g.rejected)
 			}
-			if err := r.discard(g, 0); err != nil {
+			if r.canReplace(g, h.target.Groups[g.shard]) {
+				g.replace, g.rejected = true, nil
+			} else if err := r.discard(g, 0); err != nil {
 				return err
 			}
 		}
@@ -52,6 +59,18 @@ func (r *Replayer) restore(ctx context.Context, h *history, groups []*group) err
 			return cmp.Or(final, err)
 		}
 	}
+}
+
+// canReplace reports whether a rejected group is merely old, and the disk has room to keep it while its base is loaded.
+// If that base turns out to be damaged, the group may be the last copy.
+func (r *Replayer) canReplace(g *group, want archive.Group) bool {
+	old := errors.Is(g.rejected, errBehind) || archive.IsDamage(g.rejected)
+	if !old || g.former || !g.isOpen() || hasBase(g, want) {
+		return false
+	}
+	const copies = 3 // two large bases are loaded at a time
+	v, err := r.cfg.FS.Space(r.cfg.Dir)
+	return err == nil && v.Free/copies > uint64(want.Base.Bytes)
 }
 
 // replayError marks an error that occurred while commands were replayed.
@@ -86,11 +105,11 @@ func (r *Replayer) attempt(ctx context.Context, h *history, groups []*group) err
 	return nil
 }
 
-// loadBases loads the bases of the groups that are empty.
+// loadBases loads the bases of the groups that are empty or are to be replaced.
 func (r *Replayer) loadBases(ctx context.Context, target *archive.State, groups []*group) error {
 	var empty []*group
 	for _, g := range groups {
-		if b := target.Groups[g.shard].Base; b != nil && g.Through == 0 && g.rejected == nil {
+		if b := target.Groups[g.shard].Base; b != nil && (g.Through == 0 || g.replace) && g.rejected == nil {
 			empty, r.progress.BaseBytes = append(empty, g), r.progress.BaseBytes+b.Bytes
 		}
 	}
@@ -102,11 +121,16 @@ func (r *Replayer) loadBases(ctx context.Context, target *archive.State, groups 
 			return err
 		}
 		defer memory.Release(need)
+		if g.replace && g.partition != nil { // a machine whose load fails returns to its checkpoint
+			if err := g.partition.Sync(); err != nil {
+				return g.fail(err)
+			}
+		}
 		err := base.Load(ctx, r.cfg.Archive, b, g.machine(), func(n int) { r.report(func(p *Progress) { p.Bytes += int64(n) }) })
 		if g.failed = err != nil; g.failed {
 			return err
 		}
-		if g.Applied, g.Through = b.Index, b.Index; g.partition != nil {
+		if g.Applied, g.Through, g.replace = b.Index, b.Index, false; g.partition != nil {
 			g.Applied = g.partition.Applied()
 		}
 		return nil

@@ -57,6 +57,19 @@ func (c Config) rememberTimeline(timeline string) error {
 	})
 }
 
+// rememberFences lets a new archive of the broker's timeline fence the same sites.
+func (c Config) rememberFences(t *archive.Timeline) error {
+	const maxFences = 256
+	fences := t.Fences[max(0, len(t.Fences)-maxFences):]
+	return c.Dir.Update(func(id *datadir.Identity) bool {
+		if len(fences) == 0 || slices.Equal(id.Site.Fences, fences) {
+			return false
+		}
+		id.Site.Fences = fences
+		return true
+	})
+}
+
 // Fences reports whether a timeline has replaced the one of a data directory.
 func Fences(t *archive.Timeline, id datadir.Identity) bool {
 	if id.Site.Timeline != "" {
@@ -101,15 +114,19 @@ type Active struct {
 	// sealedAt is the version of the metadata at which this broker has found all partitions sealed.
 	sealedAt   atomic.Uint64
 	yieldUntil atomic.Pointer[time.Time]
+	// replaced is signalled when the store holds another archive than before.
+	replaced chan struct{}
 }
 
 // NewActive returns an Active, which does nothing before Run.
-func NewActive(cfg ActiveConfig) *Active { return &Active{cfg: cfg, sealing: make(chan struct{}, 1)} }
+func NewActive(cfg ActiveConfig) *Active {
+	return &Active{cfg: cfg, sealing: make(chan struct{}, 1), replaced: make(chan struct{}, 1)}
+}
 
 // Run works until ctx ends.
 func (a *Active) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, task := range []func(context.Context){a.watch, a.report, a.followMetadata, (&coordinator{Active: a}).run} {
+	for _, task := range []func(context.Context){a.watch, a.keepReported, a.followMetadata, (&coordinator{Active: a}).run} {
 		wg.Go(func() { task(ctx) })
 	}
 	wg.Wait()
@@ -133,8 +150,12 @@ func (a *Active) pause(ctx context.Context) bool {
 // watch looks for a later timeline. It ignores the store's errors, which the archiver reports.
 func (a *Active) watch(ctx context.Context) {
 	for head := (promotion.Head{Archive: a.cfg.Archive}); a.pause(ctx); {
+		before := head.Timeline
 		if head.Refresh(ctx) == nil && a.Observe(ctx, head.Timeline) {
 			return
+		}
+		if before != nil && before.TimeMs != head.Timeline.TimeMs {
+			wait.Signal(a.replaced)
 		}
 	}
 }
@@ -166,13 +187,25 @@ func (a *Active) fence(by string) error {
 	return fmt.Errorf("%w, and has made site %s active", ErrFenced, by)
 }
 
+// keepReported reports to each new archive, because a return to an earlier time takes its members from the reports.
+func (a *Active) keepReported(ctx context.Context) {
+	for ctx.Err() == nil {
+		a.report(ctx)
+		select {
+		case <-a.replaced:
+		case <-ctx.Done():
+		}
+	}
+}
+
 // report tells the store once that this broker serves. It writes nothing to the archive of another cluster.
 func (a *Active) report(ctx context.Context) {
 	head, r := promotion.Head{Archive: a.cfg.Archive}, a.cfg.newReport()
 	for pause := switchPoll; wait.For(ctx, pause); pause = min(pause+switchPoll, activePoll) {
 		t := a.cfg.Meta.Image().Timeline
 		r.Site, r.Serves = t.Site, t.ID
-		if t.ID != "" && a.cfg.Ready() == nil && head.Refresh(ctx) == nil && head.Timeline.ID == t.ID && r.Put(ctx, a.cfg.Archive) == nil {
+		serves := t.ID != "" && a.cfg.Ready() == nil && head.Refresh(ctx) == nil && head.Timeline.ID == t.ID
+		if serves && a.cfg.rememberFences(head.Timeline) == nil && r.Put(ctx, a.cfg.Archive) == nil {
 			if t.Site != a.cfg.Site {
 				a.cfg.Log.Warn("archive.site differs from this site's name in the archive, so new brokers would become standbys", "name", t.Site)
 			}

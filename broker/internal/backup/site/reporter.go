@@ -63,7 +63,7 @@ func (r *reporter) readRequest(ctx context.Context) error {
 func (r *reporter) send(ctx context.Context) error {
 	status, due := r.Status(), promotion.Heartbeat
 	switch progressed := status.Seq != r.sent.Seq || status.LagMs != r.sent.LagMs; {
-	case r.cfg.Dir.Identity().Site.Timeline == "": // The archive may be that of another cluster.
+	case !r.ownArchive.Load():
 		return nil
 	case status.Request != r.sent.Request, status.Problem != r.sent.Problem, !slices.Equal(status.Brokers, r.sent.Brokers),
 		progressed && status.Request != "" && r.pollPause() == switchPoll:
@@ -114,7 +114,8 @@ func (r *reporter) readBrokers(ctx context.Context) error {
 		}
 	})
 	for _, id := range ids {
-		if len(ids) > r.cfg.Size && id != r.cfg.Self.Broker && r.heard[id].silent > max(r.cfg.ForgetAfter, 3*promotion.Heartbeat) {
+		gone := r.heard[id].silent > max(r.cfg.ForgetAfter, 3*promotion.Heartbeat)
+		if gone && len(ids) > r.cfg.Size && id != r.cfg.Self.Broker && r.ownArchive.Load() {
 			return r.forget(ctx, id)
 		}
 	}

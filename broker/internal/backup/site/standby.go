@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backup/replay"
@@ -51,6 +52,8 @@ type Standby struct {
 	cfg      StandbyConfig
 	replayer *replay.Replayer
 	changed  chan struct{} // wakes the reporter
+	// ownArchive says that the archive has this broker's cluster and key. The broker writes to no other.
+	ownArchive atomic.Bool
 
 	// Only the goroutine of Run uses these.
 	head      promotion.Head
@@ -168,17 +171,25 @@ func (s *Standby) step(ctx context.Context) (promoted bool, _ error) {
 	return false, nil
 }
 
-// refresh reads the latest cut. It refuses another cluster's, because this broker may hold the last copy of its own.
+// refresh reads the latest cut. It refuses a foreign or outdated archive, because this broker may hold the last copy.
 func (s *Standby) refresh(ctx context.Context) error {
 	if err := s.head.Refresh(ctx); err != nil {
+		if errors.Is(err, archive.ErrEmpty) || errors.Is(err, archive.ErrKey) {
+			s.ownArchive.Store(false)
+		}
 		return err
 	}
 	c, t, id := s.head.Cut, s.head.Timeline, s.cfg.Dir.Identity()
+	continues := id.Site.Timeline == "" || id.Site.Timeline == t.ID || Fences(t, id)
+	s.ownArchive.Store(continues && t.Cluster == id.Cluster)
 	switch {
 	case t.Cluster != id.Cluster:
 		return fmt.Errorf("the archive holds the cluster %q, but this broker belongs to %q", t.Cluster, id.Cluster)
-	case id.Site.Timeline != "" && id.Site.Timeline != t.ID && !Fences(t, id):
+	case !continues:
 		return errors.New("the archive does not continue the history in data_dir: correct archive.url, or empty data_dir to follow it")
+	case s.replayer.Passed(t, c):
+		return fmt.Errorf("the archive ends at %s, before the copy in data_dir, so it is outdated or has lost cuts: check archive.url",
+			c.Time().Format(time.RFC3339Nano))
 	case !s.cfg.Levels.Has(c.Level):
 		return fmt.Errorf("the cluster is at level %d, and this release understands %s: upgrade this broker", c.Level, s.cfg.Levels)
 	case t.ID != s.timeline:

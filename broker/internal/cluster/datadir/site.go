@@ -15,6 +15,8 @@ type Site struct {
 	Standby bool `json:"standby,omitempty"`
 	// Timeline is the ID of the timeline that the broker serves or follows.
 	Timeline string `json:"timeline,omitempty"`
+	// Fences are the latest of its archive.Timeline.Fences, which must outlive the archive. The slice is never modified.
+	Fences []string `json:"fences,omitempty"`
 	// Origin is the first DirID of the directory. It is zero unless the broker has been a standby.
 	Origin ID `json:"origin,omitzero"`
 	// Brokers are the brokers that a standby expects in its site. The slice is never modified.
