@@ -58,7 +58,7 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 				if wantsJSON(cmd) {
 					return errors.Join(printJSON(cmd.OutOrStdout(), cursorMoveRows(moves)), err)
 				}
-				return errors.Join(printMoves(cmd.OutOrStdout(), moves, seek.DryRun), err)
+				return errors.Join(printMoves(cmd.OutOrStdout(), moves, topicGaps(ctx, a, args[0]), seek.DryRun), err)
 			})
 		},
 	}
@@ -148,12 +148,23 @@ func cursorMoveRows(moves []client.CursorMove) []cursorMoveRow {
 	return rows
 }
 
-func printMoves(w io.Writer, moves []client.CursorMove, dryRun bool) error {
+// topicGaps returns the gaps by partition. It returns none after an error, which must not hide a seek that has succeeded.
+func topicGaps(ctx context.Context, a *client.Admin, topic string) map[int]protocol.Gaps {
+	gaps := map[int]protocol.Gaps{}
+	if d, err := a.DescribeTopic(ctx, topic); err == nil {
+		for i := range d.Partitions {
+			gaps[i] = d.Partitions[i].Gaps
+		}
+	}
+	return gaps
+}
+
+func printMoves(w io.Writer, moves []client.CursorMove, gaps map[int]protocol.Gaps, dryRun bool) error {
 	err := table(w, "PARTITION\tFROM\tTO\tCHANGE", cursorMoveRows(moves), func(r cursorMoveRow) string {
 		if r.From == nil {
 			return fmt.Sprintf("%d\t-\t%d\t-", r.Partition, r.To)
 		}
-		return fmt.Sprintf("%d\t%d\t%d\t%s", r.Partition, *r.From, r.To, distance(*r.From, r.To))
+		return fmt.Sprintf("%d\t%d\t%d\t%s", r.Partition, *r.From, r.To, distance(protocol.Offset(*r.From), protocol.Offset(r.To), gaps[r.Partition]))
 	})
 	var again, kept, discarded uint64
 	for _, m := range moves {
@@ -175,12 +186,12 @@ func printMoves(w io.Writer, moves []client.CursorMove, dryRun bool) error {
 }
 
 // distance prints how many records a cursor moves on or back.
-func distance(from, to uint64) string {
-	switch {
-	case to > from:
-		return "+" + strconv.FormatUint(to-from, 10)
-	case to < from:
-		return "-" + strconv.FormatUint(from-to, 10)
+func distance(from, to protocol.Offset, gaps protocol.Gaps) string {
+	switch on, back := gaps.Count(from, to), gaps.Count(to, from); {
+	case on > 0:
+		return "+" + strconv.FormatUint(on, 10)
+	case back > 0:
+		return "-" + strconv.FormatUint(back, 10)
 	}
 	return "0"
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 func TestSeekTimes(t *testing.T) {
@@ -65,11 +66,18 @@ func TestTopicsWithoutLeaders(t *testing.T) {
 	})
 }
 
+func TestMovesDoNotCountGaps(t *testing.T) {
+	var out bytes.Buffer
+	moves := []client.CursorMove{{Existed: true, From: 102, To: 4}, {Existed: true, From: 4, To: 102}, {Existed: true, From: 5, To: 100}}
+	require.NoError(t, printMoves(&out, moves, map[int]protocol.Gaps{0: {{From: 5, To: 100}}}, false))
+	require.Regexp(t, ` -3\n.* \+3\n.* 0\n`, out.String())
+}
+
 func TestMovesAreShown(t *testing.T) {
 	var out bytes.Buffer
 	require.NoError(t, printMoves(&out, []client.CursorMove{
 		{Partition: 0, Existed: true, From: 10, To: 4}, {Partition: 1, Existed: true, From: 4, To: 10}, {Partition: 2, To: 7},
-	}, true))
+	}, nil, true))
 	require.Equal(t, `PARTITION  FROM  TO  CHANGE
 0          10    4   -6
 1          4     10  +6
