@@ -146,7 +146,7 @@ func (f *partitionConsumer) openFrame(cn *conn.Conn, leader cluster.Leader, endS
 		Subscription: f.s.name, Consumer: f.s.cfg.consumer, From: wire.From{Kind: wire.FromKind(f.start.kind), Value: f.start.value},
 		CreditBytes: uint32(f.s.cfg.credit), GraceMillis: uint32(f.s.cfg.grace.Milliseconds()),
 		AnyReplica: leader.AnyReplica, Current: leader.Current,
-		StopAtEnd: f.s.cfg.stopAtEnd, Keys: f.selection(cn.Speaks(protocol.FeatureKeys)), Sparse: true,
+		StopAtEnd: f.s.cfg.stopAtEnd, Keys: f.selection(cn.Speaks(protocol.FeatureKeys)), Sparse: true, ChecksSkipped: true,
 	}
 	f.endStream, f.anyReplica, f.selects, f.outdated = endStream, o.AnyReplica, o.Keys != nil, false
 	f.stale = leader.Stale

@@ -221,7 +221,8 @@ func (s *watchStream) openFrame(replica cluster.Leader, endSession context.Cance
 		from, keys.Since, keys.Filters = min(from, c.next), min(keys.Since, c.since), append(keys.Filters, c.w.filters...)
 	}
 	o := &wire.ConsumeOpen{
-		Topic: s.g.topic, Partition: s.partition, CreditBytes: watchCredit, Keys: keys, Sparse: true,
+		ChecksSkipped: true,
+		Topic:         s.g.topic, Partition: s.partition, CreditBytes: watchCredit, Keys: keys, Sparse: true,
 		AnyReplica: replica.AnyReplica, Current: replica.Current,
 		StopAtEnd: s.confirm, // which makes a leader ask the majority
 	}

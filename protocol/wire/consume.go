@@ -30,6 +30,7 @@ func (m *ConsumeOpen) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.Keys, nested)
 	c.Bool(&m.Sparse)
 	c.Bool(&m.Current)
+	c.Bool(&m.ChecksSkipped)
 }
 
 // Append appends the encoded message to dst.

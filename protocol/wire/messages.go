@@ -248,6 +248,8 @@ type ConsumeOpen struct {
 	Sparse bool
 	// Current makes a stream with AnyReplica fail with CodeNoQuorum if the replica does not keep up with a leader.
 	Current bool
+	// ChecksSkipped says that the client compares its position with ConsumeOpenOK.Skipped.
+	ChecksSkipped bool
 }
 
 // Join begins a membership stream, on which the consumer waits to be assigned partitions that the broker leads.

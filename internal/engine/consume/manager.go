@@ -112,7 +112,18 @@ func (m *Manager) openMember(ctx context.Context, c *Consumer, o *wire.ConsumeOp
 	if err := c.keys.opened(&ok, first); err != nil {
 		return ok, err
 	}
+	if !o.ChecksSkipped && mayHaveLostProgress(c.p.Gaps(), cur.Offset) {
+		ok.Next = ok.From
+	}
 	return ok, m.join(c, groupKey{tp, o.Subscription}, removed)
+}
+
+// mayHaveLostProgress reports whether a consumer may return from before a recovery with a position beyond its cursor. A
+// client that knows no gaps would resume there, with state that reflects lost records and lost transactions. It starts
+// again at the cursor only if the log seems to end before its position. That also repeats unacknowledged records after an
+// ordinary failover, so it ends after a day.
+func mayHaveLostProgress(gaps protocol.Gaps, cursor protocol.Offset) bool {
+	return cursor < gaps.End() && time.Since(time.UnixMilli(int64(gaps[len(gaps)-1].TimeMs))) < 24*time.Hour
 }
 
 // openCursor checks a subscriber's opening and returns the subscription's cursor. removed is what a new subscription was to begin with and

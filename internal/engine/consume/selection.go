@@ -23,6 +23,7 @@ type selection struct {
 	c         *Consumer
 	compacted bool // when the stream opened
 	stopAtEnd bool
+	unaware   bool // the client is a reader that would not notice a recovery
 	scanner   *keyscan.Scanner
 	dense     bool         // the last step through the log matched too many records for the filter index to help
 	queue     *streamQueue // nil without filters
@@ -76,6 +77,7 @@ func (m *Manager) openSelection(c *Consumer, o *wire.ConsumeOpen) error {
 		return err
 	}
 	s := &selection{KeySelection: *o.Keys, c: c, compacted: compacted, stopAtEnd: o.StopAtEnd, snapshot: o.Keys.Latest}
+	s.unaware = !o.ChecksSkipped && o.Subscription == ""
 	if len(s.Filters) > 0 {
 		d, err := m.acquireDispatcher(c.p, protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition})
 		if err != nil {
@@ -120,13 +122,14 @@ func (s *selection) opened(ok *wire.ConsumeOpenOK, first bool) error {
 // checkLost refuses a consumer that keeps a copy of the keys, if that reflects writes which a recovery has lost. No
 // later record would undo them.
 func (s *selection) checkLost(from protocol.Offset) error {
-	if !s.NeedsTombstones {
-		return nil
-	}
 	// Below Since, the consumer is reading the values of a later state, and may have paused anywhere in an older gap.
-	if gap, lost := s.c.p.Gaps().Lost(max(from, s.Since)); lost {
+	switch gap, lost := s.c.p.Gaps().Lost(max(from, s.Since)); {
+	case lost && s.NeedsTombstones:
 		return protocol.Errorf(protocol.CodeOffsetOutOfRange,
 			"the changes from offset %d on were lost in a recovery, so the consumer must read the keys again from the beginning", gap.From)
+	case lost && s.compacted && s.unaware: // after offset_out_of_range, such a client would retry for ever
+		return protocol.Errorf(protocol.CodeInvalidRequest,
+			"the changes from offset %d on were lost in a recovery: read the keys again from the beginning, or continue at offset %d", gap.From, gap.To)
 	}
 	return nil
 }

@@ -289,3 +289,29 @@ func runSelectionModel(t *testing.T, rnd *rand.Rand, compacted bool) {
 	}
 	require.Zero(t, b.metric("filter_streams"))
 }
+
+// In etcd#14303, clients kept values that a restore had undone, without any error.
+func TestClientsThatKnowNoGapsKeepNoLostState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, p := newKeyBroker(t, consume.Config{}), consumetest.NewCompacted(keyindex.Config{})
+		p.SetTime(time.Now().UnixMilli())
+		p.Write(put("k", "kept"))
+		p.ForceTimeline()
+		end := func(o *wire.ConsumeOpen, checks bool) protocol.Offset {
+			o.ChecksSkipped = checks
+			c, ok, err := b.Open(t.Context(), p, o)
+			require.NoError(t, err)
+			c.Close()
+			return ok.Next
+		}
+		_, _, err := b.Open(t.Context(), p, resuming(prefixes(), 2, 0))
+		require.ErrorIs(t, err, protocol.ErrInvalidRequest)
+		require.Equal(t, p.End(), end(resuming(prefixes(), 1, 0), false))
+		require.Equal(t, p.End(), end(resuming(prefixes(), 2, 0), true))
+
+		require.Zero(t, end(selecting(openSub("a"), prefixes()), false))
+		require.Equal(t, p.End(), end(selecting(openSub("a"), prefixes()), true))
+		time.Sleep(24 * time.Hour)
+		require.Equal(t, p.End(), end(selecting(openSub("a"), prefixes()), false))
+	})
+}
