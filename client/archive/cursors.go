@@ -81,10 +81,11 @@ func (m *Manifest) addCursors(file string) error {
 
 // cursorImport creates the subscriptions of a topic whose records are imported.
 type cursorImport struct {
-	c      *client.Client
-	topic  *client.Topic
-	o      *ImportOptions
-	before []client.SubscriptionState // the cursors that the topic already had
+	c       *client.Client
+	topic   *client.Topic
+	o       *ImportOptions
+	before  []client.SubscriptionState // the cursors that the topic already had
+	skipped map[protocol.Partition]protocol.Gaps
 }
 
 // placeCursors creates the subscriptions that the topic lacks, and counts their cursors in r. A subscription that fails
@@ -95,6 +96,10 @@ func (m *Manifest) placeCursors(ctx context.Context, in *cursorImport, dir strin
 	})
 	if err != nil {
 		return err
+	}
+	in.skipped = map[protocol.Partition]protocol.Gaps{}
+	for i := range m.Partitions {
+		in.skipped[m.Partitions[i].Partition] = m.Partitions[i].skipped
 	}
 	placements, err := m.placements(dir)
 	if err != nil {
@@ -142,9 +147,9 @@ func (in *cursorImport) place(
 		if !wanted || s.Subscription != name {
 			continue
 		}
-		if s.Cursor < want {
+		if again := in.skipped[s.Partition].Count(s.Cursor, want); again > 0 {
 			return 0, protocol.Errorf(protocol.CodeInvalidRequest, "it already exists, and would deliver %d acknowledged "+
-				"records of partition %d again: delete it first", want-s.Cursor, s.Partition)
+				"records of partition %d again: delete it first", again, s.Partition)
 		}
 		missing--
 	}
@@ -183,17 +188,20 @@ func holdingRecords(ctx context.Context, c *client.Client, t *client.Topic, plac
 	return err
 }
 
-// checkOffsets refuses a topic in which the records of the import's producer do not have the offsets from 0 on. Other
+// checkOffsets refuses a topic in which the records of the import's producer do not have the first offsets. Other
 // records may follow them. In a compacted topic, the tombstones that the brokers write during the import move records
-// to higher offsets, which can only repeat records.
+// to higher offsets, which can only repeat records. It also notes the offsets that the partitions have skipped.
 func (m *Manifest) checkOffsets(ctx context.Context, c *client.Client, topic string, by protocol.ProducerID) error {
 	t, err := m.describeLed(ctx, c.Admin(), topic)
-	if err != nil || m.Topic.Compacted {
+	if err != nil {
 		return err
 	}
-	for _, p := range m.Partitions {
-		d, end := &t.Partitions[p.Partition], protocol.Offset(p.Records)
-		if d.Next == end || end == 0 {
+	for i := range m.Partitions {
+		p := &m.Partitions[i]
+		d := &t.Partitions[p.Partition]
+		p.skipped = d.Gaps
+		all, end := d.Gaps.Count(0, d.Next), d.Gaps.Forward(0, p.Records)
+		if m.Topic.Compacted || all == p.Records || end == 0 {
 			continue
 		}
 		last, err := firstRecord(ctx, c, topic, p.Partition, client.AtOffset(max(end-1, d.Start)))
@@ -203,13 +211,13 @@ func (m *Manifest) checkOffsets(ctx context.Context, c *client.Client, topic str
 		if last == nil || last.ProducerID != by || last.Offset != end-1 || uint64(last.Sequence) != p.Records-1 {
 			return protocol.Errorf(protocol.CodeInvalidRequest, "the records were imported, but the subscriptions were not: "+
 				"partition %d has other records too (%d in all, %d imported), so the cursors would be wrong",
-				p.Partition, d.Next, end)
+				p.Partition, all, p.Records)
 		}
 	}
 	return nil
 }
 
-// placements translates the cursors of the export: in the new topic a record's offset is the number of exported records before it.
+// placements translates the cursors of the export into offsets of the new topic.
 func (m *Manifest) placements(dir string) (map[string]map[protocol.Partition]protocol.Offset, error) {
 	cursors := make(map[protocol.Partition][]Cursor)
 	for _, c := range m.Subscriptions {
@@ -235,7 +243,7 @@ func (m *Manifest) placements(dir string) (map[string]map[protocol.Partition]pro
 	return all, nil
 }
 
-// translate replaces each cursor with the number of exported records below it. The manifest does not list
+// translate replaces each cursor with the offset that it has after the import. The manifest does not list
 // the holes of a compacted partition or those of aborted transactions, so then the records are counted.
 func (m *Manifest) translate(dir string, p *Partition, cursors []*protocol.Offset) error {
 	var below uint64
@@ -248,7 +256,7 @@ func (m *Manifest) translate(dir string, p *Partition, cursors []*protocol.Offse
 			var n uint64
 			for ; err == nil && len(cursors) > 0 && *cursors[0] < h.Next(); cursors = cursors[1:] {
 				n, err = countRecords(&h, b, *cursors[0])
-				*cursors[0] = protocol.Offset(below + n)
+				*cursors[0] = p.imported(below + n)
 			}
 			if err == nil {
 				n, err = countRecords(&h, b, h.Next())
@@ -258,11 +266,19 @@ func (m *Manifest) translate(dir string, p *Partition, cursors []*protocol.Offse
 		})
 	}
 	for _, c := range cursors {
-		if *c = p.place(*c); counted {
-			*c = protocol.Offset(below) // the cursor follows the last record
+		if *c = p.imported(uint64(p.place(*c))); counted {
+			*c = p.imported(below) // the cursor follows the last record
 		}
 	}
 	return err
+}
+
+// imported returns the offset of the imported record that has n others before it, or else the offset after the last one.
+func (p *Partition) imported(n uint64) protocol.Offset {
+	if n < p.Records {
+		return p.skipped.Forward(0, n+1) - 1
+	}
+	return p.skipped.Forward(0, n)
 }
 
 // hasHoles reports whether the batches of a complete partition cover offsets that have no record.

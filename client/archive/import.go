@@ -148,7 +148,7 @@ func others(ctx context.Context, a *client.Admin, topic string, imported uint64)
 	}
 	all := uint64(0)
 	for i := range d.Partitions {
-		all += uint64(d.Partitions[i].Next)
+		all += d.Partitions[i].Gaps.Count(0, d.Partitions[i].Next)
 	}
 	return all - min(all, imported)
 }
@@ -188,6 +188,7 @@ func copyIn(
 	if o.Compression == client.AutoCompression && t.Config.RetentionBytes != 0 {
 		o.Compression = client.Zstd // the originals may have met the limit only with the strongest codec
 	}
+	// Brokers recognise an import by the form of this name.
 	p, err := c.Producer(ctx, o.Topic, client.WithProducerName(fmt.Sprintf("import-%s-%d", m.ID, t.ID)),
 		client.WithCompression(o.Compression), client.WithMaxBlock(patience), client.WithImport())
 	if err != nil {

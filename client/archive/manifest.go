@@ -148,6 +148,8 @@ type Partition struct {
 	Gaps      []Gap              `json:"gaps,omitempty"` // ranges that retention removed during the export; see also Salvage
 	// PlannedEnd is 0 unless a transaction stayed open at End. The records from there up to PlannedEnd are not exported.
 	PlannedEnd protocol.Offset `json:"planned_end,omitempty"`
+
+	skipped protocol.Gaps // of the partition into which it has been imported
 }
 
 // Salvage records that a partition had no leader, and which replica it was copied from instead. Acknowledged records

@@ -75,6 +75,7 @@ func (m *Manifest) queueImports(dir string, o *ImportOptions) (map[string]*queue
 		}
 		for _, q := range queues {
 			q.snapshots[p].Translate(offsets.rank)
+			q.snapshots[p].Skip(m.Partitions[i].skipped)
 		}
 	}
 	return all, nil

@@ -80,7 +80,7 @@ func (g *sizeGuard) finish(ctx context.Context, a *client.Admin, m *Manifest, o 
 		removed += p.Records - min(p.Records, d.Gaps.Count(d.Start, d.Next))
 		for _, s := range d.States {
 			// A topic that is in use may be above its limit for other reasons.
-			if s.Leading && (g.limit != 0 || uint64(s.Next) == p.Records) {
+			if s.Leading && (g.limit != 0 || d.Gaps.Count(0, s.Next) == p.Records) {
 				size = max(size, s.Bytes)
 			}
 		}

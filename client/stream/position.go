@@ -95,7 +95,7 @@ func (t *task) locate(ctx context.Context, at friend.Position) error {
 		}
 		return err
 	case s.Input != 0 && s.binding != t.binding:
-		return t.locateRestored(ctx, at.Oldest)
+		return t.locateRestored(ctx, at.Oldest, at.Gaps)
 	case at.Oldest < s.Next:
 		_, end, err := t.bounds(ctx)
 		if err == nil && end < s.Next {
@@ -142,11 +142,11 @@ func (t *task) checkGap(ctx context.Context, cursor protocol.Offset, skipped pro
 
 // locateRestored looks for the last processed record after one of the topics has been replaced. It is at its old offset
 // or, if an import has renumbered the records, just before the cursor.
-func (t *task) locateRestored(ctx context.Context, cursor protocol.Offset) error {
+func (t *task) locateRestored(ctx context.Context, cursor protocol.Offset, skipped protocol.Gaps) error {
 	s := t.state
 	unchanged := s.Input == t.binding.Input && cursor == s.Next // decides only if the record is gone
 	if s.Last != nil {
-		for _, offset := range []protocol.Offset{s.Last.Offset, min(cursor-1, s.Last.Offset)} {
+		for _, offset := range []protocol.Offset{s.Last.Offset, skipped.Back(cursor, 1)} {
 			m, err := t.firstRecord(ctx, offset, offset+1)
 			if err != nil {
 				return err

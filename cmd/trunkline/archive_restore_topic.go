@@ -99,7 +99,7 @@ func requireNoRecords(ctx context.Context, admin *client.Admin, topic string) er
 		return err
 	}
 	for i := range d.Partitions {
-		if d.Partitions[i].Next > 0 {
+		if p := &d.Partitions[i]; p.Gaps.Count(0, p.Next) > 0 {
 			return fmt.Errorf("topic %s exists and has been written to: choose another name with --topic", topic)
 		}
 	}

@@ -94,6 +94,18 @@ func (s *Snapshot) Translate(rank func(protocol.Offset) protocol.Offset) {
 	s.Jobs, s.Rescheduled = translateKeys(s.Jobs, rank), translateKeys(s.Rescheduled, rank)
 }
 
+// Skip moves the messages to the offsets that they have in a partition with gaps, and makes the gaps final.
+func (s *Snapshot) Skip(gaps protocol.Gaps) {
+	if len(gaps) == 0 {
+		return
+	}
+	s.Translate(func(o protocol.Offset) protocol.Offset { return gaps.Skip(gaps.Forward(0, uint64(o))) })
+	for _, g := range gaps {
+		s.Final.AddRange(g.From, g.To)
+		s.Cancelled = s.Cancelled.Without(new(offsetset.Range(g.From, g.To)))
+	}
+}
+
 func translateKeys[V any](m map[protocol.Offset]V, rank func(protocol.Offset) protocol.Offset) map[protocol.Offset]V {
 	moved := make(map[protocol.Offset]V, len(m))
 	for o, v := range m {
