@@ -46,7 +46,7 @@ func (b *Broker) forgetPlannedStop(ctx context.Context) {
 func (b *Broker) restartGrace(opened time.Time) time.Duration {
 	stopped := b.plannedStop.Load()
 	// A planned switch may have sealed the sessions before the end of the connection was recorded.
-	if t := b.meta.Image().Timeline; t.TimeMs != 0 && t.LostSinceMs == 0 && opened.UnixMilli() < t.TimeMs {
+	if t := b.meta.Image().Timeline; t.TimeMs != t.RecoveredMs && opened.UnixMilli() < t.TimeMs {
 		stopped = new(time.UnixMilli(t.TimeMs))
 	}
 	if stopped == nil || opened.After(b.started) {

@@ -249,7 +249,7 @@ func (b *Broker) openController(context.Context) error {
 		Partition: partition.Config{
 			MaxPendingBytes: int(b.cfg.Limits.PartitionPending), RetentionEvery: b.cfg.Topics.RetainEvery, PauseRetention: b.cfg.Topics.PauseRetention,
 			Now: b.detector.Now, TimeKnown: func() bool { return b.detector.Clocks().Known },
-			Version: b.members.CommandVersion, Queues: b.startedQueues, Reserve: b.disk, Refusal: b.gate.Refusal,
+			Version: b.members.CommandVersion, Queues: b.startedQueues, Reserve: b.disk, Refusal: b.gate.Refusal, Recovery: b.lastRecovery,
 			CompactBytes: uint64(b.cfg.Raft.CompactBytes), CompactAfter: b.cfg.Raft.CompactAfter,
 			Log: b.log, Metrics: partition.NewMetrics(b.reg),
 		},
@@ -320,7 +320,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		},
 		GroupTimeouts: b.cfg.Kafka.groupTimeouts(b.cfg.Topics), MaxTransactionTimeout: b.cfg.Kafka.MaxTransactionTimeout,
 		Overload: b.overloadConfig(), Shares: b.shares,
-		Generation: func() uint32 { return b.meta.Image().Timeline.Generation },
+		Generation: func() uint32 { return b.meta.Image().Timeline.Generation }, ProducerLost: b.meta.ProducerLost,
 		Sessions: backend.SessionsConfig{
 			OnProblem: b.sessionProblem, SubscriberCreates: b.mqttSubscriberCreates, EventsTopic: b.cfg.MQTT.EventsTopic,
 			Relocate: mqtt.Relocator(b.mqttRegistry().Mappings), RestartGrace: b.restartGrace,

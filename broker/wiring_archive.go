@@ -9,6 +9,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -82,6 +83,11 @@ func (b *Broker) fillArchive(s *wire.ClusterStatus, t meta.Timeline) {
 		s.Archive = b.archiver.Status()
 	}
 	if t.LostSinceMs > 0 {
-		s.RecoveredAt, s.LostSince = uint64(t.TimeMs), uint64(t.LostSinceMs)
+		s.RecoveredAt, s.LostSince = uint64(t.RecoveredMs), uint64(t.LostSinceMs)
 	}
+}
+
+func (b *Broker) lastRecovery() state.Timeline {
+	t := b.meta.Image().Timeline
+	return state.Timeline{Forced: true, Generation: t.Generation, TimeMs: t.RecoveredMs, LostSinceMs: t.LostSinceMs}
 }

@@ -99,6 +99,12 @@ const NamedProducerBit ProducerID = 1 << 63
 // IDs of names from 1 on and never comes that far.
 const internalProducerBit ProducerID = 1 << 62
 
+// ImportProducerBit is set, from cluster level 9 on, in the ID of a named producer that imports an export.
+const ImportProducerBit ProducerID = 1 << 61
+
+// Imports reports whether id belongs to the producer of an import.
+func (id ProducerID) Imports() bool { return id.Named() && !id.Internal() && id&ImportProducerBit != 0 }
+
 // InternalProducer derives the ID of a broker-internal producer from its name. No client is ever assigned such an ID.
 func InternalProducer(name string) ProducerID {
 	sum := sha256.Sum256([]byte(name))

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/archive"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
 	"github.com/trunkline/trunkline/client/stream"
 	"github.com/trunkline/trunkline/protocol"
@@ -261,6 +262,27 @@ func TestLostWorkIsRepeatedAfterARestore(t *testing.T) {
 		require.NoError(r, r.fc.Restore(backup))
 		r.send(event("a", 0, "4"))
 		r.expect("a=1", "a=3", "a=7")
+		require.NoError(r, stop())
+	})
+}
+
+// In a recovered cluster, an import raises the offsets of records.
+func TestStateFindsItsInputAboveAGap(t *testing.T) {
+	simulate(t, func(r *rig) {
+		stop := r.start(totals)
+		r.send(event("a", 0, "1"))
+		r.expect("a=1")
+		require.NoError(r, stop())
+		dir := r.TempDir()
+		_, err := archive.Export(r.Context(), r.c, r.cfg.Input, dir, archive.ExportOptions{})
+		require.NoError(r, err)
+		require.NoError(r, r.c.Admin().DeleteTopic(r.Context(), r.cfg.Input))
+		require.NoError(r, r.fc.Restore(r.fc.Backup()))
+		_, err = archive.Import(r.Context(), r.c, dir, archive.ImportOptions{Subscriptions: true})
+		require.NoError(r, err)
+		stop = r.start(totals)
+		r.send(event("a", 0, "2"))
+		r.expect("a=1", "a=3")
 		require.NoError(r, stop())
 	})
 }

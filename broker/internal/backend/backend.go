@@ -39,6 +39,8 @@ type Config struct {
 	Now   func() time.Time             // the time that the brokers agree on; default time.Now
 	// Generation counts the cluster's recoveries that may have lost data. By default there are none.
 	Generation func() uint32
+	// ProducerLost reports whether a recovery has lost the name of a named producer. It may be nil.
+	ProducerLost func(protocol.ProducerID) bool
 
 	// Tokens grant every right. If there are any, clients need a token even while access control is off.
 	Tokens [][]byte

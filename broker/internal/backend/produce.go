@@ -29,6 +29,8 @@ type Producer struct {
 	flow    overload.Flow
 	last    *overload.Ticket // of the latest batch, or nil
 
+	generation uint32 // of the cluster when checkName last passed
+
 	imports     bool // see wire.ProduceOpen.Import
 	conditional bool // the client can handle rejected batches
 
@@ -153,10 +155,28 @@ func (pr *Producer) Check(b []byte) (CheckedBatch, error) {
 		return CheckedBatch{}, protocol.Errorf(protocol.CodeInvalidRequest, "batch of producer %s epoch %d on a stream of %s epoch %d",
 			h.Producer, h.ProducerEpoch, pr.id, pr.epoch)
 	}
+	if err := pr.checkName(); err != nil {
+		return CheckedBatch{}, err
+	}
 	if b, err = pr.inspect(&h, b); err != nil {
 		return CheckedBatch{}, err
 	}
 	return CheckedBatch{h, b}, nil
+}
+
+// checkName fences a producer whose name a recovery has lost, because a successor gets another ID and cannot. Each batch
+// is checked, since a stream outlives a recovery that affects only the metadata.
+func (pr *Producer) checkName() error {
+	cfg := &pr.p.b.cfg
+	if !pr.id.Named() || pr.id.Internal() || cfg.ProducerLost == nil {
+		return nil
+	}
+	generation := cfg.Generation()
+	if generation != pr.generation && cfg.ProducerLost(pr.id) {
+		return protocol.Errorf(protocol.CodeProducerFenced, "a recovery of the cluster has lost the name of producer %s: open it again", pr.id)
+	}
+	pr.generation = generation
+	return nil
 }
 
 // Append is [Partition.Append]. It blocks while overload holds the batch back and, after it has queued the batch, until the

@@ -356,7 +356,7 @@ func (c *Cluster) grow(t *topic, partitions int) {
 	ids := slices.Sorted(maps.Keys(c.nodes))
 	for i := len(t.parts); i < partitions; i++ {
 		tp := protocol.TopicPartition{Topic: t.id, Partition: protocol.Partition(i)}
-		t.parts = append(t.parts, newPartition(c, tp, ids[i%len(ids)]))
+		t.parts = append(t.parts, c.foundPartition(tp, ids[i%len(ids)]))
 	}
 	if t.config.Compacted {
 		t.configure(t.config)

@@ -14,6 +14,7 @@ import (
 type timeline struct {
 	generation  uint32
 	lostSinceMs int64
+	recoveredMs int64
 }
 
 // Backup is the topics of a cluster at one moment.
@@ -71,7 +72,7 @@ func (c *Cluster) restoreTopics(b *Backup) {
 	for name := range c.topics {
 		c.deleteTopic(name)
 	}
-	c.timeline, c.version = timeline{c.timeline.generation + 1, b.timeMs}, c.version+1<<32
+	c.timeline, c.version = timeline{c.timeline.generation + 1, b.timeMs, time.Now().UnixMilli()}, c.version+1<<32
 	for i, t := range b.topics {
 		t.parts = slices.Clone(t.parts)
 		for n, old := range t.parts {
@@ -96,14 +97,28 @@ func (c *Cluster) restorePartition(tp protocol.TopicPartition, saved partitionBa
 		rows = saved.keys.Clone()
 		p.keys = &keyStore{rows: rows}
 	}
-	now := time.Now().UnixMilli()
-	forced := state.Timeline{Forced: true, Generation: c.timeline.generation, TimeMs: now, LostSinceMs: c.timeline.lostSinceMs}
-	cmd, _ := state.Parse(state.TimelineCommand(forced)) // it is valid, like the next
+	p.beginTimeline(rows, state.TimelineCommand)
+	return p
+}
+
+// foundPartition returns a new partition, which begins with a gap if the cluster has been restored.
+func (c *Cluster) foundPartition(tp protocol.TopicPartition, leader protocol.BrokerID) *partition {
+	p := newPartition(c, tp, leader)
+	if c.timeline.generation > 0 {
+		p.st.Epoch = 0
+		p.beginTimeline(nil, state.FoundingCommand)
+	}
+	return p
+}
+
+func (p *partition) beginTimeline(rows *keyindex.Memory, command func(state.Timeline) []byte) {
+	t, now := p.c.timeline, time.Now().UnixMilli()
+	forced := state.Timeline{Forced: true, Generation: t.generation, TimeMs: t.recoveredMs, LostSinceMs: t.lostSinceMs}
+	cmd, _ := state.Parse(command(forced)) // it is valid, like the next
 	gap, err := p.st.ApplyTimeline(rows, &cmd)
 	must(err)
 	p.storeAll(gap)
 	cmd, _ = state.Parse(state.EpochBegin(uint64(forced.Generation), p.leader, 1, now))
 	p.st.BeginEpoch(&cmd)
 	beginOps(&p.st)
-	return p
 }

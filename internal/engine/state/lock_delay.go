@@ -9,6 +9,8 @@ const (
 	// minLockDelayMs is the default time to live of a session.
 	minLockDelayMs = 5000
 	dayMs          = 24 * 3_600_000
+	// foundingDelayMs is for how long after a recovery a new partition gets the whole delay.
+	foundingDelayMs = 3_600_000
 )
 
 // lockDelay keeps locks from being granted after a forced timeline, until a client that acquired one in the lost tail has
@@ -32,9 +34,12 @@ func (l *lockDelay) begin(longestLease uint32) {
 }
 
 // noteLeader starts the clock. A restore may take long, and the former site may serve until it ends.
-func (l *lockDelay) noteLeader(nowMs int64) {
-	if l.millis > 0 && l.sinceMs == 0 {
+func (r *recoveries) noteLeader(nowMs int64) {
+	if l := &r.locks; l.millis > 0 && l.sinceMs == 0 {
 		l.sinceMs = nowMs
+		if len(r.gaps) == 1 && r.gaps[0].LastEpoch == 0 { // the partition may have been created long after the recovery
+			l.sinceMs = min(nowMs, int64(r.gaps[0].TimeMs)+foundingDelayMs)
+		}
 	}
 }
 

@@ -67,7 +67,7 @@ func (s *State) BeginEpoch(c *Command) (value uint64, data []byte) {
 	s.term, s.attempt = term, attempt
 	s.Epoch++
 	s.Leader = broker
-	s.recoveries.locks.noteLeader(c.TimeMs)
+	s.recoveries.noteLeader(c.TimeMs)
 	return ValueOK, be.AppendUint64(nil, uint64(s.Epoch))
 }
 

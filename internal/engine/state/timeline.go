@@ -16,6 +16,8 @@ import (
 const (
 	// OffsetStep is at least twice what a partition can have used in a lost tail.
 	OffsetStep = 100_000_000_000
+	// GenerationOffsets is what a partition of which nothing is known is assumed to have used in each generation.
+	GenerationOffsets = 20 * OffsetStep
 	// epochStep lets 2000 generations fit into the 31 bits of Kafka's leader epoch.
 	epochStep = 1_000_000
 	// activationStep advances job leases too, because leaders derive them from the activation.
@@ -25,8 +27,11 @@ const (
 	maxGapEnd = 90_000 * OffsetStep
 )
 
-// The body of a timeline command is u8 forced | u32 generation | u64 greatest offset | i64 lost since.
+// The body of a timeline command is u8 mode | u32 generation | u64 greatest offset | i64 lost since.
 const timelineSize = CommandHeaderSize + 21
+
+// modeFounding is the mode of a [FoundingCommand]. That of a planned timeline is 0, and that of a forced one 1.
+const modeFounding = 2
 
 // Timeline describes how a partition goes on after a switch of sites, a restore or the loss of its majority.
 type Timeline struct {
@@ -47,6 +52,18 @@ func TimelineCommand(t Timeline) []byte {
 	b := appendBool(appendCommandHeader(nil, VersionSafeguards, kindTimeline, 0, t.TimeMs), t.Forced)
 	return be.AppendUint64(be.AppendUint64(be.AppendUint32(b, t.Generation), uint64(t.MaxOffset)), uint64(t.LostSinceMs))
 }
+
+// FoundingCommand makes a new partition begin as if it had gone through the cluster's latest forced timeline. A partition
+// of the same name may have existed only in the lost time, and clients still hold its offsets, epochs and fencing tokens.
+// The command does nothing once an epoch has begun, and does not end a seal.
+func FoundingCommand(t Timeline) []byte {
+	t.MaxOffset = protocol.Offset(t.Generation-1) * GenerationOffsets
+	b := TimelineCommand(t)
+	b[CommandHeaderSize] = modeFounding
+	return b
+}
+
+func (c *Command) founds() bool { return c.kind == kindTimeline && c.body[0] == modeFounding }
 
 // Seal returns the command after which the partition ignores all others, until [Unseal] or a [TimelineCommand].
 func Seal() []byte { return appendCommandHeader(nil, VersionSafeguards, kindSeal, 0, 0) }
@@ -73,7 +90,9 @@ func (s *State) Gaps() protocol.Gaps { return s.recoveries.gaps }
 
 // Ignores reports whether the seal keeps a command from changing anything, including the hash. Its answer is
 // [State.Fenced]. Replicas that have applied different numbers of such commands differ only in Applied.
-func (s *State) Ignores(c *Command) bool { return s.recoveries.sealed && c.kind != kindTimeline }
+func (s *State) Ignores(c *Command) bool {
+	return s.recoveries.sealed && (c.kind != kindTimeline || c.founds())
+}
 
 // ConcernsTimeline reports whether the command is for [State.ApplyTimeline].
 func (c *Command) ConcernsTimeline() bool { return c.kind == kindSeal || c.kind == kindTimeline }
@@ -88,7 +107,7 @@ func (s *State) ApplyTimeline(store keyindex.Store, c *Command) (batches []byte,
 	}
 	d := decoder{b: c.body}
 	t := Timeline{Forced: d.u8() != 0, Generation: d.u32(), MaxOffset: d.offset(), LostSinceMs: int64(d.u64())}
-	if !t.Forced || t.Generation <= r.generation {
+	if !t.Forced || t.Generation <= r.generation || c.founds() && s.Epoch != 0 {
 		return nil, nil
 	}
 	s.BeginOps(c)

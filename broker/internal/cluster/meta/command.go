@@ -42,7 +42,7 @@ const (
 	kindKeepBoth        commandKind = 21 // move
 	kindManageTopic     commandKind = 22 // topic
 	kindReplaceBroker   commandKind = 23 // as kindRegisterBroker up to the highest level, former directory id
-	kindBeginTimeline   commandKind = 24 // request, version, id, number, site, generation, time ms, lost since ms, sealed for, forced, [broker, ...]
+	kindBeginTimeline   commandKind = 24 // request, version, id, number, site, generation, time, recovered, lost since, sealed for, forced, [broker, ...]
 	kindNameTimeline    commandKind = 25 // as kindBeginTimeline; only id and site count
 	kindSeal            commandKind = 26 // as kindBeginTimeline; only request, version and sealed for count
 	kindRecover         commandKind = 27 // request, [lost broker, ...], generation, time ms, lost since ms, finish, [topic, partition, broker, empty, ...]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"math"
+	"regexp"
 	"slices"
 	"time"
 
@@ -38,6 +39,14 @@ type forgetProducer struct {
 	name    string
 }
 
+// importName matches the names that all releases give to the producers of imports: the IDs of the export and of the topic.
+var importName = regexp.MustCompile(`^import-[0-9a-f]{16}-\d+$`)
+
+// producerNumber returns the value of state.nextProducer from which an ID was made.
+func producerNumber(id protocol.ProducerID) uint64 {
+	return uint64(id &^ (protocol.NamedProducerBit | protocol.ImportProducerBit))
+}
+
 func (s *state) initProducer(r *initProducer) result {
 	if err := topicrules.CheckName("producer", r.name); err != nil {
 		return refuse(err)
@@ -53,6 +62,9 @@ func (s *state) initProducer(r *initProducer) result {
 			return refuse(err)
 		}
 		p = &producer{id: protocol.NamedProducerBit | protocol.ProducerID(s.nextProducer), owner: r.owner}
+		if s.image.Level >= LevelSafeguards && importName.MatchString(r.name) {
+			p.id |= protocol.ImportProducerBit
+		}
 		s.nextProducer++
 		s.addProducer(key, p)
 		s.openedSince = min(s.openedSince, r.now)
@@ -146,7 +158,7 @@ func (s *state) dropProducer(name string) {
 func (s *state) mayProduce(id protocol.ProducerID, account string) bool {
 	p := s.producerIDs[id]
 	if p == nil { // a producer whose name was deleted goes on
-		return uint64(id&^protocol.NamedProducerBit) < s.nextProducer
+		return producerNumber(id) < s.nextProducer
 	}
 	owners := s.producerOwners(p)
 	return len(owners) == 0 || slices.Contains(owners, account)
@@ -195,6 +207,14 @@ func (s *Service) MayProduce(ctx context.Context, id protocol.ProducerID, accoun
 		return err
 	}
 	return protocol.Errorf(protocol.CodeForbidden, "producer %s does not belong to %s: open a name of its own", id, account)
+}
+
+// ProducerLost reports whether a named producer is from before the latest recovery, and no name leads to it any more.
+func (s *Service) ProducerLost(id protocol.ProducerID) bool {
+	s.machine.applying.Lock()
+	defer s.machine.applying.Unlock()
+	st := s.machine.state
+	return st.producerIDs[id] == nil && producerNumber(id) < uint64(st.image.Timeline.Generation)*idStep
 }
 
 // DeleteProducer forgets a producer's name. Whoever opens it again is a new producer, which fences nobody.

@@ -31,8 +31,9 @@ type Timeline struct {
 	Generation uint32
 	// TimeMs is when the timeline began, in Unix time. It is 0 for the one in which the cluster was founded.
 	TimeMs int64
-	// LostSinceMs is the time after which changes may have been lost. It is 0 unless the timeline was forced.
-	LostSinceMs int64
+	// RecoveredMs is the TimeMs of the latest forced timeline, and LostSinceMs the time after which that may have lost
+	// changes. Both are 0 if there was none.
+	RecoveredMs, LostSinceMs int64
 	// SealedFor names the site that is about to take over. While it is set, clients cannot change the metadata.
 	// It equals Site while the switch is being called off.
 	SealedFor string
@@ -151,8 +152,8 @@ func (s *state) passesSeal(c *command) bool {
 func (s *state) beginTimeline(r *timelineCommand) result {
 	old := s.image.Timeline
 	next := r.Timeline
-	if !r.forced || next.Generation < old.Generation {
-		next.Generation = old.Generation
+	if next.RecoveredMs = next.TimeMs; !r.forced || next.Generation < old.Generation {
+		next.Generation, next.RecoveredMs, next.LostSinceMs = old.Generation, old.RecoveredMs, old.LostSinceMs
 	}
 	if next.ID == old.ID && next.Number == old.Number && next.Generation == old.Generation {
 		return s.done(0, 0)
@@ -290,7 +291,7 @@ func Reassign(p Partition, brokers []protocol.BrokerID) []Replica {
 	return replicas
 }
 
-const timelineCommandFields = 11
+const timelineCommandFields = 12
 
 func (e *encoder) timeline(t *Timeline) {
 	e.str(t.ID)
@@ -298,6 +299,7 @@ func (e *encoder) timeline(t *Timeline) {
 	e.str(t.Site)
 	e.uint(uint64(t.Generation))
 	e.uint(uint64(t.TimeMs))
+	e.uint(uint64(t.RecoveredMs))
 	e.uint(uint64(t.LostSinceMs))
 	e.str(t.SealedFor)
 }
@@ -305,7 +307,8 @@ func (e *encoder) timeline(t *Timeline) {
 func (d *decoder) timeline() Timeline {
 	return Timeline{
 		ID: d.str(maxTimelineNameBytes), Number: uint32(d.uintMax(math.MaxUint32)), Site: d.str(maxTimelineNameBytes),
-		Generation: uint32(d.uintMax(math.MaxUint32)), TimeMs: d.time(), LostSinceMs: d.time(), SealedFor: d.str(maxTimelineNameBytes),
+		Generation: uint32(d.uintMax(math.MaxUint32)), TimeMs: d.time(), RecoveredMs: d.time(), LostSinceMs: d.time(),
+		SealedFor: d.str(maxTimelineNameBytes),
 	}
 }
 

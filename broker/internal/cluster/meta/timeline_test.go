@@ -124,3 +124,21 @@ func TestSealedMetadataOnlyLetsBrokersRestart(t *testing.T) {
 		require.Zero(t, next.apply(c).code)
 	}
 }
+
+func TestAPlannedTimelineKeepsTheTimesOfTheLastLoss(t *testing.T) {
+	s := sourceState(t)
+	require.Zero(t, s.recover(&Recovery{Generation: 1, TimeMs: 2000, LostSinceMs: 1000}).code)
+	beginOn(t, s, archive.Timeline{ID: "b", Number: 1}, 1)
+	require.Equal(t, Timeline{ID: "b", Number: 1, Generation: 1, TimeMs: 5000, RecoveredMs: 2000, LostSinceMs: 1000}, s.image.Timeline)
+}
+
+func TestOnlyTheProducersOfImportsAreMarked(t *testing.T) {
+	imports := func(s *state, name string) bool {
+		return protocol.ProducerID(s.apply(&command{producer: &initProducer{name: name}}).a).Imports()
+	}
+	s := sourceState(t)
+	require.True(t, imports(s, "import-00c0ffee00c0ffee-7"))
+	require.False(t, imports(s, "import-orders-7"))
+	require.False(t, imports(newState(), "import-00c0ffee00c0ffee-7"), "commands of earlier levels keep their results")
+	require.Equal(t, s.digest(), roundTrip(t, s).digest())
+}

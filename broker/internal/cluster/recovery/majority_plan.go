@@ -20,7 +20,7 @@ const (
 	// Nobody knows where a partition without survivors ended, and an earlier recovery may have advanced it. Each
 	// generation therefore has a lowest index and offset, which are far above those of the one before.
 	generationIndexes = 4 * indexStep
-	generationOffsets = 20 * state.OffsetStep
+	generationOffsets = state.GenerationOffsets
 )
 
 // survivingCopy is what a surviving broker has of a shard. Replica is 0 if it has no Raft log.

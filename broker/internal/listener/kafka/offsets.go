@@ -109,7 +109,7 @@ func listOffset(ctx context.Context, topic *backend.TopicOffsets, committed bool
 	case latestTimestamp:
 		found = &backend.TimedOffset{Offset: beforeGaps(o.Gaps(), o.Next), Epoch: o.EpochAt(ctx, o.Next), Timestamp: -1}
 	case earliestTimestamp, earliestLocalTimestamp:
-		start := min(o.Start, beforeGaps(o.Gaps(), max(o.Start, o.Next)))
+		start := min(o.Gaps().Skip(o.Start), beforeGaps(o.Gaps(), max(o.Start, o.Next)))
 		found = &backend.TimedOffset{Offset: start, Epoch: o.EpochAt(ctx, o.Start), Timestamp: -1}
 	case latestTieredTimestamp, pendingUploadTimestamp: // there is no tiered storage
 	case maxTimestamp:

@@ -31,9 +31,8 @@ type Filter struct {
 	index  int     // in the filters of the reader
 }
 
-// isHistory recognises an import by its named producer. Neither MQTT nor Kafka clients have one.
 func (f *Filter) isHistory(r *keyscan.Record) bool {
-	return f.History != 0 && r.Record.Timestamp <= f.History && r.Batch.Producer.Named() && !r.Batch.Producer.Internal()
+	return f.History != 0 && r.Record.Timestamp <= f.History && r.Batch.Producer.Imports()
 }
 
 func (f *Filter) keyFilter() wire.KeyFilter {

@@ -140,9 +140,10 @@ func TestAnImportRepeatsNoMessage(t *testing.T) {
 			if offline {
 				e.connect(device).Close(false, 60)
 			}
-			put(60, protocol.NamedProducerBit+1, "received", sent)
-			put(60, protocol.NamedProducerBit+2, "backlog", sent.Add(time.Millisecond))
-			put(60, 3, "new, with an old timestamp", sent)
+			const importer = protocol.NamedProducerBit | protocol.ImportProducerBit
+			put(60, importer+1, "received", sent)
+			put(60, importer+2, "backlog", sent.Add(time.Millisecond))
+			put(60, protocol.NamedProducerBit+3, "new, with an old timestamp", sent)
 			if offline {
 				c = e.connect(device)
 			}

@@ -128,6 +128,26 @@ func TestLocksWaitForHoldersOfTheLostTail(t *testing.T) {
 	require.Zero(t, lock(120_000, "released", 3, 1000))
 }
 
+func TestOnlyANewPartitionIsFounded(t *testing.T) {
+	const dayMs = 24 * 3_600_000
+	founding, claim := state.FoundingCommand(state.Timeline{Forced: true, Generation: 1}), state.EpochBegin(1, 1, 1, dayMs)
+	after := func(commands ...[]byte) *replica {
+		r := emptyReplica(t)
+		for _, cmd := range commands {
+			r.apply(logged{index: r.m.Applied() + 1, cmd: cmd})
+		}
+		return r
+	}
+	require.Empty(t, after(claim, founding).m.Gaps())
+	require.True(t, after(state.Seal(), founding).m.Sealed())
+
+	r, l := after(founding, founding, claim), keyLog{}
+	require.EqualValues(t, state.OffsetStep, r.m.Gaps().End())
+	r.do(dayMs, state.KeysConfigure(keyindex.Config{}))
+	r.do(dayMs, state.LeaseGrant(keyindex.Lease{ID: 1, TTLMillis: 1000}))
+	require.Zero(t, r.do(dayMs, l.put("lock", "1", attr.KeyOptions{Conditional: true, Lease: 1})).Rejected(), "the recovery was long ago")
+}
+
 // scanned is a machine as package keyscan sees it.
 type scanned struct{ *Machine }
 

@@ -81,6 +81,9 @@ type Config struct {
 	Now       func() time.Time
 	TimeKnown func() bool
 
+	// Recovery returns the cluster's latest forced timeline, whose Generation is 0 if there was none. It is optional.
+	Recovery func() state.Timeline
+
 	// Refusal returns why the broker must neither accept nor acknowledge anything now, or nil. It is optional.
 	Refusal func() *protocol.Error
 

@@ -27,14 +27,36 @@ func (p *Partition) SetSealed(ctx context.Context, sealed bool) error {
 	if sealed {
 		cmd = state.Seal()
 	}
+	return p.commitTimeline(cmd, ctx.Done())
+}
+
+// found commits a [state.FoundingCommand] if the partition may need one, and reports whether an epoch may begin.
+func (p *Partition) found(halt <-chan struct{}) bool {
+	if epoch, _ := p.fsm.Leader(); epoch != 0 || p.cfg.Recovery == nil {
+		return true
+	}
+	t := p.cfg.Recovery()
+	t.TimeMs = min(t.TimeMs, p.cfg.Now().UnixMilli())
+	if t.Generation == 0 {
+		return true
+	}
+	if p.cfg.Version() < state.VersionSafeguards || p.commitTimeline(state.FoundingCommand(t), halt) != nil {
+		return false
+	}
+	epoch, _ := p.fsm.Leader()
+	return epoch != 0 // a seal may have ignored the command
+}
+
+// commitTimeline commits a command that needs no epoch.
+func (p *Partition) commitTimeline(cmd []byte, halt <-chan struct{}) error {
 	proposal, err := p.cfg.Node.Propose(p.cfg.Shard, cmd)
 	if err != nil {
 		return protocol.Errorf(protocol.CodeUnavailable, "partition %s accepts no proposal: %v", p.cfg.TP, err)
 	}
 	expire := time.NewTimer(p.cfg.ProposalTimeout)
 	defer expire.Stop()
-	if r, ok := proposal.Wait(ctx.Done(), expire.C); !ok || r.Outcome != raftnode.Committed {
-		return protocol.Errorf(protocol.CodeOutcomeUnknown, "partition %s did not commit the change of its seal in time", p.cfg.TP)
+	if r, ok := proposal.Wait(halt, expire.C); !ok || r.Outcome != raftnode.Committed {
+		return protocol.Errorf(protocol.CodeOutcomeUnknown, "partition %s did not commit the change of its seal or timeline in time", p.cfg.TP)
 	}
 	return nil
 }

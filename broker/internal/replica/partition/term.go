@@ -138,6 +138,9 @@ func (p *Partition) claim(t *term, attempt uint64, halt <-chan struct{}) (protoc
 		p.fail(t, p.sealedError())
 		return 0, false
 	}
+	if !p.found(halt) {
+		return 0, false
+	}
 	begun := time.Now()
 	p.metrics.claims.Inc()
 	cmd := state.EpochBegin(t.number, p.cfg.Self, attempt, p.cfg.Now().UnixMilli())
