@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -120,13 +121,35 @@ func (p *processor) checkUnused(ctx context.Context) error {
 	if err != nil && !errors.As(err, new(*protocol.Error)) && !errors.Is(err, client.ErrClosed) {
 		return fmt.Errorf("%w: %w", errReload, err) // this call does not wait for a leader that is unreachable
 	}
-	if !slices.ContainsFunc(cursors, func(s client.SubscriptionState) bool { return s.Subscription == p.cfg.Name && s.Cursor > 0 }) {
+	cursors = slices.DeleteFunc(cursors, func(s client.SubscriptionState) bool { return s.Subscription != p.cfg.Name || s.Cursor == 0 })
+	if len(cursors) == 0 {
 		return err
+	}
+	if passed, unknown := p.passedRecords(ctx, cursors); !passed {
+		return cmp.Or(unknown, err)
 	}
 	if _, err := p.topic(ctx, p.cfg.StateTopic()); !errors.Is(err, client.ErrTopicNotFound) { // another process has just started
 		return err
 	}
 	return mismatch("the subscription has passed records, but topic %q does not exist; restore it, or delete the subscription to start over", p.cfg.StateTopic())
+}
+
+// passedRecords reports whether a cursor has passed more than the offsets that recoveries have skipped.
+func (p *processor) passedRecords(ctx context.Context, cursors []client.SubscriptionState) (bool, error) {
+	input, err := p.c.Admin().DescribeTopic(ctx, p.cfg.Input)
+	if err != nil {
+		return false, err
+	}
+	for _, s := range cursors {
+		if int(s.Partition) >= len(input.Partitions) {
+			return false, errDeleted(p.cfg.Input)
+		}
+		partition := input.Partitions[s.Partition]
+		if _, err := endOf(partition); err != nil || partition.Gaps.Count(0, s.Cursor) > 0 {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 func (p *processor) stateTopic(ctx context.Context) (*wire.TopicInfo, error) {
