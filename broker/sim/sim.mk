@@ -5,13 +5,16 @@ SIM_DATA := $(SIM_OUT)/coverage
 # The coverage is that of all that a broker runs, without what only supports tests.
 SIM_COVERED = $(shell $(GO) list -deps ./broker | grep -E '^github.com/trunkline/trunkline/(broker|internal/engine)' | paste -sd,)
 
-.PHONY: sim sim-replay sim-cover sim-build
+.PHONY: sim sim-sites sim-replay sim-cover sim-build
 
 sim-build:
 	@$(LESS_GC) $(GO) test -c -tags $(TEST_TAGS) $(SIM_BUILD_FLAGS) -o $(BIN)/sim.test ./broker/sim
 
 sim: sim-build ## run simulated worlds for TIME (default 1m) from SEED on, and shrink the failures; SEED=0 starts anywhere
 	@$(SIM) -test.run '^TestSearch$$' -seed $(SEED) -time $(or $(TIME),1m) $(SIM_FLAGS)
+
+sim-sites: ## run `make sim` for TIME (default 5m) with only the worlds that have an archive
+	@$(MAKE) --no-print-directory sim TIME=$(or $(TIME),5m) SIM_FLAGS='-with=sites= $(SIM_FLAGS)'
 
 sim-replay: sim-build ## repeat the world of SEED, or the file PLAN, until it fails, and shrink it for up to TIME (FAILURE)
 	@$(SIM) -test.run '^TestReplay$$' -seed $(SEED) -plan '$(PLAN)' -failure '$(FAILURE)' -shrink $(or $(TIME),3m)

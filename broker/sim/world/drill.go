@@ -18,6 +18,7 @@ import (
 	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/objectstore/objectstoretest"
 	"github.com/trunkline/trunkline/internal/simnet"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // drill is the state of a site that restores a copy.
@@ -41,7 +42,13 @@ func (w *world) noteRestored(line string) {
 
 // newRestore describes the state that the step asks for.
 func (c *call) newRestore(now time.Duration) *model.Restore {
-	return &model.Restore{Drill: c.Verb == "drill", Named: c.Has("ago"), Target: max(now-c.Duration("ago"), c.archivedAt), Began: now}
+	r := &model.Restore{Drill: c.Verb == "drill", Named: c.Has("ago"), Target: max(now-c.Duration("ago"), c.archivedAt), Began: now}
+	c.update(func() {
+		for _, t := range c.topics { // A world that has lost its topics would test little.
+			r.Target = max(r.Target, min(now, t.Settings[0].To+2*time.Second))
+		}
+	})
+	return r
 }
 
 func (w *world) namedTime(r *model.Restore) time.Time {
@@ -165,11 +172,14 @@ func (c *call) readRestored(nc *client.Client, r *model.Restore) (err error) {
 
 func (c *call) scanRestored(nc *client.Client, t *topic) (*model.Consumer, error) {
 	scan := &model.Consumer{Client: c.record.Client, Span: c.open(), Role: model.Scan, Topic: t.Name}
-	start := client.Earliest()
+	visit, err := func(m *client.Message) { c.receive(scan, m, 0) }, error(nil)
 	if t.Compacted {
-		start = client.LatestPerKey()
+		err = c.scan(nc, t.Name, visit, client.StartAt(client.LatestPerKey()))
 	}
-	err := unless(c.scan(nc, t.Name, func(m *client.Message) { c.receive(scan, m, 0) }, client.StartAt(start)), client.ErrTopicNotFound)
+	if !t.Compacted || errors.Is(err, protocol.ErrInvalidRequest) { // The topic had no compaction at the cut.
+		err = c.scan(nc, t.Name, visit)
+	}
+	err = unless(err, client.ErrTopicNotFound)
 	c.stop(scan, err == nil)
 	return scan, err
 }
