@@ -59,7 +59,7 @@ func (c *cluster) addSite(name string, brokers int) {
 	c.sites[name] = site
 	c.Cleanup(func() {
 		c.kill(name)
-		for _, b := range site.Brokers() { // the flag -artifacts keeps the logs
+		for _, b := range site.Brokers() { //nolint:misspell // the flag -artifacts keeps the logs
 			require.NoError(c, os.WriteFile(filepath.Join(c.ArtifactDir(), fmt.Sprint(name, b.ID, ".log")), must(os.ReadFile(site.Log(b.ID))), 0o600))
 		}
 	})

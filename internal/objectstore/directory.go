@@ -86,7 +86,7 @@ func (d *directory) write(path string, data []byte, publish func(temp, path stri
 	if err != nil {
 		return err
 	}
-	defer os.Remove(temp)
+	defer func() { _ = os.Remove(temp) }() // a rename has removed it already
 	inheritOwner(temp)
 	_, err = f.Write(data)
 	if err := errors.Join(err, f.Sync(), f.Close(), makeDir(filepath.Dir(path))); err != nil {

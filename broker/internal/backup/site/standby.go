@@ -132,10 +132,10 @@ func (s *Standby) setProblem(err error) {
 	if err != nil {
 		problem = err.Error()
 	}
-	switch previous := s.Status().Problem; {
-	case problem == previous:
+	switch problem {
+	case s.Status().Problem:
 		return
-	case problem == "":
+	case "":
 		s.cfg.Log.Info("the standby follows the archive")
 	default:
 		s.cfg.Log.Warn("the standby cannot follow the archive, and keeps trying", "error", err)

@@ -60,7 +60,7 @@ func (l *ReplicaLog) summarise(running dragonboat.ShardInfo, applied uint64) (Lo
 	err = l.entries(after, func(e *pb.Entry, committed bool) bool {
 		s.LastTerm, s.LastIndex = e.Term, e.Index
 		var c pb.ConfigChange
-		if e.Type != pb.ConfigChangeEntry || e.Index <= changed || c.Unmarshal(e.Cmd) != nil || !c.Initialize && c.ConfigChangeId != changed {
+		if e.Type != pb.ConfigChangeEntry || e.Index <= changed || c.Unmarshal(e.Cmd) != nil || !c.Initialize && c.ConfigChangeId != changed { //nolint:misspell // Dragonboat names the field
 			return true
 		}
 		switch changed = e.Index; c.Type {

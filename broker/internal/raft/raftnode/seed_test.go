@@ -55,5 +55,7 @@ func TestSeededReplicasLeadAndFillEmptyOnes(t *testing.T) {
 	}
 	var e elections
 	require.Eventually(t, func() bool { e.stand(seeded, MetaShard); return len(sink.got) == 2 }, soon, campaignWindow/10)
-	require.True(t, bytes.Equal(content, <-sink.got) && bytes.Equal(content, <-sink.got))
+	for range 2 {
+		require.True(t, bytes.Equal(content, <-sink.got))
+	}
 }
