@@ -224,7 +224,7 @@ func TestAnnouncementsMayComeEarly(t *testing.T) {
 		b.ctx, b.cancel = context.WithCancel(t.Context())
 		b.self, _ = b.cfg.Self()
 		b.boot[0], b.budgets = 1, &budgets{}
-		for _, step := range []func(context.Context) error{b.openDir, b.openCertificates, b.openNetwork, b.openLiveness} {
+		for _, step := range []func(context.Context) error{b.openDir, b.openMembers, b.openCertificates, b.openNetwork, b.openLiveness} {
 			require.NoError(t, step(t.Context()))
 		}
 		tp := protocol.TopicPartition{Topic: 1}
