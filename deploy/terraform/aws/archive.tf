@@ -15,7 +15,7 @@ variable "archive" {
     standby   = optional(bool)
     lease     = optional(string)
     buffer    = optional(string)
-    exclude   = optional(list(string))
+    exclude   = optional(string)
   })
   default = null
 
