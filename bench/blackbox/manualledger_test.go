@@ -36,6 +36,12 @@ var notRun = []exception{
 	{"install", "systemctl enable --now", "the same"},
 	{"install", "docker compose", "needs a Docker engine; deploy/packages checks the files only"},
 	{"production", "", "make production runs it, on machines with systemd"},
+	{"kubernetes", "", "need Kubernetes; make helm-test runs the chart"},
+	{"networking", "listeners:", "needs further addresses; the tests of package broker cover listeners"},
+	{"networking", "listen devices", "needs HAProxy, which make haproxy tests"},
+	{"definitions", "", "the tool's tests cover these commands"},
+	{"tool", "", "likewise"},
+	{"data-loss", "Recoveries have skipped", "output"},
 	{"architecture", "", "drawings"},
 	{"benchmarks", "", "measurements, which need an idle machine"},
 }

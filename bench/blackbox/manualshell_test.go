@@ -39,7 +39,7 @@ func newOperator(t *testing.T, done ledger, programs string) *operator {
 	for _, program := range []string{"trunkline", "trunklined"} {
 		require.NoError(t, os.Symlink(filepath.Join(dir, "installed", program), filepath.Join(o.tools, program)))
 	}
-	for _, program := range []string{"sh", "bash", "ln", "seq", "wc", "openssl", "jq", "curl"} {
+	for _, program := range []string{"sh", "bash", "ln", "seq", "sleep", "date", "cat", "wc", "openssl", "jq", "curl"} {
 		if path, err := exec.LookPath(program); err == nil { // a missing program fails only the command that needs it
 			require.NoError(t, os.Symlink(path, filepath.Join(o.tools, program)))
 		}
@@ -99,7 +99,8 @@ func splitScript(t *testing.T, script string) (commands []string) {
 	begun := ""
 	for line := range strings.Lines(script) {
 		begun += line
-		if strings.HasSuffix(line, "\\\n") || exec.CommandContext(t.Context(), "sh", "-n", "-c", begun).Run() != nil {
+		warning, err := exec.CommandContext(t.Context(), "bash", "-n", "-c", begun).CombinedOutput()
+		if strings.HasSuffix(line, "\\\n") || err != nil || strings.Contains(string(warning), "here-document") {
 			continue
 		}
 		if strings.TrimSpace(begun) != "" {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -41,8 +42,11 @@ func (s *site) recoverAlone(t *testing.T) {
 	s.settled(t)
 	o := *s.operator
 	o.context = filepath.Join(s.dir, "data4", "context.json")
+	survivor, err := testbed.Connect(deadline(t, soon), o.context, t.Name()) // the token of broker 1 ends with that broker
+	require.NoError(t, err)
+	defer survivor.Close(t.Context())
 	o.recoverWithout(t, s.env, 1, 3)
-	requireBeginnings(t, want, recordsOf(t, s.env, "calls"), acked)
+	requireBeginnings(t, want, recordsOf(t, &env{client: survivor}, "calls"), acked)
 	o.must(t, "trunkline topic create afterwards; echo ring | trunkline pub calls")
 }
 
