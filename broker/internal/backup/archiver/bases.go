@@ -104,8 +104,9 @@ func (c *coordinator) startBase(ctx context.Context, d *draft, from *peer) {
 			return
 		}
 		job.base, job.err = c.awaitBase(ctx, from.id, req)
-		close(job.done)
-		if <-slots; job.err == nil && !queue.periodic && len(slots) == 0 {
+		awaited := job.err == nil && !queue.periodic
+		close(job.done) // the job now belongs to the coordinator
+		if <-slots; awaited && len(slots) == 0 {
 			c.Trigger()
 		}
 	})
