@@ -30,6 +30,11 @@ variable "restore" {
     key_file = optional(string)
   })
   default = null
+
+  validation {
+    condition     = var.restore == null || can(regex("^(file:///.|s3://[a-z0-9.-]+([/?]|$))", var.restore.url))
+    error_message = "restore.url must be file:///DIRECTORY or s3://BUCKET/PREFIX, without credentials."
+  }
 }
 
 locals {

@@ -76,4 +76,9 @@ variable "archive" {
   type        = object({ url = string, site = optional(string, "primary"), key_file = optional(string, "") })
   default     = { url = "" }
   nullable    = false
+
+  validation {
+    condition     = can(regex("^($|file:///|s3://)", var.archive.url))
+    error_message = "archive.url must be file:///DIRECTORY or s3://BUCKET/PREFIX."
+  }
 }
