@@ -51,6 +51,8 @@ func (c *checker) justifies(code string) bool {
 	switch code {
 	case "zone_majority":
 		return len(c.Health[len(c.Health)-1].Zones.Brokers) < 3
+	case "too_few_replicas": // A topic of a larger site can need more brokers than the restored one has.
+		return len(c.Restores) > 0 && c.Health[len(c.Health)-1].Unplaced == 0
 	case "clients_wrong_token":
 		return len(c.events("", Revoked))+len(c.Passwords) > 0
 	case "broker_restarts":

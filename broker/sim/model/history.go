@@ -264,4 +264,5 @@ type Health struct {
 	Zones    Zones
 	Final    bool
 	Unsynced []string // why brokers fail their readiness probes; only if Final
+	Unplaced int      // replicas that are missing although a broker could take them
 }

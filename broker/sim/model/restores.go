@@ -22,7 +22,7 @@ type Restore struct {
 	Named  bool
 	// Cut is the time of the restored state, according to the product.
 	Cut time.Duration
-	// Began is a time before which the restored cluster served nobody, and Fenced one after which the old site did not.
+	// Began is a time before which the restored cluster served no client, and Fenced one after which the old site did not.
 	// Fenced is Never while a promotion runs.
 	Began, Fenced time.Duration
 	Unreachable   Span // in which no client could reach the old site

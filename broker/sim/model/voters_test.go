@@ -31,3 +31,13 @@ func TestVoterRules(t *testing.T) {
 		require.Equal(t, c.broken, strings.Join(s.rules(), " "), "%+v", c)
 	}
 }
+
+func TestOnlyASmallerSiteJustifiesMissingReplicas(t *testing.T) {
+	justified := func(restores, unplaced int) bool {
+		h := &History{Restores: make([]*Restore, restores), Health: []*Health{{Unplaced: unplaced}}}
+		return (&checker{History: h}).justifies("too_few_replicas")
+	}
+	require.True(t, justified(1, 0))
+	require.False(t, justified(1, 1))
+	require.False(t, justified(0, 0))
+}

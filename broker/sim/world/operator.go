@@ -146,6 +146,11 @@ func (c *call) health() error {
 	c.recordLayout(snapshot)
 	snapshot.ReadTransactions(ctx, c.operator.Admin())
 	h.Zones = c.observeZones(snapshot)
+	for _, t := range snapshot.Topics {
+		for _, p := range t.Partitions {
+			h.Unplaced += max(0, min(t.Replicas, len(snapshot.Brokers))-len(p.Replicas))
+		}
+	}
 	if c.final {
 		h.Unsynced = c.probeReadiness(ctx)
 	}
