@@ -27,6 +27,7 @@ type Endpoints struct {
 	Native            client.ContextFile
 	Kafka, MQTT, HTTP []string
 	Transport         *http.Transport
+	KafkaOptions      []kgo.Opt // override the defaults
 	// With TLS, the applications log in as "shop" with Token, and expect the subscriptions of an earlier start without it.
 	TLS   *tls.Config
 	Token string
@@ -80,7 +81,7 @@ func kafkaApplication(ctx context.Context, t *testing.T, e Endpoints, receive fu
 	if e.TLS != nil {
 		opts = append(opts, kgo.DialTLSConfig(e.TLS), kgo.SASL(scram.Auth{User: "shop", Pass: e.Token}.AsSha512Mechanism()))
 	}
-	c, err := kgo.NewClient(opts...)
+	c, err := kgo.NewClient(append(opts, e.KafkaOptions...)...)
 	require.NoError(t, err)
 	return application{
 		publish: func(value string) error {

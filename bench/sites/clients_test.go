@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"flag"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -21,7 +22,35 @@ import (
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
-var rate = flag.Int("rate", 0, "records of 1 KiB per second to publish beside the applications")
+var (
+	rate    = flag.Int("rate", 0, "records of 1 KiB per second to publish beside the applications")
+	oneName = flag.Bool("one-name", false, "give franz-go one bootstrap name that resolves to all brokers")
+	backoff = flag.Duration("backoff", 0, "the constant retry backoff of franz-go; 0 selects its default")
+)
+
+// kafkaOptions returns what the flags select.
+func (c *cluster) kafkaOptions() (opts []kgo.Opt) {
+	const name = "brokers.invalid:9092"
+	dial := func(ctx context.Context, network, address string) (conn net.Conn, err error) {
+		addresses := []string{address}
+		if address == name { // The standard dialer also tries the addresses of a name in turn.
+			addresses = c.endpoints.Kafka
+		}
+		for _, address := range addresses {
+			if conn, err = new(net.Dialer).DialContext(ctx, network, address); err == nil {
+				break
+			}
+		}
+		return conn, err
+	}
+	if *oneName {
+		opts = append(opts, kgo.SeedBrokers(name), kgo.Dialer(dial))
+	}
+	if *backoff > 0 {
+		opts = append(opts, kgo.RetryBackoffFn(func(int) time.Duration { return *backoff }))
+	}
+	return opts
+}
 
 const stepPause = 20 * time.Millisecond
 
@@ -92,7 +121,7 @@ func (c *cluster) startClients() (awaitProgress func()) {
 func (c *cluster) kafkaTransfer() func(context.Context, int) error {
 	opts := []kgo.Opt{kgo.SeedBrokers(c.endpoints.Kafka...), kgo.TransactionalID("transfers"), kgo.MetadataMinAge(100 * time.Millisecond)}
 	connect := func() (*kgo.Client, func() bool) {
-		k := must(kgo.NewClient(opts...))
+		k := must(kgo.NewClient(append(opts, c.kafkaOptions()...)...))
 		return k, context.AfterFunc(c.Context(), k.Close) // only Close interrupts a record in flight
 	}
 	k, keep := connect()

@@ -32,6 +32,7 @@ func startExercise(c *cluster) *exercise {
 		c.on("east", "topic", "create", topic, "--partitions", partitions)
 	}
 	e := &exercise{cluster: c, load: mixedload.New(c.T), awaitClients: c.startClients()}
+	c.endpoints.KafkaOptions = c.kafkaOptions()
 	e.load.Start(c.endpoints)
 	e.awaitProgress()
 	return e
