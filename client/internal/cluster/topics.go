@@ -202,7 +202,7 @@ func (c *Cluster) learnTopics(m *wire.MetadataChange, all bool) (news bool) {
 }
 
 // forgetLostPartitions drops the leaders of partitions that a recovery has undone, and wakes who waited for them. If they
-// are added again, their epochs begin anew. Called with mu held.
+// are added again, their epochs restart. Called with mu held.
 func (c *Cluster) forgetLostPartitions(was, is *wire.TopicInfo) {
 	if was == nil || is == nil || was.ID != is.ID {
 		return

@@ -109,7 +109,7 @@ func isFinal(err error) bool {
 		errors.Is(err, archive.ErrKey) || errors.Is(err, archive.ErrEmpty) || errors.Is(err, archive.ErrPruned)
 }
 
-// retry repeats a step until it succeeds, fails for good, or has been failing for too long.
+// retry repeats a step until it succeeds, fails permanently, or has been failing for too long.
 func retry(ctx context.Context, step func() error) error {
 	err := step()
 	for began := time.Now(); err != nil && !isFinal(err) && time.Since(began) < patience; err = step() {

@@ -30,7 +30,7 @@ func (q *queue) settle(v verdict) {
 	for o := s.From; o < s.From+protocol.Offset(s.Count); o++ {
 		j, _ := q.st.Job(o)
 		// A verdict on a finished message may be a repeat whose answer was lost. A renewal is not: its worker still has a message that
-		// another one has finished. Messages that retention removed went to nobody else. Those in a gap are lost.
+		// another one has finished. Messages that retention removed went to no other worker. Those in a gap are lost.
 		if (q.st.Final(o) || j.Outcome != 0) && (s.Verdict != wire.VerdictExtend || o < start) && !q.wasRevoked(o, s.Lease) && gaps.Skip(o) == o {
 			continue
 		}

@@ -153,7 +153,7 @@ func (t *cursorTable) skipGap(gap protocol.Gap, by protocol.Activation) {
 		}
 		highest = max(highest, c.Activation)
 	}
-	// In the lost tail, a subscription may have been created anew and gone on from the activation of any other.
+	// In the lost tail, a subscription may have been re-created, and continued from the activation of any other.
 	t.maxDeletedActivation = highest + by
 	for _, c := range t.byName {
 		if c.Filtered != 0 && c.Filtered == c.Activation { // an open transaction may still acknowledge for that consumer

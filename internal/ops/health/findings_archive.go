@@ -152,5 +152,5 @@ func standbys(all []client.StandbyStatus) []Finding {
 		return nil
 	}
 	return []Finding{clusterFinding(Warning, "standby_behind", strings.Join(sentences, " "),
-		"Read the logs of those brokers. If one was removed for good, delete its report below sites/ in the archive.")}
+		"Read the logs of those brokers. If one was removed permanently, delete its report below sites/ in the archive.")}
 }

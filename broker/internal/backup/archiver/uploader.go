@@ -21,7 +21,7 @@ const (
 	// uploadBytes is where one request stops, so that a failure during a long backlog wastes little.
 	uploadBytes = 128 << 20
 	uploadLimit = 10 * time.Minute
-	// baseWait is how long one request waits for a base. An upload for which nobody asks ends after baseAbandoned.
+	// baseWait is how long one request waits for a base. An upload without a request ends after baseAbandoned.
 	baseWait      = 5 * time.Second
 	baseAbandoned = 4 * baseWait
 )

@@ -91,7 +91,7 @@ func Open(cfg Config) (*Replayer, error) {
 		cfg.Archive = cfg.Archive.WithRetries()
 	}
 	cfg.Machine.FS, cfg.Machine.Room = cfg.FS, nil
-	cfg.Machine.Seglog.TailCacheBytes = -1 // nobody reads
+	cfg.Machine.Seglog.TailCacheBytes = -1 // A replay has no readers.
 	cfg.Machine.Metrics = cmp.Or(cfg.Machine.Metrics, fsm.NewMetrics(nil))
 	r := &Replayer{cfg: cfg, groups: map[uint64]*group{}}
 	r.metadata = &group{shard: raftnode.MetaShard, name: "the metadata", metadata: meta.NewMachine()}

@@ -161,7 +161,7 @@ func (c *coordinator) preview(ctx context.Context) (casualties []casualty, err e
 	return casualties, nil
 }
 
-// checkBrokers checks that every member either answers, or is named as lost and answers nobody.
+// checkBrokers checks that every member either answers, or is named as lost and answers no survivor.
 func (c *coordinator) checkBrokers(ctx context.Context, members []protocol.BrokerID) error {
 	c.survivors = slices.DeleteFunc(members, func(b protocol.BrokerID) bool { return slices.Contains(c.Lost, b) })
 	if len(c.survivors) == 0 || c.survivors[0] != c.cfg.Self { // Two coordinators could choose different sources.

@@ -17,7 +17,7 @@ const (
 	// A recovered log continues indexStep and termStep above all surviving ones. That tells the archiver that entries are missing.
 	indexStep = 1 << 32
 	termStep  = 1 << 20
-	// Nobody knows where a partition without survivors ended, and an earlier recovery may have advanced it. Each
+	// The end of a partition without survivors is unknown, and an earlier recovery may have advanced it. Each
 	// generation therefore has a lowest index and offset, which are far above those of the one before.
 	generationIndexes = 4 * indexStep
 	generationOffsets = state.GenerationOffsets

@@ -159,7 +159,7 @@ func (m *Manager) previewMetadata() ([]byte, error) {
 	return snapshot.Bytes(), nil
 }
 
-// force returns once the replica leads on its own. A fence is lifted first, because nobody else could do that later.
+// force returns once the replica leads on its own. A fence is lifted first, because no other replica could lift it.
 func (m *Manager) force(ctx context.Context, r *replica, o *order) error {
 	f, node := o.Force, m.parts.Node
 	if err := m.unfence(ctx, r); err != nil {

@@ -84,7 +84,7 @@ type Manager struct {
 
 	answered map[protocol.BrokerID]bool // the brokers that have answered a request since the start; guarded by mu
 
-	coordinator  *coordinator      // runs, or has a result that nobody has fetched; guarded by mu
+	coordinator  *coordinator      // runs, or has a result that has not been fetched; guarded by mu
 	coordinators chan *coordinator // hands it to Run; capacity 1
 }
 

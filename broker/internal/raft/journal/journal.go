@@ -234,7 +234,7 @@ func (j *Journal) ImportSnapshot(s pb.Snapshot, replicaID uint64) error {
 	return j.ImportAll([]Import{{Snapshot: s, Replica: replicaID}})
 }
 
-// Import lets a replica begin anew with a snapshot.
+// Import lets a replica restart from a snapshot.
 type Import struct {
 	Snapshot pb.Snapshot
 	Replica  uint64

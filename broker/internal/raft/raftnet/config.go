@@ -164,7 +164,7 @@ const (
 	RejectWipedDirectory RejectCode = 6  // the data directory is not the one the broker registered with
 	RejectBusy           RejectCode = 7  // not now: starting, or the previous incarnation is not yet gone
 	RejectOther          RejectCode = 8  // refused by CheckPeer for a reason of its own
-	RejectRetired        RejectCode = 9  // the broker was taken out of the cluster for good; said by CheckPeer
+	RejectRetired        RejectCode = 9  // the broker was removed from the cluster permanently; reported by CheckPeer
 	RejectLost           RejectCode = 10 // the cluster was recovered without this data directory; said by CheckPeer
 )
 

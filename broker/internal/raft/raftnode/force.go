@@ -109,7 +109,7 @@ func (n *Node) ForcePartition(seed Seed, cmd []byte) error {
 	if err != nil {
 		return err
 	}
-	first := pb.Entry{ // Dragonboat requires a client and a key, although nobody waits for the result.
+	first := pb.Entry{ // Dragonboat requires a client and a key, although no caller waits for the result.
 		Type: pb.EncodedEntry, Term: ss.Term, Index: ss.Index + 1, ClientID: 1, Key: 1, Cmd: append([]byte{plainCommand}, cmd...),
 	}
 	return n.logs.ILogDB.SaveRaftState([]pb.Update{{
