@@ -3,6 +3,7 @@ package engine
 import (
 	"bytes"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -23,7 +24,7 @@ const (
 )
 
 // Environment describes this machine and the filesystem of a directory, where it writes and removes a small file. What cannot
-// be found out is left empty. It takes as long as 200 fsyncs.
+// be found out is left empty. It takes as long as 200 fsyncs and 21 round trips.
 func Environment(dir string) results.Environment {
 	e := results.Environment{
 		Trunkbench: version(), Go: runtime.Version(), OS: system(), CPU: field("/proc/cpuinfo", "model name"),
@@ -31,6 +32,9 @@ func Environment(dir string) results.Environment {
 	}
 	if d, err := measureFsync(dir); err == nil {
 		e.FsyncP50us, e.FsyncP99us = float64(d.at(50)), float64(d.at(99))
+	}
+	if d, err := measureRoundTrip(); err == nil {
+		e.RoundTripP50us = float64(d.at(50))
 	}
 	return e
 }
@@ -121,6 +125,33 @@ func measureFsync(dir string) (*distribution, error) {
 		}
 		if err := unix.Fdatasync(int(f.Fd())); err != nil {
 			return nil, err
+		}
+		d.record(time.Since(begin))
+	}
+	return d, nil
+}
+
+// measureRoundTrip sends a datagram to its own socket, twice for each sample.
+func measureRoundTrip() (*distribution, error) {
+	const samples = 21
+	c, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	if err := c.SetDeadline(time.Now().Add(samples * time.Second)); err != nil {
+		return nil, err
+	}
+	d, datagram := newDistribution(fineDigits), make([]byte, 1)
+	for range samples {
+		begin := time.Now()
+		for range 2 {
+			if _, err := c.WriteTo(datagram, c.LocalAddr()); err != nil {
+				return nil, err
+			}
+			if _, err := c.Read(datagram); err != nil {
+				return nil, err
+			}
 		}
 		d.record(time.Since(begin))
 	}

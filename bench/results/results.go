@@ -44,6 +44,8 @@ type Environment struct {
 	FsyncP99us float64 `json:"fsync_p99_us"`
 	// LoadBefore is the load average of the last minute before the first run: other programs at work.
 	LoadBefore float64 `json:"load_before"`
+	// RoundTripP50us is that of a datagram on the loopback interface, with any delay that the benchmark imposes.
+	RoundTripP50us float64 `json:"round_trip_p50_us,omitempty"`
 }
 
 // Verdict says what a run is worth.

@@ -67,6 +67,7 @@ func Run(ctx context.Context, opts Options) (*results.File, error) {
 	m.file = &results.File{Schema: results.Schema, Created: time.Now().UTC(), Command: opts.Command}
 	m.file.Environment = engine.Environment(base)
 	m.file.Environment.Trunkbench = opts.Version
+	m.Say("a round trip takes %.0f us, and an fdatasync %.0f us", m.file.Environment.RoundTripP50us, m.file.Environment.FsyncP50us)
 	for round := 1; round <= opts.Rounds; round++ {
 		for _, s := range opts.Systems {
 			m.system(ctx, s, round)

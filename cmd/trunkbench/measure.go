@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/drivers"
 	"github.com/trunkline/trunkline/bench/engine"
+	"github.com/trunkline/trunkline/bench/latency"
 	"github.com/trunkline/trunkline/bench/report"
 	"github.com/trunkline/trunkline/bench/report/drawing"
 	"github.com/trunkline/trunkline/bench/results"
@@ -30,6 +31,8 @@ type measuring struct {
 	warmup    time.Duration // negative: the workload's own
 	out       string
 	dir       string
+	cloud     bool
+	delays    latency.Profile
 }
 
 func (m *measuring) flags(cmd *cobra.Command) {
@@ -39,6 +42,7 @@ func (m *measuring) flags(cmd *cobra.Command) {
 	f.DurationVar(&m.warmup, "warmup", -1, "warm-up time before measuring (default: set by the workload)")
 	f.StringVar(&m.out, "out", "trunkbench-out", "directory for results.json, report.html and plots/; existing files are overwritten")
 	f.StringVar(&m.dir, "dir", "", "where the clusters keep their data while they run (default: the system's temporary directory)")
+	m.latencyFlags(cmd)
 }
 
 func runCommand() *cobra.Command {
@@ -70,7 +74,8 @@ func compareCommand() *cobra.Command {
 		Use:   "compare",
 		Short: "Run the same workloads on several systems, interleaved, and print each figure's median, spread and ratio",
 		Example: `  trunkbench compare --drivers trunkline,jetstream --workload publish-256b-4p,sync-1p
-  trunkbench compare --drivers 'trunkline,jetstream:*,kafka:*,rabbitmq' --workload rate-10k --rounds 5`,
+  trunkbench compare --drivers 'trunkline,jetstream:*,kafka:*,rabbitmq' --workload rate-10k --rounds 5
+  trunkbench compare --cloud --workload sync-1p,sync-16p,kv-put`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return m.measure(cmd) },
 	}
@@ -141,6 +146,9 @@ func (m *measuring) measure(cmd *cobra.Command, list ...*workload.Workload) erro
 		}
 	}
 	if err := makeOut(m.out); err != nil {
+		return err
+	}
+	if err := m.imposeLatency(cmd); err != nil {
 		return err
 	}
 	live := newLive(cmd.ErrOrStderr())
