@@ -9,7 +9,7 @@ PEERS    := $(BIN)/peers
 NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 
 .PHONY: scale fleet fleet-mqtt members bench bench-speed bench-chart bench-keys bench-overload bench-kafka
-.PHONY: bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq
+.PHONY: bench-transactions bench-peers costs counts floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq
 .PHONY: peer-etcd peer-mosquitto test-peers neighbours neighbours-limited
 
 scale: build ## measure idle cost, restart time and failover pause with 200 partitions on three brokers (SCALE_FLAGS; --topics 200,2000 compares the cost per topic)
@@ -69,6 +69,9 @@ bench-peers: build ## run every workload on every installed system, which takes 
 
 costs: build ## measure the overhead of access control, quotas, the console, tracing, open and scheduled messages, relays and many consumers; 20 minutes (COSTS=name, MAX_ROUNDS)
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -run '^$$' -bench '$(or $(COSTS),.)' -benchtime 1x -timeout 30m ./bench/blackbox
+
+counts: ## print the round trips, fsyncs, packets and allocations of each basic operation, in simulated time
+	@$(GO) test -tags $(TEST_TAGS) -count 1 -cpu 1 -v -run '^TestOperationCounts$$' ./broker
 
 floor: ## measure the time and memory that 2000 connections cost in quic-go alone
 	$(GO) test -run '^$$' -bench Floor -benchtime 1x ./broker/internal/transport

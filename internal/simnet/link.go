@@ -19,6 +19,23 @@ type Link struct {
 	// Down drops packets. It holds back the bytes of streams, and their ends, until the link is up again.
 	Down  bool
 	Delay time.Duration
+	// Exact makes Delay the whole latency. Otherwise the network adds a little, which varies for packets.
+	Exact bool
+}
+
+// latency returns how long the link takes, given what the network would add.
+func (l Link) latency(added time.Duration) time.Duration {
+	if l.Exact {
+		return l.Delay
+	}
+	return l.Delay + added
+}
+
+// Sent returns the number of packets so far. Each write to a stream counts as one.
+func (n *Network) Sent() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.sent
 }
 
 // Links returns the current condition of a link. It is called with the network's lock held.
@@ -46,7 +63,7 @@ func (n *Network) awaitRoundTrip(ctx context.Context, from, to netip.AddrPort) e
 		out, back := n.link(from, to), n.link(to, from)
 		n.mu.Unlock()
 		if !out.Down && !back.Down {
-			time.Sleep(2*minLatency + out.Delay + back.Delay)
+			time.Sleep(out.latency(minLatency) + back.latency(minLatency))
 			return nil
 		}
 		select {

@@ -44,6 +44,7 @@ type Network struct {
 	listeners map[netip.AddrPort]*listener
 	streams   int // how many stream connections have been made
 	assigned  int // how many ports have been assigned; a port is reused as late as possible
+	sent      int // see Sent
 	path      Path
 	links     Links
 }
@@ -229,26 +230,27 @@ func (c *Conn) WriteTo(b []byte, addr net.Addr) (int, error) {
 	if c.network.path != nil {
 		fate = c.network.path(c.local, to, len(b))
 	}
+	c.network.sent++
 	link := c.network.link(c.local, to)
 	switch peer := cmp.Or(c.network.sockets[to], c.network.sockets[wildcard(to)]); {
 	case link.Down:
 	case fate == Delivered && peer != nil:
-		peer.enqueue(packet{data: bytes.Clone(b), from: c.local}, link.Delay)
+		peer.enqueue(packet{data: bytes.Clone(b), from: c.local}, link)
 	case fate == Delivered && c.remote.IsValid() && !c.network.link(to, c.local).Down:
-		c.enqueue(packet{icmp: syscall.ECONNREFUSED}, link.Delay)
+		c.enqueue(packet{icmp: syscall.ECONNREFUSED}, link)
 	case fate == TooBig && c.remote.IsValid():
-		c.enqueue(packet{icmp: syscall.EMSGSIZE}, link.Delay)
+		c.enqueue(packet{icmp: syscall.EMSGSIZE}, link)
 	}
 	return len(b), nil
 }
 
 // enqueue lets a packet overtake those that other senders' links delay. It is called with the network's lock held.
-func (c *Conn) enqueue(p packet, delay time.Duration) {
+func (c *Conn) enqueue(p packet, link Link) {
 	if len(c.queue) == maxQueued {
 		return
 	}
 	now := time.Now()
-	p.arrival = now.Add(latency(now) + delay)
+	p.arrival = now.Add(link.latency(latency(now)))
 	i := len(c.queue)
 	for i > 0 && c.queue[i-1].from != p.from && c.queue[i-1].arrival.Sub(p.arrival) > minLatency {
 		i--

@@ -159,7 +159,8 @@ func (s *stream) Write(b []byte) (n int, err error) {
 			return n, os.ErrDeadlineExceeded
 		case to.queued < streamBuffer:
 			size := min(len(b)-n, streamBuffer-to.queued)
-			to.queue = append(to.queue, packet{data: bytes.Clone(b[n : n+size]), arrival: now.Add(minLatency + link.Delay)})
+			to.queue = append(to.queue, packet{data: bytes.Clone(b[n : n+size]), arrival: now.Add(link.latency(minLatency))})
+			s.network.sent++
 			to.queued, n = to.queued+size, n+size
 			s.changed.Broadcast()
 		case to.closed && s.writeBy.IsZero(): // Nothing signals that the link is up again.

@@ -3,7 +3,6 @@ package journal
 import (
 	"cmp"
 	"fmt"
-	"sync"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/failpoint"
@@ -23,7 +22,7 @@ type wal struct {
 	index index
 
 	// mu is held by whoever writes, during I/O too. It guards the following.
-	mu      sync.Mutex
+	mu      ioMutex
 	batch   batch
 	seen    map[nodeID]struct{}  // replicas of the save that is planned
 	files   []*file              // with rounds, by id; the last one is written; changed under index.mu too
