@@ -96,6 +96,7 @@ type Bucket struct {
 	seen     []atomic.Uint64 // by partition; see Client.revisionsOf
 
 	lastSnapshot atomic.Uint64 // numbers the listings
+	lockWasFree  atomic.Bool   // the latest attempt at any lock has succeeded; see lockRequest.try
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelCauseFunc

@@ -265,7 +265,7 @@ func (r *lockRequest) acquire(ctx context.Context) (*Lock, error) {
 		defer cancel()
 		defer context.AfterFunc(r.shared.ctx, cancel)()
 	}
-	l, err := r.try(ctx)
+	l, err := r.try(ctx, r.b.lockWasFree.Load())
 	if r.wait && errors.Is(err, ErrLocked) {
 		l, err = r.tryWhenFree(ctx)
 	}
@@ -282,7 +282,7 @@ func (r *lockRequest) acquire(ctx context.Context) (*Lock, error) {
 }
 
 // tryWhenFree tries whenever the key is without a value. After an attempt has lost a race, the watch reports the winner's
-// release.
+// release. A waiter that read the key first would always lose to a holder that locks again at once.
 func (r *lockRequest) tryWhenFree(ctx context.Context) (*Lock, error) {
 	for state, err := range r.b.watchKey(ctx, r.key) {
 		if err != nil {
@@ -291,31 +291,37 @@ func (r *lockRequest) tryWhenFree(ctx context.Context) (*Lock, error) {
 		if state.Token != 0 {
 			continue
 		}
-		if l, err := r.try(ctx); !errors.Is(err, ErrLocked) {
+		if l, err := r.try(ctx, true); !errors.Is(err, ErrLocked) {
 			return l, err
 		}
 	}
 	return nil, ErrClosed
 }
 
-// try acquires the lock unless it is held. It reads first, so that a lock that is held costs no write.
-func (r *lockRequest) try(ctx context.Context) (*Lock, error) {
+// try acquires the lock unless it is held. The conditional write alone decides that. Unless the lock is likely to be free,
+// try reads first, so that polling a held lock costs no writes, and a client that may not read fails at its first lock.
+func (r *lockRequest) try(ctx context.Context, likelyFree bool) (*Lock, error) {
 	if err := checkKey(r.key); err != nil {
 		return nil, err
 	}
-	for {
+	for ; ; likelyFree = false {
 		s, err := r.session()
 		if err != nil {
 			return nil, err
 		}
-		state, err := r.b.lockState(ctx, r.key)
-		switch {
-		case err != nil:
-			return nil, err
-		case state.Token != 0:
-			return nil, ErrLocked
+		if !likelyFree {
+			switch state, err := r.b.lockState(ctx, r.key); {
+			case err != nil:
+				return nil, err
+			case state.Token != 0:
+				return nil, ErrLocked
+			}
 		}
 		l, err := r.create(ctx, s)
+		r.b.lockWasFree.Store(err == nil)
+		if likelyFree && err != nil && !errors.Is(err, ErrLocked) && ctx.Err() == nil {
+			continue // A refusal, for example by a full partition, does not matter while the lock is held.
+		}
 		if r.wait && errors.Is(err, errLockDelayed) { // no change of the key announces the end of the delay
 			if !wait.For(ctx, lockDelayPoll) {
 				return nil, fmt.Errorf("%w (%w)", contextErr(ctx), errLockDelayed)

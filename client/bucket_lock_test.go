@@ -319,3 +319,32 @@ func TestMoreLocksThanStreamsAreWatched(t *testing.T) {
 		require.NoError(t, second.Unlock(ctx))
 	})
 }
+
+func TestFreeLocksCostNoReadsAndHeldOnesNoWrites(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var reads, writes atomic.Int32
+		ctx, b := within(t), bucketB(t, startWithBucket(t, fakebroker.Config{
+			KeyRequest: func(_ protocol.BrokerID, r *wire.KeyRequest) bool {
+				if r.Op == wire.KeyGet {
+					reads.Add(1)
+				}
+				return true
+			},
+			Produce: func(protocol.TopicPartition, batch.Header) fakebroker.Fault {
+				writes.Add(1)
+				return fakebroker.Fault{}
+			},
+		}, 1, wire.TopicConfig{}))
+		for i := range 5 {
+			_, err := b.Lock(ctx, strconv.Itoa(i))
+			require.NoError(t, err)
+		}
+		require.EqualValues(t, 1, reads.Load(), "only the first lock reads")
+		writes.Store(0)
+		for range 5 {
+			_, err := b.TryLock(ctx, "0")
+			require.ErrorIs(t, err, client.ErrLocked)
+		}
+		require.EqualValues(t, 1, writes.Load(), "only the first attempt writes")
+	})
+}

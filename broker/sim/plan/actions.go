@@ -80,7 +80,7 @@ var actions = []action{
 	{"keys", 1, "put" + onKeys + " key=$key spread count=5 size=200K pause?=300ms"}, // a listing needs a page for each
 	{"keys", 3, "watch" + onKeys + running + " count?=3|70 nearest? resume? slow?=3s &"},
 	{"keys", 2, "session" + onKeys + " key=$key hold=100ms|6s &"},
-	{"keys", 3, "lock" + onKeys + " hold=10ms|2s key?=$key &"},
+	{"keys", 3, "lock" + onKeys + " hold=10ms|2s key?=$key twice? &"},
 	{"keys", 3, "put-object app=$app topic=$bucket size=10|50K|200K count?=2|5"},
 	{"keys", 2, "get-object app=$app topic=$bucket"},
 	{"keys", 1, "search-disks topic=$bucket"},

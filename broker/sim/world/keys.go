@@ -223,7 +223,17 @@ func (c *call) holdUntil(lost <-chan struct{}) {
 	}
 }
 
+// lock may take the lock twice in a row, because the SDK then writes its key without reading it first.
 func (c *call) lock() error {
+	if c.Has("twice") {
+		if err := c.holdLock(false); err != nil {
+			return err
+		}
+	}
+	return c.holdLock(c.Has("key"))
+}
+
+func (c *call) holdLock(write bool) error {
 	return c.withBucket(c.topic, func(ctx context.Context, b *client.Bucket) error {
 		waiting, cancel := context.WithTimeout(ctx, patience/2)
 		defer cancel()
@@ -241,7 +251,7 @@ func (c *call) lock() error {
 		if l.Err() == nil {
 			c.update(func() { c.history.Holds = append(c.history.Holds, h) })
 		}
-		if c.holdUntil(released); c.Has("key") {
+		if c.holdUntil(released); write {
 			err = c.fencedPut(l, b)
 		}
 		release()
