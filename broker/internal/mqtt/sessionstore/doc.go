@@ -28,7 +28,8 @@
 // The outbox publishes wills, and the exactly-once messages of persistent sessions. A record enters it in the same batch
 // as the change that causes it, so a session remembers a message if and only if the message will be published. The
 // result of each change names the partitions for which the outbox still has records of the session, whose later messages
-// wait for those.
+// wait for those. An exactly-once message takes three commits: the change with its sequence number, the append, and the
+// release with the tombstones. A busy outbox, and one with a retained record, commits the sequence numbers separately.
 //
 // A connection that is detached while its messages may be under way is fenced (fence.go). The coordinator of a topic
 // copies its retained messages from the log to their bucket (retained.go).

@@ -98,6 +98,7 @@ type edit struct {
 
 	connChanged, sessionChanged bool
 	records                     []batch.Record
+	numbered                    []*outbox // see numberAhead
 }
 
 func (s *store) edit(e *entry) *edit {
@@ -233,6 +234,9 @@ func (u *edit) commit() {
 			}
 		}
 		u.records = append(u.records, r)
+	}
+	for _, o := range u.numbered {
+		u.records = append(u.records, o.batchRecord(o.queue[o.numbered-1].number))
 	}
 	if len(u.records) > 0 {
 		u.written = u.s.write(u.records...)

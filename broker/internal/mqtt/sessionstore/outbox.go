@@ -24,6 +24,9 @@ const partitionKeySize = 12
 // fullPause is the time between two attempts to publish to a full partition with queue retention.
 const fullPause = time.Second
 
+// maxDeferred bounds the tombstones that wait for another write.
+const maxDeferred = 256
+
 // outboxProducers has the producer of each coordinator's outboxes.
 var outboxProducers = func() (ids [Partitions]protocol.ProducerID) {
 	for n := range ids {
@@ -41,8 +44,11 @@ type outbox struct {
 	running    bool
 	progressed time.Time // when the queue was last empty or has last shrunk
 	full       bool      // the partition has refused the oldest records, because it has reached its size limit
+	busy       bool      // the goroutine has taken a batch
 
-	// These fields belong to the goroutine.
+	numbered, numberedBytes int // the oldest records, if numberAhead has made them the next batch
+
+	// These fields belong to the goroutine while it is busy.
 	opened  bool
 	next    protocol.Sequence
 	sending *numberedBatch // the batch that may have been appended; nil if there is none
@@ -56,6 +62,11 @@ type numberedBatch struct {
 	last  uint64
 }
 
+// batchRecord returns the record that numbers the next batch, which ends with the record last.
+func (o *outbox) batchRecord(last uint64) batch.Record {
+	return batch.Record{Key: o.key(keyBatch), Value: be.AppendUint64(be.AppendUint64(nil, uint64(o.next)), last)}
+}
+
 // outgoing is a record in an outbox.
 type outgoing struct {
 	number   uint64
@@ -66,6 +77,9 @@ type outgoing struct {
 	deadline time.Time // see publishPatience
 	done     chan struct{}
 	err      error // set before done is closed
+
+	plain          bool // it is valid and not retained, so nothing can refuse it before the append
+	releaseFollows bool // its client will release it, which is another write
 }
 
 func (o *outbox) key(prefix byte) []byte { return partitionKey(prefix, o.to) }
@@ -113,7 +127,7 @@ func (s *store) queueOutgoing(o *outbox, number uint64, encoded []byte, holder b
 	}
 	m := &outgoing{number: number, encoded: encoded, deadline: o.progressed.Add(publishPatience), done: make(chan struct{})}
 	if r, err := publisher.Decode(encoded); err == nil {
-		m.session = string(attr.ParseMessage(r.Headers).ClientID)
+		m.session, m.plain = string(attr.ParseMessage(r.Headers).ClientID), !publisher.IsRetained(&r)
 	}
 	s.countPending(m.session, o, 1)
 	o.queue = append(o.queue, m)
@@ -155,8 +169,21 @@ func (u *edit) publish(to protocol.TopicPartition, encoded []byte) *outgoing {
 	o := u.s.outbox(to)
 	m := u.s.queueOutgoing(o, u.s.lastOutgoing+1, encoded, u.holder(to))
 	u.records = append(u.records, batch.Record{Key: be.AppendUint64(o.key(keyOutgoing), m.number), Value: encoded})
+	u.numberAhead(o, m)
 	u.s.startOutbox(o)
 	return m
+}
+
+// numberAhead stores the sequence number of an outbox's newest record together with the record, which saves a commit. That
+// number is known only while no batch is under way.
+func (u *edit) numberAhead(o *outbox, m *outgoing) {
+	if o.busy || !o.opened || !m.plain || o.numbered != len(o.queue)-1 || !u.s.c.cfg.Publisher.Fits(o.numbered, o.numberedBytes, len(m.encoded)) {
+		return
+	}
+	o.numbered, o.numberedBytes = o.numbered+1, o.numberedBytes+len(m.encoded)
+	if !slices.Contains(u.numbered, o) {
+		u.numbered = append(u.numbered, o)
+	}
 }
 
 // startOutbox runs the goroutine of an outbox if it has work; mu is held.
@@ -166,8 +193,8 @@ func (s *store) startOutbox(o *outbox) {
 	}
 	o.running = true
 	s.Go(func() {
-		for next, stored := s.nextBatch(o); len(next) > 0; next, stored = s.nextBatch(o) {
-			if err := s.forward(o, next, stored); err != nil {
+		for next, stored, numbered := s.nextBatch(o); len(next) > 0; next, stored, numbered = s.nextBatch(o) {
+			if err := s.forward(o, next, stored, numbered); err != nil {
 				s.Fail(err)
 				return
 			}
@@ -175,21 +202,21 @@ func (s *store) startOutbox(o *outbox) {
 	})
 }
 
-// nextBatch returns the oldest records, and a channel that is closed when they are committed. If there are none, the
-// goroutine has ended.
-func (s *store) nextBatch(o *outbox) ([]*outgoing, <-chan struct{}) {
+// nextBatch returns the oldest records, a channel that is closed when they are committed, and whether that includes their
+// sequence numbers. If there are none, the goroutine has ended.
+func (s *store) nextBatch(o *outbox) (next []*outgoing, stored <-chan struct{}, numbered bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := 0
-	for size := 0; n < len(o.queue) && s.c.cfg.Publisher.Fits(n, size, len(o.queue[n].encoded)); n++ {
+	n, numbered := o.numbered, o.numbered > 0
+	for size := 0; !numbered && n < len(o.queue) && s.c.cfg.Publisher.Fits(n, size, len(o.queue[n].encoded)); n++ {
 		size += len(o.queue[n].encoded)
 	}
-	o.running = n > 0
-	return slices.Clone(o.queue[:n]), s.written
+	o.running, o.busy, o.numbered, o.numberedBytes = n > 0, n > 0, 0, 0
+	return slices.Clone(o.queue[:n]), s.written, numbered
 }
 
 // forward takes one step towards publishing the oldest records. An error ends the store.
-func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) error {
+func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}, numbered bool) error {
 	if !o.opened {
 		if err := s.Await(s.Context(), stored); err != nil { // the epoch is committed too
 			return err
@@ -219,10 +246,12 @@ func (s *store) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 		}
 	}
 	o.sending = &numberedBatch{o.next, next[len(next)-1].number}
-	s.mu.Lock()
-	numbered := s.write(batch.Record{Key: o.key(keyBatch), Value: be.AppendUint64(be.AppendUint64(nil, uint64(o.next)), o.sending.last)})
-	s.mu.Unlock()
-	if err := s.Await(s.Context(), numbered); err != nil {
+	if !numbered {
+		s.mu.Lock()
+		stored = s.write(o.batchRecord(o.sending.last))
+		s.mu.Unlock()
+	}
+	if err := s.Await(s.Context(), stored); err != nil {
 		return err
 	}
 	err := s.c.cfg.Publisher.Append(s.Context(), o.to, s.producer, s.epoch, o.next, records)
@@ -293,7 +322,12 @@ func (s *store) finish(o *outbox, finished []*outgoing, err error) error {
 		m.encoded, m.err = nil, err
 		close(m.done)
 	}
-	s.write(tombstones...)
+	// A successor finds out by itself that records were appended, so their tombstones can share the commit of the release.
+	if err == nil && len(s.deferred)+len(tombstones) <= maxDeferred && slices.ContainsFunc(finished, func(m *outgoing) bool { return m.releaseFollows }) {
+		s.deferred = append(s.deferred, tombstones...)
+	} else {
+		s.write(tombstones...)
+	}
 	o.sending, o.queue = nil, slices.DeleteFunc(o.queue, func(m *outgoing) bool { return m.encoded == nil })
 	o.progressed, o.full = time.Now(), false
 	return nil

@@ -47,6 +47,7 @@ type store struct {
 	entries      map[string]*entry
 	connections  map[uint64]*entry
 	written      <-chan struct{} // closed when the latest write is committed
+	deferred     []batch.Record  // tombstones of the outboxes, which precede the next write or go with the next sweep
 	outboxes     map[protocol.TopicPartition]*outbox
 	lastOutgoing uint64
 	overdrawn    usageByAccount // the records in the outboxes for which the budget had no room
@@ -156,6 +157,9 @@ func (s *store) loadConnection(id, value []byte) error {
 
 // write queues records for one batch; mu is held.
 func (s *store) write(records ...batch.Record) <-chan struct{} {
+	if len(s.deferred) > 0 {
+		records, s.deferred = append(s.deferred, records...), nil
+	}
 	s.written = s.Writer.Enqueue(records...)
 	return s.written
 }
@@ -184,5 +188,8 @@ func (s *store) sweep() {
 	}
 	if inGrace {
 		s.write(heartbeat(s.c.cfg.Now()))
+	}
+	if len(s.deferred) > 0 {
+		s.write()
 	}
 }

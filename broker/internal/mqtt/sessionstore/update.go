@@ -253,6 +253,7 @@ func (s *store) change(req *request, i int, e *entry, change *wire.SessionChange
 	e.published = nil
 	for index, m := range change.Publish {
 		queued := u.publish(protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}, m.Record)
+		queued.releaseFollows = change.Close == nil
 		e.published = append(e.published, awaited{outgoing: queued, index: index, required: change.Close == nil && isRetained(m.Record)})
 	}
 	req.await(i, e.published)
