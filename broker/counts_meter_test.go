@@ -172,11 +172,7 @@ type meteredSteps struct{ before, run, after func() error }
 
 // measure returns the costs of an operation, less the packets and allocations of the idle cluster.
 func (m *meteredCluster) measure(steps meteredSteps, limit counts) countSample {
-	untimed := func(step func() error) {
-		if step != nil {
-			require.NoError(m.t, step())
-		}
-	}
+	untimed := func(steps ...func() error) { require.NoError(m.t, inSequence(steps...)()) }
 	repeat := func() countSample {
 		untimed(steps.before)
 		time.Sleep(37 * time.Millisecond) // This outlasts delayed acknowledgements, and shifts the phase of periodic work.
@@ -184,9 +180,7 @@ func (m *meteredCluster) measure(steps meteredSteps, limit counts) countSample {
 		untimed(steps.after)
 		return s
 	}
-	untimed(steps.before)
-	untimed(steps.run) // The first use may create internal topics.
-	untimed(steps.after)
+	untimed(steps.before, steps.run, steps.after) // The first use may create internal topics.
 	m.placeLeaders()
 	var busy, idle []countSample
 	for len(busy) < minSamples || len(busy) < maxSamples && !summarise(busy).within(limit) {

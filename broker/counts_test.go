@@ -29,17 +29,18 @@ var countedOperations = []struct {
 	{"Connect, TCP", counts{3, 0, 0, 0}, counts{3, 0, 0, 0}, countConnect(client.TransportTCP)},
 	{"Publish, QUIC", oneCommit, oneCommit, countPublish(client.TransportQUIC)},
 	{"Publish, TCP", oneCommit, oneCommit, countPublish(client.TransportTCP)},
-	{"New producer, publish", counts{3, 2, 1, 3}, oneCommit, countFirstPublish},
+	{"New producer, publish", counts{3, 2, 1, 3}, counts{2, 1, 1, 3}, countFirstPublish},
 	{"Publish to delivery", oneCommit, oneCommit, countDelivery},
 	{"Acknowledge", oneCommit, oneCommit, countAck},
-	{"Publish to worker", counts{2, 2, 2, 6}, oneCommit, countJob},
+	{"Publish to worker", oneCommit, oneCommit, countJob},
 	{"Acknowledge a job", oneCommit, oneCommit, countJobAck},
 	{"Put", oneCommit, oneCommit, countPut},
 	{"Get", counts{1, 1, 0, 0}, counts{1, 1, 0, 0}, countGet},
 	{"Compare-and-swap", oneCommit, oneCommit, countSwap},
-	{"Lock in a session", counts{2, 2, 1, 3}, oneCommit, countLock},
+	{"Lock in a session", oneCommit, oneCommit, countLock},
 	{"Unlock in a session", oneCommit, oneCommit, countUnlock},
-	{"Lock and unlock, no session", counts{4, 4, 3, 9}, counts{2, 2, 2, 6}, countPrivateLock},
+	{"Unlock to next holder", counts{2, 2, 2, 6}, oneCommit, countHandOver},
+	{"Lock and unlock, no session", counts{3, 3, 3, 9}, counts{2, 2, 2, 6}, countPrivateLock},
 
 	{"Transaction, 2 partitions", counts{1, 6, 7, 24}, counts{1, 3, 2, 9}, countTransaction},
 	{"Kafka transaction", counts{4, 5, 5, 21}, counts{3, 3, 3, 12}, countKafkaTransaction},
@@ -47,9 +48,9 @@ var countedOperations = []struct {
 	{"Kafka produce", oneCommit, oneCommit, countKafkaProduce},
 	{"Kafka offset commit", oneCommit, oneCommit, countKafkaCommit},
 	{"MQTT publish, QoS 1", oneCommit, oneCommit, countMQTTPublish(1)},
-	{"MQTT publish, QoS 2", counts{2, 5, 5, 15}, counts{2, 2, 2, 6}, countMQTTPublish(2)},
+	{"MQTT publish, QoS 2", counts{2, 3, 3, 9}, counts{2, 2, 2, 6}, countMQTTPublish(2)},
 	{"MQTT to delivery, QoS 1", oneCommit, oneCommit, countMQTTDelivery(1)},
-	{"MQTT to delivery, QoS 2", counts{1, 5, 5, 15}, counts{1, 2, 2, 6}, countMQTTDelivery(2)},
+	{"MQTT to delivery, QoS 2", counts{1, 3, 3, 9}, counts{1, 2, 2, 6}, countMQTTDelivery(2)},
 }
 
 // TestOperationCounts fails if an operation needs more round trips or fsyncs than its limit, or waits for a timer.
@@ -122,10 +123,21 @@ func (u *countedUser) publisher(opts ...client.Option) func() error {
 func inSequence(steps ...func() error) func() error {
 	return func() (err error) {
 		for i := 0; i < len(steps) && err == nil; i++ {
-			err = steps[i]()
+			if steps[i] != nil {
+				err = steps[i]()
+			}
 		}
 		return err
 	}
+}
+
+// inBackground splits a step into its start and the wait for its result.
+func inBackground(step func() error) (start, await func() error) {
+	result := make(chan error, 1)
+	return func() error {
+		go func() { result <- step() }()
+		return nil
+	}, func() error { return <-result }
 }
 
 func countConnect(over client.Transport) func(*countedUser) meteredSteps {
@@ -170,14 +182,19 @@ func countJob(u *countedUser) meteredSteps {
 	w, err := u.native().Worker(u.ctx, u.name, "w", client.StartAt(client.Earliest()))
 	require.NoError(u.t, err)
 	var j *client.Job
+	// A worker that is not waiting counts as busy, and returns its jobs.
+	receive, received := inBackground(func() (err error) { j, err = w.Receive(u.ctx); return err })
 	return meteredSteps{
-		run:   inSequence(publish, func() (err error) { j, err = w.Receive(u.ctx); return err }),
-		after: func() error { return errors.Join(w.Ack(j), w.Commit(u.ctx)) },
+		before: receive,
+		run:    inSequence(publish, received),
+		after:  func() error { return errors.Join(w.Ack(j), w.Commit(u.ctx)) },
 	}
 }
 
 // second counts the step that follows an operation instead.
-func (s meteredSteps) second() meteredSteps { return meteredSteps{before: s.run, run: s.after} }
+func (s meteredSteps) second() meteredSteps {
+	return meteredSteps{before: inSequence(s.before, s.run), run: s.after}
+}
 
 func countAck(u *countedUser) meteredSteps    { return countDelivery(u).second() }
 func countJobAck(u *countedUser) meteredSteps { return countJob(u).second() }
@@ -219,6 +236,18 @@ func countLock(u *countedUser) meteredSteps {
 	return meteredSteps{
 		run:   func() (err error) { l, err = s.Lock(u.ctx, "k"); return err },
 		after: func() error { return l.Unlock(u.ctx) },
+	}
+}
+
+func countHandOver(u *countedUser) meteredSteps {
+	s, err := u.bucket().NewSession()
+	require.NoError(u.t, err)
+	var first, next *client.Lock
+	lock, locked := inBackground(func() (err error) { next, err = s.Lock(u.ctx, "k"); return err })
+	return meteredSteps{
+		before: inSequence(func() (err error) { first, err = s.Lock(u.ctx, "k"); return err }, lock),
+		run:    inSequence(func() error { return first.Unlock(u.ctx) }, locked),
+		after:  func() error { return next.Unlock(u.ctx) },
 	}
 }
 
