@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -42,8 +43,10 @@ var countedOperations = []struct {
 	{"Unlock to next holder", counts{2, 2, 2, 6}, oneCommit, countHandOver},
 	{"Lock and unlock, no session", counts{3, 3, 3, 9}, counts{2, 2, 2, 6}, countPrivateLock},
 
-	{"Transaction, 2 partitions", counts{1, 6, 7, 24}, counts{1, 3, 2, 9}, countTransaction},
-	{"Kafka transaction", counts{4, 5, 5, 21}, counts{3, 3, 3, 12}, countKafkaTransaction},
+	{"Transaction, 2 partitions", counts{1, 3, 3, 18}, counts{1, 3, 2, 9}, countTransaction},
+	{"Transaction, key and ack", counts{1, 3, 3, 18}, counts{1, 3, 2, 9}, countProcessing},
+	{"Kafka transaction", counts{4, 4, 4, 18}, counts{3, 3, 3, 12}, countKafkaTransactions(1)},
+	{"Kafka transaction, 3 times", counts{12, 12, 17, 57}, counts{9, 9, 9, 30}, countKafkaTransactions(3)},
 
 	{"Kafka produce", oneCommit, oneCommit, countKafkaProduce},
 	{"Kafka offset commit", oneCommit, oneCommit, countKafkaCommit},
@@ -271,6 +274,26 @@ func countTransaction(u *countedUser) meteredSteps {
 	}}
 }
 
+// countProcessing acknowledges a message, writes a key and publishes a result.
+func countProcessing(u *countedUser) meteredSteps {
+	publish, c, results := u.publisher(), u.native(), "remote-"+u.name
+	u.createTopic(results)
+	require.NoError(u.t, errorOf(c.Admin().CreateBucket(u.ctx, u.name+"-state", client.BucketSpec{Partitions: 1})))
+	kv, err := c.Bucket(u.ctx, u.name+"-state")
+	require.NoError(u.t, err)
+	sub, err := c.Subscribe(u.ctx, u.name, "s", client.StartAt(client.Earliest()))
+	require.NoError(u.t, err)
+	var m *client.Message
+	return meteredSteps{
+		before: inSequence(publish, func() (err error) { m, err = sub.Receive(u.ctx); return err }),
+		run: func() error {
+			return c.Transact(u.ctx, func(tx *client.Transaction) error {
+				return errors.Join(tx.Ack(m), tx.Put(kv, "k", m.Value), tx.Publish(results, countedRecord))
+			})
+		},
+	}
+}
+
 // kafka creates the topic, and returns a client and a function that publishes with it.
 func (u *countedUser) kafka(opts ...kgo.Opt) (*kgo.Client, func() error) {
 	u.createTopic(u.name)
@@ -295,9 +318,17 @@ func countKafkaCommit(u *countedUser) meteredSteps {
 	}
 }
 
+// countKafkaTransactions runs transactions back to back, so that each meets the end of the one before.
+func countKafkaTransactions(n int) func(*countedUser) meteredSteps {
+	return func(u *countedUser) meteredSteps {
+		one := countKafkaTransaction(u, n)
+		return meteredSteps{before: one.before, run: inSequence(slices.Repeat([]func() error{one.run}, n)...)}
+	}
+}
+
 // countKafkaTransaction publishes a result, and commits it together with the offset of its input.
-func countKafkaTransaction(u *countedUser) meteredSteps {
-	_, produce := u.kafka()
+func countKafkaTransaction(u *countedUser, inputs int) meteredSteps {
+	source, _ := u.kafka(kgo.ManualFlushing())
 	results := u.name + "-results"
 	u.createTopic(results)
 	s, err := kgo.NewGroupTransactSession(kgo.Dialer(host.Network.DialContext), kgo.SeedBrokers(u.any().KafkaAddr()),
@@ -306,8 +337,13 @@ func countKafkaTransaction(u *countedUser) meteredSteps {
 	require.NoError(u.t, err)
 	u.closers = append(u.closers, s.Close)
 	return meteredSteps{
-		before: inSequence(produce, func() error { return s.PollFetches(u.ctx).Err() }),
-		run: inSequence(s.Begin, func() error {
+		before: func() error { // One batch has all inputs, so no transaction waits for a fetch.
+			for range inputs {
+				source.Produce(u.ctx, &kgo.Record{Topic: u.name, Value: countedRecord.Value}, nil)
+			}
+			return source.Flush(u.ctx)
+		},
+		run: inSequence(func() error { return s.PollRecords(u.ctx, 1).Err() }, s.Begin, func() error {
 			return s.ProduceSync(u.ctx, &kgo.Record{Topic: results, Value: countedRecord.Value}).FirstErr()
 		}, func() error {
 			committed, err := s.End(u.ctx, kgo.TryCommit)

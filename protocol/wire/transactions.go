@@ -56,7 +56,7 @@ type JobAck struct {
 // TransactionOutcome is the response to [CommitTransaction].
 type TransactionOutcome struct {
 	Aborted *Error // why nothing takes effect; nil if the transaction is committed
-	// Pending reports that a partition has not applied the outcome yet. The session's next transaction would wait for it.
+	// Pending reports that a partition is slow to apply an outcome. The session's next transaction may wait for it.
 	Pending bool
 	// Coordinator is the broker to which the session's requests take the shortest way.
 	Coordinator protocol.BrokerID
@@ -126,6 +126,18 @@ type TransactionRecord struct {
 	// Generation is the number of recoveries with data loss that the cluster had when the producer got its ID, or when a
 	// native transaction began.
 	Generation uint32
+	// Predecessor is the transaction before the latest, while a partition may not have applied it. It needs level 9.
+	Predecessor *DecidedTransaction
+}
+
+// DecidedTransaction has what a coordinator needs to deliver a decision. See [TransactionRecord] for the fields.
+type DecidedTransaction struct {
+	State       TransactionState // TransactionPrepareCommit or TransactionPrepareAbort
+	Writer      protocol.ProducerID
+	Epoch       protocol.ProducerEpoch
+	Number      uint64
+	StartMillis uint64
+	Partitions  []Participant
 }
 
 // ListTransactions requests the open transactions of the whole cluster, of which it returns those that the client owns
@@ -180,6 +192,9 @@ type ApplyTransaction struct {
 	Topic     protocol.TopicID
 	Partition protocol.Partition
 	Operation []byte // a decoded one aliases the input
+	// Speculative marks the prepare of a transaction that may yet fail on its keys. A partition that has many aborted
+	// records declines it with protocol.CodeInvalidTransactionState.
+	Speculative bool
 }
 
 // TransactionOK is the response to [AbortTransaction] and [ApplyTransaction].
@@ -275,6 +290,16 @@ func (m *TransactionRecord) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.UpdateMillis)
 	mpack.Optional(c, &m.Reason, nested)
 	mpack.Uint(c, &m.Generation)
+	mpack.Optional(c, &m.Predecessor, nested)
+}
+
+func (m *DecidedTransaction) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.State)
+	mpack.Uint(c, &m.Writer)
+	mpack.Uint(c, &m.Epoch)
+	mpack.Uint(c, &m.Number)
+	mpack.Uint(c, &m.StartMillis)
+	mpack.Slice(c, &m.Partitions, protocol.MaxTransactionPartitions, nested)
 }
 
 func (m *ListTransactions) fields(c *mpack.Codec) { mpack.Optional(c, &m.Partition, mpack.Uint) }
@@ -315,6 +340,7 @@ func (m *ApplyTransaction) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Topic)
 	mpack.Uint(c, &m.Partition)
 	c.View(&m.Operation)
+	c.Bool(&m.Speculative)
 }
 
 func (*TransactionOK) fields(*mpack.Codec) {}

@@ -160,6 +160,7 @@ type Backend struct {
 	keys         *keyserver.Manager
 	groups       *kafkagroup.Coordinator
 	transactions *transaction.Coordinator
+	resolver     *transaction.Resolver
 	sessions     *sessionservice.Service
 	registry     *subscriptions.Registry
 	clients      clientSet
@@ -214,12 +215,13 @@ func New(cfg Config) (*Backend, error) {
 		ChunkBytes: cfg.Consume.ChunkBytes, Log: cfg.Log, Registerer: cfg.Registerer, CheckTransaction: b.checkTransaction,
 	})
 	b.groups = b.newGroups()
-	b.transactions = b.newTransactions()
+	b.transactions, b.resolver = b.newTransactions(), transaction.NewResolver(b.checkTransaction, cfg.Now)
 	b.sessions = b.newSessions()
 	var ctx context.Context
 	ctx, b.stop = context.WithCancel(context.Background())
 	for _, run := range []func(context.Context){
 		b.watcher.Run, b.registry.Run, b.followLeaders, b.followTopics, b.followAccess, b.replicateInternalTopics, b.abortOrphans,
+		b.resolver.Run,
 	} {
 		b.wg.Go(func() { run(ctx) })
 	}

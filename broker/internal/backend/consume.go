@@ -143,6 +143,10 @@ func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 		if c := b.topic(o.Topic).Config; c.Compacted && !part.Compacted() || c.LogCompaction && !compacts(part) {
 			return nil, protocol.Errorf(protocol.CodeUnavailable, "partition %s has not created its key index yet", tp)
 		}
+		needsEnd := !o.AnyReplica && (o.StopAtEnd || o.Keys != nil && o.Keys.Latest)
+		if !b.resolver.AwaitCommits(ctx, part) && needsEnd {
+			return nil, protocol.Errorf(protocol.CodeUnavailable, "the end of partition %s depends on the outcome of a transaction", tp)
+		}
 		open := o
 		if _, known := part.Cursor(o.Subscription); !known && o.Subscription != "" {
 			if added, _ := b.registry.Inherited(ctx, tp, o.Subscription); added { // the partition is younger than the subscription
@@ -205,6 +209,9 @@ func (p *Principal) Work(o wire.WorkOpen) (*Grant[*Worker], error) {
 		}
 		if err := p.b.checkShared(o.Topic, policy); err != nil {
 			return nil, err
+		}
+		if !o.Again {
+			p.b.awaitTopicCommits(ctx, o.Topic)
 		}
 		w := &Worker{delivery: delivery{p: p, tp: protocol.TopicPartition{Topic: o.Topic}}}
 		if p.IsBroker() { // it works for a member of a group, whose coordinator creates the queue

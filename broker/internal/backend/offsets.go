@@ -44,6 +44,7 @@ func (t *TopicOffsets) Partition(ctx context.Context, partition protocol.Partiti
 		return nil, err
 	}
 	o := &PartitionOffsets{Epoch: l.Epoch, b: t.b, tp: protocol.TopicPartition{Topic: t.topic.ID, Partition: partition}, l: l}
+	t.b.resolver.AwaitCommits(ctx, l.part)
 	if o.Start, o.Next, err = l.ConfirmedBounds(ctx); err != nil {
 		return nil, err
 	}
@@ -112,6 +113,7 @@ func (t *TopicTruncator) DeleteBefore(ctx context.Context, partition protocol.Pa
 	if !topicrules.AllowsDeleteRecords(t.topic.Config) {
 		return 0, protocol.Errorf(protocol.CodeUnsupported, "topic %q is a bucket or lacks the cleanup.policy delete, so its records can only be deleted by key", t.topic.Name)
 	}
+	t.p.b.resolver.AwaitCommits(ctx, l.part)
 	start, next, err := l.ConfirmedBounds(ctx)
 	if offset == EndOfLog {
 		offset = next

@@ -66,6 +66,7 @@ func (b *Backend) alterCursor(ctx context.Context, r *wire.AlterSubscription, re
 	if err != nil {
 		return err
 	}
+	b.resolver.AwaitCommits(ctx, part)
 	release := func() {}
 	switch {
 	case r.Force && r.DryRun:

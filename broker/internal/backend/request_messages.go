@@ -29,6 +29,7 @@ func (p *Principal) manageMessages(ctx context.Context, r *wire.ManageMessages) 
 	if err := p.b.registry.Extend(ctx, tp); err != nil {
 		return nil, p.b.cfg.Hinted(tp, err)
 	}
+	p.b.awaitCommits(ctx, r.Topic, r.Partition)
 	statuses, err := p.b.queues.Messages(ctx, r, allow)
 	if err != nil {
 		return nil, p.b.cfg.Hinted(tp, err)

@@ -67,7 +67,8 @@ var requestTable = []requestRow{
 		check: func(p *Principal, r *wire.PartitionStateRequest) error {
 			return p.checkVisible(r, r.Topic)
 		},
-		serve: func(b *Backend, _ context.Context, r *wire.PartitionStateRequest) (*wire.PartitionStates, error) {
+		serve: func(b *Backend, ctx context.Context, r *wire.PartitionStateRequest) (*wire.PartitionStates, error) {
+			b.awaitTopicCommits(ctx, r.Topic)
 			return b.partitionStates(r.Topic)
 		},
 	},
@@ -102,7 +103,8 @@ var requestTable = []requestRow{
 
 	row[*wire.SubscriptionsRequest, *wire.Subscriptions]{
 		check: func(p *Principal, r *wire.SubscriptionsRequest) error { return p.checkVisible(r, r.Topic) },
-		serveAs: func(p *Principal, _ context.Context, r *wire.SubscriptionsRequest) (*wire.Subscriptions, error) {
+		serveAs: func(p *Principal, ctx context.Context, r *wire.SubscriptionsRequest) (*wire.Subscriptions, error) {
+			p.b.awaitTopicCommits(ctx, r.Topic)
 			return p.listSubscriptions(r)
 		},
 	},
@@ -162,7 +164,8 @@ var requestTable = []requestRow{
 		audit: func(p *Principal, r *wire.ExportQueue) (string, bool) {
 			return p.describeTopicID(r.Topic, r.Subscription), false
 		},
-		serve: func(b *Backend, _ context.Context, r *wire.ExportQueue) (*wire.QueueSnapshot, error) {
+		serve: func(b *Backend, ctx context.Context, r *wire.ExportQueue) (*wire.QueueSnapshot, error) {
+			b.awaitCommits(ctx, r.Topic, r.Partition)
 			return b.exportQueue(r)
 		},
 	},
@@ -505,6 +508,9 @@ var requestTable = []requestRow{
 	row[*wire.ReadPartition, *wire.PartitionRecords]{
 		allow: brokers,
 		serve: func(b *Backend, ctx context.Context, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
+			if r.MaxBytes == 0 || len(r.Pattern) > 0 { // a new subscription asks for the end, and for retained messages
+				b.awaitCommits(ctx, r.Topic, r.Partition)
+			}
 			return b.sessions.ServeReadPartition(ctx, r)
 		},
 	},

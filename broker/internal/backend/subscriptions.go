@@ -125,6 +125,7 @@ func (b *Backend) followLeaders(ctx context.Context) {
 				}
 				if p, ok := b.cfg.Partitions.Partition(tp); ok {
 					b.keys.BecameLeader(tp, p)
+					b.resolver.Adopt(p)
 				}
 			}
 		}

@@ -17,6 +17,13 @@ import (
 const orphanInterval = 10 * time.Second
 
 func (b *Backend) newTransactions() *transaction.Coordinator {
+	apply := func(speculative bool) func(context.Context, protocol.TopicPartition, state.Op) error {
+		return func(ctx context.Context, to protocol.TopicPartition, o state.Op) error {
+			r := &wire.ApplyTransaction{Topic: to.Topic, Partition: to.Partition, Operation: o.Encode(), Speculative: speculative}
+			_, err := b.askLeader(ctx, to, &wire.Request{ApplyTransaction: r})
+			return err
+		}
+	}
 	return transaction.New(transaction.Config{
 		Now: b.cfg.Now, Log: b.cfg.Log, Registerer: b.cfg.Registerer, Offline: b.offline, MaxTimeout: b.cfg.MaxTransactionTimeout,
 		Partition: b.cfg.InternalReplicas(protocol.TransactionsTopic), Budgets: b.cfg.Budgets, Tenancy: b.tenancy,
@@ -25,12 +32,27 @@ func (b *Backend) newTransactions() *transaction.Coordinator {
 			t := b.findTopic(TopicRef{ID: id})
 			return t != nil && t.Config.Compacted
 		},
-		Apply: func(ctx context.Context, to protocol.TopicPartition, o state.Op) error {
-			r := &wire.ApplyTransaction{Topic: to.Topic, Partition: to.Partition, Operation: o.Encode()}
-			_, err := b.askLeader(ctx, to, &wire.Request{ApplyTransaction: r})
-			return err
-		},
+		Apply: apply(false), Speculate: apply(true), Pipelined: b.hasSafeguards,
 	})
+}
+
+// awaitTopicCommits is a brief [transaction.Resolver.AwaitCommits] for all partitions of a topic.
+func (b *Backend) awaitTopicCommits(ctx context.Context, topic protocol.TopicID) {
+	if b.cfg.transactionsTopic() == nil {
+		return
+	}
+	var all []transaction.Participant
+	_ = b.eachReplica(topic, func(_ protocol.TopicPartition, p Partition) { all = append(all, p) }) // the caller reports a missing topic
+	ctx, cancel := context.WithTimeout(ctx, transaction.ListWait)
+	defer cancel()
+	b.resolver.AwaitCommits(ctx, all...)
+}
+
+// awaitCommits is [transaction.Resolver.AwaitCommits] for a partition that this broker may not have.
+func (b *Backend) awaitCommits(ctx context.Context, topic protocol.TopicID, partition protocol.Partition) {
+	if part, ok := b.cfg.Partitions.Partition(protocol.TopicPartition{Topic: topic, Partition: partition}); ok {
+		b.resolver.AwaitCommits(ctx, part)
+	}
 }
 
 // offline returns an error if a partition has no live leader, and too few live replicas to elect one.
@@ -91,11 +113,14 @@ func (b *Backend) applyTransaction(ctx context.Context, r *wire.ApplyTransaction
 		return protocol.Errorf(protocol.CodeInvalidRequest, "the operation does not belong to a transaction")
 	}
 	part, err := b.cfg.Find(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition})
+	if err == nil && r.Speculative {
+		err = transaction.CheckSpeculation(part)
+	}
 	switch {
 	case err != nil:
 		return err
 	case o.Prepares():
-		return part.Prepare(ctx, o)
+		return b.resolver.Prepare(ctx, part, o)
 	}
 	_, err = part.Do(ctx, o)
 	return err
@@ -111,8 +136,8 @@ func (b *Backend) checkTransaction(ctx context.Context, t state.Transaction) (*w
 	return resp.CheckTransaction, nil
 }
 
-// abortOrphans ends the transactions that are open in a partition although their coordinator has finished with them. Only
-// a wrong clock or a recovery with data loss leaves such a transaction, which would hold up readers for ever.
+// abortOrphans ends the transactions that are open in a partition although their coordinator has finished with them.
+// A wrong clock or a recovery with data loss leaves such a transaction, which would hold up readers for ever.
 func (b *Backend) abortOrphans(ctx context.Context) {
 	var checked map[protocol.TopicPartition]uint32 // the generation in which all of a partition's transactions were checked
 	wait.Every(ctx, orphanInterval, func() {
@@ -138,6 +163,7 @@ func (b *Backend) abortOrphansOf(ctx context.Context, tp protocol.TopicPartition
 	if _, _, leads := part.Leading(); !leads {
 		return false
 	}
+	b.resolver.Adopt(part) // a prepare may be applied long after its request has ended
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	finished := true

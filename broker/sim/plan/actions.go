@@ -88,6 +88,7 @@ var actions = []action{
 
 	{"transactions", 8, "transact" + onAny + " key=$key also?=$log,queue,bucket,table read? before-expiry?=0s|1ms|50ms hold?=10ms|2s " +
 		"count?=2|10 abort?"},
+	{"transactions", 4, "transact-series" + onAny + " key=$key also?=$log,queue,bucket,table read? times=1|3|10"},
 	{"transactions", 2, "contend" + onAny + " key=$key also?=$log,queue,bucket,table callers=3|6 read hold=10ms|200ms &"},
 
 	{"streams", 4, "count" + onAny + running + " &"},
@@ -101,7 +102,8 @@ var actions = []action{
 	{"kafka", 8, "kafka-produce" + onAny + burst + " tombstone? codec?=gzip|lz4|snappy compressible?=100K"},
 	{"kafka", 1, "kafka-produce" + onAny + " key=$key count=20 pause=300ms by-name? &"},
 	{"kafka", 1, "kafka-produce app=$app topic=$bucket key=$key spread? count?=3 tombstone? misplaced?"},
-	{"kafka", 3, "kafka-transact" + onAny + " key=$key also?=$log,queue,bucket,table count?=2|10 hold?=100ms|3s abort? classic?"},
+	{"kafka", 3, "kafka-transact" + onAny + " key=$key also?=$log,queue,bucket,table count?=2|10 hold?=100ms|3s abort? classic? " +
+		"times?=3|6"},
 	{"kafka", 2, "kafka-transact" + onAny + " key=$key hold=3s &"},
 	{"kafka", 2, "kafka-copy" + onLog + running + " classic? &"},
 	{"kafka", 3, "kafka-consume" + onAny + running + " &"},

@@ -35,7 +35,7 @@ func init() { // The functions refer to the table.
 		"session": (*call).session, "lock": (*call).lock, "misplace": (*call).misplace,
 		"put-object": (*call).putObject, "get-object": (*call).getObject, "delete-object": (*call).deleteObject,
 		"contend": (*call).contend, "delete-prefix": (*call).deletePrefix,
-		"transact": (*call).transact, "count": (*call).count, "window": (*call).window,
+		"transact": (*call).transact, "transact-series": (*call).transactSeries, "count": (*call).count, "window": (*call).window,
 		"regroup": (*call).regroup, "tally": (*call).tally, "delete-state": (*call).deleteState,
 
 		"kafka-produce": (*call).kafkaProduce, "kafka-transact": (*call).kafkaTransact, "kafka-copy": (*call).kafkaCopy,

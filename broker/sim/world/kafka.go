@@ -130,6 +130,15 @@ func (c *call) kafkaProduce() error {
 }
 
 func (c *call) kafkaTransact() error {
+	return c.withKafka(func(kc *kgo.Client) (err error) {
+		for left := max(1, c.Int("times")); left > 0 && err == nil; left-- {
+			err = c.kafkaTransactOnce(kc, c.Has("abort") && left%2 == 1) // a batch that enters a neighbour then has the wrong outcome
+		}
+		return err
+	}, kgo.TransactionalID(fmt.Sprint(c.record.App, "-", c.unique())))
+}
+
+func (c *call) kafkaTransactOnce(kc *kgo.Client, abort bool) error {
 	var messages []*model.Message
 	var records []*kgo.Record
 	sequence := c.unique()
@@ -139,32 +148,30 @@ func (c *call) kafkaTransact() error {
 	}
 	finish, outcome := c.beginTransaction(messages), model.Refused
 	defer func() { finish(outcome) }()
-	return c.withKafka(func(kc *kgo.Client) error {
-		ctx, cancel := context.WithTimeout(c.ctx, patience+c.Duration("hold"))
-		defer cancel()
-		// BeginTransaction has no context, but returns when the client is closed.
-		defer context.AfterFunc(ctx, kc.Close)()
-		if err := kc.BeginTransaction(); err != nil {
+	ctx, cancel := context.WithTimeout(c.ctx, patience+c.Duration("hold"))
+	defer cancel()
+	// BeginTransaction has no context, but returns when the client is closed.
+	defer context.AfterFunc(ctx, kc.Close)()
+	if err := kc.BeginTransaction(); err != nil {
+		return cmp.Or(ctx.Err(), err)
+	}
+	for i, r := range records {
+		if err := produce(ctx, kc, r)(); err != nil {
+			_ = kc.EndTransaction(ctx, kgo.TryAbort) // Otherwise the timeout aborts it.
 			return cmp.Or(ctx.Err(), err)
 		}
-		for i, r := range records {
-			if err := produce(ctx, kc, r)(); err != nil {
-				_ = kc.EndTransaction(ctx, kgo.TryAbort) // Otherwise the timeout aborts it.
-				return cmp.Or(ctx.Err(), err)
-			}
-			c.update(func() { messages[i].Appended = c.now() })
-		}
-		if !c.pause("hold") || c.Has("abort") {
-			err := kc.EndTransaction(ctx, kgo.TryAbort)
-			return cmp.Or(ctx.Err(), err)
-		}
-		outcome = model.Unknown
-		if err := kc.EndTransaction(ctx, kgo.TryCommit); err != nil {
-			return cmp.Or(ctx.Err(), err)
-		}
-		outcome = model.Accepted
-		return nil
-	}, kgo.TransactionalID(fmt.Sprint(c.record.App, "-", sequence)))
+		c.update(func() { messages[i].Appended = c.now() })
+	}
+	if !c.pause("hold") || abort {
+		err := kc.EndTransaction(ctx, kgo.TryAbort)
+		return cmp.Or(ctx.Err(), err)
+	}
+	outcome = model.Unknown
+	if err := kc.EndTransaction(ctx, kgo.TryCommit); err != nil {
+		return cmp.Or(ctx.Err(), err)
+	}
+	outcome = model.Accepted
+	return nil
 }
 
 func (w *world) identifyKafka(r *kgo.Record) int {

@@ -78,6 +78,15 @@ func (c *call) keepTransacting() error {
 	return nil
 }
 
+// transactSeries runs transactions back to back and then reads the topic, each before the last commit has been applied.
+func (c *call) transactSeries() error {
+	for i, end := 0, c.now()+patience; i < c.Int("times") && c.now() < end; i++ {
+		c.perform(c.ctx, step("transact", c.Args...), false)
+	}
+	c.perform(c.ctx, step("read", "app="+c.record.App, "topic="+c.topic.Name), false)
+	return nil
+}
+
 // contend runs several transactions on the same keys at once. The model requires that each of them finishes.
 func (c *call) contend() error {
 	var all errgroup.Group

@@ -90,6 +90,7 @@ type OpenTransaction struct {
 	First      protocol.Offset // of its records; valid only if HasRecords is set
 	HasRecords bool            // it has records in the log, which hold up readers
 	HasIntents bool            // it has records that get their offsets at the commit
+	Native     bool            // see LockHolder
 }
 
 // OpenTransaction returns the open transaction of a producer.
@@ -98,9 +99,9 @@ func (s *State) OpenTransaction(id protocol.ProducerID) (OpenTransaction, bool) 
 	case t == nil:
 		return OpenTransaction{}, false
 	case len(t.offsets) == 0:
-		return OpenTransaction{Transaction: t.Transaction, HasIntents: t.intents.batches > 0}, true
+		return OpenTransaction{Transaction: t.Transaction, HasIntents: t.intents.batches > 0, Native: t.part == OnlyPart}, true
 	default:
-		return OpenTransaction{t.Transaction, t.offsets[0].from, true, t.intents.batches > 0}, true
+		return OpenTransaction{t.Transaction, t.offsets[0].from, true, t.intents.batches > 0, t.part == OnlyPart}, true
 	}
 }
 

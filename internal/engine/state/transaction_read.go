@@ -16,6 +16,14 @@ func (s *State) Stable() protocol.Offset {
 // Aborted reports whether the record at an offset belongs to an aborted transaction.
 func (s *State) Aborted(o protocol.Offset) bool { return s.transactions.aborted.has(o) }
 
+// AbortedRanges returns the number of ranges of aborted offsets, and the offset after the last one.
+func (s *State) AbortedRanges() (count int, end protocol.Offset) {
+	if count = len(s.transactions.aborted); count > 0 {
+		end = s.transactions.aborted[count-1].to
+	}
+	return count, end
+}
+
 // SkipAborted returns the first offset from o on that does not belong to an aborted transaction or a gap, or the last
 // stable offset if only markers and aborted records lie before that.
 func (s *State) SkipAborted(o protocol.Offset) protocol.Offset {

@@ -7,15 +7,37 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// List returns the open transactions of a partition of the transactions topic, or all its IDs, in no order. The caller
-// must not change their partitions.
+// List returns the oldest open transaction of each ID in a partition of the transactions topic, or all its IDs, in no
+// order. The caller must not change their partitions.
 func (c *Coordinator) List(ctx context.Context, p protocol.Partition, all bool) (found []wire.TransactionInfo, err error) {
 	s, err := c.stores.Get(ctx, p)
 	if err != nil {
 		return nil, err
 	}
-	s.each(all, func(t *entry) { found = append(found, t.TransactionInfo) })
+	s.awaitNativeCommits(ctx)
+	s.each(all, func(t *entry) {
+		if all {
+			found = append(found, t.TransactionInfo)
+		} else {
+			found = append(found, t.oldest())
+		}
+	})
 	return found, s.Confirm(ctx)
+}
+
+// awaitNativeCommits waits briefly for the transactions that their clients already regard as finished.
+func (s *store) awaitNativeCommits(ctx context.Context) {
+	var pending []<-chan struct{}
+	s.each(false, func(t *entry) {
+		if t.Native && t.committed() {
+			pending = append(pending, t.completed)
+		}
+	})
+	ctx, cancel := context.WithTimeout(ctx, ListWait)
+	defer cancel()
+	for _, completed := range pending {
+		_ = s.Await(ctx, completed) // otherwise the transaction is listed
+	}
 }
 
 // Describe returns an ID, or CodeNotFound.
@@ -55,6 +77,8 @@ func (c *Coordinator) Check(ctx context.Context, producer protocol.ProducerID, n
 		if t.Writer == producer && t.Number == number {
 			t.abortIfStale()
 			out.Open, out.Committed = true, t.committed()
+		} else if d := t.Predecessor; d != nil && d.Writer == producer && d.Number == number {
+			out.Open, out.Committed = true, d.State == wire.TransactionPrepareCommit
 		}
 	})
 	return out, s.Confirm(ctx)

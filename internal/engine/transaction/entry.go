@@ -1,14 +1,10 @@
 package transaction
 
 import (
-	"context"
-	"errors"
-	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/state"
-	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -26,6 +22,13 @@ type entry struct {
 	completed chan struct{} // closed when it is no longer open
 	timer     *time.Timer   // for the timeout, the record of the completion, or the expiry
 	connected time.Time     // the newest Caller.Connected
+	renewed   bool          // this store has chosen Producer
+
+	finishing *delivery // of the latest transaction, while it is completing
+	preceding *delivery // of Predecessor
+	// expected has partitions of a Kafka producer's previous transaction. The record of an ongoing transaction includes
+	// them, so they can join without another commit. Only a successor treats them as if they had joined.
+	expected []wire.Participant
 }
 
 func (t *entry) exists() bool { return t.Producer != 0 }
@@ -42,13 +45,37 @@ func (t *entry) aborted() bool {
 
 func (t *entry) timeout() time.Duration { return time.Duration(t.TimeoutMillis) * time.Millisecond }
 
-// transaction returns the latest transaction as its partitions know it.
-func (t *entry) transaction() state.Transaction {
-	deadline := int64(t.StartMillis) + (t.timeout() + deadlineSlack).Milliseconds()
-	return state.Transaction{Producer: t.Writer, Epoch: t.Epoch, Number: t.Number, Deadline: deadline}
+// decision describes the latest transaction.
+func (t *entry) decision() *wire.DecidedTransaction {
+	return &wire.DecidedTransaction{
+		State: t.State, Writer: t.Writer, Epoch: t.Epoch, Number: t.Number, StartMillis: t.StartMillis, Partitions: t.Partitions,
+	}
 }
 
-func (t *entry) size() int { return entryBytes + len(t.ID) + len(t.Client) + 16*len(t.Partitions) }
+// transaction returns the latest transaction as its partitions know it.
+func (t *entry) transaction() state.Transaction { return t.identify(t.decision()) }
+
+func (t *entry) identify(d *wire.DecidedTransaction) state.Transaction {
+	deadline := int64(d.StartMillis) + (t.timeout() + deadlineSlack).Milliseconds()
+	return state.Transaction{Producer: d.Writer, Epoch: d.Epoch, Number: d.Number, Deadline: deadline}
+}
+
+// oldest describes the ID with its oldest open transaction.
+func (t *entry) oldest() wire.TransactionInfo {
+	info := t.TransactionInfo
+	if d := t.Predecessor; d != nil {
+		info.State, info.StartMillis, info.Partitions = d.State, d.StartMillis, d.Partitions
+	}
+	return info
+}
+
+func (t *entry) size() int {
+	partitions := len(t.Partitions) + len(t.expected)
+	if t.Predecessor != nil {
+		partitions += len(t.Predecessor.Partitions)
+	}
+	return entryBytes + len(t.ID) + len(t.Client) + 16*partitions
+}
 
 // charge sets what the ID's owner holds for it.
 func (t *entry) charge(bytes int) {
@@ -61,7 +88,13 @@ func (t *entry) charge(bytes int) {
 func (t *entry) save() {
 	t.UpdateMillis = uint64(t.s.c.cfg.Now().UnixMilli())
 	t.charge(t.size())
-	t.written = t.s.Writer.EnqueueFor(t.Owner, batch.Record{Key: []byte(t.ID), Value: t.Append(nil)})
+	record := t.TransactionRecord
+	if t.State == wire.TransactionOngoing {
+		if record.Partitions = union(t.Partitions, t.expected); len(record.Partitions) > protocol.MaxTransactionPartitions {
+			record.Partitions, t.expected = t.Partitions, nil
+		}
+	}
+	t.written = t.s.Writer.EnqueueFor(t.Owner, batch.Record{Key: []byte(t.ID), Value: record.Append(nil)})
 	t.saves++
 }
 
@@ -97,6 +130,9 @@ func (t *entry) resume() {
 		t.scheduleExpiry()
 		return
 	}
+	if t.Predecessor != nil {
+		t.preceding = t.startDelivery(t.Predecessor, make(chan struct{}))
+	}
 	switch t.markOpen(); {
 	case t.completing():
 		t.finish()
@@ -111,8 +147,16 @@ func (t *entry) markOpen() {
 	t.s.open[t], t.decided, t.completed = struct{}{}, make(chan struct{}), make(chan struct{})
 }
 
-// begin starts a transaction. The caller must save the record.
+// mayBegin reports whether the record has room for another transaction.
+func (t *entry) mayBegin() bool {
+	return !t.State.Open() || t.completing() && t.Predecessor == nil && t.s.c.pipelined()
+}
+
+// begin starts a transaction. The caller must have checked mayBegin, and must save the record.
 func (t *entry) begin(number uint64) {
+	if t.completing() {
+		t.Predecessor, t.preceding, t.finishing, t.Partitions = t.finishing.decision, t.finishing, nil, nil
+	}
 	t.State, t.Writer, t.Number, t.StartMillis = wire.TransactionOngoing, t.Producer, number, uint64(t.s.c.cfg.Now().UnixMilli())
 	t.PreviousProducer, t.PreviousEpoch, t.Reason = 0, 0, nil
 	t.markOpen()
@@ -152,69 +196,10 @@ func (t *entry) decide(commit bool) {
 	t.finish()
 }
 
-// finish has the partitions apply the decision once it is committed, and then completes the transaction.
+// finish has the partitions apply the decision on the latest transaction.
 func (t *entry) finish() {
 	close(t.decided)
-	s, written, partitions, end := t.s, t.written, t.Partitions, state.TransactionEnd(t.transaction(), t.committed())
-	if !t.Native {
-		end = state.TransactionEndMarked(t.transaction(), t.committed())
-	}
-	s.Go(func() {
-		if s.Await(context.Background(), written) != nil {
-			return
-		}
-		slots := make(chan struct{}, maxParallel)
-		for round := range deliveryRounds {
-			var delivering sync.WaitGroup
-			for _, p := range partitions {
-				if roundOf(p, end.Commits()) != round {
-					continue
-				}
-				slots <- struct{}{}
-				release := sync.OnceFunc(func() { <-slots })
-				delivering.Go(func() {
-					defer release()
-					defer time.AfterFunc(slotTime, release).Stop() // unavailable partitions must not hold up the others
-					s.deliver(p, end)
-				})
-			}
-			delivering.Wait()
-		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if !s.Stopped() {
-			t.complete()
-		}
-	})
-}
-
-// The partitions of one round apply a decision before those of the next learn of it.
-const (
-	ordinaryRound = iota
-	acknowledgementRound
-	guardRound
-	deliveryRounds
-)
-
-func roundOf(p wire.Participant, commit bool) int {
-	switch {
-	case commit && p.Guard:
-		return guardRound
-	case commit && p.Last:
-		return acknowledgementRound
-	}
-	return ordinaryRound
-}
-
-// deliver retries until a partition has applied a decision or is deleted, or until the store stops.
-func (s *store) deliver(p wire.Participant, end state.Op) {
-	for !s.Stopped() {
-		err := s.c.cfg.Apply(s.Context(), protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, end)
-		if err == nil || errors.Is(err, protocol.ErrTopicNotFound) {
-			return
-		}
-		wait.For(s.Context(), retryPause)
-	}
+	t.finishing = t.startDelivery(t.decision(), t.completed)
 }
 
 // complete does not write the record at once. The next transaction usually replaces it, and otherwise a successor only
@@ -225,9 +210,8 @@ func (t *entry) complete() {
 	} else {
 		t.State = wire.TransactionCompleteAbort
 	}
-	t.Partitions = nil
+	t.Partitions, t.finishing = nil, nil
 	delete(t.s.open, t)
-	close(t.completed)
 	t.schedule(completeDelay, t.saveIdle)
 }
 

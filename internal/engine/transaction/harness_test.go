@@ -43,6 +43,9 @@ type world struct {
 	offline  [2]error
 
 	generation atomic.Uint32 // of the cluster
+	resolver   *Resolver     // nil unless transactions are pipelined
+	latency    time.Duration // of an operation in topic 1
+	cutOff     atomic.Bool   // the coordinator reaches no partition
 }
 
 func simulate(t *testing.T, test func(*world)) {
@@ -53,6 +56,7 @@ func simulate(t *testing.T, test func(*world)) {
 		}
 		w.Coordinator = New(Config{
 			Now: time.Now, Log: slog.New(slog.DiscardHandler), Apply: w.apply, Generation: w.generation.Load,
+			Pipelined: func() bool { return w.resolver != nil }, Speculate: w.speculate,
 			Offline:   func(tp protocol.TopicPartition) error { return w.offline[tp.Partition] },
 			Partition: func(p protocol.Partition) (Partition, bool) { return w.replicas[p], true },
 		})
@@ -62,7 +66,7 @@ func simulate(t *testing.T, test func(*world)) {
 }
 
 func (w *world) apply(ctx context.Context, to protocol.TopicPartition, o state.Op) error {
-	if to.Topic != 1 {
+	if to.Topic != 1 || w.cutOff.Load() {
 		<-ctx.Done()
 		return ctx.Err()
 	}
@@ -71,8 +75,18 @@ func (w *world) apply(ctx context.Context, to protocol.TopicPartition, o state.O
 			return ctx.Err()
 		}
 	}
+	if time.Sleep(w.latency); o.Prepares() && w.resolver != nil {
+		return w.resolver.Prepare(ctx, w.data[to.Partition], o)
+	}
 	_, err := w.data[to.Partition].Do(ctx, o)
 	return err
+}
+
+func (w *world) speculate(ctx context.Context, to protocol.TopicPartition, o state.Op) error {
+	if err := CheckSpeculation(w.data[to.Partition]); err != nil {
+		return err
+	}
+	return w.apply(ctx, to, o)
 }
 
 // failover leaves the next coordinator nothing but what is committed.
@@ -132,7 +146,7 @@ func (w *world) write(by Caller, p Producer) state.Transaction {
 	w.Helper()
 	t, err := w.join(by, p, true)
 	require.NoError(w, err)
-	require.NoError(w, w.data[0].Prepare(w.Context(), state.TransactionPrepare(t, 1, new(oneRecord(0)))))
+	require.NoError(w, w.apply(w.Context(), protocol.TopicPartition{Topic: 1}, state.TransactionPrepare(t, 1, new(oneRecord(0)))))
 	return t
 }
 

@@ -95,6 +95,7 @@ func (c *Coordinator) Init(ctx context.Context, by Caller, id string, timeout ti
 			t.bumpEpoch()
 		}
 		t.State, t.Reason, t.PreviousProducer, t.PreviousEpoch = wire.TransactionEmpty, nil, has.ID, has.Epoch
+		t.expected = nil
 		t.TimeoutMillis, t.connected, p = uint32(timeout.Milliseconds()), by.Connected, t.producer()
 		t.saveIdle()
 		return nil
@@ -105,6 +106,8 @@ func (c *Coordinator) Init(ctx context.Context, by Caller, id string, timeout ti
 // Join returns the ongoing transaction of a producer, once the partitions are part of it. It may return
 // ErrStaleConnection.
 func (c *Coordinator) Join(ctx context.Context, by Caller, r *wire.JoinTransaction) (ok wire.JoinTransactionOK, err error) {
+	var s *store
+	var preceding *delivery
 	err = c.update(ctx, by, r.ID, func(t *entry) error {
 		if err := t.checkProducer(Producer{r.Producer, r.Epoch}); err != nil {
 			return err
@@ -112,36 +115,68 @@ func (c *Coordinator) Join(ctx context.Context, by Caller, r *wire.JoinTransacti
 		if err := t.checkConnection(by); err != nil {
 			return err
 		}
-		all := t.withPartitions(r.Partitions)
-		switch {
-		case !r.Add && (t.State != wire.TransactionOngoing || len(all) > len(t.Partitions)):
-			return protocol.Errorf(protocol.CodeInvalidTransactionState, "the partition has not been added to an ongoing transaction")
-		case t.completing():
-			return errCompleting
-		case len(all) > protocol.MaxTransactionPartitions:
-			return protocol.Errorf(protocol.CodeLimitExceeded, "a transaction may have at most %d partitions", protocol.MaxTransactionPartitions)
-		case len(all) > len(t.Partitions):
-			if t.State != wire.TransactionOngoing {
-				t.begin(t.Number + 1)
-			}
-			t.Partitions = all
-			t.save()
+		if err := t.join(r); err != nil {
+			return err
 		}
+		s, preceding = t.s, t.preceding
 		ok = wire.JoinTransactionOK{Number: t.Number, DeadlineMillis: uint64(t.transaction().Deadline)}
+		if by.Connected.IsZero() { // a broker passes the number to the partition, which refuses it if a successor has ended it
+			return errSkipConfirm
+		}
 		return nil
 	})
+	if err == nil && preceding != nil {
+		err = s.awaitApplied(ctx, preceding, r.Partitions)
+	}
 	return ok, err
 }
 
-// withPartitions returns the partitions of the transaction, followed by those of more that it does not have.
-func (t *entry) withPartitions(more []wire.Participant) []wire.Participant {
-	all := slices.Clip(t.Partitions)
+// join is Join for the current identity.
+func (t *entry) join(r *wire.JoinTransaction) error {
+	var joined []wire.Participant
+	ongoing := t.State == wire.TransactionOngoing
+	if ongoing {
+		joined = t.Partitions
+	}
+	switch all := union(joined, r.Partitions); {
+	case !r.Add && (!ongoing || len(all) > len(joined)):
+		return protocol.Errorf(protocol.CodeInvalidTransactionState, "the partition has not been added to an ongoing transaction")
+	case !ongoing && !t.mayBegin():
+		return errCompleting
+	case len(all) > protocol.MaxTransactionPartitions:
+		return protocol.Errorf(protocol.CodeLimitExceeded, "a transaction may have at most %d partitions", protocol.MaxTransactionPartitions)
+	case len(all) > len(joined):
+		if !ongoing {
+			t.begin(t.Number + 1)
+		}
+		unexpected := func(p wire.Participant) bool { return !slices.Contains(t.expected, p) }
+		if t.Partitions = all; !ongoing || slices.ContainsFunc(all[len(joined):], unexpected) {
+			t.save()
+		}
+	}
+	return nil
+}
+
+// union returns some partitions, followed by those of more that they do not include.
+func union(some, more []wire.Participant) []wire.Participant {
+	all := slices.Clip(some)
 	for _, p := range more {
 		if !slices.Contains(all, p) {
 			all = append(all, p)
 		}
 	}
 	return all
+}
+
+// expectRepeat expects the producer's next transaction in the partitions of this one. Without an epoch for each transaction
+// it expects only the offsets, because a successor would admit a delayed batch to any expected partition.
+func (t *entry) expectRepeat(ownEpoch bool) {
+	t.expected = nil
+	for _, p := range slices.Backward(t.Partitions) { // the offsets usually join last
+		if (p.Last || ownEpoch) && len(t.expected) < maxExpected {
+			t.expected = append(t.expected, p)
+		}
+	}
 }
 
 // End commits or aborts a producer's transaction, and returns the identity for its next one. It returns once the
@@ -182,6 +217,7 @@ func (t *entry) end(by Caller, commit, bump bool) error {
 		if bump {
 			t.bumpEpoch()
 		}
+		t.expectRepeat(bump)
 		t.decide(commit)
 	case !bump && t.State != wire.TransactionEmpty:
 		return t.checkOutcome(commit)

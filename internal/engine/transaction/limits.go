@@ -20,8 +20,12 @@ const (
 
 	// prepareTimeout is the timeout of a native transaction. It leaves time for a failover of its partitions.
 	prepareTimeout = 8 * time.Second
-	// applyWait is how long the answer to a native commit waits for the partitions to apply the outcome.
+	// applyWait is how long the answer to a native commit, or a reader, waits for partitions to apply an outcome.
 	applyWait = 3 * time.Second
+	// ListWait replaces applyWait for listings, which must stay quick during a failure.
+	ListWait = 250 * time.Millisecond
+	// resolveTimeout bounds an attempt to remove a transaction from the way of others.
+	resolveTimeout = time.Second
 	// deadlineSlack is how long after its timeout a transaction may still begin, since the brokers' clocks may differ.
 	deadlineSlack = time.Minute
 	// completeDelay is how long the record of a completed transaction may wait for the next change to replace it.
@@ -43,6 +47,8 @@ const (
 	entryBytes = 640
 	// maxParallel bounds the partitions that one transaction addresses at once.
 	maxParallel = 64
+	// maxExpected bounds entry.expected.
+	maxExpected = 64
 	// slotTime is how long a partition that does not apply a decision counts against maxParallel.
 	slotTime = 500 * time.Millisecond
 )
@@ -63,7 +69,7 @@ func PartitionOfProducer(id protocol.ProducerID) protocol.Partition {
 	return protocol.Partition(id % Partitions)
 }
 
-// newProducer returns a random ID for which PartitionOfProducer is p.
+// newProducer returns a random ID for which PartitionOfProducer is p. Its alternate in beginNative is not 0 either.
 func newProducer(p protocol.Partition) protocol.ProducerID {
-	return (1+rand.N(protocol.NamedProducerBit/Partitions-1))*Partitions + protocol.ProducerID(p)
+	return (2+rand.N(protocol.NamedProducerBit/Partitions-2))*Partitions + protocol.ProducerID(p)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -22,16 +23,17 @@ func SessionID(session uint64) string { return fmt.Sprintf("native-%016x", sessi
 func (c *Coordinator) Commit(ctx context.Context, by Caller, r *wire.CommitTransaction) (out wire.TransactionOutcome, err error) {
 	var t *entry
 	var decided, completed <-chan struct{}
-	var prepare func()
-	err = c.update(ctx, by, SessionID(r.Session), func(e *entry) (err error) {
-		if prepare, err = e.beginNative(by, r); err == nil {
-			t, decided, completed = e, e.decided, e.completed
+	var preparing sync.WaitGroup
+	err = c.update(ctx, by, SessionID(r.Session), func(e *entry) error {
+		begun, err := e.beginNative(by, r)
+		t, decided, completed = e, e.decided, e.completed
+		if begun {
+			id, written := e.transaction(), e.written
+			preparing.Go(func() { e.prepare(ctx, id, r.Parts, written, decided) })
 		}
 		return err
 	})
-	if prepare != nil {
-		prepare() // even if ctx has ended, because the client's next attempt only waits for the outcome
-	}
+	preparing.Wait() // even if ctx has ended, because the client's next attempt only waits for the outcome
 	if err != nil {
 		return out, err
 	}
@@ -43,23 +45,28 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r *wire.CommitTrans
 	return t.outcome(ctx, r.Sequence, completed)
 }
 
-// beginNative begins a transaction unless the request is a repeat, and returns the function that decides it, if
-// that is still necessary.
-func (t *entry) beginNative(by Caller, r *wire.CommitTransaction) (prepare func(), err error) {
+// beginNative begins a transaction unless the request is a repeat, and reports whether the caller must prepare it.
+func (t *entry) beginNative(by Caller, r *wire.CommitTransaction) (prepare bool, err error) {
 	switch {
 	case r.Session == 0 || r.Sequence == 0:
-		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the session and the sequence of a transaction must not be 0")
+		return false, protocol.Errorf(protocol.CodeInvalidRequest, "the session and the sequence of a transaction must not be 0")
 	case t.exists() && !t.Native:
-		return nil, protocol.Errorf(protocol.CodeForbidden, "transactional ID %q belongs to a Kafka producer", t.ID)
+		return false, protocol.Errorf(protocol.CodeForbidden, "transactional ID %q belongs to a Kafka producer", t.ID)
 	case r.Sequence < t.Number:
-		return nil, errSuperseded
+		return false, errSuperseded
 	case r.Sequence == t.Number:
-		return nil, nil
-	case t.State.Open():
-		return nil, errCompleting
+		return false, nil
+	case !t.mayBegin():
+		return false, errCompleting
 	}
 	if err := t.s.claim(t, by); err != nil {
-		return nil, err
+		return false, err
+	}
+	switch {
+	case !t.renewed: // an earlier coordinator may have prepared this sequence without a record, and that is being aborted
+		t.renew()
+	case t.completing(): // a partition has one open transaction per producer, so a session alternates between two
+		t.Producer ^= Partitions
 	}
 	t.Native, t.TimeoutMillis, t.Generation = true, uint32(prepareTimeout.Milliseconds()), t.s.generation()
 	t.begin(r.Sequence)
@@ -67,34 +74,34 @@ func (t *entry) beginNative(by Caller, r *wire.CommitTransaction) (prepare func(
 	for _, p := range r.Parts {
 		if err := t.s.c.cfg.Offline(protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}); err != nil {
 			t.abort(err)
-			return nil, nil
+			return false, nil
 		}
 	}
-	t.Partitions = participants(r.Parts, r.Guarded)
+	t.Partitions = participants(r.Parts, r.Guarded, t.s.c.pipelined())
 	t.save()
-	id, written, decided := t.transaction(), t.written, t.decided
-	return func() { t.prepare(id, r.Parts, written, decided) }, nil
+	return true, nil
 }
 
 var errSuperseded = protocol.Errorf(protocol.CodeInvalidTransactionState, "the session has begun a later transaction, so the outcome is no longer known")
 
-// participants lists the partitions of a transaction. If it writes keys, the partitions with acknowledgements commit
-// last. A consumer that takes over then finds the keys that belong to its cursor.
-func participants(parts []wire.TransactionPart, guarded bool) []wire.Participant {
+// participants lists the partitions of a transaction. A consumer that takes over must find the keys that belong to its
+// cursor. Unless readers wait for decided transactions, the partitions with acknowledgements therefore commit last.
+func participants(parts []wire.TransactionPart, guarded, readersWait bool) []wire.Participant {
 	acknowledges := func(p wire.TransactionPart) bool { return len(p.Cursors)+len(p.Jobs) > 0 }
-	writes := slices.ContainsFunc(parts, func(p wire.TransactionPart) bool { return !acknowledges(p) })
+	ordered := !readersWait && slices.ContainsFunc(parts, func(p wire.TransactionPart) bool { return !acknowledges(p) })
 	all := make([]wire.Participant, len(parts))
 	for i, p := range parts {
-		all[i] = wire.Participant{Topic: p.Topic, Partition: p.Partition, Last: writes && acknowledges(p)}
+		all[i] = wire.Participant{Topic: p.Topic, Partition: p.Partition, Last: ordered && acknowledges(p)}
 		all[i].Guard = guarded && i == 0
 	}
 	return all
 }
 
-// prepare sends the parts to their partitions, and decides. It takes store.mu itself. The transaction's timer bounds it.
-func (t *entry) prepare(id state.Transaction, parts []wire.TransactionPart, written, decided <-chan struct{}) {
+// prepare sends the parts to their partitions, and decides. It takes store.mu itself. The transaction's timer bounds it,
+// and the request's context does not.
+func (t *entry) prepare(request context.Context, id state.Transaction, parts []wire.TransactionPart, written, decided <-chan struct{}) {
 	s := t.s
-	if s.Await(context.Background(), written) != nil {
+	if !s.c.pipelined() && s.Await(context.Background(), written) != nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(s.Context())
@@ -104,6 +111,13 @@ func (t *entry) prepare(id state.Transaction, parts []wire.TransactionPart, writ
 		cancel()
 	}()
 	err := s.c.prepareParts(ctx, id, parts)
+	if s.Await(context.Background(), written) != nil {
+		// Nobody else can commit the transaction, and there may be no successor for its partitions to ask.
+		ctx, cancel := context.WithTimeout(request, resolveTimeout)
+		defer cancel()
+		s.c.deliver(ctx, participants(parts, false, true), state.TransactionEnd(id, false), func(protocol.TopicPartition) {})
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -119,27 +133,31 @@ func (t *entry) prepare(id state.Transaction, parts []wire.TransactionPart, writ
 	}
 }
 
-// prepareParts prepares the compacted partitions before the others. A conflict over keys then leaves no aborted records
-// in any log, whose partition would have to remember them until retention removes them.
+// prepareParts prepares all parts. A conflict over keys leaves aborted records in the logs that have been prepared, so
+// a log may decline to be prepared before the keys are.
 func (c *Coordinator) prepareParts(ctx context.Context, id state.Transaction, parts []wire.TransactionPart) error {
-	var keys, logs []*wire.TransactionPart
-	publishes := false
-	for i := range parts {
-		if p := &parts[i]; len(p.Checks) > 0 || c.cfg.Compacted != nil && c.cfg.Compacted(p.Topic) {
-			keys = append(keys, p)
-		} else {
-			logs, publishes = append(logs, p), publishes || len(p.Batches) > 0
-		}
+	hasKeys := func(p wire.TransactionPart) bool {
+		return len(p.Checks) > 0 || c.cfg.Compacted != nil && c.cfg.Compacted(p.Topic)
 	}
-	if !publishes {
-		keys, logs = append(keys, logs...), nil
-	}
-	for _, round := range [][]*wire.TransactionPart{keys, logs} {
+	prepared := make([]bool, len(parts))
+	for _, keysPending := range []bool{slices.ContainsFunc(parts, hasKeys), false} {
 		group, ctx := errgroup.WithContext(ctx)
 		group.SetLimit(maxParallel)
-		for _, p := range round {
+		for i := range parts {
+			p, apply := &parts[i], c.cfg.Apply
+			speculative := keysPending && len(p.Batches) > 0 && !hasKeys(*p)
+			if prepared[i] || speculative && !c.pipelined() {
+				continue
+			}
+			if speculative {
+				apply = c.cfg.Speculate
+			}
 			group.Go(func() error {
-				return c.cfg.Apply(ctx, protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, state.TransactionPrepare(id, state.OnlyPart, p))
+				err := apply(ctx, protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, state.TransactionPrepare(id, state.OnlyPart, p))
+				if prepared[i] = err == nil; speculative && errors.Is(err, errDeclined) {
+					return nil
+				}
+				return err
 			})
 		}
 		if err := group.Wait(); err != nil {
@@ -150,12 +168,18 @@ func (c *Coordinator) prepareParts(ctx context.Context, id state.Transaction, pa
 }
 
 // outcome returns the decision on a transaction once it is committed. It takes store.mu itself. It also waits a while
-// for the partitions, so that the client finds its own writes, and does not conflict with its own locks.
+// for the partitions, so that the client finds its own writes, and does not conflict with its own locks. After a
+// pipelined commit the partitions' resolvers ensure that, and it waits only until the next transaction may begin.
 func (t *entry) outcome(ctx context.Context, number uint64, completed <-chan struct{}) (out wire.TransactionOutcome, err error) {
 	t.s.mu.Lock()
 	current, written := t.Number == number, t.written
 	if out.Aborted = t.Reason; bug("bug.late-commit") {
 		out.Aborted = nil
+	}
+	if t.committed() && t.s.c.pipelined() {
+		if completed = written; t.preceding != nil {
+			completed = t.preceding.done
+		}
 	}
 	t.s.mu.Unlock()
 	if !current {

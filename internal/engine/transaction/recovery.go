@@ -46,7 +46,7 @@ func (t *entry) isSurvivor(p Producer) bool {
 
 // renew gives an ID a new producer in the current generation.
 func (t *entry) renew() {
-	t.Producer, t.Epoch, t.Generation = newProducer(t.s.Number), 0, t.s.generation()
+	t.Producer, t.Epoch, t.Generation, t.renewed = newProducer(t.s.Number), 0, t.s.generation(), true
 }
 
 // abortSurvivor confirms an abort in the second version of Kafka's protocol, whose answer carries the new identity.

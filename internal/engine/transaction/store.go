@@ -132,6 +132,9 @@ func (s *store) each(all bool, visit func(*entry)) {
 // errCompleting makes update call its function again once the partitions have applied the latest decision.
 var errCompleting = errors.New("the previous transaction is not complete")
 
+// errSkipConfirm makes update succeed without confirming the leadership, because a stale answer does no harm.
+var errSkipConfirm = errors.New("the call has succeeded")
+
 // update calls f with an ID locked, which may not exist, if the caller may use it. It returns f's error once everything
 // that f has seen is committed.
 func (c *Coordinator) update(ctx context.Context, by Caller, id string, f func(*entry) error) error {
@@ -148,15 +151,14 @@ func (c *Coordinator) update(ctx context.Context, by Caller, id string, f func(*
 	for {
 		next, wrote, result := s.call(by, id, f)
 		err := s.Await(ctx, next)
-		if errors.Is(result, errCompleting) {
-			if err == nil {
-				continue
-			}
-			if !s.Stopped() {
-				err = protocol.Errorf(protocol.CodeOverloaded, "a partition has not applied the outcome of the previous transaction yet")
-			}
-		}
-		if err == nil && !wrote {
+		switch {
+		case errors.Is(result, errCompleting) && err == nil:
+			continue
+		case errors.Is(result, errCompleting):
+			return s.notApplied()
+		case errors.Is(result, errSkipConfirm):
+			return err
+		case err == nil && !wrote:
 			err = s.Confirm(ctx)
 		}
 		return cmp.Or(err, result)

@@ -37,8 +37,7 @@ func (r *Replayer) EndTransactions() error {
 		epoch, _ := m.Leader()
 		b.Reset(state.VersionSafeguards, epoch, r.reached.Cut.TimeMs)
 		for _, t := range m.OpenTransactions() {
-			number, decided := committed[t.Producer]
-			b.Add(state.TransactionEnd(t.Transaction, decided && number == t.Number))
+			b.Add(state.TransactionEnd(t.Transaction, committed[transactionID{t.Producer, t.Number}]))
 		}
 		if err := m.ApplyArchived([]archive.Entry{{Index: decisionIndex + 1, Cmd: b.Bytes()}}); err != nil {
 			return err
@@ -47,10 +46,14 @@ func (r *Replayer) EndTransactions() error {
 	return nil
 }
 
-// committedTransactions returns the number of each producer's latest transaction, if that is committed. Its earlier ones
-// are open in no partition.
-func (r *Replayer) committedTransactions() (map[protocol.ProducerID]uint64, error) {
-	committed := map[protocol.ProducerID]uint64{}
+type transactionID struct {
+	writer protocol.ProducerID
+	number uint64
+}
+
+// committedTransactions returns the committed transactions that may still be open in a partition.
+func (r *Replayer) committedTransactions() (map[transactionID]bool, error) {
+	committed := map[transactionID]bool{}
 	t, exists := r.Image().TopicNamed(protocol.TransactionsTopic)
 	if !exists {
 		return committed, nil
@@ -67,7 +70,7 @@ func (r *Replayer) committedTransactions() (map[protocol.ProducerID]uint64, erro
 	return committed, nil
 }
 
-func addCommitted(committed map[protocol.ProducerID]uint64, v *keyindex.View) (failed error) {
+func addCommitted(committed map[transactionID]bool, v *keyindex.View) (failed error) {
 	err := v.Entries(nil, nil, func(_ []byte, e keyindex.Entry) bool {
 		if e.Deleted {
 			return true
@@ -78,7 +81,10 @@ func addCommitted(committed map[protocol.ProducerID]uint64, v *keyindex.View) (f
 			failed = t.Decode(value)
 		}
 		if t.State == wire.TransactionPrepareCommit || t.State == wire.TransactionCompleteCommit {
-			committed[t.Writer] = t.Number
+			committed[transactionID{t.Writer, t.Number}] = true
+		}
+		if d := t.Predecessor; d != nil && d.State == wire.TransactionPrepareCommit {
+			committed[transactionID{d.Writer, d.Number}] = true
 		}
 		return failed == nil
 	})

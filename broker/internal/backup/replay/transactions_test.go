@@ -26,6 +26,7 @@ func TestOpenTransactionsEndAsTheirCoordinatorDecided(t *testing.T) {
 	}
 	outcomes := map[string]wire.TransactionState{
 		"committed": wire.TransactionPrepareCommit, "aborted": wire.TransactionPrepareAbort, "undecided": wire.TransactionOngoing,
+		"predecessor": wire.TransactionPrepareCommit,
 	}
 	id := protocol.ProducerID(100)
 	for name, outcome := range outcomes {
@@ -34,9 +35,13 @@ func TestOpenTransactionsEndAsTheirCoordinatorDecided(t *testing.T) {
 		s.do(a, state.TransactionPrepare(state.Transaction{Producer: id, Number: 1, Deadline: math.MaxInt64}, state.OnlyPart, part))
 		record := wire.TransactionRecord{Writer: id, Number: 1}
 		record.ID, record.State = name, outcome
+		if name == "predecessor" {
+			record.State, record.Number = wire.TransactionOngoing, 2
+			record.Predecessor = &wire.DecidedTransaction{State: outcome, Writer: id, Number: 1}
+		}
 		s.do(coordinator, state.Append(build(id, batch.Record{Key: []byte(name), Value: record.Append(nil)})))
 	}
-	require.Len(t, a.partition.OpenTransactions(), 3)
+	require.Len(t, a.partition.OpenTransactions(), len(outcomes))
 	s.command(a, state.Seal())
 	s.cut()
 	for range 2 { // a later replay must not continue from the outcomes
@@ -47,8 +52,8 @@ func TestOpenTransactionsEndAsTheirCoordinatorDecided(t *testing.T) {
 		require.Empty(t, m.OpenTransactions())
 		records, err := m.ReadCommitted(0, 1<<20, nil)
 		require.NoError(t, err)
-		for name := range outcomes {
-			require.Equal(t, name == "committed", bytes.Contains(records, []byte(name)), name)
+		for name, outcome := range outcomes {
+			require.Equal(t, outcome == wire.TransactionPrepareCommit, bytes.Contains(records, []byte(name)), name)
 		}
 		require.NoError(t, f.Close())
 	}

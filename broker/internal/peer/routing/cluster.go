@@ -186,6 +186,8 @@ type Partition interface {
 	OpenTransactions() []state.OpenTransaction
 	// Generation is state.State.Generation.
 	Generation() uint32
+	// AbortedRanges is state.State.AbortedRanges.
+	AbortedRanges() (count int, end protocol.Offset)
 	// SkipAborted is state.State.SkipAborted.
 	SkipAborted(protocol.Offset) protocol.Offset
 	// End and ReadUncommitted are the end of Bounds and Read with the records of open and aborted transactions.

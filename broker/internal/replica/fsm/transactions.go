@@ -88,6 +88,13 @@ func (m *Machine) SkipAborted(o protocol.Offset) protocol.Offset {
 	return m.st.SkipAborted(o)
 }
 
+// AbortedRanges is state.State.AbortedRanges.
+func (m *Machine) AbortedRanges() (count int, end protocol.Offset) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.st.AbortedRanges()
+}
+
 // OpenTransaction returns the open transaction of a producer.
 func (m *Machine) OpenTransaction(id protocol.ProducerID) (state.OpenTransaction, bool) {
 	m.mu.RLock()

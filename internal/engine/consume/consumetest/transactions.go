@@ -65,6 +65,13 @@ func (p *Partition) SkipAborted(o protocol.Offset) protocol.Offset {
 	return p.st.SkipAborted(o)
 }
 
+// AbortedRanges is [state.State.AbortedRanges].
+func (p *Partition) AbortedRanges() (count int, end protocol.Offset) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.st.AbortedRanges()
+}
+
 // OpenTransaction returns the open transaction of a producer.
 func (p *Partition) OpenTransaction(id protocol.ProducerID) (state.OpenTransaction, bool) {
 	p.mu.Lock()
