@@ -37,6 +37,7 @@ type partitionProducer struct {
 	id            protocol.ProducerID
 	epoch         protocol.ProducerEpoch
 	ackEpoch      protocol.Epoch  // of the leader that sent the last acknowledgement
+	openEpoch     protocol.Epoch  // the highest in which a stream was accepted
 	ackedEnd      protocol.Offset // after the last acknowledged record
 	deposedSince  time.Time       // since when only leaders of older epochs have answered
 	wasOpened     bool

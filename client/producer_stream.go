@@ -189,6 +189,9 @@ func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, upload *conn.Up
 	msg := &wire.ProduceOpen{
 		Topic: l.tp.Topic, Partition: l.tp.Partition, Producer: l.id, ProducerEpoch: l.epoch, Conditional: l.p.compacted, Import: l.p.cfg.imports,
 	}
+	if l.wasOpened || l.p.cfg.name == "" { // a named producer must first learn where its predecessor stopped
+		msg.MinEpoch = max(l.ackEpoch, l.openEpoch, 1)
+	}
 	l.box.Reopen()
 	out := wire.AppendFrame(nil, protocol.KindProduceOpen, msg)
 	if !fences {
@@ -223,6 +226,7 @@ func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, upload *conn.Up
 	if fences {
 		l.withdrawFrom(ok.NextSequence)
 	}
+	l.openEpoch = max(l.openEpoch, ok.Epoch)
 	l.lastErr, l.quotaSize = nil, batchSize{ok.BatchBytes, ok.BatchRecords}
 	l.window = overload.Window{} // the new stream may take another path
 	if !l.wasOpened {

@@ -177,6 +177,9 @@ type ProduceOpen struct {
 	IdempotencyKey string
 	// Import lets a client that manages the topic send records and batches up to protocol.MaxBatchBytesLimit.
 	Import bool
+	// MinEpoch, if not 0, is a leader epoch from which on every leader has all that the producer has been told. Such a
+	// leader answers without confirming its leadership.
+	MinEpoch protocol.Epoch
 }
 
 // ProduceOpenOK accepts a produce stream. NextSequence is the first sequence the partition has not

@@ -19,6 +19,7 @@ func (m *ProduceOpen) fields(c *mpack.Codec) {
 	c.Bool(&m.Conditional)
 	c.String(&m.IdempotencyKey)
 	c.Bool(&m.Import)
+	mpack.Uint(c, &m.MinEpoch)
 }
 
 // Append appends the encoded message to dst.

@@ -59,7 +59,7 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 				return nil, err
 			}
 		}
-		if pr.Opened.NextSequence, pr.Opened.Epoch, err = pr.part.OpenProducer(ctx, pr.id, pr.epoch); err != nil {
+		if pr.Opened.NextSequence, pr.Opened.Epoch, err = pr.part.ResumeProducer(ctx, pr.id, pr.epoch, o.MinEpoch); err != nil {
 			return nil, pr.Hinted(err)
 		}
 		pr.Opened.Skipped = wire.NewSkipped(pr.part.Gaps())

@@ -210,6 +210,10 @@ func (p *Partition) Append(ctx context.Context, b []byte, done func(backend.Ack)
 	return nil
 }
 
+func (p *Partition) ResumeProducer(ctx context.Context, id protocol.ProducerID, e protocol.ProducerEpoch, _ protocol.Epoch) (protocol.Sequence, protocol.Epoch, error) {
+	return p.OpenProducer(ctx, id, e)
+}
+
 func (p *Partition) OpenProducer(ctx context.Context, id protocol.ProducerID, e protocol.ProducerEpoch) (protocol.Sequence, protocol.Epoch, error) {
 	p.Opened.Add(1)
 	if id == PanicProducer {

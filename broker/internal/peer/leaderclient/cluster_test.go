@@ -66,6 +66,10 @@ func (r replica) Append(_ context.Context, b []byte, done func(routing.Ack)) err
 	return nil
 }
 
+func (r replica) ResumeProducer(ctx context.Context, id protocol.ProducerID, e protocol.ProducerEpoch, _ protocol.Epoch) (protocol.Sequence, protocol.Epoch, error) {
+	return r.OpenProducer(ctx, id, e)
+}
+
 func (r replica) OpenProducer(ctx context.Context, id protocol.ProducerID, e protocol.ProducerEpoch) (protocol.Sequence, protocol.Epoch, error) {
 	r.opened.Add(1)
 	if err := r.refusal(); err != nil {

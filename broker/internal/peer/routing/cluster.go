@@ -175,6 +175,8 @@ type Partition interface {
 	Append(ctx context.Context, b []byte, done func(Ack)) error
 	// OpenProducer makes the producer known and returns the sequence it goes on with.
 	OpenProducer(context.Context, protocol.ProducerID, protocol.ProducerEpoch) (protocol.Sequence, protocol.Epoch, error)
+	// ResumeProducer is OpenProducer with a wire.ProduceOpen.MinEpoch.
+	ResumeProducer(context.Context, protocol.ProducerID, protocol.ProducerEpoch, protocol.Epoch) (protocol.Sequence, protocol.Epoch, error)
 	// KnowsProducer reports whether the partition has the sequence of a producer.
 	KnowsProducer(protocol.ProducerID) bool
 	// ActiveProducers returns the producers without a name.

@@ -224,6 +224,21 @@ func (p *Partition) OpenProducer(ctx context.Context, id protocol.ProducerID, ep
 	return protocol.Sequence(r.A), current, err
 }
 
+// ResumeProducer is OpenProducer for a producer that has had no answer from an epoch after minEpoch. A leader of that
+// or a later epoch has all of its acknowledged batches even if it has been replaced, so it needs no read index. A
+// minEpoch of 0 is unknown.
+func (p *Partition) ResumeProducer(ctx context.Context, id protocol.ProducerID, epoch protocol.ProducerEpoch, minEpoch protocol.Epoch) (
+	protocol.Sequence, protocol.Epoch, error) {
+	current, err := p.await(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	if r, ok := p.fsm.Settled(state.ProducerOpen(id, epoch)); ok && minEpoch != 0 && current >= minEpoch {
+		return protocol.Sequence(r.A), current, nil
+	}
+	return p.OpenProducer(ctx, id, epoch)
+}
+
 // await returns the current epoch as soon as there is one in this term.
 func (p *Partition) await(ctx context.Context) (protocol.Epoch, error) {
 	for {

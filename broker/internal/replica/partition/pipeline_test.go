@@ -449,6 +449,25 @@ func TestLeaderWithoutMajorityReportsNoSequence(t *testing.T) {
 	})
 }
 
+func TestResumingNeedsNoReadIndexUnlessTheProducerKnowsALaterEpoch(t *testing.T) {
+	within(t, nil, nil, func(t *testing.T, r *rig, _ *acks) {
+		r.raft.elect()
+		_, epoch, err := r.ResumeProducer(t.Context(), 5, 3, 1)
+		require.NoError(t, err)
+		for minEpoch, reads := range map[protocol.Epoch]int{epoch: 0, epoch + 1: 1, 0: 1} {
+			before := r.raft.barriers.Load()
+			_, _, err = r.ResumeProducer(t.Context(), 5, 3, minEpoch)
+			require.NoError(t, err)
+			require.EqualValues(t, reads, r.raft.barriers.Load()-before, "minimum epoch %d", minEpoch)
+		}
+		_, _, err = r.ResumeProducer(t.Context(), 5, 2, epoch)
+		require.ErrorIs(t, err, protocol.ErrProducerFenced)
+		r.SetQuorum(false)
+		_, _, err = r.ResumeProducer(t.Context(), 5, 3, epoch)
+		require.ErrorIs(t, err, protocol.ErrNoQuorum)
+	})
+}
+
 // TestReadIndexIsShared checks that callers share a request, but never one that began before they arrived.
 func TestReadIndexIsShared(t *testing.T) {
 	within(t, nil, nil, func(t *testing.T, r *rig, _ *acks) {
