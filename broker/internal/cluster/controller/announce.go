@@ -2,13 +2,16 @@ package controller
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -51,7 +54,9 @@ func (c *Controller) announce(ctx context.Context) {
 	for round := 0; ; {
 		select {
 		case <-c.pending.ready:
-			c.broadcast(c.pending.take())
+			leaders := c.pending.take()
+			c.broadcast(leaders)
+			c.logLeading(leaders)
 		case <-tick.C:
 			replicas := c.active
 			if round++; round%fullRefresh == 0 || !c.cfg.Settled() {
@@ -63,6 +68,15 @@ func (c *Controller) announce(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// logLeading writes one line for the leaderships that began together.
+func (c *Controller) logLeading(leaders []wire.Leader) {
+	if len(leaders) == 0 {
+		return
+	}
+	epochs := xslices.Map(leaders, func(l wire.Leader) string { return fmt.Sprintf("%d/%d@%d", l.Topic, l.Partition, l.Epoch) })
+	c.log.Info("leading", "partitions", len(leaders), "epochs", strings.Join(epochs, " "))
 }
 
 func (c *Controller) broadcast(leaders []wire.Leader) {

@@ -287,10 +287,10 @@ func (h *fakeHost) sync(_ context.Context, shard uint64) error {
 	return h.fail[shard]
 }
 
-func (h *fakeHost) campaign(shard uint64) {
+func (h *fakeHost) campaign(shards ...uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.asked = append(h.asked, shard)
+	h.asked = append(h.asked, shards...)
 }
 
 func (h *fakeHost) preVote(shard uint64, _ []protocol.BrokerID, _ protocol.BrokerID) {

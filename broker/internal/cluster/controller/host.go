@@ -89,7 +89,7 @@ type host interface {
 	leader(shard uint64) (raftnode.Leadership, bool)
 	// active returns the shards whose replicas are not quiescent.
 	active() []uint64
-	campaign(shard uint64)
+	campaign(shards ...uint64)
 	preVote(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID)
 	// match returns how much of the log a follower of a shard led here has.
 	match(shard uint64, follower protocol.BrokerID) (index uint64, ok bool)
@@ -268,7 +268,7 @@ func (h *raftHost) sync(ctx context.Context, shard uint64) error {
 	return err
 }
 
-func (h *raftHost) campaign(shard uint64) { h.node.Campaign(shard) }
+func (h *raftHost) campaign(shards ...uint64) { h.node.Campaign(shards...) }
 
 func (h *raftHost) preVote(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID) {
 	h.node.PreVote(shard, voters, deposed)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/liveness"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -33,14 +34,14 @@ func (c *Controller) Led(by protocol.BrokerID) []liveness.Shard {
 		out = append(out, liveness.Shard{ID: raftnode.MetaShard, Replicas: c.metaVoters()})
 	}
 	// The news that chose these may be a moment old; the node knows.
-	kept := out[:0]
+	kept, yields := out[:0], c.cfg.Aside(c.cfg.Self)
 	for _, s := range out {
 		if l, _ := c.host.leader(s.ID); ledBy(l, by) {
 			s.Term, s.Last, s.Replicas = l.Term, l.Last, c.candidates(s.Replicas)
 			if c.cfg.Aside(s.Last) { // it gave the leadership away: it is not the first to take it up again
 				s.Last = 0
 			}
-			s.Yields = c.cfg.Aside(c.cfg.Self)
+			s.Yields, s.Starting = yields, l.Last == 0
 			kept = append(kept, s)
 		}
 	}
@@ -72,10 +73,8 @@ func (c *Controller) Leader(shard uint64) (leader protocol.BrokerID, term uint64
 }
 
 // Campaign implements liveness.Shards.
-func (c *Controller) Campaign(shard uint64) {
-	if c.has(shard) {
-		c.host.campaign(shard)
-	}
+func (c *Controller) Campaign(shards ...uint64) {
+	c.host.campaign(xslices.Filter(shards, c.has)...)
 }
 
 // PreVote implements liveness.Shards.

@@ -109,12 +109,14 @@ type campaigner struct {
 	backoffs map[uint64]takeoverBackoff // what came of takeovers, by shard
 	outcomes []outcome                  // since the last step
 	begun    []*claim                   // since the last step
-	asks     int
+	due      []uint64                   // the shards that campaign in this step
 }
 
 // scan remembers when a troubled broker's shards were last looked for.
 type scan struct {
 	since, last time.Time
+	found       int                   // shards, by the last scan
+	spared      [][]protocol.BrokerID // the distinct replica sets of those that got no claim
 }
 
 func newCampaigner(self protocol.BrokerID, j detectorView, s Shards) *campaigner {
@@ -129,14 +131,16 @@ func newCampaigner(self protocol.BrokerID, j detectorView, s Shards) *campaigner
 
 // step does what is due and returns when the next step is due (zero: whenever something changes).
 func (p *campaigner) step(now time.Time, deaths []death) time.Time {
-	p.outcomes, p.begun, p.asks = p.outcomes[:0], p.begun[:0], 0
+	p.outcomes, p.begun, p.due = p.outcomes[:0], p.begun[:0], p.due[:0]
 	for _, d := range deaths {
 		if !p.judge.incarnationGone(d.broker, d.boot) {
 			continue
 		}
-		for _, s := range p.shards.Led(d.broker) {
+		shards := p.shards.Led(d.broker)
+		for _, s := range shards {
 			p.add(now, claim{shard: s, from: d.broker, cause: causeDeath, death: true, boot: d.boot, next: now})
 		}
+		p.trouble[d.broker] = &scan{since: now, last: now, found: len(shards)}
 	}
 	p.scanTroubled(now)
 	if now.Sub(p.newScan) >= scanNew {
@@ -148,6 +152,9 @@ func (p *campaigner) step(now time.Time, deaths []death) time.Time {
 		c.next = c.next.Add(time.Duration(c.rank*(len(p.claims)-1)) * perClaim)
 	}
 	next := p.act(now)
+	if len(p.due) > 0 {
+		p.shards.Campaign(p.due...)
+	}
 	if soonest := now.Add(time.Duration(len(p.claims)) * perLook); !next.IsZero() && next.Before(soonest) {
 		return soonest
 	}
@@ -177,8 +184,12 @@ func (p *campaigner) scanLeaderless(now time.Time) {
 	p.lost = lost
 }
 
-// grace is how long a shard that had a leader once may have none before this broker claims it.
+// grace is how long a shard that had a leader once may have none before this broker claims it. A preferred leader that has
+// just started need not wait: nobody ranks before it, and its pre-vote fails if the others have a leader.
 func (p *campaigner) grace(s Shard) time.Duration {
+	if s.Starting && s.Replicas[0] == p.self {
+		return 0
+	}
 	grace := lostGrace + p.way(&claim{shard: s})
 	if s.Last != p.self {
 		grace *= 2
@@ -198,13 +209,28 @@ func (p *campaigner) scanTroubled(now time.Time) {
 		if now.Sub(sc.since) > scanFast && now.Sub(sc.last) < scanOld {
 			continue
 		}
-		sc.last = now
-		for _, s := range p.shards.Led(id) {
-			if cause, ok := p.judge.deposed(id, s.Replicas); ok && !p.inBackoff(now, s.ID, cause) {
-				p.add(now, claim{shard: s, from: id, cause: cause, next: now})
-			}
+		// Every ping causes a step, and a death makes the survivors suspects too, because they miss a peer. Listing all their
+		// shards each time would take the processor from the elections, so a large scan holds until a verdict changes.
+		deposed := func(replicas []protocol.BrokerID) bool { _, ok := p.judge.deposed(id, replicas); return ok }
+		if now.Sub(sc.last) >= min(time.Duration(sc.found)*perClaim, scanOld) || slices.ContainsFunc(sc.spared, deposed) {
+			p.scanBroker(now, id, sc)
 		}
 	}
+}
+
+// scanBroker claims the shards in which a broker is deposed.
+func (p *campaigner) scanBroker(now time.Time, id protocol.BrokerID, sc *scan) {
+	shards := p.shards.Led(id)
+	sc.last, sc.found, sc.spared = now, len(shards), nil
+	for _, s := range shards {
+		if cause, ok := p.judge.deposed(id, s.Replicas); ok && !p.inBackoff(now, s.ID, cause) {
+			p.add(now, claim{shard: s, from: id, cause: cause, next: now})
+		} else {
+			sc.spared = append(sc.spared, s.Replicas)
+		}
+	}
+	slices.SortFunc(sc.spared, slices.Compare)
+	sc.spared = slices.CompactFunc(sc.spared, slices.Equal)
 }
 
 // add takes up a claim unless the shard has one. c.next is when the first candidate acts.
@@ -272,6 +298,9 @@ func (p *campaigner) act(now time.Time) (next time.Time) {
 			delete(p.claims, id)
 			p.outcomes = append(p.outcomes, outcome{c, by})
 			p.learn(now, c, by)
+			if sc := p.trouble[c.from]; sc != nil && by == 0 {
+				sc.found = 0 // the shard may need a new claim at any moment
+			}
 			continue
 		}
 		p.claimOne(now, c, leader, term)
@@ -352,8 +381,7 @@ func (p *campaigner) claimOne(now time.Time, c *claim, leader protocol.BrokerID,
 		}
 		return
 	}
-	p.asks++
-	p.shards.Campaign(c.shard.ID)
+	p.due = append(p.due, c.shard.ID)
 	if c.asked <= quickAsks {
 		c.next = now.Add(askAgain)
 	} else {

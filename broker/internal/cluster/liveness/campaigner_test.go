@@ -46,6 +46,8 @@ type fakeShards struct {
 	onPray  func()
 	now     func() time.Time
 	started time.Time
+	batches int // calls of Campaign
+	scans   int // calls of Led for a broker
 }
 
 type fakeShard struct {
@@ -54,12 +56,16 @@ type fakeShard struct {
 	term     uint64
 	last     protocol.BrokerID // led before leader was lost
 	yields   bool
+	starting bool
 }
 
 func (f *fakeShards) Led(by protocol.BrokerID) (out []Shard) {
+	if by != 0 {
+		f.scans++
+	}
 	for id, s := range f.shards {
 		if s.leader == by || by != 0 && s.leader == 0 && s.last == by {
-			out = append(out, Shard{ID: id, Term: s.term, Replicas: s.replicas, Last: s.last, Yields: s.yields})
+			out = append(out, Shard{ID: id, Term: s.term, Replicas: s.replicas, Last: s.last, Yields: s.yields, Starting: s.starting})
 		}
 	}
 	return out
@@ -73,10 +79,13 @@ func (f *fakeShards) Leader(id uint64) (protocol.BrokerID, uint64, bool) {
 	return s.leader, s.term, true
 }
 
-func (f *fakeShards) Campaign(id uint64) {
-	f.asked[id] = append(f.asked[id], f.now().Sub(f.started))
-	if f.onAsk != nil {
-		f.onAsk(id)
+func (f *fakeShards) Campaign(ids ...uint64) {
+	f.batches++
+	for _, id := range ids {
+		f.asked[id] = append(f.asked[id], f.now().Sub(f.started))
+		if f.onAsk != nil {
+			f.onAsk(id)
+		}
 	}
 }
 
@@ -532,4 +541,47 @@ func TestManyClaimsAreLookedAtTogether(t *testing.T) {
 		return steps
 	}
 	require.Less(t, steps(5000), 2*steps(2))
+}
+
+func TestShardsOfADeadBrokerShareOneScanAndOneCampaign(t *testing.T) {
+	shards := map[uint64]*fakeShard{}
+	for id := range uint64(300) {
+		shards[id] = &fakeShard{replicas: ids(1, 2, 3), leader: 1, last: 1, term: 4}
+	}
+	p, d := newPlanned(2, shards), death{broker: 1}
+	p.judge.bad[1], p.judge.gone[d] = causeDeath, true
+	p.shards.onAsk = func(id uint64) { shards[id].leader, shards[id].term = 0, 5 }
+	p.run(200*time.Millisecond, d)
+	require.Len(t, p.shards.asked, 300)
+	require.Equal(t, 1, p.shards.batches)
+	require.Equal(t, 1, p.shards.scans)
+
+	shards[300] = &fakeShard{replicas: ids(1, 2, 3), leader: 1, term: 4}
+	p.run(scanOld)
+	require.Contains(t, p.shards.asked, uint64(300), "a shard that appears late is still found")
+}
+
+func TestOnlyThePreferredLeaderAsksAtOnceAfterAStart(t *testing.T) {
+	for self, want := range map[protocol.BrokerID]time.Duration{1: 0, 2: 2*lostGrace + turn} {
+		p := newPlanned(self, map[uint64]*fakeShard{7: {replicas: ids(1, 2, 3), term: 4, starting: true}})
+		p.run(time.Second)
+		require.Equal(t, want, p.shards.prayed[0])
+		require.Empty(t, p.shards.asked, "only a pre-vote can show that nobody leads")
+	}
+}
+
+func TestASuspectIsScannedAgainAsSoonAsItIsDeposed(t *testing.T) {
+	shards := map[uint64]*fakeShard{}
+	for id := range uint64(300) {
+		shards[id] = &fakeShard{replicas: ids(1, 2, 3), leader: 1, term: 4}
+	}
+	p := newPlanned(2, shards)
+	p.judge.bad[1] = ""
+	p.run(200 * time.Millisecond)
+	require.Equal(t, 1, p.shards.scans)
+	for _, cause := range []string{causeSilence, "", causeSilence} {
+		p.judge.bad[1] = cause
+		p.run(time.Millisecond)
+		require.Equal(t, cause != "", len(p.claims) == 300)
+	}
 }

@@ -282,7 +282,13 @@ func (r raftView) Leader(id uint64) (protocol.BrokerID, uint64, bool) {
 
 func (r raftView) PreVote(id uint64, _ []protocol.BrokerID, _ protocol.BrokerID) { r.Campaign(id) }
 
-func (r raftView) Campaign(id uint64) {
+func (r raftView) Campaign(ids ...uint64) {
+	for _, id := range ids {
+		r.campaign(id)
+	}
+}
+
+func (r raftView) campaign(id uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.asked[id]++

@@ -20,6 +20,7 @@ type Shard struct {
 	Replicas []protocol.BrokerID // voters, the preferred leader first: the order in which they take over
 	Last     protocol.BrokerID   // the newest leader ever known here, also after it was lost; 0: none
 	Yields   bool                // this broker would hand the leadership on: it stands half a turn later, as others may rank it differently
+	Starting bool                // the local replica has known no leader since it started
 }
 
 // Shards is what a takeover needs to know of the local replicas. Its methods must not wait for a disk.
@@ -30,8 +31,8 @@ type Shards interface {
 	// Leader returns the leader (0 if none is known) and the term the local replica is in, also while it has no
 	// leader; ok is false if the shard has no replica here any more.
 	Leader(shard uint64) (leader protocol.BrokerID, term uint64, ok bool)
-	// Campaign asks the local replica to campaign at once. It may be skipped in silence and is then asked again.
-	Campaign(shard uint64)
+	// Campaign asks local replicas to campaign at once. Each may be skipped in silence and is then asked again.
+	Campaign(shards ...uint64)
 	// PreVote does so if a majority of the voters knows no leader; if deposed, which is not 0, leads, it does so if they would vote for
 	// the local replica. It may be in vain and is then asked again.
 	PreVote(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID)
@@ -128,7 +129,7 @@ type group struct {
 
 // report counts and logs: one line per broker and cause, not per shard, written by the detector's notifyLoop.
 func (t *Takeover) report() {
-	t.asks.Add(float64(t.campaigner.asks))
+	t.asks.Add(float64(len(t.campaigner.due)))
 	begun, ended := make(map[group]int), make(map[group]int)
 	for _, c := range t.campaigner.begun {
 		if c.cause == causeLost {

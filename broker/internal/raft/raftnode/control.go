@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,18 +37,22 @@ const (
 // ErrNothingToCompact is returned by Compact when a snapshot holds what is to be dropped and nothing was applied since.
 var ErrNothingToCompact = errors.New("nothing to compact")
 
-// Campaign makes the local replica of a shard stand for election now, without a pre-vote and disregarding the vote
-// lease: call it only when it is agreed that the leader is gone. It returns at once; see the package comment. On a learner it
-// does nothing.
-func (n *Node) Campaign(id uint64) {
-	l, known := n.Leader(id)
-	if known && l.Self || n.isLearner(id) {
-		return
+// Campaign makes the local replicas of some shards stand for election now, without a pre-vote and disregarding the vote
+// lease: call it only when it is agreed that the leader is gone. It returns at once; see the package comment. Learners
+// are skipped. The elections of one call begin in one step, and so share their fsyncs and frames.
+func (n *Node) Campaign(ids ...uint64) {
+	msgs, now := make([]pb.Message, 0, len(ids)), time.Now()
+	for _, id := range ids {
+		l, known := n.Leader(id)
+		if known && l.Self || n.isLearner(id) {
+			continue
+		}
+		if n.campaigns.begin(id, l.Term, now) {
+			n.metrics.campaigns.Inc()
+			msgs = append(msgs, n.timeoutNow(id, l.Term))
+		}
 	}
-	if n.campaigns.begin(id, l.Term, time.Now()) {
-		n.metrics.campaigns.Inc()
-		n.deliver([]pb.Message{n.timeoutNow(id, l.Term)})
-	}
+	n.deliver(msgs)
 }
 
 // campaign repeats the open campaigns until Close.
@@ -113,15 +118,10 @@ func (n *Node) timeoutNow(id, term uint64) pb.Message {
 }
 
 // ownBatch is a batch of messages for the local NodeHost, without those to no replica. SourceAddress stays empty: with one, Dragonboat
-// would learn it as the address of the sender.
+// would learn it as the address of the sender. The batch takes over msgs.
 func (n *Node) ownBatch(msgs []pb.Message) pb.MessageBatch {
-	batch := pb.MessageBatch{DeploymentId: n.cfg.ClusterID, BinVer: raftio.TransportBinVersion}
-	for _, m := range msgs {
-		if m.To != 0 {
-			batch.Requests = append(batch.Requests, m)
-		}
-	}
-	return batch
+	msgs = slices.DeleteFunc(msgs, func(m pb.Message) bool { return m.To == 0 })
+	return pb.MessageBatch{DeploymentId: n.cfg.ClusterID, BinVer: raftio.TransportBinVersion, Requests: msgs}
 }
 
 // deliver feeds messages to the local NodeHost.

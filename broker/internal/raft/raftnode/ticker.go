@@ -95,9 +95,9 @@ func (n *Node) runTicker() {
 // tick advances the clock of each active replica, or lets the replica quiesce.
 func (n *Node) tick() {
 	n.updateTrust()
-	var ticks []pb.Message
-	out := outbox{}
-	for _, s := range n.ticker.shards() {
+	active, out := n.ticker.shards(), outbox{}
+	ticks := make([]pb.Message, 0, len(active))
+	for _, s := range active {
 		r := s.internals.Load()
 		if r == nil { // it is starting
 			continue

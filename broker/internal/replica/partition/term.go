@@ -179,7 +179,7 @@ func (p *Partition) begin(t *term, epoch protocol.Epoch) bool {
 		close(t.begun)
 	}
 	p.mu.Unlock()
-	p.log.Info("leading", "term", t.number, "epoch", epoch)
+	p.log.Debug("leading", "term", t.number, "epoch", epoch)
 	p.metrics.leading(first)
 	p.cfg.OnLeading(epoch)
 	p.wakeSweeper()
