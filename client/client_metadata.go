@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -64,6 +65,9 @@ func (c *Client) hasBroker(id protocol.BrokerID) bool {
 	return slices.ContainsFunc(c.Brokers(), func(b Broker) bool { return b.ID == id })
 }
 
+// partitionsPerMillisecond sets how long followLeaders collects changes of leaders in a large topic.
+const partitionsPerMillisecond = 50
+
 // followLeaders calls join with the brokers that lead partitions of a topic, and which, now and whenever that may have changed. It calls look every
 // stallCheck. It returns nil when ctx ends, and an error when the topic is deleted.
 func (c *Client) followLeaders(
@@ -98,7 +102,8 @@ func (c *Client) followLeaders(
 		join(led)
 		select {
 		case <-changed:
-		case <-moved:
+		case <-moved: // Each round visits all partitions, so the leaders that move together must share one.
+			wait.For(ctx, time.Duration(len(t.Partitions)/partitionsPerMillisecond)*time.Millisecond)
 		case <-ticker:
 			look()
 		case <-ctx.Done():

@@ -288,6 +288,9 @@ func (c *Cluster) watch(ctx context.Context, cancel context.CancelCauseFunc, f *
 			newImage = nil
 		}
 		better, other := c.better(f, l.Broker, cn)
+		if better == atLeisure && c.electing(to) > 0 {
+			better = atOnce
+		}
 		if better == atOnce || (!relayed && l.Broker != to) || f.gone(image) || f.choice != nil && f.choice.outdated(f.Replica) {
 			cancel(ErrMoved)
 			return

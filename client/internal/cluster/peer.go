@@ -35,6 +35,7 @@ type peer struct {
 	over    bool            // the loop has ended
 
 	silentAt time.Time // when the connection last fell silent
+	failedAt time.Time // see noteFailure
 	reseeds  int       // how often its seed was dialled for another broker
 	reseedAt time.Time // not again before
 }
@@ -352,6 +353,7 @@ func (c *Cluster) setConn(p *peer, cn *conn.Conn, why error) {
 	} else {
 		c.disruptedAt = time.Now()
 	}
+	p.noteFailure()
 	p.conn, p.leaving, p.silent, p.calming, p.lastErr = cn, false, false, false, why
 	c.dropIfFormer(p)
 	c.wakePeer(p)

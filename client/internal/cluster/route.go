@@ -100,6 +100,9 @@ func (c *Cluster) soon(ctx context.Context, to protocol.BrokerID, relay *conn.Co
 	defer late.Stop()
 	relay.AskForNews()
 	defer relay.Consume()() // news of another leader comes with the answers to pings
+	if c.awaitElection(ctx, to, relay, moved) {
+		return nil, moved, nil
+	}
 	for {
 		cn, changed, err := c.Conn(to)
 		ends, other := c.ends(cn)
@@ -267,6 +270,7 @@ func (c *Cluster) Silent(cn *conn.Conn, silent bool) {
 	news := "broker responds again"
 	if silent {
 		news, p.silentAt = "broker is silent", time.Now()
+		p.noteFailure()
 	}
 	c.cfg.Log.Info(news, "broker", cn.Broker(), "addr", cn.Addr())
 	p.silent, p.calming = silent, !silent
