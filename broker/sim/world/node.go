@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/netip"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -114,7 +115,11 @@ func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 		cfg.MQTT.Topic = "unmapped"
 	}
 	cfg.Logger, cfg.Registerer = w.logger("site "+n.site.name, p.ended), p.metrics
+	slow := w.config.Has("slow-disk")
 	watched := storefs.Faulty(p.disk, func(op storefs.Op, _ string) error {
+		if slow && op == storefs.OpDatasync {
+			yieldDuringSync()
+		}
 		changes := op == storefs.OpWrite || op == storefs.OpSync || op == storefs.OpDatasync || op == storefs.OpSyncDir ||
 			op == storefs.OpRename || op == storefs.OpRemove
 		if f := p.onChange.Load(); f != nil && changes {
@@ -124,7 +129,7 @@ func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 	})
 	m := machine.Machine{
 		Network: p.sockets, FS: fillable{watched, &n.free}, JournalFileBytes: 256 << 10, ProcessorTime: func() time.Duration { return 0 },
-		Store: w.useArchive(&cfg, n, p),
+		Store: w.useArchive(&cfg, n, p), SlowDisk: slow,
 	}
 	if w.config.Has("small-budgets") {
 		m.Memory = smallMemoryBatches * int64(cfg.Limits.MaxBatch)
@@ -139,6 +144,14 @@ func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 	}
 	defer context.AfterFunc(w.ctx, p.sockets.Kill)() // The end of the world needs no orderly handover.
 	return b.Run(ctx)
+}
+
+// yieldDuringSync lets other goroutines run, at times for long enough to commit a write and answer its client. A sync
+// cannot sleep, because Dragonboat holds mutexes during some of them.
+func yieldDuringSync() {
+	for range 1 << rand.N(8) {
+		runtime.Gosched()
+	}
 }
 
 // exited handles a broker that has stopped by itself.

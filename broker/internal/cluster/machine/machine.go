@@ -24,6 +24,8 @@ type Machine struct {
 	Memory int64
 	// JournalFileBytes is the size of a journal file. The files are preallocated, which is expensive in memory.
 	JournalFileBytes int64
+	// SlowDisk says that syncs are slow. A broker cannot measure that on a disk that takes no simulated time.
+	SlowDisk bool
 }
 
 // Configure sets the machine of a *broker.Config. Package broker sets this variable during its initialisation, which

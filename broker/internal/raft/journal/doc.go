@@ -8,6 +8,8 @@
 //	SaveRaftState --> [ plan | encode in the arena | pwrite | fdatasync | index ] --> returns
 //	                      mu is held throughout; index.mu only for memory
 //
+// Append leaves out the fdatasync, and Sync makes it without mu, so several rounds may await one sync.
+//
 // # Files
 //
 //	DIR/journal.meta                   worker count and journal ID; written last at the first start, and never changed

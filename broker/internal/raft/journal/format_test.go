@@ -132,7 +132,7 @@ func TestFormatIsFrozen(t *testing.T) {
 		ShardID: 5, ReplicaID: 6, State: pb.State{Term: 3, Vote: 2, Commit: 6}, EntriesToSave: log,
 		Snapshot: pb.Snapshot{Index: 6, Term: 2, Membership: pb.Membership{Addresses: map[uint64]string{1: "a"}}},
 	}
-	require.NoError(t, b.addUpdate(&wal{j: &Journal{}}, &u))
+	require.NoError(t, b.addUpdate(&wal{j: &Journal{}}, &u, false))
 	require.NoError(t, b.add(recordBootstrap, nodeID{5, 7}).putBootstrap(&pb.Bootstrap{Join: true, Type: pb.OnDiskStateMachine}))
 	b.add(recordCompacted, nodeID{5, 6}).index = 4
 	b.add(recordRemoved, nodeID{5, 8})

@@ -100,23 +100,29 @@ func (j *Journal) Close() error {
 
 // SaveRaftState implements raftio.ILogDB. All updates are of one worker, so they are one round and one fsync.
 func (j *Journal) SaveRaftState(updates []pb.Update, _ uint64) error {
+	_, err := j.save(updates, false)
+	return err
+}
+
+// save writes the updates, and reports whether any round was synced. See Append for deferSync.
+func (j *Journal) save(updates []pb.Update, deferSync bool) (synced bool, err error) {
 	if err := j.usable(); err != nil {
-		return err
+		return false, err
 	}
 	j.metrics.saves.Inc()
 	for len(updates) > 0 {
-		n, err := j.wal(updates[0].ShardID).save(updates)
+		n, roundSynced, err := j.wal(updates[0].ShardID).save(updates, deferSync)
 		if err != nil {
-			return err
+			return false, err
 		}
-		updates = updates[n:]
+		updates, synced = updates[n:], synced || roundSynced
 	}
-	return nil
+	return synced, nil
 }
 
 // save saves the updates that can be planned together: those of this WAL before a replica comes again. Dragonboat
 // gives each replica once, and all of one worker: then it is all of them.
-func (w *wal) save(updates []pb.Update) (n int, err error) {
+func (w *wal) save(updates []pb.Update, deferSync bool) (n int, synced bool, err error) {
 	err = w.change(func(b *batch) error {
 		clear(w.seen)
 		for n < len(updates) {
@@ -125,16 +131,16 @@ func (w *wal) save(updates []pb.Update) (n int, err error) {
 			if _, again := w.seen[node]; again || w.j.wal(node.shard) != w {
 				return nil
 			}
-			if err := b.addUpdate(w, u); err != nil {
+			if err := b.addUpdate(w, u, deferSync); err != nil {
 				return err
 			}
 			b.close()
 			w.seen[node] = struct{}{}
-			n++
+			n, synced = n+1, b.sync
 		}
 		return nil
 	})
-	return n, err
+	return n, synced, err
 }
 
 // change writes the records that plan adds, if any. plan runs with the index locked.

@@ -40,13 +40,13 @@ func (b *batch) close() {
 
 // addUpdate adds what of u is new. An empty state says nothing. A commit alone is written and not synced, unless it may be that
 // of a membership change: Inv9. The index is locked.
-func (b *batch) addUpdate(w *wal, u *pb.Update) error {
+func (b *batch) addUpdate(w *wal, u *pb.Update, deferSync bool) error {
 	node := nodeID{u.ShardID, u.ReplicaID}
 	r := w.index.replicas[node]
 	var known pb.State
-	var snapshotAt, change uint64
+	var snapshotAt, change, last uint64
 	if r != nil {
-		known, snapshotAt, change = r.state, r.snapshotAt, r.change
+		known, snapshotAt, change, last = r.state, r.snapshotAt, r.change, r.log.last()
 	}
 	state := u.State
 	if !pb.IsEmptyState(state) {
@@ -56,18 +56,17 @@ func (b *batch) addUpdate(w *wal, u *pb.Update) error {
 	newVote := newState && (state.Term != known.Term || state.Vote != known.Vote)
 	newSnapshot := !pb.IsEmptySnapshot(u.Snapshot) && u.Snapshot.Index > snapshotAt
 	newChange := newState && known.Commit < change
-	if newVote || newChange || newSnapshot || len(u.EntriesToSave) > 0 {
+	newEntries := len(u.EntriesToSave) > 0
+	if newVote || newChange || newSnapshot || newEntries && (!deferSync || !extends(u.EntriesToSave, last)) {
 		b.sync = true
-	} else if !newState {
+	} else if !newState && !newEntries {
 		return nil
 	}
 	if newState {
 		b.add(recordState, node).putState(state)
 	}
-	last := uint64(0)
 	if r != nil {
 		b.addCompacted(r)
-		last = r.log.last()
 	}
 	if newSnapshot {
 		rec := b.add(recordSnapshot, node)

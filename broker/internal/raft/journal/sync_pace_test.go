@@ -35,7 +35,7 @@ func TestOnlyLoneRoundsOnAFastDiskKeepTheirProcessor(t *testing.T) {
 			}
 			p.observe(&b)
 			is := p.brief()
-			require.NoError(t, p.datasync(f))
+			require.NoError(t, p.datasync(f, is))
 			rounds++
 			require.Equal(t, rounds, f.syncs, "every round is synced")
 			return is

@@ -37,6 +37,10 @@ type wal struct {
 	bulks   uint32               // bulk files of this epoch
 	pace    syncPace
 
+	// syncing is held during a sync, and taken with mu held. Syncs must not overlap, because the kernel would report a
+	// failed write to only one of them.
+	syncing ioMutex
+
 	next  chan *file         // the file after the current one, when it is ready
 	want  chan chan struct{} // asks for it; who closes what was sent waits for it
 	clean chan struct{}      // asks for files to be reclaimed
@@ -204,18 +208,25 @@ func (w *wal) sync() error {
 	if w.durable == w.seq {
 		return nil
 	}
-	failpoint.Hit("beforeJournalSync")
-	if failpoint.Bug("bug.ack-before-fsync") {
-		w.durable = w.seq
-		return nil
-	}
-	done := w.j.metrics.syncing()
-	err := w.pace.datasync(w.current().f)
-	done()
-	if err != nil {
-		return w.j.fail("sync", err)
+	w.syncing.Lock()
+	defer w.syncing.Unlock()
+	if err := w.datasync(w.current(), w.pace.brief()); err != nil {
+		return err
 	}
 	w.durable, w.off = w.seq, padded(w.off) // a block that was acknowledged is never written again
+	return nil
+}
+
+// datasync syncs a file, unless an earlier sync has failed. syncing is held.
+func (w *wal) datasync(f *file, brief bool) error {
+	failpoint.Hit("beforeJournalSync")
+	if err := w.j.broken(); err != nil || failpoint.Bug("bug.ack-before-fsync") {
+		return err
+	}
+	defer w.j.metrics.syncing()()
+	if err := w.pace.datasync(f.f, brief); err != nil {
+		return w.j.fail("sync", err)
+	}
 	return nil
 }
 

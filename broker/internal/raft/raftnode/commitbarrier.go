@@ -10,22 +10,23 @@ import (
 )
 
 // commitBarrier keeps a leader's Replicate messages from leaving until the term and the commit index that they carry are saved here
-// (Inv8; the package documentation says why nothing else needs a barrier).
+// (Inv8). It also keeps a follower's acknowledgements until a background sync has made their entries durable.
 //
 // The whole message waits. Lowering only its commit index would not be safe: a sole voter can win a term and append entries in one step.
 // If it crashes before the save, it wins the same term again and writes other entries at the same indexes, and a learner that holds
 // the first ones cannot tell them apart. Waiting also delivers the commit index together with the entries, so the learner applies
 // them without another message.
 //
-// Bound: the messages of one step, because the step worker produces no more until its save returns. Safe for concurrent use.
+// Bound: the messages of one step, or of those within maxUnsyncedAge. Safe for concurrent use.
 type commitBarrier struct {
-	mu    sync.Mutex
-	term  uint64        // newest term saved since the replica started; guarded by mu
-	index uint64        // the saved log reaches at least this index; guarded by mu
-	held  []heldMessage // in the order of sending; guarded by mu
+	mu       sync.Mutex
+	term     uint64        // newest term saved since the replica started; guarded by mu
+	index    uint64        // the saved log reaches at least this index; guarded by mu
+	unsynced uint64        // how many entries after index await a background sync; guarded by mu
+	held     []heldMessage // in the order of sending; guarded by mu
 }
 
-// heldMessage is a batch of one Replicate message, and the connection that it was sent on.
+// heldMessage is a batch of one message, and the connection that it was sent on.
 type heldMessage struct {
 	batch pb.MessageBatch
 	conn  *barrierConnection
@@ -34,6 +35,9 @@ type heldMessage struct {
 // covers reports whether a message relies only on what is saved. The step that made a message of an older term has saved its update.
 // Called with mu held.
 func (b *commitBarrier) covers(m *pb.Message) bool {
+	if m.Type == pb.ReplicateResp {
+		return b.unsynced == 0 || m.Reject || m.LogIndex <= b.index
+	}
 	return m.Term < b.term || m.Term == b.term && m.Commit <= b.index
 }
 
@@ -56,6 +60,9 @@ func (b *commitBarrier) hold(h heldMessage) {
 func (b *commitBarrier) saved(u *pb.Update) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.unsynced > 0 { // The update was only appended, so it has no new term.
+		return
+	}
 	// A snapshot or new entries replace the end of the log, so the index can fall.
 	if !pb.IsEmptySnapshot(u.Snapshot) {
 		b.index = u.Snapshot.Index
@@ -66,6 +73,38 @@ func (b *commitBarrier) saved(u *pb.Update) {
 	// A restarted replica may have saved no entry yet when it wins an election. Its saved commit index lets its first messages pass.
 	b.term, b.index = max(b.term, u.Term), max(b.index, u.Commit)
 	b.release()
+}
+
+// endsAt reports whether the log is known to end at an index.
+func (b *commitBarrier) endsAt(index uint64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.term != 0 && b.index+b.unsynced == index
+}
+
+// appended records that the log has grown to an index, without a sync.
+func (b *commitBarrier) appended(last uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.unsynced = last - b.index
+}
+
+// synced records that an append has become durable, and sends the messages that waited for it.
+func (b *commitBarrier) synced(last uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.index, b.unsynced = last, b.index+b.unsynced-last
+	b.release()
+}
+
+// durablePart lowers an index so that it covers no entry that awaits a background sync.
+func (b *commitBarrier) durablePart(index uint64) uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.unsynced > 0 {
+		return min(index, b.index)
+	}
+	return index
 }
 
 // release sends the covered messages in order. Called with mu held, so that later messages cannot overtake them.
@@ -113,7 +152,7 @@ func (db barrierLogDB) SaveRaftState(updates []pb.Update, worker uint64) error {
 	return nil
 }
 
-// barrierTransport passes outgoing Replicate messages through the barriers of their shards.
+// barrierTransport passes outgoing messages through the barriers of their shards.
 type barrierTransport struct {
 	raftio.ITransport
 	node *Node
@@ -142,12 +181,8 @@ func (c *barrierConnection) SendMessageBatch(batch pb.MessageBatch) error {
 	all, from := batch.Requests, 0
 	for i := range all {
 		m := &all[i]
-		if m.Type != pb.Replicate {
-			continue
-		}
-		s, running := c.node.shard(m.ShardID)
-		running = running && s.self == m.From
-		if running && (s.barrier.open(m) || len(m.Entries) == 0 && s.removed.Load()) { // see answerForRemoved
+		s, passes := c.node.passesBarrier(m)
+		if passes {
 			continue
 		}
 		// Earlier messages go first, because the save may complete and release this one at any moment.
@@ -155,13 +190,30 @@ func (c *barrierConnection) SendMessageBatch(batch pb.MessageBatch) error {
 		if err := c.forward(batch); err != nil {
 			return err
 		}
-		if running { // otherwise the message is dropped: nothing reports the saves of a stopped replica
+		if s != nil { // otherwise the message is dropped: nothing reports the saves of a stopped replica
 			batch.Requests = []pb.Message{*m} // Dragonboat reuses the slice
 			s.barrier.hold(heldMessage{batch, c})
 		}
 	}
 	batch.Requests = all[from:]
 	return c.forward(batch)
+}
+
+// passesBarrier reports whether a message may leave at once, and returns its sender if that runs. It lowers the commit index
+// of a heartbeat instead of delaying it, so that reads do not wait for the disk.
+func (n *Node) passesBarrier(m *pb.Message) (*shard, bool) {
+	if m.Type != pb.Replicate && m.Type != pb.ReplicateResp && m.Type != pb.Heartbeat {
+		return nil, true
+	}
+	s, running := n.shard(m.ShardID)
+	switch {
+	case !running || s.self != m.From:
+		return nil, m.Type != pb.Replicate && n.syncer.idle()
+	case m.Type == pb.Heartbeat:
+		m.Commit = s.barrier.durablePart(m.Commit)
+		return s, true
+	}
+	return s, s.barrier.open(m) || m.Type == pb.Replicate && len(m.Entries) == 0 && s.removed.Load() // see answerForRemoved
 }
 
 // forward hands a batch to the network, which does not block.

@@ -77,6 +77,19 @@
 // reads and snapshots come from applied state. Heartbeats, snapshots and ReadIndex responses are sent after the save.
 // If the removal of a voter causes a commit during a save, that commit takes effect in the next step.
 //
+// # Background syncs
+//
+// On a slow disk, a step that only appends partitions' commands returns before they are synced (backgroundSyncer). Raft
+// then overestimates this replica's log, and a leader its commit index, so whatever would reveal either must wait:
+//
+//	a follower's acknowledgement, a leader's Replicate   commitBarrier holds it
+//	a heartbeat                                          its commit index is lowered
+//	applying, and thus results, reads and snapshots      guardedPartition waits
+//	the Ledger                                           it learns of entries after their sync
+//
+// Any other save, such as that of a new term, first completes all earlier syncs. A crash is therefore the same as one
+// during a save.
+//
 // # Campaigns
 //
 // Campaign delivers TimeoutNow, the message behind Transfer, to the local replica. That is safe in Raft because it is
@@ -108,7 +121,7 @@
 //	      a commit index that its sender has not saved (commitBarrier).
 //	Inv9  A replica whose log is unreadable is stopped, and sends and applies nothing after the failed read (failShard).
 //
-// Bounds: the node has three goroutines of its own, and a fourth while it stops a removed replica. It keeps a small struct
+// Bounds: the node has three goroutines of its own, and one more while it syncs or stops a removed replica. It keeps a small struct
 // per shard and per replica that has contacted the shard, and Dragonboat takes about 90 KB per idle replica
 // (queue_sizes.go). At most MaxStreams snapshots, and one membership change per shard, are in progress. Callers must
 // limit their proposals; Dragonboat refuses more than 64 per shard and step with ErrBusy.

@@ -41,7 +41,7 @@ type LedgerReport struct {
 // Ledger gives an archive access to the logs of a node, without waking any replica. It knows where each log ends, can
 // hold those ends still, and keeps compacted entries until they are archived (ledger_retain.go).
 //
-// A save is recorded before it returns to Raft. By Inv8, the ledgers of a majority therefore cover every applied entry.
+// A save is recorded before it counts as durable. By Inv8, the ledgers of a majority therefore cover every applied entry.
 // A Ledger is safe for concurrent use.
 type Ledger struct {
 	node *Node
@@ -130,12 +130,7 @@ func (l *Ledger) saved(updates []pb.Update) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for l.hold != nil {
-		over := l.hold.over
-		l.mu.Unlock()
-		<-over
-		l.mu.Lock()
-	}
+	l.awaitRelease()
 	for i := range updates {
 		u := &updates[i]
 		log := l.logs[u.ShardID]
@@ -151,6 +146,32 @@ func (l *Ledger) saved(updates []pb.Update) {
 			log.Last, log.unknown = Position{u.EntriesToSave[n-1].Term, u.EntriesToSave[n-1].Index}, false
 			l.touch(log)
 		}
+	}
+}
+
+// synced is saved for appends that were synced in the background.
+func (l *Ledger) synced(ends []appendEnd) {
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.awaitRelease()
+	for _, e := range ends {
+		if log := l.logs[e.shard.id]; log != nil && log.Replica == e.shard.self {
+			log.Last, log.unknown = e.Position, false
+			l.touch(log)
+		}
+	}
+}
+
+// awaitRelease waits until no hold is in force. The caller holds mu.
+func (l *Ledger) awaitRelease() {
+	for l.hold != nil {
+		over := l.hold.over
+		l.mu.Unlock()
+		<-over
+		l.mu.Lock()
 	}
 }
 
@@ -176,7 +197,7 @@ func (l *Ledger) Report(since LedgerVersion) LedgerReport {
 	return r
 }
 
-// Hold keeps saves of entries from returning to Raft, until Release is called or the limit has passed. It reports false
+// Hold keeps saves of entries from counting as durable, until Release is called or the limit has passed. It reports false
 // if another hold is in force, so that competing callers cannot prolong a pause.
 func (l *Ledger) Hold(id uint64, limit time.Duration) bool {
 	l.mu.Lock()

@@ -23,7 +23,9 @@ func (f timedFactory) Create(cfg config.NodeHostConfig, cb config.LogDBCallback,
 	if err != nil {
 		return nil, err
 	}
-	f.node.logs = &timedLogDB{ILogDB: db, saves: f.node.saves, metrics: f.node.metrics, fail: f.node.failShard}
+	f.node.syncer.node = f.node
+	f.node.syncer.journal, _ = db.(appender)
+	f.node.logs = &timedLogDB{ILogDB: db, syncer: &f.node.syncer, saves: f.node.saves, metrics: f.node.metrics, fail: f.node.failShard}
 	if f.node.logs.stored, err = newStored(db); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
@@ -36,6 +38,7 @@ func (f timedFactory) Create(cfg config.NodeHostConfig, cb config.LogDBCallback,
 // timedLogDB measures how long Raft's workers wait for the disk, and knows which replicas are stored.
 type timedLogDB struct {
 	raftio.ILogDB
+	syncer  *backgroundSyncer
 	saves   *saveTimes
 	metrics *metrics
 	stored  *stored
@@ -117,7 +120,8 @@ func (t *timedLogDB) SaveRaftState(updates []pb.Update, worker uint64) error {
 		runtime.Gosched()
 	}
 	begun := t.saves.begin(worker)
-	err := t.ILogDB.SaveRaftState(updates, worker)
+	deferred, err := t.syncer.save(updates, worker, bytes)
+	syncs = syncs && !deferred
 	took := t.saves.end(worker, begun)
 	if syncs {
 		t.metrics.saved(took, bytes)
@@ -126,6 +130,12 @@ func (t *timedLogDB) SaveRaftState(updates []pb.Update, worker uint64) error {
 		t.ledger.saved(updates)
 	}
 	return err
+}
+
+// Close implements raftio.ILogDB.
+func (t *timedLogDB) Close() error {
+	_ = t.syncer.drain() // The journal has logged a failure.
+	return t.ILogDB.Close()
 }
 
 // yieldBytes is the largest save before which a leader yields. Its Replicate messages then leave on the same thread, and need

@@ -96,6 +96,8 @@ type Config struct {
 	Room func(bytes uint64) error
 	// JournalFileBytes is journal.Options.FileBytes.
 	JournalFileBytes int64
+	// SlowDisk makes the node sync in the background, however fast the disk is.
+	SlowDisk bool
 	// EraseAfter is journal.Options.EraseAfter.
 	EraseAfter time.Duration
 	// Packs is journal.Options.Packs.
@@ -162,6 +164,7 @@ type Node struct {
 	logs    *timedLogDB // of nh
 	gate    closeGuard
 	saves   *saveTimes
+	syncer  backgroundSyncer
 	files   *timedFS
 	metrics *metrics
 

@@ -29,7 +29,7 @@ func (n *Node) answerForRemoved(batch *pb.MessageBatch) {
 		}
 		candidate, known := raftnet.ParseTarget(batch.SourceAddress)
 		commit, ok := n.lastCommitted(s)
-		if !known || !ok || m.LogIndex < commit.index {
+		if !known || !ok || m.LogIndex < commit.index || s.barrier.durablePart(commit.index) < commit.index {
 			continue
 		}
 		if s.firstAsked.CompareAndSwap(nil, new(time.Now())) || time.Since(*s.firstAsked.Load()) < removedPatience {

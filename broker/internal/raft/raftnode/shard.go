@@ -98,6 +98,9 @@ func (n *Node) launch(cfg config.Config, r Start, run runFunc) (err error) {
 		return ErrStopped
 	}
 	defer n.gate.leave()
+	if err := n.syncer.drain(); err != nil { // A replica takes the log that it finds for durable.
+		return err
+	}
 	s := &shard{
 		id: r.Shard, self: r.Replica, peers: newPeers(append(n.storedVoters(r), r.Replicas...)), session: n.nh.GetNoOPSession(r.Shard),
 		onLeader: r.OnLeader, onRemoved: r.OnRemoved, stopped: make(chan struct{}),

@@ -139,6 +139,11 @@ func (g guardedPartition) Update(entries []statemachine.Entry) ([]statemachine.E
 	if g.fails(nil) {
 		return entries, nil
 	}
+	if n := len(entries); n > 0 {
+		if err := g.node.syncer.await(g.shard, entries[n-1].Index); err != nil {
+			return nil, err
+		}
+	}
 	results, err := g.IOnDiskStateMachine.Update(entries)
 	if err != nil && g.fails(err) {
 		return entries, nil
