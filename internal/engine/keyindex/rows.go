@@ -42,6 +42,9 @@ var ErrDamaged = errors.New("the key index is damaged")
 // IsSummaryRow reports whether a row holds the Summary. An [Index] sets it in every operation, and never reads it.
 func IsSummaryRow(key []byte) bool { return len(key) == 1 && key[0] == rowSummary }
 
+// IsKeyRow reports whether a row holds the Entry of a key.
+func IsKeyRow(key []byte) bool { return len(key) > 0 && key[0] == rowKey }
+
 // row returns the key of a row that is identified by numbers.
 func row(kind byte, numbers ...uint64) []byte {
 	return appendNumbers(append(make([]byte, 0, 1+8*len(numbers)), kind), numbers...)

@@ -28,7 +28,7 @@ type Batch struct {
 
 var _ keyindex.Store = (*Batch)(nil)
 
-// NewBatch returns an empty batch. It must be committed or discarded before the store is closed.
+// NewBatch returns an empty batch. It must be committed or discarded before another is used or the store is closed.
 func (s *Store) NewBatch() *Batch { return &Batch{s: s} }
 
 func (b *Batch) begin() (err error) {
@@ -44,6 +44,9 @@ func (b *Batch) begin() (err error) {
 func (b *Batch) Get(key []byte) ([]byte, error) {
 	if err := b.begin(); err != nil {
 		return nil, err
+	}
+	if value, cached := b.s.recent.rows[string(key)]; cached {
+		return []byte(value), nil
 	}
 	return reader{b.s, b.pebble}.Get(key)
 }
@@ -65,6 +68,7 @@ func (b *Batch) Set(key, value []byte) error {
 		b.summaryKey, b.summary = append(b.summaryKey[:0], key...), append(b.summary[:0], value...)
 		return nil
 	}
+	b.s.recent.set(key, value)
 	return b.pebble.Set(key, value, nil)
 }
 
@@ -78,6 +82,7 @@ func (b *Batch) DeleteSized(key []byte, size uint64) error {
 		return err
 	}
 	b.garbage += int64(size) + int64(len(key)+rowBytes)
+	delete(b.s.recent.rows, string(key))
 	return b.pebble.Delete(key, nil)
 }
 
@@ -86,6 +91,13 @@ func (b *Batch) Full() bool { return b.db != nil && b.pebble.Len() >= fullBatchB
 
 // Discard empties the batch.
 func (b *Batch) Discard() {
+	if b.db != nil {
+		b.s.recent.clear()
+	}
+	b.reset()
+}
+
+func (b *Batch) reset() {
 	if b.db != nil {
 		_ = b.pebble.Close() // it fails only for a batch that is closed already
 		b.s.release()
@@ -99,7 +111,7 @@ func (b *Batch) Commit() error {
 	if b.db == nil {
 		return nil
 	}
-	defer b.Discard()
+	defer b.reset()
 	s, err := b.s, b.s.Err()
 	if err == nil && len(b.summary) > 0 {
 		err = b.pebble.Set(b.summaryKey, b.summary, nil)

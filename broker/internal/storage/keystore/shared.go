@@ -20,7 +20,7 @@ const (
 
 // Options tunes the stores of a broker. The zero value of a field means its default.
 type Options struct {
-	// CacheBytes is the memory for cached blocks and for the growth of memtables, which stops at half of it; default 64 MiB.
+	// CacheBytes is the memory for cached blocks and rows, and for the growth of memtables, which stops at half of it; default 64 MiB.
 	CacheBytes int64
 	// OpenFiles bounds the files that stay open between reads; default 1024.
 	OpenFiles int
@@ -57,6 +57,7 @@ type Shared struct {
 	throttle  *rate.Limiter
 	scheduler scheduler
 	memTables atomic.Int64 // bytes, as the stores last reported them
+	rowCaches atomic.Int64 // bytes
 
 	mu      sync.Mutex
 	open    int      // databases; guarded by mu, like the following
@@ -80,7 +81,7 @@ func (s *Shared) acquireCaches() (*pebble.Cache, *pebble.FileCache) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.open++; s.open == 1 {
-		s.blocks, s.files = pebble.NewCache(s.opts.CacheBytes), pebble.NewFileCache(fileCacheShards, s.opts.OpenFiles)
+		s.blocks, s.files = pebble.NewCache(s.opts.CacheBytes-s.rowCacheLimit()), pebble.NewFileCache(fileCacheShards, s.opts.OpenFiles)
 	}
 	// Pebble subtracts memtables from the cache, so a few hundred nearly empty databases would leave nothing of it.
 	s.credits = append(s.credits, s.blocks.Reserve(-baseMemTableBytes))
@@ -99,12 +100,12 @@ func (s *Shared) releaseCaches() {
 	}
 }
 
-// Used returns the bytes of cached blocks and of the growth of memtables.
+// Used returns the bytes of cached blocks and rows, and of the growth of memtables.
 func (s *Shared) Used() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.blocks == nil {
 		return 0
 	}
-	return s.blocks.Size() + s.memTables.Load()
+	return s.blocks.Size() + s.memTables.Load() + s.rowCaches.Load()
 }

@@ -71,6 +71,7 @@ type Store struct {
 	written    bool        // there was a commit since the last idle check
 	idleCheck  time.Time
 	pressure   pressure
+	recent     rowCache
 }
 
 func newStore(cfg Config, m *manifest) *Store {
@@ -82,6 +83,7 @@ func newStore(cfg Config, m *manifest) *Store {
 	if s.shared == nil {
 		s.shared = NewShared(Options{})
 	}
+	s.recent.shared = s.shared
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	if m != nil {
 		s.garbage.Store(m.garbage)
@@ -270,6 +272,7 @@ func (s *Store) closeDatabase() (err error) {
 	s.shared.releaseCaches()
 	s.shared.memTables.Add(-s.pressure.memTables)
 	s.pressure = pressure{}
+	s.recent.clear()
 	return err
 }
 
@@ -284,6 +287,7 @@ func (s *Store) CloseIfIdle() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.recent.clear() // Otherwise, the first stores to fill the shared limit would keep it.
 	busy := s.written || s.used && s.pressure.memTables <= idleMemTableBytes
 	s.idleCheck, s.written, s.used = time.Now(), false, false
 	if busy || s.dirty || s.reclaimer.finished.Load() || s.db == nil || s.uses > 0 || s.Err() != nil {

@@ -1,0 +1,44 @@
+package keystore
+
+import "github.com/trunkline/trunkline/internal/engine/keyindex"
+
+const (
+	// rowCacheShare is the part of Options.CacheBytes that the row caches of all stores may use.
+	rowCacheShare = 16
+	// cachedRowBytes estimates what a row costs in a map, beside its key and value.
+	cachedRowBytes = 80
+)
+
+// rowCache holds the k rows that the writer has set lately. Every write first reads the row that it replaces, and looking
+// that up in Pebble would be about 40% of the cost of applying it. The cache includes the changes of the open batch, so
+// it must be cleared if that is discarded.
+type rowCache struct {
+	shared *Shared
+	rows   map[string]string
+	bytes  int64 // never falls before clear, because a map does not shrink
+}
+
+func (c *rowCache) set(key, value []byte) {
+	if !keyindex.IsKeyRow(key) {
+		return
+	}
+	growth := int64(len(key) + len(value) + cachedRowBytes)
+	if old, cached := c.rows[string(key)]; cached {
+		growth = max(0, int64(len(value)-len(old)))
+	}
+	if c.bytes += growth; c.shared.rowCaches.Add(growth) > c.shared.rowCacheLimit() {
+		c.clear()
+		return
+	}
+	if c.rows == nil {
+		c.rows = map[string]string{}
+	}
+	c.rows[string(key)] = string(value)
+}
+
+func (c *rowCache) clear() {
+	c.shared.rowCaches.Add(-c.bytes)
+	c.rows, c.bytes = nil, 0
+}
+
+func (s *Shared) rowCacheLimit() int64 { return s.opts.CacheBytes / rowCacheShare }
