@@ -89,7 +89,7 @@ func (p *play) live(ctx context.Context, do fault) ([][]Record, error) {
 
 // sumUp makes the figures of a life from all records, by client.
 func (p *play) sumUp(records [][]Record, from time.Time, e episode) {
-	var all, quiet, longest, back []time.Duration
+	var all, quiet, longest, back, outages []time.Duration
 	for _, client := range records {
 		worst, first := time.Duration(-1), time.Duration(-1)
 		for _, r := range client {
@@ -112,6 +112,7 @@ func (p *play) sumUp(records [][]Record, from time.Time, e episode) {
 			worst = max(worst, r.Wait)
 			if acked && first < 0 && !answered.Before(e.down) {
 				first = max(answered.Sub(e.over), 0)
+				outages = append(outages, answered.Sub(e.down))
 			}
 		}
 		if worst >= 0 {
@@ -127,7 +128,7 @@ func (p *play) sumUp(records [][]Record, from time.Time, e episode) {
 	}
 	p.Before, p.Longest, p.Silent = spread(quiet), spread(longest), p.Came-len(back)
 	if !e.down.IsZero() {
-		p.Back = spread(back)
+		p.Back, p.Outage = spread(back), spread(outages)
 	}
 }
 

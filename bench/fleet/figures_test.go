@@ -38,6 +38,7 @@ func TestSumUpOfRestart(t *testing.T) {
 	require.Equal(t, []float64{2000, 9000}, []float64{p.Longest.P50, p.Longest.Max})
 	require.Equal(t, 2, p.Back.Count)
 	require.Equal(t, []float64{0, 500}, []float64{p.Back.P50, p.Back.Max})
+	require.Equal(t, []float64{1400, 2400}, []float64{p.Outage.P50, p.Outage.Max})
 }
 
 // TestJudge: each broken promise is found, and a message that is delivered again from its place is none.

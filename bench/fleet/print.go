@@ -77,6 +77,7 @@ var figures = slices.Concat(
 	spreadOf("publish before the fault", "max", func(r *Measured) *Spread { return r.Before }),
 	spreadOf("longest wait of a client", "max", func(r *Measured) *Spread { return r.Longest }),
 	spreadOf("published again after readiness", "max", func(r *Measured) *Spread { return r.Back }),
+	spreadOf("published again after the kill", "max", func(r *Measured) *Spread { return r.Outage }),
 	publishes,
 	mqttFigures,
 	idles,

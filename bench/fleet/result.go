@@ -42,6 +42,7 @@ type Measured struct {
 	Before    *Spread        `json:"before_ms,omitempty"`  // every publish before the fault
 	Longest   *Spread        `json:"longest_ms,omitempty"` // of each client, since the fault
 	Back      *Spread        `json:"back_ms,omitempty"`    // of each client: first acknowledgement after all nodes were ready
+	Outage    *Spread        `json:"outage_ms,omitempty"`  // like Back, but since all nodes were down
 	Published int            `json:"published,omitempty"`
 	Failed    int            `json:"failed_publishes,omitempty"`
 	Led       int            `json:"led_partitions,omitempty"` // by the node that failed
