@@ -39,6 +39,7 @@ type partitionProducer struct {
 	ackEpoch      protocol.Epoch  // of the leader that sent the last acknowledgement
 	openEpoch     protocol.Epoch  // the highest in which a stream was accepted
 	ackedEnd      protocol.Offset // after the last acknowledged record
+	ackedAt       time.Time       // of the last acknowledgement; see yields
 	deposedSince  time.Time       // since when only leaders of older epochs have answered
 	wasOpened     bool
 	dead          error     // lastErr nothing is accepted any more
@@ -237,6 +238,7 @@ func (l *partitionProducer) add(ctx context.Context, it *outbox.Item) error {
 	}
 	l.buffered[c.class]++
 	l.lastClass = c.class
+	l.stopYieldingFor(ctx, c.class)
 	if it.Cancel != nil {
 		l.watch(ctx, it.Cancel)
 	}

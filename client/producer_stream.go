@@ -69,7 +69,7 @@ func (l *partitionProducer) sendInline() (*produceStream, int) {
 	if s == nil || !s.idle || s.ctxErr() != nil || l.box.InFlight() > 0 || l.box.Pending() != 1 || l.box.PendingBytes() > inlineSendBytes {
 		return nil, 0
 	}
-	if l.awaitsCallers() > 0 {
+	if l.awaitsCallers() > 0 || l.yields() > 0 {
 		return nil, 0
 	}
 	base, _ := l.box.Next()
@@ -391,7 +391,7 @@ func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) 
 	l.quotaSize = batchSize{ack.BatchBytes, ack.BatchRecords}
 	l.armDeliveryTimer()
 	now := time.Now()
-	s.lastProgress = now
+	s.lastProgress, l.ackedAt = now, now
 	if err == nil {
 		s.upload.Release(len(b.Frame))
 	}
@@ -528,11 +528,13 @@ func (l *partitionProducer) full() bool {
 // lingers returns how long the pending items shall wait for more. Called with mu held.
 func (l *partitionProducer) lingers() time.Duration {
 	first, ok := l.box.FirstPending()
-	switch {
+	switch yield := l.yields(); {
 	case !ok:
 		return time.Hour
 	case l.box.PendingBytes() >= l.p.cfg.batchBytes:
 		return 0
+	case yield > 0:
+		return yield
 	case first < l.urgent:
 		return l.awaitsCallers()
 	case l.box.InFlight() == 0: // nothing is going on: company would come for the next batch as well

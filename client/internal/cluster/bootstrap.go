@@ -50,7 +50,7 @@ func (c *Cluster) runBootstrap() {
 		if refused > 0 { // to ask reads files
 			shown = c.cfg.Conn.Shown()
 		}
-		cn, err := c.limitedRace(ctx, c.bootstrapDials)
+		cn, err := c.dialAny(ctx)
 		if err == nil {
 			c.adopt(cn)
 			c.awaitUse(cn)
@@ -59,6 +59,7 @@ func (c *Cluster) runBootstrap() {
 		if errors.Is(err, conn.ErrRefused) {
 			c.mu.Lock()
 			c.dialErr = err
+			c.noteOutage(err)
 			c.mu.Unlock()
 		}
 		if !isUnauthorized(err) {
@@ -68,6 +69,16 @@ func (c *Cluster) runBootstrap() {
 		}
 		_ = sleep(c.ctx, max(b.after(err), firstDelay))
 	}
+}
+
+// dialAny connects to any broker.
+func (c *Cluster) dialAny(ctx context.Context) (*conn.Conn, error) {
+	waiting := &c.dialLimiter().unconnected
+	waiting.Add(1)
+	return c.limitedRace(ctx, func() []dialFunc {
+		waiting.Add(-1)
+		return c.bootstrapDials()
+	})
 }
 
 const (
@@ -155,7 +166,8 @@ func (c *Cluster) awaitUse(cn *conn.Conn) {
 // bootstrapDials returns an attempt for each address where a broker may be that is not connected, silent or leaving. Chance gives their order: a fleet of
 // clients spreads over all. Those come last that the cluster believes dead, or where the last attempt or connection has failed. A lone seed
 // that is no broker's own address comes first: it may be a balancer, and all that the client can reach. That may lead to a dead broker, and
-// the next time to another one: so it is tried twice more after the second address.
+// the next time to another one: so it is tried twice more after the second address. After an outage of the whole cluster,
+// past failures say nothing, and likelyLeader precedes the other brokers.
 func (c *Cluster) bootstrapDials() []dialFunc {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -177,6 +189,12 @@ func (c *Cluster) bootstrapDials() []dialFunc {
 	}
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
 	slices.SortStableFunc(addrs, func(a, b string) int { return cmp.Compare(last(failed[a]), last(failed[b])) })
+	if c.outage {
+		leader := c.likelyLeader()
+		if i := slices.Index(addrs, leader); i > 0 {
+			addrs = slices.Insert(slices.Delete(addrs, i, i+1), 0, leader)
+		}
+	}
 	if len(c.cfg.Seeds) == 1 && !c.image.lists(c.cfg.Seeds[0]) {
 		if i := slices.Index(addrs, c.cfg.Seeds[0]); i > 0 {
 			addrs = slices.Insert(slices.Delete(addrs, i, i+1), 0, c.cfg.Seeds[0])

@@ -106,13 +106,17 @@ type Cluster struct {
 	meters       map[protocol.BrokerID]meter
 	relays       bool          // brokers relay: one was met that does
 	standbyUsers int           // callers of KeepStandby: producers, and sessions that run or wait
-	disruptedAt  time.Time     // when a connection last ended, or stuck partitions last postponed the standby connection
+	disruptedAt  time.Time     // when a connection last ended, or the standby connection was last postponed
 	liveChanged  chan struct{} // closed and replaced when a connection comes, goes, or falls silent
 	limits       Limits
 	clock        conn.Clock
 	seedErrs     map[string]error     // why a seed can not be used, while it can not
 	warned       map[string]time.Time // when logFailed last warned of an address
 	dialErr      error                // of the last attempt to connect, nil if it succeeded
+
+	outage     bool                            // the whole cluster seems to be down; see noteOutage
+	returnedAt time.Time                       // when the last outage ended
+	followed   map[protocol.TopicPartition]int // the number of calls of Run for each partition
 }
 
 // Open connects to the seeds and waits for the first image that names brokers: what a broker knows that has just
@@ -227,6 +231,10 @@ func (c *Cluster) runRefresh() {
 			case <-c.held:
 			case <-c.ctx.Done():
 			}
+			continue
+		}
+		if list, changed := c.connected(); len(list) == 0 { // the next connection brings an image
+			_ = sleep(c.ctx, time.Hour, changed)
 			continue
 		}
 		if sleep(c.ctx, rand.N(refreshEvery), c.lost) != nil || c.stuck.Load() == 0 { // thousands of clients may be stuck by the same event

@@ -183,7 +183,7 @@ func (c *Cluster) dialTarget(ctx context.Context, target conn.Target, heard func
 	cn, err := c.connect(ctx, addr, heard, func(ctx context.Context, at netip.AddrPort, heard func()) (*conn.Conn, error) {
 		to := target
 		c.mu.Lock()
-		to.Topics = c.subscribed
+		to.Topics, to.Restarting = c.subscribed, c.outage
 		c.mu.Unlock()
 		to.At, to.Heard, to.TCPFailed = at, heard, func(err error) { c.seedLacksTCP(addr, err) }
 		return conn.Dial(ctx, to, &c.cfg.Conn)

@@ -15,6 +15,8 @@ const (
 	nap = time.Millisecond
 	// queuedPerProcessor bounds the clients of a process that brokers have answered and not yet let in.
 	queuedPerProcessor = 16
+	// manyUnconnected is how many clients without a connection must wait for a turn before the others give way.
+	manyUnconnected = 16
 )
 
 // connecting are the clients of this process that want a connection.
@@ -30,6 +32,8 @@ type dialLimiter struct {
 	queued atomic.Int64  // clients that were answered less than busyStart ago, and are not connected
 	most   int64
 	fewer  chan struct{} // wakes those that wait for queued to fall
+
+	unconnected atomic.Int64 // clients that wait for a turn to make their only connection
 }
 
 func newDialLimiter(processors int) *dialLimiter {
@@ -43,6 +47,11 @@ func (c *Cluster) dialLimiter() *dialLimiter {
 		return newDialLimiter(1)
 	}
 	return connecting
+}
+
+// othersWait reports whether many clients of this process wait for a turn to make their only connection.
+func (c *Cluster) othersWait() bool {
+	return connecting.unconnected.Load() >= manyUnconnected && c.cfg.Conn.Network == nil
 }
 
 // await returns when a client may begin, which is at once unless many want to, or when ctx has ended. heard is to be called when a broker

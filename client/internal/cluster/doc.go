@@ -17,6 +17,7 @@
 //     While a partition is stuck, the brokers are polled too. A broker with many clients delays leader updates unless
 //     it is pinged, so a client that waits for one pings it.
 //  7. Once a broker has reported a timeline, no connection to a broker of an earlier one is kept or made.
+//  8. After an outage of the whole cluster, a light publisher makes one handshake, and no other for restartGrace.
 //
 // A consumer that reads a backlog may have a second connection to a broker; see [Bulk].
 //

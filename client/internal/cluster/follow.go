@@ -130,6 +130,7 @@ func terminal(err error) bool {
 // Run keeps a session on the partition's leader until ctx ends or a session ends for good.
 func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 	defer c.KeepStandby()()
+	defer c.trackPartition(f.Partition)()
 	var b backoff
 	denied, defects := 0, 0
 	var broken, served *conn.Conn // of the last defect, and of the last progress

@@ -42,7 +42,7 @@ func (c *Cluster) dialPastMinority(answers []*wire.Metadata) {
 			return
 		}
 	}
-	if len(unheard) == 0 {
+	if len(unheard) == 0 || !c.mayAddConnection() {
 		return
 	}
 	id := unheard[rand.N(len(unheard))]

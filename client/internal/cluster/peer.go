@@ -36,6 +36,7 @@ type peer struct {
 
 	silentAt time.Time // when the connection last fell silent
 	failedAt time.Time // see noteFailure
+	endedAt  time.Time // when a connection last ended
 	reseeds  int       // how often its seed was dialled for another broker
 	reseedAt time.Time // not again before
 }
@@ -350,8 +351,12 @@ func (c *Cluster) setConn(p *peer, cn *conn.Conn, why error) {
 		c.relays = c.relays || cn.Speaks(protocol.FeatureRelay)
 		cn.Subscribe(c.subscribed)
 		c.spare(p)
+		select {
+		case <-p.needed: // or the loss of this connection would cause a dial that nobody waits for
+		default:
+		}
 	} else {
-		c.disruptedAt = time.Now()
+		c.disruptedAt, p.endedAt = time.Now(), time.Now()
 	}
 	p.noteFailure()
 	p.conn, p.leaving, p.silent, p.calming, p.lastErr = cn, false, false, false, why
@@ -362,6 +367,10 @@ func (c *Cluster) setConn(p *peer, cn *conn.Conn, why error) {
 
 // notifyLiveChanged tells that a connection came, went, fell silent or spoke again. Called with mu held.
 func (c *Cluster) notifyLiveChanged() {
+	c.noteOutage(nil)
+	if c.outage && c.live() > 0 {
+		c.outage, c.returnedAt, c.disruptedAt = false, time.Now(), time.Now()
+	}
 	if c.count((*peer).calm) == 0 { // then there is no other way
 		for _, p := range c.peers {
 			p.calming = false

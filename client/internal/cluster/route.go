@@ -56,7 +56,7 @@ func (c *Cluster) Used(cn *conn.Conn, tp protocol.TopicPartition, l Leader, fram
 		c.notifyLiveChanged()
 	}
 	c.mu.Unlock()
-	if m.heavy() {
+	if m.bytes > heavyBytes || m.heavy() && c.mayAddConnection() {
 		_, _, _ = c.Conn(l.Broker) // it is dialled from now on
 	}
 	if m.heavy() && !was { // whose answers flow does not ping, and may go on believing in a former leader
@@ -169,7 +169,7 @@ func (c *Cluster) unrelayed(f *Follow, cn *conn.Conn, l Leader, err error, dial 
 		return nil
 	}
 	c.demoteRelay(cn)
-	if !dial {
+	if !dial || !c.mayAddConnection() {
 		return nil
 	}
 	c.dialDetours(l.Broker)

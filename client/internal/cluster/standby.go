@@ -92,7 +92,7 @@ func (c *Cluster) enough() bool {
 func (c *Cluster) standbyTimer(attempts int) (due <-chan time.Time, changed <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.enough() {
+	if c.enough() || c.standbyCanWait() && c.live() == 0 { // runBootstrap makes the first connection
 		return nil, c.liveChanged
 	}
 	least := firstStandbyDelay
@@ -112,13 +112,14 @@ func (c *Cluster) standbyTimer(attempts int) (due <-chan time.Time, changed <-ch
 func (c *Cluster) standbyCanWait() bool { return c.relays && c.cfg.Warm == 0 }
 
 // standbyDue reports whether a standby connection whose timer has fired is to be opened now. While partitions wait for
-// a leader or a connection, the cluster is recovering, and the handshake is postponed for up to maxStandbyDelay.
+// a leader or a connection, the cluster is recovering, and the handshake is postponed for up to maxStandbyDelay. The
+// same applies while other clients of the process wait for their first connection.
 func (c *Cluster) standbyDue(waited time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.standbyCanWait() && c.stuck.Load() > 0 && waited < maxStandbyDelay {
+	if c.standbyCanWait() && (c.live() == 0 || c.restarting() || c.stuck.Load() > 0 && waited < maxStandbyDelay) {
 		c.disruptedAt = time.Now()
 		return false
 	}
-	return !c.enough()
+	return !c.enough() && !(c.standbyCanWait() && c.othersWait() && waited < maxStandbyDelay)
 }

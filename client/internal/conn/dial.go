@@ -104,6 +104,14 @@ func Crowded(err error) bool {
 	return errors.Is(err, errFull) || errors.As(err, &te) && te.ErrorCode == quic.ConnectionRefused
 }
 
+// Exited reports whether an error shows that the broker's process has ended.
+func Exited(err error) bool {
+	return errors.Is(err, ErrRefused) || errors.Is(err, protocol.ErrShuttingDown) || Restarted(err)
+}
+
+// Restarted reports whether a connection has ended because the broker no longer knew it.
+func Restarted(err error) bool { return errors.As(err, new(*quic.StatelessResetError)) }
+
 // Permanent reports whether a failed dial would fail again: certificates, versions, credentials.
 func Permanent(err error) bool {
 	if te, ok := errors.AsType[*quic.TransportError](err); ok && te.ErrorCode.IsCryptoError() {
@@ -139,6 +147,9 @@ type Target struct {
 	Standby   bool                    // see wire.Hello.Standby
 	Heard     func()                  // called whenever packets have come, until connected; it must not block, and may be nil
 	TCPFailed func(error)             // called when TCP has failed and QUIC has had no answer yet; it may be nil
+
+	// Restarting says that the whole cluster has been down, so the broker is probably still down or very busy.
+	Restarting bool
 }
 
 // turnPatience is how long a broker may leave an attempt without another packet: while it has a client wait for its turn it says so every two

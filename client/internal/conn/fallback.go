@@ -36,6 +36,7 @@ type attempt struct {
 	cancel    context.CancelCauseFunc
 	changed   chan struct{} // signalled when one of the flags below is set
 	onHeard   func()        // may be nil
+	deferTLS  time.Duration // the pause between a TCP connection and its handshake
 
 	accepted atomic.Bool               // the kernel of the peer has accepted the TCP connection
 	heard    atomic.Bool               // the peer's process has sent something
@@ -59,6 +60,18 @@ func (a *attempt) hear() {
 	if a.onHeard != nil {
 		a.onHeard()
 	}
+}
+
+// yieldToQUIC waits for deferTLS, and reports whether the attempt is still wanted. The open port counts as an answer, so
+// that no other broker is dialled meanwhile.
+func (a *attempt) yieldToQUIC() bool {
+	if a.deferTLS == 0 {
+		return true
+	}
+	if a.onHeard != nil {
+		a.onHeard()
+	}
+	return wait.For(a.ctx, a.deferTLS)
 }
 
 // discard closes the connection of an attempt that is done, if it has one.
@@ -122,6 +135,12 @@ func (d *dialer) either(ctx context.Context) (won *attempt, err error) {
 func (f *fallback) start(ctx context.Context, t Transport) {
 	a := f.newAttempt(ctx, t)
 	a.changed = f.changed
+	if t == TCP && f.to.Restarting && f.cfg.Known.usesQUIC() {
+		// QUIC worked until the restart. If the TCP port is open, the broker is back, and busy with a whole fleet.
+		if a.deferTLS = stalledAfter; f.running[QUIC] == nil {
+			a.deferTLS = headStart // step tries QUIC again
+		}
+	}
 	f.running[t], f.started = a, append(f.started, a)
 	f.wg.Go(func() {
 		f.run(a)

@@ -55,6 +55,16 @@ func (k *Known) preferred() Transport {
 	return QUIC
 }
 
+// usesQUIC reports whether the client's last connection was made over QUIC.
+func (k *Known) usesQUIC() bool {
+	if k == nil {
+		return false
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return len(k.paths) > 0 && k.fellBack.IsZero()
+}
+
 // won notes which transport has reached an address, and which was tried first. It reports whether that is a new fallback.
 func (k *Known) won(at netip.AddrPort, t, first Transport, rtt time.Duration) (news bool) {
 	if k == nil {

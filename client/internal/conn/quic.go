@@ -32,7 +32,7 @@ func (d *dialer) dialQUIC(a *attempt) (link, error) {
 	if l.sock, err = d.openSocket(a.ctx, refused, a.hear); err != nil {
 		return nil, err
 	}
-	if known.wasClosed(d.to.At) && l.sock.knock() {
+	if (d.to.Restarting || known.wasClosed(d.to.At)) && l.sock.knock() {
 		l.release()
 		return nil, ErrRefused
 	}

@@ -52,6 +52,10 @@ func (d *dialer) dialTCP(a *attempt) (link, error) {
 		_ = tcp.SetKeepAlive(false) // heartbeats do that
 	}
 	a.notify(&a.accepted)
+	if !a.yieldToQUIC() {
+		_ = raw.Close()
+		return nil, context.Cause(a.ctx)
+	}
 	secure, err := d.tlsConfig(a)
 	if err != nil {
 		_ = raw.Close()
