@@ -74,6 +74,7 @@ func dropDatagrams(d time.Duration) {
 }
 
 func TestAFleetReturnsWithOneHandshakePerClient(t *testing.T) {
+	skipIfShort(t)
 	for name, restart := range map[string]struct {
 		outage, stagger, busy time.Duration
 		backlog               int
