@@ -107,7 +107,7 @@ func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, erro
 	}
 	c.cluster, err = cluster.Open(ctx, cluster.Config{
 		Seeds: addrs, Warm: cfg.warm, Zone: cfg.zone, Hooks: hooks, Log: cfg.log, RequestTimeout: cfg.requestTimeout,
-		SeedsOnly: cfg.inProcess != nil || creds.isLocal(), Detours: cfg.inProcess != nil && !creds.isLocal(),
+		SeedsOnly: cfg.inProcess != nil || creds.isLocal(), Detours: cfg.inProcess != nil && !creds.isLocal(), BulkBytes: cfg.bulkBytes,
 		Conn: conn.Config{
 			Credentials: creds.current, Replaced: creds.replaced, Name: cfg.name, Version: version, Known: new(conn.Known),
 			Transport: conn.Transport(cfg.transport), FellBack: c.logFallback, Network: cfg.network, InProcess: cfg.inProcess,

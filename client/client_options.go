@@ -31,6 +31,7 @@ type config struct {
 	zone       string
 	transport  Transport
 	network    sockets.Network
+	bulkBytes  int
 	inProcess  func(context.Context) (net.Conn, error)
 
 	requestTimeout time.Duration
@@ -120,6 +121,7 @@ func WithResponderCheck() Option { return func(c *config) { c.responderCheck = t
 
 func init() {
 	sockets.ClientOption = func(n sockets.Network) any { return Option(func(c *config) { c.network = n }) }
+	sockets.BulkOption = func(bytes int) any { return Option(func(c *config) { c.bulkBytes = bytes }) }
 	sockets.InProcessOption = func(dial func(context.Context) (net.Conn, error)) any {
 		return Option(func(c *config) { c.inProcess = dial })
 	}

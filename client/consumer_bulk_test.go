@@ -25,9 +25,9 @@ const (
 
 // tcpSpy observes and disturbs the TCP connections of all clients.
 type tcpSpy struct {
-	refuses           bool
-	dials, open, read atomic.Int64
-	broken, mute      atomic.Bool // reads fail; reads discard what arrives
+	refuses                    bool
+	dials, open, read, written atomic.Int64
+	broken, mute               atomic.Bool // reads fail; reads discard what arrives
 }
 
 type spiedConn struct {
@@ -48,6 +48,11 @@ func (c *spiedConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
+func (c *spiedConn) Write(b []byte) (int, error) {
+	c.spy.written.Add(int64(len(b)))
+	return c.Conn.Write(b)
+}
+
 func (c *spiedConn) Close() error {
 	if !c.closed.Swap(true) {
 		c.spy.open.Add(-1)
@@ -55,8 +60,7 @@ func (c *spiedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// startWithBacklog returns a broker whose topic "t" has a backlog of the given age.
-func startWithBacklog(t *testing.T, age time.Duration) (*fakebroker.Cluster, *tcpSpy) {
+func spyOnTCP() *tcpSpy {
 	spy, dial := new(tcpSpy), conn.DialSocket
 	conn.DialSocket = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if network != "tcp" {
@@ -72,6 +76,12 @@ func startWithBacklog(t *testing.T, age time.Duration) (*fakebroker.Cluster, *tc
 		spy.open.Add(1)
 		return &spiedConn{Conn: c, spy: spy}, nil
 	}
+	return spy
+}
+
+// startWithBacklog returns a broker whose topic "t" has a backlog of the given age.
+func startWithBacklog(t *testing.T, age time.Duration) (*fakebroker.Cluster, *tcpSpy) {
+	spy := spyOnTCP()
 	fc := start(t, fakebroker.Config{Nodes: 1, Relays: true, TCP: true})
 	fc.CreateTopic("t", 1)
 	for i := range backlogRecords {

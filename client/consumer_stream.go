@@ -336,7 +336,7 @@ func (f *partitionConsumer) credit(out []byte) []byte {
 	}
 	out = wire.AppendFrame(out, protocol.KindCredit, &wire.Credit{Bytes: uint32(f.freed)})
 	if f.behind {
-		f.bulk.Consumed(f.freed)
+		f.bulk.Transferred(f.freed)
 	}
 	f.freed = 0
 	return out

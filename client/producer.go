@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/client/internal/outbox"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
@@ -33,6 +34,7 @@ type Producer struct {
 	byKey      keyPartitioner
 	sticky     stickyPartitioner
 	unreported unreportedErrors
+	traffic    cluster.Traffic
 
 	delayWarning sync.Once // see checkDelay
 
@@ -63,7 +65,7 @@ type Producer struct {
 // Meanwhile, the client's other producers wait with that key as they do for a full buffer.
 func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOption) (*Producer, error) {
 	cfg := producerConfig{
-		linger: defaultLinger, batchBytes: 256 << 10, maxInFlight: 16, bufferBytes: 8 << 20,
+		linger: defaultLinger, batchBytes: 256 << 10, maxInFlight: 16, maxAlone: protocol.MaxInFlightBatches, bufferBytes: 8 << 20,
 		compression: AutoCompression,
 	}
 	for _, o := range opts {

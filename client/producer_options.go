@@ -63,8 +63,10 @@ func WithPartitioner(p Partitioner) ProducerOption {
 }
 
 // WithMaxInFlight limits the number of unacknowledged batches per partition. The range is 1 to 64, and the default is
-// 16.
-func WithMaxInFlight(n int) ProducerOption { return func(c *producerConfig) { c.maxInFlight = n } }
+// 16, or 64 for batches that cannot take more records.
+func WithMaxInFlight(n int) ProducerOption {
+	return func(c *producerConfig) { c.maxInFlight, c.maxAlone = n, 0 }
+}
 
 // WithBufferBytes limits the total size of the records awaiting a result on one partition. At the limit, Publish and
 // Send block. The limit is per partition so that one without a leader does not block the others. The default is 8 MiB.

@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/client/internal/conn"
 	"github.com/trunkline/trunkline/client/internal/outbox"
 	"github.com/trunkline/trunkline/client/internal/overload"
+	"github.com/trunkline/trunkline/internal/bufpool"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -28,10 +29,13 @@ type produceStream struct {
 	st       *conn.Stream
 	upload   *conn.Upload
 	used     func(bytes int) // tells the cluster what was written
-	answered bool            // a batch was; of the reader's goroutine
+	bulk     *cluster.Bulk
+	onBulk   bool // cn is the TCP connection of bulk
+	answered bool // a batch was; of the reader's goroutine
 
 	// Guarded by partitionProducer.mu.
 	idle         bool          // the writer has found nothing to write
+	moving       bool          // no batch is sealed, and the stream ends once all are answered; only the writer changes it
 	writing      *outbox.Batch // whose frame QUIC may still read
 	lastProgress time.Time     // when a write ended or an answer came
 	unwatch      func()        // nil while the broker owes nothing
@@ -66,7 +70,7 @@ func (l *partitionProducer) clearStream(s *produceStream) {
 // and the bytes written, or nil if it left the record to the writer. Called with mu held.
 func (l *partitionProducer) sendInline() (*produceStream, int) {
 	s := l.stream
-	if s == nil || !s.idle || s.ctxErr() != nil || l.box.InFlight() > 0 || l.box.Pending() != 1 || l.box.PendingBytes() > inlineSendBytes {
+	if s == nil || !s.idle || s.moving || s.ctxErr() != nil || l.box.InFlight() > 0 || l.box.Pending() != 1 || l.box.PendingBytes() > inlineSendBytes {
 		return nil, 0
 	}
 	if l.awaitsCallers() > 0 || l.yields() > 0 {
@@ -110,8 +114,9 @@ var (
 	errAckTimeout  = errors.New("the leader did not answer a batch in time")
 )
 
-// session is one produce stream: it opens it, sends what is in flight again and then what comes.
-func (l *partitionProducer) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader) (bool, error) {
+// produce opens a stream, resends the batches in flight, and then sends new ones.
+func (l *partitionProducer) produce(ctx context.Context, s *produceStream) (bool, error) {
+	cn := s.cn
 	defer l.deliver() // of what a refusal settled
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -135,7 +140,7 @@ func (l *partitionProducer) session(ctx context.Context, cn *conn.Conn, leader c
 		return false, l.refused(err, refusedStream)
 	}
 	l.deliver() // a flush may have waited only for batches that are now withdrawn
-	s := &produceStream{ctxErr: ctx.Err, cn: cn, st: st, upload: upload, used: func(bytes int) { l.p.c.cluster.Used(cn, l.tp, leader, 1, bytes) }}
+	s.ctxErr, s.st, s.upload = ctx.Err, st, upload
 	l.setStream(s)
 	defer l.clearStream(s)
 	var wg sync.WaitGroup
@@ -403,7 +408,7 @@ func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) 
 		l.expected, l.expectedUntil = l.box.Pending()+len(b.Items), now.Add(l.p.cfg.callerLinger)
 	}
 	written := b != s.writing // an answer does not prove it
-	poke := l.box.Pending() > 0 && (wasFull || l.box.InFlight() == 0) || l.box.PeekUnsent() != nil
+	poke := l.box.Pending() > 0 && (wasFull || l.box.InFlight() == 0) || l.box.PeekUnsent() != nil || l.wantsBulk(s) != s.onBulk || s.moving
 	l.mu.Unlock()
 	if err != nil {
 		return err
@@ -411,12 +416,13 @@ func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) 
 	if poke {
 		l.wakeWriter()
 	}
+	s.bulk.Published(&l.p.traffic, len(b.Frame))
 	l.p.c.hooks.batch(BatchEvent{
 		Topic: l.p.topic, Partition: l.partition, Records: len(b.Items), Bytes: len(b.Frame), Unpacked: uncompressedSize(b.Frame),
 		Attempts: b.Attempts, Duplicate: ack.Duplicate, Latency: now.Sub(b.Sealed),
 	})
 	if written {
-		freeFrame(b.Frame)
+		bufpool.Put(b.Frame)
 	}
 	return nil
 }
@@ -435,8 +441,14 @@ func (l *partitionProducer) send(ctx context.Context, s *produceStream) error {
 			s.used(len(out))
 			continue
 		}
+		if s.moving && l.drained() {
+			return cluster.ErrMoved
+		}
 		if again <= 0 {
 			return errAckTimeout
+		}
+		if s.onBulk {
+			again = min(again, bulkRecheck)
 		}
 		timer.Reset(again)
 		select {
@@ -478,7 +490,7 @@ func (l *partitionProducer) gather(s *produceStream, buf *[]byte) (out []byte, a
 	if !s.idle {
 		s.lastProgress = time.Now()
 	}
-	s.idle, s.writing = false, nil
+	s.idle, s.writing, s.moving = false, nil, l.wantsBulk(s) != s.onBulk
 	out, again = l.due(s, buf)
 	s.idle = len(out) == 0
 	s.watch(l.box.InFlight() > 0)
@@ -505,7 +517,7 @@ func (l *partitionProducer) due(s *produceStream, buf *[]byte) ([]byte, time.Dur
 			*buf = out
 			continue
 		}
-		if l.dead != nil || l.full() {
+		if l.dead != nil || s.moving || l.full() {
 			return out, time.Hour
 		}
 		if wait := l.lingers(); wait > 0 {
@@ -592,7 +604,7 @@ func (l *partitionProducer) encode(
 	}
 	kind := l.compressor.choose(size)
 	l.build.Pack(kind)
-	l.build.Begin(frame.Begin(newFrame(frame.HeaderSize+size), protocol.KindProduce))
+	l.build.Begin(frame.Begin(bufpool.Get(frame.HeaderSize + size)[:0], protocol.KindProduce))
 	for _, it := range items {
 		if err := l.build.Add(it.Record); err != nil {
 			return nil, fmt.Errorf("encode: %w", err)

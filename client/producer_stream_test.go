@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/client/internal/conn"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
 	"github.com/trunkline/trunkline/client/internal/outbox"
+	"github.com/trunkline/trunkline/internal/bufpool"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -126,7 +127,7 @@ func TestFrameIsKeptWhileItIsWritten(t *testing.T) {
 	out, _ := p.next()
 	p.answer(0)
 	for range 10 {
-		require.NotSame(t, &out[0], &newFrame(len(out))[:1][0])
+		require.NotSame(t, &out[0], &bufpool.Get(len(out))[0])
 	}
 }
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -15,28 +16,58 @@ import (
 const (
 	// backlogAge is the age from which a record counts as backlog.
 	backlogAge = 2 * time.Second
-	// A client that consumes bulkOpenBytes of one broker's backlog within a second dials TCP. It keeps the connection until
-	// it has consumed less than bulkKeepBytes in every second of bulkIdle. The gap between the two prevents flapping.
-	bulkOpenBytes = 4 << 20
-	bulkKeepBytes = 1 << 20
-	bulkIdle      = 30 * time.Second
-	// bulkRetry is the pause after TCP has failed. A new QUIC connection ends it, because the broker may have been upgraded.
-	bulkRetry = 5 * time.Minute
+	// A client that transfers Config.BulkBytes of bulk traffic with one broker within a second dials TCP. It keeps the
+	// connection until every second of bulkIdle has had less than a busyPart of that. The gap prevents flapping.
+	defaultBulkBytes = 4 << 20
+	busyPart         = 4
+	bulkIdle         = 30 * time.Second
+	// The pause after TCP has failed doubles between these bounds. A new QUIC connection ends it, because the broker may
+	// have been upgraded.
+	minBulkRetry, maxBulkRetry = 10 * time.Second, 5 * time.Minute
 )
 
-// Bulk manages a TCP connection beside a QUIC connection, for streams that read a backlog: TCP needs a fraction of the
+// Traffic measures whether a producer or a connection is busy. The zero value is ready, and it is safe for concurrent use.
+type Traffic struct {
+	mu     sync.Mutex
+	meter  meter
+	busyAt time.Time
+}
+
+// add counts bytes, and returns the total of the current second.
+func (t *Traffic) add(bytes, busyFrom int) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	if now.Sub(t.meter.since) > time.Second {
+		t.meter = meter{since: now}
+	}
+	if t.meter.bytes += bytes; t.meter.bytes >= busyFrom {
+		t.busyAt = now
+	}
+	return t.meter.bytes
+}
+
+// Busy reports whether there was bulk traffic within bulkIdle.
+func (t *Traffic) Busy() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Since(t.busyAt) < bulkIdle
+}
+
+// Bulk manages a TCP connection beside a QUIC connection, for backlogs and busy producers: TCP needs a fraction of the
 // processor time per byte. Their sessions still belong to the QUIC connection, which alone brings metadata and decides
 // whether the broker is alive. A nil *Bulk never has a connection. All methods are safe for concurrent use and do not block.
 type Bulk struct {
-	c       *Cluster
-	primary *conn.Conn
-	offered atomic.Pointer[conn.Conn] // what Acquire hands out; changed under mu
+	c        *Cluster
+	primary  *conn.Conn
+	offered  atomic.Pointer[conn.Conn] // what Acquire hands out; changed under mu
+	dialFrom int                       // bytes in a second
+	traffic  Traffic
+	running  atomic.Bool   // run is dialling, holds the connection, or pauses after a failure
+	retry    time.Duration // the latest such pause; owned by run
 
-	mu      sync.Mutex // guards the following
-	meter   meter
-	busyAt  time.Time // when the meter last passed its threshold
-	running bool      // run is dialling, holds the connection, or pauses after a failure
-	streams int       // that have acquired the connection
+	mu      sync.Mutex
+	streams int // that have acquired the connection; guarded by mu
 }
 
 // Bulk returns the Bulk of a connection, or nil unless the transport is automatic and the connection uses QUIC.
@@ -51,7 +82,7 @@ func (c *Cluster) Bulk(cn *conn.Conn) *Bulk {
 		return nil
 	}
 	if p.bulk == nil || p.bulk.primary != cn {
-		p.bulk = &Bulk{c: c, primary: cn}
+		p.bulk = &Bulk{c: c, primary: cn, dialFrom: cmp.Or(c.cfg.BulkBytes, defaultBulkBytes)}
 	}
 	return p.bulk
 }
@@ -61,22 +92,19 @@ func (b *Bulk) IsBacklog(appendMillis int64) bool {
 	return b != nil && b.primary.Clock().At(time.Now()).Sub(time.UnixMilli(appendMillis)) >= backlogAge
 }
 
-// Consumed notes that the application has consumed so many bytes of backlog, and dials if TCP is worth a connection.
-func (b *Bulk) Consumed(bytes int) {
+// Published adds acknowledged bytes to the traffic of their producer. They count as bulk if that producer is busy.
+func (b *Bulk) Published(producer *Traffic, bytes int) {
 	if b == nil {
 		return
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	now := time.Now()
-	if now.Sub(b.meter.since) > time.Second {
-		b.meter = meter{since: now}
+	if producer.add(bytes, b.dialFrom/busyPart); producer.Busy() {
+		b.Transferred(bytes)
 	}
-	switch b.meter.bytes += bytes; {
-	case b.running && b.meter.bytes >= bulkKeepBytes:
-		b.busyAt = now
-	case b.meter.bytes >= bulkOpenBytes:
-		b.busyAt, b.running = now, true
+}
+
+// Transferred counts bytes of bulk traffic, and dials if TCP is worth a connection.
+func (b *Bulk) Transferred(bytes int) {
+	if b != nil && b.traffic.add(bytes, b.dialFrom/busyPart) >= b.dialFrom && !b.running.Swap(true) {
 		b.c.wg.Go(b.run)
 	}
 }
@@ -110,13 +138,16 @@ func (b *Bulk) Release(cn *conn.Conn) (lost bool) {
 }
 
 func (b *Bulk) run() {
+	defer b.running.Store(false)
+	began := time.Now()
 	if err := b.connect(); err != nil && b.primary.Err() == nil && b.c.ctx.Err() == nil {
-		b.c.cfg.Log.Info("TCP failed, so backlogs are read over QUIC", "broker", b.primary.Broker(), "retry_after", bulkRetry, "error", err)
-		_ = sleep(b.c.ctx, bulkRetry, b.primary.Done())
+		if time.Since(began) > maxBulkRetry {
+			b.retry = 0
+		}
+		b.retry = min(max(minBulkRetry, 2*b.retry), maxBulkRetry)
+		b.c.cfg.Log.Info("TCP failed, so bulk traffic uses QUIC", "broker", b.primary.Broker(), "retry_after", b.retry, "error", err)
+		_ = sleep(b.c.ctx, b.retry, b.primary.Done())
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.running, b.meter = false, meter{}
 }
 
 // connect dials, and holds the connection until it is idle or fails.
@@ -131,9 +162,9 @@ func (b *Bulk) connect() error {
 	if h := cn.Hello(); h.Broker != primary.Broker() || h.Cluster != primary.Hello().Cluster { // behind a load balancer
 		return fmt.Errorf("TCP leads to broker %d of cluster %q", h.Broker, h.Cluster)
 	}
-	silent := make(bulkEvents, 1)
-	cn.Start(silent)
-	c.cfg.Log.Info("reading a backlog over TCP", "broker", cn.Broker(), "addr", cn.Addr())
+	silent := make(chan struct{}, 1)
+	cn.Start(bulkEvents{b, silent})
+	c.cfg.Log.Info("bulk traffic uses TCP", "broker", cn.Broker(), "addr", cn.Addr())
 	defer b.withdraw()
 	for b.offer(cn) {
 		select {
@@ -155,7 +186,7 @@ func (b *Bulk) connect() error {
 func (b *Bulk) offer(cn *conn.Conn) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if time.Since(b.busyAt) >= bulkIdle {
+	if !b.traffic.Busy() {
 		cn = nil
 	}
 	b.offered.Store(cn)
@@ -168,13 +199,20 @@ func (b *Bulk) withdraw() {
 	b.offered.Store(nil)
 }
 
-// bulkEvents implements conn.Events. It signals silence, and ignores what the QUIC connection reports as well.
-type bulkEvents chan struct{}
+// bulkEvents implements conn.Events. It ignores what the QUIC connection reports as well.
+type bulkEvents struct {
+	b      *Bulk
+	silent chan struct{}
+}
 
 func (bulkEvents) Metadata(*conn.Conn, *wire.Metadata)      {}
 func (bulkEvents) Changes(*conn.Conn, *wire.MetadataChange) {}
 func (bulkEvents) Leaders(*conn.Conn, []wire.Leader)        {}
 func (bulkEvents) GoAway(*conn.Conn, *wire.GoAway)          {}
-func (bulkEvents) Overload(*conn.Conn, *wire.Overload)      {}
-func (bulkEvents) Late(*conn.Conn)                          {}
-func (e bulkEvents) Silent(*conn.Conn, bool)                { wait.Signal(e) }
+func (e bulkEvents) Silent(*conn.Conn, bool)                { wait.Signal(e.silent) }
+
+// Overload passes a notice on, because a broker sends it only on the connection that publishes.
+func (e bulkEvents) Overload(cn *conn.Conn, m *wire.Overload) { e.b.c.Overload(cn, m) }
+
+// Late pings all brokers. The QUIC connection may have no packets in flight from which to notice that its broker hangs.
+func (e bulkEvents) Late(*conn.Conn) { e.b.c.RequestUpdates() }

@@ -70,6 +70,8 @@ type Config struct {
 	SeedsOnly bool
 	// Detours makes an exception to SeedsOnly once the relay to a broker has failed.
 	Detours bool
+	// BulkBytes is the traffic in one second from which a [Bulk] dials; 0 means the default.
+	BulkBytes int
 }
 
 // Limits are what every broker met so far accepts.

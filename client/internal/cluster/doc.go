@@ -19,7 +19,7 @@
 //  7. Once a broker has reported a timeline, no connection to a broker of an earlier one is kept or made.
 //  8. After an outage of the whole cluster, a light publisher makes one handshake, and no other for restartGrace.
 //
-// A consumer that reads a backlog may have a second connection to a broker; see [Bulk].
+// Busy producers, and consumers that read a backlog, may share a second connection to a broker; see [Bulk].
 //
 // All addresses of a host name are dialled, each with a head start over the next (see connect).
 //

@@ -21,7 +21,7 @@ type peer struct {
 	seed    string // where a seed of the client reached it
 	last    string // that of the last connection, tried first
 	conn    *conn.Conn
-	bulk    *Bulk         // of conn or of an earlier connection; nil until a consumer asks
+	bulk    *Bulk         // of conn or of an earlier connection; nil until a stream asks
 	changed chan struct{} // closed and replaced when conn changes or a dial fails
 	lastErr error         // of the last dial, or why the connection ended if none has failed since; nil while connected
 	cancel  context.CancelFunc

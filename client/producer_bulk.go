@@ -1,0 +1,48 @@
+package client
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/trunkline/trunkline/client/internal/cluster"
+	"github.com/trunkline/trunkline/client/internal/conn"
+)
+
+// The streams of a producer with bulk traffic move to the TCP connection of a cluster.Bulk, and back when the traffic
+// ends. The client's other producers stay on QUIC, so their records do not wait behind the bulk.
+//
+// A stream that moves first waits for the answers to its batches, so nothing is sent twice. If TCP fails instead, the next
+// stream resends the unanswered batches over QUIC, and their sequence numbers keep them in order and unique.
+
+// session runs one stream: on cn, or on the TCP connection beside it.
+func (l *partitionProducer) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader) (bool, error) {
+	s := &produceStream{cn: cn, used: func(bytes int) { l.p.c.cluster.Used(cn, l.tp, leader, 1, bytes) }}
+	if !l.p.compacted { // locks share the producer of their bucket, and the key index limits the rate
+		s.bulk = l.p.c.cluster.Bulk(cn)
+	}
+	var tcp *conn.Conn
+	if l.wantsBulk(s) {
+		tcp = s.bulk.Acquire()
+	}
+	if tcp == nil {
+		return l.produce(ctx, s)
+	}
+	s.cn, s.onBulk = tcp, true
+	defer cn.Consume()() // cn still tells whether the broker is alive
+	progress, err := l.produce(ctx, s)
+	if s.bulk.Release(tcp) {
+		err = fmt.Errorf("%w: %w", cluster.ErrMoved, err) // QUIC is tried without a pause, and finds out if the broker has died
+	}
+	return progress, err
+}
+
+func (l *partitionProducer) wantsBulk(s *produceStream) bool {
+	return s.bulk.Offered() && l.p.traffic.Busy()
+}
+
+// drained reports whether every batch has its answer.
+func (l *partitionProducer) drained() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.box.InFlight() == 0
+}
