@@ -31,7 +31,7 @@ const (
 
 // clusterTemplate has the settings of the brokers. The generator adds the listeners that the world needs.
 const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 seeds? tcp? zones? leader-zone? large-records? small-caches? streams?=64 " +
-	"repair-after?=2s|10s rebalance-delay?=1ms|1s access? passwords? kafka? mqtt? small-budgets? listeners? slow-disk?"
+	"repair-after?=2s|10s rebalance-delay?=1ms|1s access? passwords? kafka? mqtt? small-budgets? listeners? slow-disk? bulk-from=0|500|8K"
 
 // topicTemplates create the topics, by kind.
 var topicTemplates = map[string]string{
@@ -157,6 +157,8 @@ var actions = []action{
 	{"faults", 3, "wipe broker=$broker" + lasting + " disk-returns? &"},
 	{"faults", 2, "delay broker=$broker" + lasting + " by=2ms|20ms|150ms loss?=2|20 &"},
 	{"faults", 1, "firewall" + lasting + " packets=4|8|50 &"},
+	{"faults", 2, "block-tcp" + lasting + " how=reset|drop &"},
+	{"faults", 2, "publish" + onLog + " key=$key spread? count=20 pause=10ms|300ms size=8K named? &"}, // it moves to TCP with bulk-from
 	{"faults", 1, "fill broker=$broker|all" + lasting + " completely? &"},
 	{"faults", 1, "vanish app=$app silently?"},
 	{"faults", 1, "health"},

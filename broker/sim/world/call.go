@@ -57,7 +57,7 @@ func init() { // The functions refer to the table.
 		"drain": (*call).drain, "restart": (*call).restart, "join": (*call).join, "decommission": (*call).decommission, "scale": (*call).scale,
 		"crash": (*call).crash, "cut": (*call).cut, "delay": (*call).delay, "fill": (*call).fill, "vanish": (*call).vanish,
 		"wipe": (*call).wipe, "lose-majority": (*call).loseMajority, "firewall": (*call).firewall,
-		"search-disks": (*call).searchDisks, "misbehave": (*call).misbehave,
+		"search-disks": (*call).searchDisks, "misbehave": (*call).misbehave, "block-tcp": (*call).blockTCP,
 
 		"store": (*call).breakStore, "drill": (*call).restoreCopy, "switch-over": (*call).switchOver, "fail-over": (*call).failOver,
 		"rewind": (*call).failOver, "crash-standby": (*call).crashStandby, "keep-transacting": (*call).keepTransacting,

@@ -40,6 +40,7 @@ const (
 type cluster struct {
 	network       simnet.Network
 	links         links
+	tcpBlocked    tcpFirewall
 	image         *storefs.Mem // the disk of a new machine
 	tls           *tls.Config
 	sites         []*site
@@ -161,7 +162,8 @@ func (w *world) connect(ctx context.Context, network sockets.Network, name, iden
 func (w *world) clientOptions(network sockets.Network, name, identity string) []client.Option {
 	opts := []client.Option{
 		client.WithTLSConfig(w.tls), client.WithName(name), client.WithZone(zone(int(name[len(name)-1]))),
-		client.WithLogger(w.logger(name, nil)), sockets.ClientOption(network).(client.Option),
+		client.WithLogger(w.logger(name, nil)), sockets.ClientOption(firewalledNetwork{network, &w.tcpBlocked}).(client.Option),
+		sockets.BulkOption(w.config.Int("bulk-from")).(client.Option),
 	}
 	if w.config.Has("access") {
 		opts = append(opts, w.login(identity))
