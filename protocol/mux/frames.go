@@ -240,6 +240,7 @@ func (s *Session) admit(id uint32) (bool, error) {
 	if s.cfg.MaxStreams > 0 {
 		s.credit--
 	}
+	s.muxCfg.InitialStreamWindowSize = uint32(s.window) // on a server, yamux reads it only in this goroutine
 	s.backlog = append(s.backlog, s.newStream(id))
 	grant := s.grant()
 	s.mu.Unlock()

@@ -451,3 +451,21 @@ func TestAFastReaderNeverRunsOutOfWindow(t *testing.T) {
 		require.NoError(t, err)
 	})
 }
+
+func TestLaterStreamsGetTheNewWindow(t *testing.T) {
+	simulate(t, Config{}, func(p pair) {
+		for _, window := range []int{InitialWindow, 4 * InitialWindow} {
+			p.server.SetWindow(window)
+			opened, accepted := p.stream()
+			require.NoError(p, opened.SetWriteDeadline(time.Now().Add(time.Second)))
+			n, err := opened.Write(make([]byte, 2*window))
+			require.ErrorIs(p, err, os.ErrDeadlineExceeded)
+			require.InDelta(p, window, n, 1)
+
+			go io.Copy(io.Discard, accepted)
+			require.NoError(p, opened.SetWriteDeadline(time.Now().Add(time.Second)))
+			_, err = opened.Write(make([]byte, 8*window))
+			require.NoError(p, err)
+		}
+	})
+}

@@ -60,6 +60,7 @@ type Session struct {
 	socket *Socket
 	conn   *framedConn
 	mux    *yamux.Session
+	muxCfg *yamux.Config // see admit
 	ready  chan struct{} // closed when mux is set
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -83,6 +84,7 @@ type Session struct {
 	backlog  []*Stream // the same on the server
 	unread   int       // the sum of Stream.charge
 	limit    int       // of unread
+	window   int       // of the streams that the peer opens next
 	grow     func() int
 	idle     *time.Timer
 }
@@ -131,7 +133,8 @@ func start(conn net.Conn, cfg Config, server bool) *Session {
 	if server {
 		begin = yamux.Server
 	}
-	s.mux, _ = begin(s.conn, s.yamuxConfig(), nil) // fails only for an invalid configuration
+	s.muxCfg, s.window = s.yamuxConfig(), cfg.Window
+	s.mux, _ = begin(s.conn, s.muxCfg, nil) // fails only for an invalid configuration
 	close(s.ready)
 	return s
 }
@@ -260,6 +263,13 @@ func (s *Session) SetLimit(maxUnread int, grow func() int) {
 	defer s.mu.Unlock()
 	s.limit, s.grow = maxUnread, grow
 	signal(s.resume)
+}
+
+// SetWindow raises a server's Config.Window for the streams that the client opens from now on.
+func (s *Session) SetWindow(bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.window = max(s.window, bytes)
 }
 
 // Context is done when the session has ended. Its cause wraps [ErrLost].

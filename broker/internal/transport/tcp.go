@@ -221,3 +221,16 @@ func (c *tcpConn) Close(code protocol.Code, reason string) error {
 	c.Session.Close(code, reason)
 	return nil
 }
+
+// WidenStreams gives each later stream of a TCP connection a quarter of the connection's window, which one partition needs
+// to fill a long link. It is for connections with only bulk traffic, because fewer stalled streams then slow the others.
+// It returns the new window, or 0 for any other kind of connection.
+func WidenStreams(c Conn) int {
+	tcp, ok := c.(*tcpConn)
+	if !ok {
+		return 0
+	}
+	window := max(tcp.cfg.ConnWindowNow/4, mux.InitialWindow)
+	tcp.SetWindow(window)
+	return window
+}

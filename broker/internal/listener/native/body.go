@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/bufpool"
 )
 
 // bodyReader reads the large frames of a stream within the budgets of its connection and of the broker.
@@ -27,7 +28,7 @@ func (r bodyReader) body(n int, drained <-chan struct{}) ([]byte, error) {
 		r.c.inFlight.Release(n)
 		return nil, err
 	}
-	b := make([]byte, n)
+	b := bufpool.Get(n)
 	_, err := r.st.readFull(b, r.c.srv.cfg.Limits.BodyTimeout)
 	if err == nil {
 		return b, nil

@@ -39,6 +39,7 @@ type conn struct {
 	listener  backend.Listener
 	client    string                  // from its hello, for logs
 	principal *backend.Principal      // nil until the client has authenticated
+	window    int                     // replaces the default window of a stream unless it is 0
 	features  []string                // that both sides speak, from its hello
 	relayed   bool                    // another broker relays its streams, and watches it
 	away      *relay.Client           // by which its streams go to other brokers; nil: they do not

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -76,6 +77,9 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 		return backend.AsError(err)
 	}
 	c.tc.Authenticated()
+	if h.Optional {
+		c.window = transport.WidenStreams(c.tc)
+	}
 	limits := &c.srv.cfg.Limits
 	c.features = protocol.SharedFeatures(h.Features)
 	c.useRelay(&h, version)
@@ -89,7 +93,7 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 		ClockMillis:         uint64(c.srv.cfg.Now().UnixMilli()),
 		MaxStreams:          uint32(c.srv.cfg.MaxStreams),
 		ConnectionWindow:    uint32(c.srv.cfg.Windows.Connection),
-		StreamWindow:        uint32(c.srv.cfg.Windows.Stream),
+		StreamWindow:        uint32(cmp.Or(c.window, c.srv.cfg.Windows.Stream)),
 	}
 	if timeline := c.srv.cfg.Timeline; timeline != nil {
 		ok.Timeline, ok.Generation, ok.LostSinceMillis = timeline()

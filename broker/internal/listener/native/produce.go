@@ -8,9 +8,9 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/bufpool"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -133,7 +133,7 @@ func (ps *produceStream) append(b []byte) bool {
 	failpoint.Hit("beforeDispatch")
 	h := checked.Header()
 	ps.producer.Received(ps.st.lastRead)
-	ps.ring.push(&h, batch.HeaderSize+uint32(h.Unpacked(b)), time.Now())
+	ps.ring.push(&h, b, time.Now())
 	if err = ps.producer.Append(ps.ctx, checked, ps.done); err == nil {
 		return true
 	}
@@ -157,6 +157,8 @@ func (ps *produceStream) answered(e ackEntry) {
 	ps.c.srv.cfg.Published.Observe(&e.ack, e.size, e.unpacked, e.count, time.Since(e.at))
 	if e.ack.Err != nil {
 		ps.c.srv.metrics.refused(e.ack.Err.Code)
+	} else {
+		bufpool.Put(e.body) // Raft has its own copy
 	}
 }
 

@@ -36,9 +36,17 @@ type ackEntry struct {
 	count    uint32
 	unpacked uint32 // size without compression
 	size     int
+	body     []byte    // until it is answered
 	at       time.Time // when it was pushed
 	ready    bool      // refused before it got to the partition
 	ack      backend.Ack
+}
+
+// detach returns a copy of the entry that takes its body over.
+func (e *ackEntry) detach() ackEntry {
+	answered := *e
+	e.body = nil
+	return answered
 }
 
 func newAckRing() *ackRing { return &ackRing{wake: make(chan struct{}, 1)} }
@@ -59,11 +67,11 @@ func (r *ackRing) hasSpace() (free bool, drained <-chan struct{}) {
 }
 
 // push adds a batch that is about to be appended. There must be room.
-func (r *ackRing) push(h *batch.Header, unpacked uint32, now time.Time) {
+func (r *ackRing) push(h *batch.Header, body []byte, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.entries[r.tail%uint64(len(r.entries))] = ackEntry{
-		base: h.BaseSequence, count: h.Count, unpacked: unpacked, size: int(h.Length), at: now,
+		base: h.BaseSequence, count: h.Count, unpacked: batch.HeaderSize + uint32(h.Unpacked(body)), size: int(h.Length), body: body, at: now,
 	}
 	r.tail++
 }
@@ -83,7 +91,7 @@ func (r *ackRing) complete(a backend.Ack) ackEntry {
 		r.drained = nil
 	}
 	wait.Signal(r.wake)
-	return *e
+	return e.detach()
 }
 
 // refuse answers the batch that was pushed last and that the partition did not take. Its ack waits for those
@@ -97,7 +105,7 @@ func (r *ackRing) refuse(a backend.Ack) ackEntry {
 		r.done++
 	}
 	wait.Signal(r.wake)
-	return *e
+	return e.detach()
 }
 
 // finish says that nothing more will be pushed, and what to tell the peer after the last ack, if anything.

@@ -69,7 +69,7 @@ func TestAckRingModel(t *testing.T) {
 			switch rapid.IntRange(0, 3).Draw(t, "op") {
 			case 0:
 				if free && !refused {
-					r.push(&batch.Header{BaseSequence: protocol.Sequence(pushed), Count: 1, Length: 5}, 5, time.Time{})
+					r.push(&batch.Header{BaseSequence: protocol.Sequence(pushed), Count: 1, Length: 5}, make([]byte, batch.HeaderSize), time.Time{})
 					want = append(want, wire.ProduceAck{BaseSequence: protocol.Sequence(pushed), Count: 1, BaseOffset: protocol.Offset(pushed)})
 					pushed++
 					if rapid.IntRange(0, 20).Draw(t, "refuse") == 0 {

@@ -27,7 +27,7 @@ type ReceiveBuffers struct {
 
 // holdBack records that a stream stops reading at a frame of n bytes, or continues if n is negative.
 func (c *conn) holdBack(n int) {
-	window := cmp.Or(c.srv.cfg.Windows.Stream, transport.DefaultStreamWindow)
+	window := cmp.Or(c.window, c.srv.cfg.Windows.Stream, transport.DefaultStreamWindow)
 	c.unread.Add(int64(min(max(n*protocol.MaxInFlightBatches, -window), window)))
 }
 
