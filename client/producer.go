@@ -66,7 +66,7 @@ type Producer struct {
 func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOption) (*Producer, error) {
 	cfg := producerConfig{
 		linger: defaultLinger, batchBytes: 256 << 10, maxInFlight: 16, maxAlone: protocol.MaxInFlightBatches, bufferBytes: 8 << 20,
-		compression: AutoCompression,
+		compression: AutoCompression, paced: true,
 	}
 	for _, o := range opts {
 		o(&cfg)

@@ -46,3 +46,9 @@ func (l *partitionProducer) drained() bool {
 	defer l.mu.Unlock()
 	return l.box.InFlight() == 0
 }
+
+// pipeIsFull reports whether another batch would only queue in the broker. Its copies would fall out of the processors'
+// caches there, and a failover would have to resend it. Called with mu held.
+func (l *partitionProducer) pipeIsFull() bool {
+	return l.p.cfg.paced && l.box.InFlight() > 1 && l.box.InFlightBytes() >= l.window.Pipe()
+}

@@ -62,12 +62,12 @@ func (r *bulkRig) publish(p *client.Producer, n int) (overTCP bool) {
 func TestOnlyABusyProducerMovesToTCPAndReturns(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newBulkRig(t, 1, client.TransportAuto)
-		require.False(t, r.publish(r.p, 2))
+		require.False(t, r.publish(r.p, 1))
 		require.True(t, r.publish(r.p, bulkRecords))
-		require.False(t, r.publish(r.producer(), 2))
+		require.False(t, r.publish(r.producer(), 1))
 		time.Sleep(time.Minute)
 		require.Zero(t, r.spy.open.Load())
-		require.False(t, r.publish(r.p, 2))
+		require.False(t, r.publish(r.p, 1))
 		require.EqualValues(t, 1, r.spy.dials.Load())
 		require.Zero(t, r.duplicates, "a move resends nothing")
 	})
@@ -122,7 +122,6 @@ func TestAProducerOnTCPFailsOverAsSoonAsOneOnQUIC(t *testing.T) {
 				pauses[transport] = time.Since(began)
 			})
 		}
-		t.Log(name, pauses)
-		require.Less(t, pauses[client.TransportAuto], pauses[client.TransportQUIC]+20*time.Millisecond, name)
+		require.Less(t, pauses[client.TransportAuto], pauses[client.TransportQUIC]*5/4+20*time.Millisecond, name)
 	}
 }

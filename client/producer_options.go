@@ -25,6 +25,7 @@ type producerConfig struct {
 	partitioner     Partitioner
 	maxInFlight     int
 	maxAlone        int           // a higher limit in flight for full batches, and for records that need one of their own; 0 means none
+	paced           bool          // see partitionProducer.pipeIsFull
 	callerLinger    time.Duration // see partitionProducer.awaitsCallers; 0 for no wait
 	deletionsFirst  bool          // see partitionProducer.yieldToDeletions
 	bufferBytes     int
@@ -62,10 +63,10 @@ func WithPartitioner(p Partitioner) ProducerOption {
 	return func(c *producerConfig) { c.partitioner = p }
 }
 
-// WithMaxInFlight limits the number of unacknowledged batches per partition. The range is 1 to 64, and the default is
-// 16, or 64 for batches that cannot take more records.
+// WithMaxInFlight limits the number of unacknowledged batches per partition. The range is 1 to 64. By default,
+// a partition has up to 16, or up to 64 full ones, and fewer large ones while they would only queue in the broker.
 func WithMaxInFlight(n int) ProducerOption {
-	return func(c *producerConfig) { c.maxInFlight, c.maxAlone = n, 0 }
+	return func(c *producerConfig) { c.maxInFlight, c.maxAlone, c.paced = n, 0, false }
 }
 
 // WithBufferBytes limits the total size of the records awaiting a result on one partition. At the limit, Publish and

@@ -530,7 +530,7 @@ func (l *partitionProducer) due(s *produceStream, buf *[]byte) ([]byte, time.Dur
 
 // full reports whether no more batches may be in flight. Called with mu held.
 func (l *partitionProducer) full() bool {
-	if l.box.AtBarrier() {
+	if l.box.AtBarrier() || l.pipeIsFull() {
 		return true
 	}
 	n := l.box.InFlight()

@@ -20,7 +20,7 @@ type Network interface {
 // initialisation, which keeps the option out of the public API.
 var ClientOption func(Network) any
 
-// BulkOption returns the client.Option that moves traffic to TCP from so many bytes a second, or from the default for 0.
+// BulkOption returns the client.Option that moves traffic to TCP after so many bytes, or after the default for 0.
 // It lets the simulator's few records do so. Package client sets this variable like [ClientOption].
 var BulkOption func(bytes int) any
 

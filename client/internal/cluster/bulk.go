@@ -16,10 +16,10 @@ import (
 const (
 	// backlogAge is the age from which a record counts as backlog.
 	backlogAge = 2 * time.Second
-	// A client that transfers Config.BulkBytes of bulk traffic with one broker within a second dials TCP. It keeps the
-	// connection until every second of bulkIdle has had less than a busyPart of that. The gap prevents flapping.
+	// A second is busy if it has a busyPart of Config.BulkBytes. A client dials TCP once consecutive busy seconds with one
+	// broker add up to BulkBytes, and keeps the connection until no second of bulkIdle was busy.
 	defaultBulkBytes = 4 << 20
-	busyPart         = 4
+	busyPart         = 8
 	bulkIdle         = 30 * time.Second
 	// The pause after TCP has failed doubles between these bounds. A new QUIC connection ends it, because the broker may
 	// have been upgraded.
@@ -28,23 +28,27 @@ const (
 
 // Traffic measures whether a producer or a connection is busy. The zero value is ready, and it is safe for concurrent use.
 type Traffic struct {
-	mu     sync.Mutex
-	meter  meter
-	busyAt time.Time
+	mu      sync.Mutex
+	meter   meter
+	earlier int // bytes in the busy seconds just before that of meter
+	busyAt  time.Time
 }
 
-// add counts bytes, and returns the total of the current second.
+// add counts bytes, and returns the total since the last second that was not busy.
 func (t *Traffic) add(bytes, busyFrom int) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	if now.Sub(t.meter.since) > time.Second {
+	if age := now.Sub(t.meter.since); age > time.Second {
+		if t.earlier = min(t.earlier+t.meter.bytes, busyFrom*busyPart); t.meter.bytes < busyFrom || age > 2*time.Second {
+			t.earlier = 0
+		}
 		t.meter = meter{since: now}
 	}
 	if t.meter.bytes += bytes; t.meter.bytes >= busyFrom {
 		t.busyAt = now
 	}
-	return t.meter.bytes
+	return t.earlier + t.meter.bytes
 }
 
 // Busy reports whether there was bulk traffic within bulkIdle.
@@ -61,7 +65,7 @@ type Bulk struct {
 	c        *Cluster
 	primary  *conn.Conn
 	offered  atomic.Pointer[conn.Conn] // what Acquire hands out; changed under mu
-	dialFrom int                       // bytes in a second
+	dialFrom int                       // Config.BulkBytes or its default
 	traffic  Traffic
 	running  atomic.Bool   // run is dialling, holds the connection, or pauses after a failure
 	retry    time.Duration // the latest such pause; owned by run

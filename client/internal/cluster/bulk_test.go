@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -16,4 +18,18 @@ func TestOverloadNoticesOfABulkConnectionReachTheClient(t *testing.T) {
 	c.cfg.Hooks.Overloaded = func(_ protocol.BrokerID, _ <-chan struct{}, m *wire.Overload) { got = m }
 	bulkEvents{b: &Bulk{c: c}}.Overload(new(conn.Conn), sent)
 	require.Same(t, sent, got)
+}
+
+func TestTrafficAddsUpOnlyOverConsecutiveBusySeconds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var traffic Traffic
+		for _, second := range []struct{ bytes, total int }{{10, 10}, {20, 30}, {9, 39}, {10, 10}} {
+			require.Equal(t, second.total, traffic.add(second.bytes, 10))
+			time.Sleep(time.Second + time.Millisecond)
+		}
+		require.True(t, traffic.Busy())
+		time.Sleep(bulkIdle)
+		require.Equal(t, 1, traffic.add(1, 10))
+		require.False(t, traffic.Busy())
+	})
 }

@@ -70,7 +70,7 @@ type Config struct {
 	SeedsOnly bool
 	// Detours makes an exception to SeedsOnly once the relay to a broker has failed.
 	Detours bool
-	// BulkBytes is the traffic in one second from which a [Bulk] dials; 0 means the default.
+	// BulkBytes is the amount of sustained traffic after which a [Bulk] dials; 0 means the default.
 	BulkBytes int
 }
 

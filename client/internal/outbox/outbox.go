@@ -53,7 +53,8 @@ type Batch struct {
 	Sealed   time.Time
 	InFlight int // size of the items in this batch and in those that were in flight when it was sealed
 
-	size int // of its items
+	size int    // of its items
+	end  uint64 // a running total of size
 }
 
 // End returns the sequence after the batch.
@@ -137,6 +138,15 @@ func (b *Queue) Waiting() int { return b.waiting }
 // InFlight returns how many batches are sealed and not acknowledged.
 func (b *Queue) InFlight() int { return len(b.flight) }
 
+// InFlightBytes returns the size of the items in those batches.
+func (b *Queue) InFlightBytes() int {
+	if len(b.flight) == 0 {
+		return 0
+	}
+	first, last := b.flight[0], b.flight[len(b.flight)-1]
+	return first.size + int(last.end-first.end)
+}
+
 // Oldest returns the oldest batch in flight, nil if there is none.
 func (b *Queue) Oldest() *Batch {
 	if len(b.flight) == 0 {
@@ -216,10 +226,11 @@ func (b *Queue) Push(frame []byte, now time.Time) {
 	for _, it := range b.taken {
 		pushed.size += it.Size
 	}
-	b.flight = append(b.flight, pushed)
-	for _, f := range b.flight {
-		pushed.InFlight += f.size
+	if n := len(b.flight); n > 0 {
+		pushed.end = b.flight[n-1].end + uint64(pushed.size)
 	}
+	b.flight = append(b.flight, pushed)
+	pushed.InFlight = b.InFlightBytes()
 	b.next += protocol.Sequence(len(b.taken))
 	b.taken = nil
 }

@@ -53,3 +53,17 @@ func TestWindowKeepsThePartitionBusy(t *testing.T) {
 		require.InEpsilon(t, 2*roundTrip+minQueueing, latency, 0.01)
 	}
 }
+
+func TestThePipeFillsAnyLinkWithAShortQueue(t *testing.T) {
+	const bytesPerSecond = 20 << 20
+	for _, roundTrip := range []time.Duration{time.Millisecond, 60 * time.Millisecond, 400 * time.Millisecond} {
+		var w Window
+		var latency time.Duration
+		for range 100 {
+			latency = max(roundTrip, time.Duration(w.Pipe())*time.Second/bytesPerSecond)
+			w.Observe(w.Pipe(), latency)
+		}
+		require.Greater(t, latency, roundTrip, "the link is not full")
+		require.Less(t, latency, max(200*time.Millisecond, 2*roundTrip))
+	}
+}

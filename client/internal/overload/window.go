@@ -8,6 +8,8 @@ const (
 	minQueueing = 20 * time.Millisecond
 	// minWindow keeps batches large enough to be efficient.
 	minWindow = 32 << 10
+	// The pipe holds at least two full batches, and what is acknowledged within minPipeTime.
+	minPipe, minPipeTime = 500 << 10, 150 * time.Millisecond
 	// minLatency keeps the rate finite on a coarse clock.
 	minLatency = 50 * time.Microsecond
 )
@@ -40,4 +42,10 @@ func (w *Window) Observe(inFlight int, latency time.Duration) {
 func (w *Window) Bytes(percent int) int {
 	target := 2*w.lowestLatency + maxQueueing - (maxQueueing-minQueueing)*time.Duration(percent)/100
 	return int(min(max(minWindow, w.bytesPerSecond*target.Seconds()), 1<<30))
+}
+
+// Pipe returns how many bytes in flight keep the partition busy while no class is to be reduced.
+func (w *Window) Pipe() int {
+	target := max(minPipeTime, w.lowestLatency*3/2)
+	return int(min(max(minPipe, w.bytesPerSecond*target.Seconds()), 1<<30))
 }
