@@ -9,8 +9,11 @@ import (
 )
 
 const (
-	// largeMessage is the size from which any Replicate message goes through the backlog. Under load most are far below it.
+	// largeMessage is the size from which any Replicate message goes through the backlog.
 	largeMessage = 1 << 20
+	// bulkMessage is that size for a partition. The backlog encodes one piece at a time, just before it is sent, so the
+	// frames stay in the processors' caches at both ends.
+	bulkMessage = 128 << 10
 	// pieceBytes is about what one message of a backlog has: the longest that others wait for it.
 	pieceBytes = 256 << 10
 	// maxStarts bounds the pieces whose start a range remembers. A message that begins at an older one is sent again.
@@ -66,7 +69,7 @@ func (b *backlog) concerns(m *pb.Message) bool {
 		return false
 	}
 	// A follower that keeps up is sent its entries before they are committed.
-	if lags := len(m.Entries) > 0 && m.LogIndex < m.Commit; lags && m.ShardID >= b.firstShard || isLarge(m) {
+	if lags := len(m.Entries) > 0 && m.LogIndex < m.Commit; (lags || hasBytes(m, bulkMessage)) && m.ShardID >= b.firstShard || isLarge(m) {
 		return true
 	}
 	if b.active.Load() == 0 {
@@ -77,10 +80,12 @@ func (b *backlog) concerns(m *pb.Message) bool {
 	return b.of[flow{m.ShardID, m.To}] != nil
 }
 
-func isLarge(m *pb.Message) bool {
+func isLarge(m *pb.Message) bool { return hasBytes(m, largeMessage) }
+
+func hasBytes(m *pb.Message, least int) bool {
 	size := 0
 	for i := range m.Entries {
-		if size += len(m.Entries[i].Cmd); size >= largeMessage {
+		if size += len(m.Entries[i].Cmd); size >= least {
 			return true
 		}
 	}

@@ -28,7 +28,7 @@ const (
 	frameHeader = 5
 	// keepBuffer is the largest buffer that a connection keeps for its next frame.
 	keepBuffer = 64 << 10
-	// pooledBits is enough for the frames of a saturated link: several partitions, with up to four proposals of 1 MiB each.
+	// pooledBits is enough for the frames of a saturated link: several partitions, with up to largeMessage each.
 	pooledBits = 23
 	// readStep bounds what is allocated ahead of the bytes that have come.
 	readStep = 1 << pooledBits

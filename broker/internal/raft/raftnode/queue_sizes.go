@@ -15,7 +15,7 @@ import (
 //
 //	                            default   here     why it is enough
 //	received messages           2 x 1024  2 x 64   312 bytes each; a follower that falls behind by more is told to probe
-//	proposals                   2 x 2048  2 x 64   a partition has MaxProposals outstanding, or one claim
+//	proposals                   2 x 2048  2 x 64   a partition has at most 32 outstanding, or one claim
 //	reads                       2 x 4096  2 x 64   only starts, moves and health read through Raft
 //	tables of open proposals    16        1        one goroutine proposes; each has a random source of 5 KB
 //	tasks and entries applied   2 x 512   2 x 1    only where an apply worker's slices begin: see below

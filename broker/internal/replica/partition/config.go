@@ -48,9 +48,10 @@ type Config struct {
 
 	// MaxPendingBytes bounds the batches accepted and not yet answered; Append waits at the bound. Default 8 MiB.
 	MaxPendingBytes int
-	// MaxProposalBytes is where a proposal takes no further operation. Default 1 MiB.
+	// MaxProposalBytes is where a proposal takes no further operation. The default of 320 KiB stays in the
+	// processor's cache while it is copied.
 	MaxProposalBytes int
-	// MaxProposals bounds the proposals outstanding. Default 4.
+	// MaxProposals bounds the proposals outstanding, besides maxLargeProposals. Default 4.
 	MaxProposals int
 	// ProposalTimeout is after how long a proposal that does not end is given up and made again, in a new epoch.
 	// It is a backstop: lost leadership and lost proposals are noticed at once. Default 5 s.
@@ -105,7 +106,7 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	c.MaxPendingBytes = cmp.Or(c.MaxPendingBytes, 8<<20)
-	c.MaxProposalBytes = cmp.Or(c.MaxProposalBytes, 1<<20)
+	c.MaxProposalBytes = cmp.Or(c.MaxProposalBytes, 320<<10)
 	c.MaxProposals = cmp.Or(c.MaxProposals, 4)
 	c.ProposalTimeout = cmp.Or(c.ProposalTimeout, 5*time.Second)
 	c.PendingTimeout = cmp.Or(c.PendingTimeout, 10*time.Second)

@@ -76,7 +76,8 @@
 //	      wait at all once leadership or the majority is lost.
 //
 // Bounds: Append blocks at the footprint on disk and at MaxPendingBytes of batches. Other operations beyond maxControls
-// fail with CodeOverloaded. At most MaxProposals proposals of MaxProposalBytes are outstanding, though a single batch
+// fail with CodeOverloaded. At most MaxProposals plus maxLargeProposals proposals of MaxProposalBytes are
+// outstanding, though a single batch
 // may be larger. A follower has no goroutine and a leader has two, plus two during maintenance and one during a
 // sweep. Idle partitions hold no buffers.
 package partition

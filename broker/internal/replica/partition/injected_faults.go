@@ -34,6 +34,6 @@ func (b *injectedBug) acks(p *Partition, f *epochPipeline, s pendingProposal) bo
 		b.next += protocol.Offset(h.Count)
 	}
 	putOps(s.ops)
-	<-f.slots
+	<-s.slot
 	return true
 }

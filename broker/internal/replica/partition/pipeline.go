@@ -13,6 +13,10 @@ import (
 // maxProposalOps bounds the operations of one proposal, and so its result.
 const maxProposalOps = 4096
 
+// Up to maxLargeProposals of at least largeProposalBytes may be outstanding beyond Config.MaxProposals. With full batches,
+// all of them together hold the default Config.MaxPendingBytes.
+const maxLargeProposals, largeProposalBytes = 28, 128 << 10
+
 // builders are shared by all partitions, so that an idle one holds no memory for commands. One is in use per partition
 // that is proposing at the moment.
 var builders = sync.Pool{New: func() any { return new(state.Builder) }}
@@ -28,7 +32,7 @@ type epochPipeline struct {
 
 	// slots has a token per proposal outstanding. The proposer takes one before it takes operations from the queue: what
 	// arrives while all are taken is merged.
-	slots chan struct{}
+	slots, largeSlots chan struct{}
 	// proposals are outstanding, in order. It never blocks: it has room for as many as there are slots.
 	proposals chan pendingProposal
 	failed    chan struct{} // closed by the reaper at the first proposal that did not do what it should
@@ -41,6 +45,7 @@ type pendingProposal struct {
 	proposal *raftnode.Proposal
 	ops      *[]op // operation i has result i
 	at       time.Time
+	slot     chan struct{} // holds its token
 }
 
 // serve proposes what is queued until the epoch ends. What was proposed and not answered by then is in the queue
@@ -48,9 +53,10 @@ type pendingProposal struct {
 func (p *Partition) serve(t *term, epoch protocol.Epoch, halt <-chan struct{}) {
 	f := &epochPipeline{
 		t: t, epoch: epoch, halt: halt,
-		slots:     make(chan struct{}, p.cfg.MaxProposals),
-		proposals: make(chan pendingProposal, p.cfg.MaxProposals),
-		failed:    make(chan struct{}),
+		slots:      make(chan struct{}, p.cfg.MaxProposals),
+		largeSlots: make(chan struct{}, maxLargeProposals),
+		proposals:  make(chan pendingProposal, p.cfg.MaxProposals+maxLargeProposals),
+		failed:     make(chan struct{}),
 	}
 	reaped := make(chan struct{})
 	go func() {
@@ -93,8 +99,22 @@ func (p *Partition) propose(f *epochPipeline) {
 			o := &(*ops)[i]
 			o.proposed, o.repeated = true, o.proposed
 		}
-		f.proposals <- pendingProposal{proposal: proposal, ops: ops, at: time.Now()}
+		f.proposals <- pendingProposal{proposal: proposal, ops: ops, at: time.Now(), slot: f.slotFor(*ops)}
 	}
+}
+
+// slotFor moves the token of a large proposal to largeSlots if there is room, and returns the channel that holds it.
+// Merging gains nothing at that size, and a few proposals cannot fill a long link.
+func (f *epochPipeline) slotFor(ops []op) chan struct{} {
+	size := 0
+	for i := range ops {
+		size += ops[i].Size()
+	}
+	if size < largeProposalBytes || len(f.largeSlots) == cap(f.largeSlots) {
+		return f.slots
+	}
+	f.largeSlots <- <-f.slots
+	return f.largeSlots
 }
 
 // next waits for operations and takes as many as fit into one proposal, at least one. It returns nil when the epoch
@@ -198,7 +218,7 @@ func (p *Partition) reap(f *epochPipeline) {
 			if p.appliedInEpoch(f, s, r, ok) {
 				p.reply(f, s, r)
 				putOps(s.ops)
-				<-f.slots
+				<-s.slot
 				continue
 			}
 			broken = true
