@@ -20,7 +20,7 @@ func (r *run) bringUp(ctx context.Context) error {
 	spec := localcluster.Spec{Dir: dir, Brokers: r.opts.Brokers, Binary: r.opts.Binary, Config: r.opts.brokerConfig(), Tied: true}
 	spec.Kafka = r.opts.usesKafka() || r.opts.usesTransactions()
 	spec.MQTT = r.opts.usesMQTT()
-	spec.Transport = r.opts.Transport.String()
+	spec.Transport = r.opts.clientTransport().String()
 	if err := r.stage.Setup(ctx, &spec); err != nil {
 		return err
 	}
@@ -96,4 +96,16 @@ func (r *run) warm(ctx context.Context) error {
 
 func (r *run) connect(ctx context.Context) (*client.Client, error) {
 	return testbed.Connect(ctx, r.cluster.Context(), "trunkline-chaos")
+}
+
+// clientTransport keeps the load on QUIC for a fault that it would escape by moving its bulk traffic to TCP.
+func (o *Options) clientTransport() client.Transport {
+	var traits fault.Trait
+	for _, name := range o.Rows {
+		traits |= ScenarioOf(name).Fault.Traits
+	}
+	if traits&(fault.QUICOnly|fault.Fallback) == fault.QUICOnly {
+		return client.TransportQUIC
+	}
+	return o.Transport
 }
