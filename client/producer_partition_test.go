@@ -57,7 +57,7 @@ func TestNamedLaneEndsOfItsTimeout(t *testing.T) {
 		require.ErrorIs(t, <-outcomes, errDeliveryTimeout)
 		requirePoisoned(t, <-outcomes, NotAppended)
 		require.Equal(t, cluster.Stop(l.dead), context.Cause(session))
-		progress, err := l.session(ctx, nil, cluster.Leader{})
+		progress, err := l.produce(ctx, new(produceStream))
 		require.False(t, progress)
 		require.Equal(t, cluster.Stop(l.dead), err)
 	})

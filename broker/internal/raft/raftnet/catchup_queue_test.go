@@ -261,7 +261,7 @@ func TestLargeEntriesOvertakeNothing(t *testing.T) {
 	bs := c.startAll()
 	conn := bs[0].conn(t, Target(2))
 	for i := uint64(1); i < 20; i += 2 {
-		others := late(8, i, i, largeMessage-1) // takes a while to encode
+		others := late(8, i, i, bulkMessage-1) // takes a while to encode
 		require.NoError(t, conn.SendMessageBatch(batchOf(late(7, i, i, 100), others, others, late(7, i+1, i+1, largeMessage))))
 		var order []uint64
 		for len(order) < 2 {

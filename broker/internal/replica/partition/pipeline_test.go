@@ -617,3 +617,24 @@ func TestStaleNews(t *testing.T) {
 		require.Equal(t, []string{"5/0:0"}, a.got())
 	})
 }
+
+func TestLargeProposalsHaveMoreSlots(t *testing.T) {
+	within(t, nil, func(c *Config) { c.MaxProposals = 2 }, func(t *testing.T, r *rig, a *acks) {
+		r.raft.elect()
+		var want []string
+		for range 2 { // the second round needs the slots of the first
+			time.Sleep(5 * roundTrip)
+			release, before := r.raft.block(), r.raft.proposals()
+			for range maxLargeProposals + 4 {
+				raw := makeBatch(t, 5, protocol.Sequence(len(want)), 1, largeProposalBytes)
+				require.NoError(t, r.Append(t.Context(), raw, a.done("x")))
+				want = append(want, fmt.Sprint("x:", len(want)))
+				synctest.Wait()
+			}
+			require.Equal(t, maxLargeProposals+2, r.raft.proposals()-before)
+			release()
+			time.Sleep(50 * roundTrip)
+			require.Equal(t, want, a.got())
+		}
+	})
+}
