@@ -9,7 +9,7 @@
 //	c, err := client.ConnectFromEnv(ctx) // uses the file named by TRUNKLINE_CONTEXT
 //	defer c.Close(ctx)                   // ctx may already be cancelled, for example by a signal
 //
-// The client connects over QUIC, and falls back to TCP where UDP is blocked. [WithTransport] selects one of the two.
+// The client connects over QUIC, and uses TCP for bulk traffic and where UDP is blocked. [WithTransport] selects one.
 //
 // A [Producer] publishes to a topic. Publish waits for the result. Send queues the record and reports the result to a
 // callback, in order, which gives much higher throughput. Records with the same key go to the same partition, and each
