@@ -31,7 +31,7 @@ const (
 
 // clusterTemplate has the settings of the brokers. The generator adds the listeners that the world needs.
 const clusterTemplate = "cluster brokers=1|2|3|3|3|3|4|5 seeds? tcp? zones? leader-zone? large-records? small-caches? streams?=64 " +
-	"repair-after?=2s|10s rebalance-delay?=1ms|1s access? passwords? kafka? mqtt? small-budgets? listeners? slow-disk? bulk-from=0|500|8K"
+	"repair-after?=2s|10s rebalance-delay?=1ms|1s access? passwords? kafka? mqtt? small-budgets? listeners? slow-disk? bulk-from?=500|8K"
 
 // topicTemplates create the topics, by kind.
 var topicTemplates = map[string]string{
