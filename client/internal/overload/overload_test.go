@@ -64,6 +64,6 @@ func TestThePipeFillsAnyLinkWithAShortQueue(t *testing.T) {
 			w.Observe(w.Pipe(), latency)
 		}
 		require.Greater(t, latency, roundTrip, "the link is not full")
-		require.Less(t, latency, max(200*time.Millisecond, 2*roundTrip))
+		require.Less(t, latency, max(300*time.Millisecond, 2*roundTrip))
 	}
 }

@@ -8,8 +8,8 @@ const (
 	minQueueing = 20 * time.Millisecond
 	// minWindow keeps batches large enough to be efficient.
 	minWindow = 32 << 10
-	// The pipe holds at least two full batches, and what is acknowledged within minPipeTime.
-	minPipe, minPipeTime = 500 << 10, 150 * time.Millisecond
+	// The pipe holds at least three full batches, and what is acknowledged within minPipeTime.
+	minPipe, minPipeTime = 750 << 10, 250 * time.Millisecond
 	// minLatency keeps the rate finite on a coarse clock.
 	minLatency = 50 * time.Microsecond
 )
