@@ -39,7 +39,6 @@ type partitionProducer struct {
 	ackEpoch      protocol.Epoch  // of the leader that sent the last acknowledgement
 	openEpoch     protocol.Epoch  // the highest in which a stream was accepted
 	ackedEnd      protocol.Offset // after the last acknowledged record
-	ackedAt       time.Time       // of the last acknowledgement; see yields
 	deposedSince  time.Time       // since when only leaders of older epochs have answered
 	wasOpened     bool
 	dead          error     // lastErr nothing is accepted any more
@@ -238,7 +237,6 @@ func (l *partitionProducer) add(ctx context.Context, it *outbox.Item) error {
 	}
 	l.buffered[c.class]++
 	l.lastClass = c.class
-	l.stopYieldingFor(ctx, c.class)
 	if it.Cancel != nil {
 		l.watch(ctx, it.Cancel)
 	}

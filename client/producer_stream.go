@@ -73,7 +73,7 @@ func (l *partitionProducer) sendInline() (*produceStream, int) {
 	if s == nil || !s.idle || s.moving || s.ctxErr() != nil || l.box.InFlight() > 0 || l.box.Pending() != 1 || l.box.PendingBytes() > inlineSendBytes {
 		return nil, 0
 	}
-	if l.awaitsCallers() > 0 || l.yields() > 0 {
+	if l.awaitsCallers() > 0 {
 		return nil, 0
 	}
 	base, _ := l.box.Next()
@@ -396,7 +396,7 @@ func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) 
 	l.quotaSize = batchSize{ack.BatchBytes, ack.BatchRecords}
 	l.armDeliveryTimer()
 	now := time.Now()
-	s.lastProgress, l.ackedAt = now, now
+	s.lastProgress = now
 	if err == nil {
 		s.upload.Release(len(b.Frame))
 	}
@@ -540,13 +540,11 @@ func (l *partitionProducer) full() bool {
 // lingers returns how long the pending items shall wait for more. Called with mu held.
 func (l *partitionProducer) lingers() time.Duration {
 	first, ok := l.box.FirstPending()
-	switch yield := l.yields(); {
+	switch {
 	case !ok:
 		return time.Hour
 	case l.box.PendingBytes() >= l.p.cfg.batchBytes:
 		return 0
-	case yield > 0:
-		return yield
 	case first < l.urgent:
 		return l.awaitsCallers()
 	case l.box.InFlight() == 0: // nothing is going on: company would come for the next batch as well

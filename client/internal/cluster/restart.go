@@ -14,14 +14,6 @@ import (
 // to dial another broker.
 const restartGrace = 8 * time.Second
 
-// While other clients of the process wait to connect, a client that has returned less than yieldFor ago leaves
-// MaxYield between its small batches. It checks every yieldPoll whether they still wait.
-const (
-	MaxYield  = 3 * time.Second
-	yieldFor  = 30 * time.Second
-	yieldPoll = 500 * time.Millisecond
-)
-
 // noteOutage records that the whole cluster seems to be down or restarting. The evidence is that no connection works,
 // and that a search for any broker was refused, a broker has restarted, or one has exited and another has failed too.
 // Called with mu held.
@@ -44,21 +36,6 @@ func (c *Cluster) mayAddConnection() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.restarting()
-}
-
-// Yield returns how long a producer whose last batch was acknowledged at ackedAt should wait before it asks again, or 0
-// if it may send. After a restart, the backlogs of the first clients would otherwise take the processors from the
-// handshakes of the others.
-func (c *Cluster) Yield(ackedAt time.Time) time.Duration {
-	if !c.othersWait() {
-		return 0
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if ackedAt.Before(c.returnedAt) || time.Since(c.returnedAt) > yieldFor {
-		return 0
-	}
-	return max(0, min(yieldPoll, MaxYield-time.Since(ackedAt)))
 }
 
 // trackPartition counts a session towards likelyLeader until release is called.
