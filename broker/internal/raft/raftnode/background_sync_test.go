@@ -110,10 +110,11 @@ func TestNothingReliesOnAnUnsyncedEntry(t *testing.T) {
 
 func TestReplicationAndReadsDoNotWaitForASync(t *testing.T) {
 	withUnsyncedEntries(t, func(t *testing.T, r *slowReplica) {
-		r.send(pb.Message{Type: pb.Heartbeat, Commit: 3})
+		r.send(pb.Message{Type: pb.Heartbeat, Commit: 3, LogIndex: 3})
 		r.send(pb.Message{Type: pb.Replicate, LogIndex: 2, Commit: 1})
 		require.Len(t, r.sent.list, 2)
 		require.EqualValues(t, 1, r.sent.list[0].Commit)
+		require.EqualValues(t, 1, r.sent.list[0].LogIndex, "a follower would count as stale until it has applied this index")
 		require.NoError(t, r.apply(1))
 	})
 }
@@ -123,6 +124,16 @@ func TestAStoppedReplicaAcknowledgesNoUnsyncedEntry(t *testing.T) {
 		clear(r.node.shards)
 		r.send(pb.Message{Type: pb.ReplicateResp, LogIndex: 3})
 		require.Empty(t, r.sent.list)
+	})
+}
+
+func TestARemovedLeaderAnnouncesNoUnsyncedCommit(t *testing.T) {
+	withUnsyncedEntries(t, func(t *testing.T, r *slowReplica) {
+		r.shard.removed.Store(true)
+		r.send(pb.Message{Type: pb.Replicate, LogIndex: 2, Commit: 2})
+		require.Empty(t, r.sent.list)
+		r.finishSync(nil)
+		require.Len(t, r.sent.list, 1)
 	})
 }
 

@@ -210,10 +210,12 @@ func (n *Node) passesBarrier(m *pb.Message) (*shard, bool) {
 	case !running || s.self != m.From:
 		return nil, m.Type != pb.Replicate && n.syncer.idle()
 	case m.Type == pb.Heartbeat:
-		m.Commit = s.barrier.durablePart(m.Commit)
+		m.Commit, m.LogIndex = s.barrier.durablePart(m.Commit), s.barrier.durablePart(m.LogIndex) // see stampHeartbeats
 		return s, true
+	case m.Type == pb.Replicate && len(m.Entries) == 0 && s.removed.Load(): // see answerForRemoved
+		return s, s.barrier.durablePart(m.Commit) == m.Commit
 	}
-	return s, s.barrier.open(m) || m.Type == pb.Replicate && len(m.Entries) == 0 && s.removed.Load() // see answerForRemoved
+	return s, s.barrier.open(m)
 }
 
 // forward hands a batch to the network, which does not block.
