@@ -17,6 +17,9 @@ const maxProposalOps = 4096
 // all of them together hold the default Config.MaxPendingBytes.
 const maxLargeProposals, largeProposalBytes = 28, 128 << 10
 
+// maxPooledBuilder has room for the full batches of Kafka clients, which are larger than Config.MaxProposalBytes.
+const maxPooledBuilder = 2 << 20
+
 // builders are shared by all partitions, so that an idle one holds no memory for commands. One is in use per partition
 // that is proposing at the moment.
 var builders = sync.Pool{New: func() any { return new(state.Builder) }}
@@ -175,7 +178,7 @@ func (p *Partition) offer(f *epochPipeline, ops []op) (*raftnode.Proposal, bool)
 		b.Add(ops[i].Op)
 	}
 	defer func() {
-		if b.Size() <= 2*p.cfg.MaxProposalBytes { // not one that a giant batch has grown
+		if b.Size() <= maxPooledBuilder { // not one that a giant batch has grown
 			builders.Put(b)
 		}
 	}()
