@@ -95,8 +95,8 @@ type Bucket struct {
 	producer *Producer
 	seen     []atomic.Uint64 // by partition; see Client.revisionsOf
 
-	lastSnapshot atomic.Uint64 // numbers the listings
-	lockWasFree  atomic.Bool   // the latest attempt at any lock has succeeded; see lockRequest.try
+	lastSnapshot atomic.Uint64          // numbers the listings
+	freeLock     atomic.Pointer[string] // the key of the latest attempt to take a lock, if that succeeded
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelCauseFunc

@@ -265,7 +265,7 @@ func (r *lockRequest) acquire(ctx context.Context) (*Lock, error) {
 		defer cancel()
 		defer context.AfterFunc(r.shared.ctx, cancel)()
 	}
-	l, err := r.try(ctx, r.b.lockWasFree.Load())
+	l, err := r.tryFirst(ctx)
 	if r.wait && errors.Is(err, ErrLocked) {
 		l, err = r.tryWhenFree(ctx)
 	}
@@ -279,6 +279,31 @@ func (r *lockRequest) acquire(ctx context.Context) (*Lock, error) {
 		err = r.shared.Err()
 	}
 	return nil, r.b.keyError("lock", r.key, err)
+}
+
+// tryFirst expects the lock to be free if the bucket's previous one was. It reads any other key than that one beside the
+// write, because a client that may not read the key would lose the lock as soon as it began to watch.
+func (r *lockRequest) tryFirst(ctx context.Context) (*Lock, error) {
+	switch previous := r.b.freeLock.Load(); {
+	case previous == nil, ctx.Err() != nil: // the write would outlive ctx
+		return r.try(ctx, false)
+	case *previous == r.key:
+		return r.try(ctx, true)
+	}
+	read := make(chan error, 1)
+	go func() {
+		_, err := r.b.lockState(ctx, r.key)
+		read <- err
+	}()
+	l, err := r.try(ctx, true)
+	refusal := <-read
+	if !errors.Is(refusal, ErrForbidden) {
+		return l, err
+	}
+	if r.b.freeLock.Store(nil); err == nil {
+		_ = l.Unlock(ctx) // the release continues in the background
+	}
+	return nil, refusal
 }
 
 // tryWhenFree tries whenever the key is without a value. After an attempt has lost a race, the watch reports the winner's
@@ -299,7 +324,7 @@ func (r *lockRequest) tryWhenFree(ctx context.Context) (*Lock, error) {
 }
 
 // try acquires the lock unless it is held. The conditional write alone decides that. Unless the lock is likely to be free,
-// try reads first, so that polling a held lock costs no writes, and a client that may not read fails at its first lock.
+// try reads first, so that polling a held lock costs no writes.
 func (r *lockRequest) try(ctx context.Context, likelyFree bool) (*Lock, error) {
 	if err := checkKey(r.key); err != nil {
 		return nil, err
@@ -318,7 +343,11 @@ func (r *lockRequest) try(ctx context.Context, likelyFree bool) (*Lock, error) {
 			}
 		}
 		l, err := r.create(ctx, s)
-		r.b.lockWasFree.Store(err == nil)
+		if err == nil {
+			r.b.freeLock.Store(new(r.key))
+		} else {
+			r.b.freeLock.Store(nil)
+		}
 		if likelyFree && err != nil && !errors.Is(err, ErrLocked) && ctx.Err() == nil {
 			continue // A refusal, for example by a full partition, does not matter while the lock is held.
 		}

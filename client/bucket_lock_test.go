@@ -320,7 +320,7 @@ func TestMoreLocksThanStreamsAreWatched(t *testing.T) {
 	})
 }
 
-func TestFreeLocksCostNoReadsAndHeldOnesNoWrites(t *testing.T) {
+func TestRepeatedLocksCostNoReadsAndHeldOnesNoWrites(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		var reads, writes atomic.Int32
 		ctx, b := within(t), bucketB(t, startWithBucket(t, fakebroker.Config{
@@ -335,10 +335,13 @@ func TestFreeLocksCostNoReadsAndHeldOnesNoWrites(t *testing.T) {
 				return fakebroker.Fault{}
 			},
 		}, 1, wire.TopicConfig{}))
-		for i := range 5 {
-			_, err := b.Lock(ctx, strconv.Itoa(i))
+		for range 5 {
+			l, err := b.Lock(ctx, "0")
 			require.NoError(t, err)
+			require.NoError(t, l.Unlock(ctx))
 		}
+		_, err := b.Lock(ctx, "0")
+		require.NoError(t, err)
 		require.EqualValues(t, 1, reads.Load(), "only the first lock reads")
 		writes.Store(0)
 		for range 5 {
@@ -346,5 +349,42 @@ func TestFreeLocksCostNoReadsAndHeldOnesNoWrites(t *testing.T) {
 			require.ErrorIs(t, err, client.ErrLocked)
 		}
 		require.EqualValues(t, 1, writes.Load(), "only the first attempt writes")
+	})
+}
+
+func TestACancelledCallDoesNotTakeAFreeLock(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		ctx, b := within(t), bucketB(t, startWithBucket(t, fakebroker.Config{}, 1, wire.TopicConfig{}))
+		s, err := b.NewSession()
+		require.NoError(t, err)
+		first, err := s.Lock(ctx, "first")
+		require.NoError(t, err)
+		cancelled, cancel := context.WithCancel(ctx)
+		cancel()
+		_, err = s.Lock(cancelled, "second")
+		require.ErrorIs(t, err, context.Canceled)
+		time.Sleep(time.Second)
+		second, err := s.TryLock(ctx, "second")
+		require.NoError(t, err)
+		require.Equal(t, first.Token()+1, second.Token(), "nobody has held it in between")
+	})
+}
+
+func TestALockThatMayNotBeReadIsRefusedAfterAFreeOne(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		ctx, b := within(t), bucketB(t, startWithBucket(t, fakebroker.Config{AdmitKeyRequest: func(r *wire.KeyRequest) error {
+			if string(r.Key) == "hidden" {
+				return protocol.Errorf(protocol.CodeForbidden, "the key is outside the client's prefixes")
+			}
+			return nil
+		}}, 1, wire.TopicConfig{}))
+		_, err := b.Lock(ctx, "visible")
+		require.NoError(t, err)
+		for range 2 {
+			_, err = b.Lock(ctx, "hidden")
+			require.ErrorIs(t, err, client.ErrForbidden)
+		}
+		_, err = b.Create(ctx, "hidden", nil)
+		require.NoError(t, err, "no lock remains")
 	})
 }
