@@ -98,13 +98,35 @@ func (t *task) runBarrier(ctx context.Context, b *barrier) {
 		}
 	}
 	until(func() (err error) {
-		_, b.end, err = t.bounds(ctx)
+		if err = awaitCommits(ctx, t.c, t.cfg.Input, client.ReadPartitions(t.partition)); err == nil {
+			_, b.end, err = t.bounds(ctx)
+		}
 		return err
 	})
 	if ctx.Err() == nil {
 		close(b.done)
 		wait.Signal(t.queue.wake)
 	}
+}
+
+// awaitCommits waits until the end of a topic includes all committed transactions. A compacted topic appends their records
+// when it learns of the commit, which may be after the upstream cursor has moved. A reader that stops at the end waits for that.
+func awaitCommits(ctx context.Context, c *client.Client, topic string, opts ...client.ReaderOption) error {
+	d, err := c.Admin().DescribeTopic(ctx, topic)
+	if err != nil || !d.Config.Compacted {
+		return err
+	}
+	r, err := c.Reader(ctx, topic, append(opts, client.StartAt(client.Latest()), client.StopAtEnd())...)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = r.Close(ctx) }() // a reader has nothing to commit
+	for _, err := range r.Messages(ctx) {
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
 }
 
 // stageProgress follows one upstream processor during a barrier.
@@ -117,6 +139,11 @@ type stageProgress struct {
 
 // check returns nil if the processor has caught up, and otherwise the reason to keep waiting.
 func (s *stageProgress) check(ctx context.Context, b *barrier) error {
+	if s.input == nil {
+		if err := awaitCommits(ctx, s.c, s.Input); err != nil && !errors.Is(err, client.ErrForbidden) { // describing needs fewer rights
+			return err
+		}
+	}
 	now, err := s.c.Admin().DescribeTopic(ctx, s.Input)
 	if err != nil {
 		return err

@@ -108,3 +108,23 @@ func TestUnknownSourceOnlyDelaysWindows(t *testing.T) {
 		r.expect("a@0=5", "a@10=1")
 	})
 }
+
+func TestABarrierPassesThroughCompactedTopics(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.fc.AddPartitions("in", 2)
+		for input, run := range map[string]program{
+			"between": forward("regrouped", nil), "regrouped": sums(stream.Windows[int, int]{Size: 10 * time.Second}),
+		} {
+			_, err := r.c.Admin().CreateBucket(r.Context(), input, client.BucketSpec{})
+			require.NoError(r, err)
+			r.start(func(ctx context.Context, c *client.Client, cfg stream.Config) error {
+				cfg.Input = input
+				return run(ctx, c, cfg)
+			})
+		}
+		r.start(forward("between", nil))
+		r.expect()
+		r.sendAt(0, 0, 5, 10, 15)
+		r.expect("all@0=2")
+	})
+}
