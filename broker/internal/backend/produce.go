@@ -183,6 +183,7 @@ func (pr *Producer) checkName() error {
 // client's quota allows the next one.
 func (pr *Producer) Append(ctx context.Context, b CheckedBatch, done func(Ack)) error {
 	pr.AwaitQuota(ctx)
+	pr.p.b.resolver.AwaitInherited(ctx, pr.part)
 	ticket, err := pr.p.admitBatches(ctx, &pr.flow, pr.tp, b.data)
 	if err != nil {
 		return err

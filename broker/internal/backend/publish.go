@@ -148,6 +148,7 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 			return q, err
 		}
 	}
+	p.b.resolver.AwaitInherited(ctx, pr.part)
 	// The copy can outlive its request, whose bytes the listener has acquired.
 	size, unpacked := len(b), batch.HeaderSize+uint32(h.Unpacked(b))
 	memory, holder := p.b.cfg.Budgets.Publishes, pr.Holder()

@@ -113,7 +113,7 @@ func (b *Backend) applyTransaction(ctx context.Context, r *wire.ApplyTransaction
 		return protocol.Errorf(protocol.CodeInvalidRequest, "the operation does not belong to a transaction")
 	}
 	part, err := b.cfg.Find(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition})
-	if err == nil && r.Speculative {
+	if err == nil && r.Speculative && o.Prepares() {
 		err = transaction.CheckSpeculation(part)
 	}
 	switch {
@@ -121,9 +121,10 @@ func (b *Backend) applyTransaction(ctx context.Context, r *wire.ApplyTransaction
 		return err
 	case o.Prepares():
 		return b.resolver.Prepare(ctx, part, o)
+	case r.Speculative:
+		return b.resolver.QueueCommit(part, o)
 	}
-	_, err = part.Do(ctx, o)
-	return err
+	return b.resolver.End(ctx, part, o)
 }
 
 // checkTransaction asks the coordinator of a transaction what has become of it.

@@ -28,7 +28,8 @@ type Config struct {
 	// Pipelined reports whether the steps of transactions may overlap, which needs a [Resolver] at every leader, and
 	// successors that know wire.TransactionRecord.Predecessor. It must not block.
 	Pipelined func() bool
-	// Speculate is Apply for a prepare that must pass [CheckSpeculation]. Pipelined requires it.
+	// Speculate is Apply for a prepare that must pass [CheckSpeculation], and [Resolver.QueueCommit] for a commit. Pipelined
+	// requires it.
 	Speculate func(ctx context.Context, to protocol.TopicPartition, o state.Op) error
 	// Compacted reports whether a topic is compacted. It must not block.
 	Compacted func(protocol.TopicID) bool
@@ -82,6 +83,10 @@ func (c *Coordinator) Close() { c.stores.Close() }
 func (c *Coordinator) BecameLeader(p protocol.Partition) { c.stores.BecameLeader(p) }
 
 func (c *Coordinator) pipelined() bool { return c.cfg.Pipelined != nil && c.cfg.Pipelined() }
+
+func (c *Coordinator) compacted(id protocol.TopicID) bool {
+	return c.cfg.Compacted != nil && c.cfg.Compacted(id)
+}
 
 // eachOpen visits the open transactions in memory. The function must not block.
 func (c *Coordinator) eachOpen(visit func(*wire.TransactionInfo)) {

@@ -16,6 +16,7 @@ import (
 type delivery struct {
 	decision *wire.DecidedTransaction
 	applied  map[protocol.TopicPartition]chan struct{} // each is closed when its partition has applied the decision
+	queued   map[protocol.TopicPartition]chan struct{} // of compacted partitions, if the client is answered early; see commit_order.go
 	done     <-chan struct{}                           // closed when the transaction and its predecessor are no longer open
 }
 
@@ -25,9 +26,13 @@ func addressOf(p wire.Participant) protocol.TopicPartition {
 
 // startDelivery has the partitions apply a decision once the ID's record is committed, and then closes done.
 func (t *entry) startDelivery(decision *wire.DecidedTransaction, done chan struct{}) *delivery {
-	d := &delivery{decision, make(map[protocol.TopicPartition]chan struct{}, len(decision.Partitions)), done}
+	d := &delivery{decision, map[protocol.TopicPartition]chan struct{}{}, map[protocol.TopicPartition]chan struct{}{}, done}
+	early := t.Native && decision.State == wire.TransactionPrepareCommit && t.s.c.pipelined()
 	for _, p := range decision.Partitions {
 		d.applied[addressOf(p)] = make(chan struct{})
+		if early && t.s.c.compacted(p.Topic) {
+			d.queued[addressOf(p)] = make(chan struct{})
+		}
 	}
 	newEnd := state.TransactionEndMarked
 	if t.Native {
@@ -39,7 +44,7 @@ func (t *entry) startDelivery(decision *wire.DecidedTransaction, done chan struc
 		if s.Await(context.Background(), written) != nil {
 			return
 		}
-		s.c.deliver(s.Context(), decision.Partitions, end, func(tp protocol.TopicPartition) { close(d.applied[tp]) })
+		s.c.deliver(s.Context(), decision.Partitions, end, d.queued, func(tp protocol.TopicPartition) { close(d.applied[tp]) })
 		if preceding != nil && s.Await(context.Background(), preceding.done) != nil {
 			return
 		}
@@ -77,8 +82,10 @@ func roundOf(p wire.Participant, commit bool) int {
 }
 
 // deliver retries until each partition has applied the end of a transaction or is deleted, or until ctx ends. It calls
-// applied once for each such partition.
-func (c *Coordinator) deliver(ctx context.Context, partitions []wire.Participant, end state.Op, applied func(protocol.TopicPartition)) {
+// applied once for each such partition. Before that it closes the partition's channel in queued, if there is one.
+func (c *Coordinator) deliver(ctx context.Context, partitions []wire.Participant, end state.Op,
+	queued map[protocol.TopicPartition]chan struct{}, applied func(protocol.TopicPartition),
+) {
 	slots, started := make(chan struct{}, maxParallel), map[protocol.TopicPartition]bool{}
 	for round := range deliveryRounds {
 		var delivering sync.WaitGroup
@@ -93,8 +100,16 @@ func (c *Coordinator) deliver(ctx context.Context, partitions []wire.Participant
 			delivering.Go(func() {
 				defer release()
 				defer time.AfterFunc(slotTime, release).Stop() // unavailable partitions must not hold up the others
+				unqueued := queued[to]
+				if unqueued != nil && c.cfg.Speculate(ctx, to, end) == nil {
+					close(unqueued)
+					unqueued = nil
+				}
 				for ctx.Err() == nil {
 					if err := c.cfg.Apply(ctx, to, end); err == nil || errors.Is(err, protocol.ErrTopicNotFound) {
+						if unqueued != nil {
+							close(unqueued)
+						}
 						applied(to)
 						return
 					}

@@ -20,7 +20,7 @@
 //	Kafka        | record           | batches  | offsets | decision | answer
 //	predecessor  | ends             | end of Kafka's offsets, or of a lock's guard
 //
-// The leaders of the partitions hide that overlap with a [Resolver].
+// The leaders of the partitions hide that overlap with a [Resolver], which also keeps later writes behind the commit.
 //
 // Invariants:
 //

@@ -42,7 +42,7 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r *wire.CommitTrans
 			return out, err
 		}
 	}
-	return t.outcome(ctx, r.Sequence, completed)
+	return t.outcome(ctx, r, completed)
 }
 
 // beginNative begins a transaction unless the request is a repeat, and reports whether the caller must prepare it.
@@ -115,7 +115,7 @@ func (t *entry) prepare(request context.Context, id state.Transaction, parts []w
 		// Nobody else can commit the transaction, and there may be no successor for its partitions to ask.
 		ctx, cancel := context.WithTimeout(request, resolveTimeout)
 		defer cancel()
-		s.c.deliver(ctx, participants(parts, false, true), state.TransactionEnd(id, false), func(protocol.TopicPartition) {})
+		s.c.deliver(ctx, participants(parts, false, true), state.TransactionEnd(id, false), nil, func(protocol.TopicPartition) {})
 		return
 	}
 	s.mu.Lock()
@@ -137,7 +137,7 @@ func (t *entry) prepare(request context.Context, id state.Transaction, parts []w
 // a log may decline to be prepared before the keys are.
 func (c *Coordinator) prepareParts(ctx context.Context, id state.Transaction, parts []wire.TransactionPart) error {
 	hasKeys := func(p wire.TransactionPart) bool {
-		return len(p.Checks) > 0 || c.cfg.Compacted != nil && c.cfg.Compacted(p.Topic)
+		return len(p.Checks) > 0 || c.compacted(p.Topic)
 	}
 	prepared := make([]bool, len(parts))
 	for _, keysPending := range []bool{slices.ContainsFunc(parts, hasKeys), false} {
@@ -169,10 +169,11 @@ func (c *Coordinator) prepareParts(ctx context.Context, id state.Transaction, pa
 
 // outcome returns the decision on a transaction once it is committed. It takes store.mu itself. It also waits a while
 // for the partitions, so that the client finds its own writes, and does not conflict with its own locks. After a
-// pipelined commit the partitions' resolvers ensure that, and it waits only until the next transaction may begin.
-func (t *entry) outcome(ctx context.Context, number uint64, completed <-chan struct{}) (out wire.TransactionOutcome, err error) {
+// pipelined commit the partitions' resolvers ensure that. It then waits only until the next transaction may begin, and
+// until no later write can overtake its keys.
+func (t *entry) outcome(ctx context.Context, r *wire.CommitTransaction, completed <-chan struct{}) (out wire.TransactionOutcome, err error) {
 	t.s.mu.Lock()
-	current, written := t.Number == number, t.written
+	current, written, finishing := t.Number == r.Sequence, t.written, t.finishing
 	if out.Aborted = t.Reason; bug("bug.late-commit") {
 		out.Aborted = nil
 	}
@@ -191,5 +192,11 @@ func (t *entry) outcome(ctx context.Context, number uint64, completed <-chan str
 	ctx, cancel := context.WithTimeout(ctx, applyWait)
 	defer cancel()
 	out.Pending = t.s.Await(ctx, completed) != nil
+	for i := 0; finishing != nil && i < len(r.Parts) && !out.Pending; i++ {
+		p := &r.Parts[i]
+		if queued := finishing.queued[protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}]; queued != nil && len(p.Batches) > 0 {
+			out.Pending = t.s.Await(ctx, queued) != nil
+		}
+	}
 	return out, nil
 }

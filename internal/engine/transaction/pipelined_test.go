@@ -269,3 +269,37 @@ func TestAKafkaTransactionTakesFourCommits(t *testing.T) {
 		})
 	}
 }
+
+// newLeader is a partition whose leadership has just begun.
+type newLeader struct{ *consumetest.Partition }
+
+func (newLeader) LedFor() time.Duration { return 0 }
+
+func TestANewLeaderKeepsWritesBehindAnInheritedCommit(t *testing.T) {
+	simulatePipelined(t, func(w *world) {
+		w.stalled[0].Store(new("transaction-commit"))
+		require.Zero(w, w.run(1, 1, w.bucket()))
+		time.AfterFunc(applyWait+time.Second, func() { w.stalled[0].Store(nil) })
+		w.resolver.AwaitInherited(w.Context(), newLeader{w.data[0]})
+		require.Zero(w, w.data[0].End(), "the wait is bounded")
+		w.resolver.AwaitInherited(w.Context(), newLeader{w.data[0]})
+		require.EqualValues(w, 1, w.data[0].End())
+	})
+}
+
+func TestRecordsWithKeysDoNotConflictWithACommittedAcknowledgement(t *testing.T) {
+	simulatePipelined(t, func(w *world) {
+		w.data[1].Fill(10, 1, 1)
+		active, err := w.data[1].DoAtomic(w.Context(), state.CursorSeek("s", 0)...)
+		require.NoError(w, err)
+		ack := func(o protocol.Offset, batches [][]byte) wire.TransactionPart {
+			cursor := wire.CursorAck{Subscription: "s", Activation: active.Activated().Activation, From: o, To: o + 1}
+			return wire.TransactionPart{Topic: 1, Partition: 1, Batches: batches, Cursors: []wire.CursorAck{cursor}}
+		}
+		keyed := w.bucket().Batches
+		w.stalled[1].Store(new("transaction-commit"))
+		require.Zero(w, w.run(1, 1, ack(0, nil)))
+		time.AfterFunc(resolveTimeout/2, func() { w.stalled[1].Store(nil) })
+		require.Zero(w, w.run(1, 2, ack(1, keyed)))
+	})
+}

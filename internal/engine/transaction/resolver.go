@@ -33,6 +33,9 @@ const (
 type Participant interface {
 	keyqueue.Partition
 	Leading() (epoch protocol.Epoch, lost <-chan struct{}, ok bool)
+	LedFor() time.Duration
+	Compacted() bool
+	ProposeIn(lost <-chan struct{}, o state.Op, patient bool, done func(state.Result, error))
 	OpenTransactions() []state.OpenTransaction
 	AbortedRanges() (count int, end protocol.Offset)
 	End() protocol.Offset
@@ -59,12 +62,15 @@ type Resolver struct {
 	wake  chan struct{}
 
 	mu      sync.Mutex
-	watched map[Participant]struct{} // guarded by mu; Run empties it after orphanAge
+	watched map[Participant]struct{}    // guarded by mu; Run empties it after orphanAge
+	queued  map[commitKey]*queuedCommit // guarded by mu; the partitions bound their pending operations
 }
 
 // NewResolver returns a resolver, which the caller must run. The function check calls [Coordinator.Check] on any broker.
 func NewResolver(check func(context.Context, state.Transaction) (*wire.CheckTransactionOK, error), now func() time.Time) *Resolver {
-	return &Resolver{check: check, now: now, wake: make(chan struct{}, 1), watched: map[Participant]struct{}{}}
+	return &Resolver{
+		check: check, now: now, wake: make(chan struct{}, 1), watched: map[Participant]struct{}{}, queued: map[commitKey]*queuedCommit{},
+	}
 }
 
 // openPart is a transaction in one partition.
@@ -89,12 +95,13 @@ func nativeParts(p Participant) (found []openPart) {
 // never waits for an undecided one, so it cannot deadlock.
 func (r *Resolver) Prepare(ctx context.Context, p Participant, o state.Op) error {
 	defer r.watch(p)
+	defer r.AwaitInherited(ctx, p) // afterwards, because a partition accepts a prepare before it knows what it has inherited
 	err := p.Prepare(ctx, o)
 	if !errors.Is(err, protocol.ErrTransactionConflict) {
 		return err
 	}
 	keys, _ := o.PreparedKeys()
-	if len(keys) == 0 { // any open transaction may hold the acknowledgements
+	if len(keys) == 0 || !p.Compacted() { // any open transaction may hold the acknowledgements
 		keys = nil
 	}
 	var holders []openPart
