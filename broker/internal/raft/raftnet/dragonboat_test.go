@@ -107,7 +107,13 @@ func (b *raftBroker) PreVote(id uint64, voters []protocol.BrokerID, deposed prot
 }
 
 // Campaign stands for election as raftnode.Node.Campaign does: a candidate that lost is deaf until it hears of a later term.
-func (b *raftBroker) Campaign(id uint64) {
+func (b *raftBroker) Campaign(ids ...uint64) {
+	for _, id := range ids {
+		b.campaign(id)
+	}
+}
+
+func (b *raftBroker) campaign(id uint64) {
 	b.mu.Lock()
 	info := b.leader[id]
 	lost := info.LeaderID == 0 && b.asked[id] == info.Term

@@ -77,7 +77,6 @@
 //
 // Bounds: Append blocks at the footprint on disk and at MaxPendingBytes of batches. Other operations beyond maxControls
 // fail with CodeOverloaded. At most MaxProposals plus maxLargeProposals proposals of MaxProposalBytes are
-// outstanding, though a single batch
-// may be larger. A follower has no goroutine and a leader has two, plus two during maintenance and one during a
-// sweep. Idle partitions hold no buffers.
+// outstanding, though a single batch may be larger. A follower has no goroutine and a leader has two, plus two during
+// maintenance and one during a sweep. Idle partitions hold no buffers.
 package partition
