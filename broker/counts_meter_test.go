@@ -100,7 +100,7 @@ func newMeteredCluster(t *testing.T) *meteredCluster {
 		}
 		return simnet.Link{Delay: brokerHop, Exact: m.timing.Load()}
 	})
-	host.FS = storefs.Faulty(host.FS, m.onDisk)
+	host.FS, host.SlowDisk = storefs.Faulty(host.FS, m.onDisk), true // The untimed fsyncs would make the disk look fast.
 	m.testCluster = newClusterWith(t, 3, func(cfg Config) Config {
 		cfg.Kafka.Listen, cfg.MQTT.Listen, cfg.Moves.KeepLeaders = "127.0.0.1:0", "127.0.0.1:0", true
 		return cfg

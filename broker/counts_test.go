@@ -43,8 +43,8 @@ var countedOperations = []struct {
 	{"Unlock to next holder", counts{2, 2, 2, 6}, oneCommit, countHandOver},
 	{"Lock and unlock, no session", counts{3, 3, 3, 9}, counts{2, 2, 2, 6}, countPrivateLock},
 
-	{"Transaction, 2 partitions", counts{1, 3, 3, 18}, counts{1, 3, 2, 9}, countTransaction},
-	{"Transaction, key and ack", counts{1, 3, 3, 18}, counts{1, 3, 2, 9}, countProcessing},
+	{"Transaction, 2 partitions", counts{1, 3, 3, 18}, counts{1, 2, 2, 9}, countTransaction},
+	{"Transaction, key and ack", counts{1, 3, 3, 18}, counts{1, 2, 2, 9}, countProcessing},
 	{"Kafka transaction", counts{4, 4, 4, 18}, counts{3, 3, 3, 12}, countKafkaTransactions(1)},
 	{"Kafka transaction, 3 times", counts{12, 12, 17, 57}, counts{9, 9, 9, 30}, countKafkaTransactions(3)},
 

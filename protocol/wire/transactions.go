@@ -193,7 +193,7 @@ type ApplyTransaction struct {
 	Partition protocol.Partition
 	Operation []byte // a decoded one aliases the input
 	// Speculative marks the prepare of a transaction that may yet fail on its keys. A partition that has many aborted
-	// records declines it with protocol.CodeInvalidTransactionState.
+	// records declines it with protocol.CodeInvalidTransactionState. A commit with this flag is answered once it is queued.
 	Speculative bool
 }
 
