@@ -138,7 +138,7 @@ func measureRoundTrip() (*distribution, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer c.Close()
+	defer func() { _ = c.Close() }() // The socket has nothing to flush.
 	if err := c.SetDeadline(time.Now().Add(samples * time.Second)); err != nil {
 		return nil, err
 	}
