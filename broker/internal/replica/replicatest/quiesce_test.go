@@ -18,6 +18,9 @@ const longSilence = 10 * electionTicks * tick
 func (c *cluster) trusted(l *incarnation) map[protocol.BrokerID]uint64 {
 	out := map[protocol.BrokerID]uint64{}
 	for _, peer := range c.running() {
+		if peer.id == l.id && peer != l {
+			continue // l has ended, but it ticks until it is closed, and it has no link to its successor.
+		}
 		reached := peer == l || c.blind.Load() || c.net.works(l.id, peer.id) && c.net.works(peer.id, l.id)
 		if reached && !peer.released.Load() {
 			out[peer.id] = peer.node.Generation()
