@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
@@ -30,6 +31,23 @@ type Guard interface {
 type committed struct {
 	mu          sync.Mutex
 	term, index uint64 // guarded by mu
+	// conflictTerm is the last term whose leader had another entry at a committed index, or 0.
+	conflictTerm atomic.Uint64
+}
+
+// conflictsWith reports whether the leader of a term is known to contradict what a local replica has committed.
+func (n *Node) conflictsWith(shard, term uint64) bool {
+	s, ok := n.shard(shard)
+	return ok && term != 0 && s.committed.conflictTerm.Load() == term
+}
+
+// dropConflictingResponses removes the answers to the heartbeats of a leader whose entries are refused. If a majority
+// refuses them, that leader can commit nothing and must step down. The replica still receives the heartbeats, so that
+// one in the minority does not campaign.
+func (n *Node) dropConflictingResponses(batch *pb.MessageBatch) {
+	batch.Requests = slices.DeleteFunc(batch.Requests, func(m pb.Message) bool {
+		return m.Type == pb.HeartbeatResp && n.conflictsWith(m.ShardID, m.Term)
+	})
 }
 
 // dropConflicts removes the messages that prove a divergence from a batch.
@@ -38,6 +56,9 @@ func (n *Node) dropConflicts(batch *pb.MessageBatch) {
 		return
 	}
 	batch.Requests = slices.DeleteFunc(batch.Requests, func(m pb.Message) bool {
+		if m.Type == pb.RequestVote || m.Type == pb.RequestPreVote {
+			return n.conflictsWith(m.ShardID, m.LogTerm) // A log that ends in that term contains the conflict.
+		}
 		if m.Type != pb.Replicate && (m.Type != pb.ReplicateResp || m.Reject) {
 			return false
 		}
@@ -103,6 +124,7 @@ func (n *Node) checkEntries(s *shard, m *pb.Message) (index uint64, reason strin
 	if ss, err := n.logs.GetSnapshot(s.id, s.self); err != nil || index < ss.Index {
 		return 0, "" // a snapshot that was just saved may have superseded an entry that was never committed
 	}
+	s.committed.conflictTerm.Store(m.Term)
 	return index, fmt.Sprintf("Raft index %d is committed with term %d on a follower, but has term %d on the leader", index, own, theirs)
 }
 

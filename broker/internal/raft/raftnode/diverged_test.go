@@ -90,6 +90,16 @@ func TestAnotherTermAtACommittedIndexIsAConflict(t *testing.T) {
 	require.False(t, two.passes(entries(next, last-2, next)))
 	require.False(t, two.passes(entries(next, last-3, l.Term, next)))
 	require.EqualValues(t, 3, g.peer.Load())
+
+	// That leader must lose its majority, and must not be elected again.
+	responses := pb.MessageBatch{Requests: []pb.Message{
+		{Type: pb.HeartbeatResp, ShardID: testShard, Term: next}, {Type: pb.HeartbeatResp, ShardID: testShard, Term: next + 1},
+	}}
+	two.node.dropConflictingResponses(&responses)
+	require.Len(t, responses.Requests, 1)
+	require.Equal(t, next+1, responses.Requests[0].Term)
+	require.False(t, two.passes(pb.Message{Type: pb.RequestVote, From: 3, Term: next + 1, LogTerm: next}))
+	require.True(t, two.passes(pb.Message{Type: pb.RequestVote, From: 1, Term: next + 1, LogTerm: l.Term}))
 }
 
 func TestTheGuardDecidesAboutSnapshots(t *testing.T) {

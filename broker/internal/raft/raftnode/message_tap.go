@@ -98,6 +98,7 @@ type tappedConnection struct {
 func (c tappedConnection) SendMessageBatch(batch pb.MessageBatch) error {
 	c.node.muted.filter(&batch)
 	c.node.cfg.Fences.filterOutgoing(&batch)
+	c.node.dropConflictingResponses(&batch)
 	if len(batch.Requests) == 0 {
 		return nil
 	}
