@@ -117,7 +117,12 @@ func (w *Watcher) watch(ctx context.Context, begun func()) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.Close(ctx)) }()
+	defer func() {
+		// Close flushes, so it would wait as long as the topic is unavailable, and hide that from the log and the metric.
+		closing, cancel := context.WithTimeout(ctx, retryDelay)
+		defer cancel()
+		err = errors.Join(err, c.Close(closing))
+	}()
 	p, v, err := w.open(ctx, c)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package alarm
 
 import (
 	"context"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/clienttest"
 	"github.com/trunkline/trunkline/internal/ops/health/healthtest"
 )
 
@@ -33,4 +35,22 @@ func TestTheTopicWaitsForFounders(t *testing.T) {
 			require.Equal(t, replicas, wantedReplicas(facts), late)
 		}
 	})
+}
+
+// A record that the topic cannot take must not keep the watcher from reporting its failure.
+func TestAWatchEndsAlthoughItsClientCannotFlush(t *testing.T) {
+	b := clienttest.New(t)
+	c := b.Connect(t)
+	_, err := c.Admin().CreateTopic(t.Context(), "alarms", client.TopicSpec{Replicas: 1})
+	require.NoError(t, err)
+	p, err := c.Producer(t.Context(), "alarms")
+	require.NoError(t, err)
+	w := Watcher{cfg: Config{
+		Topic: "alarms", Log: slog.New(slog.DiscardHandler), ShouldWatch: func() bool { return false },
+		Connect: func(context.Context) (*client.Client, error) { return c, nil },
+	}}
+	require.ErrorIs(t, w.watch(t.Context(), func() {
+		b.Stop()
+		require.NoError(t, p.Send(t.Context(), client.Record{}, nil))
+	}), context.DeadlineExceeded)
 }
