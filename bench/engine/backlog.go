@@ -3,9 +3,12 @@ package engine
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
+	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/workload"
 )
@@ -50,7 +53,7 @@ func (r *run) buildAndDrain(ctx context.Context) error {
 		r.await(ctx, patience{between, between}, func() bool { return r.waiting() == 0 }, r.moved)
 	}
 	if complete {
-		err = errors.Join(err, r.catchUp(ctx, begin))
+		err = errors.Join(err, r.warmUpReads(ctx), r.catchUp(ctx, begin))
 	}
 	if !r.w.StopProducers && complete {
 		ph.cancel()
@@ -60,6 +63,36 @@ func (r *run) buildAndDrain(ctx context.Context) error {
 	r.costs.end()
 	watch.stop()
 	return err
+}
+
+func (r *run) warmupSubscriptions() []string {
+	names := make([]string, r.w.WarmupReads)
+	for i := range names {
+		names[i] = fmt.Sprint("warmup-", i)
+	}
+	return names
+}
+
+// warmUpReads reads the backlog once with each warm-up subscription. It neither measures nor checks the deliveries.
+func (r *run) warmUpReads(ctx context.Context) (err error) {
+	var read atomic.Int64
+	for _, name := range r.warmupSubscriptions() {
+		for _, topic := range r.topics {
+			c, failed := r.sys.Consumer(ctx, driver.ConsumerOptions{
+				Topic: topic, Subscription: name, Worker: r.w.Workers, Deliver: func(*driver.Delivery) { read.Add(1) },
+				Failed: func(err error) { r.notes.fail("subscription %s gave up: %v", name, err) },
+			})
+			if failed != nil {
+				return fmt.Errorf("open subscription %s of topic %s: %w", name, topic, failed)
+			}
+			defer func() { err = errors.Join(err, c.Close(ctx)) }()
+		}
+	}
+	all := int64(r.w.WarmupReads) * r.meter.publish.counts().all
+	if !r.await(ctx, patience{backlogMax, drainMax}, func() bool { return read.Load() >= all }, read.Load) {
+		r.notes.fail("the warm-up read only %d of %d messages", read.Load(), all)
+	}
+	return nil
 }
 
 // catchUp opens the consumers and measures until they have caught up with producers that began a while ago. While those go on

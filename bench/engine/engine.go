@@ -177,7 +177,8 @@ func (r *run) open(ctx context.Context) error {
 	for t := range r.w.Topics {
 		topic := driver.Topic{
 			Name: fmt.Sprintf("bench-%08x-%d", r.id, t), Partitions: r.w.PartitionsPerTopic, Replicas: r.w.Replicas,
-			Subscriptions: r.subscriptions(), Payload: r.w.MessageSize, Members: r.members(), Workers: r.w.Workers,
+			Subscriptions: append(r.subscriptions(), r.warmupSubscriptions()...),
+			Payload:       r.w.MessageSize, Members: r.members(), Workers: r.w.Workers,
 		}
 		if r.w.KeyFilters {
 			topic.KeyFilters, topic.Subscriptions = true, nil

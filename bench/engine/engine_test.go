@@ -199,7 +199,7 @@ func TestBacklog(t *testing.T) {
 		f.cost = 10 * time.Microsecond // else no time goes by
 		r := mustRun(t, f, small(func(w *workload.Workload) {
 			w.ProducerRate, w.Loop, w.MessageSize = 0, workload.Closed, 1000
-			w.ConsumerBacklogSizeGB, w.BacklogDrainRatio, w.StopProducers = 0.005, 1, true
+			w.ConsumerBacklogSizeGB, w.BacklogDrainRatio, w.StopProducers, w.WarmupReads = 0.005, 1, true, 2
 		}))
 		requireSound(t, r)
 		require.GreaterOrEqual(t, r.Checked.Acked, int64(5000))

@@ -233,6 +233,11 @@ func (w *Workload) checkTimes(p *problems) {
 	between(p, "warmupDurationMinutes", w.WarmupDurationMinutes, 0, minutesPerWeek)
 	between(p, "duration", w.Duration, 0, maxTime)
 	between(p, "warmup", w.Warmup, 0, maxTime)
+	if w.StopProducers {
+		between(p, "warmupReads", w.WarmupReads, 0, 100)
+	} else {
+		between(p, "warmupReads without stopProducersAtBacklog", w.WarmupReads, 0, 0)
+	}
 	if w.Measured() == 0 {
 		p.add("duration", "must be above 0 (or testDurationMinutes): a run ends")
 	}

@@ -50,8 +50,10 @@ type Workload struct {
 	RateFraction float64 `yaml:"rateFraction"`
 	// StopProducers ends publishing once the backlog of ConsumerBacklogSizeGB is there: a pure catch-up read.
 	StopProducers bool `yaml:"stopProducersAtBacklog"`
-	Replicas      int  `yaml:"replicas"` // default 3, or Nodes if there are fewer
-	Nodes         int  `yaml:"nodes"`    // 1 to 7, default 3
+	// WarmupReads is how often other subscriptions read the backlog before the measured one. It needs StopProducers.
+	WarmupReads int `yaml:"warmupReads,omitempty"`
+	Replicas    int `yaml:"replicas"` // default 3, or Nodes if there are fewer
+	Nodes       int `yaml:"nodes"`    // 1 to 7, default 3
 	// Workers makes each subscription a work queue: its consumers are workers, each message goes to one of them, and is acknowledged for itself.
 	// In a closed loop a message then counts as in flight until a worker had it, so that jobs are published as fast as they are done.
 	Workers bool `yaml:"workers"`

@@ -14,6 +14,7 @@ stopProducersAtBacklog: true
 subscriptionsPerTopic: 1
 consumerPerSubscription: 1
 
-# The work decides how long this takes: there is no warm-up, and the measured part ends with the backlog.
+# The work decides how long this takes. The first reads let Java compile the code that serves them.
+warmupReads: 2
 warmup: 0s
 duration: 10s
