@@ -38,13 +38,13 @@ neighbours-limited: build ## run those tenants all at once against a broker with
 bench: build peer-nats ## compare Trunkline with JetStream, and write a report; six minutes (BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers trunkline,jetstream --workload $(BENCH_SHORT) --rounds 2 --duration 8s --out $(OUT) $(BENCH_FLAGS)
 
-SPEED_WARMUP  := 30s
+SPEED_WARMUP  := 60s
 SPEED_PUBLISH := trunkline,kafka:default
 SPEED_CATCHUP := trunkline,kafka:default
 SPEED_SYNC    := trunkline,jetstream:fsync-always
 CHART         := docs/speed.svg
 
-bench-speed: build peer-nats peer-kafka ## compare sustained publishing and catch-up reads with Kafka, and synchronous publishing with JetStream; 25 minutes (SPEED_WARMUP, BENCH_FLAGS)
+bench-speed: build peer-nats peer-kafka ## compare sustained publishing and catch-up reads with Kafka, and synchronous publishing with JetStream; 35 minutes (SPEED_WARMUP, BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers $(SPEED_PUBLISH) --workload sustained-256b,sustained-1k --warmup $(SPEED_WARMUP) --duration 6s --out $(OUT)/speed-publish $(BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers $(SPEED_CATCHUP) --workload catchup-1g --out $(OUT)/speed-catchup $(BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers $(SPEED_SYNC) --workload sync-1p,sync-16p,rate-300 --warmup 4s --duration 3s --out $(OUT)/speed-sync $(BENCH_FLAGS)
