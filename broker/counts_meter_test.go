@@ -186,7 +186,7 @@ func (m *meteredCluster) measure(steps meteredSteps, limit counts) countSample {
 	for len(busy) < minSamples || len(busy) < maxSamples && !summarise(busy).within(limit) {
 		busy = append(busy, repeat())
 	}
-	for range minSamples / 2 {
+	for range 2 * minSamples { // The first windows may still contain work that the operation has deferred.
 		idle = append(idle, m.sample(func() error { return nil }))
 	}
 	s, background := summarise(busy), summarise(idle)
