@@ -204,13 +204,22 @@ const (
 // group already has, so it is safe to repeat. It fails with [ErrInUse] if a group that lacks some has members. It needs
 // the right to consume the topic as each group, and a cluster at level 8.
 func (a *Admin) ImportGroupOffsets(ctx context.Context, topic string, offsets []GroupOffset) (committed int, err error) {
+	return a.commitGroupOffsets(ctx, topic, offsets, false)
+}
+
+// ReplaceGroupOffsets is [Admin.ImportGroupOffsets], but overwrites the offsets that the groups have.
+func (a *Admin) ReplaceGroupOffsets(ctx context.Context, topic string, offsets []GroupOffset) (committed int, err error) {
+	return a.commitGroupOffsets(ctx, topic, offsets, true)
+}
+
+func (a *Admin) commitGroupOffsets(ctx context.Context, topic string, offsets []GroupOffset, replace bool) (committed int, err error) {
 	info, err := a.c.cluster.Topic(ctx, topic)
 	if err != nil {
 		return 0, fmt.Errorf("trunkline: import the consumer groups of %q: %w", topic, a.c.closedOr(err))
 	}
 	defer a.c.cluster.Release(topic)
 	for len(offsets) > 0 {
-		r := &wire.ImportGroupOffsets{Group: offsets[0].Group, Topic: info.ID}
+		r := &wire.ImportGroupOffsets{Group: offsets[0].Group, Topic: info.ID, Replace: replace}
 		for size := 0; len(offsets) > 0 && offsets[0].Group == r.Group && size < importBytes; offsets = offsets[1:] {
 			o := &offsets[0]
 			r.Offsets = append(r.Offsets, wire.ImportedOffset{Partition: o.Partition, Offset: o.Offset, Metadata: o.Metadata})

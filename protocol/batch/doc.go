@@ -33,8 +33,9 @@
 //
 // Bit 4 marks a Kafka batch that belongs to a transaction, and bit 5 with it the marker that ends one. In every format
 // the batches of a partition cover its offsets without holes, so code that moves batches needs only the header. Readers
-// refuse all other values. Only brokers write sparse batches, to deliver compacted or filtered records, and in place of
-// markers, aborted batches, and batches from which queue retention has removed records.
+// refuse all other values. Brokers write sparse batches, to deliver compacted or filtered records, and in place of
+// markers, aborted batches, and batches from which queue retention has removed records. Importers write them to keep
+// the offsets of another log; see [AppendImported].
 //
 // Only brokers write and read the Kafka format. [FromKafka] checks and wraps what a Kafka producer sent, [AppendNative]
 // converts it for a native client, and [AppendKafka] gives any batch to a Kafka consumer. [Records] reads all formats.

@@ -19,6 +19,9 @@ func AppendFiltered(dst, b []byte, keep func(protocol.Offset) bool) ([]byte, err
 		return dst, err
 	}
 	source := it.Header()
+	if source.Imported() {
+		source.ProducerEpoch = 0 // the result is no longer what the other replicas have
+	}
 	var w SparseWriter
 	w.Reset(nil, source.BaseOffset)
 	for r, ok := it.Next(); ok; r, ok = it.Next() {

@@ -403,6 +403,7 @@ type Request struct {
 	ExportQueue        *ExportQueue
 	ImportQueue        *ImportQueue
 	RecoverCluster     *RecoverCluster
+	ImportLog          *ImportLog
 }
 
 // InitProducer opens a named producer and fences the previous one with that name.
@@ -545,6 +546,7 @@ type Response struct {
 	ExportQueue        *QueueSnapshot
 	ImportQueue        *ImportQueueOK
 	RecoverCluster     *RecoverClusterOK
+	ImportLog          *ImportPosition
 }
 
 // InitProducerOK holds the producer's identity for use in produce streams.

@@ -62,6 +62,7 @@ const (
 	tagExportQueue        = 50
 	tagImportQueue        = 51
 	tagRecoverCluster     = 52
+	tagImportLog          = 53
 )
 
 // Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
@@ -145,6 +146,7 @@ func (m *Request) variants(u *union) {
 	variant(u, tagExportQueue, &m.ExportQueue)
 	variant(u, tagImportQueue, &m.ImportQueue)
 	variant(u, tagRecoverCluster, &m.RecoverCluster)
+	variant(u, tagImportLog, &m.ImportLog)
 }
 
 func (m *Response) variants(u *union) {
@@ -201,6 +203,7 @@ func (m *Response) variants(u *union) {
 	variant(u, tagExportQueue, &m.ExportQueue)
 	variant(u, tagImportQueue, &m.ImportQueue)
 	variant(u, tagRecoverCluster, &m.RecoverCluster)
+	variant(u, tagImportLog, &m.ImportLog)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.
@@ -264,7 +267,7 @@ func decodeUnion(name string, b []byte, variants func(*union)) error {
 // FrameKind returns the kind of frame that carries the request.
 func (m *Request) FrameKind() protocol.Kind {
 	if m.CommitTransaction != nil || m.ApplyTransaction != nil || m.JoinTransaction != nil || m.UpdateSessions != nil ||
-		m.ImportQueue != nil && len(m.ImportQueue.Snapshot) > maxSmallSnapshotBytes {
+		m.ImportQueue != nil && len(m.ImportQueue.Snapshot) > maxSmallSnapshotBytes || m.ImportLog != nil && len(m.ImportLog.Batches) > 0 {
 		return protocol.KindLargeRequest
 	}
 	return protocol.KindRequest

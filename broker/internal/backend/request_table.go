@@ -176,6 +176,7 @@ var requestTable = []requestRow{
 		},
 		serveAs: (*Principal).importQueue,
 	},
+	importLogRow,
 	row[*wire.Responders, *wire.RespondersOK]{
 		check: func(p *Principal, r *wire.Responders) error { return p.checkVisible(r, r.Topic) },
 		serve: func(b *Backend, _ context.Context, r *wire.Responders) (*wire.RespondersOK, error) {

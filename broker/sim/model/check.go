@@ -29,6 +29,7 @@ func Check(h *History) []Violation {
 	}
 	c.checkCalls()
 	c.checkPasswords()
+	c.checkImports()
 	return append(c.found, checkSites(h)...)
 }
 

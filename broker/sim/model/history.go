@@ -25,6 +25,7 @@ type History struct {
 	Holds         []*Hold
 	Health        []*Health
 	Copies        []Copy
+	Imports       []Import
 	Passwords     []*PasswordChange
 	Dials         []Dial
 	Restores      []*Restore

@@ -131,6 +131,7 @@ var actions = []action{
 		"lag?=100ms|2s tombstones?=1s|10s append-time? kafka-batch?=64K segment-age?=0s|1s strict?=on|off"},
 	{"operator", 1, "recreate" + anyOne},
 	{"operator", 1, "export" + anyOne + " subscriptions?"},
+	{"operator", 1, "import-log hole=0|1|1000|5000000000 start?=2|7 pause?=300ms|3s compacted? &"},
 	{"operator", 2, "inspect" + anyOne},
 	{"operator", 1, "console broker=$broker" + anyOne},
 	{"operator", 1, "disconnect app=$app"},

@@ -50,7 +50,8 @@ func init() { // The functions refer to the table.
 
 		"create": (*call).create, "grow": (*call).grow, "alter": (*call).alter, "recreate": (*call).recreate,
 		"seek": (*call).seek, "unsubscribe": (*call).unsubscribe, "export": (*call).export, "inspect": (*call).inspect,
-		"health": (*call).health, "disconnect": (*call).disconnect, "abort-transactions": (*call).abortTransactions,
+		"import-log": (*call).importLog,
+		"health":     (*call).health, "disconnect": (*call).disconnect, "abort-transactions": (*call).abortTransactions,
 		"revoke": (*call).revoke, "grant": (*call).grant, "quota": (*call).quota, "create-own": (*call).createOwn,
 		"change-password": (*call).changePassword, "console": (*call).console,
 

@@ -143,3 +143,10 @@ func (c *Cluster) probe() error {
 	}
 	return err
 }
+
+// Generation returns the highest wire.HelloOK.Generation that a broker has reported.
+func (c *Cluster) Generation() uint32 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.site.generation
+}

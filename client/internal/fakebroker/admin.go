@@ -48,6 +48,8 @@ func (s *session) request(ctx context.Context, st netStream, body []byte) error 
 		resp.SubscriptionPolicy, err = s.subscriptionPolicy(ctx, m, req.SubscriptionPolicy)
 	case req.ExportQueue != nil && !s.n.older():
 		resp.ExportQueue, err = s.exportQueue(req.ExportQueue)
+	case req.ImportLog != nil && !s.n.older():
+		resp.ImportLog, err = s.importLog(ctx, req.ImportLog)
 	case req.ImportQueue != nil && !s.n.older():
 		resp.ImportQueue, err = s.importQueue(ctx, m, req.ImportQueue)
 	case req.ListParked != nil:

@@ -84,6 +84,8 @@ func (p *partition) do(o state.Op) (r state.Result, _ error) {
 			_, err = p.append(o.Payload(), h)
 		}
 		return r, err
+	case o.ImportsLog():
+		r = p.applyImport(o)
 	case o.IsTransaction():
 		r = p.applyTransaction(o)
 	case o.ChangesKeys() && p.keys != nil:

@@ -51,6 +51,8 @@ func (x *Index) entry(key []byte) *Entry {
 type Write struct {
 	batch.Record
 	attr.KeyOptions
+
+	holes protocol.Offset // offsets without a record that precede this one in a sparse batch
 }
 
 // NewWrite returns a record with its options, or the reason why a compacted topic cannot take it.
@@ -172,7 +174,7 @@ func (x *Index) Append(h *batch.Header, writes []Write) {
 		}
 	}
 	for i := range writes {
-		w, offset := &writes[i], h.BaseOffset+protocol.Offset(i)
+		w, offset := &writes[i], h.BaseOffset+protocol.Offset(i)+writes[i].holes
 		if w.Key == nil || offset < s.Next { // compaction drops the former, and retention has removed the latter
 			continue
 		}

@@ -41,15 +41,16 @@ func (x *Index) ConfigureLog(c Config, start protocol.Offset) {
 }
 
 // DecodeLog is Decode under log compaction, which cannot refuse what is in the log already. A record without a key has
-// a nil Key, and invalid options count as none. A batch that cannot be decoded has no records.
+// a nil Key, and invalid or imported options count as none. A batch that cannot be decoded has no records.
 func DecodeLog(b []byte) (writes []Write) {
 	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
-	if err != nil || it.Header().Control || it.Header().Sparse {
+	if err != nil || it.Header().Control {
 		return nil
 	}
+	h := it.Header()
 	for r, ok := it.Next(); ok; r, ok = it.Next() {
-		w := Write{Record: r}
-		if options, err := attr.ParseKeyOptions(r.Headers); err == nil && len(r.Key) <= protocol.MaxKeyBytes {
+		w := Write{Record: r, holes: it.Offset() - h.BaseOffset - protocol.Offset(len(writes))}
+		if options, err := attr.ParseKeyOptions(r.Headers); err == nil && len(r.Key) <= protocol.MaxKeyBytes && !h.Imported() {
 			w.KeyOptions = options
 		}
 		writes = append(writes, w)

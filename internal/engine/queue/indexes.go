@@ -174,6 +174,8 @@ func (x *sharedIndex) extend(
 			r, status := p.record(o), queueindex.Ready
 			if r != nil {
 				status = x.Add(o, r.Key, attr.Parse(r.Headers), now)
+			} else if scanned >= maxScan { // an imported batch may cover billions of offsets
+				break
 			}
 			x.SkipTo(o + 1)
 			if scanned++; visit != nil {

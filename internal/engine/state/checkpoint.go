@@ -28,6 +28,7 @@ import (
 //	     version 8: as version 7, but always with the u8 for a compacted partition; then appendSafeguards
 //	     version 9: as version 8; then appendCompaction
 //	 ... with flagRecoveries, which only commands of VersionSafeguards bring about: recoveries.append
+//	 ... with flagImport, likewise: logImport.append
 //	 ... u32 CRC32C over all before
 //
 // The layouts are frozen: a change is a new version. Version 2 is written once the use of producers is tracked (producerTable): then
@@ -50,6 +51,7 @@ const (
 	checkpointMarkers            = 9
 
 	flagRecoveries = 0x8000
+	flagImport     = 0x4000
 
 	CheckpointPrefix = 12
 	minCheckpoint    = 148 // no producers, no cursors
@@ -130,6 +132,10 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 		be.PutUint16(dst[at+6:], flagRecoveries)
 		dst = s.recoveries.append(dst)
 	}
+	if s.imported != (logImport{}) {
+		be.PutUint16(dst[at+6:], be.Uint16(dst[at+6:])|flagImport)
+		dst = s.imported.append(dst)
+	}
 	be.PutUint32(dst[at+8:], uint32(len(dst)-at+4))
 	return be.AppendUint32(dst, crc32.Checksum(dst[at:], castagnoli))
 }
@@ -193,7 +199,7 @@ func CheckpointLength(b []byte, magic uint32) (int, error) {
 		return 0, &Damage{len(b), "shorter than its prefix"}
 	case be.Uint32(b) != magic:
 		return 0, &Damage{0, fmt.Sprintf("magic is %08x, not %08x", be.Uint32(b), magic)}
-	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:])&^flagRecoveries != 0:
+	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:])&^(flagRecoveries|flagImport) != 0:
 		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointMarkers)}
 	}
 	n := be.Uint32(b[8:])
@@ -232,8 +238,12 @@ func (s *State) DecodeCheckpoint(b []byte, magic uint32, tp protocol.TopicPartit
 		d.fail("start %d is above next %d", s.Start, s.Next)
 	}
 	d.tables(s, binary.BigEndian.Uint16(b[4:]))
-	if binary.BigEndian.Uint16(b[6:]) == flagRecoveries {
+	flags := binary.BigEndian.Uint16(b[6:])
+	if flags&flagRecoveries != 0 {
 		d.recoveries(s)
+	}
+	if flags&flagImport != 0 {
+		d.logImport(s)
 	}
 	if d.err == nil && d.at != len(d.b) {
 		d.fail("%d bytes too many", len(d.b)-d.at)

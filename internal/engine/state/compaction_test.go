@@ -54,6 +54,8 @@ func (p *compactedLog) apply(o Op) (r Result) {
 	switch {
 	case o.ChangesKeys():
 		r, batches, err = p.s.ApplyKeys(&p.store, o, p.now)
+	case o.ImportsLog():
+		r, batches, err = p.s.ApplyImport(&p.store, o, p.now)
 	case o.IsTransaction():
 		r, batches, err = p.s.ApplyTransaction(&p.store, o, p.now)
 	default:

@@ -43,6 +43,7 @@ const (
 	codeKeysBackfill   = 31
 	codeDeleteBelow    = 33
 	codeProducerResume = 32
+	codeImportLog      = 34
 )
 
 // OpHeaderSize is what one operation takes in a command beside its payload.
@@ -80,7 +81,7 @@ func (o Op) String() string {
 		codeRemoveFinished: "remove-finished", codeRefuseAppend: "refuse-append", codeQueueImport: "queue-import",
 		codeMarkHandled: "mark-handled", codeForgetHandled: "forget-handled", codeProducerResume: "producer-resume",
 		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay",
-		codeKeysBackfill: "keys-backfill", codeDeleteBelow: "delete-below",
+		codeKeysBackfill: "keys-backfill", codeDeleteBelow: "delete-below", codeImportLog: "import-log",
 	}
 	if int(o.code) < len(names) && names[o.code] != "" {
 		return names[o.code]
@@ -88,7 +89,7 @@ func (o Op) String() string {
 	return "unknown"
 }
 
-// Apply applies every operation but Append and those for [State.ApplyKeys] and [State.ApplyTransaction].
+// Apply applies every operation but Append and those for [State.ApplyKeys], [State.ApplyTransaction] and [State.ApplyImport].
 func (s *State) Apply(o Op) Result {
 	switch o.code {
 	case codeProducerOpen:

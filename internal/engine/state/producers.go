@@ -99,6 +99,9 @@ func (s *State) admit(h *batch.Header) (*producer, Result, bool) {
 	if h.Sparse {
 		return nil, Result{Code: protocol.CodeUnsupported}, false
 	}
+	if s.Importing() {
+		return nil, refusedWhileImporting, false
+	}
 	if h.HasKafkaSequence() {
 		return s.admitKafka(h)
 	}

@@ -30,6 +30,7 @@ type State struct {
 
 	markers      markers
 	recoveries   recoveries
+	imported     logImport
 	producers    producerTable
 	cursors      cursorTable
 	transactions transactionTable
@@ -151,6 +152,9 @@ func DeleteBelow(offset protocol.Offset) Op { return Op{codeDeleteBelow, SetStar
 
 // moveStart applies a SetStart or a DeleteBelow.
 func (s *State) moveStart(o Op) Result {
+	if s.Importing() {
+		return refusedWhileImporting
+	}
 	if o.code == codeSetStart && s.Keys.Mode != keyindex.Bucket || o.code == codeDeleteBelow && s.Keys.IsBucket() {
 		return refusal(protocol.CodeUnavailable, compactionChanging)
 	}

@@ -213,6 +213,8 @@ func (s *State) findOrCreate(t Transaction, leaderMs int64) (*openTransaction, R
 		return nil, refusal(protocol.CodeTransactionAborted, transactionEnded)
 	case open != nil:
 		return nil, refusal(protocol.CodeInUse, earlierTransaction)
+	case s.Importing():
+		return nil, refusedWhileImporting
 	case len(table.open) >= MaxOpenTransactions:
 		return nil, refusal(protocol.CodeLimitExceeded, tooManyTransactions)
 	}

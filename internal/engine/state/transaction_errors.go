@@ -6,7 +6,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// The values of Result.B for the refusals that concern transactions. Replicas compare results, so never renumber.
+// The values of Result.B for the refusals that concern transactions and imports. Replicas compare results, so never renumber.
 const (
 	transactionEnded = 16 + iota
 	earlierTransaction
@@ -28,6 +28,11 @@ const (
 	indexBehind
 	compactionChanging
 	roomPending
+	importRunning
+	importMalformed
+	importOtherSource
+	importRecovered
+	importNotEmpty
 )
 
 var transactionRefusals = map[uint64]string{
@@ -54,6 +59,11 @@ var transactionRefusals = map[uint64]string{
 	indexBehind:        "conditions and leases must wait until the partition's open Kafka transactions have ended and its keys are indexed",
 	roomPending:        "the partition has no room until open transactions have ended and expired keys are removed",
 	compactionChanging: "the partition is changing its kind of compaction",
+	importRunning:      "the topic is being imported, and is read-only until `trunkline kafka cutover`",
+	importMalformed:    "the step of the import is malformed",
+	importOtherSource:  "the partition is the copy of another source: the source topic was re-created, or is in another cluster",
+	importRecovered:    "a restore or recovery of this cluster has skipped the partition's low offsets, so it cannot take the source's: import into a new cluster",
+	importNotEmpty:     "the partition has been written to, or belongs to a bucket, so it cannot take the source's offsets",
 }
 
 func refusal(code protocol.Code, why uint64) Result { return Result{Code: code, B: why} }

@@ -144,6 +144,7 @@ func queueRequests() map[string]RequestRow {
 		"ListParked own":         {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "prefix.s"}}, managers},
 		"ExportQueue":            {wire.Request{ExportQueue: &wire.ExportQueue{Topic: 1, Subscription: "billing"}}, consumers},
 		"ExportQueue other":      {wire.Request{ExportQueue: &wire.ExportQueue{Topic: 1, Subscription: "other"}}, managers},
+		"ImportLog":              {wire.Request{ImportLog: &wire.ImportLog{Topic: 1}}, onlyRoot},
 		"ImportQueue":            {importRequest(queuesnapshot.Receipt), managers},
 		"ImportQueue forward":    {importRequest(queuesnapshot.Forward), onlyRoot},
 		"ManageMessages":         {messagesRequest("billing", wire.ActionCancel), keyUsers},

@@ -183,6 +183,8 @@ type Partition interface {
 	ActiveProducers() []state.ActiveProducer
 	// Prepare is Do for a state.TransactionPrepare. Like Append, it blocks while the partition has too much to do.
 	Prepare(context.Context, state.Op) error
+	// ImportLog is the same for a state.ImportLog.
+	ImportLog(context.Context, *wire.ImportLog) (state.Result, error)
 	// OpenTransaction returns the open transaction of a producer, and OpenTransactions all of them.
 	OpenTransaction(protocol.ProducerID) (state.OpenTransaction, bool)
 	OpenTransactions() []state.OpenTransaction

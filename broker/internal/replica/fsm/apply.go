@@ -90,7 +90,7 @@ func (a *applier) apply(e *sm.Entry) error {
 // head and first bytes, for an appended batch its stamped header | value | data). A batch's header holds the CRC of its
 // body, so that the link stands for the whole batch and costs the same for a small one and a large one.
 // An operation that deletes keys adds the stamped header of their tombstones before its head, and one of a transaction
-// likewise adds the stamped headers of the batches that it appends, as does a timeline command. A command that the
+// likewise adds the stamped headers of the batches that it appends, as do an import and a timeline command. A command that the
 // seal ignores adds no link.
 // Brokers of different releases compare it, so its definition is frozen.
 
@@ -151,6 +151,10 @@ func (a *applier) op(o state.Op, leaderMs int64, disk storefs.Extent) (r state.R
 		}
 		if o.IsTransaction() {
 			r, err = a.transaction(o, leaderMs)
+			return r, b, err
+		}
+		if o.ImportsLog() {
+			r, err = a.importLog(o, leaderMs)
 			return r, b, err
 		}
 		return a.st.Apply(o), b, nil

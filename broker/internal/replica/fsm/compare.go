@@ -74,7 +74,7 @@ func (m *Machine) HashAt(index uint64) (consistency.Digest, bool) {
 // whole batch is read and checked, because damage on one disk must not look like a divergence.
 func (m *Machine) ItemAt(offset uint64) consistency.Digest {
 	b, err := m.ReadOwn(protocol.Offset(offset), 1, nil)
-	if h, invalid := batch.ParseHeader(b); err != nil || invalid != nil || h.Sparse { // it lacks records that another replica may still have
+	if h, invalid := batch.ParseHeader(b); err != nil || invalid != nil || h.Sparse && !h.Imported() { // it lacks records that another replica may still have
 		return consistency.Digest{}
 	}
 	return sha256.Sum256(b[:batch.HeaderSize])

@@ -131,6 +131,10 @@ func replayOp(st *state.State, keys keyindex.Store, o state.Op, leaderMs int64) 
 		_, b, err = st.ApplyTransaction(keys, o, leaderMs)
 		return b, err
 	}
+	if o.ImportsLog() {
+		_, b, err = st.ApplyImport(keys, o, leaderMs)
+		return b, err
+	}
 	if !o.IsAppend() {
 		st.Apply(o)
 		return nil, nil

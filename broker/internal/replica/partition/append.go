@@ -8,6 +8,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -60,15 +61,32 @@ func (p *Partition) Prepare(ctx context.Context, o state.Op) error {
 		}
 		defer release()
 	}
+	_, err := p.doWithSpace(ctx, o)
+	return err
+}
+
+// ImportLog is Do for a state.ImportLog. Like an append, it waits for space and respects the disk reserve.
+func (p *Partition) ImportLog(ctx context.Context, r *wire.ImportLog) (state.Result, error) {
+	if len(r.Batches) > 0 {
+		if err := p.checkDisk(nil); err != nil { // no import may use the reserve
+			return state.Result{}, err
+		}
+	}
+	return p.doWithSpace(ctx, state.ImportLog(r))
+}
+
+// doWithSpace is pushWithSpace, and waits for the result.
+func (p *Partition) doWithSpace(ctx context.Context, o state.Op) (state.Result, error) {
+	var result state.Result
 	answered := make(chan error, 1)
-	if err := p.pushWithSpace(ctx, op{Op: o, reply: func(_ state.Result, err error) { answered <- err }}); err != nil {
-		return err
+	if err := p.pushWithSpace(ctx, op{Op: o, reply: func(r state.Result, err error) { result = r; answered <- err }}); err != nil {
+		return state.Result{}, err
 	}
 	select {
 	case err := <-answered:
-		return err
+		return result, err
 	case <-ctx.Done():
-		return overdue(ctx)
+		return state.Result{}, overdue(ctx)
 	}
 }
 

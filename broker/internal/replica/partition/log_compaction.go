@@ -52,33 +52,11 @@ func (p *Partition) backfill(ctx context.Context) (more bool, err error) {
 		return true, nil
 	}
 	batches, err := p.fsm.ReadCommitted(from, backfillBytes, nil)
-	if err == nil {
-		batches, err = denseBatches(batches, from)
-	}
 	if err != nil {
 		return false, err
 	}
 	_, err = p.Do(ctx, state.KeysBackfill(p.limitBackfill(batches)))
 	return true, err
-}
-
-// denseBatches converts those of the batches from which queue retention has removed some records, because the key index
-// takes a sparse batch for an empty one. It stops at about backfillBytes.
-func denseBatches(batches []byte, from protocol.Offset) (dense []byte, _ error) {
-	for len(batches) > 0 && len(dense) < backfillBytes {
-		b, rest, err := batch.Split(batches)
-		if err != nil {
-			return nil, err
-		}
-		h, _ := batch.ParseHeader(b) // Split has done it too
-		if !h.Sparse {
-			dense = append(dense, b...)
-		} else if dense, err = batch.AppendDense(dense, b, from, backfillBytes-len(dense)); err != nil {
-			return nil, err
-		}
-		batches, from = rest, h.Next()
-	}
-	return dense, nil
 }
 
 // limitBackfill returns the first batches that decompress to about maxUnpackedBackfill. It warns of those whose records

@@ -16,8 +16,7 @@ func TestBackfillIndexesWhatQueueRetentionHasLeft(t *testing.T) {
 	for _, o := range []protocol.Offset{1, 4, 5, 8} {
 		require.NoError(t, w.Add(&batch.Header{}, o, &batch.Record{Key: []byte{byte(o)}, Value: []byte("v")}))
 	}
-	batches, err := denseBatches(w.Finish(10), 2)
-	require.NoError(t, err)
+	batches := w.Finish(10)
 
 	store, summary := &keyindex.Memory{}, keyindex.Summary{Compacted: true, Next: 2, Config: keyindex.Config{Mode: keyindex.Log}}
 	x := keyindex.Begin(store, &summary)

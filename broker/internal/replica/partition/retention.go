@@ -139,6 +139,9 @@ func (p *Partition) retain(byAge bool) {
 	if _, _, leading := p.Leading(); !leading || maxAge == 0 && maxBytes == 0 || p.queueRetention.on.Load() || p.changesMode() {
 		return
 	}
+	if p.fsm.Importing() { // the start follows that of the source
+		return
+	}
 	start, _ := p.fsm.Bounds()
 	if d := &p.maintenance.dates; !d.final && start < d.found || !d.open {
 		maxAge = 0

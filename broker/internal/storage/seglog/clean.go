@@ -256,7 +256,7 @@ func (c *copier) copyBatches(from protocol.Offset, batches []byte) error {
 			return c.mismatch("the batch at offset %d: %v", want, err)
 		case want > from && c.removed.NextAbsent(want) >= h.Next():
 			return nil
-		case h.Sparse && !c.isComplete(b, &h):
+		case h.Sparse && !h.Imported() && !c.isComplete(b, &h):
 			return errRemovedElsewhere
 		case h.BaseOffset < c.at || h.BaseOffset > want || h.Next() <= want || h.Next() > c.seg.next:
 			return c.mismatch("a batch of offsets %d to %d was returned for offset %d", h.BaseOffset, h.Next()-1, want)

@@ -260,7 +260,7 @@ func (m *repairer) replace(batches []byte) error {
 			return m.mismatch("the other replica's batch at offset %d: %v", m.at.next, err)
 		case int64(h.Length) > int64(len(batches)):
 			return m.mismatch("the other replica gave %d bytes of a batch of %d", len(batches), h.Length)
-		case h.Sparse:
+		case h.Sparse && !h.Imported():
 			return errRemovedElsewhere
 		case h.BaseOffset != m.at.next || h.Next() > m.t.next || m.at.pos+int64(h.Length) > maxFileBytes:
 			return m.mismatch("the other replica's batch holds offsets %d to %d, one from %d on is needed, up to %d at most",
