@@ -27,6 +27,8 @@ type KafkaConfig struct {
 	MinSessionTimeout     time.Duration `yaml:"min_session_timeout" doc:"shortest session.timeout.ms that a member of a group may ask for"`
 	MaxSessionTimeout     time.Duration `yaml:"max_session_timeout" doc:"longest session.timeout.ms that a member of a group may ask for"`
 	InitialRebalanceDelay time.Duration `yaml:"initial_rebalance_delay" doc:"how long the first rebalance of a group waits for further members"`
+
+	ConsumerSessionTimeout time.Duration `yaml:"consumer_session_timeout" doc:"session timeout of the members of a group that use group.protocol=consumer"`
 }
 
 func (k *KafkaConfig) setNumbers() {
@@ -37,11 +39,12 @@ func (k *KafkaConfig) setNumbers() {
 	k.MinSessionTimeout = cmp.Or(k.MinSessionTimeout, groups.MinSession)
 	k.MaxSessionTimeout = cmp.Or(k.MaxSessionTimeout, groups.MaxSession)
 	k.InitialRebalanceDelay = cmp.Or(k.InitialRebalanceDelay, groups.InitialDelay)
+	k.ConsumerSessionTimeout = cmp.Or(k.ConsumerSessionTimeout, groups.ConsumerSession)
 }
 
 func (k *KafkaConfig) groupTimeouts(topics TopicsConfig) kafkagroup.Timeouts {
 	return kafkagroup.Timeouts{
-		MinSession: k.MinSessionTimeout, MaxSession: k.MaxSessionTimeout,
+		MinSession: k.MinSessionTimeout, MaxSession: k.MaxSessionTimeout, ConsumerSession: k.ConsumerSessionTimeout,
 		InitialDelay: k.InitialRebalanceDelay, Retention: topics.unlessPaused(k.OffsetRetention),
 	}
 }
@@ -59,6 +62,7 @@ func (k *KafkaConfig) validateTimeouts() error {
 	within("kafka.offset_retention", k.OffsetRetention, time.Minute, 100*365*24*time.Hour)
 	within("kafka.min_session_timeout", k.MinSessionTimeout, time.Millisecond, longest)
 	within("kafka.max_session_timeout", k.MaxSessionTimeout, k.MinSessionTimeout, longest)
+	within("kafka.consumer_session_timeout", k.ConsumerSessionTimeout, time.Second, longest)
 	within("kafka.initial_rebalance_delay", k.InitialRebalanceDelay, time.Millisecond, time.Hour)
 	return errors.Join(errs...)
 }

@@ -31,7 +31,7 @@ func (b *Broker) openKafka(context.Context) error {
 	cfg := kafka.Config{
 		API: b.backend.API(), ClusterName: b.cfg.Cluster, AutoCreateTopics: k.AutoCreateTopics,
 		DefaultPartitions: k.DefaultPartitions, DataDir: b.cfg.DataDir, SegmentBytes: int64(b.cfg.Topics.SegmentBytes),
-		Enabled: b.kafkaEnabled, OnBadCertificate: b.onBadCertificate,
+		Enabled: b.kafkaEnabled, OnBadCertificate: b.onBadCertificate, CheckSafeguards: b.members.CheckSafeguards,
 		Slots: b.budgets.tcp, ConnectionRate: l.HandshakeRate,
 		InFlightBytes: int(l.ConnInFlight), Log: b.log, Registerer: b.reg,
 	}

@@ -31,6 +31,9 @@ var kafkaSettings = []driver.Setting{
 	{Key: "log.cleaner.backoff.ms", Value: "200"},
 	{Key: "log.cleaner.dedupe.buffer.size", Value: "2097152"},
 	{Key: "transaction.abort.timed.out.transaction.cleanup.interval.ms", Value: "500"},
+	{Key: "group.consumer.assignment.interval.ms", Value: "0"},
+	{Key: "group.consumer.max.session.timeout.ms", Value: "1800000"},
+	{Key: "group.consumer.session.timeout.ms", Value: "1800000"},
 	{Key: "offsets.topic.num.partitions", Value: "1"},
 	{Key: "transaction.state.log.num.partitions", Value: "1"},
 	{Key: "log.segment.delete.delay.ms", Value: "60000"}, // the default, which topics show
@@ -69,7 +72,7 @@ func startTrunkline(ctx context.Context, t *testing.T) (addr string) {
 	require.NoError(t, err)
 	c, err := localcluster.Up(ctx, localcluster.Spec{
 		Dir: dir, Brokers: 1, Binary: filepath.Join(bin, "trunklined"), Tied: true, Kafka: true,
-		Config: map[string]string{"topics.retain_every": time.Second.String()},
+		Config: map[string]string{"topics.retain_every": time.Second.String(), "kafka.consumer_session_timeout": "30m"},
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() {

@@ -36,11 +36,15 @@ func (s *session) commitRequest(step Step) *kmsg.OffsetCommitRequest {
 	return req
 }
 
-// fetchOffsets: group, stable, at (a list; by default all).
+// fetchOffsets: group, member, generation, stable, at (a list; by default all).
 func (s *session) fetchOffsets(step Step) { s.show(s.ask(s.offsetsRequest(step))) }
 
 func (s *session) offsetsRequest(step Step) *kmsg.OffsetFetchRequest {
 	g := kmsg.OffsetFetchRequestGroup{Group: s.group(step).name, MemberEpoch: -1}
+	if _, ok := step.Lookup("member"); ok && step.Verb() == "offsets" {
+		m := s.group(step).member(step)
+		g.MemberID, g.MemberEpoch = &m.id, m.claimedGeneration(step)
+	}
 	req := &kmsg.OffsetFetchRequest{Version: versionOf(step, 10), Group: g.Group, RequireStable: step.Has("stable")}
 	if _, some := step.Lookup("at"); some || req.Version < 2 {
 		for topic, partitions := range placesByTopic(step) {

@@ -41,6 +41,7 @@ var themes = []theme{
 		(*generator).transact, (*generator).transact, (*generator).transact, (*generator).transact, (*generator).fetch, (*generator).listOffsets,
 	}},
 	{[]string{""}, []func(*generator){(*generator).membership, (*generator).membership, (*generator).membership, (*generator).groupOffsets}},
+	{[]string{""}, []func(*generator){(*generator).consumerGroups, (*generator).consumerGroups, (*generator).consumerGroups}},
 	{[]string{""}, []func(*generator){(*generator).groupOffsets, (*generator).groupOffsets, (*generator).sendOffsets}},
 	{[]string{"", "cleanup.policy=compact"}, []func(*generator){(*generator).configure, (*generator).changeTopic, (*generator).produce}},
 	{[]string{

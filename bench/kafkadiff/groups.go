@@ -39,6 +39,7 @@ type member struct {
 	accepted   kmsg.JoinGroupRequest // the last request that succeeded
 	protocol   string
 	joining    <-chan kmsg.Response // not nil while its JoinGroup waits
+	consumer   *consumerState       // nil unless it is a member by KIP-848
 }
 
 func (s *session) group(step Step) *group {
@@ -324,6 +325,12 @@ func (s *session) deleteGroup(step Step) {
 
 func (s *session) removeGroup(name string) {
 	g := s.groups[name]
+	for _, m := range g.members {
+		if m.consumer != nil {
+			m.generation = -1
+			s.beat(m, m.heartbeatRequest(g))
+		}
+	}
 	for _, id := range s.view(g).ids {
 		s.ask(&kmsg.LeaveGroupRequest{Group: g.name, MemberID: id})
 	}

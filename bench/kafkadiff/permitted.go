@@ -71,6 +71,12 @@ var Permitted = differential.Permissions[observation]{
 			"the subscriptions of the current members, not by those of the last generation.",
 	},
 	{
+		Name: "Member epochs",
+		Text: "With KIP-848, a member whose partitions stay keeps its epoch, which saves writes. The assignors may choose other " +
+			"owners, and ignore racks. A heartbeat to a group that is gone or classic gets `UNKNOWN_MEMBER_ID` instead of " +
+			"`GROUP_ID_NOT_FOUND`, so that the member joins again. A group has no timeouts of its own.",
+	},
+	{
 		Name: "Settings", Judge: settingsAsStored,
 		Text: "Broker configurations are read-only, because they come from a file. Topics are created on first use only with " +
 			"`kafka.auto_create_topics`, and have 3 replicas by default, or one on each broker if there are fewer. " +

@@ -86,6 +86,9 @@ var verbs = map[string]func(*session, Step){
 	"transactions":  (*session).describeTransactions,
 	"producers":     (*session).describeProducers,
 
+	"subscribe":          (*session).subscribe,
+	"consumer-heartbeat": (*session).consumerHeartbeat,
+
 	"join":           (*session).join,
 	"rebalance":      (*session).rebalance,
 	"sync":           (*session).sync,

@@ -52,6 +52,16 @@ func groupCalls(topic string) map[string]groupCall {
 		"GroupHeartbeat": func(ctx context.Context, p *backend.Principal, group string) error {
 			return p.GroupHeartbeat(ctx, group, backend.GroupIdentity{}, 1)
 		},
+		"ConsumerHeartbeat": func(ctx context.Context, p *backend.Principal, group string) error {
+			_, err := p.ConsumerHeartbeat(ctx, backend.ConsumerHeartbeatRequest{Group: group, Identity: backend.GroupIdentity{MemberID: "m"}, Epoch: 1})
+			if err != nil && backend.AsError(err).Code == protocol.CodeUnsupported { // the level is checked after the rights
+				return nil
+			}
+			return err
+		},
+		"CheckMemberEpoch": func(ctx context.Context, p *backend.Principal, group string) error {
+			return p.CheckMemberEpoch(ctx, group, "m", 1)
+		},
 		"LeaveGroup": func(ctx context.Context, p *backend.Principal, group string) error {
 			return firstError(p.LeaveGroup(ctx, group, []backend.GroupIdentity{{}}))
 		},
@@ -96,7 +106,7 @@ func groupRows() map[string]map[string]row {
 		all[method] = map[string]row{}
 		for prefix, by := range map[string][]string{"billing": billing, "other": other} {
 			switch method {
-			case "FindCoordinator", "DescribeGroup":
+			case "FindCoordinator", "DescribeGroup", "CheckMemberEpoch":
 				by = append(slices.Clone(by), "observe")
 			case "FetchOffsets", "FetchStableOffsets":
 				by = append(slices.Clone(by), "observe")

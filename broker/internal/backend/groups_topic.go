@@ -13,6 +13,7 @@ func (b *Backend) newGroups() *kafkagroup.Coordinator {
 	return kafkagroup.New(kafkagroup.Config{
 		Now: b.cfg.Now, Log: b.cfg.Log, Timeouts: b.cfg.GroupTimeouts, CheckSafeguards: b.checkSafeguards,
 		Partition: b.cfg.InternalReplicas(protocol.GroupsTopic), Budgets: b.cfg.Budgets,
+		Metadata: func() wire.Metadata { return b.cfg.Meta.Metadata() },
 		TopicName: func(id protocol.TopicID) string {
 			if t, known := b.cfg.Meta.Topic(id); known || b.cfg.Meta.Deleted(id) {
 				return t.Name

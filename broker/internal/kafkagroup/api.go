@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // Partition is a replica of the groups topic.
@@ -23,7 +24,8 @@ type Config struct {
 	// TopicName returns the name of a topic, or "" if it has been deleted. A topic that this broker does not know yet
 	// must get a name that no client has a right to.
 	TopicName func(protocol.TopicID) string
-	Now       func() time.Time // for stored times; sessions use the monotonic clock
+	Metadata  func() wire.Metadata // its topics are in the order of their names
+	Now       func() time.Time     // for stored times; sessions use the monotonic clock
 	Log       *slog.Logger
 	// CheckSafeguards returns an error until the partitions that are led here write state.VersionSafeguards.
 	CheckSafeguards func() error
@@ -68,6 +70,15 @@ const (
 	ErrTooManyOffsets       Error = "the commit is too large, or the group has reached its limit of offsets"
 	ErrMetadataTooLarge     Error = "the offset's metadata is too large"
 	ErrSubscribed           Error = "the group subscribes to the topic"
+
+	ErrFencedEpoch         Error = "the member is in another epoch, and must give up its partitions and join again"
+	ErrStaleEpoch          Error = "the member is in another epoch"
+	ErrUnreleasedInstance  Error = "the member that has the instance ID has not left the group"
+	ErrUnsupportedAssignor Error = "the assignor must be uniform or range"
+	ErrInvalidRegex        Error = "the regular expression is invalid"
+	ErrTopicForbidden      Error = "the member subscribes to a topic that it may not consume as this group"
+	ErrNotUpgradable       Error = "the group cannot change its protocol while it has members that are not plain consumers"
+	ErrCommitVersion       Error = "a member of the consumer protocol must use OffsetCommit version 9 or later"
 )
 
 // ErrStaleConnection refuses the offsets of a transaction. It has no code, because the connection must be closed.
@@ -130,10 +141,13 @@ type CommitRequest struct {
 	Transaction *state.Transaction
 	// Connected is when the producer's connection was opened. It is set only if its transactions share an epoch.
 	Connected time.Time
+	// ClassicOnly is set if the client would not understand ErrStaleEpoch.
+	ClassicOnly bool
 }
 
 // Description is a group at one moment. The caller must not change the slices of its members.
 type Description struct {
 	Name string
 	grouprecord.Group
+	TopicName func(protocol.TopicID) string // see Config
 }

@@ -59,7 +59,7 @@ func (c *Coordinator) update(ctx context.Context, by Caller, name string, f func
 	return s, err
 }
 
-// inspect is update for an f that queues no records. It does not wait for earlier ones.
+// inspect is update for an f that seldom queues records. It neither checks that there is room for them, nor waits.
 func (c *Coordinator) inspect(ctx context.Context, by Caller, name string, f func(*group) error) (*store, error) {
 	if len(name) > grouprecord.MaxNameBytes {
 		return nil, ErrInvalidName

@@ -32,6 +32,8 @@ type group struct {
 	arrived bool        // a member has joined since its timer was set
 	series  rebalances
 
+	consumerGroup
+
 	offsets        map[protocol.TopicPartition]int // the offsetSize of each; nil until they are needed
 	offsetBytes    int                             // their sum
 	written        <-chan struct{}                 // closed when the group's last record is committed
@@ -51,6 +53,12 @@ type member struct {
 
 	join chan reply[JoinResult] // not nil while its join waits
 	sync chan reply[SyncResult] // not nil while its sync waits
+
+	// Only a group of type Consumer uses the following.
+	deadline   *time.Timer // see setDeadline
+	resolved   resolution
+	reconciled bool // it has its target and nothing else
+	confirmed  bool // it has reported that it has exactly what is assigned
 }
 
 func (m *member) set(r grouprecord.Member) { m.Member, m.size = r, memberSize(&r) }
@@ -75,8 +83,13 @@ func (g *group) load() error {
 		g.touch(m)
 	}
 	g.Members = nil
+	if g.Type == grouprecord.Consumer {
+		g.adoptMembers()
+	}
 	g.recharge()
 	switch g.State {
+	case grouprecord.Reconciling:
+		g.beginSeries()
 	case grouprecord.PreparingRebalance:
 		g.beginSeries()
 		g.schedule(&g.timer, g.rebalanceTimeout(), g.completeJoin)
@@ -101,6 +114,11 @@ func (g *group) skipLostGenerations() {
 	}
 	g.Generation = (g.Generation + int32(recoveries-g.Recoveries)*generationStep) & math.MaxInt32
 	if g.Recoveries = recoveries; g.State != grouprecord.Empty {
+		if g.Type == grouprecord.Consumer {
+			for _, m := range g.Members {
+				g.noteRemoval(m.ID)
+			}
+		}
 		g.Members, g.Protocol, g.Leader = nil, "", ""
 		g.setState(grouprecord.Empty)
 		g.save()
@@ -123,6 +141,7 @@ func (g *group) unload() {
 	cancel(&g.timer)
 	for _, m := range slices.Concat(g.members, g.pending) {
 		cancel(&m.session)
+		cancel(&m.deadline)
 	}
 	g.s.mu.Lock()
 	defer g.s.mu.Unlock()
@@ -155,10 +174,11 @@ func (g *group) setState(s grouprecord.State) { g.State, g.StateTime = s, g.s.c.
 func (g *group) save(with ...batch.Record) {
 	r := g.Group
 	for _, m := range g.members {
-		if !m.isNew {
+		if !m.isNew && g.Type != grouprecord.Consumer {
 			r.Members = append(r.Members, m.Member)
 		}
 	}
+	with, g.unsaved = append(with, g.unsaved...), nil
 	records := append(with, batch.Record{Key: grouprecord.GroupKey(g.name), Value: r.Append(nil)})
 	g.written = g.s.Writer.EnqueueFor(g.Owner, records...)
 	g.recharge()
@@ -215,13 +235,18 @@ func (g *group) identify(id Identity) (*member, error) {
 	return m, nil
 }
 
-// identifyIn is identify for a request that is valid only in one generation.
+// identifyIn is identify for a classic request that is valid only in one generation.
 func (g *group) identifyIn(generation int32, id Identity) (*member, error) {
 	m, err := g.identify(id)
-	if err == nil && generation != g.Generation {
+	switch mixed := g.Type == grouprecord.Consumer; {
+	case err != nil:
+		return nil, err
+	case mixed && !m.IsClassic():
+		return nil, ErrUnknownMember
+	case mixed && generation != m.Epoch, !mixed && generation != g.Generation:
 		return nil, ErrIllegalGeneration
 	}
-	return m, err
+	return m, nil
 }
 
 // schedule replaces a timer of the group by one that calls f with the group locked.

@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -28,6 +29,7 @@ const (
 // testTimeouts differ from the defaults.
 var testTimeouts = Timeouts{
 	MinSession: 2 * time.Second, MaxSession: time.Hour, InitialDelay: 100 * time.Millisecond, Retention: 24 * time.Hour,
+	ConsumerSession: testSession,
 }
 
 // partition stores the group "g".
@@ -49,6 +51,8 @@ type world struct {
 	part    *partition
 	deleted atomic.Uint64 // the ID of a topic
 	level   error         // the result of CheckSafeguards
+
+	metadata atomic.Pointer[wire.Metadata]
 }
 
 const poolBytes = 32 << 20
@@ -65,6 +69,7 @@ func simulate(t *testing.T, test func(*world)) {
 			CheckSafeguards: func() error { return w.level },
 			Now:             time.Now, Log: slog.New(slog.DiscardHandler), Timeouts: testTimeouts,
 			Partition: func(p protocol.Partition) (Partition, bool) { return w.part, p == grouprecord.PartitionOf(name) },
+			Metadata:  func() wire.Metadata { return *w.metadata.Load() },
 			TopicName: func(id protocol.TopicID) string {
 				if uint64(id) == w.deleted.Load() {
 					return ""

@@ -92,18 +92,23 @@ func (g *group) join(account string, r *JoinRequest, replies chan reply[JoinResu
 	if err != nil {
 		return err
 	}
+	if g.Type == grouprecord.Consumer && len(g.members) == 0 {
+		g.Type, g.Protocol, claimed = grouprecord.Classic, "", true
+	}
 	if claimed {
 		g.save()
 	}
 	switch {
-	case first && old != nil:
-		g.replaceStatic(old, r, replies)
 	case first && r.RequireID && r.Member.InstanceID == "":
 		m := &member{}
 		m.set(r.Member)
 		g.pending = append(g.pending, m)
 		g.touch(m)
 		answer(g, &replies, JoinResult{MemberID: m.ID}, ErrMemberIDRequired)
+	case g.Type == grouprecord.Consumer:
+		return g.joinMixed(old, r, replies)
+	case first && old != nil:
+		g.replaceStatic(old, r, replies)
 	case first || g.removePending(old):
 		m := &member{isNew: true, join: replies}
 		m.set(r.Member)
@@ -134,7 +139,7 @@ func (g *group) accepts(r *JoinRequest) bool {
 
 func (g *group) allSupport(name string, except *member) bool {
 	return !slices.ContainsFunc(g.members, func(m *member) bool {
-		return m != except && !slices.ContainsFunc(m.Protocols, func(p grouprecord.Protocol) bool { return p.Name == name })
+		return m != except && m.IsClassic() && !slices.ContainsFunc(m.Protocols, func(p grouprecord.Protocol) bool { return p.Name == name })
 	})
 }
 

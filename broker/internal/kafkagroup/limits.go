@@ -19,12 +19,14 @@ type Timeouts struct {
 	InitialDelay time.Duration
 	// Retention is how long a group keeps an offset that it does not use.
 	Retention time.Duration
+	// ConsumerSession is the session timeout in the protocol of KIP-848, whose members cannot choose one.
+	ConsumerSession time.Duration
 }
 
 // DefaultTimeouts returns Kafka's defaults, except for a shorter initial delay.
 func DefaultTimeouts() Timeouts {
 	return Timeouts{
-		MinSession: 6 * time.Second, MaxSession: 30 * time.Minute,
+		MinSession: 6 * time.Second, MaxSession: 30 * time.Minute, ConsumerSession: 45 * time.Second,
 		InitialDelay: 250 * time.Millisecond, Retention: 7 * 24 * time.Hour,
 	}
 }
@@ -32,8 +34,16 @@ func DefaultTimeouts() Timeouts {
 // ExpiryInterval returns how often offsets are checked against the retention.
 func (t Timeouts) ExpiryInterval() time.Duration { return min(10*time.Minute, t.Retention/2) }
 
+// ConsumerHeartbeatInterval returns the time between heartbeats in the protocol of KIP-848. The default is Kafka's.
+func (t Timeouts) ConsumerHeartbeatInterval() time.Duration {
+	return min(5*time.Second, t.ConsumerSession/9)
+}
+
 const (
 	maxInitialDelays = 12
+	// reconcileInterval is the heartbeat interval of a member that has not reached its target, so that a partition does not
+	// stay without an owner for long.
+	reconcileInterval = 500 * time.Millisecond
 	// unloadInterval is how often groups without members are removed from memory.
 	unloadInterval = time.Minute
 )
@@ -43,9 +53,10 @@ const (
 	maxMembers         = 2000 // including those that have only fetched an ID
 	maxProtocols       = 32   // of one member
 	maxTextBytes       = 1024 // of an instance ID, a protocol type or a protocol's name
+	maxRegexBytes      = 8 << 10
 	maxMemberBytes     = 4 << 20
 	maxAssignmentBytes = 4 << 20
-	maxOffsets         = 50_000
+	maxOffsets         = 50_000   // and partitions to which a group of type Consumer subscribes
 	maxOffsetBytes     = 32 << 20 // which also bounds the answer to a request for all of them
 	maxCommitBytes     = 4 << 20
 )
@@ -57,10 +68,11 @@ const (
 
 )
 
-// The estimated memory of a loaded group without its members, and of each of its offsets.
+// The estimated memory of a loaded group without its members, of each of its offsets, and of each partition that it assigns.
 const (
-	groupMemory  = 512
-	offsetMemory = 48
+	groupMemory     = 512
+	offsetMemory    = 48
+	partitionMemory = 128
 )
 
 // usage is what groups count against the bounds of their partition, and against the broker's pool of memory.
@@ -115,7 +127,10 @@ func (g *group) checkRoom(account string, growth usage) error {
 
 // memberSize estimates the memory of a member without its assignment. It is more than the size of its encoding.
 func memberSize(m *grouprecord.Member) int {
-	n := 512 + len(m.ID) + len(m.InstanceID) + len(m.ClientID) + len(m.ClientHost)
+	n := 512 + len(m.ID) + len(m.InstanceID) + len(m.ClientID) + len(m.ClientHost) + len(m.Rack) + len(m.Regex)
+	for _, t := range m.Names {
+		n += 16 + len(t)
+	}
 	for _, p := range m.Protocols {
 		n += 40 + len(p.Name) + len(p.Metadata)
 	}
@@ -133,7 +148,7 @@ func (g *group) sizes() (members, assignments int) {
 	for _, m := range g.pending {
 		members += m.size
 	}
-	return members, assignments
+	return members, assignments + max(g.partitions, len(g.holders))*partitionMemory
 }
 
 // recharge brings the group's share of the store's usage up to date.

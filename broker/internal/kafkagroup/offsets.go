@@ -122,6 +122,8 @@ func (g *group) checkCommitter(r *CommitRequest) error {
 		return nil
 	case !g.exists:
 		return ErrNotFound
+	case g.Type == grouprecord.Consumer:
+		return g.checkConsumerCommit(r)
 	}
 	m, err := g.identifyIn(r.Generation, r.Identity)
 	if err != nil {

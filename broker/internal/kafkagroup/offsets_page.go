@@ -68,10 +68,11 @@ func (p *offsetPage) add(v *keyindex.View, k grouprecord.Key, e *keyindex.Entry)
 		return err
 	}
 	if k.Group != p.group {
-		if p.assignees, err = readAssignees(v, k.Group); err != nil {
+		g, _, err := readGroup(v, k.Group)
+		if err != nil {
 			return err
 		}
-		p.group = k.Group
+		p.group, p.assignees = k.Group, g.Assignees(p.topicName)
 	}
 	consumer := p.assignees[grouprecord.NamedPartition{Topic: topic, Partition: k.Partition.Partition}]
 	p.out.Offsets = append(p.out.Offsets, wire.GroupOffset{
@@ -79,17 +80,4 @@ func (p *offsetPage) add(v *keyindex.View, k grouprecord.Key, e *keyindex.Entry)
 	})
 	p.bytes += len(k.Group) + len(topic) + len(o.Metadata) + len(consumer)
 	return nil
-}
-
-func readAssignees(v *keyindex.View, group string) (map[grouprecord.NamedPartition]string, error) {
-	e, err := v.Entry(grouprecord.GroupKey(group))
-	if err != nil || e == nil || e.Deleted {
-		return nil, err
-	}
-	value, err := v.Value(e)
-	if err != nil {
-		return nil, err
-	}
-	g, err := grouprecord.ParseGroup(value)
-	return g.Assignees(), err
 }

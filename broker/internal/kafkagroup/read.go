@@ -17,7 +17,7 @@ func (c *Coordinator) Describe(ctx context.Context, by Caller, name string) (d D
 		if !g.exists {
 			return ErrNotFound
 		}
-		d = Description{name, g.Group}
+		d = Description{name, g.Group, c.cfg.TopicName}
 		d.Members = g.memberRecords()
 		return nil
 	})
@@ -39,7 +39,7 @@ func (c *Coordinator) List(ctx context.Context, by Caller) (all []Description, e
 				name, topics := names.Shown(by.Tenancy, name), c.topicNames(r)
 				if by.Authorize == nil || by.Authorize(name, r.Owner, topics) == nil && !by.foreign(name, r.Owner, topics) {
 					r.Members = nil
-					all = append(all, Description{name, *r})
+					all = append(all, Description{name, *r, c.cfg.TopicName})
 				}
 			})
 		})
@@ -129,8 +129,28 @@ func readGroup(v *keyindex.View, name string) (r grouprecord.Group, exists bool,
 	if b == nil {
 		return r, false, err
 	}
-	r, err = grouprecord.ParseGroup(bytes.Clone(b))
+	r, err = parseGroup(v, name, bytes.Clone(b))
 	return r, err == nil, err
+}
+
+// parseGroup parses a group's record, and adds the members that have records of their own.
+func parseGroup(v *keyindex.View, name string, b []byte) (grouprecord.Group, error) {
+	r, err := grouprecord.ParseGroup(b)
+	if err != nil || r.Type != grouprecord.Consumer || r.State == grouprecord.Empty {
+		return r, err
+	}
+	err = scan(v, grouprecord.MemberKey(grouprecord.KindMember, name, ""), func(_ grouprecord.Key, b []byte) error {
+		m, err := grouprecord.ParseMember(bytes.Clone(b))
+		if err == nil {
+			b, err = value(v, grouprecord.MemberKey(grouprecord.KindProgress, name, m.ID))
+		}
+		if err == nil {
+			m.Progress, err = grouprecord.ParseProgress(b)
+		}
+		r.Members = append(r.Members, m)
+		return err
+	})
+	return r, err
 }
 
 func readOffsets(v *keyindex.View, name string, partitions []protocol.TopicPartition) (found []Offset, _ error) {
@@ -172,7 +192,7 @@ func scan(v *keyindex.View, prefix []byte, visit func(grouprecord.Key, []byte) e
 // scanGroups visits all groups. The members of a record are valid only during the call.
 func scanGroups(v *keyindex.View, visit func(name string, r *grouprecord.Group)) error {
 	return scan(v, grouprecord.GroupKey(""), func(key grouprecord.Key, b []byte) error {
-		r, err := grouprecord.ParseGroup(b)
+		r, err := parseGroup(v, key.Group, b)
 		if err == nil {
 			visit(key.Group, &r)
 		}

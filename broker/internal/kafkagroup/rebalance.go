@@ -10,6 +10,10 @@ import (
 
 // rebalance begins a rebalance unless one is being prepared, and completes its joins if no member is missing.
 func (g *group) rebalance() {
+	if g.Type == grouprecord.Consumer {
+		g.publish()
+		return
+	}
 	if g.settled() {
 		g.beginSeries()
 	}
@@ -112,6 +116,8 @@ func (c *Coordinator) Sync(ctx context.Context, by Caller, r SyncRequest) (SyncR
 		switch {
 		case err != nil:
 			return err
+		case g.Type == grouprecord.Consumer:
+			return g.syncMixed(m, &r, replies)
 		case r.ProtocolType != "" && r.ProtocolType != g.ProtocolType || r.Protocol != "" && r.Protocol != g.Protocol:
 			return ErrInconsistentProtocol
 		case g.State == grouprecord.PreparingRebalance:

@@ -17,7 +17,10 @@ func (c *Coordinator) Heartbeat(ctx context.Context, by Caller, name string, id 
 		if err != nil {
 			return err
 		}
-		if g.touch(m); g.State == grouprecord.PreparingRebalance {
+		if g.touch(m); g.Type == grouprecord.Consumer {
+			return g.heartbeatMixed(m)
+		}
+		if g.State == grouprecord.PreparingRebalance {
 			return ErrRebalancing
 		}
 		return nil
@@ -82,6 +85,9 @@ func (g *group) removeIf(match func(*member) bool) bool {
 	g.members = slices.DeleteFunc(g.members, func(m *member) bool {
 		if !match(m) {
 			return false
+		}
+		if g.Type == grouprecord.Consumer {
+			g.release(m)
 		}
 		cancel(&m.session)
 		answer(g, &m.join, JoinResult{}, ErrUnknownMember)

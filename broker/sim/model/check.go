@@ -30,6 +30,7 @@ func Check(h *History) []Violation {
 	c.checkCalls()
 	c.checkPasswords()
 	c.checkImports()
+	c.checkOwnerships()
 	return append(c.found, checkSites(h)...)
 }
 

@@ -22,6 +22,7 @@ type History struct {
 	Calls         []*Call
 	Subscriptions []*DeviceSubscription
 	JobCounts     []JobCount
+	Ownerships    []*Ownership
 	Holds         []*Hold
 	Health        []*Health
 	Copies        []Copy

@@ -105,8 +105,8 @@ var actions = []action{
 	{"kafka", 3, "kafka-transact" + onAny + " key=$key also?=$log,queue,bucket,table count?=2|10 hold?=100ms|3s abort? classic? " +
 		"times?=3|6"},
 	{"kafka", 2, "kafka-transact" + onAny + " key=$key hold=3s &"},
-	{"kafka", 2, "kafka-copy" + onLog + running + " classic? &"},
-	{"kafka", 3, "kafka-consume" + onAny + running + " &"},
+	{"kafka", 2, "kafka-copy" + onLog + running + " classic? assignor?=uniform|range &"},
+	{"kafka", 3, "kafka-consume" + onAny + running + " assignor?=uniform|range second?=classic|uniform|range &"},
 	{"kafka", 3, "kafka-read" + onAny + " pause?=50ms|1s"},
 	{"kafka", 2, "kafka-configure topic=$log,table native? set=" + kafkaSettings},
 	{"kafka", 1, "kafka-forget" + onAny + " offsets?"},

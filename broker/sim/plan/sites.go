@@ -37,7 +37,7 @@ var traffic = []string{
 	strings.Replace(keepTransacting, "also?", "also", 1),
 	"kafka-transact" + onAny + " key=$key also=$log,queue,bucket,table count=2 hold=3s classic? &",
 	"subscribe" + onAny + " for=30s &",
-	"kafka-consume" + onAny + " for=30s &",
+	"kafka-consume" + onAny + " for=30s assignor?=uniform second?=uniform &",
 	"watch" + onKeys + " for=30s resume? &",
 	"lock" + onKeys + " hold=2s &",
 }

@@ -133,6 +133,7 @@ func (w *world) brokerConfig(at *site, id int) broker.Config {
 	}
 	if w.config.Has("kafka") {
 		cfg.Kafka.Listen, cfg.Kafka.InitialRebalanceDelay = endpoint(at.base+id, kafkaPort), w.config.Duration("rebalance-delay")
+		cfg.Kafka.ConsumerSessionTimeout = 6 * time.Second
 	}
 	if w.config.Has("mqtt") {
 		cfg.MQTT.Listen, cfg.MQTT.EventsTopic = endpoint(at.base+id, mqttPort), eventsTopic

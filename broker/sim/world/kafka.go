@@ -188,7 +188,7 @@ func (w *world) receiveKafka(r *model.Consumer, record *kgo.Record) *model.Deliv
 }
 
 // rebalanced lists the errors after which a member of a group joins it again.
-var rebalanced = []error{kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID}
+var rebalanced = []error{kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID, kerr.StaleMemberEpoch}
 
 // outlives reports whether a consumer carries on after an error that a promotion may have caused. It must miss nothing new.
 func (c *call) outlives(ctx context.Context, err error) bool {
@@ -202,10 +202,36 @@ func (c *call) group(purpose string) string {
 	return c.record.Tenant + "-" + c.topic.Name + "-" + purpose
 }
 
+// kafkaConsume runs a member of a group. With the argument second, another member joins 1 s later, with that assignor
+// of KIP-848 or with the classic protocol.
 func (c *call) kafkaConsume() error {
+	if c.Text("second") == "" {
+		return c.kafkaMember(c.Text("assignor"))
+	}
+	second := make(chan error, 1)
+	go func() {
+		wait.For(c.ctx, time.Second)
+		second <- c.kafkaMember(c.Text("second"))
+	}()
+	return cmp.Or(c.kafkaMember(c.Text("assignor")), <-second)
+}
+
+// groupOptions adds the options that select KIP-848, if the assignor is one of its own.
+func groupOptions(assignor string, opts ...kgo.Opt) []kgo.Opt {
+	switch assignor {
+	case "uniform":
+		return append(opts, kgo.ServerSideBalancer())
+	case "range":
+		return append(opts, kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer()))
+	}
+	return opts
+}
+
+func (c *call) kafkaMember(assignor string) error {
 	group := c.group("consume")
 	r := c.newConsumer(model.Subscriber, group)
 	defer c.stop(r, false)
+	owned := &ownerships{c.world, r, map[int32]*model.Ownership{}}
 	return c.withKafka(func(kc *kgo.Client) error {
 		ctx, cancel := c.lifetime()
 		defer cancel()
@@ -215,7 +241,7 @@ func (c *call) kafkaConsume() error {
 			fetched.EachRecord(func(record *kgo.Record) { deliveries = append(deliveries, c.receiveKafka(r, record)) })
 			err := fetched.Err()
 			if len(deliveries) > 0 {
-				err = cmp.Or(kc.CommitRecords(ctx, fetched.Records()...), err)
+				err = cmp.Or(owned.commit(ctx, kc, fetched.Records()), err)
 			}
 			kc.AllowRebalance()
 			for _, d := range deliveries {
@@ -226,7 +252,8 @@ func (c *call) kafkaConsume() error {
 				return untilEnd(ctx, err)
 			}
 		}
-	}, kgo.ConsumerGroup(group), kgo.ConsumeTopics(c.topic.Name), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll())
+	}, groupOptions(assignor, kgo.ConsumerGroup(group), kgo.ConsumeTopics(c.topic.Name), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
+		kgo.OnPartitionsAssigned(owned.assigned), kgo.OnPartitionsRevoked(owned.revoked), kgo.OnPartitionsLost(owned.revoked))...)
 }
 
 // kafkaCopy publishes a result for each record, in a transaction with the group's offsets.
@@ -236,8 +263,9 @@ func (c *call) kafkaCopy() error {
 	}
 	group := c.group("copy")
 	defer c.stop(c.newConsumer(model.Processor, group), false)
-	s, err := kgo.NewGroupTransactSession(c.kafkaOptions(c.record.Tenant, kgo.ConsumerGroup(group), kgo.ConsumeTopics(c.topic.Name),
-		kgo.TransactionalID(fmt.Sprint(c.record.App, "-", c.unique())))...)
+	opts := groupOptions(c.Text("assignor"), kgo.ConsumerGroup(group), kgo.ConsumeTopics(c.topic.Name),
+		kgo.TransactionalID(fmt.Sprint(c.record.App, "-", c.unique())))
+	s, err := kgo.NewGroupTransactSession(c.kafkaOptions(c.record.Tenant, opts...)...)
 	if err != nil {
 		return err
 	}

@@ -186,6 +186,7 @@ func (c *call) kafkaInspect() error {
 		errorOf(admin.DescribeAllLogDirs(ctx, partitions)), errorOf(admin.ListPartitionReassignments(ctx, partitions)),
 		unless(errorOf(admin.DescribeProducers(ctx, partitions)), kerr.TopicAuthorizationFailed), // Kafka too asks for the right to read.
 		errorOf(admin.ListTransactions(ctx, nil, nil)),
+		errorOf(admin.DescribeConsumerGroups(ctx, append(groups.Names(), "none")...)),
 		errorOf(admin.DescribeTransactions(ctx, "none")),
 		errorOf(admin.OffsetForLeaderEpoch(ctx, kadm.OffsetForLeaderEpochRequest{c.topic.Name: {0: 1}})))
 	for _, group := range groups.Names() {

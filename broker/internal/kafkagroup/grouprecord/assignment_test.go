@@ -14,11 +14,11 @@ func TestAssignees(t *testing.T) {
 	whole := a.AppendTo(nil)
 	want := map[NamedPartition]string{{"a", 0}: "static", {"a", 2}: "static", {"b", 1}: "static"}
 	g := Group{ProtocolType: "consumer", Members: []Member{{ID: "m", InstanceID: "static", Assignment: whole}}}
-	require.Equal(t, want, g.Assignees())
+	require.Equal(t, want, g.Assignees(nil))
 	for n := range whole {
 		g.Members[0].Assignment = whole[:n]
-		require.Subset(t, want, g.Assignees(), "cut to %d bytes", n)
+		require.Subset(t, want, g.Assignees(nil), "cut to %d bytes", n)
 	}
 	g.ProtocolType = "connect"
-	require.Empty(t, g.Assignees())
+	require.Empty(t, g.Assignees(nil))
 }

@@ -5,6 +5,8 @@
 //
 //	'g' name                                              a [Group]
 //	'o' u16 length, name, u64 topic ID, u32 partition     an [Offset]
+//	'm' u16 length, name, member ID                       a [Member] of a group of type Consumer
+//	'p' u16 length, name, member ID                       its [Progress]
 //
 // A value is a version byte followed by the fields of its struct in order. Numbers are varints, and strings and lists
 // begin with their length. A later release may append fields without changing the version, and may add kinds of keys.
@@ -42,21 +44,33 @@ const (
 	PreparingRebalance  State = 1 // it waits for its members to join again
 	CompletingRebalance State = 2 // it waits for the assignment from its leader
 	Stable              State = 3
+	Reconciling         State = 4 // members of a group of type Consumer have not reached their targets
 )
 
 // String returns Kafka's name of the state.
 func (s State) String() string {
-	if s > Stable {
+	if s > Reconciling {
 		return "Unknown"
 	}
-	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable"}[s]
+	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Reconciling"}[s]
 }
 
 // Type is the protocol by which a group's members coordinate. The values are stored.
 type Type uint8
 
-// Classic is the protocol in which one member computes the assignment.
-const Classic Type = 0
+// The types of groups.
+const (
+	Classic  Type = 0 // one member computes the assignment
+	Consumer Type = 1 // the coordinator computes it (KIP-848), and each member has records of its own
+)
+
+// String returns Kafka's name of the type.
+func (t Type) String() string {
+	if t == Consumer {
+		return "consumer"
+	}
+	return "classic"
+}
 
 // Group is the value of a group record.
 type Group struct {
@@ -85,6 +99,10 @@ type Member struct {
 	Protocols       []Protocol // in order of preference
 	Topics          []string   // to which a consumer subscribes, as far as it may consume them
 	Assignment      []byte     // opaque
+
+	// Only a group of type Consumer uses the following.
+	Subscription
+	Progress
 }
 
 // Protocol is an assignor that a member supports, with the member's opaque input to it.
@@ -118,8 +136,10 @@ type Kind byte
 
 // The kinds of records.
 const (
-	KindGroup  Kind = 'g'
-	KindOffset Kind = 'o'
+	KindGroup    Kind = 'g'
+	KindOffset   Kind = 'o'
+	KindMember   Kind = 'm'
+	KindProgress Kind = 'p'
 )
 
 // Key is the parsed key of a record.
@@ -149,6 +169,8 @@ func ParseKey(b []byte) (Key, bool) {
 	switch {
 	case len(b) >= 1 && Kind(b[0]) == KindGroup:
 		return Key{Kind: KindGroup, Group: string(b[1:])}, true
+	case len(b) >= 3 && (Kind(b[0]) == KindMember || Kind(b[0]) == KindProgress) && len(b) > 3+int(be.Uint16(b[1:])):
+		return Key{Kind: Kind(b[0]), Group: string(b[3:][:be.Uint16(b[1:])])}, true
 	case len(b) >= 3 && Kind(b[0]) == KindOffset && len(b) == 3+int(be.Uint16(b[1:]))+12:
 		end := len(b) - 12
 		tp := protocol.TopicPartition{Topic: protocol.TopicID(be.Uint64(b[end:])), Partition: protocol.Partition(be.Uint32(b[end+8:]))}

@@ -27,9 +27,13 @@ func checkValue[T any](t *testing.T, value T, b []byte, parse func([]byte) (T, e
 func TestValues(t *testing.T) {
 	g := Group{
 		Owner: "o", State: Stable, StateTime: 1, Generation: 2, ProtocolType: "t", Protocol: "p", Leader: "m", Topics: []protocol.TopicID{3},
-		Members: []Member{{"m", "i", "c", "h", 4, 5, []Protocol{{"p", []byte{6}}}, []string{"a"}, []byte{7}}}, OffsetBytes: 8,
+		Members: []Member{{"m", "i", "c", "h", 4, 5, []Protocol{{"p", []byte{6}}}, []string{"a"}, []byte{7}, Subscription{}, Progress{}}}, OffsetBytes: 8,
 	}
 	checkValue(t, g, g.Append(nil), ParseGroup, "0100026f06020402740270026d020602026d026902630268080a0202700206020261020710")
+	m := Member{ID: "m", Subscription: Subscription{"r", "u", "x", []string{"a"}}}
+	checkValue(t, m, m.AppendMember(nil), ParseMember, "01026d0000000000000000027202750278020261")
+	p := Progress{Epoch: 2, PreviousEpoch: 1, Assigned: PartitionSet{{Topic: 3, Partition: 4}: 1}, Revoking: PartitionSet{}}
+	checkValue(t, p, p.AppendProgress(nil), ParseProgress, "0104020206080200")
 	o := Offset{1, -1, "m", 2, 3, "a"}
 	checkValue(t, o, o.Append(nil), ParseOffset, "010201026d04060261")
 }

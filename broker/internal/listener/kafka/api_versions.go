@@ -27,8 +27,11 @@ func (c *conn) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) *kms
 	default:
 		c.rdkafka = strings.Contains(req.ClientSoftwareName+req.ClientSoftwareVersion, "rdkafka") ||
 			strings.HasPrefix(req.ClientSoftwareName, "confluent-kafka")
+		atLevel9 := cfg.CheckSafeguards == nil || cfg.CheckSafeguards() == nil
 		for _, key := range slices.Sorted(maps.Keys(c.server.apis)) {
-			resp.ApiKeys = append(resp.ApiKeys, c.server.apis[key].versions())
+			if a := c.server.apis[key]; atLevel9 || !a.level9 {
+				resp.ApiKeys = append(resp.ApiKeys, a.versions())
+			}
 		}
 		// Clients use the second version of the transaction protocol only if they find this feature. It never changes,
 		// because the listener itself needs the cluster level that transactions need.
@@ -36,6 +39,12 @@ func (c *conn) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) *kms
 		resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: feature, MinVersion: 1, MaxVersion: level}}
 		resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: feature, MinVersionLevel: level, MaxVersionLevel: level}}
 		resp.FinalizedFeaturesEpoch = 1
+		if atLevel9 {
+			const feature = "group.version"
+			resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: feature, MinVersion: 1, MaxVersion: 1})
+			resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: feature, MinVersionLevel: 1, MaxVersionLevel: 1})
+			resp.FinalizedFeaturesEpoch = 2
+		}
 	}
 	return resp
 }

@@ -47,6 +47,8 @@ func apis() []*api {
 		serial(0, 5, (*conn).listGroups),
 		serial(0, 6, (*conn).describeGroups),
 		serial(0, 3, (*conn).deleteGroups),
+		level9(serial(0, 1, (*conn).consumerGroupHeartbeat)),
+		level9(serial(0, 1, (*conn).consumerGroupDescribe)),
 
 		// Transactions. Later versions of AddPartitionsToTxn are for Kafka's brokers.
 		serial(0, 3, (*conn).addPartitionsToTxn),
@@ -73,6 +75,7 @@ type api struct {
 	name     string
 	min, max int16
 	login    bool // it is served before authentication
+	level9   bool // it is advertised only from that cluster level
 	handle   func(*conn, context.Context, kmsg.Request) kmsg.Response
 	start    func(*conn, context.Context, kmsg.Request) (await func() kmsg.Response)
 }
@@ -112,6 +115,12 @@ func serial[Req kmsg.Request, Resp response](lowest, highest int16, handle func(
 func login[Req kmsg.Request, Resp response](lowest, highest int16, handle func(*conn, context.Context, Req) Resp) *api {
 	a := serial(lowest, highest, handle)
 	a.login = true
+	return a
+}
+
+// level9 hides a request while the cluster's level is lower. The backend refuses what it cannot store there.
+func level9(a *api) *api {
+	a.level9 = true
 	return a
 }
 

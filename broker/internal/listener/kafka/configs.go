@@ -81,15 +81,16 @@ func decimal[N int | int64 | uint32 | uint64](n N) string { return strconv.Forma
 
 // brokerKeyDocs tell an operator where a value comes from, since it cannot be changed through Kafka's protocol.
 var brokerKeyDocs = map[string]string{
-	"advertised.listeners":             "The listener that this client uses. It also serves SASL.",
-	"log.dirs":                         "Set by data_dir.",
-	"auto.create.topics.enable":        "Set by kafka.auto_create_topics.",
-	"num.partitions":                   "Set by kafka.default_partitions.",
-	"transaction.max.timeout.ms":       "Set by kafka.max_transaction_timeout.",
-	"offsets.retention.minutes":        "Set by kafka.offset_retention.",
-	"group.min.session.timeout.ms":     "Set by kafka.min_session_timeout.",
-	"group.max.session.timeout.ms":     "Set by kafka.max_session_timeout.",
-	"group.initial.rebalance.delay.ms": "Set by kafka.initial_rebalance_delay.",
+	"advertised.listeners":              "The listener that this client uses. It also serves SASL.",
+	"log.dirs":                          "Set by data_dir.",
+	"auto.create.topics.enable":         "Set by kafka.auto_create_topics.",
+	"num.partitions":                    "Set by kafka.default_partitions.",
+	"transaction.max.timeout.ms":        "Set by kafka.max_transaction_timeout.",
+	"offsets.retention.minutes":         "Set by kafka.offset_retention.",
+	"group.min.session.timeout.ms":      "Set by kafka.min_session_timeout.",
+	"group.max.session.timeout.ms":      "Set by kafka.max_session_timeout.",
+	"group.consumer.session.timeout.ms": "Set by kafka.consumer_session_timeout.",
+	"group.initial.rebalance.delay.ms":  "Set by kafka.initial_rebalance_delay.",
 }
 
 // brokerConfig describes this broker by those of Kafka's keys that have a counterpart. The empty name asks for the
@@ -124,6 +125,7 @@ func (c *conn) brokerConfig(ctx context.Context, name string) ([]configEntry, er
 	add("offsets.retention.check.interval.ms", kmsg.ConfigTypeLong, decimal(uint64(groups.ExpiryInterval().Milliseconds())))
 	add("group.min.session.timeout.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.MinSession.Milliseconds())))
 	add("group.max.session.timeout.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.MaxSession.Milliseconds())))
+	add("group.consumer.session.timeout.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.ConsumerSession.Milliseconds())))
 	add("group.initial.rebalance.delay.ms", kmsg.ConfigTypeInt, decimal(uint64(groups.InitialDelay.Milliseconds())))
 	scheme := "PLAINTEXT://"
 	if c.port.TLS != nil {

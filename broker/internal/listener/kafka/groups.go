@@ -31,6 +31,14 @@ var groupErrors = map[backend.GroupError]*kerr.Error{
 	backend.ErrTooManyOffsets:       kerr.InvalidCommitOffsetSize,
 	backend.ErrMetadataTooLarge:     kerr.OffsetMetadataTooLarge,
 	backend.ErrSubscribed:           kerr.GroupSubscribedToTopic,
+	backend.ErrFencedMemberEpoch:    kerr.FencedMemberEpoch,
+	backend.ErrStaleMemberEpoch:     kerr.StaleMemberEpoch,
+	backend.ErrUnreleasedInstance:   kerr.UnreleasedInstanceID,
+	backend.ErrUnsupportedAssignor:  kerr.UnsupportedAssignor,
+	backend.ErrInvalidRegex:         kerr.InvalidRegularExpression,
+	backend.ErrTopicForbidden:       kerr.TopicAuthorizationFailed,
+	backend.ErrNotUpgradable:        kerr.GroupIDNotFound,
+	backend.ErrCommitVersion:        kerr.UnsupportedVersion,
 }
 
 // groupErrorCode is errorCode for an error that concerns a whole group. Every failure of the broker becomes

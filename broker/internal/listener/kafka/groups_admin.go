@@ -12,8 +12,6 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 )
 
-const classicGroup = "classic"
-
 func (c *conn) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) *kmsg.ListGroupsResponse {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	groups, err := c.principal.ListGroups(ctx)
@@ -24,17 +22,15 @@ func (c *conn) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) *kms
 	passes := func(filter []string, value string) bool {
 		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(strings.TrimSpace(f), value) })
 	}
-	if !passes(req.TypesFilter, classicGroup) {
-		return resp
-	}
-	wanted := map[string]bool{} // both the filter and the list may be long
+	wanted := map[[2]string]bool{} // both the filter and the list may be long
 	for _, g := range groups {
-		state := g.State.String()
-		if _, known := wanted[state]; !known {
-			wanted[state] = passes(req.StatesFilter, state)
+		state, kind := g.State.String(), g.Type.String()
+		key := [2]string{state, kind}
+		if _, known := wanted[key]; !known {
+			wanted[key] = passes(req.StatesFilter, state) && passes(req.TypesFilter, kind)
 		}
-		if wanted[state] {
-			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.Name, ProtocolType: g.ProtocolType, GroupState: state, GroupType: classicGroup})
+		if wanted[key] {
+			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.Name, ProtocolType: g.ProtocolType, GroupState: state, GroupType: kind})
 		}
 	}
 	return resp
@@ -45,6 +41,9 @@ func (c *conn) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsReque
 	for _, name := range firstOfEach(req.Groups, func(name string) string { return name }) {
 		out := kmsg.NewDescribeGroupsResponseGroup()
 		g, mayUse, err := c.principal.DescribeGroup(ctx, name)
+		if err == nil && g.Type != backend.ClassicGroup {
+			err = otherGroupType(&g)
+		}
 		out.Group, out.ErrorCode, out.ErrorMessage = name, groupErrorCode(err), errorMessage(err)
 		switch {
 		case err == nil:
@@ -55,13 +54,18 @@ func (c *conn) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsReque
 			}
 		}
 		if req.IncludeAuthorizedOperations && out.ErrorCode == 0 {
-			if out.AuthorizedOperations = 1 << kmsg.ACLOperationDescribe; mayUse {
-				out.AuthorizedOperations |= 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationDelete
-			}
+			out.AuthorizedOperations = groupOperations(mayUse)
 		}
 		resp.Groups = append(resp.Groups, out)
 	}
 	return resp
+}
+
+func groupOperations(mayUse bool) int32 {
+	if mayUse {
+		return 1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationDelete
+	}
+	return 1 << kmsg.ACLOperationDescribe
 }
 
 // fillGroup shows the protocol and its metadata only while the group is stable, as Kafka does.

@@ -41,6 +41,7 @@ func offsetErrorCode(byID bool, err error) int16 {
 func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
 	resp, byID := req.ResponseKind().(*kmsg.OffsetCommitResponse), req.Version >= offsetsByTopicID
 	r := backend.GroupCommit{Group: req.Group, Identity: groupIdentity(req.MemberID, req.InstanceID), Generation: req.Generation}
+	r.ClassicOnly = req.Version < 9
 	var expires int64
 	if req.Version >= 2 && req.Version <= 4 && req.RetentionTimeMillis > 0 {
 		expires = c.server.cfg.Now().UnixMilli() + min(req.RetentionTimeMillis, math.MaxInt64/2)
@@ -99,6 +100,11 @@ func (c *conn) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) *k
 }
 
 func (c *conn) fetchGroupOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest, g *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+	if member := nullToEmpty(g.MemberID); member != "" {
+		if err := c.principal.CheckMemberEpoch(ctx, g.Group, member, g.MemberEpoch); err != nil {
+			return kmsg.OffsetFetchResponseGroup{Group: g.Group, ErrorCode: groupErrorCode(err)}
+		}
+	}
 	byID := req.Version >= offsetsByTopicID
 	var wanted []backend.GroupOffset
 	if g.Topics != nil {

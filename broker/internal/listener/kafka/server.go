@@ -37,6 +37,8 @@ type Config struct {
 	SegmentBytes int64
 	// Enabled returns an error while a listener cannot serve, as at too low a level. Its connections are closed meanwhile.
 	Enabled func(backend.Listener) error
+	// CheckSafeguards, unless it is nil, returns an error below cluster level 9.
+	CheckSafeguards func() error
 
 	// OnBadCertificate is called for each client that is refused because of its certificate. It must not block.
 	OnBadCertificate func(from net.Addr, why error)

@@ -170,7 +170,7 @@ func txnOffsetErrorCode(err error, version int16) int16 {
 	switch {
 	case fromCoordinator(err):
 		return joinErrorCode(err, version >= 4, kerr.CoordinatorLoadInProgress)
-	case errors.Is(err, backend.ErrGroupNotFound):
+	case errors.Is(err, backend.ErrGroupNotFound), errors.Is(err, backend.ErrStaleMemberEpoch):
 		return kerr.IllegalGeneration.Code
 	case err != nil && backend.AsError(err).Code == protocol.CodeLimitExceeded:
 		return kerr.InvalidCommitOffsetSize.Code
