@@ -25,7 +25,8 @@
 //
 //	count BOOTSTRAP TOPIC  Send the values 0, 1, 2 and so on, 2 ms apart, until killed. Print those that are acknowledged.
 //
-// The programs for Java, confluent-kafka and franz-go have one more command:
+// The programs for Java, confluent-kafka and franz-go consume with KIP-848 if GROUP_PROTOCOL is "consumer", and have one
+// more command:
 //
 //	copy BOOTSTRAP TOPIC OUTPUT NAME  Copy keys and values in transactions until killed, and abort every fifth one.
 //

@@ -72,7 +72,11 @@ func count(seeds kgo.Opt, topic string, _ []string) {
 func consume(seeds kgo.Opt, topic string, args []string) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	client := connect(seeds, kgo.ConsumeTopics(topic), kgo.ConsumerGroup(args[0]))
+	opts := []kgo.Opt{seeds, kgo.ConsumeTopics(topic), kgo.ConsumerGroup(args[0])}
+	if os.Getenv("GROUP_PROTOCOL") == "consumer" {
+		opts = append(opts, kgo.ServerSideBalancer())
+	}
+	client := connect(opts...)
 	defer client.Close()
 	for ctx.Err() == nil {
 		fetches := client.PollFetches(ctx)

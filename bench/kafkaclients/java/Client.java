@@ -91,7 +91,8 @@ public final class Client {
 
     private static void consume(String bootstrap, String topic, String group) {
         stopOnSignal();
-        try (var consumer = consumer(Map.of("bootstrap.servers", bootstrap, "group.id", group, "auto.offset.reset", "earliest"))) {
+        try (var consumer = consumer(Map.of("bootstrap.servers", bootstrap, "group.id", group, "auto.offset.reset", "earliest",
+                "group.protocol", System.getenv().getOrDefault("GROUP_PROTOCOL", "classic")))) {
             consumer.subscribe(List.of(topic));
             while (!stopped) {
                 consumer.poll(Duration.ofMillis(100)).forEach(Client::show);

@@ -1,6 +1,7 @@
 """The test program for confluent-kafka, which wraps librdkafka."""
 
 import itertools
+import os
 import sys
 import threading
 from time import sleep
@@ -30,7 +31,8 @@ def show(message: Message) -> None:
 
 
 def consume(bootstrap: str, topic: str, group: str, stopped: threading.Event) -> None:
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group, "auto.offset.reset": "earliest"})
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group, "auto.offset.reset": "earliest",
+                         "group.protocol": os.environ.get("GROUP_PROTOCOL", "classic")})
     consumer.subscribe([topic])
     while not stopped.is_set():
         for message in consumer.consume(timeout=0.1):
