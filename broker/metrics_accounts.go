@@ -27,7 +27,7 @@ func newUsage(b *Broker) *usage {
 	u.open = desc("trunkline_open_to_all", "1 while everybody who reaches this broker may do everything, and nobody has said that it is meant.")
 	u.refused = desc("trunkline_refused_files", "Changed files of certificates, revocations or tokens that are not in use.")
 	u.quota = desc("trunkline_account_quota",
-		"Limits that an account has: bytes_per_second, records_per_second, connections, partitions or stored_bytes.", "account", "limit")
+		"Limits that an account has, such as bytes_per_second, records_per_second, connections, partitions or stored_bytes.", "account", "limit")
 	u.connections = desc("trunkline_account_connections", "Connections to this broker, by whose quota they share.", "account")
 	u.partitions = desc("trunkline_account_partitions", "Partitions of the topics that an account manages, if it has a limit on them.", "account")
 	u.stored = desc("trunkline_account_stored_bytes",
@@ -65,6 +65,7 @@ func (u *usage) Collect(to chan<- prometheus.Metric) {
 		for limit, n := range map[string]uint64{
 			"bytes_per_second": q.BytesPerSecond, "records_per_second": q.RecordsPerSecond, "connections": uint64(q.Connections),
 			"partitions": uint64(q.Partitions), "stored_bytes": q.StoredBytes,
+			"publish_bytes_per_second": q.PublishBytesPerSecond, "consume_bytes_per_second": q.ConsumeBytesPerSecond,
 		} {
 			if n > 0 {
 				gauge(u.quota, float64(n), account, limit)

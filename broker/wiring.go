@@ -303,7 +303,9 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Cluster: parts, Peers: b.leaderClient, Subscriptions: b.meta, Alive: b.aliveOrSelf, Now: b.detector.Now, Footprint: b.footprint,
 		Tokens: b.tokenFile.Tokens, Verifier: verifier, Ready: b.members.CheckFounded, Unsure: b.members.AccessUnknown,
 		CheckAccessOff: b.checkAccessOff, AwaitRights: b.members.AwaitRights, CheckSafeguards: b.members.CheckSafeguards,
-		CheckUsers:   func() error { return b.meta.Require(meta.LevelSafeguards, "passwords and names with an @") },
+		CheckUsers: func() error {
+			return b.meta.Require(meta.LevelSafeguards, "Kafka ACLs, rates for one direction, passwords and names with an @")
+		},
 		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Audit: b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic,
 		SystemTopics: []string{b.cfg.Auth.AuditTopic, b.cfg.Alarms.Topic}, StoresSettings: b.storesKafkaSettings, Replication: b.controller,
 		Budgets: b.budgets.Set, CreateManagedTopic: b.meta.CreateManagedTopic,

@@ -83,6 +83,10 @@ type Quota struct {
 	Connections      uint32 // per broker
 	Partitions       uint32 // total of all topics that the identity manages
 	StoredBytes      uint64 // per replica, the total that retention allows for those topics
+
+	// From cluster level 9 on, each of the following replaces BytesPerSecond for one direction, unless it is zero.
+	PublishBytesPerSecond uint64
+	ConsumeBytesPerSecond uint64
 }
 
 // QuotaChange updates the limits of a [Quota]. A nil field leaves the limit unchanged, and zero removes it.
@@ -92,6 +96,9 @@ type QuotaChange struct {
 	Connections      *uint32
 	Partitions       *uint32
 	StoredBytes      *uint64
+
+	PublishBytesPerSecond *uint64
+	ConsumeBytesPerSecond *uint64
 }
 
 // IdentityChange describes an update to an identity. Nil and empty fields are left unchanged.
@@ -201,6 +208,9 @@ func (a *Admin) ChangeIdentity(ctx context.Context, name string, change Identity
 	req := &wire.ChangeAccess{Identity: name, Create: change.Create, Suspend: change.Suspended, Drop: change.Drop, DryRun: change.DryRun}
 	if change.Quota != nil {
 		req.Quota = new(wire.QuotaChange(*change.Quota))
+		if err := a.checkRatesAreKept(ctx, *req); err != nil {
+			return nil, err
+		}
 	}
 	if change.Priorities != nil {
 		req.Priorities = new(wire.PrioritiesChange(*change.Priorities))
@@ -234,6 +244,16 @@ func (a *Admin) ChangeIdentity(ctx context.Context, name string, change Identity
 		return a.changeWithPassword(ctx, req, *change.Password)
 	}
 	return a.changeIdentity(ctx, "change", req)
+}
+
+// checkRatesAreKept tries a change first if an older broker would apply it without its rates.
+func (a *Admin) checkRatesAreKept(ctx context.Context, c wire.ChangeAccess) error {
+	if !c.Quota.LimitsDirection() {
+		return nil
+	}
+	c.DryRun = true
+	_, err := a.changeIdentity(ctx, "change", &c)
+	return err
 }
 
 func (r Rule) hasSeveralLimits() bool {
@@ -296,6 +316,9 @@ func (a *Admin) changeIdentity(ctx context.Context, what string, c *wire.ChangeA
 	}
 	if err == nil && resp.ChangeAccess == nil {
 		err = errEmptyResponse
+	}
+	if err == nil && c.Quota.LimitsDirection() && c.Quota.Of(resp.ChangeAccess.Identity.Quota) != resp.ChangeAccess.Identity.Quota {
+		err = protocol.Errorf(protocol.CodeUnsupported, "the broker's release has no separate rates for publishing and consuming: upgrade all brokers")
 	}
 	if err == nil && ignoredPriorities(c, &resp.ChangeAccess.Identity) {
 		err = protocol.Errorf(protocol.CodeUnsupported, "the broker's release has no priorities for identities: upgrade all brokers")

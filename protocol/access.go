@@ -8,16 +8,21 @@ import (
 // Role is a set of permissions that a rule grants to an identity.
 type Role uint8
 
-// The roles. The first three apply to topics, and the last two to the whole cluster.
+// The roles. The first three apply to topics, and the next two to the whole cluster.
 const (
 	RolePublish    Role = 1 // append to the topics
 	RoleConsume    Role = 2 // read the topics, and use and change the subscriptions named in the rule
 	RoleManage     Role = 3 // publish, consume, create, change and delete the topics, and grant these rights
 	RoleObserve    Role = 4 // see all topics, subscriptions, brokers and clients, but no records
 	RoleAdminister Role = 5 // do everything
+	// RoleKafkaACL allows what one of Kafka's ACLs does, from cluster level 9 on. In place of topics, its rule has the text
+	// OPERATION:RESOURCE:NAMES, as in "read:group:billing-*". Only administrators can grant it.
+	RoleKafkaACL Role = 6
 )
 
-var roleNames = [...]string{RolePublish: "publish", RoleConsume: "consume", RoleManage: "manage", RoleObserve: "observe", RoleAdminister: "administer"}
+var roleNames = [...]string{
+	RolePublish: "publish", RoleConsume: "consume", RoleManage: "manage", RoleObserve: "observe", RoleAdminister: "administer", RoleKafkaACL: "kafka-acl",
+}
 
 // String returns the role's stable name.
 func (r Role) String() string {
@@ -28,10 +33,10 @@ func (r Role) String() string {
 }
 
 // Known reports whether this version knows the role.
-func (r Role) Known() bool { return r >= RolePublish && r <= RoleAdminister }
+func (r Role) Known() bool { return r >= RolePublish && r <= RoleKafkaACL }
 
 // OnCluster reports whether the role applies to the whole cluster rather than to topics.
-func (r Role) OnCluster() bool { return r >= RoleObserve }
+func (r Role) OnCluster() bool { return r >= RoleObserve && r != RoleKafkaACL }
 
 // ParseRole returns the role with the given name.
 func ParseRole(name string) (Role, error) {

@@ -40,6 +40,11 @@ type PrioritiesBackup struct {
 
 func (b IdentityBackup) hasPriorities() bool { return b.Priorities != (PrioritiesBackup{}) }
 
+// needsQueuesVersion reports whether an earlier tool would restore the identity without its password or a limit.
+func (b IdentityBackup) needsQueuesVersion() bool {
+	return b.hasPassword() || b.Quota.PublishBytesPerSecond != 0 || b.Quota.ConsumeBytesPerSecond != 0
+}
+
 func (b IdentityBackup) hasPassword() bool {
 	return slices.ContainsFunc(b.Credentials, func(c CredentialBackup) bool { return c.Proof == protocol.ProofPassword && !c.expired() })
 }
@@ -75,6 +80,9 @@ type QuotaBackup struct {
 	Connections      uint32 `json:"connections,omitempty"`
 	Partitions       uint32 `json:"partitions,omitempty"`
 	StoredBytes      uint64 `json:"stored_bytes,omitempty"`
+
+	PublishBytesPerSecond uint64 `json:"publish_bytes_per_second,omitempty"`
+	ConsumeBytesPerSecond uint64 `json:"consume_bytes_per_second,omitempty"`
 }
 
 // RestoredAccess lists, by name, what happened to the identities in a backup.
@@ -191,6 +199,7 @@ func (b *IdentityBackup) change() client.IdentityChange {
 	c := client.IdentityChange{Create: true, Suspended: &b.Suspended, Quota: &client.QuotaChange{
 		BytesPerSecond: &q.BytesPerSecond, RecordsPerSecond: &q.RecordsPerSecond,
 		Connections: &q.Connections, Partitions: &q.Partitions, StoredBytes: &q.StoredBytes,
+		PublishBytesPerSecond: &q.PublishBytesPerSecond, ConsumeBytesPerSecond: &q.ConsumeBytesPerSecond,
 	}}
 	if b.hasPriorities() { // otherwise the restore works below level 8 too
 		c.Priorities = new(client.PrioritiesChange(b.Priorities))

@@ -152,3 +152,23 @@ func TestPasswordsAreRestored(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, map[string]string{ann.Name: ann.PasswordHash}, hashes)
 }
+
+func TestKafkaACLsAndRatesAreRestored(t *testing.T) {
+	ctx, c, fresh := within(t), connect(t, cluster(t)), connect(t, cluster(t))
+	_, err := c.Admin().RaiseLevel(ctx, protocol.AccessLevel)
+	require.NoError(t, err)
+	want, err := c.Admin().ChangeIdentity(ctx, "ann", client.IdentityChange{
+		Create: true, Grant: []client.Rule{{Role: protocol.RoleKafkaACL, Topics: "read:group:a b*"}},
+		Quota: &client.QuotaChange{PublishBytesPerSecond: new(uint64(1)), ConsumeBytesPerSecond: new(uint64(2))},
+	})
+	require.NoError(t, err)
+	file := filepath.Join(t.TempDir(), "backup.json")
+	backup, err := BackupCluster(ctx, c, file)
+	require.NoError(t, err)
+	require.Equal(t, queuesVersion, versionFor(backup), "an earlier tool would restore the identity without its rates")
+	_, err = RestoreClusterWith(ctx, fresh, file, RestoreOptions{Access: true})
+	require.NoError(t, err)
+	got, err := fresh.Admin().Identity(ctx, "ann")
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+}

@@ -37,7 +37,7 @@ const (
 const (
 	sealedVersion    = 1
 	compactedVersion = 2 // adds compaction, Kafka's settings and groups, aborted records, policies and priorities
-	queuesVersion    = 3 // adds Manifest.Queues, log compaction, strict partitioning, the segment age, Kafka's keys and passwords
+	queuesVersion    = 3 // adds Manifest.Queues, log compaction, strict partitioning, the segment age, Kafka's keys, passwords and one-way rates
 )
 
 // versionFor returns the lowest version that can hold v.
@@ -53,7 +53,7 @@ func versionFor(v any) int {
 			len(v.Groups)+len(v.Changes) > 0 || slices.ContainsFunc(v.Subscriptions, Cursor.hasPolicy)
 	case *ClusterBackup:
 		if slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.needsQueuesVersion() }) ||
-			v.Access != nil && slices.ContainsFunc(v.Access.Identities, IdentityBackup.hasPassword) {
+			v.Access != nil && slices.ContainsFunc(v.Access.Identities, IdentityBackup.needsQueuesVersion) {
 			return queuesVersion
 		}
 		later = slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.hasNewSettings() }) ||

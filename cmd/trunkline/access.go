@@ -192,6 +192,9 @@ type quotaRow struct { // 0: no limit
 	Connections      uint32 `json:"connections"`
 	Partitions       uint32 `json:"partitions"`
 	StoredBytes      uint64 `json:"stored_bytes"`
+
+	PublishBytesPerSecond uint64 `json:"publish_bytes_per_second,omitempty"`
+	ConsumeBytesPerSecond uint64 `json:"consume_bytes_per_second,omitempty"`
 }
 
 func newIdentityRow(id client.Identity) identityRow {

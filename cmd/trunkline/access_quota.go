@@ -15,7 +15,6 @@ import (
 )
 
 func accessQuota(contextFile *string) *cobra.Command {
-	var bytes, stored string
 	var records uint64
 	var connections, partitions uint32
 	cmd := &cobra.Command{
@@ -29,19 +28,21 @@ partition (see docs/limits.md). Brokers refuse topics and connections beyond the
 to each broker that it uses, including the broker of its standby connection.`,
 		Example: "  trunkline access quota acme.admin --bytes 10MiB --records 5000 --connections 200 --partitions 64 --stored 100GiB",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			perSecond, err := bytesize.Parse(bytes)
-			if err != nil {
-				return fmt.Errorf("--bytes: %w", err)
-			}
-			most, err := bytesize.Parse(stored)
-			if err != nil {
-				return fmt.Errorf("--stored: %w", err)
-			}
 			change := client.QuotaChange{
-				BytesPerSecond: ifChanged(cmd, "bytes", uint64(perSecond)), RecordsPerSecond: ifChanged(cmd, "records", records),
-				Connections: ifChanged(cmd, "connections", connections), Partitions: ifChanged(cmd, "partitions", partitions), StoredBytes: ifChanged(cmd, "stored", uint64(most)),
+				RecordsPerSecond: ifChanged(cmd, "records", records),
+				Connections:      ifChanged(cmd, "connections", connections), Partitions: ifChanged(cmd, "partitions", partitions),
 			}
-			return withIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
+			for flag, limit := range map[string]**uint64{
+				"bytes": &change.BytesPerSecond, "stored": &change.StoredBytes,
+				"publish-bytes": &change.PublishBytesPerSecond, "consume-bytes": &change.ConsumeBytesPerSecond,
+			} {
+				size, err := bytesize.Parse(cmd.Flag(flag).Value.String())
+				if err != nil {
+					return fmt.Errorf("--%s: %w", flag, err)
+				}
+				*limit = ifChanged(cmd, flag, uint64(size))
+			}
+			return withIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) (err error) {
 				var id *client.Identity
 				if change == (client.QuotaChange{}) {
 					id, err = a.Identity(ctx, args[0])
@@ -55,11 +56,13 @@ to each broker that it uses, including the broker of its standby connection.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&bytes, "bytes", "0", "bytes per second on each broker, like 10MiB, for publishing and for consuming")
+	cmd.Flags().String("bytes", "0", "bytes per second on each broker, like 10MiB, for publishing and for consuming")
+	cmd.Flags().String("publish-bytes", "0", "replaces --bytes for publishing, unless it is 0")
+	cmd.Flags().String("consume-bytes", "0", "replaces --bytes for consuming, unless it is 0")
 	cmd.Flags().Uint64Var(&records, "records", 0, "records published per second on each broker")
 	cmd.Flags().Uint32Var(&connections, "connections", 0, "connections to each broker")
 	cmd.Flags().Uint32Var(&partitions, "partitions", 0, "total partitions of the topics that the identity manages")
-	cmd.Flags().StringVar(&stored, "stored", "0", "total retention size of the topics that the identity manages, per replica, like 100GiB")
+	cmd.Flags().String("stored", "0", "total retention size of the topics that the identity manages, per replica, like 100GiB")
 	return cmd
 }
 
@@ -88,7 +91,7 @@ func addQuotaHint(ctx context.Context, a *client.Admin, topic string, err error)
 		return err
 	}
 	id, unknown := a.Identity(ctx, me.Identity)
-	if unknown != nil || id.Owner == "" && id.Quota.BytesPerSecond == 0 && id.Quota.RecordsPerSecond == 0 {
+	if unknown != nil || id.Owner == "" && id.Quota.BytesPerSecond == 0 && id.Quota.PublishBytesPerSecond == 0 && id.Quota.RecordsPerSecond == 0 {
 		return err
 	}
 	return fmt.Errorf("%w; a quota may be throttling this client (%s: %s): use --timeout 0 to keep waiting", err, id.Name, quotaOf(id))
@@ -102,6 +105,8 @@ func quotaText(q client.Quota) string {
 		}
 	}
 	add(q.BytesPerSecond, phrase.Size(q.BytesPerSecond)+"/s")
+	add(q.PublishBytesPerSecond, phrase.Size(q.PublishBytesPerSecond)+"/s published")
+	add(q.ConsumeBytesPerSecond, phrase.Size(q.ConsumeBytesPerSecond)+"/s consumed")
 	add(q.RecordsPerSecond, fmt.Sprintf("%d records/s", q.RecordsPerSecond))
 	add(uint64(q.Connections), phrase.Plural(int(q.Connections), "connection"))
 	add(uint64(q.Partitions), phrase.Plural(int(q.Partitions), "partition"))

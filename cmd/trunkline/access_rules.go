@@ -18,6 +18,7 @@ import (
 
 var roles = []string{
 	protocol.RolePublish.String(), protocol.RoleConsume.String(), protocol.RoleManage.String(), protocol.RoleObserve.String(), protocol.RoleAdminister.String(),
+	protocol.RoleKafkaACL.String(),
 }
 
 const rolesText = `The roles are:
@@ -26,6 +27,7 @@ const rolesText = `The roles are:
   manage TOPICS                           publish and consume; create, alter and delete the topics; grant these rights
   observe                                 see everything except records
   administer                              do everything
+  kafka-acl OPERATION:RESOURCE:NAMES      do what one of Kafka's ACLs allows, such as read:group:billing
 
 TOPICS and NAMES are each a name, or a quoted prefix followed by *.
 
@@ -128,6 +130,8 @@ func parseRule(command string, args []string) (client.Rule, error) {
 		return client.Rule{}, fmt.Errorf("%s applies to the whole cluster and takes no topics", role)
 	case role.OnCluster():
 		return client.Rule{Role: role}, nil
+	case role == protocol.RoleKafkaACL: // The brokers check its text.
+		return client.Rule{Role: role, Topics: strings.Join(args[2:], "")}, nil
 	case len(args) < 3 || args[2] == "":
 		return client.Rule{}, fmt.Errorf("%s needs topics: give a name, a quoted prefix followed by *, like 'calls.*', or '*' for all", role)
 	case !protocol.ValidPattern(args[2]):
@@ -151,8 +155,9 @@ func allFilesExist(names []string) bool {
 }
 
 // checkTopics refuses what the shell made of a star, and notes when a rule names no topic that there is.
-func checkTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, pattern string) error {
-	if pattern == "" {
+func checkTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, rule client.Rule) error {
+	pattern := rule.Topics
+	if pattern == "" || rule.Role == protocol.RoleKafkaACL {
 		return nil
 	}
 	topics, err := listTopics(ctx, a)
@@ -177,7 +182,7 @@ func checkTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, patte
 func accessGrant(contextFile *string) *cobra.Command {
 	return ruleCommand(contextFile, "grant", "Grant a role to an identity", func(cmd *cobra.Command, identity string, rule client.Rule) error {
 		return withIdentity(cmd.Context(), *contextFile, identity, func(ctx context.Context, a *client.Admin) error {
-			if err := checkTopics(ctx, cmd, a, rule.Topics); err != nil {
+			if err := checkTopics(ctx, cmd, a, rule); err != nil {
 				return err
 			}
 			if _, err := a.ChangeIdentity(ctx, identity, client.IdentityChange{Grant: []client.Rule{rule}}); err != nil {
@@ -229,7 +234,7 @@ func accessRevoke(contextFile *string) *cobra.Command {
 // noteOverlappingRules says if other rules allow the same still.
 func noteOverlappingRules(ctx context.Context, cmd *cobra.Command, a *client.Admin, id *client.Identity, rule client.Rule) error {
 	rule.Topics, rule.Subscription = strings.TrimSuffix(rule.Topics, "*"), strings.TrimSuffix(rule.Subscription, "*")
-	if !rule.Role.OnCluster() && rule.Topics == "" {
+	if !rule.Role.OnCluster() && rule.Topics == "" || rule.Role == protocol.RoleKafkaACL {
 		return nil
 	}
 	still, err := a.ExplainAccess(ctx, id.Name, withIdentityName(rule, id.Name))
@@ -270,7 +275,7 @@ func accessExplain(contextFile *string) *cobra.Command {
 			if _, err := a.Identity(ctx, name); err != nil {
 				return err
 			}
-			if err := checkTopics(ctx, cmd, a, rule.Topics); err != nil {
+			if err := checkTopics(ctx, cmd, a, rule); err != nil {
 				return err
 			}
 			answer, err := a.ExplainAccess(ctx, identity, withIdentityName(rule, identity))

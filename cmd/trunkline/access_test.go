@@ -266,3 +266,27 @@ func TestAccessPriority(t *testing.T) {
 		require.ErrorContains(t, err, "must be 0 (most urgent) to 31, or none")
 	}
 }
+
+func TestKafkaACLsAndRatesSurviveDefinitions(t *testing.T) {
+	newAccessFixture(t)
+	for _, acl := range []string{"read:topic:calls.*", "read:group:app"} {
+		_, notes := mustRun(t, "access grant billing kafka-acl "+acl)
+		require.Empty(t, notes)
+	}
+	_, _, err := command(t, "", arguments("access grant billing kafka-acl calls")...)
+	require.ErrorContains(t, err, "OPERATION:RESOURCE:NAMES")
+	mustRun(t, "access quota billing --publish-bytes 1MiB --consume-bytes 2MiB")
+	before, _ := mustRun(t, "access show billing")
+	require.Regexp(t, `(?s)/s published, .*/s consumed.*kafka-acl +read:group:app`, before)
+
+	exported := exportedDefinitions(t)
+	newAccessFixture(t)
+	applyText(t, exported)
+	after, _ := mustRun(t, "access show billing")
+	require.Equal(t, before, after)
+	out, _ := mustRun(t, "access explain billing consume calls.eu --subscription app")
+	require.Contains(t, out, "by its Kafka ACLs")
+	mustRun(t, "access revoke billing kafka-acl read:group:app")
+	_, _, err = command(t, "", arguments("access explain billing consume calls.eu --subscription app")...)
+	require.Equal(t, exitCode(1), err)
+}

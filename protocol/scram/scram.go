@@ -43,10 +43,25 @@ func derive(secret string, salt []byte, iterations int, hashes ...crypto.Hash) (
 		if err != nil {
 			return nil, fmt.Errorf("derive SCRAM keys: %w", err)
 		}
-		keys = append(keys, digest(h, sign(h, salted, "Client Key"))...)
-		keys = append(keys, sign(h, salted, "Server Key")...)
+		keys = appendKeys(keys, h, salted)
 	}
 	return keys, nil
+}
+
+func appendKeys(keys []byte, h crypto.Hash, salted []byte) []byte {
+	keys = append(keys, digest(h, sign(h, salted, "Client Key"))...)
+	return append(keys, sign(h, salted, "Server Key")...)
+}
+
+// keysFor returns the keys of one mechanism, or nil. The length of keys shows which mechanisms they serve.
+func keysFor(h crypto.Hash, keys []byte) []byte {
+	switch {
+	case h != crypto.SHA256 && h != crypto.SHA512, len(keys) != KeysBytes && len(keys) != 2*h.Size():
+		return nil
+	case h == crypto.SHA256:
+		return keys[:2*sha256.Size]
+	}
+	return keys[len(keys)-2*sha512.Size:]
 }
 
 // Proof is what a client has shown at the end of an exchange.
@@ -62,11 +77,8 @@ type Proof struct {
 
 // Verify reports whether the client has the token from which keys were derived.
 func (p *Proof) Verify(keys []byte) bool {
-	if len(keys) != KeysBytes || p.Hash != crypto.SHA256 && p.Hash != crypto.SHA512 || len(p.ClientProof) != p.Hash.Size() {
+	if keys = keysFor(p.Hash, keys); keys == nil || len(p.ClientProof) != p.Hash.Size() {
 		return false
-	}
-	if p.Hash == crypto.SHA512 {
-		keys = keys[2*sha256.Size:]
 	}
 	n := p.Hash.Size()
 	storedKey, serverKey := keys[:n], keys[n:2*n]

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -108,7 +109,17 @@ type Quota struct {
 	Connections      uint32 // per broker
 	Partitions       uint32 // total of all topics that the identity manages
 	StoredBytes      uint64 // per replica, the total that retention allows for those topics
+
+	// From cluster level 9 on, each of the following replaces BytesPerSecond for one direction, unless it is zero.
+	PublishBytesPerSecond uint64
+	ConsumeBytesPerSecond uint64
 }
+
+// PublishRate returns the bytes per second that may be published, or 0 if there is no limit.
+func (m *Quota) PublishRate() uint64 { return cmp.Or(m.PublishBytesPerSecond, m.BytesPerSecond) }
+
+// ConsumeRate returns the bytes per second that may be consumed, or 0 if there is no limit.
+func (m *Quota) ConsumeRate() uint64 { return cmp.Or(m.ConsumeBytesPerSecond, m.BytesPerSecond) }
 
 // QuotaChange updates the limits of a [Quota]. Nil fields are left unchanged.
 type QuotaChange struct {
@@ -117,6 +128,9 @@ type QuotaChange struct {
 	Connections      *uint32
 	Partitions       *uint32
 	StoredBytes      *uint64
+
+	PublishBytesPerSecond *uint64
+	ConsumeBytesPerSecond *uint64
 }
 
 // Of returns q with the change applied. A nil change leaves q unchanged.
@@ -127,8 +141,16 @@ func (m *QuotaChange) Of(q Quota) Quota {
 		setTo(&q.Connections, m.Connections)
 		setTo(&q.Partitions, m.Partitions)
 		setTo(&q.StoredBytes, m.StoredBytes)
+		setTo(&q.PublishBytesPerSecond, m.PublishBytesPerSecond)
+		setTo(&q.ConsumeBytesPerSecond, m.ConsumeBytesPerSecond)
 	}
 	return q
+}
+
+// LimitsDirection reports whether the change sets a rate for one direction, which needs level 9. It may be nil.
+func (m *QuotaChange) LimitsDirection() bool {
+	q := m.Of(Quota{})
+	return q.PublishBytesPerSecond != 0 || q.ConsumeBytesPerSecond != 0
 }
 
 func setTo[T any](field, value *T) {
@@ -300,6 +322,10 @@ func (m *Quota) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Connections)
 	mpack.Uint(c, &m.Partitions)
 	mpack.Uint(c, &m.StoredBytes)
+	if c.Reading() || m.PublishBytesPerSecond != 0 || m.ConsumeBytesPerSecond != 0 { // Earlier levels keep their bytes.
+		mpack.Uint(c, &m.PublishBytesPerSecond)
+		mpack.Uint(c, &m.ConsumeBytesPerSecond)
+	}
 }
 
 func (m *QuotaChange) fields(c *mpack.Codec) {
@@ -308,6 +334,10 @@ func (m *QuotaChange) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.Connections, mpack.Uint)
 	mpack.Optional(c, &m.Partitions, mpack.Uint)
 	mpack.Optional(c, &m.StoredBytes, mpack.Uint)
+	if c.Reading() || m.PublishBytesPerSecond != nil || m.ConsumeBytesPerSecond != nil {
+		mpack.Optional(c, &m.PublishBytesPerSecond, mpack.Uint)
+		mpack.Optional(c, &m.ConsumeBytesPerSecond, mpack.Uint)
+	}
 }
 
 func (m *Access) fields(c *mpack.Codec) {

@@ -57,7 +57,7 @@ type Config struct {
 	CheckAccessOff func(context.Context) error
 	// CheckSafeguards returns an error until the partitions that are led here write state.VersionSafeguards.
 	CheckSafeguards func() error
-	// CheckUsers returns an error until the cluster may store passwords and names with an @. It may be nil.
+	// CheckUsers returns an error until the cluster may store what [access.NeedsUsers] reports. It may be nil.
 	CheckUsers func() error
 	// StoresSettings returns an error while the cluster's level is too low to store Kafka's topic settings. By default
 	// it never does.

@@ -52,7 +52,7 @@ func (b *Backend) checkTopicReserves(who *access.Caller, all []wire.TopicInfo, o
 		}
 		own, total := growth, growth
 		for i := range all {
-			if total += size(&all[i]); rights.May(protocol.RoleManage, all[i].Name, "") {
+			if total += size(&all[i]); rights.MayGrow(all[i].Name) {
 				own += size(&all[i])
 			}
 		}

@@ -29,7 +29,7 @@ func (p *Principal) Fetch(ctx context.Context) *Fetch {
 	f := &Fetch{p: p}
 	if p.awaitQuota(ctx, (*access.Meter).Consumed) && p.b.cfg.Shares.AwaitRead(ctx, &p.fetches) {
 		f.MaxBytes = math.MaxInt32
-		if rate := p.who.Load().Quota.BytesPerSecond; rate > 0 {
+		if rate := p.who.Load().Quota.ConsumeRate(); rate > 0 {
 			f.MaxBytes = int(min(rate, math.MaxInt32))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -53,16 +54,21 @@ const (
 
 // groupUser returns the client as a caller of the coordinator, if one of its rules covers the group's name.
 func (p *Principal) groupUser(name string) (kafkagroup.Caller, error) {
+	return p.groupUserFor(kafkaaccess.Read, name)
+}
+
+// groupUserFor is groupUser for any of Kafka's operations. Only ACLs distinguish them.
+func (p *Principal) groupUserFor(o kafkaaccess.Operation, name string) (kafkagroup.Caller, error) {
 	if err := p.revokedErr(); err != nil {
 		return kafkagroup.Caller{}, err
 	}
 	who := p.who.Load()
-	by := p.b.groupCaller(who)
+	by := p.b.groupCaller(who, o)
 	if p.b.tables.Table().On { // otherwise the client's identity may change when access control is turned on
 		by.Account = who.Account
 	}
-	if !who.Rights.NamesGroup(name) {
-		return by, protocol.Errorf(protocol.CodeForbidden, "%s has no rule to consume as group %.255q", who.Identity, name)
+	if !p.MayOnGroup(o, name) {
+		return by, protocol.Errorf(protocol.CodeForbidden, "%s has no rule to consume as group %.255q, and no ACL to %s it", who.Identity, name, o)
 	}
 	return by, nil
 }
@@ -72,11 +78,11 @@ func (p *Principal) groupReader(name string) (kafkagroup.Caller, error) {
 	if who := p.who.Load(); who.Rights.Observes() {
 		return kafkagroup.Caller{Tenancy: p.b.tenancy(who.Owner())}, p.revokedErr()
 	}
-	return p.groupUser(name)
+	return p.groupUserFor(kafkaaccess.Describe, name)
 }
 
-func (b *Backend) groupCaller(who *access.Caller) kafkagroup.Caller {
-	by := kafkagroup.Caller{Authorize: groupRule(who), Tenancy: b.tenancy(who.Owner()), Consumes: who.Rights.MayConsumeAs}
+func (b *Backend) groupCaller(who *access.Caller, o kafkaaccess.Operation) kafkagroup.Caller {
+	by := kafkagroup.Caller{Authorize: groupRule(who, o), Tenancy: b.tenancy(who.Owner()), Consumes: who.Rights.MayConsumeAs}
 	for _, m := range who.Members()[1:] {
 		by.OtherAccounts = append(by.OtherAccounts, m.Account)
 	}
@@ -85,11 +91,15 @@ func (b *Backend) groupCaller(who *access.Caller) kafkagroup.Caller {
 
 // groupRule returns the check of an existing group. All topics share one namespace of groups, so a rule that covers the
 // name is not enough: the group must belong to the client's account, or use only topics that the client may consume.
-func groupRule(who *access.Caller) func(name, owner string, topics iter.Seq[string]) error {
+// An ACL on the group is enough, as in Kafka, because only an administrator can grant one.
+func groupRule(who *access.Caller, o kafkaaccess.Operation) func(name, owner string, topics iter.Seq[string]) error {
 	if who.Rights.All() {
 		return nil
 	}
 	return func(name, owner string, topics iter.Seq[string]) error {
+		if who.Rights.HasACL(o, kafkaaccess.Group, name) {
+			return nil
+		}
 		allowed := slices.ContainsFunc(who.Members(), func(m *access.Caller) bool { return m.Account == owner })
 		if !allowed {
 			allowed = owner == ""
@@ -187,7 +197,7 @@ func (p *Principal) LeaveGroup(ctx context.Context, name string, ids []GroupIden
 // DescribeGroup is [kafkagroup.Coordinator.Describe]. It also reports whether the client may use the group, or only observes.
 func (p *Principal) DescribeGroup(ctx context.Context, name string) (d GroupDescription, mayUse bool, err error) {
 	defer p.auditGroupRefusal("describe_group", name, &err)
-	by, err := p.groupUser(name)
+	by, err := p.groupUserFor(kafkaaccess.Describe, name)
 	if err == nil {
 		d, err = p.b.groups.Describe(ctx, by, name)
 	}
@@ -205,14 +215,14 @@ func (p *Principal) ListGroups(ctx context.Context) ([]GroupDescription, error) 
 	}
 	var by kafkagroup.Caller
 	if who := p.who.Load(); !who.Rights.Observes() {
-		by = p.b.groupCaller(who)
+		by = p.b.groupCaller(who, kafkaaccess.Describe)
 	}
 	return p.b.groups.List(ctx, by)
 }
 
 // DeleteGroup is [kafkagroup.Coordinator.Delete].
 func (p *Principal) DeleteGroup(ctx context.Context, name string) error {
-	by, err := p.groupUser(name)
+	by, err := p.groupUserFor(kafkaaccess.Delete, name)
 	if err == nil {
 		err = p.b.groups.Delete(ctx, by, name)
 	}

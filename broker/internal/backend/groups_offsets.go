@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -31,7 +32,7 @@ func (p *Principal) commitOffsets(ctx context.Context, r GroupCommit, join func(
 	if err != nil {
 		return nil, err
 	}
-	if each, err = p.resolveOffsets(ctx, "offset_commit", r.Group, r.Offsets, false); err != nil {
+	if each, err = p.resolveOffsets(ctx, "offset_commit", r.Group, r.Offsets, kafkaaccess.Read); err != nil {
 		return nil, err
 	}
 	all := r.Offsets
@@ -100,7 +101,7 @@ func (p *Principal) fetchOffsets(ctx context.Context, name string, wanted []Grou
 	if err != nil {
 		return nil, nil, err
 	}
-	if each, err = p.resolveOffsets(ctx, "offset_fetch", name, wanted, true); err != nil {
+	if each, err = p.resolveOffsets(ctx, "offset_fetch", name, wanted, kafkaaccess.Describe); err != nil {
 		return nil, nil, err
 	}
 	var partitions []protocol.TopicPartition
@@ -112,7 +113,7 @@ func (p *Principal) fetchOffsets(ctx context.Context, name string, wanted []Grou
 	}
 	rights := p.who.Load().Rights
 	return slices.DeleteFunc(found, func(o GroupOffset) bool {
-		return p.b.cfg.Meta.Deleted(o.Partition.Topic) || !rights.Observes() && !rights.MayConsumeAs(o.Topic, name)
+		return p.b.cfg.Meta.Deleted(o.Partition.Topic) || !rights.MayOnOffsets(kafkaaccess.Describe, o.Topic, name)
 	}), each, nil
 }
 
@@ -126,11 +127,11 @@ func (p *Principal) DeleteOffsets(ctx context.Context, name string, offsets []Gr
 			p.auditGroupChange("offset_delete", Truncate(target, MaxErrorMessage), err)
 		}
 	}()
-	by, err := p.groupUser(name)
+	by, err := p.groupUserFor(kafkaaccess.Delete, name)
 	if err != nil {
 		return nil, err
 	}
-	if each, err = p.resolveOffsets(ctx, "offset_delete", name, offsets, false); err != nil {
+	if each, err = p.resolveOffsets(ctx, "offset_delete", name, offsets, kafkaaccess.Delete); err != nil {
 		return nil, err
 	}
 	results, err := p.b.groups.DeleteOffsets(ctx, by, name, validPartitions(offsets, each))
@@ -165,7 +166,7 @@ var errNoPartition = protocol.Errorf(protocol.CodePartitionUnknown, "the topic h
 //
 // It reports a partition as missing only from current metadata, because a consumer that gets no offset starts
 // over. If the offsets are only read, it also tries not to mistake a re-created topic for its predecessor.
-func (p *Principal) resolveOffsets(ctx context.Context, action, name string, offsets []GroupOffset, read bool) ([]error, error) {
+func (p *Principal) resolveOffsets(ctx context.Context, action, name string, offsets []GroupOffset, op kafkaaccess.Operation) ([]error, error) {
 	each := make([]error, len(offsets))
 	resolve := func(offsets []GroupOffset) (missing bool) {
 		var t wire.TopicInfo
@@ -175,7 +176,7 @@ func (p *Principal) resolveOffsets(ctx context.Context, action, name string, off
 			o := &offsets[i]
 			if i == 0 || o.Topic != previous.Topic || o.Partition.Topic != previous.Partition.Topic {
 				previous = *o
-				t, err = p.groupTopic(name, o, read)
+				t, err = p.groupTopic(name, o, op)
 			}
 			if o.Topic, o.Partition.Topic, each[i] = t.Name, t.ID, err; err == nil && int64(o.Partition.Partition) >= int64(len(t.Partitions)) {
 				each[i] = errNoPartition
@@ -185,7 +186,7 @@ func (p *Principal) resolveOffsets(ctx context.Context, action, name string, off
 		return missing
 	}
 	resolved := slices.Clone(offsets)
-	if missing := resolve(resolved); missing || read && len(offsets) > 0 {
+	if missing := resolve(resolved); missing || op == kafkaaccess.Describe && len(offsets) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 		defer cancel()
 		if p.b.cfg.Meta.Sync(ctx) != nil && missing {
@@ -201,8 +202,8 @@ func (p *Principal) resolveOffsets(ctx context.Context, action, name string, off
 	return each, nil
 }
 
-// groupTopic returns the topic of an offset, if the client may consume it as the group, or observes and only reads.
-func (p *Principal) groupTopic(name string, o *GroupOffset, read bool) (wire.TopicInfo, error) {
+// groupTopic returns the topic of an offset, if the client may apply an operation to the group's offsets there.
+func (p *Principal) groupTopic(name string, o *GroupOffset, op kafkaaccess.Operation) (wire.TopicInfo, error) {
 	who, topic, shown := p.who.Load(), o.Topic, o.Topic
 	t := p.b.findTopic(TopicRef{Name: o.Topic, ID: o.Partition.Topic})
 	if id := o.Partition.Topic; id != 0 {
@@ -212,7 +213,7 @@ func (p *Principal) groupTopic(name string, o *GroupOffset, read bool) (wire.Top
 		topic, shown = t.Name, placeholderName(id)
 	}
 	switch {
-	case !who.Rights.MayConsumeAs(topic, name) && (!read || !who.Rights.Observes()):
+	case !who.Rights.MayOnOffsets(op, topic, name):
 		return wire.TopicInfo{}, protocol.Errorf(protocol.CodeForbidden, "%s may not consume topic %.255q as this group", who.Identity, shown)
 	case t == nil:
 		return wire.TopicInfo{}, errNoSuchTopic

@@ -67,6 +67,7 @@ func matrix(t *testing.T) map[string]map[string]row {
 		}
 		all[method][name] = row{c.Call, c.By}
 	}
+	maps.Copy(all, userRows())
 	maps.Copy(all, groupRows())
 	maps.Copy(all, transactionRows())
 	return all
@@ -93,6 +94,7 @@ func TestTheMatrixIsComplete(t *testing.T) {
 	rows := matrix(t)
 	aboutTheClient := []string{ // these give access to nothing
 		"Close", "Name", "Reauthenticate", "ValidUntil", "TopicFilter", "HasRole", "IsBroker", "AwaitPublishQuota", "Priorities", "Holder",
+		"MayOnTopic", "MayOnGroup",
 	}
 	for m := range reflect.TypeFor[*backend.Principal]().Methods() {
 		if !slices.Contains(aboutTheClient, m.Name) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -84,13 +85,13 @@ type TopicTruncator struct {
 	topic *wire.TopicInfo
 }
 
-// DeleteRecords authorises the client to delete records of a topic, which it must manage.
+// DeleteRecords authorises the client to delete records of a topic, which it must be allowed to delete.
 func (p *Principal) DeleteRecords(ctx context.Context, ref TopicRef) (*TopicTruncator, error) {
 	if err := p.confirmRights(ctx); err != nil {
 		return nil, err
 	}
 	t, err := p.authorizeTopic(ref, "delete_records", func(t *wire.TopicInfo) error {
-		if err := p.checkTopic(protocol.RoleManage, t.Name, ""); err != nil {
+		if err := p.checkTopicOperation(kafkaaccess.Delete, t.Name); err != nil {
 			return err
 		}
 		return p.b.checkAuditTopic(p.who.Load().Identity, t.Name)

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"crypto"
 	"crypto/sha256"
 	"crypto/x509"
 	"errors"
@@ -148,7 +149,7 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 
 // SCRAMSalt returns the salt and the iteration count of a user. Like a login, it waits for the current rights, because a
 // client gives up if an outdated salt makes its proof fail.
-func (a *API) SCRAMSalt(ctx context.Context, user string) (salt []byte, iterations int, err error) {
+func (a *API) SCRAMSalt(ctx context.Context, user string, mechanism crypto.Hash) (salt []byte, iterations int, err error) {
 	if a.b.cfg.Ready != nil {
 		if err := a.b.cfg.Ready(); err != nil {
 			return nil, 0, protocol.Errorf(protocol.CodeUnavailable, "%v", err)
@@ -157,7 +158,7 @@ func (a *API) SCRAMSalt(ctx context.Context, user string) (salt []byte, iteratio
 	if a.b.cfg.AwaitRights != nil {
 		err = a.b.cfg.AwaitRights(ctx)
 	}
-	salt, iterations = a.b.gate.SCRAMSalt(user)
+	salt, iterations = a.b.gate.SCRAMSalt(user, mechanism)
 	return salt, iterations, err
 }
 

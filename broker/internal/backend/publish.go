@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -17,7 +18,7 @@ func (p *Principal) NewProducerID() (protocol.ProducerID, error) {
 	if err := p.revokedErr(); err != nil {
 		return 0, err
 	}
-	if who := p.who.Load(); !who.Rights.Publishes() {
+	if who := p.who.Load(); !who.Rights.Publishes() && !who.Rights.HasACL(kafkaaccess.IdempotentWrite, kafkaaccess.Cluster, kafkaaccess.ClusterName) {
 		err := p.forbid(who, protocol.RolePublish, "*", "")
 		p.audit("init_producer", "", err)
 		return 0, err

@@ -44,7 +44,7 @@ func (p *Principal) checkStorageQuota(topic string, all access.Inventory, old *w
 	who := p.who.Load()
 	var err error
 	for _, member := range who.Members() {
-		if member.Rights.May(protocol.RoleManage, topic, "") {
+		if member.Rights.MayGrow(topic) {
 			if err = p.b.tables.Table().CheckQuota(member, all, old, partitions, config); err == nil {
 				return p.b.checkTopicReserves(member, all.Topics, old, partitions, config)
 			}

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -14,18 +15,18 @@ func (p *Principal) checkInitProducer(*wire.InitProducer) error {
 	return checkNotInFleet(p.who.Load(), "named producers")
 }
 
-// checkCreateTopic checks the right to manage the topic, and the quota.
+// checkCreateTopic checks the right to create the topic, and the quota.
 func (p *Principal) checkCreateTopic(r *wire.CreateTopic) error {
-	if err := p.checkTopic(protocol.RoleManage, r.Name, ""); err != nil {
+	if err := p.checkTopicOperation(kafkaaccess.Create, r.Name); err != nil {
 		return err
 	}
 	all := p.b.inventory() // contains the topic if the request is a retry
 	return p.checkStorageQuota(r.Name, all, FindTopic(all.Topics, r.Name), int(r.Partitions), r.Config)
 }
 
-// checkAlterTopic checks the right to manage the topic, and the quota if the topic grows.
+// checkAlterTopic checks the right to alter the topic, and the quota if the topic grows.
 func (p *Principal) checkAlterTopic(r *wire.AlterTopic) error {
-	if err := p.checkTopic(protocol.RoleManage, r.Name, ""); err != nil {
+	if err := p.checkTopicOperation(alterOperation(*r), r.Name); err != nil {
 		return err
 	}
 	all := p.b.inventory()
@@ -49,10 +50,12 @@ func (p *Principal) checkAlterTopic(r *wire.AlterTopic) error {
 func (p *Principal) checkDeleteTopic(r *wire.DeleteTopic) error {
 	t, known := p.b.cfg.Meta.Topic(r.ID)
 	switch {
+	case known && p.MayOnTopic(kafkaaccess.Delete, t.Name):
+		return nil
 	case known:
 		return p.checkTopicByID(protocol.RoleManage, &t, "")
 	case r.Name != "":
-		return p.checkTopic(protocol.RoleManage, r.Name, "")
+		return p.checkTopicOperation(kafkaaccess.Delete, r.Name)
 	case p.b.cfg.Meta.Deleted(r.ID):
 		return nil
 	}

@@ -110,7 +110,7 @@ var requestTable = []requestRow{
 	},
 	row[*wire.AlterSubscription, *wire.AlteredSubscription]{
 		check: func(p *Principal, r *wire.AlterSubscription) error {
-			return p.checkSubscription(r.Topic, r.Subscription)
+			return p.checkCursorChange(r.Topic, r.Subscription, r.Cursors)
 		},
 		audit: func(p *Principal, r *wire.AlterSubscription) (string, bool) {
 			return p.describeTopicID(r.Topic, r.Subscription) + describeCursors(r.Cursors), !r.DryRun

@@ -257,8 +257,8 @@ func (s *Session) PartitionOf(topic string, key []byte) protocol.TopicPartition 
 func (s *Session) PublishWindow() uint32 {
 	const fewest, most, usualBytes = 16, 1024, 1 << 10
 	q := s.p.who.Load().Quota
-	if q.BytesPerSecond == 0 && q.RecordsPerSecond == 0 {
+	if q.PublishRate() == 0 && q.RecordsPerSecond == 0 {
 		return 0
 	}
-	return uint32(max(fewest, min(most, cmp.Or(q.RecordsPerSecond, most), cmp.Or(q.BytesPerSecond, most*usualBytes)/usualBytes)))
+	return uint32(max(fewest, min(most, cmp.Or(q.RecordsPerSecond, most), cmp.Or(q.PublishRate(), most*usualBytes)/usualBytes)))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/engine/transaction"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -37,13 +38,13 @@ type CoordinatorError struct{ Err error }
 func (e *CoordinatorError) Error() string { return e.Err.Error() }
 func (e *CoordinatorError) Unwrap() error { return e.Err }
 
-// transactionUser returns the client as a caller of the coordinator, if it may publish at all.
-func (p *Principal) transactionUser() (transaction.Caller, error) {
+// transactionUser returns the client as a caller of the coordinator, if it may use a transactional ID.
+func (p *Principal) transactionUser(id string) (transaction.Caller, error) {
 	if err := p.revokedErr(); err != nil {
 		return transaction.Caller{}, err
 	}
-	if who := p.who.Load(); !who.Rights.Publishes() {
-		return transaction.Caller{}, p.forbid(who, protocol.RolePublish, "*", "")
+	if who := p.who.Load(); !who.Rights.MayUseTransactionalID(id) {
+		return transaction.Caller{}, protocol.Errorf(protocol.CodeForbidden, "%s has no role to publish, and no ACL to write with this transactional ID", who.Identity)
 	}
 	if err := checkNotInFleet(p.who.Load(), "transactional IDs"); err != nil {
 		return transaction.Caller{}, err
@@ -53,7 +54,7 @@ func (p *Principal) transactionUser() (transaction.Caller, error) {
 
 // useTransaction authorises and bounds a call of a coordinator, and audits its refusal.
 func (p *Principal) useTransaction(ctx context.Context, action, id string, call func(context.Context, transaction.Caller) error) error {
-	by, err := p.transactionUser()
+	by, err := p.transactionUser(id)
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 		defer cancel()
@@ -67,7 +68,9 @@ func (p *Principal) useTransaction(ctx context.Context, action, id string, call 
 
 // inspectTransaction is useTransaction for a call that observers may make for any ID.
 func (p *Principal) inspectTransaction(ctx context.Context, action, id string, call func(context.Context, transaction.Caller) error) error {
-	if p.revokedErr() != nil || !p.who.Load().Rights.Observes() {
+	rights := p.who.Load().Rights
+	onlyDescribes := rights.HasACL(kafkaaccess.Describe, kafkaaccess.TransactionalID, id) && !rights.MayUseTransactionalID(id)
+	if p.revokedErr() != nil || !rights.Observes() && !onlyDescribes {
 		return p.useTransaction(ctx, action, id, call)
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)

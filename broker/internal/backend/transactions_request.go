@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/transaction"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -28,10 +29,11 @@ func (p *Principal) transactionCaller() transaction.Caller {
 	return by
 }
 
-// seesTransaction reports whether the client owns a transactional ID, or observes the cluster.
+// seesTransaction reports whether the client owns a transactional ID, may describe it, or observes the cluster.
 func (p *Principal) seesTransaction(t *wire.TransactionInfo) bool {
 	who := p.who.Load()
-	return who.Rights.Observes() || t.Owner != "" && t.Owner == who.Account && !who.InFleet()
+	return who.Rights.Observes() || t.Owner != "" && t.Owner == who.Account && !who.InFleet() ||
+		!t.Native && who.Rights.HasACL(kafkaaccess.Describe, kafkaaccess.TransactionalID, t.ID)
 }
 
 // listTransactions asks all coordinators for their open transactions.

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/scram"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -300,6 +301,10 @@ func checkRule(r wire.Rule) error {
 	switch {
 	case !r.Role.Known():
 		return protocol.Errorf(protocol.CodeInvalidRequest, "%s is not known", r.Role)
+	case isACL(r):
+		if _, err := kafkaaccess.ParseRule(r); err != nil {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "%v", err)
+		}
 	case r.Role.OnCluster() && (r.Topics != "" || r.Subscription != ""):
 		return protocol.Errorf(protocol.CodeInvalidRequest, "%s is on the whole cluster, not on topics", r.Role)
 	case r.Role.OnCluster():

@@ -15,6 +15,7 @@
 //	      current rights and lifetime.
 //	Inv6  A rule with a prefix or pattern makes its topics visible, but grants something only through [Rights.Scope].
 //	Inv7  A subject comes only from a verified certificate or token, or from the broker that has verified it.
+//	Inv8  Only administrators grant Kafka ACLs, and no ACL lets its holder change an identity.
 //
 // Names that start with a dollar sign are reserved. Operators hold a token from auth.tokens_file, and Local holds one
 // that a broker wrote to its data directory. Both may do anything, so administrators cannot lock themselves out.

@@ -3,6 +3,7 @@ package access
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"crypto/sha256"
 	"crypto/x509"
 	"slices"
@@ -16,9 +17,11 @@ import (
 
 func isPassword(c wire.Credential) bool { return c.Proof == protocol.ProofPassword }
 
-// NeedsUsers reports whether a change needs the level that introduced passwords and names with an @.
+// NeedsUsers reports whether a change needs the level that introduced passwords, names with an @, Kafka ACLs and
+// rates for one direction.
 func NeedsUsers(c *wire.ChangeAccess) bool {
-	return c.Create && strings.Contains(c.Identity, "@") || slices.ContainsFunc(c.Add, isPassword)
+	return c.Create && strings.Contains(c.Identity, "@") || slices.ContainsFunc(c.Add, isPassword) ||
+		slices.ContainsFunc(c.Grant, isACL) || c.Quota.LimitsDirection()
 }
 
 // password returns the password of an identity, which has at most one. The hash is nil if there is none.
@@ -92,9 +95,9 @@ func (t *Table) tenantOf(r *Record) string {
 }
 
 // SCRAMSalt returns the salt and the iteration count with which a user must prove its password or token.
-func (g *Gate) SCRAMSalt(user string) (salt []byte, iterations int) {
+func (g *Gate) SCRAMSalt(user string, mechanism crypto.Hash) (salt []byte, iterations int) {
 	_, stored := g.cfg.Table().password(user)
-	if hash, err := scram.ParsePasswordHash(string(stored)); err == nil {
+	if hash := hashFor(stored, mechanism); hash != nil {
 		return hash.Salt, hash.Iterations
 	}
 	return scram.Salt(user), scram.Iterations

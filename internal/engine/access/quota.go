@@ -32,8 +32,12 @@ func BatchSize(q *wire.Quota) (bytes, records uint32) {
 		}
 		return uint32(min(max(rate/batches, 1), math.MaxUint32))
 	}
-	bytes = min(share(q.BytesPerSecond, fewBatches), max(plainBatch, share(q.BytesPerSecond, manyBatches)))
+	bytes = min(share(q.PublishRate(), fewBatches), max(plainBatch, share(q.PublishRate(), manyBatches)))
 	return bytes, share(q.RecordsPerSecond, fewBatches)
+}
+
+func hasRate(q *wire.Quota) bool {
+	return q.PublishRate() != 0 || q.ConsumeRate() != 0 || q.RecordsPerSecond != 0
 }
 
 // Meters count what accounts use on this broker. The zero value is ready.
@@ -73,6 +77,7 @@ type accountMeter struct {
 	overhead [rates]int // bytes that the next traffic of any connection pays for
 
 	reachedBytes, reachedRecords, reachedConnections reachedLimit
+	reachedDirection                                 [rates]reachedLimit
 }
 
 // Traffic is what an account has moved while it had a rate to keep.
@@ -161,7 +166,7 @@ func (m *Meters) Sweep(t *Table) {
 	defer m.mu.Unlock()
 	maps.DeleteFunc(m.by, func(account string, meter *accountMeter) bool {
 		r, known := t.Find(account)
-		return meter.holders == 0 && (!known || r.Quota.BytesPerSecond == 0 && r.Quota.RecordsPerSecond == 0)
+		return meter.holders == 0 && (!known || !hasRate(&r.Quota))
 	})
 }
 
@@ -187,41 +192,41 @@ var _, _ Use = (*Meter).Published, (*Meter).Consumed
 
 // Published is the Use of publishers.
 func (m *Meter) Published(q *wire.Quota, bytes, records int, now time.Time) time.Duration {
-	if q.BytesPerSecond == 0 && q.RecordsPerSecond == 0 {
+	if q.PublishRate() == 0 && q.RecordsPerSecond == 0 {
 		return 0
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.used.PublishedBytes += uint64(bytes)
 	m.used.PublishedRecords += uint64(records)
-	return max(m.reachedBytes.note(q.BytesPerSecond, now, m.use(publishedBytes, bytes, q.BytesPerSecond, now)),
+	return max(m.byteLimit(publishedBytes, q.PublishBytesPerSecond).note(q.PublishRate(), now, m.use(publishedBytes, bytes, q.PublishRate(), now)),
 		m.reachedRecords.note(q.RecordsPerSecond, now, m.use(publishedRecords, records, q.RecordsPerSecond, now)))
 }
 
 // Consumed is the Use of consumers, whose records no quota counts.
 func (m *Meter) Consumed(q *wire.Quota, bytes, _ int, now time.Time) time.Duration {
-	if q.BytesPerSecond == 0 {
+	if q.ConsumeRate() == 0 {
 		return 0
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.used.ConsumedBytes += uint64(bytes)
-	return m.reachedBytes.note(q.BytesPerSecond, now, m.use(consumedBytes, bytes, q.BytesPerSecond, now))
+	return m.byteLimit(consumedBytes, q.ConsumeBytesPerSecond).note(q.ConsumeRate(), now, m.use(consumedBytes, bytes, q.ConsumeRate(), now))
 }
 
 // AddOverhead counts bytes that a coordinator has written for the account. Kafka clients reach a coordinator over a
 // connection that never pauses, where a debt would grow without bound. The account's next records therefore pay for
 // these bytes, up to one second of the rate.
 func (m *Meter) AddOverhead(q *wire.Quota, published, consumed int) {
-	if q.BytesPerSecond == 0 && q.RecordsPerSecond == 0 {
+	if !hasRate(q) {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.used.PublishedBytes += uint64(published)
 	m.used.ConsumedBytes += uint64(consumed)
-	m.overhead[publishedBytes] = int(min(uint64(m.overhead[publishedBytes]+published), q.BytesPerSecond))
-	m.overhead[consumedBytes] = int(min(uint64(m.overhead[consumedBytes]+consumed), q.BytesPerSecond))
+	m.overhead[publishedBytes] = int(min(uint64(m.overhead[publishedBytes]+published), q.PublishRate()))
+	m.overhead[consumedBytes] = int(min(uint64(m.overhead[consumedBytes]+consumed), q.ConsumeRate()))
 }
 
 // LockTopics waits until no other topic of the account is being created or enlarged on this broker, because its share

@@ -34,6 +34,14 @@ func (r *reachedLimit) holds(value uint64, now time.Time) bool {
 	return r.value == value && now.Before(r.until.Add(reachedFor))
 }
 
+// byteLimit returns the record of the limit that applies to a direction, given that direction's own rate.
+func (m *accountMeter) byteLimit(direction int, own uint64) *reachedLimit {
+	if own == 0 {
+		return &m.reachedBytes
+	}
+	return &m.reachedDirection[direction]
+}
+
 func (m *accountMeter) noteRefusal(connections int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -49,6 +57,8 @@ func (m *accountMeter) reached(account *Record, now time.Time) (all []wire.Reach
 		}
 	}
 	check("bytes_per_second", &m.reachedBytes, account.Quota.BytesPerSecond)
+	check("publish_bytes_per_second", &m.reachedDirection[publishedBytes], account.Quota.PublishBytesPerSecond)
+	check("consume_bytes_per_second", &m.reachedDirection[consumedBytes], account.Quota.ConsumeBytesPerSecond)
 	check("records_per_second", &m.reachedRecords, account.Quota.RecordsPerSecond)
 	check("connections", &m.reachedConnections, uint64(account.Quota.Connections))
 	return all

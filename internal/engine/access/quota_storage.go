@@ -44,7 +44,7 @@ func (s Inventory) UsedBy(account *Record) (all Space) {
 // messages counts with its topic.
 func (r *Rights) paysFor(topic string) bool {
 	source, retained := strings.CutSuffix(topic, topicrules.RetainedSuffix)
-	return r.May(protocol.RoleManage, topic, "") || retained && r.May(protocol.RoleManage, source, "")
+	return r.MayGrow(topic) || retained && r.MayGrow(source)
 }
 
 // RoomFor returns the bytes that are left in the tightest stored quota that covers a topic, and whether there is one.

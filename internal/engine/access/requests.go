@@ -86,6 +86,8 @@ func checkExplain(who *Caller, identity string, r *wire.ExplainAccess) error {
 	switch {
 	case !r.Role.Known():
 		return protocol.Errorf(protocol.CodeInvalidRequest, "%s is not known", r.Role)
+	case r.Role == protocol.RoleKafkaACL:
+		return protocol.Errorf(protocol.CodeInvalidRequest, "ask about publish or consume: the answer takes Kafka ACLs into account")
 	case strings.Contains(r.Identity, principalSeparator):
 		// Explain would take it for a list, of which only the first name is checked below.
 		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a valid identity name", r.Identity)

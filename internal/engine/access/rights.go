@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -20,6 +21,7 @@ type Rights struct {
 	lengths  []int                  // of the beginnings in topics that patterns with a star name, ascending, each once
 	// limited holds the rules with a prefix or pattern. In topics they have no role, so they make a topic visible but allow nothing.
 	limited  []keyscope.Rule
+	acls     []kafkaaccess.Grant
 	internal internalTopics
 }
 
@@ -52,17 +54,23 @@ func newRights(identity string, rules []wire.Rule) *Rights {
 			return &Rights{rules: rules, all: true, observes: true}
 		case protocol.RoleObserve:
 			r.observes = true
+		case protocol.RoleKafkaACL:
+			r.addACL(rule)
 		default:
-			begin, open := strings.CutSuffix(rule.Topics, "*")
-			r.topics[begin] = append(r.topics[begin], rule)
-			if open {
-				r.lengths = append(r.lengths, len(begin))
-			}
+			r.index(rule)
 		}
 	}
 	slices.Sort(r.lengths)
 	r.lengths = slices.Compact(r.lengths)
 	return r
+}
+
+func (r *Rights) index(rule wire.Rule) {
+	begin, open := strings.CutSuffix(rule.Topics, "*")
+	r.topics[begin] = append(r.topics[begin], rule)
+	if open {
+		r.lengths = append(r.lengths, len(begin))
+	}
 }
 
 // union returns the rights to do what any of all allows.
@@ -118,7 +126,12 @@ func (r *Rights) Managed() (patterns []string) {
 // May reports whether a role is had on a topic and, with RoleConsume, for a subscription; "": reading without one.
 // It ignores the limited rules.
 func (r *Rights) May(role protocol.Role, topic, subscription string) bool {
-	return r.all || !r.internal.has(topic) && r.find(topic, func(rule wire.Rule) bool { return allows(rule, role, subscription) })
+	return r.all || !r.internal.has(topic) && r.find(topic, func(rule wire.Rule) bool {
+		if rule.Role == readByACL {
+			return role == protocol.RoleConsume && (subscription == "" || r.HasACL(kafkaaccess.Read, kafkaaccess.Group, subscription))
+		}
+		return allows(rule, role, subscription)
+	})
 }
 
 // Scope returns what the limited rules allow for a use, or nil if none applies. It matters only if May is false.
@@ -134,7 +147,7 @@ func (r *Rights) MayConsumeAs(topic, group string) bool {
 	return r.May(protocol.RoleConsume, topic, asSubscription(group))
 }
 
-// NamesGroup reports whether there is any topic that may be consumed by a consumer group.
+// NamesGroup reports whether there is any topic that may be consumed by a consumer group. It ignores ACLs.
 func (r *Rights) NamesGroup(group string) bool {
 	return r.all || slices.ContainsFunc(r.rules, func(rule wire.Rule) bool {
 		return !rule.Limited() && allows(rule, protocol.RoleConsume, asSubscription(group))
@@ -186,7 +199,7 @@ func (r *Rights) covers(rule wire.Rule) bool {
 	if r.all {
 		return true
 	}
-	if rule.Role.OnCluster() {
+	if rule.Role.OnCluster() || isACL(rule) {
 		return false
 	}
 	return r.find(strings.TrimSuffix(rule.Topics, "*"), func(m wire.Rule) bool { return m.Role == protocol.RoleManage && within(rule.Topics, m.Topics) })
@@ -238,6 +251,9 @@ func within(inner, outer string) bool {
 func describe(rule wire.Rule) string {
 	if rule.Role.OnCluster() {
 		return rule.Role.String() + " the cluster"
+	}
+	if isACL(rule) {
+		return "use the Kafka ACL " + rule.Topics
 	}
 	text := fmt.Sprintf("%s %s", rule.Role, rule.Topics)
 	if rule.Subscription != "" {

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -212,7 +213,8 @@ func (t *Table) explain(client string, role protocol.Role, topic, subscription s
 		}
 		return false, reason
 	}
-	reason := fmt.Sprintf("%s may %s", name, nearest(because(rights.rules, role, topic, subscription), topic))
+	// No single ACL gives a subscription.
+	reason := fmt.Sprintf("%s may %s", name, cmp.Or(nearest(because(rights.rules, role, topic, subscription), topic), asked+" by its Kafka ACLs"))
 	if !t.On {
 		reason += "; access control is off, so everybody may do everything now"
 	}

@@ -1366,6 +1366,8 @@ components:
       required: [bytes_per_second, records_per_second, connections, partitions, stored_bytes]
       properties:
         bytes_per_second: {type: integer, format: int64}
+        publish_bytes_per_second: {type: integer, format: int64, description: Replaces bytes_per_second for publishing.}
+        consume_bytes_per_second: {type: integer, format: int64, description: Replaces bytes_per_second for consuming.}
         records_per_second: {type: integer, format: int64}
         connections: {type: integer}
         partitions: {type: integer}
@@ -1374,6 +1376,8 @@ components:
       type: object
       properties:
         bytes_per_second: {type: integer, format: int64}
+        publish_bytes_per_second: {type: integer, format: int64, description: Replaces bytes_per_second for publishing.}
+        consume_bytes_per_second: {type: integer, format: int64, description: Replaces bytes_per_second for consuming.}
         records_per_second: {type: integer, format: int64}
         connections: {type: integer}
         partitions: {type: integer}
@@ -1451,7 +1455,7 @@ components:
       type: object
       required: [role]
       properties:
-        role: {type: string, enum: [publish, consume, manage, observe, administer]}
+        role: {type: string, enum: [publish, consume, manage, observe, administer, kafka-acl]}
         topics: {type: string}
         subscription: {type: string}
         key_prefix: {type: string}

@@ -17,6 +17,9 @@ type quotaRow struct {
 	Connections      uint32 `json:"connections"`
 	Partitions       uint32 `json:"partitions"`
 	StoredBytes      uint64 `json:"stored_bytes"`
+
+	PublishBytesPerSecond uint64 `json:"publish_bytes_per_second,omitempty"`
+	ConsumeBytesPerSecond uint64 `json:"consume_bytes_per_second,omitempty"`
 }
 
 // quotaForm changes the limits that it has.
@@ -26,6 +29,9 @@ type quotaForm struct {
 	Connections      *uint32 `json:"connections"`
 	Partitions       *uint32 `json:"partitions"`
 	StoredBytes      *uint64 `json:"stored_bytes"`
+
+	PublishBytesPerSecond *uint64 `json:"publish_bytes_per_second"`
+	ConsumeBytesPerSecond *uint64 `json:"consume_bytes_per_second"`
 }
 
 // identityView is an identity with the usage of its own quota.
@@ -61,10 +67,10 @@ func showIdentity(ctx context.Context, s *pooledClient, r *http.Request) (any, e
 		row := usageRow{Broker: u.Broker, Connections: u.Connections, Partitions: u.Partitions, StoredBytes: u.StoredBytes}
 		row.Reached = mapRows(u.Reached, func(q client.ReachedQuota) string { return q.Limit })
 		rates := s.cache.rates(fmt.Sprintln("usage", id.Name, u.Broker), u.PublishedBytes, u.PublishedRecords, u.ConsumedBytes)
-		if rates != nil && (id.Quota.BytesPerSecond > 0 || id.Quota.RecordsPerSecond > 0) {
+		if rates != nil && (id.Quota.BytesPerSecond > 0 || id.Quota.PublishBytesPerSecond > 0 || id.Quota.RecordsPerSecond > 0) {
 			row.BytesIn, row.RecordsIn = &rates[0], &rates[1]
 		}
-		if rates != nil && id.Quota.BytesPerSecond > 0 {
+		if rates != nil && (id.Quota.BytesPerSecond > 0 || id.Quota.ConsumeBytesPerSecond > 0) {
 			row.BytesOut = &rates[2]
 		}
 		return row

@@ -114,6 +114,9 @@ type Quota struct {
 	Connections      *uint32 `yaml:"connections,omitempty"`
 	Partitions       *uint32 `yaml:"partitions,omitempty"`
 	StoredBytes      *Size   `yaml:"stored_bytes,omitempty"`
+
+	PublishBytesPerSecond *Size `yaml:"publish_bytes_per_second,omitempty"`
+	ConsumeBytesPerSecond *Size `yaml:"consume_bytes_per_second,omitempty"`
 }
 
 // Priorities declares the priorities of an identity.

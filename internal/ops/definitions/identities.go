@@ -64,6 +64,7 @@ func limitsOf(id client.Identity) Limits {
 	return Limits{unlessZero(id.Suspended), Quota{
 		BytesPerSecond: unlessZero(Size(q.BytesPerSecond)), RecordsPerSecond: unlessZero(q.RecordsPerSecond),
 		Connections: unlessZero(q.Connections), Partitions: unlessZero(q.Partitions), StoredBytes: unlessZero(Size(q.StoredBytes)),
+		PublishBytesPerSecond: unlessZero(Size(q.PublishBytesPerSecond)), ConsumeBytesPerSecond: unlessZero(Size(q.ConsumeBytesPerSecond)),
 	}, Priorities(id.Priorities)}
 }
 
@@ -72,6 +73,7 @@ func (u *identityUpdate) planLimits(l Limits) {
 	quota := wire.QuotaChange{
 		BytesPerSecond: (*uint64)(l.Quota.BytesPerSecond), RecordsPerSecond: l.Quota.RecordsPerSecond,
 		Connections: l.Quota.Connections, Partitions: l.Quota.Partitions, StoredBytes: (*uint64)(l.Quota.StoredBytes),
+		PublishBytesPerSecond: (*uint64)(l.Quota.PublishBytesPerSecond), ConsumeBytesPerSecond: (*uint64)(l.Quota.ConsumeBytesPerSecond),
 	}
 	priorities := (*wire.PrioritiesChange)(&l.Priorities).Of(wire.Priorities(u.old.Priorities))
 	next := client.Identity{
@@ -175,7 +177,7 @@ func (u *identityUpdate) planGrants(declared *[]Grant) error {
 		if err != nil {
 			return err
 		}
-		if !role.OnCluster() && !protocol.ValidPattern(g.Topics) {
+		if !role.OnCluster() && role != protocol.RoleKafkaACL && !protocol.ValidPattern(g.Topics) {
 			return fmt.Errorf("the role %s needs topics: one name, or a prefix followed by *, but not %q", role, g.Topics)
 		}
 		r := client.Rule{Role: role, Topics: g.Topics, Subscription: g.Subscription, KeyPrefix: g.KeyPrefix, ReplyPrefix: g.ReplyPrefix, KeyPattern: g.KeyPattern}

@@ -47,8 +47,8 @@ func (c *Snapshot) reachedQuotas() (found []Finding) {
 }
 
 func describeLimit(q client.ReachedQuota) string {
-	if q.Limit == "bytes_per_second" {
-		return phrase.Size(q.Value) + " per second"
+	if direction, ok := strings.CutSuffix(q.Limit, "bytes_per_second"); ok {
+		return phrase.Size(q.Value) + " per second" + map[string]string{"publish_": " published", "consume_": " consumed"}[direction]
 	}
 	return fmt.Sprint(q.Value, " ", strings.ReplaceAll(q.Limit, "_", " "))
 }

@@ -15,6 +15,15 @@ func apis() []*api {
 		login(0, 1, (*conn).saslHandshake),
 		login(0, 2, (*conn).saslAuthenticate),
 
+		// Access control.
+		level9(serial(0, 3, (*conn).createACLs)),
+		level9(serial(0, 3, (*conn).describeACLs)),
+		level9(serial(0, 3, (*conn).deleteACLs)),
+		level9(serial(0, 0, (*conn).describeUserSCRAMCredentials)),
+		level9(serial(0, 0, (*conn).alterUserSCRAMCredentials)),
+		level9(serial(0, 1, (*conn).describeClientQuotas)),
+		level9(serial(0, 1, (*conn).alterClientQuotas)),
+
 		// Records.
 		pipelined(0, 13, (*conn).produce),
 		serial(0, 5, (*conn).initProducerID),

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -37,8 +38,9 @@ func (c *conn) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsReq
 		var err error
 		switch r.ResourceType {
 		case kmsg.ConfigResourceTypeTopic:
-			if err = topics[0].err; err == nil {
-				entries = c.server.describeTopic(topics[0].info.Config)
+			var topic *wire.TopicInfo
+			if topic, err = c.topicWithConfig(r.ResourceName, topics[0].err); err == nil {
+				entries = c.server.describeTopic(topic.Config)
 			}
 			topics = topics[1:]
 		case kmsg.ConfigResourceTypeBroker:
@@ -57,6 +59,15 @@ func (c *conn) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsReq
 		resp.Resources = append(resp.Resources, out)
 	}
 	return resp
+}
+
+// topicWithConfig continues a lookup that has ended with err. As in Kafka, an ACL on a topic's configuration neither needs
+// nor follows from one that makes the topic visible.
+func (c *conn) topicWithConfig(name string, err error) (*wire.TopicInfo, error) {
+	if code := errorCode(err); code != 0 && code != kerr.TopicAuthorizationFailed.Code {
+		return nil, err
+	}
+	return c.principal.TopicWithConfig(name)
 }
 
 func describeEntry(e configEntry, req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
@@ -209,6 +220,9 @@ func (c *conn) alterConfig(ctx context.Context, r configResource, repeated, vali
 	}
 	c.server.cfg.CatchUp(ctx)
 	topic, err := c.topicToAlter(ctx, r.name)
+	if c.principal.MayOnTopic(kafkaaccess.AlterConfigs, r.name) {
+		topic, err = c.topicWithConfig(r.name, err)
+	}
 	if errorCode(err) == kerr.UnknownTopicOrPartition.Code && edits.err != nil { // Kafka checks the values first
 		return edits.err
 	}

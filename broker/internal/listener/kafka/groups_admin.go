@@ -54,18 +54,11 @@ func (c *conn) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsReque
 			}
 		}
 		if req.IncludeAuthorizedOperations && out.ErrorCode == 0 {
-			out.AuthorizedOperations = groupOperations(mayUse)
+			out.AuthorizedOperations = c.groupOperations(name, mayUse)
 		}
 		resp.Groups = append(resp.Groups, out)
 	}
 	return resp
-}
-
-func groupOperations(mayUse bool) int32 {
-	if mayUse {
-		return 1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationDelete
-	}
-	return 1 << kmsg.ACLOperationDescribe
 }
 
 // fillGroup shows the protocol and its metadata only while the group is stable, as Kafka does.

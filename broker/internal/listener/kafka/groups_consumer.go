@@ -71,7 +71,7 @@ func (c *conn) consumerGroupDescribe(ctx context.Context, req *kmsg.ConsumerGrou
 			c.fillConsumerGroup(&out, &g)
 		}
 		if req.IncludeAuthorizedOperations && err == nil {
-			out.AuthorizedOperations = groupOperations(mayUse)
+			out.AuthorizedOperations = c.groupOperations(name, mayUse)
 		}
 		resp.Groups = append(resp.Groups, out)
 	}

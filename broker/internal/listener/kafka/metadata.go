@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -231,18 +232,9 @@ func (s *Server) partitionMetadata(topic protocol.TopicID, p wire.PartitionInfo,
 
 // topicOperations returns what the client may do to a topic that it sees, as a bit set of Kafka's ACL operations.
 func (c *conn) topicOperations(topic string, internal bool) int32 {
-	bits := int32(1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDescribeConfigs)
-	if c.principal.HasRole(protocol.RoleConsume, topic) {
-		bits |= 1 << kmsg.ACLOperationRead
+	operations := []kafkaaccess.Operation{kafkaaccess.Describe, kafkaaccess.DescribeConfigs, kafkaaccess.Read}
+	if !internal {
+		operations = append(operations, kafkaaccess.Write, kafkaaccess.Create, kafkaaccess.Delete, kafkaaccess.Alter, kafkaaccess.AlterConfigs)
 	}
-	if internal {
-		return bits
-	}
-	if c.principal.HasRole(protocol.RolePublish, topic) {
-		bits |= 1 << kmsg.ACLOperationWrite
-	}
-	if c.principal.HasRole(protocol.RoleManage, topic) {
-		bits |= 1<<kmsg.ACLOperationCreate | 1<<kmsg.ACLOperationDelete | 1<<kmsg.ACLOperationAlter | 1<<kmsg.ACLOperationAlterConfigs
-	}
-	return bits
+	return operationBits(c.principal.MayOnTopic, topic, operations...)
 }

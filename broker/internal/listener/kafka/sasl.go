@@ -31,12 +31,12 @@ var mechanisms = map[string]func(saltFunc) mechanism{
 }
 
 // saltFunc returns the SCRAM parameters of a user.
-type saltFunc func(user string) (salt []byte, iterations int, err error)
+type saltFunc func(user string, mechanism crypto.Hash) (salt []byte, iterations int, err error)
 
-func (c *conn) scramSalt(user string) ([]byte, int, error) {
+func (c *conn) scramSalt(user string, mechanism crypto.Hash) ([]byte, int, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, loginTimeout)
 	defer cancel()
-	return c.server.cfg.SCRAMSalt(ctx, user)
+	return c.server.cfg.SCRAMSalt(ctx, user, mechanism)
 }
 
 // saslState is a connection's progress through SASL. Only the reader uses it.

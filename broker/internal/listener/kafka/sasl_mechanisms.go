@@ -74,7 +74,7 @@ func (x *scramExchange) first(message string) (string, error) {
 	if err := checkAuthzID(strings.TrimPrefix(fields[1], "a="), x.user); err != nil {
 		return "", err
 	}
-	salt, iterations, err := x.salt(x.user)
+	salt, iterations, err := x.salt(x.user, x.hash)
 	if err != nil {
 		return "", err
 	}

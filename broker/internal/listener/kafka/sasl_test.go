@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"crypto"
 	"crypto/sha256"
 	"encoding/binary"
 	"strings"
@@ -46,7 +47,9 @@ func newSASLWorld(t *testing.T, credentials ...wire.Credential) *world {
 	return w
 }
 
-func fixedSalt(user string) ([]byte, int, error) { return scram.Salt(user), scram.Iterations, nil }
+func fixedSalt(user string, _ crypto.Hash) ([]byte, int, error) {
+	return scram.Salt(user), scram.Iterations, nil
+}
 
 func plainAs(token string) sasl.Mechanism {
 	return saslplain.Auth{User: "app", Pass: token}.AsMechanism()

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -78,6 +79,9 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 			out.NumPartitions, out.ReplicationFactor = int32(len(info.Partitions)), int16(info.Replicas)
 			for _, e := range c.server.describeTopic(info.Config) {
 				out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: e.name, Value: &e.value, Source: int8(e.source)})
+			}
+			if !c.principal.MayOnTopic(kafkaaccess.DescribeConfigs, t.Topic) {
+				out.NumPartitions, out.ReplicationFactor, out.Configs, out.ConfigErrorCode = -1, -1, nil, kerr.TopicAuthorizationFailed.Code
 			}
 			if !req.ValidateOnly {
 				out.TopicID, created = c.server.topicUUID(info.ID), append(created, *info)

@@ -1,0 +1,70 @@
+package backend
+
+import (
+	"slices"
+
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// MayOnTopic reports whether a role or an ACL allows one of Kafka's operations on a topic. It grants nothing.
+func (p *Principal) MayOnTopic(o kafkaaccess.Operation, topic string) bool {
+	return p.who.Load().Rights.MayOnTopic(o, topic)
+}
+
+// MayOnGroup is MayOnTopic for the name of a group. An existing group may still belong to somebody else.
+func (p *Principal) MayOnGroup(o kafkaaccess.Operation, group string) bool {
+	rights := p.who.Load().Rights
+	return rights.NamesGroup(group) || rights.HasACL(o, kafkaaccess.Group, group)
+}
+
+// TopicWithConfig returns a topic if the client may read its configuration.
+func (p *Principal) TopicWithConfig(name string) (*wire.TopicInfo, error) {
+	if err := p.revokedErr(); err != nil {
+		return nil, err
+	}
+	if !p.MayOnTopic(kafkaaccess.DescribeConfigs, name) {
+		err := protocol.Errorf(protocol.CodeForbidden, "%s may not read the configuration of topic %.255q", p.who.Load().Identity, name)
+		p.audit("describe_configs", describeTopic(name, ""), err)
+		return nil, err
+	}
+	if t := p.b.findTopic(TopicRef{Name: name}); t != nil {
+		return t, nil
+	}
+	return nil, errNoSuchTopic
+}
+
+// manageOnly stands for a change of a topic that no ACL allows.
+const manageOnly kafkaaccess.Operation = 0
+
+// checkTopicOperation checks that the client manages a topic, or has an ACL for that part of the role.
+func (p *Principal) checkTopicOperation(o kafkaaccess.Operation, topic string) error {
+	if o != manageOnly && p.MayOnTopic(o, topic) {
+		return nil
+	}
+	return p.checkTopic(protocol.RoleManage, topic, "")
+}
+
+// alterOperation returns the operation that allows a change. ACLs cover only what Kafka's requests can express.
+func alterOperation(r wire.AlterTopic) kafkaaccess.Operation {
+	switch r {
+	case wire.AlterTopic{Name: r.Name, KafkaSettings: r.KafkaSettings}:
+		return kafkaaccess.AlterConfigs
+	case wire.AlterTopic{Name: r.Name, Partitions: r.Partitions, Assignment: r.Assignment}:
+		return kafkaaccess.Alter
+	}
+	return manageOnly
+}
+
+// checkCursorChange is checkSubscription for a request that may delete cursors, for which the ACL to read is not enough.
+func (p *Principal) checkCursorChange(id protocol.TopicID, subscription string, cursors []wire.AlterCursor) error {
+	if err := p.checkSubscription(id, subscription); err != nil || !slices.ContainsFunc(cursors, func(c wire.AlterCursor) bool { return c.Delete }) {
+		return err
+	}
+	t, err := p.b.cfg.Topic(id)
+	if who := p.who.Load(); err == nil && !who.Rights.MayDeleteSubscription(t.Name, subscription) {
+		return protocol.Errorf(protocol.CodeForbidden, "%s has no ACL to delete the group or subscription %s", who.Identity, subscription)
+	}
+	return err
+}
