@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/trunkline/trunkline/internal/xslices"
 )
@@ -85,6 +86,7 @@ func (s *session) awaitConsumers(group string, members ...*process) (epochs map[
 		}
 		groups, err := s.admin.DescribeConsumerGroups(ctx, group)
 		if err := errors.Join(err, groups.Error()); err != nil {
+			s.admin = kadm.NewClient(s.connect()) // franz-go would keep asking a coordinator that refuses connections
 			return err
 		}
 		epochs = map[string]int32{}

@@ -72,9 +72,10 @@ var Permitted = differential.Permissions[observation]{
 	},
 	{
 		Name: "Member epochs",
-		Text: "With KIP-848, a member whose partitions stay keeps its epoch, which saves writes. The assignors may choose other " +
-			"owners, and ignore racks. A heartbeat to a group that is gone or classic gets `UNKNOWN_MEMBER_ID` instead of " +
-			"`GROUP_ID_NOT_FOUND`, so that the member joins again. A group has no timeouts of its own.",
+		Text: "With KIP-848, a member whose partitions stay keeps its epoch, which saves writes. Epochs and generations " +
+			"continue when an empty group changes its protocol. The assignors may choose other owners, and ignore racks. A " +
+			"heartbeat to a group that is gone or classic gets `UNKNOWN_MEMBER_ID` instead of `GROUP_ID_NOT_FOUND`, so that " +
+			"the member joins again. A group has no timeouts of its own.",
 	},
 	{
 		Name: "Settings", Judge: settingsAsStored,

@@ -112,16 +112,30 @@ func (g *group) consumerHeartbeat(by Caller, r *ConsumerHeartbeatRequest) (resul
 		g.leaveConsumer(m, r.Epoch)
 		return ConsumerHeartbeatResult{Identity: r.Identity, Epoch: r.Epoch}, nil
 	}
+	repeated := r.Epoch == joinEpoch && m != nil && m.ID == r.MemberID && m.Epoch > joinEpoch
 	if m, err = g.subscribe(by, m, r); err != nil {
 		return result, err
 	}
 	g.touch(m)
 	g.updateTargets()
-	if r.Epoch == joinEpoch {
-		g.Generation, m.Epoch = max(g.Generation, m.Epoch+1), joinEpoch
-	}
-	if r.Epoch == m.Epoch { // otherwise the member has missed an answer, which it gets again
+	switch {
+	case repeated:
+		// The request may be a delayed copy, whose sender has got partitions since. Only a heartbeat in the new epoch shows
+		// that the member has started over.
+		g.Generation++
+		m.Epoch, m.PreviousEpoch, m.rejoined = g.Generation, joinEpoch, true
+		g.noteProgress(m)
+		g.reconcile(m, nil)
+	case r.Epoch == joinEpoch:
+		m.Epoch = joinEpoch
 		g.reconcile(m, r.Owned)
+	case r.Epoch == m.Epoch: // otherwise the member has missed an answer, which it gets again
+		owned := r.Owned
+		if m.rejoined && owned == nil {
+			owned = m.Assigned
+		}
+		m.rejoined = false
+		g.reconcile(m, owned)
 	}
 	if r.Owned != nil {
 		m.confirmed = r.Epoch == m.Epoch && r.Owned.Same(m.Assigned)

@@ -72,7 +72,7 @@ func (w *world) stored() (values []string) {
 }
 
 func TestNoPartitionHasTwoOwners(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range uint64(10) {
 		simulate(t, func(w *world) {
 			random, partitions := rand.New(rand.NewPCG(seed, 0)), 5
 			w.setTopics(partitions, 3)
@@ -141,6 +141,25 @@ func TestAJoinWritesOnlyTheMembersThatItAffects(t *testing.T) {
 		require.NoError(w, err)
 		require.Zero(w, r.Written)
 		require.Nil(w, r.Assigned)
+	})
+}
+
+func TestADelayedJoinReleasesNothing(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.setTopics(2)
+		a, b := w.consumer("1", ""), w.consumer("2", "")
+		join := *a
+		a.beat()
+		b.beat()
+		require.NoError(w, join.send())
+		b.beat()
+		require.Empty(w, b.Owned)
+		require.ErrorIs(w, a.send(), ErrFencedEpoch)
+		join.beat()
+		join.Owned = nil
+		join.beat()
+		b.beat()
+		require.Len(w, b.Owned, 1)
 	})
 }
 

@@ -58,6 +58,7 @@ type member struct {
 	deadline   *time.Timer // see setDeadline
 	resolved   resolution
 	reconciled bool // it has its target and nothing else
+	rejoined   bool // its last request was a join with an ID that the group already had
 	confirmed  bool // it has reported that it has exactly what is assigned
 }
 
