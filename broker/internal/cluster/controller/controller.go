@@ -42,8 +42,9 @@ type Controller struct {
 	missing   atomic.Int64  // replicas placed here that do not run
 	metaMark  atomic.Uint64 // as replica.mark, of the metadata shard
 	patience  atomic.Int64  // of the next ShedLeaderships, nanoseconds; 0: the last one did not fail
-	misplaced atomic.Bool   // a replica here may lead although another is preferred
-	noQuorum  atomic.Bool   // a replica here may have been told that no majority is heard
+	referrals referrals
+	misplaced atomic.Bool // a replica here may lead although another is preferred
+	noQuorum  atomic.Bool // a replica here may have been told that no majority is heard
 	fatal     sync.Once
 	pending   announcements
 
@@ -125,6 +126,7 @@ func (c *Controller) Start(ctx context.Context) error {
 	c.done.Go(func() { c.announce(ctx) })
 	c.done.Go(func() { c.scrub.run(ctx) })
 	c.done.Go(func() { c.prefer(ctx) })
+	c.done.Go(func() { c.watchReferrals(ctx) })
 	c.done.Go(func() { c.follow(ctx) })
 	return nil
 }

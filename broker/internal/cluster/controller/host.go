@@ -32,6 +32,7 @@ type spec struct {
 	voters   int                // replicas[:voters] are voters, the preferred leader first
 	moves    bool               // a move is under way
 	parting  protocol.BrokerID  // whose replica that move takes away; 0: nobody's
+	yields   protocol.Epoch     // see meta.Partition.YieldEpoch
 	config   wire.TopicConfig
 }
 
@@ -61,7 +62,7 @@ func newSpec(t *meta.Topic, p protocol.Partition, self protocol.BrokerID) *spec 
 	}
 	s := &spec{
 		tp: protocol.TopicPartition{Topic: t.ID, Partition: p}, topic: t.Name,
-		shard: placed.Shard, replica: own.ReplicaID, voters: len(placed.Replicas), config: t.Config,
+		shard: placed.Shard, replica: own.ReplicaID, voters: len(placed.Replicas), config: t.Config, yields: placed.YieldEpoch,
 	}
 	for _, b := range placed.Founders {
 		s.founders = append(s.founders, raftnode.Replica{Broker: b, ReplicaID: uint64(b)})

@@ -114,7 +114,11 @@ func (c *Controller) preferOnce(ctx context.Context) {
 		g.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, preferTime)
 			defer cancel()
-			if err := r.transfer(ctx, to, preferSilence); err != nil {
+			silence := preferSilence
+			if r.askedToYield() {
+				silence = 0 // no limit
+			}
+			if err := r.transfer(ctx, to, silence); err != nil {
 				r.backoff.Store(r.backoff.Load().again(time.Now()))
 				c.log.Warn("leadership was not handed to its preferred broker", "topic", r.spec().topic,
 					"partition", r.spec().tp.Partition, "to", to, "err", err)
@@ -135,6 +139,9 @@ func (c *Controller) preferred(r *replica) (to protocol.BrokerID, ok bool) {
 	if !r.backoff.Load().over(time.Now()) {
 		return 0, false
 	}
+	if r.askedToYield() {
+		return to, to != c.cfg.Self && to != s.parting && c.cfg.CanServe(to) && c.follows(s.shard, to)
+	}
 	if g := r.given.Load(); g != nil && g.from == to && time.Since(g.at) < g.pause() {
 		return 0, false
 	}
@@ -142,4 +149,10 @@ func (c *Controller) preferred(r *replica) (to protocol.BrokerID, ok bool) {
 		return 0, false
 	}
 	return to, c.follows(s.shard, to)
+}
+
+// askedToYield reports whether an operator has requested an election during the current epoch of the leader here.
+func (r *replica) askedToYield() bool {
+	epoch, serves := r.serving()
+	return serves && epoch == r.spec().yields
 }

@@ -141,10 +141,10 @@ func (s *state) mayLeave(id protocol.BrokerID) *protocol.Error {
 		return protocol.Errorf(protocol.CodeTooManyReplicas, "broker %d cannot leave: no active broker would stay. Add brokers or make drained ones active", id)
 	}
 	for _, t := range s.image.byName {
-		if t.replicasAfter(brokers, brokers-1) > stay {
+		if max(t.replicasAfter(brokers, brokers-1), t.mostReplicas()) > stay {
 			return protocol.Errorf(protocol.CodeTooManyReplicas,
 				"broker %d cannot leave: topic %q has %d replicas, and %d active brokers would stay. Add brokers, make drained "+
-					"ones active, or give the topic fewer replicas", id, t.Name, t.Replicas, stay)
+					"ones active, or give the topic fewer replicas", id, t.Name, max(t.Replicas, t.mostReplicas()), stay)
 		}
 	}
 	if n := len(s.image.Meta.after()); n > stay && (!s.image.Elastic() || stay < min(brokers-1, 3)) {
@@ -166,6 +166,7 @@ func (s *state) retireBroker(id protocol.BrokerID) result {
 	if err := s.mayRetire(&b); err != nil {
 		return refuse(err)
 	}
+	s.dropReassignmentsTo(id)
 	delete(s.loads, id)
 	s.image = s.image.withRetired(id)
 	return s.done(0, 0)

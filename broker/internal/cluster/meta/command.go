@@ -26,7 +26,7 @@ const (
 	kindRegisterBroker  commandKind = 5  // id, listen, admin, raft address, directory id, zone, founder, lowest, highest level, [Kafka address, [listeners]]
 	kindSetBrokerState  commandKind = 6  // request, broker, from (0: any), to
 	kindRetireBroker    commandKind = 7  // broker
-	kindBeginMove       commandKind = 8  // request, topic, partition, add, remove, [brokers]
+	kindBeginMove       commandKind = 8  // request, topic, partition, add, remove, [brokers], [pinned, [target]]
 	kindFinishMove      commandKind = 9  // move
 	kindUndoMove        commandKind = 10 // move
 	kindUndoneMove      commandKind = 11 // move
@@ -46,8 +46,10 @@ const (
 	kindNameTimeline    commandKind = 25 // as kindBeginTimeline; only id and site count
 	kindSeal            commandKind = 26 // as kindBeginTimeline; only request, version and sealed for count
 	kindRecover         commandKind = 27 // request, [lost broker, ...], generation, time ms, lost since ms, finish, [topic, partition, broker, empty, ...]
+	kindReassign        commandKind = 28 // request, topic, partition, [broker, ...], may resize
+	kindElectLeader     commandKind = 29 // topic, partition, epoch
 
-	lastKind = kindRecover
+	lastKind = kindElectLeader
 )
 
 // Both stop the replica: skipping a command that other brokers understand would make the states differ.
@@ -73,6 +75,8 @@ type command struct {
 	begin    *beginMove
 	step     *moveStep
 	prefer   *preferLeader
+	reassign *reassign
+	elect    *electLeader
 	raise    *raiseLevel
 	identity *setIdentity
 	access   *switchAccess
@@ -225,12 +229,31 @@ func (c *command) encodeMembership(e *encoder) {
 		e.uint(uint64(c.retire.broker))
 	case c.begin != nil:
 		r := c.begin
-		e.head(kindBeginMove, 6)
+		manual := r.Pinned > 0 || len(r.Target) > 0
+		if manual {
+			e.head(kindBeginMove, 8)
+		} else {
+			e.head(kindBeginMove, 6)
+		}
 		e.uint(r.request)
 		e.place(r.TP)
 		e.uint(uint64(r.Add))
 		e.uint(uint64(r.Remove))
 		e.brokers(r.Brokers)
+		if manual {
+			e.uint(uint64(r.Pinned))
+			e.brokers(r.Target)
+		}
+	case c.reassign != nil:
+		e.head(kindReassign, 5)
+		e.uint(c.reassign.request)
+		e.place(c.reassign.tp)
+		e.brokers(c.reassign.target)
+		e.bool(c.reassign.mayResize)
+	case c.elect != nil:
+		e.head(kindElectLeader, 3)
+		e.place(c.elect.tp)
+		e.uint(uint64(c.elect.epoch))
 	case c.step != nil:
 		e.head(c.step.kind, 1)
 		e.uint(c.step.id)
@@ -485,11 +508,6 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 	case kindRetireBroker:
 		c.retire = &retireBroker{broker: protocol.BrokerID(d.uint())}
 		return 1
-	case kindBeginMove:
-		c.begin = &beginMove{request: d.uint()}
-		c.begin.TP, c.begin.Add, c.begin.Remove = d.place(), protocol.BrokerID(d.uint()), protocol.BrokerID(d.uint())
-		c.begin.Brokers = d.brokers()
-		return 6
 	case kindManageTopic:
 		c.manage = new(protocol.TopicID(d.uint()))
 		return 1
@@ -531,6 +549,27 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 	case kindSetStrict:
 		c.strict = &setStrict{on: d.bool()}
 		return 1
+	}
+	return c.decodePlacement(d, kind, n)
+}
+
+// decodePlacement reads the commands that move replicas and leaders.
+func (c *command) decodePlacement(d *decoder, kind commandKind, n int) int {
+	switch kind {
+	case kindBeginMove:
+		c.begin = &beginMove{request: d.uint()}
+		c.begin.TP, c.begin.Add, c.begin.Remove = d.place(), protocol.BrokerID(d.uint()), protocol.BrokerID(d.uint())
+		if c.begin.Brokers = d.brokers(); n < 8 {
+			return 6
+		}
+		c.begin.Pinned, c.begin.Target = int(d.uintMax(protocol.MaxReplicas)), d.brokers()
+		return 8
+	case kindReassign:
+		c.reassign = &reassign{d.uint(), d.place(), d.brokers(), d.bool()}
+		return 5
+	case kindElectLeader:
+		c.elect = &electLeader{d.place(), protocol.Epoch(d.uint())}
+		return 3
 	}
 	d.fail("kind is not known")
 	return 0

@@ -37,6 +37,9 @@
 // shard's leader knows how far Raft has got, and it reports the actual outcome, so a move may finish, or keep both
 // replicas, despite a request to undo it.
 //
+// A [Reassignment] is a target that takes several moves. The command that ends the last one also orders the replicas and
+// pins the partition. A reassignment is dropped if one of its brokers must give up its replica or is retired.
+//
 // # Levels
 //
 // The cluster's level, Image.Level, only increases. A format, command or behaviour that older brokers do not understand

@@ -81,6 +81,10 @@ func (c *command) label() string {
 		return "begin_move"
 	case c.step != nil:
 		return c.step.label()
+	case c.reassign != nil:
+		return "reassign"
+	case c.elect != nil:
+		return "elect_leader"
 	case c.prefer != nil:
 		return "prefer_leader"
 	case c.raise != nil:

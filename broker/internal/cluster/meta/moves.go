@@ -14,6 +14,9 @@ type MoveSpec struct {
 	// Brokers are those that the partition was on when the move was decided, in the order of Partition.Brokers. The move is
 	// refused if they are others by now.
 	Brokers []protocol.BrokerID
+	// Pinned and Target are likewise those of the partition at that time. They are written only if one is set.
+	Pinned int
+	Target []protocol.BrokerID
 }
 
 type beginMove struct {
@@ -53,6 +56,9 @@ func (s *state) beginMove(r *beginMove) result {
 	}
 	next := *p
 	next.Move = m
+	if slices.Contains(p.Target(), r.Remove) {
+		next.Reassignment = nil // the broker is lost or leaving, so the target cannot be reached
+	}
 	s.setPlacement(r.TP, next)
 	s.image.NextMove, s.image.NextReplica = m.ID+1, replica
 	return s.done(m.ID, m.Add.ReplicaID)
@@ -69,6 +75,9 @@ func (s *state) mayMove(r *MoveSpec, p *Partition) *protocol.Error {
 	if now := p.Brokers(); !slices.Equal(now, r.Brokers) {
 		return protocol.Errorf(protocol.CodeInvalidRequest,
 			"%s is on brokers %v by now, not on %v: decide again", placeName(r.TP), now, r.Brokers)
+	}
+	if r.Pinned != p.Pinned || !slices.Equal(r.Target, p.Target()) {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "%s has been reassigned meanwhile: decide again", placeName(r.TP))
 	}
 	if len(s.image.moves) >= MaxMoves {
 		return protocol.Errorf(protocol.CodeLimitExceeded, "%d moves are under way, the maximum: wait for some to finish", MaxMoves)
@@ -150,6 +159,7 @@ func (s *state) stepMove(r *moveStep) result {
 		next.Move = &undo
 	}
 	s.setPlacement(at.TP, next)
+	s.finishReassignment(at.TP)
 	if b, ok := s.image.Broker(at.Remove.Broker); ok && at.TP == Metadata && r.kind == kindFinishMove {
 		s.voterRemoved(b)
 	}
@@ -166,7 +176,7 @@ func (s *state) preferLeader(r *preferLeader) result {
 	if i < 0 {
 		return refuse(protocol.Errorf(protocol.CodeInvalidRequest, "%s has no replica on broker %d", placeName(r.tp), r.broker))
 	}
-	if i > 0 {
+	if i > 0 && !p.Manual() { // the plan may be older than a reassignment
 		next := *p
 		next.Replicas = slices.Insert(slices.Delete(slices.Clone(p.Replicas), i, i+1), 0, p.Replicas[i])
 		s.setPlacement(r.tp, next)

@@ -29,6 +29,11 @@ type Partition struct {
 	// Founders are the brokers of the replicas with which the shard began, whose IDs are their brokers'. A replica that was never
 	// started yet has to begin with the same list as the others did, whatever was moved since. Unknown (nil) of the metadata shard.
 	Founders []protocol.BrokerID
+
+	// The following fields are zero below LevelSafeguards.
+	Reassignment *Reassignment  // nil: none is under way
+	Pinned       int            // the number of replicas that the last completed reassignment chose; 0 without one
+	YieldEpoch   protocol.Epoch // an operator has asked the leader of this epoch to hand over to the preferred one
 }
 
 // On returns the replica on broker b, if there is one. One that a move adds does not count yet; see Placed.

@@ -228,7 +228,12 @@ const (
 // placement writes [shard, [broker, replica, ...], [founder, ...], move], where a move is [] for none or
 // [id, broker and replica to add, broker and replica to remove, undo].
 func (e *encoder) placement(p *Partition) {
-	e.array(placementFields)
+	if p.Manual() || p.YieldEpoch > 0 {
+		e.array(placementFields + manualFields)
+		defer e.manual(p)
+	} else {
+		e.array(placementFields)
+	}
 	e.uint(p.Shard)
 	e.array(2 * len(p.Replicas))
 	for _, r := range p.Replicas {

@@ -173,6 +173,10 @@ func (d *snapshotReader) placement(tp protocol.TopicPartition, im *Image, most i
 	} else {
 		d.rest(n)
 	}
+	if d.version >= snapshotSettings && extra >= manualFields && tp != Metadata {
+		d.manual(&p)
+		extra -= manualFields
+	}
 	d.rest(extra)
 	return p
 }

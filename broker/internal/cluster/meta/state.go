@@ -108,6 +108,10 @@ func (s *state) apply(c *command) result {
 		return s.once(c.state.request, kindSetBrokerState, name, func() result { return s.setBrokerState(c.state) })
 	case c.begin != nil:
 		return s.once(c.begin.request, kindBeginMove, c.begin.TP.String(), func() result { return s.beginMove(c.begin) })
+	case c.reassign != nil:
+		return s.once(c.reassign.request, kindReassign, c.reassign.tp.String(), func() result { return s.reassign(c.reassign) })
+	case c.elect != nil:
+		return s.electLeader(c.elect)
 	case c.prefer != nil:
 		return s.once(c.prefer.request, kindPreferLeader, c.prefer.tp.String(), func() result { return s.preferLeader(c.prefer) })
 	}

@@ -178,7 +178,7 @@ func (s *state) alterTopic(r *alterTopic, avoid []protocol.BrokerID) result {
 			return refuse(err)
 		}
 	}
-	if c.Config != t.Config || c.Replicas != t.Replicas || len(c.Partitions) != len(t.Partitions) {
+	if unpinned := r.Replicas != nil && c.unpin(); unpinned || c.Config != t.Config || c.Replicas != t.Replicas || len(c.Partitions) != len(t.Partitions) {
 		s.image = s.image.withTopic(&c)
 	}
 	return s.done(uint64(t.ID), 0)

@@ -110,6 +110,19 @@ func (v *View) SetBrokerState(ctx context.Context, r wire.SetBrokerState) error 
 	return v.service.SetBrokerState(ctx, r.Broker, 0, r.State)
 }
 
+// Reassign is Service.Reassign.
+func (v *View) Reassign(ctx context.Context, tp protocol.TopicPartition, target []protocol.BrokerID, mayResize bool) error {
+	return v.service.Reassign(ctx, tp, target, mayResize)
+}
+
+// ElectPreferred is Service.ElectPreferred.
+func (v *View) ElectPreferred(ctx context.Context, tp protocol.TopicPartition, epoch protocol.Epoch) error {
+	return v.service.ElectPreferred(ctx, tp, epoch)
+}
+
+// Relocations is Service.Relocations.
+func (v *View) Relocations() []Relocation { return v.service.Relocations() }
+
 // Moves returns the moves that are under way in the newest image, by ID.
 func (v *View) Moves() []wire.Move {
 	moves := v.service.Image().Moves()

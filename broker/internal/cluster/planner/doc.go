@@ -7,6 +7,7 @@
 //	         undo a move if another replica has been lost and no majority would remain alive.
 //	voters   Give the metadata one, three or five voters (voterCount), spread them over the zones, and replace lost ones.
 //	repair   Replace a replica whose broker has been dead for Limits.RepairAfter.
+//	reassign Move a partition towards the brokers that an operator has chosen. Spread, balance and prefer then skip it.
 //	leave    Move the replicas off a leaving broker, and retire it when it has none.
 //	resize   Give a partition as many replicas as its topic specifies.
 //	spread   Move a replica to another zone if its partition is then spread more evenly, or reaches Limits.LeaderZone.

@@ -62,7 +62,9 @@ func (t *failedMoves) observe(now time.Time, im *meta.Image, fit func(protocol.B
 	maps.DeleteFunc(t.arrived, func(_ protocol.BrokerID, at time.Time) bool { return now.Sub(at) >= t.remember })
 	next := make(map[uint64]attempt)
 	for _, mv := range im.Moves() {
-		if mv.Add.Broker != 0 {
+		if p, _ := im.Placement(mv.TP); p.Reassignment != nil {
+			delete(t.open, mv.ID) // an operator may cancel it, which says nothing about its broker
+		} else if mv.Add.Broker != 0 {
 			next[mv.ID] = attempt{mv.TP, moveTarget{mv.Shard, mv.Add.Broker}}
 		}
 	}

@@ -54,7 +54,7 @@ func (p *plan) coverLeaderZone() {
 	}
 	byReplicas := func(a, b protocol.BrokerID) int { return cmp.Compare(p.of(a).replicas, p.of(b).replicas) }
 	for _, x := range p.parts {
-		if x.topic == nil || p.sharers(x, p.limits.LeaderZone, 0) > 0 {
+		if x.fixed() || p.sharers(x, p.limits.LeaderZone, 0) > 0 {
 			continue
 		}
 		targets := xslices.Filter(inZone, func(b meta.Broker) bool { return !p.failedBefore(x, b.ID) })
@@ -73,7 +73,7 @@ func (p *plan) preferLeaderZone() {
 		return
 	}
 	for _, x := range p.parts {
-		if x.topic == nil || p.touched[x.Shard] || p.inLeaderZone(x.Replicas[0].Broker) {
+		if x.fixed() || p.touched[x.Shard] || p.inLeaderZone(x.Replicas[0].Broker) {
 			continue
 		}
 		able := xslices.Filter(x.Replicas, func(r meta.Replica) bool { return p.inLeaderZone(r.Broker) && p.isFit(r.Broker) })

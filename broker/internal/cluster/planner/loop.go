@@ -139,8 +139,8 @@ func (p *Planner) submit(ctx context.Context, im *meta.Image, a Action) error {
 	switch a.Kind {
 	case Begin:
 		x, _ := im.Placement(a.TP)
-		id, err := p.cfg.Meta.BeginMove(ctx, meta.MoveSpec{TP: a.TP, Add: a.Add, Remove: a.Remove, Brokers: x.Brokers()})
-		if err == nil && a.Add != 0 {
+		id, err := p.cfg.Meta.BeginMove(ctx, meta.MoveSpec{TP: a.TP, Add: a.Add, Remove: a.Remove, Brokers: x.Brokers(), Pinned: x.Pinned, Target: x.Target()})
+		if err == nil && a.Add != 0 && x.Reassignment == nil {
 			p.failures.begin(id, a)
 		}
 		return err

@@ -71,6 +71,7 @@ func decide(im *meta.Image, f Facts, l Limits) *plan {
 	p.undo()
 	p.voters()
 	p.repair()
+	p.reassign()
 	p.leave()
 	p.resize()
 	if f.Calm >= l.CalmAfter && len(p.actions) == 0 && !p.leaving {
@@ -106,6 +107,9 @@ type partition struct {
 	topic  *meta.Topic
 	number protocol.Partition
 }
+
+// fixed reports whether x is left alone when replicas and leaders are spread and balanced.
+func (x partition) fixed() bool { return x.topic == nil || x.Manual() }
 
 // load is what a broker will carry once everything under way has ended.
 type load struct {
@@ -266,6 +270,11 @@ func (p *plan) target(x partition, leaving protocol.BrokerID, factor int) (best 
 		return b.ID, ok
 	}
 	candidates := p.candidates(x)
+	if r := x.Reassignment; r != nil {
+		if chosen := xslices.Filter(candidates, func(b meta.Broker) bool { return slices.Contains(r.Target, b.ID) }); len(chosen) > 0 {
+			candidates = chosen
+		}
+	}
 	if factor == patient {
 		least := p.fewestSharers(x, candidates, leaving)
 		candidates = slices.DeleteFunc(candidates, func(b meta.Broker) bool { return p.sharers(x, b.Zone, leaving) > least })
@@ -295,7 +304,7 @@ func (p *plan) dispensable(x partition) bool {
 	if x.topic == nil {
 		return len(x.Replicas) > p.wantedVoters()
 	}
-	return len(x.Replicas) > x.topic.Replicas
+	return len(x.Replicas) > x.topic.ReplicasOf(x.Partition)
 }
 
 // removable reports whether a broker can do without its replica of x: another one may get it, or none is needed in its place.

@@ -51,6 +51,7 @@ func simulate(im *meta.Image, f Facts, l Limits) Preview {
 		v.explain(now, b)
 	}
 	v.resizes(now)
+	v.reassignments(now)
 	if problem := checkLeaderZone(im, l.LeaderZone); problem != "" {
 		v.Notes = append(v.Notes, problem)
 	}
@@ -105,7 +106,7 @@ func (v *Preview) resizes(p *plan) {
 	}
 	short := map[*meta.Topic]int{}
 	for _, x := range p.parts {
-		if x.topic != nil && len(x.Replicas) < x.topic.Replicas && !p.touched[x.Shard] {
+		if x.topic != nil && x.Reassignment == nil && len(x.Replicas) < x.topic.ReplicasOf(x.Partition) && !p.touched[x.Shard] {
 			short[x.topic]++
 		}
 	}

@@ -19,7 +19,7 @@ func (p *plan) spread() {
 		zones[b.Zone] = true
 	}
 	for _, x := range p.parts {
-		if x.topic == nil || !p.isSkewed(x, zones) {
+		if x.fixed() || !p.isSkewed(x, zones) {
 			continue
 		}
 		for _, r := range slices.Backward(x.Replicas) {
@@ -85,7 +85,7 @@ func (p *plan) balanceOnce() bool {
 func (p *plan) moveOne(from, to meta.Broker) bool {
 	best, gain := -1, 0
 	for i, x := range p.parts {
-		if x.topic == nil || p.touched[x.Shard] || !p.fits(x, from, to) {
+		if x.fixed() || p.touched[x.Shard] || !p.fits(x, from, to) {
 			continue
 		}
 		g := 2*(p.of(from.ID).topic[x.topic.ID]-p.of(to.ID).topic[x.topic.ID]) + 1
@@ -169,7 +169,7 @@ func (p *plan) chain(from protocol.BrokerID) []handover {
 			return chain
 		}
 		for _, x := range p.parts {
-			if x.topic == nil || p.touched[x.Shard] || x.Replicas[0].Broker != at {
+			if x.fixed() || p.touched[x.Shard] || x.Replicas[0].Broker != at {
 				continue
 			}
 			for _, r := range x.Replicas[1:] {

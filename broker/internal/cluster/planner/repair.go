@@ -126,10 +126,10 @@ func (p *plan) leave() {
 // resize gives partitions the number of replicas that their topics want.
 func (p *plan) resize() {
 	for _, x := range p.parts {
-		if x.topic == nil {
+		if x.topic == nil || x.Reassignment != nil {
 			continue
 		}
-		have, want := len(x.Replicas), x.topic.Replicas
+		have, want := len(x.Replicas), x.topic.ReplicasOf(x.Partition)
 		if have == 1 && want > 2 && x.topic.Managed && p.usableBeside(x) < 2 {
 			continue // it would be left with two replicas, and stop with either broker
 		}

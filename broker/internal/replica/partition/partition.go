@@ -29,6 +29,8 @@ type Partition struct {
 	keys        atomic.Pointer[keyindex.Config] // nil unless the topic is compacted
 	keyQueue    keyqueue.Queue
 
+	endedEpoch atomic.Uint64 // see EndEpoch
+
 	queueRetention queueRetention
 	diskLow        atomic.Bool // see SetDiskReserve
 

@@ -76,6 +76,19 @@ func (p *Partition) serve(t *term, epoch protocol.Epoch, halt <-chan struct{}) {
 	p.mu.Unlock()
 }
 
+// EndEpoch makes the leader begin a new epoch if it still serves in this one. Outstanding proposals complete first.
+func (p *Partition) EndEpoch(epoch protocol.Epoch) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t := p.term; t != nil && t.epoch == epoch && !t.hold { // a hand-over ends the epoch anyway
+		p.endedEpoch.Store(uint64(epoch))
+		select {
+		case t.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
 // propose merges what is queued into proposals until the epoch ends.
 func (p *Partition) propose(f *epochPipeline) {
 	for {
@@ -124,6 +137,9 @@ func (f *epochPipeline) slotFor(ops []op) chan struct{} {
 // ends.
 func (p *Partition) next(f *epochPipeline) *[]op {
 	for {
+		if p.endedEpoch.Load() == uint64(f.epoch) {
+			return nil
+		}
 		if ops := p.takeOps(f.t); ops != nil {
 			return ops
 		}
