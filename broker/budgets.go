@@ -21,6 +21,7 @@ const (
 type budgets struct {
 	budget.Set
 	connectionBudgets
+	fetchSessions *budget.Pool
 
 	// Caches evict instead of waiting, so they need only a size.
 	tailCache, keyCache, filterCache int
@@ -46,7 +47,9 @@ func newBudgets(cfg *Config, memory int64) *budgets {
 	t.Publishes = t.memoryPool("publishes", 4, max(512<<20, 4*cfg.Limits.ConnInFlight))
 	t.Forwards = t.memoryPool("forwards", 1, 256<<20)
 
-	t.Deliveries = t.memoryPool("deliveries", 4, 512<<20)
+	consumers := t.takeMemory(4, 512<<20)
+	t.Deliveries = t.pool("deliveries", "bytes", consumers-consumers/8)
+	t.fetchSessions = t.pool("kafka_fetch_sessions", "bytes", consumers/8)
 	t.Filters = t.memoryPool("filters", 1, 384<<20)
 
 	t.MQTTPublishes = t.memoryPool("mqtt_publishes", 3, 128<<20)

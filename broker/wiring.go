@@ -308,7 +308,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		},
 		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Audit: b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic,
 		SystemTopics: []string{b.cfg.Auth.AuditTopic, b.cfg.Alarms.Topic}, StoresSettings: b.storesKafkaSettings, Replication: b.controller,
-		Budgets: b.budgets.Set, CreateManagedTopic: b.meta.CreateManagedTopic,
+		Budgets: b.budgets.Set, CreateManagedTopic: b.meta.CreateManagedTopic, ReadReplica: b.controller.ReadReplica,
 		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters, RecoverCluster: b.recovery.RecoverMajority,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica, TopicStats: b.topicStats.List, History: b.topicStats.History,
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),

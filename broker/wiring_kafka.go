@@ -32,7 +32,7 @@ func (b *Broker) openKafka(context.Context) error {
 		API: b.backend.API(), ClusterName: b.cfg.Cluster, AutoCreateTopics: k.AutoCreateTopics,
 		DefaultPartitions: k.DefaultPartitions, DataDir: b.cfg.DataDir, SegmentBytes: int64(b.cfg.Topics.SegmentBytes),
 		Enabled: b.kafkaEnabled, OnBadCertificate: b.onBadCertificate, CheckSafeguards: b.members.CheckSafeguards,
-		Slots: b.budgets.tcp, ConnectionRate: l.HandshakeRate,
+		Slots: b.budgets.tcp, ConnectionRate: l.HandshakeRate, FetchSessions: b.budgets.fetchSessions,
 		InFlightBytes: int(l.ConnInFlight), Log: b.log, Registerer: b.reg,
 	}
 	b.kafka = kafka.Start(ports, cfg)

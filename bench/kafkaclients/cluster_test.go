@@ -87,7 +87,10 @@ func startTrunkline(ctx context.Context, dir string) (func(context.Context) erro
 	if err != nil {
 		return nil, err
 	}
-	c, err := localcluster.Up(ctx, localcluster.Spec{Dir: dir, Brokers: brokers, Binary: filepath.Join(bin, "trunklined"), Tied: true, Kafka: true})
+	c, err := localcluster.Up(ctx, localcluster.Spec{
+		Dir: dir, Brokers: brokers, Binary: filepath.Join(bin, "trunklined"), Tied: true, Kafka: true,
+		Places: []localcluster.Place{{Zone: "zone1"}, {Zone: "zone2"}, {Zone: "zone3"}},
+	})
 	if err != nil {
 		return nil, err
 	}

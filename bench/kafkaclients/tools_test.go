@@ -26,6 +26,9 @@ var tools = map[string]string{
 	"transactions":     "org.apache.kafka.tools.TransactionsCommand",
 	"console-producer": "org.apache.kafka.tools.ConsoleProducer",
 	"console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
+
+	"leader-election":     "org.apache.kafka.tools.LeaderElectionCommand",
+	"reassign-partitions": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
 }
 
 // tool runs a command line, in which NAME is the session's name, and returns its words, separated by spaces.

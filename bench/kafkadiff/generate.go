@@ -43,7 +43,7 @@ var themes = []theme{
 	{[]string{""}, []func(*generator){(*generator).membership, (*generator).membership, (*generator).membership, (*generator).groupOffsets}},
 	{[]string{""}, []func(*generator){(*generator).consumerGroups, (*generator).consumerGroups, (*generator).consumerGroups}},
 	{[]string{""}, []func(*generator){(*generator).groupOffsets, (*generator).groupOffsets, (*generator).sendOffsets}},
-	{[]string{"", "cleanup.policy=compact"}, []func(*generator){(*generator).configure, (*generator).changeTopic, (*generator).produce}},
+	{[]string{"", "cleanup.policy=compact"}, []func(*generator){(*generator).configure, (*generator).changeTopic, (*generator).produce, (*generator).placement}},
 	{[]string{
 		compacted, compacted + " delete.retention.ms=50", compacted + " min.compaction.lag.ms=86400000", expiring,
 		"cleanup.policy=compact,delete segment.ms=20 min.cleanable.dirty.ratio=0", "retention.bytes=1 segment.bytes=1048576",
@@ -131,6 +131,9 @@ func (g *generator) produce() {
 }
 
 func (g *generator) fetch() {
+	if g.Chance(15) {
+		g.fetchSession()
+	}
 	g.Add("fetch", g.at(), g.Maybe(50, "committed"), g.Maybe(40, g.Number("from", 0, 12)), g.Maybe(25, "max=1", "max=200"), g.version(4, 18))
 }
 

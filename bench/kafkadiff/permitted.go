@@ -59,7 +59,8 @@ var Permitted = differential.Permissions[observation]{
 	},
 	{
 		Name: "Fetching", Judge: deletedOpenRecords,
-		Text: "Only leaders serve fetches, and there are no fetch sessions. Both are optimisations that a broker may decline. " +
+		Text: "A fetch session ends with its connection, and may report a new log start offset 30 s late. A follower serves " +
+			"only consumers in its own zone. " +
 			"OffsetForLeaderEpoch counts aborted and removed records after the end of an epoch as part of it, so that a " +
 			"consumer that has passed them sees no truncation. A deleted record of an open transaction no longer holds back " +
 			"the last stable offset.",

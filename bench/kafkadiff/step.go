@@ -78,6 +78,11 @@ var verbs = map[string]func(*session, Step){
 	"await-retention":  (*session).awaitRetention,
 	"await-compaction": (*session).awaitCompaction,
 
+	"fetch-session":       (*session).fetchSession,
+	"describe-partitions": (*session).describePartitions,
+	"elect":               (*session).electLeaders,
+	"reassign":            (*session).reassign,
+
 	"init":          (*session).initProducer,
 	"add":           (*session).addPartitions,
 	"send-offsets":  (*session).sendOffsets,

@@ -71,6 +71,7 @@ type Place struct {
 	Enter  []string `json:"enter,omitempty"`  // a command that ends in exec of the broker's, like nsenter; it stands before it
 	Binary string   `json:"binary,omitempty"` // empty: Spec.Binary
 	Env    []string `json:"env,omitempty"`    // more environment, KEY=VALUE
+	Zone   string   `json:"zone,omitempty"`
 }
 
 // Cluster is a set of local broker processes.

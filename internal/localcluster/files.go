@@ -130,6 +130,9 @@ func (c *Cluster) writeBroker(b *Broker, more map[string]any) error {
 		"cluster": "local", "broker": b.ID, "data_dir": filepath.Join(dir, "data"),
 		"listen": b.Listen, "raft_listen": b.Raft, "tls": map[string]any{"dev_dir": c.pki()},
 	}
+	if zone := c.state.place(b.ID).Zone; zone != "" {
+		conf["zone"] = zone
+	}
 	if b.Kafka != "" {
 		conf["kafka"] = map[string]any{"listen": b.Kafka, "advertise": b.Kafka}
 	}

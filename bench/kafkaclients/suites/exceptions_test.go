@@ -14,18 +14,11 @@ var needsRequest = []struct {
 	{"kafka-go", "TestClient(Create|Delete|Describe)ACLs", kmsg.CreateACLs},
 	{"kafka-go", "Test(Alter|Describe)UserScramCredentials", kmsg.AlterUserSCRAMCredentials},
 	{"kafka-go", "TestClientAlterClientQuotas", kmsg.AlterClientQuotas},
-	{"kafka-go", "TestClientAlterPartitionReassignments(MultiTopics)?", kmsg.AlterPartitionAssignments},
-	{"kafka-go", "TestClientElectLeaders", kmsg.ElectLeaders},
 	{"sarama", "TestFuncAdminQuotas", kmsg.DescribeClientQuotas},
-	{"sarama", "TestFuncAdminAlterPartitionReassignments", kmsg.AlterPartitionAssignments},
-	{"sarama", "TestFuncAdminElectLeadersV0", kmsg.ElectLeaders},
 	{"sarama", "TestFuncAdminUpdateFeatures", kmsg.UpdateFeatures},
 	{"kafka-python", "test_create_describe_delete_acls", kmsg.DescribeACLs},
-	{"kafka-python", "test_alter_partition_reassignments", kmsg.AlterPartitionAssignments},
 	{"kafka-python", "test_alter_replica_log_dirs", kmsg.AlterReplicaLogDirs},
 	{"kafka-python", "test_describe_metadata_quorum", kmsg.DescribeQuorum},
-	{"kafka-python", "test_describe_topic_partitions(_pagination)?", kmsg.DescribeTopicPartitions},
-	{"kafka-python", "test_elect_leaders", kmsg.ElectLeaders},
 	{"kafka-python", "test_list_config_resources", kmsg.ListConfigResources},
 }
 

@@ -64,6 +64,8 @@ type Config struct {
 	StoresSettings func() error
 	// Replication is needed for a min.insync.replicas above the majority.
 	Replication Replication
+	// ReadReplica returns the first of the candidates to which the leader here can send a consumer, or 0. It may be nil.
+	ReadReplica func(tp protocol.TopicPartition, candidates []protocol.BrokerID) protocol.BrokerID
 	// OnWrongToken is called for each client that fails to authenticate. It must not block.
 	OnWrongToken func()
 	// Audit receives every change that a client makes to the cluster, and every refusal. It must not block.

@@ -36,6 +36,17 @@ func (p *Principal) Fetch(ctx context.Context) *Fetch {
 	return f
 }
 
+// FetchRevision is comparable. While it stays the same, so do the results of [Fetch.Topic].
+type FetchRevision struct {
+	rights   *access.Caller
+	metadata uint64
+}
+
+// Revision identifies the client's current rights and the current metadata.
+func (f *Fetch) Revision() FetchRevision {
+	return FetchRevision{f.p.who.Load(), f.p.b.cfg.Meta.Metadata().Version}
+}
+
 // Finish counts the records that the client receives, and returns how long its quota will delay its next request.
 func (f *Fetch) Finish(bytes int, records uint64) time.Duration {
 	if bytes > 0 {
@@ -74,7 +85,7 @@ func (r *TopicReader) authorize(ref TopicRef) {
 	}
 }
 
-// PartitionReader reads one partition during one leadership of this broker.
+// PartitionReader reads one partition during one leadership of this broker, or see [TopicReader.Follower].
 type PartitionReader struct {
 	Leadership
 	topic     *TopicReader
@@ -87,6 +98,10 @@ type PartitionReader struct {
 // Partition returns a reader if this broker leads the partition.
 func (r *TopicReader) Partition(partition protocol.Partition) (PartitionReader, error) {
 	l, err := r.request.p.b.leadership(r.topic, partition)
+	return r.reader(partition, l, err)
+}
+
+func (r *TopicReader) reader(partition protocol.Partition, l Leadership, err error) (PartitionReader, error) {
 	if err == nil {
 		r.request.p.Traffic.read.note(protocol.TopicPartition{Topic: r.topic.ID, Partition: partition}, time.Now())
 	}

@@ -28,6 +28,7 @@ func Check(h *History) []Violation {
 		}
 	}
 	c.checkCalls()
+	c.checkReassignments()
 	c.checkPasswords()
 	c.checkImports()
 	c.checkOwnerships()

@@ -42,7 +42,7 @@ const (
 	Disconnected     Kind = "disconnected"    // an application, by the operator
 	Inactive         Kind = "broker drained or leaving"
 	Stopped          Kind = "broker stopped gracefully" // The target of this and the previous kind is its MQTT address.
-	Rebalanced       Kind = "replicas moved"            // because a broker has joined, or a topic has another number of them
+	Rebalanced       Kind = "replicas moved"            // because a broker has joined, a topic has another number of them, or the target is reassigned
 	FormerRuns       Kind = "replaced disk runs"        // and was found ready Value times
 	AbortedByCommand Kind = "transactions aborted"
 )

@@ -28,6 +28,7 @@ type History struct {
 	Copies        []Copy
 	Imports       []Import
 	Passwords     []*PasswordChange
+	Reassignments []*Reassignment
 	Dials         []Dial
 	Restores      []*Restore
 	Promotions    []*Promotion

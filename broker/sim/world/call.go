@@ -40,7 +40,7 @@ func init() { // The functions refer to the table.
 
 		"kafka-produce": (*call).kafkaProduce, "kafka-transact": (*call).kafkaTransact, "kafka-copy": (*call).kafkaCopy,
 		"kafka-consume": (*call).kafkaConsume, "kafka-read": (*call).kafkaRead, "kafka-configure": (*call).kafkaConfigure,
-		"kafka-inspect": (*call).kafkaInspect, "kafka-forget": (*call).kafkaForget, "purge": (*call).purge,
+		"kafka-inspect": (*call).kafkaInspect, "kafka-forget": (*call).kafkaForget, "purge": (*call).purge, "kafka-reassign": (*call).kafkaReassign,
 		"kafka-overtake": (*call).kafkaOvertake, "kafka-search": (*call).kafkaSearch,
 		"kafka-switch-compaction": (*call).switchCompaction,
 

@@ -52,6 +52,9 @@ func (c *call) kafkaOptions(identity string, opts ...kgo.Opt) []kgo.Opt {
 	if c.config.Has("access") {
 		opts = append(opts, kgo.SASL(plain.Auth{User: identity, Pass: string(token(identity))}.AsMechanism()))
 	}
+	if c.Has("rack") { // The model expects the same of a follower as of a leader.
+		opts = append(opts, kgo.Rack(zone(c.Int("rack"))))
+	}
 	if c.Has("by-name") { // Without topic IDs, a producer keeps its sequences when its topic is re-created.
 		opts = append(opts, kgo.MaxVersions(kversion.V2_7_0()), kgo.StopProducerOnDataLossDetected())
 	}

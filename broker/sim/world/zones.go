@@ -20,8 +20,10 @@ func (w *world) observeZones(snapshot *health.Snapshot) model.Zones {
 		z.Brokers[b.Zone]++
 	}
 	for _, t := range snapshot.Topics {
-		for _, p := range t.Partitions {
-			z.Leaders[zone(int(p.Replicas[0]))]++
+		for i, p := range t.Partitions {
+			if i > 0 || !w.reassigned(t.Name) { // The operator's choice overrides the leader zone.
+				z.Leaders[zone(int(p.Replicas[0]))]++
+			}
 		}
 	}
 	return z

@@ -22,6 +22,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -125,7 +126,10 @@ type Partition struct {
 	KeyViews  atomic.Int32    // calls of ViewKeys
 	OpenDelay time.Duration   // of each call
 	Deposed   atomic.Bool     // the partition has another leader, which only a Raft read reveals
+	Stale     chan struct{}   // closing it makes the replica fall behind its leader
 }
+
+func (p *Partition) Current() (<-chan struct{}, bool) { return p.Stale, !wait.IsClosed(p.Stale) }
 
 func (p *Partition) ViewKeys(read func(*keyindex.View) error) error {
 	p.KeyViews.Add(1)
@@ -133,7 +137,7 @@ func (p *Partition) ViewKeys(read func(*keyindex.View) error) error {
 }
 
 func NewPartition(t testing.TB) *Partition {
-	p := &Partition{Partition: consumetest.New(), queue: make(chan func(), 1000)}
+	p := &Partition{Partition: consumetest.New(), queue: make(chan func(), 1000), Stale: make(chan struct{})}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -414,6 +418,18 @@ func (m *Meta) SetBrokerState(_ context.Context, r wire.SetBrokerState) error {
 
 func (m *Meta) Moves() []wire.Move {
 	return []wire.Move{{Topic: 1, Partition: 2, Shard: 18, ID: 7, Add: 2}}
+}
+
+func (m *Meta) Reassign(context.Context, protocol.TopicPartition, []protocol.BrokerID, bool) error {
+	return nil
+}
+
+func (m *Meta) ElectPreferred(context.Context, protocol.TopicPartition, protocol.Epoch) error {
+	return nil
+}
+
+func (m *Meta) Relocations() []routing.Relocation {
+	return []routing.Relocation{{Topic: "t", Partition: 2, Target: []protocol.BrokerID{1, 2}, Adding: []protocol.BrokerID{2}}}
 }
 
 // Leaders is the broker's own table of leaders.

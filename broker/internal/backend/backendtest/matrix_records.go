@@ -19,6 +19,8 @@ func Calls() map[string]CallRow {
 	rows := map[string]CallRow{
 		"NewProducerID": {func(_ context.Context, p *backend.Principal) error { return errorOf(p.NewProducerID()) },
 			[]string{"publish", "prefix", "manage", "administer", "stranger"}},
+		"Placement":   {func(ctx context.Context, p *backend.Principal) error { return errorOf(p.Placement(ctx)) }, onlyRoot},
+		"Relocations": {func(ctx context.Context, p *backend.Principal) error { return errorOf(p.Relocations(ctx)) }, watchers},
 		"OpenSession": {openSessionWithWill, []string{"publish", "manage", "administer"}},
 	}
 	for by, t := range map[string]backend.TopicRef{"by name": {Name: "t"}, "by ID": {ID: 1}} {

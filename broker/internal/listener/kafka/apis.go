@@ -43,6 +43,9 @@ func apis() []*api {
 		serial(0, 1, (*conn).incrementalAlterConfigs),
 		serial(0, 5, (*conn).describeLogDirs),
 		serial(0, 0, (*conn).listPartitionReassignments),
+		serial(0, 0, (*conn).describeTopicPartitions),
+		level9(serial(0, 1, (*conn).alterPartitionReassignments)),
+		level9(serial(0, 2, (*conn).electLeaders)),
 
 		// Groups.
 		serial(0, 6, (*conn).findCoordinator),

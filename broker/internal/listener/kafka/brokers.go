@@ -132,8 +132,5 @@ func (c *conn) clusterOperations() int32 {
 // observe makes a request that needs the right to observe the cluster.
 func (c *conn) observe(ctx context.Context, req *wire.Request) (*wire.Response, error) {
 	resp, err := c.principal.Do(ctx, req)
-	if errorCode(err) == kerr.TopicAuthorizationFailed.Code {
-		return nil, refusef(kerr.ClusterAuthorizationFailed, "%s", *errorMessage(err))
-	}
-	return resp, err
+	return resp, asClusterRefusal(err)
 }

@@ -193,6 +193,11 @@ func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.Incrementa
 	}
 	eachOnce(req.Resources, key, func(r *kmsg.IncrementalAlterConfigsRequestResource, repeated bool) {
 		out := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: r.ResourceType, ResourceName: r.ResourceName}
+		if altersThrottles(r) && !repeated {
+			out.ErrorCode, out.ErrorMessage = adminResult(c.alterThrottles(ctx, r))
+			resp.Resources = append(resp.Resources, out)
+			return
+		}
 		out.ErrorCode, out.ErrorMessage = adminResult(c.alterConfig(ctx, key(r), repeated, req.ValidateOnly, func(edits *configEdits) error {
 			for _, e := range r.Configs {
 				if err := edits.alter(e.Op, e.Name, e.Value); err != nil {

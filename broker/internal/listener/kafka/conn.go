@@ -40,6 +40,10 @@ type conn struct {
 	fetched  fetched                             // only the writer uses it
 	chain    atomic.Pointer[[]*x509.Certificate] // the client's verified certificates; nil if it has none
 
+	// Only the handler of Fetch uses the following fields.
+	fetchSession *fetchSession
+	referrals    referrals
+
 	// Only the reader uses the following fields.
 	in         *bufio.Reader
 	sasl       saslState
@@ -78,6 +82,7 @@ func (c *conn) serve() {
 
 // release frees what the handlers kept for the connection. No handler runs any more.
 func (c *conn) release() {
+	c.closeFetchSession()
 	if c.principal != nil {
 		c.principal.Close()
 	}

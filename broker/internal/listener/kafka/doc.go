@@ -25,5 +25,6 @@
 // # Bounds
 //
 // limits.go states the bounds and timeouts. Produce requests and other large ones count against the broker's budget of
-// requests for as long as they are held, and the records of a fetch against that of deliveries.
+// requests for as long as they are held, and the records of a fetch against that of deliveries. Fetch sessions have
+// a budget of their own.
 package kafka

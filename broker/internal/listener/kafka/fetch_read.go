@@ -100,7 +100,7 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 	var ready []*fetchPartition
 	wanted := 0
 	for i := range partitions {
-		if p := &partitions[i]; p.err == nil {
+		if p := &partitions[i]; p.err == nil && !p.referred {
 			if next, _ := p.reader.Readable(); next > p.offset {
 				ready, wanted = append(ready, p), wanted+max(p.maxBytes, 0)
 			}

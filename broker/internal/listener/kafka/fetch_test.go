@@ -142,8 +142,6 @@ func TestFetchRefusals(t *testing.T) {
 	req := w.fetchRequest(1)
 	req.SessionID, req.SessionEpoch = 5, 1
 	requireKafkaError(t, kerr.FetchSessionIDNotFound, roundTrip[*kmsg.FetchResponse](c, req).ErrorCode)
-	req.SessionEpoch = 0
-	require.Zero(t, roundTrip[*kmsg.FetchResponse](c, req).SessionID)
 }
 
 // TestADeposedLeaderReportsNoEnd covers a leader that does not know yet that another has appended more records.

@@ -46,10 +46,7 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) *kmsg.Me
 	if lost := s.lost.recent(brokers); c.rdkafka && len(req.Topics) > 0 && s.cfg.UsesTransactions() {
 		resp.Brokers = append(resp.Brokers, lost...)
 	}
-	byID := make(map[protocol.BrokerID]wire.BrokerInfo, len(brokers))
-	for _, b := range brokers {
-		byID[b.ID] = b
-	}
+	byID := brokersByID(brokers)
 	for _, t := range topics {
 		out := kmsg.NewMetadataResponseTopic()
 		out.Topic, out.TopicID, out.ErrorCode = t.name, t.uuid, errorCode(t.err)

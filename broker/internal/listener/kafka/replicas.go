@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -70,48 +69,5 @@ func (c *conn) describeLogDirs(ctx context.Context, req *kmsg.DescribeLogDirsReq
 		}
 	}
 	resp.Dirs = append(resp.Dirs, dir)
-	return resp
-}
-
-// listPartitionReassignments reports the moves of replicas that the cluster is making.
-func (c *conn) listPartitionReassignments(ctx context.Context, req *kmsg.ListPartitionReassignmentsRequest) *kmsg.ListPartitionReassignmentsResponse {
-	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
-	listed, err := c.observe(ctx, &wire.Request{ListMoves: &wire.ListMoves{}})
-	var topics []wire.TopicInfo
-	if err == nil && len(listed.ListMoves.Moves) > 0 {
-		topics, err = c.visibleTopics(ctx)
-	}
-	if resp.ErrorCode, resp.ErrorMessage = errorCode(err), errorMessage(err); err != nil {
-		return resp
-	}
-	var wanted partitionSelection
-	if req.Topics != nil {
-		wanted = partitionSelection{}
-		for _, t := range req.Topics {
-			wanted.add(t.Topic, t.Partitions)
-		}
-	}
-	moves := map[protocol.TopicID][]wire.Move{}
-	for _, m := range listed.ListMoves.Moves {
-		moves[m.Topic] = append(moves[m.Topic], m)
-	}
-	for _, t := range topics {
-		out := kmsg.ListPartitionReassignmentsResponseTopic{Topic: t.Name}
-		for _, m := range moves[t.ID] {
-			if !wanted.has(t.Name, m.Partition) || int(m.Partition) >= len(t.Partitions) {
-				continue
-			}
-			replicas := t.Partitions[m.Partition].Replicas
-			if !slices.Contains(replicas, m.Add) {
-				replicas = append(slices.Clip(replicas), m.Add)
-			}
-			out.Partitions = append(out.Partitions, kmsg.ListPartitionReassignmentsResponseTopicPartition{
-				Partition: int32(m.Partition), Replicas: nodeIDs(replicas...), AddingReplicas: nodeIDs(m.Add), RemovingReplicas: nodeIDs(m.Remove),
-			})
-		}
-		if len(out.Partitions) > 0 {
-			resp.Topics = append(resp.Topics, out)
-		}
-	}
 	return resp
 }

@@ -46,6 +46,7 @@ type Config struct {
 	Slots          budget.Demand // what each connection takes
 	ConnectionRate int           // new connections per second; more wait. 0 means no limit.
 	InFlightBytes  int           // of the unanswered requests of one connection; default 32 MiB
+	FetchSessions  *budget.Pool  // bytes of fetch sessions; default 64 MiB
 
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -55,6 +56,9 @@ func (c Config) withDefaults() Config {
 	c.DefaultPartitions = cmp.Or(c.DefaultPartitions, 1)
 	c.InFlightBytes = cmp.Or(c.InFlightBytes, 32<<20)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	if c.FetchSessions == nil {
+		c.FetchSessions = budget.NewPool("", "bytes", 64<<20)
+	}
 	if c.Enabled == nil {
 		c.Enabled = func(backend.Listener) error { return nil }
 	}

@@ -133,6 +133,10 @@ type Meta interface {
 	SetBrokerState(context.Context, wire.SetBrokerState) error
 	// Moves returns the moves of replicas that are under way in the newest image.
 	Moves() []wire.Move
+	// Reassign, ElectPreferred and Relocations are the methods of meta.Service.
+	Reassign(ctx context.Context, tp protocol.TopicPartition, target []protocol.BrokerID, mayResize bool) error
+	ElectPreferred(context.Context, protocol.TopicPartition, protocol.Epoch) error
+	Relocations() []Relocation
 }
 
 // Leaders is this broker's table of who leads which partition.

@@ -8,6 +8,9 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
+// Relocation describes a partition whose replicas are changing.
+type Relocation = meta.Relocation
+
 // FromMeta serves the metadata of s.
 func FromMeta(s *meta.Service) Meta { return metadata{meta.NewView(s), s} }
 
