@@ -266,7 +266,7 @@ func (g *group) resolveTopics(by Caller, name string, s *grouprecord.Subscriptio
 	}
 	topics, all := slices.Clone(s.Names), g.s.c.cfg.Metadata().Topics
 	for i := range all {
-		if t := &all[i]; !protocol.InternalTopic(t.Name, t.Config.Compacted) && allowed(t.Name) && pattern.MatchString(t.Name) {
+		if t := &all[i]; allowed(t.Name) && pattern.MatchString(t.Name) {
 			topics = append(topics, t.Name)
 		}
 	}
