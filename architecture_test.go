@@ -32,7 +32,7 @@ var allowed = []struct {
 	// The replicated state must be deterministic, so it has no clocks, metrics or failpoints.
 	{"internal/engine/keyindex", []string{"protocol"}},
 	{"internal/engine/topicrules", []string{"protocol", "internal/kafkasettings"}},
-	{"internal/kafkasettings", []string{"protocol"}},
+	{"internal/kafkasettings", []string{"protocol", "internal/policydefaults"}},
 	{"internal/engine/state", []string{
 		"protocol", "internal/engine/keyindex", "internal/engine/offsetset", "internal/engine/queuesnapshot",
 	}},

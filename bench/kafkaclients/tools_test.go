@@ -20,6 +20,7 @@ var tools = map[string]string{
 	"topics":           "org.apache.kafka.tools.TopicCommand",
 	"configs":          "org.apache.kafka.tools.ConfigCommand",
 	"consumer-groups":  "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
+	"share-groups":     "org.apache.kafka.tools.consumer.group.ShareGroupCommand",
 	"get-offsets":      "org.apache.kafka.tools.GetOffsetShell",
 	"delete-records":   "org.apache.kafka.tools.DeleteRecordsCommand",
 	"log-dirs":         "org.apache.kafka.tools.LogDirsCommand",

@@ -35,6 +35,9 @@ var kafkaSettings = []driver.Setting{
 	{Key: "group.consumer.max.session.timeout.ms", Value: "1800000"},
 	{Key: "group.consumer.session.timeout.ms", Value: "1800000"},
 	{Key: "offsets.topic.num.partitions", Value: "1"},
+	{Key: "share.coordinator.state.topic.num.partitions", Value: "1"},
+	{Key: "share.coordinator.state.topic.replication.factor", Value: "1"},
+	{Key: "share.coordinator.state.topic.min.isr", Value: "1"},
 	{Key: "transaction.state.log.num.partitions", Value: "1"},
 	{Key: "log.segment.delete.delay.ms", Value: "60000"}, // the default, which topics show
 	// An overloaded machine must not make the broker fence itself, or give up a write.

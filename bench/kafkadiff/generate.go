@@ -73,6 +73,9 @@ func Generate(seed uint64) differential.Sequence {
 		g.Add("fetch", at, "committed")
 	}
 	g.Add("offsets")
+	if g.Chance(10) {
+		g.share()
+	}
 	return g.Sequence
 }
 

@@ -35,6 +35,9 @@ type session struct {
 	// free is set once Kafka could have chosen between different results. Nothing can be compared from then on.
 	free error
 
+	shareMembers map[string]*shareMember // nil until the share group is configured
+	shareDeleted bool                    // its offsets have been deleted
+
 	now     int64 // the time of the current step in milliseconds, which is the same for both brokers
 	answer  answer
 	failure error // of the current step; no more requests are sent
@@ -84,6 +87,7 @@ func (s *session) close() {
 	for name := range s.groups {
 		s.removeGroup(name)
 	}
+	s.removeShareGroup()
 	req := &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: s.timeout(), TopicNames: []string{s.prefix + barrierTopic}}
 	for name := range s.topics {
 		req.TopicNames = append(req.TopicNames, s.prefix+name)

@@ -83,6 +83,12 @@ var verbs = map[string]func(*session, Step){
 	"elect":               (*session).electLeaders,
 	"reassign":            (*session).reassign,
 
+	"share-fetch":    (*session).shareFetch,
+	"share-ack":      (*session).shareAcknowledge,
+	"share-leave":    (*session).shareLeave,
+	"share-describe": (*session).shareDescribe,
+	"share-move":     (*session).shareMove,
+
 	"init":          (*session).initProducer,
 	"add":           (*session).addPartitions,
 	"send-offsets":  (*session).sendOffsets,

@@ -167,6 +167,7 @@ type Backend struct {
 	registry     *subscriptions.Registry
 	clients      clientSet
 	takeovers    takeovers
+	shares       shareTable
 
 	creating chan struct{} // holds a token while ensureTopic creates a topic
 
@@ -179,7 +180,8 @@ type Backend struct {
 	replicas   replicaStates
 	outages    outages
 
-	stop context.CancelFunc // ends the goroutines of wg
+	ctx  context.Context // of the goroutines of wg
+	stop context.CancelFunc
 	wg   sync.WaitGroup
 }
 
@@ -219,13 +221,13 @@ func New(cfg Config) (*Backend, error) {
 	b.groups = b.newGroups()
 	b.transactions, b.resolver = b.newTransactions(), transaction.NewResolver(b.checkTransaction, cfg.Now)
 	b.sessions = b.newSessions()
-	var ctx context.Context
-	ctx, b.stop = context.WithCancel(context.Background())
+	b.shares.members, b.shares.sessions = map[shareKey]*shareMembership{}, map[shareKey]*shareSession{}
+	b.ctx, b.stop = context.WithCancel(context.Background())
 	for _, run := range []func(context.Context){
 		b.watcher.Run, b.registry.Run, b.followLeaders, b.followTopics, b.followAccess, b.replicateInternalTopics, b.abortOrphans,
 		b.resolver.Run,
 	} {
-		b.wg.Go(func() { run(ctx) })
+		b.wg.Go(func() { run(b.ctx) })
 	}
 	return b, nil
 }

@@ -70,6 +70,7 @@ func matrix(t *testing.T) map[string]map[string]row {
 	maps.Copy(all, userRows())
 	maps.Copy(all, groupRows())
 	maps.Copy(all, transactionRows())
+	maps.Copy(all, shareRows())
 	return all
 }
 

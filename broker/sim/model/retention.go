@@ -83,8 +83,10 @@ func (t *topicChecker) mayBeFinished(m *Message, group string, by time.Duration)
 
 // mayConsumeUnseen reports whether a consumer may have used up a message without the history showing it.
 func (t *topicChecker) mayConsumeUnseen(r *Consumer, m *Message) bool {
+	// These cannot report that an attempt has begun, so one counts even if a fault loses the delivery.
+	unreported := r.Role == Leaser || r.Role == Worker && r.Via == Kafka
 	return r.Topic == t.Name && m.From < t.settled(r.To) &&
-		(r.Role == Processor || r.Role == Member || r.Role == Leaser && t.MaxAttempts > 0 && !t.Undisturbed(r.Client, t.Name, r.Span))
+		(r.Role == Processor || r.Role == Member || unreported && t.MaxAttempts > 0 && !t.Undisturbed(r.Client, t.Name, r.Span))
 }
 
 // mayBeFull reports whether enough was written for a partition to refuse more.

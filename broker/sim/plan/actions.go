@@ -111,6 +111,8 @@ var actions = []action{
 	{"kafka", 2, "kafka-configure topic=$log,table native? set=" + kafkaSettings},
 	{"kafka", 1, "kafka-forget" + onAny + " offsets?"},
 	{"kafka", 1, "kafka-overtake" + onAny + " by=commit|seek|delete-offset|delete-group hold?=100ms|3s name-taken?"},
+	{"kafka", 4, "kafka-work" + onLog + running + " records=1|5|100 &"},
+	{"kafka", 1, "kafka-move-work topic=$log,queue to?=earliest|latest"},
 	{"kafka", 2, "kafka-search" + onAny + " ago=100ms|2s|10s|1h"},
 	{"kafka", 2, "kafka-reassign" + anyOne + " shift=0|1|2 cancel?=1ms|600ms &"},
 	{"kafka", 1, "purge topic=$log,queue,table"},

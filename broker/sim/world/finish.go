@@ -62,9 +62,10 @@ func finalStep(verb, topic string, args ...string) plan.Step {
 // finalConsumers returns a consumer for each subscription that the plan may have created.
 func (w *world) finalConsumers() plan.Plan {
 	steps := map[string]plan.Step{}
-	for _, s := range w.planned("subscribe", "work", "lease", "count", "window", "regroup", "tally", "kafka-consume", "kafka-copy") {
+	for _, s := range w.planned("subscribe", "work", "lease", "kafka-work", "kafka-move-work",
+		"count", "window", "regroup", "tally", "kafka-consume", "kafka-copy") {
 		final := finalStep(s.Verb, s.Text("topic"))
-		if s.Verb == "work" || s.Verb == "lease" {
+		if s.Verb == "work" || s.Verb == "lease" || s.Verb == "kafka-work" || s.Verb == "kafka-move-work" {
 			final = finalStep("work", s.Text("topic"), "concurrency=4")
 		}
 		steps[final.String()] = final

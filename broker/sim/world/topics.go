@@ -49,7 +49,9 @@ func (w *world) createOutputs(ctx context.Context) (err error) {
 		if s.Has("dead-letters") {
 			w.outputs = append(w.outputs, deadLetters(tenant))
 		}
-		if s.Has("receipt") || slices.Contains([]string{"work", "lease", "count", "window", "regroup", "tally", "kafka-copy"}, s.Verb) {
+		if s.Has("receipt") || slices.Contains([]string{
+			"work", "lease", "count", "window", "regroup", "tally", "kafka-copy", "kafka-work", "kafka-move-work",
+		}, s.Verb) {
 			w.outputs = append(w.outputs, tenant+".out")
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // demand is a worker's flow-control state on its current stream.
@@ -14,12 +15,17 @@ type demand struct {
 	queued      bool // it is in subscription.waiters
 	announced   bool // it is in subscription.announced
 	removed     bool
+
+	partitions map[protocol.Partition]bool // to which a poll is limited; nil: all
 }
 
 // addCredit lets a worker receive n more messages, because it asked for them or because n reserved ones were not sent.
 func (s *subscription) addCredit(w *Worker, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if w.betweenPolls.Load() {
+		return
+	}
 	w.credit = min(w.credit+n, maxCredit)
 	s.enqueueWaiter(w)
 }
@@ -33,6 +39,7 @@ func (s *subscription) enqueueWaiter(w *Worker) {
 		w.queued = true
 		s.waiters = append(s.waiters, w)
 	}
+	s.wakeUnwanted(w)
 	s.wakeStarvedLocked()
 	if !w.hasSuspect {
 		s.wakeStarvedSuspects()
@@ -106,13 +113,19 @@ func (s *subscription) reserve(q *queue, ready prioritySet, urgent int) (t turn,
 	if s.offer(q, ready); ready == 0 {
 		return turn{}, false
 	}
-	w, oldest := s.nextWaiter(), s.oldestTurn()
-	if w == nil || !s.hasTurn(q, oldest) {
+	idle, at, oldest := s.nextWaiter() != nil, s.waiterFor(q), s.oldestTurn()
+	if idle && at < 0 { // the other partitions must not wait for this one
+		s.offer(q, 0)
+		s.unwanted[q.tp.Partition] = struct{}{}
+		return turn{}, false
+	}
+	if !idle || !s.hasTurn(q, oldest) {
 		s.starved[q] = struct{}{}
 		return turn{}, false
 	}
 	delete(s.starved, q)
 	s.stopAwaitingTurn()
+	w := s.waiters[at]
 	n := min((urgent+len(s.waiters)-1)/len(s.waiters), w.credit)
 	if q == oldest {
 		n = min(s.overtakes/overtakesPerOldest, w.credit)
@@ -121,7 +134,7 @@ func (s *subscription) reserve(q *queue, ready prioritySet, urgent int) (t turn,
 	}
 	w.credit -= n
 	w.outstanding += n
-	s.removeWaiter(0)
+	s.removeWaiter(at)
 	if w.credit > 0 { // its next turn is behind the others
 		w.queued = true
 		s.waiters = append(s.waiters, w)
@@ -131,10 +144,10 @@ func (s *subscription) reserve(q *queue, ready prioritySet, urgent int) (t turn,
 
 // reserveFrom debits a worker's credit by one for a message of the given priority. It reports false if the worker has
 // none, or if a more urgent message is waiting for it.
-func (s *subscription) reserveFrom(w *Worker, priority uint8) bool {
+func (s *subscription) reserveFrom(w *Worker, q *queue, priority uint8) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.credit == 0 || w.removed || s.priorities.mostUrgent() < priority {
+	if !w.wants(q) || s.priorities.mostUrgent() < priority {
 		return false
 	}
 	w.credit--
@@ -185,7 +198,7 @@ func (s *subscription) reserveForSuspect(q *queue) *Worker {
 	defer s.mu.Unlock()
 	var best *Worker
 	for _, w := range s.waiters {
-		if w.credit > 0 && !w.hasSuspect && !w.removed && (best == nil || w.outstanding < best.outstanding) {
+		if w.wants(q) && !w.hasSuspect && (best == nil || w.outstanding < best.outstanding) {
 			best = w
 		}
 	}

@@ -352,6 +352,7 @@ func (m *Manager) subscription(k subscriptionKey) *subscription {
 	s := m.subscriptions[k]
 	if s == nil {
 		s = &subscription{m: m, key: k, queues: map[protocol.Partition]*queue{}, starved: map[*queue]struct{}{}, starvedSuspects: map[*queue]struct{}{}}
+		s.unwanted = map[protocol.Partition]struct{}{}
 		m.subscriptions[k] = s
 	}
 	return s

@@ -119,7 +119,7 @@ func (q *queue) usePregrant(i *item, epoch protocol.Epoch, now int64) bool {
 	if current, lost, leads := q.p.Leading(); !leads || lost != q.lost || epoch > current {
 		blocked = true
 	}
-	if blocked || q.ready.count > 0 || q.hasBacklog() || !q.s.reserveFrom(a.w, i.priority) {
+	if blocked || q.ready.count > 0 || q.hasBacklog() || !q.s.reserveFrom(a.w, q, i.priority) {
 		q.addChange(state.Change{Kind: state.Release, From: i.offset, Count: 1, Held: a.lease})
 		return false
 	}

@@ -29,6 +29,8 @@ type subscription struct {
 	starved         map[*queue]struct{} // queues that wait for credit or for their turn
 	starvedSuspects map[*queue]struct{} // queues that found no worker for a suspect
 	offers
+
+	unwanted map[protocol.Partition]struct{} // those with ready messages that the waiters' polls exclude
 }
 
 func (s *subscription) remove(w *Worker) {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -34,6 +35,7 @@ type Worker struct {
 	wake          chan struct{} // capacity 1: something for Fill
 	settleSpace   chan struct{} // capacity 1: pending has shrunk
 	paused        bool          // see Pause
+	betweenPolls  atomic.Bool   // see EndPoll
 	builder       *batch.Builder
 
 	demand // guarded by subscription.mu
@@ -211,6 +213,11 @@ func (t *settleRequest) addStale(s wire.StaleJobs) {
 // enqueue queues messages whose lease is committed. If the stream has ended, they are not sent and their lease expires.
 func (w *Worker) enqueue(d *delivery) {
 	w.mu.Lock()
+	if w.betweenPolls.Load() {
+		w.mu.Unlock()
+		d.requeue(false)
+		return
+	}
 	w.deliveries = append(w.deliveries, d)
 	w.noteQueue(d.q)
 	w.mu.Unlock()

@@ -15,6 +15,8 @@ const (
 	// MaxSubscriptions bounds the subscriptions of all topics together, and MaxTopicSubscriptions those of one.
 	MaxSubscriptions      = 100_000
 	MaxTopicSubscriptions = 1000
+	// MaxTemplates bounds the records of [Templates], which also count as subscriptions.
+	MaxTemplates = 10_000
 	// MaxAddressBytes bounds each address of a broker.
 	MaxAddressBytes = 256
 	// MaxZoneBytes bounds the name of a broker's zone.

@@ -23,6 +23,16 @@ type Subscription struct {
 	revision uint64 // version of the image that last changed it
 }
 
+// Templates takes the place of the topic in records that hold settings for future subscriptions. They exist from
+// LevelSafeguards on.
+const Templates protocol.TopicID = 0
+
+// holdsSubscriptions reports whether there may be records for a topic.
+func (im *Image) holdsSubscriptions(topic protocol.TopicID) bool {
+	_, exists := im.Topic(topic)
+	return exists || topic == Templates && im.Level >= LevelSafeguards
+}
+
 // setSubscription replaces a subscription if it still has the revision that the change was based on; 0: there was none.
 type setSubscription struct {
 	request uint64
@@ -79,10 +89,13 @@ func (im *Image) putSubscriptions(topic protocol.TopicID, all []Subscription) {
 
 // roomForSubscription refuses another subscription of a topic.
 func (im *Image) roomForSubscription(topic protocol.TopicID) *protocol.Error {
-	if _, ok := im.Topic(topic); !ok {
+	if !im.holdsSubscriptions(topic) {
 		return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic with id %d", topic)
 	}
-	if im.subscriptionCount >= MaxSubscriptions || len(im.subscriptions[topic]) >= MaxTopicSubscriptions {
+	if topic == Templates && len(im.subscriptions[topic]) >= MaxTemplates {
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the metadata holds the settings of at most %d share groups", MaxTemplates)
+	}
+	if im.subscriptionCount >= MaxSubscriptions || topic != Templates && len(im.subscriptions[topic]) >= MaxTopicSubscriptions {
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the metadata holds at most %d subscriptions, and %d of one topic: delete some",
 			MaxSubscriptions, MaxTopicSubscriptions)
 	}
@@ -98,7 +111,7 @@ func (im *Image) checkSubscriptionReserve(topic protocol.TopicID) error {
 	}
 	own := 1
 	for id, all := range im.subscriptions {
-		if other, _ := im.Topic(id); protocol.MatchesPattern(tenants[0], other.Name) {
+		if other, ok := im.Topic(id); ok && protocol.MatchesPattern(tenants[0], other.Name) {
 			own += len(all)
 		}
 	}
@@ -143,8 +156,9 @@ func (s *Service) ChangeSubscription(ctx context.Context, topic protocol.TopicID
 		}
 		im := s.Image()
 		old, found := im.Subscription(topic, name)
+		old.Name = name
 		if t, ok := im.Topic(topic); ok && !found {
-			old = Subscription{Name: name, Partitions: len(t.Partitions)}
+			old.Partitions = len(t.Partitions)
 		}
 		r := &setSubscription{request: randomID(), topic: topic, Subscription: old}
 		r.remove = !change(&r.Subscription, found)
@@ -154,7 +168,7 @@ func (s *Service) ChangeSubscription(ctx context.Context, topic protocol.TopicID
 		if err := im.roomForSubscription(topic); !found && err != nil {
 			return err
 		}
-		if !found {
+		if !found && topic != Templates {
 			if err := im.checkSubscriptionReserve(topic); err != nil {
 				return err
 			}
@@ -201,10 +215,10 @@ func (d *decoder) setSubscription() *setSubscription {
 // subscriptions writes [[topic, name, revision, partitions, shared, policy], ...] by topic and name.
 func (w *snapshotWriter) subscriptions(im *Image) {
 	w.array(im.subscriptionCount)
-	for _, t := range im.byID {
-		for _, s := range im.subscriptions[t.ID] {
+	for _, topic := range slices.Sorted(maps.Keys(im.subscriptions)) {
+		for _, s := range im.subscriptions[topic] {
 			w.array(1 + subscriptionFields)
-			w.uint(uint64(t.ID))
+			w.uint(uint64(topic))
 			w.subscription(&s)
 			w.piece(false)
 		}
@@ -216,7 +230,7 @@ func (d *snapshotReader) addSubscription(im *Image) {
 	topic, s := protocol.TopicID(d.uint()), d.subscription()
 	d.rest(extra)
 	all := im.subscriptions[topic]
-	if _, ok := im.Topic(topic); !ok || len(all) > 0 && all[len(all)-1].Name >= s.Name {
+	if !im.holdsSubscriptions(topic) || len(all) > 0 && all[len(all)-1].Name >= s.Name {
 		d.fail("subscription %q of topic %d has no topic or is out of order", s.Name, topic)
 		return
 	}

@@ -79,3 +79,19 @@ func TestATenantCannotTakeTheLastSubscriptions(t *testing.T) {
 	require.ErrorContains(t, im.checkSubscriptionReserve(large), "reserved")
 	require.NoError(t, im.checkSubscriptionReserve(small))
 }
+
+func TestTemplatesNeedTheirLevelAndSurviveASnapshot(t *testing.T) {
+	s, words := governedState(), []SupportedLevels{{1, Understood()}, {2, Understood()}, {3, Understood()}}
+	set := &setSubscription{topic: Templates, Subscription: Subscription{Name: "key", Policy: "text"}}
+	s.apply(&command{raise: &raiseLevel{level: LevelPolicies, words: words}})
+	require.Equal(t, protocol.CodeTopicNotFound, s.setSubscription(set).code)
+	s.apply(&command{raise: &raiseLevel{level: LevelSafeguards, words: words}})
+	require.Zero(t, s.setSubscription(set).code)
+
+	var buf bytes.Buffer
+	require.NoError(t, saveSnapshot(&buf, s, nil))
+	loaded, err := loadSnapshot(&buf, nil)
+	require.NoError(t, err)
+	template, _ := loaded.image.Subscription(Templates, "key")
+	require.Equal(t, "text", template.Policy)
+}

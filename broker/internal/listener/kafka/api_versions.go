@@ -40,9 +40,10 @@ func (c *conn) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) *kms
 		resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: feature, MinVersionLevel: level, MaxVersionLevel: level}}
 		resp.FinalizedFeaturesEpoch = 1
 		if atLevel9 {
-			const feature = "group.version"
-			resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: feature, MinVersion: 1, MaxVersion: 1})
-			resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: feature, MinVersionLevel: 1, MaxVersionLevel: 1})
+			for _, feature := range []string{"group.version", "share.version"} {
+				resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: feature, MinVersion: 1, MaxVersion: 1})
+				resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: feature, MinVersionLevel: 1, MaxVersionLevel: 1})
+			}
 			resp.FinalizedFeaturesEpoch = 2
 		}
 	}

@@ -56,11 +56,20 @@ func apis() []*api {
 		serial(0, 10, (*conn).offsetCommit),
 		serial(0, 10, (*conn).offsetFetch),
 		serial(0, 0, (*conn).offsetDelete),
-		serial(0, 5, (*conn).listGroups),
+		serial(0, 5, (*conn).listAllGroups),
 		serial(0, 6, (*conn).describeGroups),
-		serial(0, 3, (*conn).deleteGroups),
+		serial(0, 3, (*conn).deleteAnyGroups),
 		level9(serial(0, 1, (*conn).consumerGroupHeartbeat)),
 		level9(serial(0, 1, (*conn).consumerGroupDescribe)),
+
+		// Share groups. Version 0 of the first four belonged to a preview.
+		level9(serial(1, 1, (*conn).shareGroupHeartbeat)),
+		level9(serial(1, 1, (*conn).shareGroupDescribe)),
+		level9(serial(1, 2, (*conn).shareFetch)),
+		level9(serial(1, 2, (*conn).shareAcknowledge)),
+		level9(serial(0, 1, (*conn).describeShareGroupOffsets)),
+		level9(serial(0, 0, (*conn).alterShareGroupOffsets)),
+		level9(serial(0, 0, (*conn).deleteShareGroupOffsets)),
 
 		// Transactions. Later versions of AddPartitionsToTxn are for Kafka's brokers.
 		serial(0, 3, (*conn).addPartitionsToTxn),

@@ -45,8 +45,10 @@ func (c *conn) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsReq
 			topics = topics[1:]
 		case kmsg.ConfigResourceTypeBroker:
 			entries, err = c.brokerConfig(ctx, r.ResourceName)
+		case kmsg.ConfigResourceTypeGroupConfig:
+			entries, err = c.groupConfig(r.ResourceName)
 		default:
-			err = refusef(kerr.InvalidRequest, "only topics and brokers have a configuration")
+			err = refusef(kerr.InvalidRequest, "only topics, brokers and groups have a configuration")
 		}
 		out := kmsg.DescribeConfigsResponseResource{
 			ResourceType: r.ResourceType, ResourceName: r.ResourceName, ErrorCode: errorCode(err), ErrorMessage: errorMessage(err),
@@ -198,6 +200,11 @@ func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.Incrementa
 			resp.Resources = append(resp.Resources, out)
 			return
 		}
+		if r.ResourceType == kmsg.ConfigResourceTypeGroupConfig {
+			out.ErrorCode, out.ErrorMessage = adminResult(c.alterGroupConfig(ctx, r, repeated, req.ValidateOnly))
+			resp.Resources = append(resp.Resources, out)
+			return
+		}
 		out.ErrorCode, out.ErrorMessage = adminResult(c.alterConfig(ctx, key(r), repeated, req.ValidateOnly, func(edits *configEdits) error {
 			for _, e := range r.Configs {
 				if err := edits.alter(e.Op, e.Name, e.Value); err != nil {
@@ -214,8 +221,10 @@ func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.Incrementa
 // alterConfig makes the edits that collect gathers.
 func (c *conn) alterConfig(ctx context.Context, r configResource, repeated, validateOnly bool, collect func(*configEdits) error) error {
 	switch {
+	case r.kind == kmsg.ConfigResourceTypeGroupConfig:
+		return refusef(kerr.InvalidRequest, "use IncrementalAlterConfigs to configure a group")
 	case r.kind != kmsg.ConfigResourceTypeTopic:
-		return refusef(kerr.InvalidRequest, "only the configuration of topics can be changed; a broker reads its own from its file")
+		return refusef(kerr.InvalidRequest, "only the configuration of topics and groups can be changed; a broker reads its own from its file")
 	case repeated:
 		return errRepeatedTopic
 	}

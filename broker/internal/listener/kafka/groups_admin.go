@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -19,15 +18,12 @@ func (c *conn) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) *kms
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		return resp
 	}
-	passes := func(filter []string, value string) bool {
-		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(strings.TrimSpace(f), value) })
-	}
 	wanted := map[[2]string]bool{} // both the filter and the list may be long
 	for _, g := range groups {
 		state, kind := g.State.String(), g.Type.String()
 		key := [2]string{state, kind}
 		if _, known := wanted[key]; !known {
-			wanted[key] = passes(req.StatesFilter, state) && passes(req.TypesFilter, kind)
+			wanted[key] = passesFilter(req.StatesFilter, state) && passesFilter(req.TypesFilter, kind)
 		}
 		if wanted[key] {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.Name, ProtocolType: g.ProtocolType, GroupState: state, GroupType: kind})

@@ -1,0 +1,196 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/xslices"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	// A fetch has at most maxShareRecords, and about maxShareBytes unless its first record is larger.
+	maxShareRecords = 10_000
+	maxShareBytes   = 4 << 20
+	// minShareWait gives the queues time to use the credit of a fetch that does not want to wait.
+	minShareWait = 20 * time.Millisecond
+	// shareLinger is how long a fetch that has records waits for the grants of slower partitions.
+	shareLinger = 100 * time.Millisecond
+	// maxShareWatches bounds the channels that can end the wait of a fetch, because a select has at most 65536 cases.
+	maxShareWatches = 60_000
+)
+
+// sharePoll is one fetch of a share session.
+type sharePoll struct {
+	resp    *ShareResponse
+	workers map[*shareWorker]map[protocol.Partition]bool
+	lost    []<-chan struct{} // of the partitions' leaderships
+	failed  bool              // a partition has an error, which the client should learn soon
+
+	credit         int // that the workers have, or have used
+	records, bytes int // in the response
+}
+
+// fetch leases records to the member. The rights and the quota are those of the connection that asks.
+func (s *shareSession) fetch(ctx context.Context, g ShareGroup, r *ShareRequest, resp *ShareResponse) {
+	waiting, cancel := context.WithTimeout(ctx, max(r.MaxWait, minShareWait))
+	quota := g.p.Fetch(waiting)
+	cancel()
+	poll := s.newPoll(ctx, g, resp)
+	defer func() { resp.Throttle = quota.Finish(poll.bytes, uint64(poll.records)) }()
+	if quota.MaxBytes == 0 {
+		return
+	}
+	memory, holder := g.p.b.cfg.Budgets.Deliveries, g.p.Holder()
+	maxBytes := max(1, min(r.MaxBytes, quota.MaxBytes, maxShareBytes, memory.Available(holder)/8))
+	maxRecords := min(r.MaxRecords, maxShareRecords, max(1, maxBytes/max(1, s.recordBytes)))
+	for w, partitions := range poll.workers {
+		n := (maxRecords + len(poll.workers) - 1) / len(poll.workers)
+		poll.credit += n
+		w.Poll(n, partitions)
+		defer w.EndPoll()
+	}
+	deadline, _ := waiting.Deadline()
+	if poll.failed {
+		deadline = time.Now()
+	}
+	poll.awaitFirst(ctx, max(time.Until(deadline), minShareWait))
+	poll.awaitRest(ctx)
+	granted, size := poll.granted()
+	ctx, cancel = context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	size = memory.Clamp(min(size, maxBytes))
+	if granted == 0 || ctx.Err() != nil || memory.Acquire(ctx, holder, size) != nil {
+		return
+	}
+	for w := range poll.workers {
+		if t, err := g.topic(TopicRef{ID: w.topic}); err == nil { // the client may have lost its right during the wait
+			poll.collect(ctx, w, t, maxRecords, maxBytes)
+		}
+	}
+	resp.Reserved, s.recordBytes = memory.Clamp(poll.bytes), poll.bytes/max(1, poll.records)
+	memory.Resize(holder, size, resp.Reserved)
+}
+
+// newPoll checks the session's partitions, and opens the workers that they need.
+func (s *shareSession) newPoll(ctx context.Context, g ShareGroup, resp *ShareResponse) *sharePoll {
+	poll := &sharePoll{resp: resp, workers: map[*shareWorker]map[protocol.Partition]bool{}}
+	refused := map[protocol.TopicID]error{}
+	for tp, epoch := range s.partitions {
+		t, l, err := g.partition(tp)
+		w := s.workers[tp.Topic]
+		if err = cmp.Or(err, refused[tp.Topic]); err == nil && w == nil {
+			w, err = s.openWorker(ctx, t)
+			refused[tp.Topic] = err
+		}
+		if err != nil {
+			resp.Partition(tp).Err, poll.failed = err, true
+			continue
+		}
+		if s.workers[tp.Topic] = w; poll.workers[w] == nil {
+			poll.workers[w] = map[protocol.Partition]bool{}
+		}
+		poll.workers[w][tp.Partition], poll.lost = true, append(poll.lost, l.Lost)
+		// Kafka's clients never acknowledge to a new leader what the previous one has delivered, so those records need
+		// not wait for their leases to expire.
+		if epoch != l.Epoch && w.Settle(ctx, &wire.Settle{Named: []protocol.Partition{tp.Partition}}) == nil {
+			s.partitions[tp] = l.Epoch
+		}
+	}
+	return poll
+}
+
+func (p *sharePoll) granted() (messages, size int) {
+	for w := range p.workers {
+		n, b := w.Granted()
+		messages, size = messages+n, size+b
+	}
+	return messages, size
+}
+
+// sleep waits until a worker has changed. It returns false if d passes, ctx ends or one of the channels is closed first.
+func (p *sharePoll) sleep(ctx context.Context, d time.Duration, ends []<-chan struct{}) bool {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	channels := []<-chan struct{}{ctx.Done()}
+	for w := range p.workers {
+		channels = append(channels, w.Changed())
+	}
+	channels = append(channels, ends...)
+	chosen, _, _ := reflect.Select(xslices.Map(channels[:min(len(channels), maxShareWatches)], func(ch <-chan struct{}) reflect.SelectCase {
+		return reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(ch)}
+	}))
+	return chosen > 0 && chosen <= len(p.workers)
+}
+
+// awaitFirst waits until a message is granted or a leadership ends.
+func (p *sharePoll) awaitFirst(ctx context.Context, limit time.Duration) {
+	for deadline := time.Now().Add(limit); ; {
+		if n, _ := p.granted(); n > 0 || !p.sleep(ctx, time.Until(deadline), p.lost) {
+			return
+		}
+	}
+}
+
+// awaitRest withdraws the unused credit, and waits for the grants that are being committed. Without that, a client whose
+// wait is shorter than a commit would never get a record.
+func (p *sharePoll) awaitRest(ctx context.Context) {
+	for begun := time.Now(); ctx.Err() == nil && time.Since(begun) < shareCommitWait; p.sleep(ctx, minShareWait, nil) {
+		for w := range p.workers {
+			p.credit -= w.Withdraw()
+		}
+		if n, _ := p.granted(); n >= p.credit || n > 0 && time.Since(begun) >= shareLinger {
+			return
+		}
+	}
+}
+
+// collect moves a worker's messages into the response, and gives back those that do not belong there.
+func (p *sharePoll) collect(ctx context.Context, w *shareWorker, t *wire.TopicInfo, maxRecords, maxBytes int) {
+	var back []wire.Settlement
+	now := time.Now()
+	for p.records < maxRecords && p.bytes < maxBytes && w.Fill(w) == nil && len(w.filled) > 0 {
+		for _, j := range w.filled {
+			jobs := decodeJobs(&j)
+			for i, offset := range j.Offsets {
+				item := wire.Settlement{Partition: j.Partition, From: offset, Count: 1, Lease: j.Lease, Verdict: wire.VerdictReturn}
+				if i >= len(jobs) {
+					item.Verdict, item.Text = wire.VerdictReject, "its record cannot be decoded"
+				}
+				if i >= len(jobs) || p.records >= maxRecords || !p.workers[w][j.Partition] {
+					back = appendSettlement(back, item)
+					continue
+				}
+				out := p.resp.Partition(protocol.TopicPartition{Topic: t.ID, Partition: j.Partition})
+				out.Jobs, out.LogAppendTime = append(out.Jobs, jobs[i]), t.Config.LogAppendTime
+				w.held[sharePlace{j.Partition, offset}] = shareLease{j.Lease, now}
+				p.records, p.bytes = p.records+1, p.bytes+batch.EncodedSize(&jobs[i].Record)
+			}
+		}
+		w.filled, w.bytes = nil, 0
+	}
+	_ = w.submit(ctx, back) // after a failure, the leases expire
+}
+
+// decodeJobs returns the records up to the first that cannot be decoded.
+func decodeJobs(j *wire.Jobs) (jobs []ShareJob) {
+	it, err := batch.Records(j.Batch, batch.ReadOptions{})
+	if err != nil {
+		return nil
+	}
+	source := it.Header()
+	for i, offset := range j.Offsets {
+		r, ok := it.Next()
+		if !ok {
+			break
+		}
+		r.Headers = slices.Clone(r.Headers)
+		jobs = append(jobs, ShareJob{r, &source, offset, j.Attempts[i]})
+	}
+	return jobs
+}

@@ -1,0 +1,259 @@
+package backend
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
+	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
+	"github.com/trunkline/trunkline/internal/kafkasettings"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// ShareGroup is a Kafka share group (KIP-932) as one client sees it during one request.
+//
+// A share group has no stored state of its own. It consists of the shared subscriptions that have its name, and each
+// call covers those that the client has a right to. Every member is assigned all partitions of its topics, so members
+// need not agree on anything, and the coordinator keeps them only in memory.
+type ShareGroup struct {
+	p    *Principal
+	name string
+}
+
+// ShareMember is a member of a share group. Its slices are replaced rather than changed.
+type ShareMember struct {
+	ID, Rack, ClientID, ClientHost string
+
+	Epoch      int32 // rises whenever the assignment changes
+	Topics     []string
+	Assignment []ShareTopic
+}
+
+// ShareTopic stands for all partitions of a topic.
+type ShareTopic struct {
+	ID         protocol.TopicID
+	Name       string
+	Partitions int
+}
+
+// shareKey identifies a member or its session. Clients choose member IDs, so one identity must not reach another's.
+type shareKey struct{ principal, group, member string }
+
+type shareMembership struct {
+	ShareMember
+	holder budget.Holder
+	bytes  int
+	expiry *time.Timer
+}
+
+// shareTable holds the members that this broker coordinates and the sessions that it serves. Both are bounded by the
+// budget KafkaGroups.
+type shareTable struct {
+	mu       sync.Mutex
+	members  map[shareKey]*shareMembership
+	sessions map[shareKey]*shareSession
+}
+
+// ShareGroup authorises the client to look at a share group. The group's methods check the rights to its topics.
+func (p *Principal) ShareGroup(name string) (_ ShareGroup, err error) {
+	defer p.auditGroupRefusal("share_group", name, &err)
+	if _, err = p.groupReader(name); err == nil && !isShareGroup(name) {
+		err = protocol.Errorf(protocol.CodeInvalidName, "%.64q cannot name a share group: use 1 to %d letters, digits, "+
+			"'.', '_' and '-', and no name of the brokers' own queues", name, protocol.MaxNameBytes)
+	}
+	return ShareGroup{p, name}, err
+}
+
+func isShareGroup(name string) bool {
+	return protocol.ValidName(name) && !protocol.IsGroupQueue(name) && name != protocol.ResendSubscription
+}
+
+// Usable reports whether the client may do more than observe the group.
+func (g ShareGroup) Usable() bool { return g.p.who.Load().Rights.NamesGroup(g.name) }
+
+// CheckUse refuses a client that only observes the group.
+func (g ShareGroup) CheckUse() (err error) {
+	defer g.p.auditGroupRefusal("share_group", g.name, &err)
+	_, err = g.p.groupUser(g.name)
+	return err
+}
+
+// CheckCoordinator returns an error unless this broker coordinates the group.
+func (g ShareGroup) CheckCoordinator() error {
+	t := g.p.b.cfg.groupsTopic()
+	if t == nil {
+		return routing.ErrNotLeading
+	}
+	_, err := g.p.b.leadership(t, grouprecord.PartitionOf(g.name))
+	return err
+}
+
+func (g ShareGroup) key(member string) shareKey { return shareKey{g.p.Name(), g.name, member} }
+
+func (g ShareGroup) consumes(topic string) bool {
+	return g.p.who.Load().Rights.MayConsumeAs(topic, g.name)
+}
+
+func (g ShareGroup) sees(topic string) bool {
+	return g.p.who.Load().Rights.Observes() || g.consumes(topic)
+}
+
+// topic returns a topic that the client may consume as the group.
+func (g ShareGroup) topic(ref TopicRef) (*wire.TopicInfo, error) {
+	return g.p.authorizeTopic(ref, protocol.RoleConsume.String(), func(t *wire.TopicInfo) error {
+		return g.p.checkTopic(protocol.RoleConsume, t.Name, g.name)
+	})
+}
+
+// topics returns those topics with the group's subscription that pass a filter.
+func (g ShareGroup) topics(filter func(topic string) bool) (all []ShareTopic) {
+	for _, t := range g.p.b.cfg.Meta.Metadata().Topics {
+		if _, shared := g.p.b.registry.CachedPolicy(t.ID, g.name); shared && filter(t.Name) {
+			all = append(all, ShareTopic{t.ID, t.Name, len(t.Partitions)})
+		}
+	}
+	return all
+}
+
+// Topics returns the topics that have the group's subscription.
+func (g ShareGroup) Topics() []ShareTopic { return g.topics(g.sees) }
+
+// Heartbeat adds or keeps a member, and returns it with its assignment. Nil topics mean that they have not changed. A
+// new coordinator accepts a member in any epoch if it names its topics, so that the member keeps its records.
+func (g ShareGroup) Heartbeat(m ShareMember) (ShareMember, error) {
+	b, key := g.p.b, g.key(m.ID)
+	if err := g.CheckUse(); err != nil {
+		return m, err
+	}
+	b.shares.mu.Lock()
+	old := cmp.Or(b.shares.members[key], &shareMembership{})
+	b.shares.mu.Unlock()
+	if m.Topics == nil {
+		if m.Topics = old.Topics; m.Topics == nil {
+			return m, ErrUnknownMember
+		}
+	}
+	size := 512 + len(g.name) + len(m.ID) + len(m.ClientID)
+	for _, name := range m.Topics {
+		size += 64 + len(name)
+		t, err := g.topic(TopicRef{Name: name})
+		if errors.Is(err, protocol.ErrTopicNotFound) {
+			continue
+		} else if err != nil {
+			return m, err
+		}
+		if err := topicrules.CheckShared(t.Name, t.Config); err != nil {
+			return m, protocol.Errorf(protocol.CodeInvalidRequest, "%s", AsError(err).Message)
+		}
+		m.Assignment = append(m.Assignment, ShareTopic{t.ID, t.Name, len(t.Partitions)})
+	}
+	m.Rack, m.Epoch = cmp.Or(m.Rack, old.Rack), max(m.Epoch, old.Epoch)
+	if old.Epoch == 0 || !slices.Equal(m.Assignment, old.Assignment) {
+		m.Epoch = nextShareEpoch(m.Epoch)
+	}
+	g.p.noteGroupMember(g.name, GroupIdentity{MemberID: m.ID})
+	return m, b.putShareMember(key, &shareMembership{ShareMember: m, holder: g.holder(), bytes: size + len(m.Rack)})
+}
+
+func (g ShareGroup) holder() budget.Holder { return budget.Holder{Account: g.p.account} }
+
+func nextShareEpoch(epoch int32) int32 { return epoch%math.MaxInt32 + 1 }
+
+func (b *Backend) putShareMember(key shareKey, m *shareMembership) error {
+	b.shares.mu.Lock()
+	defer b.shares.mu.Unlock()
+	pool, growth := b.cfg.Budgets.KafkaGroups, m.bytes
+	if old := b.shares.members[key]; old != nil {
+		growth -= old.bytes
+	}
+	if growth > 0 && !pool.Fits(m.holder, growth) {
+		return ErrTooManyGroups
+	}
+	b.removeShareMember(key)
+	pool.ForceAcquire(m.holder, m.bytes)
+	b.shares.members[key] = m
+	m.expiry = time.AfterFunc(kafkasettings.ShareSessionTimeout, func() {
+		b.shares.mu.Lock()
+		defer b.shares.mu.Unlock()
+		if b.shares.members[key] == m {
+			b.removeShareMember(key)
+		}
+	})
+	return nil
+}
+
+// removeShareMember needs the table's lock.
+func (b *Backend) removeShareMember(key shareKey) {
+	if m := b.shares.members[key]; m != nil {
+		m.expiry.Stop()
+		b.cfg.Budgets.KafkaGroups.Release(m.holder, m.bytes)
+		delete(b.shares.members, key)
+	}
+}
+
+// Leave removes a member, which the coordinator need not know.
+func (g ShareGroup) Leave(member string) {
+	g.p.groupMember.Store(nil)
+	g.p.b.shares.mu.Lock()
+	defer g.p.b.shares.mu.Unlock()
+	g.p.b.removeShareMember(g.key(member))
+}
+
+// shareMembers returns the members of one group, or of all if that is "", by group. Tenants may use the same name, so
+// the client sees only its own members and those that have a topic in common with it.
+func (p *Principal) shareMembers(group string) map[string][]ShareMember {
+	all, principal := map[string][]ShareMember{}, p.Name()
+	p.b.shares.mu.Lock()
+	defer p.b.shares.mu.Unlock()
+	for key, entry := range p.b.shares.members {
+		if group != "" && key.group != group {
+			continue
+		}
+		g, m := ShareGroup{p, key.group}, entry.ShareMember
+		m.Topics = slices.DeleteFunc(slices.Clone(m.Topics), func(name string) bool { return !g.sees(name) })
+		m.Assignment = slices.DeleteFunc(slices.Clone(m.Assignment), func(t ShareTopic) bool { return !g.sees(t.Name) })
+		if len(m.Topics) > 0 || key.principal == principal {
+			all[key.group] = append(all[key.group], m)
+		}
+	}
+	return all
+}
+
+// Members returns the group's members, or ErrGroupNotFound if it has neither members nor subscriptions.
+func (g ShareGroup) Members() ([]ShareMember, error) {
+	all := g.p.shareMembers(g.name)[g.name]
+	if len(all) == 0 && len(g.Topics()) == 0 {
+		return nil, ErrGroupNotFound
+	}
+	slices.SortFunc(all, func(a, b ShareMember) int { return cmp.Compare(a.ID, b.ID) })
+	return all, nil
+}
+
+// ListShareGroups returns the number of members of each share group that this broker coordinates. Until there are
+// coordinators, the leader of a topic's first partition lists its groups.
+func (p *Principal) ListShareGroups() (map[string]int, error) {
+	all, coordinated := map[string]int{}, p.b.cfg.groupsTopic() != nil
+	for _, t := range p.b.cfg.Meta.Metadata().Topics {
+		for name := range p.b.registry.Shared(t.ID) {
+			if !isShareGroup(name) || !(ShareGroup{p, name}).sees(t.Name) {
+				continue
+			}
+			if _, err := p.b.leadership(&t, 0); coordinated || err == nil {
+				all[name] = 0
+			}
+		}
+	}
+	for name, members := range p.shareMembers("") {
+		all[name] = len(members)
+	}
+	maps.DeleteFunc(all, func(name string, _ int) bool { return coordinated && ShareGroup{p, name}.CheckCoordinator() != nil })
+	return all, p.revokedErr()
+}

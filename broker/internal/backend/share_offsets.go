@@ -1,0 +1,171 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/trunkline/trunkline/internal/engine/queue"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// cursorRetry is the pause before a change of a cursor is repeated.
+const cursorRetry = 100 * time.Millisecond
+
+// ShareOffset is a share group's progress on one partition.
+type ShareOffset struct {
+	Start protocol.Offset // of the oldest unfinished message
+	Lag   uint64          // the number of unfinished messages
+}
+
+// Offsets asks the leaders of a topic for the group's progress. It omits the partitions without a cursor.
+func (g ShareGroup) Offsets(ctx context.Context, topic string) (protocol.TopicID, map[protocol.Partition]ShareOffset, error) {
+	b := g.p.b
+	t, err := g.p.authorizeTopic(TopicRef{Name: topic}, "describe", func(*wire.TopicInfo) error {
+		if g.sees(topic) {
+			return nil
+		}
+		return g.p.checkTopic(protocol.RoleConsume, topic, g.name)
+	})
+	if err != nil {
+		return 0, nil, err
+	}
+	if _, shared := b.registry.CachedPolicy(t.ID, g.name); !shared {
+		return t.ID, nil, nil
+	}
+	found, req := map[protocol.Partition]ShareOffset{}, &wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: t.ID}}
+	local := func(ctx context.Context) (*wire.Response, error) { return g.p.Do(ctx, req) }
+	for partition := range protocol.Partition(len(t.Partitions)) {
+		if _, known := found[partition]; known { // a broker answers for all partitions that it leads
+			continue
+		}
+		resp, err := b.cfg.Peers.Request(ctx, protocol.TopicPartition{Topic: t.ID, Partition: partition}, req, local)
+		if err != nil {
+			return t.ID, nil, err
+		}
+		for _, s := range resp.Subscriptions.Subscriptions {
+			if s.Subscription != g.name {
+				continue
+			}
+			if found[s.Partition], err = b.shareOffset(ctx, t.ID, &s); err != nil {
+				return t.ID, nil, err
+			}
+		}
+	}
+	return t.ID, found, nil
+}
+
+func (b *Backend) shareOffset(ctx context.Context, topic protocol.TopicID, s *wire.SubscriptionState) (ShareOffset, error) {
+	if q := s.Queue; q != nil {
+		return ShareOffset{s.Cursor, q.Waiting + q.Held + q.Delayed + q.Letters}, nil
+	}
+	// Seek has created the cursor, and no worker has made it a queue yet.
+	r := &wire.MeasureLag{Topic: topic, Positions: []wire.LagPosition{{Partition: s.Partition, Offset: s.Cursor}}}
+	resp, err := b.askLeader(ctx, protocol.TopicPartition{Topic: topic, Partition: s.Partition}, &wire.Request{MeasureLag: r})
+	if err != nil {
+		return ShareOffset{}, err
+	}
+	log := resp.MeasureLag.Lags[0]
+	start := max(s.Cursor, log.Start)
+	return ShareOffset{start, uint64(max(log.Next, start) - start)}, nil
+}
+
+// Seek makes an offset the group's first unfinished one. It creates the subscription if necessary.
+func (g ShareGroup) Seek(ctx context.Context, topic string, partition protocol.Partition, to protocol.Offset) (_ protocol.TopicID, err error) {
+	t, err := g.topic(TopicRef{Name: topic})
+	if err != nil {
+		return 0, err
+	}
+	if int64(partition) >= int64(len(t.Partitions)) {
+		return t.ID, protocol.Errorf(protocol.CodePartitionUnknown, "topic %s has %d partitions", topic, len(t.Partitions))
+	}
+	defer func() {
+		g.p.auditGroupChange("seek_share_group", fmt.Sprintf("%s, partition %d to %d", describeTopic(topic, g.name), partition, to), err)
+	}()
+	if _, policy := g.initial(t); policy != nil {
+		if err := g.declare(ctx, t.ID, policy); err != nil {
+			return t.ID, err
+		}
+	}
+	// A queue has finished and unfinished messages on both sides of the offset, so it needs a skip and a replay.
+	from := wire.From{Kind: wire.FromOffset, Value: uint64(to)}
+	if err := g.alterCursor(ctx, t.ID, wire.AlterCursor{Partition: partition, To: from, Skip: true, Discard: true}); err != nil {
+		return t.ID, err
+	}
+	return t.ID, g.alterCursor(ctx, t.ID, wire.AlterCursor{Partition: partition, To: from})
+}
+
+func (g ShareGroup) declare(ctx context.Context, topic protocol.TopicID, policy *wire.Policy) error {
+	if err := cmp.Or(g.p.confirmRights(ctx), g.checkPolicy(topic, policy)); err != nil {
+		return err
+	}
+	g.p.setAuthor(policy, topic, g.name, false)
+	return g.p.b.registry.Declare(ctx, topic, g.name, policy)
+}
+
+// alterCursor repeats a change until the partition's leader has made or refused it.
+func (g ShareGroup) alterCursor(ctx context.Context, topic protocol.TopicID, change wire.AlterCursor) error {
+	r := &wire.AlterSubscription{Topic: topic, Subscription: g.name, Cursors: []wire.AlterCursor{change}}
+	tp := protocol.TopicPartition{Topic: topic, Partition: change.Partition}
+	for begun := time.Now(); ; {
+		resp, err := g.p.b.askLeader(ctx, tp, &wire.Request{AlterSubscription: r})
+		if err != nil {
+			return err
+		}
+		if err = queue.FailedCursors(resp.AlterSubscription); err == nil {
+			return nil
+		}
+		code := AsError(err).Code
+		again := code.Retryable() || code.Outcome() == protocol.Unknown
+		if code == protocol.CodeInUse { // the worker may be the session of a member that has just gone
+			err, again = ErrGroupNotEmpty, time.Since(begun) < 2*shareSessionGrace
+		}
+		if !again || !wait.For(ctx, cursorRetry) {
+			return err
+		}
+	}
+}
+
+// Unsubscribe deletes the group's subscription of a topic.
+func (g ShareGroup) Unsubscribe(ctx context.Context, topic string) (protocol.TopicID, error) {
+	t, err := g.topic(TopicRef{Name: topic})
+	if err != nil {
+		return 0, err
+	}
+	id := t.ID
+	if _, shared := g.p.b.registry.CachedPolicy(id, g.name); !shared {
+		return id, protocol.Errorf(protocol.CodeTopicNotFound, "the group has no offsets on topic %s", topic)
+	}
+	for done := 0; done < g.p.b.partitionCount(id) && err == nil; { // partitions may be added meanwhile
+		var calls errgroup.Group
+		calls.SetLimit(alterParallel)
+		for end := g.p.b.partitionCount(id); done < end; done++ {
+			change := wire.AlterCursor{Partition: protocol.Partition(done), Delete: true}
+			calls.Go(func() error { return g.alterCursor(ctx, id, change) })
+		}
+		err = calls.Wait()
+		g.p.b.catchUp(ctx)
+	}
+	g.p.auditGroupChange("delete_share_group", describeTopic(topic, g.name), err)
+	return id, err
+}
+
+// Delete deletes the group's subscriptions that the client may consume, and the client's settings for the group.
+func (g ShareGroup) Delete(ctx context.Context) error {
+	topics := g.topics(g.consumes)
+	if len(topics) == 0 {
+		return ErrGroupNotFound
+	}
+	for _, t := range topics {
+		if _, err := g.Unsubscribe(ctx, t.Name); err != nil && !errors.Is(err, protocol.ErrTopicNotFound) {
+			return err
+		}
+	}
+	return g.p.b.registry.ChangeTemplate(ctx, g.name, g.account(), func(string) string { return "" })
+}

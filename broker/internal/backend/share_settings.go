@@ -1,0 +1,162 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/url"
+	"slices"
+
+	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/kafkasettings"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// Kafka's clients configure a group before it has topics. Such settings wait in a template, which is encoded like a URL's
+// query. Once a subscription exists, only its policy counts.
+
+// authorField names the identity that has last changed a template. That of the administrators has none.
+const authorField = "author"
+
+func parseTemplate(text string) url.Values {
+	values, _ := url.ParseQuery(text) // Configure has encoded it
+	return values
+}
+
+// account returns the owner of the client's template. All administrators share one.
+func (g ShareGroup) account() string {
+	if who := g.p.who.Load(); !who.Rights.All() {
+		return who.Account
+	}
+	return ""
+}
+
+// template merges the templates that apply to the client. Those of other accounts apply to a topic if their authors could
+// have created its subscription themselves.
+func (g ShareGroup) template(topic string) map[string]string {
+	b, merged := g.p.b, map[string]string{}
+	others := slices.DeleteFunc(b.registry.Templates(g.name), func(text string) bool {
+		author := parseTemplate(text).Get(authorField)
+		if author == "" || topic == "" {
+			return true
+		}
+		who, err := b.gate.Admit(access.Relayed(author))
+		return err != nil || !who.Rights.MayConsumeAs(topic, g.name)
+	})
+	for _, text := range append(others, b.registry.Template(g.name, ""), b.registry.Template(g.name, g.account())) {
+		for key, values := range parseTemplate(text) {
+			merged[key] = values[0]
+		}
+	}
+	delete(merged, authorField)
+	return merged
+}
+
+// initial returns where the group begins on a partition without a cursor, and the policy of its subscription unless that
+// exists. Kafka's defaults must not make an existing queue drop messages.
+func (g ShareGroup) initial(t *wire.TopicInfo) (from wire.From, policy *wire.Policy) {
+	settings := maps.Clone(kafkasettings.ShareDefaults)
+	maps.Copy(settings, g.template(t.Name))
+	from, _ = kafkasettings.ShareStart(settings[kafkasettings.ShareOffsetReset], g.p.b.cfg.Now())
+	if _, shared := g.p.b.registry.CachedPolicy(t.ID, g.name); shared {
+		return from, nil
+	}
+	policy = new(wire.Policy)
+	for key, value := range settings {
+		kafkasettings.ApplyShare(policy, key, value)
+	}
+	return from, policy
+}
+
+// Settings returns the keys that are set. The policy of the group's first subscription overrides the template.
+func (g ShareGroup) Settings() map[string]string {
+	topics := g.Topics()
+	if len(topics) == 0 {
+		return g.template("")
+	}
+	set := g.template(topics[0].Name)
+	policy, _ := g.p.b.registry.CachedPolicy(topics[0].ID, g.name)
+	for key, value := range kafkasettings.OfPolicy(policy) {
+		if _, explicit := set[key]; explicit || value != kafkasettings.ShareDefaults[key] {
+			set[key] = value
+		}
+	}
+	return set
+}
+
+// Configure changes keys in the client's template, and in the policies of the subscriptions that the client may consume.
+// A nil value resets a key.
+func (g ShareGroup) Configure(ctx context.Context, edits map[string]*string, validateOnly bool) (err error) {
+	if err := cmp.Or(g.p.b.cfg.StoresSettings(), g.p.confirmRights(ctx), g.CheckUse()); err != nil {
+		return err
+	}
+	defer func() {
+		if !validateOnly || isRefusal(err) {
+			g.p.audit("configure_share_group", describeGroup(g.name), err)
+		}
+	}()
+	changes, err := g.policyChanges(edits)
+	if err != nil || validateOnly {
+		return err
+	}
+	err = g.p.b.registry.ChangeTemplate(ctx, g.name, g.account(), func(text string) string {
+		values := parseTemplate(text)
+		values.Del(authorField)
+		for key, value := range edits {
+			if values.Del(key); value != nil {
+				values.Set(key, *value)
+			}
+		}
+		if len(values) > 0 && g.account() != "" {
+			values.Set(authorField, g.p.who.Load().Identity)
+		}
+		return values.Encode()
+	})
+	for i := 0; i < len(changes) && err == nil; i++ {
+		_, err = g.p.Do(ctx, &wire.Request{SubscriptionPolicy: &changes[i]})
+	}
+	return err
+}
+
+// policyChanges checks edits, and returns the requests that apply them to the existing subscriptions.
+func (g ShareGroup) policyChanges(edits map[string]*string) (changes []wire.SubscriptionPolicy, _ error) {
+	values := map[string]string{}
+	for key, value := range edits {
+		values[key] = *cmp.Or(value, new(kafkasettings.ShareDefaults[key]))
+		if err := kafkasettings.CheckShare(key, values[key]); err != nil {
+			return nil, err
+		}
+	}
+	if to := values[kafkasettings.ShareDeadLetters]; to != "" {
+		if err := cmp.Or(g.p.checkTopic(protocol.RolePublish, to, ""), g.p.b.cfg.CheckDestination(to)); err != nil {
+			return nil, err
+		}
+		if g.p.b.findTopic(TopicRef{Name: to}) == nil {
+			return nil, protocol.Errorf(protocol.CodeInvalidConfig, "create the dead-letter topic %s first", to)
+		}
+	}
+	for _, t := range g.topics(g.consumes) {
+		old, _ := g.p.b.registry.CachedPolicy(t.ID, g.name)
+		policy := old
+		for key, value := range values {
+			kafkasettings.ApplyShare(&policy, key, value)
+		}
+		if policy == old {
+			continue
+		}
+		if policy.DeadLetterTo != old.DeadLetterTo {
+			policy.Author = "" // the previous author may have no right to the new topic
+		}
+		if err := g.checkPolicy(t.ID, &policy); err != nil {
+			return nil, err
+		}
+		changes = append(changes, wire.SubscriptionPolicy{Topic: t.ID, Subscription: g.name, Set: &policy})
+	}
+	return changes, nil
+}
+
+func (g ShareGroup) checkPolicy(topic protocol.TopicID, policy *wire.Policy) error {
+	return cmp.Or(g.p.checkPolicyRequest(&wire.SubscriptionPolicy{Topic: topic, Subscription: g.name, Set: policy}),
+		g.p.b.checkShared(topic, policy), g.p.b.queues.CheckPolicy(topic, g.name, policy))
+}
