@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -62,10 +63,14 @@ type shareTable struct {
 	sessions map[shareKey]*shareSession
 }
 
-// ShareGroup authorises the client to look at a share group. The group's methods check the rights to its topics.
-func (p *Principal) ShareGroup(name string) (_ ShareGroup, err error) {
+// ShareGroup authorises the client for an operation on a share group. The group's methods check the rights to its topics.
+func (p *Principal) ShareGroup(o kafkaaccess.Operation, name string) (_ ShareGroup, err error) {
 	defer p.auditGroupRefusal("share_group", name, &err)
-	if _, err = p.groupReader(name); err == nil && !isShareGroup(name) {
+	_, err = p.groupUserFor(o, name)
+	if (o == kafkaaccess.Describe || o == kafkaaccess.DescribeConfigs) && p.who.Load().Rights.Observes() {
+		err = p.revokedErr()
+	}
+	if err == nil && !isShareGroup(name) {
 		err = protocol.Errorf(protocol.CodeInvalidName, "%.64q cannot name a share group: use 1 to %d letters, digits, "+
 			"'.', '_' and '-', and no name of the brokers' own queues", name, protocol.MaxNameBytes)
 	}
@@ -74,16 +79,6 @@ func (p *Principal) ShareGroup(name string) (_ ShareGroup, err error) {
 
 func isShareGroup(name string) bool {
 	return protocol.ValidName(name) && !protocol.IsGroupQueue(name) && name != protocol.ResendSubscription
-}
-
-// Usable reports whether the client may do more than observe the group.
-func (g ShareGroup) Usable() bool { return g.p.who.Load().Rights.NamesGroup(g.name) }
-
-// CheckUse refuses a client that only observes the group.
-func (g ShareGroup) CheckUse() (err error) {
-	defer g.p.auditGroupRefusal("share_group", g.name, &err)
-	_, err = g.p.groupUser(g.name)
-	return err
 }
 
 // CheckCoordinator returns an error unless this broker coordinates the group.
@@ -103,7 +98,11 @@ func (g ShareGroup) consumes(topic string) bool {
 }
 
 func (g ShareGroup) sees(topic string) bool {
-	return g.p.who.Load().Rights.Observes() || g.consumes(topic)
+	return g.p.who.Load().Rights.MayOnOffsets(kafkaaccess.Describe, topic, g.name)
+}
+
+func (g ShareGroup) deletes(topic string) bool {
+	return g.p.who.Load().Rights.MayOnOffsets(kafkaaccess.Delete, topic, g.name)
 }
 
 // topic returns a topic that the client may consume as the group.
@@ -130,9 +129,6 @@ func (g ShareGroup) Topics() []ShareTopic { return g.topics(g.sees) }
 // new coordinator accepts a member in any epoch if it names its topics, so that the member keeps its records.
 func (g ShareGroup) Heartbeat(m ShareMember) (ShareMember, error) {
 	b, key := g.p.b, g.key(m.ID)
-	if err := g.CheckUse(); err != nil {
-		return m, err
-	}
 	b.shares.mu.Lock()
 	old := cmp.Or(b.shares.members[key], &shareMembership{})
 	b.shares.mu.Unlock()

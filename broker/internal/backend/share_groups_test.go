@@ -9,20 +9,25 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 func shareRows() map[string]map[string]row {
 	billing, other := backendtest.GroupUsers()
-	open := func(name string, by []string) row {
+	open := func(o kafkaaccess.Operation, name string, by []string) row {
 		return row{func(_ context.Context, p *backend.Principal) error {
-			_, err := p.ShareGroup(name)
+			_, err := p.ShareGroup(o, name)
 			return err
-		}, append(slices.Clone(by), "observe")}
+		}, by}
 	}
 	return map[string]map[string]row{
-		"ShareGroup": {"billing": open("billing-1", billing), "other": open("other", other)},
+		"ShareGroup": {
+			"read":     open(kafkaaccess.Read, "billing-1", billing),
+			"delete":   open(kafkaaccess.Delete, "other", other),
+			"describe": open(kafkaaccess.Describe, "other", append(slices.Clone(other), "observe")),
+		},
 		"ListShareGroups": {"list": {func(_ context.Context, p *backend.Principal) error {
 			_, err := p.ListShareGroups()
 			return err
@@ -33,7 +38,7 @@ func shareRows() map[string]map[string]row {
 func TestTenantsShareOnlyTheNameOfAShareGroup(t *testing.T) {
 	w, ctx := newTenants(t), t.Context()
 	as := func(who string) backend.ShareGroup {
-		g, err := w.connect(who).ShareGroup("g")
+		g, err := w.connect(who).ShareGroup(kafkaaccess.Describe, "g")
 		require.NoError(t, err)
 		return g
 	}

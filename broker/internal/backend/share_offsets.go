@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/internal/engine/queue"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -24,15 +25,19 @@ type ShareOffset struct {
 	Lag   uint64          // the number of unfinished messages
 }
 
+func (g ShareGroup) topicOfOffsets(o kafkaaccess.Operation, topic string) (*wire.TopicInfo, error) {
+	return g.p.authorizeTopic(TopicRef{Name: topic}, "share_group_offsets", func(*wire.TopicInfo) error {
+		if who := g.p.who.Load(); !who.Rights.MayOnOffsets(o, topic, g.name) {
+			return protocol.Errorf(protocol.CodeForbidden, "%s may not %s the offsets of group %s on topic %s", who.Identity, o, g.name, topic)
+		}
+		return nil
+	})
+}
+
 // Offsets asks the leaders of a topic for the group's progress. It omits the partitions without a cursor.
 func (g ShareGroup) Offsets(ctx context.Context, topic string) (protocol.TopicID, map[protocol.Partition]ShareOffset, error) {
 	b := g.p.b
-	t, err := g.p.authorizeTopic(TopicRef{Name: topic}, "describe", func(*wire.TopicInfo) error {
-		if g.sees(topic) {
-			return nil
-		}
-		return g.p.checkTopic(protocol.RoleConsume, topic, g.name)
-	})
+	t, err := g.topicOfOffsets(kafkaaccess.Describe, topic)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -134,7 +139,7 @@ func (g ShareGroup) alterCursor(ctx context.Context, topic protocol.TopicID, cha
 
 // Unsubscribe deletes the group's subscription of a topic.
 func (g ShareGroup) Unsubscribe(ctx context.Context, topic string) (protocol.TopicID, error) {
-	t, err := g.topic(TopicRef{Name: topic})
+	t, err := g.topicOfOffsets(kafkaaccess.Delete, topic)
 	if err != nil {
 		return 0, err
 	}
@@ -156,9 +161,9 @@ func (g ShareGroup) Unsubscribe(ctx context.Context, topic string) (protocol.Top
 	return id, err
 }
 
-// Delete deletes the group's subscriptions that the client may consume, and the client's settings for the group.
+// Delete deletes the group's subscriptions that the client may delete, and the client's settings for the group.
 func (g ShareGroup) Delete(ctx context.Context) error {
-	topics := g.topics(g.consumes)
+	topics := g.topics(g.deletes)
 	if len(topics) == 0 {
 		return ErrGroupNotFound
 	}

@@ -154,9 +154,6 @@ func (g ShareGroup) partition(tp protocol.TopicPartition) (*wire.TopicInfo, Lead
 
 // session finds or opens the session of a request.
 func (g ShareGroup) session(ctx context.Context, r *ShareRequest) (*shareSession, error) {
-	if err := g.CheckUse(); err != nil {
-		return nil, err
-	}
 	b, key := g.p.b, g.key(r.Member)
 	b.shares.mu.Lock()
 	old := b.shares.sessions[key]

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -88,7 +89,7 @@ func (g ShareGroup) Settings() map[string]string {
 // Configure changes keys in the client's template, and in the policies of the subscriptions that the client may consume.
 // A nil value resets a key.
 func (g ShareGroup) Configure(ctx context.Context, edits map[string]*string, validateOnly bool) (err error) {
-	if err := cmp.Or(g.p.b.cfg.StoresSettings(), g.p.confirmRights(ctx), g.CheckUse()); err != nil {
+	if err := cmp.Or(g.p.b.cfg.StoresSettings(), g.p.confirmRights(ctx)); err != nil {
 		return err
 	}
 	defer func() {
@@ -96,6 +97,12 @@ func (g ShareGroup) Configure(ctx context.Context, edits map[string]*string, val
 			g.p.audit("configure_share_group", describeGroup(g.name), err)
 		}
 	}()
+	// Settings apply only to what their author may consume, so they would have no effect without the right to read.
+	for _, o := range []kafkaaccess.Operation{kafkaaccess.AlterConfigs, kafkaaccess.Read} {
+		if _, err := g.p.groupUserFor(o, g.name); err != nil {
+			return err
+		}
+	}
 	changes, err := g.policyChanges(edits)
 	if err != nil || validateOnly {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -108,7 +109,7 @@ func (c *conn) shareExchange(ctx context.Context, req *kmsg.ShareFetchRequest, f
 			r.Forget = append(r.Forget, protocol.TopicPartition{Topic: id, Partition: protocol.Partition(p)})
 		}
 	}
-	g, err := c.principal.ShareGroup(nullToEmpty(req.GroupID))
+	g, err := c.principal.ShareGroup(kafkaaccess.Read, nullToEmpty(req.GroupID))
 	if err = cmp.Or(err, checkShareMember(r.Member)); err != nil {
 		return refuseShareFetch(req, err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -41,14 +42,14 @@ func shareTopicCode(err error) int16 {
 }
 
 // coordinatedShareGroup returns a share group that this broker coordinates.
-func (c *conn) coordinatedShareGroup(name string) (backend.ShareGroup, error) {
-	g, err := c.principal.ShareGroup(name)
+func (c *conn) coordinatedShareGroup(o kafkaaccess.Operation, name string) (backend.ShareGroup, error) {
+	g, err := c.principal.ShareGroup(o, name)
 	return g, cmp.Or(err, g.CheckCoordinator())
 }
 
 // emptyShareGroup is coordinatedShareGroup for a change that needs the group to have no members.
-func (c *conn) emptyShareGroup(name string) (backend.ShareGroup, error) {
-	g, err := c.coordinatedShareGroup(name)
+func (c *conn) emptyShareGroup(o kafkaaccess.Operation, name string) (backend.ShareGroup, error) {
+	g, err := c.coordinatedShareGroup(o, name)
 	if err != nil {
 		return g, err
 	}
@@ -56,7 +57,7 @@ func (c *conn) emptyShareGroup(name string) (backend.ShareGroup, error) {
 	if len(members) > 0 {
 		err = backend.ErrGroupNotEmpty
 	}
-	return g, cmp.Or(g.CheckUse(), err)
+	return g, err
 }
 
 func (c *conn) shareGroupHeartbeat(_ context.Context, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
@@ -68,7 +69,7 @@ func (c *conn) shareGroupHeartbeat(_ context.Context, req *kmsg.ShareGroupHeartb
 
 func (c *conn) serveShareHeartbeat(req *kmsg.ShareGroupHeartbeatRequest, resp *kmsg.ShareGroupHeartbeatResponse) error {
 	const joining, leaving = 0, -1
-	g, err := c.coordinatedShareGroup(req.GroupID)
+	g, err := c.coordinatedShareGroup(kafkaaccess.Read, req.GroupID)
 	switch err = cmp.Or(err, checkShareMember(req.MemberID)); {
 	case err != nil:
 		return err
@@ -85,7 +86,7 @@ func (c *conn) serveShareHeartbeat(req *kmsg.ShareGroupHeartbeatRequest, resp *k
 		ID: req.MemberID, Rack: backend.Truncate(nullToEmpty(req.RackID), maxShareIDBytes), ClientID: c.clientID, ClientHost: "/" + host,
 		Epoch: req.MemberEpoch, Topics: slices.Clone(slices.Compact(req.SubscribedTopicNames)),
 	})
-	if errors.Is(err, protocol.ErrForbidden) && g.Usable() {
+	if errors.Is(err, protocol.ErrForbidden) {
 		return refusef(kerr.TopicAuthorizationFailed, "%s", *errorMessage(err))
 	} else if err != nil {
 		return err
@@ -123,7 +124,7 @@ func (c *conn) shareGroupDescribe(ctx context.Context, req *kmsg.ShareGroupDescr
 	for _, name := range firstOfEach(req.GroupIDs, func(name string) string { return name }) {
 		out := kmsg.NewShareGroupDescribeResponseGroup()
 		var members []backend.ShareMember
-		g, err := c.coordinatedShareGroup(name)
+		g, err := c.coordinatedShareGroup(kafkaaccess.Describe, name)
 		if err == nil {
 			members, err = g.Members()
 		}
@@ -131,7 +132,7 @@ func (c *conn) shareGroupDescribe(ctx context.Context, req *kmsg.ShareGroupDescr
 			out.GroupState, out.Assignor = shareGroupState(len(members)), "simple"
 		}
 		if req.IncludeAuthorizedOperations && err == nil {
-			out.AuthorizedOperations = groupOperations(g.Usable())
+			out.AuthorizedOperations = c.groupOperations(name, c.principal.MayOnGroup(kafkaaccess.Describe, name))
 		}
 		for _, m := range members {
 			member := kmsg.ShareGroupDescribeResponseGroupMember{
@@ -191,7 +192,7 @@ func (c *conn) deleteAnyGroups(ctx context.Context, req *kmsg.DeleteGroupsReques
 			continue
 		}
 		catchUp()
-		g, err := c.emptyShareGroup(out.Group)
+		g, err := c.emptyShareGroup(kafkaaccess.Delete, out.Group)
 		if err == nil {
 			err = g.Delete(ctx)
 		}
@@ -209,7 +210,7 @@ func groupConfigError(err error) error {
 }
 
 func (c *conn) groupConfig(name string) (entries []configEntry, _ error) {
-	g, err := c.principal.ShareGroup(name)
+	g, err := c.principal.ShareGroup(kafkaaccess.DescribeConfigs, name)
 	if err != nil {
 		return nil, groupConfigError(err)
 	}
@@ -231,7 +232,7 @@ func (c *conn) groupConfig(name string) (entries []configEntry, _ error) {
 }
 
 func (c *conn) alterGroupConfig(ctx context.Context, r *kmsg.IncrementalAlterConfigsRequestResource, repeated, validateOnly bool) error {
-	g, err := c.principal.ShareGroup(r.ResourceName)
+	g, err := c.principal.ShareGroup(kafkaaccess.AlterConfigs, r.ResourceName)
 	if err != nil {
 		return groupConfigError(err)
 	}

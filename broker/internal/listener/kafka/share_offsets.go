@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -20,7 +21,7 @@ func (c *conn) describeShareGroupOffsets(ctx context.Context, req *kmsg.Describe
 	defer cancel()
 	c.server.cfg.CatchUp(ctx)
 	for _, asked := range firstOfEach(req.Groups, func(g kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID }) {
-		g, err := c.principal.ShareGroup(asked.GroupID)
+		g, err := c.principal.ShareGroup(kafkaaccess.Describe, asked.GroupID)
 		out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: asked.GroupID, ErrorCode: shareGroupCode(err), ErrorMessage: errorMessage(err)}
 		if err != nil {
 			asked.Topics = nil
@@ -67,7 +68,7 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 	ctx, cancel := context.WithTimeout(ctx, alterTimeout)
 	defer cancel()
 	c.server.cfg.CatchUp(ctx)
-	g, err := c.emptyShareGroup(req.GroupID)
+	g, err := c.emptyShareGroup(kafkaaccess.Read, req.GroupID)
 	if err != nil && !errors.Is(err, backend.ErrGroupNotFound) {
 		resp.ErrorCode, resp.ErrorMessage = shareGroupCode(err), errorMessage(err)
 		return resp
@@ -98,7 +99,7 @@ func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShar
 	ctx, cancel := context.WithTimeout(ctx, alterTimeout)
 	defer cancel()
 	c.server.cfg.CatchUp(ctx)
-	g, err := c.emptyShareGroup(req.GroupID)
+	g, err := c.emptyShareGroup(kafkaaccess.Delete, req.GroupID)
 	if resp.ErrorCode, resp.ErrorMessage = shareGroupCode(err), errorMessage(err); err != nil {
 		return resp
 	}
