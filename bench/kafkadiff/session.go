@@ -36,7 +36,7 @@ type session struct {
 	free error
 
 	shareMembers map[string]*shareMember // nil until the share group is configured
-	shareDeleted bool                    // its offsets have been deleted
+	shareMoved   bool                    // its offsets have been altered or deleted
 
 	now     int64 // the time of the current step in milliseconds, which is the same for both brokers
 	answer  answer

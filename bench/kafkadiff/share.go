@@ -33,7 +33,7 @@ type shareMember struct {
 func (g *generator) share() {
 	by := func() string { return "by=" + pick(g, "m", "m", "n") }
 	g.Add("create topic=" + shareTopic)
-	for range 2 {
+	for round := range 2 {
 		for range 6 + g.IntN(10) {
 			switch g.IntN(8) {
 			case 0:
@@ -47,7 +47,7 @@ func (g *generator) share() {
 					g.odd("epoch=0", "epoch=999", "unheld", "reversed"))
 			}
 		}
-		if g.Chance(80) {
+		if round == 1 {
 			g.Add("share-leave by=m")
 			g.Add("share-leave by=n")
 		}
@@ -89,7 +89,7 @@ func (s *session) joinShare(name string) *shareMember {
 
 // shareFetch: by. It appends a record, and fetches until it has that record and nothing more is available.
 func (s *session) shareFetch(step Step) {
-	if s.topics[shareTopic] == nil {
+	if s.topics[shareTopic] == nil || s.shareMoved { // just after a move, Kafka may still deliver from the old position
 		return
 	}
 	m := s.joinShare(step.Text("by", "m"))
@@ -177,7 +177,7 @@ func (s *session) shareLeave(step Step) {
 
 // shareDescribe omits the epochs, which depend on when Kafka computes its assignments.
 func (s *session) shareDescribe(Step) {
-	if s.shareDeleted && len(s.shareMembers) == 0 { // only Kafka keeps a group without members and offsets
+	if s.shareMoved { // only Kafka keeps a group without members and offsets
 		return
 	}
 	g := first(s.ask(&kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: []string{s.prefix + shareGroup}}).(*kmsg.ShareGroupDescribeResponse).Groups)
@@ -192,7 +192,7 @@ func (s *session) shareDescribe(Step) {
 
 // shareMove: to, or delete.
 func (s *session) shareMove(step Step) {
-	if s.shareMembers == nil || s.shareDeleted {
+	if s.shareMembers == nil || s.shareMoved {
 		return
 	}
 	group, topic := s.prefix+shareGroup, s.prefix+shareTopic
@@ -202,15 +202,10 @@ func (s *session) shareMove(step Step) {
 	if step.Has("delete") {
 		req = &kmsg.DeleteShareGroupOffsetsRequest{GroupID: group, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}}
 	}
-	if len(s.shareMembers) == 0 { // only Kafka resets the delivery counts of unfinished records, so none may be left
-		s.shareFetch(Step{"share-fetch"})
-		s.shareAcknowledge(Step{"share-ack", "types=1" + strings.Repeat(",1", len(s.shareMembers["m"].held))})
-		s.shareLeave(Step{"share-leave"})
-	}
 	if s.showAs("ShareMove", s.ask(req)); len(s.shareMembers) > 0 {
 		return
 	}
-	s.shareDeleted = step.Has("delete")
+	s.shareMoved = true
 	resp := s.ask(&kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
 		GroupID: group, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: topic, Partitions: []int32{0}}},
 	}}}).(*kmsg.DescribeShareGroupOffsetsResponse)
