@@ -9,7 +9,7 @@ import (
 // apis lists the requests that are served, each with its lowest and highest version. Produce is registered with
 // [pipelined], and every other request of an authenticated client with [serial].
 func apis() []*api {
-	return []*api{
+	return append([]*api{
 		// Connections.
 		login(0, 5, (*conn).apiVersions),
 		login(0, 1, (*conn).saslHandshake),
@@ -62,15 +62,6 @@ func apis() []*api {
 		level9(serial(0, 1, (*conn).consumerGroupHeartbeat)),
 		level9(serial(0, 1, (*conn).consumerGroupDescribe)),
 
-		// Share groups. Version 0 of the first four belonged to a preview.
-		level9(serial(1, 1, (*conn).shareGroupHeartbeat)),
-		level9(serial(1, 1, (*conn).shareGroupDescribe)),
-		level9(serial(1, 2, (*conn).shareFetch)),
-		level9(serial(1, 2, (*conn).shareAcknowledge)),
-		level9(serial(0, 1, (*conn).describeShareGroupOffsets)),
-		level9(serial(0, 0, (*conn).alterShareGroupOffsets)),
-		level9(serial(0, 0, (*conn).deleteShareGroupOffsets)),
-
 		// Transactions. Later versions of AddPartitionsToTxn are for Kafka's brokers.
 		serial(0, 3, (*conn).addPartitionsToTxn),
 		serial(0, 4, (*conn).addOffsetsToTxn),
@@ -79,6 +70,19 @@ func apis() []*api {
 		serial(0, 0, (*conn).describeTransactions),
 		serial(0, 2, (*conn).listTransactions),
 		serial(0, 0, (*conn).describeProducers),
+	}, shareAPIs()...)
+}
+
+// shareAPIs lists the requests of share groups. Version 0 of the first four belonged to a preview.
+func shareAPIs() []*api {
+	return []*api{
+		level9(serial(1, 1, (*conn).shareGroupHeartbeat)),
+		level9(serial(1, 1, (*conn).shareGroupDescribe)),
+		level9(serial(1, 2, (*conn).shareFetch)),
+		level9(serial(1, 2, (*conn).shareAcknowledge)),
+		level9(serial(0, 1, (*conn).describeShareGroupOffsets)),
+		level9(serial(0, 0, (*conn).alterShareGroupOffsets)),
+		level9(serial(0, 0, (*conn).deleteShareGroupOffsets)),
 	}
 }
 
