@@ -72,7 +72,7 @@ var keepers = map[string][]string{
 	"github.com/lni/dragonboat":      {"broker/internal/raft", "broker/internal/replica/fsm", "broker/internal/cluster/meta"},
 	"github.com/eclipse":             {"bench/chaos/devices", "bench/fleet", "bench/mixedload", "bench/neighbours"},
 	"github.com/nats-io":             {"bench/driver/jetstream"},
-	"github.com/twmb/franz-go":       {"bench/driver/kafka", "bench/kafkaclients/franz", "bench/kafkadiff", "bench/chaos", "bench/mixedload", "bench/neighbours", "broker/internal/listener/kafka", "broker/sim/world"},
+	"github.com/twmb/franz-go":       {"bench/driver/kafka", "bench/kafkaclients/franz", "bench/kafkadiff", "bench/chaos", "bench/mixedload", "bench/neighbours", "broker/internal/listener/kafka", "broker/sim/world", "internal/ops/kafkaimport"},
 	"github.com/minio":               {"internal/objectstore"},
 	"go.etcd.io":                     {"bench/driver/etcd"},
 	"go.uber.org/zap":                {"bench/driver/etcd"},

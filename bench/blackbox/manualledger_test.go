@@ -22,6 +22,7 @@ var notRun = []exception{
 	{"README", "kcat -b", "needs kcat, which make kafka-clients installs and tests"},
 	{"README", "import kafka", "needs kafka-python, likewise"},
 	{"kafka", "", "settings of the listener and of Kafka's own programs"},
+	{"kafka-import", "", "need Apache Kafka; make kafka-import runs them"},
 	{"README", "mosquitto_pub", "needs Mosquitto's clients, which make mqtt-clients installs and tests"},
 	{"mqtt", "", "need MQTT clients; make mqtt-clients tests the settings, and the tool's tests the commands"},
 	{"security", "--key-pattern", "needs devices; the tests of packages access and backend cover these rules"},

@@ -113,9 +113,10 @@ func startKafka(ctx context.Context, dir string) (func(context.Context) error, e
 type session struct {
 	*testing.T
 	// name is unique, even in a cluster that outlives the tests. The names of topics and groups start with it.
-	name   string
-	client *kgo.Client
-	admin  *kadm.Client
+	name      string
+	bootstrap string
+	client    *kgo.Client
+	admin     *kadm.Client
 }
 
 func newSession(t *testing.T) *session {
@@ -124,13 +125,14 @@ func newSession(t *testing.T) *session {
 		t.Skip("needs the clients that `make kafka-clients` installs")
 	}
 	s := &session{T: t, name: filepath.Base(t.Name()) + "-" + strconv.FormatInt(time.Now().UnixMilli(), 36)}
+	s.bootstrap = target.bootstrap
 	s.client = s.connect()
 	s.admin = kadm.NewClient(s.client)
 	return s
 }
 
 func (s *session) connect(opts ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(target.bootstrap, ",")...),
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(s.bootstrap, ",")...),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond))...)
 	require.NoError(s, err)
 	s.Cleanup(client.Close)

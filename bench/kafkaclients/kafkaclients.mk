@@ -5,7 +5,7 @@ KAFKA_TEST     = KAFKA_CLIENTS=$(abspath $(KAFKA_CLIENTS)) BUILT_COMMANDS=$(absp
 	$(GO) test -count 1 -v ./$(KAFKA_SOURCES)
 KAFKA_PYTHON  := $(KAFKA_CLIENTS)/python/bin/python
 
-.PHONY: kafka-clients kafka-clients-short kafka-clients-install kafka-exactly-once kafka-pause kcat
+.PHONY: kafka-clients kafka-clients-short kafka-clients-install kafka-exactly-once kafka-import kafka-import-rate kafka-pause kcat
 
 kafka-clients: build kafka-clients-install ## test the Kafka listener with seven client libraries, Kafka's tools, Connect and Streams (CASE=Clients/sarama; KAFKA_BOOTSTRAP or KAFKA_PEER=default to test Kafka)
 	$(KAFKA_TEST) -timeout 30m -parallel 4 -run '$(CASE)' -skip TestExactlyOnce
@@ -16,6 +16,12 @@ kafka-exactly-once: build $(addprefix $(KAFKA_CLIENTS)/,python/checked classes/C
 
 kafka-clients-short: build kcat $(addprefix $(KAFKA_CLIENTS)/,python/checked kafkajs/client.js) ## test the Kafka listener with kcat, confluent-kafka and kafka-python, and check the types of the test programs; 20 seconds
 	$(KAFKA_TEST) -timeout 8m -parallel 3 -run 'TestClients/(kcat|confluent-kafka|kafka-python)'
+
+kafka-import: build peer-kafka $(KAFKA_CLIENTS)/classes/Client.class ## move a live Apache Kafka cluster while the importer and brokers are killed
+	$(KAFKA_TEST) -timeout 20m -run 'TestImport$$' -import
+
+kafka-import-rate: build peer-kafka $(KAFKA_CLIENTS)/mirror/installed ## measure `trunkline kafka import` against MirrorMaker 2 (MIB=1024)
+	$(KAFKA_TEST) -timeout 30m -run TestImportRate -import -import-mib $(or $(MIB),1024)
 
 kafka-pause: build $(KAFKA_CLIENTS)/classes/Client.class ## measure the Java producer's publish pause when the leader is killed (KILLS=9; KAFKA_PEER=default to measure Kafka)
 	$(KAFKA_TEST) -timeout 30m -run TestPublishPause -kills $(or $(KILLS),9)
@@ -44,7 +50,7 @@ $(KAFKA_CLIENTS)/kafkajs/client.js: $(wildcard $(KAFKA_SOURCES)/kafkajs/*.*)
 	mkdir -p $(@D) && cp $^ $(@D)
 	cd $(@D) && npm ci --include=dev --no-audit --no-fund --loglevel=error && node_modules/.bin/tsc
 
-$(addprefix $(KAFKA_CLIENTS)/,java/installed connect/installed flink/installed): $(KAFKA_SOURCES)/java/pom.xml
+$(addprefix $(KAFKA_CLIENTS)/,java/installed connect/installed flink/installed mirror/installed): $(KAFKA_SOURCES)/java/pom.xml
 	@command -v javac >/dev/null && command -v mvn >/dev/null || $(APT_INSTALL) openjdk-17-jdk-headless maven
 	rm -rf $(@D)
 	mvn -q -f $< -P $(notdir $(@D)) dependency:copy-dependencies -DoutputDirectory=$(abspath $(@D))

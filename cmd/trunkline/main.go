@@ -64,7 +64,7 @@ func root() *cobra.Command {
 	cmd.AddCommand(localCommand(), topicCommand(&contextFile), subscriptionCommand(&contextFile), producerCommand(&contextFile), transactionCommand(&contextFile), sessionCommand(&contextFile), deadLetterCommand(&contextFile), accessCommand(&contextFile), clusterCommand(&contextFile), alarmsCommand(&contextFile), consoleCommand(&contextFile), brokerCommand(&contextFile), pubCommand(&contextFile),
 		subCommand(&contextFile), messageCommand(&contextFile), readCommand(&contextFile), kvCommand(&contextFile), objectCommand(&contextFile), program.ManualCommand("1"))
 	cmd.AddCommand(kubernetesScale(&contextFile), kubernetesPreStop(&contextFile))
-	cmd.AddCommand(applyCommand(&contextFile), archiveCommand(&contextFile))
+	cmd.AddCommand(applyCommand(&contextFile), archiveCommand(&contextFile), kafkaCommand(&contextFile))
 	cmd.AddCommand(workCommand(&contextFile), versionCommand())
 	eachCommand(cmd, acceptSynonyms)
 	addJSONFlags(cmd)

@@ -32,6 +32,12 @@
         <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-streams</artifactId><version>4.3.1</version></dependency>
       </dependencies>
     </profile>
+    <profile> <!-- MirrorMaker 2, against which the import is measured. -->
+      <id>mirror</id>
+      <dependencies>
+        <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-mirror</artifactId><version>4.3.1</version></dependency>
+      </dependencies>
+    </profile>
     <profile> <!-- Flink's mini cluster and its Kafka connector, which brings its own release of the client. -->
       <id>flink</id>
       <dependencies>

@@ -1,0 +1,152 @@
+package broker
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/archive"
+	"github.com/trunkline/trunkline/internal/ops/kafkaimport"
+)
+
+// runImportTest imports from a second cluster, which stands in for Kafka. `make kafka-import` uses the real one.
+func runImportTest(t *testing.T, settings string, test func(source, target *tableTest, importer func(kafkaimport.Options) *kafkaimport.Importer)) {
+	runTableTest(t, 1, settings, func(source *tableTest) {
+		p := newClusterWith(source.T, 1, func(cfg Config) Config {
+			cfg.Kafka.Listen, cfg.Topics.RetainEvery = "127.0.0.1:0", time.Second
+			return cfg
+		})
+		defer p.closeAll()
+		target := &tableTest{T: source.T, ctx: source.ctx, p: p, native: p.sdk(source.ctx)}
+		defer target.native.Close(source.ctx)
+		target.kafka = target.client()
+		test(source, target, func(o kafkaimport.Options) *kafkaimport.Importer {
+			o.Source = kafkaimport.Source{Brokers: []string{source.p.any().KafkaAddr()}, Dial: host.Network.DialContext}
+			o.Out, o.SkipAccess = source.Output(), true
+			im, err := kafkaimport.New(target.native, o)
+			require.NoError(source, err)
+			source.Cleanup(im.Close)
+			return im
+		})
+	})
+}
+
+func TestKafkaImportServesEveryReader(t *testing.T) {
+	runImportTest(t, "retention.ms=-1", func(source, x *tableTest, importer func(kafkaimport.Options) *kafkaimport.Importer) {
+		ctx, writer, old := x.ctx, source.client(kgo.TransactionalID("writer")), kadm.NewClient(source.kafka)
+		at := func(o int64) kadm.Offsets {
+			return kadm.OffsetsList{{Topic: "records", At: o, LeaderEpoch: -1}}.Offsets()
+		}
+		source.write(source.kafka, "a=0 a=1")
+		_, err := old.DeleteRecords(ctx, at(1))
+		require.NoError(x, err)
+		require.NoError(x, importer(kafkaimport.Options{}).DryRun(ctx))
+		_, err = x.native.Admin().DescribeTopic(ctx, "records")
+		require.ErrorIs(x, err, client.ErrTopicNotFound)
+
+		followed, follower, cutover := make(chan error, 1), importer(kafkaimport.Options{}), importer(kafkaimport.Options{})
+		go func() { followed <- follower.Run(ctx) }()
+		for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit, kgo.TryAbort} {
+			require.NoError(x, writer.BeginTransaction())
+			source.write(writer, "b= c")
+			time.Sleep(time.Second)
+			require.ErrorContains(x, cutover.Cutover(ctx, 0), "open transaction")
+			require.NoError(x, writer.EndTransaction(ctx, commit))
+		}
+		time.Sleep(2 * time.Second)
+		x.has("1:a=1 5:b= 6:c")
+		_, err = x.native.Publish(ctx, "records", client.Record{})
+		require.ErrorContains(x, err, "being imported")
+		require.ErrorIs(x, x.kafka.ProduceSync(ctx, &kgo.Record{}).FirstErr(), kerr.PolicyViolation)
+
+		require.NoError(x, old.CommitAllOffsets(ctx, "billing", at(7)))
+		require.NoError(x, cutover.Cutover(ctx, time.Second))
+		require.NoError(x, <-followed)
+		offsets, err := x.native.Admin().GroupOffsets(ctx, "records")
+		require.NoError(x, err)
+		require.Equal(x, []client.GroupOffset{{Group: "billing", Offset: 7}}, offsets["records"])
+		lags, err := x.native.Admin().GroupLag(ctx, "records", offsets["records"])
+		require.NoError(x, err)
+		require.Zero(x, lags[0].Records)
+		x.write(x.kafka, "d=1")
+		x.has("1:a=1 5:b= 6:c 11:d=1")
+
+		worker, err := x.native.Worker(ctx, "records", "jobs", client.StartAt(client.Earliest()))
+		require.NoError(x, err)
+		for _, want := range []int{1, 5, 6, 11} {
+			job, err := worker.Receive(ctx)
+			require.NoError(x, err)
+			require.EqualValues(x, want, job.Offset)
+			require.NoError(x, worker.Ack(job))
+		}
+		require.NoError(x, worker.Close(ctx))
+
+		dir := x.TempDir()
+		manifest, err := archive.Export(ctx, x.native, "records", dir, archive.ExportOptions{})
+		require.NoError(x, err)
+		require.Empty(x, manifest.Losses())
+		require.NoError(x, x.native.Admin().DeleteTopic(ctx, "records"))
+		_, err = archive.Import(ctx, x.native, dir, archive.ImportOptions{Subscriptions: true, Warnings: io.Discard})
+		require.NoError(x, err)
+		x.has("0:a=1 1:b= 2:c 3:d=1")
+	})
+}
+
+func TestKafkaImportNoticesAMissedTombstoneAndARecreatedSource(t *testing.T) {
+	const settings = "cleanup.policy=compact segment.ms=1000 delete.retention.ms=1000"
+	runImportTest(t, settings, func(source, x *tableTest, importer func(kafkaimport.Options) *kafkaimport.Importer) {
+		im := importer(kafkaimport.Options{Once: true})
+		compact := func(records string) {
+			for _, r := range []string{records, "z=1"} {
+				source.write(source.kafka, r)
+				time.Sleep(20 * time.Second)
+			}
+		}
+		compact("a=1 b=1 b=2")
+		require.NoError(x, im.Run(x.ctx))
+		x.has("0:a=1 2:b=2 3:z=1")
+		require.Equal(x, "2", x.get("b"))
+		compact("a")
+		require.ErrorContains(x, im.Cutover(x.ctx, 0), "only Trunkline has the record at offset 0")
+
+		followed, follower := make(chan error, 1), importer(kafkaimport.Options{})
+		go func() { followed <- follower.Run(x.ctx) }()
+		time.Sleep(time.Second)
+		require.NoError(x, source.native.Admin().DeleteTopic(x.ctx, "records"))
+		source.p.topic("records", 1, 1)
+		require.ErrorContains(x, <-followed, "re-created")
+		require.ErrorContains(x, im.Run(x.ctx), "1 topic cannot be imported")
+	})
+}
+
+func TestKafkaImportIsThrottledAndFollowsNewPartitionsAndTopics(t *testing.T) {
+	runImportTest(t, "compression.type=uncompressed", func(source, x *tableTest, importer func(kafkaimport.Options) *kafkaimport.Importer) {
+		source.write(source.kafka, "a="+strings.Repeat("x", 10_000))
+		ctx, cancel := context.WithCancel(x.ctx)
+		defer cancel()
+		followed, follower := make(chan error, 1), importer(kafkaimport.Options{BytesPerSecond: 1000})
+		go func() { followed <- follower.Run(ctx) }()
+		time.Sleep(5 * time.Second)
+		require.Empty(x, x.readNative())
+		_, err := source.native.Admin().AlterTopic(ctx, "records", client.TopicChange{Partitions: new(2)})
+		require.NoError(x, err)
+		source.p.topic("later", 2, 1)
+		time.Sleep(40 * time.Second)
+		require.Equal(x, source.readNative(), x.readNative())
+		for _, name := range []string{"records", "later"} {
+			d, err := x.native.Admin().DescribeTopic(ctx, name)
+			require.NoError(x, err)
+			require.Len(x, d.Partitions, 2)
+		}
+		cancel()
+		require.ErrorIs(x, <-followed, context.Canceled)
+	})
+}

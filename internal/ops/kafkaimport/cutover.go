@@ -1,0 +1,174 @@
+package kafkaimport
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// Cutover completes the copy of the selected topics, compares it with the source, copies the groups' offsets, and opens
+// the topics to writers. It opens none unless all have been unused in Kafka from the call on, and for at least the quiet
+// time. After an interruption it can be called again.
+func (im *Importer) Cutover(ctx context.Context, quiet time.Duration) error {
+	topics, err := im.discover(ctx, nil)
+	if err != nil {
+		return err
+	}
+	if err := im.review(ctx, topics); err != nil {
+		return err
+	}
+	if topics = slices.DeleteFunc(topics, (*topic).finished); len(topics) == 0 {
+		return nil
+	}
+	offsets, err := im.requireQuiet(ctx, topics, nil)
+	if err != nil {
+		return err
+	}
+	quietUntil := time.Now().Add(quiet)
+	// An interrupted cutover that has opened a partition has done all the rest, and applications may have moved on since.
+	closed := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return slices.ContainsFunc(t.partitions, (*partition).finished) })
+	err = im.repeat(ctx, false, func() (bool, error) {
+		if err := im.round(ctx, topics); err != nil || slices.ContainsFunc(topics, (*topic).belowGoal) {
+			return false, err
+		}
+		if err := each(topics, (*partition).requireUnwritten); err != nil {
+			return false, err
+		}
+		return true, each(closed, func(p *partition) error { return im.compare(ctx, p) })
+	})
+	if err != nil {
+		return err
+	}
+	wait.For(ctx, time.Until(quietUntil))
+	if _, err := im.requireQuiet(ctx, topics, offsets); err != nil {
+		return err
+	}
+	for _, t := range closed {
+		if _, err := im.target.Admin().ReplaceGroupOffsets(ctx, t.name, offsets[t.name]); err != nil {
+			return err
+		}
+	}
+	for _, t := range topics {
+		if err := each([]*topic{t}, func(p *partition) error { return im.step(ctx, p, wire.ImportLog{Action: wire.ImportFinish}) }); err != nil {
+			return err
+		}
+		if !t.finished() {
+			return fmt.Errorf("topic %s was written to in Kafka at the last moment: stop its producers, and repeat the cutover", t.name)
+		}
+		im.printf("topic %s: cut over with %s, and open to writers", t.name, phrase.Plural(len(offsets[t.name]), "group offset"))
+	}
+	return nil
+}
+
+// requireUnwritten fails unless the source ends where it did when the importer first looked.
+func (p *partition) requireUnwritten() error {
+	switch {
+	case p.err != nil:
+		return p.err
+	case p.stable != p.goal:
+		return fatalf("it is still written to in Kafka: stop its producers")
+	case p.end != p.stable:
+		return fatalf("it has an open transaction or new records in Kafka: stop its producers, and wait until their transactions have ended")
+	case p.finished() && p.end > p.next():
+		return fatalf("it was written to in Kafka after an interrupted cutover had opened it here: %s", startAgain)
+	}
+	return nil
+}
+
+// requireQuiet fails if the topics are in use in Kafka, and returns their groups' offsets. Those must equal the ones
+// before, unless that is nil.
+func (im *Importer) requireQuiet(ctx context.Context, topics []*topic, before groupOffsets) (offsets groupOffsets, _ error) {
+	err := im.repeat(ctx, false, func() (_ bool, err error) {
+		var groups kadm.ListedGroups
+		if groups, offsets, err = im.readGroups(kadm.RequireStable(ctx), topics); err != nil {
+			return false, err
+		}
+		if err := im.refresh(ctx, topics); err != nil {
+			return false, err
+		}
+		for _, t := range topics {
+			for _, o := range offsets[t.name] {
+				if state := groups[o.Group].State; state != "Empty" && state != "Dead" && state != "" {
+					return false, fatalf("group %q has offsets on %s, and still has members in Kafka: stop its consumers", o.Group, t.name)
+				}
+			}
+			if before != nil && (!t.prepared || !slices.Equal(before[t.name], offsets[t.name])) {
+				return false, fatalf("the committed offsets or the partitions of %s are still changing in Kafka: stop its consumers", t.name)
+			}
+		}
+		return true, each(topics, (*partition).requireUnwritten)
+	})
+	for _, t := range topics {
+		t.quiet = err == nil
+	}
+	return offsets, err
+}
+
+// groupOffsets holds committed offsets by topic, sorted by group and partition.
+type groupOffsets map[string][]client.GroupOffset
+
+// readGroups returns the source's groups, and their offsets on some topics.
+func (im *Importer) readGroups(ctx context.Context, topics []*topic) (kadm.ListedGroups, groupOffsets, error) {
+	groups, err := im.kafkaAdmin.ListGroups(ctx)
+	if err != nil {
+		return nil, nil, fmt.Errorf("list Kafka's groups: %w", err)
+	}
+	offsets := groupOffsets{}
+	consumers := slices.DeleteFunc(groups.Groups(), func(g string) bool { return groups[g].ProtocolType == "share" })
+	for some := range slices.Chunk(consumers, 100) {
+		answers := im.kafkaAdmin.FetchManyOffsets(ctx, some...)
+		for _, g := range some {
+			err = answers[g].Err
+			for _, t := range topics {
+				for _, o := range answers[g].Fetched[t.name] {
+					if err = cmp.Or(err, o.Err); o.At >= 0 && int(o.Partition) < len(t.partitions) {
+						offsets[t.name] = append(offsets[t.name],
+							client.GroupOffset{Group: g, Partition: protocol.Partition(o.Partition), Offset: protocol.Offset(o.At), Metadata: o.Metadata})
+					}
+				}
+			}
+			if err != nil {
+				return nil, nil, fmt.Errorf("read the offsets of group %q in Kafka: %w", g, err)
+			}
+		}
+	}
+	for _, all := range offsets {
+		slices.SortFunc(all, func(a, b client.GroupOffset) int {
+			return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Partition, b.Partition))
+		})
+	}
+	return groups, offsets, nil
+}
+
+// reviewGroups prints the topics of each group, which must be cut over together.
+func (im *Importer) reviewGroups(ctx context.Context, topics []*topic) error {
+	groups, offsets, err := im.readGroups(ctx, topics)
+	read := map[string][]string{}
+	for _, t := range topics {
+		for _, o := range offsets[t.name] {
+			read[o.Group] = slices.Compact(append(read[o.Group], t.name))
+		}
+	}
+	for _, g := range groups.Sorted() {
+		switch g.ProtocolType {
+		case "share":
+			im.printf("warning: group %q is a share group, whose progress is not copied", g.Group)
+		case "streams":
+			im.printf("warning: group %q is a streams group, so its application needs group.protocol=classic", g.Group)
+		}
+		if len(read[g.Group]) > 0 {
+			im.printf("group %q: the cutover copies its offsets on %v", g.Group, read[g.Group])
+		}
+	}
+	return err
+}

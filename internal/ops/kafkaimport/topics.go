@@ -1,0 +1,311 @@
+package kafkaimport
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/kafkasettings"
+	"github.com/trunkline/trunkline/internal/ops/phrase"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// importLevel is the cluster level from which brokers serve wire.ImportLog.
+const importLevel = 9
+
+type topic struct {
+	name       string
+	id         [16]byte // zero before Kafka 2.8
+	source     uint64   // see wire.ImportLog
+	partitions []*partition
+
+	settings  string // edits for client.TopicChange
+	compacted bool
+	warnings  []string
+
+	prepared     bool // the target has all partitions and the settings
+	quiet        bool // a cutover has found that nobody writes
+	missingSince time.Time
+	copied       atomic.Int64
+}
+
+type partition struct {
+	topic  *topic
+	number int32
+
+	// These describe the source as of the latest round. They are valid unless err is set.
+	err                error
+	leader, epoch      int32
+	start, stable, end int64
+
+	goal         int64 // the first value of stable, or -1
+	checkedEpoch int32 // see checkHistory
+	position     wire.ImportPosition
+	copiedStart  int64 // the start that the target was last given
+	warnedOfSkip bool
+}
+
+func (p *partition) next() int64    { return int64(p.position.Next) }
+func (p *partition) finished() bool { return p.position.Phase == wire.ImportFinished }
+
+func (t *topic) finished() bool {
+	return len(t.partitions) > 0 && !slices.ContainsFunc(t.partitions, func(p *partition) bool { return !p.finished() })
+}
+
+func (t *topic) belowGoal() bool {
+	return slices.ContainsFunc(t.partitions, func(p *partition) bool { return !p.finished() && p.next() < p.goal })
+}
+
+func (t *topic) lag() (offsets int64) {
+	for _, p := range t.partitions {
+		offsets += max(0, p.end-max(p.start, p.next()))
+	}
+	return offsets
+}
+
+func names(topics []*topic) (all []string) {
+	for _, t := range topics {
+		all = append(all, t.name)
+	}
+	return all
+}
+
+func matches(name string, patterns ...string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		ok, _ := path.Match(pattern, name) // New has checked the pattern
+		return ok
+	})
+}
+
+// discover returns the selected topics that are not known yet, sorted by name.
+func (im *Importer) discover(ctx context.Context, known []*topic) (topics []*topic, _ error) {
+	resp, err := im.metadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	seen := map[string]bool{"": true, "__remote_log_metadata": true}
+	for _, t := range known {
+		seen[t.name] = true
+	}
+	for _, m := range resp.Topics {
+		name := *cmp.Or(m.Topic, new(""))
+		if m.IsInternal || seen[name] || matches(name, im.o.Exclude...) || len(im.o.Topics) > 0 && !matches(name, im.o.Topics...) {
+			continue
+		}
+		sum := sha256.Sum256(append(m.TopicID[:], *cmp.Or(resp.ClusterID, new(""))...))
+		topics = append(topics, &topic{name: name, id: m.TopicID, source: binary.BigEndian.Uint64(sum[:])})
+	}
+	slices.SortFunc(topics, func(a, b *topic) int { return cmp.Compare(a.name, b.name) })
+	for _, pattern := range slices.Concat(im.o.Topics, []string{"*"}) {
+		if known == nil && !slices.ContainsFunc(topics, func(t *topic) bool { return matches(t.name, pattern) }) {
+			return nil, fmt.Errorf("%q matches none of the topics in Kafka that this user may describe and that are not excluded", pattern)
+		}
+	}
+	if len(topics) == 0 {
+		return nil, nil
+	}
+	configs, err := im.kafkaAdmin.DescribeTopicConfigs(ctx, names(topics)...)
+	for _, t := range topics {
+		c, missing := configs.On(t.name, nil)
+		if err := cmp.Or(err, missing, c.Err); err != nil {
+			return nil, fmt.Errorf("read the configuration of %s in Kafka: %w", t.name, err)
+		}
+		t.translate(c.Configs, im.o.Replicas)
+	}
+	return topics, im.repeat(ctx, false, func() (bool, error) { return true, im.refresh(ctx, topics) })
+}
+
+// translate keeps the settings of the topic, and those that it inherits from Kafka's brokers if the default here may differ.
+func (t *topic) translate(configs []kadm.Config, replicas int) {
+	values := kafkasettings.Values{}
+	warn := func(format string, args ...any) { t.warnings = append(t.warnings, fmt.Sprintf(format, args...)) }
+	for _, c := range configs {
+		own, value := c.Source == kmsg.ConfigSourceDynamicTopicConfig, ""
+		key, err := kafkasettings.Find(c.Key)
+		if err == nil {
+			value, err = key.Parse(c.MaybeValue())
+		}
+		number, _ := strconv.Atoi(value) // 0 for other types
+		switch {
+		case c.Value == nil || !own && (key == nil || key.Hidden) || strings.HasSuffix(c.Key, ".throttled.replicas"):
+		case err != nil:
+			warn("%s=%s is not copied: %s", c.Key, *c.Value, err.Message)
+		case c.Key == "remote.storage.enable" && value == "true":
+			warn("there is no tiered storage, so all its records need local disks")
+		case c.Key == kafkasettings.MinInSyncReplicas && number > replicas:
+			warn("%s is lowered from %d to %d, the number of replicas", c.Key, number, replicas)
+			values[c.Key] = strconv.Itoa(replicas)
+		case own || value != key.Default || c.Key == kafkasettings.RetentionMillis || c.Key == kafkasettings.MaxMessageBytes:
+			values[c.Key] = value
+		}
+		if c.Key == kafkasettings.MaxMessageBytes && number > maxRequestBytes {
+			warn("%s is %d, but a record of 8 MiB or more would stop the import", c.Key, number)
+		}
+	}
+	t.settings, t.compacted = kafkasettings.ResetAll+" "+values.String(), values.Compacts()
+}
+
+// refresh reads the source's offsets and leaders. The metadata comes last, and so proves which topic the offsets belong to.
+func (im *Importer) refresh(ctx context.Context, topics []*topic) error {
+	all := names(topics)
+	starts, startErr := im.kafkaAdmin.ListStartOffsets(ctx, all...)
+	stables, stableErr := im.kafkaAdmin.ListCommittedOffsets(ctx, all...)
+	ends, endErr := im.kafkaAdmin.ListEndOffsets(ctx, all...)
+	resp, err := im.metadata(ctx, all...)
+	if err != nil {
+		return err
+	}
+	byName := map[string]kmsg.MetadataResponseTopic{}
+	for _, m := range resp.Topics {
+		byName[*cmp.Or(m.Topic, new(""))] = m
+	}
+	for _, t := range topics {
+		topicErr := t.update(byName[t.name])
+		if isFatal(topicErr) || len(t.partitions) == 0 {
+			return fmt.Errorf("topic %s: %w", t.name, topicErr)
+		}
+		for _, p := range t.partitions {
+			p.err = topicErr
+			offset := func(listed kadm.ListedOffsets, err error) int64 {
+				o, ok := listed.Lookup(t.name, p.number)
+				if p.err = cmp.Or(p.err, o.Err); !ok || o.Offset < 0 || p.leader < 0 {
+					p.err = cmp.Or[error](p.err, err, kerr.LeaderNotAvailable)
+				}
+				return o.Offset
+			}
+			if start, stable, end := offset(starts, startErr), offset(stables, stableErr), offset(ends, endErr); p.err == nil {
+				if p.start, p.stable, p.end = start, max(start, stable), end; p.goal < 0 {
+					p.goal = p.stable
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// update takes the partitions and their leaders from the source's metadata.
+func (t *topic) update(m kmsg.MetadataResponseTopic) error {
+	switch err := kerr.ErrorForCode(m.ErrorCode); {
+	case errors.Is(err, kerr.UnknownTopicOrPartition): // a broker that has just started may say so too
+		if t.missingSince = cmp.Or(t.missingSince, time.Now()); time.Since(t.missingSince) > patience*3/4 {
+			return fatalf("it was deleted in Kafka: delete it in Trunkline too, and start the import again")
+		}
+		return err
+	case err != nil || len(m.Partitions) == 0:
+		return cmp.Or[error](err, kerr.LeaderNotAvailable)
+	case m.TopicID != t.id:
+		return fatalf("it was re-created in Kafka: %s", startAgain)
+	}
+	t.missingSince = time.Time{}
+	for n := len(t.partitions); n < len(m.Partitions); n++ {
+		t.partitions, t.prepared = append(t.partitions, &partition{topic: t, number: int32(n), goal: -1}), false
+	}
+	for _, p := range m.Partitions {
+		if p.Partition >= 0 && int(p.Partition) < len(t.partitions) {
+			t.partitions[p.Partition].leader, t.partitions[p.Partition].epoch = p.Leader, p.LeaderEpoch
+		}
+	}
+	return nil
+}
+
+// review prints what becomes of each topic, and fails if one cannot be imported.
+func (im *Importer) review(ctx context.Context, topics []*topic) error {
+	statuses, err := im.target.Admin().ClusterStatus(ctx)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(statuses, func(s client.BrokerStatus) bool { return s.Err == nil && s.Level < importLevel }) {
+		return fatalf("an import needs cluster level %d: upgrade all brokers, and run `trunkline cluster finalize`", importLevel)
+	}
+	refused := 0
+	for _, t := range topics {
+		switch err := im.inspect(ctx, t); {
+		case isFatal(err):
+			refused++
+			im.printf("topic %s: cannot be imported: %v", t.name, err)
+		case err != nil:
+			return err
+		case t.finished():
+			im.printf("topic %s: cut over; Kafka has gained %d offsets since then", t.name, t.lag())
+		default:
+			im.printf("topic %s: %s, %s to copy;%s", t.name, phrase.Plural(len(t.partitions), "partition"), phrase.Plural(int(t.lag()), "offset"),
+				strings.TrimPrefix(t.settings, kafkasettings.ResetAll))
+			for _, w := range t.warnings {
+				im.printf("warning: topic %s: %s", t.name, w)
+			}
+		}
+	}
+	if refused > 0 {
+		return fatalf("%s cannot be imported: remove the cause, or use --exclude", phrase.Plural(refused, "topic"))
+	}
+	return nil
+}
+
+// inspect reads the positions of a topic in the target. Its error is fatal if the topic cannot be imported.
+func (im *Importer) inspect(ctx context.Context, t *topic) error {
+	if _, err := kafkasettings.Edit(wire.TopicConfig{}, t.settings); err != nil {
+		return err
+	}
+	if !protocol.ValidName(t.name) || len(t.partitions) > protocol.MaxPartitions {
+		return fatalf("its name is invalid here, or it has more than %d partitions", protocol.MaxPartitions)
+	}
+	d, err := im.target.Admin().DescribeTopic(ctx, t.name)
+	switch missing := errors.Is(err, client.ErrTopicNotFound); {
+	case missing && im.target.Admin().Recoveries() > 0:
+		return fatalf("this cluster has been restored or recovered, so its new topics begin at offset 10^11 or above: import into a new cluster")
+	case missing:
+		return nil
+	case err != nil:
+		return err
+	}
+	err = each([]*topic{t}, func(p *partition) error {
+		if int(p.number) >= len(d.Partitions) {
+			return nil
+		}
+		return im.describe(ctx, p)
+	})
+	switch {
+	case err != nil || t.finished():
+		return err
+	case len(d.Partitions) < len(t.partitions) && t.partitions[0].finished():
+		return fatalf("it has gained partitions in Kafka since its cutover")
+	case len(d.Partitions) > len(t.partitions) || d.Config.Partitioner != protocol.PartitionerMurmur2 || d.Config.QueueRetention:
+		return fatalf("it exists here with more partitions, with another partitioner than murmur2, or with queue retention")
+	}
+	return nil
+}
+
+// prepare creates or extends the target topic, reserves its partitions, and gives it the source's settings.
+func (im *Importer) prepare(ctx context.Context, t *topic) error {
+	a, n := im.target.Admin(), len(t.partitions)
+	d, err := a.DescribeTopic(ctx, t.name)
+	if errors.Is(err, client.ErrTopicNotFound) && t.partitions[0].position.Phase == wire.ImportNotBegun {
+		spec := client.TopicSpec{Partitions: n, Replicas: im.o.Replicas, TopicConfig: client.TopicConfig{Partitioner: protocol.PartitionerMurmur2}}
+		_, err = a.CreateTopic(ctx, t.name, spec)
+	} else if err == nil && len(d.Partitions) < n {
+		_, err = a.AlterTopic(ctx, t.name, client.TopicChange{Partitions: &n})
+	}
+	if err == nil {
+		err = each([]*topic{t}, func(p *partition) error { return im.step(ctx, p, wire.ImportLog{Action: wire.ImportBegin}) })
+	}
+	if err == nil && !slices.ContainsFunc(t.partitions, (*partition).finished) {
+		_, err = a.AlterTopic(ctx, t.name, client.TopicChange{KafkaSettings: t.settings})
+	}
+	t.prepared = err == nil
+	return err
+}
