@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -54,7 +53,8 @@ func TestPlacementTools(t *testing.T) {
 	s.expect("topics --describe --topic NAME-moved --partition-size-limit-per-response 1", "Partition: 0 Leader: 2 Replicas: 2,1 ", "Partition: 1 ")
 }
 
-// TestNearestReplica has Java's client and librdkafka read from a follower, and continue when that is killed.
+// TestNearestReplica has Java's client and librdkafka read from a follower, and continue when that is killed. An old
+// kcat must continue too, which it does by staying with the leader.
 func TestNearestReplica(t *testing.T) {
 	s := newSession(t)
 	if target.nativeContext == "" {
@@ -65,7 +65,8 @@ func TestNearestReplica(t *testing.T) {
 	rack := fmt.Sprint("client.rack=zone", near)
 	s.produce(s.client, record(topic, 0, nil, []byte("before")))
 	kcat := []string{"kcat", "-b", target.bootstrap, "-C", "-t", topic, "-u", "-E", "-X", rack}
-	require.Contains(t, strings.Join(s.run("", kcat, "-c", "1", "-J"), ""), fmt.Sprintf(`"broker":%d,`, near))
+	confluent := s.start("", python("python/nearest.py"), target.bootstrap, topic, fmt.Sprint("zone", near))
+	confluent.AwaitLines([]string{"before", fmt.Sprint("broker ", near)})
 
 	consumers := []*process{s.start("", kcat), s.start("", java("java", tools["console-consumer"]),
 		"--bootstrap-server", target.bootstrap, "--topic", topic, "--partition", "0", "--offset", "earliest", "--command-property", rack)}
@@ -74,6 +75,7 @@ func TestNearestReplica(t *testing.T) {
 	}
 	require.NoError(t, target.nodes.Kill(s.ctx(), near))
 	s.produce(s.client, record(topic, 0, nil, []byte("after")))
+	confluent.AwaitLines([]string{"after"})
 	for _, consumer := range consumers {
 		consumer.AwaitLines([]string{"before", "after"})
 		require.Len(t, consumer.Lines(), 2)

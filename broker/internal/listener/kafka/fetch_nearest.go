@@ -45,9 +45,10 @@ func (f *fetchCall) locateRack() {
 }
 
 // refer names a follower in the client's rack for a partition that is led here, and reports whether there is one.
+// A client that ignores leader epochs, such as librdkafka 2.0, stays here: it could not be recalled from a dead follower.
 func (f *fetchCall) refer(p *fetchPartition) bool {
 	r, tp := &f.c.referrals, p.reader.TopicPartition()
-	if f.inRack || len(f.nearby) == 0 || r.partitions[tp] || len(r.partitions) >= maxReferrals {
+	if f.inRack || len(f.nearby) == 0 || p.asked.epoch < 0 || r.partitions[tp] || len(r.partitions) >= maxReferrals {
 		return false
 	}
 	follower := p.reader.ReadReplica(f.nearby)

@@ -36,12 +36,15 @@ func TestALeaderServesAConsumerThatReturnsFromItsFollower(t *testing.T) {
 		c := w.dial()
 		expect := func(rack string, replica int32, records int) {
 			t.Helper()
-			resp := roundTrip[kmsg.Response](c, w.rackRequest(rack, 0))
+			req := w.rackRequest(rack, 0)
+			req.Topics[0].Partitions[0].CurrentLeaderEpoch = 1
+			resp := roundTrip[kmsg.Response](c, req)
 			require.Equal(t, []any{replica, records}, []any{fetchedBy(resp)[0].PreferredReadReplica, countFetched(t, resp)[0]})
 		}
 		expect("a", -1, 4)
 		expect("elsewhere", -1, 4)
 		requireKafkaError(t, kerr.OffsetOutOfRange, fetchedBy(roundTrip[kmsg.Response](c, w.rackRequest("b", 9)))[0].ErrorCode)
+		require.Equal(t, []int{4}, countFetched(t, roundTrip[kmsg.Response](c, w.rackRequest("b", 0))), "it ignores epochs")
 		expect("b", 2, 0)
 		expect("b", -1, 4)
 		time.Sleep(referralPeriod)
