@@ -50,7 +50,8 @@ func (c *checker) justifies(code string) bool {
 	anyTopic := func(match func(*topicChecker) bool) bool { return slices.ContainsFunc(c.topics, match) }
 	switch code {
 	case "zone_majority":
-		return len(c.Health[len(c.Health)-1].Zones.Brokers) < 3
+		zones := c.Health[len(c.Health)-1].Zones
+		return len(zones.Brokers) < 3 || zones.ChosenMajority
 	case "too_few_replicas": // A topic of a larger site can need more brokers than the restored one has.
 		return len(c.Restores) > 0 && c.Health[len(c.Health)-1].Unplaced == 0
 	case "clients_wrong_token":

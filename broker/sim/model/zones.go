@@ -4,6 +4,7 @@ package model
 type Zones struct {
 	Preferred        string // for leaders; empty for none
 	Brokers, Leaders map[string]int
+	ChosenMajority   bool // a partition that the operator has placed has half of its replicas in one zone
 }
 
 // checkLeaderZone checks that all partitions end up being led from the preferred zone, if that has a broker.

@@ -23,6 +23,12 @@ func (w *world) observeZones(snapshot *health.Snapshot) model.Zones {
 		for i, p := range t.Partitions {
 			if i > 0 || !w.reassigned(t.Name) { // The operator's choice overrides the leader zone.
 				z.Leaders[zone(int(p.Replicas[0]))]++
+				continue
+			}
+			inZone := map[string]int{}
+			for _, b := range p.Replicas {
+				inZone[zone(int(b))]++
+				z.ChosenMajority = z.ChosenMajority || len(p.Replicas) > 2 && 2*inZone[zone(int(b))] >= len(p.Replicas)
 			}
 		}
 	}
