@@ -299,3 +299,20 @@ func TestKafkaACLsNeedAccessControlAndTheirLevel(t *testing.T) {
 		}
 	})
 }
+
+func TestKafkaACLsOnAGroupHideItsTopics(t *testing.T) {
+	simulateSecuredKafka(t, func(s *securedKafka) {
+		_, member := s.login(s.user("member", aclRules("read:topic:calls read:group:app")...))
+		_, monitor := s.login(s.user("monitor", aclRules("describe:group:app")...))
+		joined, err := (&kmsg.ConsumerGroupHeartbeatRequest{
+			Group: "app", MemberID: "m", RebalanceTimeoutMillis: 10_000, SubscribedTopicNames: []string{"calls"}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+		}).RequestWith(s.Context(), member)
+		require.NoError(s, err)
+		require.Zero(s, joined.ErrorCode)
+		for cl, want := range map[*kgo.Client]int16{member: 0, monitor: kerr.TopicAuthorizationFailed.Code} {
+			described, err := (&kmsg.ConsumerGroupDescribeRequest{Groups: []string{"app"}}).RequestWith(s.Context(), cl.SeedBrokers()[0])
+			require.NoError(s, err)
+			require.Equal(s, want, described.Groups[0].ErrorCode)
+		}
+	})
+}

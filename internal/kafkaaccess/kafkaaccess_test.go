@@ -81,7 +81,7 @@ func TestInexactQuotasAreRefused(t *testing.T) {
 		require.Error(t, SetQuota(&change, ProducerByteRate, value))
 	}
 	require.ErrorContains(t, SetQuota(&change, "request_percentage", 50), "cannot be enforced")
-	require.NoError(t, RemoveQuota(&change, "request_percentage"))
+	RemoveQuota(&change, "request_percentage")
 	require.Zero(t, change)
 	name := new("ann")
 	for _, entity := range [][]Entity{nil, {{UserEntity, nil}}, {{"client-id", name}}, {{UserEntity, name}, {"client-id", name}}} {

@@ -34,9 +34,9 @@ func QuotaIdentity(entity []Entity) (string, error) {
 
 // SetQuota adds one of Kafka's quotas to a change, which stays as it was if there is an error.
 func SetQuota(c *wire.QuotaChange, key string, value float64) error {
-	field, err := quotaField(c, key)
-	if err != nil {
-		return err
+	field := quotaField(c, key)
+	if field == nil {
+		return fmt.Errorf("the quota %.64q cannot be enforced: only %s and %s are supported", key, ProducerByteRate, ConsumerByteRate)
 	}
 	if value < 1 || value > math.MaxInt64 || value != math.Trunc(value) {
 		return fmt.Errorf("%s must be a positive whole number, not %v", key, value)
@@ -45,28 +45,13 @@ func SetQuota(c *wire.QuotaChange, key string, value float64) error {
 	return nil
 }
 
-// RemoveQuota adds the removal of one of Kafka's quotas to a change.
-func RemoveQuota(c *wire.QuotaChange, key string) error {
-	field, err := quotaField(c, key)
-	if errors.Is(err, errNotEnforced) { // Tools remove every key that their definition of a user omits.
-		return nil
-	}
-	if err == nil {
+// RemoveQuota adds the removal of one of Kafka's quotas to a change. Like Kafka, it ignores an unknown key.
+func RemoveQuota(c *wire.QuotaChange, key string) {
+	if field := quotaField(c, key); field != nil {
 		*field = new(uint64(0))
 	}
-	return err
 }
 
-var errNotEnforced = errors.New("only " + ProducerByteRate + " and " + ConsumerByteRate + " are supported")
-
-func quotaField(c *wire.QuotaChange, key string) (**uint64, error) {
-	switch key {
-	case ProducerByteRate:
-		return &c.PublishBytesPerSecond, nil
-	case ConsumerByteRate:
-		return &c.ConsumeBytesPerSecond, nil
-	case "request_percentage", "controller_mutation_rate":
-		return nil, fmt.Errorf("%s cannot be enforced: %w", key, errNotEnforced)
-	}
-	return nil, fmt.Errorf("%.64q is not a quota of users", key)
+func quotaField(c *wire.QuotaChange, key string) **uint64 {
+	return map[string]**uint64{ProducerByteRate: &c.PublishBytesPerSecond, ConsumerByteRate: &c.ConsumeBytesPerSecond}[key]
 }

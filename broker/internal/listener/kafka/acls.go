@@ -198,3 +198,16 @@ func (c *conn) groupOperations(group string, mayUse bool) int32 {
 	}
 	return operationBits(c.principal.MayOnGroup, group, kafkaaccess.Describe, kafkaaccess.Read, kafkaaccess.Delete)
 }
+
+// seesAssignedTopics reports whether the client may describe the topics of a group's members. An ACL on the group alone
+// must not reveal their names and IDs.
+func (c *conn) seesAssignedTopics(g *backend.GroupDescription) bool {
+	for _, m := range g.Members {
+		for _, t := range slices.Concat(m.Assigned.ByTopic(), m.Target.ByTopic()) {
+			if name := g.TopicName(t.Topic); name != "" && !c.principal.MayOnTopic(kafkaaccess.Describe, name) {
+				return false
+			}
+		}
+	}
+	return true
+}

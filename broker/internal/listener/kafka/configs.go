@@ -66,10 +66,11 @@ func (c *conn) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsReq
 // topicWithConfig continues a lookup that has ended with err. As in Kafka, an ACL on a topic's configuration neither needs
 // nor follows from one that makes the topic visible.
 func (c *conn) topicWithConfig(name string, err error) (*wire.TopicInfo, error) {
-	if code := errorCode(err); code != 0 && code != kerr.TopicAuthorizationFailed.Code {
-		return nil, err
+	switch errorCode(err) {
+	case 0, kerr.TopicAuthorizationFailed.Code, kerr.UnknownTopicOrPartition.Code:
+		return c.principal.TopicWithConfig(name)
 	}
-	return c.principal.TopicWithConfig(name)
+	return nil, err
 }
 
 func describeEntry(e configEntry, req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {

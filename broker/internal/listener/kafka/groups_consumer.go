@@ -67,6 +67,9 @@ func (c *conn) consumerGroupDescribe(ctx context.Context, req *kmsg.ConsumerGrou
 		if err == nil && g.Type != backend.ConsumerGroup {
 			err = otherGroupType(&g)
 		}
+		if err == nil && !c.seesAssignedTopics(&g) {
+			err = backend.ErrTopicForbidden
+		}
 		if out.Group, out.ErrorCode, out.ErrorMessage = name, groupErrorCode(err), errorMessage(err); err == nil {
 			c.fillConsumerGroup(&out, &g)
 		}

@@ -111,7 +111,7 @@ func quotaChange(ops []kmsg.AlterClientQuotasRequestEntryOp) (_ *wire.QuotaChang
 		case seen[op.Key]:
 			err = fmt.Errorf("the request names %s more than once", op.Key)
 		case op.Remove:
-			err = kafkaaccess.RemoveQuota(change, op.Key)
+			kafkaaccess.RemoveQuota(change, op.Key)
 		default:
 			err = kafkaaccess.SetQuota(change, op.Key, op.Value)
 		}
