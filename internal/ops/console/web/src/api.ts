@@ -163,7 +163,10 @@ export interface Holder {
   credentials: { name: string; proof: string; match: string; expires: string | null }[]
 }
 
-export interface Quota { bytes_per_second: number; records_per_second: number; connections: number; partitions: number; stored_bytes: number }
+export interface Quota {
+  bytes_per_second: number; records_per_second: number; connections: number; partitions: number; stored_bytes: number
+  publish_bytes_per_second?: number; consume_bytes_per_second?: number
+}
 
 export interface Usage {
   broker: number; connections: number; bytes_in_s: number | null; records_in_s: number | null; bytes_out_s: number | null

@@ -15,9 +15,16 @@ const limits: Limit[] = [
   { field: "connections", name: "Connections", print: count, used: (u) => u.connections, effect: "New connections are refused, per broker." },
   { field: "partitions", name: "Partitions", print: count, used: (u) => u.partitions, effect: "New topics and partitions are refused." },
   { field: "stored_bytes", name: "Stored bytes", print: bytes, unit: ["MiB", 2 ** 20], used: (u) => u.stored_bytes, effect: "New topics and higher size limits are refused." },
+  { field: "publish_bytes_per_second", name: "Published per second", print: bytes, unit: ["KiB", 2 ** 10], used: (u) => u.bytes_in_s,
+    effect: "Publishing is slowed down. This replaces the common limit on bytes." },
+  { field: "consume_bytes_per_second", name: "Consumed per second", print: bytes, unit: ["KiB", 2 ** 10], used: (u) => u.bytes_out_s,
+    effect: "Consuming is slowed down. This replaces the common limit on bytes." },
 ]
 
-export const quotaLines = (q: Quota) => limits.filter((l) => q[l.field]).map((l) => `${l.name}: ${l.print(q[l.field])}`)
+// The rate of one direction is absent unless it is set.
+const limitsOf = (q: Quota) => limits.filter((l) => l.field in q)
+
+export const quotaLines = (q: Quota) => limits.filter((l) => q[l.field]).map((l) => `${l.name}: ${l.print(q[l.field]!)}`)
 
 type Account = Holder & { usage: Usage[] }
 
@@ -55,15 +62,15 @@ export function QuotaPage({ name }: { name: string }) {
 function Limits({ of }: { of: Account }) {
   const reached = (l: Limit) => of.usage.filter((u) => u.reached.includes(l.field)).map((u) => u.broker).join(", ")
   const used = (l: Limit) => {
-    const [n, limit] = [peak(of, l), of.quota[l.field]]
+    const [n, limit] = [peak(of, l), of.quota[l.field] ?? 0]
     if (n === null) return <span title="Rates are measured only while one of them is limited">–</span>
     return <>{limit > 0 && <Meter part={n} of={limit} tone={n >= 0.9 * limit ? "warn" : "quiet"} label={`${Math.round((100 * n) / limit)} %`} />} {l.print(n)}</>
   }
   return (
-    <Table label="Quota" rows={limits} id={(l) => l.field} empty="" columns={[
+    <Table label="Quota" rows={limitsOf(of.quota)} id={(l) => l.field} empty="" columns={[
       { name: "Limit", of: (l) => <><strong>{l.name}</strong> {reached(l) && <Badge tone="warn">reached on broker {reached(l)}</Badge>}</> },
       { name: "Used", hint: "on the busiest broker", number: true, of: used },
-      { name: "Allowed", number: true, of: (l) => (of.quota[l.field] ? l.print(of.quota[l.field]) : "unlimited") },
+      { name: "Allowed", number: true, of: (l) => (of.quota[l.field] ? l.print(of.quota[l.field]!) : "unlimited") },
       { name: "At the limit", wide: true, of: (l) => <span class="todo">{l.effect}</span> },
     ]} />
   )
@@ -72,14 +79,14 @@ function Limits({ of }: { of: Account }) {
 // QuotaForm sends only the limits that were changed in it.
 function QuotaForm({ of, save, close }: { of: Account; save: (quota: Partial<Quota>) => Promise<void>; close: () => void }) {
   const scale = (l: Limit) => l.unit?.[1] ?? 1
-  const [before] = useState(Object.fromEntries(limits.map((l) => [l.field, String(of.quota[l.field] / scale(l) || "")])))
+  const [before] = useState(Object.fromEntries(limits.map((l) => [l.field, String((of.quota[l.field] ?? 0) / scale(l) || "")])))
   const [form, set] = useForm(before)
   const value = (l: Limit) => Math.ceil(Number(form[l.field]) * scale(l))
   const changed = limits.filter((l) => form[l.field] !== before[l.field])
   return (
     <Dialog title={`Quota of ${of.name}`} action="Save" ready={changed.length > 0} close={close} run={() => save(Object.fromEntries(changed.map((l) => [l.field, value(l)])))}>
       <div class="pair">
-        {limits.map((l) => (
+        {limitsOf(of.quota).map((l) => (
           <Field key={l.field} label={l.unit ? `${l.name} (${l.unit[0]})` : l.name} type="number" min={0} step={l.unit ? "any" : 1} placeholder="unlimited" value={form[l.field]} onInput={set(l.field)} />
         ))}
       </div>
