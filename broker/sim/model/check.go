@@ -32,6 +32,7 @@ func Check(h *History) []Violation {
 	c.checkPasswords()
 	c.checkImports()
 	c.checkOwnerships()
+	c.checkACLs()
 	return append(c.found, checkSites(h)...)
 }
 

@@ -29,6 +29,7 @@ type History struct {
 	Imports       []Import
 	Passwords     []*PasswordChange
 	Reassignments []*Reassignment
+	ACLTrials     []ACLTrial
 	Dials         []Dial
 	Restores      []*Restore
 	Promotions    []*Promotion

@@ -54,7 +54,7 @@ func init() { // The functions refer to the table.
 		"import-log": (*call).importLog,
 		"health":     (*call).health, "disconnect": (*call).disconnect, "abort-transactions": (*call).abortTransactions,
 		"revoke": (*call).revoke, "grant": (*call).grant, "quota": (*call).quota, "create-own": (*call).createOwn,
-		"change-password": (*call).changePassword, "console": (*call).console,
+		"change-password": (*call).changePassword, "console": (*call).console, "kafka-acls": (*call).kafkaACLs,
 
 		"drain": (*call).drain, "restart": (*call).restart, "join": (*call).join, "decommission": (*call).decommission, "scale": (*call).scale,
 		"crash": (*call).crash, "cut": (*call).cut, "delay": (*call).delay, "fill": (*call).fill, "vanish": (*call).vanish,
