@@ -17,6 +17,7 @@ import (
 
 // tools maps the scripts of Kafka's distribution to the classes that they run.
 var tools = map[string]string{
+	"acls":             "org.apache.kafka.tools.AclCommand",
 	"topics":           "org.apache.kafka.tools.TopicCommand",
 	"configs":          "org.apache.kafka.tools.ConfigCommand",
 	"consumer-groups":  "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",

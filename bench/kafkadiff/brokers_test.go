@@ -24,8 +24,10 @@ var (
 	patience  = flag.Duration("patience", programtest.Patience, "the longest wait for a response or an event")
 )
 
-// kafkaSettings shorten Kafka's pauses and reduce its work. They change no result.
+// kafkaSettings shorten Kafka's pauses and reduce its work. They change no result, except that they enable ACLs.
 var kafkaSettings = []driver.Setting{
+	{Key: "authorizer.class.name", Value: "org.apache.kafka.metadata.authorizer.StandardAuthorizer"},
+	{Key: "super.users", Value: "User:ANONYMOUS"},
 	{Key: "log.initial.task.delay.ms", Value: "0"},
 	{Key: "log.retention.check.interval.ms", Value: "300"},
 	{Key: "log.cleaner.backoff.ms", Value: "200"},
@@ -84,5 +86,6 @@ func startTrunkline(ctx context.Context, t *testing.T) (addr string) {
 		}
 		require.NoError(t, c.Down(ctx)) // the context has ended, so this kills the broker
 	})
+	programtest.EnableACLs(t, c.Context())
 	return c.KafkaAddresses()[0]
 }

@@ -44,6 +44,7 @@ var themes = []theme{
 	{[]string{""}, []func(*generator){(*generator).consumerGroups, (*generator).consumerGroups, (*generator).consumerGroups}},
 	{[]string{""}, []func(*generator){(*generator).groupOffsets, (*generator).groupOffsets, (*generator).sendOffsets}},
 	{[]string{"", "cleanup.policy=compact"}, []func(*generator){(*generator).configure, (*generator).changeTopic, (*generator).produce, (*generator).placement}},
+	{[]string{""}, []func(*generator){(*generator).acls, (*generator).users}},
 	{[]string{
 		compacted, compacted + " delete.retention.ms=50", compacted + " min.compaction.lag.ms=86400000", expiring,
 		"cleanup.policy=compact,delete segment.ms=20 min.cleanable.dirty.ratio=0", "retention.bytes=1 segment.bytes=1048576",

@@ -89,6 +89,12 @@ var verbs = map[string]func(*session, Step){
 	"share-describe": (*session).shareDescribe,
 	"share-move":     (*session).shareMove,
 
+	"create-acl":  (*session).createACL,
+	"acls":        (*session).describeACLs,
+	"delete-acls": (*session).deleteACLs,
+	"password":    (*session).alterPassword,
+	"quota":       (*session).alterQuota,
+
 	"init":          (*session).initProducer,
 	"add":           (*session).addPartitions,
 	"send-offsets":  (*session).sendOffsets,

@@ -29,7 +29,7 @@ public final class WordCount {
                 "bootstrap.servers", args[0], "application.id", args[1], "state.dir", args[4],
                 "commit.interval.ms", 500, "repartition.purge.interval.ms", 500));
         for (String setting : List.of(args).subList(5, args.length)) {
-            String[] fields = setting.split("=");
+            String[] fields = setting.split("=", 2);
             config.put(fields[0], fields[1]);
         }
         var streams = new KafkaStreams(builder.build(), new StreamsConfig(config));

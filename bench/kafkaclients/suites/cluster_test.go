@@ -34,6 +34,7 @@ type layout struct {
 	// proxied makes clients connect through Toxiproxy.
 	proxied       bool
 	shortSessions bool
+	acls          bool
 }
 
 func (l layout) minSession() time.Duration {
@@ -97,12 +98,18 @@ func (r *run) startTrunkline(l layout) cluster {
 	c, err := localcluster.Up(programtest.Context(r.T), spec)
 	require.NoError(r, err)
 	r.Cleanup(func() { assert.NoError(r, c.Down(r.Context())) }) // The context has ended, so the brokers are killed.
+	if l.acls {
+		programtest.EnableACLs(r.T, c.Context())
+	}
 	return c
 }
 
 // startKafka gives the suite a listener of its own, so that its proxies do not disturb replication.
 func (r *run) startKafka(l layout) cluster {
 	configure := func(id int, properties string) string {
+		if l.acls {
+			properties += "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS\n"
+		}
 		return strings.NewReplacer(
 			"\nlisteners=", "\nlisteners=SUITE://"+host(id)+":9092,",
 			"\nadvertised.listeners=", "\nadvertised.listeners=SUITE://"+l.advertised(id)+",",

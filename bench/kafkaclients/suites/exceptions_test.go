@@ -11,12 +11,7 @@ var needsRequest = []struct {
 	suite, tests string
 	request      kmsg.Key
 }{
-	{"kafka-go", "TestClient(Create|Delete|Describe)ACLs", kmsg.CreateACLs},
-	{"kafka-go", "Test(Alter|Describe)UserScramCredentials", kmsg.AlterUserSCRAMCredentials},
-	{"kafka-go", "TestClientAlterClientQuotas", kmsg.AlterClientQuotas},
-	{"sarama", "TestFuncAdminQuotas", kmsg.DescribeClientQuotas},
 	{"sarama", "TestFuncAdminUpdateFeatures", kmsg.UpdateFeatures},
-	{"kafka-python", "test_create_describe_delete_acls", kmsg.DescribeACLs},
 	{"kafka-python", "test_alter_replica_log_dirs", kmsg.AlterReplicaLogDirs},
 	{"kafka-python", "test_describe_metadata_quorum", kmsg.DescribeQuorum},
 	{"kafka-python", "test_list_config_resources", kmsg.ListConfigResources},
@@ -39,6 +34,8 @@ var failsOnKafka = []struct{ suite, tests, reason string }{
 // failsOnTrunkline lists the tests that Apache Kafka passes, and that meet a difference of docs/kafka.md.
 var failsOnTrunkline = []struct{ suite, tests, reason string }{
 	{"sarama", "TestFuncAdminIncrementalAlterConfigs", "it changes log.cleaner.backoff.ms, and a broker's configuration is read-only"},
+	{"sarama", "TestFuncAdminQuotas", "it sets a default quota and one for a client ID, and only named users have quotas"},
+	{"kafka-go", "TestClientAlterClientQuotas", "it sets a quota for a client ID, and only named users have quotas"},
 }
 
 // exceptionFor returns why a test may fail, or "" if it must pass.

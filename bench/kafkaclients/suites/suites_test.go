@@ -36,7 +36,7 @@ var suites = []suite{
 	{"franz-go", layout{brokers: 3}, goTests{
 		files: "pkg/kgo/*_test.go", parallel: 2, env: []string{"KGO_TEST_RECORDS=20000", "KGO_TEST_MAX_TOPIC_PARTS=7"},
 	}},
-	{"kafka-go", layout{brokers: 1, defaultPartitions: 1}, goTests{files: "*_test.go", parallel: 3}},
+	{"kafka-go", layout{brokers: 1, defaultPartitions: 1, acls: true}, goTests{files: "*_test.go", parallel: 3}},
 	{"sarama", layout{brokers: 5, proxied: true}, goTests{
 		files: "functional_*_test.go", parallel: 1, env: []string{"TOXIPROXY_ADDR=" + toxiproxyURL},
 	}},
@@ -48,7 +48,7 @@ var suites = []suite{
 			"tests/test_transactional_producer.py",
 		},
 	}},
-	{"kafka-python", layout{brokers: 1, defaultPartitions: 4, shortSessions: true}, pythonTests{
+	{"kafka-python", layout{brokers: 1, defaultPartitions: 4, shortSessions: true, acls: true}, pythonTests{
 		options: []string{"-p", "kafka_python_plugin", "-p", "no:asyncio"},
 		files: []string{
 			"test/integration/test_admin_integration.py", "test/integration/test_consumer_integration.py",
