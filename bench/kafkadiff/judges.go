@@ -101,6 +101,14 @@ func (o observation) othersShareAProtocol() bool {
 	})
 }
 
+// repeatedStaticJoin permits a join with the ID of the member that holds the instance.
+func repeatedStaticJoin(o observation) differential.Verdict {
+	if o.step.Verb() != "subscribe" || !o.step.Has("again") || o.Peer != kerr.UnreleasedInstanceID.Message {
+		return differential.Unlisted
+	}
+	return differential.Diverged.If(o.state.group(o.step).member(o.step).consumer != nil)
+}
+
 func fencing(o observation) differential.Verdict {
 	switch p := o.producer(); {
 	case p == nil || !p.superseded:

@@ -72,11 +72,12 @@ var Permitted = differential.Permissions[observation]{
 			"the subscriptions of the current members, not by those of the last generation.",
 	},
 	{
-		Name: "Member epochs",
+		Name: "Member epochs", Judge: repeatedStaticJoin,
 		Text: "With KIP-848, a member whose partitions stay keeps its epoch, which saves writes. Epochs and generations " +
 			"continue when an empty group changes its protocol. The assignors may choose other owners, and ignore racks. A " +
 			"heartbeat to a group that is gone or classic gets `UNKNOWN_MEMBER_ID` instead of `GROUP_ID_NOT_FOUND`, so that " +
-			"the member joins again. A group has no timeouts of its own.",
+			"the member joins again. A static member may repeat its join, as it must after a lost answer. A group has no " +
+			"timeouts of its own.",
 	},
 	{
 		Name: "Settings", Judge: settingsAsStored,
