@@ -266,7 +266,11 @@ func (c *call) kafkaCopy() error {
 	}
 	group := c.group("copy")
 	defer c.stop(c.newConsumer(model.Processor, group), false)
-	opts := groupOptions(c.Text("assignor"), kgo.ConsumerGroup(group), kgo.ConsumeTopics(c.topic.Name),
+	assignor := c.Text("assignor")
+	if c.Has("classic") {
+		assignor = "" // Such a client cannot use KIP-848, and classic members must agree on their assignor.
+	}
+	opts := groupOptions(assignor, kgo.ConsumerGroup(group), kgo.ConsumeTopics(c.topic.Name),
 		kgo.TransactionalID(fmt.Sprint(c.record.App, "-", c.unique())))
 	s, err := kgo.NewGroupTransactSession(c.kafkaOptions(c.record.Tenant, opts...)...)
 	if err != nil {
