@@ -60,7 +60,8 @@ func (c *Snapshot) zoneMajorities() []Finding {
 		severity = Info
 	}
 	return []Finding{clusterFinding(severity, "zone_majority", strings.Join(sentences, " "),
-		"Run about equally many brokers in each of three zones, and give topics an odd number of replicas. Replicas then move by themselves.")}
+		"Run about equally many brokers in each of three zones, and give topics an odd number of replicas. "+
+			"Replicas then move by themselves, unless they were reassigned with Kafka's tools.")}
 }
 
 // leaderZone returns the zone of all preferred leaders, or an empty string if they are in several.
