@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"strings"
@@ -30,7 +31,7 @@ func runImportTest(t *testing.T, settings string, test func(source, target *tabl
 		target.kafka = target.client()
 		test(source, target, func(o kafkaimport.Options) *kafkaimport.Importer {
 			o.Source = kafkaimport.Source{Brokers: []string{source.p.any().KafkaAddr()}, Dial: host.Network.DialContext}
-			o.Out, o.SkipAccess = source.Output(), true
+			o.Out, o.SkipAccess = cmp.Or(o.Out, source.Output()), true
 			im, err := kafkaimport.New(target.native, o)
 			require.NoError(source, err)
 			source.Cleanup(im.Close)
@@ -148,5 +149,87 @@ func TestKafkaImportIsThrottledAndFollowsNewPartitionsAndTopics(t *testing.T) {
 		}
 		cancel()
 		require.ErrorIs(x, <-followed, context.Canceled)
+	})
+}
+
+func TestKafkaImportKeepsTimestampsInOtherUnits(t *testing.T) {
+	runImportTest(t, "retention.ms=-1", func(source, x *tableTest, importer func(kafkaimport.Options) *kafkaimport.Importer) {
+		stamps := []int64{17e11, 17e14, 17e17, 5}
+		for _, ms := range stamps {
+			_, err := source.native.Publish(x.ctx, "records", client.Record{Timestamp: time.UnixMilli(ms)})
+			require.NoError(x, err)
+		}
+		require.NoError(x, importer(kafkaimport.Options{}).Cutover(x.ctx, 0))
+		reader, err := x.native.Reader(x.ctx, "records", client.StartAt(client.Earliest()))
+		require.NoError(x, err)
+		defer reader.Close(x.ctx)
+		for _, ms := range stamps {
+			m, err := reader.Receive(x.ctx)
+			require.NoError(x, err)
+			require.Equal(x, ms, m.Timestamp.UnixMilli())
+		}
+		found, err := kadm.NewClient(x.kafka).ListOffsetsAfterMilli(x.ctx, 18e11, "records")
+		require.NoError(x, err)
+		require.EqualValues(x, 1, found["records"][0].Offset)
+	})
+}
+
+func TestKafkaImportStopsCompactingWhenTheSourceDoes(t *testing.T) {
+	runImportTest(t, "cleanup.policy=compact segment.ms=1000", func(source, x *tableTest, importer func(kafkaimport.Options) *kafkaimport.Importer) {
+		followed, follower := make(chan error, 1), importer(kafkaimport.Options{})
+		go func() { followed <- follower.Run(x.ctx) }()
+		time.Sleep(time.Second)
+		source.configure("cleanup.policy=delete")
+		time.Sleep(31 * time.Second)
+		for range 3 {
+			source.write(source.kafka, "a=1")
+			time.Sleep(5 * time.Second)
+		}
+		x.has("0:a=1 1:a=1 2:a=1")
+		require.NoError(x, importer(kafkaimport.Options{}).Cutover(x.ctx, 0))
+		require.NoError(x, <-followed)
+	})
+}
+
+func TestKafkaImportIgnoresTheSourceAfterACutover(t *testing.T) {
+	for name, change := range map[string]func(*tableTest){
+		"re-created": func(source *tableTest) {
+			require.NoError(source, source.native.Admin().DeleteTopic(source.ctx, "records"))
+			source.p.topic("records", 1, 1)
+		},
+		"extended": func(source *tableTest) {
+			_, err := source.native.Admin().AlterTopic(source.ctx, "records", client.TopicChange{Partitions: new(2)})
+			require.NoError(source, err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runImportTest(t, "retention.ms=-1", func(source, x *tableTest, importer func(kafkaimport.Options) *kafkaimport.Importer) {
+				followed, follower := make(chan error, 1), importer(kafkaimport.Options{})
+				go func() { followed <- follower.Run(x.ctx) }()
+				time.Sleep(2 * time.Second)
+				require.NoError(x, importer(kafkaimport.Options{}).Cutover(x.ctx, 0))
+				change(source)
+				time.Sleep(5 * time.Second)
+				d, err := x.native.Admin().DescribeTopic(x.ctx, "records")
+				require.NoError(x, err)
+				require.Len(x, d.Partitions, 1)
+				require.NoError(x, <-followed)
+			})
+		})
+	}
+}
+
+func TestKafkaCutoverWarnsOfAGroupsOtherTopics(t *testing.T) {
+	runImportTest(t, "retention.ms=-1", func(source, x *tableTest, importer func(kafkaimport.Options) *kafkaimport.Importer) {
+		source.p.topic("other", 1, 1)
+		offsets := kadm.OffsetsList{{Topic: "records", LeaderEpoch: -1}, {Topic: "other", LeaderEpoch: -1}}
+		require.NoError(x, kadm.NewClient(source.kafka).CommitAllOffsets(x.ctx, "billing", offsets.Offsets()))
+		cutOver := func(topic string) string {
+			var out strings.Builder
+			require.NoError(x, importer(kafkaimport.Options{Topics: []string{topic}, Out: &out}).Cutover(x.ctx, 0))
+			return out.String()
+		}
+		require.Contains(x, cutOver("records"), `group "billing" has offsets on other too`)
+		require.NotContains(x, cutOver("other"), "warning: group")
 	})
 }

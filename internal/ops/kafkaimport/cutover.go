@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -67,7 +68,38 @@ func (im *Importer) Cutover(ctx context.Context, quiet time.Duration) error {
 		}
 		im.printf("topic %s: cut over with %s, and open to writers", t.name, phrase.Plural(len(offsets[t.name]), "group offset"))
 	}
+	im.warnOfSplitGroups(ctx, topics, offsets)
 	return nil
+}
+
+// warnOfSplitGroups names the other topics on which the groups of a cutover have offsets only in the source. Their copies
+// are readable, so a consumer would silently begin where its auto.offset.reset says. That is no reason to refuse, because
+// a group also keeps offsets on topics that it no longer reads.
+func (im *Importer) warnOfSplitGroups(ctx context.Context, topics []*topic, offsets groupOffsets) {
+	moved := map[string]bool{}
+	for _, t := range topics {
+		for _, o := range offsets[t.name] {
+			moved[o.Group] = true
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(offsets)) {
+		groups := map[string]bool{}
+		for _, o := range offsets[name] {
+			if moved[o.Group] {
+				groups[o.Group] = true
+			}
+		}
+		if len(groups) == 0 || slices.Contains(names(topics), name) {
+			continue
+		}
+		here, _ := im.target.Admin().GroupOffsets(ctx, name) // the topic may not exist
+		for _, o := range here[name] {
+			delete(groups, o.Group)
+		}
+		for _, g := range slices.Sorted(maps.Keys(groups)) {
+			im.printf("warning: group %q has offsets on %s too: cut that topic over before the group reads it here, or it will skip or repeat records", g, name)
+		}
+	}
 }
 
 // requireUnwritten fails unless the source ends where it did when the importer first looked.
@@ -117,26 +149,31 @@ func (im *Importer) requireQuiet(ctx context.Context, topics []*topic, before gr
 // groupOffsets holds committed offsets by topic, sorted by group and partition.
 type groupOffsets map[string][]client.GroupOffset
 
-// readGroups returns the source's groups, and their offsets on some topics.
+// readGroups returns the source's groups, and their offsets. Only those on the given topics are sure to be complete.
 func (im *Importer) readGroups(ctx context.Context, topics []*topic) (kadm.ListedGroups, groupOffsets, error) {
 	groups, err := im.kafkaAdmin.ListGroups(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("list Kafka's groups: %w", err)
 	}
-	offsets := groupOffsets{}
+	offsets, sizes := groupOffsets{}, map[string]int{}
+	for _, t := range topics {
+		sizes[t.name] = len(t.partitions)
+	}
 	consumers := slices.DeleteFunc(groups.Groups(), func(g string) bool { return groups[g].ProtocolType == "share" })
 	for some := range slices.Chunk(consumers, 100) {
 		answers := im.kafkaAdmin.FetchManyOffsets(ctx, some...)
 		for _, g := range some {
 			err = answers[g].Err
-			for _, t := range topics {
-				for _, o := range answers[g].Fetched[t.name] {
-					if err = cmp.Or(err, o.Err); o.At >= 0 && int(o.Partition) < len(t.partitions) {
-						offsets[t.name] = append(offsets[t.name],
-							client.GroupOffset{Group: g, Partition: protocol.Partition(o.Partition), Offset: protocol.Offset(o.At), Metadata: o.Metadata})
-					}
+			answers[g].Fetched.Each(func(o kadm.OffsetResponse) {
+				size, selected := sizes[o.Topic]
+				if selected {
+					err = cmp.Or(err, o.Err)
 				}
-			}
+				if o.At >= 0 && (!selected || int(o.Partition) < size) {
+					offsets[o.Topic] = append(offsets[o.Topic],
+						client.GroupOffset{Group: g, Partition: protocol.Partition(o.Partition), Offset: protocol.Offset(o.At), Metadata: o.Metadata})
+				}
+			})
 			if err != nil {
 				return nil, nil, fmt.Errorf("read the offsets of group %q in Kafka: %w", g, err)
 			}

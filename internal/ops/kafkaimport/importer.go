@@ -27,7 +27,7 @@ const (
 	// roundTime is how long a round keeps fetching, although each partition gets one fetch. roundPause is the least time
 	// between the beginnings of two rounds.
 	roundTime, roundPause = 2 * time.Second, 500 * time.Millisecond
-	// discoverEvery is how often a running import looks for new topics.
+	// discoverEvery is how often a running import looks for new topics and changed settings.
 	discoverEvery = 30 * time.Second
 	// patience bounds a request to the target, and how long failures are retried unless the import follows the source.
 	patience = time.Minute
@@ -206,17 +206,24 @@ func (im *Importer) Run(ctx context.Context) error {
 			topics, err = im.rediscover(ctx, topics)
 			discovered = time.Now()
 		}
-		running := slices.DeleteFunc(slices.Clone(topics), (*topic).finished)
+		running := unfinished(topics)
 		if len(running) == 0 {
 			im.printf("All topics have been cut over.")
 			return true, err
 		}
-		err = worst(err, im.round(ctx, running))
+		failure := im.round(ctx, running)
+		if isFatal(failure) { // the advice to delete a copy must not be given for one that applications write to
+			unknown := im.noticeCutovers(ctx, running)
+			if unknown != nil || slices.ContainsFunc(running, (*topic).finished) {
+				return false, worst(err, unknown)
+			}
+		}
+		err = worst(err, failure)
 		return im.o.Once && !slices.ContainsFunc(running, (*topic).belowGoal), err
 	})
 }
 
-// rediscover adds the source's new topics, and notices the cutover of idle ones.
+// rediscover adds the source's new topics, and notices changed settings and the cutover of idle topics.
 func (im *Importer) rediscover(ctx context.Context, topics []*topic) ([]*topic, error) {
 	added, err := im.discover(ctx, topics)
 	if err == nil && len(added) > 0 {
@@ -225,14 +232,19 @@ func (im *Importer) rediscover(ctx context.Context, topics []*topic) ([]*topic, 
 	if err != nil {
 		return topics, err
 	}
-	for _, t := range topics {
-		if t.finished() || !t.prepared {
-			continue
-		}
-		first := t.partitions[0] // the others can stay idle
-		if err = worst(err, im.describe(ctx, first)); first.finished() {
-			err = worst(err, each([]*topic{t}, func(p *partition) error { return im.describe(ctx, p) }))
-		}
+	if running := unfinished(topics); len(running) > 0 {
+		err = worst(im.noticeCutovers(ctx, running), im.followSettings(ctx, running))
 	}
 	return append(topics, added...), err
+}
+
+func unfinished(topics []*topic) []*topic {
+	return slices.DeleteFunc(slices.Clone(topics), (*topic).finished)
+}
+
+func (im *Importer) noticeCutovers(ctx context.Context, topics []*topic) (err error) {
+	for _, t := range topics {
+		err = worst(err, im.noticeCutover(ctx, t))
+	}
+	return err
 }

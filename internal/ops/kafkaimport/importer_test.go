@@ -95,3 +95,12 @@ func TestSettingsIncludeTheDefaultsOfKafkasBrokers(t *testing.T) {
 	require.Equal(t, "* cleanup.policy=compact min.insync.replicas=1 retention.ms=604800000", got.settings)
 	require.Len(t, got.warnings, 2)
 }
+
+func TestAnEmptyAnswerOfANewLeaderSkipsNothing(t *testing.T) {
+	im, p := &Importer{}, &partition{topic: &topic{quiet: true, compacted: true}, stable: 9}
+	_, err := im.decode(t.Context(), p, 5, &kmsg.FetchResponseTopicPartition{LastStableOffset: 5})
+	require.ErrorIs(t, err, errNoProgress)
+	f, err := im.decode(t.Context(), p, 5, &kmsg.FetchResponseTopicPartition{LastStableOffset: 9})
+	require.NoError(t, err)
+	require.EqualValues(t, 9, f.next)
+}

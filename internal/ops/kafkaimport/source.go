@@ -7,7 +7,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,6 +25,9 @@ import (
 
 // fetchBytes bounds a fetch, unless its first batch is larger.
 const fetchBytes = 1 << 20
+
+// The positions of fields in a Kafka batch. The length counts from posEpoch.
+const posLength, posEpoch, posMagic = 8, 12, 16
 
 // Source says how to reach the Kafka cluster.
 type Source struct {
@@ -109,30 +114,70 @@ func (im *Importer) fetch(ctx context.Context, p *partition, from int64) (fetche
 	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
 		return fetched{}, cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errNoProgress)
 	}
-	raw := &resp.Topics[0].Partitions[0]
+	return im.decode(ctx, p, from, &resp.Topics[0].Partitions[0])
+}
+
+// decode returns the committed records in the answer to a fetch.
+func (im *Importer) decode(ctx context.Context, p *partition, from int64, raw *kmsg.FetchResponseTopicPartition) (fetched, error) {
 	got, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: from, IsolationLevel: kgo.ReadCommitted()}, raw, im.decompressor, nil)
+	if got.Err == nil {
+		got.Err = im.restoreTimestamps(raw.RecordBatches, got.Records)
+	}
 	switch {
 	case got.Err != nil && raw.ErrorCode == 0:
 		return fetched{}, fatalf("the source's records after offset %d cannot be read: %w", from, got.Err)
 	case got.Err != nil:
 		return fetched{}, got.Err
-	case next <= from && p.topic.quiet && p.topic.compacted && len(raw.RecordBatches) == 0:
-		return fetched{next: p.stable, epoch: -1}, nil // the cleaner has left nothing of the last batches
+	case next <= from && p.topic.quiet && p.topic.compacted && len(raw.RecordBatches) == 0 && raw.LastStableOffset >= p.stable:
+		// The cleaner has left nothing of the last batches. A new leader also returns nothing, but its stable offset lags.
+		return fetched{next: p.stable, epoch: -1}, nil
 	case next <= from:
 		return fetched{}, errNoProgress
 	}
 	return fetched{got.Records, next, epochBefore(raw.RecordBatches, next)}, im.throttle(ctx, len(raw.RecordBatches))
 }
 
+// restoreTimestamps corrects the timestamps beyond the year 2262, which overflow in franz-go. They come from producers
+// that use microseconds or nanoseconds, which Kafka accepted by default before release 4.0.
+func (im *Importer) restoreTimestamps(batches []byte, records []*kgo.Record) error {
+	const limit, codecMask = math.MaxInt64 / int64(time.Millisecond), 7
+	for ; len(batches) > posMagic; batches = afterBatch(batches) {
+		var b kmsg.RecordBatch
+		if batches[posMagic] != 2 || b.ReadFrom(batches) != nil || b.MaxTimestamp <= limit { // the last may be incomplete
+			continue
+		}
+		rest, err := im.decompressor.Decompress(b.Records, kgo.CompressionCodecType(b.Attributes&codecMask))
+		if err != nil {
+			return err
+		}
+		for len(rest) > 0 {
+			var r kmsg.Record
+			length, n := binary.Varint(rest)
+			if n <= 0 || length < 0 || length > int64(len(rest)-n) || r.ReadFrom(rest) != nil {
+				return fmt.Errorf("the batch at offset %d is malformed", b.FirstOffset)
+			}
+			rest = rest[n+int(length):]
+			i, kept := slices.BinarySearchFunc(records, b.FirstOffset+int64(r.OffsetDelta), func(r *kgo.Record, o int64) int { return cmp.Compare(r.Offset, o) })
+			if kept {
+				records[i].Timestamp = time.UnixMilli(b.FirstTimestamp + r.TimestampDelta64)
+			}
+		}
+	}
+	return nil
+}
+
+func afterBatch(batches []byte) []byte {
+	return batches[min(int64(len(batches)), posEpoch+int64(binary.BigEndian.Uint32(batches[posLength:]))):]
+}
+
 // epochBefore returns the leader epoch of the last Kafka batch that begins below an offset, or -1.
 func epochBefore(batches []byte, offset int64) int32 {
-	const posLength, posEpoch, posMagic = 8, 12, 16
 	be, epoch := binary.BigEndian, int32(-1)
 	for len(batches) > posMagic && int64(be.Uint64(batches)) < offset {
 		if epoch = -1; batches[posMagic] == 2 {
 			epoch = int32(be.Uint32(batches[posEpoch:]))
 		}
-		batches = batches[min(int64(len(batches)), posEpoch+int64(be.Uint32(batches[posLength:]))):]
+		batches = afterBatch(batches)
 	}
 	return epoch
 }

@@ -67,6 +67,14 @@ func (t *topic) finished() bool {
 	return len(t.partitions) > 0 && !slices.ContainsFunc(t.partitions, func(p *partition) bool { return !p.finished() })
 }
 
+// begun returns the partitions up to the first one that the target is not known to have reserved.
+func (t *topic) begun() []*partition {
+	if n := slices.IndexFunc(t.partitions, func(p *partition) bool { return p.position.Phase == wire.ImportNotBegun }); n >= 0 {
+		return t.partitions[:n]
+	}
+	return t.partitions
+}
+
 func (t *topic) belowGoal() bool {
 	return slices.ContainsFunc(t.partitions, func(p *partition) bool { return !p.finished() && p.next() < p.goal })
 }
@@ -130,8 +138,23 @@ func (im *Importer) discover(ctx context.Context, known []*topic) (topics []*top
 	return topics, im.repeat(ctx, false, func() (bool, error) { return true, im.refresh(ctx, topics) })
 }
 
+// followSettings makes the next round apply the settings that have changed in the source. Otherwise the copy could go on
+// compacting records that the source now keeps.
+func (im *Importer) followSettings(ctx context.Context, topics []*topic) error {
+	configs, err := im.kafkaAdmin.DescribeTopicConfigs(ctx, names(topics)...)
+	for _, t := range topics {
+		if c, missing := configs.On(t.name, nil); missing == nil && c.Err == nil { // refresh reports a topic that is gone
+			before := t.settings
+			t.translate(c.Configs, im.o.Replicas)
+			t.prepared = t.prepared && t.settings == before
+		}
+	}
+	return err
+}
+
 // translate keeps the settings of the topic, and those that it inherits from Kafka's brokers if the default here may differ.
 func (t *topic) translate(configs []kadm.Config, replicas int) {
+	t.warnings = nil
 	values := kafkasettings.Values{}
 	warn := func(format string, args ...any) { t.warnings = append(t.warnings, fmt.Sprintf(format, args...)) }
 	for _, c := range configs {
@@ -290,8 +313,26 @@ func (im *Importer) inspect(ctx context.Context, t *topic) error {
 	return nil
 }
 
+// noticeCutover finds out whether another importer has cut a topic over. What happens to it in the source is then of no
+// concern, so it loses the partitions that only the source has.
+func (im *Importer) noticeCutover(ctx context.Context, t *topic) error {
+	begun := t.begun()
+	for _, p := range begun {
+		if err := im.describe(ctx, p); err != nil || !p.finished() { // the others can stay idle
+			return err
+		}
+	}
+	if len(begun) > 0 {
+		t.partitions = begun
+	}
+	return nil
+}
+
 // prepare creates or extends the target topic, reserves its partitions, and gives it the source's settings.
 func (im *Importer) prepare(ctx context.Context, t *topic) error {
+	if err := im.noticeCutover(ctx, t); err != nil || t.finished() {
+		return err
+	}
 	a, n := im.target.Admin(), len(t.partitions)
 	d, err := a.DescribeTopic(ctx, t.name)
 	if errors.Is(err, client.ErrTopicNotFound) && t.partitions[0].position.Phase == wire.ImportNotBegun {
