@@ -61,12 +61,16 @@ func (s *shareTest) kafka(opts ...kgo.Opt) *kgo.Client {
 }
 
 func (s *shareTest) set(key, value string) error {
+	return configureShareGroup(s.t, s.admin, key, value)
+}
+
+func configureShareGroup(t testing.TB, cl *kgo.Client, key, value string) error {
 	req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g",
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
 	}}}
-	resp, err := req.RequestWith(s.t.Context(), s.admin)
-	require.NoError(s.t, err)
+	resp, err := req.RequestWith(t.Context(), cl)
+	require.NoError(t, err)
 	return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 }
 

@@ -57,14 +57,22 @@ func alterOperation(r wire.AlterTopic) kafkaaccess.Operation {
 	return manageOnly
 }
 
-// checkCursorChange is checkSubscription for a request that may delete cursors, for which the ACL to read is not enough.
+// checkCursorChange is checkSubscription for a request that may delete cursors, or a queue's state and policy.
 func (p *Principal) checkCursorChange(id protocol.TopicID, subscription string, cursors []wire.AlterCursor) error {
-	if err := p.checkSubscription(id, subscription); err != nil || !slices.ContainsFunc(cursors, func(c wire.AlterCursor) bool { return c.Delete }) {
+	if slices.ContainsFunc(cursors, func(c wire.AlterCursor) bool { return c.Delete || c.Exclusive }) {
+		return p.checkSubscriptionChange(kafkaaccess.Delete, id, subscription)
+	}
+	return p.checkSubscription(id, subscription)
+}
+
+// checkSubscriptionChange is checkSubscription for an operation for which the ACL to read is not enough.
+func (p *Principal) checkSubscriptionChange(o kafkaaccess.Operation, id protocol.TopicID, subscription string) error {
+	if err := p.checkSubscription(id, subscription); err != nil {
 		return err
 	}
 	t, err := p.b.cfg.Topic(id)
-	if who := p.who.Load(); err == nil && !who.Rights.MayDeleteSubscription(t.Name, subscription) {
-		return protocol.Errorf(protocol.CodeForbidden, "%s has no ACL to delete the group or subscription %s", who.Identity, subscription)
+	if who := p.who.Load(); err == nil && !who.Rights.MayChangeSubscription(o, t.Name, subscription) {
+		return protocol.Errorf(protocol.CodeForbidden, "%s needs the ACL %s:group:%s for this change of the subscription", who.Identity, o, subscription)
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/queue"
+	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -198,6 +199,15 @@ type Worker struct {
 // Work authorises the client to take messages from a shared subscription. If the worker brings a policy with a
 // dead-letter topic, the client needs the right to publish there for as long as it works.
 func (p *Principal) Work(o wire.WorkOpen) (*Grant[*Worker], error) {
+	g, err := p.work(o)
+	if err != nil || o.Policy == nil {
+		return g, err
+	}
+	return g.unless(p.checkSubscriptionChange(kafkaaccess.AlterConfigs, o.Topic, o.Subscription))
+}
+
+// work is Work for a policy that the client has not chosen itself.
+func (p *Principal) work(o wire.WorkOpen) (*Grant[*Worker], error) {
 	g := &Grant[*Worker]{p: p, role: protocol.RoleConsume, topic: o.Topic, subscription: o.Subscription, consumer: o.Worker}
 	g.open = func(ctx context.Context) (_ *Worker, err error) {
 		if _, err := p.b.cfg.Topic(o.Topic); err != nil {

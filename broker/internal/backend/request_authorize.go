@@ -1,6 +1,8 @@
 package backend
 
 import (
+	"cmp"
+
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
@@ -77,10 +79,14 @@ func (p *Principal) checkPolicyRequest(r *wire.SubscriptionPolicy) error {
 	if r.Set == nil {
 		return p.checkVisible(r, r.Topic)
 	}
-	if err := p.checkSubscription(r.Topic, r.Subscription); err != nil || r.Set.DeadLetterTo == "" {
-		return err
+	return cmp.Or(p.checkSubscriptionChange(kafkaaccess.AlterConfigs, r.Topic, r.Subscription), p.checkDeadLetterTopic(r.Set))
+}
+
+func (p *Principal) checkDeadLetterTopic(policy *wire.Policy) error {
+	if policy.DeadLetterTo == "" {
+		return nil
 	}
-	return p.checkTopic(protocol.RolePublish, r.Set.DeadLetterTo, "")
+	return p.checkTopic(protocol.RolePublish, policy.DeadLetterTo, "")
 }
 
 // checkVisible reports a topic that the client may not see as missing, and audits the refusal of the message.

@@ -93,10 +93,6 @@ func (g ShareGroup) CheckCoordinator() error {
 
 func (g ShareGroup) key(member string) shareKey { return shareKey{g.p.Name(), g.name, member} }
 
-func (g ShareGroup) consumes(topic string) bool {
-	return g.p.who.Load().Rights.MayConsumeAs(topic, g.name)
-}
-
 func (g ShareGroup) sees(topic string) bool {
 	return g.p.who.Load().Rights.MayOnOffsets(kafkaaccess.Describe, topic, g.name)
 }
@@ -234,12 +230,13 @@ func (g ShareGroup) Members() ([]ShareMember, error) {
 }
 
 // ListShareGroups returns the number of members of each share group that this broker coordinates. Until there are
-// coordinators, the leader of a topic's first partition lists its groups.
-func (p *Principal) ListShareGroups() (map[string]int, error) {
+// coordinators, the leader of a topic's first partition lists its groups. Work queues that no share group has created or
+// is using are included only with allQueues.
+func (p *Principal) ListShareGroups(allQueues bool) (map[string]int, error) {
 	all, coordinated := map[string]int{}, p.b.cfg.groupsTopic() != nil
 	for _, t := range p.b.cfg.Meta.Metadata().Topics {
 		for name := range p.b.registry.Shared(t.ID) {
-			if !isShareGroup(name) || !(ShareGroup{p, name}).sees(t.Name) {
+			if !isShareGroup(name) || !(ShareGroup{p, name}).sees(t.Name) || !allQueues && !p.b.registry.CreatedByShareGroup(t.ID, name) {
 				continue
 			}
 			if _, err := p.b.leadership(&t, 0); coordinated || err == nil {

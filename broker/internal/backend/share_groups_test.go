@@ -29,7 +29,7 @@ func shareRows() map[string]map[string]row {
 			"describe": open(kafkaaccess.Describe, "other", append(slices.Clone(other), "observe")),
 		},
 		"ListShareGroups": {"list": {func(_ context.Context, p *backend.Principal) error {
-			_, err := p.ListShareGroups()
+			_, err := p.ListShareGroups(true)
 			return err
 		}, backendtest.Everybody}},
 	}

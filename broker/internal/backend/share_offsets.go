@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -100,10 +101,10 @@ func (g ShareGroup) Seek(ctx context.Context, topic string, partition protocol.P
 	}
 	// A queue has finished and unfinished messages on both sides of the offset, so it needs a skip and a replay.
 	from := wire.From{Kind: wire.FromOffset, Value: uint64(to)}
-	if err := g.alterCursor(ctx, t.ID, wire.AlterCursor{Partition: partition, To: from, Skip: true, Discard: true}); err != nil {
+	if err := g.alterCursor(ctx, t.ID, wire.AlterCursor{Partition: partition, To: from, Skip: true, Discard: true}, false); err != nil {
 		return t.ID, err
 	}
-	return t.ID, g.alterCursor(ctx, t.ID, wire.AlterCursor{Partition: partition, To: from})
+	return t.ID, g.alterCursor(ctx, t.ID, wire.AlterCursor{Partition: partition, To: from}, false)
 }
 
 func (g ShareGroup) declare(ctx context.Context, topic protocol.TopicID, policy *wire.Policy) error {
@@ -115,8 +116,8 @@ func (g ShareGroup) declare(ctx context.Context, topic protocol.TopicID, policy 
 }
 
 // alterCursor repeats a change until the partition's leader has made or refused it.
-func (g ShareGroup) alterCursor(ctx context.Context, topic protocol.TopicID, change wire.AlterCursor) error {
-	r := &wire.AlterSubscription{Topic: topic, Subscription: g.name, Cursors: []wire.AlterCursor{change}}
+func (g ShareGroup) alterCursor(ctx context.Context, topic protocol.TopicID, change wire.AlterCursor, dryRun bool) error {
+	r := &wire.AlterSubscription{Topic: topic, Subscription: g.name, Cursors: []wire.AlterCursor{change}, DryRun: dryRun}
 	tp := protocol.TopicPartition{Topic: topic, Partition: change.Partition}
 	for begun := time.Now(); ; {
 		resp, err := g.p.b.askLeader(ctx, tp, &wire.Request{AlterSubscription: r})
@@ -147,30 +148,44 @@ func (g ShareGroup) Unsubscribe(ctx context.Context, topic string) (protocol.Top
 	if _, shared := g.p.b.registry.CachedPolicy(id, g.name); !shared {
 		return id, protocol.Errorf(protocol.CodeTopicNotFound, "the group has no offsets on topic %s", topic)
 	}
-	for done := 0; done < g.p.b.partitionCount(id) && err == nil; { // partitions may be added meanwhile
-		var calls errgroup.Group
-		calls.SetLimit(alterParallel)
-		for end := g.p.b.partitionCount(id); done < end; done++ {
-			change := wire.AlterCursor{Partition: protocol.Partition(done), Delete: true}
-			calls.Go(func() error { return g.alterCursor(ctx, id, change) })
-		}
-		err = calls.Wait()
-		g.p.b.catchUp(ctx)
+	if err = g.deleteCursors(ctx, id, true); err == nil {
+		err = g.deleteCursors(ctx, id, false)
 	}
 	g.p.auditGroupChange("delete_share_group", describeTopic(topic, g.name), err)
 	return id, err
 }
 
-// Delete deletes the group's subscriptions that the client may delete, and the client's settings for the group.
+// deleteCursors addresses every partition. A dry run finds the workers for which a deletion would stop halfway.
+func (g ShareGroup) deleteCursors(ctx context.Context, id protocol.TopicID, dryRun bool) (err error) {
+	for done := 0; done < g.p.b.partitionCount(id) && err == nil; { // partitions may be added meanwhile
+		var calls errgroup.Group
+		calls.SetLimit(alterParallel)
+		for end := g.p.b.partitionCount(id); done < end; done++ {
+			change := wire.AlterCursor{Partition: protocol.Partition(done), Delete: true}
+			calls.Go(func() error { return g.alterCursor(ctx, id, change, dryRun) })
+		}
+		err = calls.Wait()
+		g.p.b.catchUp(ctx)
+	}
+	return err
+}
+
+// Delete deletes the subscriptions that the group has created and the client may delete, and the client's settings for the
+// group. It spares other work queues, because the request may be meant for a consumer group of the same name.
 func (g ShareGroup) Delete(ctx context.Context) error {
-	topics := g.topics(g.deletes)
+	topics := slices.DeleteFunc(g.topics(g.deletes), func(t ShareTopic) bool { return !g.p.b.registry.CreatedByShareGroup(t.ID, g.name) })
 	if len(topics) == 0 {
 		return ErrGroupNotFound
+	}
+	for _, t := range topics[1:] { // Unsubscribe checks the first in time
+		if err := g.deleteCursors(ctx, t.ID, true); err != nil && !errors.Is(err, protocol.ErrTopicNotFound) {
+			return err
+		}
 	}
 	for _, t := range topics {
 		if _, err := g.Unsubscribe(ctx, t.Name); err != nil && !errors.Is(err, protocol.ErrTopicNotFound) {
 			return err
 		}
 	}
-	return g.p.b.registry.ChangeTemplate(ctx, g.name, g.account(), func(string) string { return "" })
+	return g.p.b.registry.ChangeTemplate(ctx, g.ownTemplate(), func(string) string { return "" })
 }

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/subscriptions"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/internal/kafkasettings"
@@ -17,35 +18,50 @@ import (
 // Kafka's clients configure a group before it has topics. Such settings wait in a template, which is encoded like a URL's
 // query. Once a subscription exists, only its policy counts.
 
-// authorField names the identity that has last changed a template. That of the administrators has none.
-const authorField = "author"
+const (
+	// authorField names the principal whose template it is. That of the administrators has none.
+	authorField = "author"
+	// maxAuthorBytes keeps an encoded template within the size of a record in the metadata.
+	maxAuthorBytes = 1 << 10
+)
 
 func parseTemplate(text string) url.Values {
 	values, _ := url.ParseQuery(text) // Configure has encoded it
 	return values
 }
 
-// account returns the owner of the client's template. All administrators share one.
-func (g ShareGroup) account() string {
+// ownTemplate names the client's template. All administrators share one. The identities of a tenant do not, because
+// their rights differ.
+func (g ShareGroup) ownTemplate() subscriptions.TemplateKey {
 	if who := g.p.who.Load(); !who.Rights.All() {
-		return who.Account
+		return subscriptions.TemplateKey{Name: g.name, Author: who.Principal(), Account: who.Account}
 	}
-	return ""
+	return subscriptions.TemplateKey{Name: g.name}
 }
 
-// template merges the templates that apply to the client. Those of other accounts apply to a topic if their authors could
-// have created its subscription themselves.
+func (g ShareGroup) configurableBy(who *access.Caller, topic string) bool {
+	return who.Rights.MayConsumeAs(topic, g.name) && who.Rights.MayChangeSubscription(kafkaaccess.AlterConfigs, topic, g.name)
+}
+
+func (g ShareGroup) configures(topic string) bool { return g.configurableBy(g.p.who.Load(), topic) }
+
+// template merges the templates whose authors may set the policy of the group's subscription on a topic. Without a topic,
+// it merges those of the administrators and the client.
 func (g ShareGroup) template(topic string) map[string]string {
 	b, merged := g.p.b, map[string]string{}
-	others := slices.DeleteFunc(b.registry.Templates(g.name), func(text string) bool {
+	texts := slices.DeleteFunc(b.registry.Templates(g.name), func(text string) bool {
 		author := parseTemplate(text).Get(authorField)
 		if author == "" || topic == "" {
 			return true
 		}
 		who, err := b.gate.Admit(access.Relayed(author))
-		return err != nil || !who.Rights.MayConsumeAs(topic, g.name)
+		return err != nil || !g.configurableBy(who, topic)
 	})
-	for _, text := range append(others, b.registry.Template(g.name, ""), b.registry.Template(g.name, g.account())) {
+	texts = append(texts, b.registry.Template(subscriptions.TemplateKey{Name: g.name}))
+	if topic == "" || g.configures(topic) {
+		texts = append(texts, b.registry.Template(g.ownTemplate()))
+	}
+	for _, text := range texts {
 		for key, values := range parseTemplate(text) {
 			merged[key] = values[0]
 		}
@@ -86,7 +102,7 @@ func (g ShareGroup) Settings() map[string]string {
 	return set
 }
 
-// Configure changes keys in the client's template, and in the policies of the subscriptions that the client may consume.
+// Configure changes keys in the client's template, and in the policies of the subscriptions that the client may configure.
 // A nil value resets a key.
 func (g ShareGroup) Configure(ctx context.Context, edits map[string]*string, validateOnly bool) (err error) {
 	if err := cmp.Or(g.p.b.cfg.StoresSettings(), g.p.confirmRights(ctx)); err != nil {
@@ -103,11 +119,15 @@ func (g ShareGroup) Configure(ctx context.Context, edits map[string]*string, val
 			return err
 		}
 	}
+	own := g.ownTemplate()
+	if len(own.Author) > maxAuthorBytes {
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the names of the client's identities exceed %d bytes", maxAuthorBytes)
+	}
 	changes, err := g.policyChanges(edits)
 	if err != nil || validateOnly {
 		return err
 	}
-	err = g.p.b.registry.ChangeTemplate(ctx, g.name, g.account(), func(text string) string {
+	err = g.p.b.registry.ChangeTemplate(ctx, own, func(text string) string {
 		values := parseTemplate(text)
 		values.Del(authorField)
 		for key, value := range edits {
@@ -115,8 +135,8 @@ func (g ShareGroup) Configure(ctx context.Context, edits map[string]*string, val
 				values.Set(key, *value)
 			}
 		}
-		if len(values) > 0 && g.account() != "" {
-			values.Set(authorField, g.p.who.Load().Identity)
+		if len(values) > 0 && own.Author != "" {
+			values.Set(authorField, own.Author)
 		}
 		return values.Encode()
 	})
@@ -143,7 +163,7 @@ func (g ShareGroup) policyChanges(edits map[string]*string) (changes []wire.Subs
 			return nil, protocol.Errorf(protocol.CodeInvalidConfig, "create the dead-letter topic %s first", to)
 		}
 	}
-	for _, t := range g.topics(g.consumes) {
+	for _, t := range g.topics(g.configures) {
 		old, _ := g.p.b.registry.CachedPolicy(t.ID, g.name)
 		policy := old
 		for key, value := range values {
@@ -164,6 +184,6 @@ func (g ShareGroup) policyChanges(edits map[string]*string) (changes []wire.Subs
 }
 
 func (g ShareGroup) checkPolicy(topic protocol.TopicID, policy *wire.Policy) error {
-	return cmp.Or(g.p.checkPolicyRequest(&wire.SubscriptionPolicy{Topic: topic, Subscription: g.name, Set: policy}),
+	return cmp.Or(g.p.checkSubscription(topic, g.name), g.p.checkDeadLetterTopic(policy),
 		g.p.b.checkShared(topic, policy), g.p.b.queues.CheckPolicy(topic, g.name, policy))
 }

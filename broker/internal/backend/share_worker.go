@@ -54,8 +54,14 @@ func (s *shareSession) openWorker(ctx context.Context, t *wire.TopicInfo) (*shar
 	if !protocol.ValidName(o.Worker) {
 		o.Worker = "share-consumer"
 	}
-	o.From, o.Policy = s.initial(t)
-	grant, err := s.p.Work(o)
+	if o.From, o.Policy = s.initial(t); o.Policy != nil && !s.p.b.registry.Exists(t.ID, s.name) {
+		if err := s.declare(ctx, t.ID, o.Policy); err != nil {
+			s.p.auditGroupRefusal("share_group", s.name, &err)
+			return nil, err
+		}
+		o.Policy = nil // the record has it, unless somebody else has created the subscription meanwhile
+	}
+	grant, err := s.p.work(o)
 	if err != nil {
 		return nil, err
 	}

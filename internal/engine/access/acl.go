@@ -68,9 +68,10 @@ func (r *Rights) MayUseTransactionalID(id string) bool {
 		slices.ContainsFunc(r.rules, func(rule wire.Rule) bool { return allows(rule, protocol.RolePublish, "") })
 }
 
-// MayDeleteSubscription reports whether a client that may consume a subscription may also delete it.
-func (r *Rights) MayDeleteSubscription(topic, subscription string) bool {
-	return r.all || r.HasACL(kafkaaccess.Delete, kafkaaccess.Group, subscription) ||
+// MayChangeSubscription reports whether a client that may consume a subscription may also delete it (Delete) or set its
+// policy (AlterConfigs). The role consume allows both, but the ACL to read allows neither.
+func (r *Rights) MayChangeSubscription(o kafkaaccess.Operation, topic, subscription string) bool {
+	return r.all || r.HasACL(o, kafkaaccess.Group, subscription) ||
 		r.find(topic, func(rule wire.Rule) bool { return allows(rule, protocol.RoleConsume, subscription) })
 }
 
@@ -80,7 +81,7 @@ func (r *Rights) MayOnOffsets(o kafkaaccess.Operation, topic, group string) bool
 	case kafkaaccess.Describe:
 		return r.observes || r.MayConsumeAs(topic, group) || r.HasACL(o, kafkaaccess.Group, group) && r.Sees(topic)
 	case kafkaaccess.Delete:
-		return r.May(protocol.RoleConsume, topic, "") && r.MayDeleteSubscription(topic, asSubscription(group))
+		return r.May(protocol.RoleConsume, topic, "") && r.MayChangeSubscription(o, topic, asSubscription(group))
 	}
 	return r.MayConsumeAs(topic, group)
 }

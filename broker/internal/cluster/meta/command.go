@@ -36,7 +36,7 @@ const (
 	kindSetIdentity     commandKind = 15 // request, name, revision that it was made for, identity as package wire encodes it
 	kindSwitchAccess    commandKind = 16 // on
 	kindSetStrict       commandKind = 17 // on
-	kindSetSubscription commandKind = 18 // request, topic, remove, name, revision that it was made for, partitions, shared, policy
+	kindSetSubscription commandKind = 18 // request, topic, remove, name, revision that it was made for, partitions, shared, policy, optionally share group
 	kindSetSession      commandKind = 19 // request, action, now ms, id, owner, data, expires ms, deadline ms
 	kindSetMQTTMapping  commandKind = 20 // broker, now ms, default topic, [rule, ...]
 	kindKeepBoth        commandKind = 21 // move
@@ -538,8 +538,8 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 		}
 		return switchFields
 	case kindSetSubscription:
-		c.subscription = d.setSubscription()
-		return setSubscriptionFields
+		c.subscription = d.setSubscription(n - setSubscriptionFields)
+		return max(n, setSubscriptionFields)
 	case kindSetMQTTMapping:
 		c.mapping = d.setMQTTMapping()
 		return setMQTTMappingFields

@@ -19,6 +19,8 @@ type Subscription struct {
 	Partitions int
 	Shared     bool
 	Policy     string // an encoded wire.Policy, which replicas do not interpret; "": none was set
+	// ShareGroup is set if a Kafka share group has created the subscription, which is possible from LevelSafeguards on.
+	ShareGroup bool
 
 	revision uint64 // version of the image that last changed it
 }
@@ -185,39 +187,53 @@ const (
 	setSubscriptionFields = 3 + subscriptionFields
 )
 
+// optionalFields counts the fields that are written only if they are set, so that lower levels keep their format.
+func (s *Subscription) optionalFields() int {
+	if s.ShareGroup {
+		return 1
+	}
+	return 0
+}
+
 func (e *encoder) subscription(s *Subscription) {
 	e.str(s.Name)
 	e.uint(s.revision)
 	e.uint(uint64(s.Partitions))
 	e.bool(s.Shared)
 	e.bytes(append([]byte{}, s.Policy...))
-}
-
-func (d *decoder) subscription() Subscription {
-	return Subscription{
-		Name: d.str(protocol.MaxNameBytes), revision: d.uint(), Partitions: int(d.uintMax(protocol.MaxPartitions)),
-		Shared: d.bool(), Policy: d.str(maxPolicyBytes),
+	if s.ShareGroup {
+		e.bool(true)
 	}
 }
 
+// subscription also consumes the extra fields that follow the required ones.
+func (d *decoder) subscription(extra int) Subscription {
+	s := Subscription{
+		Name: d.str(protocol.MaxNameBytes), revision: d.uint(), Partitions: int(d.uintMax(protocol.MaxPartitions)),
+		Shared: d.bool(), Policy: d.str(maxPolicyBytes), ShareGroup: extra > 0 && d.bool(),
+	}
+	d.rest(extra - 1)
+	return s
+}
+
 func (e *encoder) setSubscription(r *setSubscription) {
-	e.head(kindSetSubscription, setSubscriptionFields)
+	e.head(kindSetSubscription, setSubscriptionFields+r.optionalFields())
 	e.uint(r.request)
 	e.uint(uint64(r.topic))
 	e.bool(r.remove)
 	e.subscription(&r.Subscription)
 }
 
-func (d *decoder) setSubscription() *setSubscription {
-	return &setSubscription{request: d.uint(), topic: protocol.TopicID(d.uint()), remove: d.bool(), Subscription: d.subscription()}
+func (d *decoder) setSubscription(extra int) *setSubscription {
+	return &setSubscription{request: d.uint(), topic: protocol.TopicID(d.uint()), remove: d.bool(), Subscription: d.subscription(extra)}
 }
 
-// subscriptions writes [[topic, name, revision, partitions, shared, policy], ...] by topic and name.
+// subscriptions writes [[topic, name, revision, partitions, shared, policy, optionally share group], ...] by topic and name.
 func (w *snapshotWriter) subscriptions(im *Image) {
 	w.array(im.subscriptionCount)
 	for _, topic := range slices.Sorted(maps.Keys(im.subscriptions)) {
 		for _, s := range im.subscriptions[topic] {
-			w.array(1 + subscriptionFields)
+			w.array(1 + subscriptionFields + s.optionalFields())
 			w.uint(uint64(topic))
 			w.subscription(&s)
 			w.piece(false)
@@ -227,8 +243,7 @@ func (w *snapshotWriter) subscriptions(im *Image) {
 
 func (d *snapshotReader) addSubscription(im *Image) {
 	extra := d.fields(1 + subscriptionFields)
-	topic, s := protocol.TopicID(d.uint()), d.subscription()
-	d.rest(extra)
+	topic, s := protocol.TopicID(d.uint()), d.subscription(extra)
 	all := im.subscriptions[topic]
 	if !im.holdsSubscriptions(topic) || len(all) > 0 && all[len(all)-1].Name >= s.Name {
 		d.fail("subscription %q of topic %d has no topic or is out of order", s.Name, topic)

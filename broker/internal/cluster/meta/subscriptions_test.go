@@ -95,3 +95,25 @@ func TestTemplatesNeedTheirLevelAndSurviveASnapshot(t *testing.T) {
 	template, _ := loaded.image.Subscription(Templates, "key")
 	require.Equal(t, "text", template.Policy)
 }
+
+func TestTheOriginOfASubscriptionIsStored(t *testing.T) {
+	s, words := governedState(), []SupportedLevels{{1, Understood()}, {2, Understood()}, {3, Understood()}}
+	s.apply(&command{raise: &raiseLevel{level: LevelSafeguards, words: words}})
+	created := s.apply(&command{create: &wire.CreateTopic{Name: "jobs", Partitions: 1, Replicas: 1}})
+	topic, want := protocol.TopicID(created.a), map[string]bool{"kafka": true, "native": false}
+	for name, origin := range want {
+		set := &setSubscription{topic: topic, Subscription: Subscription{Name: name, Shared: true, ShareGroup: origin}}
+		c, err := decodeCommand((&command{subscription: set}).encode())
+		require.NoError(t, err)
+		require.Zero(t, s.setSubscription(c.subscription).code)
+	}
+	var buf bytes.Buffer
+	require.NoError(t, saveSnapshot(&buf, s, nil))
+	loaded, err := loadSnapshot(&buf, nil)
+	require.NoError(t, err)
+	for name, origin := range want {
+		sub, found := loaded.image.Subscription(topic, name)
+		require.True(t, found)
+		require.Equal(t, origin, sub.ShareGroup)
+	}
+}

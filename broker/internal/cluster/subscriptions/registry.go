@@ -244,7 +244,7 @@ func (r *Registry) Remove(ctx context.Context, topic protocol.TopicID, name stri
 func (r *Registry) Unshare(ctx context.Context, topic protocol.TopicID, name string) error {
 	k := key{topic, name}
 	err := r.reset(ctx, k, func(rec *meta.Subscription, found bool) bool {
-		rec.Shared, rec.Policy = false, ""
+		rec.Shared, rec.ShareGroup, rec.Policy = false, false, ""
 		return found
 	})
 	rec, found := r.record(k)

@@ -13,19 +13,24 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// A template holds an account's settings for the subscriptions of a name that do not exist yet. Its text is opaque here.
-// Its key consists of two hashes, because a name and an account together may be longer than a name.
-func templateKey(name, account string) string { return digest(name) + digest(account) }
+// TemplateKey names a template, which holds an author's settings for the subscriptions of a name that do not exist yet.
+// Its text is opaque here, and it counts against the author's account.
+type TemplateKey struct{ Name, Author, Account string }
+
+// recordName consists of hashes, because the parts together may be longer than a name.
+func (k TemplateKey) recordName() string {
+	return digest(k.Name) + digest(k.Author) + digest(k.Account)
+}
 
 func digest(s string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(s))) }
 
-// Template returns an account's template for a name, or "".
-func (r *Registry) Template(name, account string) string {
-	rec, _ := r.record(key{meta.Templates, templateKey(name, account)})
+// Template returns the text of a template, or "".
+func (r *Registry) Template(k TemplateKey) string {
+	rec, _ := r.record(key{meta.Templates, k.recordName()})
 	return rec.Policy
 }
 
-// Templates returns the templates of all accounts for a name.
+// Templates returns the templates of all authors for a name.
 func (r *Registry) Templates(name string) (all []string) {
 	prefix := digest(name)
 	for _, rec := range r.records(meta.Templates) {
@@ -36,24 +41,24 @@ func (r *Registry) Templates(name string) (all []string) {
 	return all
 }
 
-// ChangeTemplate replaces an account's template by the result of change, which may be called several times. The empty
+// ChangeTemplate replaces a template by the result of change, which may be called several times. The empty
 // text deletes it.
-func (r *Registry) ChangeTemplate(ctx context.Context, name, account string, change func(string) string) error {
+func (r *Registry) ChangeTemplate(ctx context.Context, k TemplateKey, change func(string) string) error {
 	if err := r.Require(); err != nil {
 		return err
 	}
-	if account != "" && r.Template(name, account) == "" && change("") != "" {
-		all, suffix, own := r.records(meta.Templates), digest(account), 1
+	if k.Account != "" && r.Template(k) == "" && change("") != "" {
+		all, suffix, own := r.records(meta.Templates), digest(k.Account), 1
 		for _, rec := range all {
 			if strings.HasSuffix(rec.Name, suffix) {
 				own++
 			}
 		}
-		if err := access.CheckReserve(account, "configured share groups", own, len(all)+1, meta.MaxTemplates); err != nil {
+		if err := access.CheckReserve(k.Account, "configured share groups", own, len(all)+1, meta.MaxTemplates); err != nil {
 			return err
 		}
 	}
-	return retriable(r.cfg.Store.ChangeSubscription(ctx, meta.Templates, templateKey(name, account),
+	return retriable(r.cfg.Store.ChangeSubscription(ctx, meta.Templates, k.recordName(),
 		func(rec *meta.Subscription, _ bool) bool {
 			rec.Policy = change(rec.Policy)
 			return rec.Policy != ""
@@ -87,7 +92,27 @@ func (r *Registry) CachedPolicy(topic protocol.TopicID, name string) (policy wir
 	return policy, rec.Shared
 }
 
-// Declare records a shared subscription before it has cursors, unless it has a record. It refuses an exclusive one.
+// CreatedByShareGroup reports whether Declare has created a subscription. A record that had to be restored from the
+// cursors no longer says so.
+func (r *Registry) CreatedByShareGroup(topic protocol.TopicID, name string) bool {
+	rec, _ := r.record(key{topic, name})
+	return rec.ShareGroup
+}
+
+// Exists reports whether a subscription has a record, or a cursor on a partition that is led here.
+func (r *Registry) Exists(topic protocol.TopicID, name string) bool {
+	if _, found := r.record(key{topic, name}); found || !r.enabled() {
+		return found
+	}
+	for _, p := range r.ledPartitions(topic) {
+		if _, exists := p.Cursor(name); exists {
+			return true
+		}
+	}
+	return false
+}
+
+// Declare records a share group's subscription before it has cursors, unless it has a record. It refuses an exclusive one.
 func (r *Registry) Declare(ctx context.Context, topic protocol.TopicID, name string, policy *wire.Policy) error {
 	if err := r.Require(); err != nil {
 		return err
@@ -95,7 +120,7 @@ func (r *Registry) Declare(ctx context.Context, topic protocol.TopicID, name str
 	var shared bool
 	err := r.cfg.Store.ChangeSubscription(ctx, topic, name, func(rec *meta.Subscription, found bool) bool {
 		if !found {
-			rec.Shared, rec.Policy = true, string(policy.Append(nil))
+			rec.Shared, rec.ShareGroup, rec.Policy = true, true, string(policy.Append(nil))
 		}
 		shared = rec.Shared
 		return true

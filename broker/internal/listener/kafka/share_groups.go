@@ -154,13 +154,14 @@ func (c *conn) shareGroupDescribe(ctx context.Context, req *kmsg.ShareGroupDescr
 }
 
 // listAllGroups adds the share groups to listGroups. Clients index the list by name, so a consumer group in it hides a
-// share group of the same name.
+// share group of the same name. Native work queues appear only if the client asks for the type, because many tools take
+// every name of an unfiltered list for a consumer group.
 func (c *conn) listAllGroups(ctx context.Context, req *kmsg.ListGroupsRequest) *kmsg.ListGroupsResponse {
 	resp := c.listGroups(ctx, req)
 	if resp.ErrorCode != 0 || !passesFilter(req.TypesFilter, shareGroupType) || c.server.cfg.StoresSettings() != nil {
 		return resp
 	}
-	groups, err := c.principal.ListShareGroups()
+	groups, err := c.principal.ListShareGroups(len(req.TypesFilter) > 0)
 	if err != nil {
 		return &kmsg.ListGroupsResponse{Version: req.Version, ErrorCode: kerr.CoordinatorLoadInProgress.Code}
 	}
@@ -193,6 +194,9 @@ func (c *conn) deleteAnyGroups(ctx context.Context, req *kmsg.DeleteGroupsReques
 		}
 		catchUp()
 		g, err := c.emptyShareGroup(kafkaaccess.Delete, out.Group)
+		if errors.Is(err, &protocol.Error{Code: protocol.CodeInvalidName}) { // only a consumer group could have the name
+			continue
+		}
 		if err == nil {
 			err = g.Delete(ctx)
 		}
