@@ -32,10 +32,17 @@ func (im *Importer) copyAccess(ctx context.Context, dryRun bool) error {
 	if im.o.SkipAccess {
 		return nil
 	}
-	all, a := users{}, im.target.Admin()
+	all := users{}
 	if err := errors.Join(im.readACLs(ctx, all), im.readQuotas(ctx, all), im.readScramUsers(ctx, all)); err != nil {
 		return fmt.Errorf("read Kafka's ACLs, quotas and users, which --skip-access leaves out: %w", err)
 	}
+	return im.addUsers(ctx, all, dryRun)
+}
+
+// addUsers changes only the identities that cannot log in yet. The others are managed here: their rights may have been
+// revoked since the last start, or they may only share their name with a user of Kafka.
+func (im *Importer) addUsers(ctx context.Context, all users, dryRun bool) error {
+	a := im.target.Admin()
 	existing, err := a.Access(ctx)
 	if err != nil {
 		return err
@@ -44,6 +51,15 @@ func (im *Importer) copyAccess(ctx context.Context, dryRun bool) error {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		change := all[name]
 		i := slices.IndexFunc(existing.Identities, func(id client.Identity) bool { return id.Name == name })
+		if i >= 0 && len(existing.Identities[i].Credentials) > 0 {
+			im.printf("user %s can already log in here, so its rights and quota are not changed", name)
+			for _, rule := range change.Grant {
+				if !slices.Contains(existing.Identities[i].Rules, rule) {
+					im.printf("warning: user %s has this right only in Kafka: %v %s", name, rule.Role, rule.Topics)
+				}
+			}
+			continue
+		}
 		change.Create, change.DryRun = i < 0, dryRun
 		if _, err := a.ChangeIdentity(ctx, name, *change); isFatal(err) && !errors.Is(err, client.ErrForbidden) {
 			im.printf("warning: user %s is not copied: %v", name, err)
@@ -58,9 +74,8 @@ func (im *Importer) copyAccess(ctx context.Context, dryRun bool) error {
 		if i >= 0 {
 			text += ", for the identity that exists"
 		}
-		if im.printf("user %s: %s", name, text); i < 0 || len(existing.Identities[i].Credentials) == 0 {
-			withoutLogin = append(withoutLogin, name)
-		}
+		im.printf("user %s: %s", name, text)
+		withoutLogin = append(withoutLogin, name)
 	}
 	if len(withoutLogin) > 0 {
 		im.printf("These users need a password (`trunkline access set-password`) or another credential: %s", strings.Join(withoutLogin, " "))
