@@ -232,6 +232,12 @@ func (a *Admin) CreateTopic(ctx context.Context, name string, spec TopicSpec) (*
 // DeleteTopic deletes a topic and its data. Its producers and subscriptions fail with [ErrTopicNotFound], even if the
 // name is reused.
 func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
+	// A broker that lags may know an earlier topic of this name, whose deletion would succeed without any effect.
+	a.c.cluster.Hold(name)
+	defer a.c.cluster.Release(name)
+	if err := a.c.cluster.RefreshAll(ctx, name); err != nil {
+		return fmt.Errorf("trunkline: delete topic %q: %w", name, a.c.closedOr(err))
+	}
 	t, err := a.c.cluster.Topic(ctx, name)
 	if err != nil {
 		return fmt.Errorf("trunkline: delete topic %q: %w", name, a.c.closedOr(err))
