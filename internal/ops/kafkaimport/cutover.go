@@ -45,7 +45,11 @@ func (im *Importer) Cutover(ctx context.Context, quiet time.Duration) error {
 		if err := each(topics, (*partition).requireUnwritten); err != nil {
 			return false, err
 		}
-		return true, each(closed, func(p *partition) error { return im.compare(ctx, p) })
+		err := each(closed, func(p *partition) error { return im.compare(ctx, p) })
+		if isFatal(err) { // A producer that still writes explains a difference, and the copy need not be deleted.
+			err = cmp.Or(im.refresh(ctx, topics), each(topics, (*partition).requireUnwritten), err)
+		}
+		return true, err
 	})
 	if err != nil {
 		return err
