@@ -150,7 +150,7 @@ func (s *side) surplus(offset int64) error {
 	return fatalf("only %s has the record at offset %d: %s", s.name, offset, startAgain)
 }
 
-// note takes in the current record of a side.
+// note tracks whether the other side lacks the current record of s.
 func (c *comparison) note(s *side, matched bool) error {
 	switch key := maphash.Bytes(c.seed, s.record.Key); {
 	case !c.compacted && !matched:
