@@ -31,19 +31,21 @@ type securedKafka struct {
 }
 
 func simulateSecuredKafka(t *testing.T, test func(*securedKafka)) {
-	simulateKafka(t, func(t *testing.T) {
-		p := newClusterWith(t, 1, func(c Config) Config {
-			c.Kafka.Listen, c.MQTT.Listen = "127.0.0.1:0", "127.0.0.1:0"
-			return withAccessControl(c)
-		})
-		p.awaitIdentities(1)
-		s := &securedKafka{T: t, b: p.brokers[1], logged: p.log.count}
-		native, kafka := s.login(string(p.localTokenOf(1)))
-		s.native, s.kafka = native.Admin(), kadm.NewClient(kafka)
-		_, err := s.kafka.CreateTopic(t.Context(), 1, 1, nil, "calls")
-		require.NoError(t, err)
-		test(s)
+	simulateKafka(t, func(t *testing.T) { test(newSecuredKafka(t)) })
+}
+
+func newSecuredKafka(t *testing.T) *securedKafka {
+	p := newClusterWith(t, 1, func(c Config) Config {
+		c.Kafka.Listen, c.MQTT.Listen = "127.0.0.1:0", "127.0.0.1:0"
+		return withAccessControl(c)
 	})
+	p.awaitIdentities(1)
+	s := &securedKafka{T: t, b: p.brokers[1], logged: p.log.count}
+	native, kafka := s.login(string(p.localTokenOf(1)))
+	s.native, s.kafka = native.Admin(), kadm.NewClient(kafka)
+	_, err := s.kafka.CreateTopic(t.Context(), 1, 1, nil, "calls")
+	require.NoError(t, err)
+	return s
 }
 
 func (s *securedKafka) login(token string, opts ...kgo.Opt) (*client.Client, *kgo.Client) {

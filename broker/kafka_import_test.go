@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
 	"github.com/trunkline/trunkline/internal/ops/kafkaimport"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // runImportTest imports from a second cluster, which stands in for Kafka. `make kafka-import` uses the real one.
@@ -29,15 +30,17 @@ func runImportTest(t *testing.T, settings string, test func(source, target *tabl
 		target := &tableTest{T: source.T, ctx: source.ctx, p: p, native: p.sdk(source.ctx)}
 		defer target.native.Close(source.ctx)
 		target.kafka = target.client()
-		test(source, target, func(o kafkaimport.Options) *kafkaimport.Importer {
-			o.Source = kafkaimport.Source{Brokers: []string{source.p.any().KafkaAddr()}, Dial: host.Network.DialContext}
-			o.Out, o.SkipAccess = cmp.Or(o.Out, source.Output()), true
-			im, err := kafkaimport.New(target.native, o)
-			require.NoError(source, err)
-			source.Cleanup(im.Close)
-			return im
-		})
+		test(source, target, func(o kafkaimport.Options) *kafkaimport.Importer { return source.importer(target.native, o) })
 	})
+}
+
+func (x *tableTest) importer(target *client.Client, o kafkaimport.Options) *kafkaimport.Importer {
+	o.Source = kafkaimport.Source{Brokers: []string{x.p.any().KafkaAddr()}, Dial: host.Network.DialContext}
+	o.Out, o.SkipAccess = cmp.Or(o.Out, x.Output()), true
+	im, err := kafkaimport.New(target, o)
+	require.NoError(x, err)
+	x.Cleanup(im.Close)
+	return im
 }
 
 func TestKafkaImportServesEveryReader(t *testing.T) {
@@ -180,7 +183,6 @@ func TestKafkaImportStopsCompactingWhenTheSourceDoes(t *testing.T) {
 		go func() { followed <- follower.Run(x.ctx) }()
 		time.Sleep(time.Second)
 		source.configure("cleanup.policy=delete")
-		time.Sleep(31 * time.Second)
 		for range 3 {
 			source.write(source.kafka, "a=1")
 			time.Sleep(5 * time.Second)
@@ -231,5 +233,54 @@ func TestKafkaCutoverWarnsOfAGroupsOtherTopics(t *testing.T) {
 		}
 		require.Contains(x, cutOver("records"), `group "billing" has offsets on other too`)
 		require.NotContains(x, cutOver("other"), "warning: group")
+	})
+}
+
+func TestKafkaCutoverRewindsNoGroup(t *testing.T) {
+	runImportTest(t, "retention.ms=-1", func(source, x *tableTest, importer func(kafkaimport.Options) *kafkaimport.Importer) {
+		commit := func(on *tableTest, group string, at int64) {
+			offsets := kadm.OffsetsList{{Topic: "records", At: at, LeaderEpoch: -1}}
+			require.NoError(x, kadm.NewClient(on.kafka).CommitAllOffsets(x.ctx, group, offsets.Offsets()))
+		}
+		im := importer(kafkaimport.Options{Once: true})
+		source.write(source.kafka, "a=1 b=1 c=1")
+		require.NoError(x, im.Run(x.ctx))
+		commit(source, "ahead", 2)
+		commit(source, "behind", 2)
+		commit(x, "ahead", 3)
+		commit(x, "behind", 1)
+		require.ErrorContains(x, im.Cutover(x.ctx, 0), `"ahead" has committed offset 3 on records/0 here, but only 2 in Kafka`)
+
+		_, err := kadm.NewClient(source.kafka).DeleteGroup(x.ctx, "ahead")
+		require.NoError(x, err)
+		require.NoError(x, im.Cutover(x.ctx, 0))
+		offsets, err := x.native.Admin().GroupOffsets(x.ctx, "records")
+		require.NoError(x, err)
+		require.Equal(x, []client.GroupOffset{{Group: "ahead", Offset: 3}, {Group: "behind", Offset: 2}}, offsets["records"])
+	})
+}
+
+func TestImportedGroupsContinueUnderAccessControl(t *testing.T) {
+	runTableTest(t, 1, "retention.ms=-1", func(source *tableTest) {
+		s, ctx := newSecuredKafka(source.T), source.ctx
+		source.write(source.kafka, "a=1 b=1")
+		users := map[string][]client.Rule{
+			"acl":    aclRules("read:topic:records read:group:acl"),
+			"role":   {{Role: protocol.RoleConsume, Topics: "records"}},
+			"tenant": {{Role: protocol.RoleManage, Topics: "tenant.*"}, {Role: protocol.RoleManage, Topics: "records"}},
+		}
+		for group := range users {
+			offsets := kadm.OffsetsList{{Topic: "records", At: 1, LeaderEpoch: -1}}
+			require.NoError(s, kadm.NewClient(source.kafka).CommitAllOffsets(ctx, group, offsets.Offsets()))
+		}
+		mover, _ := s.login(s.user("mover", client.Rule{Role: protocol.RoleAdminister}))
+		require.NoError(s, source.importer(mover, kafkaimport.Options{}).Cutover(ctx, 0))
+		for name, rules := range users {
+			_, consumer := s.login(s.user(name, rules...), kgo.ConsumerGroup(name), kgo.ConsumeTopics("records"))
+			fetched := consumer.PollFetches(ctx)
+			require.NoError(s, fetched.Err(), name)
+			require.EqualValues(s, 1, fetched.Records()[0].Offset, name)
+			require.NoError(s, consumer.CommitUncommittedOffsets(ctx), name)
+		}
 	})
 }

@@ -13,7 +13,7 @@ const (
 	ImportDescribe ImportAction = iota // changes nothing
 	ImportBegin                        // reserves an empty partition for the source
 	ImportAppend                       // appends Batches, and deletes the records below Start
-	ImportFinish                       // opens the partition to other writers, for good
+	ImportFinish                       // opens the partition to other writers permanently
 )
 
 // ImportPhase says how far the import of a partition has come.

@@ -3,6 +3,7 @@ package kafkaimport
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -30,6 +31,10 @@ func (im *Importer) round(ctx context.Context, topics []*topic) (err error) {
 	if err := im.refresh(ctx, topics); err != nil {
 		return err
 	}
+	// The copy must not compact records that were written after Kafka had stopped compacting. The settings are therefore
+	// read after the offsets, beyond which decode does not go.
+	compacted := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.compacted || t.lag() == 0 })
+	im.followSettings(ctx, compacted)
 	for _, t := range topics {
 		if !t.prepared {
 			err = worst(err, im.prepare(ctx, t))

@@ -37,7 +37,7 @@ func (im *Importer) Cutover(ctx context.Context, quiet time.Duration) error {
 	}
 	quietUntil := time.Now().Add(quiet)
 	// An interrupted cutover that has opened a partition has done all the rest, and applications may have moved on since.
-	closed := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return slices.ContainsFunc(t.partitions, (*partition).finished) })
+	closed := slices.DeleteFunc(slices.Clone(topics), (*topic).opened)
 	err = im.repeat(ctx, false, func() (bool, error) {
 		if err := im.round(ctx, topics); err != nil || slices.ContainsFunc(topics, (*topic).belowGoal) {
 			return false, err
@@ -142,12 +142,41 @@ func (im *Importer) requireQuiet(ctx context.Context, topics []*topic, before gr
 				return false, fatalf("the committed offsets or the partitions of %s are still changing in Kafka: stop its consumers", t.name)
 			}
 		}
-		return true, each(topics, (*partition).requireUnwritten)
+		if err := each(topics, (*partition).requireUnwritten); err != nil {
+			return false, err
+		}
+		return true, im.requireNoRewind(ctx, topics, offsets)
 	})
 	for _, t := range topics {
 		t.quiet = err == nil
 	}
 	return offsets, err
+}
+
+// requireNoRewind fails if a group has read further in a copy than in Kafka. Only the user knows whether that was a
+// rehearsal, whose offsets would skip records, or an application that has moved early, for which Kafka's would repeat them.
+func (im *Importer) requireNoRewind(ctx context.Context, topics []*topic, offsets groupOffsets) error {
+	for _, t := range topics {
+		source := offsets[t.name]
+		if len(source) == 0 || len(t.begun()) == 0 || t.opened() {
+			continue
+		}
+		here, err := im.target.Admin().GroupOffsets(ctx, t.name)
+		if err != nil {
+			return err
+		}
+		for _, o := range here[t.name] {
+			if i, found := slices.BinarySearchFunc(source, o, byGroupAndPartition); found && o.Offset > source[i].Offset {
+				return fatalf("group %q has committed offset %d on %s/%d here, but only %d in Kafka: delete its offsets on the side "+
+					"that should not count, with kafka-consumer-groups.sh --delete-offsets", o.Group, o.Offset, t.name, o.Partition, source[i].Offset)
+			}
+		}
+	}
+	return nil
+}
+
+func byGroupAndPartition(a, b client.GroupOffset) int {
+	return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Partition, b.Partition))
 }
 
 // groupOffsets holds committed offsets by topic, sorted by group and partition.
@@ -184,9 +213,7 @@ func (im *Importer) readGroups(ctx context.Context, topics []*topic) (kadm.Liste
 		}
 	}
 	for _, all := range offsets {
-		slices.SortFunc(all, func(a, b client.GroupOffset) int {
-			return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Partition, b.Partition))
-		})
+		slices.SortFunc(all, byGroupAndPartition)
 	}
 	return groups, offsets, nil
 }

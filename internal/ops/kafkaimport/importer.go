@@ -152,7 +152,7 @@ func each(topics []*topic, f func(*partition) error) error {
 	return failure
 }
 
-// repeat calls a step until it is done or fails for good.
+// repeat calls a step until it is done or has a fatal error.
 func (im *Importer) repeat(ctx context.Context, forever bool, step func() (done bool, err error)) error {
 	var failingSince, warned time.Time
 	for {
@@ -232,10 +232,9 @@ func (im *Importer) rediscover(ctx context.Context, topics []*topic) ([]*topic, 
 	if err != nil {
 		return topics, err
 	}
-	if running := unfinished(topics); len(running) > 0 {
-		err = worst(im.noticeCutovers(ctx, running), im.followSettings(ctx, running))
-	}
-	return append(topics, added...), err
+	running := unfinished(topics)
+	im.followSettings(ctx, running)
+	return append(topics, added...), im.noticeCutovers(ctx, running)
 }
 
 func unfinished(topics []*topic) []*topic {

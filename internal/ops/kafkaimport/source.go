@@ -133,6 +133,8 @@ func (im *Importer) decode(ctx context.Context, p *partition, from int64, raw *k
 		return fetched{next: p.stable, epoch: -1}, nil
 	case next <= from:
 		return fetched{}, errNoProgress
+	case next > p.stable && p.topic.compacted:
+		next, got.Records = p.stable, slices.DeleteFunc(got.Records, func(r *kgo.Record) bool { return r.Offset >= p.stable })
 	}
 	return fetched{got.Records, next, epochBefore(raw.RecordBatches, next)}, im.throttle(ctx, len(raw.RecordBatches))
 }

@@ -67,6 +67,9 @@ func (t *topic) finished() bool {
 	return len(t.partitions) > 0 && !slices.ContainsFunc(t.partitions, func(p *partition) bool { return !p.finished() })
 }
 
+// opened reports whether a cutover has opened at least one partition to writers.
+func (t *topic) opened() bool { return slices.ContainsFunc(t.partitions, (*partition).finished) }
+
 // begun returns the partitions up to the first one that the target is not known to have reserved.
 func (t *topic) begun() []*partition {
 	if n := slices.IndexFunc(t.partitions, func(p *partition) bool { return p.position.Phase == wire.ImportNotBegun }); n >= 0 {
@@ -138,18 +141,25 @@ func (im *Importer) discover(ctx context.Context, known []*topic) (topics []*top
 	return topics, im.repeat(ctx, false, func() (bool, error) { return true, im.refresh(ctx, topics) })
 }
 
-// followSettings makes the next round apply the settings that have changed in the source. Otherwise the copy could go on
-// compacting records that the source now keeps.
-func (im *Importer) followSettings(ctx context.Context, topics []*topic) error {
+// followSettings notes the settings that have changed in the source, so that a round applies them. A topic whose settings
+// cannot be read is not copied until the next refresh.
+func (im *Importer) followSettings(ctx context.Context, topics []*topic) {
+	if len(topics) == 0 {
+		return
+	}
 	configs, err := im.kafkaAdmin.DescribeTopicConfigs(ctx, names(topics)...)
 	for _, t := range topics {
-		if c, missing := configs.On(t.name, nil); missing == nil && c.Err == nil { // refresh reports a topic that is gone
-			before := t.settings
-			t.translate(c.Configs, im.o.Replicas)
-			t.prepared = t.prepared && t.settings == before
+		c, missing := configs.On(t.name, nil)
+		if failure := cmp.Or(err, missing, c.Err); failure != nil {
+			for _, p := range t.partitions {
+				p.err = cmp.Or(p.err, failure)
+			}
+			continue
 		}
+		before := t.settings
+		t.translate(c.Configs, im.o.Replicas)
+		t.prepared = t.prepared && t.settings == before
 	}
-	return err
 }
 
 // translate keeps the settings of the topic, and those that it inherits from Kafka's brokers if the default here may differ.
@@ -344,7 +354,7 @@ func (im *Importer) prepare(ctx context.Context, t *topic) error {
 	if err == nil {
 		err = each([]*topic{t}, func(p *partition) error { return im.step(ctx, p, wire.ImportLog{Action: wire.ImportBegin}) })
 	}
-	if err == nil && !slices.ContainsFunc(t.partitions, (*partition).finished) {
+	if err == nil && !t.opened() {
 		_, err = a.AlterTopic(ctx, t.name, client.TopicChange{KafkaSettings: t.settings})
 	}
 	t.prepared = err == nil
