@@ -57,12 +57,14 @@ func alterOperation(r wire.AlterTopic) kafkaaccess.Operation {
 	return manageOnly
 }
 
-// checkCursorChange is checkSubscription for a request that may delete cursors, or a queue's state and policy.
-func (p *Principal) checkCursorChange(id protocol.TopicID, subscription string, cursors []wire.AlterCursor) error {
-	if slices.ContainsFunc(cursors, func(c wire.AlterCursor) bool { return c.Delete || c.Exclusive }) {
-		return p.checkSubscriptionChange(kafkaaccess.Delete, id, subscription)
+// checkCursorChange is checkSubscription for a request that may delete cursors, or a queue's state and policy. In Kafka,
+// the ACL to read cannot move a group that has members either.
+func (p *Principal) checkCursorChange(r *wire.AlterSubscription) error {
+	deletes := slices.ContainsFunc(r.Cursors, func(c wire.AlterCursor) bool { return c.Delete || c.Exclusive })
+	if r.Force || deletes && !r.DryRun { // The SDK begins every seek with the dry run of a deletion.
+		return p.checkSubscriptionChange(kafkaaccess.Delete, r.Topic, r.Subscription)
 	}
-	return p.checkSubscription(id, subscription)
+	return p.checkSubscription(r.Topic, r.Subscription)
 }
 
 // checkSubscriptionChange is checkSubscription for an operation for which the ACL to read is not enough.

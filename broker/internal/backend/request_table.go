@@ -110,7 +110,7 @@ var requestTable = []requestRow{
 	},
 	row[*wire.AlterSubscription, *wire.AlteredSubscription]{
 		check: func(p *Principal, r *wire.AlterSubscription) error {
-			return p.checkCursorChange(r.Topic, r.Subscription, r.Cursors)
+			return p.checkCursorChange(r)
 		},
 		audit: func(p *Principal, r *wire.AlterSubscription) (string, bool) {
 			return p.describeTopicID(r.Topic, r.Subscription) + describeCursors(r.Cursors), !r.DryRun
