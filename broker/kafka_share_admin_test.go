@@ -64,6 +64,20 @@ func TestDeleteGroupsSparesNativeQueues(t *testing.T) {
 	})
 }
 
+func TestDeleteGroupsRefusesANameOfTwoGroups(t *testing.T) {
+	withShareGroup(t, 1, func(t *testing.T, s *shareTest) {
+		ctx, admin := t.Context(), kadm.NewClient(s.admin)
+		resetShareGroup(t, s.admin, "jobs")
+		require.NoError(t, admin.CommitAllOffsets(ctx, "g", kadm.Offsets{"jobs": {0: {Topic: "jobs", LeaderEpoch: -1}}}))
+		_, err := admin.DeleteGroup(ctx, "g")
+		require.ErrorIs(t, err, kerr.InvalidRequest)
+		require.True(t, s.hasSubscription("jobs"))
+		offsets, err := admin.FetchOffsets(ctx, "g")
+		require.NoError(t, err)
+		require.Len(t, offsets, 1)
+	})
+}
+
 func TestNativeQueuesAreListedOnlyAsShareGroups(t *testing.T) {
 	withShareGroup(t, 1, func(t *testing.T, s *shareTest) {
 		list := func(types ...string) []string {
@@ -136,6 +150,10 @@ func TestTheACLToReadChangesNoPolicy(t *testing.T) {
 		require.NoError(s, err)
 		require.NoError(s, w.Close(ctx))
 		_, err = reader.Admin().SetSubscriptionPolicy(ctx, "calls", "g", once)
+		assert.ErrorIs(s, err, client.ErrForbidden)
+		_, err = reader.Admin().SeekSubscription(ctx, "calls", "g", client.Seek{To: client.Earliest()})
+		assert.NoError(s, err)
+		_, err = reader.Admin().SeekSubscription(ctx, "calls", "g", client.Seek{To: client.Earliest(), Force: true})
 		assert.ErrorIs(s, err, client.ErrForbidden)
 		_, err = reader.Admin().UnshareSubscription(ctx, "calls", "g", false)
 		assert.ErrorIs(s, err, client.ErrForbidden)

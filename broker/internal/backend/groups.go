@@ -220,9 +220,15 @@ func (p *Principal) ListGroups(ctx context.Context) ([]GroupDescription, error) 
 	return p.b.groups.List(ctx, by)
 }
 
-// DeleteGroup is [kafkagroup.Coordinator.Delete].
+// DeleteGroup is [kafkagroup.Coordinator.Delete]. It refuses if a share group has the same name, because Kafka's request
+// does not say which is meant, and its retry would delete the other.
 func (p *Principal) DeleteGroup(ctx context.Context, name string) error {
 	by, err := p.groupUserFor(kafkaaccess.Delete, name)
+	if err == nil && len(ShareGroup{p, name}.deletable()) > 0 {
+		if _, err = p.b.groups.Describe(ctx, by, name); err == nil {
+			err = protocol.Errorf(protocol.CodeInvalidRequest, "%s is both a consumer group and a share group: delete the offsets of one instead", name)
+		}
+	}
 	if err == nil {
 		err = p.b.groups.Delete(ctx, by, name)
 	}

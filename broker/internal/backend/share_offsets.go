@@ -170,10 +170,14 @@ func (g ShareGroup) deleteCursors(ctx context.Context, id protocol.TopicID, dryR
 	return err
 }
 
+func (g ShareGroup) deletable() []ShareTopic {
+	return slices.DeleteFunc(g.topics(g.deletes), func(t ShareTopic) bool { return !g.p.b.registry.CreatedByShareGroup(t.ID, g.name) })
+}
+
 // Delete deletes the subscriptions that the group has created and the client may delete, and the client's settings for the
 // group. It spares other work queues, because the request may be meant for a consumer group of the same name.
 func (g ShareGroup) Delete(ctx context.Context) error {
-	topics := slices.DeleteFunc(g.topics(g.deletes), func(t ShareTopic) bool { return !g.p.b.registry.CreatedByShareGroup(t.ID, g.name) })
+	topics := g.deletable()
 	if len(topics) == 0 {
 		return ErrGroupNotFound
 	}
