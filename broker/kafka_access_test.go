@@ -160,6 +160,9 @@ func TestKafkaACLsGiveNoFurtherRights(t *testing.T) {
 			require.NoError(s, err)
 			require.Equal(s, want, answer.Allowed, answer.Reason)
 		}
+		w, err := app.Worker(ctx, "calls", "app")
+		require.NoError(s, err)
+		require.NoError(s, w.Close(ctx))
 		_, err = app.Admin().DeleteSubscription(ctx, "calls", "app")
 		require.ErrorIs(s, err, client.ErrForbidden)
 
