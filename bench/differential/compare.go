@@ -69,6 +69,11 @@ func (d *Difference) describe(peer string) string {
 	return b.String()
 }
 
+// blamesPeer reports whether the only difference is that the peer has broken a guarantee that Trunkline has kept.
+func (d *Difference) blamesPeer() bool {
+	return !slices.ContainsFunc(d.mismatches, func(m Mismatch) bool { return !strings.HasPrefix(m.Field, ViolationField) || m.Trunkline != Absent })
+}
+
 var listKeys = regexp.MustCompile(`\[[^]]*]`)
 
 // Kind is the same for differences that are likely to have one cause.

@@ -130,7 +130,7 @@ func (c *campaign) reportRace(name string, seq Sequence, d *Difference) {
 	delete(c.kinds, d.Kind())
 	c.mu.Unlock()
 	c.Logf("%s differed in its last step, but not in two replays:\n%s%s", name, seq, d.describe(c.suite.Peer))
-	if *duration > 0 && (c.suite.Racy == nil || !c.suite.Racy.MatchString(d.Kind())) {
+	if *duration > 0 && !d.blamesPeer() && (c.suite.Racy == nil || !c.suite.Racy.MatchString(d.Kind())) {
 		c.Fail()
 	}
 }
