@@ -33,8 +33,10 @@ type request struct {
 	TP    protocol.TopicPartition `json:"partition"`
 	// After asks a leader to readmit the asking broker's replica in a higher term than this one. 0 only asks for the state.
 	After uint64 `json:"after"`
-	// Pair asks for answer.Paired, which is costly.
+	// Pair asks for answer.Paired and answer.Learner, which are costly.
 	Pair bool `json:"pair,omitempty"`
+	// Learner is what the replica that a move adds has answered.
+	Learner raftnode.LearnerLog `json:"learner,omitzero"`
 	// Voters asks a leader that readmits the replica for answer.Voters, unless it answers Paired.
 	Voters bool `json:"voters,omitempty"`
 	// Incapable lists brokers that cannot readmit a replica. If one of them leads, the broker that is asked stands for election.
@@ -58,9 +60,10 @@ type answer struct {
 	Leads      bool   `json:"leads,omitempty"`
 	Readmitted bool   `json:"readmitted,omitempty"` // it leads in Term, which is above request.After
 
-	Voters []protocol.BrokerID `json:"voters,omitempty"`
-	Placed []placed            `json:"placed,omitempty"`
-	Report report              `json:"report,omitzero"`
+	Voters  []protocol.BrokerID `json:"voters,omitempty"`
+	Learner raftnode.LearnerLog `json:"learner,omitzero"`
+	Placed  []placed            `json:"placed,omitempty"`
+	Report  report              `json:"report,omitzero"`
 }
 
 // placed is a partition that has a replica on some broker.
@@ -123,7 +126,7 @@ func (m *Manager) Answer(ctx context.Context, from protocol.BrokerID, raw []byte
 func (m *Manager) answerPlaced(ctx context.Context, from protocol.BrokerID) (a answer, err error) {
 	node := m.parts.Node
 	if err = m.parts.Meta.Sync(ctx); err != nil {
-		if a.Paired = m.parts.Replayed() && !node.Fenced(raftnode.MetaShard) && node.Paired(raftnode.MetaShard, from); !a.Paired {
+		if a.Paired = m.parts.Replayed() && !node.Fenced(raftnode.MetaShard) && node.Paired(raftnode.MetaShard, from, raftnode.LearnerLog{}); !a.Paired {
 			return a, err
 		}
 	}
@@ -133,7 +136,10 @@ func (m *Manager) answerPlaced(ctx context.Context, from protocol.BrokerID) (a a
 
 func (m *Manager) answerState(ctx context.Context, from protocol.BrokerID, r request) answer {
 	node := m.parts.Node
-	a := answer{Fenced: node.Fenced(r.Shard), Diverged: m.cfg.Diverged(r.TP), Paired: r.Pair && node.Paired(r.Shard, from)}
+	a := answer{Fenced: node.Fenced(r.Shard), Diverged: m.cfg.Diverged(r.TP)}
+	if r.Pair {
+		a.Paired, a.Learner = node.Paired(r.Shard, from, r.Learner), node.LearnerLog(r.Shard)
+	}
 	if l, _ := node.Leader(r.Shard); l.Self && r.After != 0 && !a.Fenced && !a.Diverged {
 		term, err := node.Readmit(ctx, r.Shard, r.After)
 		var members raftnode.Membership

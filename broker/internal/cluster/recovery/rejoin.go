@@ -233,7 +233,8 @@ type group struct {
 	source protocol.BrokerID // 0: none
 	pair   bool              // the source is the other one of two voters
 	// unsure says that the voters are not known for certain. A broker that answers Paired is then the source.
-	unsure bool
+	unsure  bool
+	learner raftnode.LearnerLog // see request.Learner
 }
 
 // group returns no brokers while the replica has to wait for the metadata, and forgets a replica that is no longer placed here.
@@ -265,11 +266,24 @@ func (m *Manager) group(ctx context.Context, r *replica, k fenceRecord) (group, 
 	}
 	if p.Move != nil && p.Move.Add.Broker != 0 && p.Move.Add.Broker != m.cfg.Self {
 		g.others = append(g.others, p.Move.Add.Broker)
+		if g.unsure {
+			g.learner = m.askLearner(ctx, r, p.Move.Add.Broker)
+		}
 	}
 	if len(g.others) == 0 {
 		return g, errOnlyCopy
 	}
 	return g, nil
+}
+
+// askLearner returns the log of the replica that a move adds, if that is intact and still a learner.
+func (m *Manager) askLearner(ctx context.Context, r *replica, b protocol.BrokerID) raftnode.LearnerLog {
+	if m.cfg.Alive(b) {
+		if a, err := m.ask(ctx, b, request{Shard: r.Shard, TP: r.TP, Pair: true}); err == nil && !a.Fenced {
+			return a.Learner
+		}
+	}
+	return raftnode.LearnerLog{}
 }
 
 // placement returns the partition of a mark, if the local metadata places a replica of it here.
@@ -331,7 +345,8 @@ func (m *Manager) askAll(ctx context.Context, r *replica, g group) map[protocol.
 		}
 		wg.Go(func() {
 			a, err := m.ask(ctx, b, request{
-				Shard: r.Shard, TP: r.TP, After: r.terms[b], Pair: g.unsure, Incapable: known, Voters: g.source == 0 && m.cfg.Inherits(),
+				Shard: r.Shard, TP: r.TP, After: r.terms[b], Pair: g.unsure, Learner: g.learner, Incapable: known,
+				Voters: g.source == 0 && m.cfg.Inherits(),
 			})
 			mu.Lock()
 			defer mu.Unlock()

@@ -3,14 +3,11 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"maps"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
@@ -168,39 +165,6 @@ func (n *Node) Votes(id uint64) bool {
 func (n *Node) Empty(id uint64) bool {
 	last, ok := n.LastIndex(id)
 	return ok && last == 0
-}
-
-// Paired reports whether the only voters of a shard are the local replica and one on another broker, and the local log holds no later change of
-// the voters. Every entry that was ever committed is then in the local log. It reads the log from the last change or snapshot on.
-func (n *Node) Paired(id uint64, other protocol.BrokerID) bool {
-	s, ok := n.shard(id)
-	if !ok || !n.gate.enter() {
-		return false
-	}
-	defer n.gate.leave()
-	infos := n.shardInfo()
-	i := slices.IndexFunc(infos, func(info dragonboat.ShardInfo) bool { return info.ShardID == id })
-	if i < 0 {
-		return false
-	}
-	voters, err := brokersOf(infos[i].Replicas)
-	if err != nil || len(voters) != 2 || voters[s.self] != n.cfg.Self || !slices.Contains(slices.Collect(maps.Values(voters)), other) {
-		return false
-	}
-	log, changed := n.Log(id, s.self), false
-	ss, _, err := log.bounds()
-	if err == nil {
-		err = log.entries(max(infos[i].ConfigChangeIndex, ss.Index), func(e *pb.Entry, _ bool) bool {
-			changed = mayChangeVoters(e)
-			return !changed
-		})
-	}
-	return err == nil && !changed && ss.Membership.ConfigChangeId <= infos[i].ConfigChangeIndex
-}
-
-func mayChangeVoters(e *pb.Entry) bool {
-	var change pb.ConfigChange
-	return e.Type == pb.ConfigChangeEntry && (change.Unmarshal(e.Cmd) != nil || change.Type != pb.AddNonVoting)
 }
 
 // Barrier returns once the local replica of a shard has applied everything that was committed before the call.

@@ -47,13 +47,17 @@ func TestVotersStayPairedUntilTheLogMayPromoteALearner(t *testing.T) {
 			if !paired {
 				request = leader.node.nh.RequestAddReplica
 			}
-			require.Eventually(t, func() bool { return follower.node.Paired(testShard, 1) }, soon, time.Millisecond)
+			require.Eventually(t, func() bool { return follower.node.Paired(testShard, 1, LearnerLog{}) }, soon, time.Millisecond)
 			last, _ := leader.node.LastIndex(testShard)
 			c.hiddenCommit.Store(last + 1)
 			_, err := request(testShard, 3, raftnet.Target(3), c.membership(leader).ConfigChangeID, soon)
 			require.NoError(t, err)
 			require.Eventually(t, func() bool { now, _ := follower.node.LastIndex(testShard); return now > last }, soon, time.Millisecond)
-			require.Equal(t, paired, follower.node.Paired(testShard, 1))
+			term, _ := follower.node.Term(testShard)
+			for _, unsafe := range []LearnerLog{{}, {4, term, term, last}, {3, term + 1, term, last}, {3, term, term, last + 2}} {
+				require.Equal(t, paired, follower.node.Paired(testShard, 1, unsafe), unsafe)
+			}
+			require.True(t, follower.node.Paired(testShard, 1, LearnerLog{3, term, term, last + 1}))
 		})
 	}
 }
