@@ -183,6 +183,11 @@ type PartitionRecords struct {
 	ScannedBytes uint64 // what was read to apply Filters; 0 if they were ignored
 
 	Skipped *Skipped // only with Start and End
+
+	// These answer a request for the current bounds alone.
+	Unstable       uint64 // the number of offsets beyond End, which an open transaction holds back
+	UnstableMillis uint64 // the age of the first of them
+	LedMillis      uint64 // how long the leader has led, which is at most the age of the partition
 }
 
 func (m *UpdateSessions) fields(c *mpack.Codec) {
@@ -317,4 +322,7 @@ func (m *PartitionRecords) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.MoreKeys)
 	mpack.Uint(c, &m.ScannedBytes)
 	mpack.Optional(c, &m.Skipped, nested)
+	mpack.Uint(c, &m.Unstable)
+	mpack.Uint(c, &m.UnstableMillis)
+	mpack.Uint(c, &m.LedMillis)
 }

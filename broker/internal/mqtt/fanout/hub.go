@@ -91,16 +91,30 @@ func (h *Hub) Refresh() {
 	}
 }
 
-// endsCall is one round of requests, which the callers that arrived before it share.
-type endsCall struct {
-	done    chan struct{}
-	offsets []protocol.Offset
-	err     error
+// Ends describes where the partitions of a topic end.
+type Ends struct {
+	// Appended lies above all acknowledged records, and Stable above those that no open transaction holds back.
+	Stable, Appended []protocol.Offset
+
+	unstableMillis uint64 // the age of the oldest record that is held back, or 0
+	ledMillis      uint64 // of the newest partition
 }
 
-// Ends returns for each partition of a topic an offset above all records that were acknowledged before the call. The
-// caller must not change the result.
-func (h *Hub) Ends(ctx context.Context, id protocol.TopicID) ([]protocol.Offset, error) {
+// MayHaveMoved reports whether the name of a record that is held back may belong to another partition by now, if
+// publishers learn of added partitions within a time.
+func (e Ends) MayHaveMoved(lagMillis uint64) bool {
+	return len(e.Stable) > 1 && e.unstableMillis > 0 && e.ledMillis < e.unstableMillis+lagMillis
+}
+
+// endsCall is one round of requests, which the callers that arrived before it share.
+type endsCall struct {
+	done chan struct{}
+	ends Ends
+	err  error
+}
+
+// Ends returns the ends that a topic had at some time during the call. The caller must not change the result.
+func (h *Hub) Ends(ctx context.Context, id protocol.TopicID) (Ends, error) {
 	h.mu.Lock()
 	call, running := h.ends[id]
 	if call == nil {
@@ -113,9 +127,9 @@ func (h *Hub) Ends(ctx context.Context, id protocol.TopicID) ([]protocol.Offset,
 	h.mu.Unlock()
 	select {
 	case <-call.done:
-		return call.offsets, call.err
+		return call.ends, call.err
 	case <-ctx.Done():
-		return nil, protocol.Errorf(protocol.CodeTimeout, "the leaders of topic %d have not answered", id)
+		return Ends{}, protocol.Errorf(protocol.CodeTimeout, "the leaders of topic %d have not answered", id)
 	}
 }
 
@@ -129,18 +143,23 @@ func (h *Hub) serveEnds(id protocol.TopicID) {
 			return
 		}
 		h.mu.Unlock()
-		call.offsets, call.err = h.readEnds(id)
+		call.ends, call.err = h.readEnds(id)
 		close(call.done)
 	}
 }
 
-func (h *Hub) readEnds(id protocol.TopicID) ([]protocol.Offset, error) {
+func (h *Hub) readEnds(id protocol.TopicID) (Ends, error) {
 	info := h.cfg.Topic(id)
 	if info == nil {
-		return nil, errDeleted
+		return Ends{}, errDeleted
 	}
 	ctx, cancel := context.WithTimeout(h.ctx, endsTimeout)
 	defer cancel()
-	offsets := make([]protocol.Offset, len(info.Partitions))
-	return offsets, h.OffsetsAt(ctx, id, 0, offsets)
+	var e Ends
+	pages, err := h.readBounds(ctx, id, len(info.Partitions), 0)
+	for _, page := range pages {
+		e.Stable, e.Appended = append(e.Stable, page.End), append(e.Appended, page.End+protocol.Offset(page.Unstable))
+		e.unstableMillis, e.ledMillis = max(e.unstableMillis, page.UnstableMillis), page.LedMillis
+	}
+	return e, err
 }

@@ -10,21 +10,30 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// OffsetsAt fills offsets with the ends that the partitions of a topic had at a Unix time in milliseconds, or with their
-// current ends if that time is 0.
+// OffsetsAt fills offsets with the ends that the partitions of a topic had at a Unix time in milliseconds.
 func (h *Hub) OffsetsAt(ctx context.Context, id protocol.TopicID, millis int64, offsets []protocol.Offset) error {
+	pages, err := h.readBounds(ctx, id, len(offsets), millis)
+	for i, page := range pages {
+		offsets[i] = page.End
+	}
+	return err
+}
+
+// readBounds asks the leaders of a topic for their bounds at a time, or for the current ones if that is 0.
+func (h *Hub) readBounds(ctx context.Context, id protocol.TopicID, partitions int, millis int64) ([]*wire.PartitionRecords, error) {
 	var all errgroup.Group
 	all.SetLimit(16)
-	for i := range offsets {
-		all.Go(func() error {
-			r, err := h.cfg.Read(ctx, &wire.ReadPartition{Topic: id, Partition: protocol.Partition(i), AtMillis: uint64(millis)})
-			if err == nil {
-				offsets[i] = r.End
-			}
+	pages := make([]*wire.PartitionRecords, partitions)
+	for i := range pages {
+		all.Go(func() (err error) {
+			pages[i], err = h.cfg.Read(ctx, &wire.ReadPartition{Topic: id, Partition: protocol.Partition(i), AtMillis: uint64(millis)})
 			return err
 		})
 	}
-	return all.Wait()
+	if err := all.Wait(); err != nil {
+		return nil, err
+	}
+	return pages, nil
 }
 
 // LatestOfKeys returns the current records of keys without wildcards, in the order of the keys. It also returns how many

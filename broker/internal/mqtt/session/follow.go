@@ -314,6 +314,7 @@ type topicView struct {
 	versions map[string]topicVersion
 	ends     topicEnds
 	caughtUp bool
+	moved    bool // the records beyond the ends may be older than a change of their partitions
 }
 
 func (s *Session) newView() *topicView {
@@ -347,12 +348,10 @@ func (v *topicView) endsOf(ctx context.Context, id protocol.TopicID) ([]protocol
 	if ok || id == 0 {
 		return ends, nil
 	}
-	ends, err := v.s.m.cfg.Hub.Ends(ctx, id)
-	if errors.Is(err, protocol.ErrTopicNotFound) {
-		ends = nil
-	} else if err != nil {
+	e, err := v.s.m.cfg.Hub.Ends(ctx, id)
+	if err != nil && !errors.Is(err, protocol.ErrTopicNotFound) {
 		return nil, err
 	}
-	v.ends[id] = ends
-	return ends, nil
+	v.ends[id], v.moved = e.Stable, v.moved || e.MayHaveMoved(metadataLagMillis)
+	return e.Stable, nil
 }

@@ -162,7 +162,9 @@ func (s *Session) readEnds() (ends topicEnds, err error) {
 	unlock()
 	ends = make(map[protocol.TopicID][]protocol.Offset, len(topics))
 	for i := 0; err == nil && i < len(topics); i++ {
-		ends[topics[i].id], err = s.m.cfg.Hub.Ends(s.ctx, topics[i].id)
+		var e fanout.Ends
+		e, err = s.m.cfg.Hub.Ends(s.ctx, topics[i].id)
+		ends[topics[i].id] = e.Appended
 	}
 	return ends, err
 }

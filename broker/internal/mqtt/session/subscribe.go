@@ -231,7 +231,7 @@ func (s *Session) subscribe(ctx context.Context, w *Subscription, view *topicVie
 		releaseRights(sub.targets)
 		return err
 	}
-	s.dropTargets(ctx, s.install(sub, old, view.ends))
+	s.dropTargets(ctx, s.install(sub, old, view))
 	return nil
 }
 
@@ -297,8 +297,8 @@ func (s *Session) locate(ctx context.Context, t *target, view *topicView) (err e
 
 // install starts a subscription in place of old, which may be nil, and returns the targets that only old has. A target that
 // both have continues without a gap.
-func (s *Session) install(sub, old *subscription, ends topicEnds) (dropped []*target) {
-	targets := sub.targets
+func (s *Session) install(sub, old *subscription, view *topicView) (dropped []*target) {
+	targets, ends := sub.targets, view.ends
 	if old != nil {
 		releaseRights(old.targets)
 	}
@@ -318,6 +318,9 @@ func (s *Session) install(sub, old *subscription, ends topicEnds) (dropped []*ta
 		case sub.Group == "" && ends[t.topicID] != nil:
 			s.bind(t, ends[t.topicID], ends[t.topicID])
 		}
+	}
+	if view.moved {
+		s.startMerge()
 	}
 	s.addSubscription(sub, targets)
 	return dropped

@@ -50,13 +50,15 @@ func (s *Service) ServeReadPartition(ctx context.Context, r *wire.ReadPartition)
 		return readKeys(part, r)
 	case r.AtMillis > 0:
 		return readEndAt(part, r.AtMillis)
+	case r.MaxBytes == 0:
+		return s.readBounds(part), nil
 	}
 	timeout := time.NewTimer(time.Duration(r.WaitMillis) * time.Millisecond)
 	defer timeout.Stop()
 	for {
 		appended := part.Appended()
 		page, err := readBatches(part, r)
-		if err != nil || r.MaxBytes == 0 || r.WaitMillis == 0 || len(page.Batches) > 0 || page.Start > r.From {
+		if err != nil || r.WaitMillis == 0 || len(page.Batches) > 0 || page.Start > r.From {
 			return page, err
 		}
 		select {
@@ -71,12 +73,26 @@ func (s *Service) ServeReadPartition(ctx context.Context, r *wire.ReadPartition)
 	}
 }
 
+func emptyPage(part routing.Partition) *wire.PartitionRecords {
+	start, end := part.Bounds()
+	return &wire.PartitionRecords{Start: start, End: end, Skipped: wire.NewSkipped(part.Gaps())}
+}
+
+func (s *Service) readBounds(part routing.Partition) *wire.PartitionRecords {
+	end := part.End() // before the stable end, so that a record that arrives meanwhile does not count as unstable
+	page := emptyPage(part)
+	page.LedMillis = uint64(part.LedFor().Milliseconds())
+	if end > page.End {
+		appended, _ := part.AppendTime(page.End) // After an error, the record counts as old, which is safe.
+		page.Unstable, page.UnstableMillis = uint64(end-page.End), uint64(max(1, s.cfg.Now().UnixMilli()-appended))
+	}
+	return page
+}
+
 func readBatches(part routing.Partition, r *wire.ReadPartition) (_ *wire.PartitionRecords, err error) {
-	page := &wire.PartitionRecords{}
-	page.Start, page.End = part.Bounds()
-	page.Skipped = wire.NewSkipped(part.Gaps())
+	page := emptyPage(part)
 	switch from := max(r.From, page.Start); {
-	case r.MaxBytes == 0 || from >= page.End:
+	case from >= page.End:
 	case len(r.Filters) == 0 || keyfilter.Validate(r.Filters...) != nil:
 		page.Batches, err = part.Read(from, int(r.MaxBytes), nil)
 	default:
