@@ -33,6 +33,7 @@ func (c *conn) electLeaders(ctx context.Context, req *kmsg.ElectLeadersRequest) 
 	if topics == nil && refused == nil {
 		topics = allElections(placer.topics)
 	}
+	c.awaitRunningElections(ctx, &placer, topics)
 	group, brokers := newPartitionGroup(c), brokersByID(c.brokers())
 	var outcomes []func()
 	for _, t := range topics {
@@ -45,12 +46,14 @@ func (c *conn) electLeaders(ctx context.Context, req *kmsg.ElectLeadersRequest) 
 			if refused != nil {
 				err = refused // version 0 has no other place for it
 			} else if err == nil {
+				p.Leader, p.Epoch = c.server.cfg.Leaders.Leader(tp)
 				err = checkElection(p, req.ElectionType, brokers)
 			}
 			if r.ErrorCode, r.ErrorMessage = adminResult(err); err != nil {
 				continue
 			}
-			group.run(&r.ErrorCode, nil, func() error { return placer.ElectPreferred(ctx, tp, p.Epoch) })
+			epoch := p.Epoch // The request may name the partition again.
+			group.run(&r.ErrorCode, nil, func() error { return placer.ElectPreferred(ctx, tp, epoch) })
 			outcomes = append(outcomes, func() {
 				if r.ErrorCode == 0 {
 					r.ErrorCode, r.ErrorMessage = adminResult(c.server.awaitElection(ctx, tp, p.Replicas[0]))
@@ -68,6 +71,19 @@ func (c *conn) electLeaders(ctx context.Context, req *kmsg.ElectLeadersRequest) 
 		})
 	}
 	return resp
+}
+
+// awaitRunningElections waits briefly for the partitions without a leader, which may be new or in a hand-over.
+func (c *conn) awaitRunningElections(ctx context.Context, placer *placer, topics []kmsg.ElectLeadersRequestTopic) {
+	var leaderless []protocol.TopicPartition
+	for _, t := range topics {
+		for _, partition := range t.Partitions {
+			if tp, p, err := placer.find(t.Topic, partition); err == nil && p.Leader == 0 {
+				leaderless = append(leaderless, tp)
+			}
+		}
+	}
+	c.server.cfg.AwaitLeaders(ctx, minAdminTimeout/2, leaderless...)
 }
 
 func allElections(topics []wire.TopicInfo) []kmsg.ElectLeadersRequestTopic {
