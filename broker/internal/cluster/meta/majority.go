@@ -125,7 +125,7 @@ func (r *RaftNode) ReplayAll() (*Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	return m, log.ApplyAll(index, func(_ uint64, cmd []byte) error { _, _, err := m.Apply(cmd); return err })
+	return m, log.ApplyAll(index, raftnode.Unacknowledged{}, func(_ uint64, cmd []byte) error { _, _, err := m.Apply(cmd); return err })
 }
 
 // Force makes the broker self the only voter of the metadata. Its new replica begins at the given position with

@@ -41,7 +41,7 @@
 //     voter. The other brokers get new replicas as learners.
 //  4. The metadata drains the lost brokers. It then places each partition without a majority on its best copy alone, or
 //     on an empty one. A new generation begins here or in step 3.
-//  5. Each such replica applies its whole log, and restarts as the only voter with a forced timeline.
+//  5. Each such replica applies its log, and restarts as the only voter with a forced timeline.
 //  6. The metadata forgets the lost directories, and lets their brokers leave or be replaced. Package planner does the rest.
 //
 // The coordinator stores nothing. Steps 3 and 5 take effect with one write to the journal, and what remains to be done

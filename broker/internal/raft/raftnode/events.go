@@ -17,7 +17,7 @@ type eventQueue struct {
 
 	mu      sync.Mutex
 	events  map[uint64]raftio.LeaderInfo // newest of each shard that ever had one; guarded by mu
-	last    map[uint64]uint64            // replica that was the newest leader known of each shard; guarded by mu
+	last    map[uint64]raftio.LeaderInfo // newest of each shard that named a leader; guarded by mu
 	news    []uint64                     // shards whose newest was not taken yet, each once; guarded by mu
 	isNews  map[uint64]bool              // the same as a set; guarded by mu
 	removed []raftio.NodeInfo            // replicas that Raft removed from their shard, each once; guarded by mu
@@ -28,7 +28,7 @@ func newEventQueue() *eventQueue {
 	return &eventQueue{
 		ready:  make(chan struct{}, 1),
 		events: map[uint64]raftio.LeaderInfo{},
-		last:   map[uint64]uint64{},
+		last:   map[uint64]raftio.LeaderInfo{},
 		isNews: map[uint64]bool{},
 	}
 }
@@ -38,7 +38,7 @@ func (b *eventQueue) LeaderUpdated(e raftio.LeaderInfo) {
 	b.put(func() {
 		b.events[e.ShardID] = e
 		if e.LeaderID != raftio.NoLeader {
-			b.last[e.ShardID] = e.LeaderID
+			b.last[e.ShardID] = e
 		}
 		b.announce(e.ShardID)
 	})
@@ -117,7 +117,17 @@ func (b *eventQueue) newest(id uint64) (raftio.LeaderInfo, bool) {
 func (b *eventQueue) lastLeader(id uint64) uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.last[id]
+	return b.last[id].LeaderID
+}
+
+// ownTerm returns the term of that leader if it is the local replica, and otherwise 0.
+func (b *eventQueue) ownTerm(id uint64) uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if e := b.last[id]; e.LeaderID == e.ReplicaID {
+		return e.Term
+	}
+	return 0
 }
 
 // forget drops what is known of a stopped shard.

@@ -80,8 +80,19 @@ func (l *ReplicaLog) summarise(running dragonboat.ShardInfo, applied uint64) (Lo
 	return s, errors.Join(err, malformed[0], malformed[1])
 }
 
-// ApplyAll calls apply with every saved command above an index, whether or not it is known to be committed.
-func (l *ReplicaLog) ApplyAll(after uint64, apply func(index uint64, cmd []byte) error) (failed error) {
+// Unacknowledged identifies the entries that a leader has proposed without applying them. It has told no client of them,
+// and a successor may have given their offsets to other records. The zero value stands for no entries.
+type Unacknowledged struct{ term, after uint64 }
+
+// Unacknowledged returns those entries of a running replica that has applied an index. It knows them only if that
+// replica has led since its start, and has heard of no successor.
+func (n *Node) Unacknowledged(id, applied uint64) Unacknowledged {
+	return Unacknowledged{n.inbox.ownTerm(id), applied}
+}
+
+// ApplyAll calls apply with the saved commands above an index. Apart from the omitted ones, that includes those that are
+// not known to be committed, because a follower learns of a commit after the client.
+func (l *ReplicaLog) ApplyAll(after uint64, omit Unacknowledged, apply func(index uint64, cmd []byte) error) (failed error) {
 	ss, _, err := l.bounds()
 	if err != nil {
 		return err
@@ -89,7 +100,10 @@ func (l *ReplicaLog) ApplyAll(after uint64, apply func(index uint64, cmd []byte)
 	if ss.OnDiskIndex > after {
 		return errors.New("the replica has not installed its snapshot yet")
 	}
-	err = l.entries(max(after, ss.Index), func(e *pb.Entry, _ bool) bool {
+	err = l.entries(max(after, ss.Index), func(e *pb.Entry, committed bool) bool {
+		if !committed && e.Term == omit.term && e.Index > omit.after {
+			return false
+		}
 		if isCommand(e) {
 			failed = apply(e.Index, e.Cmd[commandAt:])
 		}
