@@ -69,6 +69,7 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 		for _, e := range earlier {
 			switch a := t.message(e.Delivery); {
 			case b.Due > b.From: // It has waited for its delivery time, and must not hold back others.
+			case racesAcrossPartitions(b, a):
 			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
 				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)
 			case a.Key == b.Key && t.precedes(b, a):
@@ -79,6 +80,12 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 		}
 		first[b.ID], earlier = d, append(earlier, d)
 	}
+}
+
+// racesAcrossPartitions reports whether a producer sent b to another partition before a was acknowledged. Only MQTT
+// promises a publisher that these are stored in order.
+func racesAcrossPartitions(a, b *Message) bool {
+	return a.Via != MQTT && a.To >= b.From && a.Place != nil && b.Place != nil && a.Place.Partition != b.Place.Partition
 }
 
 // checkBacklog checks that a session gets every message that was accepted while it was subscribed, even if the topic

@@ -206,6 +206,12 @@ func TestRulesOfDevices(t *testing.T) {
 			a, b := s.send(Message{}), s.send(Message{})
 			s.consume(Device, "", choose(bad, []*Message{b, a}, []*Message{a, b, a})...)
 		}},
+		{name: "device-reordered", tell: func(s *story, bad bool) {
+			subscribe(s)
+			a, b := s.send(Message{Sequence: 1}), s.send(Message{Sequence: 1})
+			a.To, b.Place.Partition = choose(bad, a.To, b.To), 1
+			s.consume(Device, "", b, a)
+		}},
 		{name: "duplicated", tell: func(s *story, bad bool) {
 			subscribe(s)
 			m := s.send(Message{})
