@@ -286,6 +286,17 @@ func TestRulesOfJobs(t *testing.T) {
 			s.event(Event{Kind: choose(bad, Replayed, Grown), Target: "acme.t", Group: Count}, 0)
 			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: Count, Topic: "acme.t", Failure: Mismatch}}
 		}},
+		{name: "call-failed", tell: func(s *story, bad bool) {
+			kept := s.tick()
+			s.now += time.Minute
+			cut, lost := s.tick().From, s.tick()
+			s.Restores = []*Restore{{Target: cut, Cut: cut, Began: s.now, Fenced: s.now}}
+			s.now += time.Minute
+			s.Calls = []*Call{
+				{Client: acme, Span: choose(bad, kept, lost), Verb: Count, Topic: "acme.t"},
+				{Client: acme, Span: s.tick(), Verb: Count, Topic: "acme.t", Failure: Mismatch, Error: "the topic does not exist"},
+			}
+		}},
 		{name: "wrong-state", tell: func(s *story, bad bool) {
 			a, b := s.send(Message{}), s.send(Message{})
 			s.Results = []Result{{"acme.t", Count, a.ID, "k", 1, false}, {"acme.t", Count, b.ID, "k", choose(bad, 1, 2), false}}

@@ -111,12 +111,23 @@ func (t *topicChecker) mayMismatch(call *Call) bool {
 	switch {
 	case t.during(past, t.Name, Recreated), stateful && t.during(past, t.Name, Grown):
 		return true
-	case t.everMoved(call.Verb, StateDeleted):
+	case t.everMoved(call.Verb, StateDeleted), t.stateUndone(call):
 		return true
 	case t.Compacted: // The tombstone of a deleted or expired key, or of a lock, can expire unseen.
 		return strings.Contains(call.Error, "deletions") || t.mayHaveLost(call)
 	}
 	return t.mayHaveLost(call)
+}
+
+// stateUndone reports whether a processor lacks its state topic because a recovery has returned to before its first start.
+func (t *topicChecker) stateUndone(call *Call) bool {
+	first := call.From
+	for _, c := range t.Calls {
+		if c.Topic == t.Name && c.Verb == call.Verb {
+			first = min(first, c.From)
+		}
+	}
+	return t.InDoubt(Span{first, first}) && strings.Contains(call.Error, "does not exist")
 }
 
 func (t *topicChecker) mayHaveLost(call *Call) bool {
