@@ -211,6 +211,8 @@ func (s *site) controlAccess(t *testing.T, p *page, certificates string) {
 	p.through(t, "create ann@example.com")
 	s.must(t, "echo 'a long enough password' | "+p.take(t, "set-password").text)
 	p.through(t, "--reply-prefix")
+	s.must(t, "trunkline access create ann")
+	p.through(t, "kafka-acl")
 	p.skipBlock(t, "create anonymous")
 	s.must(t, "trunkline access create acme.admin; trunkline access create night-shift; trunkline topic create invoices")
 	s.must(t, "trunkline access create campaigns")
