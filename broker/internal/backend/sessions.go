@@ -45,7 +45,6 @@ type (
 var (
 	ErrSessionTakenOver = session.ErrTakenOver
 	ErrSessionDeleted   = session.ErrDeleted
-	ErrUnknownMessageID = session.ErrUnknownID
 )
 
 // The limits of a session that a listener must know.

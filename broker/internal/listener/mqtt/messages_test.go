@@ -188,7 +188,7 @@ func TestExactlyOnceSurvivesAReconnection(t *testing.T) {
 
 		unknown := map[packet.Version]packet.Code{packet.V5: packet.PacketIDNotFound}[v]
 		c.Send(packet.Packet{Type: packet.PubRel, ID: p.ID})
-		c.Expect(packet.PubComp, unknown)
+		c.Expect(packet.PubComp, packet.Success)
 		c.Send(packet.Packet{Type: packet.PubRec, ID: 9})
 		c.Expect(packet.PubRel, unknown)
 	})

@@ -2,12 +2,10 @@ package mqtt
 
 import (
 	"bytes"
-	"errors"
 	"strconv"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
-	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -87,14 +85,11 @@ func (c *conn) tryRelease(id uint16) bool {
 // completion returns the function that answers a PUBREL.
 func (c *conn) completion(id uint16) func(error) {
 	return func(err error) {
-		ack := packet.Packet{Type: packet.PubComp, ID: id}
-		if e, _ := errors.AsType[*protocol.Error](err); e == backend.ErrUnknownMessageID {
-			ack.Code = packet.PacketIDNotFound
-		} else if err != nil {
+		if err != nil {
 			c.abandon(err)
 			return
 		}
-		c.acknowledge(&ack)
+		c.acknowledge(&packet.Packet{Type: packet.PubComp, ID: id})
 	}
 }
 

@@ -2,7 +2,6 @@ package session_test
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -57,7 +56,7 @@ func (c *client) serve(e *edge, conn *conn, breaks, stop func() bool) {
 		done := func(err error) {
 			results <- func() {
 				switch {
-				case err != nil && !errors.Is(err, backend.ErrUnknownMessageID):
+				case err != nil:
 				case exactlyOnce && !m.released:
 					m.released = true
 					send(m)

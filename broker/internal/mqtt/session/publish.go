@@ -11,9 +11,6 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// ErrUnknownID says that a client has released a message that the session does not remember.
-var ErrUnknownID = protocol.Errorf(protocol.CodeNotFound, "the session has no message with this ID")
-
 // inbound reports the results of a client's publishes and releases in order.
 type inbound struct {
 	mu       sync.Mutex // guards the following; held while results are reported
@@ -288,18 +285,16 @@ func (s *Session) forget(id uint16) bool {
 	return known
 }
 
-// Release makes the session forget the ID of an exactly-once message. Its result is nil, [ErrUnknownID], or why the
-// session was not saved. It is reported like that of [Session.Publish].
+// Release makes the session forget the ID of an exactly-once message. Its result is nil, or why the session was not
+// saved, and is reported like that of [Session.Publish]. An unknown ID is no error: a client repeats a release whose
+// answer it has missed, and MQTT.js would report the stored message as failed.
 func (s *Session) Release(ctx context.Context, id uint16, done func(error)) error {
 	p, err := s.begin(ctx, callWeight, 0, nil, done)
 	if err != nil {
 		return err
 	}
-	var result error
-	if !s.forget(id) {
-		result = ErrUnknownID
-	}
-	s.confirmRelease(func(err error) { s.finish(p, cmp.Or(err, result)) })
+	s.forget(id)
+	s.confirmRelease(func(err error) { s.finish(p, err) })
 	return nil
 }
 
