@@ -22,6 +22,8 @@ const (
 	leasedBytes = 4 << 20
 	// leaseLinger is how long it waits for another message once it has one.
 	leaseLinger = 20 * time.Millisecond
+	// maxLeaseLinger bounds the sum of those waits, so that a steady stream does not hold back the first message.
+	maxLeaseLinger = 200 * time.Millisecond
 	// minLeaseWait lets the brokers commit the first lease, so that a full queue does not seem empty.
 	minLeaseWait = 200 * time.Millisecond
 )
@@ -106,15 +108,23 @@ func (w *Worker) collectJobs(ctx context.Context, o LeaseOptions) (jobs []*Job, 
 		wait.For(ctx, leaseLinger)
 	}
 	limit := max(minLeaseWait, cmp.Or(o.Wait, time.Second))
-	for size := 0; len(jobs) < brokers*o.Max && size < leasedBytes; limit = leaseLinger {
+	var end time.Time
+	for size := 0; len(jobs) < brokers*o.Max && size < leasedBytes; limit = min(leaseLinger, time.Until(end)) {
 		waiting, cancel := context.WithTimeout(ctx, limit)
-		j, err := w.next(waiting, false)
+		j, err := w.receive(waiting, false)
 		cancel()
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-			break
+			// What has already arrived costs no waiting.
+			if j, err = w.take(false); j == nil && err == nil {
+				break
+			}
 		}
 		if err != nil {
 			return nil, errors.Join(err, w.Return(jobs...))
+		}
+		w.c.hooks.messages(w.subscription, &j.Message)
+		if len(jobs) == 0 {
+			end = time.Now().Add(maxLeaseLinger)
 		}
 		jobs, size = append(jobs, j), size+j.held.size
 	}
