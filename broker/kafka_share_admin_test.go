@@ -78,6 +78,25 @@ func TestDeleteGroupsRefusesANameOfTwoGroups(t *testing.T) {
 	})
 }
 
+func TestDeleteGroupsRefusesANameOfTwoTenants(t *testing.T) {
+	simulateSecuredKafka(t, func(s *securedKafka) {
+		ctx := s.Context()
+		var tenant *kgo.Client
+		for _, name := range []string{"acme", "globex"} {
+			_, err := s.kafka.CreateTopic(ctx, 1, 1, nil, name+".jobs")
+			require.NoError(s, err)
+			_, tenant = s.login(s.user(name, client.Rule{Role: protocol.RoleManage, Topics: name + ".*"}))
+			resetShareGroup(s.T, tenant, name+".jobs")
+		}
+		_, err := s.kafka.DeleteGroup(ctx, "g")
+		require.ErrorIs(s, err, kerr.InvalidRequest)
+		for _, admin := range []*kadm.Client{kadm.NewClient(tenant), s.kafka} {
+			_, err = admin.DeleteGroup(ctx, "g")
+			require.NoError(s, err, "each deletion finds one tenant's group")
+		}
+	})
+}
+
 func TestNativeQueuesAreListedOnlyAsShareGroups(t *testing.T) {
 	withShareGroup(t, 1, func(t *testing.T, s *shareTest) {
 		list := func(types ...string) []string {

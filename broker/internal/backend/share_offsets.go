@@ -181,6 +181,9 @@ func (g ShareGroup) Delete(ctx context.Context) error {
 	if len(topics) == 0 {
 		return ErrGroupNotFound
 	}
+	if err := g.checkOneTenant(topics); err != nil {
+		return err
+	}
 	for _, t := range topics[1:] { // Unsubscribe checks the first in time
 		if err := g.deleteCursors(ctx, t.ID, true); err != nil && !errors.Is(err, protocol.ErrTopicNotFound) {
 			return err
@@ -192,4 +195,20 @@ func (g ShareGroup) Delete(ctx context.Context) error {
 		}
 	}
 	return g.p.b.registry.ChangeTemplate(ctx, g.ownTemplate(), func(string) string { return "" })
+}
+
+// checkOneTenant keeps an administrator, whose rights cover all topics, from deleting the unrelated groups of several
+// tenants that have chosen the same name.
+func (g ShareGroup) checkOneTenant(topics []ShareTopic) error {
+	if !g.p.who.Load().Rights.All() {
+		return nil
+	}
+	table, first := g.p.b.tables.Table(), topics[0].Name
+	for _, t := range topics[1:] {
+		if table.ManagingAccount(t.Name) != table.ManagingAccount(first) {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "%s is a share group of several tenants, on topics %s and %s: "+
+				"delete its offsets by topic instead", g.name, first, t.Name)
+		}
+	}
+	return nil
 }

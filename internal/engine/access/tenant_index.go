@@ -62,6 +62,11 @@ func (t *Table) ChargedAccount(principal, topic string) string {
 	if r, ok := t.Find(identity); ok {
 		return cmp.Or(r.Owner, r.Name)
 	}
+	return t.ManagingAccount(topic)
+}
+
+// ManagingAccount returns the account of the tenant that manages a topic, or Anybody if there is none.
+func (t *Table) ManagingAccount(topic string) string {
 	if prefixes := t.managedPrefixesOf(topic); len(prefixes) > 0 {
 		return t.tenantIndex.accounts[prefixes[0]]
 	}
