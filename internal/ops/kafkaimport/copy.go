@@ -34,7 +34,7 @@ func (im *Importer) round(ctx context.Context, topics []*topic) (err error) {
 	// The copy must not compact records that were written after Kafka had stopped compacting. The settings are therefore
 	// read after the offsets, beyond which decode does not go.
 	compacted := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.compacted || t.lag() == 0 })
-	im.followSettings(ctx, compacted)
+	_ = im.followSettings(ctx, compacted) // the partitions report the failure
 	for _, t := range topics {
 		if !t.prepared {
 			err = worst(err, im.prepare(ctx, t))

@@ -233,7 +233,9 @@ func (im *Importer) rediscover(ctx context.Context, topics []*topic) ([]*topic, 
 		return topics, err
 	}
 	running := unfinished(topics)
-	im.followSettings(ctx, running)
+	if err := im.followSettings(ctx, running); err != nil && ctx.Err() == nil {
+		im.printf("warning: retrying: %v", err)
+	}
 	return append(topics, added...), im.noticeCutovers(ctx, running)
 }
 

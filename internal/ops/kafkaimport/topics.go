@@ -143,9 +143,9 @@ func (im *Importer) discover(ctx context.Context, known []*topic) (topics []*top
 
 // followSettings notes the settings that have changed in the source, so that a round applies them. A topic whose settings
 // cannot be read is not copied until the next refresh.
-func (im *Importer) followSettings(ctx context.Context, topics []*topic) {
+func (im *Importer) followSettings(ctx context.Context, topics []*topic) (failed error) {
 	if len(topics) == 0 {
-		return
+		return nil
 	}
 	configs, err := im.kafkaAdmin.DescribeTopicConfigs(ctx, names(topics)...)
 	for _, t := range topics {
@@ -154,12 +154,14 @@ func (im *Importer) followSettings(ctx context.Context, topics []*topic) {
 			for _, p := range t.partitions {
 				p.err = cmp.Or(p.err, failure)
 			}
+			failed = cmp.Or(failed, fmt.Errorf("reading the settings of topic %s: %w", t.name, failure))
 			continue
 		}
 		before := t.settings
 		t.translate(c.Configs, im.o.Replicas)
 		t.prepared = t.prepared && t.settings == before
 	}
+	return failed
 }
 
 // translate keeps the settings of the topic, and those that it inherits from Kafka's brokers if the default here may differ.
