@@ -33,11 +33,12 @@ func TestVoterRules(t *testing.T) {
 }
 
 func TestOnlyASmallerSiteJustifiesMissingReplicas(t *testing.T) {
-	justified := func(restores, unplaced int) bool {
-		h := &History{Restores: make([]*Restore, restores), Health: []*Health{{Unplaced: unplaced}}}
+	justified := func(restores, promotions, unplaced int) bool {
+		h := &History{Restores: make([]*Restore, restores), Promotions: make([]*Promotion, promotions), Health: []*Health{{Unplaced: unplaced}}}
 		return (&checker{History: h}).justifies("too_few_replicas")
 	}
-	require.True(t, justified(1, 0))
-	require.False(t, justified(1, 1))
-	require.False(t, justified(0, 0))
+	require.True(t, justified(1, 0, 0))
+	require.True(t, justified(0, 1, 0))
+	require.False(t, justified(1, 1, 1))
+	require.False(t, justified(0, 0, 0))
 }
