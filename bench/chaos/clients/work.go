@@ -113,6 +113,11 @@ func (w *work) Inject(ctx context.Context, cl *localcluster.Cluster, _ []int) er
 	if err := w.startWorkers(); err != nil {
 		return err
 	}
+	if w.queueRetention { // A partition removes what the recorder has finished, unless it knows the workers' subscription.
+		if err := w.drain(ctx); err != nil {
+			return err
+		}
+	}
 	if w.producer, err = w.start(worker.Task{Publish: publish}); err != nil {
 		return err
 	}
