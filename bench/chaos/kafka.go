@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -99,14 +100,18 @@ func (l *load) joinGroup(ctx context.Context, seeds []string, s int) (err error)
 }
 
 // poll passes the group's records to the checkers. The client handles failovers, so any error that it reports is a
-// violation.
+// violation. It also reports, and retries, a join for which no broker was running.
 func (l *load) poll(ctx context.Context, s int) {
 	for {
 		fetches := l.group.client.PollFetches(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		fetches.EachError(func(_ string, part int32, err error) { l.Violation("consumer group, partition %d: %v", part, err) })
+		fetches.EachError(func(_ string, part int32, err error) {
+			if !errors.As(err, new(*kgo.ErrGroupSession)) || !errors.Is(err, syscall.ECONNREFUSED) {
+				l.Violation("consumer group, partition %d: %v", part, err)
+			}
+		})
 		fetches.EachRecord(func(r *kgo.Record) {
 			l.take(s, &client.Message{Partition: protocol.Partition(r.Partition), Offset: protocol.Offset(r.Offset), Record: client.Record{Value: r.Value}})
 			l.group.last[r.Partition].Store(r)
