@@ -48,6 +48,7 @@ func newLosing(s *fault.Stage) fault.Fault {
 		Name: cargoTopic, Partitions: cargoPartitions, Replicas: 3, Records: max(1, s.CargoMB<<20/cargoRecord/cargoPartitions), Size: cargoRecord,
 	}}
 	l.operation = newOperation(s, "lost_broker", l.replace)
+	l.copyTime = time.Duration(l.cargo.Records*cargoRecord/moveRate) * time.Second
 	return l
 }
 

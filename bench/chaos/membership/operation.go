@@ -18,8 +18,10 @@ import (
 const (
 	// changeLimit is how long a broker that joined may wait for its share of the replicas, and one that leaves for its end.
 	changeLimit = 60 * time.Second
-	// moveLimit is how long the move of one replica may take.
+	// moveLimit is how long the move of one replica may take, apart from copying its cargo.
 	moveLimit = 30 * time.Second
+	// moveRate is a move's share of the default moves.rate, in bytes per second.
+	moveRate = 8 << 20
 	// drainLimit is how long a drained broker may lead, and exitLimit how long one may take to end that was asked to.
 	drainLimit = 10 * time.Second
 	exitLimit  = 10 * time.Second
@@ -37,6 +39,8 @@ type operation struct {
 	random *rand.Rand
 	do     func(context.Context) error // what the operator does
 	over   chan error                  // how it ended
+
+	copyTime time.Duration // that a replica's cargo takes at moveRate
 }
 
 func newOperation(s *fault.Stage, name string, do func(context.Context) error) operation {
@@ -164,9 +168,9 @@ func (o *operation) watchMoves(ctx context.Context) {
 			}
 			took := time.Since(s.begun)
 			o.Most("longest_move_ms", took.Milliseconds())
-			if took > moveLimit && !s.tardy {
+			if limit := moveLimit + o.copyTime; took > limit && !s.tardy {
 				s.tardy = true
-				o.Violation("a move takes more than %v: %+v", moveLimit, m)
+				o.Violation("a move takes more than %v: %+v", limit, m)
 			}
 		}
 	}
