@@ -96,6 +96,10 @@ func (s Suite) Run(t *testing.T, start func() Pair) {
 
 func (c *campaign) run(name string, seq Sequence) {
 	r := c.pair.Run(c.Context(), seq)
+	if d := r.Difference; d != nil && d.blamesPeer() { // Trunkline must not imitate that.
+		c.Logf("%s broke a guarantee in the last step of %s:\n%s%s", c.suite.Peer, name, seq[:r.Compared+1], d.describe(c.suite.Peer))
+		r.Difference, r.Stopped = nil, fmt.Errorf("only %s broke a guarantee", c.suite.Peer)
+	}
 	if !c.count(seq, r) {
 		return
 	}
@@ -130,7 +134,7 @@ func (c *campaign) reportRace(name string, seq Sequence, d *Difference) {
 	delete(c.kinds, d.Kind())
 	c.mu.Unlock()
 	c.Logf("%s differed in its last step, but not in two replays:\n%s%s", name, seq, d.describe(c.suite.Peer))
-	if *duration > 0 && !d.blamesPeer() && (c.suite.Racy == nil || !c.suite.Racy.MatchString(d.Kind())) {
+	if *duration > 0 && (c.suite.Racy == nil || !c.suite.Racy.MatchString(d.Kind())) {
 		c.Fail()
 	}
 }
