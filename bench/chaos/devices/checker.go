@@ -16,7 +16,8 @@ import (
 
 const (
 	maxExamples = 10
-	// disconnectGrace is how long a broker may need to store a DISCONNECT after it has closed the connection.
+	// disconnectGrace is how long a broker may need to store a DISCONNECT after it has closed the connection. It stores
+	// the earlier messages first.
 	disconnectGrace = 2 * time.Second
 	// willGrace is how long after maintenance a device that returns may still discard a will: the default of
 	// mqtt.will_grace, and the lease of a connection.
@@ -70,8 +71,9 @@ type connection struct {
 
 // checker judges what the devices and the reader of the log report. It is safe for concurrent use.
 type checker struct {
-	topics []*topic
-	log    *receiver
+	topics          []*topic
+	log             *receiver
+	disconnectGrace time.Duration
 
 	mu          sync.Mutex // guards the following
 	connections []connection
@@ -82,7 +84,7 @@ type checker struct {
 }
 
 func newChecker(topics []*topic) *checker {
-	c := &checker{topics: topics, latest: map[string]int{}, findings: map[string]*verify.Findings{}}
+	c := &checker{topics: topics, disconnectGrace: disconnectGrace, latest: map[string]int{}, findings: map[string]*verify.Findings{}}
 	c.log = newReceiver("the log", checkLog, subscription{qos: 2, topics: topics})
 	for _, name := range []string{checkDeliveries, checkLog, checkSessions, checkRetained, checkWills} {
 		c.findings[name] = &verify.Findings{}
@@ -309,10 +311,10 @@ func (conn *connection) needsWill() bool {
 }
 
 // forbidsWill reports whether a broker has certainly had the DISCONNECT of a connection, and the time to store it.
-func (conn *connection) forbidsWill(faults []period) bool {
+func (conn *connection) forbidsWill(faults []period, grace time.Duration) bool {
 	d := conn.disconnect
 	return !d.to.IsZero() && !slices.ContainsFunc(faults, func(f period) bool {
-		return f.from.Before(d.to.Add(disconnectGrace)) && (f.to.IsZero() || f.to.After(d.from))
+		return f.from.Before(d.to.Add(grace)) && (f.to.IsZero() || f.to.After(d.from))
 	})
 }
 
@@ -333,7 +335,7 @@ func (c *checker) checkWills() (needed, forbidden int64) {
 			if needed++; conn.wills == 0 {
 				c.note(checkWills, "missing will: connection %d of %s ended without DISCONNECT", i, conn.device)
 			}
-		case conn.forbidsWill(c.faults):
+		case conn.forbidsWill(c.faults, c.disconnectGrace):
 			if forbidden++; conn.wills > 0 {
 				c.note(checkWills, "false will: connection %d of %s sent DISCONNECT at %s, and was closed %v later", i, conn.device,
 					conn.disconnect.from.Format(time.StampMilli), conn.disconnect.to.Sub(conn.disconnect.from))

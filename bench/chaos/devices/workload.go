@@ -76,6 +76,7 @@ func New(s *fault.Stage, c *localcluster.Cluster, devices int) *Workload {
 		})
 	}
 	w.checker = newChecker(topics)
+	w.checker.disconnectGrace = w.slow(disconnectGrace)
 	return w
 }
 
