@@ -96,10 +96,13 @@ lint: ## check the format, and run go vet and the other linters
 	if ! "$$tool" version 2>/dev/null | grep -q 'version 2.15.0'; then $(GO_INSTALL) $(GOLANGCI) && tool="$$($(GO) env GOPATH)/bin/golangci-lint"; fi; \
 	"$$tool" run
 
+# Go's fuzzer sometimes reports the end of its own time as a failure. A test's message has a file name before it.
 fuzz: ## run every fuzz test for TIME (default 10s)
-	@for pkg in $$($(GO) list $(PKGS)); do \
-	  for f in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz'); do \
-	    echo "$$pkg $$f"; $(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime $(or $(TIME),10s) $$pkg || exit 1; \
+	@for dir in $$($(GO) list -f '{{.Dir}}' $(PKGS)); do \
+	  for f in $$(grep -hos '^func Fuzz[[:alnum:]_]*' $$dir/*_test.go | cut -c 6-); do \
+	    echo "$$f"; out=$$($(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime $(or $(TIME),10s) $$dir 2>&1); status=$$?; \
+	    printf '%s\n' "$$out"; \
+	    [ $$status = 0 ] || printf '%s\n' "$$out" | grep -qx '    context deadline exceeded' || exit 1; \
 	  done; \
 	done
 
