@@ -27,6 +27,7 @@ var errFormerSite = errors.New("the cluster has moved to another site")
 type site struct {
 	timeline, generation uint32   // the highest that any broker has reported
 	seeds                []string // those that have led to this timeline
+	former               []string // the brokers of the previous site, which may have replaced all of its seeds
 	probes               int
 	doubted              chan struct{} // see doubtSite; it never changes
 }
@@ -42,6 +43,14 @@ func (c *Cluster) checkSite(cn *conn.Conn) error {
 	}
 	if h.Timeline > s.timeline {
 		s.timeline, s.seeds = h.Timeline, nil
+		if c.image.formed() && !c.image.lists(cn.Addr()) && !c.cfg.SeedsOnly {
+			s.former = nil
+			for _, b := range c.image.Brokers {
+				if !slices.Contains(c.cfg.Seeds, b.Listen) {
+					s.former = append(s.former, b.Listen)
+				}
+			}
+		}
 		for _, p := range c.peers {
 			p.seed, p.last = "", ""
 			c.dropIfFormer(p)
@@ -110,12 +119,14 @@ func (c *Cluster) doubtSite(b *backoff, err error) {
 	}
 }
 
-// foreignSeeds returns the seeds that are not known to belong to the current site. Called with mu held.
+// foreignSeeds returns the seeds and former brokers that are not known to belong to the current site. Called with mu held.
 func (c *Cluster) foreignSeeds() []string {
 	if !c.image.formed() {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(c.cfg.Seeds), func(s string) bool { return c.image.lists(s) || slices.Contains(c.site.seeds, s) })
+	return slices.DeleteFunc(slices.Concat(c.cfg.Seeds, c.site.former), func(s string) bool {
+		return c.image.lists(s) || slices.Contains(c.site.seeds, s)
+	})
 }
 
 // probe dials the next foreign seed, if there is one.
