@@ -18,6 +18,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // failures returns how many connections the broker has closed for a reason.
@@ -223,6 +224,28 @@ func TestNobodyIsServedBelowTheLevelOrBeyondTheLimit(t *testing.T) {
 		synctest.Wait()
 		roundTrip[*kmsg.MetadataResponse](w.dial(), &kmsg.MetadataRequest{Version: 4})
 	})
+}
+
+func TestTheFirstClientsWaitBrieflyForAStartingBroker(t *testing.T) {
+	for takes, served := range map[time.Duration]bool{time.Second: true, time.Hour: false} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			w := newWorld(t, func(c *config) {
+				c.Kafka.Enabled = func(backend.Listener) error {
+					if time.Since(began) < takes {
+						return protocol.Errorf(protocol.CodeUnavailable, "the broker has just started")
+					}
+					return nil
+				}
+			})
+			if served {
+				roundTrip[*kmsg.MetadataResponse](w.dial(), &kmsg.MetadataRequest{Version: 4})
+			} else {
+				w.wantFailure(w.dial(), reasonLevel)
+			}
+			require.Less(t, time.Since(began), 5*time.Second)
+		})
+	}
 }
 
 func TestWaitingRequestsHoldNoMemoryOfProducers(t *testing.T) {

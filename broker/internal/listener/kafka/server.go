@@ -3,11 +3,13 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
@@ -15,6 +17,8 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/listener/accept"
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // Port is a TCP port for clients.
@@ -99,11 +103,25 @@ func Start(ports []Port, cfg Config) *Server {
 	pace := accept.Pace(cfg.ConnectionRate)
 	for _, port := range ports {
 		s.wg.Go(func() {
+			s.awaitEnabled(port.Listener)
 			accept.Loop(s.ctx, port.Socket, pace, cfg.Slots, func(socket net.Conn, lease *budget.Lease) { s.admit(&port, socket, lease) },
 				func(err error) { s.warn("cannot accept a Kafka client", "error", err) })
 		})
 	}
 	return s
+}
+
+// awaitEnabled keeps the first clients in the port's backlog while the broker replays its metadata or gets its lease. If
+// their connections were closed, franz-go would report a configuration error to the application instead of retrying.
+func (s *Server) awaitEnabled(l backend.Listener) {
+	const limit, pause = 3 * time.Second, 10 * time.Millisecond
+	ctx, cancel := context.WithTimeout(s.ctx, limit)
+	defer cancel()
+	for errors.Is(s.cfg.Enabled(l), protocol.ErrUnavailable) {
+		if !wait.For(ctx, pause) {
+			return
+		}
+	}
 }
 
 // Close closes the listener and all connections, and waits for their goroutines. Kafka's protocol has no goodbye: a
