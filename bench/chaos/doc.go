@@ -66,7 +66,7 @@
 //
 // # Kafka clients
 //
-// If a row has Scenario.Kafka, the load's producers are idempotent franz-go clients with default settings, and its last subscription is a
+// If a row has Scenario.Kafka, the load's producers are idempotent franz-go clients, and its last subscription is a
 // consumer group. The other subscriptions stay native, so every record is checked through both protocols. The group reads each of its
 // commits back before it makes the next one.
 //

@@ -24,9 +24,9 @@ const kafkaGroup = "chaos"
 // kafkaLimit is what a failover may cost a client that must poll for the new leader.
 var kafkaLimit = fault.Limit{P50: time.Second, Max: 3 * time.Second}
 
-// afterMetadataMinAge spaces failovers whose pause is judged. By default, franz-go waits until 5 s after its previous
-// request for metadata, so the pause of an earlier failover would measure only that timer.
-var afterMetadataMinAge = fault.Seconds(6, 7)
+// metadataMinAge replaces franz-go's default of 5 s. A pause would otherwise measure only that timer whenever a failure
+// follows another change of leader, such as the return of a leadership to its preferred broker.
+const metadataMinAge = 250 * time.Millisecond
 
 // kafkaScenarios returns variants of some scenarios in which the load uses Kafka's protocol.
 func kafkaScenarios(all []fault.Scenario) (variants []fault.Scenario) {
@@ -39,9 +39,8 @@ func kafkaScenarios(all []fault.Scenario) (variants []fault.Scenario) {
 	} {
 		s := all[slices.IndexFunc(all, func(s fault.Scenario) bool { return s.Name == v.name })]
 		s.Name, s.Kafka, s.Limit, s.Doc = "kafka-"+v.name, true, v.limit, "like "+v.name+", with Kafka producers and a consumer group"
-		s.Must = append(slices.Clone(s.Must), fault.Never("kafka_rebalances"))
-		if v.name == "leader" {
-			s.Wait = afterMetadataMinAge
+		if v.name != "powercut-all" { // franz-go may give up its session while no broker runs.
+			s.Must = append(slices.Clone(s.Must), fault.Never("kafka_rebalances"))
 		}
 		// A Kafka client waits for a silent broker until its request times out, whoever leads by then.
 		s.Stalls = s.Stalls || v.name == "stop-leader"
@@ -56,9 +55,9 @@ func kafkaScenarios(all []fault.Scenario) (variants []fault.Scenario) {
 // kafkaCodecs are used by the producers in turn.
 var kafkaCodecs = []kgo.CompressionCodec{kgo.SnappyCompression(), kgo.NoCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}
 
-// openKafkaProducer opens a producer with franz-go's defaults, which are idempotent and retry without a limit.
+// openKafkaProducer opens a producer that is idempotent and retries without a limit.
 func (l *load) openKafkaProducer(seeds []string) (sendFunc, error) {
-	p, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	p, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(metadataMinAge),
 		kgo.ProducerBatchCompression(kafkaCodecs[len(l.kafkaProducers)%len(kafkaCodecs)]))
 	if err != nil {
 		return nil, err
@@ -84,12 +83,13 @@ type groupMember struct {
 // joinGroup starts the consumer group as subscription s. It runs until ctx ends.
 func (l *load) joinGroup(ctx context.Context, seeds []string, s int) (err error) {
 	g := &groupMember{last: make([]atomic.Pointer[kgo.Record], l.partitions), Tally: fault.Tally{Name: "kafka"}}
+	lost := func(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
+		if ctx.Err() == nil {
+			g.lost.Add(int64(len(partitions[topic])))
+		}
+	}
 	g.client, err = kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumerGroup(kafkaGroup), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(),
-		kgo.OnPartitionsRevoked(func(_ context.Context, _ *kgo.Client, revoked map[string][]int32) {
-			if ctx.Err() == nil {
-				g.lost.Add(int64(len(revoked[topic])))
-			}
-		}))
+		kgo.MetadataMinAge(metadataMinAge), kgo.OnPartitionsRevoked(lost), kgo.OnPartitionsLost(lost))
 	if err != nil {
 		return err
 	}
