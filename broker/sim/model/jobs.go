@@ -176,6 +176,11 @@ func (t *topicChecker) reports(all []Receipt, at Place) (outcomes []string) {
 	return outcomes
 }
 
+// mayBeEvicted reports whether a size limit may have ended a job by some time, even on its way to a worker.
+func (t *topicChecker) mayBeEvicted(m *Message, by time.Duration) bool {
+	return t.mayBeTrimmed(m, by) && t.ever(Span{m.From, by}, func(s Settings) bool { return s.Limit > 0 && !s.Queue })
+}
+
 // checkKeyOrder checks that a job starts only when the earlier jobs of its key, unless they are scheduled, have ended.
 func (t *topicChecker) checkKeyOrder(all []received) {
 	for i, late := range all {
@@ -186,7 +191,8 @@ func (t *topicChecker) checkKeyOrder(all []received) {
 		for _, early := range all[:i] {
 			between := Span{min(early.by.From, late.by.From), late.From}
 			if early.Key == late.Key && early.by.From > t.born && early.Place.Partition == late.Place.Partition &&
-				early.Place.Offset > late.Place.Offset && t.Calm(between) && !t.hindered(late.by.Client, t.Name, between) {
+				early.Place.Offset > late.Place.Offset && t.Calm(between) && !t.hindered(late.by.Client, t.Name, between) &&
+				!t.mayBeEvicted(a, early.From) {
 				t.report("reordered", "%v got %v after message %d of the same key had started", late.by, a, early.Message)
 				return
 			}
