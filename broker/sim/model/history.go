@@ -208,6 +208,8 @@ type Delivery struct {
 	Reset    bool // it is not a record: the watch starts again
 
 	inDoubt bool // a forced promotion may have lost the record afterwards
+
+	LeaderMoved bool // a share consumer was told that its lock had ended with the broker's leadership
 }
 
 // Deliveries that carry no message.

@@ -89,6 +89,7 @@ func (t *topicChecker) checkAttempts(m *Message, attempts []received) {
 		between := Span{min(previous.by.From, next.by.From), next.From}
 		switch {
 		case t.InDoubt(Span{previous.by.From, next.From}): // The lease, or the answer to it, may be lost.
+		case previous.LeaderMoved:
 		case previous.by.Role == Leaser && next.by.Role == Leaser && previous.From > next.by.From:
 		case previous.by.Role == Leaser && (next.From < previous.To && next.by.From > previous.From || previous.Verdict == Stale):
 			t.report("lease-cut", "%v got %v at %v, while %v had it", next.by, m, next.From, previous.by)

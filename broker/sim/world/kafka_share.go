@@ -200,7 +200,15 @@ func (s *shareConsumer) acknowledge(broker int32, jobs []*model.Delivery) error 
 			}},
 		})
 	}
-	return errorOf(s.exchange(broker, kmsg.ShareFetchRequest{IsRenewAck: jobs[0].Verdict == ""}, partitions))
+	answers, err := s.exchange(broker, kmsg.ShareFetchRequest{IsRenewAck: jobs[0].Verdict == ""}, partitions)
+	s.update(func() {
+		for _, d := range jobs {
+			d.LeaderMoved = d.LeaderMoved || slices.ContainsFunc(answers, func(p kmsg.ShareFetchResponseTopicPartition) bool {
+				return int(p.Partition) == d.Place.Partition && p.AcknowledgeErrorCode == kerr.NotLeaderForPartition.Code
+			})
+		}
+	})
+	return err
 }
 
 // kafkaMoveWork describes the shared subscription as a share group, and then moves its first partition or deletes it.
