@@ -15,6 +15,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
+	"github.com/trunkline/trunkline/internal/kafkasettings"
 	"github.com/trunkline/trunkline/internal/ops/kafkaimport"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -233,6 +234,45 @@ func TestKafkaCutoverWarnsOfAGroupsOtherTopics(t *testing.T) {
 		}
 		require.Contains(x, cutOver("records"), `group "billing" has offsets on other too`)
 		require.NotContains(x, cutOver("other"), "warning: group")
+	})
+}
+
+func TestKafkaCutoverKeepsTheBacklogOfAShareGroup(t *testing.T) {
+	runImportTest(t, "retention.ms=-1", func(source, x *tableTest, importer func(kafkaimport.Options) *kafkaimport.Importer) {
+		im, admin := importer(kafkaimport.Options{Once: true}), kadm.NewClient(source.kafka)
+		source.p.topic("dead", 1, 1)
+		source.write(source.kafka, "a=1 b=1 c=1")
+		require.NoError(x, configureShareGroup(x.T, source.kafka, kafkasettings.ShareDeliveryLimit, "20"))
+		require.NoError(x, configureShareGroup(x.T, source.kafka, kafkasettings.ShareDeadLetters, "dead"))
+		for _, group := range []string{"g", "rehearsed"} {
+			_, err := admin.AlterShareGroupOffsets(x.ctx, group, kadm.OffsetsList{{Topic: "records", At: 1}}.Offsets())
+			require.NoError(x, err)
+		}
+		require.ErrorContains(x, importer(kafkaimport.Options{Topics: []string{"records"}}).Cutover(x.ctx, 0), "dead")
+		require.NoError(x, im.Run(x.ctx))
+		rehearsal, err := x.native.Worker(x.ctx, "records", "rehearsed", client.StartAt(client.Latest()))
+		require.NoError(x, err)
+		require.ErrorContains(x, im.Cutover(x.ctx, 0), "stop its workers")
+		require.NoError(x, rehearsal.Close(x.ctx))
+		require.NoError(x, im.Cutover(x.ctx, 0))
+
+		for _, group := range []string{"g", "rehearsed"} {
+			jobs, err := x.native.LeaseJobs(x.ctx, "records", group, client.LeaseOptions{Max: 10})
+			require.NoError(x, err)
+			require.Len(x, jobs, 2)
+			require.Equal(x, "bc", string(jobs[0].Key)+string(jobs[1].Key))
+		}
+		policy, err := x.native.Admin().SubscriptionPolicy(x.ctx, "records", "g")
+		require.NoError(x, err)
+		require.Equal(x, client.JobPolicy{Lease: 30 * time.Second, MaxAttempts: 20, DeadLetterTopic: "dead"}, policy.JobPolicy)
+	})
+}
+
+func TestKafkaDryRunRefusesTooManyReplicas(t *testing.T) {
+	runImportTest(t, "retention.ms=-1", func(_, x *tableTest, importer func(kafkaimport.Options) *kafkaimport.Importer) {
+		var out strings.Builder
+		require.Error(x, importer(kafkaimport.Options{Replicas: 2, Out: &out}).DryRun(x.ctx))
+		require.Contains(x, out.String(), "2 replicas, but the cluster has 1 active broker")
 	})
 }
 

@@ -57,6 +57,9 @@ authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
 offsets.topic.num.partitions=1
 transaction.state.log.num.partitions=1
+share.coordinator.state.topic.num.partitions=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
 log.cleaner.backoff.ms=500
 log.cleaner.dedupe.buffer.size=4000000
 `, certificate)

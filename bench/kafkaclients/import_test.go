@@ -74,6 +74,7 @@ func TestImport(t *testing.T) {
 	require.Contains(t, strings.Join(s.run("", trunkline("access show billing")), "\n"), "plain")
 	s.checkCounts(int(rounds.Load()))
 	require.NoError(t, importer.Wait())
+	old.checkShareGroup(s)
 	old.checkLostHistory()
 }
 
@@ -186,6 +187,44 @@ func (s *session) checkCounts(lines int) {
 	s.eventually(check)
 	require.NoError(s, streams.Stop())
 	require.NoError(s, check(s.ctx()))
+}
+
+// checkShareGroup moves a share group that has finished one partition, and has a job waiting in the other.
+func (s *source) checkShareGroup(to *session) {
+	s.create(2, nil, "jobs")
+	configure := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "workers",
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "share.auto.offset.reset", Value: new("earliest")}, {Name: "share.record.lock.duration.ms", Value: new("45000")},
+		},
+	}}}
+	_, err := configure.RequestWith(s.ctx(), s.client)
+	require.NoError(s, err)
+	work := func(on *session, want string) *kgo.Client {
+		member := on.connect(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"), kgo.FetchMaxWait(100*time.Millisecond))
+		jobs := member.PollFetches(s.ctx()).Records()
+		require.Len(s, jobs, 1)
+		require.Equal(s, want, string(jobs[0].Value))
+		jobs[0].Ack(kgo.AckAccept)
+		require.NoError(s, member.FlushAcks(s.ctx()))
+		return member
+	}
+	s.produce(s.client, record("jobs", 0, nil, []byte("finished")))
+	member := work(s.session, "finished")
+	require.Contains(s, s.move(false, "import --dry-run jobs"), "needs DESCRIBE_CONFIGS")
+	s.grant(kadm.NewACLs().Allow("User:mover").Groups("workers").Operations(kadm.OpDescribeConfigs))
+	s.grant(kadm.NewACLs().Deny("User:mover").Topics("secret").Operations(kadm.OpDescribeConfigs))
+	s.create(1, nil, "secret") // The broker that knows it has applied the ACLs too.
+	require.Contains(s, s.move(false, "import --dry-run jobs secret"), "configuration of secret")
+	require.Contains(s, s.move(false, "cutover jobs"), "still has members")
+	member.Close()
+	s.produce(s.client, record("jobs", 1, nil, []byte("waiting")))
+	require.Contains(s, s.move(true, "cutover --quiet-for 1s jobs"), "share.auto.offset.reset=earliest applies")
+	offsets, err := to.admin.DescribeShareGroupOffsets(s.ctx(), "workers")
+	require.NoError(s, err)
+	require.EqualValues(s, 1, offsets["workers"].Offsets["jobs"][0].StartOffset)
+	work(to, "waiting").Close()
+	require.Contains(s, strings.Join(to.run("", trunkline("subscription policy jobs workers")), "\n"), "45s")
 }
 
 // checkLostHistory kills Kafka, which loses the end of one log and then writes past it. The import of another topic goes on.

@@ -38,6 +38,9 @@ func (im *Importer) Cutover(ctx context.Context, quiet time.Duration) error {
 	quietUntil := time.Now().Add(quiet)
 	// An interrupted cutover that has opened a partition has done all the rest, and applications may have moved on since.
 	closed := slices.DeleteFunc(slices.Clone(topics), (*topic).opened)
+	if _, err := im.idleShareGroups(ctx, closed); err != nil {
+		return err
+	}
 	err = im.repeat(ctx, false, func() (bool, error) {
 		if err := im.round(ctx, topics); err != nil || slices.ContainsFunc(topics, (*topic).belowGoal) {
 			return false, err
@@ -56,6 +59,9 @@ func (im *Importer) Cutover(ctx context.Context, quiet time.Duration) error {
 	}
 	wait.For(ctx, time.Until(quietUntil))
 	if _, err := im.requireQuiet(ctx, topics, offsets); err != nil {
+		return err
+	}
+	if err := im.copyShareGroups(ctx, closed); err != nil {
 		return err
 	}
 	for _, t := range closed {
@@ -134,7 +140,7 @@ func (im *Importer) requireQuiet(ctx context.Context, topics []*topic, before gr
 		}
 		for _, t := range topics {
 			for _, o := range offsets[t.name] {
-				if state := groups[o.Group].State; state != "Empty" && state != "Dead" && state != "" {
+				if hasMembers(groups[o.Group]) {
 					return false, fatalf("group %q has offsets on %s, and still has members in Kafka: stop its consumers", o.Group, t.name)
 				}
 			}
@@ -151,6 +157,10 @@ func (im *Importer) requireQuiet(ctx context.Context, topics []*topic, before gr
 		t.quiet = err == nil
 	}
 	return offsets, err
+}
+
+func hasMembers(g kadm.ListedGroup) bool {
+	return g.State != "Empty" && g.State != "Dead" && g.State != ""
 }
 
 // requireNoRewind fails if a group has read further in a copy than in Kafka. Only the user knows whether that was a
@@ -228,10 +238,7 @@ func (im *Importer) reviewGroups(ctx context.Context, topics []*topic) error {
 		}
 	}
 	for _, g := range groups.Sorted() {
-		switch g.ProtocolType {
-		case "share":
-			im.printf("warning: group %q is a share group, whose progress is not copied", g.Group)
-		case "streams":
+		if g.ProtocolType == "streams" {
 			im.printf("warning: group %q is a streams group, so its application needs group.protocol=classic", g.Group)
 		}
 		if len(read[g.Group]) > 0 {

@@ -184,7 +184,7 @@ func (im *Importer) DryRun(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(im.review(ctx, topics), im.reviewGroups(ctx, topics), im.copyAccess(ctx, true))
+	return errors.Join(im.review(ctx, topics), im.reviewGroups(ctx, topics), im.reviewShareGroups(ctx, topics), im.copyAccess(ctx, true))
 }
 
 // Run copies access control and the selected topics, and follows the source until all of them have been cut over.

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -130,69 +129,15 @@ func (im *Importer) discover(ctx context.Context, known []*topic) (topics []*top
 	if len(topics) == 0 {
 		return nil, nil
 	}
-	configs, err := im.kafkaAdmin.DescribeTopicConfigs(ctx, names(topics)...)
+	configs := im.describeConfigs(ctx, kmsg.ConfigResourceTypeTopic, names(topics)...)
 	for _, t := range topics {
-		c, missing := configs.On(t.name, nil)
-		if err := cmp.Or(err, missing, c.Err); err != nil {
-			return nil, fmt.Errorf("read the configuration of %s in Kafka: %w", t.name, err)
+		c := configs[t.name]
+		if c.Err != nil {
+			return nil, fmt.Errorf("read the configuration of %s in Kafka: %w", t.name, c.Err)
 		}
 		t.translate(c.Configs, im.o.Replicas)
 	}
 	return topics, im.repeat(ctx, false, func() (bool, error) { return true, im.refresh(ctx, topics) })
-}
-
-// followSettings notes the settings that have changed in the source, so that a round applies them. A topic whose settings
-// cannot be read is not copied until the next refresh.
-func (im *Importer) followSettings(ctx context.Context, topics []*topic) (failed error) {
-	if len(topics) == 0 {
-		return nil
-	}
-	configs, err := im.kafkaAdmin.DescribeTopicConfigs(ctx, names(topics)...)
-	for _, t := range topics {
-		c, missing := configs.On(t.name, nil)
-		if failure := cmp.Or(err, missing, c.Err); failure != nil {
-			for _, p := range t.partitions {
-				p.err = cmp.Or(p.err, failure)
-			}
-			failed = cmp.Or(failed, fmt.Errorf("reading the settings of topic %s: %w", t.name, failure))
-			continue
-		}
-		before := t.settings
-		t.translate(c.Configs, im.o.Replicas)
-		t.prepared = t.prepared && t.settings == before
-	}
-	return failed
-}
-
-// translate keeps the settings of the topic, and those that it inherits from Kafka's brokers if the default here may differ.
-func (t *topic) translate(configs []kadm.Config, replicas int) {
-	t.warnings = nil
-	values := kafkasettings.Values{}
-	warn := func(format string, args ...any) { t.warnings = append(t.warnings, fmt.Sprintf(format, args...)) }
-	for _, c := range configs {
-		own, value := c.Source == kmsg.ConfigSourceDynamicTopicConfig, ""
-		key, err := kafkasettings.Find(c.Key)
-		if err == nil {
-			value, err = key.Parse(c.MaybeValue())
-		}
-		number, _ := strconv.Atoi(value) // 0 for other types
-		switch {
-		case c.Value == nil || !own && (key == nil || key.Hidden) || strings.HasSuffix(c.Key, ".throttled.replicas"):
-		case err != nil:
-			warn("%s=%s is not copied: %s", c.Key, *c.Value, err.Message)
-		case c.Key == "remote.storage.enable" && value == "true":
-			warn("there is no tiered storage, so all its records need local disks")
-		case c.Key == kafkasettings.MinInSyncReplicas && number > replicas:
-			warn("%s is lowered from %d to %d, the number of replicas", c.Key, number, replicas)
-			values[c.Key] = strconv.Itoa(replicas)
-		case own || value != key.Default || c.Key == kafkasettings.RetentionMillis || c.Key == kafkasettings.MaxMessageBytes:
-			values[c.Key] = value
-		}
-		if c.Key == kafkasettings.MaxMessageBytes && number > maxRequestBytes {
-			warn("%s is %d, but a record of 8 MiB or more would stop the import", c.Key, number)
-		}
-	}
-	t.settings, t.compacted = kafkasettings.ResetAll+" "+values.String(), values.Compacts()
 }
 
 // refresh reads the source's offsets and leaders. The metadata comes last, and so proves which topic the offsets belong to.
@@ -276,7 +221,7 @@ func (im *Importer) review(ctx context.Context, topics []*topic) error {
 		case err != nil:
 			return err
 		case t.finished():
-			im.printf("topic %s: cut over; Kafka has gained %d offsets since then", t.name, t.lag())
+			im.printf("topic %s: cut over; Kafka has gained %s since then", t.name, phrase.Plural(int(t.lag()), "offset"))
 		default:
 			im.printf("topic %s: %s, %s to copy;%s", t.name, phrase.Plural(len(t.partitions), "partition"), phrase.Plural(int(t.lag()), "offset"),
 				strings.TrimPrefix(t.settings, kafkasettings.ResetAll))
@@ -304,7 +249,7 @@ func (im *Importer) inspect(ctx context.Context, t *topic) error {
 	case missing && im.target.Admin().Recoveries() > 0:
 		return fatalf("this cluster has been restored or recovered, so its new topics begin at offset 10^11 or above: import into a new cluster")
 	case missing:
-		return nil
+		return im.checkReplicas()
 	case err != nil:
 		return err
 	}
@@ -321,6 +266,14 @@ func (im *Importer) inspect(ctx context.Context, t *topic) error {
 		return fatalf("it has gained partitions in Kafka since its cutover")
 	case len(d.Partitions) > len(t.partitions) || d.Config.Partitioner != protocol.PartitionerMurmur2 || d.Config.QueueRetention:
 		return fatalf("it exists here with more partitions, with another partitioner than murmur2, or with queue retention")
+	}
+	return nil
+}
+
+func (im *Importer) checkReplicas() error {
+	active := slices.DeleteFunc(im.target.Brokers(), func(b client.Broker) bool { return b.State != protocol.BrokerActive })
+	if im.o.Replicas > len(active) {
+		return fatalf("it would get %d replicas, but the cluster has %s", im.o.Replicas, phrase.Plural(len(active), "active broker"))
 	}
 	return nil
 }
