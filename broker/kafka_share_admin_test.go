@@ -78,7 +78,7 @@ func TestDeleteGroupsRefusesANameOfTwoGroups(t *testing.T) {
 	})
 }
 
-func TestDeleteGroupsRefusesANameOfTwoTenants(t *testing.T) {
+func TestGroupChangesRefuseANameOfTwoTenants(t *testing.T) {
 	simulateSecuredKafka(t, func(s *securedKafka) {
 		ctx := s.Context()
 		var tenant *kgo.Client
@@ -90,6 +90,11 @@ func TestDeleteGroupsRefusesANameOfTwoTenants(t *testing.T) {
 		}
 		_, err := s.kafka.DeleteGroup(ctx, "g")
 		require.ErrorIs(s, err, kerr.InvalidRequest)
+		_, operator := s.login(s.user("operator", client.Rule{Role: protocol.RoleManage, Topics: "*"}))
+		_, err = kadm.NewClient(operator).DeleteGroup(ctx, "g")
+		require.ErrorIs(s, err, kerr.InvalidRequest)
+		require.ErrorIs(s, configureShareGroup(s.T, operator, kafkasettings.ShareDeliveryLimit, "1"), kerr.InvalidRequest)
+		require.NoError(s, configureShareGroup(s.T, tenant, kafkasettings.ShareDeliveryLimit, "1"))
 		for _, admin := range []*kadm.Client{kadm.NewClient(tenant), s.kafka} {
 			_, err = admin.DeleteGroup(ctx, "g")
 			require.NoError(s, err, "each deletion finds one tenant's group")

@@ -182,9 +182,28 @@ func TestAShareConsumerKeepsThePolicyOfAQueue(t *testing.T) {
 		}
 		require.NoError(t, s.set(kafkasettings.ShareDeliveryLimit, "8"))
 		require.Equal(t, "0/8", m.fetch(1))
-		require.Empty(t, m.fetch(1)) // the partition applies the policy meanwhile
 		require.NoError(t, m.ack(0, kgo.AckRelease))
 		require.Empty(t, m.fetch(1))
+	})
+}
+
+func TestAPolicyAppliesWhenItsChangeReturns(t *testing.T) {
+	withShareGroup(t, 3, func(t *testing.T, s *shareTest) {
+		w, err := s.native.Worker(t.Context(), "jobs", "g")
+		require.NoError(t, err)
+		defer w.Close(t.Context())
+		for i := range 4 {
+			s.send(i%2, client.Record{})
+			job, err := w.Receive(t.Context())
+			require.NoError(t, err)
+			require.NoError(t, s.set(kafkasettings.ShareDeadLetters, ""))
+			require.NoError(t, s.set(kafkasettings.ShareDeadLetters, "dead"))
+			require.NoError(t, w.Reject("invalid", job))
+			time.Sleep(time.Second)
+			ends, err := kadm.NewClient(s.admin).ListEndOffsets(t.Context(), "dead")
+			require.NoError(t, err)
+			require.EqualValues(t, i+1, ends["dead"][0].Offset)
+		}
 	})
 }
 

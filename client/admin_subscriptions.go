@@ -332,9 +332,9 @@ func (a *Admin) SubscriptionPolicy(ctx context.Context, topic, subscription stri
 	return info, nil
 }
 
-// SetSubscriptionPolicy replaces the entire policy of a shared subscription, even while it has workers. All partitions
-// apply it shortly afterwards. A worker that later starts with [WithPolicy] replaces it again. The cluster must be at
-// level 8.
+// SetSubscriptionPolicy replaces the entire policy of a shared subscription, even while it has workers. It waits up to
+// 2 seconds for the partitions to apply it, and those that are unavailable do so later. A worker that later starts with
+// [WithPolicy] replaces it again. The cluster must be at level 8.
 func (a *Admin) SetSubscriptionPolicy(ctx context.Context, topic, subscription string, policy JobPolicy) (PolicyInfo, error) {
 	var info PolicyInfo
 	err := policy.Validate()

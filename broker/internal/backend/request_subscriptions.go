@@ -4,11 +4,20 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/monitor/backlog"
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	// policyTimeout bounds the wait for partitions to apply a new policy.
+	policyTimeout = 2 * time.Second
+	// policyPause is the first pause of that wait.
+	policyPause = 5 * time.Millisecond
 )
 
 // listSubscriptions returns the cursors of the partitions that this broker leads and, on request, of those that it
@@ -85,12 +94,52 @@ func (p *Principal) subscriptionPolicy(ctx context.Context, r *wire.Subscription
 		p.setAuthor(policy, r.Topic, r.Subscription, true)
 		if shared, err = p.b.registry.SetPolicy(ctx, r.Topic, r.Subscription, policy); err != nil {
 			return nil, err
+		} else if shared {
+			p.awaitPolicy(ctx, r.Topic, r.Subscription, *policy)
 		}
 	}
 	if !shared {
 		return nil, protocol.Errorf(protocol.CodeNotFound, "the topic has no shared subscription %.64q", r.Subscription)
 	}
 	return &wire.SubscriptionPolicyOK{Policy: *cmp.Or(policy, &wire.Policy{})}, nil
+}
+
+// awaitPolicy waits until the partitions have applied a stored policy, so that the client's next verdict follows it. The
+// wait is bounded, because the policy may have been replaced again, and an unavailable partition gets it later anyway.
+func (p *Principal) awaitPolicy(ctx context.Context, topic protocol.TopicID, name string, policy wire.Policy) {
+	ctx, cancel := context.WithTimeout(ctx, policyTimeout)
+	defer cancel()
+	outdated := func(s wire.SubscriptionState) bool {
+		applied := *cmp.Or(s.Policy, &wire.Policy{})
+		applied.Author = policy.Author // it is hidden from most clients
+		return s.Queue != nil && applied != policy
+	}
+	for pause := policyPause; wait.For(ctx, pause); pause = min(2*pause, cursorRetry) {
+		if states, err := p.subscriptionStates(ctx, topic, name); err == nil && !slices.ContainsFunc(states, outdated) {
+			return
+		}
+	}
+}
+
+// subscriptionStates asks the leaders of a topic for the cursors of one subscription.
+func (p *Principal) subscriptionStates(ctx context.Context, topic protocol.TopicID, name string) (states []wire.SubscriptionState, _ error) {
+	known, req := map[protocol.Partition]bool{}, &wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: topic}}
+	local := func(ctx context.Context) (*wire.Response, error) { return p.Do(ctx, req) }
+	for partition := range protocol.Partition(p.b.partitionCount(topic)) {
+		if known[partition] { // a broker answers for all partitions that it leads
+			continue
+		}
+		resp, err := p.b.cfg.Peers.Request(ctx, protocol.TopicPartition{Topic: topic, Partition: partition}, req, local)
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range resp.Subscriptions.Subscriptions {
+			if s.Subscription == name && !known[s.Partition] {
+				states, known[s.Partition] = append(states, s), true
+			}
+		}
+	}
+	return states, nil
 }
 
 // checkShared refuses a shared subscription on a compacted topic, or one whose dead letters would go to a compacted

@@ -45,23 +45,14 @@ func (g ShareGroup) Offsets(ctx context.Context, topic string) (protocol.TopicID
 	if _, shared := b.registry.CachedPolicy(t.ID, g.name); !shared {
 		return t.ID, nil, nil
 	}
-	found, req := map[protocol.Partition]ShareOffset{}, &wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: t.ID}}
-	local := func(ctx context.Context) (*wire.Response, error) { return g.p.Do(ctx, req) }
-	for partition := range protocol.Partition(len(t.Partitions)) {
-		if _, known := found[partition]; known { // a broker answers for all partitions that it leads
-			continue
-		}
-		resp, err := b.cfg.Peers.Request(ctx, protocol.TopicPartition{Topic: t.ID, Partition: partition}, req, local)
-		if err != nil {
+	states, err := g.p.subscriptionStates(ctx, t.ID, g.name)
+	if err != nil {
+		return t.ID, nil, err
+	}
+	found := map[protocol.Partition]ShareOffset{}
+	for _, s := range states {
+		if found[s.Partition], err = b.shareOffset(ctx, t.ID, &s); err != nil {
 			return t.ID, nil, err
-		}
-		for _, s := range resp.Subscriptions.Subscriptions {
-			if s.Subscription != g.name {
-				continue
-			}
-			if found[s.Partition], err = b.shareOffset(ctx, t.ID, &s); err != nil {
-				return t.ID, nil, err
-			}
 		}
 	}
 	return t.ID, found, nil
@@ -181,7 +172,7 @@ func (g ShareGroup) Delete(ctx context.Context) error {
 	if len(topics) == 0 {
 		return ErrGroupNotFound
 	}
-	if err := g.checkOneTenant(topics); err != nil {
+	if err := g.checkOneTenant(topics, "delete its offsets by topic instead"); err != nil {
 		return err
 	}
 	for _, t := range topics[1:] { // Unsubscribe checks the first in time
@@ -197,17 +188,14 @@ func (g ShareGroup) Delete(ctx context.Context) error {
 	return g.p.b.registry.ChangeTemplate(ctx, g.ownTemplate(), func(string) string { return "" })
 }
 
-// checkOneTenant keeps an administrator, whose rights cover all topics, from deleting the unrelated groups of several
-// tenants that have chosen the same name.
-func (g ShareGroup) checkOneTenant(topics []ShareTopic) error {
-	if !g.p.who.Load().Rights.All() {
-		return nil
-	}
+// checkOneTenant keeps a client with wide rights from changing the unrelated groups of several tenants that have chosen
+// the same name. There is at least one topic.
+func (g ShareGroup) checkOneTenant(topics []ShareTopic, remedy string) error {
 	table, first := g.p.b.tables.Table(), topics[0].Name
 	for _, t := range topics[1:] {
 		if table.ManagingAccount(t.Name) != table.ManagingAccount(first) {
-			return protocol.Errorf(protocol.CodeInvalidRequest, "%s is a share group of several tenants, on topics %s and %s: "+
-				"delete its offsets by topic instead", g.name, first, t.Name)
+			return protocol.Errorf(protocol.CodeInvalidRequest, "share group %s is on topics %s and %s, which do not belong to one tenant: %s",
+				g.name, first, t.Name, remedy)
 		}
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/trunkline/trunkline/broker/internal/cluster/subscriptions"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/kafkaaccess"
@@ -140,10 +142,18 @@ func (g ShareGroup) Configure(ctx context.Context, edits map[string]*string, val
 		}
 		return values.Encode()
 	})
-	for i := 0; i < len(changes) && err == nil; i++ {
-		_, err = g.p.Do(ctx, &wire.Request{SubscriptionPolicy: &changes[i]})
+	if err != nil {
+		return err
 	}
-	return err
+	var calls errgroup.Group
+	calls.SetLimit(alterParallel)
+	for i := range changes {
+		calls.Go(func() error {
+			_, err := g.p.Do(ctx, &wire.Request{SubscriptionPolicy: &changes[i]})
+			return err
+		})
+	}
+	return calls.Wait()
 }
 
 // policyChanges checks edits, and returns the requests that apply them to the existing subscriptions.
@@ -163,7 +173,8 @@ func (g ShareGroup) policyChanges(edits map[string]*string) (changes []wire.Subs
 			return nil, protocol.Errorf(protocol.CodeInvalidConfig, "create the dead-letter topic %s first", to)
 		}
 	}
-	for _, t := range g.topics(g.configures) {
+	topics := g.topics(g.configures)
+	for _, t := range topics {
 		old, _ := g.p.b.registry.CachedPolicy(t.ID, g.name)
 		policy := old
 		for key, value := range values {
@@ -180,7 +191,10 @@ func (g ShareGroup) policyChanges(edits map[string]*string) (changes []wire.Subs
 		}
 		changes = append(changes, wire.SubscriptionPolicy{Topic: t.ID, Subscription: g.name, Set: &policy})
 	}
-	return changes, nil
+	if len(changes) == 0 {
+		return nil, nil
+	}
+	return changes, g.checkOneTenant(topics, "use `trunkline subscription policy` for each topic instead")
 }
 
 func (g ShareGroup) checkPolicy(topic protocol.TopicID, policy *wire.Policy) error {
