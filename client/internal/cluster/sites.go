@@ -19,6 +19,8 @@ const (
 	// probePatience is how long such an attempt waits for a first packet. A firewall may hide that a standby's ports are
 	// closed, and a handshake that goes on would repeat its packets ever more slowly.
 	probePatience = 700 * time.Millisecond
+	// maxFormer bounds the brokers that are remembered from the sites before the previous one.
+	maxFormer = 16
 )
 
 var errFormerSite = errors.New("the cluster has moved to another site")
@@ -27,7 +29,7 @@ var errFormerSite = errors.New("the cluster has moved to another site")
 type site struct {
 	timeline, generation uint32   // the highest that any broker has reported
 	seeds                []string // those that have led to this timeline
-	former               []string // the brokers of the previous site, which may have replaced all of its seeds
+	former               []string // the brokers of earlier sites, which may have replaced all of their seeds
 	probes               int
 	doubted              chan struct{} // see doubtSite; it never changes
 }
@@ -44,7 +46,7 @@ func (c *Cluster) checkSite(cn *conn.Conn) error {
 	if h.Timeline > s.timeline {
 		s.timeline, s.seeds = h.Timeline, nil
 		if c.image.formed() && !c.image.lists(cn.Addr()) && !c.cfg.SeedsOnly {
-			s.former = nil
+			s.former = slices.DeleteFunc(s.former[max(0, len(s.former)-maxFormer):], c.image.lists)
 			for _, b := range c.image.Brokers {
 				if !slices.Contains(c.cfg.Seeds, b.Listen) {
 					s.former = append(s.former, b.Listen)
