@@ -66,6 +66,7 @@ func (c *checker) explains(call *Call, topic string) bool {
 	t := c.topic(topic)
 	// The SDK waits until a fault has ended, except that an administrative call may report what is unavailable.
 	administrative := call.Tenant == "" || call.Verb == "resend" || call.Verb == "count-jobs"
+	sharesWork := call.Verb == "kafka-work" || call.Verb == "kafka-move-work"
 	switch {
 	case call.Failure == Mismatch: // No fault separates a processor's state from its input.
 		return t != nil && t.mayMismatch(call)
@@ -79,7 +80,7 @@ func (c *checker) explains(call *Call, topic string) bool {
 		return true
 	case topic != "" && (t == nil || call.From < t.Settings[0].To || c.during(call.Span, topic, Recreated)):
 		return true
-	case call.Via == Native && call.Failure == Other && c.during(call.Span, topic, Switched) && topic != "":
+	case (call.Via == Native || sharesWork) && call.Failure == Other && c.during(call.Span, topic, Switched) && topic != "":
 		return true // Only a compacted topic has keys, and only another has workers.
 	case call.Delay > 0 && t.ever(call.Span, func(s Settings) bool { return s.Retention > 0 && s.Retention <= call.Delay+propagation }):
 		return true // Retention would remove the job before it is due.

@@ -49,7 +49,7 @@ func (t *topicChecker) checkListing(r *Consumer) {
 		switch {
 		case t.stable(m, r.Span) && (m.Delete == hasValue || hasValue && got.Message != Empty && got.Message != m.ID):
 			t.report("wrong-listing", "%v does not end with %v", r, m)
-		case got == nil && t.keepsValue(m, r) && !(r.Via == Kafka && t.mayClean(r.Span)):
+		case got == nil && t.keepsValue(m, r) && !(r.Via == Kafka && t.mayClean(m, r.Span)):
 			t.report("key-missing", "%v lacks the key of %v, which was only overwritten", r, m)
 		}
 	}
