@@ -127,7 +127,7 @@ func (o *operation) retired(ctx context.Context, id int) error {
 		if err != nil || b == nil {
 			return err
 		}
-		return fmt.Errorf("broker %d is %s and has %d replicas (%w)", id, b.State, b.Replicas, b.Err)
+		return errors.Join(fmt.Errorf("broker %d is %s and has %d replicas", id, b.State, b.Replicas), b.Err)
 	})
 }
 
