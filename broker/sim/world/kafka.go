@@ -141,6 +141,21 @@ func (c *call) kafkaTransact() error {
 	}, kgo.TransactionalID(fmt.Sprint(c.record.App, "-", c.unique())))
 }
 
+// closeWhenDone closes a client if ctx ends before stop is called. In that case stop waits for it, because the owner
+// closes the client again, and concurrent calls are a data race in franz-go.
+func closeWhenDone(ctx context.Context, closeClient func()) (stop func()) {
+	closed := make(chan struct{})
+	cancel := context.AfterFunc(ctx, func() {
+		closeClient()
+		close(closed)
+	})
+	return func() {
+		if !cancel() {
+			<-closed
+		}
+	}
+}
+
 func (c *call) kafkaTransactOnce(kc *kgo.Client, abort bool) error {
 	var messages []*model.Message
 	var records []*kgo.Record
@@ -154,7 +169,7 @@ func (c *call) kafkaTransactOnce(kc *kgo.Client, abort bool) error {
 	ctx, cancel := context.WithTimeout(c.ctx, patience+c.Duration("hold"))
 	defer cancel()
 	// BeginTransaction has no context, but returns when the client is closed.
-	defer context.AfterFunc(ctx, kc.Close)()
+	defer closeWhenDone(ctx, kc.Close)()
 	if err := kc.BeginTransaction(); err != nil {
 		return cmp.Or(ctx.Err(), err)
 	}
@@ -293,7 +308,7 @@ func (c *call) kafkaCopy() error {
 func (c *call) copyRecords(s *kgo.GroupTransactSession, group string, records []*kgo.Record) error {
 	ctx, cancel := context.WithTimeout(c.app.ctx, patience)
 	defer cancel()
-	defer context.AfterFunc(ctx, s.Close)()
+	defer closeWhenDone(ctx, s.Close)()
 	open, lingers := c.begin(model.Event{Kind: model.Open, Target: c.topic.output()}), 2*transactionTimeout
 	defer func() { c.end(open, lingers) }()
 	if err := s.Begin(); err != nil {
