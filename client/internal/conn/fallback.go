@@ -116,6 +116,9 @@ func (d *dialer) either(ctx context.Context) (won *attempt, err error) {
 			switch t := f.idle(); {
 			case t == Auto || f.heard():
 			case t == TCP && group.quicWorks():
+				if d.to.Restarting && d.to.Heard != nil {
+					d.to.Heard() // The broker is back, as its open TCP port would have shown; see yieldToQUIC.
+				}
 				f.next.Reset(headStart)
 			default:
 				f.start(ctx, t)

@@ -110,6 +110,25 @@ func TestTCPWaitsWhileOtherDialsSucceedOverQUIC(t *testing.T) {
 	})
 }
 
+func TestAnotherDialsSuccessCountsAsAnAnswerOnlyAfterARestart(t *testing.T) {
+	for _, restarting := range []bool{false, true} {
+		atSite(t, fakebroker.Config{TCP: true}, func(s *site) {
+			var heard atomic.Bool
+			addr := s.brokers.Addrs()[0]
+			target := conn.Target{Addr: addr, At: netip.MustParseAddrPort(addr), Restarting: restarting, Heard: func() { heard.Store(true) }}
+			s.brokers.BlockUDP(true)
+			go func() { _, _ = conn.Dial(s.Context(), target, &s.cfg) }()
+			time.Sleep(moment)
+			s.brokers.BlockUDP(false)
+			s.expect(1, conn.QUIC, 0)
+			s.brokers.BlockUDP(true)
+			time.Sleep(headStart)
+			require.Zero(s, s.tcpDials.Load())
+			require.Equal(s, restarting, heard.Load())
+		})
+	}
+}
+
 // firstPacketOnly is a socket behind a firewall that blocks a flow once it has recognised QUIC.
 type firstPacketOnly struct {
 	*simnet.Conn
