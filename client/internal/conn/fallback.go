@@ -36,7 +36,7 @@ type attempt struct {
 	cancel    context.CancelCauseFunc
 	changed   chan struct{} // signalled when one of the flags below is set
 	onHeard   func()        // may be nil
-	deferTLS  time.Duration // the pause between a TCP connection and its handshake
+	deferTLS  func() bool   // reports whether a TCP connection should still postpone its handshake; may be nil
 
 	accepted atomic.Bool               // the kernel of the peer has accepted the TCP connection
 	heard    atomic.Bool               // the peer's process has sent something
@@ -62,16 +62,22 @@ func (a *attempt) hear() {
 	}
 }
 
-// yieldToQUIC waits for deferTLS, and reports whether the attempt is still wanted. The open port counts as an answer, so
-// that no other broker is dialled meanwhile.
+// yieldToQUIC waits while deferTLS holds, for at most stalledAfter, and reports whether the attempt is still wanted. The
+// open port counts as an answer, so that no other broker is dialled meanwhile.
 func (a *attempt) yieldToQUIC() bool {
-	if a.deferTLS == 0 {
+	if a.deferTLS == nil {
 		return true
 	}
 	if a.onHeard != nil {
 		a.onHeard()
 	}
-	return wait.For(a.ctx, a.deferTLS)
+	for range stalledAfter / headStart {
+		// The pause comes first, because step has yet to repeat a QUIC attempt that was refused.
+		if !wait.For(a.ctx, headStart) || !a.deferTLS() {
+			break
+		}
+	}
+	return a.ctx.Err() == nil
 }
 
 // discard closes the connection of an attempt that is done, if it has one.
@@ -94,8 +100,9 @@ type fallback struct {
 	refused bool        // the first transport was
 	checked bool        // QUIC was tried again after TCP had connected
 
-	started []*attempt
-	wg      sync.WaitGroup
+	started  []*attempt
+	lastQUIC atomic.Pointer[attempt]
+	wg       sync.WaitGroup
 }
 
 // either returns the first attempt that succeeds. The second transport starts when the first has failed, or has had no
@@ -124,7 +131,9 @@ func (d *dialer) either(ctx context.Context) (won *attempt, err error) {
 				f.start(ctx, t)
 			}
 		case <-f.giveUp.C:
-			if !f.heard() {
+			if t := f.running[TCP]; t != nil && t.deferTLS != nil && t.deferTLS() {
+				f.giveUp.Reset(refusedGrace) // QUIC is no longer refused, and its attempt has a time limit of its own.
+			} else if !f.heard() {
 				err = f.failure()
 			}
 		}
@@ -140,15 +149,22 @@ func (f *fallback) start(ctx context.Context, t Transport) {
 	a.changed = f.changed
 	if t == TCP && f.to.Restarting && f.cfg.Known.usesQUIC() {
 		// QUIC worked until the restart. If the TCP port is open, the broker is back, and busy with a whole fleet.
-		if a.deferTLS = stalledAfter; f.running[QUIC] == nil {
-			a.deferTLS = headStart // step tries QUIC again
-		}
+		a.deferTLS = f.quicMaySucceed
+	}
+	if t == QUIC {
+		f.lastQUIC.Store(a)
 	}
 	f.running[t], f.started = a, append(f.started, a)
 	f.wg.Go(func() {
 		f.run(a)
 		a.notify(&a.done)
 	})
+}
+
+// quicMaySucceed reports whether the last QUIC attempt has not failed. Any goroutine may call it.
+func (f *fallback) quicMaySucceed() bool {
+	q := f.lastQUIC.Load()
+	return q != nil && (!q.done.Load() || q.err == nil)
 }
 
 // watchStall treats a QUIC attempt that has stalled as if it had had no answer.

@@ -36,6 +36,8 @@ type site struct {
 	tcpDials  atomic.Int32
 	dropTCP   atomic.Bool
 	rejectUDP atomic.Bool
+
+	restarting bool // see conn.Target
 }
 
 func atSite(t *testing.T, cfg fakebroker.Config, test func(*site)) {
@@ -64,7 +66,7 @@ func atSite(t *testing.T, cfg fakebroker.Config, test func(*site)) {
 
 func (s *site) dial(broker int) (*conn.Conn, time.Duration, error) {
 	addr, began := s.brokers.Addrs()[broker-1], time.Now()
-	cn, err := conn.Dial(s.Context(), conn.Target{Addr: addr, At: netip.MustParseAddrPort(addr)}, &s.cfg)
+	cn, err := conn.Dial(s.Context(), conn.Target{Addr: addr, At: netip.MustParseAddrPort(addr), Restarting: s.restarting}, &s.cfg)
 	if err == nil {
 		s.Cleanup(func() { cn.Close(conn.ErrReplaced) })
 	}
@@ -125,6 +127,34 @@ func TestAnotherDialsSuccessCountsAsAnAnswerOnlyAfterARestart(t *testing.T) {
 			time.Sleep(headStart)
 			require.Zero(s, s.tcpDials.Load())
 			require.Equal(s, restarting, heard.Load())
+		})
+	}
+}
+
+func TestQUICIsTriedAgainIfABrokerReturnsDuringADial(t *testing.T) {
+	for name, c := range map[string]struct {
+		rejected bool          // UDP is still rejected when the TCP port is open
+		dropped  time.Duration // for how long datagrams are lost
+		over     conn.Transport
+		after    time.Duration
+	}{
+		"busy broker":  {dropped: time.Second, over: conn.QUIC, after: 1400 * time.Millisecond},
+		"dropped UDP":  {dropped: time.Minute, over: conn.TCP, after: 2500 * time.Millisecond},
+		"rejected UDP": {rejected: true, over: conn.TCP, after: headStart},
+	} {
+		t.Run(name, func(t *testing.T) {
+			atSite(t, fakebroker.Config{TCP: true}, func(s *site) {
+				s.expect(1, conn.QUIC, 0)
+				s.restarting = true
+				dial := conn.DialSocket
+				conn.DialSocket = func(ctx context.Context, network, addr string) (net.Conn, error) {
+					s.rejectUDP.Store(c.rejected || s.tcpDials.Load() == 0)
+					return dial(ctx, network, addr)
+				}
+				s.brokers.BlockUDP(true)
+				defer time.AfterFunc(c.dropped, func() { s.brokers.BlockUDP(false) }).Stop()
+				s.expect(1, c.over, c.after)
+			})
 		})
 	}
 }
