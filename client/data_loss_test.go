@@ -314,3 +314,39 @@ func TestClosedPortsOfAStandbyDoNotHideARefusedToken(t *testing.T) {
 		require.NoError(t, c.Close(within(t)))
 	})
 }
+
+func TestClientFindsItsFirstSiteAgainWithoutItsSeed(t *testing.T) {
+	runSimulated(t, "after two other sites", func(t *testing.T) {
+		cfg := fakebroker.Config{Relays: true}
+		a, b, c := start(t, cfg), start(t, cfg), start(t, cfg)
+		kill := func(site *fakebroker.Cluster) {
+			for id := range protocol.BrokerID(3) {
+				site.Kill(id + 1)
+			}
+		}
+		kill(b)
+		kill(c)
+		a.CreateTopic("t", 1)
+		a.Move("t", 0, 2, true)
+		trust := a.TLS()
+		trust.RootCAs.AppendCertsFromPEM(slices.Concat(b.CA(), c.CA()))
+		cl, err := client.Connect(within(t), []string{a.Addrs()[0], b.Addrs()[1], c.Addrs()[1]}, client.WithTLSConfig(trust))
+		require.NoError(t, err)
+		defer func() { cl.Close(within(t)) }()
+		p, err := cl.Producer(within(t), "t")
+		require.NoError(t, err)
+
+		from := a
+		for i, to := range []*fakebroker.Cluster{b, c, a} {
+			kill(from)
+			for range i + 1 { // A fake site counts only its own restores, and its timeline must be the latest.
+				require.NoError(t, to.Restore(from.Backup()))
+			}
+			a.Kill(1)
+			_, err = p.Publish(within(t), record(0, i))
+			require.NoError(t, err)
+			from = to
+		}
+		require.Equal(t, sequence(3), values(a, "t", 0))
+	})
+}
