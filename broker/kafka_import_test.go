@@ -324,3 +324,33 @@ func TestImportedGroupsContinueUnderAccessControl(t *testing.T) {
 		}
 	})
 }
+
+func TestImportedShareGroupsContinueAmidTransactionsUnderAccessControl(t *testing.T) {
+	runTableTest(t, 1, "retention.ms=-1", func(source *tableTest) {
+		s, ctx, writer := newSecuredKafka(source.T), source.ctx, source.client(kgo.TransactionalID("writer"))
+		for _, commit := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit} {
+			require.NoError(s, writer.BeginTransaction())
+			source.write(writer, "a=1")
+			require.NoError(s, writer.EndTransaction(ctx, commit))
+		}
+		users := map[string][]client.Rule{
+			"acl":    aclRules("read:topic:records read:group:acl"),
+			"role":   {{Role: protocol.RoleConsume, Topics: "records"}},
+			"tenant": {{Role: protocol.RoleManage, Topics: "tenant.*"}, {Role: protocol.RoleManage, Topics: "records"}},
+		}
+		for group := range users {
+			atMarker := kadm.OffsetsList{{Topic: "records", At: 1}}
+			_, err := kadm.NewClient(source.kafka).AlterShareGroupOffsets(ctx, group, atMarker.Offsets())
+			require.NoError(s, err)
+		}
+		mover, _ := s.login(s.user("mover", client.Rule{Role: protocol.RoleAdminister}))
+		require.NoError(s, source.importer(mover, kafkaimport.Options{}).Cutover(ctx, 0))
+		for name, rules := range users {
+			_, consumer := s.login(s.user(name, rules...), kgo.ShareGroup(name), kgo.ConsumeTopics("records"))
+			fetched := consumer.PollFetches(ctx)
+			require.NoError(s, fetched.Err(), name)
+			require.Len(s, fetched.Records(), 1, name)
+			require.EqualValues(s, 4, fetched.Records()[0].Offset, name)
+		}
+	})
+}
