@@ -172,12 +172,13 @@ func (c *Cluster) bootstrapDials() []dialFunc {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var addrs []string
-	failed := make(map[string]bool)
+	failed, silent := make(map[string]bool), make(map[string]bool)
 	if c.image != nil && !c.cfg.SeedsOnly {
 		for _, b := range c.image.Brokers {
 			if p := c.peers[b.ID]; p == nil || !p.lives() {
 				addrs = append(addrs, b.Listen)
 				failed[b.Listen] = !b.Alive || p != nil && (p.lastErr != nil || p.silent || p.leaving)
+				silent[b.Listen] = p != nil && p.silent
 			}
 		}
 	}
@@ -188,7 +189,9 @@ func (c *Cluster) bootstrapDials() []dialFunc {
 		}
 	}
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
-	slices.SortStableFunc(addrs, func(a, b string) int { return cmp.Compare(last(failed[a]), last(failed[b])) })
+	slices.SortStableFunc(addrs, func(a, b string) int { // A dead broker refuses at once, whereas a silent one takes time.
+		return cmp.Compare(last(failed[a])+last(silent[a]), last(failed[b])+last(silent[b]))
+	})
 	if c.outage {
 		leader := c.likelyLeader()
 		if i := slices.Index(addrs, leader); i > 0 {

@@ -25,7 +25,9 @@ func (c *Cluster) noteOutage(searchErr error) {
 	failed := c.count(func(p *peer) bool { return recent(p) || p.silent })
 	exited := c.count(func(p *peer) bool { return recent(p) && conn.Exited(p.lastErr) })
 	restarted := c.count(func(p *peer) bool { return recent(p) && conn.Restarted(p.lastErr) })
-	c.outage = c.outage || restarted > 0 || errors.Is(searchErr, conn.ErrRefused) || failed > 1 && exited > 0
+	// If no connection has ended since the previous outage, the evidence belongs to that one, and a broker merely hangs.
+	fresh := c.count(func(p *peer) bool { return recent(p) && !p.endedAt.Before(c.returnedAt) }) > 0
+	c.outage = c.outage || errors.Is(searchErr, conn.ErrRefused) || fresh && (restarted > 0 || failed > 1 && exited > 0)
 }
 
 // restarting reports whether the whole cluster is down, or was less than restartGrace ago. Called with mu held.
