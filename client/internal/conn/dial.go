@@ -184,7 +184,7 @@ func dialOnce(ctx context.Context, to Target, cfg *Config, mayFallBack bool) (*C
 	}
 	c.link, c.transport, c.done, c.token = a.link, a.transport, a.link.Context().Done(), d.current().Token
 	if mayFallBack && a.transport == QUIC && cmp.Or(to.Transport, cfg.Transport) == Auto {
-		defer watchHello(a, to.At)()
+		defer d.watchHello(a)()
 	}
 	if err := c.hello(a.ctx, d.current(), &to); err != nil {
 		c.link.close(protocol.CodeClosing, "hello failed")

@@ -15,14 +15,22 @@ var (
 	errKeepsDying   = errors.New("QUIC connections keep falling silent")
 )
 
+// restartHelloTimeout is longer than the 3 s for which a broker that starts without a majority delays logins. It is
+// shorter than turnPatience, which would end the dial without a fallback.
+const restartHelloTimeout = 5 * time.Second
+
 // watchHello cancels a QUIC attempt that hears nothing after its handshake, unless other dials show that the broker is
 // only busy.
-func watchHello(a *attempt, at netip.AddrPort) (stop func()) {
+func (d *dialer) watchHello(a *attempt) (stop func()) {
+	patience := stalledAfter
+	if d.to.Restarting && d.cfg.Known.usesQUIC() {
+		patience = restartHelloTimeout
+	}
 	ctx, cancel := context.WithCancel(a.ctx)
-	group, leave := joinDialGroup(at)
+	group, leave := joinDialGroup(d.to.At)
 	go func() {
-		for pause := stalledAfter; wait.For(ctx, pause); pause = headStart {
-			if heard := a.heardAt.Load(); heard != nil && time.Since(*heard) >= stalledAfter && !group.quicWorks() {
+		for pause := patience; wait.For(ctx, pause); pause = headStart {
+			if heard := a.heardAt.Load(); heard != nil && time.Since(*heard) >= patience && !group.quicWorks() {
 				a.cancel(errHelloStalled)
 			}
 		}

@@ -43,6 +43,17 @@ func TestAutoFallsBackWheneverAFirewallCutsTheFlow(t *testing.T) {
 	}
 }
 
+func TestALoginMayTakeLongerAfterAFullRestart(t *testing.T) {
+	for delay, over := range map[time.Duration]conn.Transport{3 * time.Second: conn.QUIC, 5800 * time.Millisecond: conn.TCP} {
+		atSite(t, fakebroker.Config{TCP: true, HelloDelay: delay}, func(s *site) {
+			s.restarting = true
+			cn, _, err := s.dial(1)
+			require.NoError(s, err)
+			require.Equal(s, over, cn.Transport())
+		})
+	}
+}
+
 func TestABrokerThatPausesKeepsQUIC(t *testing.T) {
 	atSite(t, fakebroker.Config{TCP: true, Relays: true}, func(s *site) {
 		events := silences{told: make(chan bool, 4)}

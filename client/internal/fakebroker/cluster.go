@@ -58,6 +58,8 @@ type Config struct {
 	Network *simnet.Network
 	// TCP makes the nodes serve TCP too.
 	TCP bool
+	// HelloDelay postpones the answer to each hello.
+	HelloDelay time.Duration
 	// Produce is asked about every batch that a leader reads. Called without locks. May be nil.
 	Produce func(tp protocol.TopicPartition, h batch.Header) Fault
 	// Transaction is asked about every attempt to commit a transaction, and may return Append, Refuse, Swallow, LoseAck or

@@ -319,6 +319,7 @@ func (s *session) control(ctx context.Context, st netStream, r *frame.Reader, bo
 	if err := hello.Decode(body); err != nil {
 		return err
 	}
+	time.Sleep(s.n.c.cfg.HelloDelay)
 	if err := s.admit(&hello); err != nil {
 		return err
 	}
