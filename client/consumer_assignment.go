@@ -42,6 +42,9 @@ type subscriptionPartition struct {
 	extendAt         time.Time // when to ask for it; zero: not
 	holdBy           time.Time // the end of the consumer's own grace
 
+	failedOpens  int       // recent opens without a stream, which a relay may still pass on to the leader
+	failedOpenAt time.Time // of the last of them
+
 	ackSent  protocol.Offset // newest acknowledgement on this stream
 	ackSince time.Time       // when the oldest unsent one came
 	ackNow   bool            // a caller awaits the commit; carries over to the assignment's next stream
@@ -108,7 +111,15 @@ func (f *subscriptionPartition) detach() {
 }
 
 func (f *subscriptionPartition) refused(err error, opening bool) error {
+	if time.Since(f.failedOpenAt) >= reactivation {
+		f.failedOpens = 0
+	}
+	if opening {
+		f.failedOpens, f.failedOpenAt = f.failedOpens+1, time.Now()
+	}
 	switch {
+	case !opening && errors.Is(err, protocol.ErrStaleActivation) && f.assignment != nil && f.failedOpens > 0:
+		f.failedOpens-- // The stream that took over may be an earlier one of this consumer, so the next one resumes.
 	case !opening && errors.Is(err, io.EOF) && f.s.leaving:
 		return cluster.Stop(errLeft)
 	case !opening && errors.Is(err, io.EOF) && f.joined, errors.Is(err, protocol.ErrStaleActivation) && f.joined && f.extends:
