@@ -35,15 +35,13 @@ type subscriptionPartition struct {
 	joined           bool            // the broker ends the stream when the partition is not of the consumer's share
 	since            time.Time       // when the stream was opened
 	logEnd           protocol.Offset // then
+	failedAt         time.Time       // when a stream or its opening last failed, other than by a takeover
 	pendingCallbacks int             // activations that the application was not told of yet: until then it gets no record
 	revoking         bool
 	revokeBy         time.Time
 	extends          bool      // the leader grants more time
 	extendAt         time.Time // when to ask for it; zero: not
 	holdBy           time.Time // the end of the consumer's own grace
-
-	failedOpens  int       // recent opens without a stream, which a relay may still pass on to the leader
-	failedOpenAt time.Time // of the last of them
 
 	ackSent  protocol.Offset // newest acknowledgement on this stream
 	ackSince time.Time       // when the oldest unsent one came
@@ -111,18 +109,16 @@ func (f *subscriptionPartition) detach() {
 }
 
 func (f *subscriptionPartition) refused(err error, opening bool) error {
-	if time.Since(f.failedOpenAt) >= reactivation {
-		f.failedOpens = 0
-	}
-	if opening {
-		f.failedOpens, f.failedOpenAt = f.failedOpens+1, time.Now()
+	takenOver := errors.Is(err, protocol.ErrStaleActivation)
+	if !takenOver {
+		f.failedAt = time.Now()
 	}
 	switch {
-	case !opening && errors.Is(err, protocol.ErrStaleActivation) && f.assignment != nil && f.failedOpens > 0:
-		f.failedOpens-- // The stream that took over may be an earlier one of this consumer, so the next one resumes.
+	case takenOver && f.assignment != nil && time.Since(f.failedAt) < reactivation:
+		// An open that this consumer or its relay has given up may reach the leader late, so the next stream resumes.
 	case !opening && errors.Is(err, io.EOF) && f.s.leaving:
 		return cluster.Stop(errLeft)
-	case !opening && errors.Is(err, io.EOF) && f.joined, errors.Is(err, protocol.ErrStaleActivation) && f.joined && f.extends:
+	case !opening && errors.Is(err, io.EOF) && f.joined, takenOver && f.joined && f.extends:
 		// Perhaps to a process with the same name; the broker calls if it is this one's after all.
 		f.endAssignment(Lost)
 		return cluster.Stop(errNotAssigned)

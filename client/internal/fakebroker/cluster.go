@@ -60,8 +60,8 @@ type Config struct {
 	TCP bool
 	// HelloDelay postpones the answer to each hello.
 	HelloDelay time.Duration
-	// ConsumeOpened is called before a consume stream is answered. It may end the stream, or refuse it with an error.
-	ConsumeOpened func(end func(*protocol.Error)) error
+	// ConsumeOpened is called before a consume stream is answered. It may end the stream.
+	ConsumeOpened func(end func(*protocol.Error))
 	// Produce is asked about every batch that a leader reads. Called without locks. May be nil.
 	Produce func(tp protocol.TopicPartition, h batch.Header) Fault
 	// Transaction is asked about every attempt to commit a transaction, and may return Append, Refuse, Swallow, LoseAck or
