@@ -152,7 +152,7 @@ func (b *Broker) openSite(context.Context) error {
 	}
 	active := site.NewActive(site.ActiveConfig{
 		Config: b.siteConfig(), Gate: &b.gate, Meta: b.meta, Partitions: b.controller.All, Alive: b.aliveOrSelf, Ask: b.net.Fetch,
-		Ready: b.Ready, Cut: b.archiver.Trigger, BeforeSeal: b.awaitMQTTSaved, Stop: b.fail,
+		Ready: b.Ready, Cut: b.archiver.Trigger, BeforeSeal: b.awaitMQTTSaved, Stop: b.fail, SilentAfter: b.cfg.Raft.SilentAfter,
 		ArchiveLag: func() time.Duration { return time.Duration(b.archiver.Status().LagMillis) * time.Millisecond },
 	})
 	b.active.Store(active)

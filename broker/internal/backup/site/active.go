@@ -91,6 +91,8 @@ type ActiveConfig struct {
 	Meta       *meta.Service
 	Partitions func() []*partition.Partition
 	Alive      func(protocol.BrokerID) bool
+	// SilentAfter is how long a broker that is cut off stays ready.
+	SilentAfter time.Duration
 	// Ask calls [Active.Answer] on another broker.
 	Ask   func(ctx context.Context, to protocol.BrokerID, request []byte) ([]byte, error)
 	Ready func() error

@@ -15,6 +15,8 @@ import (
 const (
 	// switchTimeout is how long a site stays sealed before it calls the switch off.
 	switchTimeout = 8 * time.Second
+	// isolationMargin covers the pings that were under way when a broker was cut off, and its next look at them.
+	isolationMargin = 500 * time.Millisecond
 	// yieldTime is how long a site pauses its cuts for a forced promotion that asks for it.
 	yieldTime = 30 * time.Second
 )
@@ -38,6 +40,7 @@ type coordinator struct {
 	yielded string    // the ID of the last request for which cuts have paused
 	unsure  string    // the ID of a request that the store may have marked as used up, although no switch began
 	since   time.Time // when it first saw the current seal
+	asked   time.Time // when it first asked the brokers to apply that seal
 	reason  error     // why the current switch has not finished
 }
 
@@ -145,7 +148,15 @@ func (c *coordinator) handOver(ctx context.Context, im *meta.Image) error {
 	case c.sealedAt.Load() == im.Version:
 		return nil
 	}
-	if c.reason = c.sealAll(ctx, im); c.reason != nil {
+	if c.asked.Before(c.since) {
+		c.asked = time.Now()
+	}
+	var answers int
+	if answers, c.reason = c.sealAll(ctx, im); c.reason != nil {
+		return c.reason
+	}
+	if answers < len(im.Brokers()) && time.Since(c.asked) < c.cfg.SilentAfter+isolationMargin {
+		c.reason = errors.New("a broker that does not answer may still be ready")
 		return c.reason
 	}
 	c.reason = fmt.Errorf("site %s did not take over within %v", im.Timeline.SealedFor, switchTimeout)

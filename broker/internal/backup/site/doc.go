@@ -16,6 +16,9 @@
 //	this site     The standby has not taken over in time. The leader publishes a cut that is not final, and then lifts
 //	              the metadata's seal. Each broker unseals the partitions that it leads.
 //
+// A broker that is cut off misses the seal. It stops being ready once it hears no majority, and the leader waits for
+// that long before the final cut if any broker has not answered.
+//
 // Only one of the two sites can create the cut after a final one. No final cut can follow the one that calls the switch
 // off, because the archiver fixes a cut's number before it asks [Active.SealedFor], which reads the current metadata.
 // Each change of the state names the version of the metadata that it follows, so a deposed leader changes nothing.

@@ -71,7 +71,8 @@ func (a *Active) ask(ctx context.Context, to protocol.BrokerID, r request) (shar
 }
 
 // sealAll asks all brokers to seal, and returns an error unless their answers cover every partition of an image.
-func (a *Active) sealAll(ctx context.Context, im *meta.Image) error {
+// It also returns how many brokers have answered.
+func (a *Active) sealAll(ctx context.Context, im *meta.Image) (answers int, _ error) {
 	open := map[uint64]string{}
 	for _, t := range im.Topics() {
 		for i, p := range t.Partitions {
@@ -82,18 +83,21 @@ func (a *Active) sealAll(ctx context.Context, im *meta.Image) error {
 	var wg sync.WaitGroup
 	for _, b := range xslices.Filter(im.Brokers(), func(b meta.Broker) bool { return a.cfg.Alive(b.ID) }) {
 		wg.Go(func() {
-			shards, _ := a.ask(ctx, b.ID, request{SealAt: im.Version}) // Without an answer, its partitions stay open.
+			shards, err := a.ask(ctx, b.ID, request{SealAt: im.Version}) // Without an answer, its partitions stay open.
 			mu.Lock()
 			defer mu.Unlock()
+			if err == nil {
+				answers++
+			}
 			for _, shard := range shards {
 				delete(open, shard)
 			}
 		})
 	}
 	if wg.Wait(); len(open) > 0 {
-		return fmt.Errorf("no leader has sealed partition %s", slices.Min(slices.Collect(maps.Values(open))))
+		return answers, fmt.Errorf("no leader has sealed partition %s", slices.Min(slices.Collect(maps.Values(open))))
 	}
-	return nil
+	return answers, nil
 }
 
 // withCurrentMetadata calls f while it holds a.sealing. It does nothing if that takes too long.
