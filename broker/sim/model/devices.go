@@ -70,6 +70,8 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 			switch a := t.message(e.Delivery); {
 			case b.Due > b.From: // It has waited for its delivery time, and must not hold back others.
 			case racesAcrossPartitions(b, a):
+			// A forced promotion has lost a, and so possibly the login with which its device withdrew the will.
+			case b.Will && sentBefore(b, a) && e.inDoubt && a.Outcome == Unknown:
 			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
 				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)
 			case a.Key == b.Key && t.precedes(b, a):

@@ -113,6 +113,16 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			s.restore(choose(bad, first.To+1, first.From), m)
 			s.consume(Subscriber, "audit", m)
 		}},
+		{name: "publisher-reordered", tell: func(s *story, bad bool) { // A will may follow only a message that is lost.
+			device := Client{App: "acme1", Tenant: "acme", Via: MQTT}
+			s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
+			will := s.send(Message{Client: device, Connection: 1, Will: true})
+			will.Outcome = Unknown
+			later := s.send(Message{Client: device, Connection: 2})
+			s.consume(Device, "", later)
+			s.restore(will.From, choose(bad, []*Message{later}, nil)...)
+			s.consume(Device, "", will)
+		}},
 		{name: "not-linearizable", topic: bucket, tell: func(s *story, bad bool) {
 			a, b := s.send(Message{}), s.send(Message{})
 			s.consume(Getter, "", b)
