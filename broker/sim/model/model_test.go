@@ -158,6 +158,15 @@ func TestRulesOfProgressAndRemoval(t *testing.T) {
 			idle.To, idle.Final, idle.Slow = s.now, false, !bad
 			s.consume(Subscriber, "audit", m)
 		}},
+		{name: "stalled", tell: func(s *story, bad bool) { // A retry blocks its key only in an ordered queue.
+			s.topic.Ordered = !bad
+			a, b := s.send(Message{}), s.send(Message{})
+			failed := s.consume(Worker, Work, a).Deliveries[0]
+			failed.Verdict, failed.RetryAt = Failed, s.now+10*time.Second
+			s.now += 5 * time.Second
+			s.consume(Worker, Work).To, s.now = failed.RetryAt, failed.RetryAt
+			s.consume(Worker, Work, a, b)
+		}},
 		{name: "skipped-but-delivered", tell: func(s *story, bad bool) {
 			m := s.send(Message{})
 			s.tick()
