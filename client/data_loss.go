@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -78,7 +79,7 @@ func (l *partitionProducer) checkLoss(ok *wire.ProduceOpenOK) error {
 	}
 	defer l.mu.Unlock()
 	if !lost {
-		return nil
+		return l.checkPredecessorLoss(ok)
 	}
 	forgotten := l.box.Accepted(ok.NextSequence)
 	if forgotten == nil { // the lost records were those of an earlier identity
@@ -93,6 +94,19 @@ func (l *partitionProducer) checkLoss(ok *wire.ProduceOpenOK) error {
 	l.newIdentity()
 	l.armDeliveryTimer()
 	return e.err()
+}
+
+// checkPredecessorLoss returns ErrDataLost if a named producer continues a sequence that a recovery has since shortened.
+// The producer does not know the offsets of its predecessor's records, so it compares epochs. The caller holds mu.
+func (l *partitionProducer) checkPredecessorLoss(ok *wire.ProduceOpenOK) error {
+	recovered := slices.ContainsFunc(ok.Skipped.Gaps(), func(g protocol.Gap) bool { return g.Epoch > l.openEpoch })
+	if l.p.cfg.name == "" || !l.wasOpened || !recovered {
+		return nil
+	}
+	if err := l.box.Accepted(ok.NextSequence); err != nil {
+		return fmt.Errorf("%w; %w", ErrDataLost, err)
+	}
+	return nil
 }
 
 // checkLoss reports the records below a position that the partition has lost, and returns them as an error. Called with

@@ -108,6 +108,19 @@ func TestNamedProducerStopsAfterALoss(t *testing.T) {
 	})
 }
 
+func TestNamedProducerReportsTheLossOfItsPredecessorsRecords(t *testing.T) {
+	for name, want := range map[string]error{"n": client.ErrDataLost, "other": nil} {
+		simulate(t, func(t *testing.T) {
+			l := newLostTail(t, client.WithProducerName("n"))
+			p, err := l.c.Producer(within(t), "t", client.WithProducerName(name))
+			require.NoError(t, err)
+			require.NoError(t, l.fc.Restore(l.backup))
+			_, err = p.Publish(within(t), record(0, 4))
+			require.ErrorIs(t, err, want, name)
+		})
+	}
+}
+
 func TestLostTopicsAndPartitionsAreNotFound(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := newLostTail(t)
