@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -149,9 +150,11 @@ func (t *topicChecker) checkEnding(m *Message, attempts []received) {
 		}
 	}
 	repeatable := t.wasMoved(m, Work, Replayed, Unsubscribed)
+	// An attempt proves that the subscription had the job, unless a forced promotion may have lost the subscription.
+	attempted := slices.ContainsFunc(attempts, func(d received) bool { return !t.InDoubt(Span{d.by.From, cmp.Or(d.by.Opened, d.From)}) })
 	// Receipts are dropped while their publisher has no rights, and with a subscription that is deleted.
 	owed := due && !t.mayLackRight(m.Client, t.Name, Span{m.From, Never}) && !t.everMoved(Work, Unsubscribed) &&
-		(len(attempts) > 0 || t.subscribed(Work, m) || !t.mayBeRemoved(m, t.End) && !t.wasMoved(m, Work, Skipped))
+		(attempted || t.subscribed(Work, m) || !t.mayBeRemoved(m, t.End) && !t.wasMoved(m, Work, Skipped))
 	failed := slices.Contains(receipts, "rejected") || slices.Contains(receipts, "exhausted") ||
 		ended && !possible["done"] && !possible["cancelled"] && !possible["expired"] && !possible["discarded"] && len(attempts) > 0
 	switch {

@@ -123,6 +123,11 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			s.restore(will.From, choose(bad, []*Message{later}, nil)...)
 			s.consume(Device, "", will)
 		}},
+		{name: "pending-receipt", Settings: Settings{Retention: time.Millisecond}, tell: func(s *story, bad bool) {
+			m := s.send(Message{WantsReceipt: true})
+			worker := s.consume(Worker, Work, m)
+			s.restore(choose(bad, worker.Opened+1, worker.From), m) // A subscription that is lost owes no receipt.
+		}},
 		{name: "not-linearizable", topic: bucket, tell: func(s *story, bad bool) {
 			a, b := s.send(Message{}), s.send(Message{})
 			s.consume(Getter, "", b)
