@@ -3,7 +3,7 @@ package plan
 import "slices"
 
 // loseMajority destroys the two brokers after the one that it names. With writes, that survivor crashes during the recovery.
-var loseMajority = action{"faults", 0, "lose-majority broker=$broker for=300ms|8s lag=0s|300ms|3s writes?=1|5|20|50 power? disk-returns? &"}
+var loseMajority = action{"faults", 0, "lose-majority broker=$broker for=300ms|8s lag=0s|300ms|3s writes?=1|5|20|50 power? disk-returns? new-topic? &"}
 
 func losesMajority(seed uint64) bool { return seed%100 >= 55 && !hasArchive(seed) }
 

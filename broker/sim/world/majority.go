@@ -3,12 +3,15 @@ package world
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/broker/sim/model"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/simnet"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -47,11 +50,34 @@ func (c *call) loseMajority() error {
 	if c.end(down, 0); err != nil {
 		return err
 	}
+	if c.Has("new-topic") {
+		defer c.createOnReplacements(survivor)()
+	}
 	err = c.eventually("the cluster has its replicas again", func() bool { return c.caughtUp(lost...) && c.redundant(1) })
 	if err == nil && c.Has("disk-returns") {
 		err = c.runFormer(former)
 	}
 	return errors.Join(err, c.liftAgain(r.Cut), c.readRestored(c.operator, r))
+}
+
+// createOnReplacements creates a topic at the moment when enough brokers have been admitted, which is before they know
+// what they inherit. It gives up after a few seconds, because other steps may have drained or stopped a broker.
+func (c *call) createOnReplacements(survivor *node) (remove func()) {
+	const name = "early"
+	defer c.links.add(func(_, to netip.AddrPort) (link simnet.Link) {
+		if to == netip.AddrPortFrom(survivor.addr, raftPort) { // Without a delay, a broker joins and asks in one instant.
+			link.Delay = 2 * time.Millisecond
+		}
+		return link
+	})()
+	ctx, cancel := context.WithTimeout(c.ctx, 3*time.Second)
+	defer cancel()
+	err := wait.Until(ctx, time.Millisecond, func() error {
+		_, err := c.operator.Admin().CreateTopic(ctx, name, client.TopicSpec{Partitions: 1, Replicas: 3})
+		return err
+	})
+	c.tracef("creating a topic on the replacements returns %v", err)
+	return func() { _ = c.operator.Admin().DeleteTopic(c.ctx, name) } // The end of the run deletes what is left.
 }
 
 func (c *call) caughtUp(nodes ...*node) bool {

@@ -32,7 +32,7 @@ func (s *state) registerBroker(b *Broker) result {
 	}
 	old, known := s.image.Broker(b.ID)
 	next := *b
-	next.MetaReplica = old.MetaReplica
+	next.MetaReplica, next.FirstShard = old.MetaReplica, old.FirstShard
 	next.State, next.MetaRemoved = Active, false
 	if known {
 		next.State, next.MetaRemoved, next.Founder = old.State, old.MetaRemoved, old.Founder

@@ -46,6 +46,8 @@ type Broker struct {
 	MetaRemoved bool
 	// MetaReplica is the ID of its replica of the metadata, or 0 if that is still the first one; see Broker.Replica.
 	MetaReplica uint64
+	// FirstShard is Image.NextShard at the moment when its data directory replaced another one, and 0 if it replaced none.
+	FirstShard uint64
 }
 
 // Topic is one topic. It is immutable: a changed topic is another Topic with the same ID.

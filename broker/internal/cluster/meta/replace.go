@@ -48,6 +48,10 @@ func (s *Service) ReplaceBroker(ctx context.Context, b Broker, former DirID) err
 	return err
 }
 
+// ReplacedBefore reports whether the broker's data directory replaced another one before a shard was created. The previous
+// directory has then never been a member of that shard.
+func (b Broker) ReplacedBefore(shard uint64) bool { return b.FirstShard != 0 && shard >= b.FirstShard }
+
 // CheckMajorityWithout explains why an empty broker cannot replace one of at most two voters.
 // The error is retryable, because the image may be old.
 func (im *Image) CheckMajorityWithout(b Broker) error {
@@ -87,6 +91,7 @@ func (im *Image) checkOnlyCopies(id protocol.BrokerID) *protocol.Error {
 func (s *state) replaceBroker(r *replaceBroker) result {
 	before := s.image
 	old, known := before.Broker(r.ID)
+	replaces := before.Retired(r.ID) || known && old.DirID != r.DirID
 	switch {
 	case before.Retired(r.ID):
 		s.image = before.next()
@@ -118,6 +123,10 @@ func (s *state) replaceBroker(r *replaceBroker) result {
 	if refusal := s.registerBroker(&r.Broker); refusal.code != 0 {
 		s.image = before
 		return refusal
+	}
+	if b, _ := s.image.Broker(r.ID); replaces {
+		b.FirstShard = before.NextShard
+		s.image = s.image.withBroker(b)
 	}
 	if before.Retired(r.ID) {
 		s.renewMetaReplica(r.ID) // Raft never accepts the ID of a removed replica again.

@@ -27,7 +27,7 @@ const (
 	snapshotOpened   = 4 // has when producers were opened
 	snapshotGoverned = 5 // has identities, and who owns producers
 	snapshotPolicies = 6 // from LevelPolicies on: has compacted topics, Kafka's addresses and settings, the adopters of producers, strict mode and, at its end, subscriptions and sessions
-	snapshotSettings = 7 // from LevelSafeguards on: has log compaction, strict partitioning, the segment age, Kafka's keys and, at its end, the metadata's replica IDs, the managed topics, MQTT's mappings and the timeline
+	snapshotSettings = 7 // from LevelSafeguards on: has log compaction, strict partitioning, the segment age, Kafka's keys and, at its end, the metadata's replica IDs, the brokers' first shards, the managed topics, MQTT's mappings and the timeline
 	snapshotHeader   = len(snapshotMagic) + 1
 )
 

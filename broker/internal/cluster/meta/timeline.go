@@ -210,6 +210,7 @@ func (im *Image) replaceMembers(members []Broker) {
 		b.State, b.Levels = Active, protocol.Levels{Lowest: im.Level, Highest: im.Level}
 		if old, _ := former.Broker(b.ID); old.DirID == b.DirID {
 			b.Levels, b.Kafka, b.Listeners, b.MetaReplica = old.Levels, old.Kafka, old.Listeners, old.MetaReplica
+			b.FirstShard = old.FirstShard
 			inPlace = true
 		}
 	}

@@ -46,10 +46,11 @@ func (s *Service) KeepBoth(ctx context.Context, move uint64) error {
 	return err
 }
 
-// elastic writes Broker.MetaReplica of every broker and Topic.Managed of every topic, both in the order of their IDs.
+// elastic writes MetaReplica and FirstShard of every broker, and Managed of every topic, in the order of their IDs.
 func (e *encoder) elastic(im *Image) {
 	for i := range im.brokers {
 		e.uint(im.brokers[i].MetaReplica)
+		e.uint(im.brokers[i].FirstShard)
 	}
 	for _, t := range im.byID {
 		e.bool(t.Managed)
@@ -59,6 +60,7 @@ func (e *encoder) elastic(im *Image) {
 func (d *decoder) elastic(im *Image) {
 	for i := range im.brokers {
 		im.brokers[i].MetaReplica = d.uintMax(im.NextReplica - 1)
+		im.brokers[i].FirstShard = d.uintMax(im.NextShard)
 	}
 	for _, t := range im.byID {
 		t.Managed = d.bool()

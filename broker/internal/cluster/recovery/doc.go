@@ -28,8 +28,9 @@
 // A replica may have a source, the only replica that it votes for. With two voters, each is the other's source, since
 // every majority included both. An operator who names a source with Keep accepts losing what only other copies hold.
 //
-// A broker that returns with an empty data directory takes all of its replicas through these steps. Its previous
-// directory may still exist, so step 4 also waits until too many voters refuse that directory for it to find a majority.
+// A broker that returns with an empty data directory takes its replicas through these steps, except those of partitions
+// that were created after its admission. Its previous directory may still exist, so step 4 also waits until too many
+// voters refuse that directory for it to find a majority.
 //
 // # A lost majority
 //

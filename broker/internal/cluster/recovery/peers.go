@@ -71,6 +71,8 @@ type placed struct {
 	Shard uint64 `json:"shard"`
 	controller.Local
 	Voters []protocol.BrokerID `json:"voters"`
+	// New says that the partition was created after the broker's data directory had replaced the previous one.
+	New bool `json:"new,omitempty"`
 }
 
 // only reports whether a broker has the only voter.
@@ -130,7 +132,13 @@ func (m *Manager) answerPlaced(ctx context.Context, from protocol.BrokerID) (a a
 			return a, err
 		}
 	}
-	a.Placed = placedOn(m.parts.Meta.Image(), from)
+	im := m.parts.Meta.Image()
+	a.Placed = placedOn(im, from)
+	if b, _ := im.Broker(from); !a.Paired { // Old metadata could describe an earlier replacement.
+		for i, p := range a.Placed {
+			a.Placed[i].New = b.ReplacedBefore(p.Shard)
+		}
+	}
 	return a, nil
 }
 

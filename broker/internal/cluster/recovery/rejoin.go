@@ -147,6 +147,9 @@ func (m *Manager) fenceListed(list []placed, reason string, source protocol.Brok
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, p := range append(list, placed{Shard: raftnode.MetaShard}) {
+		if p.New && m.all == reasonEmpty { // It has forgotten nothing, and the first election may need its vote.
+			continue
+		}
 		r := m.replica(p.Shard, p.TP, "")
 		r.Reason, r.fenced, r.stale = cmp.Or(r.Reason, reason), true, true
 		if slices.Contains(p.Voters, source) {

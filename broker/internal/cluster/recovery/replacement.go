@@ -12,10 +12,11 @@ import (
 
 var errLost = errors.New("the replica was lost with the broker's previous data directory")
 
+// reasonEmpty isolates a data directory that has not taken part in any shard yet. The fence file stores this text.
+const reasonEmpty = "the broker has returned with an empty data directory"
+
 // Inherit durably fences every replica of a broker that replaces its former self with an empty data directory.
-func (m *Manager) Inherit() error {
-	return m.isolate("the broker has returned with an empty data directory")
-}
+func (m *Manager) Inherit() error { return m.isolate(reasonEmpty) }
 
 // explain tells an only copy that is lost from one that is merely outdated, which an operator may keep.
 func (m *Manager) explain(f controller.Fault) error {

@@ -39,3 +39,17 @@ func TestAReplacementFollowsNobodyWhileItsPredecessorCouldFindAMajority(t *testi
 		require.Equal(t, c.follows, fence.Leader == 2, "%+v", c)
 	}
 }
+
+func TestOnlyAnEmptyDirectoryLeavesNewPartitionsUnfenced(t *testing.T) {
+	for _, outdated := range []bool{false, true} {
+		dir := t.TempDir()
+		require.NoError(t, open(t, dir).Inherit())
+		m := open(t, dir)
+		if outdated {
+			require.NoError(t, m.Outdated("a test"))
+		}
+		require.NoError(t, m.fenceListed([]placed{{Shard: 16}, {Shard: 17, New: true}}, reasonEmpty, 0))
+		require.True(t, fenced(m, 16))
+		require.Equal(t, outdated, fenced(m, 17))
+	}
+}
