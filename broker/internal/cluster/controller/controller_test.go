@@ -165,6 +165,26 @@ func (r *rig) tidy() {
 	require.True(r.t, r.c.Ready())
 }
 
+func TestAReplacedDirectoryCreatesNoReplica(t *testing.T) {
+	for dir, replicas := range map[meta.DirID]int{{1}: 0, {9}: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t)
+			r.meta.catchUp()
+			r.meta.register(1)
+			_, err := r.meta.service.RaiseLevel(t.Context(), meta.LevelSafeguards, []meta.SupportedLevels{{Broker: 1, Levels: meta.Understood()}})
+			require.NoError(t, err)
+			successor := meta.Broker{ID: 1, RaftAddr: "h1:7401", DirID: meta.DirID{9}, Levels: meta.Understood()}
+			require.NoError(t, r.meta.service.ReplaceBroker(t.Context(), successor, meta.DirID{1}))
+			r.meta.create("orders", 1, 1)
+			cfg := r.config()
+			cfg.DirID = dir
+			r.start(cfg)
+			defer r.c.Close()
+			require.Len(t, r.running(), replicas)
+		})
+	}
+}
+
 func TestControllerFollowsTheMetadata(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

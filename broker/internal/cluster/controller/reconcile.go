@@ -284,10 +284,17 @@ func (r *reconciler) needs(s *slot) action {
 		return rewrite
 	case s.spec == nil || s.fault != nil || s.replica != nil:
 		return none
-	case s.stored == s.spec.replica || s.stored == 0 && r.current:
+	case s.stored == s.spec.replica || s.stored == 0 && r.current && !r.replaced():
 		return start
 	}
 	return none
+}
+
+// replaced reports whether another data directory has taken this one's place. The broker is then about to stop. It must
+// create no replica meanwhile, because its successor votes in new shards under the same replica ID.
+func (r *reconciler) replaced() bool {
+	self, _ := r.image.Broker(r.c.cfg.Self)
+	return self.FirstShard != 0 && self.DirID != r.c.cfg.DirID
 }
 
 // abandoned reports whether what is here of the shard belongs to no replica that the metadata still wants (Inv3).

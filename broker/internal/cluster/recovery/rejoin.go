@@ -146,8 +146,9 @@ func (m *Manager) listAll(ctx context.Context, reason string) {
 func (m *Manager) fenceListed(list []placed, reason string, source protocol.BrokerID) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	empty := reason == reasonEmpty && m.all == reasonEmpty // Nothing else has happened to the directory.
 	for _, p := range append(list, placed{Shard: raftnode.MetaShard}) {
-		if p.New && m.all == reasonEmpty { // It has forgotten nothing, and the first election may need its vote.
+		if p.New && empty { // It has forgotten nothing, and the first election may need its vote.
 			continue
 		}
 		r := m.replica(p.Shard, p.TP, "")

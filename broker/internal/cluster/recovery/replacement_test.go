@@ -41,15 +41,15 @@ func TestAReplacementFollowsNobodyWhileItsPredecessorCouldFindAMajority(t *testi
 }
 
 func TestOnlyAnEmptyDirectoryLeavesNewPartitionsUnfenced(t *testing.T) {
-	for _, outdated := range []bool{false, true} {
+	for _, c := range []struct {
+		isolated, listed string
+		fenced           bool
+	}{{reasonEmpty, reasonEmpty, false}, {"outdated", reasonEmpty, true}, {reasonEmpty, "damaged", true}} {
 		dir := t.TempDir()
-		require.NoError(t, open(t, dir).Inherit())
+		require.NoError(t, open(t, dir).isolate(c.isolated))
 		m := open(t, dir)
-		if outdated {
-			require.NoError(t, m.Outdated("a test"))
-		}
-		require.NoError(t, m.fenceListed([]placed{{Shard: 16}, {Shard: 17, New: true}}, reasonEmpty, 0))
+		require.NoError(t, m.fenceListed([]placed{{Shard: 16}, {Shard: 17, New: true}}, c.listed, 0))
 		require.True(t, fenced(m, 16))
-		require.Equal(t, outdated, fenced(m, 17))
+		require.Equal(t, c.fenced, fenced(m, 17), "%+v", c)
 	}
 }
