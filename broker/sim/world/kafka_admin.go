@@ -116,37 +116,41 @@ func (c *call) readBack(ctx context.Context, admin *kadm.Client, key, value stri
 // switchCompaction turns the compaction of a table off for a while, or that of a log on. The log gets a lag that keeps
 // all its records, so the rules for its kind still hold.
 func (c *call) switchCompaction() error {
+	return c.exclusively(c.topic.Name, func() error {
+		s := c.settings(c.topic)
+		if !c.topic.Table {
+			if s.Lag = 24 * time.Hour; s.Queue || c.config.Has("mqtt") { // MQTT retains the messages of a compacted topic in it.
+				return errNothingToDo
+			}
+		}
+		e := c.begin(model.Event{Kind: model.Switched, Target: c.topic.Name})
+		err := c.setKafkaConfigs(cleanupSettings(s, !c.topic.Table))
+		c.pause("for")
+		back := c.setKafkaConfigs(cleanupSettings(s, c.topic.Table))
+		if back == nil {
+			c.end(e, 0)
+		}
+		if !c.topic.Table { // A work queue cannot be compacted, and a log that stays compacted refuses its workers.
+			err = unless(err, kerr.InvalidConfig)
+			c.repeatIfLost(func() error {
+				return unless(c.setKafkaConfigs(map[string]*string{"cleanup.policy": new("delete")}), kerr.UnknownTopicOrPartition)
+			})
+		}
+		return cmp.Or(back, err)
+	})
+}
+
+func (c *call) setKafkaConfigs(configs map[string]*string) error {
 	return c.withKafkaAdmin(func(ctx context.Context, admin *kadm.Client) error {
-		return c.exclusively(c.topic.Name, func() error {
-			s := c.settings(c.topic)
-			if !c.topic.Table {
-				if s.Lag = 24 * time.Hour; s.Queue || c.config.Has("mqtt") { // MQTT retains the messages of a compacted topic in it.
-					return errNothingToDo
-				}
-			}
-			set := func(compact bool) error {
-				var changes []kadm.AlterConfig
-				for key, value := range cleanupSettings(s, compact) {
-					changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: key, Value: value})
-				}
-				answers, err := admin.AlterTopicConfigs(ctx, changes, c.topic.Name)
-				for _, a := range answers {
-					err = cmp.Or(err, a.Err)
-				}
-				return err
-			}
-			e := c.begin(model.Event{Kind: model.Switched, Target: c.topic.Name})
-			err := set(!c.topic.Table)
-			if !c.topic.Table { // A work queue cannot be compacted.
-				err = unless(err, kerr.InvalidConfig)
-			}
-			c.pause("for")
-			back := set(c.topic.Table)
-			if back == nil {
-				c.end(e, 0)
-			}
-			return cmp.Or(back, err)
-		})
+		var changes []kadm.AlterConfig
+		for key, value := range configs {
+			changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: key, Value: value})
+		}
+		answers, err := admin.AlterTopicConfigs(ctx, changes, c.topic.Name)
+		for _, a := range answers {
+			err = cmp.Or(err, a.Err)
+		}
+		return err
 	})
 }
 

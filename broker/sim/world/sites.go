@@ -162,22 +162,25 @@ func (c *call) run() error {
 
 // lifting is the end of a restriction, which the operator repeats if a forced promotion may have lost it.
 type lifting struct {
-	model.Span
+	at     time.Duration
 	repeat func() error
 }
 
 // lift ends a restriction.
 func (w *world) lift(end func() error) error {
-	l := lifting{w.open(), end}
-	err := end()
-	l.To = w.now()
+	defer w.repeatIfLost(end)
+	return end()
+}
+
+// repeatIfLost records how to end a restriction that has just ended.
+func (w *world) repeatIfLost(end func() error) {
+	l := lifting{w.now(), end}
 	w.update(func() { w.liftings = append(w.liftings, l) })
-	return err
 }
 
 func (w *world) liftAgain(cut time.Duration) (err error) {
 	for _, l := range locked(w, func() []lifting { return slices.Clone(w.liftings) }) {
-		if l.To > cut {
+		if l.at > cut {
 			err = errors.Join(err, w.lift(l.repeat))
 		}
 	}
