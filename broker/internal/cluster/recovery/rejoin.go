@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -395,11 +396,23 @@ func (m *Manager) recreate(ctx context.Context, r *replica, discarded bool) erro
 }
 
 // catchUp does step 4, and reports whether the replica has applied everything that its leader had committed.
+// An empty replica cannot reach its leader before a snapshot has named the members, and Raft drops its request silently.
+// The request is therefore repeated while earlier ones, which may merely be slow, still wait.
 func (m *Manager) catchUp(ctx context.Context, shard uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	return wait.Until(ctx, catchUpEvery, func() error {
+	var caughtUp atomic.Bool
+	var requests sync.WaitGroup
+	for pause := catchUpEvery; ctx.Err() == nil; pause = min(2*pause, roundEvery) {
 		m.parts.Node.DiscoverLeader(shard)
-		return m.parts.Node.Barrier(ctx, shard)
-	}) == nil
+		requests.Go(func() {
+			if m.parts.Node.Barrier(ctx, shard) == nil {
+				caughtUp.Store(true)
+				cancel()
+			}
+		})
+		wait.For(ctx, pause)
+	}
+	requests.Wait()
+	return caughtUp.Load()
 }
