@@ -96,7 +96,8 @@ func (c *Snapshot) offlineAdvice(b *client.BrokerStatus) string {
 		advice += " Start the brokers that have the other replicas."
 	}
 	if running {
-		advice += " Where the other brokers are running, `trunkline cluster diff` shows the copies, and `trunkline cluster keep` chooses an intact one."
+		advice += " Where the other brokers are running, `trunkline cluster diff` shows the copies, and `trunkline cluster keep` chooses an intact one. " +
+			"If lost disks have left none, stop their brokers and run `trunkline cluster recover`."
 	}
 	if only {
 		advice += " If the only copy is damaged, salvage it. If it is outdated, `trunkline cluster keep` accepts it. " +
