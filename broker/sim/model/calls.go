@@ -16,6 +16,7 @@ type Call struct {
 	Size        int           // of its largest record, as it was sent
 	Delay       time.Duration // of its jobs
 	Takeover    bool          // it replaces an MQTT connection that the broker still has
+	AtLogin     bool          // it failed before it had a connection
 	Final       bool          // it ran after the plan
 	Failure     Failure
 	Error       string
@@ -122,7 +123,7 @@ func (c *checker) explains(call *Call, topic string) bool {
 		if call.Tenant == "" && t != nil && c.during(call.Span, t.Tenant, PartitionQuota, StorageQuota) {
 			return true
 		}
-		if t != nil && t.mayBeFull(call.Span) {
+		if t != nil && !call.AtLogin && t.mayBeFull(call.Span) {
 			t.checkRoom(call)
 			return true
 		}

@@ -380,6 +380,12 @@ func TestRulesOfTenantsAndHealth(t *testing.T) {
 			s.event(Event{Kind: ByteQuota, Target: "acme", Value: 1}, time.Second)
 			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: choose(bad, "count-jobs", "publish"), Topic: "acme.t", Failure: Timeout}}
 		}},
+		{name: "full-without-data", tell: func(s *story, bad bool) { // MQTT has one code for all quotas and for a full queue.
+			s.topic.Settings[0].Queue, s.topic.Settings[0].Limit = true, 1_000_000
+			s.send(Message{Size: 800_000})
+			s.event(Event{Kind: ConnectionQuota, Target: "acme", Value: 1}, time.Second)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Topic: "acme.t", Failure: Full, AtLogin: !bad}}
+		}},
 		{name: "quota-exceeded", tell: func(s *story, bad bool) {
 			s.event(Event{Kind: RecordQuota, Target: "acme", Value: 1}, 3*time.Second)
 			s.now += 2 * time.Second

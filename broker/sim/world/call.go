@@ -116,6 +116,7 @@ func (w *world) perform(ctx context.Context, s plan.Step, final bool) {
 			w.history.Calls = slices.DeleteFunc(w.history.Calls, func(other *model.Call) bool { return other == c.record })
 		} else if err != nil {
 			c.record.Failure, c.record.Error = classify(err), err.Error()
+			c.record.AtLogin = isAny(err, errLogin, code(protocol.CodeTooManyConns))
 		}
 	})
 }

@@ -19,7 +19,10 @@ import (
 // keepAlive is in seconds.
 const keepAlive = 10
 
-var errConnectionClosed = errors.New("the MQTT connection has ended")
+var (
+	errConnectionClosed = errors.New("the MQTT connection has ended")
+	errLogin            = errors.New("the MQTT login has failed")
+)
 
 // refusal is an MQTT reason code as an error.
 type refusal packet.Code
@@ -92,7 +95,7 @@ func (c *call) dial(ctx context.Context, d *device, login packet.Login, expiry u
 	}
 	if err != nil {
 		conn.close(err)
-		return nil, ack, err
+		return nil, ack, fmt.Errorf("%w: %w", errLogin, err)
 	}
 	c.update(func() { c.logins = append(c.logins, mqttLogin{d.id, model.Span{From: conn.began, To: c.now()}}) })
 	c.running.Go(conn.ping)
