@@ -45,9 +45,14 @@ func (c *call) kafkaWork() error {
 		s.consumer = c.newConsumer(model.Worker, model.Work)
 		defer c.stop(s.consumer, false)
 		defer s.leave()
+		setup := model.Span{From: c.record.From, To: c.now()}
 		for end := c.now() + c.Duration("for"); c.now() < end && wait.For(c.ctx, sharePause/10); {
 			leaders, err := s.leaders()
 			for broker, partitions := range leaders {
+				// If the subscription and the group's settings are lost, a fetch would create it with Kafka's defaults.
+				if locked(c.world, func() bool { return c.history.InDoubt(setup) }) {
+					return err
+				}
 				err = cmp.Or(err, s.poll(broker, partitions))
 			}
 			if err != nil {
