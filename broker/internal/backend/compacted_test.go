@@ -38,6 +38,16 @@ func checkAfterValid(t *testing.T, p *backend.Producer, r batch.Record) error {
 	return err
 }
 
+func TestAConditionalWriteToADeletedTopicNamesTheCause(t *testing.T) {
+	w := newWorld(t, nil)
+	w.compactTopic()
+	p, err := w.connect("").conditionalProducer()
+	require.NoError(t, err)
+	w.Meta.Edit(func(topics []wire.TopicInfo) []wire.TopicInfo { return topics[1:] })
+	r := batch.Record{Key: []byte("k"), Headers: []batch.HeaderField{{Key: attr.IfRevision, Value: []byte("1")}}}
+	require.ErrorIs(t, checkAfterValid(t, p, r), protocol.ErrTopicNotFound)
+}
+
 func TestCompactedTopicChecksRecords(t *testing.T) {
 	w := newWorld(t, nil)
 	c := w.connect("")

@@ -47,6 +47,9 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	}
 	if checksRecords {
 		if err := pr.checkRecords(it, &topic); err != nil {
+			if topic.ID == 0 && pr.part != nil { // The topic was deleted under the stream, so its rules are unknown.
+				return nil, errNoSuchTopic
+			}
 			if isRefusal(err) && pr.part != nil { // it travels in an ack, so the grant does not see it
 				pr.p.audit("publish", pr.p.describeTopicID(pr.tp.Topic, ""), err)
 			}
