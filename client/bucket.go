@@ -121,7 +121,7 @@ const bucketControlBytes = 2 << 10
 // The Bucket is bound to the topic that exists now. If the topic is deleted, calls fail with [ErrTopicNotFound], even if
 // the name is reused.
 func (c *Client) Bucket(ctx context.Context, name string, opts ...ReadOption) (*Bucket, error) {
-	t, err := c.cluster.Topic(ctx, name)
+	t, err := c.cluster.CurrentTopic(ctx, name)
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: bucket %q: %w", name, c.explainNotFound(ctx, err, protocol.RoleConsume, name, ""))
 	}

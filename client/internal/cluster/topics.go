@@ -38,6 +38,22 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*wire.TopicInfo, erro
 	return t, err
 }
 
+// confirmTimeout bounds how long CurrentTopic waits for a broker before it trusts the image.
+const confirmTimeout = 250 * time.Millisecond
+
+// CurrentTopic is Topic for a handle that stays bound to the topic's ID. It asks a broker even about a known topic,
+// because the news that the topic was re-created may still be on its way.
+func (c *Cluster) CurrentTopic(ctx context.Context, name string) (*wire.TopicInfo, error) {
+	c.Hold(name)
+	defer c.Release(name)
+	if image, _ := c.Image(); image.byName[name] != nil {
+		confirming, cancel := context.WithTimeout(ctx, confirmTimeout)
+		defer cancel()
+		_ = c.Refresh(confirming, nil, name) // A known topic can be opened during an outage.
+	}
+	return c.Topic(ctx, name)
+}
+
 // find asks one broker about a topic that the image lacks, and then all that are connected, since one may have heard of it before the others.
 // It waits for neither once any broker has told of the topic, which is in use already: the one that was asked may hang.
 func (c *Cluster) find(ctx context.Context, name string) (*wire.TopicInfo, error) {
