@@ -222,6 +222,7 @@ func (p *promoter) strike(r *model.Restore) (healed <-chan struct{}) {
 			r.Unreachable = model.Span{From: p.now(), To: p.OldCutOff - rounding}
 		}
 	})
+	p.watchOld() // A broker that has survived may serve and stop before the first poll.
 	done := make(chan struct{})
 	time.AfterFunc(lasts, func() {
 		for _, heal := range heals {
