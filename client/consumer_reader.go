@@ -7,6 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // Reader reads a topic without a subscription. Nothing is acknowledged or stored, and every reader receives every
@@ -28,11 +29,19 @@ func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption)
 	return r, err
 }
 
+// topicToRead is topicIn for a reader, which stays bound to the topic's ID.
+func (c *Client) topicToRead(ctx context.Context, view protocol.BrokerID, name string) (*wire.TopicInfo, error) {
+	if view == 0 {
+		return c.cluster.CurrentTopic(ctx, name)
+	}
+	return c.topicIn(ctx, view, name)
+}
+
 func (c *Client) openReader(ctx context.Context, topic string, cfg consumeConfig) (*Reader, error) {
 	if err := cfg.validateBounds(); err != nil {
 		return nil, err
 	}
-	t, err := c.topicIn(ctx, cfg.view, topic)
+	t, err := c.topicToRead(ctx, cfg.view, topic)
 	if err != nil {
 		return nil, c.explainNotFound(ctx, err, protocol.RoleConsume, topic, "")
 	}

@@ -93,7 +93,7 @@ func (c *Client) Subscribe(
 	if err := cfg.validate(subscription); err != nil {
 		return nil, fmt.Errorf("trunkline: subscribe: %w", err)
 	}
-	t, err := c.cluster.Topic(ctx, topic)
+	t, err := c.cluster.CurrentTopic(ctx, topic)
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: subscribe: %w", c.explainNotFound(ctx, err, protocol.RoleConsume, topic, subscription))
 	}

@@ -104,7 +104,7 @@ func (c *Client) newWorker(ctx context.Context, topic, subscription string, opts
 		}
 		c.cluster.Release(p.DeadLetterTopic)
 	}
-	t, err := c.cluster.Topic(ctx, topic)
+	t, err := c.cluster.CurrentTopic(ctx, topic)
 	if err != nil {
 		return nil, c.explainNotFound(ctx, err, protocol.RoleConsume, topic, subscription)
 	}

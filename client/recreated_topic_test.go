@@ -1,0 +1,59 @@
+package client_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/internal/fakebroker"
+)
+
+// A handle stays bound to its topic, so it must not take the deleted one from metadata that is about to be replaced.
+func TestHandleOpenedJustAfterRecreationUsesTheNewTopic(t *testing.T) {
+	earliest := client.StartAt(client.Earliest())
+	publishOne := func(t *testing.T, c *client.Client) {
+		p, err := c.Producer(within(t), "t")
+		require.NoError(t, err)
+		_, err = p.Publish(within(t), record(0, 0))
+		require.NoError(t, err)
+	}
+	for name, use := range map[string]func(*testing.T, *client.Client){
+		"producer": publishOne,
+		"reader": func(t *testing.T, c *client.Client) {
+			r, err := c.Reader(within(t), "t", earliest)
+			require.NoError(t, err)
+			publishOne(t, c)
+			m, err := r.Receive(within(t))
+			require.NoError(t, err)
+			require.Equal(t, value(0), m.Value)
+		},
+		"subscription": func(t *testing.T, c *client.Client) {
+			s, err := c.Subscribe(within(t), "t", "s", earliest)
+			require.NoError(t, err)
+			publishOne(t, c)
+			m, err := s.Receive(within(t))
+			require.NoError(t, err)
+			require.Equal(t, value(0), m.Value)
+		},
+		"worker": func(t *testing.T, c *client.Client) {
+			w, err := c.Worker(within(t), "t", "s", earliest)
+			require.NoError(t, err)
+			publishOne(t, c)
+			j, err := w.Receive(within(t))
+			require.NoError(t, err)
+			require.Equal(t, value(0), j.Value)
+		},
+	} {
+		runSimulated(t, name, func(t *testing.T) {
+			fc := start(t, fakebroker.Config{Nodes: 1})
+			fc.CreateTopic("t", 1)
+			c := connect(t, fc)
+			publishOne(t, c) // The open producer keeps the topic in the client's metadata.
+			fc.DeleteTopic("t")
+			fc.CreateTopic("t", 1)
+			use(t, c)
+			require.Equal(t, sequence(1), values(fc, "t", 0))
+		})
+	}
+}
