@@ -73,6 +73,27 @@ func TestRulesOfRestoredStates(t *testing.T) {
 	})
 }
 
+func TestOrderWhileTwoSitesServe(t *testing.T) {
+	readBoth := func(s *story, oneConsumer bool) {
+		r := s.restore(s.now)
+		atOld, atNew := s.send(Message{}), s.send(Message{})
+		if oneConsumer {
+			s.consume(Subscriber, "audit", atNew, atOld)
+		} else {
+			s.consume(Subscriber, "audit", atNew)
+			s.consume(Subscriber, "audit", atOld)
+		}
+		r.Fenced = s.tick().To
+	}
+	check(t, []rule{
+		{name: "reordered", tell: readBoth},
+		{name: "reordered", tell: func(s *story, bad bool) {
+			readBoth(s, false)
+			s.Lease = choose(bad, time.Second, 0)
+		}},
+	})
+}
+
 func TestRulesAfterAForcedPromotion(t *testing.T) {
 	bucket := Topic{Compacted: true}
 	check(t, []rule{

@@ -23,7 +23,7 @@ func (t *topicChecker) checkSubscriptions() {
 func (t *topicChecker) checkSubscription(group string, via Protocol) {
 	all := t.deliveries(inGroup(group))
 	seen, committed, highest := map[int]bool{}, map[int]received{}, map[int]int64{}
-	for _, d := range all {
+	for i, d := range all {
 		m := t.message(d.Delivery)
 		if m == nil || d.by.From < t.born {
 			seen[d.Message] = true
@@ -33,7 +33,7 @@ func (t *topicChecker) checkSubscription(group string, via Protocol) {
 		if earlier, ok := committed[m.ID]; ok && (earlier.Committed < d.by.From || earlier.by == d.by) && !moved {
 			t.report("redelivered", "%v got %v, which was committed at %v", d.by, m, earlier.Committed)
 		}
-		if !seen[m.ID] && d.Place.Offset < highest[d.Place.Partition] && !moved &&
+		if !seen[m.ID] && d.Place.Offset < highest[d.Place.Partition] && !moved && !t.mayUseOldSite(d, all[:i]) &&
 			!(t.InDoubt(Span{m.From, d.From}) && t.mayMiss(m, group, via, d.From)) { // Its removal may have been lost.
 			t.report("reordered", "%v first got %v after offset %d", d.by, m, highest[d.Place.Partition])
 		}

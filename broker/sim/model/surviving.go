@@ -48,6 +48,14 @@ func (h *History) MayBeLost(s *DeviceSubscription) bool {
 	return h.InDoubt(Span{s.From - propagation, s.From})
 }
 
+// mayUseOldSite reports whether the old site may have made a delivery while other members of the subscription already
+// read from the new one. Only a lease prevents that. A single consumer must never go back.
+func (h *History) mayUseOldSite(d received, earlier []received) bool {
+	return h.Lease == 0 && d.inDoubt && h.doubts().split(Span{d.by.From, d.From}) && !slices.ContainsFunc(earlier, func(e received) bool {
+		return e.by == d.by && e.Place.Partition == d.Place.Partition && e.Place.Offset > d.Place.Offset
+	})
+}
+
 // surviving returns the history to which all ordinary rules apply. It differs only in the periods of doubt, where it
 // makes answers uncertain. This file and the calls of InDoubt are all that a forced promotion may do to a client.
 func (h *History) surviving() *History {
