@@ -64,7 +64,7 @@ func (b *Broker) archiveBeforeDelete(ctx context.Context) {
 	if b.archiver == nil {
 		return
 	}
-	if err := b.archiver.Flush(ctx); err != nil {
+	if err := b.archiver.FlushBeforeDelete(ctx); err != nil {
 		b.log.Warn("a topic is being deleted although its last records may not be archived", "error", err)
 	}
 }
