@@ -36,6 +36,11 @@ func (p *promoter) force(ctx context.Context) error {
 	if err := retry(ctx, func() error { return p.chooseParent(ctx, &t) }); err != nil {
 		return err
 	}
+	if p.From == p.Site {
+		if err := retry(ctx, func() error { return p.omitDecommissioned(ctx, &t) }); err != nil {
+			return err
+		}
+	}
 	err = p.publish(ctx, &t)
 	for began, yields := time.Now(), 0; errors.Is(err, archive.ErrConflict) && yields < maxYields; err = p.publish(ctx, &t) {
 		if time.Since(began) >= yieldAfter {
@@ -105,6 +110,18 @@ func (p *promoter) chooseBrokers(ctx context.Context) (t target, err error) {
 		return nil
 	})
 	return t, err
+}
+
+// omitDecommissioned drops the brokers that have left the active site during the verification, which can take long.
+func (p *promoter) omitDecommissioned(ctx context.Context, t *target) error {
+	site, err := ReadSite(ctx, p.a, p.Site)
+	if err != nil {
+		return err
+	}
+	if t.brokers = slices.DeleteFunc(t.brokers, func(id protocol.BrokerID) bool { return site.Report(id).Broker == 0 }); len(t.brokers) == 0 {
+		return finalError{fmt.Errorf("the brokers of site %s have changed meanwhile: repeat the command", p.Site)}
+	}
+	return nil
 }
 
 // standbys returns the brokers of the new timeline. Those that are down stay members, and catch up when they return,

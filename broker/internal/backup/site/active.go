@@ -128,7 +128,7 @@ func NewActive(cfg ActiveConfig) *Active {
 // Run works until ctx ends.
 func (a *Active) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, task := range []func(context.Context){a.watch, a.keepReported, a.followMetadata, (&coordinator{Active: a}).run} {
+	for _, task := range []func(context.Context){a.watch, a.keepReported, a.forgetRetired, a.followMetadata, (&coordinator{Active: a}).run} {
 		wg.Go(func() { task(ctx) })
 	}
 	wg.Wait()
