@@ -69,6 +69,15 @@ func (c *cluster) transfer(from, to *testBroker) {
 	require.ErrorIs(t, from.node.Transfer(ctx, testShard, to.id, busy), ErrBusy)
 	busy.Barrier = func(context.Context) (uint64, error) { return 0, ErrNotReady }
 	require.ErrorIs(t, from.node.Transfer(ctx, testShard, to.id, busy), ErrNotReady)
+	expired, stop := context.WithTimeout(ctx, -time.Second)
+	defer stop()
+	barriers := 0
+	busy.Barrier = func(context.Context) (uint64, error) {
+		barriers++
+		require.Equal(t, 1, barriers, "a transfer must end at its deadline, even if the target has everything")
+		return 0, nil
+	}
+	require.ErrorIs(t, from.node.Transfer(expired, testShard, to.id, busy), context.DeadlineExceeded)
 	for range 11 { // odd: the last one leads in the end
 		begun := time.Now()
 		require.NoError(t, from.node.Transfer(ctx, testShard, to.id, handover(from)))

@@ -164,7 +164,10 @@ func (n *Node) follow(ctx context.Context, target watched, h Handover) (way time
 		if err := show(ctx); err != nil {
 			return way, err
 		}
-		limit = h.silence(ctx, way)
+		// A target that has everything passes each barrier without a look at ctx.
+		if limit = h.silence(ctx, way); limit <= 0 {
+			return way, context.DeadlineExceeded
+		}
 	}
 	silent, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
