@@ -136,7 +136,7 @@ func (c *Client) Bucket(ctx context.Context, name string, opts ...ReadOption) (*
 	// A low limit in flight makes plain writes share batches. Conditional ones, and full batches, would gain nothing by waiting.
 	pipelined := func(cfg *producerConfig) {
 		cfg.maxInFlight, cfg.maxAlone, cfg.callerLinger = 1, protocol.MaxInFlightBatches, bucketCallerLinger
-		cfg.paced = false
+		cfg.paced, cfg.confirmed = false, true
 		cfg.controlBytes, cfg.deletionsFirst = bucketControlBytes, true
 	}
 	if b.producer, err = c.Producer(ctx, name, pipelined); err != nil {

@@ -75,7 +75,11 @@ func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOpt
 	if err := cfg.validate(limits.MaxBatchBytes, limits.MaxInFlightBatches); err != nil {
 		return nil, fmt.Errorf("trunkline: producer: %w", err)
 	}
-	t, err := c.cluster.CurrentTopic(ctx, topic)
+	find := c.cluster.CurrentTopic
+	if cfg.confirmed {
+		find = c.cluster.Topic
+	}
+	t, err := find(ctx, topic)
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: producer: %w", c.explainNotFound(ctx, err, protocol.RolePublish, topic, ""))
 	}

@@ -17,7 +17,8 @@ type ProducerOption func(*producerConfig)
 
 type producerConfig struct {
 	imports         bool
-	headroom        int // bytes that a record may have above the cluster's limit
+	confirmed       bool // the caller has just confirmed the topic with a broker
+	headroom        int  // bytes that a record may have above the cluster's limit
 	name            string
 	linger          time.Duration
 	batchBytes      int

@@ -1,12 +1,15 @@
 package client_test
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // A handle stays bound to its topic, so it must not take the deleted one from metadata that is about to be replaced.
@@ -56,4 +59,20 @@ func TestHandleOpenedJustAfterRecreationUsesTheNewTopic(t *testing.T) {
 			require.Equal(t, sequence(1), values(fc, "t", 0))
 		})
 	}
+}
+
+func TestOpeningAKnownBucketLeavesMostOfAShortDeadline(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, c, _ := watchedBucket(t, 1, wire.TopicConfig{})
+		for _, b := range c.Brokers() {
+			fc.Stop(b.ID)
+			defer fc.Continue(b.ID)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		began := time.Now()
+		_, err := c.Bucket(ctx, "t")
+		require.NoError(t, err)
+		require.LessOrEqual(t, time.Since(began), 50*time.Millisecond)
+	})
 }

@@ -47,7 +47,11 @@ func (c *Cluster) CurrentTopic(ctx context.Context, name string) (*wire.TopicInf
 	c.Hold(name)
 	defer c.Release(name)
 	if image, _ := c.Image(); image.byName[name] != nil {
-		confirming, cancel := context.WithTimeout(ctx, confirmTimeout)
+		limit := confirmTimeout
+		if deadline, ok := ctx.Deadline(); ok { // A broker that hangs must leave the caller time to use the handle.
+			limit = min(limit, time.Until(deadline)/4)
+		}
+		confirming, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		_ = c.Refresh(confirming, nil, name) // A known topic can be opened during an outage.
 	}
