@@ -37,7 +37,7 @@ func (p *promoter) force(ctx context.Context) error {
 		return err
 	}
 	if p.From == p.Site {
-		if err := retry(ctx, func() error { return p.omitDecommissioned(ctx, &t) }); err != nil {
+		if err := retry(ctx, func() error { return p.reselectBrokers(ctx, &t) }); err != nil {
 			return err
 		}
 	}
@@ -90,7 +90,8 @@ func (p *promoter) chooseBrokers(ctx context.Context) (t target, err error) {
 		all := p.head.Cut.Brokers
 		t.brokers = slices.DeleteFunc(slices.Clone(all), func(id protocol.BrokerID) bool { return p.site.Report(id).Broker == 0 })
 		if len(t.brokers) <= len(all)/2 {
-			return t, fmt.Errorf("only %d of the %d brokers of site %s have reported to the archive", len(t.brokers), len(all), p.Site)
+			return t, fmt.Errorf("only %d of the %d brokers of site %s have reported to the archive: "+
+				"if brokers were added or removed recently, let the site run until it has made a new cut", len(t.brokers), len(all), p.Site)
 		}
 		return t, nil
 	}
@@ -112,16 +113,17 @@ func (p *promoter) chooseBrokers(ctx context.Context) (t target, err error) {
 	return t, err
 }
 
-// omitDecommissioned drops the brokers that have left the active site during the verification, which can take long.
-func (p *promoter) omitDecommissioned(ctx context.Context, t *target) error {
-	site, err := ReadSite(ctx, p.a, p.Site)
-	if err != nil {
+// reselectBrokers chooses the active site's brokers again, because some may have left during the verification.
+func (p *promoter) reselectBrokers(ctx context.Context, t *target) (err error) {
+	if err := p.refresh(ctx); err != nil {
 		return err
 	}
-	if t.brokers = slices.DeleteFunc(t.brokers, func(id protocol.BrokerID) bool { return site.Report(id).Broker == 0 }); len(t.brokers) == 0 {
-		return finalError{fmt.Errorf("the brokers of site %s have changed meanwhile: repeat the command", p.Site)}
+	if p.site, err = ReadSite(ctx, p.a, p.Site); err != nil {
+		return err
 	}
-	return nil
+	current, err := p.chooseBrokers(ctx)
+	t.brokers = current.brokers
+	return err
 }
 
 // standbys returns the brokers of the new timeline. Those that are down stay members, and catch up when they return,

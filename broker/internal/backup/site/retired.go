@@ -2,52 +2,48 @@ package site
 
 import (
 	"context"
-	"time"
+	"errors"
+	"slices"
 
 	"github.com/trunkline/trunkline/internal/archive/promotion"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// forgetRetired deletes the report of each broker that is decommissioned. While cuts are stalled, the latest one still
-// lists that broker, and a return to an earlier time would give it replicas if it also found its report.
+// forgetRetired deletes the reports of decommissioned brokers that the latest cut still lists, as it does while cuts are
+// stalled. A return to an earlier time would give replicas to such a broker.
 func (a *Active) forgetRetired(ctx context.Context) {
-	for known := map[protocol.BrokerID]bool{}; ctx.Err() == nil; {
-		changed, im := a.cfg.Meta.Changed(), a.cfg.Meta.Image()
-		for _, b := range im.Brokers() {
-			known[b.ID] = true
+	var done []protocol.BrokerID
+	for ctx.Err() == nil {
+		changed, retired := a.cfg.Meta.Changed(), a.cfg.Meta.Image().RetiredBrokers()
+		if !slices.Equal(retired, done) && a.deleteRetiredReports(ctx) != nil {
+			wait.For(ctx, activePoll)
+			continue
 		}
-		var retry <-chan time.Time
-		for id := range known {
-			switch {
-			case !im.Retired(id):
-			case a.deleteReport(ctx, id) == nil:
-				delete(known, id)
-			default:
-				changed, retry = nil, time.After(activePoll)
-			}
-		}
+		done = retired
 		select {
 		case <-changed:
-		case <-retry:
 		case <-ctx.Done():
 		}
 	}
 }
 
-// deleteReport does nothing if the archive belongs to another timeline, or if a new broker has taken the ID.
-func (a *Active) deleteReport(ctx context.Context, id protocol.BrokerID) error {
+// deleteRetiredReports does nothing if the archive belongs to another timeline.
+func (a *Active) deleteRetiredReports(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	tip, err := a.cfg.Archive.Tip(ctx)
 	if err != nil {
 		return err
 	}
-	if err := a.cfg.Meta.Sync(ctx); err != nil {
+	if err := a.cfg.Meta.Sync(ctx); err != nil { // A new broker may have taken a retired ID.
 		return err
 	}
 	im := a.cfg.Meta.Image()
-	if tip.Timeline.ID != im.Timeline.ID || !im.Retired(id) {
-		return nil
+	for _, id := range tip.Cut.Brokers {
+		if tip.Timeline.ID == im.Timeline.ID && im.Retired(id) {
+			err = errors.Join(err, promotion.Forget(ctx, a.cfg.Archive, im.Timeline.Site, id))
+		}
 	}
-	return promotion.Forget(ctx, a.cfg.Archive, im.Timeline.Site, id)
+	return err
 }

@@ -110,6 +110,9 @@ func (im *Image) Broker(id protocol.BrokerID) (Broker, bool) {
 // Brokers returns all registered brokers by ID. The caller must not change the slice.
 func (im *Image) Brokers() []Broker { return im.brokers }
 
+// RetiredBrokers returns the retired IDs in order. The caller must not change them.
+func (im *Image) RetiredBrokers() []protocol.BrokerID { return im.retired }
+
 // Retired reports whether the broker was retired: its ID is refused, except by Service.ReplaceBroker.
 func (im *Image) Retired(id protocol.BrokerID) bool {
 	_, found := slices.BinarySearch(im.retired, id)
