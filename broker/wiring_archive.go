@@ -59,12 +59,18 @@ func (b *Broker) onCall(request []byte) []byte {
 	return b.archiver.Answer(b.ctx, request)
 }
 
+// deletionWait is how long the deletion of a topic waits for a cut. Released clients abandon an attempt after 5 s, and
+// the deletion has to be committed and answered before that.
+const deletionWait = 4 * time.Second
+
 // archiveBeforeDelete gives a topic's last records a cut. The deletion proceeds without one, since it may have to free a disk.
 func (b *Broker) archiveBeforeDelete(ctx context.Context) {
 	if b.archiver == nil {
 		return
 	}
-	if err := b.archiver.FlushBeforeDelete(ctx); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, 2*deletionWait) // Flush takes half of it
+	defer cancel()
+	if err := b.archiver.Flush(ctx); err != nil {
 		b.log.Warn("a topic is being deleted although its last records may not be archived", "error", err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -101,3 +102,6 @@ func (b *Backend) catchUp(ctx context.Context) {
 	defer cancel()
 	_ = b.cfg.Meta.Sync(ctx)
 }
+
+// WithDeletionBatch is [meta.WithDeletionBatch], for listeners.
+func WithDeletionBatch(ctx context.Context) context.Context { return meta.WithDeletionBatch(ctx) }

@@ -69,8 +69,6 @@ type Archiver struct {
 	uploads *uploader
 	wake    chan struct{}
 
-	deletions deletionWaiter
-
 	synced atomic.Bool           // the metadata has been current, so an outdated data directory would have been fenced
 	board  atomic.Pointer[board] // nil unless this broker is the coordinator
 	owned  bool                  // the archive was this cluster's, and its store passed the probe; belongs to Run

@@ -464,3 +464,17 @@ func TestPartitionsBeyondTheCapacityAreRefused(t *testing.T) {
 	_, err = s.AlterTopic(t.Context(), wire.AlterTopic{Name: "a", Partitions: new(uint32(9))})
 	require.ErrorContains(t, err, "open files")
 }
+
+func TestABatchOfDeletionsWaitsOnce(t *testing.T) {
+	s, _ := newTestShard(1, 0).service(1)
+	waits := 0
+	s.cfg.BeforeDelete = func(context.Context) { waits++ }
+	batch := WithDeletionBatch(t.Context())
+	var got []int
+	for _, ctx := range []context.Context{batch, batch, t.Context(), t.Context()} {
+		_, err := s.DeleteTopic(ctx, wire.DeleteTopic{Name: "t"})
+		require.Error(t, err, "the topic does not exist")
+		got = append(got, waits)
+	}
+	require.Equal(t, []int{1, 1, 2, 3}, got)
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/kafkaaccess"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -159,7 +160,7 @@ func (s *Server) defaultReplicas() uint32 {
 
 func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResponse {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
-	ctx, cancel := withAdminTimeout(ctx, req.TimeoutMillis)
+	ctx, cancel := withAdminTimeout(backend.WithDeletionBatch(ctx), req.TimeoutMillis)
 	defer cancel()
 	var topics []topicLookup
 	for i := range req.TopicNames {
