@@ -92,6 +92,9 @@ func (t *topicChecker) write(m *Message, seen map[int]time.Duration) (history.Op
 		return op, span
 	}
 	op.Conditional, op.Expected = m.Conditional, m.Expected
+	if m.Expected != 0 && m.Outcome != Rejected && t.learned(m, func(s Span) bool { return s.To >= t.deleted && s.From <= t.born }) {
+		op.Conditional = false // The history lacks that read, because it may have gone to either topic.
+	}
 	if m.Outcome != Unknown && span.To < Never {
 		op.Class, op.Rejected, op.Offset = history.OK, m.Outcome == Rejected, m.Revision
 	}

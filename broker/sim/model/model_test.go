@@ -324,6 +324,13 @@ func TestRulesOfKeys(t *testing.T) {
 			s.send(Message{Expiry: Span{choose(bad, time.Hour, time.Second), time.Hour}})
 			s.consume(Getter, "", nil)
 		}},
+		{name: "not-linearizable", topic: bucket, tell: func(s *story, bad bool) { // The read is too early to count.
+			s.event(Event{Kind: Recreated, Target: "acme.t"}, time.Millisecond)
+			m := s.send(Message{})
+			s.consume(Getter, "", m)
+			s.now += time.Minute
+			s.send(Message{Conditional: true, Expected: choose(bad, m.Revision+7, m.Revision)})
+		}},
 		{name: "expired-key-read", topic: bucket, tell: func(s *story, bad bool) {
 			s.consume(Getter, "", s.send(Message{Expiry: Span{time.Second, choose(bad, time.Second, time.Hour)}}))
 		}},

@@ -127,7 +127,7 @@ func (all doubts) survivors(h *History) map[int]bool {
 func (all doubts) messages(h *History) []*Message {
 	messages, survived := clones(h.Messages), all.survivors(h)
 	for _, m := range messages {
-		if m.Expected != 0 && all.learned(h, m) { // The read on which its condition rests is no longer in the history.
+		if m.Expected != 0 && h.learned(m, all.cover) { // The read on which its condition rests is no longer in the history.
 			if m.Conditional = false; m.Outcome == Rejected {
 				m.Outcome = Refused
 			}
@@ -148,11 +148,11 @@ func (all doubts) messages(h *History) []*Message {
 	return messages
 }
 
-// learned reports whether a read in doubt has returned the revision that a write expects.
-func (all doubts) learned(h *History, m *Message) bool {
+// learned reports whether a read in one of some spans has returned the revision that a write expects.
+func (h *History) learned(m *Message, in func(Span) bool) bool {
 	return slices.ContainsFunc(h.Consumers, func(r *Consumer) bool {
 		got := r.latest(m.Key)
-		return r.Role == Getter && r.Topic == m.Topic && got != nil && got.Revision == m.Expected && all.cover(r.Span)
+		return r.Role == Getter && r.Topic == m.Topic && got != nil && got.Revision == m.Expected && in(r.Span)
 	})
 }
 
