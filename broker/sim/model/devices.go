@@ -69,7 +69,7 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 		for _, e := range earlier {
 			switch a := t.message(e.Delivery); {
 			case b.Due > b.From: // It has waited for its delivery time, and must not hold back others.
-			case racesAcrossPartitions(b, a):
+			case (t.precedes(b, a) || sentBefore(b, a)) && t.racesAcrossPartitions(b, a):
 			// A forced promotion has lost a, and so possibly the login with which its device withdrew the will.
 			case b.Will && sentBefore(b, a) && e.inDoubt && a.Outcome == Unknown:
 			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
@@ -86,8 +86,27 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 
 // racesAcrossPartitions reports whether a producer sent b to another partition before a was acknowledged. Only MQTT
 // promises a publisher that these are stored in order.
-func racesAcrossPartitions(a, b *Message) bool {
-	return a.Via != MQTT && a.To >= b.From && a.Place != nil && b.Place != nil && a.Place.Partition != b.Place.Partition
+func (t *topicChecker) racesAcrossPartitions(a, b *Message) bool {
+	if a.Via == MQTT || a.To < b.From {
+		return false
+	}
+	first, second := t.storedAt(a), t.storedAt(b)
+	return first != nil && second != nil && first.Partition != second.Partition
+}
+
+// storedAt returns the place that a message's publisher or any of its consumers was told, or nil.
+func (t *topicChecker) storedAt(m *Message) *Place {
+	if m.Place != nil {
+		return m.Place
+	}
+	for _, r := range t.consumers {
+		for _, d := range r.Deliveries {
+			if d.Message == m.ID && d.Place != nil {
+				return d.Place
+			}
+		}
+	}
+	return nil
 }
 
 // checkBacklog checks that a session gets every message that was accepted while it was subscribed, even if the topic

@@ -417,3 +417,17 @@ func TestRulesOfTenantsAndHealth(t *testing.T) {
 		}},
 	})
 }
+
+func TestDeviceOrderAfterAnUnansweredPublish(t *testing.T) {
+	check(t, []rule{{name: "device-reordered", tell: func(s *story, bad bool) {
+		s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
+		s.event(Event{Kind: Grown, Target: "acme.t"}, 0)
+		a, b := s.send(Message{Sequence: 1}), s.send(Message{Sequence: 1})
+		b.Place.Partition = choose(bad, 0, 1)
+		s.consume(Scan, "", a, b)
+		for _, d := range s.consume(Device, "", b, a).Deliveries {
+			d.Place = nil
+		}
+		a.Outcome, a.Place, a.To = Unknown, nil, b.To
+	}}})
+}
