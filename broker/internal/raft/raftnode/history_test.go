@@ -145,7 +145,8 @@ func (h *history) check(acknowledged []string) {
 		require.Eventually(h.t, b.node.campaigns.empty, soon, time.Millisecond, "a change of the leader costs the reads that are under way")
 	}
 	leader := h.leader()
-	h.t.Logf("%d batches were acknowledged; members %v", len(acknowledged), h.membership(leader))
+	members, err := leader.node.Membership(h.context(), testShard) // An election that is still under way fails this read.
+	h.t.Logf("%d batches were acknowledged; members %v (error: %v)", len(acknowledged), members, err)
 	for id := range h.members {
 		h.same(leader, h.brokers[id])
 	}
