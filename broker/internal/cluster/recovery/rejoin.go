@@ -269,6 +269,10 @@ func (m *Manager) group(ctx context.Context, r *replica, k fenceRecord) (group, 
 			g.source, g.pair = g.others[0], true
 		}
 	}
+	// Raft may have removed the third voter already. The move can then finish only after this replica has recovered.
+	if k.Source == 0 && len(p.Replicas) == 3 && p.Move != nil && p.Move.Add.Broker == 0 {
+		g.unsure = true
+	}
 	if p.Move != nil && p.Move.Add.Broker != 0 && p.Move.Add.Broker != m.cfg.Self {
 		g.others = append(g.others, p.Move.Add.Broker)
 		if g.unsure {
