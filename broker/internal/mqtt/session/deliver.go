@@ -246,12 +246,17 @@ func (s *Session) missed(m *fanout.Message, qos uint8) bool {
 		return !m.Attributes.Retain || s.outdated == nil || !s.outdated.mayHave(m.Record.Key)
 	}
 	if s.retainedSent && m.Attributes.Retain {
-		if s.outdated == nil {
-			s.outdated = new(keySet)
-		}
-		s.outdated.add(m.Record.Key)
+		s.markOutdated(m.Record.Key)
 	}
 	return false
+}
+
+// markOutdated notes that the client lacks the latest value of a key, so that missed skips none of its values.
+func (s *Session) markOutdated(key []byte) {
+	if s.outdated == nil {
+		s.outdated = new(keySet)
+	}
+	s.outdated.add(key)
 }
 
 // keySet is a set of keys with a fixed size, which may therefore seem to have keys that were not added.

@@ -179,7 +179,8 @@ func (s *Session) stageRetained(t *target, m *fanout.Message) bool {
 }
 
 // arrivesThroughTopic reports whether a retained message was published after its target began, so that sending it now
-// would repeat it and let it overtake earlier ones. A resumed session may skip the topic's messages with QoS 0.
+// would repeat it and let it overtake earlier ones. A resumed session skips the topic's messages with QoS 0, unless this
+// function marks their key.
 func (s *Session) arrivesThroughTopic(t *target, m *fanout.Message) bool {
 	published := m.Attributes.Retain || m.Topic == t.topicID // as opposed to a value that was set in the bucket
 	later := published && m.Offset >= offsetOf(t.retained.Ends.Offsets, m.Partition)
@@ -187,7 +188,14 @@ func (s *Session) arrivesThroughTopic(t *target, m *fanout.Message) bool {
 		later = origin.Topic == t.topicID && origin.Offset >= offsetOf(t.after.ends[origin.Topic], origin.Partition)
 	}
 	skipped := t.after.resumed && m.Record.Timestamp < s.resumedAt && min(t.sub.QoS, m.Attributes.QoS) == 0
-	return later && !t.past() && !skipped
+	if !later || t.past() {
+		return false
+	}
+	if skipped && t.sub.QoS > 0 && m.Attributes.Retain { // older messages with a higher QoS may be waiting
+		s.markOutdated(m.Record.Key)
+		return true
+	}
+	return !skipped
 }
 
 // readRetained is [fanout.Hub.Latest] for the part of a target's keys that the client may read. Otherwise every device that
