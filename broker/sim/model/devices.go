@@ -72,6 +72,8 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 			case (t.precedes(b, a) || sentBefore(b, a)) && t.racesAcrossPartitions(b, a):
 			// A forced promotion has lost a, and so possibly the login with which its device withdrew the will.
 			case b.Will && sentBefore(b, a) && e.inDoubt && a.Outcome == Unknown:
+			// The session skipped b for lack of the right, and has since resumed from an older stored position.
+			case e.by != d.by && t.mayLackRight(e.by.Client, t.Name, Span{max(e.by.From, b.From), e.From}):
 			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
 				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)
 			case a.Key == b.Key && t.precedes(b, a):

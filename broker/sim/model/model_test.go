@@ -418,6 +418,20 @@ func TestRulesOfTenantsAndHealth(t *testing.T) {
 	})
 }
 
+func TestDeviceOrderAfterARevocation(t *testing.T) {
+	check(t, []rule{{name: "device-reordered", tell: func(s *story, bad bool) {
+		s.AccessControl = true
+		s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
+		a := s.send(Message{})
+		s.event(Event{Kind: Revoked, Target: "acme"}, time.Second)
+		s.now += time.Hour
+		b := s.send(Message{})
+		first := s.consume(Device, "", b)
+		first.From = choose(bad, b.From, a.From)
+		s.consume(Device, "", a, b)
+	}}})
+}
+
 func TestDeviceOrderAfterAnUnansweredPublish(t *testing.T) {
 	check(t, []rule{{name: "device-reordered", tell: func(s *story, bad bool) {
 		s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
