@@ -102,10 +102,25 @@ func (n *Node) Promote(ctx context.Context, id uint64, r Replica, decidedOn uint
 
 // RemoveReplica removes a voter or learner from a shard led here, see AddLearner. A replica that is no member yet is kept from
 // ever being one. The local replica is refused with ErrSelf.
+//
+// Proposals pause during a removal that leaves two voters. Dragonboat changes the quorum only when it applies the removal,
+// so a later entry could be committed without one of the two, although recovery assumes that each has all (see Paired).
 func (n *Node) RemoveReplica(ctx context.Context, id, replica, decidedOn uint64) error {
 	what := fmt.Sprintf("remove replica %d", replica)
-	if s, ok := n.shard(id); ok && s.self == replica {
+	s, ok := n.shard(id)
+	if ok && s.self == replica {
 		return fmt.Errorf("raftnode: shard %d: %s: %w", id, what, ErrSelf)
+	}
+	if l, _ := n.Leader(id); ok && l.Self {
+		m, err := n.readMembership(ctx, id)
+		if _, votes := m.Voters[replica]; votes && len(m.Voters) == 3 {
+			defer s.pauseProposals()()
+			// A change overtakes the proposals in Dragonboat's queue. The step that takes this read empties that queue.
+			_, err = n.readMembership(ctx, id)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return n.change(ctx, id, what, func(timeout time.Duration) (*dragonboat.RequestState, error) {
 		return n.nh.RequestDeleteReplica(id, replica, decidedOn, timeout)

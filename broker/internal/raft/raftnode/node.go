@@ -209,6 +209,9 @@ type shard struct {
 	ticks     uint64                           // belongs to the ticker
 	activity  activity
 
+	proposing sync.RWMutex // Propose holds it for reading
+	pauses    int          // see pauseProposals; guarded by proposing
+
 	barrier   commitBarrier
 	offered   matchPoint // how far this replica has sent its log as the leader of a term
 	committed committed

@@ -92,12 +92,28 @@ func (n *Node) Propose(id uint64, cmd []byte) (*Proposal, error) {
 		return nil, ErrStopped
 	}
 	defer n.gate.leave()
+	s.proposing.RLock()
+	defer s.proposing.RUnlock()
+	if s.pauses > 0 {
+		return nil, ErrBusy
+	}
 	n.wakeForProposal(s)
 	rs, err := n.nh.Propose(s.session, cmd, n.cfg.ProposalTimeout)
 	if err != nil {
 		return nil, refusal(err)
 	}
 	return &Proposal{rs: rs, applied: rs.AppliedC()}, nil
+}
+
+// pauseProposals makes Propose fail with ErrBusy until resume is called.
+func (s *shard) pauseProposals() (resume func()) {
+	add := func(n int) {
+		s.proposing.Lock()
+		defer s.proposing.Unlock()
+		s.pauses += n
+	}
+	add(1)
+	return func() { add(-1) }
 }
 
 // refusal maps Dragonboat's errors of a call that was not accepted to ours.
