@@ -88,7 +88,7 @@ race-all: build faults ## run the long tests too with the race detector
 	$(MAKE) -o build race RACE_FLAGS=
 
 steps: ## stop the leader at every step of a replica move and of a decommission, with real Raft; two minutes
-	$(GO) test -tags faults,$(TEST_TAGS) -count 1 -timeout 10m -v -run TestLeadersEnd ./broker
+	$(GO) test -tags faults,$(TEST_TAGS) -count 1 -timeout 10m -v -run 'TestLeadersEnd|TestAMoveEnds' ./broker
 
 lint: ## check the format, and run go vet and the other linters
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'run gofmt -w on these'; exit 1; }

@@ -205,3 +205,42 @@ func (p *testCluster) retiredBut(id protocol.BrokerID) bool {
 	}
 	return true
 }
+
+func TestAMoveEndsWhoseNewVoterLosesItsDisk(t *testing.T) {
+	for name, c := range map[string]struct {
+		replicas uint32
+		replaces bool
+		step     string
+	}{
+		"second replica":      {1, false, "promote"},
+		"replaces the only":   {1, true, "promote"},
+		"replaces one of two": {2, true, "remove"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateSeeds(t, func(t *testing.T, p *testCluster) {
+				p.launch(0, 1, 2, 3)()
+				p.await("settled", p.settled)
+				p.topic("calls", 1, c.replicas)
+				p.publish(3)
+				p.await("settled", p.settled)
+				tp, at := p.partition("calls")
+				spec := meta.MoveSpec{TP: tp, Brokers: at.Brokers(), Add: 1}
+				for slices.Contains(spec.Brokers, spec.Add) {
+					spec.Add++
+				}
+				if c.replaces {
+					spec.Remove = spec.Brokers[c.replicas-1]
+				}
+				stalled := p.stall("afterMoveStep", c.step)
+				_, err := p.any().meta.BeginMove(t.Context(), spec)
+				require.NoError(t, err)
+				p.await("the step", stalled)
+				p.close(spec.Add)
+				p.launch(1, spec.Add)()
+				p.await("the recovery", p.recovered)
+				p.await("the move", func() bool { return len(p.any().meta.Image().Moves()) == 0 })
+				p.publish(1)
+			})
+		})
+	}
+}

@@ -269,9 +269,11 @@ func (m *Manager) group(ctx context.Context, r *replica, k fenceRecord) (group, 
 			g.source, g.pair = g.others[0], true
 		}
 	}
-	// Raft may have removed the third voter already. The move can then finish only after this replica has recovered.
-	if k.Source == 0 && len(p.Replicas) == 3 && p.Move != nil && p.Move.Add.Broker == 0 {
-		g.unsure = true
+	// Raft may already have made this replica one of two voters. The move can then finish only after it has recovered.
+	if k.Source == 0 && p.Move != nil {
+		shrinks := len(p.Replicas) == 3 && p.Move.Add.Broker == 0
+		joins := len(p.Replicas) <= 2 && p.Move.Add.Broker == m.cfg.Self
+		g.unsure = g.unsure || shrinks || joins
 	}
 	if p.Move != nil && p.Move.Add.Broker != 0 && p.Move.Add.Broker != m.cfg.Self {
 		g.others = append(g.others, p.Move.Add.Broker)
