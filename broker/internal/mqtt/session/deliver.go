@@ -1,7 +1,6 @@
 package session
 
 import (
-	"hash/crc32"
 	"slices"
 	"time"
 
@@ -45,9 +44,6 @@ type outbound struct {
 	merge     *merge    // nil unless names have moved
 	polling   bool      // see awaitReaders
 	pollPause time.Duration
-
-	retainedSent bool    // in this connection
-	outdated     *keySet // see missed; nil if it is empty
 
 	jobsFirst  bool // the groups and the queue take turns
 	nextMember int
@@ -235,46 +231,8 @@ func (s *Session) describe(q *queued) (d Delivery, wanted bool) {
 
 // missed reports whether a message is left out because it has QoS 0 and precedes the connection. An earlier connection
 // may have sent it without saving that, and QoS 0 must not be repeated.
-//
-// A session that resumes amid its retained messages, however, may send the value of a key ahead of older ones that wait.
-// Once such a value has been sent, the key's later ones must follow, or the client would be left with the old one.
 func (s *Session) missed(m *fanout.Message, qos uint8) bool {
-	if max(m.AppendTime, m.Attributes.DeliverAt) >= s.resumedAt {
-		return false
-	}
-	if qos == 0 {
-		return !m.Attributes.Retain || s.outdated == nil || !s.outdated.mayHave(m.Record.Key)
-	}
-	if s.retainedSent && m.Attributes.Retain {
-		s.markOutdated(m.Record.Key)
-	}
-	return false
-}
-
-// markOutdated notes that the client lacks the latest value of a key, so that missed skips none of its values.
-func (s *Session) markOutdated(key []byte) {
-	if s.outdated == nil {
-		s.outdated = new(keySet)
-	}
-	s.outdated.add(key)
-}
-
-// keySet is a set of keys with a fixed size, which may therefore seem to have keys that were not added.
-type keySet [512]byte
-
-func (k *keySet) bit(key []byte) (*byte, byte) {
-	hash := crc32.ChecksumIEEE(key)
-	return &k[hash/8%uint32(len(k))], 1 << (hash % 8)
-}
-
-func (k *keySet) add(key []byte) {
-	b, mask := k.bit(key)
-	*b |= mask
-}
-
-func (k *keySet) mayHave(key []byte) bool {
-	b, mask := k.bit(key)
-	return *b&mask != 0
+	return qos == 0 && max(m.AppendTime, m.Attributes.DeliverAt) < s.resumedAt
 }
 
 // maySend reports whether a message is still valid, and the client may read it.

@@ -114,12 +114,17 @@ func TestAResumedRetainedMessageWithQoS0FollowsOlderMessages(t *testing.T) {
 		a := w.start()
 		c, other := a.connect(device), a.connect(observer)
 		for i := range 30 {
-			other.publish(record(fmt.Sprint("r/", i), strings.Repeat(" ", 10_000), retained), 0)
+			other.publish(record(fmt.Sprint("r/", i), " ", retained), 0)
 		}
 		c.subscribe(subscription("r/#", 1))
 		c.Close(false, 60)
+		for range 40 {
+			other.publish(record("r/busy", " "), 0)
+		}
 		other.publish(record("r/z", "older"), 0)
-		other.publish(record("r/z", "latest", retained, batch.HeaderField{Key: attr.QoS, Value: []byte("0")}), 0)
+		for _, value := range []string{"replaced", "latest"} {
+			other.publish(record("r/z", value, retained, batch.HeaderField{Key: attr.QoS, Value: []byte("0")}), 0)
+		}
 		time.Sleep(time.Second)
 		got := a.connect(device).receive()
 		require.Equal(t, []string{"older", "latest"}, slices.DeleteFunc(got, func(v string) bool { return v[0] == ' ' }))
