@@ -54,7 +54,7 @@ func (t *topicChecker) checkTimes(all []received) {
 func (t *topicChecker) checkDeviceOrder(all []received) {
 	first := map[int]received{}
 	var earlier []received
-	for _, d := range all {
+	for i, d := range all {
 		b := t.message(d.Delivery)
 		if b == nil || b.From < t.born {
 			continue
@@ -72,8 +72,7 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 			case (t.precedes(b, a) || sentBefore(b, a)) && t.racesAcrossPartitions(b, a):
 			// A forced promotion has lost a, and so possibly the login with which its device withdrew the will.
 			case b.Will && sentBefore(b, a) && e.inDoubt && a.Outcome == Unknown:
-			// The session skipped b for lack of the right, and has since resumed from an older stored position.
-			case e.by != d.by && t.mayLackRight(e.by.Client, t.Name, Span{max(e.by.From, b.From), e.From}):
+			case t.replaysSkipped(e, d, all[i+1:]):
 			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
 				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)
 			case a.Key == b.Key && t.precedes(b, a):
@@ -84,6 +83,17 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 		}
 		first[b.ID], earlier = d, append(earlier, d)
 	}
+}
+
+// replaysSkipped reports whether a session may have skipped the message of d during a revocation, and has resumed from a
+// stored position before it. It then repeats the message of e too, if that can be repeated.
+func (t *topicChecker) replaysSkipped(e, d received, later []received) bool {
+	skipping := Span{max(e.by.From, t.message(d.Delivery).From), e.From}
+	if e.by == d.by || e.Retained || !t.during(skipping, e.by.Tenant, Revoked) {
+		return false
+	}
+	return e.QoS == 0 || e.inDoubt || t.message(e.Delivery).Expires > 0 ||
+		slices.ContainsFunc(later, func(r received) bool { return r.Message == e.Message })
 }
 
 // racesAcrossPartitions reports whether a producer sent b to another partition before a was acknowledged. Only MQTT

@@ -427,8 +427,8 @@ func TestDeviceOrderAfterARevocation(t *testing.T) {
 		s.now += time.Hour
 		b := s.send(Message{})
 		first := s.consume(Device, "", b)
-		first.From = choose(bad, b.From, a.From)
-		s.consume(Device, "", a, b)
+		first.From, first.Deliveries[0].QoS = a.From, 1
+		s.consume(Device, "", choose(bad, []*Message{a}, []*Message{a, b})...)
 	}}})
 }
 
