@@ -1,8 +1,12 @@
 package raftnode
 
 import (
+	"context"
+	"sync"
+
 	"github.com/lni/dragonboat/v4/raftio"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -38,4 +42,18 @@ func (n *Node) Leader(id uint64) (Leadership, bool) {
 		l.Last = l.Leader
 	}
 	return l, known
+}
+
+// leadershipContext returns a context that ends soon after the local replica has lost a leadership.
+func (n *Node) leadershipContext(ctx context.Context, l Leadership) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for wait.For(ctx, transferLook) {
+			if now, _ := n.Leader(l.Shard); !now.Self || now.Term != l.Term {
+				cancel()
+			}
+		}
+	})
+	return ctx, func() { cancel(); watcher.Wait() }
 }

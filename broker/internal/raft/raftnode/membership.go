@@ -111,16 +111,21 @@ func (n *Node) RemoveReplica(ctx context.Context, id, replica, decidedOn uint64)
 	if ok && s.self == replica {
 		return fmt.Errorf("raftnode: shard %d: %s: %w", id, what, ErrSelf)
 	}
-	if l, _ := n.Leader(id); ok && l.Self {
-		m, err := n.readMembership(ctx, id)
-		if _, votes := m.Voters[replica]; votes && len(m.Voters) == 3 {
-			defer s.pauseProposals()()
-			// A change overtakes the proposals in Dragonboat's queue. The step that takes this read empties that queue.
-			_, err = n.readMembership(ctx, id)
-		}
-		if err != nil {
-			return err
-		}
+	l, _ := n.Leader(id)
+	if !ok || !l.Self {
+		return fmt.Errorf("raftnode: shard %d: %s: %w", id, what, ErrNotLeader)
+	}
+	m, err := n.readMembership(ctx, id)
+	if _, votes := m.Voters[replica]; votes && len(m.Voters) == 3 {
+		var cancel func()
+		ctx, cancel = n.leadershipContext(ctx, l) // an election drops requests silently, and must end the pause
+		defer cancel()
+		defer s.pauseProposals()()
+		// A change overtakes the proposals in Dragonboat's queue. The step that takes this read empties that queue.
+		_, err = n.readMembership(ctx, id)
+	}
+	if err != nil {
+		return err
 	}
 	return n.change(ctx, id, what, func(timeout time.Duration) (*dragonboat.RequestState, error) {
 		return n.nh.RequestDeleteReplica(id, replica, decidedOn, timeout)
