@@ -34,8 +34,9 @@ func (n *Node) LearnerLog(id uint64) LearnerLog {
 	return LearnerLog{s.self, log.Term, log.LastTerm, log.LastIndex}
 }
 
-// Paired reports whether the only voters of a shard are the local replica and one on another broker, and the local log holds no later change of
-// the voters. Every entry that was ever committed is then in the local log. It reads the log from the last change or snapshot on.
+// Paired reports whether the only voters of a shard are the local replica and one on another broker, and the local log holds no later change
+// that allows a majority without it. Every entry that was ever committed is then in the local log. It reads the log from the last change or
+// snapshot on.
 //
 // The log may hold the promotion of a learner that is not ahead of the local replica, because whatever the other voter
 // has committed with that learner is then here too. The learner must have been asked after the other voter was fenced.
@@ -61,7 +62,7 @@ func (n *Node) Paired(id uint64, other protocol.BrokerID, learner LearnerLog) bo
 	ss, _, err := log.bounds()
 	if err == nil {
 		err = log.entries(max(infos[i].ConfigChangeIndex, ss.Index), func(e *pb.Entry, _ bool) bool {
-			changed = mayChangeVoters(e, learner.Replica)
+			changed = mayCommitWithout(e, s.self, learner.Replica)
 			return !changed
 		})
 	}
@@ -75,9 +76,16 @@ func (l *ReplicaLog) covers(learner LearnerLog) bool {
 		cmp.Or(cmp.Compare(own.LastTerm, learner.LastTerm), cmp.Compare(own.LastIndex, learner.LastIndex)) >= 0
 }
 
-// mayChangeVoters ignores the promotion of one replica.
-func mayChangeVoters(e *pb.Entry, ignored uint64) bool {
+// mayCommitWithout reports whether an entry may allow a majority without one of two voters. It ignores the promotion of one replica.
+func mayCommitWithout(e *pb.Entry, voter, ignored uint64) bool {
 	var c pb.ConfigChange
-	return e.Type == pb.ConfigChangeEntry &&
-		(c.Unmarshal(e.Cmd) != nil || c.Type != pb.AddNonVoting && (c.Type != pb.AddNode || c.ReplicaID != ignored))
+	switch {
+	case e.Type != pb.ConfigChangeEntry:
+		return false
+	case c.Unmarshal(e.Cmd) != nil:
+		return true
+	case c.Type == pb.RemoveNode:
+		return c.ReplicaID == voter
+	}
+	return c.Type != pb.AddNonVoting && (c.Type != pb.AddNode || c.ReplicaID != ignored)
 }

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -23,4 +24,35 @@ func TestProposalsPauseWhileTheThirdVoterIsRemoved(t *testing.T) {
 	require.NoError(t, <-removed)
 	c.publish(leader, epoch, 3, 2, 100)
 	c.same(leader, other)
+}
+
+func TestALeadershipContextEndsWithItsTerm(t *testing.T) {
+	t.Parallel()
+	c := newStallingCluster(t, 2, 2)
+	leader := c.start(1)
+	c.start(2)
+	l, _ := c.elect(leader)
+	ctx, cancel := leader.node.leadershipContext(t.Context(), l)
+	defer cancel()
+	require.NoError(t, ctx.Err())
+	leader.node.reelect(c.context(), testShard, l.Term+1)
+	require.Eventually(t, func() bool { return ctx.Err() != nil }, soon, time.Millisecond)
+}
+
+func TestAnUncommittedRemovalUnpairsOnlyItsOwnReplica(t *testing.T) {
+	for removed, paired := range map[uint64]bool{1: false, 2: true} {
+		c := newStallingCluster(t, 2, 2)
+		leader := c.start(1)
+		c.start(2)
+		c.elect(leader)
+		decidedOn := c.membership(leader).ConfigChangeID
+		s := c.stallNextSave()
+		c.hiddenCommit.Store(1) // the other voter gets nothing more
+		_, err := leader.node.nh.RequestDeleteReplica(testShard, removed, decidedOn, soon)
+		require.NoError(t, err)
+		s.await(t)
+		s.resume()
+		require.Eventually(t, func() bool { last, _ := leader.node.LastIndex(testShard); return last >= s.last }, soon, time.Millisecond)
+		require.Equal(t, paired, leader.node.Paired(testShard, 2, LearnerLog{}), "removal of replica %d", removed)
+	}
 }
