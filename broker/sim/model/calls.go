@@ -110,7 +110,7 @@ func (c *checker) explains(call *Call, topic string) bool {
 		return call.Size > c.MaxRecord-overhead || call.Via == Kafka && t != nil && t.KafkaBatch > 0 && call.Size > t.KafkaBatch
 	case Aborted:
 		return c.during(call.Span, "", AbortedByCommand) || c.throttled(call.Client, call.Span) ||
-			call.Verb == "lock" && c.during(call.Span, topic, Switched) // A topic without compaction has no locks.
+			(call.Verb == "lock" || call.Verb == "session") && c.during(call.Span, topic, Switched) // Only a compacted topic has leases.
 	case Closed: // An MQTT broker closes the connection if it cannot refuse a message otherwise.
 		return call.Via == MQTT && c.during(call.Span, "", Inactive) || // A drained broker sends its devices away.
 			c.throttled(call.Client, call.Span) || c.refusesDevice(call.App, Span{call.From - Recovery, call.To})

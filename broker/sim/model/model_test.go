@@ -292,6 +292,10 @@ func TestRulesOfJobs(t *testing.T) {
 			s.Results = []Result{{"acme.t", Count, choose(bad, a, b).ID, "k", 1, false}, {"acme.t", Count, c.ID, "k", 2, false}}
 		}},
 		{name: "call-failed", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: choose(bad, Grown, Switched), Target: "acme.t"}, time.Minute)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: "session", Topic: "acme.t", Failure: Aborted}}
+		}},
+		{name: "call-failed", tell: func(s *story, bad bool) {
 			s.event(Event{Kind: choose(bad, Replayed, Grown), Target: "acme.t", Group: Count}, 0)
 			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: Count, Topic: "acme.t", Failure: Mismatch}}
 		}},
