@@ -220,10 +220,12 @@ func (t *topicChecker) checkTable() {
 }
 
 // mayClean reports whether a record may be removed during a span because of a write within that span. A bucket counts
-// the lag from the record itself. A table, like Kafka, waits until the segment of that write is closed and older than the lag.
+// the lag from the record itself, and shortens it when newer records exceed its size limit. A table, like Kafka, waits until
+// the segment of that write is closed and older than the lag.
 func (t *topicChecker) mayClean(m *Message, during Span) bool {
 	if !t.Table {
-		return t.ever(Span{m.From, during.To}, func(s Settings) bool { return s.Lag <= during.To-m.From })
+		newer := t.bytes(during.To, func(o *Message) bool { return t.applied(o) >= m.From })
+		return t.ever(Span{m.From, during.To}, func(s Settings) bool { return s.Lag <= during.To-m.From || s.Limit > 0 && newer >= s.Limit })
 	}
 	return t.ever(during, func(s Settings) bool { return s.Lag <= during.To-during.From }) && t.ever(always, func(s Settings) bool {
 		return s.SegmentAge > 0 || s.Segment < t.bytes(during.To, anyMessage)

@@ -342,6 +342,13 @@ func TestRulesOfKeys(t *testing.T) {
 			s.send(Message{Delete: !bad})
 			s.consume(Lister, "")
 		}},
+		{name: "key-missing", topic: bucket, tell: func(s *story, bad bool) {
+			s.topic.Settings[0].Lag, s.topic.Settings[0].Limit = time.Minute, 100_000
+			s.send(Message{})
+			r := s.consume(Scan, "")
+			s.send(Message{Size: choose(bad, 1000, 100_000)})
+			r.Via, r.Final, r.To = Kafka, false, s.tick().To
+		}},
 		{name: "two-places", topic: bucket, tell: func(s *story, bad bool) {
 			s.send(Message{})
 			s.send(Message{}).Place.Partition = choose(bad, 1, 0)
