@@ -72,6 +72,8 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 			case (t.precedes(b, a) || sentBefore(b, a)) && t.racesAcrossPartitions(b, a):
 			// A forced promotion has lost a, and so possibly the login with which its device withdrew the will.
 			case b.Will && sentBefore(b, a) && e.inDoubt && a.Outcome == Unknown:
+			// Retention had removed b when the device got a, and a promotion has since restored an earlier state.
+			case e.by != d.by && t.InDoubt(e.Span) && t.mayBeRemoved(b, e.From):
 			case t.replaysSkipped(e, d, all[i+1:]):
 			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
 				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)

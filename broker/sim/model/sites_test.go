@@ -144,6 +144,14 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			s.restore(will.From, choose(bad, []*Message{later}, nil)...)
 			s.consume(Device, "", will)
 		}},
+		{name: "device-reordered", tell: func(s *story, bad bool) { // A rewind brings back what retention had removed.
+			s.topic.Settings[0].Retention = choose(bad, 0, time.Millisecond)
+			s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
+			restored, lost := s.send(Message{}), s.send(Message{})
+			s.consume(Device, "", lost)
+			s.restore(lost.From, restored)
+			s.consume(Device, "", restored)
+		}},
 		{name: "pending-receipt", Settings: Settings{Retention: time.Millisecond}, tell: func(s *story, bad bool) {
 			m := s.send(Message{WantsReceipt: true})
 			worker := s.consume(Worker, Work, m)
