@@ -28,7 +28,7 @@ const (
 	salvageRetries     = 5
 )
 
-// errHeldUp means that a reader ended before the planned end, although the log reaches it.
+// errHeldUp means that a reader ended before the planned end, although the log may reach it.
 var errHeldUp = errors.New("an open transaction holds up the readers of the partition")
 
 // ExportOptions configures [Export]. A resumed export keeps the partitions and end offsets of its first run.
@@ -320,6 +320,13 @@ func withoutDeleted(h batch.Header, b []byte, start protocol.Offset) (batch.Head
 	return must(batch.ParseHeader(rest)), rest
 }
 
+// mayReachEnd reports whether the log may still reach the planned end. A description without a leader, as during an
+// election or a move, is no evidence that records are gone.
+func mayReachEnd(p *Partition, d *client.PartitionDescription) bool {
+	from := source(p, d)
+	return from == 0 || slices.ContainsFunc(d.States, func(s client.ReplicaState) bool { return s.Broker == from && s.Next >= p.End })
+}
+
 // shortened decides what it means that a partition ended below its planned end: retention removed the rest, a transaction
 // is open, or records that were committed are gone.
 func (e *exporter) shortened(ctx context.Context, next protocol.Offset, p *Partition) error {
@@ -335,9 +342,7 @@ func (e *exporter) shortened(ctx context.Context, next protocol.Offset, p *Parti
 		if d.Start >= p.End {
 			return nil
 		}
-		from := source(p, d)
-		reaches := func(s client.ReplicaState) bool { return s.Broker == from && s.Next >= p.End }
-		if (!e.m.Topic.Compacted || e.m.Topic.LogCompaction) && slices.ContainsFunc(d.States, reaches) {
+		if (!e.m.Topic.Compacted || e.m.Topic.LogCompaction) && mayReachEnd(p, d) {
 			return errHeldUp
 		}
 	}

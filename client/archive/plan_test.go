@@ -69,3 +69,13 @@ func TestAnExportOfOneReplicaIgnoresTheLeader(t *testing.T) {
 	require.ErrorIs(t, m.continues("", ExportOptions{Replica: 2}), ErrOtherExport, "the other side needs its own directory")
 	require.ErrorIs(t, m.continues("", ExportOptions{}), ErrOtherExport)
 }
+
+func TestOnlyALeaderShowsThatRecordsAreGone(t *testing.T) {
+	reaches := func(s client.ReplicaState) bool {
+		return mayReachEnd(&Partition{End: 45}, &client.PartitionDescription{States: []client.ReplicaState{s}})
+	}
+	require.True(t, reaches(client.ReplicaState{Broker: 1, Next: 45}), "the replica that a move adds leads already")
+	require.True(t, reaches(client.ReplicaState{Broker: 1, Err: client.ErrReplicaNotReady}))
+	require.True(t, reaches(client.ReplicaState{Broker: 1, Leading: true, Next: 45}))
+	require.False(t, reaches(client.ReplicaState{Broker: 1, Leading: true, Next: 44}))
+}
