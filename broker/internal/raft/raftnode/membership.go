@@ -116,20 +116,18 @@ func (n *Node) RemoveReplica(ctx context.Context, id, replica, decidedOn uint64)
 		return fmt.Errorf("raftnode: shard %d: %s: %w", id, what, ErrNotLeader)
 	}
 	m, err := n.readMembership(ctx, id)
-	if _, votes := m.Voters[replica]; votes && len(m.Voters) == 3 {
-		var cancel func()
-		ctx, cancel = n.leadershipContext(ctx, l) // an election drops requests silently, and must end the pause
-		defer cancel()
-		defer s.pauseProposals()()
-		// A change overtakes the proposals in Dragonboat's queue. The step that takes this read empties that queue.
-		_, err = n.readMembership(ctx, id)
-	}
 	if err != nil {
 		return err
 	}
-	return n.change(ctx, id, what, func(timeout time.Duration) (*dragonboat.RequestState, error) {
-		return n.nh.RequestDeleteReplica(id, replica, decidedOn, timeout)
-	})
+	remove := func(ctx context.Context) error {
+		return n.change(ctx, id, what, func(timeout time.Duration) (*dragonboat.RequestState, error) {
+			return n.nh.RequestDeleteReplica(id, replica, decidedOn, timeout)
+		})
+	}
+	if _, votes := m.Voters[replica]; votes && len(m.Voters) == 3 {
+		return n.withProposalsPaused(ctx, s, l, remove)
+	}
+	return remove(ctx)
 }
 
 // change requests a change of the members and waits until it was applied here. One is under way per shard at most: Dragonboat

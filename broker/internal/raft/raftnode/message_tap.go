@@ -56,6 +56,7 @@ func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 			f.node.tap.see(batch)
 		}
 		due := f.node.preVotes.received(&batch)
+		f.node.deliverForwarded(&batch, h)
 		h(batch)
 		f.node.answerLeaderQuery(&batch)
 		f.node.answerForRemoved(&batch)

@@ -210,7 +210,7 @@ type shard struct {
 	activity  activity
 
 	proposing sync.RWMutex // Propose holds it for reading
-	pauses    int          // see pauseProposals; guarded by proposing
+	paused    bool         // see withProposalsPaused; guarded by proposing
 
 	barrier   commitBarrier
 	offered   matchPoint // how far this replica has sent its log as the leader of a term

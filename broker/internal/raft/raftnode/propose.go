@@ -94,7 +94,7 @@ func (n *Node) Propose(id uint64, cmd []byte) (*Proposal, error) {
 	defer n.gate.leave()
 	s.proposing.RLock()
 	defer s.proposing.RUnlock()
-	if s.pauses > 0 {
+	if s.paused {
 		return nil, ErrBusy
 	}
 	n.wakeForProposal(s)
@@ -103,17 +103,6 @@ func (n *Node) Propose(id uint64, cmd []byte) (*Proposal, error) {
 		return nil, refusal(err)
 	}
 	return &Proposal{rs: rs, applied: rs.AppliedC()}, nil
-}
-
-// pauseProposals makes Propose fail with ErrBusy until resume is called.
-func (s *shard) pauseProposals() (resume func()) {
-	add := func(n int) {
-		s.proposing.Lock()
-		defer s.proposing.Unlock()
-		s.pauses += n
-	}
-	add(1)
-	return func() { add(-1) }
 }
 
 // refusal maps Dragonboat's errors of a call that was not accepted to ours.

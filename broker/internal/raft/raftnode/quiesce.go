@@ -180,6 +180,13 @@ func (n *Node) noteSaved(s *shard, u *pb.Update) {
 	}
 }
 
+// allCommitted reports whether the last saved entry is committed.
+func (a *activity) allCommitted() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.commit >= a.last
+}
+
 // noteStopped permanently stops the ticks of a replica.
 func (n *Node) noteStopped(s *shard) {
 	s.activity.mu.Lock()

@@ -1,9 +1,11 @@
 package raftnode
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 )
 
@@ -22,6 +24,35 @@ func TestProposalsPauseWhileTheThirdVoterIsRemoved(t *testing.T) {
 	require.ErrorIs(t, err, ErrBusy, "brokers 1 and 3 could commit it without broker 2")
 	s.resume()
 	require.NoError(t, <-removed)
+	c.publish(leader, epoch, 3, 2, 100)
+	c.same(leader, other)
+}
+
+func TestProposalsStayPausedUntilAnUndecidedRemovalIsApplied(t *testing.T) {
+	t.Parallel()
+	c := newStallingCluster(t, 3, 3)
+	leader, other := c.start(1), c.start(2)
+	c.start(3)
+	_, epoch := c.elect(leader)
+	decidedOn := c.membership(leader).ConfigChangeID
+	ctx, cancel := context.WithCancel(c.context())
+	defer cancel()
+	s, removed := c.stallNextSave(), make(chan error, 1)
+	go func() { removed <- leader.node.RemoveReplica(ctx, testShard, 3, decidedOn) }()
+	s.await(t)
+	cancel()
+	require.ErrorIs(t, <-removed, ErrUndecided)
+	_, err := leader.node.Propose(testShard, c.batch(epoch, 2, 0, 100))
+	require.ErrorIs(t, err, ErrBusy)
+	forwards := func() (delivered bool) {
+		batch := pb.MessageBatch{Requests: []pb.Message{{Type: pb.Propose, ShardID: testShard, From: 2, To: 1}}}
+		leader.node.deliverForwarded(&batch, func(pb.MessageBatch) { delivered = true })
+		return delivered || len(batch.Requests) > 0
+	}
+	require.False(t, forwards(), "a follower's proposal passed the pause")
+	s.resume()
+	require.Eventually(t, forwards, soon, time.Millisecond)
+	require.Len(t, c.membership(leader).Voters, 2)
 	c.publish(leader, epoch, 3, 2, 100)
 	c.same(leader, other)
 }
