@@ -44,12 +44,13 @@ func source(p *Partition, d *client.PartitionDescription) protocol.BrokerID {
 	if p.Salvaged != nil {
 		return p.Salvaged.Broker
 	}
+	var leader client.ReplicaState // A deposed leader may still claim to lead.
 	for i := range d.States {
-		if d.States[i].Err == nil && d.States[i].Leading {
-			return d.States[i].Broker
+		if s := &d.States[i]; s.Err == nil && s.Leading && s.Epoch >= leader.Epoch {
+			leader = *s
 		}
 	}
-	return 0
+	return leader.Broker
 }
 
 // addCursors adds the cursors that the export lacks from a backup of its cluster.

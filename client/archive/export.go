@@ -324,7 +324,9 @@ func withoutDeleted(h batch.Header, b []byte, start protocol.Offset) (batch.Head
 // election or a move, is no evidence that records are gone.
 func mayReachEnd(p *Partition, d *client.PartitionDescription) bool {
 	from := source(p, d)
-	return from == 0 || slices.ContainsFunc(d.States, func(s client.ReplicaState) bool { return s.Broker == from && s.Next >= p.End })
+	return from == 0 || slices.ContainsFunc(d.States, func(s client.ReplicaState) bool {
+		return s.Broker == from && (s.Err != nil || s.Next >= p.End)
+	})
 }
 
 // shortened decides what it means that a partition ended below its planned end: retention removed the rest, a transaction

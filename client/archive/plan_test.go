@@ -78,4 +78,12 @@ func TestOnlyALeaderShowsThatRecordsAreGone(t *testing.T) {
 	require.True(t, reaches(client.ReplicaState{Broker: 1, Err: client.ErrReplicaNotReady}))
 	require.True(t, reaches(client.ReplicaState{Broker: 1, Leading: true, Next: 45}))
 	require.False(t, reaches(client.ReplicaState{Broker: 1, Leading: true, Next: 44}))
+
+	d := &client.PartitionDescription{States: []client.ReplicaState{
+		{Broker: 1, Leading: true, Epoch: 1, Next: 40},
+		{Broker: 2, Leading: true, Epoch: 2, Next: 45},
+		{Broker: 3, Err: client.ErrReplicaNotReady},
+	}}
+	require.True(t, mayReachEnd(&Partition{End: 45}, d), "broker 1 was deposed")
+	require.True(t, mayReachEnd(&Partition{End: 45, Salvaged: &Salvage{Broker: 3}}, d), "broker 3 has not reported its log")
 }
