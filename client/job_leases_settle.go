@@ -79,11 +79,21 @@ func (c *Client) settleLeases(ctx context.Context, topic, subscription string, v
 		return nil, fmt.Errorf("trunkline: settle: %w", c.closedOr(err))
 	}
 	defer c.cluster.Release(topic)
-	if err := checkMessageIDs(t, xslices.Map(pending, func(l JobLease) MessageID { return l.ID })); err != nil {
+	ids := xslices.Map(pending, func(l JobLease) MessageID { return l.ID })
+	// A promotion or a rewind can undo the addition of a partition, which ends its leases.
+	removed := func(id MessageID) bool { return id.Topic == t.ID && int64(id.Partition) >= int64(len(t.Partitions)) }
+	if t, err = c.refreshForIDs(ctx, t, ids); err == nil {
+		err = checkMessageIDs(t, slices.DeleteFunc(ids, removed))
+	}
+	if err != nil {
 		return nil, fmt.Errorf("trunkline: settle: %w", err)
 	}
 	byLeader := map[protocol.BrokerID][]JobLease{}
 	for _, l := range pending {
+		if removed(l.ID) {
+			stale = append(stale, l)
+			continue
+		}
 		leader, _ := c.cluster.Leader(protocol.TopicPartition{Topic: t.ID, Partition: l.ID.Partition})
 		byLeader[leader.Broker] = append(byLeader[leader.Broker], l)
 	}
@@ -96,7 +106,7 @@ func (c *Client) settleLeases(ctx context.Context, topic, subscription string, v
 		})
 	}
 	err = group.Wait()
-	return slices.Concat(found...), err
+	return append(stale, slices.Concat(found...)...), err
 }
 
 // settleAtLeader settles leases that had one leader, and follows those that move to others. It modifies pending.

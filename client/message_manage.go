@@ -178,11 +178,8 @@ func (c *Client) manageMessages(ctx context.Context, topic string, ids []Message
 		return nil, fmt.Errorf("trunkline: %s: %w", r.Action, c.closedOr(err))
 	}
 	defer c.cluster.Release(topic)
-	if err = checkMessageIDs(t, ids); err != nil && c.cluster.RefreshAll(ctx, topic) == nil { // the IDs may be newer than the metadata
-		image, _ := c.cluster.Image()
-		if newer, ok := image.Topic(topic); ok {
-			t, err = newer, checkMessageIDs(newer, ids)
-		}
+	if t, err = c.refreshForIDs(ctx, t, ids); err == nil {
+		err = checkMessageIDs(t, ids)
 	}
 	if err == nil && r.Action == wire.ActionReschedule {
 		err = c.checkDelay(ctx, t, time.Until(time.UnixMilli(int64(r.DeliverAt))), &c.rescheduleWarning)
@@ -219,6 +216,20 @@ func (c *Client) manageMessages(ctx context.Context, topic string, ids []Message
 		}
 	}
 	return all, err
+}
+
+// refreshForIDs asks the brokers about a topic that some IDs do not fit, because those may be newer than the metadata.
+func (c *Client) refreshForIDs(ctx context.Context, t *wire.TopicInfo, ids []MessageID) (*wire.TopicInfo, error) {
+	mismatch := checkMessageIDs(t, ids)
+	if mismatch == nil {
+		return t, nil
+	}
+	err := c.cluster.RefreshAll(ctx, t.Name)
+	image, _ := c.cluster.Image()
+	if newer, ok := image.Topic(t.Name); ok && err == nil {
+		return newer, nil
+	}
+	return nil, mismatch
 }
 
 // checkMessageIDs refuses an ID that cannot be from the topic.
