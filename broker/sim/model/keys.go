@@ -127,6 +127,9 @@ func (t *topicChecker) expiry(m *Message) Span {
 		return m.Expiry
 	}
 	written := Span{m.From, t.applied(m)}
+	if m.Transaction != 0 && t.InDoubt(m.Span) { // Its coordinator applies the write again if a recovery has lost it.
+		written.To = t.settled(written.To)
+	}
 	expiry := Span{Never, 0}
 	for _, s := range t.settings(written) {
 		if s.Retention == 0 || m.Delete {

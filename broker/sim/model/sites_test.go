@@ -163,6 +163,13 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			s.restore(b.From, a)
 			s.consume(Getter, "", choose(bad, nil, a))
 		}},
+		{name: "expired-key-confirmed", topic: bucket, Settings: Settings{Retention: time.Minute}, tell: func(s *story, bad bool) {
+			m := s.send(Message{Transaction: 1})
+			s.event(Event{Kind: Down}, 5*time.Second)
+			s.restore(m.From, m)
+			s.consume(Scan, "", m)
+			s.consume(Getter, "", m).Committing = m.To + time.Minute + choose(bad, time.Minute, 4*time.Second)
+		}},
 		{name: "watch-reordered", topic: bucket, tell: func(s *story, bad bool) {
 			a, b := s.send(Message{}), s.send(Message{})
 			r := s.consume(Watcher, "", b, a, a)
