@@ -79,6 +79,12 @@ func (s *Session) holdQueued(p *partitionQueue, m *fanout.Message) bool {
 		m.ForceHold(s.accountHolder())
 		return true
 	}
+	if b := s.barrier(); !first && b != nil && !b.ends.above(m) {
+		// The message waits for retained messages, so it must not take the memory that they need.
+		if short, _ := s.m.shortages.of(s.lease.Holder.Account); short {
+			return false
+		}
+	}
 	return s.holdMessage(m, s.queuedBytes, first && (len(s.queues) == 0 || s.ordering()))
 }
 
