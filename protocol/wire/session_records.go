@@ -55,6 +55,10 @@ type SessionState struct {
 	// MustRelease is set while the client may remember some of those IDs for lost deliveries.
 	ReservedID  uint16
 	MustRelease bool
+
+	// Deferred has the records with QoS 0, at or above Positions, that are sent as retained messages although the session
+	// was offline. They are sorted, and have no delivery time.
+	Deferred []ScheduledRecord
 }
 
 // SessionSubscription is one subscription of a session.
@@ -193,6 +197,7 @@ func (m *SessionState) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Generation)
 	mpack.Uint(c, &m.ReservedID)
 	c.Bool(&m.MustRelease)
+	mpack.Slice(c, &m.Deferred, unlimited, nested)
 }
 
 func (m *SessionSubscription) fields(c *mpack.Codec) {

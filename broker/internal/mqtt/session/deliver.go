@@ -38,6 +38,7 @@ type outbound struct {
 	backlog   fifo[loaded] // precedes the queue
 	resend    []*unacked   // of an earlier connection, and not loaded yet
 	retaining []retainedRequest
+	deferred  []wire.ScheduledRecord // see deferRetained
 	loading   bool
 
 	schedule  *schedule // nil if no message waits for its delivery time
@@ -226,7 +227,10 @@ func (s *Session) describe(q *queued) (d Delivery, wanted bool) {
 	for _, t := range q.others {
 		add(t)
 	}
-	return d, wanted && s.maySend(d.Topic, m) && !s.missed(m, d.QoS)
+	if s.missed(m, d.QoS) {
+		wanted, d.Retain = wanted && s.isDeferred(m), true
+	}
+	return d, wanted && s.maySend(d.Topic, m)
 }
 
 // missed reports whether a message is left out because it has QoS 0 and precedes the connection. An earlier connection

@@ -264,6 +264,7 @@ func (s *Session) restoreSubscriptions(ctx context.Context, state *wire.SessionS
 	}
 	s.savedPosition, s.changed = s.position(), nil
 	s.restoreSchedule(state.Schedule)
+	s.deferred = state.Deferred
 	s.mu.Unlock()
 	return s.updateTargets(ctx)
 }

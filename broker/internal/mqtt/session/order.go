@@ -26,9 +26,8 @@ type merge struct {
 
 // barrier separates the messages that precede a subscription, and so its retained messages, from those that follow.
 type barrier struct {
-	ends     topicEnds
-	resumed  bool      // an earlier connection has set it
-	original topicEnds // the ends before advanceBarriers replaced them; nil until then
+	ends    topicEnds
+	resumed bool // an earlier connection has set it
 }
 
 func (e topicEnds) above(m *fanout.Message) bool { return m.Offset < offsetOf(e[m.Topic], m.Partition) }

@@ -124,44 +124,8 @@ func (s *Session) retainedLoad() load {
 		if errors.Is(err, protocol.ErrTopicNotFound) {
 			return pages, nil
 		}
-		if overtaken := s.overtakenBarriers(items); len(overtaken) > 0 {
-			return nil, s.advanceBarriers(ctx, overtaken) // the page is read again when the session has reached them
-		}
 		return items, err
 	})
-}
-
-// overtakenBarriers returns the ends of the barriers behind which messages may wait that are older than one of the items.
-func (s *Session) overtakenBarriers(items []loaded) map[*barrier]topicEnds {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	found := map[*barrier]topicEnds{}
-	for _, item := range items {
-		t, m := item.target, item.message
-		if m != nil && t.retained == item.cursor && t.after.original == nil && s.missedOffline(t, m) && t.beganBefore(m) {
-			found[t.after] = t.after.ends
-		}
-	}
-	return found
-}
-
-// advanceBarriers moves barriers to the current ends of their topics, as if the client had subscribed again.
-func (s *Session) advanceBarriers(ctx context.Context, barriers map[*barrier]topicEnds) error {
-	view := s.newView()
-	for b, original := range barriers {
-		ends := topicEnds{}
-		for id := range original {
-			current, err := view.endsOf(ctx, id)
-			if err != nil {
-				return err
-			}
-			ends[id] = current
-		}
-		s.mu.Lock()
-		b.original, b.ends = original, ends
-		s.mu.Unlock()
-	}
-	return nil
 }
 
 // loadRetained reads one page of retained messages for at least the first of some targets. The arguments are the items that
@@ -213,28 +177,17 @@ func (s *Session) stageRetained(t *target, m *fanout.Message) bool {
 	return true
 }
 
-// arrivesThroughTopic reports whether sending a retained message now would repeat it, and let it overtake earlier ones.
+// arrivesThroughTopic reports whether a retained message was published after its target began, so that sending it now
+// would repeat it and let it overtake earlier ones. A resumed session skips the topic's messages with QoS 0, unless this
+// function has deferred them.
 func (s *Session) arrivesThroughTopic(t *target, m *fanout.Message) bool {
-	return t.beganBefore(m) && !t.past() && !s.missedOffline(t, m)
-}
-
-// missedOffline reports whether a resumed session skips the topic's copy of a retained message, because it has QoS 0.
-func (s *Session) missedOffline(t *target, m *fanout.Message) bool {
-	return t.after.resumed && m.Record.Timestamp < s.resumedAt && min(t.sub.QoS, m.Attributes.QoS) == 0
-}
-
-// beganBefore reports whether a retained message was published after the target began.
-func (t *target) beganBefore(m *fanout.Message) bool {
-	ends := t.after.original
-	if ends == nil {
-		ends = t.after.ends
-	}
 	published := m.Attributes.Retain || m.Topic == t.topicID // as opposed to a value that was set in the bucket
 	later := published && m.Offset >= offsetOf(t.retained.Ends.Offsets, m.Partition)
 	if origin := m.Attributes.Origin; origin.Topic != 0 && m.Topic != t.topicID && len(t.retained.After) > 0 {
-		later = origin.Topic == t.topicID && origin.Offset >= offsetOf(ends[origin.Topic], origin.Partition)
+		later = origin.Topic == t.topicID && origin.Offset >= offsetOf(t.after.ends[origin.Topic], origin.Partition)
 	}
-	return later
+	skipped := t.after.resumed && m.Record.Timestamp < s.resumedAt && min(t.sub.QoS, m.Attributes.QoS) == 0
+	return later && !t.past() && (!skipped || s.deferRetained(t, m))
 }
 
 // readRetained is [fanout.Hub.Latest] for the part of a target's keys that the client may read. Otherwise every device that

@@ -185,6 +185,8 @@ func (s *Session) state(partial bool) *wire.SessionState {
 	if s.merge != nil {
 		state.MergingMillis = uint64(s.merge.since)
 	}
+	s.deferred = slices.DeleteFunc(s.deferred, s.passed)
+	state.Deferred = s.deferred
 	if s.schedule != nil {
 		state.Schedule = &s.schedule.SessionSchedule
 	}

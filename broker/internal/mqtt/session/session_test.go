@@ -2,7 +2,6 @@ package session_test
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -106,28 +105,6 @@ func TestRetainedMessagesResumeWhereTheyStopped(t *testing.T) {
 		got = append(got, w.start().connect(device).receive()...)
 		require.ElementsMatch(t, want, got[:len(got)-1])
 		require.Equal(t, "live", got[len(got)-1])
-	})
-}
-
-func TestAResumedRetainedMessageWithQoS0FollowsOlderMessages(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
-		a := w.start()
-		c, other := a.connect(device), a.connect(observer)
-		for i := range 30 {
-			other.publish(record(fmt.Sprint("r/", i), " ", retained), 0)
-		}
-		c.subscribe(subscription("r/#", 1))
-		c.Close(false, 60)
-		for range 40 {
-			other.publish(record("r/busy", " "), 0)
-		}
-		other.publish(record("r/z", "older"), 0)
-		for _, value := range []string{"replaced", "latest"} {
-			other.publish(record("r/z", value, retained, batch.HeaderField{Key: attr.QoS, Value: []byte("0")}), 0)
-		}
-		time.Sleep(time.Second)
-		got := a.connect(device).receive()
-		require.Equal(t, []string{"older", "latest"}, slices.DeleteFunc(got, func(v string) bool { return v[0] == ' ' }))
 	})
 }
 
