@@ -44,13 +44,16 @@ func source(p *Partition, d *client.PartitionDescription) protocol.BrokerID {
 	if p.Salvaged != nil {
 		return p.Salvaged.Broker
 	}
-	var leader client.ReplicaState // A deposed leader may still claim to lead.
+	var newest client.ReplicaState // A deposed leader may still claim to lead.
 	for i := range d.States {
-		if s := &d.States[i]; s.Err == nil && s.Leading && s.Epoch >= leader.Epoch {
-			leader = *s
+		if s := &d.States[i]; s.Err == nil && (s.Epoch > newest.Epoch || s.Epoch == newest.Epoch && s.Leading) {
+			newest = *s
 		}
 	}
-	return leader.Broker
+	if !newest.Leading {
+		return 0
+	}
+	return newest.Broker
 }
 
 // addCursors adds the cursors that the export lacks from a backup of its cluster.

@@ -86,4 +86,6 @@ func TestOnlyALeaderShowsThatRecordsAreGone(t *testing.T) {
 	}}
 	require.True(t, mayReachEnd(&Partition{End: 45}, d), "broker 1 was deposed")
 	require.True(t, mayReachEnd(&Partition{End: 45, Salvaged: &Salvage{Broker: 3}}, d), "broker 3 has not reported its log")
+	d.States[1].Leading = false
+	require.True(t, mayReachEnd(&Partition{End: 45}, d), "broker 2 follows a later leader")
 }
