@@ -80,8 +80,7 @@ func (c *Client) settleLeases(ctx context.Context, topic, subscription string, v
 	}
 	defer c.cluster.Release(topic)
 	ids := xslices.Map(pending, func(l JobLease) MessageID { return l.ID })
-	// A promotion or a rewind can undo the addition of a partition, which ends its leases.
-	removed := func(id MessageID) bool { return id.Topic == t.ID && int64(id.Partition) >= int64(len(t.Partitions)) }
+	removed := func(id MessageID) bool { return lacksPartition(t, id) }
 	if t, err = c.refreshForIDs(ctx, t, ids); err == nil {
 		err = checkMessageIDs(t, slices.DeleteFunc(ids, removed))
 	}
@@ -109,6 +108,11 @@ func (c *Client) settleLeases(ctx context.Context, topic, subscription string, v
 	return append(stale, slices.Concat(found...)...), err
 }
 
+// lacksPartition reports whether a promotion or a rewind has undone the addition of a message's partition, which ends its lease.
+func lacksPartition(t *wire.TopicInfo, id MessageID) bool {
+	return id.Topic == t.ID && int64(id.Partition) >= int64(len(t.Partitions))
+}
+
 // settleAtLeader settles leases that had one leader, and follows those that move to others. It modifies pending.
 func (c *Client) settleAtLeader(ctx context.Context, t *wire.TopicInfo, subscription string, v LeaseVerdict, pending []JobLease) (stale []JobLease, _ error) {
 	for len(pending) > 0 {
@@ -131,9 +135,14 @@ func (c *Client) settleAtLeader(ctx context.Context, t *wire.TopicInfo, subscrip
 			}
 			return true, cluster.Stop(errLeasesSettled)
 		})
-		if !errors.Is(err, errLeasesSettled) {
+		if errors.Is(err, errLeasesSettled) {
+			continue
+		}
+		image, _ := c.cluster.Image()
+		if current, ok := image.Topic(t.Name); !ok || !lacksPartition(current, first.ID) {
 			return stale, fmt.Errorf("trunkline: settle: %w", c.closedOr(err))
 		}
+		stale, pending = append(stale, first), pending[1:]
 	}
 	return stale, nil
 }

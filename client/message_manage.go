@@ -224,9 +224,11 @@ func (c *Client) refreshForIDs(ctx context.Context, t *wire.TopicInfo, ids []Mes
 	if mismatch == nil {
 		return t, nil
 	}
-	err := c.cluster.RefreshAll(ctx, t.Name)
+	if err := c.cluster.RefreshAll(ctx, t.Name); err != nil {
+		return nil, c.closedOr(err)
+	}
 	image, _ := c.cluster.Image()
-	if newer, ok := image.Topic(t.Name); ok && err == nil {
+	if newer, ok := image.Topic(t.Name); ok {
 		return newer, nil
 	}
 	return nil, mismatch
