@@ -57,7 +57,7 @@ type SessionState struct {
 	MustRelease bool
 
 	// Deferred has the records with QoS 0, at or above Positions, that are sent as retained messages although the session
-	// was offline. They are sorted, and have no delivery time.
+	// was offline. They are sorted by their fields.
 	Deferred []ScheduledRecord
 }
 

@@ -27,7 +27,7 @@ type memory struct {
 	denied   bool // the budget has refused a message since the last checkpoint
 
 	idleChecks int  // the checkpoints since the client has last taken anything
-	shed       bool // the queues stay empty until the client can take a message
+	shed       bool // the queues stay empty until the client can take one of their messages
 }
 
 // shortages records the accounts that the budget has refused lately. It is safe for concurrent use.
@@ -78,12 +78,6 @@ func (s *Session) holdQueued(p *partitionQueue, m *fanout.Message) bool {
 	if first && s.merge != nil && len(s.queues) > 0 { // a merge releases nothing until it has a message of every partition
 		m.ForceHold(s.accountHolder())
 		return true
-	}
-	if b := s.barrier(); !first && b != nil && !b.ends.above(m) {
-		// The message waits for retained messages, so it must not take the memory that they need.
-		if short, _ := s.m.shortages.of(s.lease.Holder.Account); short {
-			return false
-		}
 	}
 	return s.holdMessage(m, s.queuedBytes, first && (len(s.queues) == 0 || s.ordering()))
 }

@@ -95,14 +95,19 @@ func (s *Session) bucketEnds(ctx context.Context, topic topicVersion, ends []pro
 	return &wire.SessionPosition{Topic: bucket.id, Offsets: offsets}, err
 }
 
+// retainedDue reports whether retained messages come next, so that the queues must wait; mu is held.
+func (s *Session) retainedDue() bool {
+	after := s.barrier()
+	return after != nil && s.reached(after.ends)
+}
+
 // retainedLoad returns the load of the next retained messages, or nil if none may be sent now. Targets without wildcards
 // share a request; mu is held.
 func (s *Session) retainedLoad() load {
-	after := s.barrier()
-	if after == nil || !s.reached(after.ends) {
+	if !s.retainedDue() {
 		return nil
 	}
-	first := s.retaining[0].target
+	first, after := s.retaining[0].target, s.barrier()
 	from := *first.retained
 	var pages []loaded
 	for _, r := range s.retaining[:min(len(s.retaining), maxRetainedKeys)] {

@@ -18,7 +18,7 @@ func (s *Session) deferRetained(t *target, m *fanout.Message) bool {
 	if origin := m.Attributes.Origin; m.Topic != t.topicID {
 		r.Topic, r.Partition, r.Offset = origin.Topic, origin.Partition, origin.Offset
 	}
-	if r.DueMillis != 0 || s.passed(r) {
+	if s.passed(r) {
 		return false
 	}
 	i, found := slices.BinarySearchFunc(s.deferred, r, compareScheduled)

@@ -99,3 +99,19 @@ func TestMoreMissedRetainedValuesThanCanBeDeferredArriveOnce(t *testing.T) {
 		require.ElementsMatch(t, want, withoutBlanks(got))
 	})
 }
+
+func TestABacklogLeavesScarceMemoryToTheRetainedMessagesAheadOfIt(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		a := w.start()
+		other := interruptRetained(a, 1)
+		for i := range 100 {
+			other.publish(record(fmt.Sprint("r/new/", i), strings.Repeat(" ", 20_000), retained), 0)
+		}
+		c, received := a.connect(device), 0
+		for range 30 {
+			received += len(c.receive())
+			time.Sleep(time.Second)
+		}
+		require.Equal(t, 30+100, received)
+	})
+}
