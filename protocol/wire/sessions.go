@@ -167,6 +167,9 @@ type ReadPartition struct {
 
 	// Filters allow the leader to answer with sparse batches that omit the records that match none of them. It may ignore them.
 	Filters []KeyFilter
+
+	// Uncommitted asks for the batches as they are stored, so that transactions leave no holes. They may reach beyond End.
+	Uncommitted bool
 }
 
 // PartitionRecords is the response to [ReadPartition].
@@ -311,6 +314,7 @@ func (m *ReadPartition) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.MoreKeys, unlimited, (*mpack.Codec).String)
 	mpack.Uint(c, &m.AtMillis)
 	mpack.Slice(c, &m.Filters, protocol.MaxKeyFilters, nested)
+	c.Bool(&m.Uncommitted)
 }
 
 func (m *PartitionRecords) fields(c *mpack.Codec) {

@@ -93,6 +93,8 @@ func readBatches(part routing.Partition, r *wire.ReadPartition) (_ *wire.Partiti
 	page := emptyPage(part)
 	switch from := max(r.From, page.Start); {
 	case from >= page.End:
+	case r.Uncommitted:
+		page.Batches, err = part.ReadUncommitted(from, int(r.MaxBytes), nil)
 	case len(r.Filters) == 0 || keyfilter.Validate(r.Filters...) != nil:
 		page.Batches, err = part.Read(from, int(r.MaxBytes), nil)
 	default:

@@ -180,7 +180,9 @@ func (c *copier) catchUp(ctx context.Context) error {
 		c.save()
 	}
 	for c.at.Next < bounds.End {
-		page, err := c.s.c.cfg.Read(ctx, &wire.ReadPartition{Topic: c.from.Topic, Partition: c.from.Partition, From: c.at.Next, MaxBytes: copyPageBytes})
+		page, err := c.s.c.cfg.Read(ctx, &wire.ReadPartition{
+			Topic: c.from.Topic, Partition: c.from.Partition, From: c.at.Next, MaxBytes: copyPageBytes, Uncommitted: true,
+		})
 		if err != nil {
 			return err
 		}
@@ -218,13 +220,18 @@ func (c *copier) selectRetained(page *wire.PartitionRecords) (records []batch.Re
 			return nil, at, err
 		}
 		h, err := batch.ParseHeader(b)
-		if err == nil && (publisher.IsPublisher(h.Producer, h.ProducerEpoch) || slices.Contains(outboxProducers[:], h.Producer)) {
+		if err == nil && h.BaseOffset >= page.End {
+			break
+		}
+		if err == nil && !h.Transactional && (publisher.IsPublisher(h.Producer, h.ProducerEpoch) || slices.Contains(outboxProducers[:], h.Producer)) {
 			records, err = c.appendRetained(records, b)
 		}
 		if err != nil {
 			return nil, at, err
 		}
-		if h.Sparse && c.s.c.cfg.HasQueueRetention(c.from.Topic) { // elsewhere only transactions leave holes
+		// Publishers repeat skipped values out of order, so only the holes of retention count, and not those of a recovery.
+		inGap := func(g protocol.Gap) bool { return g.From <= h.BaseOffset && h.Next() <= g.To }
+		if h.Sparse && c.s.c.cfg.HasQueueRetention(c.from.Topic) && !slices.ContainsFunc(page.Skipped.Gaps(), inGap) {
 			at.Skipped = h.Next()
 		}
 		at.Next = max(at.Next, h.Next())
