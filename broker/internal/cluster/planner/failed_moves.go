@@ -20,6 +20,7 @@ type failedMoves struct {
 	mu      sync.Mutex
 	open    map[uint64]attempt              // under way, by move; guarded by mu
 	failed  map[moveTarget]time.Time        // when they were undone; guarded by mu
+	excused map[moveTarget]time.Time        // when a full disk first ended a move; guarded by mu
 	arrived map[protocol.BrokerID]time.Time // when a broker last got a replica; guarded by mu
 	streak  map[protocol.BrokerID]int       // how many failed since; guarded by mu
 }
@@ -31,6 +32,7 @@ const maxFailureStreak = 2
 type attempt struct {
 	tp protocol.TopicPartition
 	moveTarget
+	full bool // the broker's disk was nearly full meanwhile
 }
 
 // moveTarget is a replica of a shard on a broker.
@@ -41,7 +43,7 @@ type moveTarget struct {
 
 func newFailedMoves(l Limits) *failedMoves {
 	return &failedMoves{
-		remember: l.RepairAfter, open: make(map[uint64]attempt), failed: make(map[moveTarget]time.Time),
+		remember: l.RepairAfter, open: make(map[uint64]attempt), failed: make(map[moveTarget]time.Time), excused: make(map[moveTarget]time.Time),
 		arrived: make(map[protocol.BrokerID]time.Time), streak: make(map[protocol.BrokerID]int),
 	}
 }
@@ -50,22 +52,25 @@ func newFailedMoves(l Limits) *failedMoves {
 func (t *failedMoves) begin(move uint64, a Action) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.open[move] = attempt{a.TP, moveTarget{a.Shard, a.Add}}
+	t.open[move] = attempt{a.TP, moveTarget{a.Shard, a.Add}, false}
 }
 
 // observe takes in which moves are under way at now, and what became of those that are no more. Whoever is not fit explains why a move to it was
-// undone, and is no choice as long as that lasts.
-func (t *failedMoves) observe(now time.Time, im *meta.Image, fit func(protocol.BrokerID) bool) {
+// undone, and is no choice as long as that lasts. A full disk explains it only once, because the replica itself may fill that disk.
+func (t *failedMoves) observe(now time.Time, im *meta.Image, fit, full func(protocol.BrokerID) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.failed, func(_ moveTarget, at time.Time) bool { return now.Sub(at) >= t.remember })
+	if len(t.open) == 0 { // The second attempt may take longer than a failure is remembered.
+		maps.DeleteFunc(t.excused, func(_ moveTarget, at time.Time) bool { return now.Sub(at) >= t.remember })
+	}
 	maps.DeleteFunc(t.arrived, func(_ protocol.BrokerID, at time.Time) bool { return now.Sub(at) >= t.remember })
 	next := make(map[uint64]attempt)
 	for _, mv := range im.Moves() {
 		if p, _ := im.Placement(mv.TP); p.Reassignment != nil {
 			delete(t.open, mv.ID) // an operator may cancel it, which says nothing about its broker
 		} else if mv.Add.Broker != 0 {
-			next[mv.ID] = attempt{mv.TP, moveTarget{mv.Shard, mv.Add.Broker}}
+			next[mv.ID] = attempt{mv.TP, moveTarget{mv.Shard, mv.Add.Broker}, t.open[mv.ID].full || full != nil && full(mv.Add.Broker)}
 		}
 	}
 	for id, a := range t.open {
@@ -75,6 +80,8 @@ func (t *failedMoves) observe(now time.Time, im *meta.Image, fit func(protocol.B
 		if p, there := im.Placement(a.tp); there {
 			if _, arrived := p.On(a.broker); arrived {
 				t.arrived[a.broker] = now
+			} else if a.full && t.excused[a.moveTarget].IsZero() {
+				t.excused[a.moveTarget] = now
 			} else if fit(a.broker) {
 				t.failed[a.moveTarget] = now
 			}

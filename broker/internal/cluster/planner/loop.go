@@ -83,7 +83,7 @@ func (p *Planner) planOnce(ctx context.Context, now time.Time) {
 	p.failures.observe(now, im, func(b protocol.BrokerID) bool {
 		known, _ := im.Broker(b)
 		return known.State == meta.Active && facts.DeadFor(b) == 0
-	})
+	}, facts.Full)
 	if !p.cfg.Leads() || awaited(im, facts, p.cfg.Limits) != 0 {
 		p.calm.Store(nil)
 	} else {

@@ -1,0 +1,31 @@
+package planner
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/protocol"
+)
+
+func TestAMoveThatAFullDiskEndsIsRetriedOnceWithoutDelay(t *testing.T) {
+	s := cluster(t, 4, nowhere)
+	s.topic("calls", 12, 3)
+	s.register(5, "", false)
+	failures, now := newFailedMoves(testLimits), time.Now()
+	observe := func() {
+		failures.observe(now, s.meta.Image(), func(protocol.BrokerID) bool { return true }, func(b protocol.BrokerID) bool { return s.full[b] })
+	}
+	for _, avoided := range []bool{false, true} {
+		move := s.plan()[0]
+		s.full[5] = true
+		observe()
+		require.Equal(t, Undo, s.plan()[0].Kind)
+		s.full[5] = false
+		observe()
+		s.finish()
+		observe()
+		require.Equal(t, avoided, failures.failedBefore(move.Shard, 5))
+	}
+}
