@@ -83,6 +83,8 @@ func (c *checker) explains(call *Call, topic string) bool {
 		return true
 	case (call.Via == Native || sharesWork) && call.Failure == Other && c.during(call.Span, topic, Switched) && topic != "":
 		return true // Only a compacted topic has keys, and only another has workers.
+	case call.Verb == "purge" && call.Failure == Full && c.during(call.Span, topic, Switched):
+		return true // Kafka too refuses DeleteRecords while the cleanup policy lacks delete.
 	case call.Delay > 0 && t.ever(call.Span, func(s Settings) bool { return s.Retention > 0 && s.Retention <= call.Delay+propagation }):
 		return true // Retention would remove the job before it is due.
 	case call.Verb == "kafka-reassign": // A broker that is not active, or has not joined yet, gets no replica and no leadership.

@@ -402,6 +402,10 @@ func TestRulesOfTenantsAndHealth(t *testing.T) {
 			s.event(Event{Kind: Switched, Target: "acme.t"}, time.Second)
 			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: choose(bad, "transact", "lock"), Topic: "acme.t", Failure: Aborted}}
 		}},
+		{name: "call-failed", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: choose(bad, Purged, Switched), Target: "acme.t"}, time.Second)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: "purge", Topic: "acme.t", Failure: Full}}
+		}},
 		{name: "full-without-data", tell: func(s *story, bad bool) { // MQTT has one code for all quotas and for a full queue.
 			s.topic.Settings[0].Queue, s.topic.Settings[0].Limit = true, 1_000_000
 			s.send(Message{Size: 800_000})
