@@ -109,6 +109,9 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 			return nil, err
 		}
 	}
+	if err := (eventTopic{b}).ensureBeforeSessions(ctx); err != nil {
+		return nil, err
+	}
 	if _, err := b.ensureInternalTopic(ctx, protocol.SessionsTopic); err != nil {
 		return nil, err
 	}
