@@ -40,8 +40,8 @@ func (b *Broker) Ready() error {
 		return err
 	}
 	// A planned switch goes on without a broker that is cut off, and cannot wait for that broker's election timeout.
-	if im := b.meta.Image(); im.Timeline.ID != "" && len(im.Meta.Replicas) > 1 && !b.detector.HearsMajority(im.Meta.Brokers()) {
-		return errors.New("this broker does not hear a majority of the metadata's voters")
+	if im := b.meta.Image(); im.Timeline.ID != "" && len(im.Meta.Replicas) > 1 && !b.detector.ReachesMajority(im.Meta.Brokers()) {
+		return errors.New("this broker has no contact with a majority of the metadata's voters")
 	}
 	if err := b.members.CheckFounded(); err != nil {
 		return err

@@ -52,15 +52,11 @@ func (c *checker) checkPromotion(p *Promotion, calm bool) {
 	if p.Forced {
 		limit = maxFailover + 2*c.Lease
 	}
-	unready := p.To
-	if !p.Forced && c.during(p.Span, "", Partition) { // A broker that is cut off learns late of the seal, but can commit nothing.
-		unready += Recovery
-	}
 	switch {
 	case !calm && len(p.Won)+len(p.Active) == 0: // A planned switch can be called off.
 	case len(p.Active) != 1 || len(p.Won) > 0 && !slices.Equal(p.Won, p.Active) || calm && len(p.Won) == 0:
 		c.report("not-one-winner", "the promotions of %v succeeded at %v, and the archive made %v active", p.Won, p.Span, p.Active)
-	case (!p.Forced || c.Lease > 0) && p.OldServed > unready:
+	case (!p.Forced || c.Lease > 0) && p.OldServed > p.To:
 		c.report("two-active-sites", "the new site served at %v, and the old one at %v", p.To, p.OldServed)
 	case calm && p.OldServed > max(p.To, p.OldCutOff)+maxFencing:
 		c.report("not-fenced", "the old site served at %v, after the promotion at %v", p.OldServed, p.Span)

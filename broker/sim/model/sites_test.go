@@ -197,11 +197,6 @@ func TestRulesOfPromotions(t *testing.T) {
 		{name: "two-active-sites", tell: func(s *story, bad bool) {
 			promote(s, true).OldServed, s.Lease = 2*time.Second, choose(bad, time.Second, 0)
 		}},
-		{name: "two-active-sites", tell: func(s *story, bad bool) {
-			p := promote(s, false)
-			s.Events = append(s.Events, &Event{Kind: Partition, Span: p.Span})
-			p.OldServed = p.To + choose(bad, time.Minute, time.Second)
-		}},
 		{name: "not-fenced", tell: func(s *story, bad bool) {
 			p := promote(s, true)
 			p.OldServed, p.OldCutOff = time.Minute, choose(bad, 0, time.Minute)

@@ -510,6 +510,18 @@ func (c *core) hearsMajority(now time.Time, replicas []protocol.BrokerID) bool {
 	return n > len(replicas)/2
 }
 
+func (c *core) reachesMajority(now time.Time, replicas []protocol.BrokerID) bool {
+	n := xslices.Count(replicas, func(r protocol.BrokerID) bool {
+		if p := c.peers[r]; p != nil {
+			if s, ok := c.sees(now, p, c.self); ok && s.heard && s.age >= c.silent {
+				return false
+			}
+		}
+		return c.alive(now, r)
+	})
+	return n > len(replicas)/2
+}
+
 // candidate reports whether b can be expected to campaign.
 func (c *core) candidate(now time.Time, b protocol.BrokerID) bool {
 	if b == c.self {

@@ -442,6 +442,13 @@ func (d *Detector) HearsMajority(replicas []protocol.BrokerID) bool {
 	return d.core.hearsMajority(time.Now(), replicas)
 }
 
+// ReachesMajority is HearsMajority without the replicas which report that they no longer hear this broker.
+func (d *Detector) ReachesMajority(replicas []protocol.BrokerID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.core.reachesMajority(time.Now(), replicas)
+}
+
 // Broadcast sends payload to every connected peer, at once and in order with other broadcasts. It never blocks;
 // who is not connected does not get it.
 func (d *Detector) Broadcast(payload []byte) {
