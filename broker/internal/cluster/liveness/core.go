@@ -513,7 +513,7 @@ func (c *core) hearsMajority(now time.Time, replicas []protocol.BrokerID) bool {
 func (c *core) reachesMajority(now time.Time, replicas []protocol.BrokerID) bool {
 	n := xslices.Count(replicas, func(r protocol.BrokerID) bool {
 		if p := c.peers[r]; p != nil {
-			if s, ok := c.sees(now, p, c.self); ok && s.heard && s.age >= c.silent {
+			if s, ok := p.report.of(c.self); ok && s.heard && s.age >= c.silent { // An old report counts while its sender reconnects.
 				return false
 			}
 		}
