@@ -57,10 +57,16 @@ func (b *Broker) isEmpty() bool {
 
 // mustFollow reports whether the archive's latest timeline, which may be nil, makes this broker a standby.
 func (b *Broker) mustFollow(t *archive.Timeline) bool {
-	if t != nil && b.isEmpty() {
-		return t.Cluster == b.cfg.Cluster && t.Site != b.cfg.Archive.Site
+	if t == nil {
+		return false
 	}
-	return t != nil && site.Fences(t, b.dir.Identity())
+	id, elsewhere := b.dir.Identity(), t.Cluster == b.cfg.Cluster && t.Site != b.cfg.Archive.Site
+	if b.isEmpty() {
+		return elsewhere
+	}
+	// An empty broker that could not read the archive has begun to found a cluster, and may wait for brokers that are standbys.
+	founding := len(id.Founders) > 0 && !id.Registered() && id.Site.Timeline == "" && b.cfg.Restore.URL == ""
+	return founding && elsewhere || site.Fences(t, id)
 }
 
 // chooseRole reports whether the broker is a standby.
@@ -153,6 +159,7 @@ func (b *Broker) openSite(context.Context) error {
 	active := site.NewActive(site.ActiveConfig{
 		Config: b.siteConfig(), Gate: &b.gate, Meta: b.meta, Partitions: b.controller.All, Alive: b.aliveOrSelf, Ask: b.net.Fetch,
 		Ready: b.Ready, Cut: b.archiver.Trigger, BeforeSeal: b.awaitMQTTSaved, Stop: b.fail, SilentAfter: b.cfg.Raft.SilentAfter,
+		MustFollow: b.mustFollow,
 		ArchiveLag: func() time.Duration { return time.Duration(b.archiver.Status().LagMillis) * time.Millisecond },
 	})
 	b.active.Store(active)

@@ -101,6 +101,8 @@ type ActiveConfig struct {
 	Cut        func()
 	// BeforeSeal returns when the cluster has written what it still must before its partitions are sealed.
 	BeforeSeal func(context.Context)
+	// MustFollow reports whether a timeline makes this broker a standby.
+	MustFollow func(*archive.Timeline) bool
 	// Stop stops the broker. The error wraps ErrFenced if it is to return as a standby.
 	Stop func(error)
 }
@@ -164,8 +166,7 @@ func (a *Active) watch(ctx context.Context) {
 
 // Observe stops the site if a timeline replaces its own, and reports whether it does.
 func (a *Active) Observe(ctx context.Context, t *archive.Timeline) bool {
-	id := a.cfg.Dir.Identity()
-	if !Fences(t, id) {
+	if !a.cfg.MustFollow(t) {
 		return false
 	}
 	err := a.fence(t.Site)
