@@ -92,6 +92,12 @@ func (c *checker) explains(call *Call, topic string) bool {
 	case call.Verb == "mqtt-ping": // Control packets are never held back.
 		return false
 	}
+	return c.explainsFailure(call, topic)
+}
+
+// explainsFailure has the reasons that apply to only one kind of failure.
+func (c *checker) explainsFailure(call *Call, topic string) bool {
+	t := c.topic(topic)
 	switch call.Failure {
 	case Timeout:
 		if call.Verb == "count-jobs" { // A rate quota holds back records, but not the requests on the same connection.
