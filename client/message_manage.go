@@ -85,6 +85,7 @@ func (c *Client) LookUpMessage(ctx context.Context, topic string, id MessageID, 
 //
 //   - [ErrTooLate] if a worker holds the message or it has finished. The other subscriptions still cancel it.
 //   - [ErrMessageNotFound] if the partition has no such message.
+//   - [ErrPartitionUnknown] if the topic has no such partition, as after a rewind to before it was added.
 //   - [ErrNotFound] if the topic has no shared subscription yet. The first [Client.Worker] creates one.
 //   - [ErrTopicNotFound] if the topic was deleted, even if it has been re-created, or the ID is from another topic.
 //   - [ErrForbidden] unless the client may consume the subscription, or has published the message in strict mode

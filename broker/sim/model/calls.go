@@ -34,6 +34,7 @@ const (
 	Timeout      Failure = "timeout"
 	Forbidden    Failure = "forbidden"
 	NoTopic      Failure = "no topic"
+	NoPartition  Failure = "no partition"
 	Full         Failure = "limit"
 	TooLarge     Failure = "too large"
 	DiskFull     Failure = "disk full"
@@ -75,7 +76,7 @@ func (c *checker) explains(call *Call, topic string) bool {
 		return c.InDoubt(call.Span)
 	case call.Verb == Count && call.Failure == NoTopic && c.during(call.Span, topic, StateDeleted):
 		return true
-	case !c.Calm(call.Span) && (call.Via != Native || administrative || call.Failure != Other):
+	case !c.Calm(call.Span) && (call.Via != Native || administrative || call.Failure != Other && call.Failure != NoPartition):
 		return true
 	case c.mayLackRight(call.Client, topic, call.Span) && !c.granted(call) || c.during(call.Span, call.App, Vanished, Disconnected):
 		return true
@@ -108,6 +109,9 @@ func (c *checker) explainsFailure(call *Call, topic string) bool {
 		return !call.Final && slices.ContainsFunc(c.events(topic, Recreated), func(e *Event) bool {
 			return e.From < call.From && (!c.Calm(e.Span) || c.hindered(call.Client, topic, e.Span))
 		})
+	case NoPartition: // A message ID names its partition, whose addition a forced promotion may have undone.
+		return (call.Verb == "cancel" || call.Verb == "reschedule") &&
+			slices.ContainsFunc(c.events(topic, Grown), func(e *Event) bool { return e.From < call.To && c.InDoubt(e.Span) })
 	case SnapshotLost: // Brokers may hand a partition over at any time.
 		return c.Brokers > 1
 	case BeyondEnd:

@@ -170,6 +170,12 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			s.consume(Scan, "", m)
 			s.consume(Getter, "", m).Committing = m.To + time.Minute + choose(bad, time.Minute, 4*time.Second)
 		}},
+		{name: "call-failed", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: Grown, Target: "acme.t"}, 0)
+			s.now += choose(bad, time.Minute, 0)
+			s.restore(0)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: "cancel", Topic: "acme.t", Failure: NoPartition}}
+		}},
 		{name: "watch-reordered", topic: bucket, tell: func(s *story, bad bool) {
 			a, b := s.send(Message{}), s.send(Message{})
 			r := s.consume(Watcher, "", b, a, a)

@@ -194,6 +194,7 @@ var failures = []struct {
 		kerr.ClusterAuthorizationFailed, refusal(packet.NotAuthorised),
 	}},
 	{model.NoTopic, []error{client.ErrTopicNotFound, kerr.UnknownTopicOrPartition, kerr.UnknownTopicID}},
+	{model.NoPartition, []error{client.ErrPartitionUnknown}},
 	{model.Full, []error{client.ErrLimitExceeded, code(protocol.CodeTooManyConns), kerr.PolicyViolation, refusal(packet.QuotaExceeded)}},
 	{model.TooLarge, []error{client.ErrRecordTooLarge, kerr.MessageTooLarge, refusal(packet.PacketTooLarge), refusal(packet.ImplementationError)}},
 	{model.Aborted, []error{
