@@ -74,6 +74,7 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 			case b.Will && sentBefore(b, a) && e.inDoubt && a.Outcome == Unknown:
 			// Retention had removed b when the device got a, and a promotion has since restored an earlier state.
 			case e.by != d.by && t.InDoubt(e.Span) && t.mayBeRemoved(b, e.From):
+			case e.by != d.by && e.inDoubt && t.mayBeOnTwoSites(a, b):
 			case t.replaysSkipped(e, d, all[i+1:]):
 			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
 				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)

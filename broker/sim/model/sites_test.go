@@ -144,6 +144,16 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			s.restore(will.From, choose(bad, []*Message{later}, nil)...)
 			s.consume(Device, "", will)
 		}},
+		{name: "device-reordered", tell: func(s *story, bad bool) { // Messages on two sites have no order.
+			s.Lease = choose(bad, time.Second, 0)
+			s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
+			r := s.restore(s.now)
+			kept, lost := s.send(Message{}), s.send(Message{})
+			s.consume(Device, "", lost)
+			r.Fenced = s.tick().To
+			s.tick()
+			s.consume(Device, "", kept)
+		}},
 		{name: "device-reordered", tell: func(s *story, bad bool) { // A rewind brings back what retention had removed.
 			s.topic.Settings[0].Retention = choose(bad, 0, time.Millisecond)
 			s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)

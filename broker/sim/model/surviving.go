@@ -56,6 +56,12 @@ func (h *History) mayUseOldSite(d received, earlier []received) bool {
 	})
 }
 
+// mayBeOnTwoSites reports whether only the old site may have stored one message, and only the new site another, while both
+// served. No log then has both messages, so they have no order. Only a lease prevents that.
+func (h *History) mayBeOnTwoSites(lost, other *Message) bool {
+	return h.Lease == 0 && lost.Outcome == Unknown && h.doubts().split(lost.Span) && h.doubts().split(other.Span)
+}
+
 // surviving returns the history to which all ordinary rules apply. It differs only in the periods of doubt, where it
 // makes answers uncertain. This file and the calls of InDoubt are all that a forced promotion may do to a client.
 func (h *History) surviving() *History {
