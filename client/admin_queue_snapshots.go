@@ -61,7 +61,7 @@ func (a *Admin) doOnPartition(
 	case int64(p) >= int64(len(t.Partitions)):
 		return nil, protocol.Errorf(protocol.CodePartitionUnknown, "topic %q has %d partitions", topic, len(t.Partitions))
 	case replica != 0:
-		return a.c.cluster.DoOn(ctx, replica, request(t.ID))
+		return a.c.doOnNamed(ctx, replica, request(t.ID))
 	}
 	return a.c.cluster.DoOnLeader(ctx, protocol.TopicPartition{Topic: t.ID, Partition: p}, request(t.ID))
 }

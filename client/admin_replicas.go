@@ -127,7 +127,7 @@ func verifiedReplica(b protocol.BrokerID, r *wire.ReplicaReport) VerifiedReplica
 // If that is a different broker, it discards its replica, including any acknowledged records that only it has. Call
 // KeepReplica for every broker that has a replica, and for keep last. The zero TopicPartition means the metadata.
 func (a *Admin) KeepReplica(ctx context.Context, on protocol.BrokerID, tp protocol.TopicPartition, keep protocol.BrokerID) error {
-	resp, err := a.c.cluster.DoOn(ctx, on, &wire.Request{KeepReplica: &wire.KeepReplica{Topic: tp.Topic, Partition: tp.Partition, Broker: keep}})
+	resp, err := a.c.doOnNamed(ctx, on, &wire.Request{KeepReplica: &wire.KeepReplica{Topic: tp.Topic, Partition: tp.Partition, Broker: keep}})
 	if err == nil && resp.KeepReplica == nil {
 		err = errEmptyResponse
 	}
@@ -139,7 +139,7 @@ func (a *Admin) KeepReplica(ctx context.Context, on protocol.BrokerID, tp protoc
 
 // BrokerTopics lists the topics in one broker's copy of the metadata, sorted by name.
 func (a *Admin) BrokerTopics(ctx context.Context, broker protocol.BrokerID) ([]Topic, error) {
-	resp, err := a.c.cluster.DoOn(ctx, broker, &wire.Request{Metadata: &wire.MetadataRequest{}})
+	resp, err := a.c.doOnNamed(ctx, broker, &wire.Request{Metadata: &wire.MetadataRequest{}})
 	if err == nil && resp.Metadata == nil {
 		err = errEmptyResponse
 	}
@@ -160,9 +160,9 @@ func (c *Client) topicIn(ctx context.Context, view protocol.BrokerID, name strin
 		return c.cluster.Topic(ctx, name)
 	}
 	if !c.hasBroker(view) {
-		return nil, protocol.Errorf(protocol.CodeNotFound, "no broker %d in the cluster", view)
+		return nil, noBroker(view)
 	}
-	resp, err := c.cluster.DoOn(ctx, view, &wire.Request{Metadata: &wire.MetadataRequest{Named: true, Topics: []string{name}}})
+	resp, err := c.doOnNamed(ctx, view, &wire.Request{Metadata: &wire.MetadataRequest{Named: true, Topics: []string{name}}})
 	if err != nil || resp.Metadata == nil {
 		return nil, cmp.Or(err, errEmptyResponse)
 	}

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -35,6 +36,33 @@ func TestViewOfOneBroker(t *testing.T) {
 		require.ErrorIs(t, err, client.ErrTopicNotFound)
 		_, err = c.Admin().ViewOf(9).DescribeTopic(within(t), "t")
 		require.ErrorContains(t, err, "no broker 9")
+	})
+}
+
+func TestNamedBrokerThatDoesNotExist(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		_, c, _ := filled(t, 1, 1)
+		_, err := c.Admin().BrokerTopics(within(t), 9)
+		require.ErrorIs(t, err, client.ErrNotFound)
+		_, err = c.Admin().ReplicaSubscriptions(within(t), "t", 9)
+		require.ErrorIs(t, err, client.ErrNotFound)
+		require.ErrorIs(t, c.Admin().KeepReplica(within(t), 9, protocol.TopicPartition{}, 1), client.ErrNotFound)
+	})
+}
+
+func TestLeaderThatHasLeftTheCluster(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, c, _ := filled(t, 1, 1)
+		fc.Move("t", 0, 9, true)
+		time.Sleep(time.Second)
+		_, err := c.Admin().Subscriptions(within(t), "t")
+		require.ErrorIs(t, err, protocol.ErrUnavailable)
+		require.NotErrorIs(t, err, client.ErrNotFound)
+
+		fc.Move("t", 0, 1, true)
+		time.Sleep(time.Second)
+		_, err = c.Admin().Subscriptions(within(t), "t")
+		require.NoError(t, err)
 	})
 }
 

@@ -160,7 +160,7 @@ func (a *Admin) ReplicaSubscriptions(ctx context.Context, topic string, on proto
 	}
 	defer a.c.cluster.Release(topic)
 	out, err := a.subscriptions(ctx, []protocol.BrokerID{on}, &wire.SubscriptionsRequest{Topic: info.ID, Followed: true})
-	if err != nil {
+	if err = a.c.unknownBrokerOr(on, err); err != nil {
 		return nil, fmt.Errorf("trunkline: subscriptions of %q: %w", topic, a.c.closedOr(err))
 	}
 	return out, nil
@@ -429,8 +429,7 @@ func (a *Admin) parkedOn(ctx context.Context, topic string, p protocol.Partition
 	}
 	defer a.c.cluster.Release(topic)
 	for after := ""; ; {
-		l, _ := a.c.cluster.Leader(protocol.TopicPartition{Topic: info.ID, Partition: p})
-		resp, err := a.c.cluster.DoOn(ctx, l.Broker, &wire.Request{ListParked: &wire.ListParked{
+		resp, err := a.c.cluster.DoOnLeader(ctx, protocol.TopicPartition{Topic: info.ID, Partition: p}, &wire.Request{ListParked: &wire.ListParked{
 			Topic: info.ID, Partition: p, Subscription: subscription, After: after,
 		}})
 		if err == nil && resp.ListParked == nil {

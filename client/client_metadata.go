@@ -65,6 +65,24 @@ func (c *Client) hasBroker(id protocol.BrokerID) bool {
 	return slices.ContainsFunc(c.Brokers(), func(b Broker) bool { return b.ID == id })
 }
 
+// unknownBrokerOr returns err, or [ErrNotFound] if a request has failed because the application named a broker that does not exist.
+func (c *Client) unknownBrokerOr(id protocol.BrokerID, err error) error {
+	if err != nil && isTransient(err) && !c.hasBroker(id) {
+		return noBroker(id)
+	}
+	return err
+}
+
+func noBroker(id protocol.BrokerID) error {
+	return protocol.Errorf(protocol.CodeNotFound, "no broker %d in the cluster", id)
+}
+
+// doOnNamed sends a request to a broker that the application has named.
+func (c *Client) doOnNamed(ctx context.Context, id protocol.BrokerID, req *wire.Request) (*wire.Response, error) {
+	resp, err := c.cluster.DoOn(ctx, id, req)
+	return resp, c.unknownBrokerOr(id, err)
+}
+
 // partitionsPerMillisecond sets how long followLeaders collects changes of leaders in a large topic.
 const partitionsPerMillisecond = 50
 

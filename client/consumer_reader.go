@@ -60,7 +60,7 @@ func (c *Client) openReader(ctx context.Context, topic string, cfg consumeConfig
 		}
 	}
 	if cfg.replica != 0 && !c.hasBroker(cfg.replica) {
-		return nil, protocol.Errorf(protocol.CodeNotFound, "no broker %d in the cluster", cfg.replica)
+		return nil, noBroker(cfg.replica)
 	}
 	r := &Reader{newConsumer(c, topic, t.ID, "", cfg)}
 	if !c.register(r, topic) {

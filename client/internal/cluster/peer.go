@@ -128,8 +128,8 @@ func (c *Cluster) want(id protocol.BrokerID) (*peer, error) {
 		return nil, ErrNoBroker
 	}
 	info, ok := c.image.broker(id)
-	if !ok {
-		return nil, protocol.Errorf(protocol.CodeNotFound, "no broker %d in the cluster", id)
+	if !ok { // The error is retryable, because the last known leader of a partition may have left the cluster.
+		return nil, protocol.Errorf(protocol.CodeUnavailable, "no broker %d in the cluster", id)
 	}
 	if c.cfg.SeedsOnly {
 		return nil, errRelayedOnly
