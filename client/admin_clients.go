@@ -111,7 +111,7 @@ func (a *Admin) fillClients(ctx context.Context, out *BrokerClients, r wire.List
 // client may connect again. If the connection has already ended, the error is [ErrNotFound].
 func (a *Admin) CloseConnection(ctx context.Context, broker protocol.BrokerID, c ConnectedClient) error {
 	if _, err := a.askLeader(ctx, broker, &wire.Request{CloseClient: &wire.CloseClient{Number: c.Number, Address: c.Address}}); err != nil {
-		return fmt.Errorf("trunkline: close the connection from %s: %w", c.Address, a.c.closedOr(err))
+		return fmt.Errorf("trunkline: close the connection from %s: %w", c.Address, a.c.closedOr(a.c.unknownBrokerOr(ctx, broker, err)))
 	}
 	return nil
 }

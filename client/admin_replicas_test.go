@@ -46,6 +46,7 @@ func TestNamedBrokerThatDoesNotExist(t *testing.T) {
 		require.ErrorIs(t, err, client.ErrNotFound)
 		_, err = c.Admin().ReplicaSubscriptions(within(t), "t", 9)
 		require.ErrorIs(t, err, client.ErrNotFound)
+		require.ErrorIs(t, c.Admin().CloseConnection(within(t), 9, client.ConnectedClient{}), client.ErrNotFound)
 		require.ErrorIs(t, c.Admin().KeepReplica(within(t), 9, protocol.TopicPartition{}, 1), client.ErrNotFound)
 	})
 }

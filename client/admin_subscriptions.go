@@ -160,7 +160,7 @@ func (a *Admin) ReplicaSubscriptions(ctx context.Context, topic string, on proto
 	}
 	defer a.c.cluster.Release(topic)
 	out, err := a.subscriptions(ctx, []protocol.BrokerID{on}, &wire.SubscriptionsRequest{Topic: info.ID, Followed: true})
-	if err = a.c.unknownBrokerOr(on, err); err != nil {
+	if err = a.c.unknownBrokerOr(ctx, on, err); err != nil {
 		return nil, fmt.Errorf("trunkline: subscriptions of %q: %w", topic, a.c.closedOr(err))
 	}
 	return out, nil
@@ -429,9 +429,12 @@ func (a *Admin) parkedOn(ctx context.Context, topic string, p protocol.Partition
 	}
 	defer a.c.cluster.Release(topic)
 	for after := ""; ; {
-		resp, err := a.c.cluster.DoOnLeader(ctx, protocol.TopicPartition{Topic: info.ID, Partition: p}, &wire.Request{ListParked: &wire.ListParked{
-			Topic: info.ID, Partition: p, Subscription: subscription, After: after,
-		}})
+		var resp *wire.Response
+		req := &wire.Request{ListParked: &wire.ListParked{Topic: info.ID, Partition: p, Subscription: subscription, After: after}}
+		err := a.retryLeaders(ctx, func() (err error) {
+			resp, err = a.askLeader(ctx, a.c.cluster.LeaderID(protocol.TopicPartition{Topic: info.ID, Partition: p}), req)
+			return err
+		})
 		if err == nil && resp.ListParked == nil {
 			err = errEmptyResponse
 		}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -66,11 +67,14 @@ func (c *Client) hasBroker(id protocol.BrokerID) bool {
 }
 
 // unknownBrokerOr returns err, or [ErrNotFound] if a request has failed because the application named a broker that does not exist.
-func (c *Client) unknownBrokerOr(id protocol.BrokerID, err error) error {
-	if err != nil && isTransient(err) && !c.hasBroker(id) {
-		return noBroker(id)
+func (c *Client) unknownBrokerOr(ctx context.Context, id protocol.BrokerID, err error) error {
+	switch {
+	case !errors.Is(err, protocol.ErrUnavailable) || c.hasBroker(id):
+		return err
+	case ctx.Err() != nil:
+		return fmt.Errorf("%w (%w)", contextErr(ctx), noBroker(id))
 	}
-	return err
+	return noBroker(id)
 }
 
 func noBroker(id protocol.BrokerID) error {
@@ -80,7 +84,7 @@ func noBroker(id protocol.BrokerID) error {
 // doOnNamed sends a request to a broker that the application has named.
 func (c *Client) doOnNamed(ctx context.Context, id protocol.BrokerID, req *wire.Request) (*wire.Response, error) {
 	resp, err := c.cluster.DoOn(ctx, id, req)
-	return resp, c.unknownBrokerOr(id, err)
+	return resp, c.unknownBrokerOr(ctx, id, err)
 }
 
 // partitionsPerMillisecond sets how long followLeaders collects changes of leaders in a large topic.

@@ -119,6 +119,9 @@ func (c *Cluster) WaitConn(ctx context.Context, id protocol.BrokerID) (*conn.Con
 	}
 }
 
+// errNotMember marks the error for a broker that is not in the image. No request is forwarded to such a broker.
+var errNotMember = errors.New("not a member")
+
 // want returns the peer and starts its loop if it is new. Called with mu held.
 func (c *Cluster) want(id protocol.BrokerID) (*peer, error) {
 	if p, ok := c.peers[id]; ok {
@@ -129,7 +132,7 @@ func (c *Cluster) want(id protocol.BrokerID) (*peer, error) {
 	}
 	info, ok := c.image.broker(id)
 	if !ok { // The error is retryable, because the last known leader of a partition may have left the cluster.
-		return nil, protocol.Errorf(protocol.CodeUnavailable, "no broker %d in the cluster", id)
+		return nil, fmt.Errorf("%w%.0w", protocol.Errorf(protocol.CodeUnavailable, "no broker %d in the cluster", id), errNotMember)
 	}
 	if c.cfg.SeedsOnly {
 		return nil, errRelayedOnly

@@ -271,7 +271,7 @@ func (c *Cluster) outOfReach(ctx context.Context, id protocol.BrokerID) bool {
 		_ = sleep(ctx, reachSoon, changed)
 		cn, _, err = c.Conn(id)
 	}
-	return cn == nil && !conn.Permanent(err)
+	return cn == nil && !conn.Permanent(err) && !errors.Is(err, errNotMember)
 }
 
 // forward returns the response of a broker that another one has asked, nil if there is none.
