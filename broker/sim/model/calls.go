@@ -15,6 +15,7 @@ type Call struct {
 	Compressed  bool          // its records exceed the limit only before compression
 	Size        int           // of its largest record, as it was sent
 	Delay       time.Duration // of its jobs
+	Partition   int64         // of the message that it cancels or reschedules
 	Takeover    bool          // it replaces an MQTT connection that the broker still has
 	AtLogin     bool          // it failed before it had a connection
 	Final       bool          // it ran after the plan
@@ -110,8 +111,9 @@ func (c *checker) explainsFailure(call *Call, topic string) bool {
 			return e.From < call.From && (!c.Calm(e.Span) || c.hindered(call.Client, topic, e.Span))
 		})
 	case NoPartition: // A message ID names its partition, whose addition a forced promotion may have undone.
-		return (call.Verb == "cancel" || call.Verb == "reschedule") &&
-			slices.ContainsFunc(c.events(topic, Grown), func(e *Event) bool { return e.From < call.To && c.InDoubt(e.Span) })
+		return (call.Verb == "cancel" || call.Verb == "reschedule") && slices.ContainsFunc(c.events(topic, Grown), func(e *Event) bool {
+			return call.Partition >= e.Value && slices.ContainsFunc(c.doubts(), func(d doubt) bool { return d.overlaps(e.Span) && d.began < call.To })
+		})
 	case SnapshotLost: // Brokers may hand a partition over at any time.
 		return c.Brokers > 1
 	case BeyondEnd:

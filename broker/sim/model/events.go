@@ -50,7 +50,7 @@ const (
 // Events of a topic.
 const (
 	Recreated Kind = "re-created"
-	Grown     Kind = "partitions added"
+	Grown     Kind = "partitions added" // Value is the new partition
 	Purged    Kind = "purged"
 	Switched  Kind = "compaction switched" // a table had no compaction, or a log had it
 	Open      Kind = "open transaction"

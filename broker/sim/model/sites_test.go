@@ -154,6 +154,22 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			s.tick()
 			s.consume(Device, "", kept)
 		}},
+		{name: "device-reordered", tell: func(s *story, bad bool) { // An unanswered message that survives keeps its order.
+			s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
+			r := s.restore(s.now)
+			kept, unanswered := s.send(Message{}), s.send(Message{})
+			unanswered.Outcome = Unknown
+			s.consume(Device, "", unanswered)
+			r.Fenced = s.tick().To
+			s.tick()
+			s.consume(Device, "", choose(bad, []*Message{kept, unanswered}, []*Message{kept})...)
+		}},
+		{name: "call-failed", tell: func(s *story, bad bool) { // The first partition cannot be lost.
+			s.now += time.Minute // The creation of the topic is beyond doubt.
+			s.event(Event{Kind: Grown, Target: "acme.t", Value: 1}, 0)
+			s.restore(0)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: "cancel", Topic: "acme.t", Partition: choose[int64](bad, 0, 1), Failure: NoPartition}}
+		}},
 		{name: "device-reordered", tell: func(s *story, bad bool) { // A rewind brings back what retention had removed.
 			s.topic.Settings[0].Retention = choose(bad, 0, time.Millisecond)
 			s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
@@ -181,6 +197,7 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			s.consume(Getter, "", m).Committing = m.To + time.Minute + choose(bad, time.Minute, 4*time.Second)
 		}},
 		{name: "call-failed", tell: func(s *story, bad bool) {
+			s.now += time.Minute // The creation of the topic is beyond doubt.
 			s.event(Event{Kind: Grown, Target: "acme.t"}, 0)
 			s.now += choose(bad, time.Minute, 0)
 			s.restore(0)

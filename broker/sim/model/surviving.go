@@ -59,7 +59,10 @@ func (h *History) mayUseOldSite(d received, earlier []received) bool {
 // mayBeOnTwoSites reports whether only the old site may have stored one message, and only the new site another, while both
 // served. No log then has both messages, so they have no order. Only a lease prevents that.
 func (h *History) mayBeOnTwoSites(lost, other *Message) bool {
-	return h.Lease == 0 && lost.Outcome == Unknown && h.doubts().split(lost.Span) && h.doubts().split(other.Span)
+	all := h.doubts()
+	return h.Lease == 0 && lost.Outcome == Unknown &&
+		slices.ContainsFunc(all, func(d doubt) bool { return doubts{d}.split(lost.Span) && doubts{d}.split(other.Span) }) &&
+		!all.survivors(h)[lost.ID]
 }
 
 // surviving returns the history to which all ordinary rules apply. It differs only in the periods of doubt, where it

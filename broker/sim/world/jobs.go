@@ -115,6 +115,7 @@ func (c *call) changeJob() error {
 		if sent := c.history.Current(c.topic.Name); len(sent) > 0 {
 			m = sent[max(0, len(sent)-1-c.Int("back"))]
 			id = client.MessageID{Topic: c.topic.id, Partition: protocol.Partition(m.Place.Partition), Offset: protocol.Offset(m.Place.Offset)}
+			c.record.Partition = int64(id.Partition)
 		}
 	})
 	if m == nil {

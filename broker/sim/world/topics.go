@@ -176,7 +176,7 @@ func (c *call) alterTopic(change client.TopicChange) error {
 func (c *call) grow() error {
 	return c.exclusively(c.topic.Name, func() error {
 		partitions := c.settings(c.topic).Partitions + 1
-		e := c.begin(model.Event{Kind: model.Grown, Target: c.topic.Name})
+		e := c.begin(model.Event{Kind: model.Grown, Target: c.topic.Name, Value: int64(partitions - 1)})
 		// Clients learn of the partition a little later.
 		defer c.end(e, time.Second)
 		return unless(c.configure(func(s *model.Settings) { s.Partitions = partitions }, func() error {
