@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -18,6 +19,9 @@ const (
 	yieldAfter = time.Second
 	// maxYields bounds how often it asks.
 	maxYields = 5
+	// staleAfter is the age at which the latest cut may predate an outage of the store. A running site needs up to
+	// reportWithin after such an outage to delete the reports of the brokers that it has decommissioned meanwhile.
+	staleAfter, reportWithin = 2 * time.Second, 3500 * time.Millisecond
 )
 
 // target is what a forced promotion is going to publish.
@@ -113,10 +117,19 @@ func (p *promoter) chooseBrokers(ctx context.Context) (t target, err error) {
 	return t, err
 }
 
-// reselectBrokers chooses the active site's brokers again, because some may have left during the verification.
+// reselectBrokers chooses the active site's brokers again, because some may have left during the verification or while
+// the store was down.
 func (p *promoter) reselectBrokers(ctx context.Context, t *target) (err error) {
 	if err := p.refresh(ctx); err != nil {
 		return err
+	}
+	if time.Since(time.UnixMilli(p.head.Cut.TimeMs)) > staleAfter {
+		if !wait.For(ctx, reportWithin) {
+			return ctx.Err()
+		}
+		if err := p.refresh(ctx); err != nil {
+			return err
+		}
 	}
 	if p.site, err = ReadSite(ctx, p.a, p.Site); err != nil {
 		return err
