@@ -81,7 +81,7 @@ func (t *task) runBarrier(ctx context.Context, b *barrier) {
 	}
 	for _, route := range b.routes {
 		for _, s := range parseRoute(route) { // in order, because each stage adds to the input of the next
-			progress := stageProgress{stage: s, c: t.c}
+			progress := stageProgress{stage: s, c: t.c, began: time.Now()}
 			until(func() error {
 				err := progress.check(ctx, b)
 				if errors.Is(err, client.ErrTopicNotFound) || errors.Is(err, client.ErrForbidden) {
@@ -133,6 +133,7 @@ func awaitCommits(ctx context.Context, c *client.Client, topic string, opts ...c
 type stageProgress struct {
 	stage
 	c     *client.Client
+	began time.Time
 	input *client.TopicDescription // when the wait began
 	stale bool
 }
@@ -155,10 +156,10 @@ func (s *stageProgress) check(ctx context.Context, b *barrier) error {
 	if err != nil {
 		return err
 	}
-	cursors := map[protocol.Partition]protocol.Offset{}
+	cursors := map[protocol.Partition]client.SubscriptionState{}
 	for _, c := range all {
 		if c.Subscription == s.Name {
-			cursors[c.Partition] = c.Cursor
+			cursors[c.Partition] = c
 		}
 	}
 	if s.stale = len(cursors) == 0 || len(now.Partitions) != s.partitions; len(cursors) == 0 {
@@ -170,7 +171,12 @@ func (s *stageProgress) check(ctx context.Context, b *barrier) error {
 			s.input = nil
 			return fmt.Errorf("topic %q: %w", s.Input, err)
 		}
-		if at := max(cursors[p.Partition], now.Partitions[i].Start); at < end {
+		// A running processor may still hold records that retention has removed since it received them.
+		at := cursors[p.Partition].Cursor
+		if cursors[p.Partition].Active == "" || time.Since(s.began) >= hiddenStageDelay {
+			at = max(at, now.Partitions[i].Start)
+		}
+		if at < end {
 			return fmt.Errorf("processor %q is at offset %d of %d in %s/%d", s.Name, at, end, s.Input, p.Partition)
 		}
 	}

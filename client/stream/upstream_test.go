@@ -76,6 +76,25 @@ func TestWindowsWaitForEveryUpstreamPartition(t *testing.T) {
 	}
 }
 
+func TestWindowsWaitForRemovedRecordsThatAStageHolds(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.fc.AddPartitions("in", 3)
+		r.sendAt(0, 0, 15)
+		r.sendAt(1, 1, 2)
+		r.sendAt(2, 3)
+		r.fc.Truncate("in", 2, 1) // The stage never gets this record, so no window waits for it.
+		hold := make(chan struct{})
+		r.startOn("regrouped", sums(stream.Windows[int, int]{Size: 10 * time.Second}))
+		r.start(forward("regrouped", hold))
+		r.expect()
+		r.fc.Truncate("in", 1, 2)
+		r.expect()
+		close(hold)
+		r.expect("all@0=3")
+		require.Empty(r, r.values("skipped"))
+	})
+}
+
 func TestWindowsWaitForUpstreamWindows(t *testing.T) {
 	simulate(t, func(r *rig) {
 		r.fc.AddPartitions("in", 2)
