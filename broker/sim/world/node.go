@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net/netip"
@@ -41,7 +42,10 @@ type node struct {
 	wiped                     bool // it has lost its disk, and has not caught up yet
 	offUntil                  time.Time
 	joined, inactive, retired bool
-	leaving                   bool
+	// emptied says that it has lost its disk as a standby, and has not started since. If its site was promoted meanwhile, it
+	// asks for seeds, and the operator sets them.
+	emptied, givenSeeds bool
+	leaving             bool
 }
 
 func (n *node) inService() bool { return n.joined && !n.inactive && !n.retired && !n.site.standby }
@@ -108,7 +112,7 @@ func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 	if !n.site.has(n.addr) { // see runFormer
 		cfg.Kafka, cfg.MQTT, cfg.Listeners = broker.KafkaConfig{}, broker.MQTTConfig{}, nil
 	}
-	if w.config.Has("seeds") {
+	if w.config.Has("seeds") || locked(w, func() bool { return n.givenSeeds }) {
 		w.useSeeds(&cfg, n)
 	}
 	if n.newRules.Load() {
@@ -139,6 +143,7 @@ func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 	if err != nil {
 		return err
 	}
+	w.update(func() { n.emptied = n.emptied && wait.IsClosed(p.ended) })
 	if p.broker.Store(b); b.Standby() {
 		defer w.noteFollowed(n)
 	}
@@ -169,6 +174,10 @@ func (w *world) exited(n *node, err error) {
 	switch {
 	case errors.Is(err, broker.ErrDecommissioned):
 		w.update(func() { n.retired = true })
+	case strings.Contains(fmt.Sprint(err), "set seeds to its running brokers") &&
+		locked(w, func() bool { return n.emptied && !n.givenSeeds && !w.config.Has("seeds") }):
+		w.update(func() { n.givenSeeds = true })
+		defer w.kill(n, n.process.Load(), func(*storefs.Mem) *storefs.Mem { return w.image.Clone() })
 	case !full && !joining:
 		w.report("broker-exits", "broker %d at %v: %v", n.id, w.now(), err)
 	}

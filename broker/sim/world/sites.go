@@ -117,6 +117,7 @@ func (c *call) crashStandby() error {
 	n, survivors := nodes[c.Int("broker")%len(nodes)], (*storefs.Mem).Clone
 	if c.Has("empty") && !locked(c.world, func() bool { return c.promoting }) {
 		survivors = func(*storefs.Mem) *storefs.Mem { return c.image.Clone() }
+		c.update(func() { n.emptied = true })
 	} else if c.Has("power") {
 		survivors = losePower(len(c.plan) + n.id)
 	}
