@@ -149,6 +149,7 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
 			r := s.restore(s.now)
 			kept, lost := s.send(Message{}), s.send(Message{})
+			r.Unreachable = Span{r.Began, lost.From}
 			s.consume(Device, "", lost)
 			r.Fenced = s.tick().To
 			s.tick()

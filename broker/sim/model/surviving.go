@@ -56,13 +56,12 @@ func (h *History) mayUseOldSite(d received, earlier []received) bool {
 	})
 }
 
-// mayBeOnTwoSites reports whether only the old site may have stored one message, and only the new site another, while both
-// served. No log then has both messages, so they have no order. Only a lease prevents that.
+// mayBeOnTwoSites reports whether only the old site may have stored one message, and only the new site another. No log
+// then has both messages, so they have no order. Only a lease prevents that.
 func (h *History) mayBeOnTwoSites(lost, other *Message) bool {
-	all := h.doubts()
-	return h.Lease == 0 && lost.Outcome == Unknown &&
-		slices.ContainsFunc(all, func(d doubt) bool { return doubts{d}.split(lost.Span) && doubts{d}.split(other.Span) }) &&
-		!all.survivors(h)[lost.ID]
+	return h.Lease == 0 && lost.Outcome == Unknown && slices.ContainsFunc(h.Restores, func(r *Restore) bool {
+		return !r.Drill && h.doubtsOf(r).split(lost.Span) && other.To > r.Began
+	}) && !h.doubts().survivors(h)[lost.ID]
 }
 
 // surviving returns the history to which all ordinary rules apply. It differs only in the periods of doubt, where it
