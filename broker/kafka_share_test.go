@@ -151,6 +151,35 @@ func TestShareLocksAreLeases(t *testing.T) {
 	})
 }
 
+func TestAPoisonRecordDoesNotExhaustTheRestOfItsFetch(t *testing.T) {
+	withShareGroup(t, 1, func(t *testing.T, s *shareTest) {
+		s.send(0, make([]client.Record, 3)...)
+		for attempt := 1; attempt < 5; attempt++ {
+			crashing := s.member(fmt.Sprint("m", attempt))
+			got := crashing.fetch(10)
+			crashing.Close()
+			require.Equal(t, fmt.Sprintf("0/%d 1/%[1]d 2/%[1]d", attempt), got)
+			time.Sleep(2 * time.Second)
+		}
+		s.send(0, make([]client.Record, 7)...)
+		m := s.member("m")
+		defer m.Close()
+		for _, want := range []string{"0/5", "1/5", "2/5", "3/1", "4/1 5/1", "6/1 7/1 8/1 9/1"} {
+			require.Equal(t, want, m.fetch(10))
+		}
+	})
+}
+
+func TestASingleAttemptDoesNotLimitAFetch(t *testing.T) {
+	withShareGroup(t, 1, func(t *testing.T, s *shareTest) {
+		require.NoError(t, s.set("share.delivery.count.limit", "1"))
+		s.send(0, make([]client.Record, 3)...)
+		m := s.member("m")
+		defer m.Close()
+		require.Equal(t, "0/1 1/1 2/1", m.fetch(10))
+	})
+}
+
 func TestShareConsumersGetPrioritiesAndSchedules(t *testing.T) {
 	withShareGroup(t, 1, func(t *testing.T, s *shareTest) {
 		m := s.member("m")

@@ -32,8 +32,19 @@ type sharePoll struct {
 	lost    []<-chan struct{} // of the partitions' leaderships
 	failed  bool              // a partition has an error, which the client should learn soon
 
-	credit         int // that the workers have, or have used
-	records, bytes int // in the response
+	credit int                                // that the workers have, or have used
+	jobs   []polledJob                        // for the response
+	bytes  int                                // of those
+	back   map[*shareWorker][]wire.Settlement // for the messages that the response omits
+}
+
+// polledJob is a message that a worker has received during a fetch.
+type polledJob struct {
+	ShareJob
+	worker      *shareWorker
+	topic       *wire.TopicInfo
+	giveBack    wire.Settlement
+	lastAttempt bool // it has been delivered before, and another failure exhausts it
 }
 
 // fetch leases records to the member. The rights and the quota are those of the connection that asks.
@@ -42,13 +53,13 @@ func (s *shareSession) fetch(ctx context.Context, g ShareGroup, r *ShareRequest,
 	quota := g.p.Fetch(waiting)
 	cancel()
 	poll := s.newPoll(ctx, g, resp)
-	defer func() { resp.Throttle = quota.Finish(poll.bytes, uint64(poll.records)) }()
+	defer func() { resp.Throttle = quota.Finish(poll.bytes, uint64(len(poll.jobs))) }()
 	if quota.MaxBytes == 0 {
 		return
 	}
 	memory, holder := g.p.b.cfg.Budgets.Deliveries, g.p.Holder()
 	maxBytes := max(1, min(r.MaxBytes, quota.MaxBytes, maxShareBytes, memory.Available(holder)/8))
-	maxRecords := min(r.MaxRecords, maxShareRecords, max(1, maxBytes/max(1, s.recordBytes)))
+	maxRecords := min(r.MaxRecords, cmp.Or(s.recordLimit, maxShareRecords), max(1, maxBytes/max(1, s.recordBytes)))
 	for w, partitions := range poll.workers {
 		n := (maxRecords + len(poll.workers) - 1) / len(poll.workers)
 		poll.credit += n
@@ -70,16 +81,21 @@ func (s *shareSession) fetch(ctx context.Context, g ShareGroup, r *ShareRequest,
 	}
 	for w := range poll.workers {
 		if t, err := g.topic(TopicRef{ID: w.topic}); err == nil { // the client may have lost its right during the wait
-			poll.collect(ctx, w, t, maxRecords, maxBytes)
+			poll.collect(w, t, maxRecords, maxBytes)
 		}
 	}
-	resp.Reserved, s.recordBytes = memory.Clamp(poll.bytes), poll.bytes/max(1, poll.records)
+	s.recordLimit = min(2*s.recordLimit, maxShareRecords)
+	if poll.isolateLastAttempt() {
+		s.recordLimit = 1
+	}
+	poll.respond(ctx)
+	resp.Reserved, s.recordBytes = memory.Clamp(poll.bytes), poll.bytes/max(1, len(poll.jobs))
 	memory.Resize(holder, size, resp.Reserved)
 }
 
 // newPoll checks the session's partitions, and opens the workers that they need.
 func (s *shareSession) newPoll(ctx context.Context, g ShareGroup, resp *ShareResponse) *sharePoll {
-	poll := &sharePoll{resp: resp, workers: map[*shareWorker]map[protocol.Partition]bool{}}
+	poll := &sharePoll{resp: resp, workers: map[*shareWorker]map[protocol.Partition]bool{}, back: map[*shareWorker][]wire.Settlement{}}
 	refused := map[protocol.TopicID]error{}
 	for tp, epoch := range s.partitions {
 		t, l, err := g.partition(tp)
@@ -150,11 +166,10 @@ func (p *sharePoll) awaitRest(ctx context.Context) {
 	}
 }
 
-// collect moves a worker's messages into the response, and gives back those that do not belong there.
-func (p *sharePoll) collect(ctx context.Context, w *shareWorker, t *wire.TopicInfo, maxRecords, maxBytes int) {
-	var back []wire.Settlement
-	now := time.Now()
-	for p.records < maxRecords && p.bytes < maxBytes && w.Fill(w) == nil && len(w.filled) > 0 {
+// collect divides a worker's messages into those for the response and those that do not belong there.
+func (p *sharePoll) collect(w *shareWorker, t *wire.TopicInfo, maxRecords, maxBytes int) {
+	limit := w.policy().MaxAttempts
+	for len(p.jobs) < maxRecords && p.bytes < maxBytes && w.Fill(w) == nil && len(w.filled) > 0 {
 		for _, j := range w.filled {
 			jobs := decodeJobs(&j)
 			for i, offset := range j.Offsets {
@@ -162,19 +177,46 @@ func (p *sharePoll) collect(ctx context.Context, w *shareWorker, t *wire.TopicIn
 				if i >= len(jobs) {
 					item.Verdict, item.Text = wire.VerdictReject, "its record cannot be decoded"
 				}
-				if i >= len(jobs) || p.records >= maxRecords || !p.workers[w][j.Partition] {
-					back = appendSettlement(back, item)
+				if i >= len(jobs) || len(p.jobs) >= maxRecords || !p.workers[w][j.Partition] {
+					p.back[w] = appendSettlement(p.back[w], item)
 					continue
 				}
-				out := p.resp.Partition(protocol.TopicPartition{Topic: t.ID, Partition: j.Partition})
-				out.Jobs, out.LogAppendTime = append(out.Jobs, jobs[i]), t.Config.LogAppendTime
-				w.held[sharePlace{j.Partition, offset}] = shareLease{j.Lease, now}
-				p.records, p.bytes = p.records+1, p.bytes+batch.EncodedSize(&jobs[i].Record)
+				p.jobs = append(p.jobs, polledJob{jobs[i], w, t, item, limit > 1 && j.Attempts[i] >= limit})
+				p.bytes += batch.EncodedSize(&jobs[i].Record)
 			}
 		}
 		w.filled, w.bytes = nil, 0
 	}
-	_ = w.submit(ctx, back) // after a failure, the leases expire
+}
+
+// isolateLastAttempt reports whether a job is on its last attempt, and if so keeps only the first such job. A record
+// that crashes its consumer fails the whole fetch each time, and would otherwise exhaust all the others with it.
+func (p *sharePoll) isolateLastAttempt() bool {
+	keep := slices.IndexFunc(p.jobs, func(j polledJob) bool { return j.lastAttempt })
+	if keep < 0 {
+		return false
+	}
+	for i, j := range p.jobs {
+		if i != keep {
+			p.back[j.worker] = appendSettlement(p.back[j.worker], j.giveBack)
+		}
+	}
+	p.jobs, p.bytes = p.jobs[keep:keep+1], batch.EncodedSize(&p.jobs[keep].Record)
+	return true
+}
+
+// respond puts the jobs into the response, and gives back the other messages.
+func (p *sharePoll) respond(ctx context.Context) {
+	now := time.Now()
+	for _, j := range p.jobs {
+		at := sharePlace{j.giveBack.Partition, j.giveBack.From}
+		out := p.resp.Partition(protocol.TopicPartition{Topic: j.topic.ID, Partition: at.partition})
+		out.Jobs, out.LogAppendTime = append(out.Jobs, j.ShareJob), j.topic.Config.LogAppendTime
+		j.worker.held[at] = shareLease{j.giveBack.Lease, now}
+	}
+	for w, items := range p.back {
+		_ = w.submit(ctx, items) // after a failure, the leases expire
+	}
 }
 
 // decodeJobs returns the records up to the first that cannot be decoded.

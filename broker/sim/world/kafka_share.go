@@ -166,6 +166,10 @@ func (s *shareConsumer) poll(broker int32, partitions []kmsg.ShareFetchRequestTo
 	if len(jobs) == 0 {
 		return err
 	}
+	lastRetry := func(d *model.Delivery) bool { return d.Attempt > 1 && d.Attempt == s.topic.MaxAttempts }
+	if len(jobs) > 1 && slices.ContainsFunc(jobs, lastRetry) && s.undisturbedSince(s.record.From) {
+		err = fmt.Errorf("%w: a last retry shares its fetch with %d other records", errWrong, len(jobs)-1)
+	}
 	return cmp.Or(s.runJobs(broker, jobs), err)
 }
 
