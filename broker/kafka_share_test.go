@@ -151,7 +151,7 @@ func TestShareLocksAreLeases(t *testing.T) {
 	})
 }
 
-func TestAPoisonRecordDoesNotExhaustTheRestOfItsFetch(t *testing.T) {
+func TestALastRetryHasAShareFetchToItself(t *testing.T) {
 	withShareGroup(t, 1, func(t *testing.T, s *shareTest) {
 		s.send(0, make([]client.Record, 3)...)
 		for attempt := 1; attempt < 5; attempt++ {
@@ -170,7 +170,21 @@ func TestAPoisonRecordDoesNotExhaustTheRestOfItsFetch(t *testing.T) {
 	})
 }
 
-func TestASingleAttemptDoesNotLimitAFetch(t *testing.T) {
+func TestOneLastRetryDoesNotLimitLaterShareFetches(t *testing.T) {
+	withShareGroup(t, 1, func(t *testing.T, s *shareTest) {
+		require.NoError(t, s.set("share.delivery.count.limit", "2"))
+		s.send(0, make([]client.Record, 4)...)
+		m := s.member("m")
+		defer m.Close()
+		require.Equal(t, "0/1", m.fetch(1))
+		require.NoError(t, m.ack(0, kgo.AckRelease))
+		require.Equal(t, "0/2", m.fetch(10))
+		require.NoError(t, m.ack(0, kgo.AckRelease))
+		require.Equal(t, "1/1 2/1 3/1", m.fetch(10))
+	})
+}
+
+func TestASingleAttemptDoesNotLimitAShareFetch(t *testing.T) {
 	withShareGroup(t, 1, func(t *testing.T, s *shareTest) {
 		require.NoError(t, s.set("share.delivery.count.limit", "1"))
 		s.send(0, make([]client.Record, 3)...)

@@ -84,10 +84,12 @@ func (s *shareSession) fetch(ctx context.Context, g ShareGroup, r *ShareRequest,
 			poll.collect(w, t, maxRecords, maxBytes)
 		}
 	}
+	isolated := poll.isolateLastAttempt()
 	s.recordLimit = min(2*s.recordLimit, maxShareRecords)
-	if poll.isolateLastAttempt() {
+	if isolated && s.isolated {
 		s.recordLimit = 1
 	}
+	s.isolated = isolated
 	poll.respond(ctx)
 	resp.Reserved, s.recordBytes = memory.Clamp(poll.bytes), poll.bytes/max(1, len(poll.jobs))
 	memory.Resize(holder, size, resp.Reserved)

@@ -94,9 +94,10 @@ type shareSession struct {
 	workers     map[protocol.TopicID]*shareWorker
 	charged     int
 	recordBytes int // the average of the last fetch
-	// recordLimit bounds the next fetch unless it is zero. It is one after a record was delivered alone and then doubles,
-	// so that a series of such records does not lease and give back a full fetch for each.
+	// recordLimit bounds the next fetch unless it is zero. It is one after two isolated records in a row and then
+	// doubles, so that a series of such records does not lease and give back a full fetch for each.
 	recordLimit int
+	isolated    bool // the previous fetch delivered a last attempt alone
 }
 
 // Exchange applies a member's acknowledgements and leases further records to it. The context must end with the client's
