@@ -110,7 +110,11 @@ func (s *Session) holdLoaded(items []loaded) bool {
 			messages = append(messages, item.message)
 		}
 	}
-	return s.holdNeeded(messages...)
+	held := s.holdNeeded(messages...)
+	if !held && s.queuedBytes > 0 { // the queues wait for the load, so the load must not wait for their memory
+		s.startShedding()
+	}
+	return held
 }
 
 func (s *Session) holdNeeded(messages ...*fanout.Message) bool {
@@ -208,9 +212,8 @@ func (s *Session) reclaim() {
 	if u := s.m.cfg.Budgets.MQTTDeliveries.Usage(); u.Waiting > 0 && u.Largest == s.lease.Holder.Account { // it makes room for other accounts too
 		short, waiting = true, u.Waiting
 	}
-	if short && !s.shed && s.queuedBytes > minQueueBytes {
-		s.shed = true
-		s.m.wg.Go(s.shedQueues)
+	if short && s.queuedBytes > minQueueBytes {
+		s.startShedding()
 	}
 	if waiting > 0 && s.idleChecks > stalledChecks && s.pause == nil && s.pinnedBytes() > minQueueBytes {
 		s.conn.Evict(errStalled)
@@ -229,6 +232,14 @@ func (s *Session) pinnedBytes() int {
 		}
 	}
 	return size
+}
+
+// startShedding runs shedQueues in the background, unless the queues are shed already; mu is held.
+func (s *Session) startShedding() {
+	if !s.shed {
+		s.shed = true
+		s.m.wg.Go(s.shedQueues)
+	}
 }
 
 // shedQueues leaves the queued messages to the log.

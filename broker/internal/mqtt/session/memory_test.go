@@ -1,6 +1,7 @@
 package session_test
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -45,5 +46,25 @@ func TestASessionThatHasShedItsQueueResumesAfterAnEarlyAcknowledgement(t *testin
 		time.Sleep(time.Second)
 		require.Zero(t, received, "the queue was shed")
 		require.Len(t, c.receive(), 1)
+	})
+}
+
+func TestRetainedMessagesDoNotWaitForTheMemoryOfTheQueueBehindThem(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		c := w.start().connect(device)
+		var want []string
+		for i := range 30 { // A page of these needs the whole budget.
+			want = append(want, strconv.Itoa(i)+strings.Repeat(" ", 10_000))
+			c.publish(record("r/"+strconv.Itoa(i), want[i], retained), 0)
+		}
+		c.subscribe(subscription("r/#", 1))
+		live := strings.Repeat("x", 9<<10)
+		c.publish(record("r/0", live), 0)
+		time.Sleep(time.Second) // The live message is queued before the listener asks for the first page.
+
+		got := c.receive()
+		require.Len(t, got, len(want)+1)
+		require.ElementsMatch(t, want, got[:len(want)])
+		require.Equal(t, live, got[len(want)])
 	})
 }
