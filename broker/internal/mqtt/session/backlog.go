@@ -31,6 +31,9 @@ func (s *Session) startLoad() bool {
 		return true
 	}
 	read := s.nextLoad()
+	if s.loadRefused = read != nil && (s.loadRefused || s.awaiting); s.loadRefused {
+		s.startShedding()
+	}
 	if read != nil && (s.awaiting || s.inWindow >= s.window) { // the messages would only wait in memory
 		return true
 	}

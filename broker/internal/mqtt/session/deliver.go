@@ -120,7 +120,7 @@ func (s *Session) Next() (Delivery, bool) {
 	s.finishSending(wire.VerdictAck)
 	s.finishWriting()
 	d, ok := s.next()
-	s.shed = s.shed && (s.inWindow >= s.window || s.pause != nil || s.retainedDue())
+	s.shed = s.shed && (s.loadRefused || s.inWindow >= s.window || s.pause != nil || s.retainedDue())
 	var resume []*topicReader
 	if s.refused && s.queuedBytes <= s.resumeAt && !s.closed && !s.awaiting && !s.shed {
 		s.refused, resume = false, s.topics

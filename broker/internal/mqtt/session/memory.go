@@ -28,6 +28,9 @@ type memory struct {
 
 	idleChecks int  // the checkpoints since the client has last taken anything
 	shed       bool // the queues stay empty until the client can take one of their messages
+
+	// loadRefused keeps the queues shed while a load lacks memory. They wait for the load, so it must not wait for them.
+	loadRefused bool
 }
 
 // shortages records the accounts that the budget has refused lately. It is safe for concurrent use.
@@ -110,11 +113,10 @@ func (s *Session) holdLoaded(items []loaded) bool {
 			messages = append(messages, item.message)
 		}
 	}
-	held := s.holdNeeded(messages...)
-	if !held && s.queuedBytes > 0 { // the queues wait for the load, so the load must not wait for their memory
+	if s.loadRefused = !s.holdNeeded(messages...); s.loadRefused {
 		s.startShedding()
 	}
-	return held
+	return !s.loadRefused
 }
 
 func (s *Session) holdNeeded(messages ...*fanout.Message) bool {
@@ -234,12 +236,12 @@ func (s *Session) pinnedBytes() int {
 	return size
 }
 
-// startShedding runs shedQueues in the background, unless the queues are shed already; mu is held.
+// startShedding closes the queues to new messages, and empties them in the background; mu is held.
 func (s *Session) startShedding() {
-	if !s.shed {
-		s.shed = true
+	if !s.shed && s.queuedBytes > 0 {
 		s.m.wg.Go(s.shedQueues)
 	}
+	s.shed = true
 }
 
 // shedQueues leaves the queued messages to the log.

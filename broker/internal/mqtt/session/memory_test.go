@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -66,5 +67,52 @@ func TestRetainedMessagesDoNotWaitForTheMemoryOfTheQueueBehindThem(t *testing.T)
 		require.Len(t, got, len(want)+1)
 		require.ElementsMatch(t, want, got[:len(want)])
 		require.Equal(t, live, got[len(want)])
+	})
+}
+
+func TestSheddingKeepsTheScheduledMessagesThatAreLeftToTheLog(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		c := w.start().connect(device)
+		c.subscribe(subscription("later", 1))
+		const scheduled = 1100 // more than a session lists
+		for range scheduled {
+			c.publish(record("later", "x", timeHeader(attr.DeliverAt, 10*time.Second)), 0)
+		}
+		require.Empty(t, c.receiveFor(time.Second))
+
+		c.publish(record("r", strings.Repeat("x", 70<<10), retained), 0)
+		c.subscribe(subscription("r", 1))
+		c.publish(record("r", strings.Repeat("x", 9<<10)), 0)
+		time.Sleep(time.Second)
+		require.Len(t, c.receiveFor(time.Second), 2)
+		require.Len(t, c.receiveFor(10*time.Second), scheduled)
+	})
+}
+
+func TestTheQueueDoesNotTakeTheMemoryThatAResendHasWaitedFor(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		c := w.start().connect(device)
+		c.subscribe(subscription("k", 1))
+		want := []string{strings.Repeat("x", 70<<10), strings.Repeat("y", 9<<10)}
+		c.publish(record("k", want[0]), 0)
+		require.Len(t, c.take(nil), 1)
+		c.publish(record("k", want[1]), 0)
+		c.Close(false, 60)
+
+		w.served.Store(new(func(r *wire.Request) {
+			if r.ReadPartition != nil && r.ReadPartition.From == 0 { // The queue's read is always the faster one.
+				time.Sleep(5 * time.Millisecond)
+			}
+		}))
+		c = w.start().connect(device)
+		var got []string
+		for range 20 {
+			time.Sleep(100 * time.Millisecond)
+			if d, ok := c.Next(); ok {
+				got = append(got, string(d.Record.Value))
+			}
+		}
+		w.served.Store(nil)
+		require.Equal(t, want, got)
 	})
 }

@@ -125,9 +125,11 @@ func (s *Session) rewind(id protocol.TopicID, to []protocol.Offset) {
 	topic.close()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	passed := topic.offsets()
-	if to == nil {
-		to = passed
+	var passed []protocol.Offset
+	if to == nil { // The targets keep their starts, from which refillLoad finds scheduled records again.
+		to = topic.offsets()
+	} else {
+		passed = topic.offsets()
 	}
 	for _, sub := range s.subscriptions {
 		for _, t := range sub.targets {
