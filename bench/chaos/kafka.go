@@ -89,7 +89,8 @@ func (l *load) joinGroup(ctx context.Context, seeds []string, s int) (err error)
 		}
 	}
 	g.client, err = kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumerGroup(kafkaGroup), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(),
-		kgo.MetadataMinAge(metadataMinAge), kgo.OnPartitionsRevoked(lost), kgo.OnPartitionsLost(lost))
+		kgo.MetadataMinAge(metadataMinAge), kgo.OnPartitionsRevoked(lost), kgo.OnPartitionsLost(lost),
+		kgo.AlwaysRetryEOF()) // franz-go otherwise takes a kill during a connection's first request for missing SASL.
 	if err != nil {
 		return err
 	}
