@@ -15,7 +15,7 @@ const arrivalLag = 5 * time.Second
 // arrivals judge that a replica counts only when it has caught up. It is told of a partition's replicas again and again; one that is
 // listed for the first time must hold what its partition held arrivalLag before. Memory: the ends of the partitions, one for each look within arrivalLag.
 type arrivals struct {
-	listed map[fault.Place]bool // and has answered
+	listed map[fault.Place]bool // in the first description, or has answered since
 	ends   []endsAt             // oldest first; the first is at least arrivalLag old, if there is such a one
 	judged int64
 }
@@ -40,7 +40,7 @@ func (a *arrivals) look(d *client.TopicDescription, now time.Time) (late []strin
 		next[i] = p.Next
 		for _, s := range p.States {
 			at := fault.Place{Broker: s.Broker, Partition: p.Partition}
-			listed[at] = a.listed[at] || s.Err == nil
+			listed[at] = first || a.listed[at] || s.Err == nil
 			if first || a.listed[at] || s.Err != nil {
 				continue
 			}

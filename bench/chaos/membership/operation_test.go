@@ -95,3 +95,10 @@ func TestStepThatTakesTooLongIsAViolation(t *testing.T) {
 	require.Error(t, o.within(ended, time.Second, func(context.Context) error { return errors.New("not yet") }))
 	require.Len(t, o.Violations(), 1, "a run that was interrupted has broken nothing")
 }
+
+func TestAReplicaThatIsDownAtTheFirstLookIsNotNew(t *testing.T) {
+	a, begun := newArrivals(), time.Now()
+	a.look(placement(500, held{1: 500, 2: 500, 3: 1<<64 - 1}), begun)
+	require.Empty(t, a.look(placement(900, held{1: 900, 2: 900, 3: 498}), begun.Add(6*time.Second)))
+	require.Zero(t, a.judged)
+}
