@@ -86,6 +86,8 @@ type SessionTarget struct {
 	// HistoryMillis is the timestamp up to which records that are imported into the topic are not sent. It is 0 unless the
 	// topic was missing at some time.
 	HistoryMillis uint64
+	// Origin is where the subscription began, if a change of rules has raised From while the session had a schedule.
+	Origin *SessionPosition
 }
 
 // SessionPosition has an offset for each partition of a topic. That of a missing partition is 0.
@@ -219,6 +221,7 @@ func (m *SessionTarget) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.StartMillis)
 	mpack.Uint(c, &m.UntilMillis)
 	mpack.Uint(c, &m.HistoryMillis)
+	mpack.Optional(c, &m.Origin, nested)
 }
 
 func (m *SessionPosition) fields(c *mpack.Codec) {

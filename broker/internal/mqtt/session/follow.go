@@ -247,7 +247,7 @@ func (s *Session) restoreSubscriptions(ctx context.Context, state *wire.SessionS
 			t := newTarget(sub, Target{Topic: st.Topic, Pattern: st.Pattern, Until: int64(st.UntilMillis)})
 			t.start, t.history, targets = int64(st.StartMillis), int64(st.HistoryMillis), append(targets, t)
 			if p, ok := positions[st.Topic]; ok && sub.Group == "" && t.start == 0 && !t.past() {
-				t.topicID = p.Topic
+				t.topicID, t.origin = p.Topic, st.Origin
 				s.bind(t, offsetsIn(st.From, p.Topic), p.Offsets)
 			} else if sub.Group == "" && t.start == 0 {
 				s.noteDeletedTopic(t)

@@ -229,3 +229,46 @@ func TestOnlyAStoredMessageDeletesTheRetainedValueOfFormerRules(t *testing.T) {
 		require.Empty(t, c.receiveFor(time.Second))
 	})
 }
+
+// patterns is a mapping that gives every subscription a target for each of its characters.
+type patterns string
+
+func (patterns) Settled() int64 { return time.Now().UnixMilli() }
+
+func (p patterns) Targets(string) (targets []backend.SubscriptionTarget) {
+	for _, key := range p {
+		targets = append(targets, backend.SubscriptionTarget{Topic: "m", Pattern: string(key)})
+	}
+	return targets
+}
+
+func TestNewRulesKeepTheScheduledMessagesThatAreLeftToTheLog(t *testing.T) {
+	for _, offline := range []time.Duration{0, time.Second, 40 * time.Second} {
+		t.Run(offline.String(), func(t *testing.T) {
+			simulate(t, func(t *testing.T, w *world) {
+				w.mapping.Store(patterns("a"))
+				a := w.start()
+				c := a.connect(device)
+				c.publish(record("a", "before the subscription", timeHeader(attr.DeliverAt, 35*time.Second)), 0)
+				c.subscribe(subscription("any", 1))
+				want := make([]string, 1100) // more than a session lists
+				for i := range want {
+					want[i] = strconv.Itoa(i)
+					c.publish(record("a", want[i], timeHeader(attr.DeliverAt, 30*time.Second)), 0)
+				}
+				require.Empty(t, c.receiveFor(time.Second))
+
+				for _, rules := range []patterns{"ab", "abc"} {
+					w.mapping.Store(rules)
+					c.subscribe() // This makes the session notice the rules.
+				}
+				if offline > 0 {
+					c.Close(false, 60)
+					time.Sleep(offline)
+					c = a.connect(device)
+				}
+				require.Equal(t, want, c.receiveFor(40*time.Second))
+			})
+		})
+	}
+}

@@ -194,7 +194,7 @@ func (s *Session) refillLoad() load {
 	for _, sub := range s.subscriptions {
 		for _, t := range sub.targets {
 			if scan := scans[t.topic]; scan != nil {
-				scan.filters = append(scan.filters, &fanout.Filter{Pattern: t.Pattern, From: t.filter.From, History: t.history})
+				scan.addTarget(t)
 			}
 		}
 	}
@@ -211,6 +211,17 @@ func (s *Session) refillLoad() load {
 	}
 }
 
+// addTarget includes the records that a target has passed. They end at the offsets in its filter's Owner, which are
+// beyond the session's position after a rewind; mu is held.
+func (r *rescan) addTarget(t *target) {
+	from, to := t.filter.From, t.topic.offsets()
+	if t.origin != nil && t.origin.Topic == r.topic {
+		from, to = t.origin.Offsets, laterOffsets(to, from)
+		r.to = laterOffsets(r.to, to)
+	}
+	r.filters = append(r.filters, &fanout.Filter{Pattern: t.Pattern, From: from, History: t.history, Owner: to})
+}
+
 // run reports false if ctx has ended first.
 func (r *rescan) run(ctx context.Context, hub *fanout.Hub) bool {
 	reader := hub.Open(r.topic, r.from, r, r.filters...)
@@ -224,11 +235,12 @@ func (r *rescan) run(ctx context.Context, hub *fanout.Hub) bool {
 }
 
 // Offer implements [fanout.Sink].
-func (r *rescan) Offer(m *fanout.Message, _ []*fanout.Filter) bool {
+func (r *rescan) Offer(m *fanout.Message, matched []*fanout.Filter) bool {
 	if m.Offset >= offsetOf(r.to, m.Partition) {
 		return false
 	}
-	if found := scheduledRecord(m); compareScheduled(found, r.first) >= 0 {
+	passed := slices.ContainsFunc(matched, func(f *fanout.Filter) bool { return m.Offset < offsetOf(f.Owner.([]protocol.Offset), m.Partition) })
+	if found := scheduledRecord(m); passed && compareScheduled(found, r.first) >= 0 {
 		r.into.add(found)
 	}
 	return true

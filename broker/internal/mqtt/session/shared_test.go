@@ -378,7 +378,7 @@ func TestRightsOnGroups(t *testing.T) {
 			{"alice", "billing", "alice/+", false},
 			{"alice", "bob.jobs", "alice/+", false},
 		} {
-			client := &conn{t: t, woken: make(chan struct{}, 1)}
+			client := &conn{t: t, w: w, woken: make(chan struct{}, 1)}
 			var err error
 			client.Session, err = login(t, e.Backend, backend.Credentials{Token: []byte(c.who)}).OpenSession(t.Context(), backend.SessionOptions{ID: c.who}, client)
 			require.NoError(t, err)

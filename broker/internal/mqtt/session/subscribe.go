@@ -84,6 +84,7 @@ type target struct {
 
 	topic  *topicReader // nil unless it reads its topic
 	filter *fanout.Filter
+	origin *wire.SessionPosition // see wire.SessionTarget.Origin
 
 	retained *wire.RetainedCursor // nil unless retained messages are still to be sent
 	after    *barrier             // of those messages
@@ -117,6 +118,9 @@ func (s *Session) stored(sub *subscription) wire.SessionSubscription {
 	for _, t := range sub.targets {
 		stored := wire.SessionTarget{Topic: t.Topic, Pattern: t.Pattern, Retained: t.retained, StartMillis: uint64(t.start), UntilMillis: uint64(t.Until)}
 		stored.HistoryMillis = uint64(t.history)
+		if s.schedule != nil {
+			stored.Origin = t.origin
+		}
 		for i := 0; t.topic != nil && i < len(t.filter.From); i++ {
 			if s.schedule != nil || i >= len(t.topic.partitions) || t.topic.partitions[i].position() < t.filter.From[i] {
 				stored.From = &wire.SessionPosition{Topic: t.topicID, Offsets: t.filter.From}

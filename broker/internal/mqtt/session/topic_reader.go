@@ -6,6 +6,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/mqtt/fanout"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // topicReader is the session's place in one topic, and the sink of its fanout reader.
@@ -134,6 +135,9 @@ func (s *Session) rewind(id protocol.TopicID, to []protocol.Offset) {
 	for _, sub := range s.subscriptions {
 		for _, t := range sub.targets {
 			if t.topic == topic {
+				if passed != nil && s.schedule != nil && t.origin == nil {
+					t.origin = &wire.SessionPosition{Topic: id, Offsets: t.filter.From}
+				}
 				topic.targets--
 				s.bind(t, laterOffsets(passed, t.filter.From), nil)
 				s.touch(sub)
@@ -160,7 +164,7 @@ func (s *Session) stopTarget(t *target) {
 		t.member.drain()
 	}
 	topic, filter := t.topic, t.filter
-	if t.topic, t.filter, t.member = nil, nil, nil; topic == nil {
+	if t.topic, t.filter, t.origin, t.member = nil, nil, nil, nil; topic == nil {
 		s.mu.Unlock()
 		return
 	}

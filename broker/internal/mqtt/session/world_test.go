@@ -46,8 +46,9 @@ type world struct {
 
 	generation atomic.Uint32
 
-	served atomic.Pointer[func(*wire.Request)]     // if set, it is called before each response travels back
-	full   atomic.Pointer[protocol.TopicPartition] // if set, it refuses appends as queue retention does
+	served  atomic.Pointer[func(*wire.Request)]     // if set, it is called before each response travels back
+	full    atomic.Pointer[protocol.TopicPartition] // if set, it refuses appends as queue retention does
+	mapping atomic.Value                            // the rules of all connections, if a test has any
 }
 
 func simulate(t *testing.T, test func(*testing.T, *world)) {
@@ -221,11 +222,15 @@ func login(t *testing.T, b *backend.Backend, c backend.Credentials) *backend.Pri
 type conn struct {
 	*backend.Session
 	t       *testing.T
+	w       *world
 	woken   chan struct{}
 	evicted chan error
 }
 
-func (*conn) Mapping() backend.SessionMapping { return nil }
+func (c *conn) Mapping() backend.SessionMapping {
+	m, _ := c.w.mapping.Load().(backend.SessionMapping)
+	return m
+}
 
 func (c *conn) Wake() { wait.Signal(c.woken) }
 
@@ -237,7 +242,7 @@ func (c *conn) Evict(why error) {
 }
 
 func (e *edge) open(o backend.SessionOptions) (c *conn, err error) {
-	c = &conn{t: e.w.t, woken: make(chan struct{}, 1), evicted: make(chan error, 1)}
+	c = &conn{t: e.w.t, w: e.w, woken: make(chan struct{}, 1), evicted: make(chan error, 1)}
 	if c.Session, err = login(c.t, e.Backend, backend.Credentials{}).OpenSession(c.t.Context(), o, c); err == nil {
 		c.Start()
 	}
