@@ -300,6 +300,13 @@ func TestRulesOfJobs(t *testing.T) {
 			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: Count, Topic: "acme.t", Failure: Mismatch}}
 		}},
 		{name: "call-failed", tell: func(s *story, bad bool) {
+			if m := s.send(Message{Place: &Place{}}); bad {
+				s.Results = []Result{{"acme.t", Count, m.ID, "k", 1, false}}
+			}
+			s.event(Event{Kind: Skipped, Target: "acme.t", Group: Count}, 0)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: Count, Topic: "acme.t", Failure: Mismatch, Error: "partition 0: it has no state"}}
+		}},
+		{name: "call-failed", tell: func(s *story, bad bool) {
 			kept := s.tick()
 			s.now += time.Minute
 			cut, lost := s.tick().From, s.tick()

@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -111,7 +112,7 @@ func (t *topicChecker) mayMismatch(call *Call) bool {
 	switch {
 	case t.during(past, t.Name, Recreated), stateful && t.during(past, t.Name, Grown):
 		return true
-	case t.everMoved(call.Verb, StateDeleted), t.stateUndone(call):
+	case t.everMoved(call.Verb, StateDeleted), t.stateUndone(call), stateful && t.skippedWithoutState(call):
 		return true
 	case t.Compacted: // The tombstone of a deleted or expired key, or of a lock, can expire unseen.
 		return strings.Contains(call.Error, "deletions") || t.mayHaveLost(call)
@@ -128,6 +129,18 @@ func (t *topicChecker) stateUndone(call *Call) bool {
 		}
 	}
 	return t.InDoubt(Span{first, first}) && strings.Contains(call.Error, "does not exist")
+}
+
+// skippedWithoutState reports whether a processor lacks the state of a partition because it was moved forward before its
+// first result there. It cannot tell that from a deleted state topic.
+func (t *topicChecker) skippedWithoutState(call *Call) bool {
+	return t.everMoved(call.Verb, Skipped) && strings.Contains(call.Error, "has no state") && !slices.ContainsFunc(t.Results, func(r Result) bool {
+		if r.Topic != t.Name || r.Group != call.Verb {
+			return false
+		}
+		m := t.message(&Delivery{Message: r.Message})
+		return m != nil && m.Place != nil && strings.Contains(call.Error, fmt.Sprintf("partition %d:", m.Place.Partition))
+	})
 }
 
 func (t *topicChecker) mayHaveLost(call *Call) bool {
