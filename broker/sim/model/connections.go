@@ -46,7 +46,8 @@ func (c *checker) checkConnectionEvents() {
 // mayBeSpared reports whether maintenance may have ended the connection of a will, and its device may have come back in
 // time. A new coordinator starts the grace period again.
 func (h *History) mayBeSpared(will *Message) bool {
-	return (h.during(will.Span, will.Broker, Inactive, Stopped) || h.failedDuringRestart(will)) &&
+	leaseLost := h.Lease > 0 && h.during(will.Span, "", StoreFault) // Such a site sends its devices away.
+	return (h.during(will.Span, will.Broker, Inactive, Stopped) || leaseLost || h.failedDuringRestart(will)) &&
 		h.during(Span{will.To - maxWillGrace - Recovery, will.To}, "", Inactive, Rebalanced, Down, Partition, Fault)
 }
 
