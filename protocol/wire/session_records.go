@@ -86,7 +86,7 @@ type SessionTarget struct {
 	// HistoryMillis is the timestamp up to which records that are imported into the topic are not sent. It is 0 unless the
 	// topic was missing at some time.
 	HistoryMillis uint64
-	// Origin is where the subscription began, if a change of rules has raised From while the session had a schedule.
+	// Origin is where the target's scheduled records begin, if a change of rules has raised From beyond them.
 	Origin *SessionPosition
 }
 

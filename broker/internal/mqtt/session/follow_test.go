@@ -233,7 +233,7 @@ func TestOnlyAStoredMessageDeletesTheRetainedValueOfFormerRules(t *testing.T) {
 // patterns is a mapping that gives every subscription a target for each of its characters.
 type patterns string
 
-func (patterns) Settled() int64 { return time.Now().UnixMilli() }
+func (patterns) Settled() int64 { return time.Now().UnixMilli() + 1 }
 
 func (p patterns) Targets(string) (targets []backend.SubscriptionTarget) {
 	for _, key := range p {
@@ -271,4 +271,45 @@ func TestNewRulesKeepTheScheduledMessagesThatAreLeftToTheLog(t *testing.T) {
 			})
 		})
 	}
+}
+
+// patternsOf is a mapping that gives one subscription the targets of its patterns, and every other one its own name.
+type patternsOf struct {
+	name string
+	patterns
+}
+
+func (p patternsOf) Targets(name string) []backend.SubscriptionTarget {
+	if name != p.name {
+		return patterns(name).Targets(name)
+	}
+	return p.patterns.Targets(name)
+}
+
+func TestNewRulesGiveNoSubscriptionAScheduledMessageFromBeforeItsStart(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.mapping.Store(patternsOf{"a", "a"})
+		a := w.start()
+		c := a.connect(device)
+		c.subscribe(subscription("a", 1))
+		time.Sleep(time.Second)
+		// These two keys share a partition, and "a" is in another.
+		c.publish(record("d", "for the new target", timeHeader(attr.DeliverAt, 36*time.Second)), 0)
+		c.publish(record("e", "before its subscription", timeHeader(attr.DeliverAt, 35*time.Second)), 0)
+		require.Empty(t, c.receiveFor(time.Second))
+		c.subscribe(subscription("e", 1))
+		c.Close(false, 60)
+
+		c = a.connect(device)
+		want := make([]string, 1100) // more than a session lists
+		for i := range want {
+			want[i] = strconv.Itoa(i)
+			c.publish(record("a", want[i], timeHeader(attr.DeliverAt, 30*time.Second)), 0)
+		}
+		require.Empty(t, c.receiveFor(time.Second))
+		c.Close(false, 60)
+		w.mapping.Store(patternsOf{"a", "ad"})
+		time.Sleep(40 * time.Second)
+		require.ElementsMatch(t, append(want, "for the new target"), a.connect(device).receiveFor(5*time.Second))
+	})
 }

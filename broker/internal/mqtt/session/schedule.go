@@ -63,6 +63,17 @@ func (c *schedule) first() *wire.ScheduledRecord {
 	return c.FirstOmitted
 }
 
+// lowestOffsets returns the offset of the first scheduled record in each partition of a topic, but at most limit.
+func (c *schedule) lowestOffsets(topic protocol.TopicID, limit []protocol.Offset) []protocol.Offset {
+	lowest := slices.Clone(limit)
+	for _, r := range slices.Concat(c.Records, c.OmittedFrom) {
+		if r.Topic == topic && int(r.Partition) < len(lowest) {
+			lowest[r.Partition] = min(lowest[r.Partition], r.Offset)
+		}
+	}
+	return lowest
+}
+
 // postpone schedules a message that must not be sent yet, and reports whether it has; mu is held.
 func (s *Session) postpone(m *fanout.Message, retainedFor string) bool {
 	r := scheduledRecord(m)

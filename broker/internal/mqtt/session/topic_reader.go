@@ -126,17 +126,17 @@ func (s *Session) rewind(id protocol.TopicID, to []protocol.Offset) {
 	topic.close()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var passed []protocol.Offset
+	var passed, scheduled []protocol.Offset
 	if to == nil { // The targets keep their starts, from which refillLoad finds scheduled records again.
 		to = topic.offsets()
-	} else {
-		passed = topic.offsets()
+	} else if passed = topic.offsets(); s.schedule != nil {
+		scheduled = s.schedule.lowestOffsets(id, passed)
 	}
 	for _, sub := range s.subscriptions {
 		for _, t := range sub.targets {
 			if t.topic == topic {
-				if passed != nil && s.schedule != nil && t.origin == nil {
-					t.origin = &wire.SessionPosition{Topic: id, Offsets: t.filter.From}
+				if scheduled != nil && t.origin == nil { // A resumed session may have forgotten a start that it had passed.
+					t.origin = &wire.SessionPosition{Topic: id, Offsets: laterOffsets(t.filter.From, scheduled)}
 				}
 				topic.targets--
 				s.bind(t, laterOffsets(passed, t.filter.From), nil)
