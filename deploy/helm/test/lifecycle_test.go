@@ -96,6 +96,12 @@ func upgrade(values string) error {
 	return err
 }
 
+// deletePods does not wait, because kubectl 1.34 can take a pod's replacement for the pod, and then never returns
+// (kubernetes/kubernetes#135562).
+func deletePods(t *testing.T, names ...string) {
+	run(t, append([]string{"kubectl", "delete", "pod", "--wait=false"}, names...)...)
+}
+
 func (r *release) install(t *testing.T) {
 	r.followManual(t, "namespace")
 	r.followManual(t, "certificate")
@@ -207,7 +213,7 @@ func (r *release) updateWhileDegraded(t *testing.T) {
 	r.load.awaitProgress(t)
 	require.True(t, last.ready.Load(), "the deleted pod keeps serving")
 	require.True(t, r.broker(2).ready.Load())
-	run(t, "kubectl", "delete", "pod", "prod-1", "--wait=false")
+	deletePods(t, "prod-1")
 	require.NoError(t, <-upgraded)
 	require.True(t, last.stoppedSafely.Load())
 }
@@ -226,7 +232,7 @@ func (r *release) loseVolume(t *testing.T) {
 	// Ready must mean that the cluster can spare another broker.
 	r.broker(2).powerOff()
 	r.load.awaitProgress(t)
-	run(t, "kubectl", "delete", "pod", "prod-2")
+	deletePods(t, "prod-2")
 }
 
 // swapAddresses kills all brokers, and gives each the address of another, which the shared certificate cannot reveal.
@@ -237,7 +243,7 @@ func (r *release) swapAddresses(t *testing.T) {
 		r.locked(func() { r.nextHost[w.Metadata.Name] = before[(i+1)%3].host })
 	}
 	run(t, "kubectl", "wait", "--for=condition=Ready=false", "pod/prod-1", "pod/prod-2", "pod/prod-3")
-	run(t, "kubectl", "delete", "pod", "prod-1", "prod-2", "prod-3")
+	deletePods(t, "prod-1", "prod-2", "prod-3")
 	r.awaitSettled(t)
 	for i, w := range r.firstThree() {
 		require.Equal(t, before[(i+1)%3].address(), w.address())
