@@ -69,14 +69,12 @@ func (l *Lease) Close(ctx context.Context, timeout time.Duration) (flushed bool)
 	return true
 }
 
-func countSending(items []item, change int32) {
-	for i := range items {
-		items[i].lease.sending.Add(change)
-	}
-}
-
-// permitted returns the records that may be appended in an epoch, and fails the other items.
-func (p *Publisher) permitted(items []item, epoch protocol.ProducerEpoch) []batch.Record {
+// beginSending returns the records that may be appended in an epoch, and fails the other items. The caller must call
+// endSending once it knows the outcome of this attempt.
+//
+// A lease counts only the attempts that include its records. If it counted the whole series of attempts, every connection
+// that ends during it would need a fence, and each of those would refuse the next attempt.
+func (p *Publisher) beginSending(items []item, epoch protocol.ProducerEpoch) []batch.Record {
 	var unconfirmed []*Lease
 	for i := range items {
 		if l := items[i].lease; l.epoch.Load() < uint32(epoch) && !l.revoked.Load() {
@@ -88,13 +86,27 @@ func (p *Publisher) permitted(items []item, epoch protocol.ProducerEpoch) []batc
 	}
 	records := make([]batch.Record, 0, len(items))
 	for i := range items {
-		if it := &items[i]; it.lease.revoked.Load() {
+		it := &items[i]
+		if it.err != nil {
+			continue
+		}
+		it.lease.sending.Add(1) // before the lease is checked, so that Lease.Close cannot miss a record
+		if it.lease.revoked.Load() {
+			it.lease.sending.Add(-1)
 			it.err = errRevoked
-		} else if it.err == nil {
+		} else {
 			records = append(records, it.record)
 		}
 	}
 	return records
+}
+
+func endSending(items []item) {
+	for i := range items {
+		if items[i].err == nil {
+			items[i].lease.sending.Add(-1)
+		}
+	}
 }
 
 // Current returns the publisher's producer with its highest epoch.

@@ -204,30 +204,35 @@ func (p *Publisher) run(l *lane) {
 
 // appendItems appends the records that have not failed, and fails those whose connections have lost their sessions.
 func (p *Publisher) appendItems(l *lane, items []item) error {
-	s := &l.sequence
-	if !s.opened {
+	if !l.sequence.opened {
 		if err := p.open(l); err != nil {
 			return err
 		}
 	}
-	countSending(items, 1) // before the leases are checked, so that Lease.Close cannot miss a record
-	defer countSending(items, -1)
 	for {
-		records, first := p.permitted(items, s.epoch), s.next
-		if len(records) == 0 {
-			return nil
-		}
-		err := p.Append(p.ctx, l.to, s.producer, s.epoch, first, records)
-		s.opened, s.next = err == nil, first+protocol.Sequence(len(records))
-		if !errors.Is(err, protocol.ErrProducerFenced) && !MustReopen(err) && !errors.Is(err, state.ErrEarlierAttempt) {
-			return err
-		}
-		// A new epoch ends all earlier attempts, and its first sequence tells whether one of them has succeeded.
-		p.endEpoch(s.epoch)
-		if err := p.open(l); err != nil || s.next > first {
+		if again, err := p.tryAppend(l, items); !again {
 			return err
 		}
 	}
+}
+
+// tryAppend makes one attempt in the lane's epoch, and reports whether its records must be sent again in the next one.
+func (p *Publisher) tryAppend(l *lane, items []item) (again bool, err error) {
+	s := &l.sequence
+	records, first := p.beginSending(items, s.epoch), s.next
+	defer endSending(items)
+	if len(records) == 0 {
+		return false, nil
+	}
+	err = p.Append(p.ctx, l.to, s.producer, s.epoch, first, records)
+	s.opened, s.next = err == nil, first+protocol.Sequence(len(records))
+	if !errors.Is(err, protocol.ErrProducerFenced) && !MustReopen(err) && !errors.Is(err, state.ErrEarlierAttempt) {
+		return false, err
+	}
+	// A new epoch ends all earlier attempts, and its first sequence tells whether one of them has succeeded.
+	p.endEpoch(s.epoch)
+	err = p.open(l)
+	return err == nil && s.next <= first, err
 }
 
 // MustReopen reports whether a partition has refused a batch only because it expects another sequence. It has then
