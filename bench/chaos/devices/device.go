@@ -144,6 +144,8 @@ func (d *device) serve(ctx context.Context) error {
 			d.handle(p)
 		case !d.asked.IsZero() && now.Sub(d.asked) > d.patience:
 			d.w.tally.Count("timeouts", 1)
+			// The next connection begins with new messages, so that they can overtake those that the silent broker holds.
+			d.nextBurst = now
 			return fmt.Errorf("%s has not answered for %v", d.conn.RemoteAddr(), d.patience)
 		}
 	}
