@@ -61,11 +61,12 @@ const (
 
 	// evictTimeout is how long a broker gets to save a session that another connection takes over.
 	evictTimeout = time.Second
-	// evictRoundTrip is how much longer the other broker waits for its answer.
-	evictRoundTrip = 500 * time.Millisecond
 	// flushTimeout is how long a connection that ends then waits for its last batch. That avoids a fence, which delays all
-	// publishers, and on a busy cluster would make more of them reconnect.
-	flushTimeout = evictRoundTrip / 2
+	// publishers, and on a busy cluster would make more of them reconnect. An attempt that is refused takes up to three
+	// commits, and the wait must cover those even if they are slow.
+	flushTimeout = 2 * time.Second
+	// evictRoundTrip is how much longer than both timeouts the other broker waits for its answer.
+	evictRoundTrip = 500 * time.Millisecond
 	// drainTimeout is how long the end of a connection waits for its publishes.
 	drainTimeout = 5 * time.Second
 	// loadTimeout bounds a read of retained or unacknowledged messages.

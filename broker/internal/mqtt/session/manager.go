@@ -140,7 +140,7 @@ func (s *Session) attach(ctx context.Context, open wire.SessionOpen) (*wire.Sess
 		if err == nil || result == nil || result.Holder == 0 || attempt == openAttempts || ctx.Err() != nil {
 			return result, err
 		}
-		evicting, cancel := context.WithTimeout(ctx, evictTimeout+evictRoundTrip)
+		evicting, cancel := context.WithTimeout(ctx, evictTimeout+flushTimeout+evictRoundTrip)
 		evicted := s.m.cfg.Evict(evicting, result.HolderBroker, result.Holder)
 		open.Replace, open.DiscardWill, open.ReplacedFlushed = result.Holder, evicted.DiscardWill, evicted.Flushed
 		cancel()

@@ -71,6 +71,33 @@ func TestAReplacedConnectionCannotWriteAfterItsSuccessor(t *testing.T) {
 	}
 }
 
+func TestATakeoverOutwaitsASlowAppendInsteadOfFencingItsBroker(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		a, door := w.start(), backend.SessionOptions{ID: "door"}
+		old, neighbour := a.connect(door), a.connect(backend.SessionOptions{ID: "neighbour"})
+		old.publish(record("k", "first"), 0)
+		for n := range 3 {
+			time.AfterFunc(2500*time.Millisecond, w.partition(topicID, n).Hold())
+		}
+		slow := old.post(record("k", "slow"), 0)
+		time.Sleep(time.Millisecond)
+		w.start().connect(door).publish(record("k", "new"), 0)
+		require.NoError(t, <-slow)
+		neighbour.publish(record("k", "neighbour"), 0)
+		require.Equal(t, []string{"first", "slow", "new", "neighbour"}, w.log())
+
+		epochs := map[protocol.ProducerEpoch]bool{}
+		for n := range 3 {
+			for b, _ := w.partition(topicID, n).Read(0, 1<<30, nil); len(b) > 0; {
+				h, err := batch.ParseHeader(b)
+				require.NoError(t, err)
+				epochs[h.ProducerEpoch], b = true, b[h.Length:]
+			}
+		}
+		require.Len(t, epochs, 1, "a fence has ended an epoch")
+	})
+}
+
 func TestMessagesWaitForTheSessionsRecordsInTheOutbox(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		own := batch.HeaderField{Key: attr.ClientID, Value: []byte(device.ID)}
