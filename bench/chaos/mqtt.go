@@ -18,6 +18,9 @@ func mqttScenarios(all []fault.Scenario) (variants []fault.Scenario) {
 		s.Name, s.MQTT, s.Pace, s.Doc = "mqtt-"+name, true, devices.Pace, "like "+name+", with MQTT devices and few messages"
 		s.Wait = fault.Seconds(3, 5) // so that devices return to the previous victim, and some disconnect undisturbed
 		s.Limit = fault.Limit{}      // few messages are too far apart to measure pauses
+		if name == "stop-leader" {
+			s.Hold = fault.Seconds(5, 7) // so that many devices leave the victim, which still has their leases when it resumes
+		}
 		s.Maintenance = name == "roll" || s.Has(fault.Members)
 		variants = append(variants, s)
 		if s.Target == fault.Leader {
