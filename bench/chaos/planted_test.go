@@ -57,8 +57,9 @@ func TestPlanted(t *testing.T) {
 		{"letters-again", []string{"work-storm"}, 2},
 		{"ignore-conditions", []string{"keys-leader"}, 1},
 		{"stale-read", []string{"keys-partition-leader"}, 2},
-		// The lease outlasts the interval between renewals even so, and expires only if they are held up.
-		{"early-lease-expiry", []string{"keys-clients-cut"}, 2},
+		// The lease outlasts the interval between renewals even so, and expires only if a fault holds them up, which not
+		// every fault does.
+		{"early-lease-expiry", []string{"keys-clients-cut"}, 6},
 		// The first batch of an open transaction is exposed, which is an aborted read if its client then aborts.
 		{"stable-offset", []string{"transactions-stop-clients"}, 2},
 		// A native transaction that was aborted is answered as committed, and so is a Kafka transaction that timed out.
