@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
+	"github.com/trunkline/trunkline/bench/vitals"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/localcluster"
 )
@@ -36,10 +37,9 @@ const (
 // together names all brokers as one process: leaderships move, and what belongs to them with them.
 const together = "all brokers together"
 
-// hygieneBounds are for all brokers together. The load is young when the baseline is taken: what retention lets a partition keep may
-// be open as a file later, and pools may have filled. What grows for longer than that is found by levelOf.
+// hygieneBounds are for all brokers together. The baseline is taken early, so pools may fill later, and the journal
+// may get more files. Memory that keeps growing is found by levelOf.
 func hygieneBounds(o *Options) verify.HygieneBounds {
-	segments := int64(o.Partitions) * (keepBytes/segmentBytes + 1)
 	var excuses []string
 	for _, name := range those(o.Rows, func(r *fault.Scenario) bool { return r.Fault.Excuses != "" }) {
 		excuses = append(excuses, ScenarioOf(name).Fault.Excuses)
@@ -50,7 +50,7 @@ func hygieneBounds(o *Options) verify.HygieneBounds {
 	}
 	return verify.HygieneBounds{
 		Expect: expect,
-		Factor: 1.5, Floor: verify.Vitals{RSS: int64(o.Brokers) * (128 << 20), Goroutines: int64(o.Brokers) * 50, FDs: int64(o.Brokers) * segments},
+		Factor: 1.5, Floor: verify.Vitals{RSS: int64(o.Brokers) * (128 << 20), Goroutines: int64(o.Brokers) * 50, FDs: int64(o.Brokers) * 40},
 	}
 }
 
@@ -121,6 +121,18 @@ func (h *health) whole() {
 	clear(h.down)
 	h.stalled = false
 	h.goOn()
+}
+
+// resources returns what each broker holds, without the descriptors in its caches of open files.
+func (r *run) resources() []observe.Vitals {
+	all := r.watch.Vitals()
+	for _, b := range r.cluster.Brokers() {
+		// A broker that has exited keeps its last sample, and health.exits reports it.
+		if n, err := vitals.UncachedFDs(b); err == nil && b.ID <= len(all) {
+			all[b.ID-1].Files = n
+		}
+	}
+	return all
 }
 
 // baseline takes down what the brokers hold before the first fault.

@@ -178,7 +178,7 @@ func (r *run) calm(ctx context.Context) error {
 			return err
 		}
 		if time.Since(begun) >= settleTime {
-			seen = append(seen, r.watch.Vitals())
+			seen = append(seen, r.resources())
 		}
 	}
 	r.health.after(seen)

@@ -86,7 +86,7 @@ func (r *run) warm(ctx context.Context) error {
 		if err := testbed.Sleep(ctx, observe.Interval); err != nil {
 			return err
 		}
-		r.health.baseline(r.watch.Vitals())
+		r.health.baseline(r.resources())
 	}
 	if r.opts.Load > 0 {
 		return r.slowDown(ctx)
