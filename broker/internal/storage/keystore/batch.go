@@ -1,12 +1,9 @@
 package keystore
 
 import (
-	"time"
-
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
-	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -118,6 +115,9 @@ func (b *Batch) Commit() error {
 	}
 	size := int64(b.pebble.Len()) + int64(b.pebble.Count())*rowBytes
 	if err == nil {
+		err = s.limitMemTable(b.db, size)
+	}
+	if err == nil {
 		err = b.pebble.Commit(pebble.NoSync)
 	}
 	if err != nil {
@@ -131,48 +131,4 @@ func (b *Batch) Commit() error {
 	s.scheduleReclaim()
 	s.mu.Unlock()
 	return s.regulate(b.db, size)
-}
-
-const (
-	// regulateEvery is how many bytes are committed between two looks at Pebble's metrics.
-	regulateEvery = 64 << 10
-	// Commits wait while a store has maxMemTables full memtables, or maxSublevels overlapping tables in level 0.
-	maxMemTables = 4
-	maxSublevels = 20
-	stallPause   = time.Millisecond
-)
-
-// pressure is what regulate remembers, in bytes.
-type pressure struct {
-	unchecked int64 // committed since the last look at the metrics
-	unflushed int64 // committed since the last forced flush
-	memTables int64 // the store's part of Shared.memTables
-}
-
-// regulate bounds the memory and the read amplification of a store after a commit.
-func (s *Store) regulate(db *pebble.DB, committed int64) error {
-	p := &s.pressure
-	p.unflushed += committed
-	if p.unchecked += committed; p.unchecked < regulateEvery {
-		return nil
-	}
-	p.unchecked = 0
-	m := db.Metrics()
-	for ; m.MemTable.Size >= maxMemTables*memTableBytes || m.Levels[0].Sublevels >= maxSublevels; m = db.Metrics() {
-		if s.behind.Store(true); !wait.For(s.ctx, stallPause) {
-			return s.Err()
-		}
-	}
-	s.behind.Store(m.Levels[0].Sublevels >= maxSublevels/2)
-	size := max(0, int64(m.MemTable.Size+m.MemTable.ZombieSize)-baseMemTableBytes)
-	total := s.shared.memTables.Add(size - p.memTables)
-	p.memTables = size
-	// Pebble does not enlarge a memtable that is flushed before it is half full.
-	if total > s.shared.opts.CacheBytes/2 && p.unflushed > int64(m.MemTable.Size)/3 && m.MemTable.Count == 1 {
-		p.unflushed = 0
-		if _, err := db.AsyncFlush(); err != nil {
-			return s.fail(err)
-		}
-	}
-	return nil
 }
