@@ -19,6 +19,6 @@
 //  4. A bucket's deleted values leave all files with the next erasure (see eraser) and the checkpoint that follows it.
 //
 // Bounds: all stores of a broker share one cache, which includes the growth of memtables, Options.OpenFiles files, and
-// maxCompactions compactions that write compactionBytesPerSecond. A store has at most maxMemTables memtables of
+// maxCompactions compactions that write compactionBytesPerSecond. Commits wait when a store's memtables reach maxMemTables times
 // memTableBytes. A store that is not in use closes its database, and then has no memtable, open file or goroutine.
 package keystore

@@ -31,6 +31,21 @@ func TestMemTablesGrowOnlyWhileTheCacheHasRoom(t *testing.T) {
 			require.NoError(t, w.Close())
 		}
 		require.Zero(t, shared.memTables.Load())
+		require.Zero(t, shared.busyStores.Load())
+	}
+}
+
+func TestALateStoreGetsItsPartOfTheCache(t *testing.T) {
+	shared, growth := NewShared(Options{CacheBytes: 8 << 20}), int64(0)
+	for range 2 {
+		w := newWriter(t, Config{FS: storefs.NewMem(), Dir: testDir, Shared: shared})
+		fillInTurn(t, []*writer{w}, 6000, 1000)
+		require.NoError(t, w.checkpoint())
+		size := int64(w.db.Metrics().MemTable.Size)
+		require.GreaterOrEqual(t, size, int64(2<<20))
+		growth += 2*size - baseMemTableBytes
+		require.Greater(t, shared.memTables.Load(), shared.opts.CacheBytes/2)
+		require.LessOrEqual(t, shared.memTables.Load(), growth, "flushed memtables are still charged")
 	}
 }
 

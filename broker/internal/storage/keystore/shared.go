@@ -20,7 +20,7 @@ const (
 
 // Options tunes the stores of a broker. The zero value of a field means its default.
 type Options struct {
-	// CacheBytes is the memory for cached blocks and rows, and for the growth of memtables, which stops at half of it; default 64 MiB.
+	// CacheBytes is the memory for cached blocks and rows, and for the growth of memtables (see limitMemTable); default 64 MiB.
 	CacheBytes int64
 	// OpenFiles bounds the files that stay open between reads; default 1024.
 	OpenFiles int
@@ -58,6 +58,8 @@ type Shared struct {
 	scheduler scheduler
 	memTables atomic.Int64 // bytes, as the stores last reported them
 	rowCaches atomic.Int64 // bytes
+	// busyStores counts the open databases that have been written enough to report their memtables.
+	busyStores atomic.Int64
 
 	mu      sync.Mutex
 	open    int      // databases; guarded by mu, like the following

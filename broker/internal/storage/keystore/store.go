@@ -270,8 +270,7 @@ func (s *Store) closeDatabase() (err error) {
 	err = errors.Join(err, s.db.Close())
 	s.db, s.fs, s.latest = nil, nil, nil
 	s.shared.releaseCaches()
-	s.shared.memTables.Add(-s.pressure.memTables)
-	s.pressure = pressure{}
+	s.releaseMemTables()
 	s.recent.clear()
 	return err
 }
