@@ -32,19 +32,22 @@ type damage struct {
 	ofReplica bool
 }
 
-// replicaDamage returns a kind of damage to one replica of a topic. aim gets the directory of its state machine.
-func replicaDamage(name, topic string, aim func(dir string) (string, int64, error)) fault.Kind {
+// A locator returns the byte to damage, given the directory of a replica's state machine.
+type locator func(dir string) (path string, at int64, err error)
+
+// replicaDamage returns a kind of damage to one replica of a topic. It uses the first locator that suits any replica.
+func replicaDamage(name, topic string, locators ...locator) fault.Kind {
 	return fault.Kind{
 		Name: name, Excuses: damageLogged, Config: map[string]string{"topics.scrub_every": scrubEvery, "topics.scrub_rate": scrubRate},
 		New: func(s *fault.Stage) fault.Fault {
-			return &damage{Tally: s.Tally(""), ofReplica: true, aim: func(data string) (string, int64, error) { return aimAtReplica(data, topic, aim) }}
+			return &damage{Tally: s.Tally(""), ofReplica: true, aim: func(data string) (string, int64, error) { return aimAtReplica(data, topic, locators) }}
 		},
 	}
 }
 
 var (
 	checkpointFlipKind = replicaDamage("checkpointflip", fault.Topic, middleOfCheckpoint)
-	tailFlipKind       = replicaDamage("tailflip", fault.Topic, endOfLastSegment)
+	tailFlipKind       = replicaDamage("tailflip", fault.Topic, endOfLastSegment, endOfLastLink) // a busy broker may link every batch
 	bulkFlipKind       = replicaDamage("bulkflip", fault.Topic, endOfLastLink)
 	indexFlipKind      = replicaDamage("indexflip", fault.Bucket, middleOfKeyIndex)
 	journalFlipKind    = fault.Kind{
@@ -94,19 +97,22 @@ func (f *damage) Prove(ctx context.Context, c *localcluster.Cluster, victims []i
 }
 
 // aimAtReplica returns the place in the first replica of a topic that has one.
-func aimAtReplica(data, topic string, aim func(dir string) (string, int64, error)) (string, int64, error) {
+func aimAtReplica(data, topic string, locators []locator) (string, int64, error) {
 	identities, err := filepath.Glob(filepath.Join(data, "partitions/*/identity"))
 	errs := []error{err, fmt.Errorf("no replica of %s below %s can be damaged", topic, data)}
-	for _, file := range identities {
+	identities = slices.DeleteFunc(identities, func(file string) bool {
 		var identity struct{ Name string }
-		if text, err := os.ReadFile(file); err != nil || json.Unmarshal(text, &identity) != nil || identity.Name != topic {
-			continue
+		text, err := os.ReadFile(file)
+		return err != nil || json.Unmarshal(text, &identity) != nil || identity.Name != topic
+	})
+	for _, locate := range locators {
+		for _, file := range identities {
+			path, at, err := locate(filepath.Join(filepath.Dir(file), "data"))
+			if err == nil {
+				return path, at, nil
+			}
+			errs = append(errs, err)
 		}
-		path, at, err := aim(filepath.Join(filepath.Dir(file), "data"))
-		if err == nil {
-			return path, at, nil
-		}
-		errs = append(errs, err)
 	}
 	return "", 0, errors.Join(errs...)
 }
