@@ -28,6 +28,9 @@ const (
 	calmSlack = 2
 	// levelSpan is how much time memory must be seen for until it is judged.
 	levelSpan = 2 * time.Minute
+	// cacheFillTime is how long the memory of a new process grows. Shorter uptimes are compared in steps of uptimeStep.
+	cacheFillTime = time.Minute
+	uptimeStep    = 5 * time.Second
 	// pidBits are enough for a process ID.
 	pidBits = 32
 	// statesEach is the time between two questions what the replicas hold.
@@ -216,19 +219,28 @@ func (h *health) moved(d *client.TopicDescription) {
 	}
 }
 
-// levelOf judges the memory of all brokers over the time in which so many as there were first answer.
+// levelOf judges the memory of all brokers, whenever the initial number of them answers. It compares only samples with a
+// similar mean uptime. Otherwise, a schedule with more restarts in its first half would look like a leak.
 func levelOf(timeline []observe.Sample, brokers int) verify.Findings {
+	type process struct{ broker, start int }
+	firstSeen := map[process]time.Duration{}
 	var points []verify.Point
 	for _, s := range timeline {
-		sum, answer := 0.0, 0
-		for _, b := range s.Brokers {
-			sum += float64(b.RSS)
-			if b.Answers {
-				answer++
+		at, sum, answer, uptime := duration(s.At*1000), 0.0, 0, time.Duration(0)
+		for i, b := range s.Brokers {
+			if !b.Answers {
+				continue
 			}
+			p := process{i, b.Starts}
+			if _, seen := firstSeen[p]; !seen {
+				firstSeen[p] = at
+			}
+			sum += float64(b.RSS)
+			uptime += min(at-firstSeen[p], cacheFillTime)
+			answer++
 		}
 		if answer == brokers {
-			points = append(points, verify.Point{At: duration(s.At * 1000), Value: sum})
+			points = append(points, verify.Point{At: at, Value: sum, Group: int(uptime/uptimeStep) / brokers})
 		}
 	}
 	return verify.Level("memory of "+together, points, verify.LevelBounds{

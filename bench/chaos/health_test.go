@@ -191,3 +191,22 @@ func TestMemoryIsComparedBetweenTheSameNumberOfBrokers(t *testing.T) {
 	require.True(t, level.OK(), "%+v", level)
 	require.EqualValues(t, 1, level.Checked)
 }
+
+func TestMemoryIsComparedBetweenSimilarUptimes(t *testing.T) {
+	// The broker restarts every 20 s until lastRestart, and each process takes a minute to fill 120 MiB of caches.
+	level := func(lastRestart, leakPerSecond, storedPerSecond int) bool {
+		var line []observe.Sample
+		for second := range 400 {
+			starts := min(second, lastRestart) / 20
+			uptime := second - 20*starts
+			mib := 100 + 2*min(uptime, 60) + leakPerSecond*uptime + storedPerSecond*second
+			line = append(line, observe.Sample{At: float64(second), Brokers: []observe.State{{Answers: true, RSS: int64(mib) << 20, Starts: starts}}})
+		}
+		found := levelOf(line, 1)
+		require.EqualValues(t, 1, found.Checked)
+		return found.OK()
+	}
+	require.True(t, level(200, 0, 0), "only the caches fill")
+	require.False(t, level(200, 1, 0), "a process leaks")
+	require.False(t, level(400, 0, 1), "each process needs more than the one before")
+}

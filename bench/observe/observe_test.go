@@ -119,7 +119,7 @@ func TestTimeline(t *testing.T) {
 	require.Equal(t, []int64{100, 50, 0}, []int64{line[0].Acked, line[1].Acked, line[2].Acked})
 	require.EqualValues(t, 90, line[1].Delivered)
 	require.Equal(t, []State{{}}, line[0].Brokers)
-	require.Equal(t, []State{{Answers: true, RSS: 1000, Leads: 4}}, line[1].Brokers)
+	require.Equal(t, []State{{Answers: true, RSS: 1000, Leads: 4, Starts: 1}}, line[1].Brokers)
 	require.Equal(t, []State{{}}, line[2].Brokers, "what a broker said a minute ago says nothing of now")
 }
 
@@ -156,7 +156,7 @@ func TestBrokerThatHangsHoldsNobodyUp(t *testing.T) {
 	o := Start(t.Context(), Config{
 		Brokers: only(stopped.addr(), good.addr(), gone.addr()), Acked: func() int64 { return 1 }, Delivered: func() int64 { return 1 },
 	})
-	want := []State{{}, {Answers: true, RSS: 1000, Leads: 4}, {}}
+	want := []State{{}, {Answers: true, RSS: 1000, Leads: 4, Starts: 1}, {}}
 	require.Eventually(t, func() bool { // for longer than one answer is fresh: if polls took turns, patience would lie between two answers
 		since := math.Inf(1)
 		for _, s := range o.Report(o.begun, nil).Timeline {

@@ -45,10 +45,11 @@ type Observer struct {
 
 // watched is what is known of one broker.
 type watched struct {
-	stop  context.CancelFunc // ends its polls; nil: it is no broker of the cluster
-	last  reading            // newest answer; zero: none yet, or it left
-	at    time.Time
-	print Footprint
+	stop   context.CancelFunc // ends its polls; nil: it is no broker of the cluster
+	last   reading            // newest answer; zero: none yet, or it left
+	at     time.Time
+	print  Footprint
+	starts int // processes seen
 }
 
 // Start begins to watch. Close ends it.
@@ -112,6 +113,7 @@ func (o *Observer) poll(ctx context.Context, id int, admin string) {
 	}
 	if b.at.IsZero() || now.started != b.last.started {
 		b.last.counts = nil
+		b.starts++
 		o.totals["broker_starts"]++
 	}
 	for name, n := range now.counts {
@@ -129,7 +131,7 @@ func (o *Observer) sample() {
 	s.At = now.Sub(o.begun).Seconds()
 	for i := range o.brokers {
 		if b := &o.brokers[i]; now.Sub(b.at) <= fresh {
-			s.Brokers[i] = State{Answers: true, RSS: b.last.vitals.RSS, Leads: b.last.leads}
+			s.Brokers[i] = State{Answers: true, RSS: b.last.vitals.RSS, Leads: b.last.leads, Starts: b.starts}
 		}
 	}
 	o.line.add(s)

@@ -33,6 +33,7 @@ type State struct {
 	Answers bool  `json:"answers"` // false: down, paused, overloaded, or it left; the rest is 0
 	RSS     int64 `json:"rss"`     // bytes, the greatest of the time
 	Leads   int   `json:"leads"`   // partitions
+	Starts  int   `json:"starts"`  // processes seen so far
 }
 
 // timeline holds samples of equal length, longer ones when it is full.

@@ -13,6 +13,7 @@ import (
 type Point struct {
 	At    time.Duration
 	Value float64
+	Group int // Points are compared only with others of their group.
 }
 
 // LevelBounds say what still is a level.
@@ -43,7 +44,7 @@ func Level(what string, points []Point, b LevelBounds) Findings {
 	var slopes []float64
 	for i, p := range medians {
 		for _, q := range medians[i+1:] {
-			if dt := (q.At - p.At).Seconds(); dt > 0 {
+			if dt := (q.At - p.At).Seconds(); dt > 0 && p.Group == q.Group {
 				slopes = append(slopes, (q.Value-p.Value)/dt)
 			}
 		}
@@ -62,7 +63,8 @@ func reduce(points []Point) []Point {
 	out := make([]Point, n)
 	for i := range out {
 		part := points[i*len(points)/n : (i+1)*len(points)/n]
-		out[i] = Point{part[len(part)/2].At, median(values(part))}
+		out[i] = part[len(part)/2]
+		out[i].Value = median(values(part))
 	}
 	return out
 }

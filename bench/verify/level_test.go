@@ -40,7 +40,7 @@ func TestLevel(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var series []Point
 			for i := range c.samples {
-				series = append(series, Point{time.Duration(i) * 250 * time.Millisecond, c.value(i)})
+				series = append(series, Point{At: time.Duration(i) * 250 * time.Millisecond, Value: c.value(i)})
 			}
 			f := Level("memory", series, bounds)
 			require.Equal(t, !c.grows, f.OK(), "%v", f.Examples)
