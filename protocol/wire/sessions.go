@@ -141,6 +141,7 @@ type RefusedMessage struct {
 type EvictSession struct {
 	Connection uint64
 	Deleted    bool // the session has been deleted, so there is nothing to save
+	AwaitFlush bool // the sender uses [EvictSessionOK.Flushed], and waits long enough for it
 }
 
 // EvictSessionOK is the response to [EvictSession].
@@ -296,6 +297,7 @@ func (m *RefusedMessage) fields(c *mpack.Codec) {
 func (m *EvictSession) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Connection)
 	c.Bool(&m.Deleted)
+	c.Bool(&m.AwaitFlush)
 }
 
 func (m *EvictSessionOK) fields(c *mpack.Codec) {

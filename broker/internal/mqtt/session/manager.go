@@ -150,7 +150,10 @@ func (s *Session) attach(ctx context.Context, open wire.SessionOpen) (*wire.Sess
 
 // Evict ends a connection, and waits until its session is saved, for at most evictTimeout. It reports whether the client
 // had disconnected or was sent away for maintenance, so that a successor that does not wait longer can still prevent the will.
-func (m *Manager) Evict(ctx context.Context, connection uint64) wire.EvictSessionOK {
+//
+// With awaitFlush, it then waits up to flushTimeout for the connection's last batch. An older broker does not ask for that,
+// and would give up before it learns about the will.
+func (m *Manager) Evict(ctx context.Context, connection uint64, awaitFlush bool) wire.EvictSessionOK {
 	s := m.find(connection)
 	if s == nil {
 		return wire.EvictSessionOK{}
@@ -161,7 +164,11 @@ func (m *Manager) Evict(ctx context.Context, connection uint64) wire.EvictSessio
 	case <-time.After(evictTimeout):
 	case <-ctx.Done():
 	}
-	flushed := s.lease.Close(ctx, flushTimeout)
+	var timeout time.Duration
+	if awaitFlush {
+		timeout = flushTimeout
+	}
+	flushed := s.lease.Close(ctx, timeout)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return wire.EvictSessionOK{DiscardWill: s.discardWill || s.graceSeconds > 0, Flushed: flushed}

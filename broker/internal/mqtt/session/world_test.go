@@ -117,6 +117,7 @@ type edge struct {
 	*backend.Backend
 	w    *world
 	dead atomic.Bool
+	old  bool // it evicts connections as a release of level 8 does
 }
 
 type noPartitions struct{}
@@ -202,7 +203,17 @@ func (n network) AskBroker(ctx context.Context, to protocol.BrokerID, req *wire.
 	if n.cut() || other.dead.Load() {
 		return nil, protocol.ErrUnavailable
 	}
-	return login(n.w.t, other.Backend, backend.Credentials{Relayed: true, RelayedAs: access.Brokers}).Do(ctx, req)
+	if n.from != nil && n.from.old && req.EvictSession != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, 1500*time.Millisecond)
+		defer cancel()
+		req.EvictSession.AwaitFlush = false
+	}
+	resp, err := login(n.w.t, other.Backend, backend.Credentials{Relayed: true, RelayedAs: access.Brokers}).Do(ctx, req)
+	if ctx.Err() != nil { // nobody waits for the response
+		return nil, ctx.Err()
+	}
+	return resp, err
 }
 
 type anyConn struct{}

@@ -143,12 +143,12 @@ func (s *Service) ServeEvict(ctx context.Context, r *wire.EvictSession) *wire.Ev
 		s.Manager.Deleted(r.Connection)
 		return &wire.EvictSessionOK{}
 	}
-	return new(s.Manager.Evict(ctx, r.Connection))
+	return new(s.Manager.Evict(ctx, r.Connection, r.AwaitFlush))
 }
 
 // evictSession ignores failures, because the coordinator then displaces the connection without its final state.
 func (s *Service) evictSession(ctx context.Context, on protocol.BrokerID, connection uint64) wire.EvictSessionOK {
-	resp, err := s.cfg.AskBroker(ctx, on, &wire.Request{EvictSession: &wire.EvictSession{Connection: connection}})
+	resp, err := s.cfg.AskBroker(ctx, on, &wire.Request{EvictSession: &wire.EvictSession{Connection: connection, AwaitFlush: true}})
 	if err != nil {
 		return wire.EvictSessionOK{}
 	}
