@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// fullBatchBytes keeps a batch small enough for a memtable. Pebble flushes a larger one separately.
+	// fullBatchBytes bounds the memory of a batch. Pebble flushes one that would fill half a memtable without copying it.
 	fullBatchBytes = 1 << 20
 	// rowBytes estimates what a row costs beside its key and value, in a memtable or on the disk.
 	rowBytes = 40
@@ -114,9 +114,6 @@ func (b *Batch) Commit() error {
 		err = b.pebble.Set(b.summaryKey, b.summary, nil)
 	}
 	size := int64(b.pebble.Len()) + int64(b.pebble.Count())*rowBytes
-	if err == nil {
-		err = s.limitMemTable(b.db, size)
-	}
 	if err == nil {
 		err = b.pebble.Commit(pebble.NoSync)
 	}

@@ -46,9 +46,8 @@ func (s *Store) capture(db *pebble.DB, index uint64) (*manifest, error) {
 		}
 		select {
 		case <-flushed:
-			s.pressure.unflushed = 0
 			if s.pressure.memTables > 0 { // The charge may include memtables that were waiting for a flush.
-				s.chargeMemTables(db.Metrics())
+				s.chargeMemTables(memTableGrowth(db.Metrics()))
 			}
 		case <-s.ctx.Done():
 		}

@@ -18,7 +18,7 @@
 //  3. No call waits for a flush or compaction after a failure.
 //  4. A bucket's deleted values leave all files with the next erasure (see eraser) and the checkpoint that follows it.
 //
-// Bounds: all stores of a broker share one cache, which includes the growth of memtables, Options.OpenFiles files, and
-// maxCompactions compactions that write compactionBytesPerSecond. Commits wait when a store's memtables reach maxMemTables times
-// memTableBytes. A store that is not in use closes its database, and then has no memtable, open file or goroutine.
+// Bounds: all stores of a broker share one cache, Options.OpenFiles files, and maxCompactions compactions that write
+// compactionBytesPerSecond. A store has two memtables of up to Shared.memTableBytes, and commits wait when slow flushes let
+// them reach maxBufferedBytes. A store that is not in use closes its database, and then has no memtable, open file or goroutine.
 package keystore

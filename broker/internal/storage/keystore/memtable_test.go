@@ -1,6 +1,7 @@
 package keystore
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,36 +18,76 @@ func fillInTurn(t testing.TB, writers []*writer, keys, size int) {
 	}
 }
 
-func TestMemTablesGrowOnlyWhileTheCacheHasRoom(t *testing.T) {
-	for cache, want := range map[int64]int{1 << 20: 512 << 10, 256 << 20: memTableBytes} {
-		shared, writers := NewShared(Options{CacheBytes: cache}), make([]*writer, 4)
-		for i := range writers {
-			writers[i] = newWriter(t, Config{FS: storefs.NewMem(), Dir: testDir, Shared: shared})
-		}
-		fillInTurn(t, writers, 3500, 1000)
-		for _, w := range writers {
-			require.NoError(t, w.checkpoint())
-			require.EqualValues(t, want, w.db.Metrics().MemTable.Size, "with a cache of %d bytes", cache)
-			require.NoError(t, w.View(verify))
-			require.NoError(t, w.Close())
-		}
-		require.Zero(t, shared.memTables.Load())
-		require.Zero(t, shared.busyStores.Load())
-	}
+// newSharingWriter returns the writer of an empty store in memory.
+func newSharingWriter(t *testing.T, shared *Shared) *writer {
+	return newWriter(t, Config{FS: storefs.NewMem(), Dir: testDir, Shared: shared})
 }
 
-func TestALateStoreGetsItsPartOfTheCache(t *testing.T) {
-	shared, growth := NewShared(Options{CacheBytes: 8 << 20}), int64(0)
-	for range 2 {
-		w := newWriter(t, Config{FS: storefs.NewMem(), Dir: testDir, Shared: shared})
-		fillInTurn(t, []*writer{w}, 6000, 1000)
+// The stores become busy one after another, and their commits are smaller or larger than a memtable.
+func TestMemTablesHaveTheSameLimitInEveryStore(t *testing.T) {
+	const limit, keys = 512 << 10, 1500
+	shared := NewShared(Options{CacheBytes: limit * memTableShare})
+	var writers []*writer
+	for _, perCommit := range []int{10, 100, 750, 10} {
+		w := newSharingWriter(t, shared)
+		for first := 0; first < keys; first += perCommit {
+			require.NoError(t, w.put(first, first+perCommit, 1000))
+		}
 		require.NoError(t, w.checkpoint())
-		size := int64(w.db.Metrics().MemTable.Size)
-		require.GreaterOrEqual(t, size, int64(2<<20))
-		growth += 2*size - baseMemTableBytes
-		require.Greater(t, shared.memTables.Load(), shared.opts.CacheBytes/2)
-		require.LessOrEqual(t, shared.memTables.Load(), growth, "flushed memtables are still charged")
+		require.EqualValues(t, limit, w.db.Metrics().MemTable.Size, "with %d keys in a commit", perCommit)
+		require.NoError(t, w.View(verify))
+		writers = append(writers, w)
 	}
+	require.Positive(t, shared.memTables.Load())
+	for _, w := range writers {
+		require.NoError(t, w.Close())
+	}
+	require.Zero(t, shared.memTables.Load())
+}
+
+func TestBusyStoresLeaveRoomForCachedBlocks(t *testing.T) {
+	shared := NewShared(Options{CacheBytes: 16 << 20})
+	reader := newSharingWriter(t, shared)
+	require.NoError(t, errors.Join(reader.put(0, 100, 1000), reader.checkpoint()))
+	for range 36 {
+		w := newSharingWriter(t, shared)
+		fillInTurn(t, []*writer{w}, 300, 1000)
+		require.NoError(t, w.checkpoint())
+	}
+	require.Greater(t, shared.memTables.Load(), shared.opts.CacheBytes)
+
+	require.NoError(t, reader.View(verify))
+	before := shared.blocks.Metrics()
+	require.NoError(t, reader.View(verify))
+	after := shared.blocks.Metrics()
+	require.Greater(t, after.Hits, before.Hits)
+	require.Equal(t, before.Misses, after.Misses)
+}
+
+func TestAStalledStoreLiftsTheThrottleOfTheOthers(t *testing.T) {
+	shared := NewShared(Options{CacheBytes: 1 << 20})
+	w, other := newSharingWriter(t, shared), newSharingWriter(t, shared)
+	slots := &schedulerClient{scheduler: &shared.scheduler, ctx: t.Context()}
+	for range maxCompactions {
+		granted, _ := slots.TrySchedule()
+		require.True(t, granted)
+	}
+	require.False(t, other.hasUrgentCompactions())
+
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 0; i <= maxSublevels && err == nil; i++ { // Each checkpoint adds a sublevel.
+			err = errors.Join(w.put(0, 100, 1000), w.checkpoint())
+		}
+		done <- err
+	}()
+	await(t, other.hasUrgentCompactions)
+	for range maxCompactions {
+		slots.Done()
+	}
+	require.NoError(t, <-done)
+	require.False(t, other.hasUrgentCompactions())
 }
 
 // BenchmarkManyStores fills 64 stores that share the default cache, on real files.

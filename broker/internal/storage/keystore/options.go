@@ -8,21 +8,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 )
 
-const (
-	// memTableBytes is the size to which the memtable of a busy store grows, from 256 KiB.
-	memTableBytes = 4 << 20
-	// baseMemTableBytes is what every open database takes: its first memtable, and one that Pebble keeps for reuse.
-	baseMemTableBytes = 512 << 10
-	// separateBytes is the size from which a value goes to a blob file.
-	separateBytes = 8 << 10
-)
+// separateBytes is the size from which a value goes to a blob file.
+const separateBytes = 8 << 10
 
 // pebbleOptions returns the settings of a database, apart from the caches.
 func (s *Store) pebbleOptions(fs *fileSystem) *pebble.Options {
 	o := &pebble.Options{
 		FS: fs, ReadOnly: s.readOnly, DisableWAL: true, Logger: logger{s},
 		FormatMajorVersion:  pebble.FormatValueSeparation, // changing it needs a new level, or brokers cannot be downgraded
-		MemTableSize:        memTableBytes,
+		MemTableSize:        uint64(s.shared.memTableBytes()),
 		MaxManifestFileSize: 64 << 10,
 		LBaseMaxBytes:       32 << 20,
 		TargetFileSizes:     [7]int64{4 << 20, 4 << 20, 4 << 20, 8 << 20, 16 << 20, 32 << 20, 32 << 20},

@@ -13,14 +13,14 @@ import (
 const (
 	fileCacheShards = 4
 
-	// compactionBytesPerSecond is lifted for a store whose writes would otherwise have to wait.
+	// compactionBytesPerSecond is lifted when writes would otherwise have to wait.
 	compactionBytesPerSecond = 64 << 20
 	throttlePiece            = 1 << 20
 )
 
 // Options tunes the stores of a broker. The zero value of a field means its default.
 type Options struct {
-	// CacheBytes is the memory for cached blocks and rows, and for the growth of memtables (see limitMemTable); default 64 MiB.
+	// CacheBytes is the memory for cached blocks and rows, of which memtables may take half; default 64 MiB.
 	CacheBytes int64
 	// OpenFiles bounds the files that stay open between reads; default 1024.
 	OpenFiles int
@@ -56,16 +56,15 @@ type Shared struct {
 	opts      Options
 	throttle  *rate.Limiter
 	scheduler scheduler
-	memTables atomic.Int64 // bytes, as the stores last reported them
+	memTables atomic.Int64 // bytes beyond baseMemTableBytes, as the stores last reported them
 	rowCaches atomic.Int64 // bytes
-	// busyStores counts the open databases that have been written enough to report their memtables.
-	busyStores atomic.Int64
+	stalled   atomic.Int64 // stores whose commit is waiting
 
-	mu      sync.Mutex
-	open    int      // databases; guarded by mu, like the following
-	credits []func() // each takes back what one database has added to blocks
-	blocks  *pebble.Cache
-	files   *pebble.FileCache
+	mu           sync.Mutex
+	open         int    // databases; guarded by mu, like the following
+	revokeCredit func() // takes back what updateCredit has added to blocks
+	blocks       *pebble.Cache
+	files        *pebble.FileCache
 }
 
 // NewShared returns the resources for the stores of one broker.
@@ -84,9 +83,9 @@ func (s *Shared) acquireCaches() (*pebble.Cache, *pebble.FileCache) {
 	defer s.mu.Unlock()
 	if s.open++; s.open == 1 {
 		s.blocks, s.files = pebble.NewCache(s.opts.CacheBytes-s.rowCacheLimit()), pebble.NewFileCache(fileCacheShards, s.opts.OpenFiles)
+		s.revokeCredit = func() {}
 	}
-	// Pebble subtracts memtables from the cache, so a few hundred nearly empty databases would leave nothing of it.
-	s.credits = append(s.credits, s.blocks.Reserve(-baseMemTableBytes))
+	s.updateCredit()
 	return s.blocks, s.files
 }
 
@@ -94,12 +93,28 @@ func (s *Shared) releaseCaches() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open--
-	s.credits[s.open]()
-	if s.credits = s.credits[:s.open]; s.open == 0 {
+	if s.updateCredit(); s.open == 0 {
 		s.files.Unref()
 		s.blocks.Unref()
 		s.blocks, s.files = nil, nil
 	}
+}
+
+func (s *Shared) addMemTables(bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.memTables.Add(bytes)
+	s.updateCredit()
+}
+
+// updateCredit enlarges the block cache by the memtables that must not displace blocks. Pebble subtracts all of them from
+// the cache, so a few busy databases or a few hundred nearly empty ones would leave nothing of it. The caller holds mu.
+func (s *Shared) updateCredit() {
+	// The credit has whole units, because Pebble panics when it releases one of a byte per shard.
+	excess := max(0, s.memTables.Load()-s.opts.CacheBytes/2) / baseMemTableBytes
+	revoke := s.revokeCredit
+	s.revokeCredit = s.blocks.Reserve(-(s.open + int(excess)) * baseMemTableBytes)
+	revoke()
 }
 
 // Used returns the bytes of cached blocks and rows, and of the growth of memtables.

@@ -61,7 +61,7 @@ type Store struct {
 	saved       *manifest // has no metadata, to save memory; nil before the first checkpoint
 
 	garbage atomic.Int64 // bytes that were deleted since space was last reclaimed; 0 only if all of them are erased
-	behind  atomic.Bool  // compactions must not be throttled
+	behind  atomic.Bool  // level 0 is halfway to stalling commits
 
 	unsaved atomic.Int64 // bytes committed since the last checkpoint
 
@@ -269,8 +269,8 @@ func (s *Store) closeDatabase() (err error) {
 	clear(s.snapshots)
 	err = errors.Join(err, s.db.Close())
 	s.db, s.fs, s.latest = nil, nil, nil
+	s.chargeMemTables(0)
 	s.shared.releaseCaches()
-	s.releaseMemTables()
 	s.recent.clear()
 	return err
 }

@@ -147,7 +147,7 @@ func (f *file) change(operation func() error) error {
 
 // Write implements vfs.File.
 func (f *file) Write(b []byte) (int, error) {
-	if f.throttled && !f.s.behind.Load() {
+	if f.throttled && !f.s.hasUrgentCompactions() {
 		for f.unpaid += len(b); f.unpaid >= throttlePiece; f.unpaid -= throttlePiece {
 			_ = f.s.shared.throttle.WaitN(f.s.ctx, throttlePiece) // it fails only if the store has
 		}
