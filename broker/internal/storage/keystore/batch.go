@@ -115,7 +115,11 @@ func (b *Batch) Commit() error {
 	}
 	size := int64(b.pebble.Len()) + int64(b.pebble.Count())*rowBytes
 	if err == nil {
+		// Pebble may flush a batch before it makes it visible. The flush drops the rows that the batch replaces, so a
+		// snapshot that was opened in between would have neither version.
+		s.mu.Lock()
 		err = b.pebble.Commit(pebble.NoSync)
+		s.mu.Unlock()
 	}
 	if err != nil {
 		return s.fail(err)
