@@ -46,6 +46,7 @@ func (s *Store) regulate(db *pebble.DB, committed int64) error {
 	p.unchecked = 0
 	m := db.Metrics()
 	if mustStall(m) {
+		s.chargeMemTables(memTableGrowth(m))
 		s.shared.stalled.Add(1)
 		defer s.shared.stalled.Add(-1)
 	}
@@ -67,8 +68,9 @@ func mustStall(m *pebble.Metrics) bool {
 // the slot of any other store's compaction.
 func (s *Store) hasUrgentCompactions() bool { return s.behind.Load() || s.shared.stalled.Load() > 0 }
 
+// memTableGrowth includes large batches that wait for a flush. Pebble subtracts those from ZombieSize, which then wraps.
 func memTableGrowth(m *pebble.Metrics) int64 {
-	return max(0, int64(m.MemTable.Size+m.MemTable.ZombieSize)-baseMemTableBytes)
+	return max(0, int64(m.MemTable.Size)+max(0, int64(m.MemTable.ZombieSize))-baseMemTableBytes)
 }
 
 // chargeMemTables sets the store's part of the shared total. The database's caches must not have been released.

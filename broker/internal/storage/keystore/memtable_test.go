@@ -2,8 +2,10 @@ package keystore
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
@@ -62,6 +64,22 @@ func TestBusyStoresLeaveRoomForCachedBlocks(t *testing.T) {
 	after := shared.blocks.Metrics()
 	require.Greater(t, after.Hits, before.Hits)
 	require.Equal(t, before.Misses, after.Misses)
+}
+
+func TestLargeBatchesAreChargedUntilTheyAreFlushed(t *testing.T) {
+	shared, diskResumes := NewShared(Options{}), make(chan struct{})
+	slow := storefs.Faulty(storefs.NewMem(), func(_ storefs.Op, name string) error {
+		if strings.HasSuffix(name, ".sst") {
+			<-diskResumes
+		}
+		return nil
+	})
+	w := newWriter(t, Config{FS: slow, Dir: testDir, Shared: shared})
+	assert.NoError(t, w.put(0, 6000, 1000))
+	assert.Greater(t, shared.memTables.Load(), int64(6000*1000))
+	close(diskResumes)
+	require.NoError(t, w.checkpoint())
+	require.LessOrEqual(t, shared.memTables.Load(), 2*shared.memTableBytes())
 }
 
 func TestAStalledStoreLiftsTheThrottleOfTheOthers(t *testing.T) {
