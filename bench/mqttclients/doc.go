@@ -14,5 +14,5 @@
 //
 // OPTIONS is the type options in JSON. A message is printed as
 // "message|TOPIC|QOS|RETAIN|USER PROPERTIES|CONTENT TYPE|RESPONSE TOPIC|CORRELATION DATA|FORMAT|EXPIRY|PAYLOAD", which
-// mosquitto_sub can do too. The programs keep their library's defaults, and so reconnect by themselves.
+// mosquitto_sub can do too. The programs keep their library's defaults for reconnecting.
 package mqttclients

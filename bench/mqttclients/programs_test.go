@@ -110,6 +110,8 @@ func mosquittoCommand(verb string, o options) []string {
 	add(o.Cert != "", "--cert", o.Cert, "--key", o.Key)
 	add(o.Token != "", "-u", "ignored", "-P", o.Token)
 	add(o.Persistent, "-c")
+	// After a reconnection, libmosquitto counts each repeated QoS 2 message twice, and exits if that exceeds its limit of 20.
+	add(verb == "subscribe" && o.Version == 5 && o.Persistent && o.QoS == 2, "-D", "connect", "receive-maximum", "65535")
 	add(o.Will != "", "--will-topic", o.Will, "--will-payload", o.ID, "--will-qos", fmt.Sprint(o.QoS))
 	add(o.Retain, "-r")
 	if p := o.Properties; p != nil {
