@@ -109,4 +109,4 @@ peer-mosquitto:
 	micromamba create -y -q -p $(abspath $(PEERS))/mosquitto --override-channels -c conda-forge mosquitto=2.0.20 || { rm -rf $(PEERS)/mosquitto; exit 1; }; }
 
 test-peers: ## test the drivers of the other systems against real clusters; run `make peers` first
-	TEST_PEERS=1 $(GO) test -count 1 -timeout 10m ./bench/driver/... ./bench/chaos/peers
+	TEST_PEERS=1 TRUNKBENCH_PEERS=$(abspath $(PEERS)) $(GO) test -count 1 -timeout 10m ./bench/driver/... ./bench/chaos/peers

@@ -35,9 +35,7 @@ func lay(ctx context.Context, t *testing.T, dir string) *bed {
 	if os.Getenv("TEST_PEERS") == "" {
 		t.Skip("Erlang nodes take a minute to start, longer beside other tests: make test-peers")
 	}
-	if err := (rabbitmq.Driver{}).Installed(); err != nil {
-		t.Skip(err)
-	}
+	require.NoError(t, rabbitmq.Driver{}.Installed())
 	sys, err := rabbitmq.Driver{}.Open(ctx, driver.Options{Nodes: 3, Dir: dir})
 	require.NoError(t, err)
 	b := &bed{t: t, sys: sys, sent: drivertest.Sender{Shape: drivertest.InTurn(3)}}
