@@ -32,6 +32,7 @@ type heartbeat struct {
 	// Only watchHeartbeats uses these.
 	packets           uint64 // at the last check
 	silent, frameless int    // checks since the last packet, and since the last frame
+	wasIdle           bool   // the client could use the long ping interval at the last tick
 }
 
 // watchHeartbeats ends the connections of which nothing was heard for long. One goroutine does it for all: a timer for each would wake an idle
@@ -53,7 +54,12 @@ func (s *Server) silent(resting bool) (lost []*conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.live {
-		if (resting || !c.idle()) && c.check(c.tc.Received(), c.stretch()) {
+		idle := c.idle()
+		if idle != c.wasIdle { // Silence that the other ping interval has allowed does not count.
+			c.wasIdle = idle
+			c.heard.Store(true)
+		}
+		if (resting || !idle) && c.check(c.tc.Received(), c.stretch()) {
 			lost = append(lost, c)
 		}
 	}
@@ -79,7 +85,7 @@ func (h *heartbeat) check(packets uint64, stretch int) bool {
 
 // stretch is how many times as long as usual the client may be silent.
 func (c *conn) stretch() int {
-	if c.idle() {
+	if c.wasIdle {
 		return 1
 	}
 	return 1 + int(c.stretched.Load())
@@ -108,7 +114,7 @@ func (c *conn) idle() bool {
 
 func (c *conn) dropSilent() {
 	lost := time.Duration(c.stretch()) * c.srv.cfg.Limits.HeartbeatLost
-	if c.idle() {
+	if c.wasIdle {
 		lost = max(lost, restLost)
 	}
 	c.srv.metrics.lost.Inc()
@@ -119,13 +125,11 @@ func (c *conn) dropSilent() {
 // trackConsumer counts a consume stream until the returned function is called. The failure of a consumer must be
 // detected quickly, and its metadata must not be paced.
 func (c *conn) trackConsumer() (left func()) {
-	c.heard.Store(true) // its pings come more often from now on
 	if c.consuming.Add(1) == 1 && !c.relayed {
 		c.srv.consumers.Add(1)
 	}
 	c.flushControl()
 	return func() {
-		c.heard.Store(true) // a silence that was allowed to it counts no more
 		if c.consuming.Add(-1) == 0 && !c.relayed {
 			c.srv.consumers.Add(-1)
 		}

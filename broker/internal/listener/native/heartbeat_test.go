@@ -66,3 +66,48 @@ func TestManyConsumersPingLess(t *testing.T) {
 		})
 	}
 }
+
+// watchedConn returns a server with one silent connection that may use the long ping interval.
+func watchedConn() (*Server, *conn) {
+	srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), Log: slog.New(slog.DiscardHandler)}, live: map[*conn]struct{}{}}
+	srv.metrics = newMetrics(prometheus.NewRegistry())
+	c := newConn(srv, &busyConn{})
+	c.features = []string{protocol.FeatureRest}
+	srv.addLive(c)
+	return srv, c
+}
+
+// A rebalance can end a dead consumer's streams one by one. That must not delay the handover of its other partitions.
+func TestEndedStreamDoesNotPostponeTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		srv, c := watchedConn()
+		lost := srv.cfg.Limits.HeartbeatLost
+		defer c.trackConsumer()()
+		time.AfterFunc(lost*3/4, c.trackConsumer())
+		began := time.Now()
+		srv.watchHeartbeats(c.ctx)
+		require.InDelta(t, lost, time.Since(began), float64(lost/silentChecks))
+	})
+}
+
+// Silence that was allowed under one ping interval does not count when the other one begins.
+func TestTimeoutRestartsWithPingInterval(t *testing.T) {
+	silence := func(srv *Server) (checks int) {
+		for checks < 100 && len(srv.silent(true)) == 0 {
+			checks++
+		}
+		return checks
+	}
+	srv, c := watchedConn()
+	c.stretched.Store(3)
+	for range silentChecks - 1 {
+		require.Empty(t, srv.silent(true))
+	}
+	left := c.trackConsumer()
+	require.Equal(t, 4*silentChecks, silence(srv), "after the first consume stream has opened")
+	for range 3 * silentChecks {
+		require.Empty(t, srv.silent(true))
+	}
+	left()
+	require.Equal(t, silentChecks, silence(srv), "after the last consume stream has ended")
+}
