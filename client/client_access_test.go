@@ -2,9 +2,11 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -189,6 +191,33 @@ func TestPublishersComeBackWithTheirRight(t *testing.T) {
 		_, err = named.Publish(ctx, record(0, 0))
 		require.ErrorIs(t, err, client.ErrPoisoned, "it does not know what the partition holds of it")
 		require.ErrorIs(t, err, client.ErrForbidden)
+	})
+}
+
+func TestConcurrentPublishersSeeARestoredRight(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc := start(t, fakebroker.Config{})
+		fc.CreateTopic("t", 3)
+		publish := wire.Rule{Role: protocol.RolePublish, Topics: "t"}
+		fc.Govern(publish)
+		ctx := within(t)
+		p, err := connect(t, fc).Producer(ctx, "t")
+		require.NoError(t, err)
+		fc.Govern()
+		waitFor(t, func() bool {
+			_, err := p.Publish(ctx, record(0, 0))
+			return errors.Is(err, client.ErrForbidden)
+		})
+		time.Sleep(2 * time.Second)
+		fc.Govern(publish)
+
+		errs := make([]error, 9)
+		var publishers sync.WaitGroup
+		for i := range errs {
+			publishers.Go(func() { _, errs[i] = p.Publish(ctx, record(i%3, i)) })
+		}
+		publishers.Wait()
+		require.NoError(t, errors.Join(errs...))
 	})
 }
 

@@ -209,7 +209,7 @@ func (p *Producer) failure(l *partitionProducer, err error) error {
 	switch {
 	case !errors.Is(err, ErrForbidden):
 	case p.cfg.name == "":
-		p.denial.Store(&publishDenial{err, time.Now().Add(denialTTL)})
+		p.denial.Store(newPublishDenial(err))
 	case l.isOpened():
 		return fmt.Errorf("%w: %w", ErrPoisoned, err)
 	}
@@ -524,46 +524,6 @@ func (p *Producer) ID() (protocol.ProducerID, protocol.ProducerEpoch) { return p
 
 // Partitions returns the topic's partition count as currently known to the producer.
 func (p *Producer) Partitions() int { return len(*p.partitions.Load()) }
-
-// denialTTL is how long a producer that has no right to publish refuses records by itself, before a broker is asked again: it may have got one.
-const denialTTL = time.Second
-
-// publishDenial records why an anonymous producer may not publish.
-type publishDenial struct {
-	err   error
-	until time.Time
-}
-
-// checkDenied returns why the producer may not publish now. When the denial expires, one caller checks again and
-// restarts the partition producers that have stopped.
-func (p *Producer) checkDenied(ctx context.Context) error {
-	b := p.denial.Load()
-	if b == nil {
-		return nil
-	}
-	next := &publishDenial{b.err, time.Now().Add(denialTTL)}
-	if time.Now().Before(b.until) || !p.denial.CompareAndSwap(b, next) {
-		return b.err
-	}
-	if _, err := p.c.cluster.Topic(ctx, p.topic); err != nil { // visible only with a permission; also loads its metadata
-		return p.c.explainNotFound(ctx, err, protocol.RolePublish, p.topic, "")
-	}
-	p.c.cluster.Release(p.topic)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed != nil || !p.denial.CompareAndSwap(next, nil) {
-		return nil
-	}
-	parts := append([]*partitionProducer(nil), *p.partitions.Load()...)
-	for i, l := range parts {
-		if errors.Is(l.reason(), ErrForbidden) {
-			parts[i] = newPartitionProducer(p, l.partition)
-			parts[i].id = randomID() // the old one's sequence has ended
-		}
-	}
-	p.partitions.Store(&parts)
-	return nil
-}
 
 // unreportedErrors counts the failures of records sent without a callback, until Flush or Close reports them.
 type unreportedErrors struct {
