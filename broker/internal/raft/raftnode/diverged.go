@@ -92,9 +92,11 @@ func (n *Node) noteOffers(batch *pb.MessageBatch) {
 
 // checkAcknowledgement finds a follower that acknowledges entries which the leader of that term has neither saved nor sent. A
 // follower answers with its commit index if that is ahead, and Raft would count it as a copy of entries that are yet to be written.
+//
+// A removed replica counts no copies. It leads no term although answerForRemoved sends in one, so a candidate may be ahead of it.
 func (n *Node) checkAcknowledgement(s *shard, m *pb.Message) (index uint64, reason string) {
 	term, sent := s.offered.get()
-	if m.Term != term || m.LogIndex <= sent {
+	if m.Term != term || m.LogIndex <= sent || s.removed.Load() {
 		return 0, ""
 	}
 	if _, last := (*s.log.Load()).GetRange(); m.LogIndex > last {

@@ -65,6 +65,19 @@ func TestAnAcknowledgementBeyondTheLogIsAConflict(t *testing.T) {
 	require.True(t, one.passes(ack(l.Term, last+1)), "a follower may save an entry before its leader does")
 }
 
+func TestACandidateMayBeAheadOfARemovedReplica(t *testing.T) {
+	c, g := newGuardedCluster(t)
+	one, two := c.start(1), c.start(2)
+	l, _ := c.elect(one)
+	c.acknowledged(one, two)
+	_, err := one.node.nh.RequestDeleteReplica(testShard, 1, c.membership(one).ConfigChangeID, soon)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return len(one.removed) == 1 }, soon, time.Millisecond)
+
+	one.passes(pb.Message{Type: pb.ReplicateResp, From: 2, Term: l.Term, LogIndex: 1000})
+	require.Zero(t, g.conflicts.Load())
+}
+
 func TestAnotherTermAtACommittedIndexIsAConflict(t *testing.T) {
 	c, g := newGuardedCluster(t)
 	one, two := c.start(1), c.start(2)
