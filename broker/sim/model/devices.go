@@ -70,6 +70,7 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 			switch a := t.message(e.Delivery); {
 			case b.Due > b.From: // It has waited for its delivery time, and must not hold back others.
 			case (t.precedes(b, a) || sentBefore(b, a)) && t.racesAcrossPartitions(b, a):
+			case t.inDifferentPartitions(a, b) && (t.ignoresGrowth(a) || t.ignoresGrowth(b)):
 			// A forced promotion has lost a, and so possibly the login with which its device withdrew the will.
 			case b.Will && sentBefore(b, a) && e.inDoubt && a.Outcome == Unknown:
 			// Retention had removed b when the device got a, and a promotion has since restored an earlier state.
@@ -102,9 +103,20 @@ func (t *topicChecker) replaysSkipped(e, d received, later []received) bool {
 // racesAcrossPartitions reports whether a producer sent b to another partition before a was acknowledged. Only MQTT
 // promises a publisher that these are stored in order.
 func (t *topicChecker) racesAcrossPartitions(a, b *Message) bool {
-	if a.Via == MQTT || a.To < b.From {
+	return a.Via != MQTT && a.To >= b.From && t.inDifferentPartitions(a, b)
+}
+
+// ignoresGrowth reports whether a Kafka producer that is older than an added partition sent m after all other clients had
+// learned of that partition. Kafka's protocol does not notify producers, which use the old partitions for minutes.
+func (t *topicChecker) ignoresGrowth(m *Message) bool {
+	if m.Via != Kafka || m.Sequence == 0 {
 		return false
 	}
+	first := t.Messages[slices.IndexFunc(t.Messages, func(o *Message) bool { return o.Sequence == m.Sequence })]
+	return slices.ContainsFunc(t.events(t.Name, Grown), func(e *Event) bool { return first.From <= e.To && e.To < m.From })
+}
+
+func (t *topicChecker) inDifferentPartitions(a, b *Message) bool {
 	first, second := t.storedAt(a), t.storedAt(b)
 	return first != nil && second != nil && first.Partition != second.Partition
 }

@@ -454,6 +454,29 @@ func TestDeviceOrderAfterARevocation(t *testing.T) {
 	}}})
 }
 
+func TestDeviceOrderWithAnOutdatedKafkaProducer(t *testing.T) {
+	for name, vary := range map[string]func(before, after *Message){
+		"the SDK":            func(before, after *Message) { before.Via, after.Via = Native, Native },
+		"a later producer":   func(_, after *Message) { after.Sequence = 2 },
+		"the same partition": func(_, after *Message) { after.Place.Partition = 1 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			check(t, []rule{{name: "device-reordered", tell: func(s *story, bad bool) {
+				s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
+				before := s.send(Message{Sequence: 1})
+				s.event(Event{Kind: Grown, Target: "acme.t", Value: 1}, time.Second)
+				s.now += time.Minute
+				moved, after := s.send(Message{}), s.send(Message{Sequence: 1})
+				moved.Place.Partition, before.Via, after.Via = 1, Kafka, Kafka
+				if bad {
+					vary(before, after)
+				}
+				s.consume(Device, "", before, after, moved)
+			}}})
+		})
+	}
+}
+
 func TestDeviceOrderAfterAnUnansweredPublish(t *testing.T) {
 	check(t, []rule{{name: "device-reordered", tell: func(s *story, bad bool) {
 		s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
