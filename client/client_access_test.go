@@ -194,23 +194,28 @@ func TestPublishersComeBackWithTheirRight(t *testing.T) {
 	})
 }
 
+// deniedProducer returns a producer of the topic t that lost its right to publish a while ago.
+func deniedProducer(t *testing.T, opts ...client.ProducerOption) (*fakebroker.Cluster, *client.Producer) {
+	fc := start(t, fakebroker.Config{})
+	fc.CreateTopic("t", 3)
+	fc.Govern(wire.Rule{Role: protocol.RolePublish, Topics: "t"})
+	ctx := within(t)
+	p, err := connect(t, fc).Producer(ctx, "t", opts...)
+	require.NoError(t, err)
+	fc.Govern()
+	waitFor(t, func() bool {
+		_, err := p.Publish(ctx, record(0, 0))
+		return errors.Is(err, client.ErrForbidden)
+	})
+	time.Sleep(2 * time.Second)
+	return fc, p
+}
+
 func TestConcurrentPublishersSeeARestoredRight(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		fc := start(t, fakebroker.Config{})
-		fc.CreateTopic("t", 3)
-		publish := wire.Rule{Role: protocol.RolePublish, Topics: "t"}
-		fc.Govern(publish)
+		fc, p := deniedProducer(t)
+		fc.Govern(wire.Rule{Role: protocol.RolePublish, Topics: "t"})
 		ctx := within(t)
-		p, err := connect(t, fc).Producer(ctx, "t")
-		require.NoError(t, err)
-		fc.Govern()
-		waitFor(t, func() bool {
-			_, err := p.Publish(ctx, record(0, 0))
-			return errors.Is(err, client.ErrForbidden)
-		})
-		time.Sleep(2 * time.Second)
-		fc.Govern(publish)
-
 		errs := make([]error, 9)
 		var publishers sync.WaitGroup
 		for i := range errs {
@@ -218,6 +223,19 @@ func TestConcurrentPublishersSeeARestoredRight(t *testing.T) {
 		}
 		publishers.Wait()
 		require.NoError(t, errors.Join(errs...))
+	})
+}
+
+func TestAnExpiredDenialDoesNotBlockSendInAnOutage(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, p := deniedProducer(t, client.WithDeliveryTimeout(time.Second))
+		for _, id := range []protocol.BrokerID{1, 2, 3} {
+			fc.Kill(id)
+		}
+		began, result := time.Now(), make(chan error, 1)
+		require.NoError(t, p.Send(within(t), record(0, 0), func(_ client.Receipt, err error) { result <- err }))
+		require.Zero(t, time.Since(began))
+		require.ErrorContains(t, <-result, "delivery timeout")
 	})
 }
 

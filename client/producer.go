@@ -209,7 +209,7 @@ func (p *Producer) failure(l *partitionProducer, err error) error {
 	switch {
 	case !errors.Is(err, ErrForbidden):
 	case p.cfg.name == "":
-		p.denial.Store(newPublishDenial(err))
+		p.denial.Store(&publishDenial{err, time.Now().Add(denialTTL)})
 	case l.isOpened():
 		return fmt.Errorf("%w: %w", ErrPoisoned, err)
 	}
@@ -277,7 +277,7 @@ func (p *Producer) enqueue(ctx context.Context, r Record, c *pendingRecord) (*pa
 		p.c.hooks.recordSend(ctx, p.topic, c.record)
 		r = *c.record
 	}
-	if err := p.checkDenied(ctx); err != nil {
+	if err := p.checkDenied(); err != nil {
 		return nil, p.reject(c, 0, err)
 	}
 	parts := *p.partitions.Load()
