@@ -29,14 +29,14 @@ func (n *Node) answerForRemoved(batch *pb.MessageBatch) {
 		}
 		candidate, known := raftnet.ParseTarget(batch.SourceAddress)
 		commit, ok := n.lastCommitted(s)
-		if !known || !ok || m.LogIndex < commit.index || s.barrier.durablePart(commit.index) < commit.index {
+		if !known || !ok || m.LogIndex < commit.index || m.LogTerm < commit.term || s.barrier.durablePart(commit.index) < commit.index {
 			continue
 		}
 		if s.firstAsked.CompareAndSwap(nil, new(time.Now())) || time.Since(*s.firstAsked.Load()) < removedPatience {
 			continue
 		}
 		// Only leaders send Replicate, but one without entries is safe in any term: it changes no log, and Raft adopts
-		// its commit index only if the entry there matches.
+		// its commit index only if the entry there matches. The candidate takes the sender for the leader until it times out.
 		answer := pb.Message{
 			Type: pb.Replicate, ShardID: s.id, From: s.self, To: m.From, Term: m.Term,
 			LogIndex: commit.index, LogTerm: commit.term, Commit: commit.index,
@@ -58,9 +58,10 @@ func (n *Node) lastCommitted(s *shard) (entry logEnd, ok bool) {
 	if err != nil {
 		return logEnd{}, false
 	}
-	if e, ok := n.logs.entry(s.id, s.self, saved.State.Commit); ok {
-		return logEnd{index: e.Index, term: e.Term}, true
+	// The snapshot comes first, because the log may keep an entry at its index that was never committed.
+	if snapshot, err := n.logs.GetSnapshot(s.id, s.self); err != nil || snapshot.Index >= saved.State.Commit {
+		return logEnd{index: snapshot.Index, term: snapshot.Term}, err == nil
 	}
-	snapshot, err := n.logs.GetSnapshot(s.id, s.self)
-	return logEnd{index: snapshot.Index, term: snapshot.Term}, err == nil && snapshot.Index == saved.State.Commit
+	e, ok := n.logs.entry(s.id, s.self, saved.State.Commit)
+	return logEnd{index: e.Index, term: e.Term}, ok
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
@@ -34,6 +35,31 @@ func TestSurvivorOfTwoVotersMissesTheCommitOfTheRemoval(t *testing.T) {
 			require.Len(t, c.membership(survivor).Voters, 1)
 		})
 	}
+}
+
+func TestASnapshotSupersedesTheLogOfARemovedReplica(t *testing.T) {
+	c := newCluster(t)
+	one, two := c.start(1), c.start(2)
+	l, _ := c.elect(one)
+	c.acknowledged(one, two)
+	_, err := one.node.nh.RequestDeleteReplica(testShard, 1, c.membership(one).ConfigChangeID, soon)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return len(one.removed) == 1 }, soon, time.Millisecond)
+	s, _ := one.node.shard(testShard)
+	removal, ok := one.node.lastCommitted(s)
+	require.True(t, ok)
+
+	want := logEnd{index: removal.index + 1, term: l.Term + 1}
+	for _, u := range []pb.Update{
+		{EntriesToSave: []pb.Entry{{Index: want.index, Term: l.Term}, {Index: want.index + 1, Term: l.Term}}},
+		{State: pb.State{Term: want.term, Commit: want.index}, Snapshot: pb.Snapshot{ShardID: testShard, Index: want.index, Term: want.term}},
+	} {
+		u.ShardID, u.ReplicaID = testShard, 1
+		require.NoError(t, one.node.logs.ILogDB.SaveRaftState([]pb.Update{u}, 1))
+	}
+	got, ok := one.node.lastCommitted(s)
+	require.True(t, ok)
+	require.Equal(t, want, got)
 }
 
 func TestVotersStayPairedUntilTheLogMayPromoteALearner(t *testing.T) {
