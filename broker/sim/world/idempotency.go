@@ -27,6 +27,11 @@ func (c *call) publishTwice() error {
 			return err
 		}
 		r.Partition = &first.Partition // The topic may have grown.
-		return nc.PublishOnce(ctx, c.topic.Name, key, r).FirstErr()
+		second := nc.PublishOnce(ctx, c.topic.Name, key, r)[0]
+		if c.recreatedSince(m.From) && outcomeOf(second.Err) != model.Refused && second.TopicID != first.TopicID {
+			c.answer(model.Unknown, m) // The topic was replaced after it was described, and may have the repetition.
+			c.update(func() { m.Place = nil })
+		}
+		return second.Err
 	})
 }
