@@ -60,7 +60,8 @@ type connection struct {
 	ctx       context.Context // ends when the device no longer uses the connection
 	abandon   context.CancelCauseFunc
 	out       chan []byte
-	leaving   atomic.Bool // the device has sent DISCONNECT
+	leaving   atomic.Bool  // the device has sent DISCONNECT
+	lastSent  atomic.Int64 // when the device last sent a packet, as a time.Duration
 	began     time.Duration
 	will      *model.Message
 	awaited   map[uint16]chan packet.Packet // by packet ID; CONNACK and PINGRESP have 0
@@ -116,7 +117,16 @@ func (c *connection) close(cause error) {
 	c.socket.Close()
 }
 
-func (c *connection) send(p packet.Packet) { c.out <- p.Append(nil, c.version) }
+func (c *connection) send(p packet.Packet) {
+	c.lastSent.Store(int64(c.now()))
+	c.out <- p.Append(nil, c.version)
+}
+
+// keptByBroker reports whether the broker has no reason yet to end the connection, even if the device has abandoned it.
+func (c *connection) keptByBroker() bool {
+	silence := c.now() - time.Duration(c.lastSent.Load())
+	return c.ctx.Err() == nil || errors.Is(context.Cause(c.ctx), errLinkDead) && silence < keepAlive*time.Second*3/2
+}
 
 // exchange sends a packet, and returns a function that waits for the answer.
 func (c *connection) exchange(p packet.Packet) func(context.Context) (packet.Packet, error) {

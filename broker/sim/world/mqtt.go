@@ -51,9 +51,7 @@ func (c *call) resume(ctx context.Context, d *device, login packet.Login, will *
 	previous := d.conn
 	if previous != nil {
 		sameBroker := previous.socket.RemoteAddr().String() == c.brokerOf(d) // Each broker applies the quota of connections by itself.
-		c.update(func() {
-			c.record.Takeover = sameBroker && (previous.ctx.Err() == nil || errors.Is(context.Cause(previous.ctx), errLinkDead))
-		})
+		c.update(func() { c.record.Takeover = sameBroker && previous.keptByBroker() })
 		previous.abandon(errLinkDead)
 	}
 	if login.Clean {
