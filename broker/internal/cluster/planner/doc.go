@@ -20,9 +20,9 @@
 // it.
 //
 // If a move to a live broker fails, that replica avoids the broker for Limits.RepairAfter. After two failures in a row,
-// all replicas do (failedMoves). The first move that a full disk ends does not count as a failure. A broker in a crash
-// loop counts as dead: short runs do not end its downtime, and once its replicas are re-replicated, it gets none until
-// it has stayed up for a while (downtimes).
+// all replicas do (failedMoves). A move that a drain ends is no failure, nor is the first that a full disk ends. A
+// broker in a crash loop counts as dead: short runs do not end its downtime, and once its replicas are re-replicated,
+// it gets none until it has stayed up for a while (downtimes).
 //
 // The actions spread, balance and prefer pause while a broker is dead or has just returned, because the imbalance of a
 // restart corrects itself. Once all of a dead broker's replicas are re-replicated, balancing continues without it. Both

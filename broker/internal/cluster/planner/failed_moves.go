@@ -32,7 +32,8 @@ const maxFailureStreak = 2
 type attempt struct {
 	tp protocol.TopicPartition
 	moveTarget
-	full bool // the broker's disk was nearly full meanwhile
+	full     bool // the broker's disk was nearly full meanwhile
+	inactive bool // an operator drained or decommissioned the broker meanwhile
 }
 
 // moveTarget is a replica of a shard on a broker.
@@ -52,7 +53,7 @@ func newFailedMoves(l Limits) *failedMoves {
 func (t *failedMoves) begin(move uint64, a Action) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.open[move] = attempt{a.TP, moveTarget{a.Shard, a.Add}, false}
+	t.open[move] = attempt{tp: a.TP, moveTarget: moveTarget{a.Shard, a.Add}}
 }
 
 // observe takes in which moves are under way at now, and what became of those that are no more. Whoever is not fit explains why a move to it was
@@ -70,7 +71,13 @@ func (t *failedMoves) observe(now time.Time, im *meta.Image, fit, full func(prot
 		if p, _ := im.Placement(mv.TP); p.Reassignment != nil {
 			delete(t.open, mv.ID) // an operator may cancel it, which says nothing about its broker
 		} else if mv.Add.Broker != 0 {
-			next[mv.ID] = attempt{mv.TP, moveTarget{mv.Shard, mv.Add.Broker}, t.open[mv.ID].full || full != nil && full(mv.Add.Broker)}
+			before := t.open[mv.ID]
+			target, _ := im.Broker(mv.Add.Broker)
+			next[mv.ID] = attempt{
+				tp: mv.TP, moveTarget: moveTarget{mv.Shard, mv.Add.Broker},
+				full:     before.full || full != nil && full(mv.Add.Broker),
+				inactive: before.inactive || target.State != meta.Active,
+			}
 		}
 	}
 	for id, a := range t.open {
@@ -82,7 +89,7 @@ func (t *failedMoves) observe(now time.Time, im *meta.Image, fit, full func(prot
 				t.arrived[a.broker] = now
 			} else if a.full && t.excused[a.moveTarget].IsZero() {
 				t.excused[a.moveTarget] = now
-			} else if fit(a.broker) {
+			} else if fit(a.broker) && !a.inactive {
 				t.failed[a.moveTarget] = now
 			}
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -27,5 +28,24 @@ func TestAMoveThatAFullDiskEndsIsRetriedOnceWithoutDelay(t *testing.T) {
 		s.finish()
 		observe()
 		require.Equal(t, avoided, failures.failedBefore(move.Shard, 5))
+	}
+}
+
+func TestAMoveThatADrainEndsIsNoFailure(t *testing.T) {
+	s := cluster(t, 4, nowhere)
+	s.topic("calls", 12, 3)
+	s.register(5, "", false)
+	failures, now := newFailedMoves(testLimits), time.Now()
+	observe := func() { failures.observe(now, s.meta.Image(), func(protocol.BrokerID) bool { return true }, nil) }
+	for range 2 {
+		move := s.plan()[0]
+		s.set(5, meta.Drained)
+		observe()
+		require.Equal(t, Undo, s.plan()[0].Kind)
+		s.set(5, meta.Active)
+		observe()
+		s.finish()
+		observe()
+		require.False(t, failures.failedBefore(move.Shard, 5))
 	}
 }
