@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -146,7 +147,7 @@ func (g *watchGroup) merge(p protocol.Partition) {
 	merged.start()
 }
 
-// economise gives back as many streams as possible.
+// economise gives back as many streams as possible, and the filters of the watchers that have left.
 func (g *watchGroup) economise() {
 	g.scarce = true
 	for p, streams := range g.streams {
@@ -155,6 +156,8 @@ func (g *watchGroup) economise() {
 				for c := range s.cursors {
 					c.park()
 				}
+			} else if s.weight < s.openedWeight {
+				s.endSession(cluster.ErrMoved)
 			}
 		}
 		g.schedule(p)
