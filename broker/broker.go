@@ -298,6 +298,11 @@ func (b *Broker) Run(ctx context.Context) error {
 		} else {
 			b.log.Error("broker stops", "error", err)
 		}
+		if active := b.active.Load(); active != nil && errors.Is(err, ErrDecommissioned) {
+			if err := active.DeleteOwnReport(ctx); err != nil {
+				b.log.Warn("the decommissioned broker could not delete its report from the archive", "error", err)
+			}
+		}
 		return errors.Join(err, b.Close())
 	case <-ctx.Done():
 	}

@@ -47,3 +47,22 @@ func (a *Active) deleteRetiredReports(ctx context.Context) error {
 	}
 	return err
 }
+
+// DeleteOwnReport is called when this broker has been decommissioned, because those that remain may not reach the store.
+// It leaves the report of a new broker that has taken the ID.
+func (a *Active) DeleteOwnReport(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	own, timeline := a.cfg.newReport(), a.cfg.Meta.Image().Timeline
+	if timeline.ID == "" {
+		return nil
+	}
+	site, err := promotion.ReadSite(ctx, a.cfg.Archive, timeline.Site)
+	if err != nil {
+		return err
+	}
+	if r := site.Report(own.Broker); r.Serves != timeline.ID || r.DirID != own.DirID {
+		return nil
+	}
+	return promotion.Forget(ctx, a.cfg.Archive, timeline.Site, own.Broker)
+}
