@@ -66,7 +66,8 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 			earlier = append(earlier, d)
 			continue
 		}
-		for _, e := range earlier {
+		gotRetained := slices.IndexFunc(earlier, func(e received) bool { return e.Message == d.Message })
+		for j, e := range earlier {
 			switch a := t.message(e.Delivery); {
 			case b.Due > b.From: // It has waited for its delivery time, and must not hold back others.
 			case (t.precedes(b, a) || sentBefore(b, a)) && t.racesAcrossPartitions(b, a):
@@ -76,6 +77,8 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 			// Retention had removed b when the device got a, and a promotion has since restored an earlier state.
 			case e.by != d.by && t.InDoubt(e.Span) && t.mayBeRemoved(b, e.From):
 			case e.by != d.by && e.inDoubt && t.mayBeOnTwoSites(a, b):
+			// The device got b as a retained message before a, and a promotion has restored a session that still owes it.
+			case e.by != d.by && e.inDoubt && gotRetained >= 0 && gotRetained < j:
 			case t.replaysSkipped(e, d, all[i+1:]):
 			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
 				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)

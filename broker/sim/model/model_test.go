@@ -477,6 +477,17 @@ func TestDeviceOrderWithAnOutdatedKafkaProducer(t *testing.T) {
 	}
 }
 
+func TestARestoredSessionRepeatsWhatItGotAsRetained(t *testing.T) {
+	check(t, []rule{{name: "device-reordered", tell: func(s *story, bad bool) {
+		s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
+		restored, lost := s.send(Message{Retain: true}), s.send(Message{})
+		before := s.consume(Device, "", choose(bad, []*Message{lost}, []*Message{restored, lost})...)
+		before.Deliveries[0].Retained = !bad
+		s.restore(lost.From, restored)
+		s.consume(Device, "", restored)
+	}}})
+}
+
 func TestDeviceOrderAfterAnUnansweredPublish(t *testing.T) {
 	check(t, []rule{{name: "device-reordered", tell: func(s *story, bad bool) {
 		s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
