@@ -200,7 +200,7 @@ func deniedProducer(t *testing.T, opts ...client.ProducerOption) (*fakebroker.Cl
 	fc.CreateTopic("t", 3)
 	fc.Govern(wire.Rule{Role: protocol.RolePublish, Topics: "t"})
 	ctx := within(t)
-	p, err := connect(t, fc).Producer(ctx, "t", opts...)
+	p, err := connect(t, fc, client.WithRequestTimeout(10*time.Second)).Producer(ctx, "t", opts...)
 	require.NoError(t, err)
 	fc.Govern()
 	waitFor(t, func() bool {
@@ -236,6 +236,24 @@ func TestAnExpiredDenialDoesNotBlockSendInAnOutage(t *testing.T) {
 		require.NoError(t, p.Send(within(t), record(0, 0), func(_ client.Receipt, err error) { result <- err }))
 		require.Zero(t, time.Since(began))
 		require.ErrorContains(t, <-result, "delivery timeout")
+	})
+}
+
+func TestADeniedProducerSurvivesAnOutageBeyondTheRequestTimeout(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, p := deniedProducer(t)
+		brokers := []protocol.BrokerID{1, 2, 3}
+		for _, id := range brokers {
+			fc.Kill(id)
+		}
+		result := make(chan error, 1)
+		require.NoError(t, p.Send(t.Context(), record(0, 0), func(_ client.Receipt, err error) { result <- err }))
+		time.Sleep(30 * time.Second)
+		fc.Govern(wire.Rule{Role: protocol.RolePublish, Topics: "t"})
+		for _, id := range brokers {
+			require.NoError(t, fc.Restart(id))
+		}
+		require.NoError(t, <-result)
 	})
 }
 

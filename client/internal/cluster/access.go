@@ -25,18 +25,31 @@ func (c *Cluster) Denied(ctx context.Context, may *wire.ExplainAccess) error {
 	return protocol.Errorf(protocol.CodeForbidden, "%s", resp.ExplainAccess.Reason)
 }
 
-// ExplainMissing says why a topic is not there any more that somebody uses: it was deleted, or a right to it was taken away. It returns nil if the topic
-// is there after all, since the right was given back.
+// ExplainMissing says why a topic in use has disappeared: it was deleted, or a right to it was revoked. It returns nil if
+// the right has been restored. Its callers take any error as final, so it waits for the brokers to answer.
 func (c *Cluster) ExplainMissing(ctx context.Context, tp protocol.TopicPartition, may *wire.ExplainAccess) error {
+	var b backoff
+	for {
+		err := c.explainMissingOnce(ctx, tp, may)
+		if err == nil || terminal(err) || c.ctx.Err() != nil || sleep(ctx, max(b.next(), firstDelay), c.ctx.Done()) != nil {
+			return err
+		}
+	}
+}
+
+func (c *Cluster) explainMissingOnce(ctx context.Context, tp protocol.TopicPartition, may *wire.ExplainAccess) error {
 	if may != nil {
 		if err := c.Denied(ctx, may); err != nil {
 			return err
 		}
-		if t, err := c.Topic(ctx, may.Topic); err == nil {
+		switch t, err := c.Topic(ctx, may.Topic); {
+		case err == nil:
 			c.Release(may.Topic)
 			if t.ID == tp.Topic && int(tp.Partition) < len(t.Partitions) {
 				return nil
 			}
+		case !terminal(err):
+			return err
 		}
 	}
 	return protocol.Errorf(protocol.CodeTopicNotFound, "partition %s was deleted", tp)
