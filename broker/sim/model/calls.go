@@ -36,6 +36,7 @@ const (
 	Forbidden    Failure = "forbidden"
 	NoTopic      Failure = "no topic"
 	NoPartition  Failure = "no partition"
+	NoLeader     Failure = "no leader"
 	Full         Failure = "limit"
 	TooLarge     Failure = "too large"
 	DiskFull     Failure = "disk full"
@@ -114,6 +115,8 @@ func (c *checker) explainsFailure(call *Call, topic string) bool {
 		return (call.Verb == "cancel" || call.Verb == "reschedule") && slices.ContainsFunc(c.events(topic, Grown), func(e *Event) bool {
 			return call.Partition >= e.Value && slices.ContainsFunc(c.doubts(), func(d doubt) bool { return d.overlaps(e.Span) && d.began < call.To })
 		})
+	case NoLeader: // A new partition may wait for a broker that is still starting, and Kafka's tools retry only briefly.
+		return c.during(call.Span, topic, Grown) && c.resizedDuring(call.Span)
 	case SnapshotLost: // Brokers may hand a partition over at any time.
 		return c.Brokers > 1
 	case BeyondEnd:

@@ -488,6 +488,19 @@ func TestARestoredSessionRepeatsWhatItGotAsRetained(t *testing.T) {
 	}}})
 }
 
+func TestAPartitionThatIsAddedDuringAJoinMayLackALeader(t *testing.T) {
+	check(t, []rule{{name: "call-failed", tell: func(s *story, bad bool) {
+		s.now += time.Minute
+		during := s.tick()
+		s.event(Event{Kind: Grown, Target: "acme.t", Value: 1}, 0)
+		if !bad {
+			s.event(Event{Kind: Rebalanced}, time.Second)
+		}
+		during.To = s.tick().To
+		s.Calls = []*Call{{Client: acme, Span: during, Verb: "kafka-read", Topic: "acme.t", Failure: NoLeader}}
+	}}})
+}
+
 func TestDeviceOrderAfterAnUnansweredPublish(t *testing.T) {
 	check(t, []rule{{name: "device-reordered", tell: func(s *story, bad bool) {
 		s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)

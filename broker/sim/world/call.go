@@ -204,6 +204,7 @@ var failures = []struct {
 	{model.SnapshotLost, []error{client.ErrSnapshotLost}},
 	{model.DiskFull, []error{code(protocol.CodeDiskReserve)}},
 	{model.FewBrokers, []error{code(protocol.CodeTooManyReplicas), kerr.InvalidReplicationFactor}},
+	{model.NoLeader, []error{kerr.LeaderNotAvailable}},
 }
 
 func classify(err error) model.Failure {
