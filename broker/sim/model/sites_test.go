@@ -94,6 +94,18 @@ func TestOrderWhileTwoSitesServe(t *testing.T) {
 	})
 }
 
+// readAfterCommit lets a subscriber commit a message while the old site is cut off, and another get it afterwards.
+func readAfterCommit(s *story) *Restore {
+	m := s.send(Message{})
+	r := s.restore(m.To+1, m)
+	first := s.consume(Subscriber, "audit", m)
+	first.Deliveries[0].Committed = first.To
+	r.Unreachable = Span{r.Target, s.tick().To}
+	s.tick()
+	s.consume(Subscriber, "audit", m)
+	return r
+}
+
 func TestRulesAfterAForcedPromotion(t *testing.T) {
 	bucket := Topic{Compacted: true}
 	check(t, []rule{
@@ -133,6 +145,14 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			first.Deliveries[0].Committed = first.To
 			s.restore(choose(bad, first.To+1, first.From), m)
 			s.consume(Subscriber, "audit", m)
+		}},
+		{name: "redelivered", tell: func(s *story, bad bool) { // The old site does not know the commits of the new one.
+			s.Lease = choose(bad, time.Second, 0)
+			readAfterCommit(s).Fenced = s.tick().To
+		}},
+		{name: "redelivered", tell: func(s *story, bad bool) {
+			r := readAfterCommit(s)
+			r.Fenced = choose(bad, r.Unreachable.To, s.tick().To)
 		}},
 		{name: "publisher-reordered", tell: func(s *story, bad bool) { // A will may follow only a message that is lost.
 			device := Client{App: "acme1", Tenant: "acme", Via: MQTT}

@@ -30,7 +30,8 @@ func (t *topicChecker) checkSubscription(group string, via Protocol) {
 			continue
 		}
 		moved := t.wasMoved(m, group, Replayed, Unsubscribed)
-		if earlier, ok := committed[m.ID]; ok && (earlier.Committed < d.by.From || earlier.by == d.by) && !moved {
+		if earlier, ok := committed[m.ID]; ok && (earlier.Committed < d.by.From || earlier.by == d.by) && !moved &&
+			!t.mayMissCommit(earlier, d) {
 			t.report("redelivered", "%v got %v, which was committed at %v", d.by, m, earlier.Committed)
 		}
 		if !seen[m.ID] && d.Place.Offset < highest[d.Place.Partition] && !moved && !t.mayUseOldSite(d, all[:i]) &&

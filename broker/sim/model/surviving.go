@@ -56,6 +56,14 @@ func (h *History) mayUseOldSite(d received, earlier []received) bool {
 	})
 }
 
+// mayMissCommit reports whether one member of a subscription may have committed on the new site what the old site then
+// delivered to another. Only a lease prevents that.
+func (h *History) mayMissCommit(commit, d received) bool {
+	return h.Lease == 0 && commit.by != d.by && slices.ContainsFunc(h.Restores, func(r *Restore) bool {
+		return !r.Drill && commit.Committed > r.Began && h.doubtsOf(r).split(Span{d.by.From, d.From})
+	})
+}
+
 // mayBeOnTwoSites reports whether only the old site may have stored one message, and only the new site another. No log
 // then has both messages, so they have no order. Only a lease prevents that.
 func (h *History) mayBeOnTwoSites(lost, other *Message) bool {
