@@ -70,9 +70,7 @@ func TestACandidateMayBeAheadOfARemovedReplica(t *testing.T) {
 	one, two := c.start(1), c.start(2)
 	l, _ := c.elect(one)
 	c.acknowledged(one, two)
-	_, err := one.node.nh.RequestDeleteReplica(testShard, 1, c.membership(one).ConfigChangeID, soon)
-	require.NoError(t, err)
-	require.Eventually(t, func() bool { return len(one.removed) == 1 }, soon, time.Millisecond)
+	c.removeFirst(one)
 
 	one.passes(pb.Message{Type: pb.ReplicateResp, From: 2, Term: l.Term, LogIndex: 1000})
 	require.Zero(t, g.conflicts.Load())

@@ -66,6 +66,14 @@ func (c *cluster) membership(b *testBroker) Membership {
 	return m
 }
 
+// removeFirst makes replica 1, which must lead, remove itself, and waits until it has applied that.
+func (c *cluster) removeFirst(one *testBroker) {
+	c.t.Helper()
+	_, err := one.node.nh.RequestDeleteReplica(testShard, 1, c.membership(one).ConfigChangeID, soon)
+	require.NoError(c.t, err)
+	require.Eventually(c.t, func() bool { return len(one.removed) == 1 }, soon, time.Millisecond)
+}
+
 // change makes a change until it is made, as whoever leads then.
 func (c *cluster) change(what string, made func(Membership) bool, step func(*testBroker, Membership) error) {
 	c.t.Helper()
