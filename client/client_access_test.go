@@ -197,10 +197,14 @@ func TestPublishersComeBackWithTheirRight(t *testing.T) {
 // deniedProducer returns a producer of the topic t that lost its right to publish a while ago.
 func deniedProducer(t *testing.T, opts ...client.ProducerOption) (*fakebroker.Cluster, *client.Producer) {
 	fc := start(t, fakebroker.Config{})
+	return fc, denyProducer(t, fc, connect(t, fc, client.WithRequestTimeout(10*time.Second)), opts...)
+}
+
+func denyProducer(t *testing.T, fc *fakebroker.Cluster, c *client.Client, opts ...client.ProducerOption) *client.Producer {
 	fc.CreateTopic("t", 3)
 	fc.Govern(wire.Rule{Role: protocol.RolePublish, Topics: "t"})
 	ctx := within(t)
-	p, err := connect(t, fc, client.WithRequestTimeout(10*time.Second)).Producer(ctx, "t", opts...)
+	p, err := c.Producer(ctx, "t", opts...)
 	require.NoError(t, err)
 	fc.Govern()
 	waitFor(t, func() bool {
@@ -208,7 +212,7 @@ func deniedProducer(t *testing.T, opts ...client.ProducerOption) (*fakebroker.Cl
 		return errors.Is(err, client.ErrForbidden)
 	})
 	time.Sleep(2 * time.Second)
-	return fc, p
+	return p
 }
 
 func TestConcurrentPublishersSeeARestoredRight(t *testing.T) {
@@ -253,6 +257,25 @@ func TestADeniedProducerSurvivesAnOutageBeyondTheRequestTimeout(t *testing.T) {
 		for _, id := range brokers {
 			require.NoError(t, fc.Restart(id))
 		}
+		require.NoError(t, <-result)
+	})
+}
+
+func TestADeniedProducerSurvivesARevokedTokenBeyondTheRequestTimeout(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, file := start(t, fakebroker.Config{}), filepath.Join(t.TempDir(), "token")
+		require.NoError(t, os.WriteFile(file, []byte("old\n"), 0o600))
+		fc.Admit("old")
+		p := denyProducer(t, fc, connect(t, fc, client.WithTokenFile(file), client.WithRequestTimeout(10*time.Second)))
+		fc.Admit("new")
+		result := make(chan error, 1)
+		require.NoError(t, p.Send(t.Context(), record(0, 0), func(_ client.Receipt, err error) { result <- err }))
+		time.Sleep(20 * time.Second)
+		brief, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.ErrorIs(t, p.Flush(brief), client.ErrUnauthorized, "the error says why the producer waits")
+		fc.Govern(wire.Rule{Role: protocol.RolePublish, Topics: "t"})
+		require.NoError(t, os.WriteFile(file, []byte("new\n"), 0o600))
 		require.NoError(t, <-result)
 	})
 }

@@ -102,7 +102,7 @@ func (c *Client) followLeaders(
 		t, ok := image.TopicByID(id)
 		if !ok {
 			may := &wire.ExplainAccess{Role: protocol.RoleConsume, Topic: topic}
-			err := c.cluster.ExplainMissing(ctx, protocol.TopicPartition{Topic: id}, may)
+			err := c.cluster.ExplainMissing(ctx, protocol.TopicPartition{Topic: id}, may, nil)
 			switch {
 			case ctx.Err() != nil:
 				return nil

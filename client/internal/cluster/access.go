@@ -26,12 +26,21 @@ func (c *Cluster) Denied(ctx context.Context, may *wire.ExplainAccess) error {
 }
 
 // ExplainMissing says why a topic in use has disappeared: it was deleted, or a right to it was revoked. It returns nil if
-// the right has been restored. Its callers take any error as final, so it waits for the brokers to answer.
-func (c *Cluster) ExplainMissing(ctx context.Context, tp protocol.TopicPartition, may *wire.ExplainAccess) error {
+// the right has been restored. Its callers take any error as final, so it waits for the brokers to answer, and for a
+// revoked token to be replaced. It tells onWait, if that is set, why it waits.
+func (c *Cluster) ExplainMissing(ctx context.Context, tp protocol.TopicPartition, may *wire.ExplainAccess, onWait func(error)) error {
 	var b backoff
 	for {
 		err := c.explainMissingOnce(ctx, tp, may)
-		if err == nil || terminal(err) || c.ctx.Err() != nil || sleep(ctx, max(b.next(), firstDelay), c.ctx.Done()) != nil {
+		// A timeout wraps the error of its last attempt, which may look final.
+		final := terminal(err) && !errors.Is(err, context.DeadlineExceeded) && !isUnauthorized(err)
+		if err == nil || final || ctx.Err() != nil || c.ctx.Err() != nil {
+			return err
+		}
+		if onWait != nil {
+			onWait(err)
+		}
+		if sleep(ctx, max(b.next(), firstDelay), c.ctx.Done()) != nil {
 			return err
 		}
 	}
@@ -48,7 +57,7 @@ func (c *Cluster) explainMissingOnce(ctx context.Context, tp protocol.TopicParti
 			if t.ID == tp.Topic && int(tp.Partition) < len(t.Partitions) {
 				return nil
 			}
-		case !terminal(err):
+		case !errors.Is(err, protocol.ErrTopicNotFound):
 			return err
 		}
 	}

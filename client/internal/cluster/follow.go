@@ -198,7 +198,7 @@ func (c *Cluster) await(ctx context.Context, f *Follow) (*conn.Conn, Leader, <-c
 	for {
 		l, changed := c.Leader(f.Partition)
 		if image, _ := c.Image(); f.gone(image) { // one that is deleted after this look closes changed
-			if err := c.ExplainMissing(ctx, f.Partition, f.May); err != nil {
+			if err := c.ExplainMissing(ctx, f.Partition, f.May, f.OnWait); err != nil {
 				return nil, Leader{}, nil, err
 			}
 			continue

@@ -19,7 +19,7 @@ func (c *Cluster) DoOnLeader(ctx context.Context, tp protocol.TopicPartition, re
 	for {
 		image, _ := c.Image()
 		if _, ok := image.TopicByID(tp.Topic); !ok {
-			return nil, c.ExplainMissing(ctx, tp, nil)
+			return nil, c.ExplainMissing(ctx, tp, nil, nil)
 		}
 		l, moved := c.Leader(tp)
 		resp, err := c.tryLeader(ctx, l.Broker, moved, req)
