@@ -154,6 +154,12 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			r := readAfterCommit(s)
 			r.Fenced = choose(bad, r.Unreachable.To, s.tick().To)
 		}},
+		{name: "redelivered", tell: func(s *story, bad bool) { // The old site cannot deliver what only the new one has.
+			r := readAfterCommit(s)
+			if r.Fenced = s.tick().To; bad {
+				s.Messages[0].Span, r.Scans[0].Deliveries = Span{r.Began + 1, r.Began + 2}, nil
+			}
+		}},
 		{name: "publisher-reordered", tell: func(s *story, bad bool) { // A will may follow only a message that is lost.
 			device := Client{App: "acme1", Tenant: "acme", Via: MQTT}
 			s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)

@@ -22,7 +22,7 @@ func (t *topicChecker) checkSubscriptions() {
 
 func (t *topicChecker) checkSubscription(group string, via Protocol) {
 	all := t.deliveries(inGroup(group))
-	seen, committed, highest := map[int]bool{}, map[int]received{}, map[int]int64{}
+	seen, committed, highest := map[int]bool{}, map[int][]received{}, map[int]int64{}
 	for i, d := range all {
 		m := t.message(d.Delivery)
 		if m == nil || d.by.From < t.born {
@@ -30,17 +30,19 @@ func (t *topicChecker) checkSubscription(group string, via Protocol) {
 			continue
 		}
 		moved := t.wasMoved(m, group, Replayed, Unsubscribed)
-		if earlier, ok := committed[m.ID]; ok && (earlier.Committed < d.by.From || earlier.by == d.by) && !moved &&
-			!t.mayMissCommit(earlier, d) {
-			t.report("redelivered", "%v got %v, which was committed at %v", d.by, m, earlier.Committed)
+		for _, earlier := range committed[m.ID] {
+			if (earlier.Committed < d.by.From || earlier.by == d.by) && !moved && !t.mayMissCommit(m, earlier, d, all[:i]) {
+				t.report("redelivered", "%v got %v, which was committed at %v", d.by, m, earlier.Committed)
+				break
+			}
 		}
 		if !seen[m.ID] && d.Place.Offset < highest[d.Place.Partition] && !moved && !t.mayUseOldSite(d, all[:i]) &&
 			!(t.InDoubt(Span{m.From, d.From}) && t.mayMiss(m, group, via, d.From)) { // Its removal may have been lost.
 			t.report("reordered", "%v first got %v after offset %d", d.by, m, highest[d.Place.Partition])
 		}
 		seen[m.ID], highest[d.Place.Partition] = true, max(d.Place.Offset, highest[d.Place.Partition])
-		if _, ok := committed[m.ID]; d.Committed > 0 && !ok {
-			committed[m.ID] = d
+		if d.Committed > 0 {
+			committed[m.ID] = append(committed[m.ID], d)
 		}
 	}
 	for _, m := range t.accepted() {

@@ -58,9 +58,15 @@ func (h *History) mayUseOldSite(d received, earlier []received) bool {
 
 // mayMissCommit reports whether one member of a subscription may have committed on the new site what the old site then
 // delivered to another. Only a lease prevents that.
-func (h *History) mayMissCommit(commit, d received) bool {
+func (h *History) mayMissCommit(m *Message, commit, d received, earlier []received) bool {
 	return h.Lease == 0 && commit.by != d.by && slices.ContainsFunc(h.Restores, func(r *Restore) bool {
-		return !r.Drill && commit.Committed > r.Began && h.doubtsOf(r).split(Span{d.by.From, d.From})
+		away, all := r.Unreachable, h.doubtsOf(r)
+		oldSiteHasIt := m.From < away.From || all.cover(m.Span)
+		// A native client never returns from the new site.
+		hasLeft := d.by.Via == Native && d.by.From > away.From && slices.ContainsFunc(earlier, func(e received) bool {
+			return e.by == d.by && e.From < away.To
+		})
+		return !r.Drill && commit.Committed > r.Began && all.split(Span{d.by.From, d.From}) && oldSiteHasIt && !hasLeft
 	})
 }
 
