@@ -111,10 +111,8 @@ func (c *checker) explainsFailure(call *Call, topic string) bool {
 		return !call.Final && slices.ContainsFunc(c.events(topic, Recreated), func(e *Event) bool {
 			return e.From < call.From && (!c.Calm(e.Span) || c.hindered(call.Client, topic, e.Span))
 		})
-	case NoPartition: // A message ID names its partition, whose addition a forced promotion may have undone.
-		return (call.Verb == "cancel" || call.Verb == "reschedule") && slices.ContainsFunc(c.events(topic, Grown), func(e *Event) bool {
-			return call.Partition >= e.Value && slices.ContainsFunc(c.doubts(), func(d doubt) bool { return d.overlaps(e.Span) && d.began < call.To })
-		})
+	case NoPartition:
+		return c.mayUseLostPartition(call, topic)
 	case NoLeader: // A new partition may wait for a broker that is still starting, and Kafka's tools retry only briefly.
 		return c.during(call.Span, topic, Grown) && c.resizedDuring(call.Span)
 	case SnapshotLost: // Brokers may hand a partition over at any time.
@@ -148,6 +146,18 @@ func (c *checker) explainsFailure(call *Call, topic string) bool {
 		return c.during(call.Span, call.Tenant, ConnectionQuota) && !call.Takeover
 	}
 	return false
+}
+
+// mayUseLostPartition reports whether a call may name a partition whose addition a forced promotion has undone. A
+// message ID names its partition, and a stream processor uses all that it has found on the old site.
+func (c *checker) mayUseLostPartition(call *Call, topic string) bool {
+	return slices.ContainsFunc(c.events(topic, Grown), func(e *Event) bool {
+		return slices.ContainsFunc(c.doubts(), func(d doubt) bool {
+			names := (call.Verb == "cancel" || call.Verb == "reschedule") && call.Partition >= e.Value ||
+				slices.Contains(streamProcessors, call.Verb) && call.From < d.To+propagation
+			return names && d.overlaps(e.Span) && d.began < call.To
+		})
+	})
 }
 
 // refusesDevice reports whether the brokers may have closed a device's connection during a span.

@@ -197,6 +197,13 @@ func TestRulesAfterAForcedPromotion(t *testing.T) {
 			s.restore(0)
 			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: "cancel", Topic: "acme.t", Partition: choose[int64](bad, 0, 1), Failure: NoPartition}}
 		}},
+		{name: "call-failed", tell: func(s *story, bad bool) { // A later processor never knew the lost partition.
+			s.now += time.Minute // The creation of the topic is beyond doubt.
+			s.event(Event{Kind: Grown, Target: "acme.t", Value: 1}, 0)
+			s.restore(0)
+			s.now += choose(bad, time.Minute, 0)
+			s.Calls = []*Call{{Client: acme, Span: s.tick(), Verb: Count, Topic: "acme.t", Failure: NoPartition}}
+		}},
 		{name: "device-reordered", tell: func(s *story, bad bool) { // A rewind brings back what retention had removed.
 			s.topic.Settings[0].Retention = choose(bad, 0, time.Millisecond)
 			s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
