@@ -205,7 +205,7 @@ func (b *Bucket) spawn(f func()) bool {
 	return true
 }
 
-func (b *Bucket) partitions() int { return min(len(*b.producer.partitions.Load()), len(b.seen)) }
+func (b *Bucket) partitions() int { return min(b.producer.Partitions(), len(b.seen)) }
 
 // mostPartitions returns how many partitions a compacted topic can come to have. Finalising an upgrade can give log
 // compaction to one with Kafka's partitioner.

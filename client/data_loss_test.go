@@ -138,6 +138,29 @@ func TestLostTopicsAndPartitionsAreNotFound(t *testing.T) {
 	})
 }
 
+func TestAProducerPlacesKeysAmongThePartitionsThatARecoveryHasLeft(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newLostTail(t)
+		publishKeys := func(partitions int) {
+			time.Sleep(time.Second)
+			require.Equal(t, partitions, l.p.Partitions())
+			for i := range 10 {
+				receipt, err := l.p.Publish(within(t), client.Record{Key: value(i), Value: value(i)})
+				require.NoError(t, err)
+				require.EqualValues(t, client.HashPartition(value(i), partitions), receipt.Partition)
+			}
+		}
+		l.fc.AddPartitions("t", 2)
+		publishKeys(2)
+		l.restoreAndPublish(t)
+		publishKeys(1)
+		_, err := l.p.Publish(within(t), record(1, 0))
+		require.ErrorIs(t, err, client.ErrTopicNotFound)
+		l.fc.AddPartitions("t", 2)
+		publishKeys(2)
+	})
+}
+
 // In pulsar#22926, the markers of replication counted as backlog.
 func TestLagAndShiftsDoNotCountAGap(t *testing.T) {
 	simulate(t, func(t *testing.T) {

@@ -46,6 +46,8 @@ type Producer struct {
 	classes    atomic.Uint32                        // a bit for each class that has been published
 	denial     atomic.Pointer[publishDenial]        // nil unless an anonymous producer may not publish
 	partitions atomic.Pointer[[]*partitionProducer] // index is the partition; replaced as a whole under mu
+	// count is how many partitions the topic has. It is below len(partitions) if a recovery has removed some.
+	count atomic.Int32
 
 	mu     sync.Mutex    // guards the following, and the start of parts
 	closed chan struct{} // not nil once Close has begun; closed when it is done
@@ -104,7 +106,9 @@ func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOpt
 	if !c.register(p, topic) {
 		return nil, ErrClosed
 	}
-	p.grow(len(t.Partitions))
+	p.mu.Lock()
+	p.resize(len(t.Partitions))
+	p.mu.Unlock()
 	p.wg.Go(p.watchTopic)
 	if cfg.name != "" {
 		if err := p.openAll(ctx); err != nil {
@@ -122,26 +126,30 @@ func randomID() protocol.ProducerID {
 	return protocol.ProducerID(rand.Uint64()) &^ protocol.NamedProducerBit
 }
 
-// grow adds partition producers up to n. A named producer opens them immediately, so that its predecessor is fenced
-// everywhere; an anonymous one opens them on first use.
-func (p *Producer) grow(n int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var parts []*partitionProducer
-	if old := p.partitions.Load(); old != nil {
-		parts = append(parts, *old...)
-	}
-	if len(parts) >= n {
+// resize makes the producer choose among n partitions. A named producer opens new ones immediately, so that its
+// predecessor is fenced everywhere; an anonymous one opens them on first use. Called with mu held.
+func (p *Producer) resize(n int) {
+	count := p.Partitions()
+	if n == count {
 		return
 	}
-	for i := len(parts); i < n; i++ {
-		l := newPartitionProducer(p, protocol.Partition(i))
-		parts = append(parts, l)
+	var parts []*partitionProducer
+	if old := p.partitions.Load(); old != nil {
+		parts = slices.Clone(*old)
+	}
+	for i := count; i < n; i++ {
+		switch {
+		case i == len(parts):
+			parts = append(parts, newPartitionProducer(p, protocol.Partition(i)))
+		case errors.Is(parts[i].reason(), ErrTopicNotFound): // A recovery had removed the partition.
+			parts[i] = newPartitionProducer(p, protocol.Partition(i))
+		}
 		if p.cfg.name != "" {
-			p.start(l)
+			p.start(parts[i])
 		}
 	}
 	p.partitions.Store(&parts)
+	p.count.Store(int32(n))
 }
 
 // start runs a partition producer unless it is already running. Called with mu held.
@@ -190,9 +198,11 @@ func (p *Producer) watchTopic() {
 
 // refreshPartitions takes over how many partitions there are by now.
 func (p *Producer) refreshPartitions() {
+	p.mu.Lock() // An older image must not overtake a newer one.
+	defer p.mu.Unlock()
 	image, _ := p.c.cluster.Image()
 	if t, ok := image.TopicByID(p.topicID); ok {
-		p.grow(len(t.Partitions))
+		p.resize(len(t.Partitions))
 	}
 }
 
@@ -280,8 +290,9 @@ func (p *Producer) enqueue(ctx context.Context, r Record, c *pendingRecord) (*pa
 	if err := p.checkDenied(); err != nil {
 		return nil, p.reject(c, 0, err)
 	}
-	parts := *p.partitions.Load()
-	if r.Partition != nil && int64(*r.Partition) >= int64(len(parts)) {
+	count := p.Partitions() // The list is stored before the count, so it is long enough.
+	parts := (*p.partitions.Load())[:count]
+	if r.Partition != nil && int64(*r.Partition) >= int64(count) {
 		p.refreshPartitions() // the partition may just have been added
 		parts = *p.partitions.Load()
 	}
@@ -523,7 +534,7 @@ func (p *Producer) NextSequence(partition protocol.Partition) protocol.Sequence 
 func (p *Producer) ID() (protocol.ProducerID, protocol.ProducerEpoch) { return p.id, p.epoch }
 
 // Partitions returns the topic's partition count as currently known to the producer.
-func (p *Producer) Partitions() int { return len(*p.partitions.Load()) }
+func (p *Producer) Partitions() int { return int(p.count.Load()) }
 
 // unreportedErrors counts the failures of records sent without a callback, until Flush or Close reports them.
 type unreportedErrors struct {

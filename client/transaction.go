@@ -141,7 +141,7 @@ func (t *Transaction) producerOf(topic string) (*Producer, error) {
 		t.c.dropProducer(t.ctx, topic, p)
 		return t.c.producerOf(t.ctx, topic)
 	}
-	if len(info.Partitions) > p.Partitions() {
+	if len(info.Partitions) != p.Partitions() {
 		p.refreshPartitions()
 	}
 	return p, nil
