@@ -79,6 +79,7 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 			case e.by != d.by && e.inDoubt && t.mayBeOnTwoSites(a, b):
 			// The device got b as a retained message before a, and a promotion has restored a session that still owes it.
 			case e.by != d.by && e.inDoubt && gotRetained >= 0 && gotRetained < j:
+			case e.by != d.by && t.restoresSubscription(e):
 			case t.replaysSkipped(e, d, all[i+1:]):
 			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
 				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)
@@ -90,6 +91,16 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 		}
 		first[b.ID], earlier = d, append(earlier, d)
 	}
+}
+
+// restoresSubscription reports whether a promotion may have undone both a delivery and the end of an earlier
+// subscription of its device. That subscription then still owes the messages that the device had given up.
+func (t *topicChecker) restoresSubscription(e received) bool {
+	return slices.ContainsFunc(t.Subscriptions, func(s *DeviceSubscription) bool {
+		return s.App == e.by.App && s.Topic == t.Name && s.To <= e.From && slices.ContainsFunc(t.doubts(), func(d doubt) bool {
+			return d.overlaps(Span{s.To, s.To + propagation}) && d.overlaps(e.Span)
+		})
+	})
 }
 
 // replaysSkipped reports whether a session may have skipped the message of d during a revocation, and has resumed from a

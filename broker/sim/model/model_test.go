@@ -488,6 +488,31 @@ func TestARestoredSessionRepeatsWhatItGotAsRetained(t *testing.T) {
 	}}})
 }
 
+func TestARestoredSubscriptionOwesWhatItsDeviceHadGivenUp(t *testing.T) {
+	check(t, []rule{{name: "device-reordered", tell: func(s *story, bad bool) {
+		s.event(Event{Kind: Filtered, Target: "acme.t", Group: "acme1/"}, 0)
+		subscribed, restored := s.tick(), s.send(Message{})
+		ended, lost := s.tick(), s.send(Message{})
+		device := s.consume(Device, "", lost).Client
+		s.Subscriptions = []*DeviceSubscription{{Client: device, Span: Span{subscribed.From, choose(bad, Never, ended.To)}, Topic: "acme.t"}}
+		s.restore(ended.From, restored)
+		s.consume(Device, "", restored)
+	}}})
+}
+
+func TestAProducerMayPlaceAKeyAmongLostPartitions(t *testing.T) {
+	check(t, []rule{{name: "wrong-state", tell: func(s *story, bad bool) {
+		a := s.send(Message{})
+		s.now += time.Minute
+		cut := s.tick().From
+		s.event(Event{Kind: Grown, Target: "acme.t", Value: 1}, 0)
+		s.restore(cut, a)
+		s.now += choose(bad, time.Minute, 0)
+		b := s.send(Message{})
+		s.Results = []Result{{"acme.t", Count, a.ID, "k", 1, false}, {"acme.t", Count, b.ID, "k", 1, false}}
+	}}})
+}
+
 func TestAPartitionThatIsAddedDuringAJoinMayLackALeader(t *testing.T) {
 	check(t, []rule{{name: "call-failed", tell: func(s *story, bad bool) {
 		s.now += time.Minute

@@ -42,9 +42,20 @@ func (t *topicChecker) checkProcessors() {
 	}
 }
 
+// mayBePlacedAmongLostPartitions reports whether the new site may have stored a message whose producer still counted
+// the partitions that a promotion has lost. A processor takes that for the work of a custom partitioner.
+func (t *topicChecker) mayBePlacedAmongLostPartitions() bool {
+	return slices.ContainsFunc(t.doubts(), func(d doubt) bool {
+		return t.during(d.Span, t.Name, Grown) && slices.ContainsFunc(t.Messages, func(m *Message) bool {
+			return m.Topic == t.Name && m.overlaps(Span{d.began, d.To + propagation})
+		})
+	})
+}
+
 func (t *topicChecker) checkResults(group string, all []Result) {
 	seen, counts := map[int]bool{}, map[string][]int{}
 	startedOver := t.everMoved(group, StateDeleted) && t.everMoved(group, Replayed, Unsubscribed)
+	misplaced := t.mayBePlacedAmongLostPartitions()
 	for _, r := range all {
 		m := t.message(&Delivery{Message: r.Message})
 		switch {
@@ -58,7 +69,7 @@ func (t *topicChecker) checkResults(group string, all []Result) {
 		case r.Skipped && !m.Malformed && (group == Count || group == tally || !t.mayBeLate(m)):
 			t.report("input-skipped", "the processor %s skipped %v", group, m)
 		}
-		if seen[r.Message] = true; r.Count > 0 && !startedOver {
+		if seen[r.Message] = true; r.Count > 0 && !startedOver && !misplaced {
 			counts[r.Key] = append(counts[r.Key], r.Count)
 		}
 	}
