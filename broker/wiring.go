@@ -262,6 +262,7 @@ func (b *Broker) openController(context.Context) error {
 		return err
 	}
 	b.controller = c
+	b.net.Liveness().OnConnected(c.AnnounceAll)
 	b.attachRecovery()
 	b.comparer.started.Store(true)
 	b.onClose("controller", func() error { c.Close(); return nil })

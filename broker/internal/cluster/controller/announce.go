@@ -21,13 +21,14 @@ const fullRefresh = 60
 // announcements are the leaderships that were not broadcast yet, at most one per partition. Adding never blocks.
 type announcements struct {
 	ready chan struct{} // has a token when leaders is not empty
+	all   chan struct{} // has a token when all leaderships are to be broadcast
 
 	mu      sync.Mutex
 	leaders map[protocol.TopicPartition]wire.Leader // guarded by mu
 }
 
 func (a *announcements) init() {
-	a.ready = make(chan struct{}, 1)
+	a.ready, a.all = make(chan struct{}, 1), make(chan struct{}, 1)
 	a.leaders = make(map[protocol.TopicPartition]wire.Leader)
 }
 
@@ -46,6 +47,10 @@ func (a *announcements) take() []wire.Leader {
 	return out
 }
 
+// AnnounceAll broadcasts all leaderships without waiting for the next repetition. A broker that has joined or returned
+// needs them, because it would tell its clients that those partitions have no leader. AnnounceAll never blocks.
+func (c *Controller) AnnounceAll() { wait.Signal(c.pending.all) }
+
 // announce broadcasts new leaderships at once, what piled up meanwhile together, and repeats them: broadcasts get lost, and
 // brokers come back. In a settled cluster, it repeats those of quiescent partitions only every fullRefresh times.
 func (c *Controller) announce(ctx context.Context) {
@@ -57,6 +62,8 @@ func (c *Controller) announce(ctx context.Context) {
 			leaders := c.pending.take()
 			c.broadcast(leaders)
 			c.logLeading(leaders)
+		case <-c.pending.all:
+			c.broadcast(c.refresh(c.running()))
 		case <-tick.C:
 			replicas := c.active
 			if round++; round%fullRefresh == 0 || !c.cfg.Settled() {

@@ -101,6 +101,9 @@ func (l *link) connected() {
 	if f := l.p.n.reached.Load(); f != nil && l.lane == laneUrgent {
 		l.p.n.wg.Go(func() { (*f)(l.p.id) })
 	}
+	if f := l.p.n.port.connected.Load(); f != nil && l.lane == laneLiveness {
+		(*f)()
+	}
 }
 
 func (l *link) disconnected(boot [16]byte, err error) {

@@ -1,11 +1,17 @@
 package raftnet
 
-import "github.com/trunkline/trunkline/protocol"
+import (
+	"sync/atomic"
+
+	"github.com/trunkline/trunkline/protocol"
+)
 
 // Port carries small payloads between brokers on connections of their own, without any bulk on them.
 type Port struct {
 	n  *Network
 	fn func(from protocol.BrokerID, payload []byte)
+
+	connected atomic.Pointer[func()]
 }
 
 // Liveness is the datagram-like port of the liveness detector.
@@ -35,3 +41,6 @@ func (p *Port) Send(to protocol.BrokerID, payload []byte) bool {
 // Receive sets the function that gets every payload. It must be set before Start, must not block and must not
 // keep the payload.
 func (p *Port) Receive(fn func(from protocol.BrokerID, payload []byte)) { p.fn = fn }
+
+// OnConnected sets the function that is called whenever Send can reach a broker that it could not. It must not block.
+func (p *Port) OnConnected(fn func()) { p.connected.Store(&fn) }

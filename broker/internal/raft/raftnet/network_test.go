@@ -401,6 +401,13 @@ func TestLivenessPort(t *testing.T) {
 	eventually(t, func() bool { return !port.Send(2, []byte("x")) })
 }
 
+func TestTheLivenessPortSaysWhenItCanReachABroker(t *testing.T) {
+	c := newCluster(t, 2)
+	port := c.start(c.config(1, 1)).Liveness()
+	port.OnConnected(func() { port.Send(2, []byte("leaders")) })
+	require.Equal(t, "1:leaders", recv(t, c.start(c.config(2, 1)).payloads))
+}
+
 func TestTheNetworkBelongsToOneNodeHost(t *testing.T) {
 	c := newCluster(t, 1)
 	b := c.start(c.config(1, 1))
