@@ -79,7 +79,7 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 			case e.by != d.by && e.inDoubt && t.mayBeOnTwoSites(a, b):
 			// The device got b as a retained message before a, and a promotion has restored a session that still owes it.
 			case e.by != d.by && e.inDoubt && gotRetained >= 0 && gotRetained < j:
-			case e.by != d.by && t.restoresSubscription(e):
+			case e.by != d.by && t.restoresSubscription(e, d):
 			case t.replaysSkipped(e, d, all[i+1:]):
 			case a.Key == b.Key && t.precedes(b, a) && e.Retained:
 				t.report("retained-overtakes", "%v got the retained %v before %v", d.by, a, b)
@@ -93,12 +93,13 @@ func (t *topicChecker) checkDeviceOrder(all []received) {
 	}
 }
 
-// restoresSubscription reports whether a promotion may have undone both a delivery and the end of an earlier
-// subscription of its device. That subscription then still owes the messages that the device had given up.
-func (t *topicChecker) restoresSubscription(e received) bool {
+// restoresSubscription reports whether a promotion may have undone both the delivery e and the end of an earlier
+// subscription of its device. That subscription then owes the message of d again, which the device had given up.
+func (t *topicChecker) restoresSubscription(e, d received) bool {
 	return slices.ContainsFunc(t.Subscriptions, func(s *DeviceSubscription) bool {
-		return s.App == e.by.App && s.Topic == t.Name && s.To <= e.From && slices.ContainsFunc(t.doubts(), func(d doubt) bool {
-			return d.overlaps(Span{s.To, s.To + propagation}) && d.overlaps(e.Span)
+		owes := s.App == d.by.App && s.Topic == t.Name && (s.Key == "" || s.Key == d.Key)
+		return owes && s.To <= e.From && slices.ContainsFunc(t.doubts(), func(in doubt) bool {
+			return in.overlaps(Span{s.To, s.To + propagation}) && in.overlaps(e.Span) && d.From >= in.began
 		})
 	})
 }

@@ -501,16 +501,21 @@ func TestARestoredSubscriptionOwesWhatItsDeviceHadGivenUp(t *testing.T) {
 }
 
 func TestAProducerMayPlaceAKeyAmongLostPartitions(t *testing.T) {
-	check(t, []rule{{name: "wrong-state", tell: func(s *story, bad bool) {
+	countTwice := func(s *story, after time.Duration, partition int) {
 		a := s.send(Message{})
 		s.now += time.Minute
 		cut := s.tick().From
-		s.event(Event{Kind: Grown, Target: "acme.t", Value: 1}, 0)
+		s.event(Event{Kind: Grown, Target: "acme.t", Value: 2}, 0)
 		s.restore(cut, a)
-		s.now += choose(bad, time.Minute, 0)
+		s.now += after
 		b := s.send(Message{})
-		s.Results = []Result{{"acme.t", Count, a.ID, "k", 1, false}, {"acme.t", Count, b.ID, "k", 1, false}}
-	}}})
+		b.Place.Partition = partition
+		s.Results = []Result{{"acme.t", Count, a.ID, a.Key, 1, false}, {"acme.t", Count, b.ID, b.Key, 1, false}}
+	}
+	check(t, []rule{
+		{name: "wrong-state", tell: func(s *story, bad bool) { countTwice(s, choose(bad, time.Minute, 0), 1) }},
+		{name: "wrong-state", tell: func(s *story, bad bool) { countTwice(s, 0, choose(bad, 0, 1)) }},
+	})
 }
 
 func TestAPartitionThatIsAddedDuringAJoinMayLackALeader(t *testing.T) {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // Count is the name of the processor that counts the inputs of each key.
@@ -42,20 +44,21 @@ func (t *topicChecker) checkProcessors() {
 	}
 }
 
-// mayBePlacedAmongLostPartitions reports whether the new site may have stored a message whose producer still counted
-// the partitions that a promotion has lost. A processor takes that for the work of a custom partitioner.
-func (t *topicChecker) mayBePlacedAmongLostPartitions() bool {
-	return slices.ContainsFunc(t.doubts(), func(d doubt) bool {
-		return t.during(d.Span, t.Name, Grown) && slices.ContainsFunc(t.Messages, func(m *Message) bool {
-			return m.Topic == t.Name && m.overlaps(Span{d.began, d.To + propagation})
+// maySplitUnnoticed reports whether a key lies in two partitions, and a processor need not have noticed that. A producer
+// that still counted the partitions that a promotion has lost looks like one with a custom partitioner.
+func (t *topicChecker) maySplitUnnoticed(key string) bool {
+	stored := xslices.Filter(t.Messages, func(m *Message) bool { return m.Topic == t.Name && t.storedAt(m) != nil })
+	ofKey := xslices.Filter(stored, func(m *Message) bool { return m.Key == key })
+	return slices.ContainsFunc(ofKey, func(m *Message) bool { return t.inDifferentPartitions(ofKey[0], m) }) &&
+		slices.ContainsFunc(t.doubts(), func(d doubt) bool {
+			return t.during(d.Span, t.Name, Grown) &&
+				slices.ContainsFunc(stored, func(m *Message) bool { return m.overlaps(Span{d.began, d.To + propagation}) })
 		})
-	})
 }
 
 func (t *topicChecker) checkResults(group string, all []Result) {
 	seen, counts := map[int]bool{}, map[string][]int{}
 	startedOver := t.everMoved(group, StateDeleted) && t.everMoved(group, Replayed, Unsubscribed)
-	misplaced := t.mayBePlacedAmongLostPartitions()
 	for _, r := range all {
 		m := t.message(&Delivery{Message: r.Message})
 		switch {
@@ -69,12 +72,13 @@ func (t *topicChecker) checkResults(group string, all []Result) {
 		case r.Skipped && !m.Malformed && (group == Count || group == tally || !t.mayBeLate(m)):
 			t.report("input-skipped", "the processor %s skipped %v", group, m)
 		}
-		if seen[r.Message] = true; r.Count > 0 && !startedOver && !misplaced {
+		if seen[r.Message] = true; r.Count > 0 && !startedOver {
 			counts[r.Key] = append(counts[r.Key], r.Count)
 		}
 	}
 	for key, got := range counts {
-		if slices.Sort(got); got[len(got)-1] != len(got) || len(slices.Compact(slices.Clone(got))) != len(got) {
+		slices.Sort(got)
+		if wrong := got[len(got)-1] != len(got) || len(slices.Compact(slices.Clone(got))) != len(got); wrong && !t.maySplitUnnoticed(key) {
 			t.report("wrong-state", "the processor %s of %s counted key %s as %v%s", group, t.Name, key, got,
 				t.circumstances(always, t.Name, Grown))
 		}
