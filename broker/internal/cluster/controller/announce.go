@@ -16,7 +16,11 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-const fullRefresh = 60
+const (
+	fullRefresh = 60
+	// announceAllPause bounds the traffic that a flapping link causes through [Controller.AnnounceAll].
+	announceAllPause = 200 * time.Millisecond
+)
 
 // announcements are the leaderships that were not broadcast yet, at most one per partition. Adding never blocks.
 type announcements struct {
@@ -56,14 +60,18 @@ func (c *Controller) AnnounceAll() { wait.Signal(c.pending.all) }
 func (c *Controller) announce(ctx context.Context) {
 	tick := time.NewTimer(wait.Aligned(c.cfg.RefreshEvery))
 	defer tick.Stop()
-	for round := 0; ; {
+	var paused <-chan time.Time
+	for round, all := 0, c.pending.all; ; {
 		select {
 		case <-c.pending.ready:
 			leaders := c.pending.take()
 			c.broadcast(leaders)
 			c.logLeading(leaders)
-		case <-c.pending.all:
+		case <-all:
 			c.broadcast(c.refresh(c.running()))
+			all, paused = nil, time.After(announceAllPause)
+		case <-paused:
+			all = c.pending.all
 		case <-tick.C:
 			replicas := c.active
 			if round++; round%fullRefresh == 0 || !c.cfg.Settled() {
