@@ -161,6 +161,24 @@ func TestAProducerPlacesKeysAmongThePartitionsThatARecoveryHasLeft(t *testing.T)
 	})
 }
 
+func TestANamedProducerStopsIfARecoveryRemovesAPartition(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newLostTail(t)
+		l.fc.AddPartitions("t", 2)
+		time.Sleep(time.Second)
+		named, err := l.c.Producer(within(t), "t", client.WithProducerName("gateway"))
+		require.NoError(t, err)
+		publish(t, named, 1, 0, 3)
+		l.restoreAndPublish(t)
+		l.fc.AddPartitions("t", 2)
+		time.Sleep(time.Second)
+		for partition := range 2 {
+			_, err = named.Publish(within(t), record(partition, 3))
+			require.ErrorIs(t, err, client.ErrTopicNotFound)
+		}
+	})
+}
+
 // In pulsar#22926, the markers of replication counted as backlog.
 func TestLagAndShiftsDoNotCountAGap(t *testing.T) {
 	simulate(t, func(t *testing.T) {

@@ -103,13 +103,15 @@ func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOpt
 		p.id, p.epoch = resp.InitProducer.Producer, resp.InitProducer.Epoch
 	}
 	p.ctx, p.cancel = context.WithCancelCause(context.Background())
-	if !c.register(p, topic) {
-		return nil, ErrClosed
-	}
 	p.mu.Lock()
 	p.resize(len(t.Partitions))
 	p.mu.Unlock()
 	p.wg.Go(p.watchTopic)
+	if !c.register(p, topic) { // From here on, the client may close the producer.
+		p.cancel(ErrClosed)
+		p.wg.Wait()
+		return nil, ErrClosed
+	}
 	if cfg.name != "" {
 		if err := p.openAll(ctx); err != nil {
 			expired, stop := context.WithCancel(context.Background())
@@ -131,6 +133,10 @@ func randomID() protocol.ProducerID {
 func (p *Producer) resize(n int) {
 	count := p.Partitions()
 	if n == count {
+		return
+	}
+	if n < count && p.cfg.name != "" { // Its application must resume from the sequences that are left.
+		p.cancel(protocol.Errorf(protocol.CodeTopicNotFound, "a recovery has removed partition %d; reopen the producer", n))
 		return
 	}
 	var parts []*partitionProducer
