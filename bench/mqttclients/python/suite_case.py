@@ -8,12 +8,29 @@ import unittest
 
 script, name, port = sys.argv[1:]
 
+# These tests wait for the first client's SUBACK twice, and then publish before the second client has subscribed.
+PUBLISH_BEFORE_SUBACK = ("test_request_response", "test_subscribe_options")
+
+
+def await_second_suback(main: types.ModuleType, case: unittest.TestCase) -> None:
+    subscribe = main.bclient.subscribe
+
+    def subscribe_and_wait(*args: object, **kwargs: object) -> None:
+        answered = len(main.callback2.subscribeds)
+        subscribe(*args, **kwargs)
+        main.Test.waitfor(case, main.callback2.subscribeds, answered + 1, 3)
+
+    main.bclient.subscribe = subscribe_and_wait
+
 
 def run_one() -> None:
-    case = sys.modules["__main__"].Test
+    main = sys.modules["__main__"]
+    case = main.Test
     test = getattr(case, name)
 
     def checked(self: unittest.TestCase) -> None:
+        if name in PUBLISH_BEFORE_SUBACK:
+            await_second_suback(main, self)
         # One test reports its failure only through its result, which unittest ignores.
         self.assertIsNot(test(self), False)
 
