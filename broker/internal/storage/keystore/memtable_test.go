@@ -3,6 +3,7 @@ package keystore
 import (
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -47,9 +48,17 @@ func TestMemTablesHaveTheSameLimitInEveryStore(t *testing.T) {
 	require.Zero(t, shared.memTables.Load())
 }
 
+// The test counts the reads of one store, because the shared cache also counts the misses of the others' compactions.
 func TestBusyStoresLeaveRoomForCachedBlocks(t *testing.T) {
 	shared := NewShared(Options{CacheBytes: 16 << 20})
-	reader := newSharingWriter(t, shared)
+	var reads atomic.Int64
+	counting := storefs.Faulty(storefs.NewMem(), func(op storefs.Op, _ string) error {
+		if op == storefs.OpRead {
+			reads.Add(1)
+		}
+		return nil
+	})
+	reader := newWriter(t, Config{FS: counting, Dir: testDir, Shared: shared})
 	require.NoError(t, errors.Join(reader.put(0, 100, 1000), reader.checkpoint()))
 	for range 36 {
 		w := newSharingWriter(t, shared)
@@ -58,12 +67,11 @@ func TestBusyStoresLeaveRoomForCachedBlocks(t *testing.T) {
 	}
 	require.Greater(t, shared.memTables.Load(), shared.opts.CacheBytes)
 
+	reads.Store(0)
 	require.NoError(t, reader.View(verify))
-	before := shared.blocks.Metrics()
+	require.Positive(t, reads.Swap(0))
 	require.NoError(t, reader.View(verify))
-	after := shared.blocks.Metrics()
-	require.Greater(t, after.Hits, before.Hits)
-	require.Equal(t, before.Misses, after.Misses)
+	require.Zero(t, reads.Load())
 }
 
 func TestLargeBatchesAreChargedUntilTheyAreFlushed(t *testing.T) {
