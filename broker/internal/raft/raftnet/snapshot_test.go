@@ -3,9 +3,11 @@ package raftnet
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -84,4 +86,20 @@ func TestSnapshotStreamsOfOnePeerAreBounded(t *testing.T) {
 	p.mu.Unlock()
 	_, err := bs[0].tr.GetSnapshotConnection(context.Background(), Target(2))
 	require.ErrorContains(t, err, "too many")
+}
+
+// Simulated time would stand still if Close waited for a mutex.
+func TestCloseWaitsForAChunkWhoseHandlerWaitsForAPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tr := &transport{n: &Network{}, open: true, chunks: func(pb.Chunk) bool {
+			time.Sleep(time.Minute)
+			return true
+		}}
+		began := time.Now()
+		go func() { assert.True(t, tr.chunk(pb.Chunk{})) }()
+		synctest.Wait()
+		require.NoError(t, tr.Close())
+		assert.Equal(t, time.Minute, time.Since(began))
+		assert.False(t, tr.chunk(pb.Chunk{}))
+	})
 }

@@ -44,8 +44,10 @@ type transport struct {
 	handler    raftio.MessageHandler
 	chunks     raftio.ChunkHandler
 
-	mu   sync.RWMutex // held for reading while a handler runs
+	mu   sync.RWMutex // held for reading while the handler of messages runs
 	open bool
+	// The handler of chunks may wait for a peer, so it runs without the mutex.
+	chunksRunning sync.WaitGroup
 }
 
 var _ raftio.ITransport = (*transport)(nil)
@@ -64,11 +66,12 @@ func (t *transport) Start() error {
 	return nil
 }
 
-// Close ends the hand-over. The Network itself goes on.
+// Close ends the hand-over, and returns when no handler runs. The Network itself keeps running.
 func (t *transport) Close() error {
 	t.mu.Lock()
 	t.open = false
 	t.mu.Unlock()
+	t.chunksRunning.Wait()
 	t.n.transport.CompareAndSwap(t, nil)
 	return nil
 }
@@ -81,6 +84,19 @@ func (t *transport) messages(batch pb.MessageBatch) {
 	}
 }
 
+func (t *transport) chunk(chunk pb.Chunk) bool {
+	t.mu.RLock()
+	if !t.open {
+		t.mu.RUnlock()
+		return false
+	}
+	t.chunksRunning.Add(1)
+	t.mu.RUnlock()
+	defer t.chunksRunning.Done()
+	chunk.DeploymentId = t.deployment
+	return t.chunks(chunk)
+}
+
 // messages hands a batch to the NodeHost, if there is one.
 func (n *Network) messages(batch pb.MessageBatch) {
 	if t := n.transport.Load(); t != nil {
@@ -91,13 +107,7 @@ func (n *Network) messages(batch pb.MessageBatch) {
 
 func (n *Network) chunkIn(chunk pb.Chunk) bool {
 	t := n.transport.Load()
-	if t == nil {
-		return false
-	}
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	chunk.DeploymentId = t.deployment
-	return t.open && t.chunks(chunk)
+	return t != nil && t.chunk(chunk)
 }
 
 // Deliver hands messages to the local NodeHost as if a peer had sent them, and drops them if there is none.
