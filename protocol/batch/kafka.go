@@ -115,6 +115,11 @@ func FromKafka(dst, kafkaBatch []byte, opts KafkaOptions) ([]byte, error) {
 	return dst, nil
 }
 
+// KafkaBaseTimestamp returns the first timestamp that a producer has given to a batch which [FromKafka] has accepted.
+func KafkaBaseTimestamp(kafkaBatch []byte) int64 {
+	return int64(binary.BigEndian.Uint64(kafkaBatch[kafkaPosBaseTime:]))
+}
+
 func kafkaAttributes(k []byte) uint16 { return binary.BigEndian.Uint16(k[kafkaPosAttributes:]) }
 
 func kafkaChecksum(k []byte) uint32 { return crc32.Checksum(k[kafkaPosAttributes:], castagnoli) }

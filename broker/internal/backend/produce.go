@@ -150,7 +150,7 @@ func (pr *Producer) check(b []byte) (batch.Header, []byte, error) {
 		return h, nil, protocol.Errorf(protocol.CodeInvalidRequest, "batch of producer %s epoch %d on a stream of %s epoch %d",
 			h.Producer, h.ProducerEpoch, pr.id, pr.epoch)
 	}
-	b, err = pr.inspect(&h, b)
+	b, err = pr.inspect(&h, b, 0)
 	return h, b, err
 }
 

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -67,6 +68,7 @@ type headerVetter struct {
 	topic      string
 	priorities access.Priorities
 	clocks     clocks.Pair
+	sentAt     int64     // by the publisher's clock; 0 if the records have their own timestamps
 	jobs       *jobRules // nil for records that are only passed on, as by brokers and imports
 
 	changed bool
@@ -122,7 +124,7 @@ func (v *headerVetter) shiftTimes(r *batch.Record) {
 }
 
 func (v *headerVetter) shiftsOf(r *batch.Record) (deliver, expires int64) {
-	if v.clocks.Offset() == 0 || v.clocks.MatchesSteady(r.Timestamp) {
+	if v.clocks.Offset() == 0 || v.clocks.MatchesSteady(cmp.Or(v.sentAt, r.Timestamp)) {
 		return 0, 0
 	}
 	a := attr.Parse(r.Headers)

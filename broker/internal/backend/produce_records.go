@@ -21,13 +21,14 @@ import (
 // inspectBuffers holds the buffers into which batches are decompressed for inspection.
 var inspectBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// inspect makes every check that needs the records of a batch, and returns the batch to append.
-func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
-	out, err := pr.inspectOnce(h, b)
+// inspect makes every check that needs the records of a batch, and returns the batch to append. If the records have
+// lost their publisher's timestamps, sentAt is the first of those.
+func (pr *Producer) inspect(h *batch.Header, b []byte, sentAt int64) ([]byte, error) {
+	out, err := pr.inspectOnce(h, b, sentAt)
 	// The client may just have created the receipt topic or raised the retention, through another broker.
 	if _, refused := errors.AsType[*jobError](err); refused {
 		pr.p.b.registry.Refresh(pr.p.b.ctx)
-		out, err = pr.inspectOnce(h, b)
+		out, err = pr.inspectOnce(h, b, sentAt)
 	}
 	if _, refused := errors.AsType[*jobError](err); refused && isRefusal(err) && !pr.inTransaction() {
 		pr.p.audit("publish", attr.ReceiptTo, err)
@@ -36,10 +37,10 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 }
 
 // inspectOnce decompresses the batch once, and not at all if no check applies.
-func (pr *Producer) inspectOnce(h *batch.Header, b []byte) ([]byte, error) {
+func (pr *Producer) inspectOnce(h *batch.Header, b []byte, sentAt int64) ([]byte, error) {
 	who, topic := pr.p.who.Load(), pr.p.b.topic(pr.tp.Topic) // both can change while a stream is open
 	config := &topic.Config
-	v := headerVetter{who: who, priorities: who.Priorities}
+	v := headerVetter{who: who, priorities: who.Priorities, sentAt: sentAt}
 	if config.Compacted { // it has no workers, and admission needs no header to know the default
 		v.priorities.Default = attr.DefaultPriority
 	}

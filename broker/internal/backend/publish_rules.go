@@ -63,7 +63,11 @@ func (w *TopicWriter) check(pr *Producer, raw []byte, rules *kafkasettings.Produ
 		return h, nil, protocol.Errorf(protocol.CodeBatchTooLarge,
 			"the batch has %d bytes with compression.type=%s, and the topic's max.message.bytes allows %d", size, rules.Compression, limit)
 	}
-	data, err = pr.inspect(&h, data)
+	var sentAt int64
+	if logAppendTime != 0 {
+		sentAt = batch.KafkaBaseTimestamp(raw)
+	}
+	data, err = pr.inspect(&h, data, sentAt)
 	mayLackKeys := err != nil && w.topic.Config.Compacted && AsError(err).Code == protocol.CodeInvalidRequest
 	job, isJob := errors.AsType[*jobError](err)
 	switch {
