@@ -23,7 +23,7 @@ type SubscriptionState struct {
 	// it.
 	Oldest time.Duration
 	Queue  *QueueState // nil for an exclusive subscription
-	// DeadLetterTopic comes from a shared subscription's policy. It is empty if there is none or the broker does not
+	// DeadLetterTopic has a shared subscription's dead letters. It is empty if there is none yet or the broker does not
 	// report it.
 	DeadLetterTopic string
 	// Policy is a shared subscription's policy. It is nil if none was set or the broker is too old to report it.
@@ -229,7 +229,7 @@ type SubscriptionLag struct {
 	Oldest       time.Duration // age of the oldest unacknowledged record; 0 if none or not reported
 	Consumers    []string      // connected consumers or workers, sorted by name
 	Queue        *QueueState   // totals of all partitions; nil for an exclusive subscription
-	// DeadLetterTopic comes from a shared subscription's policy. It is empty if there is none or the brokers do not
+	// DeadLetterTopic has a shared subscription's dead letters. It is empty if there is none yet or the brokers do not
 	// report it.
 	DeadLetterTopic string
 	Group           bool // it is a Kafka consumer group, from [Admin.GroupLag]

@@ -98,7 +98,7 @@ func (c *Client) newWorker(ctx context.Context, topic, subscription string, opts
 	if !protocol.ValidName(subscription) {
 		return nil, invalidName("subscription", subscription)
 	}
-	if p := cfg.policy; p != nil && p.DeadLetterTopic != "" {
+	if p := cfg.policy; p != nil && protocol.NamesDeadLetterTopic(p.DeadLetterTopic) {
 		if p.DeadLetterTopic == topic {
 			return nil, fmt.Errorf("policy: dead letters of %q would come back to its workers: use another topic", topic)
 		}

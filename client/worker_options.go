@@ -76,7 +76,7 @@ type JobPolicy struct {
 	// defaults are 1 second and 10 minutes. Each delay varies by up to a fifth at random, within these bounds.
 	MinDelay, MaxDelay time.Duration
 	// DeadLetterTopic receives a copy of each message that is rejected or reaches MaxAttempts. The topic must exist and
-	// must not be compacted. By default such messages are dropped.
+	// must not be compacted. By default they go to TOPIC.dead, which the brokers create. [DropDeadLetters] drops them.
 	DeadLetterTopic string
 	// KeyPattern limits the subscription to the messages whose keys match a pattern such as "meters/+/reading" or
 	// "alarms/#". The others are done without being delivered, and a later pattern does not bring them back. It has at
@@ -84,6 +84,9 @@ type JobPolicy struct {
 	// the pattern of a subscription that exists, and is refused if it has another; see [Admin.SetSubscriptionPolicy].
 	KeyPattern string
 }
+
+// DropDeadLetters is the DeadLetterTopic of a [JobPolicy] under which failed messages are not kept.
+const DropDeadLetters = protocol.DropDeadLetters
 
 // WithPolicy changes the policy that is stored with the subscription. Fields that are zero in p keep their stored
 // values, so that a worker's start undoes nothing that an operator has set. [Admin.SetSubscriptionPolicy] can reset them.
@@ -185,7 +188,7 @@ func (p *JobPolicy) Validate() error {
 		return fmt.Errorf("policy: max attempts %d: must be at least 1, or 0 for no limit", p.MaxAttempts)
 	case p.MaxDelay > 0 && p.MinDelay > p.MaxDelay:
 		return fmt.Errorf("policy: the minimum delay %v exceeds the maximum delay %v", p.MinDelay, p.MaxDelay)
-	case p.DeadLetterTopic != "" && !protocol.ValidName(p.DeadLetterTopic):
+	case protocol.NamesDeadLetterTopic(p.DeadLetterTopic) && !protocol.ValidName(p.DeadLetterTopic):
 		return invalidName("dead-letter topic", p.DeadLetterTopic)
 	}
 	return nil

@@ -113,6 +113,3 @@ func MatchesPattern(pattern, name string) bool {
 	}
 	return pattern == name
 }
-
-// ResendSubscription is the shared subscription of a dead-letter topic that records which dead letters were resent.
-const ResendSubscription = "trunkline-resend"

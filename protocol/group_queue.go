@@ -30,3 +30,8 @@ func IsGroupQueue(subscription string) bool {
 	n := len(subscription) - groupQueueDigits
 	return n > 0 && strings.HasSuffix(subscription[:n], groupQueueMark) && strings.Trim(subscription[n:], "0123456789abcdef") == ""
 }
+
+// IsWorkQueue reports whether a shared subscription runs jobs, unlike those of MQTT groups and [ResendSubscription].
+func IsWorkQueue(subscription string) bool {
+	return subscription != ResendSubscription && !IsGroupQueue(subscription)
+}

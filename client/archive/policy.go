@@ -41,8 +41,8 @@ func cursorOf(s client.SubscriptionState) Cursor {
 			Lease: p.Lease, Ordered: p.Ordered, MaxAttempts: p.MaxAttempts, MinDelay: p.MinDelay, MaxDelay: p.MaxDelay,
 			DeadLetterTopic: p.DeadLetterTopic, KeyPattern: p.KeyPattern, Author: s.PolicyAuthor,
 		}
-	case s.Queue != nil: // the broker reports only this part of the policy
-		c.Shared = &Policy{DeadLetterTopic: s.DeadLetterTopic}
+	case s.Queue != nil:
+		c.Shared = &Policy{}
 	}
 	return c
 }
@@ -61,7 +61,7 @@ func (m *Manifest) policies() map[string]Policy {
 
 // authorProblem returns why the dead letters of a restored policy need attention, or "" if they do not.
 func authorProblem(ctx context.Context, a *client.Admin, topic, subscription string, exported Policy) string {
-	if exported.DeadLetterTopic == "" {
+	if !protocol.NamesDeadLetterTopic(exported.DeadLetterTopic) {
 		return ""
 	}
 	now, err := a.SubscriptionPolicy(ctx, topic, subscription)

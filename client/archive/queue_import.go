@@ -176,7 +176,7 @@ func (q *queueImport) checkDestinations(ctx context.Context, a *client.Admin, o 
 	for i := range topics {
 		exists[topics[i].Name] = true
 	}
-	if to := q.policy.DeadLetterTopic; to != "" && !exists[to] {
+	if to := q.policy.DeadLetterTopic; protocol.NamesDeadLetterTopic(to) && !exists[to] {
 		return protocol.Errorf(protocol.CodeTopicNotFound, "import or create its dead-letter topic %q first", to)
 	}
 	for _, to := range slices.Sorted(maps.Keys(q.destinations)) {

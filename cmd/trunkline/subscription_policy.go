@@ -52,7 +52,7 @@ Only the settings that you give are changed, and workers may keep running. A wor
 	f.IntVar(&given.MaxAttempts, "max-attempts", 0, "give up on a message after this many attempts; 0: no limit")
 	f.DurationVar(&given.MinDelay, "min-delay", 0, "delay before the second attempt; 0: the default")
 	f.DurationVar(&given.MaxDelay, "max-delay", 0, "longest delay between attempts; 0: the default")
-	f.StringVar(&given.DeadLetterTopic, "dead-letter-topic", "", `topic for rejected and exhausted messages; "": drop them`)
+	f.StringVar(&given.DeadLetterTopic, "dead-letter-topic", "", `topic for rejected and exhausted messages; "": TOPIC.dead; ":drop": keep none`)
 	f.StringVar(&given.KeyPattern, "key-pattern", "", `deliver only messages whose keys match, such as meters/+/reading; "": all`)
 	return cmd
 }
@@ -104,7 +104,7 @@ func printPolicy(cmd *cobra.Command, p client.PolicyInfo) error {
 		{"max-attempts", attempts},
 		{"min-delay", duration(p.MinDelay)},
 		{"max-delay", duration(p.MaxDelay)},
-		{"dead-letter-topic", cmp.Or(p.DeadLetterTopic, "-")},
+		{"dead-letter-topic", cmp.Or(p.DeadLetterTopic, "default")},
 		{"key-pattern", cmp.Or(p.KeyPattern, "-")},
 		{"author", cmp.Or(p.Author, "-")},
 	}, func(r [2]string) string { return fmt.Sprintf("%s\t%s", r[0], printable(r[1])) })

@@ -58,7 +58,7 @@ func CheckShare(key, value string) error {
 	case ShareDeliveryLimit:
 		valid, allowed = err == nil && n <= math.MaxInt16, "from 1 to 32767, or 0 for no limit"
 	case ShareDeadLetters:
-		valid, allowed = valid || protocol.ValidName(value), "the name of a topic"
+		valid, allowed = valid || value == protocol.DropDeadLetters || protocol.ValidName(value), "the name of a topic, or "+protocol.DropDeadLetters
 	}
 	if !valid || len(value) > 64 && key != ShareDeadLetters {
 		return protocol.Errorf(protocol.CodeInvalidConfig, "%s must be %s, not %.100q", key, allowed, value)

@@ -34,7 +34,7 @@ type Policy struct {
 	MaxAttempts    uint32 // a message ends after this many attempts; 0 means no limit
 	MinDelayMillis uint32 // delay before the second attempt, which doubles with each further one
 	MaxDelayMillis uint32 // upper bound of that delay
-	DeadLetterTo   string // topic for rejected and exhausted messages; empty if there is none
+	DeadLetterTo   string // topic for rejected and exhausted messages, or protocol.DropDeadLetters; empty selects the default
 	Author         string // identity on whose behalf dead letters are written; set by brokers or an administrator
 	KeyPattern     string // records whose keys do not match it are done without being delivered; empty selects all
 }

@@ -284,7 +284,7 @@ func (p *Principal) work(o wire.WorkOpen) (*Grant[*Worker], error) {
 		return g.unless(err)
 	}
 	o.Policy = new(*o.Policy) // the listener's copy is not the one that is checked
-	if to := o.Policy.DeadLetterTo; to != "" {
+	if to := o.Policy.DeadLetterTo; protocol.NamesDeadLetterTopic(to) {
 		u := use{role: protocol.RolePublish, topic: to, deadLetters: true}
 		err = g.track(u, func() error { return p.checkTopic(protocol.RolePublish, to, "") })
 	}

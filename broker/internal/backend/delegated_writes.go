@@ -32,6 +32,9 @@ func (b *Backend) authorizeWrite(w queue.PublishRequest) (queue.Quota, error) {
 	if err := b.checkReservedTopic(w.Identity, w.To); err != nil {
 		return queue.Quota{}, fmt.Errorf("%w: %w", queue.ErrReservedTopic, err)
 	}
+	if w.ByDefault {
+		return queue.Quota{}, b.checkDefaultDeadLetters(w.Topic, w.To)
+	}
 	if w.Identity == "" {
 		return queue.Quota{}, nil
 	}

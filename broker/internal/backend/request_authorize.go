@@ -88,7 +88,7 @@ func (p *Principal) checkPolicyRequest(r *wire.SubscriptionPolicy) error {
 }
 
 func (p *Principal) checkDeadLetterTopic(policy *wire.Policy) error {
-	if policy.DeadLetterTo == "" {
+	if !protocol.NamesDeadLetterTopic(policy.DeadLetterTo) {
 		return nil
 	}
 	return p.checkTopic(protocol.RolePublish, policy.DeadLetterTo, "")

@@ -30,8 +30,8 @@ func (p *Principal) checkImportQueue(r *wire.ImportQueue) error {
 	if err == nil {
 		err = p.checkTopicByID(protocol.RoleManage, &t, "")
 	}
-	if err == nil && r.Policy.DeadLetterTo != "" {
-		err = p.checkTopic(protocol.RolePublish, r.Policy.DeadLetterTo, "")
+	if err == nil {
+		err = p.checkDeadLetterTopic(&r.Policy)
 	}
 	if err != nil {
 		return err

@@ -44,7 +44,7 @@ func (p *Principal) listSubscriptions(r *wire.SubscriptionsRequest) (*wire.Subsc
 					ParkedKeys: uint32(t.ParkedKeys), MostAttempts: t.MostAttempts,
 				}
 				s.Queue.Ready, s.Queue.Scheduled = status.Split(t.Waiting + t.Delayed)
-				s.DeadLetterTo = p.b.queues.DeadLetterTo(tp, name)
+				s.DeadLetterTo = status.DeadLetterTo
 				if policy := new(wire.Policy); cur.Policy != "" && policy.Decode([]byte(cur.Policy)) == nil {
 					if !p.who.Load().Rights.Observes() {
 						policy.Author = "" // the topic may be visible to other tenants
@@ -149,6 +149,9 @@ func (b *Backend) checkShared(id protocol.TopicID, subscription string, policy *
 	if err := topicrules.CheckShared(t.Name, t.Config); err != nil || policy == nil {
 		return err
 	}
+	if policy.DeadLetterTo == protocol.DropDeadLetters {
+		return b.requireDefaultDeadLetters()
+	}
 	stored, _ := b.registry.CachedPolicy(id, subscription)
 	isNew := policy.DeadLetterTo != stored.DeadLetterTo && policy.DeadLetterTo != t.Name // CheckPolicy refuses the latter
 	if isNew && b.passesDeadLettersTo(policy.DeadLetterTo, id, map[protocol.TopicID]bool{}) {
@@ -159,7 +162,7 @@ func (b *Backend) checkShared(id protocol.TopicID, subscription string, policy *
 }
 
 // passesDeadLettersTo reports whether a job of a topic can reach another topic by failing in one queue after another.
-// Brokers send no job round such a circle twice, and would have to drop it.
+// Brokers send no job round such a circle twice, so its dead letter would not go where the policy says.
 func (b *Backend) passesDeadLettersTo(from string, to protocol.TopicID, seen map[protocol.TopicID]bool) bool {
 	t := FindTopic(b.cfg.Meta.Metadata().Topics, from)
 	if t == nil || seen[t.ID] {

@@ -63,7 +63,7 @@ func (a sessionAccounts) CheckStored(account string, bytes int) (limited bool, _
 // limit that takes at most half of what the quota has left.
 //
 // A full quota still allows the smallest size, because a will has nobody to report a refusal to. The excess is bounded,
-// since only the operator's rules name such topics.
+// since only the operator's rules and the queues of a charged topic lead to such topics.
 func (b *Backend) ensureChargedTopic(ctx context.Context, name string, partitions uint32, config wire.TopicConfig) (*wire.TopicInfo, error) {
 	if t := FindTopic(b.cfg.Meta.Metadata().Topics, name); t != nil {
 		return t, nil

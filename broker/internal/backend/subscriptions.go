@@ -61,6 +61,7 @@ func (b *Backend) newRegistry() *subscriptions.Registry {
 func (b *Backend) newQueues() *queue.Manager {
 	cfg := b.cfg.Queue
 	cfg.Partitions, cfg.Registry, cfg.Publisher = b.partitionCount, b.registry, b.cfg.Peers
+	cfg.DefaultDeadLetters = defaultDeadLetters{b}
 	cfg.QueueRetention = func(id protocol.TopicID) bool { return b.topic(id).Config.QueueRetention }
 	cfg.RetentionMillis = func(id protocol.TopicID) uint64 { return b.topic(id).Config.RetentionMillis }
 	cfg.TopicName = func(id protocol.TopicID) string { return b.topic(id).Name }

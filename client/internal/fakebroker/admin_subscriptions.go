@@ -120,7 +120,10 @@ func (p *partition) describe(name string, c state.Cursor) wire.SubscriptionState
 		}
 	}
 	if policy := policyOf(c); policy != nil {
-		sub.Policy, sub.DeadLetterTo = policy, policy.DeadLetterTo
+		sub.Policy = policy
+		if protocol.NamesDeadLetterTopic(policy.DeadLetterTo) {
+			sub.DeadLetterTo = policy.DeadLetterTo
+		}
 	}
 	return sub
 }

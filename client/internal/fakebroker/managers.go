@@ -59,9 +59,10 @@ func (c *Cluster) startManagers(id protocol.BrokerID) {
 			_, names := m.consumers.Consumers(tp, subscription)
 			return names
 		},
-		QueueRetention: c.hasQueueRetention,
-		Publisher:      publisher{c},
-		MaxBatchBytes:  int(c.cfg.MaxBatchBytes),
+		QueueRetention:     c.hasQueueRetention,
+		Publisher:          publisher{c},
+		DefaultDeadLetters: publisher{c},
+		MaxBatchBytes:      int(c.cfg.MaxBatchBytes),
 	})
 	c.managers[id] = m
 	for _, t := range c.topics {

@@ -51,3 +51,21 @@ func (k publisher) Append(_ context.Context, to protocol.TopicPartition, b []byt
 	}
 	return err
 }
+
+// Enabled implements queue.DefaultDeadLetters.
+func (publisher) Enabled() bool { return true }
+
+// Create implements queue.DefaultDeadLetters.
+func (k publisher) Create(_ context.Context, source protocol.TopicID) error {
+	k.c.mu.Lock()
+	defer k.c.mu.Unlock()
+	t := k.c.topic(source)
+	if t.name == "" {
+		return protocol.ErrTopicNotFound
+	}
+	if name := protocol.DefaultDeadLetterTopic(t.name); k.c.topics[name] == nil {
+		k.c.createTopic(name, 1)
+		k.c.publish()
+	}
+	return nil
+}

@@ -149,7 +149,7 @@ func (t *Table) OnBehalfOf(who *Caller, needs ...func(*Rights) bool) string {
 func (t *Table) SetAuthor(who *Caller, policy *wire.Policy, topic, subscription string, takeOver bool) {
 	switch {
 	case who.Rights.All() && ValidAuthor(policy.Author):
-	case policy.DeadLetterTo != "":
+	case protocol.NamesDeadLetterTopic(policy.DeadLetterTo):
 		policy.Author = t.OnBehalfOf(who,
 			func(r *Rights) bool { return r.May(protocol.RolePublish, policy.DeadLetterTo, "") },
 			func(r *Rights) bool { return r.May(protocol.RoleConsume, topic, subscription) })

@@ -154,8 +154,7 @@ func (q *queue) endRemoved() {
 		}
 		q.removalPos = o + 1
 		if i != nil {
-			// The message gets the outputs of an exhausted one, which include a dead letter.
-			q.finishWithOutputs(i, state.Expired, q.outputsFor(i, state.Exhausted), removalReason)
+			q.finishWithOutputs(i, state.Expired, q.outputsForRemoval(i), removalReason)
 			failpoint.Hit("jobRemovedByRetention")
 			q.countRemoved(1)
 			r.progress()
@@ -200,4 +199,13 @@ func (q *queue) skip(to protocol.Offset) {
 	q.cache.records.clear()
 	q.trimPregrants(to)
 	q.addChange(state.Change{Kind: state.Skip, From: to})
+}
+
+// outputsForRemoval returns the outputs of a message that retention ends. Only a topic that the policy names gets a dead
+// letter, or an abandoned queue would move its whole topic to the default one and so defeat the retention.
+func (q *queue) outputsForRemoval(i *item) state.Outputs {
+	if protocol.NamesDeadLetterTopic(q.policy.DeadLetterTo) {
+		return q.outputsFor(i, state.Exhausted)
+	}
+	return q.outputsFor(i, state.Expired)
 }

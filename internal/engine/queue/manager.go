@@ -92,6 +92,8 @@ type Config struct {
 	Account func(identity, topic string) string
 	// Publisher writes outputs to other partitions. Without one, they wait. Optional.
 	Publisher Publisher
+	// DefaultDeadLetters needs a Publisher. Without it, a queue whose policy names no topic drops its failed jobs. Optional.
+	DefaultDeadLetters DefaultDeadLetters
 	// Now is the time that the brokers agree on, in which clients give and see times. Default time.Now.
 	Now func() time.Time
 	// Steady is the clock by which messages are due and expire, which follows no step of Now. Default Now.
@@ -468,10 +470,12 @@ func (m *Manager) openAll(ctx context.Context, s *subscription, o *wire.WorkOpen
 			unrecorded = o.Policy
 		}
 	}
-	returnsWithDeadLetters := o.Again && o.Policy != nil && o.Policy.DeadLetterTo != ""
+	returnsWithDeadLetters := o.Again && o.Policy != nil && protocol.NamesDeadLetterTopic(o.Policy.DeadLetterTo)
 	if m.cfg.Registry != nil && m.cfg.Authorize != nil && returnsWithDeadLetters {
 		m.cfg.Registry.ReplaceAuthor(ctx, o.Topic, o.Subscription, o.Policy, func(author string) bool {
-			_, err := m.cfg.Authorize(PublishRequest{state.DeadLetter, author, m.cfg.TopicName(o.Topic), o.Subscription, o.Policy.DeadLetterTo})
+			_, err := m.cfg.Authorize(PublishRequest{
+				Kind: state.DeadLetter, Identity: author, Topic: m.cfg.TopicName(o.Topic), Subscription: o.Subscription, To: o.Policy.DeadLetterTo,
+			})
 			return err != nil
 		})
 	}

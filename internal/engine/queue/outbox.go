@@ -25,8 +25,10 @@ type outbox struct {
 // routeOf returns the route of a message's next output.
 func (q *queue) routeOf(i *item) route {
 	switch {
+	case i.outputs&state.DeadLetter != 0 && i.wouldLoop:
+		return detourRoute
 	case i.outputs&state.DeadLetter != 0:
-		return route{kind: state.DeadLetter}
+		return deadLetterRoute
 	case i.outputs&state.Forward != 0:
 		to, _ := splitForward(q.st.Reason(i.offset))
 		return route{state.Forward, to}

@@ -60,7 +60,7 @@ func (q *queue) flow(k flowKey) *flow {
 // chargeOutput adds a message to the flow of its next output.
 func (q *queue) chargeOutput(i *item) {
 	r := q.routeOf(i)
-	i.flow = q.flow(flowKey{r, q.principal(r.kind, i)})
+	i.flow = q.flow(flowKey{r, q.principal(r, i)})
 	q.countOutput(i, 1)
 }
 
@@ -130,7 +130,7 @@ func (q *queue) failing(r route) bool {
 // hasRoomForDeadLetter is for the messages that end without a worker. They must not congest the flow, which would stop
 // all grants, so they use only half of its room.
 func (q *queue) hasRoomForDeadLetter() bool {
-	f := q.memory.flows[flowKey{route{kind: state.DeadLetter}, q.policy.Author}]
+	f := q.memory.flows[flowKey{deadLetterRoute, q.policy.Author}]
 	if f == nil || f.count < minPendingOutputs/2 {
 		return true
 	}

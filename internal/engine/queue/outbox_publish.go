@@ -88,6 +88,7 @@ func (q *queue) startTransfer(ctx context.Context, t *transfer) bool {
 	o := &q.outboxes
 	name, partition := q.topicOf(t.box.route)
 	to, unusable, err := q.findDestination(t.box.kind, name, partition)
+	needsTopic := q.leadsToDefault(t.box.route) && errors.Is(err, protocol.ErrTopicNotFound)
 	t.to, t.tenant = to, q.m.cfg.Account("", name)
 	if !o.hasRoomFor(t) {
 		return false
@@ -101,6 +102,8 @@ func (q *queue) startTransfer(ctx context.Context, t *transfer) bool {
 		switch {
 		case len(a.dropped) > 0:
 			q.discard(ctx, t, a.dropped, "refused", a.dropReason)
+		case needsTopic:
+			q.createDefaultTopic(ctx, t)
 		case unusable != "":
 			q.discard(ctx, t, a.entries, "no_topic", unusable)
 		case err != nil:
@@ -135,7 +138,7 @@ func (o *outboxSet) endTransfer(t *transfer) {
 func (q *queue) topicOf(r route) (name string, partition uint64) {
 	switch r.kind {
 	case state.DeadLetter:
-		r.to = q.policy.DeadLetterTo
+		r.to = q.deadLetterTopic(r)
 	case state.Forward:
 		return q.destination(r.to)
 	}
@@ -150,7 +153,7 @@ func (q *queue) findDestination(kind state.Outputs, name string, partition uint6
 	case kind == state.Receipt && errors.Is(err, &protocol.Error{Code: protocol.CodeInvalidRequest}):
 		return to, "it is compacted", nil
 	case errors.Is(err, protocol.ErrTopicNotFound) && !protocol.ValidName(name):
-		return to, "it does not exist", nil
+		return to, "it does not exist", err
 	}
 	return found, "", err
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // PublishRequest describes what the broker is about to publish on behalf of an identity.
@@ -14,6 +15,7 @@ type PublishRequest struct {
 	Identity            string // "" if none is recorded
 	Topic, Subscription string // where the messages ended
 	To                  string // destination topic
+	ByDefault           bool   // To is the default dead-letter topic, which no identity has chosen
 }
 
 // ErrIdentityDeleted is wrapped by Config.Authorize if the identity of a PublishRequest does not exist, as opposed to
@@ -32,9 +34,12 @@ type Quota struct {
 
 // principal returns the identity on whose behalf an output is published: the policy's author, the worker that forwards,
 // or the publisher that asked for a receipt. All three survive a change of leader.
-func (q *queue) principal(kind state.Outputs, i *item) string {
-	switch kind {
+func (q *queue) principal(r route, i *item) string {
+	switch r.kind {
 	case state.DeadLetter:
+		if q.leadsToDefault(r) {
+			return ""
+		}
 		return q.policy.Author
 	case state.Forward:
 		_, identity := splitForward(q.st.Reason(i.offset))
@@ -53,11 +58,12 @@ type allowance struct {
 // admission is the part of an outbox that may be published now.
 type admission struct {
 	route
-	entries  []outboxEntry
-	payers   []*allowance // payers[n] pays for entries[n]
-	maxBytes int
-	refused  error         // why some outputs wait
-	retry    time.Duration // when to look again if none may be written
+	byDefault bool // see PublishRequest
+	entries   []outboxEntry
+	payers    []*allowance // payers[n] pays for entries[n]
+	maxBytes  int
+	refused   error         // why some outputs wait
+	retry     time.Duration // when to look again if none may be written
 
 	dropped    []outboxEntry // receipts that can never be sent
 	dropReason string
@@ -68,7 +74,7 @@ type admission struct {
 func (q *queue) admit(box *outbox) *admission {
 	a := &admission{route: box.route, maxBytes: min(maxOutboxBytes, q.m.cfg.MaxBatchBytes), retry: publishBackoff}
 	if a.kind == state.DeadLetter {
-		a.to = q.policy.DeadLetterTo
+		a.to, a.byDefault = q.deadLetterTopic(box.route), q.leadsToDefault(box.route)
 	}
 	allowances, skipped := map[string]*allowance{}, map[string]bool{}
 	allowanceOf := func(identity string) *allowance {
@@ -78,7 +84,7 @@ func (q *queue) admit(box *outbox) *admission {
 		return allowances[identity]
 	}
 	for _, i := range box.items {
-		may := allowanceOf(q.principal(a.kind, i))
+		may := allowanceOf(q.principal(box.route, i))
 		// A committed forward cannot be taken back, so the policy's author takes over those of a deleted identity. An
 		// empty author does not, because nothing would be checked.
 		if a.kind == state.Forward && q.policy.Author != "" && errors.Is(may.refused, ErrIdentityDeleted) {
@@ -111,12 +117,12 @@ func (q *queue) admit(box *outbox) *admission {
 // finds first, because the identity's publishers may keep it in debt for ever.
 func (q *queue) allow(a *admission, identity string) *allowance {
 	may := &allowance{}
-	if topic, _ := parseTarget(a.to); q.m.cfg.Authorize != nil && topic != "" {
+	if topic, _ := parseTarget(a.to); q.m.cfg.Authorize != nil && topic != "" && topic != protocol.DropDeadLetters {
 		name := identity
 		if a.kind == state.Forward {
 			topic, name = expand(topic, q.m.cfg.TopicsWithPrefix), expand(identity, q.m.cfg.IdentitiesWithPrefix)
 		}
-		may.Quota, may.refused = q.m.cfg.Authorize(PublishRequest{a.kind, name, q.m.cfg.TopicName(q.tp.Topic), q.s.key.name, topic})
+		may.Quota, may.refused = q.m.cfg.Authorize(PublishRequest{a.kind, name, q.m.cfg.TopicName(q.tp.Topic), q.s.key.name, topic, a.byDefault})
 	}
 	if may.refused != nil {
 		return may

@@ -22,7 +22,7 @@ type Registry interface {
 
 // CheckPolicy refuses a policy that a subscription cannot have. It accepts nil.
 func (m *Manager) CheckPolicy(topic protocol.TopicID, name string, p *wire.Policy) error {
-	hasDeadLetters := p != nil && p.DeadLetterTo != ""
+	hasDeadLetters := p != nil && protocol.NamesDeadLetterTopic(p.DeadLetterTo)
 	if hasDeadLetters && (p.DeadLetterTo == m.cfg.TopicName(topic) || !protocol.ValidName(p.DeadLetterTo)) {
 		return protocol.Errorf(protocol.CodeInvalidRequest, "dead letters of subscription %s cannot go to %.64q: that must be "+
 			"another topic, or they would loop", name, p.DeadLetterTo)

@@ -124,9 +124,9 @@ func (q *queue) finish(i *item, outcome state.Outcome, reason string) {
 // outputsFor returns the outputs that a message needs for an outcome.
 func (q *queue) outputsFor(i *item, outcome state.Outcome) (outputs state.Outputs) {
 	switch {
-	case q.policy.DeadLetterTo == "" || outcome != state.Rejected && outcome != state.Exhausted:
+	case outcome != state.Rejected && outcome != state.Exhausted, !q.keepsFailedJobs():
 	case outcome == state.Exhausted && i.leaseExpired && injected.Bug("bug.no-letter-after-expiry"):
-	case i.wouldLoop: // or topics that are each other's dead-letter topic would exchange it for ever
+	case i.wouldLoop && !q.leadsToDefault(detourRoute):
 		q.m.metrics.outputs.WithLabelValues("circle").Inc()
 	default:
 		outputs |= state.DeadLetter

@@ -20,6 +20,7 @@ type Status struct {
 	PublishError string // why outputs cannot be published; "" if no failure is known
 	Removed      uint64 // messages that retention removed before they were final, under this leadership
 	Blocked      string // the limit that prevents delivery; "" if none
+	DeadLetterTo string // the topic that the policy names, or the default one once it exists
 
 	// Counts covers all partitions of the subscription that this broker has led, so that a leader change lowers nothing.
 	Counts Counts
@@ -151,8 +152,8 @@ func (m *Manager) Status(tp protocol.TopicPartition, subscription string) (Statu
 		return Status{}, false
 	}
 	q.status.mu.Lock()
-	defer q.status.mu.Unlock()
 	status := q.status.current
-	status.Counts = q.s.counters.read()
+	q.status.mu.Unlock()
+	status.Counts, status.DeadLetterTo = q.s.counters.read(), q.reportedDeadLetterTopic()
 	return status, true
 }

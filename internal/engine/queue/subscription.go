@@ -103,17 +103,6 @@ func (m *Manager) Workers(topic protocol.TopicID, subscription string) []string 
 	return names
 }
 
-// DeadLetterTo returns the dead-letter topic of a subscription on a partition that is led here, "" if there is none.
-func (m *Manager) DeadLetterTo(tp protocol.TopicPartition, subscription string) string {
-	q := m.queue(tp, subscription)
-	if q == nil {
-		return ""
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.storedPolicy.DeadLetterTo
-}
-
 // Reload makes a queue reload its state after something else has changed it.
 func (m *Manager) Reload(tp protocol.TopicPartition, subscription string) {
 	m.mu.Lock()

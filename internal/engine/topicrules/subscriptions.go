@@ -29,7 +29,7 @@ func CheckFirstQueue(topic string, o *wire.WorkOpen, shared iter.Seq[string]) er
 		if name == o.Subscription { // The worker's stream to another broker has just created it.
 			return nil
 		}
-		hasOther = hasOther || name != protocol.ResendSubscription && !protocol.IsGroupQueue(name)
+		hasOther = hasOther || protocol.IsWorkQueue(name)
 	}
 	if !hasOther {
 		return nil
@@ -37,6 +37,17 @@ func CheckFirstQueue(topic string, o *wire.WorkOpen, shared iter.Seq[string]) er
 	return protocol.Errorf(protocol.CodeNotFound, "topic %s has another work queue, but no %s: check the name. A further queue "+
 		"gets every job too, and needs `trunkline subscription create %[1]s %[2]s --shared` or a worker with a start position",
 		topic, o.Subscription)
+}
+
+// CheckGrowthWith refuses to add partitions to a topic that has a work queue with an ordered policy. Publishers learn of
+// the new partitions at different times, so no moment separates the earlier jobs of a key from its later ones.
+func CheckGrowthWith(topic, subscription string, p *wire.Policy) *protocol.Error {
+	if !p.Ordered || !protocol.IsWorkQueue(subscription) {
+		return nil
+	}
+	return protocol.Errorf(protocol.CodeInvalidConfig, "topic %s cannot get more partitions, because keys would move and its ordered "+
+		"queue %s would run their jobs out of order. Add workers instead, or stop the publishers, let the queue finish, and run "+
+		"`trunkline subscription policy %[1]s %[2]s --ordered=false` first", topic, subscription)
 }
 
 // FilterOf returns the key filter that a subscription stores for a consumer's selection, which may be nil.
@@ -79,7 +90,7 @@ func CheckDestination(t *wire.TopicInfo) error {
 // RequireDeadLetterTopic refuses a policy that names a dead-letter topic if that topic, t, is nil. It applies when a
 // policy is set by request; a worker may start before the topic exists.
 func RequireDeadLetterTopic(p *wire.Policy, t *wire.TopicInfo) error {
-	if p.DeadLetterTo == "" || t != nil {
+	if !protocol.NamesDeadLetterTopic(p.DeadLetterTo) || t != nil {
 		return nil
 	}
 	return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q for the dead letters", p.DeadLetterTo)

@@ -1311,7 +1311,7 @@ components:
         max_attempts: {type: integer}
         min_delay_ms: {type: integer, format: int64}
         max_delay_ms: {type: integer, format: int64}
-        dead_letter_topic: {type: string}
+        dead_letter_topic: {type: string, description: 'Empty selects TOPIC.dead, and `:drop` keeps no failed jobs.'}
         key_pattern: {type: string}
     Priorities:
       type: object

@@ -133,7 +133,7 @@ func checkKeyPattern(pattern string) error {
 
 func (p *planner) checkDeadLetters(ctx context.Context, from, to string) error {
 	switch target, exists := p.planned[to]; {
-	case to == "":
+	case !protocol.NamesDeadLetterTopic(to):
 		return nil
 	case !exists:
 		return fmt.Errorf("its dead-letter topic %s neither exists nor is declared", to)
@@ -153,8 +153,10 @@ func messageLoss(old, next client.JobPolicy) string {
 	switch {
 	case next.KeyPattern != "" && next.KeyPattern != old.KeyPattern:
 		return "waiting messages whose keys do not match are never delivered"
-	case next.DeadLetterTopic == "" && (old.DeadLetterTopic != "" || fewerAttempts):
+	case next.DeadLetterTopic == client.DropDeadLetters && (old.DeadLetterTopic != client.DropDeadLetters || fewerAttempts):
 		return "failed messages are dropped, because there is no dead-letter topic"
+	case next.DeadLetterTopic == "" && protocol.NamesDeadLetterTopic(old.DeadLetterTopic):
+		return "messages that retention removes get no dead letter, because the policy names no topic for them"
 	}
 	return ""
 }

@@ -68,7 +68,7 @@ func (im *Image) AuthorlessPolicies() (names []string) {
 	for _, t := range im.Topics() {
 		for _, s := range im.subscriptions[t.ID] {
 			var p wire.Policy
-			hasDeadLetters := s.Policy != "" && p.Decode([]byte(s.Policy)) == nil && p.DeadLetterTo != ""
+			hasDeadLetters := s.Policy != "" && p.Decode([]byte(s.Policy)) == nil && protocol.NamesDeadLetterTopic(p.DeadLetterTo)
 			if hasDeadLetters && p.Author == "" {
 				names = append(names, t.Name+"/"+s.Name)
 			}

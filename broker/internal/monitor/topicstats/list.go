@@ -77,7 +77,7 @@ func (l *listing) addCursors(t *wire.TopicStats, p *Replica, before reading) {
 		if !known {
 			i, l.rows[name] = len(t.Subscriptions), len(t.Subscriptions)
 			t.Subscriptions = append(t.Subscriptions, wire.SubscriptionStats{Name: name.name, Group: name.group})
-			l.size += rowBytes + len(name.name) + len(c.policy)
+			l.size += rowBytes + len(name.name) + protocol.MaxNameBytes
 		}
 		s := &t.Subscriptions[i]
 		if len(s.Consumers) == 0 { // consumers join the broker, so all its partitions have the same
@@ -121,10 +121,8 @@ func (l *listing) addConsumers(s *wire.SubscriptionStats, names ...string) {
 func addQueue(s *wire.SubscriptionStats, c *cursor, status queue.Status) {
 	if s.Queue == nil {
 		s.Queue = new(wire.QueueState)
-		if policy := new(wire.Policy); c.policy != "" && policy.Decode([]byte(c.policy)) == nil {
-			s.DeadLetterTo = policy.DeadLetterTo
-		}
 	}
+	s.DeadLetterTo = cmp.Or(s.DeadLetterTo, status.DeadLetterTo)
 	sum, q := s.Queue, c.queue
 	ready, scheduled := status.Split(q.Waiting + q.Delayed)
 	sum.Ready += ready

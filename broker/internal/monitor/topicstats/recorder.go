@@ -76,7 +76,6 @@ type cursor struct {
 	done   uint64 // grows by one for each finished message
 	lag    uint64
 	queue  *state.QueueStats // nil unless the subscription is shared
-	policy string
 
 	consumer  string // only of a group
 	perMinute uint64 // only of a group, whose offsets do not arrive in time with the steps
@@ -105,7 +104,7 @@ func (r *Recorder) read(p *Replica) reading {
 	start, next := p.Log.Bounds()
 	gaps := p.Log.Gaps()
 	for name, stored := range p.Log.Cursors() {
-		c := cursor{offset: gaps.Skip(max(stored.Offset, start)), done: gaps.Count(0, stored.Offset), policy: stored.Policy}
+		c := cursor{offset: gaps.Skip(max(stored.Offset, start)), done: gaps.Count(0, stored.Offset)}
 		c.lag = gaps.Count(c.offset, next)
 		if q, shared := p.Log.QueueStats(name); shared {
 			c.queue, c.lag, c.done = &q, q.Open(), c.done+q.Final

@@ -23,11 +23,11 @@ function usePolicy(first: Policy | null) {
         <Field label="Maximum attempts" type="number" min={1} placeholder="unlimited" value={form.attempts} onInput={set("attempts")} />
         <Field label="First retry delay (seconds)" type="number" min={0.001} step="any" placeholder="1" value={form.minDelay} onInput={set("minDelay")} />
         <Field label="Longest retry delay (seconds)" type="number" min={0.001} step="any" placeholder="600" value={form.maxDelay} onInput={set("maxDelay")} />
-        <Field label="Dead-letter topic" placeholder="none" value={form.deadLetters} onInput={set("deadLetters")} />
+        <Field label="Dead-letter topic" placeholder="TOPIC.dead" value={form.deadLetters} onInput={set("deadLetters")} />
         <Field label="Key pattern" placeholder="all keys" value={form.keys} onInput={set("keys")} />
       </div>
       <label class="check"><input type="checkbox" checked={ordered} onChange={(e) => setOrdered(e.currentTarget.checked)} /> Ordered: deliver the messages of a key one at a time</label>
-      {policy.max_attempts > 0 && !policy.dead_letter_topic && <p class="notice">Without a dead-letter topic, a message is dropped after its last attempt.</p>}
+      {policy.dead_letter_topic === ":drop" && <p class="notice">A message is dropped when it is rejected, or after its last attempt.</p>}
       {form.keys && form.keys !== first?.key_pattern && <p class="notice">Messages with other keys count as done, and a later pattern does not bring them back.</p>}
     </>
   )

@@ -74,7 +74,7 @@ function List({ data, listing, topics }: { data: Subscriptions | undefined; list
 
 export function deadLetters(s: Subscription) {
   if (!s.shared) return null
-  if (!s.dead_letter_topic) return <span class="todo" title="No dead-letter topic: rejected messages are dropped">–</span>
+  if (!s.dead_letter_topic) return <span class="todo" title="No job has failed yet, or the policy drops failed jobs">–</span>
   return <span title={`In the topic ${s.dead_letter_topic}`}><Link to={topicPath(s.dead_letter_topic, { tab: "dead-letters" })}>{s.dead_letters === null ? "?" : short(s.dead_letters)}</Link></span>
 }
 
