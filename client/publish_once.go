@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -13,24 +13,26 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/trunkline/trunkline/client/internal/cluster"
-	"github.com/trunkline/trunkline/client/internal/conn"
 	"github.com/trunkline/trunkline/client/internal/outbox"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// maxOnceStreams bounds the partitions to which one call of PublishOnce sends at a time.
-const maxOnceStreams = 16
+const (
+	// maxOnceStreams bounds the partitions to which one call of PublishOnce sends at a time.
+	maxOnceStreams = 16
+	// maxDivisions bounds how often a call divides its records. Two suffice unless a key's entries expire meanwhile.
+	maxDivisions = 4
+)
 
 // PublishOnce is [Client.PublishAll] with an idempotency key of 1 to 255 bytes. If any client of the same account
 // repeats the call within [protocol.IdempotencyWindow], only the records that are still missing are appended. The
 // others get their first receipts, with Duplicate set.
 //
 // A repeat must have the same records in the same order, although their times may differ. A partition that knows the
-// key refuses other records with [protocol.CodeInvalidRequest]. Each partition remembers the key for itself, so the topic
-// must not have gained partitions. Records without a key go to a partition that follows from the idempotency key. If a
+// key refuses other records with [protocol.CodeInvalidRequest]. A repeat uses the partitions of the first call, even if
+// the topic has gained others. Records without a key go to a partition that follows from the idempotency key. If a
 // record is invalid, none is published.
 //
 // Each call opens its own streams, which suits gateways whose callers retry. Other programs should use a [Producer],
@@ -42,22 +44,10 @@ func (c *Client) PublishOnce(ctx context.Context, topic, key string, records ...
 	for i := range records {
 		records[i] = t.observe(topic, records[i], &results[i].Receipt)
 	}
-	var parts map[int]*oncePartition
 	p, err := t.producerOf(topic)
 	if err == nil {
-		parts, err = p.divideOnce(ctx, key, records, results)
+		err = (&onceRequest{p: p, key: key, digest: digest, records: records, results: results}).publish(ctx)
 	}
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, maxOnceStreams)
-	for _, part := range parts {
-		part.digest = digest
-		slots <- struct{}{}
-		wg.Go(func() {
-			part.publish(ctx)
-			<-slots
-		})
-	}
-	wg.Wait()
 	for i, observe := range t.observers {
 		if err != nil {
 			results[i].Err = &PublishError{Outcome: NotAppended, Topic: topic, Err: err}
@@ -87,172 +77,148 @@ func digestOf(records []Record) uint64 {
 	return d.Sum64()
 }
 
-// oncePartition is what a call of PublishOnce sends to one partition.
-type oncePartition struct {
+var errOtherRecords = protocol.Errorf(protocol.CodeInvalidRequest, "the idempotency key has been used for other records")
+
+// onceRequest is a call of PublishOnce.
+//
+// All calls with one key must divide their records among the same number of partitions. The first sequence encodes that
+// number, and the partition of the first record decides it: the first claim or batch that arrives there wins. After a
+// topic has grown, the partition which that record had before decides first.
+type onceRequest struct {
 	p       *Producer
-	open    wire.ProduceOpen
-	batches []*onceBatch // that are not acknowledged yet
-	digest  uint64       // of all records of the call
-	sent    protocol.Sequence
-	unknown bool // the first of the batches may have been appended
-
-	all      []*onceBatch
-	ackedEnd protocol.Offset // after the last acknowledged record
+	key     string
+	digest  uint64 // of all records
+	records []Record
+	results PublishResults
 }
 
-type onceBatch struct {
-	builder *batch.Builder
-	size    int  // unlike the builder's, it does not depend on the moment of the call
-	alone   bool // its only record has a condition
-	results []*PublishResult
-}
-
-// divideOnce puts records into batches, in the same way whenever it is given the same ones.
-func (p *Producer) divideOnce(ctx context.Context, key string, records []Record, results PublishResults) (map[int]*oncePartition, error) {
-	if key == "" || len(key) > protocol.MaxIdempotencyKeyBytes {
-		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "an idempotency key must have 1 to %d bytes", protocol.MaxIdempotencyKeyBytes)
+// publish sets the results, or returns an error that applies to all records.
+func (r *onceRequest) publish(ctx context.Context) error {
+	if r.key == "" || len(r.key) > protocol.MaxIdempotencyKeyBytes {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "an idempotency key must have 1 to %d bytes", protocol.MaxIdempotencyKeyBytes)
 	}
-	parts, count := make(map[int]*oncePartition), p.Partitions()
-	for i, r := range records {
-		encoded, err := p.c.encode(&r)
+	count, before := r.partitionCounts()
+	for range maxDivisions {
+		parts, err := r.divide(ctx, count)
+		if err != nil || len(parts) == 0 {
+			return err
+		}
+		decided := count
+		if before != 0 {
+			decided, err = r.claim(ctx, before, count)
+			before = 0
+		}
+		if err == nil && decided == count {
+			decided, err = r.send(ctx, parts, count)
+		}
+		if err != nil || decided == count {
+			return err
+		}
+		if decided > count { // Another client has learned of a growth first.
+			_ = r.p.c.cluster.RefreshAll(ctx, r.p.topic) // The streams also wait for partitions that are not known.
+		}
+		count = decided
+	}
+	return errOtherRecords
+}
+
+// partitionCounts returns how many partitions the topic has and, if it has just grown, how many it had before.
+func (r *onceRequest) partitionCounts() (count, before int) {
+	image, _ := r.p.c.cluster.Image()
+	t, ok := image.TopicByID(r.p.topicID)
+	if !ok {
+		return r.p.Partitions(), 0
+	}
+	if t.Growth.Lasts(r.p.c.cluster.Clock().At(time.Now()).UnixMilli()) {
+		before = int(t.Growth.From)
+	}
+	return len(t.Partitions), before
+}
+
+// send publishes records that are divided among count partitions, unless it returns another number that was decided.
+func (r *onceRequest) send(ctx context.Context, parts map[int]*oncePartition, count int) (decided int, err error) {
+	if len(parts) == 1 { // The first batch serves as the claim.
+		only := slices.Collect(maps.Values(parts))[0]
+		only.publish(ctx)
+		if !only.conflicts {
+			return count, nil
+		}
+		return r.claim(ctx, count, count)
+	}
+	decided, err = r.claim(ctx, count, count)
+	if err == nil && decided == count {
+		publishParts(ctx, parts)
+	}
+	return decided, err
+}
+
+func publishParts(ctx context.Context, parts map[int]*oncePartition) {
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, maxOnceStreams)
+	for _, part := range parts {
+		slots <- struct{}{}
+		wg.Go(func() {
+			part.publish(ctx)
+			<-slots
+		})
+	}
+	wg.Wait()
+}
+
+// claim proposes a number of partitions where the first record belongs among so many, and returns the number that
+// holds for the key.
+func (r *onceRequest) claim(ctx context.Context, among, proposed int) (int, error) {
+	first := r.records[0]
+	if first.Partition != nil {
+		first.Partition = new(*first.Partition % protocol.Partition(among))
+	}
+	n, err := r.partitionOf(first, among)
+	if err != nil {
+		return 0, err
+	}
+	opened, err := r.newPartition(n, proposed).claim(ctx)
+	if err != nil || !opened.Digests { // Before level 10, a key has no claim.
+		return proposed, err
+	}
+	decided, sameRecords := protocol.DivisionOf(r.digest, opened.NextSequence)
+	if !sameRecords {
+		return 0, errOtherRecords
+	}
+	return decided, nil
+}
+
+func (r *onceRequest) partitionOf(record Record, count int) (int, error) {
+	if r.p.isUnkeyed(&record) {
+		record.Key = []byte(r.key)
+	}
+	return r.p.choose(record, count)
+}
+
+func (r *onceRequest) newPartition(n, count int) *oncePartition {
+	return &oncePartition{p: r.p, first: protocol.DividedSequence(r.digest, count), open: wire.ProduceOpen{
+		Topic: r.p.topicID, Partition: protocol.Partition(n), Producer: randomID(), Conditional: r.p.compacted, IdempotencyKey: r.key,
+	}}
+}
+
+// divide puts the records into batches, in the same way whenever it is given the same ones.
+func (r *onceRequest) divide(ctx context.Context, count int) (map[int]*oncePartition, error) {
+	p, parts := r.p, make(map[int]*oncePartition)
+	for i, record := range r.records {
+		encoded, err := p.c.encode(&record)
 		it := outbox.Item{Record: encoded, Size: batch.EncodedSize(&encoded)}
 		if err != nil {
 			return nil, err
 		}
-		if p.isUnkeyed(&r) {
-			r.Key = []byte(key)
-		}
-		n, err := p.choose(r, count)
-		if err := errors.Join(err, p.checkDelay(ctx, &r), p.admit(ctx, &it, p.cfg.headroom)); err != nil {
+		n, err := r.partitionOf(record, count)
+		if err := errors.Join(err, p.checkDelay(ctx, &record), p.admit(ctx, &it, p.cfg.headroom)); err != nil {
 			return nil, err
 		}
 		if parts[n] == nil {
-			parts[n] = &oncePartition{p: p, open: wire.ProduceOpen{
-				Topic: p.topicID, Partition: protocol.Partition(n), Producer: randomID(), Conditional: p.compacted, IdempotencyKey: key,
-			}}
+			parts[n] = r.newPartition(n, count)
 		}
-		if err := parts[n].add(&it, &results[i]); err != nil {
+		if err := parts[n].add(&it, &r.results[i]); err != nil {
 			return nil, err
 		}
 	}
 	return parts, nil
-}
-
-func (o *oncePartition) add(it *outbox.Item, result *PublishResult) error {
-	limit := o.p.c.cluster.Limits().MaxBatchBytes / 2 // which leaves room for the headers that a broker adds
-	n := len(o.batches)
-	lastHasRoom := n > 0 && !o.batches[n-1].alone && o.batches[n-1].size+it.Size <= limit
-	if it.Alone || !lastHasRoom {
-		if n == protocol.MaxInFlightBatches { // a partition remembers no more offsets of one producer
-			return protocol.Errorf(protocol.CodeLimitExceeded, "the records need more than %d batches in one partition: use several idempotency keys", n)
-		}
-		o.batches = append(o.batches, &onceBatch{builder: batch.NewBuilder(batch.None), alone: it.Alone})
-	}
-	b := o.batches[len(o.batches)-1]
-	b.size, b.results = b.size+it.Size, append(b.results, result)
-	return b.builder.Add(it.Record)
-}
-
-// publish sets the results of the partition's records.
-func (o *oncePartition) publish(ctx context.Context) {
-	c := o.p.c
-	o.all = o.batches
-	err := c.cluster.Run(ctx, cluster.Follow{
-		Partition: protocol.TopicPartition{Topic: o.open.Topic, Partition: o.open.Partition},
-		May:       &wire.ExplainAccess{Role: protocol.RolePublish, Topic: o.p.topic},
-	}, o.session)
-	if ctx.Err() != nil {
-		err = contextErr(ctx)
-	}
-	for len(o.batches) > 0 {
-		o.fail(c.closedOr(err))
-	}
-}
-
-// fail gives up the first batch.
-func (o *oncePartition) fail(cause error) {
-	err := &PublishError{Outcome: NotAppended, Topic: o.p.topic, Partition: o.open.Partition, Err: cause}
-	if o.unknown {
-		err.Outcome = Unknown
-	}
-	for _, r := range o.batches[0].results {
-		r.Err, r.Receipt = err, Receipt{}
-	}
-	o.batches, o.unknown = o.batches[1:], false
-}
-
-func (o *oncePartition) session(ctx context.Context, cn *conn.Conn, _ cluster.Leader) (progress bool, _ error) {
-	st, err := cn.OpenStream(ctx)
-	if err != nil {
-		return false, err
-	}
-	defer st.Abort()
-	defer cn.Watch()()
-	defer context.AfterFunc(ctx, st.Abort)()
-	var ok wire.ProduceOpenOK
-	if err := exchangeFrames(st, wire.AppendFrame(nil, protocol.KindProduceOpen, &o.open), protocol.KindProduceOpenOK, ok.Decode); err != nil {
-		return false, err
-	}
-	if _, lost := ok.Skipped.Gaps().Lost(o.ackedEnd); lost { // the batches that have survived are recognised as repeats
-		o.batches, o.sent, o.ackedEnd = o.all, 0, 0
-	}
-	for ; len(o.batches) > 0; progress = true {
-		if err := o.send(st, &ok); err != nil {
-			return progress, err
-		}
-	}
-	return true, cluster.Stop(io.EOF)
-}
-
-// send appends the first batch, or learns where an earlier call has appended it.
-func (o *oncePartition) send(st *conn.Stream, opened *wire.ProduceOpenOK) error {
-	b, sequence := o.batches[0], o.sent
-	if opened.Digests {
-		sequence += protocol.FirstIdempotentSequence(o.digest)
-	}
-	b.builder.Pack((&compressor{kind: AutoCompression}).choose(b.size))
-	data, err := b.builder.Build(nil, opened.Producer, protocol.IdempotencyEpoch, sequence)
-	if err != nil {
-		return cluster.Stop(err)
-	}
-	var ack wire.ProduceAck
-	if err := exchangeFrames(st, wire.AppendFrame(nil, protocol.KindProduce, rawBody(data)), protocol.KindProduceAck, ack.Decode); err != nil {
-		o.unknown = true
-		return err
-	}
-	switch {
-	case ack.Code == protocol.CodeOutOfSequence || ack.Code == protocol.CodeProducerUnknown:
-		return protocol.Errorf(protocol.CodeInvalidRequest, "the idempotency key has been used for other records")
-	case ack.Code != 0:
-		o.unknown = o.unknown || ack.Code.Outcome() == Unknown
-		return &protocol.Error{Code: ack.Code, Message: ack.Message, Leader: ack.Leader, Epoch: ack.Epoch}
-	}
-	o.sent, o.unknown = o.sent+protocol.Sequence(len(b.results)), false
-	if ack.Rejected != 0 {
-		o.fail(&protocol.Error{Code: ack.Rejected, Message: ack.Message})
-		return nil
-	}
-	for i, r := range b.results {
-		r.Err, r.Receipt = nil, Receipt{
-			TopicID: o.open.Topic, Partition: o.open.Partition, Offset: ack.BaseOffset + protocol.Offset(i), Epoch: ack.Epoch, Duplicate: ack.Duplicate,
-		}
-	}
-	o.batches, o.ackedEnd = o.batches[1:], ack.BaseOffset+protocol.Offset(len(b.results))
-	return nil
-}
-
-// rawBody is the body of a frame that is already encoded.
-type rawBody []byte
-
-func (b rawBody) Append(dst []byte) []byte { return append(dst, b...) }
-
-// exchangeFrames sends a frame and decodes the answer.
-func exchangeFrames(st *conn.Stream, frame []byte, answer protocol.Kind, decode func([]byte) error) error {
-	_ = st.Write(frame) // if the broker has stopped reading, its answer says why
-	defer time.AfterFunc(openTimeout, st.Abort).Stop()
-	body, err := st.Expect(answer)
-	if err != nil {
-		return err
-	}
-	return decode(body)
 }

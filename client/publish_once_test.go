@@ -1,8 +1,11 @@
 package client_test
 
 import (
+	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -36,4 +39,70 @@ func TestPublishOnceCompletesAnEarlierCall(t *testing.T) {
 		}
 		require.Len(t, fc.Log("t", first[0].Partition), len(records))
 	})
+}
+
+func TestPublishOnceHoldsWhenPartitionsAreAdded(t *testing.T) {
+	for name, size := range map[string]int{"one record": 1, "several partitions": 6} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				fc := start(t, fakebroker.Config{})
+				fc.CreateTopic("t", 2)
+				c := connect(t, fc)
+				publish := func(request int, value string) client.PublishResults {
+					records := make([]client.Record, size)
+					for i := range records {
+						records[i] = client.Record{Key: fmt.Append(nil, "customer-", request, "-", i), Value: []byte(value)}
+					}
+					return c.PublishOnce(within(t), "t", fmt.Sprint("order-", request), records...)
+				}
+				var first []client.PublishResults
+				used := map[protocol.Partition]bool{}
+				for _, partitions := range []int{3, 7, 8} {
+					for range 10 {
+						results := publish(len(first), "v")
+						require.NoError(t, results.FirstErr())
+						first, used[results[0].Partition] = append(first, results), true
+					}
+					fc.AddPartitions("t", partitions)
+					time.Sleep(time.Minute)
+					for request, want := range first {
+						for i, got := range publish(request, "v") {
+							require.NoError(t, got.Err)
+							require.True(t, got.Duplicate)
+							require.Equal(t, want[i].ID(), got.ID())
+						}
+						require.ErrorIs(t, publish(request, "other").FirstErr(), protocol.ErrInvalidRequest)
+					}
+				}
+				require.Greater(t, len(used), 3, "new requests use the added partitions")
+			})
+		})
+	}
+}
+
+// The first call is delayed on its way, so that the repeat, which knows more partitions, overtakes it.
+func TestPublishOnceHoldsIfARepeatOvertakesAGrowth(t *testing.T) {
+	for request := range 8 {
+		simulate(t, func(t *testing.T) {
+			var opens atomic.Int32
+			overtaken := make(chan struct{})
+			fc := start(t, fakebroker.Config{Opening: func() {
+				if opens.Add(1) == 1 {
+					<-overtaken
+				}
+			}})
+			fc.CreateTopic("t", 1)
+			key, record, late := fmt.Sprint("order-", request), client.Record{Value: []byte("v")}, make(chan client.PublishResult)
+			c := connect(t, fc)
+			go func() { late <- c.PublishOnce(within(t), "t", key, record)[0] }()
+			time.Sleep(time.Second)
+			fc.AddPartitions("t", 4)
+			repeat := connect(t, fc).PublishOnce(within(t), "t", key, record)[0]
+			close(overtaken)
+			first := <-late
+			require.NoError(t, errors.Join(first.Err, repeat.Err))
+			require.Equal(t, repeat.ID(), first.ID())
+			require.True(t, first.Duplicate)
+		})
+	}
 }

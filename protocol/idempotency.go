@@ -19,6 +19,18 @@ const (
 // on. It consists of bits 24 to 61 of a digest of those records.
 func FirstIdempotentSequence(digest uint64) Sequence { return Sequence(digest & (1<<62 - 1<<24)) }
 
+// DividedSequence is the first sequence of a request whose records are divided among so many partitions.
+func DividedSequence(digest uint64, partitions int) Sequence {
+	return FirstIdempotentSequence(digest + uint64(partitions)<<24)
+}
+
+// DivisionOf returns the partitions of the [DividedSequence] that has led to next. It reports false if that is the
+// sequence of other records.
+func DivisionOf(digest uint64, next Sequence) (partitions int, ok bool) {
+	n := FirstIdempotentSequence(uint64(FirstIdempotentSequence(uint64(next))-FirstIdempotentSequence(digest))) >> 24
+	return int(n), n >= 1 && n <= MaxPartitions
+}
+
 // IdempotentProducer returns the producer that stands for an account's idempotency key. It is an internal one, so no
 // client can use it by its ID.
 func IdempotentProducer(account, key string) ProducerID {

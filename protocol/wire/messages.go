@@ -127,6 +127,7 @@ type TopicInfo struct {
 	Config     TopicConfig
 	Partitions []PartitionInfo
 	Replicas   uint32 // the desired replication factor; a partition may differ while replicas move
+	Growth     Growth
 }
 
 // Metadata is a full image of the cluster. Version increases with every change to the replicated part. Leaders reflect
@@ -188,6 +189,8 @@ type ProduceOpen struct {
 	// MinEpoch, if not 0, is a leader epoch from which on every leader has all that the producer has been told. Such a
 	// leader answers without confirming its leadership.
 	MinEpoch protocol.Epoch
+	// Claim, if not 0, becomes the first sequence of an IdempotencyKey that the partition does not know yet.
+	Claim protocol.Sequence
 }
 
 // ProduceOpenOK accepts a produce stream. NextSequence is the first sequence the partition has not

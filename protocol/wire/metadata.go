@@ -48,6 +48,7 @@ func (m *TopicInfo) fields(c *mpack.Codec) {
 	c.Message(m.Config.fields)
 	mpack.Slice(c, &m.Partitions, protocol.MaxPartitions, nested)
 	mpack.Uint(c, &m.Replicas)
+	c.Message(m.Growth.fields)
 }
 
 // Append appends the encoded message to dst.

@@ -20,6 +20,7 @@ func (m *ProduceOpen) fields(c *mpack.Codec) {
 	c.String(&m.IdempotencyKey)
 	c.Bool(&m.Import)
 	mpack.Uint(c, &m.MinEpoch)
+	mpack.Uint(c, &m.Claim)
 }
 
 // Append appends the encoded message to dst.

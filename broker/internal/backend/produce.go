@@ -69,6 +69,11 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 			return nil, pr.Hinted(err)
 		}
 		pr.Opened.Digests = o.IdempotencyKey != "" && pr.takesDigest()
+		if o.Claim != 0 && pr.Opened.Digests {
+			if err := pr.claimKey(ctx, o.Claim); err != nil {
+				return nil, pr.Hinted(err)
+			}
+		}
 		pr.Opened.Skipped = wire.NewSkipped(pr.part.Gaps())
 		pr.Opened.BatchBytes, pr.Opened.BatchRecords = pr.BatchSize()
 		return pr, nil

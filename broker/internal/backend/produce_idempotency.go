@@ -1,7 +1,10 @@
 package backend
 
 import (
+	"context"
+
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -17,6 +20,19 @@ func (pr *Producer) useIdempotencyKey(key string) error {
 	}
 	pr.id, pr.epoch = protocol.IdempotentProducer(account, key), protocol.IdempotencyEpoch
 	pr.Opened.Producer = pr.id
+	return nil
+}
+
+// claimKey gives the key its first sequence unless it has one, and reports the result as the next sequence.
+func (pr *Producer) claimKey(ctx context.Context, first protocol.Sequence) error {
+	pr.p.AwaitPublishQuota(ctx)
+	pr.p.meter.AddOverhead(pr.p.who.Load().Quota, coordinatorRecordBytes, 0)
+	claimed, err := pr.part.Do(ctx, state.KeyClaim(pr.id, first))
+	if err != nil {
+		return err
+	}
+	pr.Opened.NextSequence = protocol.Sequence(claimed.A)
+	pr.Opened.Digests = pr.takesDigest()
 	return nil
 }
 

@@ -182,7 +182,7 @@ func (s *session) alterTopic(m *wire.AlterTopic) (*wire.Response, error) {
 	before := len(t.parts)
 	config, err := topicrules.Alter(t.config, m)
 	if err == nil && m.Partitions != nil {
-		err = topicrules.CheckResize(t.name, config, before, int(*m.Partitions))
+		err = cmp.Or(topicrules.CheckResize(t.name, config, before, int(*m.Partitions)), t.checkGrowable(int(*m.Partitions)))
 	}
 	if err == nil && config.Compacted != t.config.Compacted {
 		err = protocol.Errorf(protocol.CodeUnsupported, "the fake cluster cannot turn compaction on or off")

@@ -168,6 +168,7 @@ type topic struct {
 	name     string
 	config   wire.TopicConfig
 	replicas uint32
+	growth   wire.Growth
 	parts    []*partition
 	filters  map[string]string // the key filters of exclusive subscriptions, by name
 }
@@ -369,6 +370,9 @@ func (c *Cluster) createTopic(name string, partitions int) *topic {
 
 func (c *Cluster) grow(t *topic, partitions int) {
 	ids := slices.Sorted(maps.Keys(c.nodes))
+	if n := len(t.parts); n > 0 && n < partitions {
+		t.growth = t.growth.Extend(n, time.Now().Add(c.cfg.ClockAhead).UnixMilli())
+	}
 	for i := len(t.parts); i < partitions; i++ {
 		tp := protocol.TopicPartition{Topic: t.id, Partition: protocol.Partition(i)}
 		t.parts = append(t.parts, c.foundPartition(tp, ids[i%len(ids)]))
@@ -413,7 +417,7 @@ func (c *Cluster) deleteTopic(name string) {
 }
 
 func (c *Cluster) info(t *topic, ids []protocol.BrokerID) *wire.TopicInfo {
-	info := &wire.TopicInfo{ID: t.id, Name: t.name, Config: t.config, Replicas: t.replicas}
+	info := &wire.TopicInfo{ID: t.id, Name: t.name, Config: t.config, Replicas: t.replicas, Growth: t.growth}
 	for _, p := range t.parts {
 		info.Partitions = append(info.Partitions, wire.PartitionInfo{
 			Partition: p.tp.Partition, Replicas: ids, Leader: p.leader, Epoch: p.st.Epoch,

@@ -86,3 +86,16 @@ func (t *topic) extendSubscriptions(first int) {
 		}
 	}
 }
+
+// checkGrowable applies [topicrules.CheckGrowthWith]. The caller holds Cluster.mu.
+func (t *topic) checkGrowable(partitions int) (err *protocol.Error) {
+	if partitions <= len(t.parts) {
+		return nil
+	}
+	for name, cursor := range t.parts[0].st.Cursors() {
+		if policy := policyOf(cursor); policy != nil {
+			err = cmp.Or(err, topicrules.CheckGrowthWith(t.name, name, policy))
+		}
+	}
+	return err
+}

@@ -56,7 +56,11 @@ func (s *session) produce(ctx context.Context, st netStream, r *frame.Reader, bo
 		derived = protocol.IdempotentProducer(Me, open.IdempotencyKey)
 		open.Producer, open.ProducerEpoch = derived, protocol.IdempotencyEpoch
 	}
-	opened, err := p.do(state.ProducerOpen(open.Producer, open.ProducerEpoch))
+	opening := state.ProducerOpen(open.Producer, open.ProducerEpoch)
+	if derived != 0 && open.Claim != 0 {
+		opening = state.KeyClaim(derived, open.Claim)
+	}
+	opened, err := p.do(opening)
 	ok := &wire.ProduceOpenOK{Epoch: p.st.Epoch, NextSequence: protocol.Sequence(opened.A), Producer: derived, Skipped: wire.NewSkipped(p.st.Gaps())}
 	ok.Digests = derived != 0
 	lost := p.lost

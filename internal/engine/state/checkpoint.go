@@ -402,7 +402,8 @@ func (d *decoder) runs(next protocol.Sequence, end protocol.Offset) []run {
 			offset = r.offset + protocol.Offset(r.count)
 		}
 	}
-	if seq != next { // the newest run is always kept
+	onlyClaimed := n == 0 && next == protocol.FirstIdempotentSequence(uint64(next))
+	if seq != next && !onlyClaimed { // the newest run is always kept
 		d.fail("runs end at sequence %d, not at %d", seq, next)
 	}
 	return runs

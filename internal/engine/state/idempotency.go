@@ -1,6 +1,9 @@
 package state
 
 import (
+	"cmp"
+	"encoding/binary"
+
 	"github.com/trunkline/trunkline/internal/injected"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -22,6 +25,31 @@ func isIdempotencyKey(id protocol.ProducerID, epoch protocol.ProducerEpoch) bool
 func (s *State) beginsRequest(h *batch.Header) bool {
 	isFirst := h.BaseSequence == protocol.FirstIdempotentSequence(uint64(h.BaseSequence))
 	return s.cursors.version >= VersionRelease05 && isIdempotencyKey(h.Producer, h.ProducerEpoch) && isFirst
+}
+
+// KeyClaim gives an idempotency key its first sequence without a batch, unless it has one. That orders a request and its
+// repeat which divide their records differently. Result: the next sequence of the key | 0.
+func KeyClaim(id protocol.ProducerID, first protocol.Sequence) Op {
+	return Op{codeKeyClaim, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(id)), uint64(first))}
+}
+
+// keyClaim does not depend on the command's version, which a leader may raise a moment after the cluster's level.
+func (s *State) keyClaim(payload []byte) Result {
+	d := decoder{b: payload}
+	id, first := protocol.ProducerID(d.u64()), protocol.Sequence(d.u64())
+	if d.err != nil || !id.Internal() || first != protocol.FirstIdempotentSequence(uint64(first)) {
+		return Result{Code: protocol.CodeInvalidRequest}
+	}
+	p := s.producers.byID[id]
+	if p == nil {
+		p = s.producers.admitKey(id)
+	}
+	if p == nil {
+		return Result{Code: protocol.CodeLimitExceeded}
+	}
+	p.next = cmp.Or(p.next, first)
+	s.producers.touch(p)
+	return Result{A: uint64(p.next)}
 }
 
 // admitKey returns nil if the window is full.

@@ -38,3 +38,26 @@ func TestIdempotencyKeysLastForTheirWindow(t *testing.T) {
 	require.Equal(t, Result{A: keysPerProducer + 2}, send(window+1, key(2)))
 	require.Equal(t, Result{A: 1, B: 1}, send(window+1, key(1)), "a repeat restarts the window")
 }
+
+func TestTheFirstClaimOfAKeyHolds(t *testing.T) {
+	s, id := New(1, 1), protocol.IdempotentProducer("acme", "order-7")
+	s.BeginOps(&Command{version: VersionRelease05})
+	first, second := protocol.DividedSequence(42, 2), protocol.DividedSequence(42, 3)
+	require.Equal(t, Result{A: uint64(first)}, s.Apply(KeyClaim(id, first)))
+
+	d := decoder{b: appendProducers(nil, &s.producers)}
+	s.producers = newProducerTable(1)
+	s.producers.tracksUse = true
+	d.producers(&s)
+	require.Nil(t, d.err)
+
+	require.Equal(t, Result{A: uint64(first)}, s.Apply(KeyClaim(id, second)))
+	for sequence, want := range map[protocol.Sequence]protocol.Code{second: protocol.CodeOutOfSequence, first: 0} {
+		r, _ := s.Append(&batch.Header{Producer: id, ProducerEpoch: protocol.IdempotencyEpoch, BaseSequence: sequence, Count: 1}, 0)
+		require.Equal(t, want, r.Code)
+	}
+	partitions, ok := protocol.DivisionOf(42, protocol.Sequence(s.Apply(KeyClaim(id, second)).A))
+	require.True(t, ok)
+	require.Equal(t, 2, partitions)
+	require.Equal(t, protocol.CodeInvalidRequest, s.Apply(KeyClaim(7, first)).Code, "only a key can be claimed")
+}

@@ -45,6 +45,7 @@ const (
 	codeProducerResume = 32
 	codeImportLog      = 34
 	codeImportSkip     = 40
+	codeKeyClaim       = 41
 )
 
 // OpHeaderSize is what one operation takes in a command beside its payload.
@@ -84,7 +85,7 @@ func (o Op) String() string {
 		codeMarkHandled: "mark-handled", codeForgetHandled: "forget-handled", codeProducerResume: "producer-resume",
 		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay",
 		codeKeysBackfill: "keys-backfill", codeDeleteBelow: "delete-below", codeImportLog: "import-log",
-		codeImportSkip: "import-skip",
+		codeImportSkip: "import-skip", codeKeyClaim: "key-claim",
 	}
 	if int(o.code) < len(names) && names[o.code] != "" {
 		return names[o.code]
@@ -103,6 +104,8 @@ func (s *State) Apply(o Op) Result {
 		return s.producerOpen(o.payload)
 	case codeProducerResume:
 		return s.producerResume(o.payload)
+	case codeKeyClaim:
+		return s.keyClaim(o.payload)
 	case codeCursorOpen:
 		return s.cursorOpen(o.payload)
 	case codeCursorActivate:
@@ -231,9 +234,12 @@ func (r Result) Err(o Op) *protocol.Error {
 
 // producerOf returns the header of an operation's batch, or one that has only the producer that it opens.
 func producerOf(o Op) batch.Header {
-	if o.code == codeProducerOpen {
+	switch o.code {
+	case codeProducerOpen:
 		id, _, _ := parseProducerOpen(o.payload)
 		return batch.Header{Producer: id}
+	case codeKeyClaim:
+		return batch.Header{Producer: protocol.ProducerID((&decoder{b: o.payload}).u64()), ProducerEpoch: protocol.IdempotencyEpoch}
 	}
 	h, _ := batch.ParseHeader(o.payload) // a payload that is not a batch has no producer
 	return h

@@ -83,8 +83,10 @@ const (
 	kindElectLeader commandKind = 29
 	// request, topic, subscription, identity, its ID, adopted, now ms, revision that it was based on
 	kindSetClaim commandKind = 30
+	// name, now ms
+	kindAnnounceGrowth commandKind = 31
 
-	lastKind = kindSetClaim
+	lastKind = kindAnnounceGrowth
 )
 
 // Both stop the replica: skipping a command that other brokers understand would make the states differ.
@@ -120,6 +122,7 @@ type command struct {
 
 	subscription *setSubscription
 	claim        *setClaim
+	growth       *announceGrowth
 	session      *setSession
 	mapping      *setMQTTMapping
 	timeline     *timelineCommand
@@ -178,6 +181,8 @@ func (c *command) encode() []byte {
 		e.setSubscription(c.subscription)
 	case c.claim != nil:
 		e.setClaim(c.claim)
+	case c.growth != nil:
+		e.announceGrowth(c.growth)
 	case c.mapping != nil:
 		e.setMQTTMapping(c.mapping)
 	case c.session != nil:
@@ -588,6 +593,9 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 	case kindSetClaim:
 		c.claim = d.setClaim()
 		return 1 + claimFields
+	case kindAnnounceGrowth:
+		c.growth = &announceGrowth{d.str(protocol.MaxNameBytes), d.time()}
+		return growthFields
 	case kindSetMQTTMapping:
 		c.mapping = d.setMQTTMapping()
 		return setMQTTMappingFields

@@ -63,6 +63,7 @@ type Topic struct {
 	// Managed says that the brokers have created the topic, so Replicas follows the size of the cluster; see
 	// managed_topics.go.
 	Managed bool
+	Growth  wire.Growth // from LevelRelease05 on
 
 	info wire.TopicInfo // the same in the types of the protocol; see withInfo
 }

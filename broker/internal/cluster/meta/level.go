@@ -39,6 +39,9 @@ const (
 	//   - Queues store the time of an outcome and which messages are replayed, and idempotency keys store a digest:
 	//     partition commands of version 7, and another flag in checkpoints.
 	//   - Records may have relative times, and a dead letter is resent to one subscription: attr.DeliverAfter, attr.OnlyFor.
+	//   - Idempotency keys outlast added partitions: kindAnnounceGrowth, two more fields of a topic in snapshots, and
+	//     state.codeKeyClaim.
+	//   - Queues have a default dead-letter topic, and a policy may have protocol.DropDeadLetters.
 	LevelRelease05 protocol.Level = 10
 )
 

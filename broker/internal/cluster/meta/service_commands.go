@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
@@ -60,7 +61,7 @@ func (s *Service) ValidateTopic(req *wire.Request) (wire.TopicConfig, error) {
 	}
 	im := s.Image()
 	if req.AlterTopic != nil {
-		if err := im.checkCompactable(req.AlterTopic); err != nil {
+		if err := cmp.Or(im.checkCompactable(req.AlterTopic), im.checkGrowable(req.AlterTopic)); err != nil {
 			return wire.TopicConfig{}, err
 		}
 	}
@@ -122,6 +123,11 @@ func (s *Service) AlterTopic(ctx context.Context, r wire.AlterTopic) (*Topic, er
 			return nil, err
 		}
 		if err := s.Image().checkCompactable(&r); err != nil {
+			return nil, err
+		}
+	}
+	if r.Partitions != nil {
+		if err := s.prepareGrowth(ctx, &r); err != nil {
 			return nil, err
 		}
 	}

@@ -180,7 +180,12 @@ func (w *snapshotWriter) placements(im *Image) {
 const topicFields = 6
 
 func (e *encoder) topic(t *Topic) {
-	e.array(topicFields)
+	grown := t.Growth.UntilMillis != 0
+	if grown {
+		e.array(topicFields + growthFields)
+	} else {
+		e.array(topicFields)
+	}
 	e.uint(uint64(t.ID))
 	e.str(t.Name)
 	e.uint(t.CreateRequestID)
@@ -222,6 +227,9 @@ func (e *encoder) topic(t *Topic) {
 	e.array(len(t.Partitions))
 	for i := range t.Partitions {
 		e.placement(&t.Partitions[i])
+	}
+	if grown {
+		e.growth(t.Growth)
 	}
 }
 

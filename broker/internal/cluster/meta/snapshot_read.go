@@ -238,6 +238,10 @@ func (d *snapshotReader) addTopic(im *Image) {
 		tp := protocol.TopicPartition{Topic: t.ID, Partition: protocol.Partition(len(t.Partitions))}
 		t.Partitions = append(t.Partitions, d.placement(tp, im, protocol.MaxReplicas))
 	})
+	if d.version >= snapshotOwners && extra >= growthFields {
+		t.Growth = d.growth()
+		extra -= growthFields
+	}
 	d.rest(extra)
 	t.Partitions = slices.Clip(t.Partitions)
 	im.byID = append(im.byID, t.withInfo())

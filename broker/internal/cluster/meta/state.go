@@ -103,6 +103,8 @@ func (s *state) apply(c *command) result {
 		return s.once(c.subscription.request, kindSetSubscription, c.subscription.Name, func() result { return s.setSubscription(c.subscription) })
 	case c.claim != nil:
 		return s.once(c.claim.request, kindSetClaim, c.claim.name, func() result { return s.setClaim(c.claim) })
+	case c.growth != nil:
+		return s.announceGrowth(c.growth)
 	case c.mapping != nil:
 		return s.setMQTTMapping(c.mapping)
 	case c.session != nil:

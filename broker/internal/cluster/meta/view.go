@@ -163,7 +163,7 @@ func (t *Topic) withInfo() *Topic {
 			Partition: protocol.Partition(i), Replicas: brokers[from:len(brokers):len(brokers)],
 		}
 	}
-	t.info = wire.TopicInfo{ID: t.ID, Name: t.Name, Config: t.Config, Partitions: parts, Replicas: uint32(t.Replicas)}
+	t.info = wire.TopicInfo{ID: t.ID, Name: t.Name, Config: t.Config, Partitions: parts, Replicas: uint32(t.Replicas), Growth: t.Growth}
 	return t
 }
 

@@ -1,0 +1,98 @@
+package broker
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// reject rejects the next job of a topic's queue "work".
+func (q *retainedQueue) reject(topic string, policy client.JobPolicy) {
+	w, err := q.c.Worker(q.ctx, topic, "work", client.WithPolicy(policy))
+	require.NoError(q.t, err)
+	j, err := w.Receive(q.ctx)
+	require.NoError(q.t, err)
+	require.NoError(q.t, w.Reject(q.ctx, j, errors.New("no number")))
+	require.NoError(q.t, w.Close(q.ctx))
+	q.await("the job is final", func() bool {
+		lags, err := q.c.Admin().Lag(q.ctx, topic)
+		return err == nil && lags[0].Lag == 0
+	})
+}
+
+func (q *retainedQueue) firstDeadLetter(topic string) *client.DeadLetter {
+	r, err := q.c.Reader(q.ctx, topic, client.StartAt(client.Earliest()), client.StopAtEnd())
+	require.NoError(q.t, err)
+	defer r.Close(q.ctx)
+	m, err := r.Receive(q.ctx)
+	require.NoError(q.t, err)
+	letter, ok := client.ParseDeadLetter(m)
+	require.True(q.t, ok)
+	return letter
+}
+
+func TestAFailedJobIsKeptUnlessItsPolicyDropsIt(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		q := newRetainedQueue(t, 3)
+		admin := q.c.Admin()
+		q.publishKeys("dropped")
+		q.reject("jobs", client.JobPolicy{DeadLetterTopic: client.DropDeadLetters})
+		_, err := admin.DescribeTopic(q.ctx, "jobs.dead")
+		require.ErrorIs(t, err, client.ErrTopicNotFound)
+
+		_, err = admin.SetSubscriptionPolicy(q.ctx, "jobs", "work", client.JobPolicy{})
+		require.NoError(t, err)
+		q.publishKeys("kept")
+		q.reject("jobs", client.JobPolicy{})
+		letter := q.firstDeadLetter("jobs.dead")
+		require.Equal(t, "kept", string(letter.Message.Key))
+		require.Equal(t, "no number", letter.Reason)
+		dead, err := admin.DescribeTopic(q.ctx, "jobs.dead")
+		require.NoError(t, err)
+		require.Equal(t, 3, dead.Replicas)
+		require.Zero(t, dead.Config.Retention)
+		lags, err := admin.Lag(q.ctx, "jobs")
+		require.NoError(t, err)
+		require.Equal(t, "jobs.dead", lags[0].DeadLetterTopic)
+
+		sent, err := admin.ResendDeadLetters(q.ctx, "jobs.dead", func(*client.DeadLetter) (bool, error) { return true, nil })
+		require.NoError(t, err)
+		require.Equal(t, 1, sent)
+		q.work("work", []string{"kept"})
+	})
+}
+
+func TestAJobThatWouldCircleIsKept(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		q := newRetainedQueue(t, 1)
+		_, err := q.c.Admin().CreateTopic(q.ctx, "short", client.TopicSpec{TopicConfig: client.TopicConfig{Retention: time.Hour}})
+		require.NoError(t, err)
+		_, err = q.c.Publish(q.ctx, "short", client.Record{Key: []byte("text")})
+		require.NoError(t, err)
+		q.reject("short", client.JobPolicy{})
+		q.reject("short.dead", client.JobPolicy{DeadLetterTopic: "short"})
+		require.Equal(t, "text", string(q.firstDeadLetter("short.dead.dead").Message.Key))
+		dead, err := q.c.Admin().DescribeTopic(q.ctx, "short.dead")
+		require.NoError(t, err)
+		require.Equal(t, 14*24*time.Hour, dead.Config.Retention)
+	})
+}
+
+func TestAnOrderedQueuePreventsAddedPartitions(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		q := newRetainedQueue(t, 1)
+		q.work("work", nil)
+		for _, ordered := range []bool{true, false} {
+			_, err := q.c.Admin().SetSubscriptionPolicy(q.ctx, "jobs", "work", client.JobPolicy{Ordered: ordered})
+			require.NoError(t, err)
+			_, err = q.c.Admin().AlterTopic(q.ctx, "jobs", client.TopicChange{Partitions: new(4)})
+			require.Equal(t, ordered, errors.Is(err, &protocol.Error{Code: protocol.CodeInvalidConfig}), "%v", err)
+			require.Equal(t, ordered, err != nil)
+		}
+	})
+}
