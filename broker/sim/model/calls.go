@@ -66,9 +66,7 @@ func (c *checker) checkCalls() {
 			c.report("wrong-answer", "%v%s", call, c.circumstances(Span{0, call.To}, call.App, AbandonedLogin))
 		case !c.forCall(call).explains(call, call.Topic) && (call.Also == "" || !c.forCall(call).explains(call, call.Also)):
 			denied := call.Failure == Closed && c.deniesQoS0(call.App, Span{call.From - Recovery, call.To})
-			grown := call.Topic != "" && c.during(call.Span, call.Topic, Grown)
-			c.report("call-failed", "%v%s%s%s%s", call, tag(call.Compressed, "compressed"), tag(denied, "publishing without the right"),
-				tag(grown, string(Grown)),
+			c.report("call-failed", "%v%s%s%s", call, tag(call.Compressed, "compressed"), tag(denied, "publishing without the right"),
 				c.circumstances(call.Span, call.Tenant, ByteQuota, RecordQuota, ConnectionQuota, PartitionQuota, StorageQuota))
 		}
 	}

@@ -118,8 +118,10 @@ type Topic struct {
 
 // Policy is that of the topic's shared subscription.
 type Policy struct {
-	Ordered, DeadLetters bool
-	MaxAttempts          int
+	Ordered     bool
+	DeadLetters bool // it names a topic for them
+	Drops       bool // it asks for no dead letters
+	MaxAttempts int
 }
 
 // Settings are those of a topic after a change.

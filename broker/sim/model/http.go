@@ -45,8 +45,7 @@ func (c *checker) checkRepeatedOnce() {
 			c.topic(m.Topic).storedTwice = true
 		}
 		if len(places) > 1 && !c.allow(wrongClock, c.coldStartError(r.Span) > window/2) {
-			c.report("repeat-stored-twice", "%v was repeated by %v, and has %d places%s", m, r.To, len(places),
-				c.circumstances(r.Span, m.Topic, Grown))
+			c.report("repeat-stored-twice", "%v was repeated by %v, and has %d places", m, r.To, len(places))
 		}
 	}
 }

@@ -187,13 +187,18 @@ func (t *topicChecker) checkEnding(m *Message, attempts []received) {
 		t.report("two-endings", "%v has the receipts %v and the dead letters %v", m, receipts, letters)
 	case m.WantsReceipt && len(receipts) == 0 && owed():
 		t.report("pending-receipt", "%v has no receipt%s", m, t.circumstances(Span{m.From, Never}, m.Tenant, Revoked))
-	case t.Policy.DeadLetters && len(letters) == 0 && failed && owed():
+	case !t.Drops && len(letters) == 0 && failed && owed() && !t.allow(removal, t.mayLimitDefaultDeadLetters()):
 		t.report("pending-dead-letter", "%v has failed, but has no dead letter", m)
 	}
 	committed := slices.ContainsFunc(attempts, func(d received) bool { return d.Committed > 0 })
 	if committed && t.deleted == 0 && !slices.ContainsFunc(t.Results, func(r Result) bool { return r.Group == Work && r.Message == m.ID }) {
 		t.report("pending-result", "the transaction that acknowledged %v has no result", m)
 	}
+}
+
+// mayLimitDefaultDeadLetters reports whether a storage quota may have given the default dead-letter topic a size limit.
+func (t *topicChecker) mayLimitDefaultDeadLetters() bool {
+	return !t.Policy.DeadLetters && t.during(always, t.Tenant, StorageQuota)
 }
 
 // mayAwaitRetry reports whether a cold start with wrong clocks may have put off, beyond the end of the world, a job's

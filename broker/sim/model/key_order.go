@@ -2,6 +2,7 @@ package model
 
 import (
 	"slices"
+	"time"
 
 	"github.com/trunkline/trunkline/internal/xslices"
 )
@@ -31,7 +32,7 @@ func (t *topicChecker) checkKeyPair(early, late received, attempts []received) b
 		return false
 	}
 	between := Span{min(early.by.From, late.by.From), late.From}
-	moved := tag(early.Place.Partition != late.Place.Partition && t.during(Span{0, late.From}, t.Name, Grown), string(Grown))
+	moved := tag(early.Place.Partition != late.Place.Partition && t.mayHaveGrownWithoutQueue(late.From), "partitions added before the queue")
 	disturbed := !t.Calm(between) || t.hindered(late.by.Client, t.Name, between)
 	switch {
 	case t.allow(lostLease, disturbed && (!overtook || t.mayHaveMadeWay(b, attempts, early))),
@@ -46,6 +47,19 @@ func (t *topicChecker) checkKeyPair(early, late received, attempts []received) b
 		return false
 	}
 	return true
+}
+
+// mayHaveGrownWithoutQueue reports whether the topic may have gained a partition before a time, while it had no ordered
+// queue that would have prevented that.
+func (t *topicChecker) mayHaveGrownWithoutQueue(before time.Duration) bool {
+	return slices.ContainsFunc(t.events(t.Name, Grown), func(e *Event) bool {
+		prevents := func(r *Consumer) bool {
+			since := Span{r.From, e.To}
+			setPolicy := r.Group == Work && r.Via != Kafka && r.Opened > 0 && r.Opened < e.From && t.Calm(Span{r.From, r.Opened})
+			return setPolicy && !t.during(since, t.Name, Unsubscribed) && !t.InDoubt(since)
+		}
+		return e.From <= before && !slices.ContainsFunc(t.consumers, prevents)
+	})
 }
 
 // mayHaveMadeWay reports whether a job may have ceased to block its key before a later one started. Only then can a

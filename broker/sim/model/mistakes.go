@@ -24,8 +24,8 @@ type Mistake struct {
 type Inventory struct {
 	Names    []string            // of all topics, subscriptions and identities
 	Settings map[string]Settings // by topic; only Partitions, Retention, Limit and Queue are set
-	// DropsFailed lists the topics whose shared subscriptions have no dead-letter topic.
-	DropsFailed []string
+	// OtherDeadLetters lists the topics whose Work does not have the tenant's dead-letter topic.
+	OtherDeadLetters []string
 }
 
 // checkMistakes checks that an impossible command is refused, and that a mistyped name creates nothing and repeats no job.
@@ -63,8 +63,9 @@ func (t *topicChecker) checkInventory() {
 		t.report("settings-changed", "%s has %#v instead of %#v", t.Name, got, want)
 	}
 	for _, e := range t.events(t.Name, DeadLettersAdded) {
-		if since := (Span{e.From, Never}); e.From > t.born && slices.Contains(t.Inventory.DropsFailed, t.Name) &&
-			!t.allow(seek, t.during(since, t.Name, Unsubscribed)) && !t.allow(LostTail, t.InDoubt(since)) {
+		// Workers that name the setting "drop" restore it when they start.
+		lost := e.From > t.born && !t.Drops && slices.Contains(t.Inventory.OtherDeadLetters, t.Name)
+		if since := (Span{e.From, Never}); lost && !t.allow(seek, t.during(since, t.Name, Unsubscribed)) && !t.allow(LostTail, t.InDoubt(since)) {
 			restarted := slices.ContainsFunc(t.consumers, func(r *Consumer) bool { return r.Group == Work && r.To > e.From })
 			t.report("dead-letters-removed", "%s has lost the dead-letter topic of %v%s", t.Name, e.Span, tag(restarted, "worker started"))
 		}

@@ -22,7 +22,7 @@ func TestRulesOfMistakes(t *testing.T) {
 		{name: "dead-letters-removed", tell: func(s *story, bad bool) {
 			s.event(Event{Kind: DeadLettersAdded, Target: "acme.t"}, 0)
 			s.event(Event{Kind: choose(bad, Replayed, Unsubscribed), Target: "acme.t", Group: Work}, 0)
-			s.Inventory = Inventory{Settings: map[string]Settings{"acme.t": {}}, DropsFailed: []string{"acme.t"}}
+			s.Inventory = Inventory{Settings: map[string]Settings{"acme.t": {}}, OtherDeadLetters: []string{"acme.t"}}
 		}},
 	})
 }

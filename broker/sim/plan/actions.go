@@ -52,7 +52,7 @@ var topicTemplates = map[string]string{
 
 const (
 	shape  = " topic=$log kind=log|queue|bucket|table partitions=1|1|2|3 replicas?=1|2|3 segment?=64K kafka-batch?=64K"
-	policy = " ordered? attempts?=1|3 dead-letters? lease?=1s|5s"
+	policy = " ordered? attempts?=1|3 dead-letters? drop? lease?=1s|5s"
 )
 
 // actions lists all that can happen in a world. Package world has the function for each verb.

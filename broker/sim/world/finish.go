@@ -3,6 +3,7 @@ package world
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/broker/sim/model"
 	"github.com/trunkline/trunkline/broker/sim/plan"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // finish waits until the cluster has recovered, lets well-behaved consumers drain every backlog, and reads everything.
@@ -140,7 +142,7 @@ func (c *call) readOutputs() error {
 	if err := c.readSkipped(); err != nil {
 		return err
 	}
-	for _, name := range slices.Backward(c.outputs) {
+	for _, name := range c.outputsToRead() {
 		err := c.scan(c.operator, name, func(m *client.Message) {
 			var result model.Result
 			outcome, ok := client.ParseJobOutcome(m)
@@ -159,19 +161,32 @@ func (c *call) readOutputs() error {
 			case string(m.Key) == resultKey && json.Unmarshal(m.Value, &result) == nil:
 				results = append(results, result)
 			case !ok || t == nil || outcome.TopicID != locked(c.world, func() any { return t.id }):
-			case name == deadLetters(t.Tenant):
+			case name == deadLetters(t.Tenant), name == protocol.DefaultDeadLetterTopic(t.Name):
 				letters = append(letters, receipt)
 			default:
 				receipts = append(receipts, receipt)
 			}
 		})
-		if err != nil {
+		neverNeeded := !slices.Contains(c.outputs, name) && errors.Is(err, client.ErrTopicNotFound)
+		if err != nil && !neverNeeded {
 			return err
 		}
 	}
 	c.tracef("receipts %v, dead letters %v, results %v", receipts, letters, results)
 	c.update(func() { c.history.Receipts, c.history.DeadLetters, c.history.Results = receipts, letters, results })
 	return nil
+}
+
+// outputsToRead ends with the default dead-letter topics, which exist only once a job has failed.
+func (w *world) outputsToRead() []string {
+	names := slices.Clone(w.outputs)
+	slices.Reverse(names)
+	for _, t := range w.knownTopics() {
+		if !t.Compacted {
+			names = append(names, protocol.DefaultDeadLetterTopic(t.Name))
+		}
+	}
+	return names
 }
 
 // verify has the brokers compare all their replicas.

@@ -26,7 +26,6 @@ func (c *call) publishTwice() error {
 		if t, err := nc.Admin().DescribeTopic(ctx, c.topic.Name); err != nil || t.ID != first.TopicID { // A new topic knows no keys.
 			return err
 		}
-		r.Partition = &first.Partition // The topic may have grown.
 		second := nc.PublishOnce(ctx, c.topic.Name, key, r)[0]
 		if c.recreatedSince(m.From) && outcomeOf(second.Err) != model.Refused && second.TopicID != first.TopicID {
 			c.answer(model.Unknown, m) // The topic was replaced after it was described, and may have the repetition.

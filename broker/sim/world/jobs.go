@@ -19,7 +19,7 @@ var errJobFails = errors.New("the job fails")
 func (c *call) work() error {
 	return c.withClient(func(opening context.Context, nc *client.Client) error {
 		group, policy := cmp.Or(c.Text("group"), model.Work), c.topic.policy
-		if group != model.Work { // The dead-letter topic has only the failures of Work.
+		if group != model.Work { // The tenant's dead-letter topic has only the failures of Work.
 			policy.DeadLetterTopic = ""
 		}
 		r := c.newConsumer(model.Worker, group)

@@ -224,8 +224,8 @@ func (c *call) takeInventory() error {
 		subscriptions, lagErr := admin.Lag(ctx, t.Name)
 		err = errors.Join(err, lagErr)
 		for _, s := range subscriptions {
-			if found.Names = append(found.Names, s.Subscription); s.Subscription == model.Work && s.DeadLetterTopic == "" {
-				found.DropsFailed = append(found.DropsFailed, t.Name)
+			if found.Names = append(found.Names, s.Subscription); s.Subscription == model.Work && s.DeadLetterTopic != deadLetters(tenantOf(t.Name)) {
+				found.OtherDeadLetters = append(found.OtherDeadLetters, t.Name)
 			}
 		}
 	}

@@ -93,13 +93,18 @@ func (c *call) create() error {
 	t := &topic{created: c.Step, Topic: &model.Topic{
 		Name: name, Tenant: tenantOf(name), Compacted: kind == "bucket" || kind == "table", Table: kind == "table",
 		KafkaBatch: c.Int("kafka-batch"),
-		Policy:     model.Policy{Ordered: c.Has("ordered"), DeadLetters: c.Has("dead-letters"), MaxAttempts: c.Int("attempts")},
+		Policy: model.Policy{
+			Ordered: c.Has("ordered"), MaxAttempts: c.Int("attempts"),
+			DeadLetters: c.Has("dead-letters"), Drops: c.Has("drop") && !c.Has("dead-letters"),
+		},
 	}}
 	t.policy = client.JobPolicy{
 		Ordered: t.Ordered, MaxAttempts: t.MaxAttempts, Lease: c.Duration("lease"), MinDelay: 100 * time.Millisecond, MaxDelay: time.Second,
 	}
 	if t.DeadLetters {
 		t.policy.DeadLetterTopic = deadLetters(t.Tenant)
+	} else if t.Drops {
+		t.policy.DeadLetterTopic = client.DropDeadLetters
 	}
 	t.ByTimestamp = t.created.Has("murmur2") && !t.Compacted || t.Table
 	t.AppendTime = t.created.Has("append-time")
@@ -209,7 +214,7 @@ func (c *call) grow() error {
 		e := c.begin(model.Event{Kind: model.Grown, Target: c.topic.Name, Value: int64(partitions - 1)})
 		// Clients learn of the partition a little later.
 		defer c.end(e, time.Second)
-		return unless(c.configure(func(s *model.Settings) { s.Partitions = partitions }, func() error {
+		err := c.configure(func(s *model.Settings) { s.Partitions = partitions }, func() error {
 			if !c.Has("kafka") || !c.config.Has("kafka") {
 				return c.alterTopic(client.TopicChange{Partitions: &partitions})
 			}
@@ -219,7 +224,15 @@ func (c *call) grow() error {
 					return cmp.Or(err, answers.Error())
 				})
 			})
-		}), code(protocol.CodeTooManyReplicas))
+		})
+		refusedForOrder := c.topic.Ordered && isAny(err, code(protocol.CodeInvalidConfig), kerr.InvalidPartitions, kerr.InvalidConfig)
+		if !refusedForOrder {
+			return unless(err, code(protocol.CodeTooManyReplicas))
+		}
+		if c.settings(c.topic).Partitions < partitions {
+			c.retract(e)
+		}
+		return nil
 	})
 }
 
