@@ -57,8 +57,8 @@ var (
 	inlineCode  = regexp.MustCompile("`([^`\n]+)`")
 	pathForm    = regexp.MustCompile(`^(broker|client|protocol|internal|bench|cmd|docs)/\S+$|^\S+_test\.go$`)
 	nameForm    = regexp.MustCompile(`^[A-Za-z]\w*(\.[A-Za-z_]\w*){1,2}$`)
-	// otherForm looks like a name and is none: a key of the configuration (see keyForm), a file, or Kafka's.
-	otherForm = regexp.MustCompile(`^(tls|auth|limits|log|raft|topics|moves|alarms|kafka|mqtt|archive|restore)\.[a-z_]+$|\.(json|key|pem|yaml|md|service|token|gz)$|^metadata\.version$|^transaction\.timeout\.ms$`)
+	// otherForm looks like a name and is none: a key of the configuration (see keyForm), a file, a topic, or Kafka's.
+	otherForm = regexp.MustCompile(`^(tls|auth|limits|log|raft|topics|moves|alarms|kafka|mqtt|archive|restore)\.[a-z_]+$|\.(json|key|pem|yaml|md|service|token|gz|dead)$|^metadata\.version$|^transaction\.timeout\.ms$`)
 )
 
 // TestManualNamesExist keeps the manual true where a machine can tell.

@@ -17,11 +17,11 @@ func (q *retainedQueue) reject(topic string, policy client.JobPolicy) {
 	require.NoError(q.t, err)
 	j, err := w.Receive(q.ctx)
 	require.NoError(q.t, err)
-	require.NoError(q.t, w.Reject(q.ctx, j, errors.New("no number")))
+	require.NoError(q.t, w.Reject("no number", j))
 	require.NoError(q.t, w.Close(q.ctx))
 	q.await("the job is final", func() bool {
 		lags, err := q.c.Admin().Lag(q.ctx, topic)
-		return err == nil && lags[0].Lag == 0
+		return err == nil && lags[0].Records == 0
 	})
 }
 

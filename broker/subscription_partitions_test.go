@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -22,7 +23,7 @@ func TestSubscriptionsExtendToAddedPartitions(t *testing.T) {
 		c, err := connect(ctx, []string{p.brokers[1].listener.Addr().String()}, trust(p.brokers[1]))
 		require.NoError(t, err)
 		defer c.Close(ctx)
-		admin, latest, policy := c.Admin(), client.StartAt(client.Latest()), client.JobPolicy{Ordered: true, MaxAttempts: 3}
+		admin, latest, policy := c.Admin(), client.StartAt(client.Latest()), client.JobPolicy{Lease: time.Minute, MaxAttempts: 3}
 		w, err := c.Worker(ctx, "jobs", "shared", latest, client.WithPolicy(policy))
 		require.NoError(t, err)
 		require.NoError(t, w.Close(ctx))

@@ -14,13 +14,13 @@ func TestExportKeepsKindAndPolicy(t *testing.T) {
 	for _, s := range []client.SubscriptionState{
 		{Subscription: "exclusive"},
 		{Subscription: "defaults", Queue: shared},
-		{Subscription: "older", Queue: shared, DeadLetterTopic: "dead"},
+		{Subscription: "failed", Queue: shared, DeadLetterTopic: "t.dead"},
 		{Subscription: "work", Queue: shared, Policy: &client.JobPolicy{Ordered: true, MaxAttempts: 3}},
 		{Subscription: "work", Partition: 1, Queue: shared},
 	} {
 		m.Subscriptions = append(m.Subscriptions, cursorOf(s))
 	}
-	require.Equal(t, map[string]Policy{"defaults": {}, "older": {DeadLetterTopic: "dead"}, "work": {Ordered: true, MaxAttempts: 3}}, m.policies())
+	require.Equal(t, map[string]Policy{"defaults": {}, "failed": {}, "work": {Ordered: true, MaxAttempts: 3}}, m.policies())
 }
 
 func TestAMissingDeadLetterTopicFailsOnlyItsOwnPolicy(t *testing.T) {

@@ -1,6 +1,11 @@
 package model
 
-import "testing"
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
 
 func TestRulesOfKeyOrder(t *testing.T) {
 	ordered := Topic{Policy: Policy{Ordered: true}}
@@ -22,4 +27,19 @@ func TestRulesOfKeyOrder(t *testing.T) {
 			r.Deliveries[0].To = choose(bad, r.To, r.Deliveries[0].To)
 		}},
 	})
+}
+
+// Only a growth that no ordered queue could have prevented is the known defect.
+func TestAGrowthIsNamedOnlyIfItPrecedesTheQueue(t *testing.T) {
+	for _, hadQueue := range []bool{false, true} {
+		s := newStory(Topic{Policy: Policy{Ordered: true}}, Settings{})
+		if hadQueue {
+			s.consume(Worker, Work)
+		}
+		a, b := s.send(Message{}), s.send(Message{})
+		s.event(Event{Kind: Grown, Target: "acme.t", Value: 1}, 0)
+		b.Place = &Place{Partition: 1}
+		s.consume(Worker, Work, b, a)
+		require.Equal(t, !hadQueue, strings.HasSuffix(Check(&s.History)[0].Detail, "[partitions added before the queue]"))
+	}
 }

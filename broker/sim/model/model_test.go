@@ -310,9 +310,13 @@ func TestRulesOfJobs(t *testing.T) {
 			s.consume(Worker, Work, m).Deliveries[0].Verdict = choose(bad, Done, Failed)
 			s.consume(Worker, Work, m)
 		}},
-		{name: "pending-job", topic: Topic{Policy: Policy{MaxAttempts: 2}}, tell: func(s *story, bad bool) {
+		{name: "pending-job", topic: Topic{Policy: Policy{MaxAttempts: 2, Drops: true}}, tell: func(s *story, bad bool) {
 			d := s.consume(Worker, Work, s.send(Message{})).Deliveries[0]
 			d.Verdict, d.Attempt = Failed, choose(bad, 1, 2)
+		}},
+		{name: "pending-dead-letter", tell: func(s *story, bad bool) { // The policy names no topic.
+			s.consume(Worker, Work, s.send(Message{})).Deliveries[0].Verdict = Reject
+			s.DeadLetters = choose(bad, nil, []Receipt{receipt("rejected")})
 		}},
 		{name: "cancelled-but-delivered", tell: func(s *story, bad bool) {
 			m := s.send(Message{})

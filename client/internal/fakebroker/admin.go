@@ -1,6 +1,7 @@
 package fakebroker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"

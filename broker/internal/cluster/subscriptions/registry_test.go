@@ -25,7 +25,7 @@ const (
 )
 
 var (
-	ordered = &wire.Policy{Ordered: true, DeadLetterTo: "dead"}
+	leased  = &wire.Policy{LeaseMillis: 5000, DeadLetterTo: "dead"}
 	limited = &wire.Policy{MaxAttempts: 3}
 )
 
@@ -125,8 +125,8 @@ func (w *world) share(partition int, policy *wire.Policy) {
 // begin opens a shared subscription as a worker does.
 func (w *world) begin() {
 	for i, r := range w.brokers {
-		w.share(i, ordered)
-		r.Register(w.t.Context(), jobs, name, true, ordered)
+		w.share(i, leased)
+		r.Register(w.t.Context(), jobs, name, true, leased)
 	}
 	w.settle()
 }
@@ -164,14 +164,14 @@ func (w *world) wantEverywhere(shared bool, policy *wire.Policy) {
 func TestUpgradeAdoptsThePolicy(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.share(0, nil)
-		w.share(1, ordered)
+		w.share(1, leased)
 		require.Empty(t, w.Image().Subscriptions(jobs))
 		for _, b := range w.brokers { // as when they begin to lead
 			b.Check(jobs)
 		}
 		w.settle()
 		w.grow()
-		w.wantEverywhere(true, ordered)
+		w.wantEverywhere(true, leased)
 	})
 }
 
@@ -179,7 +179,7 @@ func TestOnlyChangesAreWritten(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.begin()
 		w.grow()
-		for writes, policy := range []*wire.Policy{ordered, limited} {
+		for writes, policy := range []*wire.Policy{leased, limited} {
 			w.writes.Store(0)
 			var wg sync.WaitGroup
 			for range 200 {
@@ -203,7 +203,7 @@ func TestWithoutAMetadataLeader(t *testing.T) {
 		w.leaderless.Store(true)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := w.brokers[0].SetPolicy(ctx, jobs, name, &wire.Policy{Ordered: true, DeadLetterTo: "dead", Author: "other"})
+		_, err := w.brokers[0].SetPolicy(ctx, jobs, name, &wire.Policy{LeaseMillis: 5000, DeadLetterTo: "dead", Author: "other"})
 		require.NoError(t, err)
 		w.do(0, state.CursorOpen("new", 0))
 		w.brokers[0].Register(ctx, jobs, "new", false, nil)

@@ -77,7 +77,7 @@ func (l *listing) addCursors(t *wire.TopicStats, p *Replica, before reading) {
 		if !known {
 			i, l.rows[name] = len(t.Subscriptions), len(t.Subscriptions)
 			t.Subscriptions = append(t.Subscriptions, wire.SubscriptionStats{Name: name.name, Group: name.group})
-			l.size += rowBytes + len(name.name) + protocol.MaxNameBytes
+			l.size += rowBytes + len(name.name)
 		}
 		s := &t.Subscriptions[i]
 		if len(s.Consumers) == 0 { // consumers join the broker, so all its partitions have the same
@@ -92,7 +92,9 @@ func (l *listing) addCursors(t *wire.TopicStats, p *Replica, before reading) {
 		var status queue.Status
 		if c.queue != nil {
 			status, _ = l.cfg.Queue(p.TP, name.name)
+			l.size -= len(s.DeadLetterTo)
 			addQueue(s, &c, status)
+			l.size += len(s.DeadLetterTo)
 		}
 		if c.lag > 0 {
 			s.OldestMillis = max(s.OldestMillis, l.oldestMillis(p, c.offset, status))
