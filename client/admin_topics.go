@@ -248,6 +248,7 @@ func (a *Admin) CreateTopic(ctx context.Context, name string, spec TopicSpec) (*
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: create topic %q: %w", name, a.c.closedOr(err))
 	}
+	a.c.cluster.Created(resp.CreateTopic)
 	t := a.topic(resp.CreateTopic)
 	return &t, nil
 }

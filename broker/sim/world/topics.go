@@ -158,21 +158,26 @@ func (c *call) createTopic(t *topic, s model.Settings) error {
 		spec.Partitioner = protocol.PartitionerMurmur2
 	}
 	return c.administer(func(ctx context.Context) (err error) {
+		created, began := &client.Topic{}, c.now()
 		if t.Table && !t.created.Has("native") {
 			c.update(func() { c.record.Via = model.Kafka })
 			err = c.createTable(t, s, replicas)
 		} else {
-			_, err = c.operator.Admin().CreateTopic(ctx, t.Name, spec)
+			created, err = c.operator.Admin().CreateTopic(ctx, t.Name, spec)
 		}
 		if err != nil {
 			return err
 		}
 		time.Sleep(10 * time.Millisecond)
 		described, err := c.operator.Admin().DescribeTopic(ctx, t.Name)
-		if err == nil {
-			c.update(func() { t.formerID, t.id = t.id, described.ID })
+		switch {
+		case err != nil:
+			return err
+		case described.ID < created.ID && !c.inDoubtSince(began):
+			return fmt.Errorf("%w: the operator has created topic %d, but is told of topic %d", errWrong, created.ID, described.ID)
 		}
-		return err
+		c.update(func() { t.formerID, t.id = t.id, described.ID })
+		return nil
 	})
 }
 

@@ -103,6 +103,7 @@ type Cluster struct {
 	site         site
 	leaders      map[protocol.TopicPartition]*leaderEntry
 	topics       map[string]*usedTopic
+	created      map[string]createdTopic
 	subscribed   *wire.MetadataSubscribe // what every broker is asked for
 	peers        map[protocol.BrokerID]*peer
 	meters       map[protocol.BrokerID]meter
@@ -127,7 +128,7 @@ func Open(ctx context.Context, cfg Config) (*Cluster, error) {
 	cfg.Seeds = cfg.usableSeeds()
 	c := &Cluster{
 		cfg: cfg, lost: make(chan struct{}, 1), held: make(chan struct{}, 1), usage: make(chan struct{}, 1),
-		topics: make(map[string]*usedTopic), subscribed: metadataSubscription(nil),
+		topics: make(map[string]*usedTopic), created: make(map[string]createdTopic), subscribed: metadataSubscription(nil),
 		imageChanged: make(chan struct{}), liveChanged: make(chan struct{}),
 		leaders:  make(map[protocol.TopicPartition]*leaderEntry),
 		peers:    make(map[protocol.BrokerID]*peer),

@@ -20,7 +20,7 @@ func offline(t *testing.T) *Cluster {
 	c := &Cluster{
 		lost: make(chan struct{}, 1), held: make(chan struct{}, 1), imageChanged: make(chan struct{}),
 		leaders: make(map[protocol.TopicPartition]*leaderEntry), peers: make(map[protocol.BrokerID]*peer),
-		topics: map[string]*usedTopic{"t": {users: 1}},
+		topics: map[string]*usedTopic{"t": {users: 1}}, created: map[string]createdTopic{},
 	}
 	c.ctx, c.cancel = context.WithCancelCause(t.Context())
 	t.Cleanup(c.wg.Wait)

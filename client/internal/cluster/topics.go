@@ -197,7 +197,7 @@ func (c *Cluster) metadataRequest(names []string) *wire.Request {
 func (c *Cluster) learnTopics(m *wire.MetadataChange, all bool) (news bool) {
 	told := func(name string, info *wire.TopicInfo) {
 		t, ok := c.topics[name]
-		if !ok || m.Version <= t.asOf {
+		if !ok || m.Version <= t.asOf || c.isReplaced(info) {
 			return
 		}
 		t.asOf = m.Version

@@ -130,3 +130,18 @@ func TestWhoIsAliveHasNoVersion(t *testing.T) {
 	require.EqualValues(t, 9, i.Version)
 	require.False(t, before.Brokers[1].Alive, "an image never changes")
 }
+
+func TestACreatedTopicHidesItsPredecessor(t *testing.T) {
+	c := offline(t)
+	known := func(version uint64, id protocol.TopicID) bool {
+		c.merge(&wire.MetadataChange{Version: version, Topics: []wire.TopicInfo{topic(id, "t", 1)}}, nil)
+		i, _ := c.Image()
+		return i.Has(protocol.TopicPartition{Topic: id})
+	}
+	require.True(t, known(5, 1))
+	c.Created(new(topic(2, "t", 1)))
+	require.False(t, known(6, 1), "the broker has not heard of the deletion")
+	require.True(t, known(8, 2))
+	c.site.generation++
+	require.True(t, known(9, 1), "a recovery has undone the deletion")
+}
