@@ -16,6 +16,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/sim/model"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // withKafkaAdmin calls f as the operator.
@@ -128,7 +129,7 @@ func (c *call) switchCompaction() error {
 		e := c.begin(model.Event{Kind: model.Switched, Target: c.topic.Name})
 		err := c.setKafkaConfigs(cleanupSettings(s, !c.topic.Table))
 		c.pause("for")
-		back := c.setKafkaConfigs(cleanupSettings(s, c.topic.Table))
+		back := c.persist(func() error { return c.setKafkaConfigs(cleanupSettings(s, c.topic.Table)) })
 		if back == nil {
 			c.end(e, 0)
 		}
@@ -140,6 +141,17 @@ func (c *call) switchCompaction() error {
 		}
 		return cmp.Or(back, err)
 	})
+}
+
+// persist repeats a command that fails during a fault. Kafka's admin client gives up when a broker closes its connection.
+func (c *call) persist(command func() error) error {
+	for {
+		began := c.now()
+		err := command()
+		if err == nil || c.calmSince(began) || !wait.For(c.ctx, time.Second) {
+			return err
+		}
+	}
 }
 
 func (c *call) setKafkaConfigs(configs map[string]*string) error {
