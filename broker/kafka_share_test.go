@@ -239,6 +239,7 @@ func TestAPolicyAppliesWhenItsChangeReturns(t *testing.T) {
 			s.send(i%2, client.Record{})
 			job, err := w.Receive(t.Context())
 			require.NoError(t, err)
+			require.NoError(t, s.set(kafkasettings.ShareDeadLetters, client.DropDeadLetters))
 			require.NoError(t, s.set(kafkasettings.ShareDeadLetters, ""))
 			require.NoError(t, s.set(kafkasettings.ShareDeadLetters, "dead"))
 			require.NoError(t, w.Reject("invalid", job))

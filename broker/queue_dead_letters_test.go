@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -55,7 +56,10 @@ func TestAFailedJobIsKeptUnlessItsPolicyDropsIt(t *testing.T) {
 		dead, err := admin.DescribeTopic(q.ctx, "jobs.dead")
 		require.NoError(t, err)
 		require.Equal(t, 3, dead.Replicas)
-		require.Zero(t, dead.Config.Retention)
+		require.True(t, dead.Config.QueueRetention)
+		require.EqualValues(t, 1<<30, dead.Config.RetentionBytes)
+		_, err = admin.AlterTopic(q.ctx, "jobs.dead", client.TopicChange{QueueRetention: new(false), LogCompaction: new(true)})
+		require.ErrorContains(t, err, "a subscription sends its dead letters there")
 		lags, err := admin.Lag(q.ctx, "jobs")
 		require.NoError(t, err)
 		require.Equal(t, "jobs.dead", lags[0].DeadLetterTopic)
@@ -70,16 +74,13 @@ func TestAFailedJobIsKeptUnlessItsPolicyDropsIt(t *testing.T) {
 func TestAJobThatWouldCircleIsKept(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		q := newRetainedQueue(t, 1)
-		_, err := q.c.Admin().CreateTopic(q.ctx, "short", client.TopicSpec{TopicConfig: client.TopicConfig{Retention: time.Hour}})
+		_, err := q.c.Admin().CreateTopic(q.ctx, "short", client.TopicSpec{})
 		require.NoError(t, err)
 		_, err = q.c.Publish(q.ctx, "short", client.Record{Key: []byte("text")})
 		require.NoError(t, err)
 		q.reject("short", client.JobPolicy{})
 		q.reject("short.dead", client.JobPolicy{DeadLetterTopic: "short"})
 		require.Equal(t, "text", string(q.firstDeadLetter("short.dead.dead").Message.Key))
-		dead, err := q.c.Admin().DescribeTopic(q.ctx, "short.dead")
-		require.NoError(t, err)
-		require.Equal(t, 14*24*time.Hour, dead.Config.Retention)
 	})
 }
 
@@ -94,5 +95,42 @@ func TestAnOrderedQueuePreventsAddedPartitions(t *testing.T) {
 			require.Equal(t, ordered, errors.Is(err, &protocol.Error{Code: protocol.CodeInvalidConfig}), "%v", err)
 			require.Equal(t, ordered, err != nil)
 		}
+	})
+}
+
+func TestAStoredQuotaLosesNoDeadLetter(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		q := newRetainedQueue(t, 1)
+		admin := q.c.Admin()
+		_, err := admin.ChangeIdentity(q.ctx, "tenant", client.IdentityChange{
+			Create: true,
+			Grant:  []client.Rule{{Role: protocol.RoleManage, Topics: "jobs"}}, Quota: &client.QuotaChange{StoredBytes: new(uint64(1 << 40))},
+		})
+		require.NoError(t, err)
+		w, err := q.c.Worker(q.ctx, "jobs", "work")
+		require.NoError(t, err)
+		defer w.Close(q.ctx)
+		const jobs = 30 // They exceed queueLimit, which the dead letters inherit.
+		for i := range jobs {
+			_, err := q.c.Publish(q.ctx, "jobs", largeJob(fmt.Sprint(i)))
+			require.NoError(t, err)
+			j, err := w.Receive(q.ctx)
+			require.NoError(t, err)
+			require.NoError(t, w.Reject("no number", j))
+			time.Sleep(time.Second)
+		}
+		dead, err := admin.DescribeTopic(q.ctx, "jobs.dead")
+		require.NoError(t, err)
+		require.EqualValues(t, queueLimit, dead.Config.RetentionBytes)
+		seen := map[string]bool{}
+		q.await("all dead letters", func() bool {
+			_, err := admin.ProcessDeadLetters(q.ctx, "jobs.dead", func(d *client.DeadLetter) (client.DeadLetterAction, error) {
+				seen[string(d.Message.Key)] = true
+				return client.DeadLetterDiscard, nil
+			})
+			require.NoError(t, err)
+			time.Sleep(time.Second)
+			return len(seen) == jobs
+		})
 	})
 }

@@ -115,7 +115,7 @@ type DeadLetterAction uint8
 const (
 	DeadLetterKeep    DeadLetterAction = iota // a later call offers it again
 	DeadLetterResend                          // it is sent back, unless it is truncated or obsolete
-	DeadLetterDiscard                         // it is never offered again, but stays in the topic
+	DeadLetterDiscard                         // it is never offered again, but stays until retention removes it
 	DeadLetterStop                            // it is kept, and the call ends
 )
 

@@ -114,7 +114,11 @@ func (r *onceRequest) publish(ctx context.Context) error {
 		if err != nil || decided == count {
 			return err
 		}
-		if decided > count { // Another client has learned of a growth first.
+		if decided < count { // Repeats can keep the key alive for longer than the growth lasts, and must then find it here.
+			if _, err := r.claim(ctx, count, decided); err != nil {
+				return err
+			}
+		} else { // Another client has learned of a growth first.
 			_ = r.p.c.cluster.RefreshAll(ctx, r.p.topic) // The streams also wait for partitions that are not known.
 		}
 		count = decided
@@ -177,8 +181,13 @@ func (r *onceRequest) claim(ctx context.Context, among, proposed int) (int, erro
 		return 0, err
 	}
 	opened, err := r.newPartition(n, proposed).claim(ctx)
-	if err != nil || !opened.Digests { // Before level 10, a key has no claim.
-		return proposed, err
+	switch {
+	case err != nil:
+		return 0, err
+	case !opened.Digests && opened.NextSequence > 0: // The key was first used before level 10, and so before the growth.
+		return among, nil
+	case !opened.Digests:
+		return proposed, nil
 	}
 	decided, sameRecords := protocol.DivisionOf(r.digest, opened.NextSequence)
 	if !sameRecords {

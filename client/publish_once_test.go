@@ -74,6 +74,12 @@ func TestPublishOnceHoldsWhenPartitionsAreAdded(t *testing.T) {
 						require.ErrorIs(t, publish(request, "other").FirstErr(), protocol.ErrInvalidRequest)
 					}
 				}
+				for range 4 { // The growth ends meanwhile.
+					time.Sleep(protocol.IdempotencyWindow - time.Minute)
+					for request, want := range first {
+						require.Equal(t, want[0].ID(), publish(request, "v")[0].ID())
+					}
+				}
 				require.Greater(t, len(used), 3, "new requests use the added partitions")
 			})
 		})

@@ -189,7 +189,7 @@ func (p *JobPolicy) Validate() error {
 	case p.MaxDelay > 0 && p.MinDelay > p.MaxDelay:
 		return fmt.Errorf("policy: the minimum delay %v exceeds the maximum delay %v", p.MinDelay, p.MaxDelay)
 	case protocol.NamesDeadLetterTopic(p.DeadLetterTopic) && !protocol.ValidName(p.DeadLetterTopic):
-		return invalidName("dead-letter topic", p.DeadLetterTopic)
+		return fmt.Errorf("%w; %s keeps no dead letters", invalidName("dead-letter topic", p.DeadLetterTopic), DropDeadLetters)
 	}
 	return nil
 }

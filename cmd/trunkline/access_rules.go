@@ -36,7 +36,7 @@ TOPICS and NAMES are each a name, or a quoted prefix followed by *.
 In all three, {identity} stands for the identity's name, as in 'presence/{identity}/', and {subject} for a member of a fleet: see add-certificate and add-claim.
 Such a rule allows only subscriptions named IDENTITY.NAME, and no workers, dead letters, forwards, receipts or seeking.
 
-A worker also needs publish on its dead-letter topic, and on topics that it forwards or replies to. A client that makes requests needs consume on the topic replies.
+A worker also needs publish on a dead-letter topic that it names, and on topics that it forwards or replies to. A client that makes requests needs consume on the topic replies.
 On that topic, and on any that a rule with --reply-prefix names, consume covers only the client's own replies.
 Receipts go only to topics to which the identity receipts may publish.`
 

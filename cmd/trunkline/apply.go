@@ -31,8 +31,8 @@ except for credentials that expire. A certificate keeps its CA if you give only 
 several client CAs, a new one needs the form "DNS:billing.apps.example ca=KEY", and the refusal lists the keys.
 
 --allow-data-loss is needed to lower a topic's retention, or to turn on its compaction or queue retention. It is also
-needed for a policy that drops more messages: a new key pattern, fewer attempts without a dead-letter topic, or the
-removal of that topic.
+needed for a policy that drops more messages: a new key pattern, the removal of its dead-letter topic, the
+dead-letter topic ":drop", or fewer attempts with that.
 
 A password or token is the single line of a file, whose path is relative to the definitions. When the file changes, the
 next run replaces the secret, and the brokers close the connections that have used the old one. The token is stored as

@@ -121,10 +121,16 @@ func TestApplyChecksEverythingFirst(t *testing.T) {
 		"topics: [{name: orders-dead, log_compaction: true}]":              "--allow-data-loss",
 		subscription(`name: billing, shared: true, dead_letter_topic: ""`): "--allow-data-loss",
 		subscription("name: billing, shared: true, key_pattern: a"):        "--allow-data-loss",
+
+		subscription(`name: billing, shared: true, dead_letter_topic: ":drop"`): "--allow-data-loss",
 	} {
 		_, _, err := command(t, "topics: [{name: fine}]\n---\n"+text, "apply", "-")
 		require.ErrorContains(t, err, want, text)
 	}
 	require.Equal(t, before, exportedDefinitions(t))
 	require.Contains(t, applyText(t, "topics: [{name: orders, retention: 1d}]", "--allow-data-loss"), "1 change made")
+
+	applyText(t, subscription("name: billing, shared: true, ordered: true"))
+	_, _, err := command(t, "topics: [{name: orders, partitions: 64}]", "apply", "-", "--dry-run")
+	require.ErrorContains(t, err, "its ordered queue billing")
 }

@@ -67,7 +67,8 @@ func hasDeadLetters(ctx context.Context, c *client.Client, topic string) (err er
 	if n == 0 {
 		return nil
 	}
-	return fmt.Errorf("the records of %s are not dead letters: give the DeadLetterTopic of the workers' policy", topic)
+	return fmt.Errorf("the records of %s are not dead letters: give the DeadLetterTopic of the workers' policy, by default %s",
+		topic, protocol.DefaultDeadLetterTopic(topic))
 }
 
 func namesOrigin(h client.Header) bool {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/policydefaults"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // policyRow is a policy as JSON. Zero stands for the default.
@@ -104,7 +105,7 @@ func printPolicy(cmd *cobra.Command, p client.PolicyInfo) error {
 		{"max-attempts", attempts},
 		{"min-delay", duration(p.MinDelay)},
 		{"max-delay", duration(p.MaxDelay)},
-		{"dead-letter-topic", cmp.Or(p.DeadLetterTopic, "default")},
+		{"dead-letter-topic", cmp.Or(p.DeadLetterTopic, "default, "+protocol.DefaultDeadLetterTopic(cmd.Flags().Arg(0)))},
 		{"key-pattern", cmp.Or(p.KeyPattern, "-")},
 		{"author", cmp.Or(p.Author, "-")},
 	}, func(r [2]string) string { return fmt.Sprintf("%s\t%s", r[0], printable(r[1])) })

@@ -1,18 +1,13 @@
 package backend
 
 import (
+	"cmp"
 	"context"
-	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-// minDeadLetterRetention leaves an operator time to act, even if the source keeps its records only briefly. It is the
-// longest retention of SQS.
-const minDeadLetterRetention = 14 * 24 * time.Hour
 
 // defaultDeadLetters implements [queue.DefaultDeadLetters].
 type defaultDeadLetters struct{ b *Backend }
@@ -28,14 +23,15 @@ func (d defaultDeadLetters) Create(ctx context.Context, source protocol.TopicID)
 	if err != nil {
 		return err
 	}
-	name, config := protocol.DefaultDeadLetterTopic(t.Name), wire.TopicConfig{DefaultPartitioner: true}
-	if invalid := topicrules.CheckName("dead-letter topic", name); invalid != nil {
-		return invalid
+	name := protocol.DefaultDeadLetterTopic(t.Name)
+	if !protocol.ValidName(name) {
+		return protocol.Errorf(protocol.CodeInvalidName, "the topic's name is too long for a default dead-letter topic: name one in the policy")
 	}
-	if t.Config.RetentionMillis > 0 {
-		config.RetentionMillis = max(t.Config.RetentionMillis, uint64(minDeadLetterRetention.Milliseconds()))
+	config := topicrules.DefaultDeadLetterConfig()
+	if room, limited := d.b.tables.Table().RoomFor(t.Name, d.b.inventory()); limited {
+		config = d.b.fitQuota(config, min(cmp.Or(t.Config.RetentionBytes, config.RetentionBytes), config.RetentionBytes), room/2)
 	}
-	_, err = d.b.ensureChargedTopic(ctx, name, 1, config)
+	_, err = d.b.ensureTopic(ctx, name, 1, config)
 	return err
 }
 

@@ -17,6 +17,8 @@ import (
 
 const (
 	internalReplicas = 3
+	// minChargedTopicBytes is the size limit of a topic that the brokers create for an account whose quota has no room.
+	minChargedTopicBytes = 1 << 20
 	// internalStartTimeout bounds the wait for the creation of an internal topic and for its first leaders.
 	internalStartTimeout = 5 * time.Second
 )
@@ -129,6 +131,18 @@ func (b *Backend) ensureTopic(ctx context.Context, name string, partitions uint3
 		}
 	}
 	return nil, protocol.Errorf(code, "the topic %s cannot be created: %s", name, why)
+}
+
+// fitQuota returns settings with the largest size limit up to most with which a partition takes at most room bytes of a
+// stored quota, but at least minChargedTopicBytes.
+func (b *Backend) fitQuota(config wire.TopicConfig, most uint64, room float64) wire.TopicConfig {
+	for size := min(most, uint64(max(0, room))); ; size -= size / 8 {
+		config.RetentionBytes = max(size, minChargedTopicBytes)
+		config.SegmentBytes = min(max(size/8, topicrules.MinSegmentBytes), 64<<20)
+		if size <= minChargedTopicBytes || b.cfg.Footprint(config) <= room {
+			return config
+		}
+	}
 }
 
 // createOnActiveBrokers chooses a topic's number of replicas, and chooses again if a broker was drained meanwhile.

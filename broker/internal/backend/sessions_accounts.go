@@ -15,8 +15,6 @@ const (
 	// sessionsPart is the part of a stored quota, as a divisor, that sessions may use even if topics have taken all of
 	// it.
 	sessionsPart = 16
-	// minChargedTopicBytes is the size limit of a topic that the brokers create for an account whose quota has no room.
-	minChargedTopicBytes = 1 << 20
 )
 
 // sessionAccounts implements sessionstore.Accounts.
@@ -63,20 +61,13 @@ func (a sessionAccounts) CheckStored(account string, bytes int) (limited bool, _
 // limit that takes at most half of what the quota has left.
 //
 // A full quota still allows the smallest size, because a will has nobody to report a refusal to. The excess is bounded,
-// since only the operator's rules and the queues of a charged topic lead to such topics.
+// since only the operator's rules name such topics.
 func (b *Backend) ensureChargedTopic(ctx context.Context, name string, partitions uint32, config wire.TopicConfig) (*wire.TopicInfo, error) {
 	if t := FindTopic(b.cfg.Meta.Metadata().Topics, name); t != nil {
 		return t, nil
 	}
 	if room, limited := b.tables.Table().RoomFor(name, b.inventory()); limited {
-		each := max(0, room) / 2 / float64(partitions)
-		for size := uint64(min(each, topicrules.MaxRetentionBytes)); ; size -= size / 8 {
-			config.RetentionBytes = max(size, minChargedTopicBytes)
-			config.SegmentBytes = min(max(size/8, topicrules.MinSegmentBytes), 64<<20)
-			if size <= minChargedTopicBytes || b.cfg.Footprint(config) <= each {
-				break
-			}
-		}
+		config = b.fitQuota(config, topicrules.MaxRetentionBytes, room/2/float64(partitions))
 	}
 	return b.ensureTopic(ctx, name, partitions, config)
 }

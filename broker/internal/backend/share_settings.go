@@ -169,7 +169,7 @@ func (g ShareGroup) policyChanges(edits map[string]*string) (changes []wire.Subs
 			return nil, err
 		}
 	}
-	if to := values[kafkasettings.ShareDeadLetters]; to != "" {
+	if to := values[kafkasettings.ShareDeadLetters]; protocol.NamesDeadLetterTopic(to) {
 		if err := cmp.Or(g.p.checkTopic(protocol.RolePublish, to, ""), g.p.b.cfg.CheckDestination(to)); err != nil {
 			return nil, err
 		}

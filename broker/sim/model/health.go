@@ -66,7 +66,7 @@ func (c *checker) justifies(code string) bool {
 			return slices.ContainsFunc(t.messages, func(m *Message) bool { return t.mayBeRemoved(m, c.End) })
 		})
 	case "queue_full", "partition_full":
-		return anyTopic(func(t *topicChecker) bool { return t.mayBeFull(always) })
+		return anyTopic(func(t *topicChecker) bool { return t.mayBeFull(always) || t.mayFillDefaultDeadLetters() })
 	case "unclaimed_messages":
 		return anyTopic(func(t *topicChecker) bool { return t.ever(always, isQueue) })
 	case "mqtt_messages_dropped":

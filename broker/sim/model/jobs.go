@@ -178,6 +178,7 @@ func (t *topicChecker) checkEnding(m *Message, attempts []received) {
 	// Receipts are dropped with a subscription that is deleted.
 	owed := func() bool {
 		return due && !t.allow(seek, t.everMoved(Work, Unsubscribed)) &&
+			!t.allow(topicFull, (possible["rejected"] || possible["exhausted"]) && t.mayFillDefaultDeadLetters()) &&
 			(attempted || t.subscribed(Work, m) || !t.allow(removal, t.mayBeRemoved(m, t.End)) && !t.allow(seek, t.wasMoved(m, Work, Skipped)))
 	}
 	failed := slices.Contains(receipts, "rejected") || slices.Contains(receipts, "exhausted") ||
@@ -187,7 +188,7 @@ func (t *topicChecker) checkEnding(m *Message, attempts []received) {
 		t.report("two-endings", "%v has the receipts %v and the dead letters %v", m, receipts, letters)
 	case m.WantsReceipt && len(receipts) == 0 && owed():
 		t.report("pending-receipt", "%v has no receipt%s", m, t.circumstances(Span{m.From, Never}, m.Tenant, Revoked))
-	case !t.Drops && len(letters) == 0 && failed && owed() && !t.allow(removal, t.mayLimitDefaultDeadLetters()):
+	case !t.Drops && len(letters) == 0 && failed && owed():
 		t.report("pending-dead-letter", "%v has failed, but has no dead letter", m)
 	}
 	committed := slices.ContainsFunc(attempts, func(d received) bool { return d.Committed > 0 })
@@ -196,9 +197,11 @@ func (t *topicChecker) checkEnding(m *Message, attempts []received) {
 	}
 }
 
-// mayLimitDefaultDeadLetters reports whether a storage quota may have given the default dead-letter topic a size limit.
-func (t *topicChecker) mayLimitDefaultDeadLetters() bool {
-	return !t.Policy.DeadLetters && t.during(always, t.Tenant, StorageQuota)
+// mayFillDefaultDeadLetters reports whether a storage quota may have left too little room for the topic's failed jobs.
+func (t *topicChecker) mayFillDefaultDeadLetters() bool {
+	const smallest = 1 << 20
+	usesDefault := !t.Policy.DeadLetters && !t.Drops
+	return usesDefault && t.during(always, t.Tenant, StorageQuota) && t.bytes(t.End, func(*Message) bool { return true }) > smallest
 }
 
 // mayAwaitRetry reports whether a cold start with wrong clocks may have put off, beyond the end of the world, a job's

@@ -64,7 +64,7 @@ func (k publisher) Create(_ context.Context, source protocol.TopicID) error {
 		return protocol.ErrTopicNotFound
 	}
 	if name := protocol.DefaultDeadLetterTopic(t.name); k.c.topics[name] == nil {
-		k.c.createTopic(name, 1)
+		k.c.createTopic(name, 1).configure(topicrules.DefaultDeadLetterConfig())
 		k.c.publish()
 	}
 	return nil

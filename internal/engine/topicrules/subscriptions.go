@@ -46,8 +46,8 @@ func CheckGrowthWith(topic, subscription string, p *wire.Policy) *protocol.Error
 		return nil
 	}
 	return protocol.Errorf(protocol.CodeInvalidConfig, "topic %s cannot get more partitions, because keys would move and its ordered "+
-		"queue %s would run their jobs out of order. Add workers instead, or stop the publishers, let the queue finish, and run "+
-		"`trunkline subscription policy %[1]s %[2]s --ordered=false` first", topic, subscription)
+		"queue %s would run their jobs out of order. Add workers instead. Otherwise stop the publishers, let the queue finish, run "+
+		"`trunkline subscription policy %[1]s %[2]s --ordered=false`, add the partitions, and turn the order on again", topic, subscription)
 }
 
 // FilterOf returns the key filter that a subscription stores for a consumer's selection, which may be nil.
@@ -94,6 +94,12 @@ func RequireDeadLetterTopic(p *wire.Policy, t *wire.TopicInfo) error {
 		return nil
 	}
 	return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q for the dead letters", p.DeadLetterTo)
+}
+
+// DefaultDeadLetterConfig returns the settings of a default dead-letter topic. Any worker can fill that topic, so it
+// needs a size limit, and queue retention keeps the limit from removing a dead letter.
+func DefaultDeadLetterConfig() wire.TopicConfig {
+	return wire.TopicConfig{DefaultPartitioner: true, QueueRetention: true, RetentionBytes: 1 << 30}
 }
 
 // RetainedSuffix follows a topic's name in that of the bucket with its retained MQTT messages. A compacted topic has no

@@ -112,6 +112,11 @@ func (p *planner) planTopic(ctx context.Context, c *Change, t declaredTopic) err
 	if refusal := topicrules.CheckResize(t.Name, old.TopicConfig, int(old.partitions), int(next.partitions)); refusal != nil {
 		return errors.New(refusal.Message)
 	}
+	if next.partitions > old.partitions {
+		if err := p.checkGrowable(ctx, t.Name); err != nil {
+			return err
+		}
+	}
 	if next.Compacted && !old.Compacted {
 		cursors, err := p.cursors(ctx, t.Name)
 		if err != nil || slices.ContainsFunc(slices.Collect(maps.Values(cursors)), isShared) {
@@ -130,6 +135,21 @@ func (p *planner) planTopic(ctx context.Context, c *Change, t declaredTopic) err
 		return err
 	}
 	return p.admitTopic(ctx, t.Name, old, next)
+}
+
+// checkGrowable looks at the queues as they are now, because topics are changed before subscriptions.
+func (p *planner) checkGrowable(ctx context.Context, topic string) error {
+	cursors, err := p.cursors(ctx, topic)
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(cursors)) {
+		ordered := slices.ContainsFunc(cursors[name], func(s client.SubscriptionState) bool { return s.Policy != nil && s.Policy.Ordered })
+		if refusal := topicrules.CheckGrowthWith(topic, name, &wire.Policy{Ordered: ordered}); refusal != nil {
+			return errors.New(refusal.Message)
+		}
+	}
+	return nil
 }
 
 // noteUnreachedKeys says how many keys keep their expiry although their bucket's time to live changes.

@@ -129,7 +129,11 @@ func (im *Image) checkCompactable(r *wire.AlterTopic) error {
 				return topicrules.CannotCompact(t.Name, "it has the shared subscription "+s.Name)
 			}
 			var p wire.Policy
-			if s.Policy != "" && p.Decode([]byte(s.Policy)) == nil && p.DeadLetterTo == t.Name {
+			if s.Policy != "" && p.Decode([]byte(s.Policy)) != nil {
+				continue
+			}
+			usesDefault := s.Shared && protocol.IsWorkQueue(s.Name) && p.DeadLetterTo == ""
+			if p.DeadLetterTo == t.Name || usesDefault && protocol.DefaultDeadLetterTopic(source.Name) == t.Name {
 				return topicrules.CannotCompact(t.Name, "a subscription sends its dead letters there")
 			}
 		}
