@@ -25,6 +25,7 @@ var (
 	leaderChange  = row("leader-change", "Kafka too keeps the locks of a share group only in the leader's memory (KIP-932).")
 	lostSnapshot  = row("lost-snapshot", "A snapshot ends with its leader; Kubernetes too answers 410 Gone to a list that it cannot continue.")
 	lockQueue     = row("lock-queue", "Waiters reach a new leader in any order; Hazelcast's FencedLock is unfair too.", LeaderLeft)
+	MovedGroup    = row("moved-group", "Kafka too answers NOT_COORDINATOR when a group's coordinator moves, and its members join again.")
 	FailedStart   = row("failed-start", "A broker cannot run on a full disk, or join a cluster that it cannot find or reach.")
 
 	// Forced promotions and the recovery of a lost majority.

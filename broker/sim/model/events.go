@@ -115,6 +115,9 @@ func (h *History) Undisturbed(c Client, topic string, s Span) bool {
 // RecreatedDuring reports whether a client may have seen two topics of one name during a span.
 func (h *History) RecreatedDuring(topic string, s Span) bool { return h.during(s, topic, Recreated) }
 
+// LeaderLeftDuring reports whether a partition of a topic may have changed its leader during a span.
+func (h *History) LeaderLeftDuring(topic string, s Span) bool { return h.during(s, topic, LeaderLeft) }
+
 // Recovered returns the time from which no event that has ended has any effect.
 func (h *History) Recovered() (t time.Duration) {
 	for _, e := range h.Events {

@@ -18,6 +18,7 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/sockets"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
@@ -258,14 +259,23 @@ func (w *world) receiveKafka(r *model.Consumer, record *kgo.Record) *model.Deliv
 // rebalanced lists the errors after which a member of a group joins it again.
 var rebalanced = []error{kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID, kerr.StaleMemberEpoch}
 
-// outlives reports whether a consumer carries on after an error that a promotion may have caused. It must miss nothing new.
+// outlives reports whether a consumer carries on after an error that a promotion or the move of its group may have
+// caused. It must miss nothing new.
 func (c *call) outlives(ctx context.Context, err error) bool {
+	if errors.Is(err, kerr.NotCoordinator) && c.groupsMovedSince(c.record.From) {
+		c.excuse(model.MovedGroup)
+		return true
+	}
 	expected := classify(err) == model.BeyondEnd && c.inDoubtSince(c.record.From) ||
 		errors.Is(err, errNoBroker) && locked(c.world, func() bool { return c.promotedSince(c.record.From) })
 	if expected {
 		c.excuse(model.LostTail)
 	}
 	return expected && wait.For(ctx, 100*time.Millisecond)
+}
+
+func (w *world) groupsMovedSince(t time.Duration) bool {
+	return locked(w, func() bool { return w.history.LeaderLeftDuring(protocol.GroupsTopic, model.Span{From: t, To: w.now()}) })
 }
 
 // group returns the name of a consumer group that only one tenant uses, and only for one topic.
