@@ -122,7 +122,9 @@ func (t *topicChecker) checkOrder(r *Consumer) {
 		before := partitions[later.Place.Partition]
 		from := min(before.firstSuccessor(b), max(0, len(before)-1)) // The last arrival has the highest offset.
 		for _, earlier := range before[from:] {
-			if a := t.message(earlier.Delivery); earlier.Place.Offset >= later.Place.Offset || t.precedes(b, a) {
+			a := t.message(earlier.Delivery)
+			overtook := t.precedes(b, a) && !t.allow(twoSites, earlier.inDoubt && t.mayBeOnTwoSites(a, b))
+			if earlier.Place.Offset >= later.Place.Offset || overtook {
 				t.report("reordered", "%v got %v before %v", r, a, b)
 				return
 			}

@@ -91,6 +91,15 @@ func TestOrderWhileTwoSitesServe(t *testing.T) {
 			readBoth(s, false)
 			s.Lease = choose(bad, time.Second, 0)
 		}},
+		{name: "reordered", tell: func(s *story, bad bool) { // A reader follows the old site to its end, and then the new one.
+			r := s.restore(s.now)
+			atNew, atOld := s.send(Message{}), s.send(Message{})
+			atNew.Place.Offset = 100
+			s.consume(Scan, "", atOld, atNew).Final = false
+			r.Fenced = s.tick().To
+			s.consume(Scan, "", atNew)
+			s.Lease = choose(bad, time.Second, 0)
+		}},
 	})
 }
 
