@@ -180,7 +180,9 @@ func (t *topicChecker) exactExpiry(m *Message) Span {
 		return t.expiry(old) // A compare-and-set keeps the expiry.
 	}
 	written := Span{m.From, t.applied(m)}
-	if m.Transaction != 0 && t.InDoubt(m.Span) { // Its coordinator applies the write again if a recovery has lost it.
+	// A commit is acknowledged once it is decided, and the time to live begins when the bucket gets the write. A fault
+	// delays that, and the coordinator applies the write again if a recovery has lost it.
+	if m.Transaction != 0 && (t.InDoubt(m.Span) || !t.Calm(Span{m.To, m.To + clockError})) {
 		written.To = t.settled(written.To)
 	}
 	expiry := Span{Never, 0}
