@@ -82,7 +82,7 @@ func (h *History) around(call Span, at time.Duration) Span {
 
 // aroundPublished is around for a time in a record, which is as wrong as its publisher's clock alone, unless it is a
 // delay. If only the brokers' clocks have stepped, the record's timestamp tells them so, unless the step is short beside
-// the time in transit.
+// the time in transit. Without a timestamp, they cannot know whose clock is wrong.
 func (h *History) aroundPublished(m *Message, at time.Duration) Span {
 	s, doubt := h.around(m.Span, at), time.Duration(0)
 	if at > 0 && m.Relative && m.Via == Kafka { // The broker counts the delay from when it gets the record.
@@ -90,7 +90,8 @@ func (h *History) aroundPublished(m *Message, at time.Duration) Span {
 	}
 	switch {
 	case at == 0:
-	case !m.Relative && h.wrongDuring(m.Span, AppClockWrong), h.leftTimeServer(m.Span):
+	case !m.Relative && h.wrongDuring(m.Span, AppClockWrong), h.leftTimeServer(m.Span),
+		m.Unstamped && h.wrongDuring(m.Span, ClockWrong):
 		doubt = h.stampError(m.To)
 	case h.wrongDuring(m.Span, ClockWrong):
 		doubt = 2 * (2*h.Skew + clockSlack + min(m.To, h.End) - m.From)

@@ -158,6 +158,7 @@ type Message struct {
 
 	Due, Expires time.Duration // 0 if it has none
 	Relative     bool          // its publisher has named those times as delays
+	Unstamped    bool          // its publisher has given it no timestamp
 	BadSchedule  bool          // its delivery time is not in Unix milliseconds, so Due is 0
 	WantsReceipt bool
 	Reference    string // a header of its publisher, which its receipt must repeat

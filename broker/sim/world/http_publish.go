@@ -39,6 +39,11 @@ func (c *call) newHTTPRecord(i, sequence int) (*model.Message, object) {
 	if m.Expires > 0 {
 		record["expires_at"] = r.ExpiresAt
 	}
+	if m.ID%2 == 0 && max(m.Due, m.Expires) > 0 {
+		record["timestamp"] = c.clockOf(c.record.App).now()
+	} else {
+		c.update(func() { m.Unstamped = true })
+	}
 	if c.Has("priority") {
 		record["priority"] = c.Int("priority")
 	}
