@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
@@ -12,7 +13,10 @@ import (
 // defaultDeadLetters implements [queue.DefaultDeadLetters].
 type defaultDeadLetters struct{ b *Backend }
 
-func (d defaultDeadLetters) Enabled() bool { return d.b.requireDefaultDeadLetters() == nil }
+// Enabled is also true in a new cluster that is about to reach the level.
+func (d defaultDeadLetters) Enabled() bool {
+	return !errors.Is(d.b.requireDefaultDeadLetters(), &protocol.Error{Code: protocol.CodeUnsupported})
+}
 
 func (b *Backend) requireDefaultDeadLetters() error {
 	return b.cfg.requireLevel(meta.LevelRelease05, "default dead-letter topics and the setting "+protocol.DropDeadLetters)

@@ -28,14 +28,15 @@ func (q *queue) keepsFailedJobs() bool {
 	if q.policy.DeadLetterTo != "" {
 		return q.policy.DeadLetterTo != protocol.DropDeadLetters
 	}
-	return q.m.hasDefaultDeadLetters(q.s.key.name)
+	return q.m.hasDefaultDeadLetters(q.s.key.name) && q.m.cfg.DefaultDeadLetters.Enabled()
 }
 
 func (m *Manager) hasDefaultDeadLetters(subscription string) bool {
-	return protocol.IsWorkQueue(subscription) && m.cfg.DefaultDeadLetters != nil && m.cfg.DefaultDeadLetters.Enabled()
+	return protocol.IsWorkQueue(subscription) && m.cfg.DefaultDeadLetters != nil
 }
 
-// leadsToDefault reports whether a route leads to the default dead-letter topic.
+// leadsToDefault reports whether a route leads to the default dead-letter topic. It does not ask whether that is
+// enabled, because a leader whose metadata lags must not drop the letters that its predecessor has left.
 func (q *queue) leadsToDefault(r route) bool {
 	byPolicy := r == deadLetterRoute && q.policy.DeadLetterTo == ""
 	byDetour := r == detourRoute && q.policy.DeadLetterTo != protocol.DropDeadLetters

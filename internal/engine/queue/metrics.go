@@ -32,7 +32,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		unreceived:    set.Counter("unclaimed_total", "Messages on their way to a worker that did not arrive, because its stream or the leader was lost."),
 		steps:         set.Counter("steps_total", "Changes of shared subscriptions that were proposed, each of many messages."),
 		ended:         set.CounterVec("ended_total", "Messages that ended, by outcome.", "outcome"),
-		outputs:       set.CounterVec("letters_total", "Dead letters and receipts, by result; circle: none was sent, for the message has died in that topic before, and the cluster is not finalised.", "result"),
+		outputs:       set.CounterVec("letters_total", "Dead letters and receipts, by result; circle: none was sent, for the message has died in that topic before, and its subscription has no default topic.", "result"),
 	}
 	set.Register(r)
 	return m
