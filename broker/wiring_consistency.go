@@ -38,6 +38,7 @@ func (b *Broker) openComparer(context.Context) error {
 	c := &comparer{b: b}
 	c.Checker = consistency.New(consistency.Config{
 		Cluster: c, FS: b.cfg.machine.FS, Path: b.dir.File(divergedFile), Log: b.log, Registerer: b.reg,
+		RefusesLeader: c.refusesLeader,
 		Fetch: func(ctx context.Context, to protocol.BrokerID, request []byte) ([]byte, error) {
 			return b.net.Fetch(ctx, to, request)
 		},
@@ -87,6 +88,17 @@ func (c *comparer) Peers(tp protocol.TopicPartition) (peers []protocol.BrokerID,
 	}
 	// A broker that has registered since its start has applied all older changes of the placement.
 	return slices.DeleteFunc(peers, func(id protocol.BrokerID) bool { return id == c.b.cfg.Broker }), c.b.members.Registered()
+}
+
+func (c *comparer) refusesLeader(tp protocol.TopicPartition) bool {
+	if !c.started.Load() {
+		return false
+	}
+	if tp == meta.Metadata {
+		return c.b.node.RefusesLeader(raftnode.MetaShard)
+	}
+	p, ok := c.b.meta.Image().Partition(tp)
+	return ok && c.b.node.RefusesLeader(p.Shard)
 }
 
 // partitionOf returns the partition of a shard that runs here.

@@ -42,6 +42,16 @@ func (n *Node) conflictsWith(shard, term uint64) bool {
 	return ok && term != 0 && s.committed.conflictTerm.Load() == term
 }
 
+// RefusesLeader reports whether the local replica of a shard refuses the entries of its present term.
+func (n *Node) RefusesLeader(shard uint64) bool {
+	s, ok := n.shard(shard)
+	if !ok || s.committed.conflictTerm.Load() == 0 {
+		return false
+	}
+	term, _ := n.Term(shard)
+	return n.conflictsWith(shard, term)
+}
+
 // dropConflictingResponses removes the answers to the heartbeats of a leader whose entries are refused. If a majority
 // refuses them, that leader can commit nothing and must step down. The replica still receives the heartbeats, so that
 // one in the minority does not campaign.

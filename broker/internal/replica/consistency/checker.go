@@ -42,7 +42,7 @@ type Cluster interface {
 	Peers(protocol.TopicPartition) (peers []protocol.BrokerID, known bool)
 }
 
-// Config describes a Checker. Registerer is optional.
+// Config describes a Checker. Registerer and RefusesLeader are optional.
 type Config struct {
 	Cluster    Cluster
 	Fetch      func(ctx context.Context, to protocol.BrokerID, request []byte) ([]byte, error)
@@ -50,6 +50,9 @@ type Config struct {
 	Path       string     // of the file that lists the diverged replicas
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
+
+	// RefusesLeader reports whether a local replica has committed a Raft entry that its present leader contradicts.
+	RefusesLeader func(protocol.TopicPartition) bool
 }
 
 // Checker compares the replicas of one broker with those of its peers. Its methods may be called from any goroutine.

@@ -225,6 +225,18 @@ func TestEveryReplicaIsHeldUntilAllAgree(t *testing.T) {
 	require.Empty(t, w.rounds())
 }
 
+// Both sides have committed entries that changed nothing, but in different terms.
+func TestEqualStatesDoNotRefuteAConflictThatRaftStillHas(t *testing.T) {
+	w := newWorld(t, "ab", "ab")
+	refuses := true
+	w.brokers[1].cfg.RefusesLeader = func(protocol.TopicPartition) bool { return refuses }
+	w.brokers[1].Report(calls, 2, 2, "Raft says so")
+	require.Contains(t, w.rounds(), protocol.BrokerID(1))
+	refuses = false
+	w.brokers[1].Verify(t.Context(), []protocol.TopicPartition{calls})
+	require.False(t, w.brokers[1].Diverged(calls))
+}
+
 func TestAgreementBeforeTheForkRefutesNothing(t *testing.T) {
 	long := strings.Repeat("a", milestoneEvery+20)
 	w := newWorld(t, long+"1", long+"2")

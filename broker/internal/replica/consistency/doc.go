@@ -9,8 +9,8 @@
 //
 //	Inv1  A difference is reported only with proof that one replica is not an earlier state of the other. Lag, a broker
 //	      that does not answer and a release that cannot compare all mean "not compared".
-//	Inv2  A recorded difference survives restarts. It ends when the two replicas are shown to agree, when the peer no
-//	      longer has a replica, or with Checker.Forget.
+//	Inv2  A recorded difference survives restarts. It ends when the two replicas are shown to agree and Raft accepts
+//	      that, when the peer no longer has a replica, or with Checker.Forget.
 //	Inv3  The package never decides which replica is right. It only prevents overwriting one (Checker.Diverged).
 //	Inv4  A broker forwards only what it has proved itself, so brokers cannot keep each other's reports alive.
 //

@@ -95,6 +95,10 @@ func (c *Checker) conclude(peer protocol.BrokerID, r Replica, own, theirs *entry
 	if (v.Outcome.differs() || theirs.Diverged) && !c.shares(tp, peer) {
 		return v // a replica that was moved away must not hold up the others
 	}
+	// Entries that changed nothing leave equal states, but the replica still cannot follow until a copy is chosen.
+	if !v.Outcome.differs() && c.cfg.RefusesLeader != nil && c.cfg.RefusesLeader(tp) {
+		return v
+	}
 	if c.ledger.record(tp, peer, v, theirs.Diverged, own.Summary.Now.Index, began) {
 		c.Trigger()
 	}
