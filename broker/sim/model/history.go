@@ -243,6 +243,7 @@ type Delivery struct {
 	Attempt   int
 	Verdict   Verdict
 	RetryAt   time.Duration // the earliest time for the next attempt, if the worker has asked for one
+	Unsettled time.Duration // the length of the lease, if the request with the verdict has failed
 	Committed time.Duration // when the brokers confirmed the acknowledgement; 0 if they did not
 
 	Confirmed time.Duration // when a share consumer was told that its verdict has ended the job; 0 if it was not

@@ -188,6 +188,19 @@ func TestRulesOfProgressAndRemoval(t *testing.T) {
 			s.consume(Worker, Work).To, s.now = failed.RetryAt, failed.RetryAt
 			s.consume(Worker, Work, a, b)
 		}},
+		{name: "stalled", tell: func(s *story, bad bool) { // A lease that was not settled begins again under a new leader.
+			s.topic.Ordered = true
+			a, b := s.send(Message{}), s.send(Message{})
+			held := s.consume(Leaser, Work, a).Deliveries[0]
+			held.Verdict, held.Unsettled = "", time.Minute
+			s.now += 50 * time.Second
+			s.event(Event{Kind: LeaderLeft, Target: choose(bad, "acme.other", "acme.t")}, 0)
+			s.now += 50 * time.Second
+			idle := s.consume(Worker, Work)
+			s.now += 10 * time.Second
+			idle.To, idle.Final = s.now, false
+			s.consume(Worker, Work, a, b)
+		}},
 		{name: "skipped-but-delivered", tell: func(s *story, bad bool) {
 			m := s.send(Message{})
 			s.tick()

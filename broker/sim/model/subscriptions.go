@@ -94,12 +94,27 @@ func (t *topicChecker) checkProgress(r *Consumer) {
 		case slices.ContainsFunc(all, func(d received) bool {
 			running := r.Role == Worker && d.overlaps(Span{from - 3*time.Second, wait.To})
 			retrying := t.Ordered && d.Key == m.Key && d.From < wait.To && t.around(d.Span, d.RetryAt).To > wait.From
-			return t.allow(busyConsumer, running || retrying)
+			blocked := d.Message == m.ID || t.Ordered && d.Key == m.Key
+			leased := blocked && d.Unsettled > 0 && d.From < wait.To && t.leaseEnd(d)+RetryDelay > wait.From
+			return t.allow(busyConsumer, running || retrying) || t.allow(lostLease, leased)
 		}):
 		default:
 			t.report("stalled", "%v did not get %v by %v", r, m, wait.To)
 		}
 	}
+}
+
+// leaseEnd returns the latest end of a lease that its worker has failed to settle. A new leader cannot know how much of a
+// lease has passed, so it grants the full length again.
+func (t *topicChecker) leaseEnd(d received) time.Duration {
+	end := d.From + d.Unsettled
+	for _, e := range t.Events {
+		newLeader := e.Kind == LeaderLeft && e.Target == t.Name || slices.Contains([]Kind{Down, Partition, Fault}, e.Kind)
+		if newLeader && e.From < end {
+			end = max(end, t.settled(min(e.To, t.End))+d.Unsettled)
+		}
+	}
+	return end
 }
 
 // checkSeeks checks the last seek of a subscription to either end of the log.

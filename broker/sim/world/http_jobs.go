@@ -96,7 +96,7 @@ func (c *call) leaseAndSettle() (int, error) {
 		return 0, nil
 	}
 	if c.Text("then") != "nothing" {
-		return len(held), c.settleHTTP(held)
+		return len(held), c.settleHTTP(held, request.Lease)
 	}
 	c.update(func() {
 		for _, d := range held {
@@ -108,7 +108,7 @@ func (c *call) leaseAndSettle() (int, error) {
 }
 
 // settleHTTP gives the step's verdict on jobs, which it has by their leases.
-func (c *call) settleHTTP(held map[string]*model.Delivery) error {
+func (c *call) settleHTTP(held map[string]*model.Delivery, length time.Duration) error {
 	verdict := map[string]model.Verdict{"ack": model.Done, "retry": model.Failed, "reject": model.Reject}[c.Text("then")]
 	running := c.pause("hold")
 	if !running {
@@ -127,6 +127,13 @@ func (c *call) settleHTTP(held map[string]*model.Delivery) error {
 	slices.Sort(leases)
 	var answer struct{ Stale []string }
 	err := c.askHTTP(http.MethodPost, workPath+"/settle", "", object{"action": c.Text("then"), "leases": leases}, &answer)
+	if err != nil {
+		c.update(func() {
+			for _, d := range held {
+				d.Unsettled = length
+			}
+		})
+	}
 	if c.record.Status == http.StatusNotFound { // The jobs stay leased, and must run again.
 		c.update(func() {
 			for _, d := range held {
