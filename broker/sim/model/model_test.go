@@ -201,6 +201,20 @@ func TestRulesOfProgressAndRemoval(t *testing.T) {
 			idle.To, idle.Final = s.now, false
 			s.consume(Worker, Work, a, b)
 		}},
+		{name: "stalled", tell: func(s *story, bad bool) { // Such a lease blocks nothing once its job has run again.
+			s.topic.Ordered = true
+			a, b := s.send(Message{}), s.send(Message{})
+			held := s.consume(Leaser, Work, a).Deliveries[0]
+			held.Verdict, held.Unsettled = Failed, time.Minute
+			if bad {
+				s.consume(Worker, Work, a)
+			}
+			s.now += 10 * time.Second
+			idle := s.consume(Worker, Work)
+			s.now += 10 * time.Second
+			idle.To, idle.Final = s.now, false
+			s.consume(Worker, Work, choose(bad, []*Message{b}, []*Message{a, b})...)
+		}},
 		{name: "skipped-but-delivered", tell: func(s *story, bad bool) {
 			m := s.send(Message{})
 			s.tick()

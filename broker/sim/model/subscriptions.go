@@ -95,7 +95,7 @@ func (t *topicChecker) checkProgress(r *Consumer) {
 			running := r.Role == Worker && d.overlaps(Span{from - 3*time.Second, wait.To})
 			retrying := t.Ordered && d.Key == m.Key && d.From < wait.To && t.around(d.Span, d.RetryAt).To > wait.From
 			blocked := d.Message == m.ID || t.Ordered && d.Key == m.Key
-			leased := blocked && d.Unsettled > 0 && d.From < wait.To && t.leaseEnd(d)+RetryDelay > wait.From
+			leased := blocked && d.Unsettled > 0 && d.From < wait.To && t.leaseEnd(d, all)+RetryDelay > wait.From
 			return t.allow(busyConsumer, running || retrying) || t.allow(lostLease, leased)
 		}):
 		default:
@@ -105,13 +105,18 @@ func (t *topicChecker) checkProgress(r *Consumer) {
 }
 
 // leaseEnd returns the latest end of a lease that its worker has failed to settle. A new leader cannot know how much of a
-// lease has passed, so it grants the full length again.
-func (t *topicChecker) leaseEnd(d received) time.Duration {
+// lease has passed, so it grants the full length again. The job's next delivery shows that the lease has ended.
+func (t *topicChecker) leaseEnd(d received, all []received) time.Duration {
 	end := d.From + d.Unsettled
 	for _, e := range t.Events {
 		newLeader := e.Kind == LeaderLeft && e.Target == t.Name || slices.Contains([]Kind{Down, Partition, Fault}, e.Kind)
 		if newLeader && e.From < end {
 			end = max(end, t.settled(min(e.To, t.End))+d.Unsettled)
+		}
+	}
+	for _, next := range all {
+		if next.Message == d.Message && next.From > d.To {
+			end = min(end, next.From)
 		}
 	}
 	return end
