@@ -14,6 +14,7 @@ import (
 // Registry stores the policy and the start position of each subscription. Package subscriptions documents the methods.
 type Registry interface {
 	Inherited(ctx context.Context, tp protocol.TopicPartition, name string) (added bool, policy *wire.Policy)
+	Policy(ctx context.Context, topic protocol.TopicID, name string) (_ *wire.Policy, shared bool)
 	ChangePolicy(ctx context.Context, topic protocol.TopicID, name string, change func(wire.Policy) wire.Policy) (_ wire.Policy, shared bool, _ error)
 	ReplaceAuthor(ctx context.Context, topic protocol.TopicID, name string, policy *wire.Policy, refused func(author string) bool)
 	Register(ctx context.Context, topic protocol.TopicID, name string, shared bool, policy *wire.Policy)

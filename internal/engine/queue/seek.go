@@ -94,6 +94,11 @@ func (m *Manager) seekCursor(ctx context.Context, s seek) (err error) {
 		}
 	}
 	s.done.To = max(to, start)
+	if !s.done.Existed && !s.DryRun {
+		if err := m.openForSeek(ctx, s); err != nil {
+			return err
+		}
+	}
 	switch q, shared := s.part.Queue(s.Subscription); {
 	case !shared:
 		return seekExclusive(ctx, s)
@@ -106,6 +111,26 @@ func (m *Manager) seekCursor(ctx context.Context, s seek) (err error) {
 		}
 		return err
 	}
+}
+
+// openForSeek gives a shared subscription its cursor on a partition that none of its workers has reached yet. The seek
+// would otherwise create an exclusive one there.
+func (m *Manager) openForSeek(ctx context.Context, s seek) error {
+	if m.cfg.Registry == nil {
+		return nil
+	}
+	policy, shared := m.cfg.Registry.Policy(ctx, s.Topic, s.Subscription)
+	if !shared {
+		return nil
+	}
+	tp := protocol.TopicPartition{Topic: s.Topic, Partition: s.Partition}
+	from := wire.From{Kind: wire.FromOffset, Value: uint64(s.done.To)}
+	if err := m.Ensure(ctx, tp, s.Subscription, from, policy); err != nil {
+		return err
+	}
+	cur, _ := s.part.Cursor(s.Subscription) // An added partition begins at its first record.
+	s.done.From = cur.Offset
+	return nil
 }
 
 // seekExclusive moves or creates an exclusive subscription. Only the records of an explicit skip count as handled, and
