@@ -72,6 +72,12 @@ func (c *call) createWork() error {
 	if !locked(c.world, func() bool { return slices.ContainsFunc(c.history.Consumers[before:], created) }) {
 		return errNothingToDo
 	}
+	// A worker also starts while no partition has a leader that it can reach, and has then created nothing.
+	ctx, cancel := c.request()
+	defer cancel()
+	if _, err := c.operator.Admin().SubscriptionPolicy(ctx, c.topic.Name, model.Work); err != nil && !c.calmSince(c.record.From) {
+		return errNothingToDo
+	}
 	return nil
 }
 
