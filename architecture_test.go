@@ -31,10 +31,11 @@ var allowed = []struct {
 	{"client", []string{"protocol", "client", "internal/bufpool", "internal/clocks", "internal/pathmtu", "internal/sockets", "internal/textfile", "internal/wait"}},
 	// The replicated state must be deterministic, so it has no clocks, metrics or failpoints.
 	{"internal/engine/keyindex", []string{"protocol"}},
+	{"internal/engine/history", []string{"protocol", "internal/engine/keyindex"}},
 	{"internal/engine/topicrules", []string{"protocol", "internal/kafkasettings"}},
 	{"internal/kafkasettings", []string{"protocol", "internal/policydefaults"}},
 	{"internal/engine/state", []string{
-		"protocol", "internal/engine/keyindex", "internal/engine/offsetset", "internal/engine/queuesnapshot",
+		"protocol", "internal/engine/history", "internal/engine/keyindex", "internal/engine/offsetset", "internal/engine/queuesnapshot",
 	}},
 	{"internal/engine", []string{"protocol", "internal/engine", utilities}},
 	// A preview must judge topics exactly as the brokers will.

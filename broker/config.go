@@ -180,6 +180,8 @@ type TopicsConfig struct {
 	RetainEvery         time.Duration `yaml:"retain_every" doc:"how often leaders apply retention by age"`
 	PauseRetention      bool          `yaml:"pause_retention" doc:"delete no records, subscriptions or Kafka offsets for their age, for example after a restore"`
 	ForgetSubscriptions time.Duration `yaml:"forget_subscriptions" doc:"subscriptions unused for this long are deleted; 0: never"`
+	KeepOutcomes        time.Duration `yaml:"keep_outcomes" doc:"how long message trace can tell how a job has ended"`
+	KeepOutcomesBytes   Bytes         `yaml:"keep_outcomes_bytes" doc:"how much disk space those outcomes may take in each partition"`
 	ScrubEvery          time.Duration `yaml:"scrub_every" doc:"how often all segments are read and checked for damage"`
 	ScrubRate           Bytes         `yaml:"scrub_rate" doc:"bytes per second read while scrubbing"`
 	SkipDamaged         bool          `yaml:"skip_damaged" doc:"start even if the only copy of a partition is damaged; that partition may stay offline"`
@@ -288,6 +290,8 @@ func (c *Config) setNumbers() {
 	c.MQTT.MaxConnections = cmp.Or(c.MQTT.MaxConnections, 100_000)
 	c.Topics.SegmentBytes = cmp.Or(c.Topics.SegmentBytes, 64<<20)
 	c.Topics.RetainEvery = cmp.Or(c.Topics.RetainEvery, 30*time.Second)
+	c.Topics.KeepOutcomes = cmp.Or(c.Topics.KeepOutcomes, 24*time.Hour)
+	c.Topics.KeepOutcomesBytes = cmp.Or(c.Topics.KeepOutcomesBytes, 1<<30)
 	c.Topics.ScrubEvery = cmp.Or(c.Topics.ScrubEvery, controller.DefaultScrubEvery)
 	c.Topics.ScrubRate = cmp.Or(c.Topics.ScrubRate, controller.DefaultScrubRate)
 	c.Moves.Concurrent = cmp.Or(c.Moves.Concurrent, 8)

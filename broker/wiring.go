@@ -36,7 +36,9 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume"
+	"github.com/trunkline/trunkline/internal/engine/history"
 	"github.com/trunkline/trunkline/internal/engine/queue"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
@@ -262,6 +264,7 @@ func (b *Broker) openController(context.Context) error {
 			Steady: b.detector.Steady, SteadyKnown: b.detector.SteadyKnown,
 			Version: b.members.CommandVersion, Queues: b.startedQueues, Reserve: b.disk, Refusal: b.gate.Refusal, Recovery: b.lastRecovery,
 			CompactBytes: uint64(b.cfg.Raft.CompactBytes), CompactAfter: b.cfg.Raft.CompactAfter,
+			History:        b.historyLimits(),
 			CompactEntries: b.cfg.machine.RaftLogEntries,
 			Log:            b.log, Metrics: partition.NewMetrics(b.reg),
 		},
@@ -417,3 +420,8 @@ func (b *Broker) aliveOrSelf(id protocol.BrokerID) bool {
 }
 
 func millis(d time.Duration) uint64 { return uint64(max(0, d.Milliseconds())) }
+
+func (b *Broker) historyLimits() state.HistoryLimits {
+	limits := history.Limits{AgeMillis: b.cfg.Topics.KeepOutcomes.Milliseconds(), Bytes: uint64(b.cfg.Topics.KeepOutcomesBytes)}
+	return state.HistoryLimits{Limits: limits, NoMemory: b.cfg.machine.HistoryOnDisk}
+}

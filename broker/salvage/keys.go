@@ -22,8 +22,14 @@ func (r *Replica) isCompacted() bool {
 	if r.checkpoint != nil {
 		return r.checkpoint.Keys.Compacted
 	}
-	dirs, _ := fsm.KeyDirs(storefs.OS, filepath.Join(r.Dir, "data")) // a missing directory has none
-	return len(dirs) > 0
+	keys, _ := fsm.ReadKeys(storefs.OS, filepath.Join(r.Dir, "data"), nil) // openKeys reports the error.
+	if keys == nil {
+		return false
+	}
+	defer keys.Close() //nolint:errcheck // it is read-only
+	compacted := false // A store may have only the partition's history.
+	err := keys.View(func(v *keyindex.View) error { compacted = v.Compacted; return nil })
+	return err == nil && compacted
 }
 
 // openKeys returns the replica's key index, or nil if it has none that is readable.

@@ -118,13 +118,13 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 		fresh = fsm.EmptyState()
 		all = merge(r.replay(fresh, nil, &res), all)
 	}
-	if st != nil && r.log != nil && (keys != nil || !compacted) { // conditions cannot be decided without the index
+	if st != nil && r.log != nil && (keys != nil || !st.DecidesByStore()) {
 		all = merge(r.replay(st, keys, &res), all)
 	} else if fresh != nil {
 		st = fresh
 	}
 	all = withTails(all, logs, st, &res)
-	if keys != nil {
+	if keys != nil && compacted {
 		all = r.withKeys(all, logStart)
 	}
 	for h, b := range r.withoutAborted(all, outcomes) {

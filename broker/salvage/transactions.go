@@ -24,12 +24,12 @@ func (r *Replica) replayNewest() *state.State {
 	quiet := *r
 	quiet.warn = func(error) {} // the main replay reports the same
 	var keys *keystore.Store
-	if st.Keys.Compacted {
+	if st.HasStore() {
 		if keys = quiet.openKeys(); keys != nil {
 			defer keys.Close() //nolint:errcheck // it is read-only
 		}
 	}
-	if r.log != nil && (keys != nil || !st.Keys.Compacted) {
+	if r.log != nil && (keys != nil || !st.DecidesByStore()) {
 		quiet.replay(st, keys, &Result{})(func(batch.Header, []byte) bool { return true })
 	}
 	return st

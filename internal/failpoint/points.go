@@ -71,6 +71,7 @@ var points = []string{
 	"jobAttemptsExhausted",  // a job that has failed for the last time
 	"jobExpired",            // a waiting job whose time is over
 	"jobRemovedByRetention", // an open job that retention ends
+	"historyOnDisk",         // events of jobs or idempotency keys that have left memory
 	"jobCancelled",          // a waiting job that a client cancels
 	"jobRescheduled",        // a waiting job that gets another time
 	"parkedKeyWoken",        // a parked key whose jobs may run again

@@ -29,6 +29,9 @@ const (
 
 	rowPin     = 'h'
 	rowRevoked = 'x'
+
+	// HistoryRow begins the rows of package history, which share the store.
+	HistoryRow = 'H'
 )
 
 var (

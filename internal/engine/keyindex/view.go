@@ -264,7 +264,7 @@ func (v *View) Verify(progress func(bytes int) error) error {
 	want[rowKey], want[rowRecord], want[rowTombstone] = v.Keys+v.Tombstones, v.RecordCount(), v.Tombstones
 	want[rowLease], want[rowPending], want[rowSummary] = v.Leases, v.pendingEnd-v.pendingFirst, rows[rowSummary]
 	want[rowPin] = v.pins
-	for _, uncounted := range []byte{rowIntent, rowQueued, rowSegment, rowSuperseded, rowPass, rowRevoked} {
+	for _, uncounted := range []byte{rowIntent, rowQueued, rowSegment, rowSuperseded, rowPass, rowRevoked, HistoryRow} {
 		want[uncounted] = rows[uncounted]
 	}
 	if err != nil {

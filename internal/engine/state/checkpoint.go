@@ -30,6 +30,7 @@ import (
 //	 ... with flagImport: logImport.append
 //	 ... with flagTombstones, which only commands of VersionRelease05 bring about: appendNeededTombstones
 //	 ... with flagReplays, likewise: appendReplays
+//	 ... with flagHistory, likewise: appendHistory
 //	 ... u32 CRC32C over all before
 //
 // The layouts are frozen, so a change needs a new version. A partition writes the oldest version that can hold its
@@ -44,6 +45,7 @@ const (
 	flagImport     = 0x4000
 	flagTombstones = 0x0100
 	flagReplays    = 0x0200
+	flagHistory    = 0x0400
 
 	CheckpointPrefix = 12
 	minCheckpoint    = 148 // no producers, no cursors
@@ -110,6 +112,10 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 		be.PutUint16(dst[at+6:], be.Uint16(dst[at+6:])|flagReplays)
 		dst = s.cursors.appendReplays(dst)
 	}
+	if s.History.Used() {
+		be.PutUint16(dst[at+6:], be.Uint16(dst[at+6:])|flagHistory)
+		dst = s.appendHistory(dst)
+	}
 	be.PutUint32(dst[at+8:], uint32(len(dst)-at+4))
 	return be.AppendUint32(dst, crc32.Checksum(dst[at:], castagnoli))
 }
@@ -140,15 +146,19 @@ func appendProducers(dst []byte, t *producerTable) []byte {
 		dst = be.AppendUint64(dst, uint64(p.id))
 		dst = be.AppendUint32(dst, uint32(p.epoch))
 		dst = be.AppendUint64(dst, uint64(p.next))
-		dst = append(dst, byte(len(p.runs)))
-		for _, r := range p.runs {
-			dst = be.AppendUint64(dst, uint64(r.seq))
-			dst = be.AppendUint64(dst, uint64(r.offset))
-			dst = be.AppendUint64(dst, r.count)
-		}
+		dst = appendRuns(dst, p.runs)
 		if t.tracksUse {
 			dst = be.AppendUint64(dst, uint64(p.used))
 		}
+	}
+	return dst
+}
+
+func appendRuns(dst []byte, runs []run) []byte {
+	be := binary.BigEndian
+	dst = append(dst, byte(len(runs)))
+	for _, r := range runs {
+		dst = be.AppendUint64(be.AppendUint64(be.AppendUint64(dst, uint64(r.seq)), uint64(r.offset)), r.count)
 	}
 	return dst
 }
@@ -192,7 +202,7 @@ func CheckpointLength(b []byte, magic uint32) (int, error) {
 		return 0, &Damage{len(b), "shorter than its prefix"}
 	case be.Uint32(b) != magic:
 		return 0, &Damage{0, fmt.Sprintf("magic is %08x, not %08x", be.Uint32(b), magic)}
-	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:])&^(flagRecoveries|flagImport|flagTombstones|flagReplays) != 0:
+	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:])&^(flagRecoveries|flagImport|flagTombstones|flagReplays|flagHistory) != 0:
 		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointMarkers)}
 	}
 	n := be.Uint32(b[8:])
@@ -247,6 +257,9 @@ func (s *State) DecodeCheckpoint(b []byte, magic uint32, tp protocol.TopicPartit
 	}
 	if flags&flagReplays != 0 {
 		d.replays(s)
+	}
+	if flags&flagHistory != 0 {
+		d.history(s)
 	}
 	if d.err == nil && d.at != len(d.b) {
 		d.fail("%d bytes too many", len(d.b)-d.at)

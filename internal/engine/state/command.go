@@ -22,6 +22,7 @@ const (
 	// Cursors record which tombstones they need (NeededTombstones).
 	// A write that requires a key's revision keeps the key's expiry.
 	// Queues record when their messages have ended (Job.EndedAt), and which ones are replayed (Queue.Replayed).
+	// Idempotency keys move to disk instead of being refused.
 	VersionRelease05 Version = 7
 
 	newestVersion = VersionRelease05

@@ -92,7 +92,7 @@ func (s *State) isRepeat(h *batch.Header) bool {
 	if h.HasKafkaSequence() {
 		return s.isDuplicate(h)
 	}
-	p := s.producers.byID[h.Producer]
+	p := s.producers.find(h.Producer, h.ProducerEpoch)
 	return p != nil && h.BaseSequence < p.next
 }
 

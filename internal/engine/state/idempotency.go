@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 
+	"github.com/trunkline/trunkline/internal/engine/history"
 	"github.com/trunkline/trunkline/internal/injected"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -11,10 +12,16 @@ import (
 
 // An idempotency key is a producer of its own (protocol.IdempotentProducer), so a repeated request is recognised like
 // any repeated batch. The keys have their own list and bound in the producer table: they never displace a producer, and
-// are never forgotten within protocol.IdempotencyWindow.
+// are never forgotten within protocol.IdempotencyWindow. The table has only the most recent ones, and the others are on
+// disk, in the partition's history.
 
-// keysPerProducer is how many idempotency keys a partition holds for each producer that it may have.
-const keysPerProducer = 10
+const (
+	// keysInMemory is how many idempotency keys the table has, and keysPerGroup how many leave it together.
+	keysInMemory = 1024
+	keysPerGroup = 256
+	// keysPerProducer is how many a partition holds for each producer that it may have, before VersionRelease05.
+	keysPerProducer = 10
+)
 
 func isIdempotencyKey(id protocol.ProducerID, epoch protocol.ProducerEpoch) bool {
 	return epoch == protocol.IdempotencyEpoch && id.Internal()
@@ -40,7 +47,7 @@ func (s *State) keyClaim(payload []byte) Result {
 	if d.err != nil || !id.Internal() || first != protocol.FirstIdempotentSequence(uint64(first)) {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
-	p := s.producers.byID[id]
+	p := s.producers.find(id, protocol.IdempotencyEpoch)
 	if p == nil {
 		p = s.producers.admitKey(id)
 	}
@@ -52,12 +59,55 @@ func (s *State) keyClaim(payload []byte) Result {
 	return Result{A: uint64(p.next)}
 }
 
-// admitKey returns nil if the window is full.
+// admitKey returns nil if the window is full, which only happens before VersionRelease05.
 func (t *producerTable) admitKey(id protocol.ProducerID) *producer {
-	if t.keyCount >= keysPerProducer*t.limit {
+	if !t.storesKeys && t.keyCount >= keysPerProducer*t.limit {
 		return nil
 	}
-	return t.insert(&producer{id: id, epoch: protocol.IdempotencyEpoch, used: t.now})
+	return t.insertKey(&producer{id: id, epoch: protocol.IdempotencyEpoch})
+}
+
+// insertKey adds a key that is used now, and moves the oldest ones to disk if memory is full.
+func (t *producerTable) insertKey(p *producer) *producer {
+	for t.storesKeys && t.keyCount >= keysInMemory {
+		t.storeKeys(keysPerGroup)
+		t.history.ExpireKeys(t.now, 2) // This keeps up with any rate.
+	}
+	p.used = t.now
+	return t.insert(p)
+}
+
+// storeKeys moves the least recently used keys to disk, each as: i64 last use | u64 next | appendRuns.
+func (t *producerTable) storeKeys(count int) {
+	if count == 0 {
+		return
+	}
+	keys := make([]history.Key, count)
+	for n := range keys {
+		p := t.keys.oldest
+		value := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(p.used)), uint64(p.next))
+		keys[n] = history.Key{ID: p.id, Value: appendRuns(value, p.runs)}
+		t.remove(p)
+	}
+	t.history.PutKeys(keys, t.now)
+}
+
+// find returns a producer, or nil. It brings an idempotency key back from disk, which counts as a use.
+func (t *producerTable) find(id protocol.ProducerID, epoch protocol.ProducerEpoch) *producer {
+	if p := t.byID[id]; p != nil || !isIdempotencyKey(id, epoch) {
+		return p
+	}
+	d := decoder{b: t.history.Key(id)}
+	if len(d.b) == 0 {
+		return nil
+	}
+	used := int64(d.u64())
+	p := &producer{id: id, epoch: epoch, next: protocol.Sequence(d.u64())}
+	p.runs = d.runs(p.next, rejectedBit)
+	if t.now-used > protocol.IdempotencyWindow.Milliseconds() {
+		return nil
+	}
+	return t.insertKey(p)
 }
 
 // expireKeys forgets the keys whose window has ended.

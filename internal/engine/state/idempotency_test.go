@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -26,7 +27,7 @@ func TestIdempotencyKeysLastForTheirWindow(t *testing.T) {
 		require.Equal(t, Result{A: uint64(i)}, send(0, key(i)))
 	}
 	d := decoder{b: appendProducers(nil, &s.producers)}
-	s.producers = newProducerTable(1)
+	s.producers = newProducerTable(1, s.History)
 	s.producers.tracksUse = true
 	d.producers(&s)
 	require.Nil(t, d.err)
@@ -46,7 +47,7 @@ func TestTheFirstClaimOfAKeyHolds(t *testing.T) {
 	require.Equal(t, Result{A: uint64(first)}, s.Apply(KeyClaim(id, first)))
 
 	d := decoder{b: appendProducers(nil, &s.producers)}
-	s.producers = newProducerTable(1)
+	s.producers = newProducerTable(1, s.History)
 	s.producers.tracksUse = true
 	d.producers(&s)
 	require.Nil(t, d.err)
@@ -60,4 +61,45 @@ func TestTheFirstClaimOfAKeyHolds(t *testing.T) {
 	require.True(t, ok)
 	require.Equal(t, 2, partitions)
 	require.Equal(t, protocol.CodeInvalidRequest, s.Apply(KeyClaim(7, first)).Code, "only a key can be claimed")
+}
+
+func TestIdempotencyKeysMoveToDisk(t *testing.T) {
+	const keys = 10 * keysInMemory
+	s, rows, window := New(1, 1), &keyindex.Memory{}, protocol.IdempotencyWindow.Milliseconds()
+	send := func(now int64, key int, digest uint64) Result {
+		s.History.UseStore(rows)
+		s.BeginOps(&Command{version: VersionRelease05, TimeMs: now})
+		r, _ := s.Append(&batch.Header{
+			Producer: protocol.IdempotentProducer("acme", strconv.Itoa(key)), ProducerEpoch: protocol.IdempotencyEpoch,
+			BaseSequence: protocol.FirstIdempotentSequence(digest), Count: 1,
+		}, now)
+		return r
+	}
+	const same, other = 1 << 40, 1 << 50
+	for i := range keys {
+		require.Equal(t, Result{A: uint64(i)}, send(0, i, same))
+	}
+	require.LessOrEqual(t, s.producers.keyCount, keysInMemory)
+
+	saved := s.AppendCheckpoint(nil, CheckpointMagic, protocol.TopicPartition{}, 1)
+	s = New(1, 1)
+	_, err := s.DecodeCheckpoint(saved, CheckpointMagic, protocol.TopicPartition{})
+	require.NoError(t, err)
+	require.Equal(t, protocol.CodeOutOfSequence, send(window, 0, other).Code, "other records are refused")
+	for i := range keys / 2 {
+		require.Equal(t, Result{A: uint64(i), B: 1}, send(window, i, same))
+	}
+	require.Equal(t, Result{A: keys}, send(window+1, keys/2, same), "its window has ended")
+	for s.Apply(TrimHistory(HistoryLimits{})).A == 1 {
+	}
+	require.Equal(t, Result{A: 7, B: 1}, send(2*window, 7, same), "a repeat restarts the window")
+
+	s.BeginOps(&Command{version: VersionRelease05, TimeMs: 4 * window})
+	for s.HistoryExceeds(HistoryLimits{}, 4*window) {
+		s.Apply(TrimHistory(HistoryLimits{}))
+	}
+	require.NoError(t, rows.Scan(nil, []byte{0xff}, func(key, _ []byte) bool {
+		t.Errorf("the row %q is left", key)
+		return false
+	}))
 }

@@ -102,7 +102,7 @@ func (s *State) appendIndexed(k *keyOperation, b []byte, h *batch.Header) (Resul
 	// full partition would evict the producers that are in use.
 	var p *producer
 	var r Result
-	known := s.producers.byID[h.Producer] != nil
+	known := s.producers.find(h.Producer, h.ProducerEpoch) != nil
 	continuesNative := h.BaseSequence != 0 && !h.HasKafkaSequence()
 	if known || continuesNative || h.Sparse {
 		p, r, _ = s.admit(h)

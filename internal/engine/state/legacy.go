@@ -64,7 +64,7 @@ func (s *State) predates(o Op) bool {
 	switch o.code {
 	case codeCursorForget, codeRemoveFinished:
 		return !s.cursors.tracksUse
-	case codeMarkHandled, codeForgetHandled, codeCursorAckFiltered, codeQueueReplay, codeQueueImport, codeKeyClaim:
+	case codeMarkHandled, codeForgetHandled, codeCursorAckFiltered, codeQueueReplay, codeQueueImport, codeKeyClaim, codeTrimHistory:
 		return s.isLegacy()
 	case codeProducerResume:
 		return s.replaysLegacyCommand()

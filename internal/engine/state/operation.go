@@ -46,6 +46,7 @@ const (
 	codeImportLog      = 34
 	codeImportSkip     = 40
 	codeKeyClaim       = 41
+	codeTrimHistory    = 42
 )
 
 // OpHeaderSize is what one operation takes in a command beside its payload.
@@ -85,7 +86,7 @@ func (o Op) String() string {
 		codeMarkHandled: "mark-handled", codeForgetHandled: "forget-handled", codeProducerResume: "producer-resume",
 		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay",
 		codeKeysBackfill: "keys-backfill", codeDeleteBelow: "delete-below", codeImportLog: "import-log",
-		codeImportSkip: "import-skip", codeKeyClaim: "key-claim",
+		codeImportSkip: "import-skip", codeKeyClaim: "key-claim", codeTrimHistory: "trim-history",
 	}
 	if int(o.code) < len(names) && names[o.code] != "" {
 		return names[o.code]
@@ -106,6 +107,8 @@ func (s *State) Apply(o Op) Result {
 		return s.producerResume(o.payload)
 	case codeKeyClaim:
 		return s.keyClaim(o.payload)
+	case codeTrimHistory:
+		return s.trimHistory(o.payload)
 	case codeCursorOpen:
 		return s.cursorOpen(o.payload)
 	case codeCursorActivate:

@@ -3,6 +3,7 @@ package state
 import (
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/history"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -25,10 +26,13 @@ type producerTable struct {
 	named     usageList // empty until tracksUse is set
 	tracksUse bool      // false only in a legacy state; see startTrackingUse
 	now       int64     // leader's time of the command that is being applied, Unix ms
+
+	history    *history.Log // has the idempotency keys that are not in byID
+	storesKeys bool         // the command that is being applied may move keys there
 }
 
-func newProducerTable(limit int) producerTable {
-	return producerTable{limit: limit, byID: make(map[protocol.ProducerID]*producer)}
+func newProducerTable(limit int, log *history.Log) producerTable {
+	return producerTable{limit: limit, history: log, byID: make(map[protocol.ProducerID]*producer)}
 }
 
 // admit adds a new producer, or returns nil if there is no room. It makes room by evicting the least recently used

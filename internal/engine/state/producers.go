@@ -106,7 +106,7 @@ func (s *State) admit(h *batch.Header) (*producer, Result, bool) {
 	if h.HasKafkaSequence() {
 		return s.admitKafka(h)
 	}
-	p := s.producers.byID[h.Producer]
+	p := s.producers.find(h.Producer, h.ProducerEpoch)
 	if p == nil {
 		if h.BaseSequence != 0 && !s.beginsRequest(h) {
 			return nil, Result{Code: protocol.CodeProducerUnknown}, false
@@ -170,7 +170,7 @@ func (s *State) producerOpen(payload []byte) Result {
 	if !ok {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
-	p := s.producers.byID[id]
+	p := s.producers.find(id, epoch)
 	if p == nil {
 		p = s.producers.admit(id, epoch)
 		if p == nil {

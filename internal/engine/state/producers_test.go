@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/trunkline/trunkline/internal/engine/history"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -42,7 +43,7 @@ func TestProducerRunsAreBounded(t *testing.T) {
 
 func TestProducerTableForgetsInLogOrder(t *testing.T) {
 	const named = protocol.NamedProducerBit
-	tab := newProducerTable(4)
+	tab := newProducerTable(4, new(history.Log))
 	for _, id := range []protocol.ProducerID{1, 2, named | 3, 4} {
 		require.NotNil(t, tab.admit(id, 0))
 	}
@@ -60,7 +61,7 @@ func TestProducerTableForgetsInLogOrder(t *testing.T) {
 }
 
 func TestUndatedTableNeverForgetsNamed(t *testing.T) {
-	tab := newProducerTable(2)
+	tab := newProducerTable(2, new(history.Log))
 	require.NotNil(t, tab.admit(protocol.NamedProducerBit|1, 0))
 	require.NotNil(t, tab.admit(7, 0))
 	require.NotNil(t, tab.admit(protocol.NamedProducerBit|2, 0)) // forgets 7
@@ -72,7 +73,7 @@ func TestUndatedTableNeverForgetsNamed(t *testing.T) {
 // TestNamedProducersLeaveRoom: however many names there are, anonymous producers get in, and a new name does when an old one is idle.
 func TestNamedProducersLeaveRoom(t *testing.T) {
 	const named = protocol.NamedProducerBit
-	tab := newProducerTable(20)
+	tab := newProducerTable(20, new(history.Log))
 	for id := range protocol.ProducerID(20) {
 		require.NotNil(t, tab.admit(named|(id+1), 0))
 	}
@@ -98,7 +99,7 @@ func TestNamedProducersLeaveRoom(t *testing.T) {
 // TestClockAheadKeepsNoName: a leader whose clock was ahead used producers "in the future".
 func TestClockAheadKeepsNoName(t *testing.T) {
 	const named = protocol.NamedProducerBit
-	tab := newProducerTable(1)
+	tab := newProducerTable(1, new(history.Log))
 	tab.now = 100 * namedProducerExpiry
 	tab.startTrackingUse()
 	require.NotNil(t, tab.admit(named|1, 0))
@@ -111,7 +112,7 @@ func TestClockAheadKeepsNoName(t *testing.T) {
 // TestProducerTableProperty compares the linked list with a slice.
 func TestProducerTableProperty(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		tab := newProducerTable(4)
+		tab := newProducerTable(4, new(history.Log))
 		var order []protocol.ProducerID // least recently used first
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			id := protocol.ProducerID(rapid.IntRange(1, 8).Draw(t, "id"))

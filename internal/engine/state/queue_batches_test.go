@@ -23,7 +23,7 @@ func TestSeveralBatchesInFlightSurviveACheckpoint(t *testing.T) {
 	d := decoder{b: appendQueue(nil, q)}
 	restored := d.queue(d.u8(), 0)
 	q = restored.Clone()
-	q.ApplyStep(&Step{2, 1, []Change{{Kind: SelectBatch, Batch: all[1]}, {Kind: EndPublish}}})
+	q.ApplyStep(&Step{Number: 2, Previous: 1, Changes: []Change{{Kind: SelectBatch, Batch: all[1]}, {Kind: EndPublish}}})
 	require.Equal(t, []OutboxBatch{all[0], all[2]}, q.Batches())
 	require.Equal(t, []bool{false, true, false}, []bool{q.Final(0), q.Final(1), q.Final(2)})
 	require.Equal(t, all, restored.Batches())

@@ -166,7 +166,7 @@ func (s *State) queueOpened(payload []byte) (Result, bool) {
 // messages that it did not apply to (Queue.ApplyStep). CodeLimitExceeded means that the state of the partition's shared
 // subscriptions is too large to grow.
 func QueueStep(subscription string, step *Step) Op {
-	return Op{codeQueueStep, appendStep(appendName(make([]byte, 0, 64), subscription), step)}
+	return Op{codeQueueStep, appendStep(appendName(make([]byte, 0, 64+len(step.Events)), subscription), step)}
 }
 
 func (s *State) queueStep(payload []byte) Result {
@@ -193,7 +193,11 @@ func (s *State) queueStep(payload []byte) Result {
 			q.trackOutcomes(s.Next)
 		}
 	}
+	isNew := step.Number > q.LastStep
 	missed := q.ApplyStep(&step)
+	if isNew && missed == 0 && len(step.Events) > 0 {
+		s.History.Append(step.Events, s.producers.now)
+	}
 	q.handle, q.retriesAreOpen, q.Now = nil, false, 0
 	q.replays.offsets.RemoveBelow(q.Floor)
 	c := s.cursors.byName[string(name)]

@@ -144,7 +144,7 @@ func (s *State) refuseAppend(payload []byte) Result {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
 	full := Result{Code: protocol.CodeLimitExceeded, B: refusedAsFull}
-	p := s.producers.byID[h.Producer]
+	p := s.producers.find(h.Producer, h.ProducerEpoch)
 	if p == nil {
 		return full
 	}

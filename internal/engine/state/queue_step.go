@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/trunkline/trunkline/internal/engine/history"
 	"github.com/trunkline/trunkline/internal/injected"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -19,6 +20,8 @@ type Step struct {
 	Number   protocol.Lease // greater than those of all steps before; the lease by which the step hands messages out
 	Previous protocol.Lease // number of the step before
 	Changes  []Change
+	// Events say what the changes mean for their jobs; see history.Builder. Only brokers at level 10 know them.
+	Events []byte
 }
 
 // ChangeKind says what a Change does. Never renumber.
@@ -44,6 +47,9 @@ const (
 	Extend ChangeKind = 13
 	// SelectBatch makes the batch for a partition Queue.InFlight: Batch.To; no messages.
 	SelectBatch ChangeKind = 14
+
+	// eventsFollow takes the place of a kind before Step.Events.
+	eventsFollow = 15
 )
 
 // Change is one change to a queue. It skips the messages that are final or held under another lease.
@@ -300,6 +306,7 @@ func (q *Queue) skip(to protocol.Offset) {
 //	    kind | from | count | holder or class | held | at | outcome | outputs | length, text
 //	BeginPublish and SelectBatch instead have, after the kind:
 //	    outputs | topic | partition | sequence | offsets | each as the distance to the previous one
+//	if it has events: eventsFollow | the events, up to the end
 //
 // Fields that a kind does not use are left out.
 func appendStep(dst []byte, s *Step) []byte {
@@ -318,6 +325,9 @@ func appendStep(dst []byte, s *Step) []byte {
 			dst = append(binary.AppendUvarint(dst, uint64(len(text))), text...)
 			return text
 		})
+	}
+	if len(s.Events) > 0 {
+		dst = append(append(dst, eventsFollow), s.Events...)
 	}
 	return dst
 }
@@ -404,6 +414,9 @@ func parseStep(b []byte) (s Step, ok bool) {
 		c := Change{Kind: ChangeKind(r.b[0])}
 		r.b = r.b[1:]
 		switch {
+		case c.Kind == eventsFollow:
+			s.Events = r.b
+			return s, len(s.Events) > 0 && history.Valid(s.Events)
 		case c.Kind == BeginPublish || c.Kind == SelectBatch:
 			c.Batch = r.outboxBatch()
 		case c.Kind == 0 || c.Kind > Extend:

@@ -113,7 +113,10 @@ func flight(all []fate, kind Outputs, taken protocol.Lease) []Step {
 	if len(f.Offsets) == 0 {
 		return nil
 	}
-	return []Step{{taken + 1, taken, []Change{{Kind: BeginPublish, Batch: f}}}, {taken + 2, taken + 1, []Change{{Kind: EndPublish}}}}
+	return []Step{
+		{Number: taken + 1, Previous: taken, Changes: []Change{{Kind: BeginPublish, Batch: f}}},
+		{Number: taken + 2, Previous: taken + 1, Changes: []Change{{Kind: EndPublish}}},
+	}
 }
 
 // TestQueueModel compares a queue with a naive model, and with a replica that applies some steps again with all that followed, as leaders

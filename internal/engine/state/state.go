@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 
+	"github.com/trunkline/trunkline/internal/engine/history"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/offsetset"
 	"github.com/trunkline/trunkline/protocol"
@@ -40,6 +41,10 @@ type State struct {
 	Keys  keyindex.Summary
 	first protocol.Offset // see First
 
+	// History has the events of jobs, and the idempotency keys that have left memory. Whoever applies commands gives it
+	// a store, and checks its error after each command.
+	History *history.Log
+
 	markers      markers
 	recoveries   recoveries
 	imported     logImport
@@ -56,7 +61,8 @@ type State struct {
 // New returns the state of an empty partition. All replicas must use the same bounds, because the bounds decide what is
 // evicted or refused.
 func New(maxProducers, maxSubscriptions int) State {
-	return State{producers: newProducerTable(maxProducers), cursors: newCursorTable(maxSubscriptions), transactions: newTransactionTable()}
+	log := new(history.Log)
+	return State{History: log, producers: newProducerTable(maxProducers, log), cursors: newCursorTable(maxSubscriptions), transactions: newTransactionTable()}
 }
 
 // The results of a whole command, each with its data.
@@ -121,6 +127,7 @@ func (s *State) BeginOps(c *Command) {
 	s.producers.now = c.TimeMs + c.steadyOffset
 	// A subscription is dated by the later clock, so that a step backwards does not make it look idle.
 	s.cursors.now, s.cursors.version = max(c.TimeMs, s.producers.now), c.version
+	s.producers.storesKeys = c.version >= VersionRelease05
 	s.adoptRulesOf(c.version)
 	if !s.replaysLegacyCommand() {
 		s.producers.expireKeys()

@@ -28,6 +28,8 @@ type Machine struct {
 	JournalFileBytes int64
 	// RaftLogEntries is the length at which a partition's Raft log is compacted. A small one makes snapshots common.
 	RaftLogEntries uint64
+	// HistoryOnDisk makes partitions move even a few idempotency keys and outcomes of jobs to disk.
+	HistoryOnDisk bool
 	// SlowDisk says that syncs are slow. A broker cannot measure that on a disk that takes no simulated time.
 	SlowDisk bool
 }

@@ -128,6 +128,7 @@ func (a *applier) word(v uint64) {
 // ops applies the operations of a command. disk is the command's place in the Raft log, and has no name if the command
 // cannot be linked.
 func (a *applier) ops(c *state.Command, disk storefs.Extent) (sm.Result, error) {
+	a.st.History.UseStore(historyStore{a})
 	a.st.BeginOps(c)
 	data, start := make([]byte, 0, c.Ops*state.ResultSize), a.st.Start
 	disk.Offset, disk.Length = disk.Offset+int64(c.HeaderSize), 0
@@ -148,7 +149,7 @@ func (a *applier) ops(c *state.Command, disk storefs.Extent) (sm.Result, error) 
 			}
 		}
 	}
-	return sm.Result{Value: state.ValueOK, Data: data}, nil
+	return sm.Result{Value: state.ValueOK, Data: data}, a.endHistory()
 }
 
 // op applies one operation, whose payload is stored at disk. chained is what enters the chain hash, and is valid until

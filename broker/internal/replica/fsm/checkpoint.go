@@ -163,7 +163,7 @@ func (m *Machine) load() (st state.State, generation uint64, log *seglog.Log, ke
 	if err != nil {
 		return in.st, 0, nil, nil, err
 	}
-	if err = m.removeOtherGenerations(in.generation, in.st.Keys.Compacted); err == nil && in.st.Keys.Compacted {
+	if err = m.removeOtherGenerations(in.generation, in.st.HasStore()); err == nil && in.st.HasStore() {
 		keys, err = m.openKeys(in.generation, in.st.Applied)
 	}
 	if err != nil {
@@ -215,7 +215,7 @@ func (m *Machine) createLog(generation uint64, start protocol.Offset) (*seglog.L
 }
 
 // removeOtherGenerations deletes the logs and indexes that a checkpoint does not name.
-func (m *Machine) removeOtherGenerations(generation uint64, compacted bool) error {
+func (m *Machine) removeOtherGenerations(generation uint64, hasStore bool) error {
 	entries, err := m.cfg.FS.ReadDir(m.cfg.Dir)
 	if err != nil {
 		return err
@@ -228,7 +228,7 @@ func (m *Machine) removeOtherGenerations(generation uint64, compacted bool) erro
 		if !ours || inUse || current {
 			continue
 		}
-		if compacted && dir == m.keysDir(generation) {
+		if hasStore && dir == m.keysDir(generation) {
 			continue
 		}
 		if err := m.cfg.FS.RemoveAll(dir); err != nil {

@@ -7,7 +7,7 @@
 //
 //	checkpoint       the state that Open starts from; replaced atomically by a rename
 //	log.00000001     one generation of segments; a received snapshot builds the next generation
-//	keys.00000001    the key index of that generation, if the partition is compacted (package keystore)
+//	keys.00000001    the key index and the history of that generation, if it has them (package keystore)
 //	queues.00000001  the indexes of its shared subscriptions, which can be rebuilt (package queueindex)
 //	queues.00000001.filters  its filter index, which Open deletes (package keyscan)
 //

@@ -13,7 +13,7 @@ import (
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
-// keyStore is the key index of one generation.
+// keyStore is the store of one generation, which has its key index and its history.
 type keyStore struct {
 	*keystore.Store
 	dir string
@@ -66,7 +66,7 @@ func (m *Machine) openKeys(generation, applied uint64) (*keyStore, error) {
 // inspectKeys checks that the key index of a checkpoint, if it has one, is there and has the same summary. Unless
 // progress is nil, it then verifies the index; see keystore.Store.Verify. It changes nothing.
 func (m *Machine) inspectKeys(in *inspection, progress func(bytes int) error) (err error) {
-	if !in.st.Keys.Compacted {
+	if !in.st.HasStore() {
 		return nil
 	}
 	k := keyStore{dir: m.keysDir(in.generation)}

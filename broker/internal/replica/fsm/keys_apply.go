@@ -7,6 +7,16 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
+// createKeys gives the replica a store, unless it has one.
+func (m *Machine) createKeys() error {
+	if m.keys.Load() != nil {
+		return nil
+	}
+	keys, err := m.newKeys(m.generation, keystore.Create)
+	m.keys.Store(keys)
+	return err
+}
+
 // beginKeys prepares a.keys for an operation. A large Update is committed in parts, between its operations.
 func (a *applier) beginKeys() error {
 	if a.keys == nil {
@@ -51,11 +61,9 @@ func (a *applier) changeKeys(o state.Op, leaderMs int64) (state.Result, error) {
 		if err != nil || !a.st.Keys.Compacted {
 			return r, err
 		}
-		keys, err := a.m.newKeys(a.m.generation, keystore.Create)
-		if err != nil {
+		if err := a.m.createKeys(); err != nil {
 			return r, err
 		}
-		a.m.keys.Store(keys)
 		a.m.keySummary.Store(new(a.st.Keys))
 	}
 	if err := a.beginKeys(); err != nil {

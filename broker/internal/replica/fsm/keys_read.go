@@ -36,7 +36,7 @@ func (m *Machine) ViewKeys(read func(*keyindex.View) error) error {
 		if m.log.Load() == nil {
 			return ErrClosed
 		}
-		if keys == nil {
+		if keys == nil || !m.Compacted() {
 			return errNotCompacted
 		}
 		err := keys.View(func(v *keyindex.View) error {

@@ -132,7 +132,7 @@ type Machine struct {
 	// log is nil before Open and after Close, and changes when a snapshot is received. A reader that finds it closed
 	// loads it again (withLog).
 	log atomic.Pointer[seglog.Log]
-	// keys is nil unless the partition is compacted, and changes with log. After Close it is a closed store.
+	// keys is nil unless state.State.HasStore, and changes with log. After Close it is a closed store.
 	keys atomic.Pointer[keyStore]
 	// queueFiles changes with log too. It is closed before Open and after Close.
 	queueFiles  atomic.Pointer[queueFiles]
@@ -247,7 +247,7 @@ func (m *Machine) install(st state.State, generation uint64, log *seglog.Log, ke
 	// of the log.
 	m.first.Store(uint64(st.First()))
 	m.gaps.Store(new(st.Gaps()))
-	if keys != nil {
+	if st.Keys.Compacted {
 		m.keySummary.Store(&keyindex.Summary{Compacted: true, Config: st.Keys.Config})
 	}
 	m.queueFiles.Swap(&queueFiles{fs: m.cfg.FS, dir: m.queuesDir(generation)}).close()

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -65,7 +66,7 @@ func generationDirs(fsys storefs.FS, dir, prefix string) (dirs []string, err err
 // ReadKeys opens the key index of a checkpoint in a machine's directory, read-only. Without a checkpoint it opens the
 // newest one there is, and returns nil if there is none.
 func ReadKeys(fsys storefs.FS, dir string, checkpoint *state.State) (*keystore.Store, error) {
-	if checkpoint != nil && !checkpoint.Keys.Compacted {
+	if checkpoint != nil && !checkpoint.HasStore() {
 		return nil, nil
 	}
 	newest, newestDir := uint64(0), ""
@@ -104,10 +105,11 @@ func Replay(st *state.State, keys keyindex.Store, cmd []byte) (appended [][]byte
 	case err == nil && c.BeginsEpoch():
 		st.BeginEpoch(&c)
 	case err == nil && c.Epoch == st.Epoch:
+		st.History.UseStore(keys)
 		st.BeginOps(&c)
 		for o, _, ok := c.Next(); ok; o, _, ok = c.Next() {
 			b, err := replayOp(st, keys, o, c.TimeMs)
-			if err != nil {
+			if err = cmp.Or(err, st.History.Err()); err != nil {
 				return appended, err
 			}
 			for len(b) > 0 {

@@ -28,7 +28,7 @@ import (
 //	the state, laid out as a checkpoint with state.SnapshotMagic and generation 0
 //	the batches of [start, next), whole, one after the other; the first one may begin below start
 //	u32 "TLSE"
-//	if the partition is compacted, the rows of its key index (see saveKeys)
+//	if the partition has a store, the rows of its key index and its history (see saveKeys)
 const (
 	snapshotEnd = 0x544c5345
 	// snapshotChunk is how much is read and written at once; a batch that is longer goes alone.
@@ -46,7 +46,7 @@ type snapshotState struct {
 	head    []byte // the encoded state
 	log     *seglog.Log
 	view    *seglog.View       // of log
-	keys    *keystore.Snapshot // nil unless the partition is compacted
+	keys    *keystore.Snapshot // nil unless the partition has a store
 	unsent  atomic.Int64       // an estimate of the bytes that the stream has yet to write
 }
 
@@ -131,7 +131,7 @@ func (m *Machine) freeze() (*snapshotState, error) {
 			return nil, err
 		}
 	}
-	s.unsent.Store(log.Bytes() + int64(m.st.Keys.Bytes))
+	s.unsent.Store(log.Bytes() + int64(m.st.Keys.Bytes+m.st.History.Bytes()))
 	return s, nil
 }
 
@@ -223,7 +223,7 @@ func (m *Machine) replace(r io.Reader, stopc <-chan struct{}) error {
 	in := &streamReader{r: bufio.NewReaderSize(r, snapshotChunk)}
 	st, log, err := m.receive(in, generation, stopc)
 	var keys *keyStore
-	if err == nil && st.Keys.Compacted {
+	if err == nil && st.HasStore() {
 		if keys, err = m.receiveKeys(in, &st, generation, stopc); err != nil {
 			_ = log.Close()                              // the first error counts
 			_ = m.cfg.FS.RemoveAll(m.logDir(generation)) // or the next Open does it

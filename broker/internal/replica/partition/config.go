@@ -63,6 +63,8 @@ type Config struct {
 	RetentionEvery time.Duration
 	// PauseRetention keeps records however old they are. Limits on the size still apply, because they protect the disk.
 	PauseRetention bool
+	// History says how long and up to which size the events of jobs are kept. Default: any age, and 1 GiB.
+	History state.HistoryLimits
 	// Subscriptions returns the names of the topic's subscriptions, including those without a cursor here. It must not
 	// block. Optional; see SetQueueRetention.
 	Subscriptions func() []string
@@ -115,6 +117,7 @@ func (c Config) withDefaults() Config {
 	c.MaxProposals = cmp.Or(c.MaxProposals, 4)
 	c.ProposalTimeout = cmp.Or(c.ProposalTimeout, 5*time.Second)
 	c.PendingTimeout = cmp.Or(c.PendingTimeout, 10*time.Second)
+	c.History.Bytes = cmp.Or(c.History.Bytes, 1<<30)
 	c.RetentionEvery = cmp.Or(c.RetentionEvery, time.Minute)
 	c.CompactBytes = cmp.Or(c.CompactBytes, 64<<20)
 	c.CompactEntries = cmp.Or(c.CompactEntries, 20_000)

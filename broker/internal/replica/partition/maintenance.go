@@ -101,6 +101,7 @@ func (p *Partition) maintain() {
 		p.date()
 		p.seal()
 		p.retain(true)
+		p.trimHistory()
 	} else {
 		p.retain(false) // ages are not up to date
 	}
