@@ -40,7 +40,7 @@ const (
 	MessageParked    = wire.MessageParked    // its key is parked
 	MessageDelayed   = wire.MessageDelayed   // it waits for a retry
 	MessageLeased    = wire.MessageLeased    // a worker holds it, and may have started on it
-	MessageFinished  = wire.MessageFinished  // it has ended in another way than by cancellation; its receipt says how
+	MessageFinished  = wire.MessageFinished  // it has ended in another way than by cancellation; MessageStatus.Outcome says how
 	MessageCancelled = wire.MessageCancelled // it was cancelled, and will not be delivered
 )
 
@@ -54,7 +54,17 @@ type MessageStatus struct {
 	DeliverAt time.Time // when it is due; zero if it has no delay
 	ExpiresAt time.Time // zero if it does not expire
 	Priority  Priority
-	Attempts  int
+
+	Attempts int
+	// Outcome says how the message has ended, as JobOutcome.Outcome does, or is [OutcomeForwarded]. Only look-ups and
+	// traces have it, with its time, and only while the brokers keep outcomes (topics.keep_outcomes).
+	Outcome string
+	EndedAt time.Time
+	// Reason is that of the outcome, or else that of the last failed attempt. Observers do not get it.
+	Reason string
+
+	appendedAt uint64
+	next       *wire.MessagePosition
 
 	// Err is why the call did not succeed for this message, such as [ErrTooLate], [ErrMessageNotFound] or
 	// [ErrForbidden].
@@ -313,6 +323,10 @@ func (c *Client) managePartition(ctx context.Context, r wire.ManageMessages, sta
 func newMessageStatus(tp protocol.TopicPartition, s *wire.MessageStatus) MessageStatus {
 	out := MessageStatus{
 		ID: MessageID{tp.Topic, tp.Partition, s.Offset}, Subscription: s.Subscription, State: s.State, Attempts: int(s.Attempts),
+		Outcome: s.Outcome, Reason: s.Reason, appendedAt: s.AppendedAt, next: s.Next,
+	}
+	if s.EndedAt != 0 {
+		out.EndedAt = time.UnixMilli(int64(s.EndedAt))
 	}
 	if s.State.Pending() {
 		out.Priority = AtPriority(s.Priority)

@@ -119,7 +119,7 @@ type JobOutcome struct {
 	Offset       protocol.Offset
 	Subscription string // the subscription that processed the message
 	Outcome      string // one of the Outcome constants, such as OutcomeDone
-	Reason       string // the reason that the worker gave for a rejection
+	Reason       string // why it was not done, which is usually the error of its last attempt
 	Attempts     int
 	TopicID      protocol.TopicID // of Topic; 0 if a broker of an earlier release reported the outcome
 

@@ -31,6 +31,11 @@ const (
 	ActionCountSelected      MessageAction = 4
 	ActionCancelSelected     MessageAction = 5
 	ActionRescheduleSelected MessageAction = 6
+
+	// ActionTrace is a look-up that also covers exclusive subscriptions, deleted ones, and removed records.
+	ActionTrace MessageAction = 7
+	// ActionFindKey lists the finished jobs of [ManageMessages.Search]. Its statuses have only Offset and AppendedAt.
+	ActionFindKey MessageAction = 8
 )
 
 // Changes reports whether the action changes messages.
@@ -48,10 +53,13 @@ func (a MessageAction) OnEach() MessageAction {
 
 // String returns the name of the action, such as "look up".
 func (a MessageAction) String() string {
-	if a > ActionRescheduleSelected {
+	if a > ActionFindKey {
 		return fmt.Sprintf("action(%d)", uint8(a))
 	}
-	return [...]string{"look up", "cancel", "reschedule", "list changes", "count the selection", "cancel the selection", "reschedule the selection"}[a]
+	return [...]string{
+		"look up", "cancel", "reschedule", "list changes", "count the selection", "cancel the selection", "reschedule the selection",
+		"trace", "find a key",
+	}[a]
 }
 
 // MessageState is the state of a message in one shared subscription.
@@ -90,7 +98,25 @@ type ManageMessages struct {
 	DeliverAt    uint64 // with ActionReschedule, the new delivery time in Unix milliseconds
 	Steady       bool   // DeliverAt is a time of the clock that HelloOK.SteadyMillis reports
 	Select       *MessageSelection
+	Search       *MessageSearch
 }
+
+// MessageSearch names the messages with a key that were appended in a span of time.
+type MessageSearch struct {
+	Key          []byte
+	Since, Until uint64 // Unix milliseconds, both included
+}
+
+// MessagePosition is where a message has gone.
+type MessagePosition struct {
+	Topic     protocol.TopicID
+	Partition protocol.Partition
+	Offset    protocol.Offset
+	TopicName string // empty if the topic is deleted, or the client may not see it
+}
+
+// OutcomeForwarded is the [MessageStatus.Outcome] of a job that goes on in another topic. No receipt has it.
+const OutcomeForwarded = "forwarded"
 
 // MessageSelection names the unfinished messages that match a key pattern and have a header, of which one may be empty.
 type MessageSelection struct {
@@ -133,6 +159,15 @@ type MessageStatus struct {
 	Attempts     uint32
 	Code         protocol.Code // why the action was refused for this message; 0 if it was not
 	Message      string        // the explanation of Code
+
+	// Look-ups and traces have these fields for as long as the partition keeps the outcomes of jobs.
+	Outcome string // as in a receipt, or OutcomeForwarded
+	EndedAt uint64 // the time of Outcome, in Unix milliseconds
+	Reason  string // of the outcome, or else of the last failed attempt
+
+	// Only traces have these fields.
+	AppendedAt uint64           // of the record, in Unix milliseconds; 0 if it is not known
+	Next       *MessagePosition // of the dead letter or the forward, once it has arrived
 }
 
 func (m *ManageMessages) fields(c *mpack.Codec) {
@@ -144,6 +179,20 @@ func (m *ManageMessages) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.DeliverAt)
 	c.Bool(&m.Steady)
 	mpack.Optional(c, &m.Select, nested)
+	mpack.Optional(c, &m.Search, nested)
+}
+
+func (m *MessageSearch) fields(c *mpack.Codec) {
+	c.Bytes(&m.Key)
+	mpack.Uint(c, &m.Since)
+	mpack.Uint(c, &m.Until)
+}
+
+func (m *MessagePosition) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	mpack.Uint(c, &m.Offset)
+	c.String(&m.TopicName)
 }
 
 func (m *MessageSelection) fields(c *mpack.Codec) {
@@ -183,4 +232,9 @@ func (m *MessageStatus) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Attempts)
 	mpack.Uint(c, &m.Code)
 	text(c, &m.Message, maxStatusText)
+	c.String(&m.Outcome)
+	mpack.Uint(c, &m.EndedAt)
+	text(c, &m.Reason, maxStatusText)
+	mpack.Uint(c, &m.AppendedAt)
+	mpack.Optional(c, &m.Next, nested)
 }

@@ -14,6 +14,7 @@ import (
 // methods, except in tests that simulate the other brokers.
 type Peers interface {
 	queue.Publisher
+	Append(ctx context.Context, to protocol.TopicPartition, batch []byte) error
 	Request(
 		ctx context.Context, to protocol.TopicPartition, req *wire.Request,
 		local func(context.Context) (*wire.Response, error),

@@ -40,7 +40,24 @@ func (p *Principal) manageMessages(ctx context.Context, r *wire.ManageMessages) 
 	if err != nil {
 		return nil, p.b.cfg.Hinted(tp, err)
 	}
+	p.redact(&t, r, statuses.Statuses, allow == nil)
 	return statuses, nil
+}
+
+// redact removes what the client may not learn from statuses. A reason may quote a message, which an observer may not
+// read, and the name of another topic is only for those who see that topic. anyMessage is false for a publisher.
+func (p *Principal) redact(t *wire.TopicInfo, r *wire.ManageMessages, statuses []wire.MessageStatus, anyMessage bool) {
+	rights := p.who.Load().Rights
+	onlyObserves := anyMessage && !rights.MayConsumeAs(t.Name, r.Subscription)
+	for n := range statuses {
+		s := &statuses[n]
+		if onlyObserves {
+			s.Reason = ""
+		}
+		if s.Next != nil && !rights.Sees(s.Next.TopicName) {
+			s.Next.TopicName = ""
+		}
+	}
 }
 
 // messageFilter checks the client's rights, and returns a function that selects the messages that it may manage, or nil
@@ -54,14 +71,16 @@ func (p *Principal) messageFilter(t *wire.TopicInfo, r *wire.ManageMessages) (al
 		notOwner = p.checkQueueOwners(t, r.Subscription)
 	}
 	ownsAll := consumes && notOwner == nil
-	// A selection reveals keys and headers, which an observer may not read.
-	onlyObserves := !r.Action.Changes() && r.Action != wire.ActionCountSelected && who.Rights.Observes()
+	// A selection or a search reveals keys and headers, which an observer may not read.
+	revealsKeys := r.Action == wire.ActionCountSelected || r.Action == wire.ActionFindKey
+	onlyObserves := !r.Action.Changes() && !revealsKeys && who.Rights.Observes()
 	if ownsAll || onlyObserves {
 		return nil, nil //nolint:nilnil // nil selects all messages
 	}
 	scope := limitedScope(who.Rights, keyUse(protocol.RolePublish, t, ""))
+	readsRecords := r.Action != wire.ActionListChanges && r.Action != wire.ActionFindKey // They show whose a message is.
 	switch {
-	case r.Action != wire.ActionListChanges && (scope != nil || who.Rights.May(protocol.RolePublish, t.Name, "")):
+	case readsRecords && (scope != nil || who.Rights.May(protocol.RolePublish, t.Name, "")):
 		// The members of a fleet share an identity, so only their keys tell their messages apart.
 		return func(rec *batch.Record) bool {
 			return who.HasAll(attr.PublisherOf(rec.Headers)) && (scope == nil || scope.CheckRecord(rec) == nil)

@@ -82,6 +82,7 @@ func (b *Backend) newQueues() *queue.Manager {
 	cfg.Budgets = b.cfg.Budgets
 	cfg.Account = func(identity, topic string) string { return b.tables.Table().ChargedAccount(identity, topic) }
 	cfg.TargetsResends = func() bool { return b.cfg.requireLevel(meta.LevelRelease05, "resends to one queue") == nil }
+	cfg.KeepsHistory = cfg.TargetsResends // Both came with the same level.
 	cfg.MostUrgent = func(identity string) (uint8, bool) { return b.tables.Table().MostUrgent(identity) }
 	cfg.Authorize, cfg.TopicsWithPrefix, cfg.IdentitiesWithPrefix = b.authorizeWrite, b.topicsWithPrefix, b.identitiesWithPrefix
 	cfg.Steady = b.cfg.Steady

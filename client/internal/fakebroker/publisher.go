@@ -37,19 +37,20 @@ func (k publisher) Open(
 	return protocol.Sequence(opened.A), err
 }
 
-// Append implements queue.Publisher.
-func (k publisher) Append(_ context.Context, to protocol.TopicPartition, b []byte) error {
+// Publish implements queue.Publisher.
+func (k publisher) Publish(_ context.Context, to protocol.TopicPartition, b []byte) (protocol.Offset, error) {
 	h, err := batch.ParseHeader(b)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	k.c.mu.Lock()
 	defer k.c.mu.Unlock()
 	p, err := k.c.partition(to)
-	if err == nil {
-		_, err = p.append(b, h)
+	if err != nil {
+		return 0, err
 	}
-	return err
+	ack, err := p.append(b, h)
+	return ack.BaseOffset, err
 }
 
 // Enabled implements queue.DefaultDeadLetters.

@@ -3,6 +3,7 @@ package fakebroker
 import (
 	"context"
 
+	"github.com/trunkline/trunkline/internal/engine/history"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/internal/engine/state"
@@ -219,3 +220,9 @@ func errOutOfRange(o, start, next protocol.Offset) error {
 
 // FilterIndex returns nil, because the logs of tests are short.
 func (replica) FilterIndex() *keyscan.Index { return nil }
+
+// SearchHistory implements queue.Partition.
+func (r replica) SearchHistory(q *history.Query, visit history.Visitor) error {
+	defer r.lock()()
+	return r.p.st.History.Search(q, visit)
+}

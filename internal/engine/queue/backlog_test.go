@@ -179,13 +179,13 @@ func TestRetentionWaitsWhileOutputsFlow(t *testing.T) {
 // slowPublisher takes RemovalGrace for five times maxPendingOutputs records.
 type slowPublisher struct{ *fakePublisher }
 
-func (p slowPublisher) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
+func (p slowPublisher) Publish(ctx context.Context, to protocol.TopicPartition, b []byte) (protocol.Offset, error) {
 	h, err := batch.ParseHeader(b)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	time.Sleep(RemovalGrace / (5 * maxPendingOutputs) * time.Duration(h.Count))
-	return p.fakePublisher.Append(ctx, to, b)
+	return p.fakePublisher.Publish(ctx, to, b)
 }
 
 // countingReplica is another broker's view of a partition. It counts what is read from the log.

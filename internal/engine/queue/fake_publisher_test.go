@@ -47,18 +47,18 @@ func (p *fakePublisher) Open(ctx context.Context, to protocol.TopicPartition, id
 	return protocol.Sequence(r.A), err
 }
 
-func (p *fakePublisher) Append(_ context.Context, to protocol.TopicPartition, b []byte) error {
+func (p *fakePublisher) Publish(_ context.Context, to protocol.TopicPartition, b []byte) (protocol.Offset, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.maxBatchBytes > 0 && len(b) > p.maxBatchBytes {
-		return protocol.Errorf(protocol.CodeBatchTooLarge, "%d bytes", len(b))
+		return 0, protocol.Errorf(protocol.CodeBatchTooLarge, "%d bytes", len(b))
 	}
-	_, _, err := p.at(to).Put(b)
+	first, _, err := p.at(to).Put(b)
 	if p.lostReplies > 0 && err == nil {
 		p.lostReplies--
-		return errors.New("the answer was lost")
+		return 0, errors.New("the answer was lost")
 	}
-	return err
+	return first, err
 }
 
 // records returns the records of a topic, with their headers as a map.

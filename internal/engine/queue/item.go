@@ -30,6 +30,7 @@ type item struct {
 	leaseEnd     int64          // monotonic ms
 	due          int64          // not before, Unix ms
 	deliverAt    int64          // set by the publisher; a lower bound for due
+	appendedAt   int64          // of its record, Unix ms
 	attempts     uint32
 	size         uint32 // of its record, uncompressed
 	priority     uint8

@@ -16,6 +16,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/clocks"
+	"github.com/trunkline/trunkline/internal/engine/history"
 	"github.com/trunkline/trunkline/internal/engine/queueindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -50,6 +51,8 @@ type Partition interface {
 	Transactional() bool
 	// JobAcks returns the jobs that transactions acknowledge, and for each whether its transaction has committed.
 	JobAcks(subscription string) map[protocol.Offset]bool
+	// SearchHistory visits the events that are applied here. visit must not call the partition.
+	SearchHistory(q *history.Query, visit history.Visitor) error
 }
 
 // Config tunes a Manager.
@@ -76,6 +79,8 @@ type Config struct {
 	// TargetsResends reports whether all brokers know attr.OnlyFor. One that does not would keep it on a forward, which no
 	// queue of the next topic would then deliver. By default they do.
 	TargetsResends func() bool
+	// KeepsHistory reports whether all brokers know state.Step.Events. By default they do.
+	KeepsHistory func() bool
 	// OnReceiptsDropped is called for receipts that are never sent. It must not block. Optional.
 	OnReceiptsDropped func(tp protocol.TopicPartition, subscription string, receipts int, why string)
 	// Authorize decides whether the broker may write now. It must not block. Optional.
@@ -141,6 +146,9 @@ func New(cfg Config) *Manager {
 	}
 	if cfg.TargetsResends == nil {
 		cfg.TargetsResends = func() bool { return true }
+	}
+	if cfg.KeepsHistory == nil {
+		cfg.KeepsHistory = func() bool { return true }
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now

@@ -44,6 +44,12 @@ func (m *Manager) Messages(ctx context.Context, r *wire.ManageMessages, allow fu
 		r = new(*r)
 		r.DeliverAt, r.Steady = uint64(m.clocks().ToWall(int64(r.DeliverAt))), false
 	}
+	if r.Action == wire.ActionTrace {
+		return m.trace(ctx, messageRequest{r, allow})
+	}
+	if r.Action == wire.ActionFindKey {
+		return m.findKey(r)
+	}
 	queues, err := m.messageQueues(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.Subscription)
 	if err != nil {
 		return nil, err
@@ -54,11 +60,24 @@ func (m *Manager) Messages(ctx context.Context, r *wire.ManageMessages, allow fu
 	if r.Action != r.Action.OnEach() {
 		return serveSelection(ctx, queues, messageRequest{r, allow})
 	}
+	results, err := serveOffsets(ctx, queues, messageRequest{r, allow})
+	if err != nil {
+		return nil, err
+	}
+	out := mergeResults(results)
+	if r.Action == wire.ActionLookUp {
+		err = addOutcomes(queues[0].p, out.Statuses)
+	}
+	return out, err
+}
+
+// serveOffsets returns the results of each queue for as many offsets of a request as fit into the response.
+func serveOffsets(ctx context.Context, queues []*queue, r messageRequest) ([][]messageResult, error) {
 	offsets := r.Offsets[:min(len(r.Offsets), wire.MaxMessageStatuses/len(queues))]
 	results := make([][]messageResult, len(queues))
 	for n, q := range queues {
 		for len(results[n]) < len(offsets) {
-			done, err := q.serveMessages(ctx, messageRequest{r, allow}, offsets[len(results[n]):])
+			done, err := q.serveMessages(ctx, r, offsets[len(results[n]):])
 			if err != nil {
 				return nil, err
 			}
@@ -68,7 +87,7 @@ func (m *Manager) Messages(ctx context.Context, r *wire.ManageMessages, allow fu
 			results[n] = append(results[n], done...)
 		}
 	}
-	return mergeResults(results), nil
+	return results, nil
 }
 
 // checkMessageRequest refuses a request that is malformed or unknown.
@@ -81,7 +100,9 @@ func (m *Manager) checkMessageRequest(r *wire.ManageMessages) error {
 	switch {
 	case r.Action != r.Action.OnEach():
 		return checkSelection(r.Select)
-	case r.Action > wire.ActionListChanges:
+	case r.Action == wire.ActionFindKey && r.Search == nil:
+		return protocol.Errorf(protocol.CodeInvalidRequest, "a search needs a key")
+	case r.Action > wire.ActionFindKey:
 		return protocol.Errorf(protocol.CodeUnsupported, "this broker does not know the %s on messages", r.Action)
 	case r.Action == wire.ActionListChanges && (r.Subscription == "" || len(r.Offsets) != 1):
 		return protocol.Errorf(protocol.CodeInvalidRequest, "a list of changes needs a subscription and exactly one offset")
@@ -93,14 +114,9 @@ func (m *Manager) checkMessageRequest(r *wire.ManageMessages) error {
 // in the order of their names. The latter omit MQTT groups and the resending of dead letters, which do not work on a
 // message, and whose finishing it must not make a cancellation fail.
 func (m *Manager) messageQueues(tp protocol.TopicPartition, subscription string) ([]*queue, error) {
-	notLeader := protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead partition %s", tp)
-	p, ok := m.cfg.Partition(tp)
-	if !ok {
-		return nil, notLeader
-	}
-	_, lost, leads := p.Leading()
-	if !leads {
-		return nil, notLeader
+	p, lost, err := m.ledPartition(tp)
+	if err != nil {
+		return nil, err
 	}
 	var names []string
 	for name, c := range p.Cursors() {
@@ -117,13 +133,32 @@ func (m *Manager) messageQueues(tp protocol.TopicPartition, subscription string)
 	case len(names) > wire.MaxMessageStatuses:
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the topic has %d shared subscriptions: name one of them", len(names))
 	}
+	return m.queuesOf(tp, p, lost, names)
+}
+
+func errNotLeader(tp protocol.TopicPartition) error {
+	return protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead partition %s", tp)
+}
+
+// ledPartition returns a partition that is led here, and a channel that is closed when that ends.
+func (m *Manager) ledPartition(tp protocol.TopicPartition) (Partition, <-chan struct{}, error) {
+	if p, ok := m.cfg.Partition(tp); ok {
+		if _, lost, leads := p.Leading(); leads {
+			return p, lost, nil
+		}
+	}
+	return nil, nil, errNotLeader(tp)
+}
+
+// queuesOf returns the queues of some shared subscriptions in the order of their names.
+func (m *Manager) queuesOf(tp protocol.TopicPartition, p Partition, lost <-chan struct{}, names []string) ([]*queue, error) {
 	slices.Sort(names)
 	queues := make([]*queue, len(names))
 	for n, name := range names {
 		m.serve(tp, name, p, lost, nil)
 		queues[n] = m.queue(tp, name)
 		if queues[n] == nil {
-			return nil, notLeader
+			return nil, errNotLeader(tp)
 		}
 	}
 	return queues, nil

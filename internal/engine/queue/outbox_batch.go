@@ -17,6 +17,9 @@ import (
 func (q *queue) buildBatch(by producer, f *state.OutboxBatch, of []outboxEntry, most int) (raw []byte, n int, err error) {
 	b := batch.NewBuilder(batch.None)
 	log := batchReader{cache: &q.cache}
+	if err := q.recallFailures(of); err != nil {
+		return nil, 0, err
+	}
 	for ; n < len(of); n++ {
 		r, err := q.buildRecord(&log, f.Kind, &of[n])
 		if err != nil {

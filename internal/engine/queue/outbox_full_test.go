@@ -24,11 +24,11 @@ type fullPublisher struct {
 	room    *atomic.Bool
 }
 
-func (p fullPublisher) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
+func (p fullPublisher) Publish(ctx context.Context, to protocol.TopicPartition, b []byte) (protocol.Offset, error) {
 	if full, _ := p.Find("receipts", 0); to == full && !p.room.Load() {
-		return p.refusal
+		return 0, p.refusal
 	}
-	return p.fakePublisher.Append(ctx, to, b)
+	return p.fakePublisher.Publish(ctx, to, b)
 }
 
 func TestFullTopicBlocksNoOtherOutbox(t *testing.T) {

@@ -22,8 +22,9 @@ type Publisher interface {
 	Find(topic string, hint uint64) (protocol.TopicPartition, error)
 	// Open announces an epoch of a producer and returns its next sequence. Earlier epochs are refused from then on.
 	Open(context.Context, protocol.TopicPartition, protocol.ProducerID, protocol.ProducerEpoch) (protocol.Sequence, error)
-	// Append appends a batch, and tries until it is committed or ctx ends.
-	Append(ctx context.Context, to protocol.TopicPartition, batch []byte) error
+	// Publish appends a batch, and tries until it is committed or ctx ends. It returns the offset of the first record,
+	// also for a batch that had arrived before.
+	Publish(ctx context.Context, to protocol.TopicPartition, batch []byte) (protocol.Offset, error)
 }
 
 const (
@@ -44,6 +45,8 @@ type transfer struct {
 	box    *outbox                 // nil if the batch is resumed
 	to     protocol.TopicPartition // zero if the outputs are dropped
 	tenant string                  // of that topic
+
+	arrivedAt *protocol.Offset // of the batch's first record in that partition, once it is known
 }
 
 // startPublish starts the transfers that can run now. A topic has one at a time.
@@ -250,6 +253,7 @@ func (q *queue) resumeBatch(ctx context.Context, t *transfer, f state.OutboxBatc
 		q.retryBatch(ctx, t, err)
 		return
 	case next >= f.Sequence+protocol.Sequence(len(f.Offsets)):
+		q.locateBatch(ctx, t, f, of)
 		q.completeBatch(ctx, t, f, state.Change{Kind: state.EndPublish})
 		return
 	case next != f.Sequence:
@@ -309,8 +313,10 @@ type sentBatch struct {
 func (q *queue) sendBatch(ctx context.Context, t *transfer, f state.OutboxBatch, raw []byte) {
 	failpoint.Hit("beforeOutboxSend")
 	_, repeated := q.lastSent.Swap(f.To, &sentBatch{f, t.by, raw})
-	switch err := q.m.cfg.Publisher.Append(ctx, f.To, raw); {
+	first, err := q.m.cfg.Publisher.Publish(ctx, f.To, raw)
+	switch {
 	case err == nil:
+		t.arrivedAt = &first
 		failpoint.Hit("afterOutboxSend")
 		q.m.metrics.outputs.WithLabelValues("sent").Add(float64(len(f.Offsets)))
 		q.completeBatch(ctx, t, f, state.Change{Kind: state.EndPublish})
@@ -327,6 +333,7 @@ func (q *queue) sendBatch(ctx context.Context, t *transfer, f state.OutboxBatch,
 // left.
 func (q *queue) completeBatch(ctx context.Context, t *transfer, f state.OutboxBatch, changes ...state.Change) {
 	q.commit(ctx, t, changes, func() {
+		q.recordCopies(t, f)
 		q.fillOutboxes() // or a message could be in unrouted twice
 		for _, o := range f.Offsets {
 			if i := q.items[o]; i != nil && i.state == statePublishing && i.outputs&f.Kind != 0 {

@@ -84,6 +84,7 @@ func (q *queue) propose() bool {
 	}
 	step, done := q.step, q.completions
 	q.step, q.completions, q.flush = state.Step{}, completions{}, false
+	step.Events = q.events.Take()
 	step.Number, step.Previous, q.st.LastStep = q.stepNumber, q.st.LastStep, q.stepNumber
 	q.stepNumber++
 	q.m.metrics.steps.Inc()

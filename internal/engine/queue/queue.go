@@ -119,6 +119,7 @@ type loopState struct {
 	lag          lagTracker
 
 	step       state.Step
+	events     eventLog       // of the step
 	flush      bool           // somebody waits for the step
 	missed     uint64         // messages to which its changes did not apply: 0, or items are wrong
 	stepNumber protocol.Lease // of this iteration's step; greater than any proposed before
@@ -160,7 +161,7 @@ func (q *queue) runOnce() bool {
 	if q.pipelineFull {
 		return true
 	}
-	q.st.Now = q.m.cfg.Now().UnixMilli()
+	q.beginEvents()
 	q.followTransactions()
 	for _, v := range verdicts {
 		if v.renewalsDone != nil {
@@ -360,7 +361,7 @@ func (q *queue) load() bool {
 	q.policy, q.filter = withDefaults(q.policy), NewFilter(q.policy.KeyPattern)
 	ctx, end := context.WithCancel(q.m.ctx)
 	q.outboxes = outboxSet{activation: cursor.Activation, ctx: ctx, cancel: end, transfers: map[protocol.TopicID]*transfer{}, changed: true}
-	q.st.Now = q.m.cfg.Now().UnixMilli()
+	q.beginEvents()
 	q.ready = newReadyQueue(q.policy.Ordered)
 	_, parked := st.ParkedKeys()
 	for k, until := range parked {

@@ -29,8 +29,8 @@ type record struct {
 	verdicts int
 }
 
-// history checks what workers see while everything fails that can.
-type history struct {
+// observations checks what workers see while everything fails that can.
+type observations struct {
 	*cluster
 	rng     *rand.Rand
 	policy  wire.Policy
@@ -49,7 +49,7 @@ func TestHistory(t *testing.T) {
 }
 
 func runHistory(t *testing.T, seed uint64) {
-	h := &history{cluster: newCluster(t, 1, failOnErrorLog(t)), rng: rand.New(rand.NewPCG(seed, 1)), busy: map[string]protocol.Offset{}}
+	h := &observations{cluster: newCluster(t, 1, failOnErrorLog(t)), rng: rand.New(rand.NewPCG(seed, 1)), busy: map[string]protocol.Offset{}}
 	h.policy = wire.Policy{LeaseMillis: 1000, Ordered: seed%2 == 0, MinDelayMillis: 10, MaxDelayMillis: 100}
 	if seed%4 >= 2 {
 		h.policy.KeyPattern = "k/+"
@@ -83,13 +83,13 @@ func runHistory(t *testing.T, seed uint64) {
 	require.EqualValues(t, len(h.all), cur.Offset, "seed %d: not all messages are done", seed)
 }
 
-func (h *history) begin() *worker {
+func (h *observations) begin() *worker {
 	w := h.worker(1+h.rng.IntN(20), &h.policy)
 	return w
 }
 
 // step does one of the things that happen.
-func (h *history) step() {
+func (h *observations) step() {
 	switch n := h.rng.IntN(100); {
 	case n < 40:
 		key := ""
@@ -134,7 +134,7 @@ func (h *history) step() {
 }
 
 // renewAll has a worker tell the next leader what it has.
-func (h *history) renewAll(w *worker) {
+func (h *observations) renewAll(w *worker) {
 	h.receive(w)
 	m := wire.Settle{Named: []protocol.Partition{0}}
 	for _, j := range w.got {
@@ -144,12 +144,12 @@ func (h *history) renewAll(w *worker) {
 }
 
 // serve takes in what a worker was sent, and settles some of what it has.
-func (h *history) serve(w *worker, moody bool) {
+func (h *observations) serve(w *worker, moody bool) {
 	h.receive(w)
 	h.settleSome(w, moody)
 }
 
-func (h *history) receive(w *worker) {
+func (h *observations) receive(w *worker) {
 	for {
 		synctest.Wait()
 		w.mu.Lock()
@@ -169,7 +169,7 @@ func (h *history) receive(w *worker) {
 }
 
 // settleSome settles some of what a worker has.
-func (h *history) settleSome(w *worker, moody bool) {
+func (h *observations) settleSome(w *worker, moody bool) {
 	var keep, said []job
 	m := wire.Settle{}
 	for _, j := range w.got {
@@ -194,7 +194,7 @@ func (h *history) settleSome(w *worker, moody bool) {
 }
 
 // settle notes which verdicts counted.
-func (h *history) settle(w *worker, items []wire.Settlement, said []job) {
+func (h *observations) settle(w *worker, items []wire.Settlement, said []job) {
 	w.stale = nil
 	w.mu.Lock()
 	open := len(w.pending)
@@ -240,7 +240,7 @@ func (h *history) settle(w *worker, items []wire.Settlement, said []job) {
 }
 
 // recordDelivery checks a message that a worker got.
-func (h *history) recordDelivery(j job) {
+func (h *observations) recordDelivery(j job) {
 	r := &h.all[j.offset]
 	require.False(h.t, r.done, "message %d was done", j.offset)
 	require.Greater(h.t, j.lease, r.lease)

@@ -261,7 +261,8 @@ func (q *queue) readItem(o protocol.Offset) (i *item, epoch protocol.Epoch, ok b
 	}
 	i = &item{
 		offset: o, key: string(r.Key), keyed: r.Key != nil, state: stateDelayed, due: a.DeliverAt, deliverAt: a.DeliverAt, expires: a.ExpiresAt,
-		size: uint32(batch.EncodedSize(r)), priority: a.Priority, wouldLoop: attr.DiedIn(r.Headers, q.policy.DeadLetterTo),
+		appendedAt: p.header.AppendTime, size: uint32(batch.EncodedSize(r)), priority: a.Priority,
+		wouldLoop: attr.DiedIn(r.Headers, q.policy.DeadLetterTo),
 		// Even listing dead letters acknowledges the receipts that share their topic, although nobody has read them.
 		onlyPassed: q.s.key.name == protocol.ResendSubscription && isReceipt(r),
 	}
@@ -319,7 +320,7 @@ func (q *queue) rejectUnreadable(p *decodedBatch, o protocol.Offset) {
 		q.unreadableTo = p.header.Next()
 	}
 	j, _ := q.st.Job(o)
-	i := &item{offset: o, lease: j.Lease, state: stateDelayed}
+	i := &item{offset: o, lease: j.Lease, state: stateDelayed, appendedAt: p.header.AppendTime}
 	q.items[o] = i
 	if j.Outcome != 0 {
 		q.addOutputs(i, j.Outputs)

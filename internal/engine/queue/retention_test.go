@@ -90,9 +90,9 @@ type unreachablePublisher struct {
 	down *atomic.Bool
 }
 
-func (c unreachablePublisher) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
+func (c unreachablePublisher) Publish(ctx context.Context, to protocol.TopicPartition, b []byte) (protocol.Offset, error) {
 	if c.down.Load() {
-		return errors.New("nobody leads")
+		return 0, errors.New("nobody leads")
 	}
-	return c.fakePublisher.Append(ctx, to, b)
+	return c.fakePublisher.Publish(ctx, to, b)
 }

@@ -146,6 +146,7 @@ func (q *queue) finishWithOutputs(i *item, outcome state.Outcome, outputs state.
 	q.addChange(c)
 	if outcome != state.Passed {
 		q.s.counters.outcomes[outcome].Add(1)
+		q.recordEnd(i, outcome, outputs, text)
 	}
 	q.endLease(i)
 	if outputs == 0 {
@@ -164,7 +165,7 @@ func (q *queue) retry(i *item, now int64, after uint64, reason string) {
 		return
 	}
 	if i.expired(now) {
-		q.finish(i, state.Expired, "")
+		q.finish(i, state.Expired, reason)
 		return
 	}
 	if after == wire.NoMillis {
@@ -172,6 +173,7 @@ func (q *queue) retry(i *item, now int64, after uint64, reason string) {
 	}
 	i.due = now + int64(min(after, 1<<50)) // some thousand years
 	q.addChange(state.Change{Kind: state.Retry, From: i.offset, Count: 1, Held: i.lease, At: i.due})
+	q.recordFailure(i, reason)
 	q.m.metrics.retried.Inc()
 	q.s.counters.retries.Add(1)
 	q.endLease(i)

@@ -151,6 +151,7 @@ func queueRequests() map[string]RequestRow {
 		"ManageMessages all":     {messagesRequest("", wire.ActionCancel), publishers},
 		"ManageMessages other":   {messagesRequest("other", wire.ActionReschedule), publishers},
 		"ManageMessages changes": {messagesRequest("other", wire.ActionListChanges), []string{"manage", "observe", "administer"}},
+		"ManageMessages trace":   {messagesRequest("billing", wire.ActionTrace), seeing},
 		"ManageMessages look up": {messagesRequest("billing", wire.ActionLookUp), seeing},
 	}
 }

@@ -47,21 +47,26 @@ func (l localPeers) Open(ctx context.Context, to protocol.TopicPartition, id pro
 }
 
 func (l localPeers) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
+	_, err := l.Publish(ctx, to, b)
+	return err
+}
+
+func (l localPeers) Publish(ctx context.Context, to protocol.TopicPartition, b []byte) (protocol.Offset, error) {
 	p, ok := l.c.Partition(to)
 	if !ok {
-		return protocol.ErrTopicNotFound
+		return 0, protocol.ErrTopicNotFound
 	}
 	acks := make(chan backend.Ack, 1)
 	if err := p.Append(ctx, slices.Clone(b), func(a backend.Ack) { acks <- a }); err != nil {
-		return err
+		return 0, err
 	}
 	select {
 	case ack := <-acks:
 		if ack.Err != nil {
-			return ack.Err
+			return 0, ack.Err
 		}
-		return nil
+		return ack.Offset, nil
 	case <-ctx.Done():
-		return ctx.Err()
+		return 0, ctx.Err()
 	}
 }

@@ -131,32 +131,43 @@ func (c *Client) Open(ctx context.Context, to protocol.TopicPartition, id protoc
 //   - CodeDiskReserve: the caller may try again. The batches of internal producers wait for space instead.
 //   - any other: the batch will never be appended, unless the error also matches state.ErrEarlierAttempt.
 func (c *Client) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
+	_, err := c.Publish(ctx, to, b)
+	return err
+}
+
+// Publish is Append for a caller that needs the offset of the first record.
+func (c *Client) Publish(ctx context.Context, to protocol.TopicPartition, b []byte) (first protocol.Offset, err error) {
 	h, err := batch.Check(b, c.cfg.MaxBatchBytes)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	return c.callLeader(ctx, &leaderCall{
+	err = c.callLeader(ctx, &leaderCall{
 		to: to, size: len(b), failsOnFullDisk: !h.Producer.Internal(),
-		local: func(ctx context.Context, p routing.Partition) error { return appendLocal(ctx, p, b) },
-		remote: func(ctx context.Context, leader protocol.BrokerID) error {
-			return c.streams.append(ctx, leader, streamKey{to, h.Producer, h.ProducerEpoch}, h.BaseSequence, b)
+		local: func(ctx context.Context, p routing.Partition) (err error) {
+			first, err = appendLocal(ctx, p, b)
+			return err
+		},
+		remote: func(ctx context.Context, leader protocol.BrokerID) (err error) {
+			first, err = c.streams.append(ctx, leader, streamKey{to, h.Producer, h.ProducerEpoch}, h.BaseSequence, b)
+			return err
 		},
 	})
+	return first, err
 }
 
 // appendLocal appends a copy of a batch: the partition may have it for longer than the caller waits.
-func appendLocal(ctx context.Context, p routing.Partition, b []byte) error {
+func appendLocal(ctx context.Context, p routing.Partition, b []byte) (protocol.Offset, error) {
 	acks := make(chan routing.Ack, 1)
 	if err := p.Append(ctx, bytes.Clone(b), func(a routing.Ack) { acks <- a }); err != nil {
-		return err
+		return 0, err
 	}
 	select {
 	case a := <-acks:
 		if a.Err != nil {
-			return a.Err
+			return 0, a.Err
 		}
-		return nil
+		return a.Offset, nil
 	case <-ctx.Done():
-		return fmt.Errorf("the partition has not answered: %w", ctx.Err())
+		return 0, fmt.Errorf("the partition has not answered: %w", ctx.Err())
 	}
 }

@@ -90,29 +90,29 @@ func (s *streamPool) begin(ctx context.Context, to protocol.BrokerID, kind proto
 }
 
 // append sends a batch to a leader and waits for its answer.
-func (s *streamPool) append(ctx context.Context, leader protocol.BrokerID, at streamKey, base protocol.Sequence, b []byte) error {
+func (s *streamPool) append(ctx context.Context, leader protocol.BrokerID, at streamKey, base protocol.Sequence, b []byte) (protocol.Offset, error) {
 	if st := s.get(at, leader); st != nil {
-		err := s.send(ctx, at, st, b)
+		first, err := s.send(ctx, at, st, b)
 		if err == nil || errors.As(err, new(*protocol.Error)) || ctx.Err() != nil {
-			return err
+			return first, err
 		} // else the stream ended while nobody used it
 	}
 	st, next, err := s.open(ctx, leader, at)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if next < base {
 		st.Release()
-		return protocol.Errorf(protocol.CodeProducerUnknown, "partition %s expects sequence %d of producer %s, not %d", at.to, next, at.id, base)
+		return 0, protocol.Errorf(protocol.CodeProducerUnknown, "partition %s expects sequence %d of producer %s, not %d", at.to, next, at.id, base)
 	}
 	return s.send(ctx, at, st, b)
 }
 
 // send sends a batch on a stream, which is kept if it can be used again.
-func (s *streamPool) send(ctx context.Context, at streamKey, st *stream, b []byte) error {
+func (s *streamPool) send(ctx context.Context, at streamKey, st *stream, b []byte) (protocol.Offset, error) {
 	unlink := context.AfterFunc(ctx, func() { st.Reset(protocol.CodeClosing) })
 	_, unsent := st.Write(frame.Append(nil, protocol.KindProduce, b))
-	err := st.readAck() // a refusal tells more than that nobody read on
+	first, err := st.readAck() // a refusal tells more than that nobody read on
 	if unsent != nil && !errors.As(err, new(*protocol.Error)) {
 		err = unsent
 	}
@@ -121,30 +121,30 @@ func (s *streamPool) send(ctx context.Context, at streamKey, st *stream, b []byt
 	} else {
 		st.Release()
 	}
-	return err
+	return first, err
 }
 
 // readAck reads the answer to a batch.
-func (st *stream) readAck() error {
+func (st *stream) readAck() (protocol.Offset, error) {
 	kind, body, err := st.replies.Next()
 	if err != nil {
-		return fmt.Errorf("broker %d has not answered: %w", st.leader, err)
+		return 0, fmt.Errorf("broker %d has not answered: %w", st.leader, err)
 	}
 	if kind == protocol.KindError {
 		var e wire.Error
 		if err := e.Decode(body); err != nil {
-			return err
+			return 0, err
 		}
-		return e.Err()
+		return 0, e.Err()
 	}
 	var ack wire.ProduceAck
 	if err := ack.Decode(body); err != nil {
-		return err
+		return 0, err
 	}
 	if ack.Code != 0 {
-		return &protocol.Error{Code: ack.Code, Message: ack.Message, Leader: ack.Leader, Epoch: ack.Epoch}
+		return 0, &protocol.Error{Code: ack.Code, Message: ack.Message, Leader: ack.Leader, Epoch: ack.Epoch}
 	}
-	return nil
+	return ack.BaseOffset, nil
 }
 
 // get removes and returns the idle stream for a key, or nil if there is none to this leader.

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/engine/history"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/keyqueue"
 	"github.com/trunkline/trunkline/internal/engine/keyscan"
@@ -517,4 +518,11 @@ func (p *Partition) Corrupt(o protocol.Offset) {
 			e.bytes[9] ^= math.MaxUint8
 		}
 	}
+}
+
+// SearchHistory visits the events of jobs.
+func (p *Partition) SearchHistory(q *history.Query, visit history.Visitor) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.st.History.Search(q, visit)
 }
