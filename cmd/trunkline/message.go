@@ -31,8 +31,8 @@ type messageCall func(*client.Client, context.Context, string, []client.MessageI
 
 func messageCommand(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "message", Short: "Look up, cancel and reschedule messages that wait for workers",
-		Long: `Look up, cancel and reschedule messages of shared subscriptions.
+		Use: "message", Short: "Trace, cancel and reschedule the messages of work queues",
+		Long: `Trace, look up, cancel and reschedule messages of shared subscriptions.
 
 A message is named by its ID, such as t7-p3-o1234, which pub --print-ids prints. With - instead of IDs, a command reads
 one ID from each line of standard input. The exit code is 0 only if it succeeded for every message.
@@ -41,6 +41,7 @@ With --key-pattern or --header instead of IDs, the brokers find all waiting mess
 interrupted, run it again.`,
 		Example: `  trunkline pub texts --deliver-in 1d --print-ids < campaign > ids
   trunkline message show texts t7-p3-o1234
+  trunkline message trace texts --key +41791234567 --since 2h
   trunkline message reschedule texts t7-p3-o1234 --deliver-in 2h
   trunkline message cancel texts - < ids
   trunkline message cancel texts --header campaign=spring`,
@@ -49,6 +50,7 @@ interrupted, run it again.`,
 	cmd.AddCommand(
 		messageSubcommand(contextFile, "show", "Show the state of messages in each shared subscription", "", (*client.Client).LookUpMessages),
 		withSelection(cancel, contextFile, "cancelled", (*client.Client).CancelSelected),
+		messageTrace(contextFile),
 		messageCount(contextFile),
 		messageReschedule(contextFile),
 	)
@@ -191,19 +193,24 @@ func printMessages(cmd *cobra.Command, all []client.MessageStatus, asked int, do
 	return err
 }
 
-func formatMessage(s jsonrecord.Status) string {
-	moment := func(t time.Time) string {
-		if t.IsZero() {
-			return "-"
-		}
-		return t.Format(time.RFC3339)
+func formatMoment(t time.Time) string {
+	if t.IsZero() {
+		return "-"
 	}
+	return t.Format(time.RFC3339)
+}
+
+func formatMessage(s jsonrecord.Status) string {
 	counts, problem := "-\t-", "-"
 	if s.Priority != nil {
 		counts = fmt.Sprintf("%d\t%d", *s.Priority, s.Attempts)
+	} else if s.Outcome != "" {
+		counts = fmt.Sprintf("-\t%d", s.Attempts)
 	}
 	if s.Code != "" {
 		problem = s.Code + ": " + printable(s.Error)
 	}
-	return strings.Join([]string{s.ID.String(), cmp.Or(s.Subscription, "-"), s.State, moment(s.DeliverAt), moment(s.ExpiresAt), counts, problem}, "\t")
+	return strings.Join([]string{
+		s.ID.String(), cmp.Or(s.Subscription, "-"), cmp.Or(s.Outcome, s.State), formatMoment(s.DeliverAt), formatMoment(s.ExpiresAt), counts, problem,
+	}, "\t")
 }

@@ -47,7 +47,20 @@ func TestMessageCommands(t *testing.T) {
 	out, _ = mustRun(t, "message show texts --json --subscription delivery "+ids[0])
 	var rows []jsonrecord.Status
 	require.NoError(t, json.Unmarshal([]byte(out), &rows))
-	require.Equal(t, []jsonrecord.Status{{ID: rows[0].ID, Subscription: "delivery", State: "cancelled"}}, rows)
+	require.Equal(t, []jsonrecord.Status{{ID: rows[0].ID, Subscription: "delivery", State: "cancelled", Outcome: "cancelled", EndedAt: rows[0].EndedAt}}, rows)
+
+	require.NoError(t, w.Reject("no such\x1b number", j))
+	require.NoError(t, w.Commit(t.Context()))
+	out, _ = mustRun(t, "message show texts "+ids[29])
+	require.Regexp(t, ` +delivery +rejected +- +- +- +1 +-`, out)
+	for _, arguments := range []string{ids[29], "--key 29", "--key 29 --since 1h"} {
+		out, _ = mustRun(t, "message trace texts "+arguments)
+		require.Regexp(t, `^`+ids[29]+` was published at \S+Z\nTOPIC.*\ntexts +`+ids[29]+` +delivery +rejected +\S+Z +1 +no such[^\x1b]* number`, out)
+	}
+	out, _ = mustRun(t, "message trace texts --key 29 --until 1h")
+	require.Contains(t, out, "no message")
+	_, _, err = command(t, "", arguments("message trace texts")...)
+	require.ErrorContains(t, err, "either an ID")
 }
 
 func TestDeliveryTime(t *testing.T) {

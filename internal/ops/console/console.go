@@ -103,6 +103,7 @@ func (c *Console) calls() map[string]apiHandler {
 		"GET /api/v1/topics/{topic}/keys":                                 withBucket(listKeys),
 		"GET /api/v1/topics/{topic}/value":                                withBucket(showValue),
 		"GET /api/v1/topics/{topic}/objects":                              withBucket(listObjects),
+		"GET /api/v1/topics/{topic}/traces":                               traceMessages,
 		"GET /api/v1/topics/{topic}/messages/{id}":                        showMessage,
 		"POST /api/v1/topics/{topic}/messages/{id}/cancel":                cancelMessage,
 		"POST /api/v1/topics/{topic}/messages/{id}/reschedule":            rescheduleMessage,

@@ -3,9 +3,11 @@ package console
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/ops/jsonrecord"
+	"github.com/trunkline/trunkline/internal/timetext"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
@@ -21,6 +23,48 @@ func showMessage(ctx context.Context, s *pooledClient, r *http.Request) (any, er
 	}
 	all, err := s.client.LookUpMessage(ctx, r.PathValue("topic"), id, client.InSubscription(r.FormValue("subscription")))
 	return messageView{xslices.Map(all, jsonrecord.NewStatus)}, err
+}
+
+// traceList has the traces of the messages that a request has found.
+type traceList struct {
+	Traces []jsonrecord.Trace `json:"traces"`
+}
+
+func traceMessages(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	topic, in, params := r.PathValue("topic"), client.InSubscription(r.FormValue("subscription")), r.URL.Query()
+	if params.Has("id") == params.Has("key") {
+		return nil, badRequestf("give either id or key")
+	}
+	if params.Has("id") {
+		id, err := client.ParseMessageID(params.Get("id"))
+		if err != nil {
+			return nil, badRequest{err}
+		}
+		t, err := s.client.TraceMessage(ctx, topic, id, in)
+		return traceList{[]jsonrecord.Trace{jsonrecord.NewTrace(t)}}, err
+	}
+	since, err := timeParam(r, "since")
+	if err != nil {
+		return nil, err
+	}
+	until, err := timeParam(r, "until")
+	if err != nil {
+		return nil, err
+	}
+	all, err := s.client.TraceKey(ctx, topic, params.Get("key"), since, until, in)
+	return traceList{append([]jsonrecord.Trace{}, xslices.Map(all, jsonrecord.NewTrace)...)}, err
+}
+
+// timeParam returns the zero time if the request lacks the parameter.
+func timeParam(r *http.Request, name string) (time.Time, error) {
+	if r.FormValue(name) == "" {
+		return time.Time{}, nil
+	}
+	t, err := timetext.ParseTime(r.FormValue(name), nil)
+	if err != nil {
+		return t, badRequestf("%s must be a time like 2026-03-01T08:00:00Z", name)
+	}
+	return t, nil
 }
 
 func cancelMessage(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {

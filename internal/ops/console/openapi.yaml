@@ -276,6 +276,23 @@ paths:
           description: OK
           content: {application/json: {schema: {$ref: '#/components/schemas/BatchResult'}}}
         default: {$ref: '#/components/responses/Problem'}
+  /topics/{topic}/traces:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    get:
+      operationId: traceMessages
+      summary: Tells what has happened to a message, or to those with a key, across forwards and dead letters.
+      description: Give either id or key. The times limit when the messages with the key were published.
+      parameters:
+      - {name: id, in: query, schema: {type: string}}
+      - {name: key, in: query, schema: {type: string}}
+      - {name: since, in: query, schema: {type: string, format: date-time}}
+      - {name: until, in: query, schema: {type: string, format: date-time}}
+      - {name: subscription, in: query, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {$ref: '#/components/schemas/TraceList'}}}
+        default: {$ref: '#/components/responses/Problem'}
   /topics/{topic}/messages/{id}:
     parameters:
     - {$ref: '#/components/parameters/topic'}
@@ -1143,6 +1160,38 @@ components:
         expires_at: {type: string, format: date-time}
         priority: {type: integer}
         attempts: {type: integer}
+        outcome: {type: string}
+        ended_at: {type: string, format: date-time}
+        reason: {type: string}
+        code: {type: string}
+        error: {type: string}
+    TraceList:
+      type: object
+      required: [traces]
+      properties: {traces: {type: array, items: {$ref: '#/components/schemas/Trace'}}}
+    Trace:
+      type: object
+      required: [id, steps]
+      properties:
+        id: {type: string}
+        appended_at: {type: string, format: date-time}
+        steps: {type: array, items: {$ref: '#/components/schemas/TraceStep'}}
+    TraceStep:
+      type: object
+      required: [topic, id, subscription, state, attempts]
+      properties:
+        topic: {type: string}
+        id: {type: string}
+        subscription: {type: string}
+        state: {type: string}
+        deliver_at: {type: string, format: date-time}
+        expires_at: {type: string, format: date-time}
+        priority: {type: integer}
+        attempts: {type: integer}
+        outcome: {type: string}
+        ended_at: {type: string, format: date-time}
+        reason: {type: string}
+        next: {type: string}
         code: {type: string}
         error: {type: string}
     Move:

@@ -18,6 +18,9 @@ type Status struct {
 	ExpiresAt    time.Time        `json:"expires_at,omitzero"`
 	Priority     *uint8           `json:"priority,omitempty"` // nil unless the message is known and has not ended
 	Attempts     int              `json:"attempts"`
+	Outcome      string           `json:"outcome,omitempty"`
+	EndedAt      time.Time        `json:"ended_at,omitzero"`
+	Reason       string           `json:"reason,omitempty"`
 	Code         string           `json:"code,omitempty"` // why the request was refused for this message
 	Error        string           `json:"error,omitempty"`
 }
@@ -26,7 +29,7 @@ type Status struct {
 func NewStatus(s client.MessageStatus) Status {
 	out := Status{
 		ID: s.ID, Subscription: s.Subscription, State: s.State.String(), DeliverAt: s.DeliverAt.UTC(), ExpiresAt: s.ExpiresAt.UTC(),
-		Attempts: s.Attempts,
+		Attempts: s.Attempts, Outcome: s.Outcome, EndedAt: s.EndedAt.UTC(), Reason: s.Reason,
 	}
 	if s.State.Pending() {
 		out.Priority = new(s.Priority.Level())

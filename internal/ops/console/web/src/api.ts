@@ -103,7 +103,13 @@ export interface Message extends KeyAndValue {
 }
 
 // MessageStatus describes a message in one shared subscription. It has a priority until the message has ended.
-export interface MessageStatus { subscription: string; state: string; deliver_at?: string; expires_at?: string; priority?: number; attempts: number }
+export interface MessageStatus {
+  subscription: string; state: string; deliver_at?: string; expires_at?: string; priority?: number; attempts: number
+  outcome?: string; ended_at?: string; reason?: string; error?: string
+}
+
+// Trace has a message in each subscription, followed by its forwards and dead letters.
+export interface Trace { id: string; appended_at?: string; steps: (MessageStatus & { topic: string; id: string })[] }
 
 export interface Key { id: string; key: string | null; key_base64?: string; cut: boolean }
 

@@ -177,6 +177,10 @@ step("a scheduled message is found by its record or its ID, rescheduled and canc
   await button("Cancel in delivery").click()
   await confirm("Cancel the message")
   await row("Delivery", "cancelled").waitFor()
+  await page.getByLabel("Key or ID to trace").fill(id)
+  await button("Trace").click()
+  await row(`Trace of ${id}`, /deliverycancelled\d{4}-/).waitFor()
+  await photograph("trace")
   worker.kill()
 })
 

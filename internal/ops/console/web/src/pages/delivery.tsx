@@ -5,11 +5,13 @@ import { count, label, moment } from "../format"
 import { seldom, useLive, usePermissions } from "../live"
 import { Badge, Dialog, Field, Section, Table, Trouble, useForm, type Tone } from "../ui"
 
-const tones: Record<string, Tone> = { scheduled: "info", ready: "info", parked: "warn", delayed: "warn", leased: "good" }
+const tones: Record<string, Tone> = { scheduled: "info", ready: "info", parked: "warn", delayed: "warn", leased: "good", rejected: "bad", exhausted: "bad" }
+
+export const State = ({ of: s }: { of: MessageStatus }) => <Badge tone={tones[s.outcome ?? s.state] ?? "quiet"}>{s.outcome ?? s.state}</Badge>
 
 const waits = (s: MessageStatus) => ["scheduled", "ready", "parked", "delayed"].includes(s.state)
 
-const when = (time: string | undefined) => (time ? moment(time).replace(/\.\d+$/, "") : "–")
+export const when = (time: string | undefined) => (time ? moment(time).replace(/\.\d+$/, "") : "–")
 
 // FindMessage looks up a message by its ID.
 export function FindMessage({ topic }: { topic: string }) {
@@ -52,11 +54,11 @@ export function Delivery({ topic, id, subscription }: { topic: string; id: strin
       <Trouble problem={problem} />
       {(data || !problem) && <Table label="Delivery" rows={data?.statuses} id={(s) => s.subscription} empty="" columns={[
         { name: "Subscription", of: (s) => <strong>{label(s.subscription)}</strong> },
-        { name: "State", of: (s) => <Badge tone={tones[s.state] ?? "quiet"}>{s.state}</Badge> },
+        { name: "State", of: (s) => <State of={s} /> },
         { name: "Due", hint: "local time", of: (s) => when(s.deliver_at) },
         { name: "Expires", hint: "local time", of: (s) => when(s.expires_at) },
         { name: "Priority", hint: "0 is the most urgent", number: true, of: (s) => s.priority ?? "–" },
-        { name: "Attempts", number: true, of: (s) => (s.priority === undefined ? "–" : count(s.attempts)) },
+        { name: "Attempts", number: true, of: (s) => (s.priority === undefined && !s.outcome ? "–" : count(s.attempts)) },
         { name: "", of: actions },
       ]} />}
       {open?.action === "cancel" && (

@@ -5,6 +5,7 @@ import { useLive } from "../live"
 import { Link, subscriptionPath, topicPath, useListing, type Listing } from "../router"
 import { Badge, Kinds, Pager, Search, Section, Table, Trouble, type Column } from "../ui"
 import { FindMessage } from "./delivery"
+import { TraceMessages } from "./trace"
 import { NewSubscription } from "./policy"
 
 export function SubscriptionsPage() {
@@ -35,6 +36,7 @@ export function TopicSubscriptions({ topic, compacted, mayCreate }: { topic: str
       </Section>
       {creating && <NewSubscription topic={topic} compacted={compacted} close={() => setCreating(false)} done={again} />}
       {data?.subscriptions.some((s) => s.shared) && <FindMessage topic={topic} />}
+      {data?.subscriptions.some((s) => s.shared) && <TraceMessages topic={topic} />}
     </>
   )
 }
