@@ -27,6 +27,7 @@ type History struct {
 	Calls         []*Call
 	Subscriptions []*DeviceSubscription
 	JobCounts     []JobCount
+	Traces        []Trace
 	Ownerships    []*Ownership
 	Holds         []*Hold
 	Accounts      *Accounts

@@ -163,7 +163,8 @@ func (t *topicChecker) checkEnding(m *Message, attempts []received) {
 	reports := t.receiptsOf(m, *place)
 	t.checkReceipts(m, attempts, reports)
 	receipts, letters := outcomes(reports), outcomes(t.reports(t.History.DeadLetters, *place))
-	for _, outcome := range slices.Concat(receipts, letters) {
+	traced := t.checkTraces(m, *place)
+	for _, outcome := range slices.Concat(receipts, letters, traced) {
 		t.allow(unseenAttempt, outcome == "exhausted" && possible[outcome] && len(attempts) < t.MaxAttempts)
 		explained := possible[outcome] || outcome == "exhausted" && t.allow(lostLease, slices.ContainsFunc(attempts, t.mayLoseLastVerdict))
 		if !explained {

@@ -332,6 +332,20 @@ func TestRulesOfJobs(t *testing.T) {
 			ready := choose(bad, 1, 0)
 			s.JobCounts = []JobCount{{Span: s.tick(), Topic: "acme.t", Ready: ready, Scheduled: 2 - ready, Unfinished: 2}}
 		}},
+		{name: "trace-differs", tell: func(s *story, bad bool) {
+			m := s.send(Message{WantsReceipt: true})
+			s.consume(Worker, Work, m).Deliveries[0].Verdict = Done
+			s.Receipts = []Receipt{{Topic: m.Topic, Group: Work, Place: *m.Place, Outcome: "done"}}
+			jobs := choose(bad, nil, map[Place]TracedJob{*m.Place: {Outcome: "done"}})
+			s.Traces = []Trace{{Span: s.tick(), Topic: m.Topic, Key: m.Key, Final: true, Jobs: jobs}}
+		}},
+		{name: "trace-ends", tell: func(s *story, bad bool) {
+			m := s.send(Message{})
+			s.consume(Worker, Work, m).Deliveries[0].Verdict = Reject
+			s.DeadLetters = []Receipt{{Topic: m.Topic, Group: Work, Place: *m.Place, Outcome: "rejected"}}
+			jobs := map[Place]TracedJob{*m.Place: {Outcome: "rejected", Continues: !bad}}
+			s.Traces = []Trace{{Span: s.tick(), Topic: m.Topic, Key: m.Key, Final: true, Jobs: jobs}}
+		}},
 		{name: "job-repeated", tell: func(s *story, bad bool) {
 			m := s.send(Message{})
 			s.consume(Worker, Work, m).Deliveries[0].Verdict = choose(bad, Done, Failed)

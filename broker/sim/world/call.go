@@ -33,7 +33,7 @@ func init() { // The functions refer to the table.
 		"kafka-work": (*call).kafkaWork, "kafka-move-work": (*call).kafkaMoveWork,
 		"work": (*call).work, "lease": (*call).lease, "cancel": (*call).changeJob, "reschedule": (*call).changeJob,
 		"cancel-key": (*call).cancelKey,
-		"wake":       (*call).wake, "resend": (*call).resend, "count-jobs": (*call).countJobs,
+		"wake":       (*call).wake, "resend": (*call).resend, "count-jobs": (*call).countJobs, "trace": (*call).trace,
 		"put": (*call).put, "delete": (*call).put, "get": (*call).get, "list": (*call).list, "watch": (*call).watch,
 		"session": (*call).session, "lock": (*call).lock, "misplace": (*call).misplace,
 		"put-object": (*call).putObject, "get-object": (*call).getObject, "delete-object": (*call).deleteObject,

@@ -45,6 +45,7 @@ func (w *world) finish() {
 			break
 		}
 	}
+	w.performAll(w.finalTraces())
 	w.performAll(plan.Plan{step("verify"), step("inventory")})
 	cancel()
 	consumers.Wait()
