@@ -100,7 +100,7 @@ func (k *campaign) publish(ctx context.Context, n int, text client.Record) (ids 
 				return nil, r.Err
 			}
 			ids = append(ids, r.Receipt.ID())
-			k.want[textID(r.Receipt.Partition, r.Receipt.Offset)] = client.OutcomeDone
+			k.want[r.Receipt.ID().String()] = client.OutcomeDone
 		}
 	}
 	return ids, nil
@@ -120,7 +120,7 @@ func (k *campaign) cancelEveryTenth(ctx context.Context, ids []client.MessageID)
 		if s.Err != nil { // it would be ErrTooLate if a worker had the text already
 			return fmt.Errorf("cancel %s: %w", s.ID, s.Err)
 		}
-		k.want[textID(s.ID.Partition, s.ID.Offset)] = client.OutcomeCancelled
+		k.want[s.ID.String()] = client.OutcomeCancelled
 	}
 	fmt.Printf("campaign: %d texts are cancelled\n", len(statuses))
 	return nil

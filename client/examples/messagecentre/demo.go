@@ -42,7 +42,7 @@ func postTexts(ctx context.Context, c *client.Client, url string) error {
 		case 7:
 			validity, outcome = "1us", "expired"
 		}
-		id, err := postText(ctx, url, fmt.Sprintf(`{"recipient":%q,"text":"text %d","validity":%q}`, number, n, validity))
+		id, err := postText(ctx, url, fmt.Sprintf(`{"account":"demo","recipient":%q,"text":"text %d","validity":%q}`, number, n, validity))
 		if err != nil {
 			return err
 		}

@@ -19,20 +19,22 @@ type Network interface {
 var (
 	errSwitchedOff  = errors.New("the phone is switched off")
 	errNoSuchNumber = errors.New("no such number")
+	errBarred       = errors.New("the number is barred")
 	errOverloaded   = errors.New("the network is overloaded")
 )
 
 // fakeNetwork prints what phones receive. It fails occasionally, and some phones are temporarily switched off.
 type fakeNetwork struct {
-	back func(number string) // called when a phone is switched on again
+	barred string              // numbers that end with this are refused, unless it is empty
+	back   func(number string) // called when a phone is switched on again
 
 	mu   sync.Mutex // guards the following
 	rand *rand.Rand
 	off  map[string]bool
 }
 
-func newFakeNetwork(seed uint64, back func(number string)) *fakeNetwork {
-	return &fakeNetwork{back: back, rand: rand.New(rand.NewPCG(seed, 0)), off: make(map[string]bool)}
+func newFakeNetwork(seed uint64, barred string, back func(number string)) *fakeNetwork {
+	return &fakeNetwork{barred: barred, back: back, rand: rand.New(rand.NewPCG(seed, 0)), off: make(map[string]bool)}
 }
 
 // Send implements Network.
@@ -48,6 +50,8 @@ func (n *fakeNetwork) Send(ctx context.Context, id, number, text string) error {
 	switch {
 	case strings.HasPrefix(number, "+0"): // no country has that code
 		return errNoSuchNumber
+	case n.barred != "" && strings.HasSuffix(number, n.barred):
+		return errBarred
 	case n.off[number]:
 		return errSwitchedOff
 	case luck < 3:

@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"sync"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/protocol"
 )
 
 // State is the delivery status of a text.
@@ -16,18 +14,10 @@ type State struct {
 	Reason   string `json:"reason,omitempty"`   // why it was rejected
 }
 
-// textID identifies a text by its position in the topic, which receipts also carry.
-func textID(p protocol.Partition, o protocol.Offset) string { return fmt.Sprintf("%d-%d", p, o) }
-
-// receipt parses a record from the receipts topic.
-//
-// Receipts with the outcome "done" are the charging records. A text ends exactly once, with an acknowledgement
-// committed by a majority of its partition's replicas. That partition sends one receipt and retries it with the same
-// sequence number, so it is never duplicated. A record that the process wrote itself after a delivery could be lost or
-// duplicated if the process died at the wrong moment.
+// receipt parses a record from the receipts topic. A text that is resent gets another receipt with the same ID.
 func receipt(m *client.Message) (id string, s State) {
 	e, _ := client.ParseJobOutcome(m)
-	return textID(e.Partition, e.Offset), State{e.Outcome, e.Attempts, e.Reason}
+	return e.ID().String(), State{e.Outcome, e.Attempts, e.Reason}
 }
 
 // states tracks every text that the topics still hold. Each process reads them from the beginning and then follows new
@@ -40,7 +30,7 @@ type states struct {
 func (s *states) accepted(id string) { s.known.LoadOrStore(id, State{State: "waiting"}) }
 
 func (s *states) followTexts(ctx context.Context, c *client.Client) error {
-	return follow(ctx, c, textsTopic, func(m *client.Message) { s.accepted(textID(m.Partition, m.Offset)) })
+	return follow(ctx, c, textsTopic, func(m *client.Message) { s.accepted(m.FirstID().String()) })
 }
 
 func (s *states) followReceipts(ctx context.Context, c *client.Client) error {

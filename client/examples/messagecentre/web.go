@@ -37,25 +37,26 @@ func serve(ctx context.Context, listener net.Listener, c *client.Client, s *stat
 // accept responds once a majority of the brokers has stored the text.
 func accept(w http.ResponseWriter, r *http.Request, c *client.Client, s *states) {
 	in := struct {
-		Recipient, Text, Validity string
-		Priority                  uint8 // 0, the most urgent, to 31
+		Account, Recipient, Text, Validity string
+		Priority                           uint8 // 0, the most urgent, to 31
 	}{Priority: 16}
 	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&in)
 	validity, invalid := time.ParseDuration(in.Validity)
-	if err != nil || invalid != nil || validity <= 0 || in.Priority > 31 || in.Text == "" || !phoneNumber.MatchString(in.Recipient) {
-		http.Error(w, `give recipient ("+41791234567"), text, validity ("1h") and, if you like, priority (0 to 31)`, http.StatusBadRequest)
+	complete := in.Account != "" && in.Text != "" && phoneNumber.MatchString(in.Recipient)
+	if err != nil || invalid != nil || validity <= 0 || in.Priority > 31 || !complete {
+		http.Error(w, `give recipient ("+41791234567"), account, text, validity ("1h") and, if you like, priority (0 to 31)`, http.StatusBadRequest)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
 	defer cancel()
 	at, err := c.Publish(ctx, textsTopic, client.Record{
-		Key: []byte(in.Recipient), Value: []byte(in.Text),
+		Key: []byte(in.Recipient), Value: []byte(in.Text), Headers: []client.Header{{Key: accountHeader, Value: []byte(in.Account)}},
 		ExpiresAt: time.Now().Add(validity), Priority: client.AtPriority(in.Priority), ReceiptTo: receiptTopic,
 	})
 	var pe *client.PublishError
 	switch {
 	case err == nil:
-		id := textID(at.Partition, at.Offset)
+		id := at.ID().String()
 		s.accepted(id)
 		answer(w, http.StatusAccepted, map[string]string{"id": id})
 	case errors.As(err, &pe) && pe.Outcome == client.NotAppended:
