@@ -25,7 +25,7 @@ func (i *Item) to() protocol.Offset { return i.From + protocol.Offset(i.Count) }
 
 // counted reports whether a late verdict probably counted when it was first sent: its answer was lost, and the lease
 // seems to hold. That is a guess, because a deposed leader may have renewed the lease. Verdicts that end messages need
-// no guess, because brokers never report a verdict on an ended message as late.
+// no guess, because brokers never report the verdict that has ended a message as late.
 func (i *Item) counted(now time.Time) bool {
 	ends := i.Verdict == wire.VerdictAck || i.Verdict == wire.VerdictReject || i.Verdict == wire.VerdictForward
 	return i.again && !ends && now.Before(i.Until)

@@ -28,20 +28,14 @@ func validateSettlement(s *wire.Settlement) error {
 // settle applies a worker's verdict. Messages that the worker does not hold are reported to it as stale.
 func (q *queue) settle(v verdict) {
 	s := v.item
-	start, _ := q.p.Bounds()
 	gaps := q.p.Gaps()
 	stale := wire.StaleJobs{Partition: s.Partition, Lease: s.Lease, Code: protocol.CodeStaleActivation}
 	for o := s.From; o < s.From+protocol.Offset(s.Count); o++ {
-		j, _ := q.st.Job(o)
-		// A verdict on a finished message may be a repeat whose answer was lost. A renewal is not, because its worker
-		// still has a message that another one has finished, unless retention removed it. Messages in a gap are lost.
-		finished := q.st.Final(o) || j.Outcome != 0
-		mayRepeat := finished && (s.Verdict != wire.VerdictExtend || o < start)
-		if mayRepeat && !q.wasRevoked(o, s.Lease) && gaps.Skip(o) == o {
+		if q.mayRepeat(o, s) && gaps.Skip(o) == o { // Messages in a gap are lost.
 			continue
 		}
 		var i *item
-		if q.items[o] != nil || j.Lease == s.Lease && s.Lease != 0 {
+		if j, _ := q.st.Job(o); q.items[o] != nil || j.Lease == s.Lease && s.Lease != 0 {
 			i = q.findItem(o)
 		}
 		if i != nil && i.leasedUnder(s.Lease) {
@@ -96,6 +90,7 @@ func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
 		q.finish(i, state.Rejected, s.Text)
 	case wire.VerdictForward:
 		q.finishWithOutputs(i, state.Done, state.Forward, s.Text) // the next subscription sends the receipt
+		q.endings.add(i.offset, state.Done)
 		q.m.metrics.ended.WithLabelValues(state.Done.String()).Inc()
 	case wire.VerdictExtend:
 		ms := q.leaseMillis(by)
@@ -118,6 +113,7 @@ func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
 // finish ends a message. If it has outputs it is not final yet, but the next message of its key is unblocked.
 func (q *queue) finish(i *item, outcome state.Outcome, reason string) {
 	q.finishWithOutputs(i, outcome, q.outputsFor(i, outcome), reason)
+	q.endings.add(i.offset, outcome)
 	q.m.metrics.ended.WithLabelValues(outcome.String()).Inc()
 }
 
