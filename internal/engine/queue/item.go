@@ -27,6 +27,7 @@ type item struct {
 	key          string
 	expires      int64          // Unix ms, 0: never
 	lease        protocol.Lease // under which it is held
+	lapsed       protocol.Lease // of the latest delivery, if it has expired and its attempt has counted
 	leaseEnd     int64          // monotonic ms
 	due          int64          // not before, Unix ms
 	deliverAt    int64          // set by the publisher; a lower bound for due

@@ -59,3 +59,10 @@ func (q *queue) mayRepeat(o protocol.Offset, s *wire.Settlement) bool {
 	}
 	return outcome == 0 || outcome == state.Exhausted || outcome == state.Expired
 }
+
+// acceptsLate reports whether a verdict ends a message although its lease has expired. No other worker has taken the
+// message since, so refusing the verdict would only run the job again.
+func (i *item) acceptsLate(s *wire.Settlement) bool {
+	ends := s.Verdict == wire.VerdictAck || s.Verdict == wire.VerdictReject || s.Verdict == wire.VerdictForward
+	return ends && s.Lease != 0 && s.Lease == i.lapsed && i.state != statePublishing
+}

@@ -3,6 +3,7 @@ package queue
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -39,5 +40,31 @@ func TestANewLeaderRefusesTheAckOfAMessageThatIsEndingAsRejected(t *testing.T) {
 		stalled = c.join(0, nil, stalled.instance)
 		stalled.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 		require.Len(t, stalled.stale, 1)
+	})
+}
+
+func TestALateVerdictCountsUntilAnotherWorkerTakesTheMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, failOnErrorLog(t))
+		c.publish(0, text("k", "taken"), text("l", "acknowledged"), text("m", "rejected"), text("l", "next"))
+		slow := c.worker(3, &wire.Policy{LeaseMillis: 1000, Ordered: true})
+		slow.leaving = true
+		jobs := slow.next(3)
+		time.Sleep(2 * time.Second)
+		other := c.worker(1, nil)
+		other.leaving = true
+		other.settle(wire.VerdictReturn, wire.NoMillis, "", other.next(1)...)
+
+		for range 2 {
+			slow.settle(wire.VerdictAck, wire.NoMillis, "", jobs[1])
+			slow.settle(wire.VerdictReject, wire.NoMillis, "", jobs[2])
+		}
+		require.Empty(t, slow.stale)
+		slow.settle(wire.VerdictAck, wire.NoMillis, "", jobs[0])
+		require.Len(t, slow.stale, 1)
+
+		last := c.worker(10, nil)
+		require.ElementsMatch(t, []string{"taken", "next"}, values(last.next(2)))
+		last.expectNone(500 * time.Millisecond)
 	})
 }

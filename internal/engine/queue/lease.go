@@ -8,7 +8,7 @@ import (
 
 // startLease marks a message as held under a lease that starts now.
 func (q *queue) startLease(i *item, lease protocol.Lease, by *Worker) {
-	i.state, i.lease, i.owner, i.woken = stateLeased, lease, by, false
+	i.state, i.lease, i.lapsed, i.owner, i.woken = stateLeased, lease, 0, by, false
 	q.leased++
 	if i.keyed {
 		h := q.leasesByKey[i.key]

@@ -63,6 +63,7 @@ func (q *queue) expireLease(i *item, now int64) {
 	i.suspect, i.leaseExpired = i.leaseExpired || i.attempts+1 == q.policy.MaxAttempts, true
 	// A pass through dead letters holds all that it does not resend, so it would wait for ever for a suspect.
 	i.suspect = i.suspect && q.s.key.name != protocol.ResendSubscription
+	i.lapsed = i.lease
 	q.retry(i, now, 0, "its worker did not answer within the lease")
 }
 

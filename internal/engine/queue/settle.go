@@ -47,6 +47,11 @@ func (q *queue) settle(v verdict) {
 			}
 			continue
 		}
+		if i != nil && i.acceptsLate(s) {
+			delete(q.revoked, leaseKey{o, s.Lease}) // The verdict can be repeated like any other.
+			q.applyVerdict(i, s, v.w)
+			continue
+		}
 		if stale.Count > 0 && stale.From+protocol.Offset(stale.Count) != o {
 			v.addStale(stale)
 			stale.Count = 0
