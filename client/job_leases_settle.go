@@ -40,7 +40,8 @@ func RejectLease(reason string) LeaseVerdict {
 	return LeaseVerdict{verdict: wire.VerdictReject, reason: reason}
 }
 
-// ExtendLease makes leases end after d from now, or after the policy's duration if d is 0.
+// ExtendLease makes leases end after d from now. If d is 0, each restarts with its last length, or with the policy's if
+// that is longer.
 func ExtendLease(d time.Duration) LeaseVerdict {
 	return LeaseVerdict{verdict: wire.VerdictExtend, after: d}
 }

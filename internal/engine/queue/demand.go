@@ -158,9 +158,7 @@ func (s *subscription) reserveFrom(w *Worker, q *queue, priority uint8) bool {
 
 // transferLease counts a message for w that was delivered on an earlier stream.
 func (s *subscription) transferLease(w, before *Worker) {
-	if before != nil {
-		s.leasesEnded(before, 1)
-	}
+	s.leasesEnded(before, 1)
 	s.mu.Lock()
 	w.outstanding++
 	s.mu.Unlock()
@@ -229,8 +227,11 @@ func (s *subscription) unreserve(w *Worker, n int) {
 	s.addCredit(w, n)
 }
 
-// leasesEnded records that a worker no longer holds n messages.
+// leasesEnded records that a worker no longer holds n messages. The worker is nil if it is unknown.
 func (s *subscription) leasesEnded(w *Worker, n int) {
+	if w == nil {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w.outstanding = max(0, w.outstanding-n)

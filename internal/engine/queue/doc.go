@@ -45,8 +45,8 @@
 //
 //  1. A worker receives a message only after its grant is committed, which may precede the message itself. No other
 //     worker receives the message until the lease expires or the worker gives it back.
-//  2. Leases expire by this broker's monotonic clock alone. After a leader change or a reload, every lease gets its
-//     full duration again (recordLease). A message is sent to its worker in the first half of its lease or not at all.
+//  2. Leases expire by this broker's monotonic clock alone. After a leader change, every lease gets its full duration
+//     again (restoreLease). A message is sent to its worker in the first half of its lease or not at all.
 //  3. A verdict counts only under the lease by which the worker holds the message, or if it ends the message before
 //     another worker has taken it (late_verdicts.go).
 //  4. In an ordered subscription, only the first message of a key that is not final is ever delivered.

@@ -51,12 +51,15 @@ func (q *queue) recordLease(i *item, ms int64) {
 }
 
 // restoreLease continues a lease after a reload, or under a new leader, which cannot know how much of it has passed.
+// The lease of a connected worker begins again too, because the reload may have refused its renewal.
 func (q *queue) restoreLease(i *item, j state.Job) {
 	failpoint.Hit("jobLeaseInherited")
 	owner, now := q.takeOwner(i.offset), q.m.monotonicMillis()
 	q.startLease(i, j.Lease, owner.worker)
 	if owner.end == 0 {
 		owner.end = now + int64(j.LeaseMillis)
+	} else if !q.s.isConnected(owner.worker) {
+		q.extendLease(i, owner.end-now)
 	}
 	i.leaseEnd = max(i.leaseEnd, owner.end)
 	if i.leaseEnd-now > int64(j.LeaseMillis) { // the policy may have been shortened
@@ -70,9 +73,7 @@ func (q *queue) endLease(i *item) {
 		return
 	}
 	q.endIsolation(i)
-	if i.owner != nil {
-		q.s.leasesEnded(i.owner, 1)
-	}
+	q.s.leasesEnded(i.owner, 1)
 	q.leased--
 	if i.keyed {
 		h := q.leasesByKey[i.key]

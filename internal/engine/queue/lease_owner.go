@@ -5,8 +5,8 @@ import "github.com/trunkline/trunkline/protocol"
 // leaseOwner is the worker that holds a message, and its lease.
 type leaseOwner struct {
 	lease  protocol.Lease
-	worker *Worker
-	end    int64 // see item.leaseEnd
+	worker *Worker // nil if an earlier leader granted the lease
+	end    int64   // see item.leaseEnd
 }
 
 // saveOwners saves which worker holds which message, for use after a reload.
@@ -17,7 +17,7 @@ func (q *queue) saveOwners() {
 	q.saveExpiryStates()
 	for o, i := range q.items {
 		q.endIsolation(i)
-		if i.state == stateLeased && i.owner != nil {
+		if i.state == stateLeased {
 			q.owners[o] = leaseOwner{i.lease, i.owner, i.leaseEnd}
 		}
 	}
@@ -38,6 +38,13 @@ func (q *queue) takeOwner(o protocol.Offset) leaseOwner {
 	c := q.owners[o]
 	delete(q.owners, o)
 	return c
+}
+
+// isConnected reports whether a worker is known and still has its stream.
+func (s *subscription) isConnected(w *Worker) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return w != nil && !w.removed
 }
 
 // noteQueue records that q has delivered messages or received verdicts on this stream; w.mu is held.

@@ -98,7 +98,8 @@ func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
 		q.endings.add(i.offset, state.Done)
 		q.m.metrics.ended.WithLabelValues(state.Done.String()).Inc()
 	case wire.VerdictExtend:
-		ms := q.leaseMillis(by)
+		j, _ := q.st.Job(i.offset)
+		ms := max(q.leaseMillis(by), int64(j.LeaseMillis)) // A renewal never shortens a lease.
 		if s.Millis != wire.NoMillis {
 			ms = int64(min(s.Millis, uint64(MaxLease.Milliseconds())))
 		}

@@ -1561,7 +1561,7 @@ components:
         leases: {type: array, items: {type: string}, description: At most 1000.}
         reason: {type: string, description: For retry and reject. Its first 255 bytes go into the dead letter.}
         delay_ms: {type: integer, format: int64, description: For retry. The default is the policy's.}
-        lease_ms: {type: integer, format: int64, description: "For extend, from now. The default is the policy's."}
+        lease_ms: {type: integer, format: int64, description: "For extend, from now. The default is the lease's last length, and at least the policy's."}
     SettleResult:
       type: object
       required: [stale]
