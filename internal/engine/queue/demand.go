@@ -14,6 +14,7 @@ type demand struct {
 	hasSuspect  bool // it holds a message that may crash workers, and gets no second one
 	queued      bool // it is in subscription.waiters
 	announced   bool // it is in subscription.announced
+	served      bool // it has had a turn
 	removed     bool
 
 	partitions map[protocol.Partition]bool // to which a poll is limited; nil: all
@@ -52,9 +53,9 @@ func (s *subscription) wakeStarvedLocked() {
 	if len(s.starved) == 0 || s.nextWaiter() == nil {
 		return
 	}
-	oldest := s.oldestTurn()
+	sole := s.soleTurn()
 	for q := range s.starved {
-		if s.hasTurn(q, oldest) {
+		if s.hasTurn(q, sole) {
 			delete(s.starved, q)
 			wait.Signal(q.wake)
 			return
@@ -120,13 +121,17 @@ func (s *subscription) reserve(q *queue, ready prioritySet, urgent int) (t turn,
 		s.unwanted[q.tp.Partition] = struct{}{}
 		return turn{}, false
 	}
-	if !idle || !s.hasTurn(q, oldest) {
+	if !idle || !s.hasTurn(q, s.soleTurn()) {
 		s.starved[q] = struct{}{}
 		return turn{}, false
 	}
 	delete(s.starved, q)
 	s.stopAwaitingTurn()
 	w := s.waiters[at]
+	if !w.served {
+		s.firstTurns++
+		w.served, q.firstTurn = true, s.firstTurns
+	}
 	n := min((urgent+len(s.waiters)-1)/len(s.waiters), w.credit)
 	if q == oldest {
 		n = min(s.overtakes/overtakesPerOldest, w.credit)

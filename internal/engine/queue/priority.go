@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"math/bits"
 	"slices"
 	"time"
@@ -33,6 +34,7 @@ type offers struct {
 	offering   []*queue    // the queues with ready messages, in the order of their turns for the oldest
 	priorities prioritySet // the union of their offers
 	overtakes  int         // messages that have overtaken others and are not made up for yet
+	firstTurns uint64      // counts the workers that have had their first turn
 	turnTimer  *time.Timer // runs while credit is kept from a queue that wants it
 	announced  []*Worker   // the workers that believe this broker to have ready messages
 }
@@ -46,9 +48,26 @@ func (s *subscription) oldestTurn() *queue {
 	return s.offering[slices.IndexFunc(s.offering, func(q *queue) bool { return q.offered.lessUrgentThan(top) })]
 }
 
-// hasTurn reports whether a queue may use credit now, given the result of oldestTurn; mu is held.
-func (s *subscription) hasTurn(q, oldest *queue) bool {
-	return q == oldest || oldest == nil && q.offered.mostUrgent() == s.priorities.mostUrgent()
+// firstTurn returns the queue that must serve the next worker if that is new, or nil; mu is held. A worker over HTTP is
+// new with each request. If the queues raced for its credit, the same one would win nearly every time.
+func (s *subscription) firstTurn() (first *queue) {
+	if w := s.nextWaiter(); w == nil || w.served || w.partitions != nil {
+		return nil
+	}
+	for _, q := range s.offering {
+		if s.hasTurn(q, nil) && (first == nil || q.firstTurn < first.firstTurn) {
+			first = q
+		}
+	}
+	return first
+}
+
+// soleTurn returns the only queue that may use credit now, or nil if all with the most urgent messages may; mu is held.
+func (s *subscription) soleTurn() *queue { return cmp.Or(s.oldestTurn(), s.firstTurn()) }
+
+// hasTurn reports whether a queue may use credit now, given the result of soleTurn; mu is held.
+func (s *subscription) hasTurn(q, sole *queue) bool {
+	return q == sole || sole == nil && q.offered.mostUrgent() == s.priorities.mostUrgent()
 }
 
 // offer records the priorities of a queue's ready messages; mu is held.
@@ -109,8 +128,8 @@ func (s *subscription) awaitTurn() {
 			return
 		}
 		s.turnTimer = nil
-		oldest := s.oldestTurn()
-		for _, q := range slices.DeleteFunc(slices.Clone(s.offering), func(q *queue) bool { return !s.hasTurn(q, oldest) }) {
+		sole := s.soleTurn()
+		for _, q := range slices.DeleteFunc(slices.Clone(s.offering), func(q *queue) bool { return !s.hasTurn(q, sole) }) {
 			s.offer(q, 0)
 			wait.Signal(q.wake) // it offers its messages again as soon as it can deliver them
 		}

@@ -65,10 +65,11 @@ type queue struct {
 	pausedUntil      time.Time   // nothing is delivered before then
 	lazyStepInFlight bool        // changes that nobody waits for go with the next step
 
-	offered  prioritySet // of its ready messages; guarded by subscription.mu
-	status   statusSnapshot
-	removal  removal
-	lastSent sync.Map // by destination, the *sentBatch in flight that this leadership has sent
+	offered   prioritySet // of its ready messages; guarded by subscription.mu
+	firstTurn uint64      // the value of offers.firstTurns when it last served a new worker; guarded likewise
+	status    statusSnapshot
+	removal   removal
+	lastSent  sync.Map // by destination, the *sentBatch in flight that this leadership has sent
 
 	loopState // owned by the event loop
 }

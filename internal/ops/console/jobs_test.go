@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -127,4 +128,22 @@ func TestDeadLettersAreSettledBySelection(t *testing.T) {
 	v.do("DELETE", "topics/jobs", "")
 	require.Zero(t, get[deadLetterList](v, path).Resendable)
 	require.Zero(t, call[deadLetterResult](v, "POST", path, `{"action":"resend","all":true}`).Done)
+}
+
+func TestSingleLeasesTakeThePartitionsInTurn(t *testing.T) {
+	v := openReal(t, nil)
+	v.do("POST", "topics", `{"name":"jobs","partitions":4}`)
+	for p := range 4 {
+		record := fmt.Sprintf(`{"partition":%d,"value":"a"}`, p)
+		v.do("POST", "topics/jobs/records/batch", `{"records":[`+strings.Repeat(record+",", 39)+record+`]}`)
+	}
+	v.do("PUT", queuePath, "{}")
+	var taken [4]int
+	for range 40 {
+		job := v.lease(1, "")[0]
+		taken[job.Partition]++
+		v.settle(`"action":"ack"`, job)
+	}
+	t.Log(taken)
+	require.GreaterOrEqual(t, slices.Min(taken[:]), 5, "%v", taken)
 }
