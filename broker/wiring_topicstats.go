@@ -17,7 +17,7 @@ func (b *Broker) newTopicStats() *topicstats.Recorder {
 			return b.backend.QueueStatus(tp, subscription)
 		},
 		Consumers: func(tp protocol.TopicPartition, subscription string) (string, []string) {
-			return b.backend.Consumers(tp, subscription)
+			return b.backend.ListedConsumers(tp, subscription)
 		},
 	})
 	b.reg.MustRegister(r)

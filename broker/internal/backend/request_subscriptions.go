@@ -35,7 +35,7 @@ func (p *Principal) listSubscriptions(r *wire.SubscriptionsRequest) (*wire.Subsc
 				Partition: tp.Partition, Subscription: name, Cursor: cur.Offset, Activation: cur.Activation,
 				Owner: p.b.ownerShownTo(p.who.Load(), r.Topic, name), Filter: p.b.filterShownTo(p.who.Load(), r.Topic, name),
 			}
-			s.Active, s.Consumers = p.b.Consumers(tp, name)
+			s.Active, s.Consumers = p.b.ListedConsumers(tp, name)
 			status, _ := p.b.QueueStatus(tp, name)
 			s.OldestMillis = p.b.millisSince(status.WaitingSince(part.Gaps().Skip(max(cur.Offset, start)), next, dates.Of))
 			if t, shared := part.QueueStats(name); shared {

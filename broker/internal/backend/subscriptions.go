@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
@@ -154,6 +155,14 @@ func (b *Backend) Consumers(tp protocol.TopicPartition, subscription string) (ac
 		return active, connected
 	}
 	return "", b.queues.Workers(tp.Topic, subscription)
+}
+
+// ListedConsumers is Consumers for lists, which also show the workers that hold jobs between their requests over HTTP.
+func (b *Backend) ListedConsumers(tp protocol.TopicPartition, subscription string) (active string, all []string) {
+	active, all = b.Consumers(tp, subscription)
+	detached := b.queues.DetachedWorkers(tp.Topic, subscription)
+	slices.Sort(detached)
+	return active, slices.Concat(all, slices.DeleteFunc(slices.Compact(detached), func(name string) bool { return slices.Contains(all, name) }))
 }
 
 // QueueStatus reports whether a shared subscription makes progress on a partition that this broker leads.

@@ -163,10 +163,11 @@ func (s *subscription) reserveFrom(w *Worker, q *queue, priority uint8) bool {
 
 // transferLease counts a message for w that was delivered on an earlier stream.
 func (s *subscription) transferLease(w, before *Worker) {
-	s.leasesEnded(before, 1)
 	s.mu.Lock()
 	w.outstanding++
+	s.noteDetached(w, before)
 	s.mu.Unlock()
+	s.leasesEnded(before, 1)
 }
 
 // allotment is how many messages a worker may get.
@@ -240,4 +241,7 @@ func (s *subscription) leasesEnded(w *Worker, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w.outstanding = max(0, w.outstanding-n)
+	if w.outstanding == 0 {
+		delete(s.detached, w)
+	}
 }

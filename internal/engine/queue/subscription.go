@@ -28,6 +28,7 @@ type subscription struct {
 
 	mu              sync.Mutex // after Manager.mu; guards everything below, and the demand of the workers
 	workers         []*Worker
+	detached        map[*Worker]string // the streams that hold messages for detached workers, with their names
 	queues          map[protocol.Partition]*queue
 	waiters         []*Worker           // workers that may have credit, in round-robin order
 	starved         map[*queue]struct{} // queues that wait for credit or for their turn

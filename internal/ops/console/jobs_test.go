@@ -147,3 +147,23 @@ func TestSingleLeasesTakeThePartitionsInTurn(t *testing.T) {
 	t.Log(taken)
 	require.GreaterOrEqual(t, slices.Min(taken[:]), 5, "%v", taken)
 }
+
+func TestWorkersCountWhileTheyHoldJobs(t *testing.T) {
+	v := openReal(t, nil)
+	v.topic("jobs", "a", "b")
+	v.do("PUT", queuePath, `{"lease_ms":600000}`)
+	awaitWorkers := func(names ...string) {
+		t.Helper()
+		await(t, func() bool {
+			s := get[subscriptionView](v, "topics/jobs/subscription?name=work")
+			return slices.Equal(names, s.Consumers) && s.ConsumerCount == len(names)
+		})
+	}
+	ann, bob := v.lease(1, `,"worker":"ann"`), v.lease(1, `,"worker":"bob"`)
+	v.settle(`"action":"extend"`, bob...)
+	awaitWorkers("ann", "bob")
+	v.settle(`"action":"ack"`, ann...)
+	awaitWorkers("bob")
+	v.settle(`"action":"extend","lease_ms":100`, bob...)
+	awaitWorkers()
+}
