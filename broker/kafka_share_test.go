@@ -283,3 +283,26 @@ func TestAShareGroupSurvivesItsCoordinatorAndGrows(t *testing.T) {
 		deliver(3, "failed over")
 	})
 }
+
+func TestAShareConsumerLeavesAnExclusiveSubscriptionAlone(t *testing.T) {
+	withShareGroup(t, 1, func(t *testing.T, s *shareTest) {
+		sub, err := s.native.Subscribe(t.Context(), "jobs", "g", client.StartAt(client.Latest()))
+		require.NoError(t, err)
+		require.NoError(t, sub.Close(t.Context()))
+		s.send(0, client.Record{})
+
+		m := s.member("m")
+		defer m.Close()
+		req := kmsg.ShareFetchRequest{GroupID: new("g"), MemberID: &m.name, MaxRecords: 1, MaxBytes: 1 << 20, MaxWaitMillis: 500}
+		req.Topics = []kmsg.ShareFetchRequestTopic{{TopicID: s.id, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}}
+		resp, err := req.RequestWith(t.Context(), m.SeedBrokers()[0])
+		require.NoError(t, err)
+		require.ErrorIs(t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode), kerr.InvalidRequest)
+
+		sub, err = s.native.Subscribe(t.Context(), "jobs", "g")
+		require.NoError(t, err)
+		defer sub.Close(t.Context())
+		_, err = sub.Receive(t.Context())
+		require.NoError(t, err)
+	})
+}

@@ -74,6 +74,10 @@ func (c shareClient) OpenWorker(ctx context.Context, t *wire.TopicInfo, instance
 		c.p.auditGroupRefusal("share_group", c.name, &err)
 		return share.OpenedWorker{}, err
 	}
+	if c.p.b.registry.Exclusive(t.ID, c.name) {
+		return share.OpenedWorker{}, protocol.Errorf(protocol.CodeInvalidRequest,
+			"subscription %s of topic %s is exclusive, and sharing it would lock out its consumers: use another group.id", c.name, t.Name)
+	}
 	o.From, o.Policy = c.initial(t)
 	if o.Policy != nil && !c.p.b.registry.Exists(t.ID, c.name) {
 		if err := c.declare(ctx, t.ID, o.Policy); err != nil {

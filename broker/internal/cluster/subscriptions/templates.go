@@ -112,6 +112,19 @@ func (r *Registry) Exists(topic protocol.TopicID, name string) bool {
 	return false
 }
 
+// Exclusive reports whether a subscription is exclusive by its record or, if it has none, on a partition that is led here.
+func (r *Registry) Exclusive(topic protocol.TopicID, name string) bool {
+	if rec, found := r.record(key{topic, name}); found {
+		return !rec.Shared
+	}
+	for _, p := range r.ledPartitions(topic) {
+		if c, exists := p.Cursor(name); exists && !c.Shared {
+			return true
+		}
+	}
+	return false
+}
+
 // Declare records a share group's subscription before it has cursors, unless it has a record. It refuses an exclusive one.
 func (r *Registry) Declare(ctx context.Context, topic protocol.TopicID, name string, policy *wire.Policy) error {
 	if !r.enabled() {
