@@ -329,8 +329,9 @@ type PolicyInfo struct {
 // subscription.
 func (a *Admin) SubscriptionPolicy(ctx context.Context, topic, subscription string) (PolicyInfo, error) {
 	info, err := a.policy(ctx, topic, subscription, nil)
-	if err != nil {
-		return PolicyInfo{}, fmt.Errorf("trunkline: policy of subscription %q of %q: %w", subscription, topic, a.c.closedOr(err))
+	if err != nil { // A broker hides a topic from a client that has lost its last right there.
+		err = a.c.explainNotFound(ctx, err, protocol.RoleConsume, topic, subscription)
+		return PolicyInfo{}, fmt.Errorf("trunkline: policy of subscription %q of %q: %w", subscription, topic, err)
 	}
 	return info, nil
 }

@@ -167,3 +167,18 @@ func TestWorkersCountWhileTheyHoldJobs(t *testing.T) {
 	v.settle(`"action":"extend","lease_ms":100`, bob...)
 	awaitWorkers()
 }
+
+func TestARevokedWorkerIsToldThatItLacksTheRight(t *testing.T) {
+	v := openReal(t, nil)
+	v.topic("jobs", "a")
+	v.do("PUT", queuePath, "{}")
+	const rule = `[{"role":"consume","topics":"jobs"}]`
+	worker := v.as("worker", `{"grant":`+rule+`}`)
+	lease, err := worker.lease(1, "")[0].Lease.MarshalText()
+	require.NoError(t, err)
+	v.do("PATCH", "identities/worker", `{"revoke":`+rule+`}`)
+	for range 3 {
+		require.Equal(t, "forbidden", worker.refusal("POST", queuePath+"/settle", fmt.Sprintf(`{"action":"ack","leases":[%q]}`, lease)))
+		require.Equal(t, "forbidden", worker.refusal("POST", queuePath+"/lease", ""))
+	}
+}
