@@ -97,7 +97,8 @@ func (c *Client) LeaseJobs(ctx context.Context, topic, subscription string, o Le
 		return nil, err
 	}
 	// An extension makes its stream the owner, and that stream ends without releasing anything.
-	stale, err := c.settleLeases(ctx, topic, subscription, extend, xslices.Map(jobs, func(j LeasedJob) JobLease { return j.Lease }))
+	leases := xslices.Map(jobs, func(j LeasedJob) JobLease { return j.Lease })
+	stale, err := c.settleLeases(ctx, topic, &settlement{LeaseVerdict: extend, subscription: subscription}, leases)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -19,6 +20,9 @@ import (
 
 // settlementsPerFrame always fit into one frame.
 const settlementsPerFrame = 100
+
+// ErrSettlementUnknown accompanies the error of a [Client.SettleLeases] that may have settled some of its leases.
+var ErrSettlementUnknown = errors.New("some of the leases may be settled")
 
 // LeaseVerdict says what [Client.SettleLeases] does with messages.
 type LeaseVerdict struct {
@@ -47,7 +51,8 @@ func ExtendLease(d time.Duration) LeaseVerdict {
 }
 
 // SettleLeases applies a verdict to messages from [Client.LeaseJobs], and returns once that is committed. It returns
-// the leases that had already ended, whose messages other workers may receive. The call is safe to repeat.
+// the leases that had already ended, whose messages other workers may receive. The call is safe to repeat. If it
+// fails, it has had no effect unless the error matches [ErrSettlementUnknown].
 func (c *Client) SettleLeases(ctx context.Context, topic, subscription string, v LeaseVerdict, leases ...JobLease) (stale []JobLease, err error) {
 	for _, l := range leases {
 		if l.Subscription != subscription {
@@ -57,7 +62,18 @@ func (c *Client) SettleLeases(ctx context.Context, topic, subscription string, v
 	if err := c.checkSettlement(ctx, topic, subscription, v); err != nil {
 		return nil, err
 	}
-	return c.settleLeases(ctx, topic, subscription, v, leases)
+	s := &settlement{LeaseVerdict: v, subscription: subscription}
+	if stale, err = c.settleLeases(ctx, topic, s, leases); err != nil && s.sent.Load() {
+		err = fmt.Errorf("%w (%w)", err, ErrSettlementUnknown)
+	}
+	return stale, err
+}
+
+// settlement is a verdict on its way to the leaders.
+type settlement struct {
+	LeaseVerdict
+	subscription string
+	sent         atomic.Bool // a broker may have received it
 }
 
 // checkSettlement also checks that the subscription is shared, because opening a work stream would make it so.
@@ -73,7 +89,7 @@ func (c *Client) checkSettlement(ctx context.Context, topic, subscription string
 var errLeasesSettled = errors.New("the leases are settled")
 
 // settleLeases asks all leaders at once, so that a partition without one does not hold up the others.
-func (c *Client) settleLeases(ctx context.Context, topic, subscription string, v LeaseVerdict, pending []JobLease) (stale []JobLease, _ error) {
+func (c *Client) settleLeases(ctx context.Context, topic string, v *settlement, pending []JobLease) (stale []JobLease, _ error) {
 	t, err := c.cluster.Topic(ctx, topic)
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: settle: %w", c.closedOr(err))
@@ -101,7 +117,7 @@ func (c *Client) settleLeases(ctx context.Context, topic, subscription string, v
 	found := make([][]JobLease, len(byLeader))
 	for i, leases := range slices.Collect(maps.Values(byLeader)) {
 		group.Go(func() (err error) {
-			found[i], err = c.settleAtLeader(ctx, t, subscription, v, leases)
+			found[i], err = c.settleAtLeader(ctx, t, v, leases)
 			return err
 		})
 	}
@@ -116,7 +132,7 @@ func lacksPartition(t *wire.TopicInfo, id MessageID) bool {
 }
 
 // settleAtLeader settles leases that had one leader, and follows those that move to others. It modifies pending.
-func (c *Client) settleAtLeader(ctx context.Context, t *wire.TopicInfo, subscription string, v LeaseVerdict, pending []JobLease) (stale []JobLease, _ error) {
+func (c *Client) settleAtLeader(ctx context.Context, t *wire.TopicInfo, v *settlement, pending []JobLease) (stale []JobLease, _ error) {
 	for len(pending) > 0 {
 		first := pending[0]
 		follow := cluster.Follow{Partition: protocol.TopicPartition{Topic: t.ID, Partition: first.ID.Partition}, Stay: true}
@@ -125,7 +141,7 @@ func (c *Client) settleAtLeader(ctx context.Context, t *wire.TopicInfo, subscrip
 				own, _ := c.cluster.Leader(protocol.TopicPartition{Topic: t.ID, Partition: l.ID.Partition})
 				return l == first || own.Broker == leader.Broker
 			})
-			codes, err := sendSettlements(ctx, cn, &wire.WorkOpen{Topic: t.ID, Subscription: subscription, Worker: "settle", Broker: leader.Broker}, v, led)
+			codes, err := sendSettlements(ctx, cn, &wire.WorkOpen{Topic: t.ID, Subscription: v.subscription, Worker: "settle", Broker: leader.Broker}, v, led)
 			if err != nil {
 				return false, err
 			}
@@ -151,7 +167,7 @@ func (c *Client) settleAtLeader(ctx context.Context, t *wire.TopicInfo, subscrip
 
 // sendSettlements returns a broker's answer for each lease. It aborts its stream, because a stream that ends cleanly
 // releases the messages that it has extended.
-func sendSettlements(ctx context.Context, cn *conn.Conn, open *wire.WorkOpen, v LeaseVerdict, leases []JobLease) (map[JobLease]protocol.Code, error) {
+func sendSettlements(ctx context.Context, cn *conn.Conn, open *wire.WorkOpen, v *settlement, leases []JobLease) (map[JobLease]protocol.Code, error) {
 	st, err := cn.OpenStream(ctx)
 	if err != nil {
 		return nil, err
@@ -164,6 +180,7 @@ func sendSettlements(ctx context.Context, cn *conn.Conn, open *wire.WorkOpen, v 
 	if _, err := st.Expect(protocol.KindWorkOpenOK); err != nil {
 		return nil, err
 	}
+	v.sent.Store(true)
 	codes, unanswered := make(map[JobLease]protocol.Code, len(leases)), 0
 	for some := range slices.Chunk(leases, settlementsPerFrame) {
 		frame := wire.Settle{Commit: true}

@@ -134,7 +134,7 @@ func (c *call) settleHTTP(held map[string]*model.Delivery, length time.Duration)
 			}
 		})
 	}
-	if c.record.Status == http.StatusNotFound { // The jobs stay leased, and must run again.
+	if c.refusedHTTP() { // The jobs stay leased, and must run again.
 		c.update(func() {
 			for _, d := range held {
 				d.Verdict = ""

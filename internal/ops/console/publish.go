@@ -124,14 +124,15 @@ type batchError struct {
 
 func (e batchError) Unwrap() error { return e.error }
 
-// withOutcome adds to the error of a response what the handler's own failure says about its records. Programs take a
-// status of 4xx without results to mean that nothing was published.
+// withOutcome adds to the error of a response what the handler's own failure says about its effect. Programs take a
+// status of 4xx without results to mean that nothing was published or settled.
 func withOutcome(err, failure error) error {
 	if batch, ok := errors.AsType[batchError](failure); ok {
 		return batchError{err, batch.results}
 	}
 	pe, ok := errors.AsType[*client.PublishError](failure)
-	if status, p := problemOf(err); ok && pe.Outcome == client.Unknown && status < http.StatusInternalServerError {
+	unknown := ok && pe.Outcome == client.Unknown || errors.Is(failure, client.ErrSettlementUnknown)
+	if status, p := problemOf(err); unknown && status < http.StatusInternalServerError {
 		return &httpError{http.StatusServiceUnavailable, p.Code, p.Error}
 	}
 	return err

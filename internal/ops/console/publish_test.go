@@ -16,6 +16,11 @@ func TestARefusalDoesNotHideAnUnknownOutcome(t *testing.T) {
 		require.Equal(t, want, status)
 	}
 
+	for failure, want := range map[error]int{client.ErrSettlementUnknown: http.StatusServiceUnavailable, errRefused: http.StatusUnauthorized} {
+		status, _ := problemOf(withOutcome(errRefused, failure))
+		require.Equal(t, want, status)
+	}
+
 	results := []publishResult{{Outcome: "published"}, {Outcome: "unknown"}}
 	var batch batchError
 	require.ErrorAs(t, withOutcome(refusal, batchError{client.ErrForbidden, results}), &batch)
