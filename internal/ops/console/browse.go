@@ -174,6 +174,7 @@ func (b *browser) read(ctx context.Context, cursors []*partitionCursor) error {
 		room <- struct{}{}
 		all.Go(func() {
 			defer func() { <-room }()
+			defer b.countPassed(s, s.at)
 			if errs[i] = ctx.Err(); errs[i] == nil && b.backward {
 				errs[i] = b.scanBackward(ctx, s)
 			} else if errs[i] == nil {
@@ -185,11 +186,21 @@ func (b *browser) read(ctx context.Context, cursors []*partitionCursor) error {
 	if b.exhausted() {
 		b.out.Stopped = "bytes"
 	}
-	if ctx.Err() != nil && b.out.Looked > 0 {
+	// The brokers keep what they have indexed, so the next request gets further even if this one has found nothing.
+	if ctx.Err() != nil && (b.out.Looked > 0 || b.filter.indexed()) {
 		b.out.Stopped = "time"
 		return nil
 	}
 	return cmp.Or(errs...)
+}
+
+// countPassed counts the offsets that a search by key has passed, because it sees only the records with that key.
+func (b *browser) countPassed(s *partitionCursor, from protocol.Offset) {
+	if b.filter.indexed() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.out.Looked += int(s.Gaps.Count(min(from, s.at), max(from, s.at)))
+	}
 }
 
 // exhausted reports whether a search has read all that it may.
@@ -281,7 +292,9 @@ func (b *browser) maxScanned() int {
 func (b *browser) scan(ctx context.Context, s *partitionCursor, start client.Start, see func(*client.Message) (more bool)) error {
 	opts := []client.ReaderOption{client.StartAt(start), client.StopAtEnd(), client.ReadPartitions(s.Partition),
 		client.WithCredit(b.credit()), client.OnGap(func(client.Gap) {}), client.OnUnreadable(func(*client.UnreadableError) {})}
-	if b.limited { // brokers require a filter then, and narrow it to the permitted keys
+	if b.filter.indexed() {
+		opts = append(opts, client.WithKeys(client.Key(string(b.filter.key))))
+	} else if b.limited { // brokers require a filter then, and narrow it to the permitted keys
 		opts = append(opts, client.WithKeys(client.KeyPrefix("")))
 	}
 	reader, err := b.client.Reader(ctx, b.topic, opts...)
@@ -300,7 +313,10 @@ func (b *browser) scan(ctx context.Context, s *partitionCursor, start client.Sta
 			return err
 		}
 		b.spent.Add(recordSize(m))
-		if looked++; !see(m) {
+		if !b.filter.indexed() {
+			looked++
+		}
+		if !see(m) {
 			break
 		}
 	}

@@ -80,3 +80,21 @@ func TestLastRecordsReachBackAcrossAGap(t *testing.T) {
 	require.Equal(t, 200, v.ask("GET", "/api/v1/topics/calls", "", &topic))
 	require.EqualValues(t, 51, topic.Records)
 }
+
+func TestASearchByKeyLeavesTheOtherRecordsWithTheBrokers(t *testing.T) {
+	v := openReal(t, nil)
+	v.c.searchBytes = 1000
+	v.topic("calls")
+	const all = 3000
+	list := slices.Repeat([]string{`{"key":"other","value":"x"}`}, all)
+	for _, i := range []int{0, 1500, all - 2} {
+		list[i] = `{"key":"+41","value":"x"}`
+	}
+	v.do("POST", "topics/calls/records/batch", `{"records":[`+strings.Join(list, ",")+`]}`)
+	for _, from := range []string{"start", "end", "2000-01-01T00:00:00Z"} {
+		page := get[records](v, "topics/calls/records?key=%2B41&from="+from)
+		require.ElementsMatch(t, []protocol.Offset{0, 1500, all - 2}, mapRows(page.Records, func(r recordRow) protocol.Offset { return r.Offset }), from)
+		require.Empty(t, page.Next, from)
+		require.Equal(t, all, page.Looked, from)
+	}
+}

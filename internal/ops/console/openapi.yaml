@@ -228,7 +228,8 @@ paths:
       description: from is end (the newest first, and the default), start, an offset, or a time such as 2026-03-01T08:00:00Z.
         scheduled selects records that were published with a delivery time that has not come. limit defaults to 50
         and can be at most 500. Records are truncated to max_bytes, and to 16 KiB unless limit is 1. A search stops
-        after 5 seconds or 256 MiB.
+        after 5 seconds or 256 MiB. One by key uses the brokers' filter index, and counts the offsets that it has
+        passed in looked.
       parameters:
       - {name: from, in: query, schema: {type: string}}
       - {name: partition, in: query, schema: {type: integer}}

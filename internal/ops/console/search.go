@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
@@ -49,6 +50,9 @@ func newRecordFilter(r *http.Request) (recordFilter, error) {
 func (f *recordFilter) selective() bool {
 	return f.key != nil || len(f.contains) > 0 || !f.dueAfter.IsZero()
 }
+
+// indexed reports whether the brokers can find the key in their filter index.
+func (f *recordFilter) indexed() bool { return len(f.key) > 0 && len(f.key) <= protocol.MaxKeyBytes }
 
 func (f *recordFilter) matches(m *client.Message) bool {
 	if f.key != nil && !bytes.Equal(m.Key, f.key) || !f.dueAfter.IsZero() && !m.DeliverAt.After(f.dueAfter) {
