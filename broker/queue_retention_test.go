@@ -374,3 +374,23 @@ func TestScheduledJobsDoNotKeepTheirBatches(t *testing.T) {
 		require.Equal(t, waiting, keys)
 	})
 }
+
+func TestARetainedQoS2MessageWaitsForRoomInAQueue(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		q := newRetainedQueue(t, 1)
+		keys := q.fill("native")
+		device := mqttDialer{t: t}.tcp(q.any())
+		defer device.Close()
+		device.Connect(packet.Login{ClientID: []byte("device")}, packet.Property{ID: packet.SessionExpiry, Number: 600})
+		for _, value := range []string{"state 1", "state 2"} {
+			m := mqtttest.Message("jobs/state", value, 2)
+			m.Retain = true
+			device.Publish(m)
+		}
+
+		q.work("a", append(keys, "state", "state"))
+		time.Sleep(2 * time.Second)
+		device.Subscribe("jobs/state", 0)
+		require.True(t, device.ExpectMessage("jobs/state", "state 2").Retain)
+	})
+}

@@ -70,6 +70,7 @@ func (o *outbox) batchRecord(last uint64) batch.Record {
 
 // outgoing is a record in an outbox.
 type outgoing struct {
+	outbox   *outbox
 	number   uint64
 	session  string // whose later messages must wait for the record; empty if there is none
 	encoded  []byte
@@ -127,7 +128,7 @@ func (s *store) queueOutgoing(o *outbox, number uint64, encoded []byte, holder b
 	if len(o.queue) == 0 {
 		o.progressed = time.Now()
 	}
-	m := &outgoing{number: number, encoded: encoded, deadline: o.progressed.Add(publishPatience), done: make(chan struct{})}
+	m := &outgoing{outbox: o, number: number, encoded: encoded, deadline: o.progressed.Add(publishPatience), done: make(chan struct{})}
 	if r, err := publisher.Decode(encoded); err == nil {
 		m.session, m.plain = string(attr.ParseMessage(r.Headers).ClientID), !publisher.IsRetained(&r)
 	}

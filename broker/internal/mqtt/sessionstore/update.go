@@ -44,7 +44,8 @@ type awaited struct {
 	index  int // in SessionChange.Publish; -1 if a refusal is not reported
 
 	// A retained record is required: the change is refused as overloaded, and so repeated, until it is published.
-	// Otherwise a new subscription could miss a message that has been acknowledged.
+	// Otherwise a new subscription could miss a message that has been acknowledged. A full partition is an exception,
+	// because it may stay full for longer than a connection can wait, and the record can no longer be refused safely.
 	required bool
 }
 
@@ -76,7 +77,7 @@ func (s *store) update(ctx context.Context, r *wire.UpdateSessions) (*wire.Sessi
 			err := s.Await(patient, a.done)
 			cancel()
 			if err != nil {
-				if a.required {
+				if a.required && !s.awaitsRoom(a.outgoing) {
 					req.response.Results[a.result].Error = new(wire.ErrorFrom(errOverloaded))
 				}
 				continue
@@ -88,6 +89,13 @@ func (s *store) update(ctx context.Context, r *wire.UpdateSessions) (*wire.Sessi
 	}
 	s.addPredecessors(r, &req.response)
 	return &req.response, nil
+}
+
+// awaitsRoom reports whether a record waits for a partition that has reached its size limit.
+func (s *store) awaitsRoom(m *outgoing) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return m.outbox.full
 }
 
 // addPredecessors tells the sender what the next messages of its sessions must not overtake.
