@@ -45,9 +45,7 @@ func (c *call) putQueue() error {
 	policy := object{
 		"lease_ms": p.Lease.Milliseconds(), "ordered": p.Ordered, "max_attempts": p.MaxAttempts,
 		"min_delay_ms": p.MinDelay.Milliseconds(), "max_delay_ms": p.MaxDelay.Milliseconds(),
-	}
-	if p.DeadLetterTopic != "" { // An empty name would ask to remove the operator's.
-		policy["dead_letter_topic"] = p.DeadLetterTopic
+		"dead_letter_topic": p.DeadLetterTopic,
 	}
 	err := c.askHTTP(http.MethodPut, workPath, "", policy, new(struct{}))
 	if err != nil && strings.Contains(err.Error(), "another work queue") {

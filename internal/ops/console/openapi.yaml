@@ -1361,7 +1361,10 @@ components:
         max_attempts: {type: integer}
         min_delay_ms: {type: integer, format: int64}
         max_delay_ms: {type: integer, format: int64}
-        dead_letter_topic: {type: string, description: 'Empty selects TOPIC.dead, and `:drop` keeps no failed jobs.'}
+        dead_letter_topic:
+          type: string
+          description: The default is TOPIC.dead, which is shown as empty. An empty name changes nothing, `:default`
+            restores the default, and `:drop` keeps no failed jobs.
         key_pattern: {type: string}
     Priorities:
       type: object

@@ -20,6 +20,10 @@ type subscriptionView struct {
 	Policy          *policyForm `json:"policy"` // null unless it is shared
 }
 
+// defaultDeadLetters selects the default dead-letter topic. An empty name cannot, because a worker that has no topic of
+// its own sends that, and would remove the operator's.
+const defaultDeadLetters = ":default"
+
 // policyForm is the policy of a shared subscription. A zero field takes its default.
 type policyForm struct {
 	Lease           millis `json:"lease_ms"`
@@ -65,10 +69,14 @@ func newPolicyForm(p *client.JobPolicy) *policyForm {
 }
 
 func (f *policyForm) policy() client.JobPolicy {
-	return client.JobPolicy{
+	p := client.JobPolicy{
 		Lease: time.Duration(f.Lease), Ordered: f.Ordered, MaxAttempts: int(f.MaxAttempts), MinDelay: time.Duration(f.MinDelay), MaxDelay: time.Duration(f.MaxDelay),
 		DeadLetterTopic: f.DeadLetterTopic, KeyPattern: f.KeyPattern,
 	}
+	if p.DeadLetterTopic == defaultDeadLetters {
+		p.DeadLetterTopic = ""
+	}
+	return p
 }
 
 // putQueue creates a topic's first shared subscription, or changes the fields of a policy that the body has.
@@ -103,8 +111,11 @@ func resetFields(ctx context.Context, a *client.Admin, topic, name string, body 
 		return err
 	}
 	f := newPolicyForm(&stored.JobPolicy)
-	if err := decodeJSON(body, f); err != nil || f.policy() == stored.JobPolicy {
+	if err := decodeJSON(body, f); err != nil {
 		return err
+	}
+	if f.DeadLetterTopic = cmp.Or(f.DeadLetterTopic, stored.DeadLetterTopic); f.policy() == stored.JobPolicy {
+		return nil
 	}
 	_, err = a.SetSubscriptionPolicy(ctx, topic, name, f.policy())
 	return err

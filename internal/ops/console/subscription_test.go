@@ -65,3 +65,13 @@ func TestKafkaGroupIsMoved(t *testing.T) {
 	require.Positive(t, o.Internal)
 	require.True(t, o.Brokers[0].Needed)
 }
+
+func TestAnEmptyDeadLetterTopicKeepsTheStoredOne(t *testing.T) {
+	v := openReal(t, nil)
+	v.topic("jobs")
+	v.topic("failed")
+	for _, step := range [][2]string{{":default", ""}, {"failed", "failed"}, {"", "failed"}, {":default", ""}} {
+		v.do("PUT", queuePath, `{"dead_letter_topic":"`+step[0]+`"}`)
+		require.Equal(t, step[1], get[subscriptionView](v, "topics/jobs/subscription?name=work").Policy.DeadLetterTopic, step)
+	}
+}

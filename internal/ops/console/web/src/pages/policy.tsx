@@ -14,7 +14,7 @@ function usePolicy(first: Policy | null) {
   })
   const policy: Policy = {
     lease_ms: millis(form.lease), ordered, max_attempts: Number(form.attempts), min_delay_ms: millis(form.minDelay), max_delay_ms: millis(form.maxDelay),
-    dead_letter_topic: form.deadLetters.trim(), key_pattern: form.keys,
+    dead_letter_topic: form.deadLetters.trim() || ":default", key_pattern: form.keys,
   }
   const fields = (
     <>
@@ -42,7 +42,7 @@ export function EditPolicy({ of, close, done }: { of: SubscriptionView; close: (
       done("The policy was saved.")
     }}>
       {fields}
-      <small>A worker that starts with a policy of its own replaces this one.</small>
+      <small>A worker that starts with a policy of its own changes the fields that it sets.</small>
     </Dialog>
   )
 }
