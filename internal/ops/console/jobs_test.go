@@ -1,6 +1,7 @@
 package console
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http/httptest"
@@ -180,5 +181,23 @@ func TestARevokedWorkerIsToldThatItLacksTheRight(t *testing.T) {
 	for range 3 {
 		require.Equal(t, "forbidden", worker.refusal("POST", queuePath+"/settle", fmt.Sprintf(`{"action":"ack","leases":[%q]}`, lease)))
 		require.Equal(t, "forbidden", worker.refusal("POST", queuePath+"/lease", ""))
+	}
+}
+
+func TestAFullQueueAsksForARetry(t *testing.T) {
+	v := openReal(t, nil)
+	v.do("POST", "topics", `{"name":"jobs"}`)
+	_, err := v.client.Admin().AlterTopic(t.Context(), "jobs", client.TopicChange{QueueRetention: new(true), RetentionBytes: new(uint64(1 << 20))})
+	require.NoError(t, err)
+	var value strings.Builder
+	for range 10_000 {
+		value.WriteString(rand.Text())
+	}
+	record := `{"value":"` + value.String() + `"}`
+	await(t, func() bool { return v.refusal("POST", "topics/jobs/records", record) != "" })
+	for _, key := range [][]string{nil, {"once"}} {
+		v.header[idempotencyHeader] = key
+		require.Equal(t, 429, v.ask("POST", "/api/v1/topics/jobs/records", record, nil))
+		require.Equal(t, 429, v.ask("POST", "/api/v1/topics/jobs/records/batch", `{"records":[`+record+`]}`, nil))
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/ops/jsonrecord"
@@ -127,13 +128,15 @@ func (e batchError) Unwrap() error { return e.error }
 // withOutcome adds to the error of a response what the handler's own failure says about its effect. Programs take a
 // status of 4xx without results to mean that nothing was published or settled.
 func withOutcome(err, failure error) error {
-	if batch, ok := errors.AsType[batchError](failure); ok {
-		return batchError{err, batch.results}
-	}
+	batch, isBatch := errors.AsType[batchError](failure)
 	pe, ok := errors.AsType[*client.PublishError](failure)
-	unknown := ok && pe.Outcome == client.Unknown || errors.Is(failure, client.ErrSettlementUnknown)
+	unknown := ok && pe.Outcome == client.Unknown || errors.Is(failure, client.ErrSettlementUnknown) ||
+		slices.ContainsFunc(batch.results, func(r publishResult) bool { return r.Outcome == "unknown" })
 	if status, p := problemOf(err); unknown && status < http.StatusInternalServerError {
-		return &httpError{http.StatusServiceUnavailable, p.Code, p.Error}
+		err = &httpError{http.StatusServiceUnavailable, p.Code, p.Error}
+	}
+	if isBatch {
+		return batchError{err, batch.results}
 	}
 	return err
 }

@@ -25,4 +25,6 @@ func TestARefusalDoesNotHideAnUnknownOutcome(t *testing.T) {
 	var batch batchError
 	require.ErrorAs(t, withOutcome(refusal, batchError{client.ErrForbidden, results}), &batch)
 	require.Equal(t, results, batch.results)
+	status, _ := problemOf(batch)
+	require.Equal(t, http.StatusServiceUnavailable, status)
 }
