@@ -1,63 +1,86 @@
 package queue
 
 import (
-	"github.com/trunkline/trunkline/internal/engine/offsetset"
+	"github.com/trunkline/trunkline/internal/engine/history"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// endingsPerGeneration bounds recentEndings. The offsets of a generation take a few kilobytes if they are close together.
-const endingsPerGeneration = 1 << 14
-
-// recentEndings has the outcomes of the latest messages that this leader has ended. The state forgets an outcome when
-// its message becomes final.
-type recentEndings struct {
-	newer, older [state.Passed]offsetset.Set // by outcome
-	count        int                         // in newer
-}
-
-func (e *recentEndings) add(o protocol.Offset, outcome state.Outcome) {
-	if e.count == endingsPerGeneration {
-		*e = recentEndings{older: e.newer}
-	}
-	e.newer[outcome].Add(o)
-	e.count++
-}
-
-// outcomeOf returns how a finished message has ended, or 0 if that is no longer known.
-func (q *queue) outcomeOf(o protocol.Offset) state.Outcome {
-	if j, _ := q.st.Job(o); j.Outcome != 0 {
-		return j.Outcome
-	}
-	if q.st.Cancelled(o) {
-		return state.Cancelled
-	}
-	for outcome := range state.Passed {
-		if q.endings.newer[outcome].Contains(o) || q.endings.older[outcome].Contains(o) {
-			return outcome
-		}
-	}
-	return 0
-}
-
 // mayRepeat reports whether a verdict may be the one that has finished a message, sent again because its answer was
-// lost. It assumes so if the outcome is unknown, because a worker must be able to repeat a verdict to a new leader.
+// lost. The state forgets the outcome of a final message, so checkRepeats has the last word on those.
 func (q *queue) mayRepeat(o protocol.Offset, s *wire.Settlement) bool {
-	if j, _ := q.st.Job(o); !q.st.Final(o) && j.Outcome == 0 || q.wasRevoked(o, s.Lease) {
+	j, _ := q.st.Job(o)
+	switch {
+	case !q.st.Final(o) && j.Outcome == 0, q.wasRevoked(o, s.Lease):
 		return false
-	}
-	outcome := q.outcomeOf(o)
-	switch s.Verdict {
-	case wire.VerdictExtend: // Its worker still has a message that another one has finished, unless retention removed it.
+	case s.Verdict == wire.VerdictExtend: // Its worker still has a message that another one has finished, unless retention removed it.
 		start, _ := q.p.Bounds()
 		return o < start
-	case wire.VerdictAck, wire.VerdictForward:
-		return outcome == 0 || outcome == state.Done
-	case wire.VerdictReject:
-		return outcome == 0 || outcome == state.Rejected
+	case q.st.Cancelled(o):
+		return false
 	}
-	return outcome == 0 || outcome == state.Exhausted || outcome == state.Expired
+	return j.Outcome == 0 || leadsTo(s.Verdict, history.Kind(j.Outcome))
+}
+
+// leadsTo reports whether a verdict can end a job in a certain way.
+func leadsTo(v wire.Verdict, end history.Kind) bool {
+	switch outcome := state.Outcome(end); v {
+	case wire.VerdictAck, wire.VerdictForward:
+		return outcome == state.Done || end == history.Forwarded
+	case wire.VerdictReject:
+		return outcome == state.Rejected
+	default:
+		return outcome == state.Exhausted || outcome == state.Expired
+	}
+}
+
+// checkRepeats answers a verdict once the history has shown whether it has ended some final messages. It reads the disk
+// outside the event loop, and after the commit, so that the history has their outcomes. A message whose outcome is not
+// kept passes, because a worker must be able to repeat a verdict.
+func (q *queue) checkRepeats(v verdict, final []protocol.Offset) {
+	check := func() {
+		histories, err := readHistories(q.p, final)
+		if err != nil {
+			v.complete(v.item, protocol.CodeUnavailable)
+			return
+		}
+		var stale staleRanges
+		for _, o := range final {
+			if h := histories[o][q.s.key.name]; h != nil && h.end.Kind != 0 && !leadsTo(v.item.Verdict, h.end.Kind) {
+				stale.add(v.item, o)
+			}
+		}
+		q.reportStale(v, stale)
+		v.complete(v.item, 0)
+	}
+	q.callbacks = append(q.callbacks, func(committed bool) {
+		if committed {
+			go check() // It ends by itself, and the Manager may already be waiting for its goroutines.
+		} else {
+			v.complete(v.item, protocol.CodeUnavailable)
+		}
+	})
+}
+
+// staleRanges collects the messages on which a verdict has had no effect, in ascending order.
+type staleRanges []wire.StaleJobs
+
+func (r *staleRanges) add(s *wire.Settlement, o protocol.Offset) {
+	if n := len(*r) - 1; n >= 0 && (*r)[n].From+protocol.Offset((*r)[n].Count) == o {
+		(*r)[n].Count++
+		return
+	}
+	*r = append(*r, wire.StaleJobs{Partition: s.Partition, From: o, Count: 1, Lease: s.Lease, Code: protocol.CodeStaleActivation})
+}
+
+func (q *queue) reportStale(v verdict, stale staleRanges) {
+	for _, s := range stale {
+		v.addStale(s)
+	}
+	if len(stale) > 0 {
+		q.m.metrics.stale.Inc()
+	}
 }
 
 // acceptsLate reports whether a verdict ends a message although its lease has expired. No other worker has taken the

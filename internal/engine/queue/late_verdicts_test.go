@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -66,5 +67,21 @@ func TestALateVerdictCountsUntilAnotherWorkerTakesTheMessage(t *testing.T) {
 		last := c.worker(10, nil)
 		require.ElementsMatch(t, []string{"taken", "next"}, values(last.next(2)))
 		last.expectNone(500 * time.Millisecond)
+	})
+}
+
+func TestANewLeaderKnowsWhichVerdictHasEndedAFinalMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, failOnErrorLog(t))
+		c.publish(0, text("", "a"))
+		w := c.worker(1, &wire.Policy{DeadLetterTo: protocol.DropDeadLetters})
+		jobs := w.next(1)
+		w.settle(wire.VerdictReject, wire.NoMillis, "", jobs...)
+		c.elect()
+		w = c.join(0, nil, w.instance)
+		w.settle(wire.VerdictReject, wire.NoMillis, "", jobs...)
+		require.Empty(t, w.stale)
+		w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
+		require.Len(t, w.stale, 1)
 	})
 }

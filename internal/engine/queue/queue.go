@@ -118,7 +118,6 @@ type loopState struct {
 	memory       memory
 	transactions transactionView
 	lag          lagTracker
-	endings      recentEndings
 
 	step       state.Step
 	events     eventLog       // of the step

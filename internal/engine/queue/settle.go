@@ -29,9 +29,13 @@ func validateSettlement(s *wire.Settlement) error {
 func (q *queue) settle(v verdict) {
 	s := v.item
 	gaps := q.p.Gaps()
-	stale := wire.StaleJobs{Partition: s.Partition, Lease: s.Lease, Code: protocol.CodeStaleActivation}
+	var stale staleRanges
+	var repeated []protocol.Offset
 	for o := s.From; o < s.From+protocol.Offset(s.Count); o++ {
 		if q.mayRepeat(o, s) && gaps.Skip(o) == o { // Messages in a gap are lost.
+			if q.st.Final(o) && s.Verdict != wire.VerdictExtend {
+				repeated = append(repeated, o)
+			}
 			continue
 		}
 		var i *item
@@ -52,24 +56,18 @@ func (q *queue) settle(v verdict) {
 			q.applyVerdict(i, s, v.w)
 			continue
 		}
-		if stale.Count > 0 && stale.From+protocol.Offset(stale.Count) != o {
-			v.addStale(stale)
-			stale.Count = 0
-		}
-		if stale.Count == 0 {
-			stale.From = o
-		}
-		stale.Count++
+		stale.add(s, o)
 	}
-	if stale.Count > 0 {
-		v.addStale(stale)
-		q.m.metrics.stale.Inc()
-	}
+	q.reportStale(v, stale)
 	if s.Verdict == wire.VerdictExtend && s.Millis == wire.NoMillis { // a renewal promises no more than the grant did
 		v.complete(s, 0)
 		return
 	}
-	q.verdicts = append(q.verdicts, v)
+	if len(repeated) > 0 {
+		q.checkRepeats(v, repeated)
+	} else {
+		q.verdicts = append(q.verdicts, v)
+	}
 	q.flush = q.flush || v.flush
 }
 
@@ -95,7 +93,6 @@ func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
 		q.finish(i, state.Rejected, s.Text)
 	case wire.VerdictForward:
 		q.finishWithOutputs(i, state.Done, state.Forward, s.Text) // the next subscription sends the receipt
-		q.endings.add(i.offset, state.Done)
 		q.m.metrics.ended.WithLabelValues(state.Done.String()).Inc()
 	case wire.VerdictExtend:
 		j, _ := q.st.Job(i.offset)
@@ -119,7 +116,6 @@ func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
 // finish ends a message. If it has outputs it is not final yet, but the next message of its key is unblocked.
 func (q *queue) finish(i *item, outcome state.Outcome, reason string) {
 	q.finishWithOutputs(i, outcome, q.outputsFor(i, outcome), reason)
-	q.endings.add(i.offset, outcome)
 	q.m.metrics.ended.WithLabelValues(outcome.String()).Inc()
 }
 
