@@ -268,6 +268,9 @@ func (p *Principal) work(o wire.WorkOpen) (*Grant[*Worker], error) {
 		if !o.Again {
 			p.b.awaitTopicCommits(ctx, o.Topic)
 		}
+		if err := p.admitWorkersOrder(ctx, &o); err != nil {
+			return nil, err
+		}
 		w := &Worker{delivery: delivery{p: p, tp: protocol.TopicPartition{Topic: o.Topic}, name: o.Subscription}}
 		if p.IsBroker() { // it works for a member of a group, whose coordinator creates the queue
 			w.queueWorker, w.Opened, err = p.b.queues.Attach(&o)

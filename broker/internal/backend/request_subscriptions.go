@@ -91,6 +91,12 @@ func (p *Principal) subscriptionPolicy(ctx context.Context, r *wire.Subscription
 			return nil, err
 		}
 		p.setAuthor(policy, r.Topic, r.Subscription, true)
+		if _, exists := p.b.registry.CachedPolicy(r.Topic, r.Subscription); exists {
+			replace := func(wire.Policy) wire.Policy { return *policy }
+			if err := p.b.admitOrder(ctx, r.Topic, r.Subscription, wire.From{Kind: wire.FromEarliest}, replace); err != nil {
+				return nil, err
+			}
+		}
 		if shared, err = p.b.registry.SetPolicy(ctx, r.Topic, r.Subscription, policy); err != nil {
 			return nil, err
 		} else if shared {

@@ -65,6 +65,7 @@ func (b *Backend) newQueues() *queue.Manager {
 	cfg.DefaultDeadLetters = defaultDeadLetters{b}
 	cfg.QueueRetention = func(id protocol.TopicID) bool { return b.topic(id).Config.QueueRetention }
 	cfg.RetentionMillis = func(id protocol.TopicID) uint64 { return b.topic(id).Config.RetentionMillis }
+	cfg.KeysMovedUntil = func(id protocol.TopicID) int64 { return b.keysMovedUntil(b.topic(id).Growth) }
 	cfg.TopicName = func(id protocol.TopicID) string { return b.topic(id).Name }
 	cfg.Partition = func(tp protocol.TopicPartition) (queue.Partition, bool) { return b.cfg.Partitions.Partition(tp) }
 	cfg.ResolveOffset = func(p queue.Partition, from wire.From) (protocol.Offset, error) {

@@ -82,6 +82,7 @@ func (c *checker) checkAll() {
 		t.checkAccounts()
 		t.checkSchedules()
 		t.checkJobs()
+		t.checkOrderRefusals()
 		t.checkJobCounts()
 		t.checkDevices()
 	}

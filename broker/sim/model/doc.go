@@ -12,7 +12,7 @@
 //	jobs.go           A job runs when it is due, in one worker at a time, and ends once, with a true receipt.
 //	schedules.go      A delivery time is honoured or refused, and a cancellation holds for every subscriber.
 //	receipts.go       A receipt has the job's first ID and the time of its outcome, and a job that is done stays done.
-//	key_order.go      An ordered queue runs the jobs of a key one at a time and in order, even if it gains partitions.
+//	key_order.go      An ordered queue runs the jobs of a key one at a time and in order, unless a growth makes the brokers refuse it.
 //	verdicts.go       A failed attempt is counted, and a job whose end was confirmed does not run again.
 //	accounts.go       If workers account for every attempt, leases, attempts and order hold during faults too.
 //	idleness.go       No such worker is idle while a job is ready.

@@ -60,6 +60,7 @@ const (
 	Recreated  Kind = "re-created"
 	Grown      Kind = "partitions added" // Value is the new partition
 	Purged     Kind = "purged"
+	Unordered  Kind = "order refused"       // to Group; it lasts while the queue runs without order instead
 	LeaderLeft Kind = "leader left"         // a partition's leader has given up its role
 	Switched   Kind = "compaction switched" // a table had no compaction, or a log had it
 	Open       Kind = "open transaction"

@@ -2,7 +2,6 @@ package model
 
 import (
 	"slices"
-	"time"
 
 	"github.com/trunkline/trunkline/internal/xslices"
 )
@@ -28,11 +27,10 @@ func (t *topicChecker) checkKeyOrder(all []received) {
 func (t *topicChecker) checkKeyPair(early, late received, attempts []received) bool {
 	a, b := t.message(early.Delivery), t.message(late.Delivery)
 	overtook, overlaps := t.blocks(late, early), late.From < early.To && t.blocks(early, late)
-	if !overtook && !overlaps || early.by.From < t.born {
+	if !overtook && !overlaps || early.by.From < t.born || t.ranWithoutOrder(early) || t.ranWithoutOrder(late) {
 		return false
 	}
 	between := Span{min(early.by.From, late.by.From), late.From}
-	moved := tag(early.Place.Partition != late.Place.Partition && t.mayHaveGrownWithoutQueue(late.From), "partitions added before the queue")
 	disturbed := !t.Calm(between) || t.hindered(late.by.Client, t.Name, between)
 	switch {
 	case t.allow(lostLease, disturbed && (!overtook || t.mayHaveMadeWay(b, attempts, early))),
@@ -40,26 +38,32 @@ func (t *topicChecker) checkKeyPair(early, late received, attempts []received) b
 		t.allow(seek, t.movedDuring(Span{0, late.From}, Work, Unsubscribed)): // Its successor may have another policy.
 		return false
 	case overtook && !t.allow(removal, t.mayBeEvicted(b, early.From)):
-		t.report("reordered", "%v got %v after message %d of the same key had started%s", late.by, b, a.ID, moved)
+		t.report("reordered", "%v got %v after message %d of the same key had started", late.by, b, a.ID)
 	case overlaps && t.heldThroughout(a, early):
-		t.report("key-overlap", "%v got %v while message %d of the same key was running%s", late.by, b, a.ID, moved)
+		t.report("key-overlap", "%v got %v while message %d of the same key was running", late.by, b, a.ID)
 	default:
 		return false
 	}
 	return true
 }
 
-// mayHaveGrownWithoutQueue reports whether the topic may have gained a partition before a time, while it had no ordered
-// queue that would have prevented that.
-func (t *topicChecker) mayHaveGrownWithoutQueue(before time.Duration) bool {
-	return slices.ContainsFunc(t.events(t.Name, Grown), func(e *Event) bool {
-		prevents := func(r *Consumer) bool {
-			since := Span{r.From, e.To}
-			setPolicy := r.Group == Work && r.Via != Kafka && r.Opened > 0 && r.Opened < e.From && t.Calm(Span{r.From, r.Opened})
-			return setPolicy && !t.during(since, t.Name, Unsubscribed) && !t.InDoubt(since)
-		}
-		return e.From <= before && !slices.ContainsFunc(t.consumers, prevents)
+// ranWithoutOrder reports whether a job may have reached its worker while the brokers refused to order the queue.
+// A refusal without a duration has changed nothing.
+func (t *topicChecker) ranWithoutOrder(d received) bool {
+	return slices.ContainsFunc(t.events(t.Name, Unordered), func(e *Event) bool {
+		return e.Group == Work && e.From < e.To && Span{d.by.From, d.From}.overlaps(Span{e.From, t.settled(e.To)})
 	})
+}
+
+// checkOrderRefusals checks that the brokers refuse an order only if the topic has grown and has messages.
+func (t *topicChecker) checkOrderRefusals() {
+	for _, e := range t.events(t.Name, Unordered) {
+		grown := slices.ContainsFunc(t.events(t.Name, Grown), func(g *Event) bool { return g.From <= e.From })
+		used := slices.ContainsFunc(t.messages, func(m *Message) bool { return m.From <= e.From })
+		if !grown || !used {
+			t.report("order-refused", "%s of %s could not be ordered at %v, although no key had moved", e.Group, t.Name, e.From)
+		}
+	}
 }
 
 // mayHaveMadeWay reports whether a job may have ceased to block its key before a later one started. Only then can a

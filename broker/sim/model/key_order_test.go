@@ -1,10 +1,8 @@
 package model
 
 import (
-	"strings"
 	"testing"
-
-	"github.com/stretchr/testify/require"
+	"time"
 )
 
 func TestRulesOfKeyOrder(t *testing.T) {
@@ -22,24 +20,20 @@ func TestRulesOfKeyOrder(t *testing.T) {
 			s.event(Event{Kind: Down}, 0)
 			s.consume(Worker, Work, b, a)
 		}},
+		{name: "reordered", topic: ordered, tell: func(s *story, bad bool) { // Only the queue that was refused has no order.
+			a, b := s.send(Message{}), s.send(Message{})
+			s.event(Event{Kind: Grown, Target: "acme.t", Value: 1}, 0)
+			s.event(Event{Kind: Unordered, Target: "acme.t", Group: choose(bad, "mail", Work)}, time.Minute)
+			s.consume(Worker, Work, b, a)
+		}},
+		{name: "order-refused", topic: ordered, tell: func(s *story, bad bool) {
+			s.send(Message{})
+			s.event(Event{Kind: choose(bad, LeaderLeft, Grown), Target: "acme.t", Value: 1}, 0)
+			s.event(Event{Kind: Unordered, Target: "acme.t", Group: Work}, 0)
+		}},
 		{name: "key-overlap", topic: ordered, tell: func(s *story, bad bool) {
 			r := s.consume(Worker, Work, s.send(Message{}), s.send(Message{}))
 			r.Deliveries[0].To = choose(bad, r.To, r.Deliveries[0].To)
 		}},
 	})
-}
-
-// Only a growth that no ordered queue could have prevented is the known defect.
-func TestAGrowthIsNamedOnlyIfItPrecedesTheQueue(t *testing.T) {
-	for _, hadQueue := range []bool{false, true} {
-		s := newStory(Topic{Policy: Policy{Ordered: true}}, Settings{})
-		if hadQueue {
-			s.consume(Worker, Work)
-		}
-		a, b := s.send(Message{}), s.send(Message{})
-		s.event(Event{Kind: Grown, Target: "acme.t", Value: 1}, 0)
-		b.Place = &Place{Partition: 1}
-		s.consume(Worker, Work, b, a)
-		require.Equal(t, !hadQueue, strings.HasSuffix(Check(&s.History)[0].Detail, "[partitions added before the queue]"))
-	}
 }

@@ -22,7 +22,7 @@ func (c *call) httpLease() error {
 }
 
 func (c *call) leaseRepeatedly() error {
-	if err := c.putQueue(); err != nil {
+	if err := c.openQueue(model.Work, c.putQueue); err != nil {
 		return err
 	}
 	for range c.Int("times") {
@@ -39,13 +39,16 @@ func (c *call) leaseRepeatedly() error {
 }
 
 // putQueue creates the shared subscription with the topic's policy, unless it exists.
-func (c *call) putQueue() error {
+func (c *call) putQueue(ordered bool) error {
 	r, p := c.newConsumer(model.Leaser, model.Work), c.topic.policy
 	defer c.stop(r, false)
 	policy := object{
-		"lease_ms": p.Lease.Milliseconds(), "ordered": p.Ordered, "max_attempts": p.MaxAttempts,
+		"lease_ms": p.Lease.Milliseconds(), "max_attempts": p.MaxAttempts,
 		"min_delay_ms": p.MinDelay.Milliseconds(), "max_delay_ms": p.MaxDelay.Milliseconds(),
 		"dead_letter_topic": p.DeadLetterTopic,
+	}
+	if ordered || !p.Ordered { // After a refusal, it must not turn off an order that another worker has got since.
+		policy["ordered"] = ordered
 	}
 	err := c.askHTTP(http.MethodPut, workPath, "", policy, new(struct{}))
 	if err != nil && strings.Contains(err.Error(), "another work queue") {

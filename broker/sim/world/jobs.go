@@ -25,24 +25,30 @@ func (c *call) work() error {
 		r := c.newConsumer(model.Worker, group)
 		defer c.stop(r, false)
 		concurrency := max(1, c.Int("concurrency"))
-		opts := []client.WorkerOption{client.StartAt(client.Earliest()), client.WithPolicy(policy), client.WithConcurrency(concurrency)}
+		opts := []client.WorkerOption{client.StartAt(client.Earliest()), client.WithConcurrency(concurrency)}
 		if c.Has("prefetch") {
 			opts = append(opts, client.WithPrefetch(c.Int("prefetch")))
 		}
-		worker, err := nc.Worker(opening, c.topic.Name, group, opts...)
+		var worker *client.Worker
+		err := c.openQueue(group, func(ordered bool) (err error) {
+			policy.Ordered = ordered
+			worker, err = nc.Worker(opening, c.topic.Name, group, append(opts, client.WithPolicy(policy))...)
+			return err
+		})
 		if err != nil {
 			return err
 		}
 		c.opened(r)
 		ctx, cancel := c.lifetime()
 		defer cancel()
-		return untilEnd(ctx, worker.Run(ctx, func(ctx context.Context, j *client.Job) error {
+		err = worker.Run(ctx, func(ctx context.Context, j *client.Job) error {
 			d := c.receive(r, &j.Message, j.Attempt)
 			c.followUp(d)
 			verdict, err := c.runJob(ctx, worker, j, d)
 			c.update(func() { d.To, d.Verdict = c.now(), verdict })
 			return err
-		}))
+		})
+		return c.unlessOrderRefused(group, untilEnd(ctx, err)) // A worker that reconnects creates a deleted queue again.
 	})
 }
 

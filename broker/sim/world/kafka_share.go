@@ -265,7 +265,8 @@ func (c *call) kafkaMoveWork() error {
 		}
 		kind := map[string]model.Kind{"": model.Unsubscribed, "earliest": model.Replayed, "latest": model.Skipped}[c.Text("to")]
 		e := c.begin(model.Event{Kind: kind, Target: c.topic.Name, Group: model.Work})
-		err := unless(c.moveShareGroup(ctx, kc, kind), kerr.NonEmptyGroup, kerr.GroupIDNotFound, kerr.UnknownTopicOrPartition)
+		err := c.unlessOrderRefused(model.Work, c.moveShareGroup(ctx, kc, kind))
+		err = unless(err, kerr.NonEmptyGroup, kerr.GroupIDNotFound, kerr.UnknownTopicOrPartition)
 		if err == nil && c.calmSince(e.From) {
 			c.end(e, 0)
 		}

@@ -197,7 +197,7 @@ func (c *call) setPolicy() error {
 		e := &model.Event{Kind: model.DeadLettersAdded, Target: c.topic.Name, Span: model.Span{From: from, To: c.now()}}
 		c.update(func() { c.history.Events = append(c.history.Events, e) })
 	}
-	return unless(err, client.ErrNotFound)
+	return unless(c.unlessOrderRefused(c.Text("group"), err), client.ErrNotFound)
 }
 
 // takeInventory lists what exists at the end.

@@ -59,6 +59,9 @@ func (c *call) move(kinds []model.Kind, request func(context.Context) ([]client.
 		moves = append(moves, moved...)
 		return err
 	})
+	if err != nil && c.unlessOrderRefused(c.Text("group"), err) == nil {
+		err = client.ErrInUse // It is as clear an answer.
+	}
 	answered := unless(err, client.ErrInUse, client.ErrNotFound) == nil && c.calmSince(events[0].From)
 	for _, e := range events {
 		if answered && len(moves) == 0 {

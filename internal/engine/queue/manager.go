@@ -74,6 +74,9 @@ type Config struct {
 	QueueRetention func(protocol.TopicID) bool
 	// RetentionMillis returns a topic's retention by age, or 0 if it has none. Optional.
 	RetentionMillis func(protocol.TopicID) uint64
+	// KeysMovedUntil returns the append time in Unix ms before which added partitions may have split the messages of a
+	// key, or 0. Optional.
+	KeysMovedUntil func(protocol.TopicID) int64
 	// Files returns the directory for the indexes of a replica. Without it, they stay in memory. Optional.
 	Files func(Partition) queueindex.Files
 	// TargetsResends reports whether all brokers know attr.OnlyFor. One that does not would keep it on a forward, which no

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/offsetset"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/internal/injected"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -105,6 +106,9 @@ func (m *Manager) seekCursor(ctx context.Context, s seek) (err error) {
 	case s.Skip:
 		return m.skipQueue(ctx, s, q)
 	default:
+		if err := m.checkReplayOrder(s, q); err != nil {
+			return err
+		}
 		err = replayQueue(ctx, s, q)
 		if s.done.Kept > 0 && !s.DryRun { // clients take the result of a dry run as the position to ask for
 			s.done.To = s.done.From
@@ -229,6 +233,24 @@ func (m *Manager) discardSkipped(ctx context.Context, s seek, waiting uint64) er
 		s.done.Discarded = ended
 	}
 	return err
+}
+
+// checkReplayOrder refuses to take an ordered queue back to messages whose keys have moved to other partitions.
+func (m *Manager) checkReplayOrder(s seek, q *state.Queue) error {
+	var policy wire.Policy
+	ordered := policy.Decode(q.Policy) == nil && policy.Ordered && protocol.IsWorkQueue(s.Subscription)
+	if !ordered || m.cfg.KeysMovedUntil == nil {
+		return nil
+	}
+	until := m.cfg.KeysMovedUntil(s.Topic)
+	if until == 0 {
+		return nil
+	}
+	first, err := m.cfg.ResolveOffset(s.part, wire.From{Kind: wire.FromTime, Value: uint64(until)})
+	if err != nil || s.done.To >= first {
+		return err
+	}
+	return topicrules.CannotOrder(m.cfg.TopicName(s.Topic), s.Subscription, until)
 }
 
 // replayQueue delivers the finished messages from the position on again, and keeps all unfinished ones.

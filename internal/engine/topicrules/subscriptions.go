@@ -3,6 +3,7 @@ package topicrules
 import (
 	"cmp"
 	"iter"
+	"time"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
@@ -48,6 +49,14 @@ func CheckGrowthWith(topic, subscription string, p *wire.Policy) *protocol.Error
 	return protocol.Errorf(protocol.CodeInvalidConfig, "topic %s cannot get more partitions, because keys would move and its ordered "+
 		"queue %s would run their jobs out of order. Add workers instead. Otherwise stop the publishers, let the queue finish, run "+
 		"`trunkline subscription policy %[1]s %[2]s --ordered=false`, add the partitions, and turn the order on again", topic, subscription)
+}
+
+// CannotOrder refuses to let an ordered queue run messages that were appended before a time in Unix ms, until which added
+// partitions may have moved their keys.
+func CannotOrder(topic, subscription string, before int64) error {
+	return protocol.Errorf(protocol.CodeInvalidConfig, "queue %s cannot keep the order of messages from before %s, because topic %s "+
+		"got more partitions and keys have moved. Start the queue after those messages, or run them without the order, and "+
+		"turn it on when none of them is unfinished", subscription, time.UnixMilli(before).UTC().Format(time.RFC3339), topic)
 }
 
 // FilterOf returns the key filter that a subscription stores for a consumer's selection, which may be nil.

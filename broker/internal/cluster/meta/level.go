@@ -41,6 +41,7 @@ const (
 	//   - Records may have relative times, and a dead letter is resent to one subscription: attr.DeliverAfter, attr.OnlyFor.
 	//   - Idempotency keys outlast added partitions: kindAnnounceGrowth, two more fields of a topic in snapshots, and
 	//     state.codeKeyClaim.
+	//   - Replicas refuse to add partitions beside an ordered queue, and a growth outdates a pending kindSetSubscription.
 	//   - Queues have a default dead-letter topic, and a policy may have protocol.DropDeadLetters.
 	LevelRelease05 protocol.Level = 10
 )

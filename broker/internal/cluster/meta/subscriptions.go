@@ -20,7 +20,7 @@ type Subscription struct {
 	// first record.
 	Partitions int
 	Shared     bool
-	Policy     string // an encoded wire.Policy, which replicas do not interpret; "": none was set
+	Policy     string // an encoded wire.Policy, of which replicas read only Ordered; "": none was set
 	// ShareGroup is set if a Kafka share group has created the subscription.
 	ShareGroup bool
 	// Filter is the keyfilter.Text of an exclusive subscription's key filter, from LevelRelease05 on; "": it gets all
@@ -39,7 +39,16 @@ func (im *Image) holdsSubscriptions(topic protocol.TopicID) bool {
 	return exists || topic == Templates && !im.isLegacy()
 }
 
-// setSubscription replaces a subscription if it still has the revision that the change was based on; 0: there was none.
+// basis identifies what a change of a subscription has seen: the subscription's revision, which is 0 if there was none,
+// and the topic's last growth, on which it depends whether a queue may become ordered.
+func (im *Image) basis(topic protocol.TopicID, s Subscription) uint64 {
+	if t, ok := im.Topic(topic); ok {
+		return s.revision + t.Growth.UntilMillis
+	}
+	return s.revision
+}
+
+// setSubscription replaces a subscription if its revision field is still the [Image.basis].
 type setSubscription struct {
 	request uint64
 	topic   protocol.TopicID
@@ -133,7 +142,7 @@ func (s *state) setSubscription(r *setSubscription) result {
 		r.Filter = "" // earlier releases ignore the field
 	}
 	old, found := im.Subscription(r.topic, r.Name)
-	if old.revision != r.revision {
+	if im.basis(r.topic, old) != r.revision {
 		return refuse(protocol.Errorf(protocol.CodeUnavailable, "subscription %s was changed at the same moment", r.Name))
 	}
 	if !found && r.remove {
@@ -187,6 +196,7 @@ func (s *Service) ChangeSubscription(ctx context.Context, topic protocol.TopicID
 				return err
 			}
 		}
+		r.revision = im.basis(topic, old)
 		_, err := s.change(ctx, &command{subscription: r})
 		if !errors.Is(err, protocol.ErrUnavailable) || attempt == changeAttempts || ctx.Err() != nil {
 			return err

@@ -9,7 +9,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// announceGrowth precedes the command that adds partitions to a topic. It is harmless if that command never follows.
+// announceGrowth precedes the command that adds partitions to a topic. If that command never follows, the topic is only
+// treated with needless caution.
 type announceGrowth struct {
 	name string
 	now  int64 // by the steady clock, Unix ms
@@ -23,14 +24,17 @@ func (s *state) announceGrowth(r *announceGrowth) result {
 	if !ok {
 		return refuse(noTopic(r.name))
 	}
+	if err := s.image.checkOrderedQueues(t); err != nil {
+		return refuse(err)
+	}
 	c := *t
 	c.Growth = t.Growth.Extend(len(t.Partitions), r.now)
 	s.image = s.image.withTopic(&c)
 	return s.done(uint64(t.ID), 0)
 }
 
-// prepareGrowth refuses to add partitions that would break a promise about keys, and announces any others. The check
-// precedes the proposal, because replicas do not interpret policies.
+// prepareGrowth refuses to add partitions that would break a promise about keys, and announces any others. Below
+// LevelRelease05, this is the only check. From then on, replicas repeat it, because a queue may become ordered meanwhile.
 func (s *Service) prepareGrowth(ctx context.Context, r *wire.AlterTopic) error {
 	if err := s.Sync(ctx); err != nil { // a subscription may just have been made through another broker
 		return err
@@ -58,6 +62,13 @@ func (im *Image) checkGrowable(r *wire.AlterTopic) error {
 	if !ok || r.Partitions == nil || int(*r.Partitions) <= len(t.Partitions) {
 		return nil
 	}
+	if err := im.checkOrderedQueues(t); err != nil {
+		return err
+	}
+	return nil
+}
+
+func (im *Image) checkOrderedQueues(t *Topic) *protocol.Error {
 	for _, s := range im.subscriptions[t.ID] {
 		var p wire.Policy
 		if s.Shared && p.Decode([]byte(s.Policy)) == nil {

@@ -198,6 +198,9 @@ func (s *state) grow(t *Topic, partitions int, avoid []protocol.BrokerID, a *wir
 	if err := topicrules.CheckResize(t.Name, t.Config, len(t.Partitions), partitions); err != nil {
 		return err
 	}
+	if err := s.image.checkOrderedQueues(t); err != nil && s.image.Level >= LevelRelease05 {
+		return err
+	}
 	if err := s.roomFor(add); err != nil {
 		return err
 	}

@@ -5,8 +5,8 @@
 // Each partition's leader maintains these invariants in the background:
 //
 //  1. Every cursor has a record. The record is written after the first cursor, so a refused consumer leaves nothing
-//     behind, and the subscriptions of an upgraded cluster are adopted in the same way. Only a Kafka share group writes
-//     the record first, to mark the subscription as its own.
+//     behind, and the subscriptions of an upgraded cluster are adopted in the same way. A Kafka share group writes the
+//     record first, to mark the subscription as its own, and so does an ordered queue, to prevent added partitions.
 //  2. A shared cursor makes the record shared, and supplies the policy if the record has none.
 //  3. A shared cursor has the record's policy.
 //  4. A partition that was added later has a cursor, which starts at the first record.

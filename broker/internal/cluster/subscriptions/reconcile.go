@@ -199,14 +199,20 @@ func (r *Registry) apply(ctx context.Context, topic protocol.TopicID, rec meta.S
 // holds the lock.
 func (r *Registry) adopt(ctx context.Context, k key, policy *wire.Policy) error {
 	return r.cfg.Store.ChangeSubscription(ctx, k.topic, k.name, func(rec *meta.Subscription, found bool) bool {
-		for _, p := range r.ledPartitions(k.topic) {
-			c, exists := p.Cursor(k.name)
-			found = found || exists
-			rec.Shared, rec.Policy = rec.Shared || c.Shared, cmp.Or(rec.Policy, c.Policy)
-		}
+		found = r.mergeCursors(k, rec) || found
 		if rec.Shared && policy != nil && !samePolicy(rec.Policy, policy) {
 			rec.Policy = string(policy.Append(nil))
 		}
 		return found
 	})
+}
+
+// mergeCursors completes a record from the cursors that are led here, and reports whether there are any.
+func (r *Registry) mergeCursors(k key, rec *meta.Subscription) (found bool) {
+	for _, p := range r.ledPartitions(k.topic) {
+		c, exists := p.Cursor(k.name)
+		found = found || exists
+		rec.Shared, rec.Policy = rec.Shared || c.Shared, cmp.Or(rec.Policy, c.Policy)
+	}
+	return found
 }
