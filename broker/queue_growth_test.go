@@ -58,3 +58,41 @@ func TestAnOrderedQueueGetsNoMessagesFromBeforeAGrowth(t *testing.T) {
 		require.NoError(t, err)
 	})
 }
+
+func TestAParkedKeyPreventsAddedPartitions(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		q := newGrowingQueue(t)
+		w, err := q.c.Worker(q.ctx, "jobs", "work")
+		require.NoError(t, err)
+		defer w.Close(q.ctx)
+		receive := func() *client.Job {
+			j, err := w.Receive(q.ctx)
+			require.NoError(t, err)
+			return j
+		}
+		park := func(j *client.Job) {
+			require.NoError(t, w.Park(0, j))
+			require.NoError(t, w.Commit(q.ctx))
+		}
+		key := "k"
+		for client.Murmur2Partition([]byte(key), 4) == 0 {
+			key += "k"
+		}
+		q.publishKeys(key)
+		park(receive())
+		require.ErrorContains(t, q.grow(), "later jobs of parked keys")
+		require.NoError(t, q.c.Wake(q.ctx, "jobs", "work", key))
+		old := receive()
+		require.NoError(t, q.grow())
+
+		// One call wakes a key in its former partition and in its present one.
+		time.Sleep(time.Second)
+		q.publishKeys(key)
+		later := receive()
+		require.NotEqual(t, old.Partition, later.Partition)
+		park(old)
+		park(later)
+		require.NoError(t, q.c.Wake(q.ctx, "jobs", "work", key))
+		require.ElementsMatch(t, []client.MessageID{old.ID(), later.ID()}, []client.MessageID{receive().ID(), receive().ID()})
+	})
+}

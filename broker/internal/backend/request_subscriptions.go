@@ -127,7 +127,7 @@ func (p *Principal) awaitPolicy(ctx context.Context, topic protocol.TopicID, nam
 	}
 }
 
-// subscriptionStates asks the leaders of a topic for the cursors of one subscription.
+// subscriptionStates asks the leaders of a topic for the cursors of one subscription, or of all if name is "".
 func (p *Principal) subscriptionStates(ctx context.Context, topic protocol.TopicID, name string) (states []wire.SubscriptionState, _ error) {
 	known, req := map[protocol.Partition]bool{}, &wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: topic}}
 	local := func(ctx context.Context) (*wire.Response, error) { return p.Do(ctx, req) }
@@ -139,10 +139,14 @@ func (p *Principal) subscriptionStates(ctx context.Context, topic protocol.Topic
 		if err != nil {
 			return nil, err
 		}
+		before := len(states)
 		for _, s := range resp.Subscriptions.Subscriptions {
-			if s.Subscription == name && !known[s.Partition] {
-				states, known[s.Partition] = append(states, s), true
+			if (name == "" || s.Subscription == name) && !known[s.Partition] {
+				states = append(states, s)
 			}
+		}
+		for _, s := range states[before:] {
+			known[s.Partition] = true
 		}
 	}
 	return states, nil

@@ -43,10 +43,13 @@ var requestTable = []requestRow{
 		audit: func(_ *Principal, r *wire.AlterTopic) (string, bool) {
 			return "topic " + r.Name + ":" + describeNumbers(*r), true
 		},
-		serve: func(b *Backend, ctx context.Context, r *wire.AlterTopic) (*wire.TopicInfo, error) {
-			t, err := b.cfg.Meta.AlterTopic(ctx, *r)
+		serveAs: func(p *Principal, ctx context.Context, r *wire.AlterTopic) (*wire.TopicInfo, error) {
+			if err := p.checkParkedKeys(ctx, r); err != nil {
+				return nil, err
+			}
+			t, err := p.b.cfg.Meta.AlterTopic(ctx, *r)
 			if r.Replicas != nil {
-				b.warnOfTwoReplicas(&t)
+				p.b.warnOfTwoReplicas(&t)
 			}
 			return pointerTo(t, err)
 		},

@@ -22,6 +22,11 @@ func (p *Principal) ValidateTopic(ctx context.Context, req *wire.Request) (wire.
 		}
 		return wire.TopicConfig{}, err
 	}
+	if req.AlterTopic != nil {
+		if err := p.checkParkedKeys(ctx, req.AlterTopic); err != nil {
+			return wire.TopicConfig{}, err
+		}
+	}
 	return p.b.cfg.Meta.ValidateTopic(req)
 }
 

@@ -74,7 +74,7 @@ func (c *call) runJob(ctx context.Context, worker *client.Worker, j *client.Job,
 	case job == "reject":
 		return model.Reject, client.Reject(errJobFails)
 	case job == "park" && attempts == 1:
-		return model.Parked, client.Park(2*time.Second, errJobFails)
+		return model.Parked, client.Park(model.ParkTime, errJobFails)
 	case job == "slow" && !c.final && !wait.For(ctx, 2*time.Second), job == "stuck" && !c.final && !wait.For(ctx, 25*time.Second):
 		return "", ctx.Err()
 	case job == "forward" && c.topic.Tenant == c.record.Tenant && j.DeliverAt.IsZero(): // The copy would ignore a rescheduling.

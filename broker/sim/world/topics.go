@@ -230,8 +230,8 @@ func (c *call) grow() error {
 				})
 			})
 		})
-		refusedForOrder := c.topic.Ordered && isAny(err, code(protocol.CodeInvalidConfig), kerr.InvalidPartitions, kerr.InvalidConfig)
-		if !refusedForOrder {
+		keepsKeys := c.topic.Ordered || locked(c.world, func() bool { return c.history.MayHaveParkedKeys(c.topic.Name, e.From) })
+		if !keepsKeys || !isAny(err, code(protocol.CodeInvalidConfig), kerr.InvalidPartitions, kerr.InvalidConfig) {
 			return unless(err, code(protocol.CodeTooManyReplicas))
 		}
 		if c.settings(c.topic).Partitions < partitions {
