@@ -198,7 +198,7 @@ func (t *topicChecker) checkAge(m *Message, r *Consumer) {
 	newLeader := t.ever(life, func(s Settings) bool { return t.during(Span{past.From - s.Retention, r.From}, t.Name, LeaderLeft) })
 	switch age := past.From - t.visible(m); {
 	case t.ever(life, func(s Settings) bool { return s.Retention == 0 || age < s.Retention }):
-	case t.allow(lateRemoval, keeps(age) || t.working(past) || newLeader), t.allow(nearestReplica, r.Nearest):
+	case t.allow(lateRemoval, keeps(age) || t.working(past) || newLeader || t.awaitsScheduledJob(m, past)), t.allow(nearestReplica, r.Nearest):
 	case t.allowFault(faultDelay, past), t.allowDuring(past, t.Name, openTransaction):
 	case t.allow(wrongClock, keeps(age-t.ageError(life))), t.allow(wrongStamp, keeps(age-t.ageError(life)-t.stampedAhead(m))):
 	default:

@@ -14,6 +14,7 @@ func (t *topicChecker) checkSchedules() {
 		case m.Due > 0 && t.outlastsRetention(m):
 			t.report("scheduled-beyond-retention", "%v was accepted, although retention may remove it before %v", m, m.Due)
 		}
+		t.checkKeptUntilDue(m)
 		for _, e := range t.changed(m, Rescheduled) {
 			due, wrong := time.Duration(e.Value), t.stampError(e.To)+propagation
 			keeps := func(s Settings) bool { return s.Retention == 0 || due-m.To-wrong < s.Retention }
@@ -22,6 +23,34 @@ func (t *topicChecker) checkSchedules() {
 			}
 		}
 	}
+}
+
+// checkKeptUntilDue checks that retention by age ends no job before it is due, even if it is shortened.
+func (t *topicChecker) checkKeptUntilDue(m *Message) {
+	if m.Due == 0 || m.Place == nil || t.changed(m, Rescheduled) != nil || t.clocksDiffer() {
+		return
+	}
+	for _, r := range t.receiptsOf(m, *m.Place) {
+		life := Span{m.From, r.Time + clockError}
+		otherwise := t.mayExpireBy(m, life.To) || t.during(life, t.Name, Purged) || t.ever(life, func(s Settings) bool { return s.Limit > 0 })
+		if r.Outcome == "expired" && r.Forwarded == 0 && life.To < m.Due && !otherwise && !t.InDoubt(Span{m.From, t.End}) {
+			t.report("removed-before-due", "%v has expired at %v, but it is due at %v", m, r.Time, m.Due)
+		}
+	}
+}
+
+// awaitsScheduledJob reports whether a message may have been kept during a span by a job, at or before it, whose delay
+// outlasts a shortened retention. That retention counts from the job's delivery time.
+func (t *topicChecker) awaitsScheduledJob(m *Message, s Span) bool {
+	return slices.ContainsFunc(t.messages, func(job *Message) bool {
+		if job.Due == 0 && t.changed(job, Rescheduled) == nil || job != m && (t.precedes(m, job) || t.inDifferentPartitions(m, job)) {
+			return false
+		}
+		due := slices.Max(t.dueTimes(job, 0)) + t.stampError(s.To) + propagation
+		return t.ever(Span{job.From, s.To}, func(set Settings) bool {
+			return set.Retention > 0 && due-job.From >= set.Retention && s.From < due+set.Retention
+		})
+	})
 }
 
 // outlastsRetention reports whether a message's delay exceeded the retention in all settings that a broker may have applied.

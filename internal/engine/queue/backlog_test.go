@@ -141,9 +141,9 @@ func TestRetentionWaitsForOutputs(t *testing.T) {
 		c.publish(0, text("", "stays", attr.ReceiptTo, "receipts"))
 		const below = 2*readAhead + 2
 		release := func() protocol.Offset {
-			c.m.Release(firstPartition, below)
+			c.m.Release(firstPartition, below, 0)
 			time.Sleep(5 * time.Second)
-			return c.m.Release(firstPartition, below)
+			return c.m.Release(firstPartition, below, 0)
 		}
 		require.Zero(t, release(), "a worker holds the first message")
 		w.settle(wire.VerdictAck, wire.NoMillis, "", leased...)
@@ -166,7 +166,7 @@ func TestRetentionWaitsWhileOutputsFlow(t *testing.T) {
 		const below = 8 * maxPendingOutputs
 		c.publishMany(below, text("", "", attr.ReceiptTo, "receipts"))
 		begun := time.Now()
-		for c.m.Release(firstPartition, below) == 0 {
+		for c.m.Release(firstPartition, below, 0) == 0 {
 			require.Less(t, time.Since(begun), 10*RemovalGrace)
 			time.Sleep(time.Second)
 		}

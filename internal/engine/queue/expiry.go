@@ -61,14 +61,18 @@ type removal struct {
 	released protocol.Offset // retention may remove the records below it
 	evicted  protocol.Offset // below it, leased messages are ended too
 	overdue  bool            // the last eviction has given up waiting
+	maxAge   uint64          // the retention by age behind the request, in ms; 0 if there is none
+	examined protocol.Offset // none of the messages below it is spared (scheduled_jobs.go)
+	spares   bool            // the one at examined is
 
 	activation protocol.Activation // to which the request applies; a seek makes it void
 }
 
 // Release is called before retention removes the records below an offset of a partition that is led here. It makes the
 // shared subscriptions end their unfinished messages there, with receipts and dead letters, and returns the offset
-// below which they have finished. It does not block, and the caller asks again later.
-func (m *Manager) Release(tp protocol.TopicPartition, below protocol.Offset) protocol.Offset {
+// below which they have finished. It does not block, and the caller asks again later. maxAge is the retention by age in
+// milliseconds that the caller applies, or 0.
+func (m *Manager) Release(tp protocol.TopicPartition, below protocol.Offset, maxAge uint64) protocol.Offset {
 	p, ok := m.cfg.Partition(tp)
 	if !ok {
 		return 0
@@ -86,22 +90,26 @@ func (m *Manager) Release(tp protocol.TopicPartition, below protocol.Offset) pro
 		if q == nil {
 			return 0
 		}
-		released = min(released, q.requestRemoval(c, below))
+		released = min(released, q.requestRemoval(c, below, maxAge))
 	}
 	return released
 }
 
 // requestRemoval is Release for one queue, whose committed cursor is given. A request replaces the previous one only
 // when that is complete, or the offset of a busy partition would always stay ahead of the queue.
-func (q *queue) requestRemoval(c state.Cursor, below protocol.Offset) protocol.Offset {
+func (q *queue) requestRemoval(c state.Cursor, below protocol.Offset, maxAge uint64) protocol.Offset {
 	r := &q.removal
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.activation != c.Activation {
 		r.activation, r.below, r.evicted = c.Activation, 0, 0
 	}
-	if c.Offset >= r.below || time.Since(r.since) >= RemovalGrace {
-		r.released, r.below, r.since = r.below, below, time.Now()
+	if c.Offset >= r.below || r.spares && c.Offset >= r.examined || time.Since(r.since) >= RemovalGrace {
+		r.released = min(r.below, max(r.examined, c.Offset))
+		r.below, r.since, r.maxAge, r.examined, r.spares = below, time.Now(), maxAge, 0, false
+		if maxAge == 0 {
+			r.examined = below
+		}
 	}
 	r.rescan = true
 	wait.Signal(q.wake)
@@ -117,9 +125,10 @@ func (r *removal) progress() {
 
 // endRemoved ends the waiting messages that retention is about to remove.
 func (q *queue) endRemoved() {
+	q.examineRemoval()
 	r := &q.removal
 	r.mu.Lock()
-	below, evicted := max(r.below, r.evicted), r.evicted
+	below, evicted := max(min(r.below, r.examined), r.evicted), r.evicted
 	if r.activation != q.index.activation {
 		below = 0
 	}

@@ -73,7 +73,7 @@ func TestSeekForgetsRemovalRequest(t *testing.T) {
 		c := newCluster(t, 1, failOnErrorLog(t))
 		c.publish(0, text("", "old"))
 		c.worker(0, nil).Close()
-		c.m.Release(firstPartition, 1)
+		c.m.Release(firstPartition, 1, 0)
 		time.Sleep(time.Second)
 		_, err := c.partitions[0].DoAtomic(t.Context(), append(state.CursorSeek("work", 0), state.QueueOpen("work", 0, nil))...)
 		require.NoError(t, err)

@@ -131,6 +131,7 @@ type Manager struct {
 	droppedLog   rate.Sometimes // limits the log lines about dropped receipts
 	delayedLog   rate.Sometimes // limits those about delayed outputs
 	indexLog     rate.Sometimes // limits those about indexes that cannot be written
+	sparedLog    rate.Sometimes // limits those about jobs that hold up retention
 	indexes      indexSet
 	reservations atomic.Uint64 // numbers them
 	maxLoaded    int           // the constant, except in tests
@@ -162,6 +163,7 @@ func New(cfg Config) *Manager {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	m := &Manager{cfg: cfg, metrics: newMetrics(cfg.Registerer), started: time.Now(), subscriptions: map[subscriptionKey]*subscription{}}
 	m.droppedLog.Interval, m.delayedLog.Interval, m.indexLog.Interval = time.Minute, time.Second, time.Minute
+	m.sparedLog.Interval = time.Hour
 	m.indexes.replicas, m.indexes.added = map[protocol.TopicPartition]*replicaIndexes{}, make(chan struct{}, 1)
 	m.maxLoaded = maxLoaded
 	m.ctx, m.cancel = context.WithCancel(context.Background())

@@ -126,7 +126,7 @@ func TestEvictionEndsRunningJobsAndPassesStuckReceipts(t *testing.T) {
 		c.publishMany(1000, text("", "", attr.ReceiptTo, "receipts"))
 		c.publish(0, text("", "", attr.ReceiptTo, "other"))
 		begun := time.Now()
-		require.Zero(t, c.m.Release(firstPartition, 1002))
+		require.Zero(t, c.m.Release(firstPartition, 1002, 0))
 		require.True(t, c.m.Evict(t.Context(), firstPartition, 1002))
 		require.Less(t, time.Since(begun), 2*shortEvictionGrace)
 		require.Equal(t, 2, p.count("other"))
@@ -146,7 +146,7 @@ func TestRetentionPassesOnlyStuckReceipts(t *testing.T) {
 				c.publishMany(1000, text("", "", attr.ReceiptTo, "other"))
 				retainFor := func(seconds int) {
 					for range seconds {
-						c.m.Release(firstPartition, 2000)
+						c.m.Release(firstPartition, 2000, 0)
 						time.Sleep(time.Second)
 					}
 				}

@@ -29,7 +29,7 @@ type Node interface {
 // Queues is the part of queue.Manager that a partition uses.
 type Queues interface {
 	Follow(protocol.TopicPartition)
-	Release(tp protocol.TopicPartition, below protocol.Offset) protocol.Offset
+	Release(tp protocol.TopicPartition, below protocol.Offset, maxAge uint64) protocol.Offset
 	Evict(ctx context.Context, tp protocol.TopicPartition, below protocol.Offset) bool
 }
 

@@ -17,12 +17,12 @@ func (p *Partition) followQueues() {
 //
 // They may exceed the size limit only by a margin. Beyond it, the turn waits while their messages are evicted, and
 // publishers wait for the turn (awaitMaintenance).
-func (p *Partition) releaseQueues(start, to protocol.Offset, maxBytes uint64) (released protocol.Offset) {
+func (p *Partition) releaseQueues(start, to protocol.Offset, maxAge, maxBytes uint64) (released protocol.Offset) {
 	if p.cfg.Queues == nil || !p.fsm.HasQueues() {
 		return to
 	}
 	if queues := p.cfg.Queues(); queues != nil {
-		released = min(to, queues.Release(p.cfg.TP, to))
+		released = min(to, queues.Release(p.cfg.TP, to, maxAge))
 		if released < to && maxBytes > 0 {
 			excess := min(to, p.retentionPoint(0, maxBytes+min(maxBytes, p.fsm.SegmentBytes(), p.logLimit()/4)))
 			if excess > max(start, released) && queues.Evict(p.ctx, p.cfg.TP, excess) {

@@ -165,7 +165,7 @@ func (p *Partition) retain(byAge bool) {
 		to = p.firstStampedAfter(p.cfg.Now().UnixMilli()-int64(maxAge), max(start, p.retentionPoint(0, maxBytes)), to)
 	}
 	if to > start {
-		to = p.releaseQueues(start, to, maxBytes)
+		to = p.releaseQueues(start, to, maxAge, maxBytes)
 	}
 	if to <= start {
 		return
