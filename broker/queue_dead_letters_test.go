@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -81,6 +82,18 @@ func TestAJobThatWouldCircleIsKept(t *testing.T) {
 		q.reject("short", client.JobPolicy{})
 		q.reject("short.dead", client.JobPolicy{DeadLetterTopic: "short"})
 		require.Equal(t, "text", string(q.firstDeadLetter("short.dead.dead").Message.Key))
+	})
+}
+
+func TestATopicWithALongNameKeepsItsFailedJobs(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		q, name := newRetainedQueue(t, 1), strings.Repeat("a", protocol.MaxNameBytes)
+		_, err := q.c.Admin().CreateTopic(q.ctx, name, client.TopicSpec{})
+		require.NoError(t, err)
+		_, err = q.c.Publish(q.ctx, name, client.Record{Key: []byte("text")})
+		require.NoError(t, err)
+		q.reject(name, client.JobPolicy{})
+		require.Equal(t, name, q.firstDeadLetter(protocol.DefaultDeadLetterTopic(name)).Topic)
 	})
 }
 

@@ -27,15 +27,11 @@ func (d defaultDeadLetters) Create(ctx context.Context, source protocol.TopicID)
 	if err != nil {
 		return err
 	}
-	name := protocol.DefaultDeadLetterTopic(t.Name)
-	if !protocol.ValidName(name) {
-		return protocol.Errorf(protocol.CodeInvalidName, "the topic's name is too long for a default dead-letter topic: name one in the policy")
-	}
 	config := topicrules.DefaultDeadLetterConfig()
 	if room, limited := d.b.tables.Table().RoomFor(t.Name, d.b.inventory()); limited {
 		config = d.b.fitQuota(config, min(cmp.Or(t.Config.RetentionBytes, config.RetentionBytes), config.RetentionBytes), room/2)
 	}
-	_, err = d.b.ensureTopic(ctx, name, 1, config)
+	_, err = d.b.ensureTopic(ctx, protocol.DefaultDeadLetterTopic(t.Name), 1, config)
 	return err
 }
 

@@ -8,8 +8,8 @@ import (
 )
 
 // The dead letters of a queue follow its policy, also while they wait. A job that has already failed in the topic which
-// the policy names takes the detour to the default topic, or two topics could exchange it for ever. The default topic
-// has a longer name than its source, so it closes no circle by itself.
+// the policy names takes the detour to the default topic, or two topics could exchange it for ever. Each topic has
+// a default topic of its own, so these close no circle by themselves.
 var (
 	deadLetterRoute = route{kind: state.DeadLetter}
 	detourRoute     = route{kind: state.DeadLetter, to: "default"}
