@@ -69,6 +69,12 @@ func TestAFailedJobIsKeptUnlessItsPolicyDropsIt(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 1, sent)
 		q.work("work", []string{"kept"})
+
+		require.NoError(t, admin.DeleteTopic(q.ctx, "jobs"))
+		q.await("the dead letters are deleted too", func() bool {
+			_, err := admin.DescribeTopic(q.ctx, "jobs.dead")
+			return errors.Is(err, client.ErrTopicNotFound)
+		})
 	})
 }
 

@@ -42,7 +42,7 @@ func (w *world) checkReleased() {
 	ctx, cancel := context.WithTimeout(w.ctx, time.Minute)
 	defer cancel()
 	topics, err := w.operator.Admin().ListTopics(ctx)
-	for _, t := range topics {
+	for _, t := range slices.Backward(topics) { // A topic takes its default dead-letter topic, whose name is later, with it.
 		if err == nil && !t.Internal() {
 			err = w.operator.Admin().DeleteTopic(ctx, t.Name)
 		}

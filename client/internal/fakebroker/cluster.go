@@ -169,8 +169,10 @@ type topic struct {
 	config   wire.TopicConfig
 	replicas uint32
 	growth   wire.Growth
-	parts    []*partition
-	filters  map[string]string // the key filters of exclusive subscriptions, by name
+
+	deadLettersOf protocol.TopicID // the topic with which it is deleted, or 0
+	parts         []*partition
+	filters       map[string]string // the key filters of exclusive subscriptions, by name
 }
 
 // New starts the nodes.
@@ -412,6 +414,9 @@ func (c *Cluster) deleteTopic(name string) {
 		p.lead(0, p.st.Epoch)
 		p.stopMaintenance()
 		close(p.appended)
+	}
+	if dead := c.topics[protocol.DefaultDeadLetterTopic(name)]; dead != nil && dead.deadLettersOf == t.id {
+		c.deleteTopic(dead.name)
 	}
 	c.publish()
 }

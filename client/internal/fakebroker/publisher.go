@@ -66,6 +66,7 @@ func (k publisher) Create(_ context.Context, source protocol.TopicID) error {
 	}
 	if name := protocol.DefaultDeadLetterTopic(t.name); k.c.topics[name] == nil {
 		k.c.createTopic(name, 1).configure(topicrules.DefaultDeadLetterConfig())
+		k.c.topics[name].deadLettersOf = source
 		k.c.publish()
 	}
 	return nil

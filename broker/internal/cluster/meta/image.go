@@ -64,6 +64,8 @@ type Topic struct {
 	// managed_topics.go.
 	Managed bool
 	Growth  wire.Growth // from LevelRelease05 on
+	// DeadLettersOf is the topic for which the brokers have created this one as the default dead-letter topic, or 0.
+	DeadLettersOf protocol.TopicID
 
 	info wire.TopicInfo // the same in the types of the protocol; see withInfo
 }

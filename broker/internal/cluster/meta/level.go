@@ -42,7 +42,8 @@ const (
 	//   - Idempotency keys outlast added partitions: kindAnnounceGrowth, two more fields of a topic in snapshots, and
 	//     state.codeKeyClaim.
 	//   - Replicas refuse to add partitions beside an ordered queue, and a growth outdates a pending kindSetSubscription.
-	//   - Queues have a default dead-letter topic, and a policy may have protocol.DropDeadLetters.
+	//   - Queues have a default dead-letter topic, and a policy may have protocol.DropDeadLetters. Such a topic names its
+	//     source in one more field in snapshots, and is deleted with it.
 	LevelRelease05 protocol.Level = 10
 )
 

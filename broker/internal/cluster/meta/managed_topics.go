@@ -58,9 +58,18 @@ func (s *state) manageTopic(id protocol.TopicID) result {
 // createManaged creates a topic whose command names no replication factor.
 func (s *state) createManaged(r wire.CreateTopic, avoid []protocol.BrokerID) result {
 	r.Replicas = uint32(min(max(s.active(0), 1), managedReplicas))
+	source, err := s.image.sourceOfManaged(&r)
+	if err != nil {
+		return refuse(err)
+	}
 	created := s.createTopic(&r, avoid)
 	if created.code != 0 {
 		return created
+	}
+	if t, _ := s.image.Topic(protocol.TopicID(created.a)); t.DeadLettersOf != source {
+		c := *t
+		c.DeadLettersOf = source
+		s.image = s.image.withTopic(&c)
 	}
 	return s.manageTopic(protocol.TopicID(created.a))
 }

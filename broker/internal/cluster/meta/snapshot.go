@@ -180,12 +180,13 @@ func (w *snapshotWriter) placements(im *Image) {
 const topicFields = 6
 
 func (e *encoder) topic(t *Topic) {
-	grown := t.Growth.UntilMillis != 0
-	if grown {
-		e.array(topicFields + growthFields)
-	} else {
-		e.array(topicFields)
+	var extra int
+	if t.DeadLettersOf != 0 {
+		extra = growthFields + deadLettersFields
+	} else if t.Growth.UntilMillis != 0 {
+		extra = growthFields
 	}
+	e.array(topicFields + extra)
 	e.uint(uint64(t.ID))
 	e.str(t.Name)
 	e.uint(t.CreateRequestID)
@@ -228,8 +229,11 @@ func (e *encoder) topic(t *Topic) {
 	for i := range t.Partitions {
 		e.placement(&t.Partitions[i])
 	}
-	if grown {
+	if extra > 0 {
 		e.growth(t.Growth)
+	}
+	if extra > growthFields {
+		e.uint(uint64(t.DeadLettersOf))
 	}
 }
 

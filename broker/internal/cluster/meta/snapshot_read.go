@@ -241,6 +241,10 @@ func (d *snapshotReader) addTopic(im *Image) {
 	if d.version >= snapshotOwners && extra >= growthFields {
 		t.Growth = d.growth()
 		extra -= growthFields
+		if extra >= deadLettersFields {
+			t.DeadLettersOf = protocol.TopicID(d.uint())
+			extra -= deadLettersFields
+		}
 	}
 	d.rest(extra)
 	t.Partitions = slices.Clip(t.Partitions)

@@ -150,9 +150,7 @@ func (s *state) deleteTopic(r *removeTopic) result {
 		}
 		return refuse(noTopic(r.Name))
 	}
-	countLoad(s.loads, t.Partitions, -1)
-	s.image = s.image.withoutTopic(t)
-	s.image.markMQTTTopicDeleted(t.Name)
+	s.removeWithDeadLetters(t)
 	return s.done(uint64(t.ID), 0)
 }
 
