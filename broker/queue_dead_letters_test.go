@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -151,5 +152,31 @@ func TestAStoredQuotaLosesNoDeadLetter(t *testing.T) {
 			time.Sleep(time.Second)
 			return len(seen) == jobs
 		})
+	})
+}
+
+func TestDefaultDeadLettersAreReadByTheReadersOfTheirTopic(t *testing.T) {
+	simulateSharedTopic(t, 1, meta.LevelRelease05, func(s *sharedTopic) {
+		ctx := s.Context()
+		read := func(c *client.Client) error {
+			r, err := c.Reader(ctx, "calls.dead", client.StartAt(client.Earliest()), client.StopAtEnd())
+			if err != nil {
+				return err
+			}
+			defer r.Close(ctx)
+			_, err = r.Receive(ctx)
+			return err
+		}
+		earlier := s.app("earlier", consumes("calls.*", ""))
+		tenant := s.app("tenant", client.Rule{Role: protocol.RoleManage, Topics: "calls"})
+		(&retainedQueue{testCluster: s.p, ctx: ctx, c: tenant}).reject("calls", client.JobPolicy{})
+
+		require.NoError(s, read(tenant))
+		require.ErrorIs(s, read(earlier), client.ErrForbidden)
+		require.ErrorIs(s, read(s.app("later", consumes("calls.*", ""))), client.ErrForbidden)
+		require.NoError(s, read(s.app("support", consumes("calls.dead", ""))))
+		sent, err := tenant.Admin().ResendDeadLetters(ctx, "calls.dead", func(*client.DeadLetter) (bool, error) { return true, nil })
+		require.NoError(s, err)
+		require.Equal(s, 1, sent)
 	})
 }

@@ -88,6 +88,7 @@ func New(cfg Config) (*Backend, error) {
 		watcher: routing.NewLeaderWatcher(cfg.Leaders), clients: clientSet{all: map[*Principal]struct{}{}},
 	}
 	b.tables = access.NewTableCache(b.cfg.accessState(), func(name string) bool { return cfg.InternalTopic(name) != nil })
+	b.tables.FollowDeadLetters(b.deadLetterSource)
 	b.published = newPublishMetrics(cfg.Registerer)
 	b.admission = b.newAdmission()
 	b.SetTokens(cfg.Tokens)

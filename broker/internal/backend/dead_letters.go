@@ -35,9 +35,21 @@ func (d defaultDeadLetters) Create(ctx context.Context, source protocol.TopicID)
 	return err
 }
 
+// deadLetterSource returns the topic for whose dead letters the brokers have created the one with a name, or "".
+func (b *Backend) deadLetterSource(name string) string {
+	if b.cfg.Subscriptions == nil {
+		return ""
+	}
+	if source, ok := b.cfg.Subscriptions.Image().DeadLetterSource(name); ok {
+		return source.Name
+	}
+	return ""
+}
+
 // checkDefaultDeadLetters refuses to copy the jobs of a topic to where a wildcard would reveal them to somebody else.
 func (b *Backend) checkDefaultDeadLetters(source, to string) error {
-	identity := b.tables.Table().ReaderOfCopyOnly(source, to)
+	belongs := b.deadLetterSource(to) != "" || FindTopic(b.cfg.Meta.Metadata().Topics, to) == nil
+	identity := b.tables.Table().ReaderOfCopyOnly(source, to, belongs)
 	if identity == "" {
 		return nil
 	}

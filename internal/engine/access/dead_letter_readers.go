@@ -1,6 +1,7 @@
 package access
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -9,14 +10,55 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
+// deadLetterSources returns the topic for whose dead letters the brokers have created another, or "". It may be nil.
+type deadLetterSources func(topic string) string
+
+func (sourceOf deadLetterSources) of(topic string) string {
+	if sourceOf == nil || !strings.HasSuffix(topic, protocol.DeadLetterSuffix) {
+		return ""
+	}
+	return sourceOf(topic)
+}
+
+// find reports whether a rule that applies to the topic passes. Dead letters are copies, so the rules for reading and
+// managing their source apply to a default dead-letter topic, and a wildcard that merely covers its name does not.
+func (r *Rights) find(topic string, pass func(wire.Rule) bool) bool {
+	source := r.sources.of(topic)
+	if source == "" {
+		return r.findByName(topic, pass)
+	}
+	return r.findByName(topic, func(rule wire.Rule) bool { return appliesToDeadLetters(rule, topic) && pass(rule) }) ||
+		r.find(source, func(rule wire.Rule) bool {
+			readsAll := rule.Role == readByACL || rule.Role == protocol.RoleConsume && !r.replies[source]
+			return (readsAll || rule.Role == protocol.RoleManage) && pass(rule)
+		})
+}
+
+// appliesToDeadLetters reports whether a rule whose pattern covers a default dead-letter topic counts there.
+func appliesToDeadLetters(rule wire.Rule, topic string) bool {
+	return rule.Role == protocol.RolePublish || strings.HasPrefix(rule.Topics, topic)
+}
+
+func explainDeadLetters(identity, asked, source string, allowed bool) string {
+	may := "may not"
+	if allowed {
+		may = "may"
+	}
+	return fmt.Sprintf("%s %s %s: the rules for %s apply to its default dead-letter topic, and so do those that have the latter's whole name",
+		identity, may, asked, source)
+}
+
 // ReaderOfCopyOnly returns an identity that may not read a topic, but whose wildcard happens to cover another topic with
 // the same name and a suffix. It returns "" if there is none. A rule that has the whole suffix is deliberate.
-func (t *Table) ReaderOfCopyOnly(source, copied string) string {
+//
+// If the copy belongs to its source, only a wildcard that manages it counts, because that may have granted the whole name
+// to others before the copy existed.
+func (t *Table) ReaderOfCopyOnly(source, copied string, belongs bool) string {
 	if !t.On {
 		return ""
 	}
 	coversOnlyCopy := func(rule wire.Rule) bool {
-		if !strings.Contains(rule.Topics, source) {
+		if !strings.Contains(rule.Topics, source) || belongs && rule.Role != protocol.RoleManage {
 			return false
 		}
 		prefix, open := strings.CutSuffix(readablePattern(rule), "*")

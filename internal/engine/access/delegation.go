@@ -182,7 +182,7 @@ func (t *Table) evaluate(before *Table) {
 			t.rights[r.Name] = before.rights[r.Name]
 		} else {
 			t.rights[r.Name] = newRights(r.Name, rules)
-			t.rights[r.Name].internal, t.rights[r.Name].replies = t.internal, t.replies
+			t.rights[r.Name].internal, t.rights[r.Name].sources, t.rights[r.Name].replies = t.internal, t.sources, t.replies
 		}
 		return old == nil || slices.ContainsFunc(rules, func(rule wire.Rule) bool {
 			return !old.covers(rule) && (rule.Role == protocol.RoleManage || rule.Role == protocol.RoleAdminister)

@@ -24,6 +24,7 @@ type Rights struct {
 	limited  []keyscope.Rule
 	acls     []kafkaaccess.Grant
 	internal internalTopics
+	sources  deadLetterSources
 	replies  replyTopics
 }
 
@@ -92,7 +93,7 @@ func union(all []*Rights) *Rights {
 	u := newRights("", rules)
 	u.limited = limited // each keeps its own identity
 	if len(all) > 0 {
-		u.internal, u.replies = all[0].internal, all[0].replies
+		u.internal, u.sources, u.replies = all[0].internal, all[0].sources, all[0].replies
 	}
 	return u
 }
@@ -146,7 +147,11 @@ func (r *Rights) Scope(u keyscope.Use) *keyscope.Scope {
 		return nil
 	}
 	u.Replies = r.replies[u.Topic]
-	return keyscope.For(r.limited, u)
+	rules := r.limited
+	if r.sources.of(u.Topic) != "" {
+		rules = slices.DeleteFunc(slices.Clone(rules), func(rule keyscope.Rule) bool { return !appliesToDeadLetters(rule.Rule, u.Topic) })
+	}
+	return keyscope.For(rules, u)
 }
 
 // MayConsumeAs reports whether a topic may be consumed by a consumer group. Subscription patterns cover group names.
@@ -170,8 +175,8 @@ func (r *Rights) Sees(topic string) bool {
 	return r.observes || !r.internal.has(topic) && r.find(topic, func(wire.Rule) bool { return true })
 }
 
-// find reports whether a rule that names the topic passes. It looks at as many patterns as there are lengths of them, however many there are.
-func (r *Rights) find(topic string, pass func(wire.Rule) bool) bool {
+// findByName reports whether a rule that names the topic passes. It looks at as many patterns as there are lengths of them, however many there are.
+func (r *Rights) findByName(topic string, pass func(wire.Rule) bool) bool {
 	for _, rule := range r.topics[topic] {
 		if protocol.MatchesPattern(rule.Topics, topic) && pass(rule) {
 			return true

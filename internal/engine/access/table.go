@@ -31,6 +31,7 @@ type Table struct {
 	matches   map[match]holder
 	templates []template
 	internal  internalTopics
+	sources   deadLetterSources
 	replies   replyTopics
 
 	tenantIndex   tenantIndex
@@ -62,7 +63,7 @@ func NewTable(s *State, before *Table) *Table {
 		authority: map[string]uint64{}, until: never, replies: replyTopicsOf(s),
 	}
 	if before != nil {
-		t.internal = before.internal
+		t.internal, t.sources = before.internal, before.sources
 	}
 	t.evaluate(before)
 	for _, r := range t.records {
@@ -111,7 +112,7 @@ func (t *Table) At(now time.Time) *Table {
 	later := &Table{
 		On: t.On, records: t.records, rights: make(map[string]*Rights, len(t.records)), tokens: t.tokens, matches: t.matches,
 		authority: map[string]uint64{}, from: ms, until: never, internal: t.internal, templates: t.templates,
-		replies: t.replies,
+		sources: t.sources, replies: t.replies,
 	}
 	later.evaluate(t)
 	t.later.Store(later)
@@ -196,6 +197,9 @@ func (t *Table) explain(client string, role protocol.Role, topic, subscription s
 	allowed := rights.May(role, topic, subscription)
 	if role.OnCluster() {
 		allowed = rights.all || role == protocol.RoleObserve && rights.observes
+	}
+	if source := t.sources.of(topic); source != "" && t.On && !rights.all && !role.OnCluster() && role != protocol.RolePublish {
+		return allowed, explainDeadLetters(name, asked, source, allowed)
 	}
 	if !allowed {
 		if t.internal.has(topic) {

@@ -39,6 +39,7 @@ func NewRecord(name string, revision uint64, encoded []byte) *Record {
 type TableCache struct {
 	newest   func() *State
 	internal internalTopics
+	sources  deadLetterSources
 	mu       sync.Mutex // held while a table is made
 	cached   atomic.Pointer[cachedTable]
 }
@@ -53,6 +54,10 @@ type cachedTable struct {
 func NewTableCache(newest func() *State, hasInternalTopic func(name string) bool) *TableCache {
 	return &TableCache{newest: newest, internal: hasInternalTopic}
 }
+
+// FollowDeadLetters gives the cache a fast function that returns the topic for whose dead letters the brokers have
+// created another, or "". It must be called before Table.
+func (b *TableCache) FollowDeadLetters(sourceOf func(topic string) string) { b.sources = sourceOf }
 
 // Table returns the table of the newest state.
 func (b *TableCache) Table() *Table {
@@ -69,7 +74,7 @@ func (b *TableCache) Table() *Table {
 	}
 	p := &cachedTable{of: s}
 	if before == nil {
-		p.table = NewTable(s, &Table{internal: b.internal})
+		p.table = NewTable(s, &Table{internal: b.internal, sources: b.sources})
 	} else {
 		p.table = NewTable(s, before.table)
 	}
