@@ -31,17 +31,38 @@ func deadLetterCommand(contextFile *string) *cobra.Command {
 }
 
 // withDeadLetters is withAdmin without a limit, since a topic may have millions, for a topic that has dead letters: whoever goes through them
-// leaves a subscription there, which other topics should not get by a slip.
-func withDeadLetters(ctx context.Context, file, topic string, do func(context.Context, *client.Admin) error) (err error) {
+// leaves a subscription there, which other topics should not get by a slip. It calls none instead if no job has failed yet.
+func withDeadLetters(ctx context.Context, file, topic string, none func() error, do func(context.Context, *client.Admin) error) (err error) {
 	c, err := connect(ctx, file)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close(ctx)) }()
-	if err := hasDeadLetters(ctx, c, topic); err != nil {
+	switch err := hasDeadLetters(ctx, c, topic); {
+	case err == nil:
+		return do(ctx, c.Admin())
+	// A topic's rules apply to its default dead-letter topic only once that exists.
+	case (errors.Is(err, client.ErrTopicNotFound) || errors.Is(err, client.ErrForbidden)) && awaitsFirstFailure(ctx, c.Admin(), topic):
+		return none()
+	default:
 		return err
 	}
-	return do(ctx, c.Admin())
+}
+
+// awaitsFirstFailure reports whether a name is that of a default dead-letter topic which the brokers have not needed yet.
+func awaitsFirstFailure(ctx context.Context, a *client.Admin, name string) bool {
+	source, isDefault := strings.CutSuffix(name, protocol.DeadLetterSuffix)
+	if !isDefault {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	states, err := a.Subscriptions(ctx, source)
+	queues := slices.DeleteFunc(states, func(s client.SubscriptionState) bool { return s.Queue == nil || !protocol.IsWorkQueue(s.Subscription) })
+	exists := slices.ContainsFunc(queues, func(s client.SubscriptionState) bool { return s.DeadLetterTopic == name })
+	usesDefault := func(s client.SubscriptionState) bool { return s.Policy == nil || s.Policy.DeadLetterTopic == "" }
+	// If all queues send their dead letters elsewhere, "none" would mislead.
+	return err == nil && !exists && (len(queues) == 0 || slices.ContainsFunc(queues, usesDefault))
 }
 
 // hasDeadLetters looks at the first records of a topic. It is an error if there are some, and none is a dead letter.
@@ -127,7 +148,8 @@ func deadLetterList(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list TOPIC", Short: "Count the dead letters that have not been resent, by origin and reason", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return withDeadLetters(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
+			none := func() error { return printDeadLetters(cmd.OutOrStdout(), nil, wantsJSON(cmd)) }
+			return withDeadLetters(cmd.Context(), *contextFile, args[0], none, func(ctx context.Context, a *client.Admin) error {
 				counts := map[deadLetterRow]int{}
 				now := time.Now()
 				_, err := a.ResendDeadLetters(ctx, args[0], func(d *client.DeadLetter) (bool, error) {
@@ -187,7 +209,8 @@ run "list" with the same flags.
 Regardless of the flags, the command also takes over the resends of deleted identities that the brokers have not
 written yet.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return withDeadLetters(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
+			none := func() error { return printResent(cmd.OutOrStdout(), 0) }
+			return withDeadLetters(cmd.Context(), *contextFile, args[0], none, func(ctx context.Context, a *client.Admin) error {
 				pending, resumeErr := a.ResumeResends(ctx, args[0]) // its failure must not keep the other dead letters back
 				if pending > 0 {
 					_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "earlier runs have left %s for the brokers to write; `trunkline cluster health` "+
@@ -219,7 +242,7 @@ written yet.`,
 						phrase.Plural(obsolete, "message"))
 				}
 				filter.noteNoMatch(cmd.ErrOrStderr(), args[0])
-				if failed := printResult(cmd.OutOrStdout(), fields{"resent": sent}, "%s sent back", phrase.Plural(sent, "message")); err == nil {
+				if failed := printResent(cmd.OutOrStdout(), sent); err == nil {
 					err = failed
 				}
 				return cmp.Or(err, resumeErr, errUnverified(args[0], unverified))
@@ -229,6 +252,10 @@ written yet.`,
 	filter.flags(cmd)
 	cmd.Flags().StringVar(&trusted, "trust-origin", "", "also resend to this topic for publishers that may not write to it, such as its stream processors")
 	return cmd
+}
+
+func printResent(w io.Writer, sent int) error {
+	return printResult(w, fields{"resent": sent}, "%s sent back", phrase.Plural(sent, "message"))
 }
 
 // errUnverified explains the dead letters that stay because of their origin, by which they are counted. It is nil if

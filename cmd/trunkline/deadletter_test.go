@@ -85,3 +85,19 @@ func TestAnUnverifiedOriginIsListedAndResentOnlyOnTrust(t *testing.T) {
 	require.Equal(t, client.AtPriority(3), m.Priority)
 	require.Equal(t, []client.Header{own, {Key: attr.FirstID, Value: []byte(m.FirstID().String())}, {Key: attr.Forwarded, Value: []byte("1")}}, m.Headers)
 }
+
+func TestThereAreNoDeadLettersBeforeTheFirstFailure(t *testing.T) {
+	brokerWithCalls(t)
+	mustRun(t, "subscription create calls billing --shared")
+	out, _ := mustRun(t, "dead-letter list calls.dead --json")
+	require.JSONEq(t, "[]", out)
+	out, _ = mustRun(t, "dead-letter resend calls.dead")
+	require.Equal(t, "0 messages sent back\n", out)
+	_, _, err := command(t, "", arguments("dead-letter list mistyped.dead")...)
+	require.ErrorIs(t, err, client.ErrTopicNotFound)
+
+	mustRun(t, "topic create failed")
+	mustRun(t, "subscription policy calls billing --dead-letter-topic failed")
+	_, _, err = command(t, "", arguments("dead-letter list calls.dead")...)
+	require.ErrorIs(t, err, client.ErrTopicNotFound)
+}
