@@ -23,6 +23,8 @@ type failedMoves struct {
 	excused map[moveTarget]time.Time        // when a full disk first ended a move; guarded by mu
 	arrived map[protocol.BrokerID]time.Time // when a broker last got a replica; guarded by mu
 	streak  map[protocol.BrokerID]int       // how many failed since; guarded by mu
+
+	generation uint32 // of the cluster's timeline at the last look; guarded by mu
 }
 
 // maxFailureStreak is how many replicas in a row a broker did not get that gets no others.
@@ -32,8 +34,8 @@ const maxFailureStreak = 2
 type attempt struct {
 	tp protocol.TopicPartition
 	moveTarget
-	full     bool // the broker's disk was nearly full meanwhile
-	inactive bool // an operator drained or decommissioned the broker meanwhile
+	full      bool // the broker's disk was nearly full meanwhile
+	overruled bool // an operator drained or decommissioned the broker, or recovered the cluster, meanwhile
 }
 
 // moveTarget is a replica of a shard on a broker.
@@ -66,17 +68,19 @@ func (t *failedMoves) observe(now time.Time, im *meta.Image, fit, full func(prot
 		maps.DeleteFunc(t.excused, func(_ moveTarget, at time.Time) bool { return now.Sub(at) >= t.remember })
 	}
 	maps.DeleteFunc(t.arrived, func(_ protocol.BrokerID, at time.Time) bool { return now.Sub(at) >= t.remember })
+	recovered := im.Timeline.Generation != t.generation
+	t.generation = im.Timeline.Generation
 	next := make(map[uint64]attempt)
 	for _, mv := range im.Moves() {
 		if p, _ := im.Placement(mv.TP); p.Reassignment != nil {
 			delete(t.open, mv.ID) // an operator may cancel it, which says nothing about its broker
 		} else if mv.Add.Broker != 0 {
-			before := t.open[mv.ID]
+			before, known := t.open[mv.ID]
 			target, _ := im.Broker(mv.Add.Broker)
 			next[mv.ID] = attempt{
 				tp: mv.TP, moveTarget: moveTarget{mv.Shard, mv.Add.Broker},
-				full:     before.full || full != nil && full(mv.Add.Broker),
-				inactive: before.inactive || target.State != meta.Active,
+				full:      before.full || full != nil && full(mv.Add.Broker),
+				overruled: before.overruled || known && recovered || target.State != meta.Active,
 			}
 		}
 	}
@@ -89,7 +93,7 @@ func (t *failedMoves) observe(now time.Time, im *meta.Image, fit, full func(prot
 				t.arrived[a.broker] = now
 			} else if a.full && t.excused[a.moveTarget].IsZero() {
 				t.excused[a.moveTarget] = now
-			} else if fit(a.broker) && !a.inactive {
+			} else if fit(a.broker) && !a.overruled && !recovered {
 				t.failed[a.moveTarget] = now
 			}
 		}

@@ -49,3 +49,20 @@ func TestAMoveThatADrainEndsIsNoFailure(t *testing.T) {
 		require.False(t, failures.failedBefore(move.Shard, 5))
 	}
 }
+
+func TestAMoveThatARecoveryEndsIsNoFailure(t *testing.T) {
+	for _, recovered := range []bool{false, true} {
+		s := cluster(t, 4, nowhere)
+		s.topic("calls", 12, 3)
+		s.register(5, "", false)
+		failures, fit := newFailedMoves(testLimits), func(protocol.BrokerID) bool { return true }
+		withoutMove := *s.meta.Image()
+		move := s.plan()[0]
+		failures.observe(time.Now(), s.meta.Image(), fit, nil)
+		if recovered {
+			withoutMove.Timeline.Generation++
+		}
+		failures.observe(time.Now(), &withoutMove, fit, nil)
+		require.Equal(t, !recovered, failures.failedBefore(move.Shard, 5))
+	}
+}
