@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -30,8 +29,8 @@ const (
 // repeats the call within [protocol.IdempotencyWindow], only the records that are still missing are appended. The
 // others get their first receipts, with Duplicate set.
 //
-// A repeat must have the same records in the same order, although their times may differ. A partition that knows the
-// key refuses other records with [protocol.CodeInvalidRequest]. A repeat uses the partitions of the first call, even if
+// A repeat must have the same records in the same order, although their times may differ. Other records are
+// refused with [protocol.CodeInvalidRequest]. A repeat uses the partitions of the first call, even if
 // the topic has gained others. Records without a key go to a partition that follows from the idempotency key. If a
 // record is invalid, none is published.
 //
@@ -82,8 +81,9 @@ var errOtherRecords = protocol.Errorf(protocol.CodeInvalidRequest, "the idempote
 // onceRequest is a call of PublishOnce.
 //
 // All calls with one key must divide their records among the same number of partitions. The first sequence encodes that
-// number, and the partition of the first record decides it: the first claim or batch that arrives there wins. After a
-// topic has grown, the partition which that record had before decides first.
+// number and the digest of the records. The key's own partition decides it, so that other records are refused wherever
+// they would go: the first claim or batch that arrives there wins. After a topic has grown, the partition which the key had
+// before decides first.
 type onceRequest struct {
 	p       *Producer
 	key     string
@@ -141,8 +141,7 @@ func (r *onceRequest) partitionCounts() (count, before int) {
 
 // send publishes records that are divided among count partitions, unless it returns another number that was decided.
 func (r *onceRequest) send(ctx context.Context, parts map[int]*oncePartition, count int) (decided int, err error) {
-	if len(parts) == 1 { // The first batch serves as the claim.
-		only := slices.Collect(maps.Values(parts))[0]
+	if only := parts[r.home(count)]; only != nil && len(parts) == 1 { // The first batch serves as the claim.
 		only.publish(ctx)
 		if !only.conflicts {
 			return count, nil
@@ -169,18 +168,12 @@ func publishParts(ctx context.Context, parts map[int]*oncePartition) {
 	wg.Wait()
 }
 
-// claim proposes a number of partitions where the first record belongs among so many, and returns the number that
-// holds for the key.
+// home returns the key's own partition among so many. Records without a key go there too.
+func (r *onceRequest) home(among int) int { return r.p.byKey([]byte(r.key), among) }
+
+// claim proposes a number of partitions where the key belongs among so many, and returns the number that holds for it.
 func (r *onceRequest) claim(ctx context.Context, among, proposed int) (int, error) {
-	first := r.records[0]
-	if first.Partition != nil {
-		first.Partition = new(*first.Partition % protocol.Partition(among))
-	}
-	n, err := r.partitionOf(first, among)
-	if err != nil {
-		return 0, err
-	}
-	opened, err := r.newPartition(n, proposed).claim(ctx)
+	opened, err := r.newPartition(r.home(among), proposed).claim(ctx)
 	switch {
 	case err != nil:
 		return 0, err

@@ -163,7 +163,7 @@ var actions = []action{
 	{"http", 2, "http-publish" + onLog + " broker=$broker key=$key spread? count=20 size=8K|30K|30K"},
 	{"http", 3, "http-publish" + onLog + overHTTP + " receipt? repeat=1ms|4s|20s &"},
 	{"http", 3, "http-publish" + onKeys + overHTTP + " tombstone? repeat?=1ms|4s"},
-	{"http", 1, "http-reuse-key" + onLog + " broker=$broker key=$key"},
+	{"http", 1, "http-reuse-key" + onLog + " broker=$broker key=$key spread?"},
 	{"http", 3, "http-lease" + onLog + " broker=$broker max=1|10|100 times=1|4 then=ack|ack|retry|reject hold?=100ms|2s &"},
 	{"http", 3, "http-lease" + onLog + " broker=$broker max=1|5 times=30 then=ack|retry hold=100ms|300ms &"},
 	{"http", 1, "http-lease" + onLog + " broker=$broker max=10|100 times=4 then=nothing"},

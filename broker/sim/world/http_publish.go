@@ -132,7 +132,7 @@ func (c *call) httpReuseKey() error {
 	if c.answerHTTP(m, first[0]); err != nil {
 		return err
 	}
-	other, record := c.newHTTPRecord(0, c.unique())
+	other, record := c.newHTTPRecord(1, c.unique())
 	second, err := c.postRecords(key, record)
 	if err == nil && second[0].ID == first[0].ID { // The ID is not that of this message, so the answer says nothing about it.
 		c.answer(model.Unknown, other)
@@ -142,6 +142,9 @@ func (c *call) httpReuseKey() error {
 	}
 	if c.answerHTTP(other, second[0]); c.refusedHTTP() {
 		return nil
+	}
+	if err == nil && second[0].ID.Topic == first[0].ID.Topic && c.calmSince(m.From) {
+		return fmt.Errorf("%w: the idempotency key was accepted for the messages %d and %d", errWrong, m.ID, other.ID)
 	}
 	return err
 }
