@@ -20,7 +20,7 @@ const (
 const (
 	FirstID  = Prefix + "first-id"  // on a forward or a dead letter: the ID that the publisher was given
 	FailedIn = Prefix + "failed-in" // on a dead letter: the subscription in which the message has failed
-	OnlyFor  = Prefix + "only-for"  // on a resent dead letter: the only shared subscription that gets it
+	OnlyFor  = Prefix + "only-for"  // on a resent dead letter: the only subscription that gets it
 )
 
 // OnlyBrokersWrite reports whether a header is one that clients cannot publish.
@@ -40,7 +40,7 @@ func WithFirstID(headers []batch.HeaderField, at Position) (_ []batch.HeaderFiel
 	return append(slices.Clip(headers), batch.HeaderField{Key: FirstID, Value: id}), id
 }
 
-// IsFor reports whether a shared subscription gets a record, which it does unless that was resent to another one.
+// IsFor reports whether a subscription gets a record, which it does unless that was resent to another one.
 func IsFor(headers []batch.HeaderField, subscription string) bool {
 	only, limited := lastValue(headers, OnlyFor)
 	return !limited || string(only) == subscription

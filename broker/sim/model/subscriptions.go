@@ -39,6 +39,9 @@ func (t *topicChecker) checkSubscription(group string, via Protocol) {
 			seen[d.Message] = true
 			continue
 		}
+		if m.Resent && via == Native {
+			t.report("resent-to-another-queue", "%v got %v, which had failed only in %s", d.by, m, Work)
+		}
 		moved := t.wasMoved(m, group, Replayed, Unsubscribed)
 		for _, earlier := range committed[m.ID] {
 			if (earlier.Committed < d.by.From || earlier.by == d.by) && !t.allow(seek, moved) &&
@@ -74,8 +77,6 @@ func (t *topicChecker) checkProgress(r *Consumer) {
 		case r.Role != Worker:
 		case r.Group == Work:
 			from = t.settled(max(t.visible(m), r.Opened, slices.Max(t.dueTimes(m, 0))))
-		case m.Resent: // It is only for the queue in which it has failed.
-			continue
 		default:
 			from = t.settled(max(t.visible(m), r.Opened, t.due(m).To))
 		}
@@ -154,6 +155,8 @@ func (t *topicChecker) checkSeeks(r *Consumer) {
 func (t *topicChecker) mayMiss(m *Message, group string, via Protocol, by time.Duration) bool {
 	switch {
 	case m.Key == Object, m.To >= t.End, t.allow(deferredWrite, t.visible(m) >= t.End), t.allow(seek, t.wasMoved(m, group, Skipped)):
+		return true
+	case m.Resent && group != Work && via != Kafka: // It is only for the queue in which it has failed, and for readers of the log.
 		return true
 	case via == Kafka && t.allow(oldOffsets, t.mayHaveOldOffsets(group)):
 		return true

@@ -42,6 +42,7 @@ func (c *Consumer) deliver(sink Sink, d delivery) error {
 	if c.keys != nil && from < c.p.TailStart() {
 		return nil // compaction overtook the read, and the selection must check for expired tombstones
 	}
+	buf = c.withoutResent(buf, first)
 	if !c.sparse {
 		if buf, err = beginDense(buf, first, from); err != nil {
 			return protocol.Errorf(protocol.CodeCorruptLog, "the batch at offset %d of the log: %v", from, err)

@@ -239,6 +239,9 @@ func (s *selection) finish(sink Sink, d delivery) (size int, active bool) {
 
 // send delivers the last size bytes of buf, which end at s.scanned, and reports whether the activation still holds.
 func (s *selection) send(sink Sink, d delivery, buf []byte, size, records int) bool {
+	first := len(buf) - size
+	buf = s.c.withoutResent(buf, first)
+	size = len(buf) - first
 	if !s.c.advance(d, s.scanned, size) {
 		return false
 	}

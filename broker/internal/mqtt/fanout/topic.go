@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/keyscan"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -141,6 +142,9 @@ func (p *partition) read(from protocol.Offset, maxBytes uint32, filters ...wire.
 
 // deliver offers a record to the cursors in one state whose filters match it; topic.mu is held.
 func (p *partition) deliver(m *keyfilter.Matcher[*Filter], state cursorState, r *keyscan.Record) {
+	if !attr.IsFor(r.Headers, "") { // It was resent to a work queue.
+		return
+	}
 	t, n, offset, overlap := p.topic, int(p.id.Partition), r.Offset, false
 	t.stamp++
 	m.Match(&r.Record, func(f *Filter) {
