@@ -183,7 +183,7 @@ func (t *topicChecker) checkNoGap(group string, seen map[int]bool) {
 		})
 	}
 	for _, m := range accepted {
-		if !seen[m.ID] && m.Place != nil && processed(m, -1) && processed(m, 1) && !t.allow(seek, t.wasMoved(m, group, Skipped)) &&
+		if !seen[m.ID] && !m.Resent && m.Place != nil && processed(m, -1) && processed(m, 1) && !t.allow(seek, t.wasMoved(m, group, Skipped)) &&
 			!t.allow(compaction, t.during(Span{m.From, Never}, t.Name, Switched)) &&
 			!t.allow(removal, t.ever(Span{m.From, Never}, isQueue) && !t.subscribed(group, m)) {
 			t.report("input-skipped", "the processor %s continued without %v", group, m)
