@@ -80,10 +80,9 @@ func (s *site) forgetProducer(t *testing.T) {
 	require.NotContains(t, s.must(t, "trunkline producer list"), "gateway-7")
 }
 
-// operateSubscriptions does subscriptions.md, with the topic and the subscription that the README has made.
+// operateSubscriptions does subscriptions.md and work-queues.md, with the topic and the subscription that the README has made.
 func (s *site) operateSubscriptions(t *testing.T) {
-	p := s.open(t, "subscriptions")
-	require.Regexp(t, `calls +billing`, p.through(t, "subscription list"))
+	p := s.open(t, "work-queues")
 	p.through(t, "topic create texts.dead")
 	command, _, _ := strings.Cut(p.take(t, "examples/worker &").text, "&")
 	endWorker := s.begin(t, command)
@@ -96,6 +95,7 @@ func (s *site) operateSubscriptions(t *testing.T) {
 	require.Contains(t, p.through(t, "dead-letter list"), "no number")
 	p.through(t, "dead-letter resend")
 	s.await(t, "trunkline read texts.dead --stop-at-end", "without a number\nwithout a number")
+	require.Regexp(t, `texts +\S+ +delivery +done`, p.through(t, "message trace"))
 	require.Contains(t, p.through(t, "describe texts"), "WAITING")
 	require.Contains(t, p.through(t, "subscription wake"), "was not parked")
 
@@ -105,7 +105,10 @@ func (s *site) operateSubscriptions(t *testing.T) {
 	require.Contains(t, worked, "hello to +41791234567, attempt 1")
 	require.NotContains(t, worked, "later")
 	s.must(t, unshare)
+	p.end(t)
 
+	p = s.open(t, "subscriptions")
+	require.Regexp(t, `calls +billing`, p.through(t, "subscription list"))
 	p.through(t, "topic alter texts")
 	s.must(t, "echo 'de/1 unclaimed' | trunkline pub jobs --key-field 1")
 	p.through(t, "subscription delete jobs bin")

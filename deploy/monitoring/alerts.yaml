@@ -248,7 +248,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The consumers of {{ $value }} partitions of {{ $labels.job }} do not get on.
-          action: A record holds them up, see docs/subscriptions.md, Stalled subscriptions.
+          action: A record holds them up, see docs/monitoring.md, Stalled subscriptions.
       - alert: TrunklineJobsFailed
         expr: >-
           sum by (job, topic, subscription) (increase(trunkline_subscription_shared_outcomes_total{outcome=~"rejected|exhausted"}[15m])) > 0
