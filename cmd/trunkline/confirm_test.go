@@ -27,7 +27,7 @@ var harmless = map[string]string{
 	"kafka":        "cutover import",
 	"kv":           "create get keys list put update watch",
 	"local":        "address join kill pause resume start status stop up",
-	"message":      "count reschedule show",
+	"message":      "count reschedule show trace",
 	"object":       "create get list put",
 	"producer":     "delete list",
 	"session":      "describe list",

@@ -19,6 +19,9 @@ import (
 // outputsPoll is how often a cancellation checks whether the receipts of earlier ones have been published.
 const outputsPoll = 20 * time.Millisecond
 
+const notPublisher = "the client may not consume the subscription, and is not recorded as the message's publisher: " +
+	"brokers record it only for messages with a delivery time or a receipt topic"
+
 // messageRequest is a request together with the caller's rights.
 type messageRequest struct {
 	*wire.ManageMessages
@@ -278,8 +281,7 @@ func (q *queue) serveMessage(r messageRequest, s *messageResult, now int64) bool
 		s.refuse(protocol.CodeMessageNotFound, "retention has removed the message, or it never existed")
 		return true
 	case r.allow != nil && !r.allow(record):
-		s.refuse(protocol.CodeForbidden, "the client may not consume the subscription, and is not recorded as the message's publisher: "+
-			"brokers record it only for messages with a delivery time or a receipt topic")
+		s.refuse(protocol.CodeForbidden, notPublisher)
 		return true
 	}
 	if q.isPregranted(s.Offset) { // it has just been published, and the next scan would deliver it

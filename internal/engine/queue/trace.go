@@ -187,9 +187,15 @@ func (t *tracer) statuses(o protocol.Offset, live []wire.MessageStatus, historie
 	if err != nil {
 		return nil, err
 	}
-	if t.allow != nil && (record == nil || !t.allow(record)) {
-		return []wire.MessageStatus{{Offset: o, Subscription: t.Subscription, Code: protocol.CodeForbidden, Message: "the client may not " +
-			"consume the topic, and is not recorded as the message's publisher, or retention has removed the record that would show it"}}, nil
+	refuse := func(code protocol.Code, why string) ([]wire.MessageStatus, error) {
+		return []wire.MessageStatus{{Offset: o, Subscription: t.Subscription, Code: code, Message: why}}, nil
+	}
+	switch {
+	case t.allow == nil:
+	case record == nil:
+		return refuse(protocol.CodeMessageNotFound, "retention has removed the message, or it never existed: only a consumer can see an outcome without it")
+	case !t.allow(record):
+		return refuse(protocol.CodeForbidden, notPublisher)
 	}
 	byName := map[string]wire.MessageStatus{}
 	for name, cursor := range t.exclusive {
@@ -209,8 +215,7 @@ func (t *tracer) statuses(o protocol.Offset, live []wire.MessageStatus, historie
 		}
 	}
 	if len(byName) == 0 && record == nil {
-		return []wire.MessageStatus{{Offset: o, Subscription: t.Subscription, Code: protocol.CodeMessageNotFound,
-			Message: "the partition has neither the message nor an outcome of it: they were removed, or never existed"}}, nil
+		return refuse(protocol.CodeMessageNotFound, "the partition has neither the message nor an outcome of it: they were removed, or never existed")
 	}
 	if len(byName) == 0 { // It waits for a subscription that selects it.
 		byName[""] = wire.MessageStatus{State: wire.MessageReady}
