@@ -103,6 +103,30 @@ func BenchmarkScheduledBehindHistory(b *testing.B) {
 	paired(b, "KiB", 3, kibRead(history), kibRead(10*history))
 }
 
+// BenchmarkCampaign cancels CAMPAIGN scheduled messages by their header, by default a million, while other jobs flow.
+func BenchmarkCampaign(b *testing.B) {
+	q, count := newScheduledQueue(b, 8), sizeFromEnv(b, "CAMPAIGN", 1_000_000)
+	header := client.Header{Key: "campaign", Value: []byte("spring")}
+	q.fill(b, count, func(i int) client.Record {
+		return client.Record{Key: []byte(strconv.Itoa(i)), Headers: []client.Header{header}, DeliverAfter: time.Hour}
+	})
+	c, ctx, began := q.connect(b), deadline(b, 5*time.Minute), time.Now()
+	var group errgroup.Group
+	var counts client.SelectionCounts
+	var took time.Duration
+	group.Go(func() (err error) {
+		counts, err = c.CancelSelected(ctx, scheduledTopic, client.Selection{Header: header})
+		took = time.Since(began)
+		return err
+	})
+	latencies := q.deliver(b, 200, 5*time.Millisecond, 0)
+	require.NoError(b, group.Wait())
+	require.EqualValues(b, count, counts.Waiting)
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(took.Seconds(), "s")
+	b.ReportMetric(quantile(latencies, 0.5), "ms-p50-of-other-jobs")
+}
+
 // sizeFromEnv returns the positive number in an environment variable, or fallback if the variable is not set.
 func sizeFromEnv(b *testing.B, name string, fallback int) int {
 	b.Helper()
