@@ -65,6 +65,9 @@ func digestOf(records []Record) uint64 {
 	}
 	for _, r := range records {
 		add(fmt.Append(nil, len(r.Headers), r.Key == nil, r.Value == nil, r.Priority.Level(), " ", r.ReceiptTo))
+		if r.Partition != nil {
+			add(fmt.Append(nil, "partition ", *r.Partition))
+		}
 		add(r.Key)
 		add(r.Value)
 		// A JSON object does not keep the order of its headers.
@@ -156,9 +159,24 @@ func (r *onceRequest) send(ctx context.Context, parts map[int]*oncePartition, co
 }
 
 func publishParts(ctx context.Context, parts map[int]*oncePartition) {
+	// Only the broker can tell an invalid record from the repeat of one that was valid. Nothing else is sent before it has.
+	for _, part := range parts {
+		if !part.tooLate {
+			continue
+		}
+		part.publish(ctx)
+		if refusal, ok := errors.AsType[*PublishError](part.firstErr()); ok {
+			for _, other := range parts {
+				other.failAll(refusal.Err)
+			}
+		}
+	}
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxOnceStreams)
 	for _, part := range parts {
+		if len(part.batches) == 0 {
+			continue
+		}
 		slots <- struct{}{}
 		wg.Go(func() {
 			part.publish(ctx)
@@ -212,12 +230,13 @@ func (r *onceRequest) divide(ctx context.Context, count int) (map[int]*onceParti
 			return nil, err
 		}
 		n, err := r.partitionOf(record, count)
-		if err := errors.Join(err, p.checkDelay(ctx, &record), p.admit(ctx, &it, p.cfg.headroom)); err != nil {
+		if err := errors.Join(err, p.admit(ctx, &it, p.cfg.headroom)); err != nil {
 			return nil, err
 		}
 		if parts[n] == nil {
 			parts[n] = r.newPartition(n, count)
 		}
+		parts[n].tooLate = parts[n].tooLate || p.checkDelay(ctx, &record) != nil
 		if err := parts[n].add(&it, &r.results[i]); err != nil {
 			return nil, err
 		}

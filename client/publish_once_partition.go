@@ -23,6 +23,7 @@ type oncePartition struct {
 	sent      protocol.Sequence
 	unknown   bool // the first of the batches may have been appended
 	conflicts bool // the key has begun at another sequence
+	tooLate   bool // the delay of a record outlasts the retention
 
 	all      []*onceBatch
 	ackedEnd protocol.Offset // after the last acknowledged record
@@ -53,10 +54,22 @@ func (o *oncePartition) add(it *outbox.Item, result *PublishResult) error {
 // publish sets the results of the partition's records.
 func (o *oncePartition) publish(ctx context.Context) {
 	o.all = o.batches
-	err := o.run(ctx)
+	o.failAll(o.run(ctx))
+}
+
+func (o *oncePartition) failAll(cause error) {
 	for len(o.batches) > 0 {
-		o.fail(err)
+		o.fail(cause)
 	}
+}
+
+func (o *oncePartition) firstErr() error {
+	for _, b := range o.all {
+		if err := b.results[0].Err; err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // claim opens the key with its first sequence, and sends no batch.

@@ -7,6 +7,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/admission/overload"
 	"github.com/trunkline/trunkline/broker/internal/mqtt/publisher"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -180,6 +181,9 @@ func (pr *Producer) checkName() error {
 func (pr *Producer) Append(ctx context.Context, b []byte, valid func(batch.Header), done func(Ack)) error {
 	pr.write = streamWrite{pr: pr, data: [1][]byte{b}, valid: valid, done: done}
 	err := pr.p.write(ctx, payment{noWait: pr.paidUp}, &pr.write)
+	if pr.write.refused && pr.answersRepeat(ctx, b, valid, done) {
+		err = nil
+	}
 	pr.write = streamWrite{} // an idle stream must not keep its last batch in memory
 	if err != nil {
 		return err
@@ -188,12 +192,31 @@ func (pr *Producer) Append(ctx context.Context, b []byte, valid func(batch.Heade
 	return nil
 }
 
+// answersRepeat acknowledges a refused batch if its idempotency key has appended it before. The rules may have changed
+// since, and a caller who is told of a refusal would publish the records again under another key.
+func (pr *Producer) answersRepeat(ctx context.Context, b []byte, valid func(batch.Header), done func(Ack)) bool {
+	h, err := batch.Check(b, pr.MaxBatchBytes())
+	if err != nil || pr.epoch != protocol.IdempotencyEpoch || h.Producer != pr.id || h.ProducerEpoch != pr.epoch {
+		return false
+	}
+	epoch, _, _ := pr.part.Leading()
+	r, err := pr.part.Do(ctx, state.RefuseAppend(b))
+	if err != nil || r.Code != 0 {
+		return false
+	}
+	valid(h)
+	done(Ack{Offset: protocol.Offset(r.A), Epoch: epoch, Duplicate: true})
+	return true
+}
+
 // streamWrite is the [write] of one batch of a produce stream.
 type streamWrite struct {
 	pr    *Producer
 	data  [1][]byte // an array, so that it can serve as payload.batches
 	valid func(batch.Header)
 	done  func(Ack)
+
+	refused bool // its records have broken a rule
 }
 
 // authorize leaves the right to the topic to the stream's grant, because a client that loses it is revoked.
@@ -203,6 +226,7 @@ func (w *streamWrite) validate(ctx context.Context) (payload, error) {
 	pr := w.pr
 	h, data, err := pr.check(w.data[0])
 	if err != nil {
+		w.refused = true
 		return payload{}, err
 	}
 	w.data[0] = data
