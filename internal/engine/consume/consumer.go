@@ -43,6 +43,8 @@ type Consumer struct {
 	wake   chan struct{}   // capacity 1: something below changed
 	gauge  prometheus.Gauge
 	once   sync.Once // counts Close
+	// subscription is empty for a reader or a membership.
+	subscription string
 	// delivered is set once the stream has carried a record, rather than only offsets that hold none.
 	delivered atomic.Bool
 	// wantsCursors is set for a member that asked on which partitions the subscription has a cursor.

@@ -98,7 +98,7 @@ func (m *Manager) openMember(ctx context.Context, c *Consumer, o *wire.ConsumeOp
 	if !leads {
 		return wire.ConsumeOpenOK{}, errNotLeading()
 	}
-	c.lost, c.name, c.pos = lost, o.Consumer, cur.Offset
+	c.lost, c.name, c.subscription, c.pos = lost, o.Consumer, o.Subscription, cur.Offset
 	c.grace = min(time.Duration(o.GraceMillis)*time.Millisecond, m.cfg.MaxGrace)
 	tp := protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}
 	start, next := c.p.Bounds()

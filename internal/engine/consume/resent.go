@@ -10,7 +10,7 @@ import (
 // withoutResent empties the batches in buf[first:] that were resent to a work queue, as if they had been aborted. A
 // subscription has had those messages already. Readers see the log as it is.
 func (c *Consumer) withoutResent(buf []byte, first int) []byte {
-	if c.name == "" {
+	if c.subscription == "" {
 		return buf
 	}
 	out := buf[:first]
@@ -21,7 +21,7 @@ func (c *Consumer) withoutResent(buf []byte, first int) []byte {
 		}
 		b := rest[:h.Length]
 		switch {
-		case isResentToOthers(b, &h, c.name):
+		case isResentToOthers(b, &h, c.subscription):
 			out = batch.AppendEmpty(out, &h)
 		case len(out)+len(rest) == len(buf): // Nothing has been emptied yet.
 			out = buf[:len(out)+len(b)]
