@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 )
 
 func TestExclusiveSubscriptionsDoNotGetAResentMessage(t *testing.T) {
@@ -25,7 +27,7 @@ func TestExclusiveSubscriptionsDoNotGetAResentMessage(t *testing.T) {
 		require.Len(s, s.settledRecords("texts"), 3, "a reader sees the whole log")
 
 		for name, options := range map[string][]client.SubscribeOption{"billing": nil, "filtered": {client.WithKeys(client.Key("k"))}} {
-			sub, err := s.operator.Subscribe(s.Context(), "texts", name, append(options, client.StartAt(client.Earliest()))...)
+			sub, err := s.operator.Subscribe(s.Context(), "texts", name, append(options, client.StartAt(client.Earliest()), client.WithConsumerName("send"))...)
 			require.NoError(s, err)
 			for _, want := range []string{"first", "second"} {
 				ctx, cancel := context.WithTimeout(s.Context(), 5*time.Second)
@@ -51,5 +53,53 @@ func TestAnIdempotencyKeyRefusesOtherRecordsInAllPartitions(t *testing.T) {
 		}
 		require.True(s, publish(0)[0].Receipt.Duplicate)
 		require.Len(s, s.settledRecords("orders"), 1)
+	})
+}
+
+func TestARepeatGetsItsFirstIDsAlthoughTheRulesHaveChanged(t *testing.T) {
+	simulateJobs(t, 1, func(s *sharedTopic) {
+		_, err := s.native.CreateTopic(s.Context(), "orders", client.TopicSpec{Partitions: 2})
+		require.NoError(s, err)
+		records := []client.Record{{Partition: client.OnPartition(0)}, {Partition: client.OnPartition(1), DeliverAfter: time.Hour}}
+		first := s.operator.PublishOnce(s.Context(), "orders", "a", records...)
+		require.NoError(s, first.FirstErr())
+		_, err = s.native.AlterTopic(s.Context(), "orders", client.TopicChange{Retention: new(10 * time.Minute)})
+		require.NoError(s, err)
+		time.Sleep(time.Second)
+
+		again := s.operator.PublishOnce(s.Context(), "orders", "a", records...)
+		require.NoError(s, again.FirstErr())
+		require.Equal(s, first[1].Receipt.ID(), again[1].Receipt.ID())
+		for _, r := range s.operator.PublishOnce(s.Context(), "orders", "b", records...) {
+			require.ErrorContains(s, r.Err, "retention")
+		}
+		records[0].Partition = client.OnPartition(1)
+		require.ErrorContains(s, s.operator.PublishOnce(s.Context(), "orders", "a", records...).FirstErr(), "other records")
+		require.Len(s, s.settledRecords("orders"), 2)
+	})
+}
+
+func TestAResentJobFollowsItsKeyToAnAddedPartition(t *testing.T) {
+	simulateJobs(t, 1, func(s *sharedTopic) {
+		send := s.queue("texts", "send", client.JobPolicy{})
+		for n := range 8 {
+			s.submit(s.operator, client.Record{Key: fmt.Append(nil, n)})
+			require.NoError(s, send.Reject("barred", s.nextJob(send)))
+		}
+		time.Sleep(3 * time.Second)
+		_, err := s.native.AlterTopic(s.Context(), "texts", client.TopicChange{Partitions: new(4)})
+		require.NoError(s, err)
+		time.Sleep(3 * time.Second)
+		_, err = s.native.ResendDeadLetters(s.Context(), "texts.dead", func(*client.DeadLetter) (bool, error) { return true, nil })
+		require.NoError(s, err)
+		for _, m := range s.settledRecords("texts") {
+			if slices.ContainsFunc(m.Headers, func(h client.Header) bool { return h.Key == attr.OnlyFor }) {
+				require.Equal(s, s.submit(s.operator, client.Record{Key: m.Key}).Partition, m.Partition)
+			}
+		}
+		require.Len(s, s.settledRecords("texts"), 24)
+
+		_, err = s.operator.Worker(s.Context(), "route", "deliver", client.WithPolicy(client.JobPolicy{DeadLetterTopic: "texts.dead"}))
+		require.ErrorContains(s, err, "belongs to another topic")
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -161,7 +162,7 @@ func (a *Admin) ProcessDeadLetters(ctx context.Context, topic string, decide fun
 		case action == DeadLetterDiscard:
 			err = w.Ack(j)
 		case action == DeadLetterResend && d.Topic != "" && !d.Truncated && !d.Obsolete:
-			if err = w.forward(d.Topic, func(_ *Job, _ keyPartitioner, partitions int) int { return int(d.Partition) % partitions }, j); err != nil {
+			if err = w.forward(d.Topic, d.resendPartition, j); err != nil {
 				err = fmt.Errorf("send back the message at partition %d offset %d: %w", j.Partition, j.Offset, err)
 			}
 		default:
@@ -174,6 +175,15 @@ func (a *Admin) ProcessDeadLetters(ctx context.Context, topic string, decide fun
 		}
 		done++
 	}
+}
+
+// resendPartition returns the partition in which the message has failed, unless added partitions have moved its key. Order
+// and parking hold only there.
+func (d *DeadLetter) resendPartition(_ *Job, byKey keyPartitioner, t *wire.TopicInfo) int {
+	if d.Key != nil && t.Growth.UntilMillis != 0 {
+		return byKey(d.Key, len(t.Partitions))
+	}
+	return int(d.Partition) % len(t.Partitions)
 }
 
 // ResumeResends returns the number of dead letters that earlier calls to [Admin.ResendDeadLetters] resent but the

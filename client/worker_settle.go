@@ -41,16 +41,16 @@ const forwardRun = 16
 // attributes. This happens exactly once, regardless of failures. A message goes to the partition of its key, and
 // messages without a key are spread over the partitions. The topic must not be compacted, or the worker fails.
 func (w *Worker) Forward(topic string, jobs ...*Job) error {
-	return w.forward(topic, func(j *Job, byKey keyPartitioner, partitions int) int {
+	return w.forward(topic, func(j *Job, byKey keyPartitioner, t *wire.TopicInfo) int {
 		if j.Key != nil {
-			return byKey(j.Key, partitions)
+			return byKey(j.Key, len(t.Partitions))
 		}
 		// Runs of neighbouring offsets stay together, because the broker writes one batch at a time.
-		return int((uint64(j.Partition) + uint64(j.Offset)/forwardRun) % uint64(partitions))
+		return int((uint64(j.Partition) + uint64(j.Offset)/forwardRun) % uint64(len(t.Partitions)))
 	}, jobs...)
 }
 
-func (w *Worker) forward(topic string, partition func(j *Job, byKey keyPartitioner, partitions int) int, jobs ...*Job) error {
+func (w *Worker) forward(topic string, partition func(j *Job, byKey keyPartitioner, t *wire.TopicInfo) int, jobs ...*Job) error {
 	if !protocol.ValidName(topic) {
 		return fmt.Errorf("trunkline: forward: %w", invalidName("topic", topic))
 	}
@@ -64,7 +64,7 @@ func (w *Worker) forward(topic string, partition func(j *Job, byKey keyPartition
 		return fmt.Errorf("trunkline: forward: %w", err)
 	}
 	for _, j := range jobs {
-		to := fmt.Sprintf("%s/%d", topic, partition(j, byKey, len(t.Partitions)))
+		to := fmt.Sprintf("%s/%d", topic, partition(j, byKey, t))
 		if len(to) > wire.MaxVerdictText {
 			return fmt.Errorf("trunkline: forward: the topic's name is too long to forward to: %s", topic)
 		}

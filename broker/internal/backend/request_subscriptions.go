@@ -168,6 +168,10 @@ func (b *Backend) checkShared(id protocol.TopicID, subscription string, policy *
 		return protocol.Errorf(protocol.CodeInvalidRequest, "dead letters of subscription %s cannot go to %s, because the failed jobs "+
 			"of that topic come back to %s: choose another topic", subscription, policy.DeadLetterTo, t.Name)
 	}
+	if owner := b.deadLetterSource(policy.DeadLetterTo); isNew && owner != "" && owner != t.Name {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "dead letters of subscription %s cannot go to %s, because that belongs to "+
+			"another topic, has its readers and is deleted with it: choose another topic", subscription, policy.DeadLetterTo)
+	}
 	return b.cfg.CheckDestination(policy.DeadLetterTo)
 }
 
