@@ -51,7 +51,7 @@ func TestTraceFollowsForwardsDeadLettersAndResends(t *testing.T) {
 		require.NoError(s, send.Forward("route", s.nextJob(send)))
 		require.NoError(s, deliver.Reject("barred", s.nextJob(deliver)))
 		first := []string{"texts send finished forwarded 2 busy", "route deliver finished rejected 1 barred"}
-		require.Equal(s, append(first, "dead  ready  0 "), s.trace("texts", id))
+		require.Equal(s, append(first, "dead  ready  0 no subscription selects it"), s.trace("texts", id))
 
 		_, err := s.operator.Admin().ResendDeadLetters(s.Context(), "dead", func(*client.DeadLetter) (bool, error) { return true, nil })
 		require.NoError(s, err)
@@ -68,6 +68,23 @@ func TestTraceFollowsForwardsDeadLettersAndResends(t *testing.T) {
 		id.Offset++
 		_, err = s.operator.TraceMessage(s.Context(), "texts", id)
 		require.ErrorIs(s, err, client.ErrMessageNotFound)
+	})
+}
+
+func TestTraceKeepsEachRunOfAJob(t *testing.T) {
+	simulateJobs(t, 1, func(s *sharedTopic) {
+		id := s.submit(s.operator, client.Record{Key: []byte("k")})
+		s.failOnce("busy")
+		for _, to := range []client.Start{client.Latest(), client.Earliest()} {
+			_, err := s.native.SeekSubscription(s.Context(), "texts", "send", client.Seek{To: to, Force: true})
+			require.NoError(s, err)
+		}
+		require.Equal(s, []string{"texts send finished discarded 1 a seek skipped it", "texts send ready  0 "}, s.trace("texts", id))
+
+		_, err := s.operator.TraceMessage(s.Context(), "texts", id, client.InSubscription("sned"))
+		require.ErrorIs(s, err, client.ErrNotFound)
+		_, err = s.operator.TraceKey(s.Context(), "texts", "k", time.Time{}, time.Time{}, client.InSubscription("sned"))
+		require.ErrorIs(s, err, client.ErrNotFound)
 	})
 }
 
@@ -102,8 +119,10 @@ func TestOutcomesOutliveTheirRecordsAndTheirLeader(t *testing.T) {
 		}
 		require.NoError(s, w.Close(s.Context()))
 		time.Sleep(time.Minute)
-		_, err = s.operator.LookUpMessage(s.Context(), "jobs", first.ID())
-		require.ErrorIs(s, err, client.ErrMessageNotFound)
+		require.ErrorIs(s, s.operator.CancelMessage(s.Context(), "jobs", first.ID()), client.ErrMessageNotFound)
+		statuses, err := s.operator.LookUpMessage(s.Context(), "jobs", first.ID())
+		require.NoError(s, err)
+		require.Equal(s, client.OutcomeDone, statuses[0].Outcome)
 
 		for id := range protocol.BrokerID(3) {
 			cfg := s.p.brokers[id+1].cfg

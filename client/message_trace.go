@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -32,7 +33,8 @@ const OutcomeForwarded = wire.OutcomeForwarded
 type MessageTrace struct {
 	ID         MessageID
 	AppendedAt time.Time // when the brokers stored it; zero if that is not known any more
-	// Steps has the message in each subscription. The steps of a forward or a dead letter follow the one that has made it.
+	// Steps has the message in each subscription, and once more for each replay. The steps of a forward or a dead letter
+	// follow the one that has made it.
 	Steps []TraceStep
 }
 
@@ -83,7 +85,12 @@ func (c *Client) TraceKey(ctx context.Context, topic, key string, since, until t
 			copies[s.Next] = true
 		}
 	}
-	return slices.DeleteFunc(traces, func(t MessageTrace) bool { return copies[t.ID] }), err
+	traces = slices.DeleteFunc(traces, func(t MessageTrace) bool { return copies[t.ID] })
+	isElsewhere := func(t MessageTrace) bool { return errors.Is(t.Steps[0].Err, ErrNotFound) } // than in the named subscription
+	if len(traces) > 0 && xslices.Count(traces, isElsewhere) == len(traces) {
+		return nil, fmt.Errorf("trunkline: trace a key of %q: %w", topic, traces[0].Steps[0].Err)
+	}
+	return slices.DeleteFunc(traces, isElsewhere), err
 }
 
 // keySearch finds the messages with a key. The log has those that have not ended, and the outcomes those that retention

@@ -92,3 +92,20 @@ func TestTrimKeepsWhatTheLimitsAllow(t *testing.T) {
 		return false
 	}))
 }
+
+func TestATrickleKeepsEventsForOnceToTwiceTheirAge(t *testing.T) {
+	var l Log
+	var b Builder
+	limits := Limits{AgeMillis: 100, Bytes: math.MaxUint64}
+	for now := range int64(1000) {
+		b.Add("send", &Event{Kind: 1, At: now, KeyHash: 7})
+		l.Append(b.Take(), now)
+		if l.Exceeds(limits, now) {
+			l.Trim(limits, now)
+		}
+		oldest := search(t, &l, &Query{KeyHash: 7})[0].At
+		require.LessOrEqual(t, oldest, max(0, now-100))
+		require.GreaterOrEqual(t, oldest, now-202)
+	}
+	require.False(t, l.Stored())
+}

@@ -44,9 +44,16 @@ type Log struct {
 	stored     bool   // a row has been written
 	tail       []byte // the segments that are in no block yet; only appended to, so that views can share it
 	tailAt     int64  // when the last of them was added
+	older      part   // of the tail
 	blocks     sequence
 	blockBytes uint64 // of all blocks
 	groups     sequence
+}
+
+// part is the beginning of the tail. It expires by itself, so that a trickle of new events cannot keep old ones for ever.
+type part struct {
+	bytes uint64
+	at    int64 // when its last segment was added, or the first of the tail while it has no bytes
 }
 
 // sequence describes rows that are numbered in the order of their age, and whose values begin with their time.
@@ -140,6 +147,9 @@ func Valid(segments []byte) bool {
 
 // Append adds segments at a time in Unix ms.
 func (l *Log) Append(segments []byte, now int64) {
+	if len(l.tail) == 0 {
+		l.older = part{at: now}
+	}
 	l.tail, l.tailAt = append(l.tail, segments...), now
 	if len(l.tail) >= tailBytes {
 		l.Flush()
@@ -159,7 +169,7 @@ func (l *Log) Flush() {
 		l.writeBlock(rest[:size])
 		rest = rest[size:]
 	}
-	l.tail, l.tailAt = nil, 0
+	l.tail, l.tailAt, l.older = nil, 0, part{}
 }
 
 func (l *Log) writeBlock(segments []byte) {
@@ -188,7 +198,7 @@ func (l *Log) firstBlockExceeds(limits Limits, now int64) bool {
 }
 
 func (l *Log) tailExpired(limits Limits, now int64) bool {
-	return len(l.tail) > 0 && l.blocks.empty() && limits.AgeMillis > 0 && now-l.tailAt > limits.AgeMillis
+	return len(l.tail) > 0 && l.blocks.empty() && limits.AgeMillis > 0 && now-l.older.at > limits.AgeMillis
 }
 
 // Trim forgets the oldest events beyond the limits, but only as many as suit one command.
@@ -207,16 +217,21 @@ func (l *Log) Trim(limits Limits, now int64) {
 		l.delete(block, size)
 		l.blockBytes -= size
 	}
-	if l.tailExpired(limits, now) {
-		l.tail, l.tailAt = nil, 0
+	if l.tailExpired(limits, now) { // The rest becomes the next part.
+		l.tail = slices.Clone(l.tail[l.older.bytes:])
+		l.older = part{uint64(len(l.tail)), l.tailAt}
+	}
+	if len(l.tail) == 0 {
+		l.tail, l.tailAt, l.older = nil, 0, part{}
 	}
 }
 
 // AppendCheckpoint appends what the log has beside its rows:
 //
-//	u8 stored | first, next and first time of the blocks | the same of the groups | u64 size of the blocks | i64 time | tail
+//	u8 stored | first, next and first time of the blocks | the same of the groups | u64 size of the blocks |
+//	size and time of the older part | i64 time | tail
 //
-// The fields of the sequences have 64 bits.
+// The fields of the sequences and of the part have 64 bits.
 func (l *Log) AppendCheckpoint(dst []byte) []byte {
 	stored := byte(0)
 	if l.stored {
@@ -226,7 +241,10 @@ func (l *Log) AppendCheckpoint(dst []byte) []byte {
 	for _, s := range []*sequence{&l.blocks, &l.groups} {
 		dst = be.AppendUint64(be.AppendUint64(be.AppendUint64(dst, s.first), s.next), uint64(s.firstAt))
 	}
-	return append(be.AppendUint64(be.AppendUint64(dst, l.blockBytes), uint64(l.tailAt)), l.tail...)
+	for _, v := range [...]uint64{l.blockBytes, l.older.bytes, uint64(l.older.at), uint64(l.tailAt)} {
+		dst = be.AppendUint64(dst, v)
+	}
+	return append(dst, l.tail...)
 }
 
 // DecodeCheckpoint reads what [Log.AppendCheckpoint] has appended.
@@ -237,9 +255,9 @@ func (l *Log) DecodeCheckpoint(b []byte) error {
 		*s = sequence{r.uint64(), r.uint64(), int64(r.uint64())}
 		r.bad = r.bad || s.first > s.next
 	}
-	l.blockBytes, l.tailAt = r.uint64(), int64(r.uint64())
+	l.blockBytes, l.older, l.tailAt = r.uint64(), part{r.uint64(), int64(r.uint64())}, int64(r.uint64())
 	l.tail = slices.Clone(r.b)
-	if r.bad || !Valid(l.tail) {
+	if r.bad || l.older.bytes > uint64(len(l.tail)) || !Valid(l.tail) {
 		return errors.New("the history is malformed")
 	}
 	return nil

@@ -104,7 +104,7 @@ func (q *queue) deferStep() bool {
 	if q.deferredUntil == 0 {
 		return false
 	}
-	awaited := q.flush || len(q.verdicts)+len(q.callbacks) > 0
+	awaited := q.flush || len(q.verdicts)+len(q.repeats)+len(q.callbacks) > 0
 	if awaited || len(q.step.Changes) >= maxPassChanges || q.m.monotonicMillis() >= q.deferredUntil {
 		q.deferredUntil = 0
 	}

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"slices"
+
 	"github.com/trunkline/trunkline/internal/engine/history"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -35,32 +37,37 @@ func leadsTo(v wire.Verdict, end history.Kind) bool {
 	}
 }
 
-// checkRepeats answers a verdict once the history has shown whether it has ended some final messages. It reads the disk
-// outside the event loop, and after the commit, so that the history has their outcomes. A message whose outcome is not
-// kept passes, because a worker must be able to repeat a verdict.
-func (q *queue) checkRepeats(v verdict, final []protocol.Offset) {
-	check := func() {
-		histories, err := readHistories(q.p, final)
+// repeat is a verdict on some final messages, which it may have ended.
+type repeat struct {
+	verdict
+	q     *queue
+	final []protocol.Offset
+}
+
+// checkRepeats answers the repeats of one step. It reads the disk outside the event loop, and after the commit, so that the
+// history has the outcomes. A message whose outcome is not kept passes, because a worker must be able to repeat a verdict.
+func checkRepeats(all []repeat) {
+	var offsets []protocol.Offset
+	for _, r := range all {
+		offsets = append(offsets, r.final...)
+	}
+	slices.Sort(offsets)
+	q := all[0].q
+	histories, err := readHistories(q.p, slices.Compact(offsets))
+	for _, r := range all {
 		if err != nil {
-			v.complete(v.item, protocol.CodeUnavailable)
-			return
+			r.complete(r.item, protocol.CodeUnavailable)
+			continue
 		}
 		var stale staleRanges
-		for _, o := range final {
-			if h := histories[o][q.s.key.name]; h != nil && h.end.Kind != 0 && !leadsTo(v.item.Verdict, h.end.Kind) {
-				stale.add(v.item, o)
+		for _, o := range r.final {
+			if last := histories[o][q.s.key.name].latest(); last.ended() && !leadsTo(r.item.Verdict, last.end.Kind) {
+				stale.add(r.item, o)
 			}
 		}
-		q.reportStale(v, stale)
-		v.complete(v.item, 0)
+		q.reportStale(r.verdict, stale)
+		r.complete(r.item, 0)
 	}
-	q.callbacks = append(q.callbacks, func(committed bool) {
-		if committed {
-			go check() // It ends by itself, and the Manager may already be waiting for its goroutines.
-		} else {
-			v.complete(v.item, protocol.CodeUnavailable)
-		}
-	})
 }
 
 // staleRanges collects the messages on which a verdict has had no effect, in ascending order.

@@ -69,7 +69,7 @@ func (m *Manager) Messages(ctx context.Context, r *wire.ManageMessages, allow fu
 	}
 	out := mergeResults(results)
 	if r.Action == wire.ActionLookUp {
-		err = addOutcomes(queues[0].p, out.Statuses)
+		err = addOutcomes(queues[0].p, out.Statuses, allow == nil)
 	}
 	return out, err
 }

@@ -13,6 +13,7 @@ import (
 type completions struct {
 	deliveries []pendingDelivery
 	verdicts   []verdict
+	repeats    []repeat
 	callbacks  []func(ok bool)
 }
 
@@ -26,6 +27,13 @@ func (r *completions) complete(ok bool) {
 	}
 	for _, v := range r.verdicts {
 		v.complete(v.item, code)
+	}
+	if ok && len(r.repeats) > 0 {
+		go checkRepeats(r.repeats) // It ends by itself, and the Manager may already be waiting for its goroutines.
+	} else {
+		for _, v := range r.repeats {
+			v.complete(v.item, code)
+		}
 	}
 	for _, f := range r.callbacks {
 		f(ok)

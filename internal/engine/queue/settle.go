@@ -64,7 +64,7 @@ func (q *queue) settle(v verdict) {
 		return
 	}
 	if len(repeated) > 0 {
-		q.checkRepeats(v, repeated)
+		q.repeats = append(q.repeats, repeat{v, q, repeated})
 	} else {
 		q.verdicts = append(q.verdicts, v)
 	}
@@ -141,11 +141,11 @@ func (q *queue) finishWithOutputs(i *item, outcome state.Outcome, outputs state.
 	if outputs != 0 {
 		c.Text = text
 	}
-	q.addChange(c)
 	if outcome != state.Passed {
 		q.s.counters.outcomes[outcome].Add(1)
-		q.recordEnd(i, outcome, outputs, text)
+		q.recordEnd(i, outcome, outputs, text) // The change makes the state forget the attempts.
 	}
+	q.addChange(c)
 	q.endLease(i)
 	if outputs == 0 {
 		q.removeItem(i)

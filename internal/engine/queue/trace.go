@@ -8,81 +8,11 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/internal/engine/history"
-	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-// jobHistory is what the history tells of a message in one subscription. After a replay, it describes the latest run.
-type jobHistory struct {
-	end     history.Event // its Kind is 0 if the job has not ended
-	failure string        // the reason of the last attempt that has failed
-	next    attr.Position // of its dead letter or its forward
-}
-
-func (h *jobHistory) add(e history.Event) {
-	if e.Kind == history.Copied {
-		h.next = e.To
-		return
-	}
-	if h.end.Kind != 0 {
-		*h = jobHistory{}
-	}
-	if e.Kind.Ends() {
-		h.end = e
-	}
-	h.failure = cmp.Or(e.Reason, h.failure)
-}
-
-// describe adds the history to a status that has its state.
-func (h *jobHistory) describe(s *wire.MessageStatus) {
-	switch ended := h.end.Kind != 0; {
-	case s.State.Pending() && !ended:
-		s.Reason = h.failure
-	case !s.State.Pending() && ended:
-		s.Outcome, s.EndedAt, s.Attempts, s.Reason = state.Outcome(h.end.Kind).String(), uint64(h.end.At), h.end.Attempts, h.failure
-		if h.end.Kind == history.Forwarded {
-			s.Outcome = wire.OutcomeForwarded
-		}
-	}
-}
-
-// readHistories returns the histories of messages by their offsets and subscriptions.
-func readHistories(p Partition, offsets []protocol.Offset) (map[protocol.Offset]map[string]*jobHistory, error) {
-	all := map[protocol.Offset]map[string]*jobHistory{}
-	if len(offsets) == 0 {
-		return all, nil
-	}
-	return all, p.SearchHistory(&history.Query{Offsets: offsets}, func(subscription string, e history.Event) bool {
-		if all[e.Offset] == nil {
-			all[e.Offset] = map[string]*jobHistory{}
-		}
-		if all[e.Offset][subscription] == nil {
-			all[e.Offset][subscription] = &jobHistory{}
-		}
-		all[e.Offset][subscription].add(e)
-		return true
-	})
-}
-
-// addOutcomes completes the statuses of a look-up, which are in the order of their offsets.
-func addOutcomes(p Partition, statuses []wire.MessageStatus) error {
-	var offsets []protocol.Offset
-	for _, s := range statuses {
-		if s.Code == 0 && (s.Attempts > 0 || !s.State.Pending()) {
-			offsets = append(offsets, s.Offset)
-		}
-	}
-	histories, err := readHistories(p, slices.Compact(offsets))
-	for n, s := range statuses {
-		if h := histories[s.Offset][s.Subscription]; h != nil && s.Code == 0 {
-			h.describe(&statuses[n])
-		}
-	}
-	return err
-}
 
 // tracer answers one request for a trace.
 type tracer struct {
@@ -182,7 +112,7 @@ func (t *tracer) record(o protocol.Offset) (*batch.Record, int64, error) {
 }
 
 // statuses returns at least one status for a message, in the order of the subscriptions' names.
-func (t *tracer) statuses(o protocol.Offset, live []wire.MessageStatus, histories map[string]*jobHistory) ([]wire.MessageStatus, error) {
+func (t *tracer) statuses(o protocol.Offset, live []wire.MessageStatus, histories map[string]jobHistory) ([]wire.MessageStatus, error) {
 	record, appendedAt, err := t.record(o)
 	if err != nil {
 		return nil, err
@@ -197,51 +127,72 @@ func (t *tracer) statuses(o protocol.Offset, live []wire.MessageStatus, historie
 	case !t.allow(record):
 		return refuse(protocol.CodeForbidden, notPublisher)
 	}
-	byName := map[string]wire.MessageStatus{}
-	for name, cursor := range t.exclusive {
-		if record != nil && o < cursor {
-			byName[name] = wire.MessageStatus{State: wire.MessageFinished}
-		} else if record != nil {
-			byName[name] = wire.MessageStatus{State: wire.MessageReady}
+	states := t.states(o, record, live)
+	for name := range histories {
+		if _, known := states[name]; !known && t.covers(name) { // Its record or its subscription is gone.
+			states[name] = wire.MessageStatus{}
 		}
 	}
-	for _, s := range live {
-		byName[s.Subscription] = s
+	var all []wire.MessageStatus
+	for _, name := range slices.Sorted(maps.Keys(states)) {
+		all = append(all, t.runs(name, states[name], histories[name])...)
+		appendedAt = cmp.Or(histories[name].latest().end.AppendedAt, appendedAt)
 	}
-	for name, h := range histories {
-		if s, known := byName[name]; t.covers(name) && (known || h.end.Kind != 0) {
-			byName[name] = t.withHistory(s, h)
-			appendedAt = cmp.Or(h.end.AppendedAt, appendedAt)
-		}
-	}
-	if len(byName) == 0 && record == nil {
+	_, stable := t.p.Bounds()
+	switch {
+	case len(all) > 0:
+	case stable <= o && o < t.p.End():
+		all = append(all, wire.MessageStatus{State: wire.MessageReady, Reason: "it waits for an open transaction to end"})
+	case record == nil:
 		return refuse(protocol.CodeMessageNotFound, "the partition has neither the message nor an outcome of it: they were removed, or never existed")
+	case t.Subscription != "":
+		return refuse(protocol.CodeNotFound, "the topic has no subscription of that name, or the message is not for it")
+	default:
+		all = append(all, wire.MessageStatus{State: wire.MessageReady, Reason: "no subscription selects it"})
 	}
-	if len(byName) == 0 { // It waits for a subscription that selects it.
-		byName[""] = wire.MessageStatus{State: wire.MessageReady}
-	}
-	all := make([]wire.MessageStatus, 0, len(byName))
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		s := byName[name]
-		s.Offset, s.Subscription, s.AppendedAt = o, name, uint64(appendedAt)
-		all = append(all, s)
+	for n := range all {
+		all[n].Offset, all[n].AppendedAt = o, uint64(appendedAt)
 	}
 	return all, nil
 }
 
-// withHistory completes a status, whose state is unknown if its record or its subscription is gone.
-func (t *tracer) withHistory(s wire.MessageStatus, h *jobHistory) wire.MessageStatus {
-	if s.State == wire.MessageUnknown {
-		s.State = wire.MessageFinished
-		if state.Outcome(h.end.Kind) == state.Cancelled {
-			s.State = wire.MessageCancelled
+// states returns the present state of a message in each subscription that selects it. The record may be nil.
+func (t *tracer) states(o protocol.Offset, record *batch.Record, live []wire.MessageStatus) map[string]wire.MessageStatus {
+	states := map[string]wire.MessageStatus{}
+	for name, cursor := range t.exclusive {
+		switch {
+		case record == nil || !attr.IsFor(record.Headers, name):
+		case o < cursor:
+			states[name] = wire.MessageStatus{State: wire.MessageFinished}
+		default:
+			states[name] = wire.MessageStatus{State: wire.MessageReady}
 		}
 	}
-	h.describe(&s)
-	if s.Outcome != "" && h.next.Topic != 0 {
-		s.Next = &wire.MessagePosition{Topic: h.next.Topic, Partition: h.next.Partition, Offset: h.next.Offset, TopicName: t.m.cfg.TopicName(h.next.Topic)}
+	for _, s := range live {
+		states[s.Subscription] = s
 	}
-	return s
+	return states
+}
+
+// runs returns a status for each outcome of a message in a subscription, and then its present one unless that adds nothing.
+func (t *tracer) runs(subscription string, present wire.MessageStatus, h jobHistory) (all []wire.MessageStatus) {
+	for _, r := range h {
+		if !r.ended() {
+			continue
+		}
+		s := wire.MessageStatus{Subscription: subscription}
+		r.describeEnd(&s)
+		if to := r.next; to.Topic != 0 {
+			s.Next = &wire.MessagePosition{Topic: to.Topic, Partition: to.Partition, Offset: to.Offset, TopicName: t.m.cfg.TopicName(to.Topic)}
+		}
+		all = append(all, s)
+	}
+	if present.State.Pending() || len(all) == 0 && present.State != wire.MessageUnknown {
+		present.Subscription = subscription
+		h.describeWait(&present)
+		all = append(all, present)
+	}
+	return all
 }
 
 // findKey returns the offsets of the finished jobs with a key, whose records may be removed. If they are more than

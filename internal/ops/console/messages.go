@@ -32,8 +32,9 @@ type traceList struct {
 
 func traceMessages(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	topic, in, params := r.PathValue("topic"), client.InSubscription(r.FormValue("subscription")), r.URL.Query()
-	if params.Has("id") == params.Has("key") {
-		return nil, badRequestf("give either id or key")
+	hasTimes := params.Has("since") || params.Has("until")
+	if params.Has("id") == params.Has("key") || params.Has("id") && hasTimes {
+		return nil, badRequestf("give either id, or key with since and until if you know the time")
 	}
 	if params.Has("id") {
 		id, err := client.ParseMessageID(params.Get("id"))

@@ -43,7 +43,7 @@ function Steps({ trace: t }: { trace: Trace }) {
   return (
     <>
       <p><strong>{t.id}</strong>{t.appended_at && ` was published at ${when(t.appended_at)}.`}</p>
-      <Table label={`Trace of ${t.id}`} rows={t.steps} id={(s) => `${s.id} ${s.subscription}`} empty="" columns={[
+      <Table label={`Trace of ${t.id}`} rows={t.steps} id={(s) => t.steps.indexOf(s)} empty="" columns={[
         { name: "Topic", of: (s) => (s.topic ? label(s.topic) : "–") },
         { name: "ID", minor: true, of: (s) => s.id },
         { name: "Subscription", of: (s) => (s.subscription ? label(s.subscription) : "–") },
