@@ -22,6 +22,14 @@ func (w *world) useSeeds(cfg *broker.Config, n *node) {
 	cfg.Listen, cfg.RaftListen, cfg.AdminListen = at(clientPort), at(n.raftPort()), at(adminPort)
 	cfg.Seeds = w.endpointsOf(n.site, raftPort)
 	cfg.Seeds = cfg.Seeds[:min(len(cfg.Seeds), 3)]
+	for _, other := range w.nodesOf(n.site) {
+		// A broker that has moved asks for the address of a running member, even if that is not ready yet.
+		p := other.process.Load()
+		isJoining := p != nil && p.broker.Load() != nil && !locked(w, func() bool { return other.joined })
+		if n.moves.Load() > 0 && isJoining {
+			cfg.Seeds = append(cfg.Seeds, other.endpoint(raftPort))
+		}
+	}
 	if n.seeds != nil {
 		cfg.Seeds = n.seeds
 	}
