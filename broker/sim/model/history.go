@@ -27,7 +27,7 @@ type History struct {
 	Calls         []*Call
 	Subscriptions []*DeviceSubscription
 	JobCounts     []JobCount
-	Traces        []Trace
+	Traces        []Trace `json:"-"` // The fault harness, which saves its histories, has none.
 	Ownerships    []*Ownership
 	Holds         []*Hold
 	Accounts      *Accounts
