@@ -171,6 +171,15 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	partitionConfig.Subscriptions = func() []string {
 		return xslices.Map(h.cfg.Meta.Image().Subscriptions(topic), func(s meta.Subscription) string { return s.Name })
 	}
+	added := int(s.tp.Partition)
+	partitionConfig.InheritedQueues = func() (names []string) {
+		for _, s := range h.cfg.Meta.Image().Subscriptions(topic) {
+			if s.Shared && added >= s.Partitions {
+				names = append(names, s.Name)
+			}
+		}
+		return names
+	}
 	partitionConfig.Node, partitionConfig.FSM, partitionConfig.OnLeading = h.node, machine, onLeading
 	partitionConfig.Log = cmp.Or(partitionConfig.Log, h.cfg.Log)
 	p, err := partition.New(partitionConfig)

@@ -68,6 +68,9 @@ type Config struct {
 	// Subscriptions returns the names of the topic's subscriptions, including those without a cursor here. It must not
 	// block. Optional; see SetQueueRetention.
 	Subscriptions func() []string
+	// InheritedQueues returns those that are shared and older than the partition, so that they get all its records. It must
+	// not block. Optional.
+	InheritedQueues func() []string
 	// CompactBytes and CompactEntries are the sizes at which the Raft log is compacted, whichever comes first; the
 	// newest half is kept. A small retention lowers the first: see logLimit. Defaults 64 MiB and 20 000.
 	CompactBytes   uint64
@@ -134,6 +137,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Steady == nil {
 		c.Steady, c.SteadyKnown = c.Now, c.TimeKnown
+	}
+	if c.InheritedQueues == nil {
+		c.InheritedQueues = func() []string { return nil }
 	}
 	if c.Subscriptions == nil {
 		c.Subscriptions = func() []string { return nil }

@@ -1,6 +1,11 @@
 package partition
 
-import "github.com/trunkline/trunkline/protocol"
+import (
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+)
 
 // followQueues makes sure that the indexes of the replica's shared subscriptions are maintained.
 func (p *Partition) followQueues() {
@@ -12,12 +17,26 @@ func (p *Partition) followQueues() {
 	}
 }
 
+// cursorGrace is how long retention waits for a queue to reach an added partition. That needs a leader of the metadata.
+const cursorGrace = 5 * time.Minute
+
+// awaitsQueue reports whether a queue that owes receipts for the partition's records has no cursor here yet.
+func (p *Partition) awaitsQueue() bool {
+	return p.LedFor() < cursorGrace && slices.ContainsFunc(p.cfg.InheritedQueues(), func(name string) bool {
+		_, exists := p.fsm.Cursor(name)
+		return !exists
+	})
+}
+
 // releaseQueues returns how far retention may go towards an offset. Shared subscriptions need the records of their
 // unfinished messages for receipts and dead letters. Until they have sent those, every turn checks the ages again.
 //
 // They may exceed the size limit only by a margin. Beyond it, the turn waits while their messages are evicted, and
 // publishers wait for the turn (awaitMaintenance).
 func (p *Partition) releaseQueues(start, to protocol.Offset, maxAge, maxBytes uint64) (released protocol.Offset) {
+	if p.awaitsQueue() {
+		return start
+	}
 	if p.cfg.Queues == nil || !p.fsm.HasQueues() {
 		return to
 	}
