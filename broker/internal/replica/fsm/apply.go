@@ -8,7 +8,6 @@ import (
 
 	sm "github.com/lni/dragonboat/v4/statemachine"
 
-	"github.com/trunkline/trunkline/broker/internal/storage/keystore"
 	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/engine/state"
@@ -35,12 +34,11 @@ var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
 // applier applies the entries of one Update.
 type applier struct {
-	m          *Machine
+	*storeBatch
 	st         *state.State
 	log        *seglog.Log
 	scratch    *scratch
-	keys       *keystore.Batch // nil until an operation needs the key index
-	transacted bool            // an operation of a transaction was applied, so readers may have something to do
+	transacted bool // an operation of a transaction was applied, so readers may have something to do
 }
 
 // apply applies one entry and sets its result. An error is fatal, because it means that this replica cannot reach the
@@ -128,7 +126,7 @@ func (a *applier) word(v uint64) {
 // ops applies the operations of a command. disk is the command's place in the Raft log, and has no name if the command
 // cannot be linked.
 func (a *applier) ops(c *state.Command, disk storefs.Extent) (sm.Result, error) {
-	a.st.History.UseStore(historyStore{a})
+	a.st.History.UseStore(a.storeBatch)
 	a.st.BeginOps(c)
 	data, start := make([]byte, 0, c.Ops*state.ResultSize), a.st.Start
 	disk.Offset, disk.Length = disk.Offset+int64(c.HeaderSize), 0

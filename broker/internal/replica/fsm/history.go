@@ -10,43 +10,40 @@ import (
 	"github.com/trunkline/trunkline/internal/failpoint"
 )
 
-// historyStore gives the history the batch of the running Update. A partition that is not compacted gets its store with
-// the first row.
-type historyStore struct{ a *applier }
-
-func (h historyStore) begin() error {
-	if h.a.keys != nil { // It must not be committed here, which may be in the middle of an operation on the key index.
+// beginHistory prepares b.keys for a row. A partition that is not compacted gets its store with the first one.
+func (b *storeBatch) beginHistory() error {
+	if b.keys != nil { // It must not be committed here, which may be in the middle of an operation on the key index.
 		return nil
 	}
-	if err := h.a.m.createKeys(); err != nil {
+	if err := b.m.createKeys(); err != nil {
 		return err
 	}
 	failpoint.Hit("historyOnDisk")
-	return h.a.beginKeys()
+	return b.beginKeys()
 }
 
 // Get implements history.Store.
-func (h historyStore) Get(key []byte) ([]byte, error) {
-	if err := h.begin(); err != nil {
+func (b *storeBatch) Get(key []byte) ([]byte, error) {
+	if err := b.beginHistory(); err != nil {
 		return nil, err
 	}
-	return h.a.keys.Get(key)
+	return b.keys.Get(key)
 }
 
 // Set implements history.Store.
-func (h historyStore) Set(key, value []byte) error {
-	if err := h.begin(); err != nil {
+func (b *storeBatch) Set(key, value []byte) error {
+	if err := b.beginHistory(); err != nil {
 		return err
 	}
-	return h.a.keys.Set(key, value)
+	return b.keys.Set(key, value)
 }
 
 // DeleteSized implements history.Store.
-func (h historyStore) DeleteSized(key []byte, size uint64) error {
-	if err := h.begin(); err != nil {
+func (b *storeBatch) DeleteSized(key []byte, size uint64) error {
+	if err := b.beginHistory(); err != nil {
 		return err
 	}
-	return h.a.keys.DeleteSized(key, size)
+	return b.keys.DeleteSized(key, size)
 }
 
 // endHistory follows each command. It reports a failure of the store, and bounds the memory of the batch.

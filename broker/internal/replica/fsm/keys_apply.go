@@ -17,27 +17,33 @@ func (m *Machine) createKeys() error {
 	return err
 }
 
-// beginKeys prepares a.keys for an operation. A large Update is committed in parts, between its operations.
-func (a *applier) beginKeys() error {
-	if a.keys == nil {
-		a.keys = a.m.keys.Load().NewBatch()
+// storeBatch collects what one Update changes in the store. It is also the store of the history.
+type storeBatch struct {
+	m    *Machine
+	keys *keystore.Batch // nil until an operation needs the store
+}
+
+// beginKeys prepares b.keys for an operation. A large Update is committed in parts, between its operations.
+func (b *storeBatch) beginKeys() error {
+	if b.keys == nil {
+		b.keys = b.m.keys.Load().NewBatch()
 	}
-	if a.keys.Full() {
-		return a.commitKeys()
+	if b.keys.Full() {
+		return b.commitKeys()
 	}
 	return nil
 }
 
-func (a *applier) commitKeys() error {
-	if a.keys == nil {
+func (b *storeBatch) commitKeys() error {
+	if b.keys == nil {
 		return nil
 	}
-	return a.m.keys.Load().describe(a.keys.Commit())
+	return b.m.keys.Load().describe(b.keys.Commit())
 }
 
-func (a *applier) discardKeys() {
-	if a.keys != nil {
-		a.keys.Discard()
+func (b *storeBatch) discardKeys() {
+	if b.keys != nil {
+		b.keys.Discard()
 	}
 }
 

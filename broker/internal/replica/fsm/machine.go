@@ -145,7 +145,8 @@ type Machine struct {
 	synced     uint64 // applied index of the durable checkpoint
 	failed     error  // the first failure to write; final, because state and disk may differ from then on
 	closed     bool
-	chain      hash.Hash // scratch of apply
+	chain      hash.Hash  // scratch of apply
+	batch      storeBatch // of the running Update
 
 	// Copies of st for readers that must not wait for Update; published at its end.
 	applied, appliedBytes atomic.Uint64
@@ -375,7 +376,8 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	a := applier{m: m, st: &m.st, log: m.log.Load(), scratch: scratches.Get().(*scratch)}
+	m.batch = storeBatch{m: m}
+	a := applier{storeBatch: &m.batch, st: &m.st, log: m.log.Load(), scratch: scratches.Get().(*scratch)}
 	defer func() { // with one more defer statement, the compiler would no longer inline those of this function
 		a.discardKeys()
 		scratches.Put(a.scratch)
