@@ -47,6 +47,9 @@ func statuses(t *testing.T, c *client.Client, topic string, n int) (all []string
 	for o := range protocol.Offset(n) {
 		s, err := c.LookUpMessage(within(t), topic, client.MessageID{Topic: id, Offset: o})
 		require.NoError(t, err)
+		if s[0].Outcome != "" { // No export has the outcomes, and the attempts of a finished job are part of them.
+			s[0].Attempts = 0
+		}
 		all = append(all, fmt.Sprint(s[0].State, " ", s[0].Attempts, " ", s[0].DeliverAt))
 	}
 	return all
