@@ -34,6 +34,7 @@ func (t *topicChecker) checkKeyPair(early, late received, attempts []received) b
 	disturbed := !t.Calm(between) || t.hindered(late.by.Client, t.Name, between)
 	switch {
 	case t.allow(lostLease, disturbed && (!overtook || t.mayHaveMadeWay(b, attempts, early))),
+		t.allow(unseenAttempt, overtook && t.mayHaveStartedWithoutOrder(a, early)),
 		t.allow(seek, t.movedDuring(Span{min(a.From, b.From), late.From}, Work, Replayed)),
 		t.allow(seek, t.movedDuring(Span{0, late.From}, Work, Unsubscribed)): // Its successor may have another policy.
 		return false
@@ -52,6 +53,14 @@ func (t *topicChecker) checkKeyPair(early, late received, attempts []received) b
 func (t *topicChecker) ranWithoutOrder(d received) bool {
 	return slices.ContainsFunc(t.events(t.Name, Unordered), func(e *Event) bool {
 		return e.Group == Work && e.From < e.To && Span{d.by.From, d.From}.overlaps(Span{e.From, t.settled(e.To)})
+	})
+}
+
+// mayHaveStartedWithoutOrder reports whether an earlier attempt at a job may date from before its queue was ordered.
+// A job that has started stays the first of its key.
+func (t *topicChecker) mayHaveStartedWithoutOrder(m *Message, d received) bool {
+	return d.Attempt > 1 && slices.ContainsFunc(t.events(t.Name, Unordered), func(e *Event) bool {
+		return e.Group == Work && e.From < e.To && m.From <= e.To
 	})
 }
 

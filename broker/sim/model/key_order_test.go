@@ -26,6 +26,13 @@ func TestRulesOfKeyOrder(t *testing.T) {
 			s.event(Event{Kind: Unordered, Target: "acme.t", Group: choose(bad, "mail", Work)}, time.Minute)
 			s.consume(Worker, Work, b, a)
 		}},
+		{name: "reordered", topic: ordered, tell: func(s *story, bad bool) { // Only a retry can have started without order.
+			a, b := s.send(Message{}), s.send(Message{})
+			s.event(Event{Kind: Grown, Target: "acme.t", Value: 1}, 0)
+			s.event(Event{Kind: Unordered, Target: "acme.t", Group: Work}, time.Millisecond)
+			s.now += 10 * time.Minute
+			s.consume(Worker, Work, b, a).Deliveries[0].Attempt = choose(bad, 1, 2)
+		}},
 		{name: "order-refused", topic: ordered, tell: func(s *story, bad bool) {
 			s.send(Message{})
 			s.event(Event{Kind: choose(bad, LeaderLeft, Grown), Target: "acme.t", Value: 1}, 0)
