@@ -10,8 +10,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// ErrDataLost means that a named producer, or a reader with [LatestPerKey], cannot continue, because a recovery of the
-// cluster has lost records that it had written or read. Open it again.
+// ErrDataLost means that a named producer, an import, or a reader with [LatestPerKey] cannot continue, because a
+// recovery of the cluster has lost records that it had written or read. Open it again.
 var ErrDataLost = errors.New("trunkline: a recovery of the cluster has lost records")
 
 // errLockDelayed is why a partition rejects a key that is created with a session just after a recovery.

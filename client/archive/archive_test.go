@@ -225,6 +225,11 @@ func TestRetentionMeanwhile(t *testing.T) {
 	fc.Truncate("u", 2, 100)
 	_, err = Import(within(t), c, dir, ImportOptions{Topic: "u"})
 	require.ErrorContains(t, err, "retention has removed 100 of the imported records")
+
+	m.Partitions[1].Records += 5 // The topic now looks as if a recovery had taken it back.
+	err = new(sizeGuard).finish(within(t), c.Admin(), m, &ImportOptions{Topic: "u"})
+	require.ErrorIs(t, err, client.ErrDataLost)
+	require.ErrorContains(t, err, "5 of the imported records")
 }
 
 // TestLostRecordsAreTold: a log that ends below where it ended when the export began has lost records.

@@ -116,6 +116,7 @@
 //	a deletion may have been missed         ErrTombstonesExpired; the export can no longer be finished
 //	a partition has no leader               the call waits until its context is done
 //	retention removed imported records      client.ErrLimitExceeded; import into a topic with a larger retention
+//	a recovery removed imported records     client.ErrDataLost; import into a new topic
 //	there are too many cursors              ErrTooLarge; an existing backup is kept
 //	a record exceeds the target's limits    *client.PublishError with record_too_large; earlier records remain
 //

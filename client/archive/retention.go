@@ -74,10 +74,11 @@ func (g *sizeGuard) finish(ctx context.Context, a *client.Admin, m *Manifest, o 
 	if err != nil || !removesOldest(&t.Config) {
 		return err
 	}
-	var size, removed uint64
+	var size, removed, lost uint64
 	for _, p := range m.Partitions {
 		d := &t.Partitions[p.Partition]
 		removed += p.Records - min(p.Records, d.Gaps.Count(d.Start, d.Next))
+		lost += p.Records - min(p.Records, d.Gaps.Count(0, d.Next))
 		for _, s := range d.States {
 			// A topic that is in use may be above its limit for other reasons.
 			if s.Leading && (g.limit != 0 || d.Gaps.Count(0, s.Next) == p.Records) {
@@ -97,6 +98,8 @@ func (g *sizeGuard) finish(ctx context.Context, a *client.Admin, m *Manifest, o 
 	}
 	const advice = "import into a new topic that you have created with a larger retention"
 	switch limit := t.Config.RetentionBytes; {
+	case lost > 0:
+		return fmt.Errorf("%w, among them %d of the imported records: import into a new topic", client.ErrDataLost, lost)
 	case removed > 0:
 		return protocol.Errorf(protocol.CodeLimitExceeded,
 			"retention has removed %d of the imported records: %s", removed, advice)
