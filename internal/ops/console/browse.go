@@ -174,7 +174,7 @@ func (b *browser) read(ctx context.Context, cursors []*partitionCursor) error {
 		room <- struct{}{}
 		all.Go(func() {
 			defer func() { <-room }()
-			defer b.countPassed(s, s.at)
+			defer b.countPassed(s, s.at, s.placed)
 			if errs[i] = ctx.Err(); errs[i] == nil && b.backward {
 				errs[i] = b.scanBackward(ctx, s)
 			} else if errs[i] == nil {
@@ -195,10 +195,14 @@ func (b *browser) read(ctx context.Context, cursors []*partitionCursor) error {
 }
 
 // countPassed counts the offsets that a search by key has passed, because it sees only the records with that key.
-func (b *browser) countPassed(s *partitionCursor, from protocol.Offset) {
-	if b.filter.indexed() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
+// Only the brokers know the offset of a time, so a search from a time counts from its first match.
+func (b *browser) countPassed(s *partitionCursor, from protocol.Offset, placed bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !placed && len(s.found) > 0 {
+		from, placed = s.found[0], true
+	}
+	if placed && b.filter.indexed() {
 		b.out.Looked += int(s.Gaps.Count(min(from, s.at), max(from, s.at)))
 	}
 }

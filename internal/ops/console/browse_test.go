@@ -97,4 +97,5 @@ func TestASearchByKeyLeavesTheOtherRecordsWithTheBrokers(t *testing.T) {
 		require.Empty(t, page.Next, from)
 		require.Equal(t, all, page.Looked, from)
 	}
+	require.Zero(t, get[records](v, "topics/calls/records?key=%2B41&from=2999-01-01T00:00:00Z").Looked)
 }
