@@ -31,6 +31,8 @@ variable "settings" {
       segment_bytes        = optional(string)
       retain_every         = optional(string)
       forget_subscriptions = optional(string)
+      keep_outcomes        = optional(string)
+      keep_outcomes_bytes  = optional(string)
       scrub_every          = optional(string)
       scrub_rate           = optional(string)
       pause_retention      = optional(bool)
@@ -63,16 +65,17 @@ variable "settings" {
       "limits.key_cache"            = var.settings.limits.key_cache,
       "raft.compact_bytes"          = var.settings.raft.compact_bytes, "raft.snapshot_rate" = var.settings.raft.snapshot_rate,
       "topics.segment_bytes"        = var.settings.topics.segment_bytes, "topics.scrub_rate" = var.settings.topics.scrub_rate,
+      "topics.keep_outcomes_bytes"  = var.settings.topics.keep_outcomes_bytes,
       "moves.rate"                  = var.settings.moves.rate, "raft.bulk_bytes" = var.settings.raft.bulk_bytes,
     } : can(regex("^[1-9][0-9]*(B|kB|KiB|MB|MiB|GB|GiB|TB|TiB)$", coalesce(v, "1B")))])
-    error_message = "settings: a size is a whole number above 0 with its unit, for instance 64MiB: ${join(", ", [for k, v in merge(var.settings.limits, { bulk_bytes = var.settings.raft.bulk_bytes, compact_bytes = var.settings.raft.compact_bytes, snapshot_rate = var.settings.raft.snapshot_rate, segment_bytes = var.settings.topics.segment_bytes, scrub_rate = var.settings.topics.scrub_rate, rate = var.settings.moves.rate }) : "${k} = \"${v}\"" if v != null && !startswith(k, "max_conn") && !startswith(k, "max_str") && !can(regex("^[1-9][0-9]*(B|kB|KiB|MB|MiB|GB|GiB|TB|TiB)$", v))])}."
+    error_message = "settings: a size is a whole number above 0 with its unit, for instance 64MiB: ${join(", ", [for k, v in merge(var.settings.limits, { bulk_bytes = var.settings.raft.bulk_bytes, compact_bytes = var.settings.raft.compact_bytes, snapshot_rate = var.settings.raft.snapshot_rate, segment_bytes = var.settings.topics.segment_bytes, scrub_rate = var.settings.topics.scrub_rate, keep_outcomes_bytes = var.settings.topics.keep_outcomes_bytes, rate = var.settings.moves.rate }) : "${k} = \"${v}\"" if v != null && !startswith(k, "max_conn") && !startswith(k, "max_str") && !can(regex("^[1-9][0-9]*(B|kB|KiB|MB|MiB|GB|GiB|TB|TiB)$", v))])}."
   }
   validation {
     condition = alltrue([for v in [
       var.settings.raft.tick, var.settings.raft.silent_after, var.settings.topics.retain_every, var.settings.topics.scrub_every, var.settings.limits.forget_producers, var.settings.topics.forget_subscriptions,
-      var.settings.raft.compact_after, var.settings.moves.repair_after, var.settings.moves.calm_after,
+      var.settings.raft.compact_after, var.settings.moves.repair_after, var.settings.moves.calm_after, var.settings.topics.keep_outcomes,
     ] : can(regex("^[0-9]+(ms|s|m|h)$", coalesce(v, "1s")))])
-    error_message = "settings: raft.tick, raft.silent_after, raft.compact_after, limits.forget_producers, topics.forget_subscriptions, topics.retain_every, topics.scrub_every, moves.repair_after and moves.calm_after are durations: a whole number with ms, s, m or h, for instance 400ms."
+    error_message = "settings: raft.tick, raft.silent_after, raft.compact_after, limits.forget_producers, topics.forget_subscriptions, topics.keep_outcomes, topics.retain_every, topics.scrub_every, moves.repair_after and moves.calm_after are durations: a whole number with ms, s, m or h, for instance 400ms."
   }
   validation {
     condition     = contains(["debug", "info", "warn", "error"], coalesce(var.settings.log.level, "info"))
