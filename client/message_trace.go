@@ -26,7 +26,7 @@ const (
 	maxTraceDepth = 100
 )
 
-// OutcomeForwarded is the MessageStatus.Outcome of a job that goes on in another topic. No receipt has it.
+// OutcomeForwarded is the MessageStatus.Outcome of a job that was sent to another topic. No receipt has it.
 const OutcomeForwarded = wire.OutcomeForwarded
 
 // MessageTrace tells what has happened to a message.

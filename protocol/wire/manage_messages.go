@@ -115,7 +115,7 @@ type MessagePosition struct {
 	TopicName string // empty if the topic is deleted, or the client may not see it
 }
 
-// OutcomeForwarded is the [MessageStatus.Outcome] of a job that goes on in another topic. No receipt has it.
+// OutcomeForwarded is the [MessageStatus.Outcome] of a job that was sent to another topic. No receipt has it.
 const OutcomeForwarded = "forwarded"
 
 // MessageSelection names the unfinished messages that match a key pattern and have a header, of which one may be empty.

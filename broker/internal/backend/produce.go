@@ -193,7 +193,7 @@ func (pr *Producer) Append(ctx context.Context, b []byte, valid func(batch.Heade
 }
 
 // answersRepeat acknowledges a refused batch if its idempotency key has appended it before. The rules may have changed
-// since, and a caller who is told of a refusal would publish the records again under another key.
+// since, and a client that gets a refusal would publish the records again under another key.
 func (pr *Producer) answersRepeat(ctx context.Context, b []byte, valid func(batch.Header), done func(Ack)) bool {
 	h, err := batch.Check(b, pr.MaxBatchBytes())
 	if err != nil || pr.epoch != protocol.IdempotencyEpoch || h.Producer != pr.id || h.ProducerEpoch != pr.epoch {

@@ -66,7 +66,7 @@ func (b *Backend) admitOrder(
 		t := b.topic(topic)
 		old, _ := b.registry.CachedPolicy(topic, name)
 		next := change(old)
-		// With another pattern, the queue goes back for the messages that nobody has claimed.
+		// With another pattern, the queue replays the messages that no queue has selected.
 		goesBack := t.Config.QueueRetention && old.KeyPattern != "" && old.KeyPattern != next.KeyPattern
 		if !next.Ordered || old.Ordered && !goesBack {
 			return nil

@@ -13,6 +13,8 @@
 //	schedules.go      A delivery time is honoured or refused, and a cancellation holds for every subscriber.
 //	receipts.go       A receipt has the job's first ID and the time of its outcome, and a job that is done stays done.
 //	key_order.go      An ordered queue runs the jobs of a key one at a time and in order, unless a growth makes the brokers refuse it.
+//	parking.go        A topic may refuse more partitions only while it may have a parked key, or has an ordered queue.
+//	traces.go         A trace agrees with a job's receipt, and leads to its dead letter.
 //	verdicts.go       A failed attempt is counted, and a job whose end was confirmed does not run again.
 //	accounts.go       If workers account for every attempt, leases, attempts and order hold during faults too.
 //	idleness.go       No such worker is idle while a job is ready.

@@ -14,7 +14,7 @@ type Kind uint8
 
 // The kinds that are not an outcome of package state.
 const (
-	Forwarded Kind = 16 // the job has ended, and goes on in another topic
+	Forwarded Kind = 16 // the job has ended, and a worker has forwarded it to another topic
 	Failed    Kind = 17 // an attempt has failed, and another will follow
 	Copied    Kind = 18 // its dead letter or its forward has arrived at Event.To
 )

@@ -11,7 +11,7 @@ import (
 )
 
 // eventLog collects what a step does to its jobs, for the partition's history. The events are committed with the step,
-// so a trace never tells of an outcome that a new leader could undo.
+// so a trace never reports an outcome that a new leader could undo.
 type eventLog struct {
 	history.Builder
 	enabled bool

@@ -121,7 +121,7 @@ type contextCheckingPublisher struct {
 
 func (l *contextCheckingPublisher) Open(ctx context.Context, _ protocol.TopicPartition, _ protocol.ProducerID, _ protocol.ProducerEpoch) (protocol.Sequence, error) {
 	l.lost.CompareAndSwap(false, ctx == nil)
-	return 0, errors.New("nobody leads")
+	return 0, errors.New("the partition has no leader")
 }
 
 // TestPublishAfterLeadershipEnds covers a queue that closes before its publishing goroutine starts.

@@ -92,7 +92,7 @@ type unreachablePublisher struct {
 
 func (c unreachablePublisher) Publish(ctx context.Context, to protocol.TopicPartition, b []byte) (protocol.Offset, error) {
 	if c.down.Load() {
-		return 0, errors.New("nobody leads")
+		return 0, errors.New("the partition has no leader")
 	}
 	return c.fakePublisher.Publish(ctx, to, b)
 }

@@ -41,7 +41,7 @@ type State struct {
 	Keys  keyindex.Summary
 	first protocol.Offset // see First
 
-	// History has the events of jobs, and the idempotency keys that have left memory. Whoever applies commands gives it
+	// History has the events of jobs, and the idempotency keys that have left memory. The state machine gives it
 	// a store, and checks its error after each command.
 	History *history.Log
 
