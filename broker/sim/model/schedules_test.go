@@ -13,6 +13,11 @@ func TestRulesOfSchedules(t *testing.T) {
 		{name: "scheduled-beyond-retention", Settings: Settings{Retention: time.Minute}, tell: func(s *story, bad bool) {
 			s.send(Message{Due: choose(bad, time.Hour, time.Minute)})
 		}},
+		{name: "removed-before-due", tell: func(s *story, bad bool) {
+			m := s.send(Message{Due: time.Hour, WantsReceipt: true, Expires: choose(bad, 0, time.Second)})
+			s.now += time.Minute
+			s.Receipts = []Receipt{{Topic: "acme.t", Group: Work, Outcome: "expired", Place: *m.Place, Time: s.now}}
+		}},
 		{name: "early", tell: func(s *story, bad bool) { // A publisher's wrong clock does not affect a delay.
 			s.event(Event{Kind: AppClockWrong, Value: int64(time.Hour)}, time.Second)
 			s.consume(Worker, Work, s.send(Message{Due: time.Minute, Relative: bad}))

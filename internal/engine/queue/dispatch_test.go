@@ -158,6 +158,30 @@ func testOrderByKeyUnderTheNextLeader(t *testing.T) {
 	}
 }
 
+func TestAJobThatIsHeldWhenOrderBeginsStaysFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, text("x", "x1"), text("x", "x2"), text("x", "x3"))
+		before := c.worker(2, &wire.Policy{})
+		held := before.next(2)
+		require.Equal(t, []string{"x1", "x2"}, values(held))
+		before.leaving = true // It must not ask for another job.
+		before.settle(wire.VerdictReturn, wire.NoMillis, "", held[0])
+		w := c.worker(0, &wire.Policy{Ordered: true})
+		w.Close()
+		c.elect()
+		w = c.worker(10, nil)
+		w.expectNone(time.Second)
+		w.settle(wire.VerdictAck, wire.NoMillis, "", held[1])
+		for _, value := range []string{"x1", "x3"} {
+			next := w.next(1)
+			require.Equal(t, []string{value}, values(next))
+			w.expectNone(time.Second)
+			w.settle(wire.VerdictAck, wire.NoMillis, "", next...)
+		}
+	})
+}
+
 // TestUnreadableDelivery checks that a read error costs no attempt and is not retried at once.
 func TestUnreadableDelivery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
