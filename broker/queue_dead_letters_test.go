@@ -155,6 +155,22 @@ func TestAStoredQuotaLosesNoDeadLetter(t *testing.T) {
 	})
 }
 
+func TestRetentionKeepsAJobThatHasFailed(t *testing.T) {
+	simulateJobs(t, 1, func(s *sharedTopic) {
+		_, err := s.native.AlterTopic(s.Context(), "texts", client.TopicChange{Retention: new(30 * time.Second)})
+		require.NoError(s, err)
+		failed := s.submit(s.operator, client.Record{Key: []byte("failed")})
+		s.failOnce("busy")
+		s.submit(s.operator, client.Record{Key: []byte("never started")})
+		time.Sleep(3 * time.Minute)
+		require.Empty(s, s.settledRecords("texts"))
+		letters := s.settledRecords("texts.dead")
+		require.Len(s, letters, 1)
+		require.Equal(s, "failed", string(letters[0].Key))
+		require.Equal(s, "texts send finished expired 1 the topic's retention removed it", s.trace("texts", failed)[0])
+	})
+}
+
 func TestDefaultDeadLettersAreReadByTheReadersOfTheirTopic(t *testing.T) {
 	simulateSharedTopic(t, 1, meta.LevelRelease05, func(s *sharedTopic) {
 		ctx := s.Context()

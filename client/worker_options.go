@@ -75,8 +75,9 @@ type JobPolicy struct {
 	// MinDelay is the delay before the second attempt. The delay doubles with each further attempt, up to MaxDelay. The
 	// defaults are 1 second and 10 minutes. Each delay varies by up to a fifth at random, within these bounds.
 	MinDelay, MaxDelay time.Duration
-	// DeadLetterTopic receives a copy of each message that is rejected or reaches MaxAttempts. The topic must exist and
-	// must not be compacted. By default they go to TOPIC.dead, which the brokers create. [DropDeadLetters] drops them.
+	// DeadLetterTopic receives a copy of each message that is rejected, reaches MaxAttempts, or is removed by retention
+	// after a failure. The topic must exist and must not be compacted. By default they go to TOPIC.dead, which the
+	// brokers create. [DropDeadLetters] drops them.
 	DeadLetterTopic string
 	// KeyPattern limits the subscription to the messages whose keys match a pattern such as "meters/+/reading" or
 	// "alarms/#". The others are done without being delivered, and a later pattern does not bring them back. It has at

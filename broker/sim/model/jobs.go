@@ -182,7 +182,7 @@ func (t *topicChecker) checkEnding(m *Message, attempts []received) {
 			!t.allow(topicFull, (possible["rejected"] || possible["exhausted"]) && t.mayFillDefaultDeadLetters()) &&
 			(attempted || t.subscribed(Work, m) || !t.allow(removal, t.mayBeRemoved(m, t.End)) && !t.allow(seek, t.wasMoved(m, Work, Skipped)))
 	}
-	failed := slices.Contains(receipts, "rejected") || slices.Contains(receipts, "exhausted") ||
+	failed := slices.Contains(receipts, "rejected") || slices.Contains(receipts, "exhausted") || t.removedAfterFailure(m, *place, attempts) ||
 		ended && !possible["done"] && !possible["cancelled"] && !possible["expired"] && !possible["discarded"] && len(attempts) > 0
 	switch {
 	case twice || !m.WantsReceipt && len(receipts) > 0:
@@ -196,6 +196,16 @@ func (t *topicChecker) checkEnding(m *Message, attempts []received) {
 	if committed && t.deleted == 0 && !slices.ContainsFunc(t.Results, func(r Result) bool { return r.Group == Work && r.Message == m.ID }) {
 		t.report("pending-result", "the transaction that acknowledged %v has no result", m)
 	}
+}
+
+// removedAfterFailure reports whether retention has ended a job whose last attempt had certainly failed.
+func (t *topicChecker) removedAfterFailure(m *Message, at Place, attempts []received) bool {
+	if m.Expires != 0 || len(attempts) == 0 || !slices.Contains(outcomes(t.reports(t.Receipts, at)), "expired") {
+		return false
+	}
+	last := attempts[len(attempts)-1]
+	return last.Verdict == Failed && !t.allow(seek, t.wasMoved(m, Work, Replayed)) && !t.allow(topicFull, t.mayFillDefaultDeadLetters()) &&
+		!t.allow(faultDelay, !t.Undisturbed(last.by.Client, t.Name, Span{last.From, t.End}))
 }
 
 // mayFillDefaultDeadLetters reports whether a storage quota may have left too little room for the topic's failed jobs.

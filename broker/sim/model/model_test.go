@@ -359,6 +359,11 @@ func TestRulesOfJobs(t *testing.T) {
 			s.consume(Worker, Work, s.send(Message{})).Deliveries[0].Verdict = Reject
 			s.DeadLetters = choose(bad, nil, []Receipt{receipt("rejected")})
 		}},
+		{name: "pending-dead-letter", Settings: Settings{Retention: time.Millisecond}, tell: func(s *story, bad bool) {
+			s.consume(Worker, Work, s.send(Message{WantsReceipt: true})).Deliveries[0].Verdict = Failed
+			s.Receipts = []Receipt{receipt("expired")}
+			s.DeadLetters = choose(bad, nil, s.Receipts)
+		}},
 		{name: "cancelled-but-delivered", tell: func(s *story, bad bool) {
 			m := s.send(Message{})
 			s.event(Event{Kind: Cancelled, Target: "acme.t", Message: m.ID}, 0)

@@ -210,10 +210,10 @@ func (q *queue) skip(to protocol.Offset) {
 	q.addChange(state.Change{Kind: state.Skip, From: to})
 }
 
-// outputsForRemoval returns the outputs of a message that retention ends. Only a topic that the policy names gets a dead
-// letter, or an abandoned queue would move its whole topic to the default one and so defeat the retention.
+// outputsForRemoval returns the outputs of a message that retention ends. The default dead-letter topic gets only a job
+// that has failed. Otherwise an abandoned queue would fill that topic, and leave no room for the failures of the others.
 func (q *queue) outputsForRemoval(i *item) state.Outputs {
-	if protocol.NamesDeadLetterTopic(q.policy.DeadLetterTo) {
+	if i.attempts > 0 || protocol.NamesDeadLetterTopic(q.policy.DeadLetterTo) {
 		return q.outputsFor(i, state.Exhausted)
 	}
 	return q.outputsFor(i, state.Expired)
