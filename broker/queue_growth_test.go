@@ -26,6 +26,7 @@ func TestAnOrderedQueueGetsNoMessagesFromBeforeAGrowth(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		const refusal = "cannot keep the order"
 		q := newGrowingQueue(t)
+		q.ctx = t.Context()
 		admin, ordered := q.c.Admin(), client.JobPolicy{Ordered: true}
 		start := func(name string, at client.Start) error {
 			w, err := q.c.Worker(q.ctx, "jobs", name, client.StartAt(at), client.WithPolicy(ordered))
@@ -37,6 +38,9 @@ func TestAnOrderedQueueGetsNoMessagesFromBeforeAGrowth(t *testing.T) {
 		q.work("work", nil)
 		q.publishKeys("old")
 		require.NoError(t, q.grow())
+		time.Sleep(4 * time.Minute)
+		require.ErrorContains(t, start("new", client.Latest()), "Kafka producers may use the former ones")
+		time.Sleep(time.Minute + time.Second)
 
 		require.ErrorContains(t, start("new", client.Earliest()), refusal)
 		_, err := admin.SubscriptionPolicy(q.ctx, "jobs", "new")
@@ -55,6 +59,20 @@ func TestAnOrderedQueueGetsNoMessagesFromBeforeAGrowth(t *testing.T) {
 		q.publishKeys("new")
 		require.NoError(t, start("work", client.Earliest()), "a queue that is ordered stays so")
 		_, err = admin.SeekSubscription(q.ctx, "jobs", "work", client.Seek{To: client.AtTime(time.Now().Add(time.Second)), Force: true})
+		require.NoError(t, err)
+	})
+}
+
+func TestWithoutKafkaAnEmptyQueueIsOrderedRightAfterAGrowth(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := newClusterWith(t, 1, func(cfg Config) Config { return cfg }).sdk(ctx)
+		defer c.Close(ctx)
+		_, err := c.Admin().CreateTopic(ctx, "jobs", client.TopicSpec{Partitions: 1})
+		require.NoError(t, err)
+		_, err = c.Admin().AlterTopic(ctx, "jobs", client.TopicChange{Partitions: new(4)})
+		require.NoError(t, err)
+		_, err = c.Worker(ctx, "jobs", "work", client.WithPolicy(client.JobPolicy{Ordered: true}))
 		require.NoError(t, err)
 	})
 }

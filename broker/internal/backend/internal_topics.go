@@ -75,11 +75,15 @@ func (b *Backend) checkSystemTopicChange(r *wire.AlterTopic) error {
 // reservesName reports whether no ordinary topic may be created with the name of an internal one. A cluster without a
 // Kafka listener allows that, as earlier releases did, and one that has such a topic answers as for any other.
 func (b *Backend) reservesName(name string) bool {
-	m := b.cfg.Meta.Metadata()
-	if t := FindTopic(m.Topics, name); t != nil {
+	if t := FindTopic(b.cfg.Meta.Metadata().Topics, name); t != nil {
 		return access.IsInternalTopic(t)
 	}
-	return slices.ContainsFunc(m.Brokers, func(broker wire.BrokerInfo) bool {
+	return b.servesKafka()
+}
+
+// servesKafka reports whether any broker of the cluster has a Kafka listener.
+func (b *Backend) servesKafka() bool {
+	return slices.ContainsFunc(b.cfg.Meta.Metadata().Brokers, func(broker wire.BrokerInfo) bool {
 		return broker.Kafka != "" || broker.Listeners.Serves(wire.ListenerKafka)
 	})
 }

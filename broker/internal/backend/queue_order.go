@@ -17,7 +17,8 @@ import (
 )
 
 // A queue keeps the order of a key within a partition, and added partitions move keys. A topic with an ordered queue
-// therefore cannot grow, and a queue cannot become ordered while it has messages from before a growth.
+// therefore cannot grow, and a queue cannot become ordered while it has, or may still get, messages in the former
+// partitions of their keys.
 
 const (
 	// keyMoveTime is how long after a growth a publisher may still use the old partitions. It is the default of Kafka's
@@ -87,7 +88,11 @@ func (b *Backend) checkBacklog(ctx context.Context, t *wire.TopicInfo, name stri
 	if until == 0 {
 		return nil
 	}
-	if age := b.cfg.Steady().Sub(time.UnixMilli(t.Growth.AnnouncedAt())); age < growthSettleTime {
+	age := b.cfg.Steady().Sub(time.UnixMilli(t.Growth.AnnouncedAt()))
+	if age < keyMoveTime && b.servesKafka() { // Nothing tells a Kafka producer of the growth.
+		return topicrules.CannotOrderYet(t.Name, name, until)
+	}
+	if age < growthSettleTime {
 		wait.For(ctx, growthSettleTime-max(0, age))
 	}
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)

@@ -18,6 +18,7 @@ type History struct {
 	Brokers       int // the most that the cluster has had
 	MaxRecord     int
 	AccessControl bool
+	Kafka         bool          // the brokers have that listener
 	Lease         time.Duration // how long a site may serve without the store; 0 without limit
 
 	Topics        []*Topic

@@ -2,9 +2,13 @@ package model
 
 import (
 	"slices"
+	"time"
 
 	"github.com/trunkline/trunkline/internal/xslices"
 )
+
+// kafkaMetadataAge is the default of metadata.max.age.ms.
+const kafkaMetadataAge = 5 * time.Minute
 
 // checkKeyOrder checks that a job starts only when the earlier jobs of its key, unless they are scheduled, have ended.
 func (t *topicChecker) checkKeyOrder(all []received) {
@@ -64,12 +68,14 @@ func (t *topicChecker) mayHaveStartedWithoutOrder(m *Message, d received) bool {
 	})
 }
 
-// checkOrderRefusals checks that the brokers refuse an order only if the topic has grown and has messages.
+// checkOrderRefusals checks that the brokers refuse an order only if the topic has grown, and has messages or may
+// have Kafka producers that do not know of the growth yet.
 func (t *topicChecker) checkOrderRefusals() {
 	for _, e := range t.events(t.Name, Unordered) {
 		grown := slices.ContainsFunc(t.events(t.Name, Grown), func(g *Event) bool { return g.From <= e.From })
 		used := slices.ContainsFunc(t.messages, func(m *Message) bool { return m.From <= e.From })
-		if !grown || !used {
+		recent := t.during(Span{e.From - kafkaMetadataAge, e.From}, t.Name, Grown)
+		if !grown || !used && !t.allow(newPartition, t.Kafka && recent) {
 			t.report("order-refused", "%s of %s could not be ordered at %v, although no key had moved", e.Group, t.Name, e.From)
 		}
 	}

@@ -38,6 +38,12 @@ func TestRulesOfKeyOrder(t *testing.T) {
 			s.event(Event{Kind: choose(bad, LeaderLeft, Grown), Target: "acme.t", Value: 1}, 0)
 			s.event(Event{Kind: Unordered, Target: "acme.t", Group: Work}, 0)
 		}},
+		{name: "order-refused", topic: ordered, tell: func(s *story, bad bool) {
+			s.Kafka = true
+			s.event(Event{Kind: Grown, Target: "acme.t", Value: 1}, 0)
+			s.now += choose(bad, 10*time.Minute, time.Minute)
+			s.event(Event{Kind: Unordered, Target: "acme.t", Group: Work}, 0)
+		}},
 		{name: "key-overlap", topic: ordered, tell: func(s *story, bad bool) {
 			r := s.consume(Worker, Work, s.send(Message{}), s.send(Message{}))
 			r.Deliveries[0].To = choose(bad, r.To, r.Deliveries[0].To)

@@ -91,7 +91,7 @@ func (w *world) setUp() error {
 	}
 	w.tls = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost"}
 	w.tls.RootCAs.AppendCertsFromPEM(ca)
-	w.history.AccessControl = w.config.Has("access")
+	w.history.AccessControl, w.history.Kafka = w.config.Has("access"), w.config.Has("kafka")
 	w.startSites()
 	ctx, cancel := context.WithTimeout(w.ctx, time.Minute)
 	defer cancel()

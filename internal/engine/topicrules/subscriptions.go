@@ -59,6 +59,14 @@ func CannotOrder(topic, subscription string, before int64) error {
 		"turn it on when none of them is unfinished", subscription, time.UnixMilli(before).UTC().Format(time.RFC3339), topic)
 }
 
+// CannotOrderYet refuses to order a queue before a time in Unix ms, until which Kafka producers may not know of added
+// partitions.
+func CannotOrderYet(topic, subscription string, before int64) error {
+	return protocol.Errorf(protocol.CodeInvalidConfig, "queue %s cannot keep the order of messages before %s, because topic %s "+
+		"got more partitions, and Kafka producers may use the former ones until then. Try again after that time",
+		subscription, time.UnixMilli(before).UTC().Format(time.RFC3339), topic)
+}
+
 // FilterOf returns the key filter that a subscription stores for a consumer's selection, which may be nil.
 func FilterOf(keys *wire.KeySelection) string {
 	if keys == nil || keyfilter.Validate(keys.Filters...) != nil { // the stream is refused for invalid ones anyway
