@@ -71,6 +71,15 @@ func TestTraceFollowsForwardsDeadLettersAndResends(t *testing.T) {
 	})
 }
 
+func TestTraceClaimsNoOutcomeForAMessageFromBeforeItsQueue(t *testing.T) {
+	simulateJobs(t, 1, func(s *sharedTopic) {
+		id := s.submit(s.operator, client.Record{})
+		_, err := s.operator.Worker(s.Context(), "texts", "send", client.StartAt(client.Latest()))
+		require.NoError(s, err)
+		require.Equal(s, []string{"texts send finished  0 the queue began after it, or no longer has its outcome"}, s.trace("texts", id))
+	})
+}
+
 func TestTraceKeepsEachRunOfAJob(t *testing.T) {
 	simulateJobs(t, 1, func(s *sharedTopic) {
 		id := s.submit(s.operator, client.Record{Key: []byte("k")})

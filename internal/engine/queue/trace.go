@@ -169,6 +169,9 @@ func (t *tracer) states(o protocol.Offset, record *batch.Record, live []wire.Mes
 		}
 	}
 	for _, s := range live {
+		if s.State == wire.MessageFinished { // It is shown only if the history has no outcome.
+			s.Reason = "the queue began after it, or no longer has its outcome"
+		}
 		states[s.Subscription] = s
 	}
 	return states
