@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/archive"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
@@ -26,18 +27,30 @@ func TestExclusiveSubscriptionsDoNotGetAResentMessage(t *testing.T) {
 		s.submit(s.operator, client.Record{Key: []byte("k"), Value: []byte("second")})
 		require.Len(s, s.settledRecords("texts"), 3, "a reader sees the whole log")
 
-		for name, options := range map[string][]client.SubscribeOption{"billing": nil, "filtered": {client.WithKeys(client.Key("k"))}} {
-			sub, err := s.operator.Subscribe(s.Context(), "texts", name, append(options, client.StartAt(client.Earliest()), client.WithConsumerName("send"))...)
-			require.NoError(s, err)
-			for _, want := range []string{"first", "second"} {
-				ctx, cancel := context.WithTimeout(s.Context(), 5*time.Second)
-				m, err := sub.Receive(ctx)
-				cancel()
-				require.NoError(s, err)
-				require.Equal(s, want, string(m.Value), name)
-			}
+		dir := t.TempDir()
+		_, err = archive.Export(s.Context(), s.operator, "texts", dir, archive.ExportOptions{})
+		require.NoError(s, err)
+		_, err = archive.Import(s.Context(), s.operator, dir, archive.ImportOptions{Topic: "copy", Compression: client.Zstd})
+		require.NoError(s, err)
+		for _, topic := range []string{"texts", "copy"} {
+			require.Equal(s, []string{"first", "second"}, s.firstValues(topic, "billing", 2), topic)
+			require.Equal(s, []string{"first", "second"}, s.firstValues(topic, "filtered", 2, client.WithKeys(client.Key("k"))), topic)
 		}
 	})
+}
+
+// firstValues returns what a new exclusive subscription gets first.
+func (s *sharedTopic) firstValues(topic, name string, n int, options ...client.SubscribeOption) (values []string) {
+	ctx, cancel := context.WithTimeout(s.Context(), 5*time.Second)
+	defer cancel()
+	sub, err := s.operator.Subscribe(s.Context(), topic, name, append(options, client.StartAt(client.Earliest()), client.WithConsumerName("send"))...)
+	require.NoError(s, err)
+	for range n {
+		m, err := sub.Receive(ctx)
+		require.NoError(s, err)
+		values = append(values, string(m.Value))
+	}
+	return values
 }
 
 func TestAnIdempotencyKeyRefusesOtherRecordsInAllPartitions(t *testing.T) {

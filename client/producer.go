@@ -420,7 +420,10 @@ func (p *Producer) admit(ctx context.Context, it *outbox.Item, headroom int) err
 	switch {
 	case p.compacted:
 		return admitKeyed(it, p.longKeys)
-	case p.cfg.imports || len(it.Record.Headers) == 0:
+	case p.cfg.imports: // Brokers hide only whole batches from exclusive subscriptions.
+		it.Alone = attr.IsResent(it.Record.Headers)
+		return nil
+	case len(it.Record.Headers) == 0:
 		return nil
 	}
 	// The broker checks the same, but would refuse the other records of the batch too.

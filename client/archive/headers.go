@@ -21,7 +21,7 @@ func checkHeaders(ctx context.Context, a *client.Admin, m *Manifest, dir string,
 	if err != nil || !inspected {
 		return err
 	}
-	check := headerCheck{admin: a, seen: map[[2]string]bool{}}
+	check := headerCheck{admin: a, topic: o.Topic, seen: map[[2]string]bool{}}
 	for i := range m.Partitions {
 		if err := m.eachBatch(dir, &m.Partitions[i], 0, func(b []byte, _ uint64) error { return check.batch(ctx, b) }); err != nil {
 			return err
@@ -30,8 +30,8 @@ func checkHeaders(ctx context.Context, a *client.Admin, m *Manifest, dir string,
 	if len(check.missing) == 0 {
 		return nil
 	}
-	problem := "brokers rename headers to trunkline-refused-*, which disables the resends, replies or receipts that need them, " +
-		"because the importer lacks these rights: " + strings.Join(check.missing, "; ")
+	problem := "brokers remove headers or rename them to trunkline-refused-*, which disables the resends, replies or receipts that " +
+		"need them, because the importer lacks these rights: " + strings.Join(check.missing, "; ")
 	if !o.AllowRenamedHeaders {
 		return protocol.Errorf(protocol.CodeForbidden,
 			"nothing was written: %s. Get the rights, import as an administrator, or pass --allow-renamed-headers", problem)
@@ -49,6 +49,7 @@ func headersInspected(ctx context.Context, a *client.Admin) (bool, error) {
 // headerCheck collects the rights that the importer lacks for the headers of an export.
 type headerCheck struct {
 	admin   *client.Admin
+	topic   string             // of the import
 	seen    map[[2]string]bool // header and topic
 	missing []string
 }
@@ -72,11 +73,13 @@ func (c *headerCheck) batch(ctx context.Context, b []byte) error {
 }
 
 func (c *headerCheck) header(ctx context.Context, h batch.HeaderField) error {
-	roles := attr.RolesFor(h.Key)
+	roles, topic := attr.RolesFor(h.Key), string(h.Value)
+	if attr.OnlyBrokersWrite(h) {
+		roles, topic = []protocol.Role{protocol.RoleManage}, c.topic
+	}
 	if len(roles) == 0 {
 		return nil
 	}
-	topic := string(h.Value)
 	// A header that names no topic has no effect to lose.
 	if c.seen[[2]string{h.Key, topic}] || !protocol.ValidName(topic) {
 		return nil

@@ -19,6 +19,7 @@ func TestImportRefusesHeadersThatWouldBeRenamed(t *testing.T) {
 	ctx, c, dir := within(t), connect(t, fc), filepath.Join(t.TempDir(), "x")
 	_, err := c.Publish(ctx, "dead", client.Record{Headers: []client.Header{
 		{Key: attr.OriginTopic, Value: []byte("jobs")}, {Key: attr.OriginReceiptTo, Value: []byte("done")},
+		{Key: attr.FailedIn, Value: []byte("work")},
 	}})
 	require.NoError(t, err)
 	_, err = Export(ctx, c, "dead", dir, ExportOptions{})
@@ -29,6 +30,8 @@ func TestImportRefusesHeadersThatWouldBeRenamed(t *testing.T) {
 	_, err = Import(ctx, c, dir, ImportOptions{Topic: "copy2"})
 	require.ErrorIs(t, err, client.ErrForbidden)
 	require.ErrorContains(t, err, missing+". ")
+	_, err = Import(ctx, c, dir, ImportOptions{Topic: "done"})
+	require.ErrorContains(t, err, "manage on done for trunkline-failed-in")
 	var warnings strings.Builder
 	r, err := Import(ctx, c, dir, ImportOptions{Topic: "copy2", AllowRenamedHeaders: true, Warnings: &warnings})
 	require.NoError(t, err)

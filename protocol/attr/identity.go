@@ -46,6 +46,12 @@ func IsFor(headers []batch.HeaderField, subscription string) bool {
 	return !limited || string(only) == subscription
 }
 
+// IsResent reports whether a record is for one subscription only.
+func IsResent(headers []batch.HeaderField) bool {
+	_, limited := lastValue(headers, OnlyFor)
+	return limited
+}
+
 // OfPublisher returns the headers that a receipt repeats. Those are the ones on which no broker or service acts.
 func OfPublisher(headers []batch.HeaderField) []batch.HeaderField {
 	return slices.DeleteFunc(slices.Clone(headers), func(h batch.HeaderField) bool {

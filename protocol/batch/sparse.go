@@ -20,6 +20,7 @@ type SparseWriter struct {
 	open   bool
 	start  int             // of the open batch in buf
 	header Header          // of the open batch
+	source protocol.Offset // the base of the original batch of its first record
 	next   protocol.Offset // after the last record, or where the range begins
 }
 
@@ -50,6 +51,7 @@ func (w *SparseWriter) Add(source *Header, offset protocol.Offset, r *Record) er
 			w.skipTo(offset)
 		}
 		w.begin(*source)
+		w.source = source.BaseOffset
 		w.header.FirstTimestamp, w.header.MaxTimestamp = r.Timestamp, r.Timestamp
 	}
 	w.enc.SetOutput(w.buf)
@@ -74,6 +76,9 @@ func (w *SparseWriter) Finish(next protocol.Offset) []byte {
 
 // continues reports whether the open batch can take a record.
 func (w *SparseWriter) continues(source *Header, offset protocol.Offset, size int) bool {
+	if source.Producer.Imports() && source.BaseOffset != w.source { // A resent record must stay alone in its batch.
+		return false
+	}
 	h := &w.header
 	return h.Epoch == source.Epoch && h.AppendTime == source.AppendTime && h.Producer == source.Producer &&
 		h.ProducerEpoch == source.ProducerEpoch && h.BaseSequence == sequenceAt(source, h.BaseOffset) &&

@@ -34,10 +34,10 @@ func (c *Consumer) withoutResent(buf []byte, first int) []byte {
 }
 
 // isResentToOthers reports whether all records of a batch are for another subscription. It decodes few batches, because
-// only a queue's own producer resends, and that compresses only a single record that is too large.
+// a queue's own producer compresses only a single record that is too large, and an import sends a resent record alone.
 func isResentToOthers(b []byte, h *batch.Header, subscription string) bool {
 	switch {
-	case !h.Producer.Internal() || h.Kafka:
+	case h.Kafka, !h.Producer.Internal() && !h.Producer.Imports():
 		return false
 	case h.Compression == batch.None && !bytes.Contains(b, []byte(attr.OnlyFor)):
 		return false

@@ -142,7 +142,7 @@ func (p *partition) read(from protocol.Offset, maxBytes uint32, filters ...wire.
 
 // deliver offers a record to the cursors in one state whose filters match it; topic.mu is held.
 func (p *partition) deliver(m *keyfilter.Matcher[*Filter], state cursorState, r *keyscan.Record) {
-	if !attr.IsFor(r.Headers, "") { // It was resent to a work queue.
+	if attr.IsResent(r.Headers) {
 		return
 	}
 	t, n, offset, overlap := p.topic, int(p.id.Partition), r.Offset, false
