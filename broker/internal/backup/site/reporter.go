@@ -137,8 +137,10 @@ func (r *reporter) readBrokers(ctx context.Context) error {
 		}
 		r.heard[id] = h
 	}
+	whole := r.isWhole(site, ids)
 	r.locked(func() {
-		if r.brokers = ids; r.status.Seq == 0 { // A promotion during the first restore must know the whole site.
+		r.brokers, r.whole = ids, r.whole || whole
+		if r.status.Seq == 0 { // A promotion during the first restore must know the whole site.
 			r.status.Brokers = ids
 		}
 	})
@@ -149,6 +151,18 @@ func (r *reporter) readBrokers(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// isWhole reports whether a list has all brokers of the site. The configuration may still name decommissioned ones, so
+// an empty data directory also relies on the brokers that follow the archive already.
+func (r *reporter) isWhole(site promotion.Site, ids []protocol.BrokerID) bool {
+	if len(ids) >= r.cfg.Size || len(r.cfg.Dir.Identity().Site.Brokers) > 0 {
+		return true
+	}
+	unlisted := func(id protocol.BrokerID) bool { return !slices.Contains(ids, id) }
+	return slices.ContainsFunc(site.Reports, func(other promotion.Report) bool {
+		return other.Serves == "" && other.Seq > 0 && !slices.ContainsFunc(other.Brokers, unlisted)
+	})
 }
 
 func (r *reporter) forget(ctx context.Context, gone protocol.BrokerID) error {

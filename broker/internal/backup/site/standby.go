@@ -65,6 +65,7 @@ type Standby struct {
 	status  Status
 	current time.Time           // when the archive last had nothing that this broker lacks
 	brokers []protocol.BrokerID // of the site; nil until its reports have been read
+	whole   bool                // no further broker is expected
 	request promotion.Request   // zero unless it concerns this site
 }
 
@@ -157,12 +158,13 @@ func (s *Standby) step(ctx context.Context) (promoted bool, _ error) {
 		return s.prepare(ctx)
 	}
 	var brokers []protocol.BrokerID
+	var whole bool
 	var request promotion.Request
-	s.locked(func() { brokers, request = s.brokers, s.request })
+	s.locked(func() { brokers, whole, request = s.brokers, s.whole, s.request })
 	if brokers == nil {
 		return false, nil
 	}
-	if len(brokers) < s.cfg.Size && len(s.cfg.Dir.Identity().Site.Brokers) == 0 { // It would restore more than its share.
+	if !whole { // It would restore more than its share.
 		return false, fmt.Errorf("only %d of the %d seeds of site %s have started", len(brokers), s.cfg.Size, s.cfg.Site)
 	}
 	if err := s.advance(ctx, s.head.Cut.Seq, brokers); err != nil {
