@@ -180,7 +180,13 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 		}
 		return names
 	}
-	partitionConfig.Node, partitionConfig.FSM, partitionConfig.OnLeading = h.node, machine, onLeading
+	partitionConfig.Node, partitionConfig.FSM = h.node, machine
+	partitionConfig.OnLeading = func(epoch protocol.Epoch) {
+		onLeading(epoch)
+		if h.cfg.Leaders.Outranked(s.tp, h.cfg.Self, epoch) {
+			r.p.EndEpoch(epoch)
+		}
+	}
 	partitionConfig.Log = cmp.Or(partitionConfig.Log, h.cfg.Log)
 	p, err := partition.New(partitionConfig)
 	if err != nil {

@@ -109,6 +109,13 @@ func (l *Leaders) Leader(tp protocol.TopicPartition) (protocol.BrokerID, protoco
 	return w.Leader, w.Epoch
 }
 
+// Outranked reports whether the table prefers another entry to that of a leader. That lasts if the entry is from a copy
+// of the partition that `cluster keep` has discarded, and clients then do not find the leader until it has a higher epoch.
+func (l *Leaders) Outranked(tp protocol.TopicPartition, leader protocol.BrokerID, epoch protocol.Epoch) bool {
+	known, _ := l.Get(tp)
+	return known.Epoch > epoch || known.Epoch == epoch && known.Leader != leader
+}
+
 // Retain drops the partitions of topics that img says were deleted and refuses them from now on. An image older than
 // the one already seen is ignored.
 func (l *Leaders) Retain(img *Image) {
