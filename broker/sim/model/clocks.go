@@ -91,7 +91,7 @@ func (h *History) aroundPublished(m *Message, at time.Duration) Span {
 	switch {
 	case at == 0:
 	case !m.Relative && h.wrongDuring(m.Span, AppClockWrong), h.leftTimeServer(m.Span),
-		m.Unstamped && h.wrongDuring(m.Span, ClockWrong):
+		h.wrongDuring(m.Span, ClockWrong) && (m.Unstamped || !m.Relative && h.lostSteadyTime(m.To)):
 		doubt = h.stampError(m.To)
 	case h.wrongDuring(m.Span, ClockWrong):
 		doubt = 2 * (2*h.Skew + clockSlack + min(m.To, h.End) - m.From)
@@ -111,6 +111,12 @@ func (h *History) aroundRescheduled(e *Event) Span {
 // leftTimeServer reports whether a further step may have set the brokers apart from clients that follow a wrong time server.
 func (h *History) leftTimeServer(s Span) bool {
 	return h.steps(s, TimeServerWrong) > 0 && h.steps(s, ClockWrong) > h.steps(s, TimeServerWrong)
+}
+
+// lostSteadyTime reports whether a cold start may have set the steady clock to a wrong wall clock by a time. A right
+// timestamp then agrees with neither of the brokers' clocks while the wall clocks are wrong again.
+func (h *History) lostSteadyTime(by time.Duration) bool {
+	return h.coldStartError(Span{0, by}) > 2*h.Skew
 }
 
 // wrongDuring reports whether a clock may have been wrong in a span, as far as the brokers knew.

@@ -79,7 +79,7 @@ func (t *topicChecker) checkStart(m *Message, d received) {
 	switch {
 	case d.From < due-rounding && !t.allow(lostLease, !leased && due != t.due(m).From):
 		t.report("early", "%v got %v at %v, but it is due at %v", d.by, m, d.From, due)
-	case m.Expires > 0 && d.From > t.expires(m).To+propagation && !t.allow(lostLease, !current):
+	case m.Expires > 0 && d.From > t.expires(m).To+propagation && !t.allow(lostLease, !current) && !t.allow(wrongClock, t.mayLookValid(m, d)):
 		t.report("expired-but-delivered", "%v got %v at %v, but it expired at %v", d.by, m, d.From, m.Expires)
 	case d.by.Group != Work:
 	case t.MaxAttempts > 0 && d.Attempt > t.MaxAttempts && !t.allow(seek, t.movedDuring(Span{0, d.From}, Work, Unsubscribed)):
@@ -88,6 +88,13 @@ func (t *topicChecker) checkStart(m *Message, d received) {
 		!t.allow(lostLease, !leased) && !t.allow(seek, t.movedDuring(Span{m.From, d.From}, Work, Unsubscribed)):
 		t.report("cancelled-but-delivered", "%v got %v at %v", d.by, m, d.From)
 	}
+}
+
+// mayLookValid reports whether a cold start may have set the time back to before a job's expiry, while no queue had the
+// job in order to end it.
+func (t *topicChecker) mayLookValid(m *Message, d received) bool {
+	expiry := t.expires(m)
+	return d.From-expiry.To <= t.coldStartError(Span{expiry.From, d.From}) && !t.subscribed(d.by.Group, m)
 }
 
 // checkAttempts checks that a job runs again only after it has failed, unless its worker has lost the lease.

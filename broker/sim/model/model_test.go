@@ -459,6 +459,23 @@ func TestRulesOfKeys(t *testing.T) {
 			}
 			s.consume(Getter, "", nil)
 		}},
+		{name: "expired-but-delivered", tell: func(s *story, bad bool) {
+			m := s.send(Message{Expires: time.Second})
+			s.now += time.Minute
+			s.event(Event{Kind: ClockWrong, Value: int64(choose(bad, time.Second, time.Hour))}, time.Minute)
+			s.event(Event{Kind: ColdStart}, time.Millisecond)
+			s.now += time.Minute
+			s.consume(Worker, Work, m)
+		}},
+		{name: "early", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: ClockWrong, Value: int64(time.Hour)}, time.Minute)
+			if !bad {
+				s.event(Event{Kind: ColdStart}, time.Millisecond)
+			}
+			s.now += 5 * time.Minute
+			s.event(Event{Kind: ClockWrong, Value: int64(time.Hour)}, time.Minute)
+			s.consume(Worker, Work, s.send(Message{Due: time.Hour}))
+		}},
 		{name: "expired-key-read", topic: bucket, tell: func(s *story, bad bool) {
 			s.event(Event{Kind: ClockWrong, Value: int64(time.Hour)}, time.Minute)
 			m := s.send(Message{Expiry: Span{2 * time.Second, 2 * time.Second}})
