@@ -85,6 +85,7 @@ func TestARepeatGetsItsFirstIDsAlthoughTheRulesHaveChanged(t *testing.T) {
 		require.Equal(s, first[1].Receipt.ID(), again[1].Receipt.ID())
 		for _, r := range s.operator.PublishOnce(s.Context(), "orders", "b", records...) {
 			require.ErrorContains(s, r.Err, "retention")
+			require.ErrorContains(s, r.Err, "not appended: invalid_request")
 		}
 		records[0].Partition = client.OnPartition(1)
 		require.ErrorContains(s, s.operator.PublishOnce(s.Context(), "orders", "a", records...).FirstErr(), "other records")

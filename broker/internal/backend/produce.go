@@ -181,8 +181,8 @@ func (pr *Producer) checkName() error {
 func (pr *Producer) Append(ctx context.Context, b []byte, valid func(batch.Header), done func(Ack)) error {
 	pr.write = streamWrite{pr: pr, data: [1][]byte{b}, valid: valid, done: done}
 	err := pr.p.write(ctx, payment{noWait: pr.paidUp}, &pr.write)
-	if pr.write.refused && pr.answersRepeat(ctx, b, valid, done) {
-		err = nil
+	if pr.write.refused {
+		err = pr.unlessRepeat(ctx, b, err, valid, done)
 	}
 	pr.write = streamWrite{} // an idle stream must not keep its last batch in memory
 	if err != nil {
@@ -192,21 +192,24 @@ func (pr *Producer) Append(ctx context.Context, b []byte, valid func(batch.Heade
 	return nil
 }
 
-// answersRepeat acknowledges a refused batch if its idempotency key has appended it before. The rules may have changed
-// since, and a client that gets a refusal would publish the records again under another key.
-func (pr *Producer) answersRepeat(ctx context.Context, b []byte, valid func(batch.Header), done func(Ack)) bool {
+// unlessRepeat returns the refusal of a batch, but acknowledges it if its idempotency key has appended it before. The
+// rules may have changed since, and a client that gets a refusal would publish the records again under another key.
+func (pr *Producer) unlessRepeat(ctx context.Context, b []byte, refusal error, valid func(batch.Header), done func(Ack)) error {
 	h, err := batch.Check(b, pr.MaxBatchBytes())
 	if err != nil || pr.epoch != protocol.IdempotencyEpoch || h.Producer != pr.id || h.ProducerEpoch != pr.epoch {
-		return false
+		return refusal
 	}
 	epoch, _, _ := pr.part.Leading()
 	r, err := pr.part.Do(ctx, state.RefuseAppend(b))
-	if err != nil || r.Code != 0 {
-		return false
+	switch {
+	case r.Code != 0:
+		return refusal
+	case err != nil: // Only the next leader can tell.
+		return pr.Hinted(err)
 	}
 	valid(h)
 	done(Ack{Offset: protocol.Offset(r.A), Epoch: epoch, Duplicate: true})
-	return true
+	return nil
 }
 
 // streamWrite is the [write] of one batch of a produce stream.

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -48,7 +49,8 @@ func (c *conn) produce(st *stream, body []byte) error {
 		if err := st.accept(wire.AppendFrame(nil, protocol.KindProduceOpenOK, &producer.Opened)); err != nil {
 			return err
 		}
-		ps := &produceStream{c: c, st: st, producer: producer, id: open.Producer, ring: newAckRing(), notices: c.noticeTarget(c.srv.cfg.Self)}
+		id := cmp.Or(producer.Opened.Producer, open.Producer) // An idempotency key has an ID of its own.
+		ps := &produceStream{c: c, st: st, producer: producer, id: id, ring: newAckRing(), notices: c.noticeTarget(c.srv.cfg.Self)}
 		ps.done, ps.valid, ps.holder = ps.acked, ps.validated, producer.Holder()
 		ps.run()
 		return nil
