@@ -151,7 +151,8 @@ func (c *checker) explainsFailure(call *Call, topic string) bool {
 	case FewBrokers:
 		return c.allowDuring(call.Span, "", drain)
 	case TooLarge:
-		exceedsBatch := call.Via == Kafka && t != nil && t.KafkaBatch > 0 && call.Size > t.KafkaBatch
+		exceeds := func(s Settings) bool { return s.KafkaBatch > 0 && call.Size > s.KafkaBatch }
+		exceedsBatch := call.Via == Kafka && t != nil && t.ever(call.Span, exceeds)
 		return c.allow(tooLarge, call.Size > c.MaxRecord-overhead || exceedsBatch)
 	case Aborted:
 		return c.allowDuring(call.Span, "", abortCommand) || c.allow(throttling, c.throttled(call.Client, call.Span)) ||

@@ -110,7 +110,6 @@ type Client struct {
 type Topic struct {
 	Name, Tenant string
 	Compacted    bool
-	KafkaBatch   int  // the max.message.bytes with which it was created, or 0
 	Table        bool // it is compacted, and Kafka's rules apply to it
 	ByTimestamp  bool // as in Kafka, retention also waits for the timestamps of records
 	AppendTime   bool // the brokers have replaced the timestamps of records at some time
@@ -134,6 +133,7 @@ type Settings struct {
 	Limit, Segment int           // bytes per partition
 	SegmentAge     time.Duration // Kafka's segment.ms
 	Lag            time.Duration // of compaction
+	KafkaBatch     int           // max.message.bytes, or 0
 	Queue          bool
 }
 

@@ -92,7 +92,6 @@ func (c *call) create() error {
 	name, kind := c.Text("topic"), c.Text("kind")
 	t := &topic{created: c.Step, Topic: &model.Topic{
 		Name: name, Tenant: tenantOf(name), Compacted: kind == "bucket" || kind == "table", Table: kind == "table",
-		KafkaBatch: c.Int("kafka-batch"),
 		Policy: model.Policy{
 			Ordered: c.Has("ordered"), MaxAttempts: c.Int("attempts"),
 			DeadLetters: c.Has("dead-letters"), Drops: c.Has("drop") && !c.Has("dead-letters"),
@@ -129,7 +128,7 @@ func (w *world) initialSettings(t *topic) model.Settings {
 	return model.Settings{
 		Span: w.open(), Partitions: s.Int("partitions"), Retention: s.Duration("retention"), Limit: s.Int("limit"),
 		Segment: cmp.Or(s.Int("segment"), int(w.brokerConfig(w.sites[0], 1).Topics.SegmentBytes)), Lag: lag,
-		Queue: s.Text("kind") == "queue", SegmentAge: s.Duration("segment-age"),
+		Queue: s.Text("kind") == "queue", SegmentAge: s.Duration("segment-age"), KafkaBatch: s.Int("kafka-batch"),
 	}
 }
 
@@ -285,7 +284,7 @@ func (c *call) topicChange(s *model.Settings) (change client.TopicChange) {
 		change.Replicas = new(min(c.Int("replicas"), len(c.liveNodes())))
 	}
 	if c.Has("kafka-batch") {
-		change.MaxKafkaBatchBytes = new(uint64(c.Int("kafka-batch")))
+		s.KafkaBatch, change.MaxKafkaBatchBytes = c.Int("kafka-batch"), new(uint64(c.Int("kafka-batch")))
 	}
 	change.LogAppendTime = new(c.Has("append-time"))
 	c.update(func() { c.topic.AppendTime = c.topic.AppendTime || *change.LogAppendTime })
