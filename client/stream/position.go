@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io"
+	"slices"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/friend"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 )
 
 // binding identifies the two topics with which a checkpoint was written. Its offsets mean nothing in other topics.
@@ -217,7 +219,8 @@ func (t *task) firstRecord(ctx context.Context, from, to protocol.Offset) (*clie
 	return found[0], nil
 }
 
-// read returns up to most records of an input partition, without waiting for new ones.
+// read returns up to most records of an input partition, without waiting for new ones. Like the subscription, it passes
+// over dead letters that were resent to a work queue.
 func (p *processor) read(ctx context.Context, partition protocol.Partition, from client.Start, most int) (all []*client.Message, _ error) {
 	r, err := p.c.Reader(ctx, p.cfg.Input, client.ReadPartitions(partition), client.StartAt(from), client.StopAtEnd(),
 		client.WithCredit(64<<10), client.OnGap(func(client.Gap) {}), client.OnUnreadable(func(*client.UnreadableError) {}))
@@ -233,7 +236,9 @@ func (p *processor) read(ctx context.Context, partition protocol.Partition, from
 		if err != nil {
 			return nil, err
 		}
-		all, size = append(all, m), size+len(m.Key)+len(m.Value)
+		if !slices.ContainsFunc(m.Headers, func(h client.Header) bool { return h.Key == attr.OnlyFor }) {
+			all, size = append(all, m), size+len(m.Key)+len(m.Value)
+		}
 	}
 	return all, nil
 }

@@ -378,6 +378,9 @@ func TestRulesOfJobs(t *testing.T) {
 			s.Receipts = slices.Repeat([]Receipt{receipt("done")}, choose(bad, 2, 1))
 		}},
 		{name: "pending-receipt", tell: func(s *story, bad bool) { s.consume(Worker, Work, s.send(Message{WantsReceipt: bad})) }},
+		{name: "resent-to-another-queue", tell: func(s *story, bad bool) {
+			s.Results = []Result{{"acme.t", Count, s.send(Message{Resent: bad}).ID, "k", 1, false}}
+		}},
 		{name: "input-skipped", Settings: Settings{Retention: time.Millisecond}, tell: func(s *story, bad bool) {
 			a, b, c := s.send(Message{}), s.send(Message{}), s.send(Message{})
 			s.Results = []Result{{"acme.t", Count, choose(bad, a, b).ID, "k", 1, false}, {"acme.t", Count, c.ID, "k", 2, false}}

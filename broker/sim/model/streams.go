@@ -114,6 +114,7 @@ func (t *topicChecker) maySplitUnnoticed(key string) bool {
 func (t *topicChecker) checkResults(group string, all []Result) {
 	seen, counts := map[int]bool{}, map[string][]int{}
 	startedOver := t.everMoved(group, StateDeleted) && t.everMoved(group, Replayed, Unsubscribed)
+	native := !slices.ContainsFunc(t.consumers, func(r *Consumer) bool { return r.Group == group && r.Via == Kafka })
 	for _, r := range all {
 		m := t.message(&Delivery{Message: r.Message})
 		switch {
@@ -122,6 +123,8 @@ func (t *topicChecker) checkResults(group string, all []Result) {
 		case m == nil:
 		case m.Outcome == Refused || m.Outcome == Rejected:
 			t.report("refused-but-visible", "the processor %s got %v", group, m)
+		case m.Resent && native:
+			t.report("resent-to-another-queue", "the processor %s got %v, which had failed only in %s", group, m, Work)
 		case seen[m.ID] && !t.allow(seek, (group != Count || startedOver) && t.wasMoved(m, group, Replayed, Unsubscribed)):
 			t.report("processed-twice", "%s has two results of %v", group, m)
 		case r.Skipped && group == Count && t.allow(tooLarge, m.Poison):
