@@ -76,7 +76,7 @@ func TestTraceClaimsNoOutcomeForAMessageFromBeforeItsQueue(t *testing.T) {
 		id := s.submit(s.operator, client.Record{})
 		_, err := s.operator.Worker(s.Context(), "texts", "send", client.StartAt(client.Latest()))
 		require.NoError(s, err)
-		require.Equal(s, []string{"texts send finished  0 the queue began after it, or no longer has its outcome"}, s.trace("texts", id))
+		require.Equal(s, []string{"texts send finished  0 the queue began after it, or has not kept its outcome"}, s.trace("texts", id))
 	})
 }
 
@@ -157,6 +157,6 @@ func TestNoOutcomesAreKeptBeforeTheUpgradeIsFinalised(t *testing.T) {
 		send := s.queue("texts", "send", client.JobPolicy{})
 		id := s.submit(s.operator, client.Record{})
 		require.NoError(s, send.Ack(s.nextJob(send)))
-		require.Equal(s, []string{"texts send finished  0 "}, s.trace("texts", id))
+		require.Equal(s, []string{"texts send finished  0 the queue began after it, or has not kept its outcome"}, s.trace("texts", id))
 	})
 }

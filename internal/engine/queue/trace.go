@@ -170,7 +170,7 @@ func (t *tracer) states(o protocol.Offset, record *batch.Record, live []wire.Mes
 	}
 	for _, s := range live {
 		if s.State == wire.MessageFinished { // It is shown only if the history has no outcome.
-			s.Reason = "the queue began after it, or no longer has its outcome"
+			s.Reason = "the queue began after it, or has not kept its outcome"
 		}
 		states[s.Subscription] = s
 	}
