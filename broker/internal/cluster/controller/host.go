@@ -171,15 +171,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	partitionConfig.Subscriptions = func() []string {
 		return xslices.Map(h.cfg.Meta.Image().Subscriptions(topic), func(s meta.Subscription) string { return s.Name })
 	}
-	added := int(s.tp.Partition)
-	partitionConfig.InheritedQueues = func() (names []string) {
-		for _, s := range h.cfg.Meta.Image().Subscriptions(topic) {
-			if s.Shared && added >= s.Partitions {
-				names = append(names, s.Name)
-			}
-		}
-		return names
-	}
+	partitionConfig.InheritedQueues = func() []string { return h.inheritedQueues(s.tp) }
 	partitionConfig.Node, partitionConfig.FSM = h.node, machine
 	partitionConfig.OnLeading = func(epoch protocol.Epoch) {
 		onLeading(epoch)
@@ -216,6 +208,16 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 		machine.ReplaysTo(to)
 	}
 	return r, nil
+}
+
+// inheritedQueues names the shared subscriptions that are older than a partition.
+func (h *raftHost) inheritedQueues(tp protocol.TopicPartition) (names []string) {
+	for _, s := range h.cfg.Meta.Image().Subscriptions(tp.Topic) {
+		if s.Shared && int(tp.Partition) >= s.Partitions {
+			names = append(names, s.Name)
+		}
+	}
+	return names
 }
 
 // onError returns a function that suspends the replica of a shard if an error concerns only that replica, and otherwise ends the broker.
