@@ -40,6 +40,15 @@ func (v *realCluster) awaitLag(topic, subscription string, lag uint64) {
 	})
 }
 
+func TestSeveralQueuesAreDeclaredBeforeTheFirstJob(t *testing.T) {
+	v := openReal(t, nil)
+	v.topic("jobs")
+	v.do("PUT", queuePath+"x", "{}")
+	v.do("PUT", queuePath, "{}")
+	v.do("POST", "topics/jobs/records", `{"value":"a"}`)
+	require.Len(t, v.lease(1, ""), 1)
+}
+
 func TestJobsAreLeasedAndSettledOnDifferentConsoles(t *testing.T) {
 	v := openReal(t, nil)
 	v.topic("jobs", "a", "b", "c")

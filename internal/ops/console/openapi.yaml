@@ -471,9 +471,9 @@ paths:
     - {$ref: '#/components/parameters/subscription'}
     put:
       operationId: putQueue
-      summary: Creates a topic's first shared subscription at the oldest record, or changes the policy of any.
-      description: A field that is omitted keeps its value, and one that is zero takes its default. A further shared
-        subscription needs a POST, so that a mistyped name cannot run all jobs again.
+      summary: Creates a shared subscription at the oldest record, or changes its policy.
+      description: A field that is omitted keeps its value, and one that is zero takes its default. Once the topic
+        has had a record, a second shared subscription needs a POST, so that a mistyped name cannot run all jobs again.
       requestBody: {required: true, content: {application/json: {schema: {$ref: '#/components/schemas/Policy'}}}}
       responses: {'200': {$ref: '#/components/responses/Done'}, default: {$ref: '#/components/responses/Problem'}}
     delete:

@@ -79,8 +79,8 @@ func (f *policyForm) policy() client.JobPolicy {
 	return p
 }
 
-// putQueue creates a topic's first shared subscription, or changes the fields of a policy that the body has.
-// HTTP workers call it when they start, and must not undo what an operator has set.
+// putQueue creates a shared subscription, or changes the fields of a policy that the body has. HTTP workers call it when
+// they start, so it must neither undo what an operator has set, nor run finished jobs again under a mistyped name.
 func putQueue(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	body, err := readBody(r)
 	if err != nil {
@@ -98,10 +98,22 @@ func putQueue(ctx context.Context, s *pooledClient, r *http.Request) (any, error
 	if slices.ContainsFunc(states, func(s client.SubscriptionState) bool { return s.Subscription == name && s.Queue == nil }) {
 		return nil, protocol.Errorf(protocol.CodeInUse, "subscription %s is exclusive, and sharing it would lock out its consumers: use another name", name)
 	}
-	if _, err := f.apply(ctx, s.client, topic, name); err != nil {
+	_, err = f.apply(ctx, s.client, topic, name)
+	if errors.Is(err, client.ErrNotFound) && isUnused(ctx, s.client.Admin(), topic) { // It is a further queue.
+		_, err = f.apply(ctx, s.client, topic, name, client.StartAt(client.Earliest()))
+	}
+	if err != nil {
 		return nil, err
 	}
 	return struct{}{}, resetFields(ctx, s.client.Admin(), topic, name, body)
+}
+
+// isUnused reports whether the leaders of a topic confirm that it has never had a record.
+func isUnused(ctx context.Context, a *client.Admin, topic string) bool {
+	d, err := a.DescribeTopic(ctx, topic)
+	return err == nil && !slices.ContainsFunc(d.Partitions, func(p client.PartitionDescription) bool {
+		return p.Next > 0 || !slices.ContainsFunc(p.States, func(r client.ReplicaState) bool { return r.Leading })
+	})
 }
 
 // resetFields applies the fields that a valid body sets to zero, which a worker's policy cannot express.
