@@ -2,8 +2,10 @@
 
 .PHONY: mix fixtures procedures sweep keycloak compat examples
 
+# The first test compiles all releases on a new machine, which must not count against the time of the upgrades.
 mix: build ## upgrade a cluster from the previous release, roll it back, and open the data of all releases
-	$(GO_TEST) -tags mix -count 1 -timeout 15m -v -run TestMixed ./bench/blackbox
+	$(GO_TEST) -tags mix -count 1 -timeout 15m -v -run TestMixedGolden ./bench/blackbox
+	$(GO_TEST) -tags mix -count 1 -timeout 15m -v -run TestMixed -skip TestMixedGolden ./bench/blackbox
 
 fixtures: ## freeze the stored formats of the release in bench/blackbox/PREVIOUS, whose programs are in a directory (PROGRAMS)
 	@test -x '$(PROGRAMS)/trunklined' || { echo "Set PROGRAMS to the directory of the release's trunklined and trunkline."; exit 1; }
