@@ -27,7 +27,8 @@ var accepted = map[string]string{
 	"api ./client.HeldSubscription: removed": deprecatedInSDK,
 	"api ./client.WithWorkers: removed":      deprecatedInSDK,
 
-	"api ./broker/sim/model.Call: old is comparable, new is not": "The simulator's model is test support, which the manual does not show.",
+	"api ./broker/sim/model.Call: old is comparable, new is not": testSupport,
+	"api ./broker/sim/model.Topic.KafkaBatch: removed":           testSupport,
 
 	`flag trunkline read --from: default "earliest" has become ""`:                startOfBuckets,
 	`flag trunkline sub --from: default "earliest" has become ""`:                 startOfBuckets,
@@ -35,6 +36,8 @@ var accepted = map[string]string{
 }
 
 const startOfBuckets = "The default is still earliest, but a read of a bucket that stops at the end must give each key's latest value."
+
+const testSupport = "The simulator's model is test support, which the manual does not show."
 
 const deprecatedInSDK = "Release 0.4 had deprecated the name, and its manual shows only the replacement."
 
