@@ -140,7 +140,7 @@ type barrierLogDB struct {
 
 // SaveRaftState implements raftio.ILogDB. After a failed save the messages stay held.
 func (db barrierLogDB) SaveRaftState(updates []pb.Update, worker uint64) error {
-	db.node.ready.pad() // every round of the step worker comes here
+	db.node.readyToStep.pad(0) // every round of the step worker comes here
 	if err := db.ILogDB.SaveRaftState(updates, worker); err != nil {
 		return err
 	}

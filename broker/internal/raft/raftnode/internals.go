@@ -60,23 +60,33 @@ func stopHostWorkers(nh *dragonboat.NodeHost) error {
 	return nil
 }
 
-// readySet is the set of shards for which the only step worker has work.
-type readySet struct{ set unsafe.Pointer }
+// readySets has, for each of Dragonboat's workers of one kind, the set of shards for which it has work.
+type readySets []unsafe.Pointer
 
-func (r *readySet) find(nh *dragonboat.NodeHost) error {
-	sets, ok := field[any](reflect.ValueOf(nh), "engine", "stepWorkReady", "maps")
-	if !ok || sets.Type().String() != "[]*dragonboat.readyShard" || sets.Len() != 1 {
-		return errInternals
-	}
-	r.set = sets.Index(0).UnsafePointer()
-	return nil
+func (n *Node) findWorkers(nh *dragonboat.NodeHost) error {
+	var stepErr, applyErr error
+	n.readyToStep, stepErr = findReadySets(nh, "stepWorkReady", execShards)
+	n.readyToApply, applyErr = findReadySets(nh, "applyWorkReady", applyShards)
+	return errors.Join(stepErr, applyErr)
 }
 
-// pad adds a shard that does not exist, without waking the worker. A worker that wakes to an empty set steps all
-// replicas, and that happens whenever one of its rounds has served two signals.
-func (r *readySet) pad() {
-	if r.set != nil {
-		setShardReady(r.set, 0)
+func findReadySets(nh *dragonboat.NodeHost, kind string, workers int) (readySets, error) {
+	sets, ok := field[any](reflect.ValueOf(nh), "engine", kind, "maps")
+	if !ok || sets.Type().String() != "[]*dragonboat.readyShard" || sets.Len() != workers {
+		return nil, errInternals
+	}
+	r := make(readySets, workers)
+	for i := range r {
+		r[i] = sets.Index(i).UnsafePointer()
+	}
+	return r, nil
+}
+
+// pad adds a shard that does not exist to the set of a shard's worker, without waking it. A worker that wakes to an
+// empty set visits all its replicas, and that happens whenever one of its rounds has served two signals.
+func (r readySets) pad(shard uint64) {
+	if len(r) > 0 {
+		setShardReady(r[shard%uint64(len(r))], 0)
 	}
 }
 

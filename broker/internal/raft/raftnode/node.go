@@ -181,8 +181,10 @@ type Node struct {
 	preVotes    *preVotes
 	parts       *catchUp
 	breakers    breakers
-	ready       readySet
-	compact     chan struct{} // one token per running Compact
+
+	readyToStep, readyToApply readySets
+
+	compact chan struct{} // one token per running Compact
 
 	successors chan successor // capacity 1; Raft repeats the messages of those that are dropped
 
@@ -293,7 +295,7 @@ func openNode(cfg Config, storage *Storage) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(n.breakers.watch(nh), stopHostWorkers(nh), n.ready.find(nh)); err != nil {
+	if err := errors.Join(n.breakers.watch(nh), stopHostWorkers(nh), n.findWorkers(nh)); err != nil {
 		nh.Close()
 		return nil, err
 	}

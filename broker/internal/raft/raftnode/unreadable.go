@@ -143,6 +143,7 @@ func (g guardedPartition) Update(entries []statemachine.Entry) ([]statemachine.E
 	if g.fails(nil) {
 		return entries, nil
 	}
+	g.node.readyToApply.pad(g.shard.id) // A step signals the worker both before and after it saves.
 	if n := len(entries); n > 0 {
 		if err := g.node.syncer.await(g.shard, entries[n-1].Index); err != nil {
 			return nil, err
