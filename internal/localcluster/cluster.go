@@ -56,6 +56,9 @@ type Spec struct {
 	Transport string
 	// Tied: brokers that this process starts die with it, however it ends. Otherwise they outlive it.
 	Tied bool
+	// AllProcessors leaves GOMAXPROCS alone for the brokers that this process starts, as on machines of their own.
+	// Otherwise each gets its share of the cores.
+	AllProcessors bool
 	// Places say where brokers run, Places[i] for broker i+1; those beyond its end run as Place{} says.
 	Places []Place
 	// Front returns the addresses that clients (UDP and TCP) and brokers (TCP) use instead of a broker's own, so that something can
@@ -78,6 +81,8 @@ type Place struct {
 type Cluster struct {
 	dir  string
 	tied bool
+
+	allProcessors bool
 
 	mu    sync.Mutex
 	state state                       // guarded by mu
@@ -145,7 +150,7 @@ func prepare(spec Spec) (*Cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("binary %s: %w", spec.Binary, err)
 	}
-	c := &Cluster{dir: dir, tied: spec.Tied, state: state{
+	c := &Cluster{dir: dir, tied: spec.Tied, allProcessors: spec.AllProcessors, state: state{
 		Context: filepath.Join(dir, "context.json"), Binary: binary, Config: spec.Config, Places: spec.Places, Transport: spec.Transport,
 	}}
 	if err := c.vacant(); err != nil {

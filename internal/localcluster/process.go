@@ -69,7 +69,7 @@ func (c *Cluster) spawn(id int) (pid int, startTime uint64, err error) {
 	argv := append(slices.Clone(at.Enter), cmp.Or(at.Binary, c.state.Binary), "--config", filepath.Join(dir, "trunkline.yaml"))
 	cmd := exec.Command(argv[0], argv[1:]...) //nolint:noctx // ended by signals
 	cmd.Dir = dir
-	cmd.Env = append(brokerEnv(os.Environ(), Processors(len(c.state.Brokers))), at.Env...)
+	cmd.Env = append(brokerEnv(os.Environ(), c.processors()), at.Env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if c.tied {
@@ -102,14 +102,22 @@ func closeOnExec() {
 	}
 }
 
-// Processors is the GOMAXPROCS that each of so many brokers on this machine gets: its share, at least 1. With more, a broker wakes
-// threads for work that another broker's threads then wait to begin. See docs/install.md#processors-and-memory.
-func Processors(brokers int) int { return max(1, runtime.NumCPU()/max(brokers, 1)) }
+// processors returns the GOMAXPROCS of each broker, or 0 for Go's default. With more than its share, a broker wakes threads for
+// work that another broker's threads then wait to begin. See docs/install.md#processors-and-memory. c.mu is held.
+func (c *Cluster) processors() int {
+	if c.allProcessors {
+		return 0
+	}
+	return max(1, runtime.NumCPU()/max(len(c.state.Brokers), 1))
+}
 
 // brokerEnv drops keys of the environment that would override the broker's file, and says how many processors it has, unless the
 // environment does.
 func brokerEnv(environ []string, processors int) []string {
-	out := []string{fmt.Sprintf("GOMAXPROCS=%d", processors)} // of two with the same key the last one counts
+	var out []string
+	if processors > 0 {
+		out = append(out, fmt.Sprintf("GOMAXPROCS=%d", processors)) // of two with the same key the last one counts
+	}
 	return append(out, xslices.Filter(environ, func(kv string) bool { return !strings.HasPrefix(kv, "TRUNKLINE_") })...)
 }
 

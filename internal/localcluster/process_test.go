@@ -13,8 +13,10 @@ import (
 )
 
 func TestProcessors(t *testing.T) {
-	require.Equal(t, runtime.NumCPU(), Processors(1))
-	require.Equal(t, 1, Processors(10*runtime.NumCPU()))
+	of := func(brokers int) *Cluster { return &Cluster{state: state{Brokers: make([]Broker, brokers)}} }
+	require.Equal(t, runtime.NumCPU(), of(1).processors())
+	require.Equal(t, 1, of(10*runtime.NumCPU()).processors())
+	require.Empty(t, brokerEnv(nil, (&Cluster{allProcessors: true}).processors()))
 }
 
 // TestBrokerEnv looks at what a process really gets.

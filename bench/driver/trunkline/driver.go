@@ -130,7 +130,7 @@ func (s *system) boot(ctx context.Context, opts driver.Options) error {
 	if err != nil {
 		return err
 	}
-	spec := localcluster.Spec{Dir: opts.Dir, Brokers: opts.Nodes, Binary: binary, Config: opts.Config, MQTT: opts.MQTT, Tied: true}
+	spec := localcluster.Spec{Dir: opts.Dir, Brokers: opts.Nodes, Binary: binary, Config: opts.Config, MQTT: opts.MQTT, Tied: true, AllProcessors: true}
 	spec.Transport = transports[s.profile].String() // for the processes of a fleet, which get only the context file
 	if kafkaProfiles[s.profile] != "" {
 		spec.Kafka, spec.Config = true, map[string]string{"kafka.tls": "true"}
@@ -245,7 +245,6 @@ func (s *system) brokerSettings() []driver.Setting {
 	}
 	return []driver.Setting{
 		{Key: "tls.dev_dir", Value: "pki", Why: "certificates of a development CA; all connections of the native protocol and between brokers are encrypted"},
-		{Key: "GOMAXPROCS", Value: strconv.Itoa(localcluster.Processors(len(s.cluster.Brokers()))), Why: "a broker's share of the machine, unless the environment says otherwise"},
 	}
 }
 
