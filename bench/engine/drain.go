@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -115,7 +116,7 @@ func (r *run) deleteTopics(ctx context.Context) {
 	if b := r.bucket; b != nil {
 		r.note(b.store.DeleteBucket(ctx, b.name), "delete bucket "+b.name)
 	}
-	for _, topic := range r.topics {
+	for _, topic := range slices.Concat(r.topics, r.idleTopics) {
 		r.note(r.sys.DeleteTopic(ctx, topic), "delete topic "+topic)
 	}
 }

@@ -94,7 +94,8 @@ type run struct {
 	sending context.Context
 	cancel  context.CancelFunc // ends Sends that block
 
-	topics    []string
+	topics, idleTopics []string
+
 	bucket    *bucket   // nil: not a key/value workload
 	overload  *overload // nil: the workload has no classes
 	payloads  payloads
@@ -151,7 +152,7 @@ func newRun(ctx context.Context, sys driver.System, w *workload.Workload, opts O
 		consumers = producers // deliveries are then timed by producer
 	}
 	r := &run{
-		sys: sys, w: w, opts: opts, id: rand.Uint32(), start: time.Now(), payloads: bodies, keys: makeKeys(),
+		sys: sys, w: w, opts: opts, id: rand.Uint32(), start: time.Now(), payloads: bodies, keys: makeKeys(w.DistinctKeys()),
 		meter: newMeter(producers, consumers),
 		costs: &costs{sys: sys}, tempo: tempo{saturate: 4 * time.Second, step: 3 * time.Second, settle: time.Second},
 		drainIn: patience{drainMax, drainQuiet},
@@ -183,6 +184,9 @@ func (r *run) open(ctx context.Context) error {
 	if r.w.Operation != "" {
 		return r.openBucket(ctx)
 	}
+	if err := r.createIdleTopics(ctx); err != nil {
+		return err
+	}
 	r.opts.Log("create %d topics of %d partitions", r.w.Topics, r.w.PartitionsPerTopic)
 	for t := range r.w.Topics {
 		topic := driver.Topic{
@@ -208,6 +212,19 @@ func (r *run) open(ctx context.Context) error {
 		return nil // consumers come later
 	}
 	return r.openConsumers(ctx)
+}
+
+// createIdleTopics creates the workload's idle partitions, in topics of a size that every system accepts.
+func (r *run) createIdleTopics(ctx context.Context) error {
+	const perTopic = 100
+	for left := r.w.IdlePartitions; left > 0; left -= perTopic {
+		topic := driver.Topic{Name: fmt.Sprintf("bench-%08x-idle-%d", r.id, left), Partitions: min(left, perTopic), Replicas: r.w.Replicas}
+		r.idleTopics = append(r.idleTopics, topic.Name)
+		if err := r.sys.CreateTopic(ctx, topic); err != nil {
+			return fmt.Errorf("create topic %s: %w", topic.Name, err)
+		}
+	}
+	return nil
 }
 
 // work does everything between the opening and the closing of the clients.

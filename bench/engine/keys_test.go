@@ -88,7 +88,7 @@ func TestKeyValueWorkloadsCheckWhatTheyRead(t *testing.T) {
 				}
 				requireSound(t, r)
 				require.InDelta(t, 1000, r.PublishRate, 30)
-				require.GreaterOrEqual(t, r.Checked.Delivered, int64(keyCount))
+				require.GreaterOrEqual(t, r.Checked.Delivered, int64(10_000))
 			})
 		})
 	}

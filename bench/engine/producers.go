@@ -15,12 +15,9 @@ import (
 	"github.com/trunkline/trunkline/internal/benchkit/verify"
 )
 
-const (
-	keyCount = 10_000
-	// failuresMax is how many publishes of one producer may fail before it gives up: the run has failed, and a system that
-	// refuses at once would keep the loader busy for nothing.
-	failuresMax = 10_000
-)
+// failuresMax is how many publishes of one producer may fail before it gives up: the run has failed, and a system that
+// refuses at once would keep the loader busy for nothing.
+const failuresMax = 10_000
 
 // producer makes the messages of one driver.Producer and takes their answers. Its publish is called by one goroutine at a time.
 type producer struct {
@@ -212,9 +209,9 @@ func (p *producer) address(m *driver.Message) {
 	case p.run.faulty():
 		m.Partition = int32((m.Seq + uint64(p.number)) % uint64(p.run.w.PartitionsPerTopic))
 	case p.run.w.KeyDistributor == workload.KeyRoundRobin:
-		m.Key = p.run.keys[m.Seq%keyCount]
+		m.Key = p.run.keys[m.Seq%uint64(len(p.run.keys))]
 	case p.run.w.KeyDistributor == workload.RandomNano:
-		m.Key = p.run.keys[p.random.IntN(keyCount)]
+		m.Key = p.run.keys[p.random.IntN(len(p.run.keys))]
 	}
 }
 
@@ -298,8 +295,8 @@ func (r *run) sent() int64 {
 	return sum
 }
 
-func makeKeys() [][]byte {
-	keys := make([][]byte, keyCount)
+func makeKeys(count int) [][]byte {
+	keys := make([][]byte, count)
 	for i := range keys {
 		keys[i] = strconv.AppendInt(nil, int64(i), 10)
 	}

@@ -19,6 +19,7 @@ const (
 	maxMembers     = 10_000    // producers, consumers or subscriptions of a topic
 	maxRate        = 1e9       // messages a second
 	maxInFlight    = 10_000_000
+	maxKeys        = 10_000_000
 	maxBacklogGB   = 10_000
 	maxNodes       = 7
 	maxTime        = 7 * 24 * time.Hour
@@ -95,6 +96,8 @@ func (w *Workload) checkTopics(p *problems) {
 	if n := w.Topics * w.PartitionsPerTopic; n > maxPartitions {
 		p.add("partitionsPerTopic", "%d topics of %d partitions are more than %d", w.Topics, w.PartitionsPerTopic, maxPartitions)
 	}
+	between(p, "idlePartitions", w.IdlePartitions, 0, maxPartitions)
+	between(p, "keyCount", w.KeyCount, 0, maxKeys)
 	between(p, "nodes", w.Nodes, 1, maxNodes)
 	between(p, "replicas", w.Replicas, 1, maxNodes)
 	if w.Nodes >= 1 && w.Replicas > w.Nodes {
@@ -178,8 +181,8 @@ func (w *Workload) checkKeys(p *problems) {
 	switch {
 	case w.Topics != 1 || w.PartitionsPerTopic != 1:
 		p.add(key, "needs one topic of one partition")
-	case w.Workers || w.ConsumerBacklogSizeGB > 0 || len(w.Faults) > 0:
-		p.add(key, "cannot be combined with workers, a backlog or faults")
+	case w.Workers || w.ConsumerBacklogSizeGB > 0 || len(w.Faults) > 0 || w.IdlePartitions > 0:
+		p.add(key, "cannot be combined with workers, a backlog, faults or idle partitions")
 	case w.KeyFilters && (w.SubscriptionsPerTopic != 1 || w.KeyDistributor != NoKey):
 		p.add("keyFilters", "needs one subscription, and chooses the keys itself, without a keyDistributor")
 	case w.Operation != "" && (w.SubscriptionsPerTopic != 0 || w.KeyDistributor == NoKey):

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"encoding/json"
 	"time"
 
@@ -63,6 +64,10 @@ type Workload struct {
 	// Operation, if set, makes this a key/value workload. The topic is then a bucket in which all keys of KeyDistributor have a
 	// value of MessageSize bytes, and each producer is a client that puts or gets, with MaxInFlight calls at a time.
 	Operation Operation `yaml:"operation,omitempty"`
+	// KeyCount is how many keys KeyDistributor has; 0: 10,000, as in OMB.
+	KeyCount int `yaml:"keyCount,omitempty"`
+	// IdlePartitions are created beside the topics, and never used.
+	IdlePartitions int `yaml:"idlePartitions,omitempty"`
 	// Transactions makes each producer a read-process-write loop: it publishes each message in a transaction of its own, which
 	// also consumes one record of an input topic. The latency is that of the whole transaction.
 	Transactions bool `yaml:"transactions,omitempty"`
@@ -98,8 +103,8 @@ type Keys string
 // messages out over all partitions, so that every partition has something to wait for.
 const (
 	NoKey         Keys = "NO_KEY"
-	KeyRoundRobin Keys = "KEY_ROUND_ROBIN" // one of 10 000 keys after the other
-	RandomNano    Keys = "RANDOM_NANO"     // one of 10 000 keys at random
+	KeyRoundRobin Keys = "KEY_ROUND_ROBIN" // one of the keys after the other
+	RandomNano    Keys = "RANDOM_NANO"     // one of the keys at random
 )
 
 // Operation is what the clients of a key/value workload do.
@@ -155,6 +160,11 @@ func either(d time.Duration, minutes float64) time.Duration {
 		return d
 	}
 	return time.Duration(minutes * float64(time.Minute))
+}
+
+// DistinctKeys is how many different keys the messages can have. Each consumer with a key filter needs one of them.
+func (w *Workload) DistinctKeys() int {
+	return max(cmp.Or(w.KeyCount, 10_000), w.ConsumerPerSubscription)
 }
 
 // Searches reports whether the maximum rate is to be found first.
