@@ -4,6 +4,7 @@ package drivers
 import (
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/etcd"
+	"github.com/trunkline/trunkline/bench/driver/floor"
 	"github.com/trunkline/trunkline/bench/driver/jetstream"
 	"github.com/trunkline/trunkline/bench/driver/kafka"
 	"github.com/trunkline/trunkline/bench/driver/mosquitto"
@@ -12,9 +13,12 @@ import (
 	"github.com/trunkline/trunkline/bench/driver/trunkline"
 )
 
-// All returns every driver. The last one is no message system: it breaks promises on purpose, to show that the checks see it.
+// All returns every driver. The last two are no message systems: one does only the unavoidable work, and the other breaks
+// promises on purpose, to show that the checks see it.
 func All() []driver.Driver {
-	return []driver.Driver{trunkline.Driver{}, jetstream.Driver{}, kafka.Driver{}, rabbitmq.Driver{}, etcd.Driver{}, mosquitto.Driver{}, planted.Driver{}}
+	return []driver.Driver{
+		trunkline.Driver{}, jetstream.Driver{}, kafka.Driver{}, rabbitmq.Driver{}, etcd.Driver{}, mosquitto.Driver{}, floor.Driver{}, planted.Driver{},
+	}
 }
 
 // Parse calls [driver.Parse] with all drivers.

@@ -32,7 +32,7 @@ func root() *cobra.Command {
 	cmd := &cobra.Command{Use: "trunkbench", Short: "Benchmark a Trunkline cluster and test it under faults", SilenceUsage: true, SilenceErrors: true, Version: program.Version(release)}
 	cmd.AddCommand(
 		demo.Command(), scaleCommand(), membersCommand(), hostileCommand(), chaosCommand(), chaosClientCommand(), fleetCommand(), fleetClientCommand(),
-		neighboursCommand(), neighboursClientCommand(), latencyRelayCommand(),
+		neighboursCommand(), neighboursClientCommand(), latencyRelayCommand(), floorNodeCommand(),
 		runCommand(), compareCommand(), failoverCommand(), reportCommand(), workloadsCommand(), driversCommand(), program.ManualCommand("1"),
 	)
 	program.Finish(cmd)

@@ -1,0 +1,89 @@
+package floor
+
+import (
+	"bufio"
+	"errors"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// journalBytes is the size of the file that small rounds overwrite in turn. Its blocks exist, so an fsync there
+	// changes no metadata.
+	journalBytes = 4 << 20
+	// largeRound is the size from which a round is cheaper to fsync where it stays than to write twice.
+	largeRound = 64 << 10
+)
+
+// logFile keeps batches for good.
+type logFile struct {
+	file         *os.File
+	buffer       *bufio.Writer
+	size, synced int64
+}
+
+func createLog(name string) (*logFile, error) {
+	f, err := os.Create(name)
+	return &logFile{file: f, buffer: bufio.NewWriterSize(f, largeRound)}, err
+}
+
+// append leaves an error to the next flush.
+func (l *logFile) append(b []byte) {
+	_, _ = l.buffer.Write(b)
+	l.size += int64(len(b))
+}
+
+func (l *logFile) sync() error {
+	if l.synced == l.size {
+		return nil
+	}
+	l.synced = l.size
+	return errors.Join(l.buffer.Flush(), unix.Fdatasync(int(l.file.Fd())))
+}
+
+// store has the files of a node in its working directory. One goroutine uses it.
+type store struct {
+	led, followed *logFile
+	journal       *os.File
+	position      int64
+	round         []byte
+}
+
+func openStore() (*store, error) {
+	led, ledErr := createLog("led")
+	followed, followedErr := createLog("followed")
+	journal, err := os.Create("journal")
+	if err := errors.Join(ledErr, followedErr, err); err != nil {
+		return nil, err
+	}
+	// Small writes leave small pages in the cache, of which an fsync then writes no more than it must.
+	for page, written := make([]byte, os.Getpagesize()), 0; written < journalBytes && err == nil; written += len(page) {
+		_, err = journal.Write(page)
+	}
+	return &store{led: led, followed: followed, journal: journal}, errors.Join(err, journal.Sync())
+}
+
+// save makes a round durable.
+func (s *store) save(round []entry) error {
+	size := 0
+	for i, e := range round {
+		log := s.followed
+		if e.led {
+			log = s.led
+		}
+		log.append(e.batch)
+		round[i].end, size = log.size, size+len(e.batch)
+	}
+	if size >= largeRound || s.position+int64(size) > journalBytes {
+		s.position = 0 // The logs now have all that the journal had.
+		return errors.Join(s.led.sync(), s.followed.sync())
+	}
+	s.round = s.round[:0]
+	for _, e := range round {
+		s.round = append(s.round, e.batch...)
+	}
+	_, err := s.journal.WriteAt(s.round, s.position)
+	s.position += int64(size)
+	return errors.Join(err, unix.Fdatasync(int(s.journal.Fd())))
+}
