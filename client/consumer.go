@@ -9,6 +9,7 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/wait"
@@ -43,6 +44,7 @@ type consumer struct {
 	depart  context.CancelFunc
 	wg      sync.WaitGroup
 	wake    chan struct{} // wakes one receiver
+	lends   atomic.Bool   // the application has called HandleBatch, so frames come from the pool
 
 	mu          sync.Mutex // guards the following, and the partitionConsumers
 	partitions  map[protocol.Partition]*partitionConsumer

@@ -48,6 +48,7 @@ type fetched struct {
 	gap      *Gap
 	caughtUp bool
 	fault    error // why the batch cannot be unpacked
+	frame    *reusableFrame
 }
 
 // empty reports whether it is a batch that only covers offsets. Such a batch has no epoch and no append time.
@@ -105,6 +106,8 @@ type partitionConsumer struct {
 	buf      []fetched
 	it       *batch.Iterator // of the batch being handed out
 	itBytes  int
+	itFrame  *reusableFrame // nil once a message of that batch is handed out
+	loan     *loan          // takes the messages during a call of HandleBatch
 	decoding bool
 	queued   bool // in consumer.ready
 	freed    int  // credit to give back
@@ -243,6 +246,7 @@ func (pc *partitionConsumer) pop() (*Message, popResult) {
 // finishBatch frees the credit of a batch, and moves past the offsets after its last record. They count as acknowledged
 // as soon as the records before them are.
 func (pc *partitionConsumer) finishBatch(h *batch.Header, size int) {
+	pc.itFrame = nil
 	pc.freed += size
 	pc.returnCredit()
 	if next := min(h.Next(), pc.end); next > pc.pos {
@@ -292,7 +296,7 @@ func (pc *partitionConsumer) decodeNext() {
 	}
 	pc.buf[0] = fetched{}
 	pc.buf = pc.buf[1:]
-	pc.it, pc.itBytes = it, len(next.bytes)
+	pc.it, pc.itBytes, pc.itFrame = it, len(next.bytes), next.frame
 	pc.co.offer(pc)
 }
 
@@ -303,20 +307,24 @@ func (pc *partitionConsumer) returnCredit() {
 	}
 }
 
-// message builds a Message. Each is allocated separately, so that one which the application keeps does not keep other
-// messages and their batches alive.
+// message builds a Message. Unless it is lent, it is allocated separately, so that one which the application keeps does
+// not keep other messages and their batches alive.
 func (pc *partitionConsumer) message(h *batch.Header, o protocol.Offset, r *batch.Record) *Message {
-	m := newMessage(pc.co.topic, pc.tp, h, o, r)
-	m.assignment = pc.assignment
-	return m
+	m := messageOf(pc.co.topic, pc.tp, h, o, r)
+	m.assignment, pc.itFrame = pc.assignment, nil
+	if l := pc.loan; l != nil {
+		l.messages = append(l.messages, m)
+		return &l.messages[len(l.messages)-1]
+	}
+	return new(m)
 }
 
-func newMessage(topic string, tp protocol.TopicPartition, h *batch.Header, o protocol.Offset, r *batch.Record) *Message {
+func messageOf(topic string, tp protocol.TopicPartition, h *batch.Header, o protocol.Offset, r *batch.Record) Message {
 	sequence := h.BaseSequence + protocol.Sequence(o-h.BaseOffset)
 	if h.Sparse && h.Producer == 0 { // the key index does not keep producers
 		sequence = 0
 	}
-	return &Message{
+	return Message{
 		Record: decodeRecord(r),
 		Topic:  topic, Partition: tp.Partition, Offset: o,
 		Epoch: h.Epoch, AppendTime: time.UnixMilli(h.AppendTime),
@@ -334,5 +342,5 @@ func (pc *partitionConsumer) drop() {
 	if pc.it != nil {
 		pc.freed += pc.itBytes
 	}
-	pc.buf, pc.it = nil, nil
+	pc.buf, pc.it, pc.itFrame = nil, nil, nil
 }

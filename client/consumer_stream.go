@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/client/internal/conn"
+	"github.com/trunkline/trunkline/internal/bufpool"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -66,7 +67,7 @@ func (pc *partitionConsumer) stream(ctx context.Context, cn *conn.Conn, leader c
 // read handles the broker's frames until the stream ends.
 func (pc *partitionConsumer) read(st *conn.Stream, heard func(bytes int), progress *bool) error {
 	for {
-		kind, body, err := st.NextOwned()
+		kind, body, err := pc.nextFrame(st)
 		if err != nil {
 			return err
 		}
@@ -81,6 +82,13 @@ func (pc *partitionConsumer) read(st *conn.Stream, heard func(bytes int), progre
 			return io.EOF
 		}
 	}
+}
+
+func (pc *partitionConsumer) nextFrame(st *conn.Stream) (protocol.Kind, []byte, error) {
+	if pc.co.lends.Load() {
+		return st.NextIn(bufpool.Get)
+	}
+	return st.NextOwned()
 }
 
 // finished reports whether a reader has fetched everything up to its end.
@@ -207,6 +215,10 @@ func (pc *partitionConsumer) deliver(body []byte) error {
 		return err
 	}
 	var list []fetched
+	var frame *reusableFrame
+	if pc.co.lends.Load() {
+		frame = &reusableFrame{body: body}
+	}
 	for len(rest) > 0 {
 		var b []byte
 		b, rest, err = batch.Split(rest)
@@ -217,7 +229,10 @@ func (pc *partitionConsumer) deliver(body []byte) error {
 		if err != nil {
 			return cluster.Retry(fmt.Errorf("delivery: %w", err))
 		}
-		list = append(list, fetched{header: bh, bytes: b})
+		list = append(list, fetched{header: bh, bytes: b, frame: frame})
+		if frame != nil && !list[len(list)-1].empty() {
+			frame.batches++
+		}
 	}
 	pc.co.mu.Lock()
 	defer pc.co.mu.Unlock()

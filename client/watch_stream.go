@@ -373,7 +373,7 @@ func (s *watchStream) dispatch(h *batch.Header, offset protocol.Offset, r *batch
 		return
 	}
 	// A buffered event must not keep the whole frame, which has the records of other watchers too.
-	m := newMessage(s.g.name, s.tp(), h, offset, r)
+	m := new(messageOf(s.g.name, s.tp(), h, offset, r))
 	m.Key, m.Value = bytes.Clone(m.Key), bytes.Clone(m.Value)
 	for i := range m.Headers {
 		m.Headers[i].Value = bytes.Clone(m.Headers[i].Value)

@@ -72,7 +72,21 @@ func (r *Reader) NextOwned() (protocol.Kind, []byte, error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	body := make([]byte, min(h.Length, max(eagerBytes, r.w-r.r)))
+	return r.readBody(h, make([]byte, min(h.Length, max(eagerBytes, r.w-r.r))))
+}
+
+// NextIn is NextOwned with a body from buffer. It asks for the whole length before the bytes arrive, so it suits only a
+// peer that is trusted.
+func (r *Reader) NextIn(buffer func(size int) []byte) (protocol.Kind, []byte, error) {
+	h, err := r.header()
+	if err != nil {
+		return 0, nil, err
+	}
+	return r.readBody(h, buffer(h.Length))
+}
+
+// readBody fills body, and replaces it with larger ones if it is too short.
+func (r *Reader) readBody(h Header, body []byte) (protocol.Kind, []byte, error) {
 	n := copy(body, r.buf[r.r:r.w])
 	r.r += n
 	for n < h.Length {

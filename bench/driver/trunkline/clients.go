@@ -173,17 +173,19 @@ func (s *system) Consumer(ctx context.Context, opts driver.ConsumerOptions) (dri
 // consume hands out and acknowledges messages until the consumer is closed.
 func (k *consumer) consume(ctx context.Context, deliver func(*driver.Delivery)) error {
 	var d driver.Delivery
-	for m, err := range k.sub.Messages(ctx) {
-		if err == nil {
+	handle := func(messages []client.Message) error {
+		for i := range messages {
+			m := &messages[i]
 			d = driver.Delivery{Partition: int32(m.Partition), Offset: int64(m.Offset), Payload: m.Value}
 			deliver(&d)
-			err = k.sub.Ack(m)
 		}
-		if err != nil {
+		return nil
+	}
+	for {
+		if err := k.sub.HandleBatch(ctx, handle); err != nil {
 			return err
 		}
 	}
-	return nil
 }
 
 // work does the same for a worker.

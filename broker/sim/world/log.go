@@ -173,13 +173,15 @@ func (c *call) follow() error {
 		c.update(func() { r.Follows, r.Opened = true, c.now() })
 		ctx, cancel := c.lifetime()
 		defer cancel()
-		for {
-			m, err := reader.Receive(ctx)
-			if err != nil {
-				return untilEnd(ctx, err)
-			}
-			c.receive(r, m, 0)
+		for err == nil {
+			err = reader.HandleBatch(ctx, func(messages []client.Message) error {
+				for i := range messages {
+					c.receive(r, &messages[i], 0)
+				}
+				return nil
+			})
 		}
+		return untilEnd(ctx, err)
 	})
 }
 

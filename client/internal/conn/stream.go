@@ -40,6 +40,12 @@ func (s *Stream) NextOwned() (protocol.Kind, []byte, error) {
 	return k, b, s.conn.streamErr(err)
 }
 
+// NextIn is NextOwned with memory that the caller provides; see frame.Reader.
+func (s *Stream) NextIn(buffer func(size int) []byte) (protocol.Kind, []byte, error) {
+	k, b, err := s.Reader.NextIn(buffer)
+	return k, b, s.conn.streamErr(err)
+}
+
 // Expect reads one frame that must be of the given kind. An error frame becomes its *protocol.Error.
 func (s *Stream) Expect(kind protocol.Kind) ([]byte, error) {
 	k, body, err := s.Next()

@@ -1,0 +1,104 @@
+package client
+
+import (
+	"context"
+	"sync"
+
+	"github.com/trunkline/trunkline/internal/bufpool"
+)
+
+// HandleBatch waits like [Subscription.Receive], passes handle the next messages of one partition, and acknowledges
+// them if it returns nil. Otherwise it returns that error, and only the messages that handle has acknowledged count.
+//
+// The messages and all their bytes are valid only until handle returns, because their memory is then reused. That makes
+// HandleBatch the cheapest way to consume. Copy what you keep.
+func (s *Subscription) HandleBatch(ctx context.Context, handle func([]Message) error) error {
+	return s.co.lend(ctx, func(messages []Message) error {
+		if err := handle(messages); err != nil {
+			return err
+		}
+		s.co.mu.Lock()
+		defer s.co.mu.Unlock()
+		if s.co.err != nil {
+			return s.co.err
+		}
+		for i := range messages {
+			messages[i].assignment.ack(messages[i].Offset)
+		}
+		return nil
+	})
+}
+
+// HandleBatch waits like [Reader.Receive], passes handle the next messages of one partition, and returns its error.
+//
+// The messages and all their bytes are valid only until handle returns, because their memory is then reused. That makes
+// HandleBatch the cheapest way to read. Copy what you keep.
+func (r *Reader) HandleBatch(ctx context.Context, handle func([]Message) error) error {
+	return r.co.lend(ctx, handle)
+}
+
+// reusableFrame is the memory of a delivery. It returns to the pool only if each of its batches has been lent as a
+// whole. A batch that is discarded, or of which Receive returns a message, leaves it to the garbage collector.
+type reusableFrame struct {
+	body    []byte
+	batches int // that have not been lent and returned; guarded by consumer.mu
+}
+
+// loan has the messages of one call of HandleBatch.
+type loan struct {
+	messages []Message
+	frame    *reusableFrame // nil unless they are a whole batch
+}
+
+var loans = sync.Pool{New: func() any { return new(loan) }}
+
+// lend passes the rest of the next batch to use, and reuses its memory afterwards.
+func (co *consumer) lend(ctx context.Context, use func([]Message) error) error {
+	co.lends.Store(true)
+	l := loans.Get().(*loan)
+	if _, err := await(ctx, co, func() (*loan, error) { return takeBy(co, l.take, false) }); err != nil {
+		return err
+	}
+	hooks := co.c.hooks
+	if len(hooks.message) == 0 && len(hooks.receive) == 0 {
+		err := use(l.messages)
+		co.reuse(l)
+		return err
+	}
+	for i := range l.messages { // Hooks may keep a message, so nothing is reused.
+		hooks.messages(co.name, &l.messages[i])
+		hooks.received(ctx, DeliveryEvent{Subscription: co.name, Message: &l.messages[i]})
+	}
+	return use(l.messages)
+}
+
+// take is pop for all messages that are left of a batch. Called with mu held.
+func (l *loan) take(pc *partitionConsumer) (*loan, popResult) {
+	frame, got := pc.itFrame, gotMessage
+	for pc.loan = l; got == gotMessage; {
+		_, got = pc.pop()
+	}
+	pc.loan = nil
+	if len(l.messages) == 0 {
+		return nil, got
+	}
+	if got == gotBatchEnd {
+		l.frame = frame
+	}
+	return l, gotBatch
+}
+
+func (co *consumer) reuse(l *loan) {
+	if f := l.frame; f != nil {
+		co.mu.Lock()
+		f.batches--
+		unused := f.batches == 0
+		co.mu.Unlock()
+		if unused {
+			bufpool.Put(f.body)
+		}
+	}
+	clear(l.messages)
+	l.messages, l.frame = l.messages[:0], nil
+	loans.Put(l)
+}

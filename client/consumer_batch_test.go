@@ -1,0 +1,105 @@
+package client_test
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/internal/fakebroker"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+func largeValue(o protocol.Offset) []byte { return bytes.Repeat(value(int(o)), 400) }
+
+// filledWithLargeRecords publishes batches of five records, whose frames are large enough to be reused.
+func filledWithLargeRecords(t *testing.T, records int, opts ...client.Option) *client.Client {
+	fc := start(t, fakebroker.Config{})
+	fc.CreateTopic("t", 1)
+	c := connect(t, fc, opts...)
+	p, err := c.Producer(within(t), "t", client.WithCompression(client.NoCompression))
+	require.NoError(t, err)
+	for o := range protocol.Offset(records) {
+		require.NoError(t, p.Send(within(t), client.Record{Value: largeValue(o)}, nil))
+		if o%5 == 4 {
+			require.NoError(t, p.Flush(within(t)))
+		}
+	}
+	return c
+}
+
+func TestReceivedMessagesStayIntactBesideLentOnes(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const records = 1000
+		r, err := filledWithLargeRecords(t, records).Reader(within(t), "t", client.StopAtEnd(), client.WithCredit(32<<10))
+		require.NoError(t, err)
+		var kept []*client.Message
+		var next protocol.Offset
+		for call := 1; err == nil; call++ {
+			if call%7 == 0 && next < records {
+				m, err := r.Receive(within(t))
+				require.NoError(t, err)
+				kept, next = append(kept, m), next+1
+			}
+			err = r.HandleBatch(within(t), func(messages []client.Message) error {
+				for _, m := range messages {
+					require.Equal(t, next, m.Offset)
+					require.Equal(t, largeValue(next), m.Value)
+					next++
+				}
+				return nil
+			})
+		}
+		require.ErrorIs(t, err, io.EOF)
+		require.EqualValues(t, records, next)
+		require.NotEmpty(t, kept)
+		for _, m := range kept {
+			require.Equal(t, largeValue(m.Offset), m.Value)
+		}
+	})
+}
+
+func TestHandleBatchAcknowledgesOnlyAfterSuccess(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c, failure := filledWithLargeRecords(t, 10), errors.New("the database is down")
+		s, err := c.Subscribe(within(t), "t", "s", client.WithMaxUnacked(3))
+		require.NoError(t, err)
+		require.NoError(t, s.HandleBatch(within(t), func(messages []client.Message) error {
+			require.Len(t, messages, 3)
+			return nil
+		}))
+		require.ErrorIs(t, s.HandleBatch(within(t), func(messages []client.Message) error {
+			require.NoError(t, s.Ack(&messages[0]))
+			return failure
+		}), failure)
+		require.NoError(t, s.Close(within(t)))
+
+		s, err = c.Subscribe(within(t), "t", "s")
+		require.NoError(t, err)
+		m, err := s.Receive(within(t))
+		require.NoError(t, err)
+		require.EqualValues(t, 4, m.Offset)
+	})
+}
+
+type keepingHook struct{ messages []*client.Message }
+
+func (h *keepingHook) OnMessage(_ string, m *client.Message) { h.messages = append(h.messages, m) }
+
+func TestAHookMayKeepALentMessage(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		hook := new(keepingHook)
+		r, err := filledWithLargeRecords(t, 200, client.WithHooks(hook)).Reader(within(t), "t", client.StopAtEnd(), client.WithCredit(32<<10))
+		for err == nil {
+			err = r.HandleBatch(within(t), func([]client.Message) error { return nil })
+		}
+		require.ErrorIs(t, err, io.EOF)
+		require.Len(t, hook.messages, 200)
+		for o, m := range hook.messages {
+			require.Equal(t, largeValue(protocol.Offset(o)), m.Value)
+		}
+	})
+}
