@@ -150,7 +150,6 @@ func reportCheck(cmd *cobra.Command, warnings []broker.KeyError, err error) erro
 }
 
 func run(ctx context.Context, cfg broker.Config) (err error) {
-	broker.RaiseProcs()
 	ignoreSignals()
 	pages := newConsole(cfg)
 	defer func() { _ = pages.Close() }()
