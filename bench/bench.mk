@@ -40,8 +40,8 @@ bench: build peer-nats ## compare Trunkline with JetStream, and write a report; 
 
 SPEED_WARMUP  := 60s
 SPEED_PUBLISH := trunkline,kafka:default
-SPEED_CATCHUP := trunkline,kafka:default
-SPEED_SYNC    := trunkline,jetstream:fsync-always
+SPEED_CATCHUP := trunkline,kafka:default,kafka:tls,floor
+SPEED_SYNC    := trunkline,jetstream:fsync-always,floor
 CHART         := docs/speed.svg
 
 bench-speed: build peer-nats peer-kafka ## compare sustained publishing and catch-up reads with Kafka, and synchronous publishing with JetStream; 35 minutes (SPEED_WARMUP, BENCH_FLAGS)
