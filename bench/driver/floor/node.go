@@ -82,7 +82,7 @@ func (n *node) serve(ctx context.Context, plain net.Conn, config *tls.Config) {
 	if err != nil {
 		return
 	}
-	defer c.Close()
+	defer func() { _ = c.Close() }()
 	role := make([]byte, 1)
 	if _, err := io.ReadFull(c, role); err != nil {
 		return
