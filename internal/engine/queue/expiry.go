@@ -213,7 +213,8 @@ func (q *queue) skip(to protocol.Offset) {
 // outputsForRemoval returns the outputs of a message that retention ends. The default dead-letter topic gets only a job
 // that has failed. Otherwise an abandoned queue would fill that topic, and leave no room for the failures of the others.
 func (q *queue) outputsForRemoval(i *item) state.Outputs {
-	if i.attempts > 0 || protocol.NamesDeadLetterTopic(q.policy.DeadLetterTo) {
+	job, _ := q.st.Job(i.offset) // An item that was just read from the log does not know its attempts.
+	if job.Attempts > 0 || protocol.NamesDeadLetterTopic(q.policy.DeadLetterTo) {
 		return q.outputsFor(i, state.Exhausted)
 	}
 	return q.outputsFor(i, state.Expired)
