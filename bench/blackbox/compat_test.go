@@ -27,7 +27,8 @@ var accepted = map[string]string{
 	"api ./client.HeldSubscription: removed": deprecatedInSDK,
 	"api ./client.WithWorkers: removed":      deprecatedInSDK,
 
-	"api ./broker.RaiseProcs: removed": "Go's default is faster, and the manual for users does not show the function.",
+	"api ./broker.RaiseProcs: removed":    "Go's default is faster, and the manual for users does not show the function.",
+	"variable GOMAXPROCS: no longer read": "The Go runtime still reads it.",
 
 	"api ./broker/sim/model.Call: old is comparable, new is not": testSupport,
 	"api ./broker/sim/model.Topic.KafkaBatch: removed":           testSupport,
