@@ -65,6 +65,8 @@ type process struct {
 	ended    chan struct{}
 	endOnce  sync.Once
 	onChange atomic.Pointer[func()] // is called before each change of the disk
+
+	resumesAt atomic.Int64 // the end of its latest pause
 }
 
 func (n *node) ready() bool {

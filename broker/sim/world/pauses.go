@@ -54,8 +54,17 @@ func (c *call) pauseProcess(p *process) {
 	}
 	defer close(resumed)
 	defer pausedProcesses.Delete(p)
+	p.resumesAt.Store(int64(c.now() + c.Duration("for")))
 	p.sockets.Pause(c.Duration("for"))
 	await(p.ended, c.Duration("for"))
+}
+
+// serves reports whether a broker is ready, and can know that. A paused one answers nobody, and afterwards needs a moment
+// to miss its peers.
+func (w *world) serves(n *node) bool {
+	const failureDetection = 500 * time.Millisecond
+	p := n.process.Load()
+	return n.ready() && p != nil && w.now() > time.Duration(p.resumesAt.Load())+failureDetection
 }
 
 // pauseApp makes an application stand still, possibly beyond its leases.

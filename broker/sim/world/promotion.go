@@ -85,7 +85,7 @@ func (p *promoter) watchOld() {
 	if slices.ContainsFunc(old, func(n *node) bool { return n.runsAs(false) }) {
 		p.update(func() { p.lastRan = p.now() + sitePoll })
 	}
-	if slices.ContainsFunc(old, (*node).ready) {
+	if slices.ContainsFunc(old, p.serves) {
 		p.update(func() { p.OldServed = p.now() })
 	}
 }
