@@ -5,16 +5,22 @@ import (
 	"sync"
 
 	"github.com/trunkline/trunkline/internal/bufpool"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // HandleBatch waits like [Subscription.Receive], passes handle the next messages of one partition, and acknowledges
-// them if it returns nil. Otherwise it returns that error, and only the messages that handle has acknowledged count.
+// them if it returns nil. Otherwise it returns that error. As after Receive, the messages then hold back the cursor until
+// they are acknowledged or the subscription is opened again, and the next call continues after them.
 //
 // The messages and all their bytes are valid only until handle returns, because their memory is then reused. That makes
 // HandleBatch the cheapest way to consume. Copy what you keep.
 func (s *Subscription) HandleBatch(ctx context.Context, handle func([]Message) error) error {
-	return s.co.lend(ctx, func(messages []Message) error {
-		if err := handle(messages); err != nil {
+	return s.co.lend(ctx, func(l *loan) error {
+		assignment := l.messages[0].assignment
+		for i := range l.messages { // The handler may filter or sort the messages in place.
+			l.offsets = append(l.offsets, l.messages[i].Offset)
+		}
+		if err := handle(l.messages); err != nil {
 			return err
 		}
 		s.co.mu.Lock()
@@ -22,8 +28,8 @@ func (s *Subscription) HandleBatch(ctx context.Context, handle func([]Message) e
 		if s.co.err != nil {
 			return s.co.err
 		}
-		for i := range messages {
-			messages[i].assignment.ack(messages[i].Offset)
+		for _, o := range l.offsets {
+			assignment.ack(o)
 		}
 		return nil
 	})
@@ -34,7 +40,7 @@ func (s *Subscription) HandleBatch(ctx context.Context, handle func([]Message) e
 // The messages and all their bytes are valid only until handle returns, because their memory is then reused. That makes
 // HandleBatch the cheapest way to read. Copy what you keep.
 func (r *Reader) HandleBatch(ctx context.Context, handle func([]Message) error) error {
-	return r.co.lend(ctx, handle)
+	return r.co.lend(ctx, func(l *loan) error { return handle(l.messages) })
 }
 
 // reusableFrame is the memory of a delivery. It returns to the pool only if each of its batches has been lent as a
@@ -47,13 +53,14 @@ type reusableFrame struct {
 // loan has the messages of one call of HandleBatch.
 type loan struct {
 	messages []Message
-	frame    *reusableFrame // nil unless they are a whole batch
+	offsets  []protocol.Offset // of the messages, if they are to be acknowledged
+	frame    *reusableFrame    // nil unless they are a whole batch
 }
 
 var loans = sync.Pool{New: func() any { return new(loan) }}
 
 // lend passes the rest of the next batch to use, and reuses its memory afterwards.
-func (co *consumer) lend(ctx context.Context, use func([]Message) error) error {
+func (co *consumer) lend(ctx context.Context, use func(*loan) error) error {
 	co.lends.Store(true)
 	l := loans.Get().(*loan)
 	if _, err := await(ctx, co, func() (*loan, error) { return takeBy(co, l.take, false) }); err != nil {
@@ -61,7 +68,7 @@ func (co *consumer) lend(ctx context.Context, use func([]Message) error) error {
 	}
 	hooks := co.c.hooks
 	if len(hooks.message) == 0 && len(hooks.receive) == 0 {
-		err := use(l.messages)
+		err := use(l)
 		co.reuse(l)
 		return err
 	}
@@ -69,7 +76,7 @@ func (co *consumer) lend(ctx context.Context, use func([]Message) error) error {
 		hooks.messages(co.name, &l.messages[i])
 		hooks.received(ctx, DeliveryEvent{Subscription: co.name, Message: &l.messages[i]})
 	}
-	return use(l.messages)
+	return use(l)
 }
 
 // take is pop for all messages that are left of a batch. Called with mu held.
@@ -99,6 +106,6 @@ func (co *consumer) reuse(l *loan) {
 		}
 	}
 	clear(l.messages)
-	l.messages, l.frame = l.messages[:0], nil
+	l.messages, l.offsets, l.frame = l.messages[:0], l.offsets[:0], nil
 	loans.Put(l)
 }

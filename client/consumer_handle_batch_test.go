@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -82,6 +83,27 @@ func TestHandleBatchAcknowledgesOnlyAfterSuccess(t *testing.T) {
 		m, err := s.Receive(within(t))
 		require.NoError(t, err)
 		require.EqualValues(t, 4, m.Offset)
+	})
+}
+
+func TestAHandlerMayFilterItsBatchInPlace(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := filledWithLargeRecords(t, 10)
+		s, err := c.Subscribe(within(t), "t", "s")
+		require.NoError(t, err)
+		var next protocol.Offset
+		require.NoError(t, s.HandleBatch(within(t), func(messages []client.Message) error {
+			next = messages[len(messages)-1].Offset + 1
+			require.Less(t, len(slices.DeleteFunc(messages, func(m client.Message) bool { return m.Offset%2 == 0 })), len(messages))
+			return nil
+		}))
+		require.NoError(t, s.Close(within(t)))
+
+		s, err = c.Subscribe(within(t), "t", "s")
+		require.NoError(t, err)
+		m, err := s.Receive(within(t))
+		require.NoError(t, err)
+		require.Equal(t, next, m.Offset)
 	})
 }
 
