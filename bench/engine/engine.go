@@ -214,7 +214,7 @@ func (r *run) open(ctx context.Context) error {
 	return r.openConsumers(ctx)
 }
 
-// createIdleTopics creates the workload's idle partitions, in topics of a size that every system accepts.
+// createIdleTopics creates the workload's idle partitions, a hundred in each topic.
 func (r *run) createIdleTopics(ctx context.Context) error {
 	const perTopic = 100
 	for left := r.w.IdlePartitions; left > 0; left -= perTopic {

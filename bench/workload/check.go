@@ -98,6 +98,9 @@ func (w *Workload) checkTopics(p *problems) {
 	}
 	between(p, "idlePartitions", w.IdlePartitions, 0, maxPartitions)
 	between(p, "keyCount", w.KeyCount, 0, maxKeys)
+	if w.KeyCount != 0 && w.KeyDistributor == NoKey {
+		p.add("keyCount", "needs a keyDistributor")
+	}
 	between(p, "nodes", w.Nodes, 1, maxNodes)
 	between(p, "replicas", w.Replicas, 1, maxNodes)
 	if w.Nodes >= 1 && w.Replicas > w.Nodes {

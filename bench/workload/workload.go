@@ -162,10 +162,8 @@ func either(d time.Duration, minutes float64) time.Duration {
 	return time.Duration(minutes * float64(time.Minute))
 }
 
-// DistinctKeys is how many different keys the messages can have. Each consumer with a key filter needs one of them.
-func (w *Workload) DistinctKeys() int {
-	return max(cmp.Or(w.KeyCount, 10_000), w.ConsumerPerSubscription)
-}
+// DistinctKeys is how many different keys the messages can have.
+func (w *Workload) DistinctKeys() int { return cmp.Or(w.KeyCount, 10_000) }
 
 // Searches reports whether the maximum rate is to be found first.
 func (w *Workload) Searches() bool {

@@ -128,6 +128,7 @@ func TestRefused(t *testing.T) {
 		{"rateFraction: 0", "rateFraction: 0 is not above 0 and at most 1"},
 		{"rateFraction: 1.1", "rateFraction: 1.1 is not above 0"},
 		{"replicas: 5", "replicas: 5 replicas need more than 3 nodes"},
+		{"keyCount: 5", "keyCount: needs a keyDistributor"},
 		{"nodes: 0", "nodes: 0 is not between 1 and 7"},
 		{"nodes: 8", "nodes: 8 is not between 1 and 7"},
 		{"warmupDurationMinutes: -1", "warmupDurationMinutes: -1 is not between"},

@@ -1,4 +1,4 @@
-doc: "As kv-put, with a million keys, which fit in no cache of rows"
+doc: "As kv-put, with a million keys"
 
 operation: put
 topics: 1
