@@ -223,14 +223,17 @@ func (c *call) subscribe() error {
 		c.opened(r)
 		ctx, cancel := c.lifetime()
 		defer cancel()
-		for {
-			m, err := s.Receive(ctx)
+		end := func(err error) error {
 			if gap, ok := errors.AsType[*client.GapError](err); ok {
 				c.noteGap(r, gap.Gap)
 				return nil
 			}
+			return untilEnd(ctx, err)
+		}
+		for {
+			m, err := s.Receive(ctx)
 			if err != nil {
-				return untilEnd(ctx, err)
+				return end(err)
 			}
 			d, lossesBefore := c.receive(r, m, 0), losses.Load()
 			if c.followUp(d); c.Has("slow") && !wait.For(ctx, c.Duration("slow")) {
@@ -246,8 +249,34 @@ func (c *call) subscribe() error {
 			if c.committed(d, err); unless(err, client.ErrPartitionLost) != nil {
 				return untilEnd(ctx, err)
 			}
+			if c.Has("slow") {
+				continue
+			}
+			if err := c.handleBatch(ctx, s, r); unless(err, client.ErrPartitionLost) != nil {
+				return end(err)
+			}
 		}
 	})
+}
+
+// handleBatch consumes and commits one batch. A subscriber alternates it with Receive, because the two share frames.
+func (c *call) handleBatch(ctx context.Context, s *client.Subscription, r *model.Consumer) error {
+	var handled []*model.Delivery
+	err := s.HandleBatch(ctx, func(messages []client.Message) error {
+		for i := range messages {
+			d := c.receive(r, &messages[i], 0)
+			c.followUp(d)
+			handled = append(handled, d)
+		}
+		return nil
+	})
+	if err == nil {
+		err = s.Commit(ctx)
+	}
+	for _, d := range handled {
+		c.committed(d, err)
+	}
+	return err
 }
 
 // subscriptionStart applies from-latest only if the exclusive subscription exists for good. The position must then have no
