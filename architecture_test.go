@@ -24,6 +24,7 @@ var allowed = []struct {
 	from string
 	to   []string
 }{
+	{"protocol/mux", []string{"protocol", "internal/bufpool"}},
 	{"protocol", []string{"protocol"}},
 	{"client/internal/fakebroker", []string{"protocol", "client", "internal/engine", utilities}},
 	{"client/archive", []string{"protocol", "client", "internal/engine/queuesnapshot", "internal/wait"}},
@@ -81,7 +82,7 @@ var keepers = map[string][]string{
 	"go.etcd.io":                     {"bench/driver/etcd"},
 	"go.uber.org/zap":                {"bench/driver/etcd"},
 	"github.com/rabbitmq":            {"bench/driver/rabbitmq"},
-	"github.com/libp2p/go-yamux":     {"protocol/mux"},
+	"github.com/libp2p/go-yamux":     nil, // Tests check that protocol/mux works with it.
 	"gonum.org":                      {"bench/report", "bench/chaos/report"},
 	"github.com/anishathalye":        {"internal/benchkit/verify/linear"},
 	module + "internal/localcluster": {"bench", "cmd/trunkline"},

@@ -4,10 +4,8 @@
 // The wire format is yamux, with two additions on stream 2 that other implementations ignore (protocol/SPEC.md): a
 // window update grants streams, and a data frame gives the code and reason of a close.
 //
-// go-yamux frames and buffers the data. It has no priorities, no write that never waits, no memory limit for a
-// connection and no notice of a reset, and it makes a system call for each frame. A [Session] therefore stands on both
-// sides of it: [Stream] calls yamux only when the call cannot block, and framedConn, the connection that yamux is
-// given, observes the frame headers in both directions.
+// The package implements that format itself, because a broker needs priorities, a write that never waits, a memory limit
+// for a connection and notice of a reset. Writers encrypt their own frames, and one goroutine receives all of them.
 //
 // All types are safe for concurrent use, except that only one goroutine at a time may read a Stream.
 //
@@ -19,7 +17,7 @@
 //  4. Streams are accepted in the order in which they were opened.
 //  5. A stream counts towards Config.MaxStreams until Stream.Release.
 //
-// Bounds: a session has the three goroutines of yamux, and a fourth while its socket is full. It stops reading while
-// the limit of unread data is reached, while acceptBacklog streams wait for Accept, or while maxUnsent bytes wait for
-// the socket. An idle session holds no buffers.
+// Bounds: a session has one goroutine, and another while its socket is full. It stops reading while the limit of unread
+// data is reached, while acceptBacklog streams wait for Accept, or while maxUnsent bytes wait for the socket. An idle
+// session holds no buffers.
 package mux

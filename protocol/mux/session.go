@@ -5,14 +5,11 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
-	"io"
 	"math"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/libp2p/go-yamux/v5"
 
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -26,7 +23,7 @@ const (
 
 	// acceptBacklog bounds the streams that were opened and not yet accepted.
 	acceptBacklog = 256
-	// maxFrame includes the header. It is four full TLS records, and a size class of yamux's buffer pool.
+	// maxFrame includes the header. It is four full TLS records.
 	maxFrame = 64 << 10
 	// maxUnsent bounds what waits for the socket. Preferred streams may use half of it, and the rest is for frames
 	// without data, which never wait.
@@ -37,8 +34,7 @@ const (
 
 // Config configures a session. Zero fields take the default.
 type Config struct {
-	// Window is how many bytes may be unread on one stream; the default and minimum is InitialWindow. It never grows:
-	// each time go-yamux enlarges a window, it fails to announce a part of it, until the stream stalls for ever.
+	// Window is how many bytes may be unread on one stream; the default and minimum is InitialWindow.
 	Window int
 	// MaxStreams makes a server grant so many streams at a time, and acknowledge data (see AckDelay). A client with any
 	// positive value waits for such grants. By default, streams are not limited.
@@ -47,7 +43,7 @@ type Config struct {
 	MaxUnread int
 	// Timeout ends a session whose peer sends nothing, or takes nothing, for about so long; the default is one minute.
 	Timeout time.Duration
-	// KeepAlive is the silence after which the peer is pinged; by default, it is not.
+	// KeepAlive is the longest silence after which the peer is pinged; by default, it is not.
 	KeepAlive time.Duration
 	// Linger is how long the socket stays open after Close, so that the peer can read the reason; the default is 10 ms.
 	Linger time.Duration
@@ -55,20 +51,18 @@ type Config struct {
 
 // Session is one end of a connection. Only the client opens streams.
 type Session struct {
-	cfg    Config
-	server bool
-	socket *Socket
-	conn   *framedConn
-	mux    *yamux.Session
-	muxCfg *yamux.Config // see admit
-	ready  chan struct{} // closed when mux is set
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	ended  atomic.Bool
-	closed chan struct{} // closed when the socket is closed and all goroutines have ended
-	ack    *time.Timer   // nil unless this side acknowledges data
+	cfg       Config
+	server    bool
+	socket    *Socket
+	out       sender
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+	ended     atomic.Bool
+	closed    chan struct{} // closed when the socket is closed and all goroutines have ended
+	readEnded chan struct{} // closed when receive has returned
+	ack       *time.Timer   // nil unless this side acknowledges data
 
-	queued  atomic.Int64  // stream data that was given to yamux and has not reached framedConn
+	queued  atomic.Int64  // stream data that is reserved and has not reached the sender
 	turn    chan struct{} // held by the writer that is next to get room
 	room    chan struct{} // signals that less data waits for the socket
 	opening chan struct{} // held by the caller of Open or Accept that is next
@@ -82,11 +76,12 @@ type Session struct {
 	released int       // streams that the server has released, but not granted again
 	unacked  int       // streams that the client has opened, and the server has not accepted
 	backlog  []*Stream // the same on the server
-	unread   int       // the sum of Stream.charge
+	unread   int       // the memory of all frames that streams hold
 	limit    int       // of unread
-	window   int       // of the streams that the peer opens next
+	window   int       // of the streams that are opened next
 	grow     func() int
 	idle     *time.Timer
+	pings    pings
 }
 
 // Client starts the client's end of a session on conn, which should be TLS over a [Socket].
@@ -100,7 +95,7 @@ func start(conn net.Conn, cfg Config, server bool) *Session {
 	cfg.Timeout = cmp.Or(cfg.Timeout, time.Minute)
 	cfg.Linger = cmp.Or(cfg.Linger, 10*time.Millisecond)
 	s := &Session{
-		cfg: cfg, server: server, ready: make(chan struct{}), closed: make(chan struct{}),
+		cfg: cfg, server: server, window: cfg.Window, readEnded: make(chan struct{}), closed: make(chan struct{}),
 		turn: make(chan struct{}, 1), room: make(chan struct{}, 1), opening: make(chan struct{}, 1),
 		changed: make(chan struct{}, 1), resume: make(chan struct{}, 1),
 		streams: make(map[uint32]*Stream), nextID: 1, credit: math.MaxInt, limit: cmp.Or(cfg.MaxUnread, math.MaxInt),
@@ -116,37 +111,26 @@ func start(conn net.Conn, cfg Config, server bool) *Session {
 	if !server {
 		discardOnClose(s.socket.Conn)
 	}
-	s.conn = &framedConn{Conn: conn, s: s, readEnded: make(chan struct{})}
+	s.out.s, s.out.conn = s, conn
 	if cfg.MaxStreams > 0 {
 		s.credit = 1 // the first stream needs no grant, which saves a round trip
 		if server {
 			s.credit = cfg.MaxStreams
 			s.ack = time.AfterFunc(cfg.Timeout, s.acknowledge)
-			s.conn.held = appendHeader(nil, typeWindowUpdate, 0, sessionStream, uint32(cfg.MaxStreams-1))
+			s.out.open(appendHeader(nil, typeWindowUpdate, 0, sessionStream, uint32(cfg.MaxStreams-1)))
 		}
 	}
 	s.socket.mu.Lock()
 	s.socket.session = s
 	s.socket.mu.Unlock()
 	s.watchIdle(s.Received())
-	begin := yamux.Client
-	if server {
-		begin = yamux.Server
+	if cfg.KeepAlive > 0 {
+		s.keepAlive(s.Received(), 0)
 	}
-	s.muxCfg, s.window = s.yamuxConfig(), cfg.Window
-	s.mux, _ = begin(s.conn, s.muxCfg, nil) // fails only for an invalid configuration
-	close(s.ready)
+	s.pings.firstSent = time.Now()
+	s.ping()
+	go s.receive(conn)
 	return s
-}
-
-// yamuxConfig sets the limits of yamux so that those of the session are reached first.
-func (s *Session) yamuxConfig() *yamux.Config {
-	return &yamux.Config{
-		AcceptBacklog: acceptBacklog + 1, MaxIncomingStreams: math.MaxUint32, PingBacklog: 8,
-		EnableKeepAlive: s.cfg.KeepAlive > 0, KeepAliveInterval: s.cfg.KeepAlive, ConnectionWriteTimeout: s.cfg.Timeout,
-		InitialStreamWindowSize: uint32(s.cfg.Window), MaxStreamWindowSize: uint32(s.cfg.Window),
-		MeasureRTTInterval: time.Hour, MaxMessageSize: maxFrame, LogOutput: io.Discard,
-	}
 }
 
 // watchIdle ends the session unless it receives something within the timeout.
@@ -168,19 +152,21 @@ func (s *Session) watchIdle(before uint64) {
 // acknowledge grants no streams, which shows only that this side is alive.
 func (s *Session) acknowledge() {
 	if s.server && s.cfg.MaxStreams > 0 {
-		s.conn.send(appendHeader(nil, typeWindowUpdate, 0, sessionStream, 0))
+		s.out.send(appendHeader(nil, typeWindowUpdate, 0, sessionStream, 0))
 	}
 }
 
 // Open opens a stream, which the server sees with its first data. Open waits while the server grants no stream.
 func (s *Session) Open(ctx context.Context) (*Stream, error) {
 	var st *Stream
+	var syn []byte
 	err := s.whenReady(ctx, func() bool {
 		if s.credit == 0 || s.unacked >= acceptBacklog {
 			return false
 		}
 		st = s.newStream(s.nextID)
 		st.unacked = true
+		syn = appendHeader(nil, typeWindowUpdate, flagSYN, st.id, uint32(st.refill(0)))
 		s.nextID += 2
 		s.credit--
 		s.unacked++
@@ -190,36 +176,38 @@ func (s *Session) Open(ctx context.Context) (*Stream, error) {
 		return nil, err
 	}
 	defer func() { <-s.opening }()
-	if st.mux, err = s.mux.OpenStream(context.Background()); err != nil { // a cancelled call would skip an ID
-		return nil, s.fail(err)
-	}
+	s.out.open(syn)
 	return st, nil
 }
 
 // Accept returns the next stream that the client has opened. The caller must release it.
 func (s *Session) Accept(ctx context.Context) (*Stream, error) {
 	var st *Stream
+	var ack []byte
 	err := s.whenReady(ctx, func() bool {
 		if len(s.backlog) == 0 {
 			return false
 		}
 		st, s.backlog[0] = s.backlog[0], nil
 		s.backlog = s.backlog[1:]
+		if s.streams[st.id] == st { // otherwise the client has reset it
+			ack = appendHeader(nil, typeWindowUpdate, flagACK, st.id, uint32(st.refill(0)))
+		}
 		return true
 	})
 	if err != nil {
 		return nil, err
 	}
 	defer func() { <-s.opening }()
-	if st.mux, err = s.mux.AcceptStream(); err != nil {
-		return nil, s.fail(err)
+	if ack != nil {
+		s.out.send(ack)
 	}
 	signal(s.resume)
 	return st, nil
 }
 
-// whenReady waits until take, which is called with mu held, succeeds. The caller then holds opening, so that the streams
-// of the session and those of yamux have the same order.
+// whenReady waits until take, which is called with mu held, succeeds. The caller then holds opening, so that its frame
+// leaves in the order of the streams.
 func (s *Session) whenReady(ctx context.Context, take func() bool) error {
 	select {
 	case s.opening <- struct{}{}:
@@ -291,43 +279,6 @@ func (s *Session) Unanswered() time.Duration {
 	return time.Since(s.socket.sentAt)
 }
 
-// Sync waits until the peer has received what was written so far, and what it had written by then has arrived here. It
-// gives up when ctx or the session ends, or when [Session.Unanswered] reaches silence.
-func (s *Session) Sync(ctx context.Context, silence time.Duration) {
-	synced := make(chan struct{})
-	go func() { // ends with the session at the latest
-		defer close(synced)
-		if _, err := s.mux.Ping(); err == nil { // this call may have joined a ping that was sent earlier
-			_, _ = s.mux.Ping()
-		}
-	}()
-	for left := silence - s.Unanswered(); left > 0; left = silence - s.Unanswered() {
-		select {
-		case <-synced:
-			return
-		case <-ctx.Done():
-			return
-		case <-time.After(left):
-		}
-	}
-}
-
-// RTT holds round-trip times.
-type RTT struct{ Min, Smoothed, Deviation time.Duration }
-
-// RTT returns what the kernel has measured, where it tells, and otherwise the time of yamux's ping.
-func (s *Session) RTT() RTT {
-	rtt, ping := kernelRTT(s.socket.raw), s.mux.RTT()
-	if rtt.Smoothed == 0 {
-		return RTT{Min: ping, Smoothed: ping, Deviation: ping / 2}
-	}
-	// The kernel measures only the way to a proxy, if there is one. The ping goes all the way, but is rarely repeated and
-	// may have met a busy process.
-	const farthest = 250 * time.Millisecond
-	rtt.Smoothed = max(rtt.Smoothed, min(ping, farthest))
-	return rtt
-}
-
 // Close ends the session and tells the peer why. Data that is still on its way may be lost. Close does not block.
 func (s *Session) Close(code protocol.Code, reason string) {
 	if s.ended.Swap(true) {
@@ -336,7 +287,7 @@ func (s *Session) Close(code protocol.Code, reason string) {
 	text := reason[:min(len(reason), maxReason)]
 	b := appendHeader(nil, typeData, 0, sessionStream, uint32(2+len(text)))
 	b = append(binary.BigEndian.AppendUint16(b, uint16(code)), text...)
-	s.conn.send(appendHeader(b, typeGoAway, 0, 0, 0))
+	s.out.send(appendHeader(b, typeGoAway, 0, 0, 0))
 	s.cancel(&CloseError{Code: code, Reason: reason})
 	go s.shutDown(s.cfg.Linger)
 }
@@ -355,24 +306,16 @@ func (s *Session) end(cause error) {
 	}
 }
 
-// fail ends the session after an error of yamux, and returns the first cause.
-func (s *Session) fail(err error) error {
-	s.end(lost(err))
-	<-s.ctx.Done()
-	return context.Cause(s.ctx)
-}
-
 // shutDown waits at most linger for the peer to hang up. Closing a socket with unread data resets the connection, which
 // may destroy the reason of the close.
 func (s *Session) shutDown(linger time.Duration) {
 	defer close(s.closed)
-	<-s.ready
 	select {
-	case <-s.conn.readEnded:
+	case <-s.readEnded:
 	case <-time.After(linger):
 	}
 	_ = s.socket.Close()
-	_ = s.mux.Close()
+	<-s.readEnded
 	if draining, _ := s.socket.state(); draining != nil {
 		<-draining
 	}
@@ -381,6 +324,9 @@ func (s *Session) shutDown(linger time.Duration) {
 	s.idle.Stop()
 	if s.ack != nil {
 		s.ack.Stop()
+	}
+	if s.pings.keepAlive != nil {
+		s.pings.keepAlive.Stop()
 	}
 }
 

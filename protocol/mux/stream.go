@@ -2,12 +2,11 @@ package mux
 
 import (
 	"context"
-	"io"
+	"errors"
 	"os"
+	"slices"
 	"sync"
 	"time"
-
-	"github.com/libp2p/go-yamux/v5"
 
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -23,16 +22,19 @@ const (
 type Stream struct {
 	s      *Session
 	id     uint32
-	mux    *yamux.Stream
 	ctx    context.Context
 	cancel context.CancelFunc
 
 	readable, writable chan struct{} // signal a change to the reader and the writer
 	writing            sync.Mutex    // held during a write, so that writes are not interleaved
 
+	endSent bool // a FIN or an RST was sent; guarded by sender.mu
+
 	// The following fields are guarded by Session.mu.
-	unread            int   // bytes that yamux has buffered
-	charge            int   // the memory that they take
+	frames            [][]byte // received and not yet read, apart from the first taken bytes
+	taken, unread     int
+	granted           int   // bytes that the peer may still send
+	maxWindow         int   // bounds granted plus unread
 	window            int64 // bytes that may be sent
 	readErr, writeErr error
 	readBy, writeBy   time.Time
@@ -45,53 +47,13 @@ type Stream struct {
 
 // newStream is called with mu held.
 func (s *Session) newStream(id uint32) *Stream {
-	st := &Stream{s: s, id: id, window: InitialWindow, readable: make(chan struct{}, 1), writable: make(chan struct{}, 1)}
+	st := &Stream{
+		s: s, id: id, window: InitialWindow, granted: InitialWindow, maxWindow: s.window,
+		readable: make(chan struct{}, 1), writable: make(chan struct{}, 1),
+	}
 	st.ctx, st.cancel = context.WithCancel(s.ctx)
 	s.streams[id] = st
 	return st
-}
-
-// Read implements [io.Reader].
-func (st *Stream) Read(b []byte) (int, error) {
-	s := st.s
-	for {
-		s.mu.Lock()
-		unread, fin, deadline, err := st.unread, st.finReceived, st.readBy, st.readErr
-		s.mu.Unlock()
-		switch {
-		case err != nil:
-			return 0, err
-		case fin && unread == 0:
-			return 0, io.EOF
-		case !fin && s.ctx.Err() != nil:
-			return 0, context.Cause(s.ctx)
-		case expired(deadline):
-			return 0, os.ErrDeadlineExceeded
-		case unread > 0:
-			if n := st.take(b[:min(len(b), unread)]); n > 0 || len(b) == 0 {
-				return n, nil
-			}
-			deadline = time.Time{} // yamux has seen a reset or the end of the session, which is about to be published
-		}
-		st.wait(st.readable, nil, deadline)
-	}
-}
-
-// take moves buffered data into b. yamux returns one frame at a time.
-func (st *Stream) take(b []byte) (n int) {
-	for n < len(b) {
-		m, err := st.mux.Read(b[n:])
-		if n += m; err != nil {
-			break
-		}
-	}
-	st.s.mu.Lock()
-	defer st.s.mu.Unlock()
-	if st.readErr == nil && n > 0 {
-		st.discharge(int(int64(st.charge) * int64(n) / int64(st.unread)))
-		st.unread -= n
-	}
-	return n
 }
 
 // Write implements [io.Writer]. It waits while the peer does not read the stream, or the socket is full.
@@ -186,21 +148,19 @@ func (st *Stream) hasRoom(myTurn bool) bool {
 	return waiting < s.socket.quantum.Load() && (myTurn || len(s.turn) == 0)
 }
 
-// put passes reserved data to yamux.
-func (st *Stream) put(b []byte) (int, error) {
-	n, err := st.mux.Write(b)
-	if err == nil {
+// put sends reserved data.
+func (st *Stream) put(b []byte) (n int, err error) {
+	for frame := range slices.Chunk(b, maxFrame-headerSize) {
+		if st.s.out.data(st, frame) {
+			n += len(frame)
+		}
+	}
+	if n == len(b) {
 		return n, nil
 	}
-	st.s.queued.Add(int64(n - len(b)))
-	st.s.conn.send(nil) // other frames may have been held back for this data
-	<-st.ctx.Done()     // yamux has seen a reset or the end of the session, which is about to be published
 	st.s.mu.Lock()
 	defer st.s.mu.Unlock()
-	if st.writeErr != nil {
-		return n, st.writeErr
-	}
-	return n, context.Cause(st.s.ctx)
+	return n, st.writeErr
 }
 
 // wait returns after a signal, at the deadline, or at the end of the session.
@@ -246,16 +206,13 @@ func (st *Stream) Close() error {
 	if err := context.Cause(st.s.ctx); err != nil { // The socket may still be open, and the peer must not take this for a clean end.
 		return err
 	}
-	err := st.mux.CloseWrite()
+	st.s.out.end(st, flagFIN, 0)
 	if stopped != nil {
 		st.Reset(stopped.Code)
 	}
 	st.s.mu.Lock()
 	defer st.s.mu.Unlock()
 	st.forgetIfDone()
-	if err != nil {
-		return context.Cause(st.s.ctx) // nil if the peer has just reset the stream
-	}
 	return nil
 }
 
@@ -266,10 +223,7 @@ func (st *Stream) StopReading(code protocol.Code) {
 	if st.stopped == nil {
 		st.stopped = &ResetError{code}
 	}
-	if st.readErr == nil {
-		st.readErr = st.stopped // yamux keeps the data until the reset, so it stays charged
-		signal(st.readable)
-	}
+	st.endReading(st.stopped)
 	st.s.mu.Unlock()
 	if written {
 		st.Reset(code)
@@ -282,12 +236,15 @@ func (st *Stream) Reset(code protocol.Code) {
 	st.s.mu.Lock()
 	st.endWriting(err)
 	st.endReading(err)
-	st.s.mu.Unlock()
-	_ = st.mux.ResetWithError(uint32(code)) // always nil
-	st.s.mu.Lock()
-	defer st.s.mu.Unlock()
-	st.discharge(st.charge)
+	open, closed := st.s.streams[st.id] == st, errors.Is(st.writeErr, errWriteClosed)
 	st.forget()
+	st.s.mu.Unlock()
+	if open && closed { // A concurrent Close may not have sent its frame yet.
+		st.s.out.end(st, flagFIN, 0)
+	}
+	if open {
+		st.s.out.end(st, flagRST, uint32(code))
+	}
 }
 
 // Release resets what is left of the stream, and lets the client open another one. It is idempotent.
@@ -302,7 +259,7 @@ func (st *Stream) Release() {
 	grant := s.grant()
 	s.mu.Unlock()
 	if grant != nil {
-		s.conn.send(grant)
+		s.out.send(grant)
 	}
 }
 
@@ -336,21 +293,6 @@ func (st *Stream) Context() context.Context { return st.ctx }
 
 // The methods below are called with Session.mu held.
 
-func (st *Stream) arrived(n int) {
-	st.unread += n
-	st.charge += n + frameOverhead
-	st.s.unread += n + frameOverhead
-	signal(st.readable)
-}
-
-func (st *Stream) discharge(n int) {
-	if st.s.unread >= st.s.limit {
-		signal(st.s.resume)
-	}
-	st.charge -= n
-	st.s.unread -= n
-}
-
 func (st *Stream) acknowledged() {
 	if st.unacked {
 		st.unacked = false
@@ -359,8 +301,7 @@ func (st *Stream) acknowledged() {
 	}
 }
 
-// resetByPeer keeps the data of a stream that the peer has closed first. The memory of other data is freed, and so
-// discharged, only when the owner releases the stream.
+// resetByPeer keeps the data of a stream that the peer has closed first.
 func (st *Stream) resetByPeer(h header) {
 	err := new(ResetError)
 	if h.typ == typeWindowUpdate {
@@ -378,13 +319,6 @@ func (st *Stream) endWriting(err error) {
 		st.writeErr = err
 		st.cancel()
 		signal(st.writable)
-	}
-}
-
-func (st *Stream) endReading(err error) {
-	if st.readErr == nil {
-		st.readErr = err
-		signal(st.readable)
 	}
 }
 
