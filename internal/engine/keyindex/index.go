@@ -47,6 +47,8 @@ func (x *Index) fail(err error) { x.err = cmp.Or(x.err, err) }
 
 func (x *Index) set(key, value []byte) { x.fail(x.store.Set(key, value)) }
 
+func (x *Index) add(key, value []byte) { x.fail(x.store.Insert(key, value)) }
+
 func (x *Index) delete(key []byte) { x.fail(x.store.Delete(key)) }
 
 func (x *Index) entry(key []byte) *Entry {
@@ -210,7 +212,7 @@ func (x *Index) Append(h *batch.Header, writes []Write) {
 			continue
 		}
 		e := x.encode(h, offset, w)
-		x.set(row(rowRecord, uint64(offset)), x.buf)
+		x.add(row(rowRecord, uint64(offset)), x.buf)
 		if s.Mode != Bucket {
 			s.segmentRowBytes, s.dirtyRowBytes, s.rowTotal = s.segmentRowBytes+e.size, s.dirtyRowBytes+e.size, s.rowTotal+e.size
 		}
@@ -237,10 +239,10 @@ func (x *Index) insert(key []byte, e *Entry) {
 	x.set(keyRow(key), x.buf)
 	x.summary.count(e, 1)
 	if e.Deleted {
-		x.set(row(rowTombstone, uint64(e.Offset)), appendBytes(appendVarints(x.buf[:0], uint64(e.AppendTime)), key))
+		x.add(row(rowTombstone, uint64(e.Offset)), appendBytes(appendVarints(x.buf[:0], uint64(e.AppendTime)), key))
 	}
 	if e.ExpiresAt != 0 {
-		x.set(row(rowExpiry, uint64(e.ExpiresAt), uint64(e.Offset)), appendBytes(x.buf[:0], key))
+		x.add(row(rowExpiry, uint64(e.ExpiresAt), uint64(e.Offset)), appendBytes(x.buf[:0], key))
 		x.summary.noteExpiry(e.ExpiresAt)
 	}
 	if e.Lease != 0 {

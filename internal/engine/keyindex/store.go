@@ -2,6 +2,7 @@ package keyindex
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"slices"
 )
@@ -19,6 +20,8 @@ type Reader interface {
 type Store interface {
 	Reader
 	Set(key, value []byte) error
+	// Insert is Set for a row that does not exist. If the row is deleted soon, the store then needs no trace of it.
+	Insert(key, value []byte) error
 	Delete(key []byte) error
 	// DeleteSized is Delete for a row whose value has a known size, so that the store can tell when to reclaim the
 	// space.
@@ -58,6 +61,14 @@ func (m *Memory) Set(key, value []byte) error {
 	}
 	m.values[string(key)] = bytes.Clone(value)
 	return nil
+}
+
+// Insert implements Store. It fails for a row that exists, which a real store could bring back after its deletion.
+func (m *Memory) Insert(key, value []byte) error {
+	if m.values[string(key)] != nil {
+		return fmt.Errorf("%w: the new row %q exists", ErrDamaged, key)
+	}
+	return m.Set(key, value)
 }
 
 // Delete implements Store.

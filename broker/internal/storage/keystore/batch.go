@@ -1,13 +1,15 @@
 package keystore
 
 import (
+	"bytes"
+
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 )
 
 const (
-	// fullBatchBytes bounds the memory of a batch. Pebble flushes one that would fill half a memtable without copying it.
+	// fullBatchBytes bounds the memory of a batch.
 	fullBatchBytes = 1 << 20
 	// rowBytes estimates what a row costs beside its key and value, in a memtable or on the disk.
 	rowBytes = 40
@@ -17,8 +19,9 @@ const (
 type Batch struct {
 	s       *Store
 	db      *pebble.DB // acquired at the first use, and released by Commit and Discard
-	pebble  *pebble.Batch
-	garbage int64
+	changes changes
+	rows    overlay // the changes above the store's table and the database
+	written int64   // bytes of rows, including those that a later change has replaced
 	// Every operation sets the summary and none reads it, so only the last one is written.
 	summaryKey, summary []byte
 }
@@ -29,10 +32,15 @@ var _ keyindex.Store = (*Batch)(nil)
 func (s *Store) NewBatch() *Batch { return &Batch{s: s} }
 
 func (b *Batch) begin() (err error) {
-	if b.db == nil {
-		if b.db, err = b.s.acquire(); err == nil {
-			b.pebble = b.db.NewIndexedBatch()
-		}
+	if b.db != nil {
+		return nil
+	}
+	s := b.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if b.db, err = s.acquireLocked(); err == nil {
+		b.changes = newChanges()
+		b.rows = overlay{b.changes.rows, overlay{s.table.rows, reader{s, b.db}}}
 	}
 	return err
 }
@@ -43,9 +51,9 @@ func (b *Batch) Get(key []byte) ([]byte, error) {
 		return nil, err
 	}
 	if value, cached := b.s.recent.rows[string(key)]; cached {
-		return []byte(value), nil
+		return bytes.Clone(value), nil
 	}
-	return reader{b.s, b.pebble}.Get(key)
+	return b.rows.Get(key)
 }
 
 // Scan implements keyindex.Reader.
@@ -53,11 +61,16 @@ func (b *Batch) Scan(from, to []byte, visit func(key, value []byte) bool) error 
 	if err := b.begin(); err != nil {
 		return err
 	}
-	return reader{b.s, b.pebble}.Scan(from, to, visit)
+	return b.rows.Scan(from, to, visit)
 }
 
 // Set implements keyindex.Store.
-func (b *Batch) Set(key, value []byte) error {
+func (b *Batch) Set(key, value []byte) error { return b.set(key, value, false) }
+
+// Insert implements keyindex.Store.
+func (b *Batch) Insert(key, value []byte) error { return b.set(key, value, true) }
+
+func (b *Batch) set(key, value []byte, isNew bool) error {
 	if err := b.begin(); err != nil {
 		return err
 	}
@@ -65,26 +78,34 @@ func (b *Batch) Set(key, value []byte) error {
 		b.summaryKey, b.summary = append(b.summaryKey[:0], key...), append(b.summary[:0], value...)
 		return nil
 	}
-	b.s.recent.set(key, value)
-	return b.pebble.Set(key, value, nil)
+	row, c := string(key), change{value: bytes.Clone(value), isNew: isNew}
+	if keyindex.IsKeyRow(key) {
+		b.s.recent.set(row, c.value)
+	}
+	b.put(row, c)
+	return nil
+}
+
+func (b *Batch) put(key string, c change) {
+	b.changes.put(key, c)
+	b.written += int64(len(key) + len(c.value) + rowBytes)
 }
 
 // Delete implements keyindex.Store.
 func (b *Batch) Delete(key []byte) error { return b.DeleteSized(key, 0) }
 
-// DeleteSized implements keyindex.Store. It does not use Pebble's cheaper SingleDelete, because a compaction panics if a
-// read fails while it elides one.
+// DeleteSized implements keyindex.Store.
 func (b *Batch) DeleteSized(key []byte, size uint64) error {
 	if err := b.begin(); err != nil {
 		return err
 	}
-	b.garbage += int64(size) + int64(len(key)+rowBytes)
 	delete(b.s.recent.rows, string(key))
-	return b.pebble.Delete(key, nil)
+	b.put(string(key), change{garbage: int64(size) + int64(len(key)+rowBytes)})
+	return nil
 }
 
 // Full reports whether the batch should be committed before the next operation, to bound its memory.
-func (b *Batch) Full() bool { return b.db != nil && b.pebble.Len() >= fullBatchBytes }
+func (b *Batch) Full() bool { return b.changes.bytes >= fullBatchBytes }
 
 // Discard empties the batch.
 func (b *Batch) Discard() {
@@ -96,10 +117,9 @@ func (b *Batch) Discard() {
 
 func (b *Batch) reset() {
 	if b.db != nil {
-		_ = b.pebble.Close() // it fails only for a batch that is closed already
 		b.s.release()
 	}
-	b.db, b.pebble, b.garbage, b.summary = nil, nil, 0, b.summary[:0]
+	*b = Batch{s: b.s, summaryKey: b.summaryKey, summary: b.summary[:0]}
 }
 
 // Commit makes the changes visible, but not durable, and empties the batch. It waits if flushes or compactions are far
@@ -109,27 +129,20 @@ func (b *Batch) Commit() error {
 		return nil
 	}
 	defer b.reset()
-	s, err := b.s, b.s.Err()
-	if err == nil && len(b.summary) > 0 {
-		err = b.pebble.Set(b.summaryKey, b.summary, nil)
+	s := b.s
+	if s.readOnly {
+		return s.fail(pebble.ErrReadOnly)
 	}
-	size := int64(b.pebble.Len()) + int64(b.pebble.Count())*rowBytes
-	if err == nil {
-		// Pebble may flush a batch before it makes it visible. The flush drops the rows that the batch replaces, so a
-		// snapshot that was opened in between would have neither version.
-		s.mu.Lock()
-		err = b.pebble.Commit(pebble.NoSync)
-		s.mu.Unlock()
+	if err := s.Err(); err != nil {
+		return err
 	}
-	if err != nil {
-		return s.fail(err)
+	if len(b.summary) > 0 {
+		b.put(string(b.summaryKey), change{value: bytes.Clone(b.summary)})
 	}
 	s.dirty, s.written = true, true
-	s.garbage.Add(b.garbage)
-	s.unsaved.Add(size)
-	s.mu.Lock()
-	s.dropLatest()
-	s.scheduleReclaim()
-	s.mu.Unlock()
-	return s.regulate(b.db, size)
+	s.unsaved.Add(b.written)
+	if full := s.merge(b.changes); !full {
+		return nil
+	}
+	return s.drainTable(b.db)
 }

@@ -25,7 +25,7 @@ func beforePublishing(db *pebble.DB, pause func()) {
 
 func TestASnapshotDuringALargeCommitHasAllRows(t *testing.T) {
 	w := newWriter(t, Config{FS: storefs.NewMem(), Dir: testDir})
-	require.NoError(t, w.put(0, 50, 1000))
+	require.NoError(t, w.putThrough(0, 50, 1000))
 	snapshots := make(chan *Snapshot, 1)
 	takeSnapshot := func() {
 		snapshot, _ := w.Snapshot() // it is nil after an error
@@ -33,20 +33,15 @@ func TestASnapshotDuringALargeCommitHasAllRows(t *testing.T) {
 	}
 	beforePublishing(w.db, func() {
 		await(t, func() bool { return w.db.Metrics().Flush.Count > 0 })
-		if !w.mu.TryLock() {
-			go takeSnapshot()
-			return
-		}
-		w.mu.Unlock()
 		takeSnapshot()
 	})
-	require.NoError(t, w.put(0, 1500, 1000))
+	require.NoError(t, w.putThrough(0, 1500, 1000))
 
 	snapshot := <-snapshots
 	require.NotNil(t, snapshot)
 	defer snapshot.Release()
 	require.NoError(t, snapshot.View(func(v *keyindex.View) error {
-		require.Contains(t, []int{50, 1500}, int(v.Summary.Keys))
+		require.EqualValues(t, 1500, v.Keys)
 		return verify(v)
 	}))
 }

@@ -37,9 +37,12 @@ func (s *Store) Checkpoint(index uint64) error {
 	return nil
 }
 
-// capture flushes the memtables, and pins the files that then make up the database.
+// capture flushes the table and the memtables, and pins the files that then make up the database.
 func (s *Store) capture(db *pebble.DB, index uint64) (*manifest, error) {
 	if s.dirty {
+		if err := s.drainTable(db); err != nil {
+			return nil, err
+		}
 		flushed, err := db.AsyncFlush()
 		if err != nil {
 			return nil, err

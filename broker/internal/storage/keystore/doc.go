@@ -1,5 +1,8 @@
 // Package keystore keeps the key index of one replica on disk, in a Pebble database. Package keyindex defines the rows.
 //
+// A commit goes to a sorted table in memory, which readers see above the database. Pebble gets the table's rows at a
+// checkpoint, before a reclaim, or when the table is full.
+//
 // The Raft log is the only write-ahead log. A replay must start from exactly the state of a checkpoint, because
 // conditions would otherwise be decided differently. Pebble therefore keeps its manifest in memory, and only its
 // immutable data files go to the directory. [Store.Checkpoint] saves a copy of the manifest, and the files that the copy
@@ -19,6 +22,7 @@
 //  4. A bucket's deleted values leave all files with the next erasure (see eraser) and the checkpoint that follows it.
 //
 // Bounds: all stores of a broker share one cache, Options.OpenFiles files, and maxCompactions compactions that write
-// compactionBytesPerSecond. A store has two memtables of up to Shared.memTableBytes, and commits wait when slow flushes let
+// compactionBytesPerSecond. A store has a table of up to
+// maxWriteBackBytes and two memtables of up to Shared.memTableBytes, and commits wait when slow flushes let
 // them reach maxBufferedBytes. A store that is not in use closes its database, and then has no memtable, open file or goroutine.
 package keystore

@@ -40,9 +40,9 @@ func (s *Store) scheduleErasure() {
 	})
 }
 
-// erase runs an erasure. The caller holds mu, which it releases meanwhile.
-func (s *Store) erase(db *pebble.DB) {
-	e, garbage := &s.reclaimer.eraser, s.garbage.Load()
+// erase runs an erasure of so much garbage. The caller holds mu, which it releases meanwhile.
+func (s *Store) erase(db *pebble.DB, garbage int64) {
+	e := &s.reclaimer.eraser
 	e.timer, e.due = nil, false
 	if !s.awaitSnapshots() {
 		return

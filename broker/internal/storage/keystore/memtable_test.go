@@ -16,7 +16,7 @@ import (
 func fillInTurn(t testing.TB, writers []*writer, keys, size int) {
 	for first := 0; first < keys; first += 10 {
 		for _, w := range writers {
-			require.NoError(t, w.put(first, first+10, size))
+			require.NoError(t, w.putThrough(first, first+10, size))
 		}
 	}
 }
@@ -34,7 +34,7 @@ func TestMemTablesHaveTheSameLimitInEveryStore(t *testing.T) {
 	for _, perCommit := range []int{10, 100, 750, 10} {
 		w := newSharingWriter(t, shared)
 		for first := 0; first < keys; first += perCommit {
-			require.NoError(t, w.put(first, first+perCommit, 1000))
+			require.NoError(t, w.putThrough(first, first+perCommit, 1000))
 		}
 		require.NoError(t, w.checkpoint())
 		require.EqualValues(t, limit, w.db.Metrics().MemTable.Size, "with %d keys in a commit", perCommit)
@@ -83,7 +83,7 @@ func TestLargeBatchesAreChargedUntilTheyAreFlushed(t *testing.T) {
 		return nil
 	})
 	w := newWriter(t, Config{FS: slow, Dir: testDir, Shared: shared})
-	assert.NoError(t, w.put(0, 6000, 1000))
+	assert.NoError(t, w.putThrough(0, 6000, 1000))
 	assert.Greater(t, shared.memTables.Load(), int64(6000*1000))
 	close(diskResumes)
 	require.NoError(t, w.checkpoint())

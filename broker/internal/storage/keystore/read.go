@@ -10,7 +10,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 )
 
-// reader implements keyindex.Reader on a Pebble snapshot or batch.
+// reader implements keyindex.Reader on a Pebble database or snapshot.
 type reader struct {
 	s      *Store
 	source pebble.Reader
@@ -57,6 +57,7 @@ func (r reader) Scan(from, to []byte, visit func(key, value []byte) bool) error 
 type Snapshot struct {
 	s      *Store
 	pebble *pebble.Snapshot
+	rows   overlay
 	view   keyindex.View
 	refs   int // guarded by Store.mu
 }
@@ -66,7 +67,8 @@ type Snapshot struct {
 func (s *Store) refLatest() (*Snapshot, error) {
 	if s.latest == nil {
 		snapshot := &Snapshot{s: s, pebble: s.db.NewSnapshot(), refs: 1}
-		v, err := keyindex.NewView(snapshotReader{reader{s, snapshot.pebble}, snapshot})
+		snapshot.rows = overlay{s.table.rows.Copy(), reader{s, snapshot.pebble}}
+		v, err := keyindex.NewView(snapshotReader{snapshot.rows, snapshot})
 		if err != nil {
 			return nil, errors.Join(s.readFailed(err), snapshot.pebble.Close())
 		}

@@ -63,12 +63,17 @@ func (s *Store) scheduleReclaim() {
 
 func (s *Store) reclaim() {
 	db, err := s.acquire()
+	garbage := s.garbage.Load()
+	if err == nil {
+		defer s.release()
+		_, err = s.writeBack(db) // Pebble must have the deletions that garbage counts.
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := &s.reclaimer
 	if err == nil && r.eraser.due {
-		s.erase(db)
-	} else if garbage := s.garbage.Load(); err == nil && s.awaitSnapshots() {
+		s.erase(db, garbage)
+	} else if err == nil && s.awaitSnapshots() {
 		s.mu.Unlock()
 		began := time.Now()
 		if err := s.compactAll(db); err == nil {
@@ -79,9 +84,6 @@ func (s *Store) reclaim() {
 		s.mu.Lock()
 		r.took = time.Since(began)
 		r.finished.Store(true)
-	}
-	if err == nil {
-		s.releaseLocked()
 	}
 	r.timer = nil
 	s.scheduleReclaim()

@@ -1,7 +1,5 @@
 package keystore
 
-import "github.com/trunkline/trunkline/internal/engine/keyindex"
-
 const (
 	// rowCacheShare is the part of Options.CacheBytes that the row caches of all stores may use.
 	rowCacheShare = 16
@@ -14,16 +12,14 @@ const (
 // it must be cleared if that is discarded.
 type rowCache struct {
 	shared *Shared
-	rows   map[string]string
+	rows   map[string][]byte
 	bytes  int64 // never falls before clear, because a map does not shrink
 }
 
-func (c *rowCache) set(key, value []byte) {
-	if !keyindex.IsKeyRow(key) {
-		return
-	}
+// set keeps value, which must not change.
+func (c *rowCache) set(key string, value []byte) {
 	growth := int64(len(key) + len(value) + cachedRowBytes)
-	if old, cached := c.rows[string(key)]; cached {
+	if old, cached := c.rows[key]; cached {
 		growth = max(0, int64(len(value)-len(old)))
 	}
 	if c.bytes += growth; c.shared.rowCaches.Add(growth) > c.shared.rowCacheLimit() {
@@ -31,9 +27,9 @@ func (c *rowCache) set(key, value []byte) {
 		return
 	}
 	if c.rows == nil {
-		c.rows = map[string]string{}
+		c.rows = map[string][]byte{}
 	}
-	c.rows[string(key)] = string(value)
+	c.rows[key] = value
 }
 
 func (c *rowCache) clear() {

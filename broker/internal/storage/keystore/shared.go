@@ -58,6 +58,7 @@ type Shared struct {
 	scheduler scheduler
 	memTables atomic.Int64 // bytes beyond baseMemTableBytes, as the stores last reported them
 	rowCaches atomic.Int64 // bytes
+	writeBack atomic.Int64 // bytes
 	stalled   atomic.Int64 // stores whose commit is waiting
 
 	mu           sync.Mutex
@@ -82,7 +83,7 @@ func (s *Shared) acquireCaches() (*pebble.Cache, *pebble.FileCache) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.open++; s.open == 1 {
-		s.blocks, s.files = pebble.NewCache(s.opts.CacheBytes-s.rowCacheLimit()), pebble.NewFileCache(fileCacheShards, s.opts.OpenFiles)
+		s.blocks, s.files = pebble.NewCache(s.opts.CacheBytes-s.rowCacheLimit()-s.writeBackLimit()), pebble.NewFileCache(fileCacheShards, s.opts.OpenFiles)
 		s.revokeCredit = func() {}
 	}
 	s.updateCredit()
@@ -117,12 +118,12 @@ func (s *Shared) updateCredit() {
 	revoke()
 }
 
-// Used returns the bytes of cached blocks and rows, and of the growth of memtables.
+// Used returns the bytes of cached blocks and rows, of write-back tables, and of the growth of memtables.
 func (s *Shared) Used() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.blocks == nil {
 		return 0
 	}
-	return s.blocks.Size() + s.memTables.Load() + s.rowCaches.Load()
+	return s.blocks.Size() + s.memTables.Load() + s.rowCaches.Load() + s.writeBack.Load()
 }

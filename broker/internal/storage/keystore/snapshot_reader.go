@@ -4,14 +4,14 @@ import "github.com/trunkline/trunkline/internal/engine/keyindex"
 
 // snapshotReader is the reader of a snapshot's view.
 type snapshotReader struct {
-	reader
+	overlay
 	snapshot *Snapshot
 }
 
 // Snapshot implements keyindex.Snapshotter.
 func (r snapshotReader) Snapshot() keyindex.Snapshot {
-	r.s.mu.Lock()
-	defer r.s.mu.Unlock()
+	r.snapshot.s.mu.Lock()
+	defer r.snapshot.s.mu.Unlock()
 	r.snapshot.refs++
 	return r.snapshot
 }

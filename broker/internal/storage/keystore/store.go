@@ -47,9 +47,13 @@ type Store struct {
 	failing sync.Once
 	users   sync.WaitGroup // calls that use db
 
+	// writing serialises the changes of table, which also need mu. It is locked first.
+	writing sync.Mutex
+
 	mu        sync.Mutex
 	db        *pebble.DB // guarded by mu, like the following; nil until the first use, and while the store is idle
 	fs        *fileSystem
+	table     changes                // what is committed and not yet in db
 	uses      int                    // the counter of users
 	used      bool                   // since the last idle check
 	snapshots map[*Snapshot]struct{} // those that are open
@@ -78,7 +82,7 @@ func newStore(cfg Config, m *manifest) *Store {
 	s := &Store{
 		shared: cfg.Shared, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), onFailed: cfg.OnFailed, saved: m,
 		files:   dataFiles{fs: cfg.FS, dir: cfg.Dir, byName: map[string]*dataFile{}},
-		closing: make(chan struct{}), snapshots: map[*Snapshot]struct{}{}, idleCheck: time.Now(),
+		closing: make(chan struct{}), snapshots: map[*Snapshot]struct{}{}, idleCheck: time.Now(), table: newChanges(),
 	}
 	if s.shared == nil {
 		s.shared = NewShared(Options{})
@@ -269,6 +273,7 @@ func (s *Store) closeDatabase() (err error) {
 	clear(s.snapshots)
 	err = errors.Join(err, s.db.Close())
 	s.db, s.fs, s.latest = nil, nil, nil
+	s.resetTable()
 	s.chargeMemTables(0)
 	s.shared.releaseCaches()
 	s.recent.clear()
