@@ -2,6 +2,7 @@ package keystore
 
 import (
 	"bytes"
+	"math"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -18,17 +19,18 @@ const (
 // Batch collects changes, and implements keyindex.Store on them and the store. Nobody else sees them before Commit.
 type Batch struct {
 	s       *Store
-	db      *pebble.DB // acquired at the first use, and released by Commit and Discard
-	changes changes
-	rows    overlay // the changes above the store's table and the database
-	written int64   // bytes of rows, including those that a later change has replaced
+	db      *pebble.DB // acquired with the store's tableLock at the first use, and released by Commit and Discard
+	rows    tableView
+	written int64 // bytes of rows, including those that a later change has replaced
+	garbage int64
 	// Every operation sets the summary and none reads it, so only the last one is written.
 	summaryKey, summary []byte
 }
 
 var _ keyindex.Store = (*Batch)(nil)
 
-// NewBatch returns an empty batch. It must be committed or discarded before another is used or the store is closed.
+// NewBatch returns an empty batch. It must be committed or discarded before another is used, and before a
+// checkpoint or Close.
 func (s *Store) NewBatch() *Batch { return &Batch{s: s} }
 
 func (b *Batch) begin() (err error) {
@@ -36,11 +38,9 @@ func (b *Batch) begin() (err error) {
 		return nil
 	}
 	s := b.s
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if b.db, err = s.acquireLocked(); err == nil {
-		b.changes = newChanges()
-		b.rows = overlay{b.changes.rows, overlay{s.table.rows, reader{s, b.db}}}
+	if b.db, err = s.acquire(); err == nil {
+		s.lockTable()
+		b.rows = tableView{s.table, math.MaxUint64, cachedReader{reader{s, b.db}}}
 	}
 	return err
 }
@@ -49,9 +49,6 @@ func (b *Batch) begin() (err error) {
 func (b *Batch) Get(key []byte) ([]byte, error) {
 	if err := b.begin(); err != nil {
 		return nil, err
-	}
-	if value, cached := b.s.recent.rows[string(key)]; cached {
-		return bytes.Clone(value), nil
 	}
 	return b.rows.Get(key)
 }
@@ -78,17 +75,13 @@ func (b *Batch) set(key, value []byte, isNew bool) error {
 		b.summaryKey, b.summary = append(b.summaryKey[:0], key...), append(b.summary[:0], value...)
 		return nil
 	}
-	row, c := string(key), change{value: bytes.Clone(value), isNew: isNew}
-	if keyindex.IsKeyRow(key) {
-		b.s.recent.set(row, c.value)
-	}
-	b.put(row, c)
+	b.put(&version{key: string(key), value: bytes.Clone(value), isNew: isNew})
 	return nil
 }
 
-func (b *Batch) put(key string, c change) {
-	b.changes.put(key, c)
-	b.written += int64(len(key) + len(c.value) + rowBytes)
+func (b *Batch) put(v *version) {
+	b.s.table.put(v)
+	b.written += int64(len(v.key) + len(v.value) + rowBytes)
 }
 
 // Delete implements keyindex.Store.
@@ -99,26 +92,29 @@ func (b *Batch) DeleteSized(key []byte, size uint64) error {
 	if err := b.begin(); err != nil {
 		return err
 	}
-	delete(b.s.recent.rows, string(key))
-	b.put(string(key), change{garbage: int64(size) + int64(len(key)+rowBytes)})
+	v := &version{key: string(key)}
+	b.put(v)
+	if !v.cancels() {
+		b.garbage += int64(size) + int64(len(key)+rowBytes)
+	}
 	return nil
 }
 
 // Full reports whether the batch should be committed before the next operation, to bound its memory.
-func (b *Batch) Full() bool { return b.changes.bytes >= fullBatchBytes }
+func (b *Batch) Full() bool { return b.written >= fullBatchBytes }
 
 // Discard empties the batch.
 func (b *Batch) Discard() {
 	if b.db != nil {
-		b.s.recent.clear()
+		b.s.table.discard()
+		b.s.chargeTable()
+		b.s.unlockTable()
+		b.reset()
 	}
-	b.reset()
 }
 
 func (b *Batch) reset() {
-	if b.db != nil {
-		b.s.release()
-	}
+	b.s.release()
 	*b = Batch{s: b.s, summaryKey: b.summaryKey, summary: b.summary[:0]}
 }
 
@@ -128,21 +124,30 @@ func (b *Batch) Commit() error {
 	if b.db == nil {
 		return nil
 	}
-	defer b.reset()
 	s := b.s
 	if s.readOnly {
-		return s.fail(pebble.ErrReadOnly)
+		_ = s.fail(pebble.ErrReadOnly)
 	}
 	if err := s.Err(); err != nil {
+		b.Discard()
 		return err
 	}
+	defer b.reset()
 	if len(b.summary) > 0 {
-		b.put(string(b.summaryKey), change{value: bytes.Clone(b.summary)})
+		b.put(&version{key: string(b.summaryKey), value: bytes.Clone(b.summary)})
 	}
 	s.dirty, s.written = true, true
 	s.unsaved.Add(b.written)
-	if full := s.merge(b.changes); !full {
-		return nil
+	s.mu.Lock()
+	s.table.commit()
+	s.garbage.Add(b.garbage)
+	s.dropLatest()
+	s.scheduleReclaim()
+	s.mu.Unlock()
+	full := s.chargeTable()
+	s.unlockTable()
+	if full {
+		return s.drainTable(b.db)
 	}
-	return s.drainTable(b.db)
+	return nil
 }

@@ -1,6 +1,6 @@
 // Package keystore keeps the key index of one replica on disk, in a Pebble database. Package keyindex defines the rows.
 //
-// A commit goes to a sorted table in memory, which readers see above the database. Pebble gets the table's rows at a
+// A commit goes to a table in memory, which readers see above the database. Pebble gets the table's rows at a
 // checkpoint, before a reclaim, or when the table is full.
 //
 // The Raft log is the only write-ahead log. A replay must start from exactly the state of a checkpoint, because

@@ -57,7 +57,7 @@ func (r reader) Scan(from, to []byte, visit func(key, value []byte) bool) error 
 type Snapshot struct {
 	s      *Store
 	pebble *pebble.Snapshot
-	rows   overlay
+	rows   tableView
 	view   keyindex.View
 	refs   int // guarded by Store.mu
 }
@@ -67,7 +67,7 @@ type Snapshot struct {
 func (s *Store) refLatest() (*Snapshot, error) {
 	if s.latest == nil {
 		snapshot := &Snapshot{s: s, pebble: s.db.NewSnapshot(), refs: 1}
-		snapshot.rows = overlay{s.table.rows.Copy(), reader{s, snapshot.pebble}}
+		snapshot.rows = s.table.view(reader{s, snapshot.pebble})
 		v, err := keyindex.NewView(snapshotReader{snapshot.rows, snapshot})
 		if err != nil {
 			return nil, errors.Join(s.readFailed(err), snapshot.pebble.Close())

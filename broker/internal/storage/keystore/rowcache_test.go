@@ -2,6 +2,7 @@ package keystore
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -30,6 +31,9 @@ func TestCachedRowsFollowCommitsAndDiscards(t *testing.T) {
 		case n < 2:
 			b.Discard()
 			current = maps.Clone(committed)
+		case n < 6:
+			require.NoError(t, errors.Join(b.Commit(), s.drainTable(s.db)))
+			committed = maps.Clone(current)
 		case n < 20:
 			require.NoError(t, b.Commit())
 			committed = maps.Clone(current)

@@ -4,7 +4,7 @@ import "github.com/trunkline/trunkline/internal/engine/keyindex"
 
 // snapshotReader is the reader of a snapshot's view.
 type snapshotReader struct {
-	overlay
+	tableView
 	snapshot *Snapshot
 }
 

@@ -47,13 +47,16 @@ type Store struct {
 	failing sync.Once
 	users   sync.WaitGroup // calls that use db
 
-	// writing serialises the changes of table, which also need mu. It is locked first.
-	writing sync.Mutex
+	// tableLock is held by an open batch and by a write-back, which may wait for the disk. It is taken before mu, and
+	// guards the following. Replacing table needs both.
+	tableLock   chan struct{}
+	table       *table // what is committed and not yet in db
+	tableCharge int64  // the store's part of Shared.writeBack
+	recent      rowCache
 
 	mu        sync.Mutex
 	db        *pebble.DB // guarded by mu, like the following; nil until the first use, and while the store is idle
 	fs        *fileSystem
-	table     changes                // what is committed and not yet in db
 	uses      int                    // the counter of users
 	used      bool                   // since the last idle check
 	snapshots map[*Snapshot]struct{} // those that are open
@@ -75,14 +78,14 @@ type Store struct {
 	written    bool        // there was a commit since the last idle check
 	idleCheck  time.Time
 	pressure   pressure
-	recent     rowCache
 }
 
 func newStore(cfg Config, m *manifest) *Store {
 	s := &Store{
 		shared: cfg.Shared, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), onFailed: cfg.OnFailed, saved: m,
 		files:   dataFiles{fs: cfg.FS, dir: cfg.Dir, byName: map[string]*dataFile{}},
-		closing: make(chan struct{}), snapshots: map[*Snapshot]struct{}{}, idleCheck: time.Now(), table: newChanges(),
+		closing: make(chan struct{}), snapshots: map[*Snapshot]struct{}{}, idleCheck: time.Now(),
+		table: newTable(), tableLock: make(chan struct{}, 1),
 	}
 	if s.shared == nil {
 		s.shared = NewShared(Options{})
@@ -289,6 +292,8 @@ func (s *Store) CloseIfIdle() error {
 	if time.Since(s.idleCheck) < s.shared.opts.IdleAfter {
 		return nil
 	}
+	s.lockTable()
+	defer s.unlockTable()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.recent.clear() // Otherwise, the first stores to fill the shared limit would keep it.

@@ -40,7 +40,7 @@ func requireSameRows(t *testing.T, random *rand.Rand, want, got keyindex.Reader)
 	require.Equal(t, read(want), read(got))
 }
 
-// A row may be in the batch, the table and Pebble at once, and a reclaim may write the table back during a batch.
+// A row may be in the batch, the table and Pebble at once.
 func TestLayersReadLikeOneStore(t *testing.T) {
 	for seed := range testsize.Seeds(200, 20) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -58,7 +58,7 @@ func TestLayersReadLikeOneStore(t *testing.T) {
 			case 5, 6:
 				err, committed = b.Commit(), model.Clone()
 			case 7:
-				_, err = w.writeBack(w.db)
+				err, committed = errors.Join(b.Commit(), w.drainTable(w.db)), model.Clone()
 			case 8:
 				b.Discard()
 				model = committed.Clone()
@@ -88,10 +88,10 @@ func TestOverwrittenRecordsNeverReachPebble(t *testing.T) {
 	for range 100 {
 		require.NoError(t, w.put(0, 10, 1000))
 	}
-	require.Equal(t, 2*10+1, w.table.rows.Len(), "two rows for each key, and the summary")
+	require.Len(t, w.table.rows, 2*10+1, "two rows for each key, and the summary")
 	require.Zero(t, w.garbage.Load())
 	require.NoError(t, errors.Join(w.checkpoint(), w.View(verify)))
-	require.Zero(t, w.table.rows.Len())
+	require.Empty(t, w.table.rows)
 }
 
 func TestTablesShareOneLimit(t *testing.T) {
