@@ -77,31 +77,10 @@ func TestBulkFilesGoWithTheirEntries(t *testing.T) {
 	awaitBulkFiles(t, fs, 2)
 }
 
-// evictionFS records which files are dropped from the page cache.
-type evictionFS struct {
-	storefs.FS
-	evicted chan string
-}
-
-func (e evictionFS) Open(name string) (storefs.File, error) {
-	f, err := e.FS.Open(name)
-	return evictionFile{f, name, e.evicted}, err
-}
-
-type evictionFile struct {
-	storefs.File
-	name    string
-	evicted chan string
-}
-
-func (f evictionFile) DropCache(int64, int64) error {
-	f.evicted <- f.name
-	return nil
-}
-
-func TestOnlyAFollowersFinishedBulkFilesLeaveThePageCache(t *testing.T) {
+// Only a follower writes whole blocks, because its writes bypass the page cache.
+func TestAFollowersBulkFileHasWholeBlocks(t *testing.T) {
 	const leader, follower = 1, 2
-	fs := evictionFS{newMem(t), make(chan string, 8)}
+	fs := newMem(t)
 	j := openWith(t, withBulk(fs))
 	log := entries(1, 4, 1, 8000) // two fill a file
 	for i := range log {
@@ -109,10 +88,13 @@ func TestOnlyAFollowersFinishedBulkFilesLeaveThePageCache(t *testing.T) {
 		u.State.Vote = u.ReplicaID + 1
 		save(t, j, update(leader, log[i:i+1]), u)
 	}
-	finished, _ := j.Locate(follower, 1, 1)
-	require.Len(t, fs.evicted, 1)
-	require.Equal(t, finished.Name, <-fs.evicted)
-	wantLog(t, j, follower, log)
+	for shard, size := range map[uint64]int64{leader: 8192 + 8000, follower: 2 * 8192} {
+		file, _ := j.Locate(shard, 1, 1)
+		info, err := fs.Stat(file.Name)
+		require.NoError(t, err)
+		require.Equal(t, size, info.Size())
+		wantLog(t, j, shard, log)
+	}
 }
 
 func TestACompactionEndsTheBulkFile(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/failpoint"
 )
 
@@ -24,7 +25,7 @@ type spill struct {
 	file     *bulkFile
 	offset   int64
 	commands [][]byte // one behind the other
-	evict    string   // the file that the page cache no longer needs to hold after this save, if any
+	follower bool
 }
 
 // addSpilled adds entries so that their large commands go to the replica's bulk file. It reports false, and adds
@@ -44,12 +45,8 @@ func (b *batch) addSpilled(w *wal, node nodeID, entries []pb.Entry) bool {
 	if size == 0 || size < opts.BulkBytes {
 		return false
 	}
-	previous := w.filling[node]
 	f := w.bulkFor(node)
-	s, next := spill{file: f, offset: f.end}, 0
-	if previous != nil && previous != f && w.follows(node) {
-		s.evict = previous.path
-	}
+	s, next := spill{file: f, offset: f.end, follower: w.follows(node)}, 0
 	for _, i := range bulky {
 		b.addRun(node, entries[next:i])
 		b.addReference(node, entries[i], f)
@@ -139,6 +136,19 @@ func (w *wal) writeBulk(s *spill) error {
 		return err
 	}
 	defer func() { _ = f.Close() }()
+	if err := s.writeTo(f); err != nil {
+		return err
+	}
+	w.j.metrics.wrote(s.file.end - s.offset)
+	return f.Datasync()
+}
+
+// writeTo keeps a follower's commands out of the page cache. Consumers read from the leader, so those pages would only
+// cost processor time and displace the backlogs of the partitions that this broker leads.
+func (s *spill) writeTo(f storefs.File) error {
+	if s.follower {
+		return storefs.WriteDirect(f, s.commands, s.offset)
+	}
 	at := s.offset
 	for _, cmd := range s.commands {
 		if _, err := f.WriteAt(cmd, at); err != nil {
@@ -146,23 +156,5 @@ func (w *wal) writeBulk(s *spill) error {
 		}
 		at += int64(len(cmd))
 	}
-	w.j.metrics.wrote(padded(at) - s.offset)
-	if err := f.Datasync(); err != nil {
-		return err
-	}
-	if s.evict != "" {
-		w.evict(s.evict)
-	}
 	return nil
-}
-
-// evict drops a follower's finished bulk file from the page cache. Consumers read from the leader, so those pages would
-// only displace the backlogs of the partitions that this broker leads. The next file can also reuse them, which costs
-// less than reclaiming other pages or, in a virtual machine, touching new ones. It is a hint, and the file may be gone
-// already.
-func (w *wal) evict(path string) {
-	if f, err := w.fs.Open(path); err == nil {
-		_ = f.DropCache(0, 0)
-		_ = f.Close()
-	}
 }

@@ -71,3 +71,18 @@ func reserve(f *os.File, size int64) error {
 
 // damageErrors are how Linux reports a bad sector, a damaged inode or directory, and a wrong checksum of the file system.
 var damageErrors = []error{unix.EIO, unix.EUCLEAN, unix.EBADMSG}
+
+// writeDirect is WriteAt with O_DIRECT. A file system that lacks it, or needs a coarser alignment, answers EINVAL.
+func (f osFile) writeDirect(b []byte, off int64) (int, error) {
+	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETFL, unix.O_DIRECT); err != nil {
+		return f.WriteAt(b, off)
+	}
+	n, err := f.WriteAt(b, off)
+	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETFL, 0); err != nil {
+		return n, os.NewSyscallError("fcntl", err)
+	}
+	if errors.Is(err, unix.EINVAL) {
+		return f.WriteAt(b, off)
+	}
+	return n, err
+}

@@ -22,3 +22,6 @@ func reserve(f *os.File, size int64) error { return lengthen(f, size) }
 var damageErrors = []error{syscall.EIO}
 
 func briefDatasync(f *os.File) error { return datasync(f) }
+
+// writeDirect has no counterpart everywhere.
+func (f osFile) writeDirect(b []byte, off int64) (int, error) { return f.WriteAt(b, off) }
