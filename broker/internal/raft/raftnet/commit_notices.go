@@ -19,6 +19,9 @@ const holdWait = 10 * time.Millisecond
 // under load nearly every notice is superseded, and with it go its answer and two wake-ups at either end. With one
 // record in flight that is half of all Raft messages.
 //
+// Small entries carry the commit index only once in each holdWait. Their follower then applies several at a time, and
+// saves a wake-up, a step and a write for each of the others.
+//
 // Raft allows any message to be late or lost. A notice is not lost: it is sent after at most 2 x holdWait.
 // The bound is one message per shard and follower.
 type noticeBuffer struct {
@@ -28,6 +31,7 @@ type noticeBuffer struct {
 	mu     sync.Mutex
 	newer  map[flow]pb.Message // since the timer was armed
 	older  map[flow]pb.Message // before that
+	told   map[flow]bool       // entries have carried the commit index since the timer was armed
 	batch  pb.MessageBatch     // of the newest notice, without messages
 	timer  *time.Timer
 	armed  bool
@@ -38,10 +42,11 @@ type noticeBuffer struct {
 type flow struct{ shard, to uint64 }
 
 func newNoticeBuffer(from uint64, send func(pb.MessageBatch)) *noticeBuffer {
-	return &noticeBuffer{from: from, send: send, newer: make(map[flow]pb.Message), older: make(map[flow]pb.Message)}
+	return &noticeBuffer{from: from, send: send, newer: map[flow]pb.Message{}, older: map[flow]pb.Message{}, told: map[flow]bool{}}
 }
 
-// hold takes over a commit notice, and reports false for a message that has to be sent: it supersedes what is held.
+// hold takes over a commit notice, and reports false for a message that has to be sent: it supersedes what is held,
+// unless hold has removed its commit index.
 func (h *noticeBuffer) hold(m *pb.Message, batch *pb.MessageBatch) bool {
 	if m.Type != pb.Replicate || h.from == 0 || m.ShardID < h.from {
 		return false
@@ -49,6 +54,14 @@ func (h *noticeBuffer) hold(m *pb.Message, batch *pb.MessageBatch) bool {
 	key := flow{m.ShardID, m.To}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if !h.closed && mayOmitCommit(m) {
+		if h.told[key] {
+			m.Commit = 0
+			return false
+		}
+		h.told[key] = true
+		h.arm()
+	}
 	delete(h.older, key)
 	if len(m.Entries) > 0 || h.closed {
 		delete(h.newer, key)
@@ -59,6 +72,23 @@ func (h *noticeBuffer) hold(m *pb.Message, batch *pb.MessageBatch) bool {
 	h.batch.Requests = nil
 	h.arm()
 	return true
+}
+
+// smallEntriesBytes bounds the entries whose cost to a follower is mostly that of waking up for them.
+const smallEntriesBytes = 2 << 10
+
+// mayOmitCommit reports whether a message has small entries that are not committed yet, so that a notice will follow.
+// A membership change must bring the commit index: Raft is safe only if a replica that has one knows that the previous
+// one is committed.
+func mayOmitCommit(m *pb.Message) bool {
+	bytes := 0
+	for i := range m.Entries {
+		if m.Entries[i].Type == pb.ConfigChangeEntry {
+			return false
+		}
+		bytes += len(m.Entries[i].Cmd)
+	}
+	return bytes > 0 && bytes <= smallEntriesBytes && m.Commit <= m.LogIndex
 }
 
 // arm lets the timer run. h.mu is held.
@@ -82,6 +112,7 @@ func (h *noticeBuffer) expire() {
 	if h.closed {
 		return
 	}
+	clear(h.told)
 	h.flush(h.older)
 	h.older, h.newer = h.newer, h.older
 	if len(h.older) > 0 {

@@ -109,3 +109,32 @@ func TestCloseSendsWhatIsHeld(t *testing.T) {
 		require.False(t, h.hold(notice(1, 2, 11), &holdBatch))
 	})
 }
+
+// carriedCommit returns the commit index with which an entry leaves that follows a commit.
+func carriedCommit(t *testing.T, h *noticeBuffer, commit uint64, e pb.Entry) uint64 {
+	require.True(t, h.hold(notice(1, 2, commit), &holdBatch))
+	m := notice(1, 2, commit)
+	m.LogIndex, m.Entries = commit, []pb.Entry{e}
+	require.False(t, h.hold(m, &holdBatch))
+	return m.Commit
+}
+
+func TestSmallEntriesCarryTheCommitIndexOnceInAWhile(t *testing.T) {
+	holding(t, func(h *noticeBuffer, sent func(time.Duration) []delivery) {
+		var carried []uint64
+		for commit := range uint64(8) {
+			carried = append(carried, carriedCommit(t, h, commit+1, pb.Entry{Cmd: []byte("small")}))
+			time.Sleep(holdWait/3 + time.Microsecond)
+		}
+		require.Equal(t, []uint64{1, 0, 0, 4, 0, 0, 7, 0}, carried)
+		require.Equal(t, []uint64{8}, commits(sent(2*holdWait)), "the notice that was not superseded")
+	})
+}
+
+func TestMembershipChangesAndLargeEntriesCarryTheCommitIndex(t *testing.T) {
+	holding(t, func(h *noticeBuffer, _ func(time.Duration) []delivery) {
+		carriedCommit(t, h, 1, pb.Entry{Cmd: []byte("small")})
+		require.EqualValues(t, 2, carriedCommit(t, h, 2, pb.Entry{Type: pb.ConfigChangeEntry, Cmd: []byte("change")}))
+		require.EqualValues(t, 3, carriedCommit(t, h, 3, pb.Entry{Cmd: make([]byte, smallEntriesBytes+1)}))
+	})
+}
