@@ -66,7 +66,7 @@ type readySets []unsafe.Pointer
 func (n *Node) findWorkers(nh *dragonboat.NodeHost) error {
 	var stepErr, applyErr error
 	n.readyToStep, stepErr = findReadySets(nh, "stepWorkReady", execShards)
-	n.readyToApply, applyErr = findReadySets(nh, "applyWorkReady", applyShards)
+	n.readyToApply, applyErr = findReadySets(nh, "applyWorkReady", n.applyWorkers)
 	return errors.Join(stepErr, applyErr)
 }
 

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -33,8 +34,9 @@ const (
 // write-ahead log, so a single one lets all partitions share each fsync, which is faster on one disk.
 const (
 	execShards  = 1
-	applyShards = 4
 	closeShards = 4
+	// Each processor gets an apply worker. A small machine has more, because they also wait for the disk.
+	minApplyWorkers = 4
 	// A snapshot worker opens a replica, saves a snapshot for Compact, or sends one to a lagging replica, which can
 	// take minutes. These jobs share one queue, so there must be more workers than streams.
 	snapshotShards = MaxStreams + 4
@@ -183,6 +185,7 @@ type Node struct {
 	breakers    breakers
 
 	readyToStep, readyToApply readySets
+	applyWorkers              int
 
 	compact chan struct{} // one token per running Compact
 
@@ -266,16 +269,18 @@ func openNode(cfg Config, storage *Storage) (*Node, error) {
 	}
 	routeLogs(cfg.Log)
 	n := &Node{
-		cfg:     cfg,
-		saves:   newSaveTimes(execShards),
-		files:   &timedFS{FS: files},
-		metrics: newMetrics(),
-		inbox:   newEventQueue(),
-		ticker:  newTicker(),
-		tap:     &tap{watches: map[watched]*watch{}},
-		compact: make(chan struct{}, cfg.CompactWorkers),
-		shards:  map[uint64]*shard{},
-		stop:    make(chan struct{}),
+		cfg:   cfg,
+		saves: newSaveTimes(execShards),
+
+		applyWorkers: max(minApplyWorkers, runtime.GOMAXPROCS(0)),
+		files:        &timedFS{FS: files},
+		metrics:      newMetrics(),
+		inbox:        newEventQueue(),
+		ticker:       newTicker(),
+		tap:          &tap{watches: map[watched]*watch{}},
+		compact:      make(chan struct{}, cfg.CompactWorkers),
+		shards:       map[uint64]*shard{},
+		stop:         make(chan struct{}),
 	}
 	n.successors = make(chan successor, 1)
 	n.campaigns = newCampaigns()
@@ -325,7 +330,7 @@ func (n *Node) hostConfig(logs config.LogDBFactory) config.NodeHostConfig {
 			LogDB:            logdb,
 			FS:               n.files,
 			Engine: config.EngineConfig{
-				ExecShards: execShards, CommitShards: 1, ApplyShards: applyShards,
+				ExecShards: execShards, CommitShards: 1, ApplyShards: uint64(n.applyWorkers),
 				SnapshotShards: snapshotShards, CloseShards: closeShards,
 			},
 		},
