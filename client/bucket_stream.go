@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -295,6 +296,7 @@ func (s *keyStream) writeRequests(ctx context.Context, cn *conn.Conn, st *conn.S
 		}
 		select {
 		case <-s.wake:
+			runtime.Gosched() // Go runs this goroutine before the other callers that one response has released.
 		case <-check.C:
 			if s.overdue() {
 				return errKeyTimeout
