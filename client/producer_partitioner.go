@@ -2,6 +2,7 @@ package client
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -44,8 +45,9 @@ func keyPartitionerOf(t *wire.TopicInfo) (keyPartitioner, error) {
 // and brief bursts over all consumers. Long runs make large batches, which cost the brokers fewer writes and fsyncs.
 const (
 	minStickyBytes = 16 << 10
-	maxStickyBytes = 128 << 10
-	// stickyTime is how long a run lasts at the producer's recent rate.
+	maxStickyBytes = 1 << 20
+	// stickyTime is how long a run lasts at the producer's recent rate. While records wait longer than that for their
+	// acknowledgements anyway, a run lasts up to half of their latency.
 	stickyTime = 10 * time.Millisecond
 	// stickyRateWindow is the shortest time over which that rate is measured.
 	stickyRateWindow = 250 * time.Millisecond
@@ -54,6 +56,8 @@ const (
 // stickyPartitioner chooses partitions for records without a key. The length of a run does not depend on its
 // partition, so a slow partition gets no more than its share.
 type stickyPartitioner struct {
+	latency atomic.Int64 // of the batch that was acknowledged last
+
 	mu       sync.Mutex
 	at       int
 	step     int // bytes since the clock was last read
@@ -82,7 +86,8 @@ func (s *stickyPartitioner) next(bytes, partitions int) int {
 func (s *stickyPartitioner) measure(bytes int) {
 	s.windowBytes += int64(bytes)
 	if elapsed := time.Since(s.windowStart); elapsed >= stickyRateWindow {
-		s.runLimit = int(min(s.windowBytes/int64(elapsed/stickyTime), maxStickyBytes))
+		lasts := max(stickyTime, time.Duration(s.latency.Load())/2)
+		s.runLimit = int(min(float64(s.windowBytes)*lasts.Seconds()/elapsed.Seconds(), maxStickyBytes))
 		if elapsed > 4*stickyRateWindow { // the producer has paused
 			s.runLimit = 0
 		}
