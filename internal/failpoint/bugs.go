@@ -31,13 +31,14 @@ var bugs = []string{
 	"bug.queue-retention-stays-on", // A running replica keeps queue retention after the operator has turned it off.
 
 	// Keys, watches, listings and objects.
-	"bug.ignore-conditions",       // A record is appended although its condition or lease fails.
-	"bug.stale-read",              // A leader answers reads and renewals without confirming that it still leads.
-	"bug.early-lease-expiry",      // A lease expires while its client still relies on it.
-	"bug.expiry-lost-after-pin",   // A key that expires while a transaction pins it gets no tombstone.
-	"bug.position-skips-unread",   // The position of a watch covers events that the application has not read.
-	"bug.listing-mixes-snapshots", // A listing that has lost its snapshot continues from a newer one without an error.
-	"bug.replaced-object-corrupt", // A reader reports an object as corrupt if a replacement has deleted its chunks.
+	"bug.deletion-not-written-back", // A key index forgets deletions when it writes its table to Pebble.
+	"bug.ignore-conditions",         // A record is appended although its condition or lease fails.
+	"bug.stale-read",                // A leader answers reads and renewals without confirming that it still leads.
+	"bug.early-lease-expiry",        // A lease expires while its client still relies on it.
+	"bug.expiry-lost-after-pin",     // A key that expires while a transaction pins it gets no tombstone.
+	"bug.position-skips-unread",     // The position of a watch covers events that the application has not read.
+	"bug.listing-mixes-snapshots",   // A listing that has lost its snapshot continues from a newer one without an error.
+	"bug.replaced-object-corrupt",   // A reader reports an object as corrupt if a replacement has deleted its chunks.
 
 	// Transactions and stream processors.
 	"bug.stable-offset",       // The last stable offset is one too high.

@@ -127,6 +127,9 @@ func (w *world) brokerConfig(at *site, id int) broker.Config {
 	}
 	if w.config.Has("small-caches") {
 		cfg.Limits.TailCache, cfg.Limits.KeyCache = 16<<10, 1<<20
+		if id%2 == 0 { // The replicas of a key index then write their tables back at different commits.
+			cfg.Limits.KeyCache = 32 << 10
+		}
 		cfg.Limits.ConnInFlight, cfg.Limits.PartitionPending = cfg.Limits.MaxBatch, cfg.Limits.MaxBatch
 	}
 	if w.config.Has("small-budgets") && len(w.rogues()) > 0 {

@@ -138,16 +138,28 @@ func (b *Batch) Commit() error {
 	}
 	s.dirty, s.written = true, true
 	s.unsaved.Add(b.written)
+	size, err := b.publish()
+	if err != nil {
+		return err
+	}
+	return s.regulate(b.db, size)
+}
+
+// publish commits to the table, or to Pebble if the table is full. It returns what a memtable has got.
+func (b *Batch) publish() (size int64, err error) {
+	s := b.s
+	defer s.unlockTable()
+	if full := s.chargeTable(); full {
+		if size, err = s.writeBackLocked(b.db); err != nil {
+			return 0, err
+		}
+	}
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.table.commit()
+	s.chargeTable()
 	s.garbage.Add(b.garbage)
 	s.dropLatest()
 	s.scheduleReclaim()
-	s.mu.Unlock()
-	full := s.chargeTable()
-	s.unlockTable()
-	if full {
-		return s.drainTable(b.db)
-	}
-	return nil
+	return size, nil
 }

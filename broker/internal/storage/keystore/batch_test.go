@@ -33,6 +33,11 @@ func TestASnapshotDuringALargeCommitHasAllRows(t *testing.T) {
 	}
 	beforePublishing(w.db, func() {
 		await(t, func() bool { return w.db.Metrics().Flush.Count > 0 })
+		if !w.mu.TryLock() {
+			go takeSnapshot()
+			return
+		}
+		w.mu.Unlock()
 		takeSnapshot()
 	})
 	require.NoError(t, w.putThrough(0, 1500, 1000))

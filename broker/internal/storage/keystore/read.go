@@ -70,6 +70,7 @@ func (s *Store) refLatest() (*Snapshot, error) {
 		snapshot.rows = s.table.view(reader{s, snapshot.pebble})
 		v, err := keyindex.NewView(snapshotReader{snapshot.rows, snapshot})
 		if err != nil {
+			s.releaseTable(snapshot.rows.t)
 			return nil, errors.Join(s.readFailed(err), snapshot.pebble.Close())
 		}
 		snapshot.view, s.latest, s.snapshots[snapshot] = *v, snapshot, struct{}{}
@@ -84,6 +85,7 @@ func (s *Store) unref(snapshot *Snapshot) {
 	if _, open := s.snapshots[snapshot]; open && snapshot.refs == 0 {
 		delete(s.snapshots, snapshot)
 		_ = snapshot.pebble.Close() // it cannot fail
+		s.releaseTable(snapshot.rows.t)
 	}
 }
 

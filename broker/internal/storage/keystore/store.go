@@ -49,10 +49,9 @@ type Store struct {
 
 	// tableLock is held by an open batch and by a write-back, which may wait for the disk. It is taken before mu, and
 	// guards the following. Replacing table needs both.
-	tableLock   chan struct{}
-	table       *table // what is committed and not yet in db
-	tableCharge int64  // the store's part of Shared.writeBack
-	recent      rowCache
+	tableLock chan struct{}
+	table     *table // what is committed and not yet in db
+	recent    rowCache
 
 	mu        sync.Mutex
 	db        *pebble.DB // guarded by mu, like the following; nil until the first use, and while the store is idle
@@ -272,6 +271,7 @@ func (s *Store) closeDatabase() (err error) {
 	}
 	for snapshot := range s.snapshots {
 		err = errors.Join(err, snapshot.pebble.Close())
+		s.releaseTable(snapshot.rows.t)
 	}
 	clear(s.snapshots)
 	err = errors.Join(err, s.db.Close())

@@ -8,6 +8,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
+	"github.com/trunkline/trunkline/internal/injected"
 )
 
 // These estimate what a table needs beside keys and values: for a version of a row, and for a key in its order.
@@ -25,7 +26,9 @@ type version struct {
 func (v *version) bytes() int64 { return int64(len(v.key) + len(v.value) + versionBytes) }
 
 // cancels reports whether the version deletes a row that Pebble has never seen.
-func (v *version) cancels() bool { return v.value == nil && v.isNew }
+func (v *version) cancels() bool {
+	return v.value == nil && (v.isNew || injected.Bug("bug.deletion-not-written-back"))
+}
 
 // table holds the rows that have changed since Pebble last got any. It is a hash table, because a write to a sorted
 // structure misses the processor's cache several times as often. The keys of a kind of row are sorted only when
@@ -41,11 +44,15 @@ type table struct {
 	viewed   uint64 // the newest commit that a reader has asked for
 
 	// The writer owns the following.
-	open  []*version // of the next commit
-	bytes int64
+	open           []*version // of the next commit
+	bytes, charged int64      // the latter is its part of Shared.writeBack
+
+	users int // the store until it replaces the table, and snapshots; guarded by Store.mu
 }
 
-func newTable() *table { return &table{rows: map[string]*version{}, unsorted: map[byte][]string{}} }
+func newTable() *table {
+	return &table{rows: map[string]*version{}, unsorted: map[byte][]string{}, users: 1}
+}
 
 // put adds a version to the next commit.
 func (t *table) put(v *version) {
@@ -66,6 +73,9 @@ func (t *table) put(v *version) {
 func (t *table) commit() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if len(t.open) == 0 {
+		return
+	}
 	t.commits++
 	for _, v := range t.open {
 		if old := v.older; old != nil && old.commit > t.viewed {
@@ -95,9 +105,14 @@ func (t *table) discard() {
 }
 
 // view returns the rows as of the last commit, above those of a reader of Pebble.
+// The caller holds Store.mu, and must release the view's table.
 func (t *table) view(below keyindex.Reader) tableView {
+	if t.commits == 0 { // The view must not keep the rows that are yet to come.
+		t = newTable()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.users++
 	t.viewed = t.commits
 	return tableView{t, t.commits, below}
 }

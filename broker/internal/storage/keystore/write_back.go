@@ -20,21 +20,33 @@ func (s *Shared) writeBackLimit() int64 { return s.opts.CacheBytes / writeBackSh
 func (s *Store) lockTable()   { s.tableLock <- struct{}{} }
 func (s *Store) unlockTable() { <-s.tableLock }
 
-// chargeTable updates the store's part of the shared total, and reports whether its table must now be written back.
-// The caller holds tableLock.
+// chargeTable updates the table's part of the shared total, and reports whether it must now be written back. The
+// caller holds tableLock.
 func (s *Store) chargeTable() (full bool) {
-	total := s.shared.writeBack.Add(s.table.bytes - s.tableCharge)
-	s.tableCharge = s.table.bytes
-	return total > s.shared.writeBackLimit() || s.table.bytes > maxWriteBackBytes
+	t := s.table
+	total := s.shared.writeBack.Add(t.bytes - t.charged)
+	t.charged = t.bytes
+	return total > s.shared.writeBackLimit() || t.bytes > maxWriteBackBytes
+}
+
+// releaseTable ends one use of a table. It stays in the shared total for as long as a snapshot keeps it, so that slow
+// readers make stores write through instead of exceeding the limit. The caller holds mu.
+func (s *Store) releaseTable(t *table) {
+	t.users--
+	if t.users == 0 {
+		s.shared.writeBack.Add(-t.charged)
+	}
 }
 
 // writeBack moves the table's rows to Pebble, and returns what they take in a memtable. An error is final.
-//
-// Readers continue meanwhile. Pebble may flush a batch before it makes it visible, and the flush drops the rows that the
-// batch replaces. A snapshot that is opened in between is still complete, because it keeps the table.
 func (s *Store) writeBack(db *pebble.DB) (size int64, err error) {
 	s.lockTable()
 	defer s.unlockTable()
+	return s.writeBackLocked(db)
+}
+
+// writeBackLocked also commits the open versions. The caller holds tableLock.
+func (s *Store) writeBackLocked(db *pebble.DB) (size int64, err error) {
 	if s.table.bytes == 0 {
 		return 0, nil
 	}
@@ -51,14 +63,16 @@ func (s *Store) writeBack(db *pebble.DB) (size int64, err error) {
 		}
 	}
 	size = int64(b.Len()) + int64(b.Count())*rowBytes
+	// Pebble may flush a batch before it makes it visible. The flush drops the rows that the batch replaces, so a
+	// snapshot that was opened in between would have neither version.
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if err == nil {
 		err = b.Commit(pebble.NoSync)
 	}
 	if err != nil {
 		return 0, s.fail(err)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.dropLatest()
 	s.resetTable()
 	return size, nil
@@ -75,6 +89,6 @@ func (s *Store) drainTable(db *pebble.DB) error {
 
 // resetTable leaves the old table to the snapshots that have it. The caller holds mu, and nobody else has tableLock.
 func (s *Store) resetTable() {
+	s.releaseTable(s.table)
 	s.table = newTable()
-	s.chargeTable()
 }

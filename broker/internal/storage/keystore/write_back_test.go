@@ -102,3 +102,31 @@ func TestTablesShareOneLimit(t *testing.T) {
 		require.LessOrEqual(t, shared.writeBack.Load(), shared.writeBackLimit())
 	}
 }
+
+func TestSnapshotsKeepNoTablesBeyondTheLimit(t *testing.T) {
+	shared := NewShared(Options{CacheBytes: 8 << 20})
+	w, kept := newSharingWriter(t, shared), map[*table]bool{}
+	var snapshots []*Snapshot
+	for round := range 20 {
+		snapshot, err := w.Snapshot()
+		require.NoError(t, err)
+		snapshots, kept[snapshot.rows.t] = append(snapshots, snapshot), true
+		for first := 0; first < 700; first += 50 {
+			require.NoError(t, w.put(700*round+first, 700*round+first+50, 1000))
+		}
+	}
+	var bytes int64
+	for table := range kept {
+		bytes += table.bytes
+	}
+	const commit = 100_000
+	require.LessOrEqual(t, bytes, shared.writeBackLimit()+commit)
+	for round, snapshot := range snapshots {
+		require.NoError(t, snapshot.View(func(v *keyindex.View) error {
+			require.EqualValues(t, 700*round, v.Keys)
+			return nil
+		}))
+		snapshot.Release()
+	}
+	require.Equal(t, w.table.bytes, shared.writeBack.Load())
+}
