@@ -469,3 +469,36 @@ func TestLaterStreamsGetTheNewWindow(t *testing.T) {
 		}
 	})
 }
+
+func TestConcurrentSyncsFitThePingBacklogOfPlainYamux(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		cfg := plainConfig()
+		cfg.PingBacklog = 1
+		plain, err := yamux.Server(far, cfg, nil)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, plain.Close()) }()
+		client, began := closeAtEnd(t, Client(near, Config{})), time.Now()
+		var syncs sync.WaitGroup
+		for range 200 {
+			syncs.Go(func() { client.Sync(t.Context(), time.Second) })
+		}
+		syncs.Wait()
+		require.Zero(t, time.Since(began))
+	})
+}
+
+func TestAStreamOfAnEndedSessionDoesNotEndCleanly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		p := pair{T: t, client: closeAtEnd(t, Client(near, Config{})), server: closeAtEnd(t, Server(far, Config{}))}
+		opened, accepted := p.stream()
+		p.server.cancel(ErrLost) // The socket stays open for a moment after the end.
+		require.Error(t, accepted.Close())
+		accepted.Release()
+		synctest.Wait()
+		p.server.Abort()
+		_, err := io.ReadAll(opened)
+		require.ErrorIs(t, err, ErrLost)
+	})
+}

@@ -5,23 +5,30 @@ import (
 	"time"
 )
 
-// pings is the state of a session's own pings. Session.mu guards it. A peer answers in order, so an answer also stands
-// for all earlier pings.
+// pings is the state of a session's own pings. Session.mu guards it. One is in flight at a time, because go-yamux drops
+// those that exceed its backlog.
 type pings struct {
 	sent, answered uint32
+	wanted         bool          // another is to follow the one in flight
 	answer         chan struct{} // closed by the next answer; nil while nobody waits
 	firstSent      time.Time
 	first          time.Duration // the round trip of the ping at the start of the session
 	keepAlive      *time.Timer
 }
 
-// ping sends a ping and returns its number.
+// ping returns the number of a ping that is sent now, or after the answer to the one in flight.
 func (s *Session) ping() uint32 {
 	s.mu.Lock()
-	s.pings.sent++
-	n := s.pings.sent
+	p := &s.pings
+	n, inFlight := p.sent+1, p.answered < p.sent
+	p.wanted = inFlight
+	if !inFlight {
+		p.sent = n
+	}
 	s.mu.Unlock()
-	s.out.send(appendHeader(nil, typePing, flagSYN, 0, n))
+	if !inFlight {
+		s.out.send(appendHeader(nil, typePing, flagSYN, 0, n))
+	}
 	return n
 }
 
@@ -30,17 +37,28 @@ func (s *Session) receivePing(h header) {
 		s.out.send(appendHeader(nil, typePing, flagACK, 0, h.length))
 		return
 	}
+	if another := s.pingAnswered(h.length); another {
+		s.ping()
+	}
+}
+
+// pingAnswered reports whether the next ping is due.
+func (s *Session) pingAnswered(n uint32) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := &s.pings
+	if n != p.sent {
+		return false
+	}
 	if p.answered == 0 {
 		p.first = time.Since(p.firstSent)
 	}
-	p.answered = max(p.answered, min(h.length, p.sent))
+	p.answered = n
 	if p.answer != nil {
 		close(p.answer)
 		p.answer = nil
 	}
+	return p.wanted
 }
 
 // nextAnswer returns a channel that is closed by the next answer, or nil if ping n has been answered.

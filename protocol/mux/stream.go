@@ -236,7 +236,9 @@ func (st *Stream) Reset(code protocol.Code) {
 	st.s.mu.Lock()
 	st.endWriting(err)
 	st.endReading(err)
-	open, closed := st.s.streams[st.id] == st, errors.Is(st.writeErr, errWriteClosed)
+	// After the end of the session, a FIN would make the peer take a truncated stream for complete.
+	open := st.s.streams[st.id] == st && st.s.ctx.Err() == nil
+	closed := errors.Is(st.writeErr, errWriteClosed)
 	st.forget()
 	st.s.mu.Unlock()
 	if open && closed { // A concurrent Close may not have sent its frame yet.
