@@ -1,8 +1,8 @@
 package client
 
 import (
+	"cmp"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -56,8 +56,6 @@ const (
 // stickyPartitioner chooses partitions for records without a key. The length of a run does not depend on its
 // partition, so a slow partition gets no more than its share.
 type stickyPartitioner struct {
-	latency atomic.Int64 // of the batch that was acknowledged last
-
 	mu       sync.Mutex
 	at       int
 	step     int // bytes since the clock was last read
@@ -66,6 +64,8 @@ type stickyPartitioner struct {
 
 	windowStart time.Time
 	windowBytes int64
+	// The lowest latencies of the current window and of the last one that had any. A slow partition does not raise them.
+	windowLatency, latency time.Duration
 }
 
 func (s *stickyPartitioner) next(bytes, partitions int) int {
@@ -82,11 +82,19 @@ func (s *stickyPartitioner) next(bytes, partitions int) int {
 	return s.at % partitions
 }
 
+// acknowledged records the latency of a batch.
+func (s *stickyPartitioner) acknowledged(latency time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.windowLatency = min(cmp.Or(s.windowLatency, latency), latency)
+}
+
 // measure counts published bytes, and sets runLimit at the end of each window. It is called with mu held.
 func (s *stickyPartitioner) measure(bytes int) {
 	s.windowBytes += int64(bytes)
 	if elapsed := time.Since(s.windowStart); elapsed >= stickyRateWindow {
-		lasts := max(stickyTime, time.Duration(s.latency.Load())/2)
+		s.latency, s.windowLatency = cmp.Or(s.windowLatency, s.latency), 0
+		lasts := max(stickyTime, s.latency/2)
 		s.runLimit = int(min(float64(s.windowBytes)*lasts.Seconds()/elapsed.Seconds(), maxStickyBytes))
 		if elapsed > 4*stickyRateWindow { // the producer has paused
 			s.runLimit = 0

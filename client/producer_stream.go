@@ -388,7 +388,7 @@ func (pp *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck)
 	}
 	if err == nil && b.Attempts == 1 {
 		pp.window.Observe(b.InFlight, now.Sub(b.Sealed))
-		pp.p.sticky.latency.Store(int64(now.Sub(b.Sealed)))
+		pp.p.sticky.acknowledged(now.Sub(b.Sealed))
 	}
 	s.watch(pp.box.InFlight() > 0)
 	if err == nil && pp.p.cfg.callerLinger > 0 {
