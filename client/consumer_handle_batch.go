@@ -1,8 +1,11 @@
 package client
 
 import (
+	"bytes"
 	"context"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/trunkline/trunkline/internal/bufpool"
 	"github.com/trunkline/trunkline/protocol"
@@ -10,15 +13,17 @@ import (
 
 // HandleBatch waits like [Subscription.Receive], passes handle the next messages of one partition, and acknowledges
 // them if it returns nil. Otherwise it returns that error. As after Receive, the messages then hold back the cursor until
-// they are acknowledged or the subscription is opened again, and the next call continues after them.
+// they are acknowledged or the subscription is opened again, and the next call continues after them. A message that
+// handle passes to [Transaction.Ack] is left to that transaction.
 //
 // The messages and all their bytes are valid only until handle returns, because their memory is then reused. That makes
-// HandleBatch the cheapest way to consume. Copy what you keep.
+// HandleBatch the cheapest way to consume. Copy what you keep; [Producer.Send] does that for you within handle.
 func (s *Subscription) HandleBatch(ctx context.Context, handle func([]Message) error) error {
 	return s.co.lend(ctx, func(l *loan) error {
-		assignment := l.messages[0].assignment
+		assignment, inTransaction := l.messages[0].assignment, map[protocol.Offset]bool{}
 		for i := range l.messages { // The handler may filter or sort the messages in place.
 			l.offsets = append(l.offsets, l.messages[i].Offset)
+			l.messages[i].inTransaction = inTransaction
 		}
 		if err := handle(l.messages); err != nil {
 			return err
@@ -29,7 +34,9 @@ func (s *Subscription) HandleBatch(ctx context.Context, handle func([]Message) e
 			return s.co.err
 		}
 		for _, o := range l.offsets {
-			assignment.ack(o)
+			if !inTransaction[o] {
+				assignment.ack(o)
+			}
 		}
 		return nil
 	})
@@ -38,7 +45,7 @@ func (s *Subscription) HandleBatch(ctx context.Context, handle func([]Message) e
 // HandleBatch waits like [Reader.Receive], passes handle the next messages of one partition, and returns its error.
 //
 // The messages and all their bytes are valid only until handle returns, because their memory is then reused. That makes
-// HandleBatch the cheapest way to read. Copy what you keep.
+// HandleBatch the cheapest way to read. Copy what you keep; [Producer.Send] does that for you within handle.
 func (r *Reader) HandleBatch(ctx context.Context, handle func([]Message) error) error {
 	return r.co.lend(ctx, func(l *loan) error { return handle(l.messages) })
 }
@@ -59,6 +66,20 @@ type loan struct {
 
 var loans = sync.Pool{New: func() any { return new(loan) }}
 
+// openLoans counts the handlers of HandleBatch that are running in this process, for any of its clients.
+var openLoans atomic.Int32
+
+// ownBytes copies the bytes of a record if they may be lent, because a producer keeps them beyond the handler.
+func (r *Record) ownBytes() {
+	if openLoans.Load() == 0 {
+		return
+	}
+	r.Key, r.Value, r.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), slices.Clone(r.Headers)
+	for i := range r.Headers {
+		r.Headers[i].Value = bytes.Clone(r.Headers[i].Value)
+	}
+}
+
 // lend passes the rest of the next batch to use, and reuses its memory afterwards.
 func (co *consumer) lend(ctx context.Context, use func(*loan) error) error {
 	co.lends.Store(true)
@@ -68,6 +89,8 @@ func (co *consumer) lend(ctx context.Context, use func(*loan) error) error {
 	}
 	hooks := co.c.hooks
 	if len(hooks.message) == 0 && len(hooks.receive) == 0 {
+		openLoans.Add(1)
+		defer openLoans.Add(-1)
 		err := use(l)
 		co.reuse(l)
 		return err

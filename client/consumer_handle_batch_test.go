@@ -2,10 +2,12 @@ package client_test
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -124,4 +126,56 @@ func TestAHookMayKeepALentMessage(t *testing.T) {
 			require.Equal(t, largeValue(protocol.Offset(o)), m.Value)
 		}
 	})
+}
+
+func TestLentMessagesMayBeForwardedWithSend(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const records = 1000
+		c := filledWithLargeRecords(t, records)
+		r, err := c.Reader(within(t), "t", client.StopAtEnd(), client.WithCredit(32<<10))
+		require.NoError(t, err)
+		p, err := c.Producer(within(t), "t", client.WithLinger(time.Hour), client.WithMaxInFlight(1))
+		require.NoError(t, err)
+		for err == nil {
+			err = r.HandleBatch(within(t), func(messages []client.Message) (err error) {
+				for _, m := range messages {
+					err = errors.Join(err, p.Send(within(t), client.Record{Value: m.Value}, nil))
+					clear(m.Value) // as the next delivery would overwrite it
+				}
+				return err
+			})
+		}
+		require.ErrorIs(t, err, io.EOF)
+		require.NoError(t, p.Flush(within(t)))
+
+		r, err = c.Reader(within(t), "t", client.StopAtEnd())
+		require.NoError(t, err)
+		for o := range protocol.Offset(2 * records) {
+			m, err := r.Receive(within(t))
+			require.NoError(t, err)
+			require.Equal(t, largeValue(o%records), m.Value)
+		}
+	})
+}
+
+func TestHandleBatchLeavesMessagesToTheirTransaction(t *testing.T) {
+	for _, failure := range []error{nil, errors.New("the transaction is given up")} {
+		simulate(t, func(t *testing.T) {
+			c := filledWithLargeRecords(t, 10)
+			s, err := c.Subscribe(within(t), "t", "s", client.WithMaxUnacked(3))
+			require.NoError(t, err)
+			require.ErrorIs(t, c.Transact(within(t), func(tx *client.Transaction) error {
+				return cmp.Or(s.HandleBatch(within(t), func(messages []client.Message) error {
+					return tx.Ack(&messages[0], &messages[1], &messages[2])
+				}), failure)
+			}), failure)
+			require.NoError(t, s.Close(within(t)))
+
+			s, err = c.Subscribe(within(t), "t", "s")
+			require.NoError(t, err)
+			m, err := s.Receive(within(t))
+			require.NoError(t, err)
+			require.Equal(t, failure == nil, m.Offset == 3)
+		})
+	}
 }

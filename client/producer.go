@@ -322,6 +322,7 @@ func (p *Producer) send(ctx context.Context, r Record, cancel <-chan struct{}, d
 // enqueue passes a record to its partition producer. Only hooks and custom partitioners see the record by address, and
 // they get copies, so it otherwise stays off the heap. On success, the partition producer owns rec for Send.
 func (p *Producer) enqueue(ctx context.Context, r Record, rec *pendingRecord) (*partitionProducer, error) {
+	r.ownBytes()
 	if p.c.hooks.record != nil {
 		rec.record = new(r)
 		p.c.hooks.recordSend(ctx, p.topic, rec.record)

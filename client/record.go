@@ -86,6 +86,9 @@ type Message struct {
 
 	topicID    protocol.TopicID
 	assignment *assignment // the activation it was delivered under; nil from a Reader
+	// inTransaction is nil unless HandleBatch has lent the message. It has the offsets that the call must not acknowledge,
+	// and is guarded by consumer.mu.
+	inTransaction map[protocol.Offset]bool
 }
 
 // Activation returns the activation that [Rebalance] reported when the message's partition was assigned to the

@@ -31,7 +31,12 @@ func (t *Transaction) Ack(messages ...*Message) error {
 			if t.cursors[m.assignment] == nil {
 				t.cursors[m.assignment] = &transactionCursor{}
 			}
-			t.cursors[m.assignment].messages = append(t.cursors[m.assignment].messages, m)
+			t.cursors[m.assignment].messages = append(t.cursors[m.assignment].messages, new(*m))
+			if co := m.assignment.sp.co; m.inTransaction != nil {
+				co.mu.Lock()
+				m.inTransaction[m.Offset] = true
+				co.mu.Unlock()
+			}
 		}
 		return nil
 	})
