@@ -9,9 +9,8 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
-// holdWait is how long a commit notice may wait. It is far below Raft's tick. In shards from Config.HoldFrom on nobody
-// waits for a follower to learn what is committed: clients are served by the leader, and a new leader commits again
-// what it has.
+// holdWait is how long a commit notice may wait. It is far below Raft's tick. In shards from Config.HoldFrom on, only
+// readers that accept stale answers use a follower, and a new leader commits again what it has.
 const holdWait = 10 * time.Millisecond
 
 // noticeBuffer keeps back commit notices: Replicate messages without entries, which a leader sends to each follower

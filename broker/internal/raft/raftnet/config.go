@@ -101,8 +101,7 @@ type Config struct {
 	// know no relays.
 	OnRelay func(from protocol.BrokerID, conn net.Conn)
 
-	// HoldFrom is the first shard whose commit notices may wait, see noticeBuffer: of such shards nobody reads a follower.
-	// 0 means that none may.
+	// HoldFrom is the first shard whose commit notices may wait, see noticeBuffer. 0 means that none may.
 	HoldFrom               uint64
 	SnapshotBytesPerSecond int // 0 means DefaultSnapshotBytesPerSecond
 	QueueBytes             int // 0 means DefaultQueueBytes

@@ -224,7 +224,7 @@ func (n *Node) noteMessage(s *shard, m *pb.Message) (term uint64, asked bool) {
 	}
 	switch {
 	case m.Term < a.term || m.To != s.self:
-	case m.Type == pb.Replicate:
+	case m.Type == pb.Replicate && m.Commit > 0: // Small entries may omit it.
 		a.freshness.report(m.Commit)
 	case m.Type == pb.Heartbeat:
 		a.freshness.report(max(m.Commit, m.LogIndex)) // see stampHeartbeats
