@@ -8,7 +8,7 @@ STAGES      := ./protocol/frame ./protocol/batch ./broker/internal/listener/nati
 PEERS    := $(BIN)/peers
 NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 
-.PHONY: scale fleet fleet-mqtt members bench bench-speed bench-chart bench-keys bench-overload bench-kafka
+.PHONY: scale fleet fleet-mqtt members bench bench-speed bench-producer-performance bench-chart bench-keys bench-overload bench-kafka
 .PHONY: bench-transactions bench-peers costs counts floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq
 .PHONY: peer-etcd peer-mosquitto test-peers neighbours neighbours-limited
 
@@ -49,6 +49,9 @@ bench-speed: build peer-nats peer-kafka ## compare sustained publishing and catc
 	$(BIN)/trunkbench compare --drivers $(SPEED_CATCHUP) --workload catchup-1g --out $(OUT)/speed-catchup $(BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers $(SPEED_SYNC) --workload sync-1p,sync-16p,rate-300 --warmup 4s --duration 3s --out $(OUT)/speed-sync $(BENCH_FLAGS)
 
+bench-producer-performance: build peer-kafka ## run Kafka's ProducerPerformance against the Kafka listener and against Apache Kafka; three minutes
+	TRUNKBENCH_PEERS=$(abspath $(PEERS)) TRUNKBENCH_TRUNKLINED=$(abspath $(BIN))/trunklined $(GO) test -count 1 -v -run PerfTestOnBothSystems ./bench/driver/kafka
+
 bench-chart: build ## draw the README's chart from the results of `make bench-speed` (RESULTS, CHART)
 	$(BIN)/trunkbench report $(or $(RESULTS),$(foreach part,publish catchup sync,$(OUT)/speed-$(part)/results.json)) --chart $(CHART)
 
@@ -70,8 +73,8 @@ bench-peers: build ## run every workload on every installed system, which takes 
 costs: build ## measure the overhead of access control, quotas, the console, tracing, open and scheduled messages, relays and many consumers; 20 minutes (COSTS=name, MAX_ROUNDS)
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -run '^$$' -bench '$(or $(COSTS),.)' -benchtime 1x -timeout 30m ./bench/blackbox
 
-counts: ## print the round trips, fsyncs, packets and allocations of each basic operation, in simulated time
-	@$(GO) test -tags $(TEST_TAGS) -count 1 -cpu 1 -v -run '^TestOperationCounts$$' ./broker
+counts: ## print the round trips, fsyncs, wake-ups, Raft steps, system calls and copies of each basic operation, in simulated time
+	@COUNT_ALL=1 $(GO) test -tags $(TEST_TAGS) -count 1 -cpu 1 -v -run '^TestOperationCounts$$' ./broker
 
 floor: ## measure the time and memory that 2000 connections cost in quic-go alone
 	$(GO) test -run '^$$' -bench Floor -benchtime 1x ./broker/internal/transport

@@ -3,7 +3,6 @@ package broker
 import (
 	"cmp"
 	"net/netip"
-	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -46,8 +45,9 @@ type counts struct {
 
 type countSample struct {
 	counts
-	timers               time.Duration
-	packets, allocations int
+	timers time.Duration
+	work   work
+	copies int
 }
 
 func decodeElapsed(elapsed time.Duration) countSample {
@@ -69,7 +69,7 @@ func (s countSample) within(limit counts) bool {
 func summarise(samples []countSample) countSample {
 	s := samples[0]
 	for _, o := range samples {
-		s.fsyncs, s.packets, s.allocations = min(s.fsyncs, o.fsyncs), min(s.packets, o.packets), min(s.allocations, o.allocations)
+		s.fsyncs, s.work = min(s.fsyncs, o.fsyncs), s.work.lowest(o.work)
 	}
 	s.client = medianOf(samples, func(o countSample) float64 { return o.client })
 	s.broker = medianOf(samples, func(o countSample) float64 { return o.broker })
@@ -86,9 +86,9 @@ func medianOf[T cmp.Ordered](samples []countSample, field func(countSample) T) T
 // meteredCluster is a cluster of three brokers whose links and fsyncs take time, and are counted.
 type meteredCluster struct {
 	*testCluster
-	network *simnet.Network
-	timing  atomic.Bool // an operation is being timed
-	fsyncs  atomic.Int64
+	network                *simnet.Network
+	timing                 atomic.Bool // an operation is being timed
+	fsyncs, fileOperations atomic.Int64
 }
 
 func newMeteredCluster(t *testing.T) *meteredCluster {
@@ -111,6 +111,7 @@ func newMeteredCluster(t *testing.T) *meteredCluster {
 
 // onDisk counts all fsyncs, but delays only the journal's. Others may hold a mutex, which would stop the clock.
 func (m *meteredCluster) onDisk(op storefs.Op, name string) error {
+	m.fileOperations.Add(1)
 	if op == storefs.OpSync || op == storefs.OpDatasync || op == storefs.OpSyncDir || op == storefs.OpReplace {
 		m.fsyncs.Add(1)
 	}
@@ -153,24 +154,22 @@ func (m *meteredCluster) moveLeader(tp protocol.TopicPartition, to protocol.Brok
 }
 
 func (m *meteredCluster) sample(operation func() error) countSample {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	began, fsyncs, packets := time.Now(), m.fsyncs.Load(), m.network.Sent()
+	before := m.workSoFar(true)
+	began, fsyncs := time.Now(), m.fsyncs.Load()
 	m.timing.Store(true)
 	err := operation()
 	m.timing.Store(false)
 	s := decodeElapsed(time.Since(began))
 	require.NoError(m.t, err)
 	time.Sleep(sampleWindow - time.Since(began)%sampleWindow)
-	runtime.ReadMemStats(&after)
-	s.fsyncs, s.packets, s.allocations = int(m.fsyncs.Load()-fsyncs), m.network.Sent()-packets, int(after.Mallocs-before.Mallocs)
+	s.fsyncs, s.work = int(m.fsyncs.Load()-fsyncs), m.workSoFar(false).minus(before)
 	return s
 }
 
 // meteredSteps is one repetition of an operation. Only run is counted, and the others may be nil.
 type meteredSteps struct{ before, run, after func() error }
 
-// measure returns the costs of an operation, less the packets and allocations of the idle cluster.
+// measure returns the costs of an operation, less the work of the idle cluster.
 func (m *meteredCluster) measure(steps meteredSteps, limit counts) countSample {
 	untimed := func(steps ...func() error) { require.NoError(m.t, inSequence(steps...)()) }
 	repeat := func() countSample {
@@ -190,7 +189,12 @@ func (m *meteredCluster) measure(steps meteredSteps, limit counts) countSample {
 		idle = append(idle, m.sample(func() error { return nil }))
 	}
 	s, background := summarise(busy), summarise(idle)
-	s.packets, s.allocations = s.packets-background.packets, s.allocations-background.allocations
+	s.work = s.work.minus(background.work)
+	if countsAll {
+		untimed(steps.before)
+		s.copies = countCopies(m.t, func() { m.sample(steps.run) })
+		untimed(steps.after)
+	}
 	return s
 }
 

@@ -1,9 +1,12 @@
 package broker
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +18,9 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
 	"github.com/trunkline/trunkline/client"
 )
+
+// countsAll adds the wake-ups and the copies, which take a minute to count.
+var countsAll = os.Getenv("COUNT_ALL") != ""
 
 // oneCommit is a request whose leader replicates one entry, while all three replicas fsync it.
 var oneCommit = counts{1, 1, 1, 3}
@@ -58,9 +64,14 @@ var countedOperations = []struct {
 
 // TestOperationCounts fails if an operation needs more round trips or fsyncs than its limit, or waits for a timer.
 func TestOperationCounts(t *testing.T) {
-	const row = "| %-27v | %-12v | %-12v | %-7v | %-10v | %-6v | %-7v | %-11v |\n"
+	const row = "| %-27v | %-12v | %-12v | %-7v | %-10v | %-6v | %-7v | %-11v | %-8v | %-10v | %-16v | %-12v | %-6v |\n"
 	var table strings.Builder
-	fmt.Fprintf(&table, row, "Operation", "Client trips", "Broker trips", "Commits", "All fsyncs", "Timers", "Packets", "Allocations")
+	fmt.Fprintf(&table, row, "Operation", "Client trips", "Broker trips", "Commits", "All fsyncs", "Timers", "Packets", "Allocations",
+		"Wake-ups", "Raft steps", "Replicas visited", "System calls", "Copies")
+	if countsAll {
+		runtime.SetBlockProfileRate(1)
+		defer runtime.SetBlockProfileRate(0)
+	}
 	defer func() { t.Log("The least that an operation needs is in brackets.\n" + table.String()) }()
 	simulate(t, func(t *testing.T) {
 		host.kafka = franzSupportsSynctest
@@ -77,7 +88,8 @@ func TestOperationCounts(t *testing.T) {
 			beside := func(got, least any) string { return fmt.Sprintf("%v (%v)", got, least) }
 			fmt.Fprintf(&table, row, op.name, beside(got.client, least.client), beside(got.broker, least.broker),
 				beside(got.commits, least.commits), beside(got.fsyncs, least.fsyncs), got.timers,
-				beside(got.packets, 2*least.client+4*least.broker), got.allocations)
+				beside(got.work[packets], 2*least.client+4*least.broker), got.work[allocations],
+				got.work[wakeUps], got.work[raftSteps], got.work[visits], got.work[systemCalls], got.copies)
 		}
 	})
 }
@@ -90,7 +102,7 @@ type countedUser struct {
 	closers []func()
 }
 
-var countedRecord = client.Record{Value: make([]byte, 100)}
+var countedRecord = client.Record{Value: bytes.Repeat([]byte("counted, "), 11)}
 
 func (u *countedUser) count(prepare func(*countedUser) meteredSteps, limit counts) countSample {
 	defer func() {
@@ -367,7 +379,8 @@ func (u *countedUser) device(role string) *mqtttest.Client {
 
 func countMQTTPublish(qos uint8) func(*countedUser) meteredSteps {
 	return func(u *countedUser) meteredSteps {
-		c, message := u.device("sender"), mqtttest.Message(u.name, string(countedRecord.Value), qos)
+		c, message := u.device("sender"), mqtttest.Message(u.name, "", qos)
+		message.Payload = countedRecord.Value
 		return meteredSteps{run: func() error { c.Publish(message); return nil }}
 	}
 }
@@ -375,7 +388,8 @@ func countMQTTPublish(qos uint8) func(*countedUser) meteredSteps {
 func countMQTTDelivery(qos uint8) func(*countedUser) meteredSteps {
 	return func(u *countedUser) meteredSteps {
 		sender, receiver := u.device("sender"), u.device("receiver")
-		message := mqtttest.Message(u.name, string(countedRecord.Value), qos)
+		message := mqtttest.Message(u.name, "", qos)
+		message.Payload = countedRecord.Value
 		receiver.Subscribe(u.name, qos)
 		var received packet.Packet
 		return meteredSteps{

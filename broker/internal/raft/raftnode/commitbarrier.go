@@ -141,6 +141,7 @@ type barrierLogDB struct {
 // SaveRaftState implements raftio.ILogDB. After a failed save the messages stay held.
 func (db barrierLogDB) SaveRaftState(updates []pb.Update, worker uint64) error {
 	db.node.readyToStep.pad(0) // every round of the step worker comes here
+	db.node.steps.Add(1)
 	if err := db.ILogDB.SaveRaftState(updates, worker); err != nil {
 		return err
 	}

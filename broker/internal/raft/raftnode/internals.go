@@ -3,6 +3,7 @@ package raftnode
 import (
 	"errors"
 	"reflect"
+	"sync"
 	"unsafe"
 
 	"github.com/lni/dragonboat/v4"
@@ -101,10 +102,12 @@ type (
 
 // replicaInternals are the parts of one running replica that a tick needs.
 type replicaInternals struct {
-	node     unsafe.Pointer
-	messages messageQueue
-	tasks    taskQueue
-	machine  stateMachine
+	node       unsafe.Pointer
+	messages   messageQueue
+	tasks      taskQueue
+	machine    stateMachine
+	visits     *uint64 // how often the step worker has emptied messages, under their lock
+	visitsLock sync.Locker
 }
 
 func findReplica(nh *dragonboat.NodeHost, shard uint64) (*replicaInternals, error) {
@@ -116,13 +119,17 @@ func findReplica(nh *dragonboat.NodeHost, shard uint64) (*replicaInternals, erro
 	messages, hasMessages := field[messageQueue](node, "mq")
 	tasks, hasTasks := field[taskQueue](node, "toApplyQ")
 	machine, hasMachine := field[stateMachine](node, "sm")
-	hasQueues := hasMessages && hasTasks
+	visits, hasVisits := field[uint64](node, "mq", "cycle")
+	lock, hasLock := field[sync.Mutex](node, "mq", "mu")
+	hasQueues := hasMessages && hasTasks && hasVisits && hasLock
 	complete := hasNode && hasQueues && hasMachine
 	if !complete || node.Type().String() != "*dragonboat.node" {
 		return nil, errInternals
 	}
 	r := &replicaInternals{node: node.UnsafePointer()}
 	r.messages, _ = reflect.TypeAssert[messageQueue](messages)
+	r.visits, _ = reflect.TypeAssert[*uint64](visits.Addr())
+	r.visitsLock, _ = reflect.TypeAssert[sync.Locker](lock.Addr())
 	r.tasks, _ = reflect.TypeAssert[taskQueue](tasks)
 	r.machine, _ = reflect.TypeAssert[stateMachine](machine)
 	return r, nil

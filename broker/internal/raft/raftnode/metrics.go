@@ -64,3 +64,19 @@ func (m *metrics) leadership(known bool) {
 		m.leaderless.Inc()
 	}
 }
+
+// Steps returns how many rounds the step worker has made, and how often it has visited the replicas that run now.
+func (n *Node) Steps() (rounds, visits uint64) {
+	for _, stored := range n.logs.stored.all() {
+		s, running := n.shard(stored.Shard)
+		if !running {
+			continue
+		}
+		if r := s.internals.Load(); r != nil {
+			r.visitsLock.Lock()
+			visits += *r.visits
+			r.visitsLock.Unlock()
+		}
+	}
+	return n.steps.Load(), visits
+}

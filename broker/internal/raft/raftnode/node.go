@@ -185,6 +185,7 @@ type Node struct {
 	breakers    breakers
 
 	readyToStep, readyToApply readySets
+	steps                     atomic.Uint64 // rounds of the step worker
 	applyWorkers              int
 
 	compact chan struct{} // one token per running Compact
