@@ -84,7 +84,8 @@ func withCluster(ctx context.Context, o Options, first localcluster.Place, f fun
 	defer func() { err = errors.Join(err, c.close(o.Keep)) }()
 	err = c.Up(ctx, localcluster.Spec{
 		Brokers: o.Brokers, Binary: o.Binary, Kafka: true, MQTT: true, Places: []localcluster.Place{first},
-		Config: map[string]string{"auth.access_control": "true", "mqtt.rules": localcluster.List(rules...)},
+		AllProcessors: true,
+		Config:        map[string]string{"auth.access_control": "true", "mqtt.rules": localcluster.List(rules...)},
 	})
 	if err != nil {
 		return err

@@ -35,7 +35,9 @@ type run struct {
 // withCluster calls f with a new cluster, whose directory stays if f fails by itself.
 func withCluster(ctx context.Context, opts Options, f func(*run) error) error {
 	r := &run{Bed: testbed.New("scale", opts.Progress), opts: opts, numbers: payload.Topic{Name: topic, Partitions: opts.Partitions}}
-	err := r.Up(ctx, localcluster.Spec{Brokers: opts.Brokers, Binary: opts.Binary, Config: opts.Config, Transport: opts.Transport.String()})
+	err := r.Up(ctx, localcluster.Spec{
+		Brokers: opts.Brokers, Binary: opts.Binary, Config: opts.Config, Transport: opts.Transport.String(), AllProcessors: true,
+	})
 	if err == nil {
 		err = f(r)
 	}

@@ -11,12 +11,15 @@ import (
 	"slices"
 )
 
+// distinctBytes is more than a batch has, so that no system gains by compressing a payload that repeats.
+const distinctBytes = 1 << 20
+
 // Payloads returns what messages are made of: the engine takes one after the other and writes its header over the first
 // HeaderBytes. Each has MessageSize bytes.
 //
 // With useRandomizedPayloads there are randomizedPayloadPoolSize of them, random up to randomBytesRatio of the size and zero
-// from there on, as OMB makes them. Otherwise there is one: the payload file's content or, without such a file, random bytes.
-// The same seed gives the same bytes.
+// from there on, as OMB makes them. Otherwise there is the payload file's content or, without such a file, distinctBytes of
+// random ones. The same seed gives the same bytes.
 func (w *Workload) Payloads(seed uint64) ([][]byte, error) {
 	if err := w.Validate(); err != nil {
 		return nil, err
@@ -35,9 +38,12 @@ func (w *Workload) Payloads(seed uint64) ([][]byte, error) {
 	case w.payload != nil:
 		return [][]byte{slices.Clone(w.payload)}, nil
 	}
-	one := make([]byte, w.MessageSize)
-	fill(random, one)
-	return [][]byte{one}, nil
+	pool := make([][]byte, max(1, distinctBytes/w.MessageSize))
+	for i := range pool {
+		pool[i] = make([]byte, w.MessageSize)
+		fill(random, pool[i])
+	}
+	return pool, nil
 }
 
 func generator(seed uint64) *rand.ChaCha8 {

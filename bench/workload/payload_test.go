@@ -15,7 +15,8 @@ func TestOnePayload(t *testing.T) {
 	require.NoError(t, err)
 	one, err := w.Payloads(7)
 	require.NoError(t, err)
-	require.Len(t, one, 1)
+	require.Len(t, one, distinctBytes/100)
+	require.NotEqual(t, one[0], one[1])
 	require.Len(t, one[0], 100)
 	require.NotContains(t, string(one[0]), "\x00\x00\x00", "it is random")
 

@@ -34,8 +34,8 @@ func (Driver) Profiles() []driver.Profile {
 // Installed returns nil, because the nodes are processes of this program.
 func (Driver) Installed() error { return nil }
 
-// Workers returns false.
-func (Driver) Workers() bool { return false }
+// Workers returns true, although they are consumers, which acknowledge nothing.
+func (Driver) Workers() bool { return true }
 
 // Open starts the nodes.
 func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, error) {
@@ -63,7 +63,8 @@ type system struct {
 // topic is known only to the clients, which put its ID into each batch.
 type topic struct {
 	driver.Topic
-	id uint32
+	id     uint32
+	values *values // of a bucket
 }
 
 func (s *system) boot(ctx context.Context, count int) error {
@@ -116,7 +117,7 @@ func (s *system) CreateTopic(_ context.Context, t driver.Topic) error {
 		return fmt.Errorf("topic %s needs a new name and %d replicas", t.Name, len(s.addrs))
 	}
 	s.created++
-	s.topics[t.Name] = topic{t, s.created}
+	s.topics[t.Name] = topic{t, s.created, &values{byKey: map[string]revised{}}}
 	return nil
 }
 
@@ -149,6 +150,10 @@ func (s *system) Producer(ctx context.Context, opts driver.ProducerOptions) (dri
 	if err != nil {
 		return nil, err
 	}
+	return s.producer(ctx, t, opts)
+}
+
+func (s *system) producer(ctx context.Context, t topic, opts driver.ProducerOptions) (driver.Producer, error) {
 	c, err := dial(ctx, s.addrs[opts.ID%len(s.addrs)], s.config, roleProducer)
 	if err != nil {
 		return nil, err

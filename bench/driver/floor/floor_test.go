@@ -65,3 +65,23 @@ func TestOnlyAMajorityAcknowledges(t *testing.T) {
 	require.Len(t, sender.Publish(t, ctx, p, 1), 4)
 	require.NoError(t, p.Close(ctx))
 }
+
+func TestAGetFindsTheLastPut(t *testing.T) {
+	ctx, sys, p := open(t)
+	store := sys.(driver.KeyValueStore)
+	require.NoError(t, store.CreateBucket(ctx, "b", 3))
+	b, err := store.Bucket(ctx, "b")
+	require.NoError(t, err)
+	_, _, err = b.Get(ctx, "k")
+	require.ErrorContains(t, err, "there is no key k")
+	for _, value := range []string{"first", "second"} {
+		put, err := b.Put(ctx, "k", []byte(value))
+		require.NoError(t, err)
+		got, revision, err := b.Get(ctx, "k")
+		require.NoError(t, err)
+		require.Equal(t, value, string(got))
+		require.Equal(t, put, revision)
+	}
+	require.NoError(t, b.Close(ctx))
+	require.NoError(t, p.Close(ctx))
+}

@@ -68,12 +68,19 @@ func openStore() (*store, error) {
 func (s *store) save(round []entry) error {
 	size := 0
 	for i, e := range round {
+		if order.Uint32(e.batch[batchHeader:]) == unsavedTopic {
+			round[i].batch, round[i].end = e.batch[:0], s.led.size
+			continue
+		}
 		log := s.followed
 		if e.led {
 			log = s.led
 		}
 		log.append(e.batch)
 		round[i].end, size = log.size, size+len(e.batch)
+	}
+	if size == 0 {
+		return nil
 	}
 	if size >= largeRound || s.position+int64(size) > journalBytes {
 		s.position = 0 // The logs now have all that the journal had.

@@ -28,6 +28,8 @@ const (
 	// A record begins with its partition and the length of its payload.
 	recordHeader = 8
 	socketBuffer = 256 << 10
+	// unsavedTopic has batches that are replicated and never saved, as the confirmation of a read is.
+	unsavedTopic = 0
 )
 
 var (

@@ -21,6 +21,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/vitals"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 const (
@@ -63,11 +64,11 @@ func agree(t *testing.T, size int) float64 {
 	topic := driver.Topic{Name: "agree", Partitions: agreePartitions, Replicas: 3}
 	require.NoError(t, s.CreateTopic(t.Context(), topic))
 	publish(t, s, topic.Name, size, agreeWarm)
-	tool := startPerfTest(t, s, topic.Name, size)
-	tool.measure(t, s, 2*agreeWarm)
+	tool := startPerfTest(t, serversOf(s), topic.Name, size)
+	tool.measure(t, serversOf(s), 2*agreeWarm)
 	var ours, theirs, ratios []float64
 	for round := range agreeRounds {
-		a, b := publish(t, s, topic.Name, size, agreeMeasured), tool.measure(t, s, agreeMeasured)
+		a, b := publish(t, s, topic.Name, size, agreeMeasured), tool.measure(t, serversOf(s), agreeMeasured)
 		t.Logf("round %d: driver %s; kafka-producer-perf-test %s", round+1, a, b)
 		ours, theirs, ratios = append(ours, a.rate()), append(theirs, b.rate()), append(ratios, a.rate()/b.rate())
 	}
@@ -95,13 +96,23 @@ func (s spent) String() string {
 	return fmt.Sprintf("%.0f/s, CPU s per million: client %.1f, servers %.1f", s.rate(), s.client.Seconds()/million, s.servers.Seconds()/million)
 }
 
+// servers are the processes of a cluster.
+type servers struct {
+	addrs []string
+	pids  []int
+}
+
+func serversOf(s *system) servers {
+	return servers{s.addrs, xslices.Map(s.Nodes(), func(n driver.Node) int { return n.PID })}
+}
+
 // now is the processor time of a client and of the servers so far. The servers are descendants of the test, so they are taken off
 // what it used.
-func now(t *testing.T, s *system, client int) spent {
+func now(t *testing.T, s servers, client int) spent {
 	t.Helper()
 	var u spent
-	for _, n := range s.Nodes() {
-		p, err := vitals.Process(n.PID)
+	for _, pid := range s.pids {
+		p, err := vitals.Process(pid)
 		require.NoError(t, err)
 		u.servers += p.CPU
 	}
@@ -137,9 +148,9 @@ func publish(t *testing.T, s *system, topic string, size int, long time.Duration
 		}
 	})
 	time.Sleep(agreeSettle)
-	begin, at, first := now(t, s, os.Getpid()), time.Now(), acked.Load()
+	begin, at, first := now(t, serversOf(s), os.Getpid()), time.Now(), acked.Load()
 	time.Sleep(long)
-	got := now(t, s, os.Getpid()).since(begin)
+	got := now(t, serversOf(s), os.Getpid()).since(begin)
 	got.acked, got.seconds = float64(acked.Load()-first), time.Since(at).Seconds()
 	stop.Store(true)
 	sender.Wait()
@@ -160,7 +171,7 @@ type perfTool struct {
 var perfLine = regexp.MustCompile(`^(\d+) records sent, ([0-9.]+) records/sec`)
 
 // startPerfTest starts the tool with this driver's settings, and stops it at once. It ends with the test.
-func startPerfTest(t *testing.T, s *system, topic string, size int) *perfTool {
+func startPerfTest(t *testing.T, s servers, topic string, size int) *perfTool {
 	t.Helper()
 	// Without a file of payloads the tool makes up each byte as it sends, and measures that.
 	payloads := filepath.Join(t.TempDir(), "payloads")
@@ -205,7 +216,7 @@ func (p *perfTool) read(out *bufio.Scanner) {
 }
 
 // measure lets the tool go on and measures after a while for so long.
-func (p *perfTool) measure(t *testing.T, s *system, long time.Duration) spent {
+func (p *perfTool) measure(t *testing.T, s servers, long time.Duration) spent {
 	t.Helper()
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGCONT))
 	p.next(t) // holds the time for which it was stopped

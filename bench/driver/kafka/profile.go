@@ -29,7 +29,7 @@ var profiles = []profile{
 	{name: flushEach, doc: "acks=all, flush.messages=1: an ack means fsynced by every in-sync replica", flush: true},
 	{name: "tls", doc: "as default, with TLS for clients and between brokers", tls: true},
 	{name: "tls-flush", doc: "as flush-every-message, with TLS: the equal of trunkline:default", flush: true, tls: true},
-	{name: "tls-flush-lz4", doc: "the same with compression: the equal of trunkline:compressed", flush: true, tls: true, lz4: true},
+	{name: "tls-flush-lz4", doc: "the same with compression: the equal of trunkline:default", flush: true, tls: true, lz4: true},
 }
 
 // Profiles returns the ways to run Kafka, the usual one first.

@@ -41,7 +41,7 @@ func TestProfileChoosesTheTransport(t *testing.T) {
 	sys, err := Driver{}.Open(ctx, driver.Options{Profile: overTCP, Nodes: 1, Dir: filepath.Join(t.TempDir(), "nodes"), Binary: daemon})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, sys.Close(ctx)) }()
-	require.False(t, sys.About().Compressed)
+	require.True(t, sys.About().Compressed, "as the SDK does by default")
 	s := sys.(*system)
 	app, err := Driver{}.Application(ctx, s.Access(), new(driver.Wires))
 	require.NoError(t, err)

@@ -52,7 +52,7 @@ func (s *system) Producer(ctx context.Context, opts driver.ProducerOptions) (dri
 	if inFlight <= batchesInFlight {
 		settings = append(settings, client.WithLinger(0))
 	}
-	if s.profile != packed {
+	if s.profile == uncompressed {
 		settings = append(settings, client.WithCompression(client.NoCompression))
 	}
 	if p.producer, err = c.Producer(ctx, opts.Topic, settings...); err != nil {

@@ -24,11 +24,11 @@ import (
 
 // The profiles. There is no mode that acknowledges before the disk.
 const (
-	plain    = "default"
-	packed   = "compressed"
-	overQUIC = "quic"
-	overTCP  = "tcp"
-	archived = "archive"
+	plain        = "default"
+	uncompressed = "uncompressed"
+	overQUIC     = "quic"
+	overTCP      = "tcp"
+	archived     = "archive"
 
 	viaKafka    = "kafka"
 	viaKafkaLZ4 = "kafka-lz4"
@@ -49,8 +49,8 @@ func (Driver) Name() string { return "trunkline" }
 func (Driver) Profiles() []driver.Profile {
 	ofKafka := kafka.Driver{}.Features()
 	return []driver.Profile{
-		{Name: plain, Doc: "an ack means fsynced by a majority of the replicas; no compression, like the other systems"},
-		{Name: packed, Doc: "the same with the client's own compression, which decides by itself"},
+		{Name: plain, Doc: "an ack means fsynced by a majority of the replicas; the client compresses when that pays"},
+		{Name: uncompressed, Doc: "the same without compression, like the other systems"},
 		{Name: overQUIC, Doc: "as default, but clients use only QUIC, also to catch up"},
 		{Name: overTCP, Doc: "as default, but clients use only TLS over TCP"},
 		{Name: archived, Doc: "as default, with a continuous backup to a directory beside the brokers' data"},
@@ -219,16 +219,16 @@ func (s *system) About() driver.About {
 		Ack:          "fsynced by a majority of the replicas and applied by the leader",
 		Durable:      true,
 		Encrypted:    true,
-		Compressed:   s.profile == packed,
+		Compressed:   s.profile != uncompressed,
 		NoDuplicates: true,
 		Ordered:      true,
 	}
 	if t, ok := transports[s.profile]; ok {
 		a.Config = append(a.Config, driver.Setting{Key: "client.WithTransport", Value: t.String(), Why: "the profile measures one transport"})
 	}
-	if s.profile != packed && kafkaProfiles[s.profile] == "" {
+	if s.profile == uncompressed {
 		a.Config = append(a.Config, driver.Setting{
-			Key: "client.WithCompression", Value: "NoCompression", Why: "the same message is sent again and again: that packs as real ones never do",
+			Key: "client.WithCompression", Value: "NoCompression", Why: "the profile measures what compression costs or saves",
 		})
 	}
 	if s.cluster != nil && s.MQTTAddresses() != nil {
