@@ -1,8 +1,8 @@
 package broker
 
 import (
-	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -102,7 +102,8 @@ type countedUser struct {
 	closers []func()
 }
 
-var countedRecord = client.Record{Value: bytes.Repeat([]byte("counted, "), 11)}
+// countedRecord has 100 bytes that no client can compress.
+var countedRecord = client.Record{Value: []byte((rand.Text() + rand.Text() + rand.Text() + rand.Text())[:100])}
 
 func (u *countedUser) count(prepare func(*countedUser) meteredSteps, limit counts) countSample {
 	defer func() {

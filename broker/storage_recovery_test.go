@@ -310,6 +310,11 @@ func TestKeepTheMetadataOfOneBroker(t *testing.T) {
 		p.publish(1)
 		discarded, _ := p.partition("discarded")
 		deleted, _ := p.partition("deleted")
+		p.await("broker 2 has applied the record", func() bool {
+			replica, _ := p.brokers[2].controller.Get(discarded)
+			_, next := replica.Bounds()
+			return next == 1
+		})
 		_, err := p.any().meta.DeleteTopic(t.Context(), wire.DeleteTopic{Name: "deleted"})
 		require.NoError(t, err)
 		p.await("the topic is removed", func() bool { return p.log.count("replica removed") == 2 })
