@@ -312,7 +312,7 @@ func TestKeepTheMetadataOfOneBroker(t *testing.T) {
 		deleted, _ := p.partition("deleted")
 		p.await("broker 2 has applied the record", func() bool {
 			replica, _ := p.brokers[2].controller.Get(discarded)
-			_, next := replica.Bounds()
+			_, next := replica.FSM().Bounds()
 			return next == 1
 		})
 		_, err := p.any().meta.DeleteTopic(t.Context(), wire.DeleteTopic{Name: "deleted"})
