@@ -106,6 +106,11 @@ func (w *work) Inject(ctx context.Context, cl *localcluster.Cluster, _ []int) er
 			return err
 		}
 	}
+	if w.queueRetention && w.operation.resends { // The recorder gets no resent message, so it keeps the log for a reader instead.
+		if _, err := w.recorder.close(ctx); err != nil {
+			return err
+		}
+	}
 	topic, err := w.describe(ctx)
 	if err != nil {
 		return err

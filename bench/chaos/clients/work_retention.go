@@ -65,9 +65,25 @@ func byPosition(x, y *client.Message) int {
 // published returns every message of the topic, after all have ended. With queue retention, it first waits until every replica
 // has removed them.
 func (w *work) published(ctx context.Context) ([]*client.Message, error) {
-	if !w.queueRetention {
+	switch {
+	case !w.queueRetention:
 		return everythingOf(ctx, w.Client, w.topic)
+	case !w.operation.resends:
+		return w.recorded(ctx)
 	}
+	log, err := everythingOf(ctx, w.Client, w.topic)
+	if err != nil {
+		return nil, err
+	}
+	if w.recorder, err = w.startRecorder(ctx); err != nil {
+		return nil, err
+	}
+	_, err = w.recorded(ctx)
+	return log, err
+}
+
+// recorded waits until every replica has removed all messages, and returns the recorder's copy of them.
+func (w *work) recorded(ctx context.Context) ([]*client.Message, error) {
 	kept := fault.Poll(ctx, fault.RecoverLimit, wakeEach, func(ctx context.Context) error {
 		d, err := w.describe(ctx)
 		if err != nil {

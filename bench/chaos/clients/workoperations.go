@@ -30,11 +30,12 @@ const (
 type operation struct {
 	run             func(*work, context.Context) error
 	setUp, tearDown func(*work, context.Context) error // optional; they run before the first worker and after the last
+	resends         bool
 }
 
 var (
 	throttling = operation{run: (*work).throttle, setUp: (*work).createIdentities, tearDown: (*work).deleteIdentities}
-	resending  = operation{run: (*work).resend}
+	resending  = operation{run: (*work).resend, resends: true}
 )
 
 // operationScenario returns the scenario of an operation. Each injection must count at least as much as evidence says.
