@@ -102,10 +102,21 @@ func classifyHandshake(err error, ours bool) error {
 // seconds' worth while a slow link recovers from losses. QUIC's streams do not wait for each other, so there it returns
 // at once.
 func (c *Conn) AwaitInTransit(ctx context.Context, silence time.Duration) {
-	if l, ok := c.link.(tcpLink); ok {
-		ctx, cancel := context.WithTimeout(ctx, slowAnswer)
-		defer cancel()
-		l.Sync(ctx, silence)
+	l, ok := c.link.(tcpLink)
+	if !ok {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, slowAnswer)
+	defer cancel()
+	began := time.Now()
+	l.Sync(ctx, silence)
+	if l.Unanswered() >= silence {
+		return
+	}
+	// The answer to a ping passes those that wait for their turn at the broker, or for their reader here.
+	select {
+	case <-time.After(min(time.Since(began), silence)):
+	case <-ctx.Done():
 	}
 }
 
