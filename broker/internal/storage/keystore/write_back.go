@@ -51,7 +51,7 @@ func (s *Store) writeBackLocked(db *pebble.DB) (size int64, err error) {
 		return 0, nil
 	}
 	b := db.NewBatchWithSize(int(s.table.bytes))
-	defer b.Close()
+	defer func() { _ = b.Close() }()
 	for key, v := range s.table.rows {
 		s.recent.update(key, v.value)
 		switch {
