@@ -37,6 +37,9 @@ func (Driver) Installed() error { return nil }
 // Workers returns true, although they are consumers, which acknowledge nothing.
 func (Driver) Workers() bool { return true }
 
+// Features returns topics and buckets.
+func (Driver) Features() []driver.Feature { return []driver.Feature{driver.Topics, driver.Buckets} }
+
 // Open starts the nodes.
 func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, error) {
 	if len(opts.Addrs) > 0 {

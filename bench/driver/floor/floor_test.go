@@ -68,6 +68,7 @@ func TestOnlyAMajorityAcknowledges(t *testing.T) {
 
 func TestAGetFindsTheLastPut(t *testing.T) {
 	ctx, sys, p := open(t)
+	require.Contains(t, Driver{}.Features(), driver.Buckets)
 	store := sys.(driver.KeyValueStore)
 	require.NoError(t, store.CreateBucket(ctx, "b", 3))
 	b, err := store.Bucket(ctx, "b")
