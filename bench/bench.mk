@@ -44,10 +44,10 @@ SPEED_CATCHUP := trunkline,kafka:default,kafka:tls,floor
 SPEED_SYNC    := trunkline,jetstream:fsync-always,floor
 CHART         := docs/speed.svg
 
-bench-speed: build peer-nats peer-kafka ## compare sustained publishing and catch-up reads with Kafka, and synchronous publishing with JetStream; 35 minutes (SPEED_WARMUP, BENCH_FLAGS)
+bench-speed: build peer-nats peer-kafka ## compare sustained publishing and catch-up reads with Kafka, and single operations with JetStream; 35 minutes (SPEED_WARMUP, BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers $(SPEED_PUBLISH) --workload sustained-256b,sustained-1k --warmup $(SPEED_WARMUP) --duration 6s --out $(OUT)/speed-publish $(BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers $(SPEED_CATCHUP) --workload catchup-1g --out $(OUT)/speed-catchup $(BENCH_FLAGS)
-	$(BIN)/trunkbench compare --drivers $(SPEED_SYNC) --workload sync-1p,sync-16p,rate-300 --warmup 4s --duration 3s --out $(OUT)/speed-sync $(BENCH_FLAGS)
+	$(BIN)/trunkbench compare --drivers $(SPEED_SYNC) --workload sync-1p,sync-16p,rate-300,kv-put,kv-get,jobs --warmup 2s --duration 3s --out $(OUT)/speed-sync $(BENCH_FLAGS)
 
 bench-producer-performance: build peer-kafka ## run Kafka's ProducerPerformance against the Kafka listener and against Apache Kafka; three minutes
 	TRUNKBENCH_PEERS=$(abspath $(PEERS)) TRUNKBENCH_TRUNKLINED=$(abspath $(BIN))/trunklined $(GO) test -count 1 -v -run PerfTestOnBothSystems ./bench/driver/kafka

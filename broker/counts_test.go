@@ -25,7 +25,8 @@ var countsAll = os.Getenv("COUNT_ALL") != ""
 // oneCommit is a request whose leader replicates one entry, while all three replicas fsync it.
 var oneCommit = counts{1, 1, 1, 3}
 
-// countedOperations has what each operation may cost, and the least that it needs. docs/benchmarks.md explains the latter.
+// countedOperations has what each operation may cost, and the least that it needs. docs/internals/performance.md explains
+// the latter.
 // Lower a limit when an operation becomes cheaper.
 var countedOperations = []struct {
 	name         string
