@@ -22,7 +22,7 @@
 //  4. A bucket's deleted values leave all files with the next erasure (see eraser) and the checkpoint that follows it.
 //
 // Bounds: all stores of a broker share one cache, Options.OpenFiles files, and maxCompactions compactions that write
-// compactionBytesPerSecond. A store has a table of up to
-// maxWriteBackBytes and two memtables of up to Shared.memTableBytes, and commits wait when slow flushes let
-// them reach maxBufferedBytes. A store that is not in use closes its database, and then has no memtable, open file or goroutine.
+// compactionBytesPerSecond. A store has a table of up to maxWriteBackBytes and two memtables of up to
+// Shared.memTableBytes, and commits wait when slow flushes let the memtables reach maxBufferedBytes. A store that is
+// not in use closes its database, and then has no memtable, open file or goroutine.
 package keystore
