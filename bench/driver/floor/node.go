@@ -31,7 +31,7 @@ type entry struct {
 	from   *conn
 	number uint64 // counts the batches of its connection from 1
 	led    bool   // it is from a producer
-	end    int64  // in its log, once it is saved
+	end    int64  // in the log of led batches, once it is saved
 }
 
 type node struct {

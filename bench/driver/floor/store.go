@@ -2,6 +2,7 @@ package floor
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"os"
 
@@ -14,6 +15,8 @@ const (
 	journalBytes = 4 << 20
 	// largeRound is the size from which a round is cheaper to fsync where it stays than to write twice.
 	largeRound = 64 << 10
+	// directBytes is the most that one direct write takes.
+	directBytes = 1 << 20
 )
 
 // logFile keeps batches for good.
@@ -42,17 +45,58 @@ func (l *logFile) sync() error {
 	return errors.Join(l.buffer.Flush(), unix.Fdatasync(int(l.file.Fd())))
 }
 
+// directLog keeps batches that nobody reads, and bypasses the page cache, whose pages would only cost processor time.
+type directLog struct {
+	file   *os.File
+	buffer []byte // begins at a page boundary, like all large objects
+	dirty  bool
+	err    error
+}
+
+func createDirectLog(name string) (*directLog, error) {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_DIRECT, 0o600)
+	return &directLog{file: f, buffer: make([]byte, 0, directBytes)}, err
+}
+
+// append leaves an error to the next sync.
+func (l *directLog) append(b []byte) {
+	for l.dirty = true; len(b) > 0; {
+		n := min(len(b), cap(l.buffer)-len(l.buffer))
+		l.buffer, b = append(l.buffer, b[:n]...), b[n:]
+		if len(l.buffer) == cap(l.buffer) {
+			l.flush()
+		}
+	}
+}
+
+// flush writes whole pages.
+func (l *directLog) flush() {
+	page := os.Getpagesize()
+	_, err := l.file.Write(l.buffer[:(len(l.buffer)+page-1)/page*page])
+	l.buffer, l.err = l.buffer[:0], cmp.Or(l.err, err)
+}
+
+func (l *directLog) sync() error {
+	if !l.dirty {
+		return nil
+	}
+	l.dirty = false
+	l.flush()
+	return errors.Join(l.err, unix.Fdatasync(int(l.file.Fd())))
+}
+
 // store has the files of a node in its working directory. One goroutine uses it.
 type store struct {
-	led, followed *logFile
-	journal       *os.File
-	position      int64
-	round         []byte
+	led      *logFile
+	followed *directLog
+	journal  *os.File
+	position int64
+	round    []byte
 }
 
 func openStore() (*store, error) {
 	led, ledErr := createLog("led")
-	followed, followedErr := createLog("followed")
+	followed, followedErr := createDirectLog("followed")
 	journal, err := os.Create("journal")
 	if err := errors.Join(ledErr, followedErr, err); err != nil {
 		return nil, err
@@ -72,12 +116,12 @@ func (s *store) save(round []entry) error {
 			round[i].batch, round[i].end = e.batch[:0], s.led.size
 			continue
 		}
-		log := s.followed
 		if e.led {
-			log = s.led
+			s.led.append(e.batch)
+		} else {
+			s.followed.append(e.batch)
 		}
-		log.append(e.batch)
-		round[i].end, size = log.size, size+len(e.batch)
+		round[i].end, size = s.led.size, size+len(e.batch)
 	}
 	if size == 0 {
 		return nil
