@@ -7,6 +7,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/internal/injected"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // wal is the log of one worker. Rounds are written one at a time under mu, and durable <= seq. A round enters the index
@@ -25,7 +26,7 @@ type wal struct {
 	index index
 
 	// mu is held throughout a write, including its I/O. It guards the following.
-	mu      ioMutex
+	mu      wait.Mutex
 	batch   batch
 	seen    map[nodeID]struct{}  // replicas of the save that is planned
 	files   []*file              // with rounds, by id; the last one is written; changed under index.mu too
@@ -42,7 +43,7 @@ type wal struct {
 
 	// syncing is held during a sync, and taken with mu held. Syncs must not overlap, because the kernel would report a
 	// failed write to only one of them.
-	syncing ioMutex
+	syncing wait.Mutex
 
 	next  chan *file         // the file after the current one, when it is ready
 	want  chan chan struct{} // requests it; the sender closes the value when it needs the file at once
