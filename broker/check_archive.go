@@ -4,13 +4,13 @@ import (
 	"errors"
 	"io/fs"
 	"net/url"
-	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/textfile"
 )
 
 // noteRevocationUpgrade names what changes for the operator of a cluster with access control from an earlier release.
@@ -40,7 +40,7 @@ func (c *checker) checkArchive() {
 			"`trunkline archive recreate`. After all brokers have restarted at once, the first cut and the lease take 3 s longer")
 	}
 	if path := c.Archive.KeyFile; c.readableSecret("archive.key_file", path) {
-		file, _ := os.ReadFile(path) // it is readable
+		file, _ := textfile.ReadRaw(path) // it is readable
 		if _, err := archive.ParseKey(file); err != nil {
 			c.fail("archive.key_file", "%v", err)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/auth/pki"
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/textfile"
 )
 
 // failOn records the error of a system call. Only an error that describes the set-up, not a fault, prevents restarts.
@@ -59,7 +60,7 @@ func (c *checker) readable(key, path string) bool {
 	if info, err := os.Stat(path); path == "" || err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 		return false
 	}
-	_, err := os.ReadFile(absPath(path))
+	_, err := textfile.ReadRaw(absPath(path))
 	if err != nil {
 		c.failOn(key, err)
 	}
@@ -141,7 +142,7 @@ func (c *checker) checkCertificates() {
 func (c *checker) checkCredentials() {
 	a := c.Auth
 	if c.readableSecret("auth.tokens_file", a.TokensFile) {
-		if f, err := access.OpenTokenFile(a.TokensFile, os.ReadFile); err != nil {
+		if f, err := access.OpenTokenFile(a.TokensFile, textfile.ReadRaw); err != nil {
 			c.fail("auth.tokens_file", "%s", strings.TrimPrefix(err.Error(), "auth.tokens_file: "))
 		} else if f.HasShortToken() {
 			c.warn("auth.tokens_file", "%s has a token that is short enough to be guessed: replace it with one of at least 16 bytes", a.TokensFile)

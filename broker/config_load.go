@@ -3,7 +3,6 @@ package broker
 import (
 	"errors"
 	"fmt"
-	"os"
 	"reflect"
 	"regexp"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -124,7 +124,7 @@ func readConfig(path string, environ []string, flags map[string]string) (_ Confi
 	c.setNumbers()
 	if path != "" {
 		var text []byte
-		if text, err = os.ReadFile(path); err != nil {
+		if text, err = textfile.ReadRaw(path); err != nil {
 			return c, fmt.Errorf("configuration: %w", err)
 		}
 		if err = decode(text, "", path, &c); err != nil && !errors.As(err, new(*KeyError)) {

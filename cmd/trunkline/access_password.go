@@ -49,7 +49,7 @@ that have used the previous password. "trunkline access drop-credential IDENTITY
 
 func readPassword(cmd *cobra.Command, file string) (string, error) {
 	if cmd.Flags().Changed("from-file") {
-		text, err := os.ReadFile(file)
+		text, err := textfile.ReadRaw(file)
 		return textfile.Line(text), err
 	}
 	in, ok := cmd.InOrStdin().(*os.File)

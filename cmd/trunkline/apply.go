@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/internal/ops/definitions"
 	"github.com/trunkline/trunkline/internal/ops/phrase"
 	"github.com/trunkline/trunkline/internal/readiness"
+	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
@@ -118,9 +118,9 @@ func readDefinitions(stdin io.Reader, paths []string) (_ *definitions.File, err 
 	for _, path := range paths {
 		var text []byte
 		if path == "-" {
-			text, err = io.ReadAll(stdin)
+			text, err = textfile.ReadAll(stdin, "standard input")
 		} else {
-			text, err = os.ReadFile(path)
+			text, err = textfile.ReadRaw(path)
 		}
 		if err != nil {
 			return nil, err

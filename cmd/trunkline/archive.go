@@ -2,13 +2,13 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/objectstore"
+	"github.com/trunkline/trunkline/internal/textfile"
 )
 
 func archiveCommand(contextFile *string) *cobra.Command {
@@ -34,7 +34,7 @@ func openArchive(cmd *cobra.Command, url string) (*archive.Archive, error) {
 	if path == "" {
 		return archive.New(store, nil), nil
 	}
-	file, err := os.ReadFile(path)
+	file, err := textfile.ReadRaw(path)
 	if err != nil {
 		return nil, fmt.Errorf("--key-file: %w", err)
 	}

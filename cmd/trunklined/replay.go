@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/broker/salvage"
+	"github.com/trunkline/trunkline/internal/textfile"
 )
 
 // progressEvery is how often a replay reports its progress.
@@ -30,7 +30,7 @@ does. The command never writes to the archive, and resumes if you run it again.
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if o.URL = args[0]; keyFile != "" {
-				if o.Key, err = os.ReadFile(keyFile); err != nil {
+				if o.Key, err = textfile.ReadRaw(keyFile); err != nil {
 					return fmt.Errorf("--key-file: %w", err)
 				}
 			}

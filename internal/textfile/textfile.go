@@ -4,6 +4,8 @@ package textfile
 
 import (
 	"bytes"
+	"fmt"
+	"io"
 	"os"
 	"unicode/utf8"
 
@@ -13,8 +15,30 @@ import (
 
 // Read returns the text of a file in UTF-8, without a byte-order mark.
 func Read(path string) ([]byte, error) {
-	text, err := os.ReadFile(path)
+	text, err := ReadRaw(path)
 	return UTF8(text), err
+}
+
+// maxBytes is far above any settings, definitions or credentials. A larger file was named by mistake.
+const maxBytes = 64 << 20
+
+// ReadRaw returns the bytes of a file that a user has named.
+func ReadRaw(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return ReadAll(f, path)
+}
+
+// ReadAll is ReadRaw for a stream, whose name appears in the error.
+func ReadAll(r io.Reader, name string) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(r, maxBytes+1))
+	if len(text) > maxBytes {
+		return nil, fmt.Errorf("%s is larger than %d MiB, so it is probably the wrong file", name, maxBytes>>20)
+	}
+	return text, err
 }
 
 // UTF8 converts text that begins with a byte-order mark, and removes all marks: files that were joined have one before each part, which would

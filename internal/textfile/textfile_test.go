@@ -31,3 +31,11 @@ func TestEditorsSaveTheSameTextDifferently(t *testing.T) {
 	_, err := textfile.Read(filepath.Join(t.TempDir(), "missing"))
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
+
+func TestAHugeFileIsRefusedUnread(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "disk.img")
+	require.NoError(t, os.WriteFile(path, nil, 0o600))
+	require.NoError(t, os.Truncate(path, 1<<40))
+	_, err := textfile.Read(path)
+	require.ErrorContains(t, err, "disk.img is larger than 64 MiB")
+}

@@ -61,6 +61,9 @@ func parseRecord(body []byte) (client.Record, error) {
 	if err := decodeJSON(body, &text); err != nil {
 		return rec, err
 	}
+	if err := jsonrecord.CheckSize(text); err != nil {
+		return rec, badRequest{err}
+	}
 	if rec, err = jsonrecord.Read(withHeaderList(text)); err != nil {
 		return rec, badRequest{err}
 	}

@@ -15,8 +15,12 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/trunkline/trunkline/internal/ops/jsonrecord"
 	"github.com/trunkline/trunkline/internal/ops/phrase"
 )
+
+// maxBodyTokens allows each record of the largest batch a hundred.
+const maxBodyTokens = 100 * maxBatchRecords
 
 // decodeBody takes the JSON in the body of a request.
 func decodeBody(r *http.Request, into any) error {
@@ -41,6 +45,9 @@ func decodeJSON(body []byte, into any) error {
 	// Only a leading byte-order mark is removed from UTF-8, because a record may contain others.
 	if body = bytes.TrimPrefix(body, []byte("\ufeff")); !utf8.Valid(body) {
 		return badRequestf("the body is not UTF-8: convert it, and put binary data into value_base64")
+	}
+	if jsonrecord.HasMoreTokens(body, maxBodyTokens) {
+		return badRequestf("the body has more than %d JSON names, values and brackets", maxBodyTokens)
 	}
 	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.DisallowUnknownFields()

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -77,7 +76,7 @@ func (id *Identity) readSecrets(dir string) error {
 		if !filepath.IsAbs(path) {
 			path = filepath.Join(dir, path)
 		}
-		text, err := os.ReadFile(path)
+		text, err := textfile.ReadRaw(path)
 		secret := textfile.Line(text)
 		if err == nil && strings.TrimSpace(secret) == "" {
 			err = fmt.Errorf("%s is empty", path)

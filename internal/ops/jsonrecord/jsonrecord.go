@@ -121,8 +121,8 @@ func Read(line []byte) (client.Record, error) {
 	if bytes.HasPrefix(bytes.TrimSpace(line), []byte("[")) {
 		return client.Record{}, errors.New("a record cannot be a JSON array: `jq -c '.[]'`, or lines=True in pandas, writes one on each line")
 	}
-	if hasTooManyHeaders(line) {
-		return client.Record{}, fmt.Errorf("header_list has more than %d headers", maxHeaders)
+	if err := CheckSize(line); err != nil {
+		return client.Record{}, err
 	}
 	var row messageRow
 	var other *json.UnmarshalTypeError
@@ -140,21 +140,6 @@ func Read(line []byte) (client.Record, error) {
 		return client.Record{}, errors.New("there is extra data after the record; " + recordForm)
 	}
 	return row.record()
-}
-
-// maxHeaders is more than a record of the default size can hold. A parsed header needs far more memory than its text.
-const maxHeaders = 1 << 19
-
-// hasTooManyHeaders counts the headers without storing them.
-func hasTooManyHeaders(line []byte) bool {
-	if len(line) < 2*maxHeaders {
-		return false
-	}
-	var count struct {
-		HeaderList []struct{} `json:"header_list"`
-	}
-	_ = json.Unmarshal(line, &count) // Read reports any error
-	return len(count.HeaderList) > maxHeaders
 }
 
 func (r *messageRow) record() (client.Record, error) {

@@ -60,5 +60,13 @@ var contextErrors = strings.NewReplacer("context deadline exceeded", "timed out"
 // Error says an error to people.
 func Error(err error) string {
 	lines := strings.Split(contextErrors.Replace(prefix.ReplaceAllString(err.Error(), "$1")), "\n")
+	for i, line := range lines {
+		if len(line) > 2*errorEndBytes { // It quotes an absurd input, and the cause is at one of its ends.
+			lines[i] = strings.ToValidUTF8(line[:errorEndBytes]+" ... "+line[len(line)-errorEndBytes:], "")
+		}
+	}
 	return strings.Join(slices.Compact(lines), "\n") // what ends a subscription also fails its Close
 }
+
+// errorEndBytes is how much of each end of a long line an error keeps.
+const errorEndBytes = 1 << 10
