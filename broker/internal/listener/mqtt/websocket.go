@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/coder/websocket"
 
@@ -25,6 +26,8 @@ const (
 	subprotocol = "mqtt"
 	// frameBufferBytes is the size of a WebSocket's two buffers. Those of an http.Server are eight times as large.
 	frameBufferBytes = 512
+	// upgradeTimeout bounds the whole HTTP request. The socket's own timeouts restart with every byte.
+	upgradeTimeout = 30 * time.Second
 )
 
 // subprotocols adds the name that clients of MQTT 3.1 offer.
@@ -102,7 +105,9 @@ func (c *conn) upgrade(stream io.ReadWriter, secure bool) (*webSocket, error) {
 		buffers: bufio.NewReadWriter(
 			bufio.NewReaderSize(io.LimitReader(stream, maxLoginBytes), frameBufferBytes), bufio.NewWriterSize(stream, frameBufferBytes)),
 	}
+	overdue := time.AfterFunc(upgradeTimeout, func() { _ = c.socket.Close() })
 	r, err := http.ReadRequest(w.buffers.Reader)
+	overdue.Stop()
 	if accept.Abandoned(err) {
 		return nil, err
 	} else if err != nil {
