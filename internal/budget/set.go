@@ -2,6 +2,8 @@ package budget
 
 // Set holds the pools of one broker, which sizes them in one table. The zero value limits nothing.
 type Set struct {
+	Objects *Pool // bytes of the replicas, work queues and streams that exist, however idle they are
+
 	Requests  *Pool // bytes of requests and packets that are being received
 	Publishes *Pool // bytes of batches that wait for their commit
 	Forwards  *Pool // bytes that the broker is sending to the leaders of partitions

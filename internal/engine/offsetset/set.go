@@ -72,6 +72,29 @@ func offsetOf(word, set uint64) protocol.Offset {
 	return protocol.Offset(word*wordBits + uint64(bits.TrailingZeros64(set)))
 }
 
+// Next returns the lowest offset from o on that is in the set, or math.MaxUint64 if there is none.
+func (s *Set) Next(o protocol.Offset) protocol.Offset {
+	w := uint64(o) / wordBits
+	for _, r := range s.runs[s.find(w):] {
+		if r.from > w {
+			return offsetOf(r.from, r.bits)
+		}
+		if present := r.bits & (full << (o % wordBits)); present != 0 {
+			return offsetOf(w, present)
+		}
+	}
+	return math.MaxUint64
+}
+
+// End returns the offset after the highest one, or 0 if the set is empty.
+func (s *Set) End() protocol.Offset {
+	if len(s.runs) == 0 {
+		return 0
+	}
+	last := s.runs[len(s.runs)-1]
+	return protocol.Offset((last.to-1)*wordBits + uint64(bits.Len64(last.bits)))
+}
+
 // NextAbsent returns the lowest offset from o on that is not in the set.
 func (s *Set) NextAbsent(o protocol.Offset) protocol.Offset {
 	for i := s.find(uint64(o) / wordBits); i < len(s.runs) && s.runs[i].from <= uint64(o)/wordBits; i++ {

@@ -1,6 +1,7 @@
 package offsetset
 
 import (
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -37,18 +38,21 @@ func requireModel(t *testing.T, s *Set, model []bool) {
 	t.Helper()
 	var rebuilt, fromRanges, decoded Set
 	count, absent := uint64(0), protocol.Offset(modelSize)
+	present, end := protocol.Offset(math.MaxUint64), protocol.Offset(0)
 	for n, in := range slices.Backward(model) {
 		o := protocol.Offset(n)
 		if in {
 			rebuilt.Add(o)
 			count++
+			present, end = o, max(end, o+1)
 		} else {
 			absent = o
 		}
-		if s.Contains(o) != in || s.CountFrom(o) != count || s.NextAbsent(o) != absent {
+		if s.Contains(o) != in || s.CountFrom(o) != count || s.NextAbsent(o) != absent || s.Next(o) != present {
 			t.Fatalf("the set differs from its model at offset %d", o)
 		}
 	}
+	require.Equal(t, end, s.End())
 	first, ok := s.First()
 	require.Equal(t, count > 0, ok)
 	require.EqualValues(t, max(0, slices.Index(model, true)), first)

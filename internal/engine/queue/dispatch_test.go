@@ -195,7 +195,7 @@ func TestUnreadableDelivery(t *testing.T) {
 		w := c.worker(1, &wire.Policy{MaxAttempts: 1})
 		time.Sleep(time.Second)
 		p.fail.Store(true)
-		c.m.queue(protocol.TopicPartition{Topic: topic}, "work").cache.clear()
+		c.m.queue(protocol.TopicPartition{Topic: topic}, "work").cache.use(reservation{}, nil)
 		w.expectNone(time.Second)
 		p.fail.Store(false)
 		w.expectNone(time.Second)

@@ -14,7 +14,8 @@
 // result, the queue reloads the committed state, as a new leader would (queue.load).
 //
 // A queue examines every record once, for the subscription's index (package queueindex), and loads only the messages
-// that workers will need next. Followers maintain the same index (indexes.go).
+// that workers will need next. Followers maintain the same index (indexes.go). The queues of a replica share decoded
+// batches, and an idle one neither examines nor wakes for the records that do not concern it (log_summary.go).
 //
 //	log --> index --> due: backlog --> loaded: ready queue --> leased
 //	          |                           |   ^

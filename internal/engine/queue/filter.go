@@ -9,8 +9,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// A step that only passes over records waits for passDelay, or until it has maxPassChanges changes. Otherwise every
-// append would cost a step in each filtered subscription of the partition.
+// A step that only passes over records waits until passDelay after the previous step, or until it has maxPassChanges
+// changes. Otherwise every append would cost a step in each filtered subscription of the partition.
 const (
 	passDelay      = 1000 // ms
 	maxPassChanges = 1024
@@ -67,13 +67,20 @@ func (q *queue) passUnselected(o protocol.Offset, r *batch.Record) bool {
 	if _, granted := q.st.Job(o); granted {
 		return false
 	}
+	q.pass(o, o+1)
+	return true
+}
+
+// pass makes records final that the queue does not select, and that were never granted.
+func (q *queue) pass(from, to protocol.Offset) {
 	until := q.deferredUntil
 	if len(q.step.Changes) == 0 {
-		until = q.m.monotonicMillis() + passDelay
+		until = q.proposedAt + passDelay
 	}
-	q.addChange(state.Change{Kind: state.End, From: o, Count: 1, Outcome: state.Passed})
+	for ; from < to; from += state.MaxOps {
+		q.addChange(state.Change{Kind: state.End, From: from, Count: uint32(min(to-from, state.MaxOps)), Outcome: state.Passed})
+	}
 	q.deferredUntil = until
-	return true
 }
 
 // isReceipt reports whether a record is a receipt. The dead letter of a receipt is not, and has a later origin header.

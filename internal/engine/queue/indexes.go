@@ -7,14 +7,13 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/engine/queueindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/attr"
-	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -25,9 +24,6 @@ const (
 	// trimInterval and saveInterval are how often an index learns what is final, and how often it is saved.
 	trimInterval = followInterval
 	saveInterval = 30 * time.Second
-	// maxScan and maxScanBytes bound what one call of extend reads.
-	maxScan      = 20_000
-	maxScanBytes = 4 << 20
 )
 
 // replicaIndexes holds the indexes of one replica.
@@ -36,6 +32,9 @@ type replicaIndexes struct {
 	byName  map[string]*sharedIndex // guarded by indexSet.mu
 	pruned  bool                    // the files of former subscriptions are deleted; owned by Manager.follow
 	horizon protocol.Offset         // the end of the log at the previous update; likewise
+
+	batches sharedBatches
+	summary logSummary
 }
 
 // sharedIndex is the index of a subscription. A queue uses it while this broker leads, and Manager.follow otherwise.
@@ -43,11 +42,13 @@ type sharedIndex struct {
 	*queueindex.Index // nil until it is opened
 
 	m            *Manager
-	files        queueindex.Files
+	replica      *replicaIndexes
 	subscription string
 	activation   protocol.Activation
 	lock         chan struct{} // holds a token while the index is in use
+	position     atomic.Uint64 // End, for those who do not hold the lock
 
+	interest       *interest // nil until it is opened
 	trimmed, saved time.Time
 }
 
@@ -85,7 +86,7 @@ func (m *Manager) sharedIndex(tp protocol.TopicPartition, p Partition, subscript
 	r := m.replicaIndexes(tp, p)
 	name := indexName(subscription, a)
 	if r.byName[name] == nil {
-		r.byName[name] = &sharedIndex{m: m, files: r.files, subscription: subscription, activation: a, lock: make(chan struct{}, 1)}
+		r.byName[name] = &sharedIndex{m: m, replica: r, subscription: subscription, activation: a, lock: make(chan struct{}, 1)}
 	}
 	return r.byName[name]
 }
@@ -108,10 +109,14 @@ func (x *sharedIndex) prepare(p Partition, c state.Cursor) {
 	keyed := c.Policy != "" && policy.Decode([]byte(c.Policy)) == nil && policy.Ordered
 	opened := x.Index == nil
 	if opened {
-		x.Index, x.saved = queueindex.Open(x.files, indexName(x.subscription, x.activation), keyed), time.Now()
+		x.Index, x.saved = queueindex.Open(x.replica.files, indexName(x.subscription, x.activation), keyed), time.Now()
 	}
-	lacksKeys := keyed && !x.Keyed()
-	if lacksKeys || opened && x.aheadOf(p, c) {
+	if x.interest == nil || x.interest.pattern != policy.KeyPattern {
+		x.replica.summary.unsubscribe(x.interest)
+		x.interest = x.replica.summary.subscribe(policy.KeyPattern)
+	}
+	incomplete := keyed && !x.Keyed() || !x.Suits(policy.KeyPattern)
+	if incomplete || opened && x.aheadOf(p, c) {
 		x.Reset(keyed)
 		opened = true
 	}
@@ -161,39 +166,6 @@ func (x *sharedIndex) rebuild(p Partition, tp protocol.TopicPartition, why error
 	x.trim(p)
 }
 
-// extend adds the next records below end to the index, and reports whether there are more. Unless visit is nil, it is
-// called for each offset that the index does not know to be final. An offset without a record counts as ready.
-func (x *sharedIndex) extend(
-	cache *batchCache, end protocol.Offset, now int64, visit func(protocol.Offset, *batch.Record, queueindex.Status),
-) (more bool, err error) {
-	start, _ := cache.p.Bounds()
-	x.SkipTo(start)
-	for scanned, size := 0, 0; ; {
-		x.SkipTo(min(x.Next(), end))
-		if x.End() >= end || scanned >= maxScan || size >= maxScanBytes {
-			return x.End() < end, nil
-		}
-		p, err := cache.get(x.End())
-		if err != nil || p == nil {
-			return false, err
-		}
-		for o := x.Next(); o < p.header.Next(); o = x.Next() {
-			r, status := p.record(o), queueindex.Ready
-			if r != nil {
-				status = x.Add(o, r.Key, attr.ParseSteady(r.Headers), now)
-			} else if scanned >= maxScan { // an imported batch may cover billions of offsets
-				break
-			}
-			x.SkipTo(o + 1)
-			scanned++
-			if visit != nil {
-				visit(o, r, status)
-			}
-		}
-		size += p.size()
-	}
-}
-
 // Follow makes the Manager maintain the indexes of a replica for as long as it has shared subscriptions, so that the
 // replica can take over at once. It does not block.
 func (m *Manager) Follow(tp protocol.TopicPartition) {
@@ -240,10 +212,12 @@ func (m *Manager) followReplica(tp protocol.TopicPartition) {
 	}
 	r, cursors := m.replicaIndexes(tp, p), p.Cursors() // under the lock, so that no queue adds a newer index in between
 	maps.DeleteFunc(cursors, func(_ string, c state.Cursor) bool { return !c.Shared })
+	var ended []*interest
 	maps.DeleteFunc(r.byName, func(_ string, x *sharedIndex) bool {
 		c, shared := cursors[x.subscription]
 		obsolete := (!shared || c.Activation != x.activation) && x.tryLock()
 		if obsolete {
+			ended, x.interest = append(ended, x.interest), nil
 			x.unlock()
 			r.pruned = false
 		}
@@ -253,15 +227,22 @@ func (m *Manager) followReplica(tp protocol.TopicPartition) {
 		delete(m.indexes.replicas, tp)
 	}
 	m.indexes.mu.Unlock()
+	for _, in := range ended {
+		r.summary.unsubscribe(in)
+	}
 
 	horizon := r.horizon
 	_, r.horizon = p.Bounds()
+	cache, slowest := batchCache{p: p, shared: &r.batches}, r.horizon
 	for name, c := range cursors {
-		x, cache := m.sharedIndex(tp, p, name, c.Activation), batchCache{p: p}
+		x := m.sharedIndex(tp, p, name, c.Activation)
 		for more := true; more && m.ctx.Err() == nil && x.tryLock(); x.unlock() {
 			more = x.update(tp, &cache, horizon)
 		}
+		slowest = min(slowest, protocol.Offset(x.position.Load()))
 	}
+	r.summary.forget(slowest)
+	r.batches.prune()
 	if !r.pruned {
 		r.pruned = m.prune(r) == nil
 	}
@@ -279,7 +260,7 @@ func (x *sharedIndex) update(tp protocol.TopicPartition, cache *batchCache, hori
 		x.rebuild(cache.p, tp, err)
 		return false
 	}
-	more, _ := x.extend(cache, horizon, now, nil) // the next update repeats a failed read
+	more, _ := x.extend(cache, horizon, now, indexOnly{}) // the next update repeats a failed read
 	x.maintain(cache.p)
 	return more
 }

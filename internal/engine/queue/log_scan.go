@@ -8,6 +8,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
@@ -133,25 +134,46 @@ func (q *queue) scan(now int64) {
 		q.index.trim(q.p)
 	}
 	_, end := q.p.Bounds()
-	more, err := q.index.extend(&q.cache, end, now, func(o protocol.Offset, r *batch.Record, status queueindex.Status) {
-		switch {
-		case q.st.Final(o) || q.items[o] != nil && status != queueindex.Expired:
-		case r == nil || q.isPregranted(o) && status == queueindex.Ready:
-			if _, ok := q.loadMessage(o, now); !ok { // no later scan would find it
-				q.requestReload()
-			}
-		case q.isPregranted(o):
-			q.releasePregrant(o)
-			fallthrough
-		case !q.passUnselected(o, r):
-			q.enqueue(o, status)
-		}
-	})
+	more, err := q.index.extend(&q.cache, end, now, q)
 	q.scanPos, q.atEnd, q.readFailed = q.index.End(), !more && err == nil, err != nil
 	if more {
 		wait.Signal(q.wake)
 	}
 	q.index.maintain(q.p)
+}
+
+// visitRecord implements logVisitor.
+func (q *queue) visitRecord(o protocol.Offset, r *batch.Record, status queueindex.Status, now int64) {
+	switch {
+	case q.st.Final(o) || q.items[o] != nil && status != queueindex.Expired:
+	case r == nil || q.isPregranted(o) && status == queueindex.Ready:
+		if _, ok := q.loadMessage(o, now); !ok { // no later scan would find it
+			q.requestReload()
+		}
+	case q.isPregranted(o):
+		q.releasePregrant(o)
+		fallthrough
+	case !q.passUnselected(o, r):
+		q.enqueue(o, status)
+	}
+}
+
+// plainFrom implements logVisitor. A queue that is about to deliver every record gains nothing from the summary.
+func (q *queue) plainFrom() protocol.Offset {
+	if q.filter == nil && q.hasWorkers {
+		return noOffset
+	}
+	return q.untouched
+}
+
+// visitPlain implements logVisitor.
+func (q *queue) visitPlain(from, to protocol.Offset) {
+	if q.filter != nil {
+		q.pass(from, to)
+		return
+	}
+	q.backlog.add(attr.DefaultPriority, from)
+	q.backlog.byPriority[attr.DefaultPriority].AddRange(from, to)
 }
 
 // enqueue notes what the index has found out about a message.

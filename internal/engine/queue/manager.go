@@ -93,7 +93,7 @@ type Config struct {
 	// TopicsWithPrefix and IdentitiesWithPrefix list the names that an abbreviation in a forward may stand for.
 	// Optional.
 	TopicsWithPrefix, IdentitiesWithPrefix func(prefix string) []string
-	// Budgets has the pools OpenJobs, PendingOutputs and JobRecords. Optional.
+	// Budgets has the pools Objects, OpenJobs, PendingOutputs and JobRecords. Optional.
 	Budgets budget.Set
 	// Account returns who is charged in those pools: the account of an identity or, if there is none, the tenant of a
 	// topic. It must not block. Optional.
@@ -356,6 +356,9 @@ func (m *Manager) serve(tp protocol.TopicPartition, name string, p Partition, lo
 	m.metrics.queues.Inc()
 	m.wg.Go(func() {
 		defer m.metrics.queues.Dec()
+		pool, holder := m.cfg.Budgets.Objects, budget.Reserved
+		pool.ForceAcquire(holder, QueueBytes)
+		defer pool.Release(holder, QueueBytes)
 		q.run()
 	})
 }

@@ -5,6 +5,9 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
+// QueueBytes is the memory of an idle queue on its leader, with its goroutine, its index and its state.
+const QueueBytes = 24 << 10
+
 const (
 	// itemBytes estimates the memory of a message without its key: its item, and its entries in both copies of the
 	// state.
@@ -19,7 +22,7 @@ const (
 	minPendingOutputs = 64
 )
 
-// reservation is the part of a pool that a queue holds for one purpose. The event loop owns it.
+// reservation is the part of a pool that a queue holds for one purpose. It is not safe for concurrent use.
 type reservation struct {
 	pool   *budget.Pool
 	holder budget.Holder
@@ -52,10 +55,10 @@ func (r *reservation) resize(n int) {
 	r.held = n
 }
 
-// memory is what a queue holds of the broker's pools, apart from its record cache.
+// memory is what a queue holds of the broker's pools, apart from its caches.
 type memory struct {
-	waiting, leases, batches reservation
-	keyBytes                 int // of the messages that have not ended
+	waiting, leases reservation
+	keyBytes        int // of the messages that have not ended
 
 	flows map[flowKey]*flow
 	// receipts divides the part of state.MaxOpenJobs that receipts may take among the queue's publishers.
@@ -71,9 +74,10 @@ func (q *queue) openReservations() {
 		return reservation{pool: p, holder: budget.Holder{Account: account, Connection: q.m.reservations.Add(1)}}
 	}
 	q.memory = memory{
-		waiting: in(cfg.Budgets.OpenJobs), leases: in(cfg.Budgets.OpenJobs), batches: in(cfg.Budgets.JobRecords),
+		waiting: in(cfg.Budgets.OpenJobs), leases: in(cfg.Budgets.OpenJobs),
 		flows: map[flowKey]*flow{}, receipts: budget.NewPool("receipts", "bytes", maxPendingReceipts*itemBytes),
 	}
+	q.cache.use(in(cfg.Budgets.JobRecords), &q.index.replica.batches)
 	q.cache.records.reserved = in(cfg.Budgets.JobRecords)
 }
 
@@ -82,7 +86,7 @@ func (q *queue) resizeReservations() {
 	m := &q.memory
 	m.waiting.resize(q.waitingBytes())
 	m.leases.resize(q.leased * itemBytes)
-	q.cache.fitInto(&m.batches)
+	q.cache.resizeReservation()
 	q.cache.records.reserved.resize(q.cache.records.bytes)
 	q.reviewFlows()
 }
@@ -91,7 +95,7 @@ func (q *queue) closeReservations() {
 	m := &q.memory
 	m.waiting.resize(0)
 	m.leases.resize(0)
-	m.batches.resize(0)
+	q.cache.use(reservation{}, nil)
 	q.cache.records.clear()
 	for _, f := range m.flows {
 		f.ofBroker.resize(0)

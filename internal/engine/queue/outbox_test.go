@@ -195,6 +195,7 @@ func TestBlockedOutboxesDelayNoOthers(t *testing.T) {
 // cancels or expires messages further on in the log.
 func TestOutputsDecodeTheirBatchOnce(t *testing.T) {
 	c, q, _ := newManualQueue(t)
+	q.cache.use(reservation{}, nil) // An evicted batch must not return from the shared ones.
 	c.m.cfg.TopicName = func(protocol.TopicID) string {
 		q.cache.clear()
 		return "jobs"

@@ -44,14 +44,14 @@ func (r *completions) complete(ok bool) {
 // changes that are alike.
 func (q *queue) addChange(c state.Change) {
 	q.missed += q.st.ApplyChange(q.stepNumber, &c)
-	q.deferredUntil = 0
+	q.deferredUntil, q.untouched = 0, max(q.untouched, c.From+protocol.Offset(c.Count))
 	if c.Kind == state.End {
 		q.scheduled.set(c.From, false)
 	}
 	if n := len(q.step.Changes); n > 0 && c.Count > 0 {
 		last := &q.step.Changes[n-1]
 		adjacent := last.From+protocol.Offset(last.Count) == c.From
-		if adjacent && last.Count < state.MaxOps && alike(last, &c) {
+		if adjacent && last.Count+c.Count <= state.MaxOps && alike(last, &c) {
 			last.Count += c.Count
 			return
 		}
@@ -95,6 +95,7 @@ func (q *queue) propose() bool {
 	step.Events = q.events.Take()
 	step.Number, step.Previous, q.st.LastStep = q.stepNumber, q.st.LastStep, q.stepNumber
 	q.stepNumber++
+	q.proposedAt = q.m.monotonicMillis()
 	q.m.metrics.steps.Inc()
 	q.p.ProposeIn(q.lost, state.QueueStep(q.s.key.name, &step), lazy, func(r state.Result, err error) {
 		ok := err == nil && r.B == 0

@@ -91,6 +91,8 @@ type loopState struct {
 	index        *sharedIndex    // locked
 	broken       bool            // the index has failed, and the queue must reload
 	scanPos      protocol.Offset // the index has examined the records below it
+	untouched    protocol.Offset // st has nothing about any single message from it on
+	hasWorkers   bool            // at the start of this iteration
 	backlog      backlog
 	unloaded     offsetset.Set // open messages that are yet to be loaded
 	expired      offsetset.Set // messages that have expired, and may not have ended yet
@@ -126,6 +128,7 @@ type loopState struct {
 	stepNumber protocol.Lease // of this iteration's step; greater than any proposed before
 	// deferredUntil is when a step that only passes over records is due, in monotonic ms. It is 0 for any other step.
 	deferredUntil int64
+	proposedAt    int64 // when the last step was proposed, monotonic ms
 	completions
 }
 
@@ -162,6 +165,7 @@ func (q *queue) runOnce() bool {
 	if q.pipelineFull {
 		return true
 	}
+	q.hasWorkers = q.s.hasWorkers()
 	q.beginEvents()
 	q.followTransactions()
 	for _, v := range verdicts {
@@ -350,6 +354,7 @@ func (q *queue) load() bool {
 	}
 	q.undeliveredFrom = max(q.undeliveredFrom, q.scanPos)
 	q.loopState = loopState{st: st, items: make(map[protocol.Offset]*item, open), leasesByKey: map[string]*keyLeases{}, stepNumber: number, index: index}
+	q.untouched = st.UntouchedFrom()
 	if len(st.Policy) > 0 {
 		if err := q.policy.Decode(st.Policy); err != nil {
 			q.m.cfg.Log.Error("the policy of a shared subscription cannot be read; using the defaults", "partition", q.tp,
@@ -402,7 +407,11 @@ func (q *queue) committedState() (*state.Queue, state.Cursor, *sharedIndex) {
 // sleep waits until there may be something to do.
 func (q *queue) sleep() {
 	var appended <-chan struct{}
-	if q.atEnd && !q.pipelineFull && !q.paused {
+	switch summary := &q.index.replica.summary; {
+	case !q.atEnd || q.pipelineFull || q.paused:
+	case q.isIdle() && summary.addSleeper(q):
+		defer summary.removeSleeper(q)
+	default:
 		appended = q.p.Appended()
 		if _, next := q.p.Bounds(); next > q.scanPos {
 			return

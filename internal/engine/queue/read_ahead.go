@@ -57,14 +57,18 @@ func (q *queue) fill(now int64) {
 		}
 	}
 	q.holdStalled()
-	if len(q.items) == 0 && q.atEnd {
+	if q.atEnd && (len(q.items) == 0 || !q.hasWorkers) {
 		q.cache.clear()
 	}
 }
 
 // hasRoom reports whether another message of a priority may be loaded from the backlog.
 func (q *queue) hasRoom(priority uint8) bool {
-	return q.mayLoad(priority, readAhead) && !q.memoryFull() && !q.paced(priority)
+	most := readAhead
+	if !q.hasWorkers {
+		most = minReadAhead
+	}
+	return q.mayLoad(priority, most) && !q.memoryFull() && !q.paced(priority)
 }
 
 func (q *queue) memoryFull() bool { return len(q.items) >= q.m.maxLoaded }

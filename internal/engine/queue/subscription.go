@@ -182,6 +182,12 @@ func (s *subscription) settle(t *settleRequest, item *wire.Settlement) {
 	t.w.mu.Unlock()
 }
 
+func (s *subscription) hasWorkers() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.workers) > 0
+}
+
 // wakeQueues wakes all queues of the subscription.
 func (s *subscription) wakeQueues() {
 	s.mu.Lock()

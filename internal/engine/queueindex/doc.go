@@ -20,7 +20,8 @@
 //
 // Invariants:
 //
-//  1. Every message below End that is not final has been added. Only committed state makes the index forget a message.
+//  1. Every message below End that is not final has been added, if it matches a key pattern that the index suits. Only
+//     committed state makes the index forget a message.
 //  2. A run is deleted only after a manifest without it was written.
 //  3. An Index is used by one goroutine at a time.
 //

@@ -38,6 +38,7 @@ type Index struct {
 	final     offsetset.Set // as of the last Trim
 	changed   bool          // since the manifest was written
 	stored    bool          // the index may have files
+	tidy      bool          // it has no files that the manifest does not name
 	flushSize int           // the number of timers or key entries in memory from which Full reports true
 }
 
@@ -58,6 +59,15 @@ func (x *Index) Clock() int64 { return x.m.Clock }
 
 // SkipTo records that the offsets below o need no entries.
 func (x *Index) SkipTo(o protocol.Offset) { x.m.End = max(x.m.End, o) }
+
+// AddPlain adds the records below o without examining them. With an empty pattern, they are ready, have the default
+// priority and need no key entry. Otherwise they do not match the pattern, and the index suits no other.
+func (x *Index) AddPlain(o protocol.Offset, pattern string) {
+	x.m.End, x.m.Pattern, x.changed = o, pattern, true
+}
+
+// Suits reports whether the index has all that a subscription with a key pattern, or with none, needs.
+func (x *Index) Suits(pattern string) bool { return x.m.Pattern == "" || x.m.Pattern == pattern }
 
 // Add adds the message at an offset from End on, and returns its status at the time now, which was passed to Advance.
 func (x *Index) Add(o protocol.Offset, key []byte, a attr.Attributes, now int64) (status Status) {

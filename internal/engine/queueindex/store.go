@@ -24,6 +24,7 @@ const (
 type manifest struct {
 	Version int
 	Keyed   bool
+	Pattern string // see AddPlain
 	End     protocol.Offset
 	Step    protocol.Lease
 	Clock   int64
@@ -104,6 +105,7 @@ func (x *Index) Save() error {
 	x.dropFinalEntries()
 	x.m.Timers, x.m.Keys = append(timerHeap(nil), x.m.Timers...), append([]entry(nil), x.m.Keys...)
 	obsolete := func(r *run) bool { return r.Fired == r.Entries || x.final.NextAbsent(r.First) > r.Last }
+	x.tidy = x.tidy && !slices.ContainsFunc(slices.Concat(x.m.TimerRuns, x.m.KeyRuns), obsolete)
 	x.m.TimerRuns, x.m.KeyRuns = slices.DeleteFunc(x.m.TimerRuns, obsolete), slices.DeleteFunc(x.m.KeyRuns, obsolete)
 	if unfinished := uint64(x.m.End) - (x.final.CountFrom(0) - x.final.CountFrom(x.m.End)); unfinished < minStored && !x.stored {
 		x.changed = false
@@ -118,9 +120,14 @@ func (x *Index) Save() error {
 		return err
 	}
 	x.changed = false
+	if x.tidy { // The directory has the files of all indexes, so listing it for each would take quadratic time.
+		return nil
+	}
 	used := map[string]bool{x.manifestName(): true}
 	for _, r := range slices.Concat(x.m.TimerRuns, x.m.KeyRuns) {
 		used[x.runName(r)] = true
 	}
-	return removeFiles(x.files, func(file string) bool { return x.owns(file) && !used[file] })
+	err := removeFiles(x.files, func(file string) bool { return x.owns(file) && !used[file] })
+	x.tidy = err == nil
+	return err
 }

@@ -158,6 +158,26 @@ func (q *Queue) NextOpen(o protocol.Offset) protocol.Offset {
 	return q.final.NextAbsent(max(o, q.Floor))
 }
 
+// UntouchedFrom returns an offset from which all messages wait for their first attempt, as they were published.
+func (q *Queue) UntouchedFrom() protocol.Offset {
+	end := max(q.Floor, q.final.End(), q.holds.offsets.End())
+	for o := range q.open {
+		end = max(end, o+1)
+	}
+	for o := range q.rescheduled {
+		end = max(end, o+1)
+	}
+	for base, page := range q.retries.pages {
+		end = max(end, base+protocol.Offset(page[len(page)-1].slot)+1)
+	}
+	return end
+}
+
+// tracksMessages reports whether any unfinished message has been handed out or changed.
+func (q *Queue) tracksMessages() bool {
+	return len(q.open)+len(q.acks)+len(q.reasons)+len(q.rescheduled)+q.retries.count > 0
+}
+
 // FinalCount returns how many messages above Floor are final.
 func (q *Queue) FinalCount() uint64 { return q.FinalCountFrom(0) }
 
@@ -215,7 +235,7 @@ func (q *Queue) finish(from, to protocol.Offset, outcome Outcome) {
 	if q.handle != nil && outcome != Passed {
 		q.handle(from, to)
 	}
-	for o := from; o < to; o++ {
+	for o := from; o < to && q.tracksMessages(); o++ {
 		delete(q.open, o)
 		q.retries.remove(o)
 		if len(q.reasons) > 0 {

@@ -221,6 +221,11 @@ func (q *Queue) reschedule(o protocol.Offset, at int64) bool {
 
 // end ends the messages of c that are held under c.Held. Consecutive messages become final together.
 func (q *Queue) end(c *Change, to protocol.Offset) (missed uint64) {
+	passes := c.Outcome == Passed && c.Held == 0 && c.Outputs == 0
+	if passes && !q.tracksMessages() && c.From >= q.Floor && q.final.Next(c.From) >= to {
+		q.finish(c.From, to, Passed) // An idle queue with a key pattern must not pay for each record.
+		return 0
+	}
 	from := c.From // the first of the consecutive messages
 	for o := c.From; o < to; o++ {
 		if q.acks[o].committed && c.succeeds() && q.leasedUnder(o, c.Held) {

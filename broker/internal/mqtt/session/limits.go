@@ -79,8 +79,6 @@ const (
 	// JobLease is how long the messages of a member stay with it after its broker has died.
 	JobLease = 10 * time.Second
 
-	// A member has a stream to each broker that leads a partition of its topic, so their number is bounded.
-	maxSessionMembers  = 100
 	maxSharedNameBytes = 1024
 
 	// A member follows the leaders at each memberTick, and renews its leases every renewTicks. It gives back the jobs

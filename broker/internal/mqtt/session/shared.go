@@ -32,10 +32,8 @@ func (s *Session) checkShared(sub *subscription) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if max(len(s.members), s.usage.groups)+len(sub.targets) > maxSessionMembers {
-		return protocol.Errorf(protocol.CodeLimitExceeded, "a session can be in %d groups", maxSessionMembers)
-	}
-	if !s.m.cfg.Budgets.MQTTMembers.Fits(s.lease.Holder, len(sub.targets)) { // each member acquires its own
+	unstarted := max(0, s.usage.groups-len(s.members))
+	if !s.m.cfg.Budgets.MQTTMembers.Fits(s.lease.Holder, unstarted+len(sub.targets)) { // each member acquires its own
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the account has used its share of this broker's memberships in shared subscriptions")
 	}
 	return nil
