@@ -191,6 +191,8 @@ type ProduceOpen struct {
 	MinEpoch protocol.Epoch
 	// Claim, if not 0, becomes the first sequence of an IdempotencyKey that the partition does not know yet.
 	Claim protocol.Sequence
+	// UnansweredMillis, if not 0, is the age of an unanswered batch with sequence 0 that an earlier stream has carried.
+	UnansweredMillis uint64
 }
 
 // ProduceOpenOK accepts a produce stream. NextSequence is the first sequence the partition has not

@@ -21,6 +21,7 @@ func (m *ProduceOpen) fields(c *mpack.Codec) {
 	c.Bool(&m.Import)
 	mpack.Uint(c, &m.MinEpoch)
 	mpack.Uint(c, &m.Claim)
+	mpack.Uint(c, &m.UnansweredMillis)
 }
 
 // Append appends the encoded message to dst.

@@ -67,6 +67,13 @@ func (t *producerTable) anonymousRoom(names int) int {
 	return max(t.limit-names, t.limit/anonymousShare, 1)
 }
 
+// turnedOverWithin reports whether the table is full of anonymous producers that were all used within so many ms.
+func (t *producerTable) turnedOverWithin(millis uint64) bool {
+	l := t.anonymous
+	full := len(t.byID)-t.names-t.keyCount >= t.anonymousRoom(t.names)
+	return full && l.oldest != nil && uint64(max(0, l.newest.used-l.oldest.used)) <= millis
+}
+
 // evictIdle removes the least recently used named producer if it has been idle for long enough.
 func (t *producerTable) evictIdle() bool {
 	p := t.named.oldest

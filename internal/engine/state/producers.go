@@ -95,6 +95,9 @@ func (s *State) Producer(id protocol.ProducerID) (protocol.ProducerEpoch, protoc
 	return p.epoch, p.next, true
 }
 
+// MayHaveEvicted reports whether an anonymous producer that was used within the last so many ms may have been evicted.
+func (s *State) MayHaveEvicted(millis uint64) bool { return s.producers.turnedOverWithin(millis) }
+
 // admit reports whether a batch is the next one of its producer. If it is not, the result is the answer to the batch.
 func (s *State) admit(h *batch.Header) (*producer, Result, bool) {
 	if h.Sparse {

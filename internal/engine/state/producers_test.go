@@ -136,3 +136,15 @@ func TestProducerTableProperty(t *testing.T) {
 		}
 	})
 }
+
+func TestProducerTableKnowsWhenItMayHaveEvicted(t *testing.T) {
+	tab := newProducerTable(3, new(history.Log))
+	tab.tracksUse = true
+	for id := range protocol.ProducerID(3) {
+		require.False(t, tab.turnedOverWithin(1<<40), "a table with room has evicted nobody")
+		tab.now += 100
+		require.NotNil(t, tab.admit(id+1, 0))
+	}
+	require.False(t, tab.turnedOverWithin(199), "an older producer would have gone first")
+	require.True(t, tab.turnedOverWithin(200))
+}

@@ -12,6 +12,13 @@ func (m *Machine) KnowsProducer(id protocol.ProducerID) bool {
 	return m.st.KnowsSequence(id)
 }
 
+// MayHaveEvicted is state.State.MayHaveEvicted.
+func (m *Machine) MayHaveEvicted(millis uint64) bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.st.MayHaveEvicted(millis)
+}
+
 // ActiveProducers is state.State.ActiveProducers.
 func (m *Machine) ActiveProducers() []state.ActiveProducer {
 	m.mu.RLock()

@@ -12,6 +12,13 @@ func (p *Partition) KnowsProducer(id protocol.ProducerID) bool {
 	return p.st.KnowsSequence(id)
 }
 
+// MayHaveEvicted is state.State.MayHaveEvicted.
+func (p *Partition) MayHaveEvicted(millis uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.st.MayHaveEvicted(millis)
+}
+
 // ActiveProducers is state.State.ActiveProducers.
 func (p *Partition) ActiveProducers() []state.ActiveProducer {
 	p.mu.Lock()
