@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 	"sync"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/internal/budget"
@@ -15,6 +16,17 @@ import (
 const (
 	memoryParts    = 64
 	maxMemoryParts = 56
+)
+
+// The budget of objects has parts beyond those, because the budgets of all protocols are never full at once. Even then,
+// the sum would fit in the available memory, of which Go's limit is three quarters. New topics may fill it only up to
+// replicaParts, which leaves room for their streams.
+const (
+	objectParts    = 28
+	replicaParts   = 20
+	minObjectBytes = 48 << 20
+	// replicaBytes is the memory of an idle replica.
+	replicaBytes = 128 << 10
 )
 
 // budgets divides the broker's memory and file descriptors among the resources that its clients share.
@@ -34,6 +46,8 @@ type budgets struct {
 	parts  int64 // the parts of it that are handed out
 	spare  int64 // the bytes that go to connections besides their parts
 
+	replicas int // that Objects is charged for; see setClusterSize
+
 	mu     sync.Mutex            // guards usages, which may be read while the broker starts
 	usages []func() budget.Usage // one for each budget
 }
@@ -42,6 +56,7 @@ type budgets struct {
 func newBudgets(cfg *Config, memory int64) *budgets {
 	t := &budgets{memory: memory, spare: memoryForFleets(cfg, memory)}
 	t.part = (memory - t.spare) / memoryParts
+	t.Objects = t.pool("objects", "bytes", int(max(memory/memoryParts*objectParts, minObjectBytes)))
 	t.receiveBuffers = t.takeMemory(3, 1<<30)
 	t.Requests = t.memoryPool("requests", 4, 512<<20)
 	t.Publishes = t.memoryPool("publishes", 4, max(512<<20, 4*cfg.Limits.ConnInFlight))
@@ -104,6 +119,23 @@ func (t *budgets) report(usage func() budget.Usage) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.usages = append(t.usages, usage)
+}
+
+// replicaLimit returns up to how many replicas a broker may get from new partitions.
+func (t *budgets) replicaLimit() meta.ReplicaLimit {
+	byMemory := t.Objects.Limit() / objectParts * replicaParts / replicaBytes
+	if byFiles := t.files.plannedReplicas(); byFiles < byMemory {
+		return meta.ReplicaLimit{Replicas: byFiles, Cause: "the limit on open files", Remedy: "raise that limit (ulimit -n) on all brokers"}
+	}
+	return meta.ReplicaLimit{Replicas: byMemory, Cause: "its memory", Remedy: "give all brokers more memory"}
+}
+
+// setClusterSize leaves to clients what the local replicas and the other brokers do not need. One goroutine calls it.
+func (t *budgets) setClusterSize(replicas, brokers int) {
+	t.Objects.ForceAcquire(budget.Reserved, max(0, replicas-t.replicas)*replicaBytes)
+	t.Objects.Release(budget.Reserved, max(0, t.replicas-replicas)*replicaBytes)
+	t.replicas = replicas
+	t.resizeSockets(replicas, brokers)
 }
 
 // connectionWindow returns the flow-control window with which a native connection begins.

@@ -58,7 +58,7 @@ type connectionBudgets struct {
 	quic, tcp, mqttQUIC, mqttTCP budget.Demand // tcp includes Kafka
 	http                         httpbudget.Budgets
 
-	sockets, consoleClients *budget.Slots // see setClusterSize
+	sockets, consoleClients *budget.Slots // see resizeSockets
 	maxConsoleClients       int           // for which there is memory
 }
 
@@ -92,8 +92,8 @@ func (t *budgets) addConnections(cfg *Config, files descriptors, memory, console
 	t.setClusterSize(0, len(cfg.Members))
 }
 
-// setClusterSize leaves to clients the descriptors that the local replicas and the other brokers do not need.
-func (t *connectionBudgets) setClusterSize(replicas, brokers int) {
+// resizeSockets leaves to clients the descriptors that the local replicas and the other brokers do not need.
+func (t *connectionBudgets) resizeSockets(replicas, brokers int) {
 	const minConsoleClients = 8
 	t.sockets.SetLimit(budget.LimitWithin(max(minSockets, t.files.flexible-replicas-brokers*peerDescriptors)))
 	t.consoleClients.SetLimit(max(minConsoleClients, min(t.maxConsoleClients, t.files.console/max(1, brokers))))

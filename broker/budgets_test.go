@@ -1,10 +1,13 @@
 package broker
 
 import (
+	"fmt"
 	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/internal/engine/queue"
 )
 
 func TestBudgetsAddUpToLessThanTheMemory(t *testing.T) {
@@ -17,15 +20,33 @@ func TestBudgetsAddUpToLessThanTheMemory(t *testing.T) {
 		sum := b.tailCache + b.keyCache + b.filterCache + b.raftQueue + b.receiveBuffers + b.maxConsoleClients*consoleClientBytes
 		for _, u := range b.usage() {
 			require.Contains(t, string(manual), u.Name)
-			if u.Unit == "bytes" {
+			if u.Unit == "bytes" && u.Name != "objects" {
 				sum += u.Limit
 			} else if u.Name == "connection_memory" {
 				sum += u.Limit * connectionBytes
 			}
 		}
 		require.Less(t, int64(sum), memory/16*15)
+		require.Less(t, int64(sum+b.Objects.Limit()), memory/3*4, "the container holds even these")
 		if memory > 1<<30 {
 			require.Equal(t, cfg.Limits.MaxConnections, b.quic.Limit())
 		}
+	}
+}
+
+func TestReplicasAreLimitedByMemoryAsTheManualSays(t *testing.T) {
+	cfg := Config{}.WithDefaults()
+	manual, err := os.ReadFile("../docs/limits.md")
+	require.NoError(t, err)
+	b := newBudgets(&cfg, 384<<20) // Go's limit in a container of 512 MiB
+	b.files = descriptors{flexible: 1 << 20}
+	limit := b.replicaLimit()
+	require.Equal(t, "its memory", limit.Cause)
+	require.Contains(t, string(manual), fmt.Sprintf("allows %d in a container of 512 MiB", limit.Replicas))
+	require.Contains(t, string(manual), fmt.Sprintf("objects = %d KiB * replicas + %d KiB * (", replicaBytes>>10, queue.QueueBytes>>10))
+
+	for _, replicas := range []int{limit.Replicas, 3, 0} {
+		b.setClusterSize(replicas, 3)
+		require.Equal(t, replicas*replicaBytes, b.Objects.Usage().Used)
 	}
 }

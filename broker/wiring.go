@@ -126,7 +126,7 @@ func (b *Broker) onPeerUp(id protocol.BrokerID, boot [16]byte) {
 // may announce leaders as soon as Raft has started.
 func (b *Broker) openLiveness(context.Context) error {
 	b.meta = meta.New(meta.Config{Self: b.cfg.Broker, Avoid: b.avoidForPlacement, ForgetProducers: b.cfg.Limits.ForgetProducers,
-		MaxReplicas: b.budgets.files.plannedReplicas(), BeforeDelete: b.archiveBeforeDelete, Refusal: b.metadataRefusal,
+		ReplicaLimit: b.budgets.replicaLimit(), BeforeDelete: b.archiveBeforeDelete, Refusal: b.metadataRefusal,
 		Now: func() time.Time { return b.detector.Now() }, Steady: func() time.Time { return b.detector.Steady() },
 		LevelComing: b.members.LevelComing, Log: b.log, Registerer: b.reg})
 	b.onClose("metadata", func() error { b.meta.Close(); return nil })
@@ -367,6 +367,7 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 		},
 		Limits: native.Limits{
 			InFlightBytes:      int(b.cfg.Limits.ConnInFlight),
+			EvictAlways:        b.cfg.machine.EvictIdleStreams,
 			HeartbeatConsumers: consumersPerProcessor * processors,
 			ReceiveBuffers:     native.ReceiveBuffers{Limit: b.budgets.receiveBuffers, MemoryLow: memoryLow},
 		},

@@ -50,8 +50,12 @@ func (b *Broker) manageTopicsOf(ctx context.Context, im *meta.Image) error {
 	for _, m := range im.MQTTMappings {
 		names = append(names, m.Topic)
 	}
-	for _, t := range im.Topics() {
-		if !t.Managed && (slices.Contains(names, t.Name) || protocol.InternalTopic(t.Name, t.Config.Compacted)) {
+	for _, name := range append(names, protocol.GroupsTopic, protocol.TransactionsTopic, protocol.SessionsTopic) {
+		t, exists := im.TopicNamed(name)
+		if !exists || t.Managed {
+			continue
+		}
+		if slices.Contains(names, name) || protocol.InternalTopic(name, t.Config.Compacted) {
 			if err := b.meta.ManageTopic(ctx, t.ID); err != nil {
 				return err
 			}

@@ -13,6 +13,7 @@ var points = []string{
 	"beforeDispatch",    // a batch, before the partition has it
 	"beforeAckWrite",    // a write of acks
 	"beforeDeliver",     // a read of the log for a consumer
+	"idleStreamEvicted", // an idle produce stream that gives way, in the goroutine of the new one
 
 	// of the leader
 	"beforePropose",            // a proposal, before Raft has it

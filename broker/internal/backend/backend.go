@@ -66,9 +66,8 @@ type Backend struct {
 	// timeScanSlots bounds the reads of all searches. Each may hold a batch and its decompressed records.
 	timeScanSlots chan struct{}
 
-	topicsByID atomic.Pointer[topicsByID]
-	replicas   replicaStates
-	outages    outages
+	replicas replicaStates
+	outages  outages
 
 	ctx  context.Context // ends the goroutines that wg counts
 	stop context.CancelFunc

@@ -5,6 +5,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -34,7 +35,7 @@ func (p *Principal) chargeTransactionWrite(id string, records int) {
 }
 
 // checkTopicReserves applies [access.CheckReserve] to what a new or altered topic adds to the metadata.
-func (b *Backend) checkTopicReserves(who *access.Caller, all []wire.TopicInfo, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
+func (b *Backend) checkTopicReserves(who *access.Caller, all catalog.Catalog, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
 	if who.Rights.May(protocol.RoleManage, "*", "") {
 		return nil
 	}
@@ -43,26 +44,25 @@ func (b *Backend) checkTopicReserves(who *access.Caller, all []wire.TopicInfo, o
 	if account, err := b.gate.Admit(access.Relayed(who.Account)); err == nil {
 		rights = account.Rights
 	}
-	check := func(what string, limit, growth int, size func(*wire.TopicInfo) int) error {
+	check := func(what string, limit, used, growth int, size func(*wire.TopicInfo) int) error {
 		if old != nil {
 			growth -= size(old)
 		}
-		if growth <= 0 {
+		if growth <= 0 || !access.InReserve(used+growth, limit) {
 			return nil
 		}
-		own, total := growth, growth
-		for i := range all {
-			total += size(&all[i])
-			if rights.MayGrow(all[i].Name) {
-				own += size(&all[i])
+		own := growth
+		for t := range all.Topics() {
+			if rights.MayGrow(t.Name) {
+				own += size(t)
 			}
 		}
-		return access.CheckReserve(who.Account, what, own, total, limit)
+		return access.CheckReserve(who.Account, what, own, used+growth, limit)
 	}
 	return cmp.Or(
-		check("topics", meta.MaxTopics, 1, func(*wire.TopicInfo) int { return 1 }),
-		check("partitions", meta.MaxTotalPartitions, partitions, func(t *wire.TopicInfo) int { return len(t.Partitions) }),
-		check("bytes of Kafka settings", meta.MaxAllSettingsBytes, len(config.KafkaSettings),
+		check("topics", meta.MaxTopics, all.Len(), 1, func(*wire.TopicInfo) int { return 1 }),
+		check("partitions", meta.MaxTotalPartitions, all.Partitions, partitions, func(t *wire.TopicInfo) int { return len(t.Partitions) }),
+		check("bytes of Kafka settings", meta.MaxAllSettingsBytes, all.SettingsBytes, len(config.KafkaSettings),
 			func(t *wire.TopicInfo) int { return len(t.Config.KafkaSettings) }),
 	)
 }

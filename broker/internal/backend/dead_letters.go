@@ -48,7 +48,7 @@ func (b *Backend) deadLetterSource(name string) string {
 
 // checkDefaultDeadLetters refuses to copy the jobs of a topic to where a wildcard would reveal them to somebody else.
 func (b *Backend) checkDefaultDeadLetters(source, to string) error {
-	belongs := b.deadLetterSource(to) != "" || FindTopic(b.cfg.Meta.Metadata().Topics, to) == nil
+	belongs := b.deadLetterSource(to) != "" || b.cfg.Meta.Metadata().Topic(to) == nil
 	identity := b.tables.Table().ReaderOfCopyOnly(source, to, belongs)
 	if identity == "" {
 		return nil

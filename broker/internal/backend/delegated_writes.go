@@ -123,7 +123,7 @@ func errOrphanedForward(w *queue.PublishRequest) error {
 }
 
 func (b *Backend) topicsWithPrefix(prefix string) (names []string) {
-	for _, t := range b.cfg.Meta.Metadata().Topics {
+	for t := range b.cfg.Meta.Metadata().Topics() {
 		if strings.HasPrefix(t.Name, prefix) {
 			names = append(names, t.Name)
 		}

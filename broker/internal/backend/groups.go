@@ -138,7 +138,7 @@ func (b *Backend) mayUseOthersGroup(who *access.Caller, o kafkaaccess.Operation,
 // the group.
 func (b *Backend) checkNewGroup(who *access.Caller, name string) error {
 	table := b.tables.Table()
-	for _, t := range b.cfg.Meta.Metadata().Topics {
+	for t := range b.cfg.Meta.Metadata().Topics() {
 		if who.Rights.MayConsumeAs(t.Name, name) && !who.Rights.NamesSubscription(kafkaaccess.Read, t.Name, name) && table.Reserved(t.Name, name) {
 			return access.NotOwner(who.Identity, t.Name, name)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup"
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -13,7 +14,7 @@ func (b *Backend) newGroups() *kafkagroup.Coordinator {
 	return kafkagroup.New(kafkagroup.Config{
 		Now: b.cfg.Steady, TransactionTime: b.cfg.TransactionTime, Log: b.cfg.Log, Timeouts: b.cfg.GroupTimeouts,
 		Partition: b.cfg.InternalReplicas(protocol.GroupsTopic), Budgets: b.cfg.Budgets,
-		Metadata: func() wire.Metadata { return b.cfg.Meta.Metadata() },
+		Metadata: func() catalog.Catalog { return b.cfg.Meta.Metadata() },
 		TopicName: func(id protocol.TopicID) string {
 			if t, known := b.cfg.Meta.Topic(id); known || b.cfg.Meta.Deleted(id) {
 				return t.Name

@@ -64,7 +64,7 @@ func (b *Backend) checkSystemTopicChange(r *wire.AlterTopic) error {
 	if r == nil || !slices.Contains([]string{b.cfg.AuditTopic, b.cfg.AlarmsTopic}, r.Name) {
 		return nil
 	}
-	if t := FindTopic(b.cfg.Meta.Metadata().Topics, r.Name); t != nil && !t.Config.Compacted {
+	if t := b.cfg.Meta.Metadata().Topic(r.Name); t != nil && !t.Config.Compacted {
 		if next, _ := topicrules.Alter(t.Config, r); next.Compacted {
 			return topicrules.CannotCompact(r.Name, "the brokers write audit events or alarms to it")
 		}
@@ -75,7 +75,7 @@ func (b *Backend) checkSystemTopicChange(r *wire.AlterTopic) error {
 // reservesName reports whether no ordinary topic may be created with the name of an internal one. A cluster without a
 // Kafka listener allows that, as earlier releases did, and one that has such a topic answers as for any other.
 func (b *Backend) reservesName(name string) bool {
-	if t := FindTopic(b.cfg.Meta.Metadata().Topics, name); t != nil {
+	if t := b.cfg.Meta.Metadata().Topic(name); t != nil {
 		return access.IsInternalTopic(t)
 	}
 	return b.servesKafka()
@@ -101,7 +101,7 @@ func (b *Backend) wantedInternalReplicas() (n uint32) {
 // ensureTopic returns a topic, which it creates unless another client or broker has done so. The error has
 // CodeUnavailable if the topic may still be created later.
 func (b *Backend) ensureTopic(ctx context.Context, name string, partitions uint32, config wire.TopicConfig) (*wire.TopicInfo, error) {
-	find := func() *wire.TopicInfo { return FindTopic(b.cfg.Meta.Metadata().Topics, name) }
+	find := func() *wire.TopicInfo { return b.cfg.Meta.Metadata().Topic(name) }
 	if t := find(); t != nil {
 		return t, nil
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -16,6 +17,9 @@ const MetadataDelay = 20 * time.Millisecond
 
 // syncTimeout bounds the wait for current metadata. While the metadata has no leader, a broker answers from its copy.
 const syncTimeout = time.Second
+
+// Catalog is the metadata at one version.
+type Catalog = catalog.Catalog
 
 // MetadataView reads the metadata of all topics, whoever may see them. It is not part of [API]. The broker gives it
 // only to a listener that encodes each change once and pushes it to many clients, and that listener must apply each
@@ -38,7 +42,7 @@ func (v MetadataView) Changed() <-chan struct{} { return v.cfg.Meta.Changed() }
 func (v MetadataView) Topic(id protocol.TopicID) (wire.TopicInfo, bool) { return v.cfg.Meta.Topic(id) }
 
 // Current returns the metadata without leaders, and with this broker's view of which brokers are alive.
-func (v MetadataView) Current() wire.Metadata {
+func (v MetadataView) Current() Catalog {
 	m := v.cfg.Meta.Metadata()
 	m.Brokers = slices.Clone(m.Brokers)
 	for i := range m.Brokers {
@@ -55,27 +59,26 @@ func (v MetadataView) Current() wire.Metadata {
 
 // Select returns the requested metadata, with leaders, of the topics that pass a filter. A nil filter passes all.
 func (v MetadataView) Select(q *wire.MetadataRequest, visible func(topic string) bool) *wire.Metadata {
-	m := v.Current()
-	all := m.Topics
-	if visible != nil {
-		all = slices.DeleteFunc(slices.Clone(all), func(t wire.TopicInfo) bool { return !visible(t.Name) })
-	}
+	all := v.Current()
+	m := &wire.Metadata{Version: all.Version, Brokers: all.Brokers, Named: q.Named}
+	shows := func(t *wire.TopicInfo) bool { return t != nil && (visible == nil || visible(t.Name)) }
 	if q.Named {
-		m.Named, m.Topics = true, nil
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(q.Topics))) {
-			if t := FindTopic(all, name); t != nil {
+			if t := all.Topic(name); shows(t) {
 				m.Topics = append(m.Topics, v.WithLeaders(t))
 			} else {
 				m.Missing = append(m.Missing, name)
 			}
 		}
-		return &m
+		return m
 	}
-	m.Topics = make([]wire.TopicInfo, len(all))
-	for i := range all {
-		m.Topics[i] = v.WithLeaders(&all[i])
+	m.Topics = []wire.TopicInfo{}
+	for t := range all.Topics() {
+		if shows(t) {
+			m.Topics = append(m.Topics, v.WithLeaders(t))
+		}
 	}
-	return &m
+	return m
 }
 
 // WithLeaders returns a copy of a topic with its current leaders.

@@ -69,6 +69,10 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 		if pr.Opened.NextSequence, pr.Opened.Epoch, err = pr.part.ResumeProducer(ctx, pr.id, pr.epoch, o.MinEpoch); err != nil {
 			return nil, pr.Hinted(err)
 		}
+		if pr.mayRepeatFirstBatch(o.UnansweredMillis) {
+			return nil, protocol.Errorf(protocol.CodeProducerUnknown,
+				"so many producers have come since the first batch of %s that the partition cannot tell whether it has that batch", pr.id)
+		}
 		pr.Opened.Digests = o.IdempotencyKey != "" && pr.takesDigest()
 		if o.Claim != 0 && pr.Opened.Digests {
 			if err := pr.claimKey(ctx, o.Claim); err != nil {
@@ -84,6 +88,13 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 		err = g.authorize()
 	}
 	return g.unless(err)
+}
+
+// mayRepeatFirstBatch reports whether the partition may have appended an unanswered batch with sequence 0, and has
+// evicted its producer since. It would take the batch for that of a new producer.
+func (pr *Producer) mayRepeatFirstBatch(unansweredMillis uint64) bool {
+	looksNew := pr.Opened.NextSequence == 0 && !pr.id.Named()
+	return unansweredMillis != 0 && looksNew && pr.part.MayHaveEvicted(unansweredMillis)
 }
 
 // checkProducerID refuses a producer ID that belongs to someone else, because using it would fence the owner.

@@ -90,7 +90,7 @@ func (j *jobRules) checkReceiptTopic(name string) error {
 	if err := b.checkReservedTopic(who.Identity, name); err != nil {
 		return err
 	}
-	topic := FindTopic(b.cfg.Meta.Metadata().Topics, name)
+	topic := b.cfg.Meta.Metadata().Topic(name)
 	if topic == nil { // CodeTopicNotFound would make the client believe that it is the topic of the job
 		return protocol.Errorf(protocol.CodeInvalidRequest, "there is no topic %q for the record's receipt", name)
 	}

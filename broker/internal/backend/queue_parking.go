@@ -12,7 +12,7 @@ import (
 // jobs would run in the one to which it moves.
 func (p *Principal) checkParkedKeys(ctx context.Context, r *wire.AlterTopic) error {
 	b := p.b
-	t := FindTopic(b.cfg.Meta.Metadata().Topics, r.Name)
+	t := b.cfg.Meta.Metadata().Topic(r.Name)
 	grows := t != nil && r.Partitions != nil && int(*r.Partitions) > len(t.Partitions)
 	if !grows || !slices.ContainsFunc(slices.Collect(b.registry.Shared(t.ID)), protocol.IsWorkQueue) {
 		return nil

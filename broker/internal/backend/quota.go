@@ -47,7 +47,7 @@ func (p *Principal) checkStorageQuota(topic string, all access.Inventory, old *w
 	for _, member := range who.Members() {
 		if member.Rights.MayGrow(topic) {
 			if err = p.b.tables.Table().CheckQuota(member, all, old, partitions, config); err == nil {
-				return p.b.checkTopicReserves(member, all.Topics, old, partitions, config)
+				return p.b.checkTopicReserves(member, all.Catalog, old, partitions, config)
 			}
 		}
 	}
@@ -58,7 +58,7 @@ func (p *Principal) checkStorageQuota(topic string, all access.Inventory, old *w
 }
 
 func (b *Backend) inventory() access.Inventory {
-	return access.Inventory{Topics: b.cfg.Meta.Metadata().Topics, Footprint: b.cfg.Footprint}
+	return access.Inventory{Catalog: b.cfg.Meta.Metadata(), Footprint: b.cfg.Footprint}
 }
 
 // Usage calls f for each account that is connected to this broker, or has been and has a rate limit.

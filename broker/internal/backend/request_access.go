@@ -95,7 +95,7 @@ func (p *Principal) switchAccess(ctx context.Context, r *wire.ChangeAccess) (*wi
 
 // explainAccess explains a right of the client, or of an identity that the client may list.
 func (p *Principal) explainAccess(r *wire.ExplainAccess) (*wire.AccessExplained, error) {
-	topic := FindTopic(p.b.cfg.Meta.Metadata().Topics, r.Topic)
+	topic := p.b.cfg.Meta.Metadata().Topic(r.Topic)
 	out, anyKeys, err := p.b.table().ExplainTo(p.who.Load(), r, topic)
 	aboutSubscription := r.Role == protocol.RoleConsume && r.Subscription != "" && topic != nil
 	if err == nil && out.Allowed && aboutSubscription {
@@ -125,7 +125,7 @@ func (p *Principal) explainOwner(r *wire.ExplainAccess, t *wire.TopicInfo, out *
 // permissions reports what the client may do with a topic and a subscription.
 func (p *Principal) permissions(r *wire.ReadPermissions) *wire.Permissions {
 	who := p.who.Load()
-	topic := FindTopic(p.b.cfg.Meta.Metadata().Topics, r.Topic)
+	topic := p.b.cfg.Meta.Metadata().Topic(r.Topic)
 	out := who.Rights.Permissions(r, topic)
 	if out.Consume && topic != nil {
 		out.Consume = p.b.standing(who, kafkaaccess.Read, topic, r.Subscription) >= access.Unclaimed

@@ -24,7 +24,7 @@ func (p *Principal) checkCreateTopic(r *wire.CreateTopic) error {
 		return err
 	}
 	all := p.b.inventory() // contains the topic if the request is a retry
-	return p.checkStorageQuota(r.Name, all, FindTopic(all.Topics, r.Name), int(r.Partitions), r.Config)
+	return p.checkStorageQuota(r.Name, all, all.Catalog.Topic(r.Name), int(r.Partitions), r.Config)
 }
 
 // checkAlterTopic checks the right to alter the topic, and the quota if the topic grows.
@@ -33,7 +33,7 @@ func (p *Principal) checkAlterTopic(r *wire.AlterTopic) error {
 		return err
 	}
 	all := p.b.inventory()
-	t := FindTopic(all.Topics, r.Name)
+	t := all.Catalog.Topic(r.Name)
 	if t == nil {
 		return nil
 	}

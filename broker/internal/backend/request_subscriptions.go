@@ -86,7 +86,7 @@ func (p *Principal) subscriptionPolicy(ctx context.Context, r *wire.Subscription
 		if err != nil {
 			return nil, err
 		}
-		to := FindTopic(p.b.cfg.Meta.Metadata().Topics, policy.DeadLetterTo)
+		to := p.b.cfg.Meta.Metadata().Topic(policy.DeadLetterTo)
 		if err := topicrules.RequireDeadLetterTopic(policy, to); err != nil {
 			return nil, err
 		}
@@ -178,7 +178,7 @@ func (b *Backend) checkShared(id protocol.TopicID, subscription string, policy *
 // passesDeadLettersTo reports whether a job of a topic can reach another topic by failing in one queue after another.
 // Brokers send no job round such a circle twice, so its dead letter would not go where the policy says.
 func (b *Backend) passesDeadLettersTo(from string, to protocol.TopicID, seen map[protocol.TopicID]bool) bool {
-	t := FindTopic(b.cfg.Meta.Metadata().Topics, from)
+	t := b.cfg.Meta.Metadata().Topic(from)
 	if t == nil || seen[t.ID] {
 		return false
 	}

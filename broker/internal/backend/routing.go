@@ -1,6 +1,9 @@
 package backend
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -22,5 +25,9 @@ func AsError(err error) *protocol.Error { return routing.AsError(err) }
 
 // FindTopic searches topics, which are sorted by name. It returns nil if none has the name.
 func FindTopic(topics []wire.TopicInfo, name string) *wire.TopicInfo {
-	return routing.FindTopic(topics, name)
+	i, ok := slices.BinarySearchFunc(topics, name, func(t wire.TopicInfo, n string) int { return strings.Compare(t.Name, n) })
+	if !ok {
+		return nil
+	}
+	return &topics[i]
 }

@@ -63,7 +63,7 @@ func (a sessionAccounts) CheckStored(account string, bytes int) (limited bool, _
 // A full quota still allows the smallest size, because a will has nobody to report a refusal to. The excess is bounded,
 // since only the operator's rules name such topics.
 func (b *Backend) ensureChargedTopic(ctx context.Context, name string, partitions uint32, config wire.TopicConfig) (*wire.TopicInfo, error) {
-	if t := FindTopic(b.cfg.Meta.Metadata().Topics, name); t != nil {
+	if t := b.cfg.Meta.Metadata().Topic(name); t != nil {
 		return t, nil
 	}
 	if room, limited := b.tables.Table().RoomFor(name, b.inventory()); limited {

@@ -60,7 +60,7 @@ func TestSessionRequestsDoNotCreateTheTopic(t *testing.T) {
 	require.Equal(t, &wire.Sessions{}, c.request(&wire.Request{ListSessions: &wire.ListSessions{}}).ListSessions)
 	require.Equal(t, protocol.CodeNotFound, c.describeSession("x").Error.Code)
 	require.Equal(t, protocol.CodeNotFound, c.request(&wire.Request{DeleteSession: &wire.DeleteSession{ID: "x"}}).Error.Code)
-	require.Nil(t, backend.FindTopic(w.Meta.Metadata().Topics, protocol.SessionsTopic))
+	require.Nil(t, w.Meta.Metadata().Topic(protocol.SessionsTopic))
 	require.Equal(t, protocol.CodeInvalidRequest, c.request(&wire.Request{ListSessions: &wire.ListSessions{Filter: 3}}).Error.Code)
 }
 

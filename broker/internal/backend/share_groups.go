@@ -89,7 +89,7 @@ func (g ShareGroup) topic(ref TopicRef) (*wire.TopicInfo, error) {
 
 // topics returns those topics with the group's subscription that pass a filter.
 func (g ShareGroup) topics(filter func(topic string) bool) (all []ShareTopic) {
-	for _, t := range g.p.b.cfg.Meta.Metadata().Topics {
+	for t := range g.p.b.cfg.Meta.Metadata().Topics() {
 		if _, shared := g.p.b.registry.CachedPolicy(t.ID, g.name); shared && filter(t.Name) {
 			all = append(all, ShareTopic{ID: t.ID, Name: t.Name, Partitions: len(t.Partitions)})
 		}
@@ -167,13 +167,13 @@ func (g ShareGroup) Members() ([]ShareMember, error) {
 // or is using are included only with allQueues.
 func (p *Principal) ListShareGroups(allQueues bool) (map[string]int, error) {
 	all, coordinated := map[string]int{}, p.b.cfg.groupsTopic() != nil
-	for _, t := range p.b.cfg.Meta.Metadata().Topics {
+	for t := range p.b.cfg.Meta.Metadata().Topics() {
 		for name := range p.b.registry.Shared(t.ID) {
 			wanted := allQueues || p.b.registry.CreatedByShareGroup(t.ID, name)
 			if !wanted || !isShareGroup(name) || !(ShareGroup{p, name}).sees(t.Name) {
 				continue
 			}
-			if _, err := p.b.leadership(&t, 0); coordinated || err == nil {
+			if _, err := p.b.leadership(t, 0); coordinated || err == nil {
 				all[name] = 0
 			}
 		}

@@ -11,28 +11,15 @@ type TopicRef struct {
 	ID   protocol.TopicID
 }
 
-// topicsByID indexes one version of the metadata. Meta.Topic copies all partitions of a topic, which would be too slow
-// for every request.
-type topicsByID struct {
-	version uint64
-	topics  map[protocol.TopicID]*wire.TopicInfo
-}
-
 // findTopic returns a topic, which the caller must not change, or nil.
 func (b *Backend) findTopic(ref TopicRef) *wire.TopicInfo {
-	m := b.cfg.Meta.Metadata()
 	if ref.ID == 0 {
-		return FindTopic(m.Topics, ref.Name)
+		return b.cfg.Meta.Metadata().Topic(ref.Name)
 	}
-	index := b.topicsByID.Load()
-	if index == nil || index.version != m.Version {
-		index = &topicsByID{m.Version, make(map[protocol.TopicID]*wire.TopicInfo, len(m.Topics))}
-		for i := range m.Topics {
-			index.topics[m.Topics[i].ID] = &m.Topics[i]
-		}
-		b.topicsByID.Store(index)
+	if t, exists := b.cfg.Meta.Topic(ref.ID); exists {
+		return &t
 	}
-	return index.topics[ref.ID]
+	return nil
 }
 
 // authorizeTopic returns a topic if check allows the client's action, and audits a refusal. A name is checked even if

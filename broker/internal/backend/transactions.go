@@ -140,7 +140,7 @@ func (b *Backend) abortOrphans(ctx context.Context) {
 		}
 		before, generation := checked, b.cfg.Meta.Generation()
 		checked = map[protocol.TopicPartition]uint32{}
-		for _, t := range b.cfg.Meta.Metadata().Topics {
+		for t := range b.cfg.Meta.Metadata().Topics() {
 			for _, p := range t.Partitions {
 				tp := protocol.TopicPartition{Topic: t.ID, Partition: p.Partition}
 				part, hosted := b.cfg.Partitions.Partition(tp)

@@ -8,10 +8,10 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/internal/engine/coordinator"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // Partition is a replica of the groups topic.
@@ -24,8 +24,8 @@ type Config struct {
 	// TopicName returns the name of a topic, or "" if it has been deleted. A topic that this broker does not know yet
 	// must get a name that no client has a right to.
 	TopicName func(protocol.TopicID) string
-	Metadata  func() wire.Metadata // its topics are in the order of their names
-	Now       func() time.Time     // for stored times; sessions use the monotonic clock
+	Metadata  func() catalog.Catalog
+	Now       func() time.Time // for stored times; sessions use the monotonic clock
 	Log       *slog.Logger
 	// TransactionTime is the time to which the deadlines of transactions refer; default Now.
 	TransactionTime func() time.Time

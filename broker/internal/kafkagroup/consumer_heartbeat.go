@@ -264,9 +264,9 @@ func (g *group) resolveTopics(by Caller, name string, s *grouprecord.Subscriptio
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalidRegex, err)
 	}
-	topics, all := slices.Clone(s.Names), g.s.c.cfg.Metadata().Topics
-	for i := range all {
-		if t := &all[i]; allowed(t.Name) && pattern.MatchString(t.Name) {
+	topics := slices.Clone(s.Names)
+	for t := range g.s.c.cfg.Metadata().Topics() {
+		if allowed(t.Name) && pattern.MatchString(t.Name) {
 			topics = append(topics, t.Name)
 		}
 	}
@@ -298,7 +298,7 @@ func expandedSize(r *syntax.Regexp) int {
 
 // checkPartitions refuses a subscription that adds more partitions to the group than fit.
 func (g *group) checkPartitions(account string, topics []string) error {
-	added, all := 0, g.s.c.cfg.Metadata().Topics
+	added, all := 0, g.s.c.cfg.Metadata()
 	for _, name := range topics {
 		added += max(0, shapeOf(all, name).partitions-g.shapes[name].partitions)
 	}

@@ -14,7 +14,7 @@ var plainAssignors = []string{"range", "roundrobin", "sticky", "cooperative-stic
 
 // addTo returns a function that adds partitions of existing topics to a set, until it is larger than a group may be.
 func (g *group) addTo(set grouprecord.PartitionSet) func(grouprecord.NamedPartition) {
-	topics := g.s.c.cfg.Metadata().Topics
+	topics := g.s.c.cfg.Metadata()
 	return func(p grouprecord.NamedPartition) {
 		if t := shapeOf(topics, p.Topic); int(p.Partition) < t.partitions && len(set) <= maxOffsets {
 			set[t.partition(int(p.Partition))] = g.Generation

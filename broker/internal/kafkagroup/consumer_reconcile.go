@@ -4,12 +4,11 @@ import (
 	"bytes"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // consumerGroup is the memory that only a group of type Consumer uses.
@@ -37,12 +36,12 @@ func (t topicShape) partition(p int) protocol.TopicPartition {
 	return protocol.TopicPartition{Topic: t.id, Partition: protocol.Partition(p)}
 }
 
-func shapeOf(topics []wire.TopicInfo, name string) topicShape {
-	i, found := slices.BinarySearchFunc(topics, name, func(t wire.TopicInfo, name string) int { return strings.Compare(t.Name, name) })
-	if !found {
+func shapeOf(all catalog.Catalog, name string) topicShape {
+	t := all.Topic(name)
+	if t == nil {
 		return topicShape{name: name}
 	}
-	return topicShape{name, topics[i].ID, len(topics[i].Partitions)}
+	return topicShape{name, t.ID, len(t.Partitions)}
 }
 
 // adoptMembers fills in the memory of a group that has been loaded or upgraded.
@@ -71,7 +70,7 @@ func (g *group) updateTargets() {
 	if metadata.Version != g.version {
 		g.version = metadata.Version
 		for name, shape := range g.shapes {
-			g.targeted = g.targeted && shape == shapeOf(metadata.Topics, name)
+			g.targeted = g.targeted && shape == shapeOf(metadata, name)
 		}
 	}
 	if g.targeted {
@@ -81,7 +80,7 @@ func (g *group) updateTargets() {
 	for _, m := range g.members {
 		for _, name := range m.Topics {
 			if _, known := g.shapes[name]; !known {
-				g.shapes[name] = shapeOf(metadata.Topics, name)
+				g.shapes[name] = shapeOf(metadata, name)
 				g.partitions += g.shapes[name].partitions
 			}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/kafkagroup/grouprecord"
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
@@ -67,7 +68,7 @@ func simulate(t *testing.T, test func(*world)) {
 			Budgets: pools,
 			Now:     time.Now, Log: slog.New(slog.DiscardHandler), Timeouts: testTimeouts,
 			Partition: func(p protocol.Partition) (Partition, bool) { return w.part, p == grouprecord.PartitionOf(name) },
-			Metadata:  func() wire.Metadata { return *w.metadata.Load() },
+			Metadata:  func() catalog.Catalog { return catalog.Of(w.metadata.Load()) },
 			TopicName: func(id protocol.TopicID) string {
 				if uint64(id) == w.deleted.Load() {
 					return ""

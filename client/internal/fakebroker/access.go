@@ -14,6 +14,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/internal/xslices"
@@ -142,7 +143,7 @@ func (s *session) answerAccess(req *wire.Request) (_ *wire.Response, err error) 
 		resp.ReadPermissions = who.Rights.Permissions(req.ReadPermissions, c.named(req.ReadPermissions.Topic))
 	case req.ReadUsage != nil:
 		resp.ReadUsage, err = t.Usage(who, req.ReadUsage.Account, s.n.meters(), access.Inventory{
-			Topics:    c.image(s.n).Topics,
+			Catalog:   catalog.Of(c.image(s.n)),
 			Footprint: func(c wire.TopicConfig) float64 { return topicrules.Footprint(c, segmentBytes, compactBytes) },
 		})
 	case req.ListClients != nil:

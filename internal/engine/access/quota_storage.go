@@ -3,6 +3,7 @@ package access
 import (
 	"strings"
 
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/internal/injected"
 	"github.com/trunkline/trunkline/protocol"
@@ -17,7 +18,7 @@ type Space struct {
 
 // Inventory lists the existing topics.
 type Inventory struct {
-	Topics []wire.TopicInfo
+	Catalog catalog.Catalog
 	// Footprint returns the disk space to which one replica of a partition with retention bytes can grow.
 	Footprint func(wire.TopicConfig) float64
 }
@@ -32,8 +33,8 @@ func (s Inventory) space(partitions int, c wire.TopicConfig) Space {
 // UsedBy returns the space of the topics that an account manages, even while the account is suspended.
 func (s Inventory) UsedBy(account *Record) (all Space) {
 	rights := newRights(account.Name, account.Rules)
-	for i := range s.Topics {
-		if t := &s.Topics[i]; !IsInternalTopic(t) && rights.paysFor(t.Name) {
+	for t := range s.Catalog.Topics() {
+		if !IsInternalTopic(t) && rights.paysFor(t.Name) {
 			one := s.space(len(t.Partitions), t.Config)
 			all.Partitions, all.Bytes = all.Partitions+one.Partitions, all.Bytes+one.Bytes
 		}

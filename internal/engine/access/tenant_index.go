@@ -76,12 +76,15 @@ func (t *Table) ManagingAccount(topic string) string {
 // CheckReserve keeps the last tenth of a cluster-wide table for the accounts that have at most a hundredth of it. Both
 // total and own include what the account asks for.
 func CheckReserve(account, what string, own, total, limit int) error {
-	if total <= limit-limit/10 || own <= limit/100 {
+	if !InReserve(total, limit) || own <= limit/100 {
 		return nil
 	}
 	return protocol.Errorf(protocol.CodeLimitExceeded, "%s would have %d of the cluster's %d %s, and the remaining ones are reserved "+
 		"for accounts with at most %d", account, own, limit, what, limit/100)
 }
+
+// InReserve reports whether [CheckReserve] may refuse anyone, so that the caller must count what an account has.
+func InReserve(total, limit int) bool { return total > limit-limit/10 }
 
 func (t *Table) checkIdentityReserve(account string) error {
 	own := 1

@@ -19,6 +19,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
@@ -272,6 +273,7 @@ const PanicProducer = protocol.ProducerID(666)
 type Meta struct {
 	mu      sync.Mutex
 	meta    wire.Metadata
+	catalog catalog.Catalog // of meta
 	changed chan struct{}
 	access  *access.State
 	OnSync  func() // if not nil, Sync calls it
@@ -280,16 +282,16 @@ type Meta struct {
 	Recoveries  atomic.Uint32 // the result of Generation
 }
 
-func (m *Meta) Metadata() wire.Metadata {
+func (m *Meta) Metadata() catalog.Catalog {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.meta
+	return m.catalog
 }
 
 func (m *Meta) Topic(id protocol.TopicID) (wire.TopicInfo, bool) {
-	for _, t := range m.Metadata().Topics {
+	for t := range m.Metadata().Topics() {
 		if t.ID == id {
-			return t, true
+			return *t, true
 		}
 	}
 	return wire.TopicInfo{}, false
@@ -340,6 +342,7 @@ func (m *Meta) edit(f func([]wire.TopicInfo) []wire.TopicInfo) {
 	m.meta.Version++
 	m.meta.Topics = f(slices.Clone(m.meta.Topics))
 	slices.SortStableFunc(m.meta.Topics, func(a, b wire.TopicInfo) int { return strings.Compare(a.Name, b.Name) })
+	m.catalog = catalog.Of(&m.meta)
 	close(m.changed)
 	m.changed = make(chan struct{})
 }

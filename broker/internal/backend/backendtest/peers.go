@@ -6,7 +6,6 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/peer/leaderclient"
-	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -31,7 +30,7 @@ func (localPeers) Work(context.Context, *wire.WorkOpen) (leaderclient.WorkStream
 
 // Find returns the first partition of a topic.
 func (l localPeers) Find(topic string, _ uint64) (protocol.TopicPartition, error) {
-	if t := routing.FindTopic(l.c.Meta.Metadata().Topics, topic); t != nil {
+	if t := l.c.Meta.Metadata().Topic(topic); t != nil {
 		return protocol.TopicPartition{Topic: t.ID}, nil
 	}
 	return protocol.TopicPartition{}, protocol.ErrTopicNotFound

@@ -30,6 +30,8 @@ type Machine struct {
 	RaftLogEntries uint64
 	// HistoryOnDisk makes partitions move even a few idempotency keys and outcomes of jobs to disk.
 	HistoryOnDisk bool
+	// EvictIdleStreams makes idle produce streams give way to each new stream, as if memory were short.
+	EvictIdleStreams bool
 	// SlowDisk says that syncs are slow. A broker cannot measure that on a disk that takes no simulated time.
 	SlowDisk bool
 }

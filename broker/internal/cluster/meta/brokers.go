@@ -133,7 +133,7 @@ func (s *state) mayLeave(id protocol.BrokerID) *protocol.Error {
 	if stay == 0 && !s.image.hasFixedVoters() {
 		return protocol.Errorf(protocol.CodeTooManyReplicas, "broker %d cannot leave: no active broker would stay. Add brokers or make drained ones active", id)
 	}
-	for _, t := range s.image.byName {
+	for t := range s.image.byName.Values() {
 		if max(t.replicasAfter(brokers, brokers-1), t.mostReplicas()) > stay {
 			return protocol.Errorf(protocol.CodeTooManyReplicas,
 				"broker %d cannot leave: topic %q has %d replicas, and %d active brokers would stay. Add brokers, make drained "+

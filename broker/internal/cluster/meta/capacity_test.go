@@ -18,7 +18,7 @@ func TestATenantCannotTakeTheLastReplicas(t *testing.T) {
 	}
 	create := func(name string, partitions int) error {
 		c := &command{create: &wire.CreateTopic{Name: name, Partitions: uint32(partitions), Replicas: uint32(len(s.image.brokers))}}
-		err := s.image.checkCapacity(c, name, partitions, 200)
+		err := (&Machine{state: s, image: s.image}).checkCapacity(c, name, partitions, ReplicaLimit{Replicas: 200})
 		if err == nil {
 			s.apply(c)
 		}

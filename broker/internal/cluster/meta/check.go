@@ -22,10 +22,9 @@ func (im *Image) check() error {
 			return fmt.Errorf("move %d is under way twice", im.moves[i].ID)
 		}
 	}
-	for i, t := range im.byID {
-		misplaced := i > 0 && (im.byID[i-1].ID >= t.ID || im.byName[i-1].Name == im.byName[i].Name)
-		if misplaced || t.ID >= im.NextTopic {
-			return fmt.Errorf("topic %d (%q) is out of order or not unique", t.ID, t.Name)
+	for t := range im.byID.Values() {
+		if t.ID >= im.NextTopic {
+			return fmt.Errorf("topic %d (%q) is out of order: the next one is %d", t.ID, t.Name, im.NextTopic)
 		}
 		if len(t.Partitions) == 0 || t.Replicas == 0 {
 			return fmt.Errorf("topic %d (%q) has %d partitions of %d replicas", t.ID, t.Name, len(t.Partitions), t.Replicas)

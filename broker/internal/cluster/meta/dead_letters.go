@@ -2,6 +2,7 @@ package meta
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -27,11 +28,17 @@ func (im *Image) sourceOfManaged(r *wire.CreateTopic) (protocol.TopicID, *protoc
 	if im.Level < LevelRelease05 || !r.Config.QueueRetention {
 		return 0, nil
 	}
-	i := slices.IndexFunc(im.byID, func(t *Topic) bool { return protocol.DefaultDeadLetterTopic(t.Name) == r.Name })
+	var candidates []*Topic
+	if len(r.Name) == protocol.MaxNameBytes { // A hash may have replaced the end of the source's name.
+		candidates = slices.Collect(im.byID.Values())
+	} else if t, ok := im.TopicNamed(strings.TrimSuffix(r.Name, protocol.DeadLetterSuffix)); ok {
+		candidates = []*Topic{t}
+	}
+	i := slices.IndexFunc(candidates, func(t *Topic) bool { return protocol.DefaultDeadLetterTopic(t.Name) == r.Name })
 	if i < 0 {
 		return 0, protocol.Errorf(protocol.CodeTopicNotFound, "the topic whose dead letters %q was to keep is deleted", r.Name)
 	}
-	return im.byID[i].ID, nil
+	return candidates[i].ID, nil
 }
 
 // removeWithDeadLetters deletes a topic and those that belong to it. A later topic of the same name must not get the

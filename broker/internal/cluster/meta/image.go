@@ -7,6 +7,8 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
+	"github.com/trunkline/trunkline/internal/sortedmap"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -67,7 +69,7 @@ type Topic struct {
 	// DeadLettersOf is the topic for which the brokers have created this one as the default dead-letter topic, or 0.
 	DeadLettersOf protocol.TopicID
 
-	info wire.TopicInfo // the same in the types of the protocol; see withInfo
+	info wire.TopicInfo // the same in the types of the protocol; see fillInfo
 }
 
 // Image is the whole metadata at one version. The zero Image is an empty cluster.
@@ -94,13 +96,16 @@ type Image struct {
 
 	brokers []Broker            // by ID
 	retired []protocol.BrokerID // sorted
-	byID    []*Topic            // by ID
-	byName  []*Topic            // the same topics by name
 	moves   []Moving            // by Move.ID
 
-	subscriptions     map[protocol.TopicID][]Subscription // each by name; nil if there are none
+	// These have the same topics; see putTopic.
+	byID    sortedmap.Map[protocol.TopicID, *Topic]
+	byName  sortedmap.Map[string, *Topic]
+	catalog catalog.Catalog // without version and brokers
+
+	subscriptions     sortedmap.Map[protocol.TopicID, []Subscription] // each by name, and none empty
 	subscriptionCount int
-	claims            map[protocol.TopicID][]claim // likewise
+	claims            sortedmap.Map[protocol.TopicID, []claim] // likewise
 	claimCount        int
 }
 
@@ -134,24 +139,20 @@ func (im *Image) Retired(id protocol.BrokerID) bool {
 
 // Topic returns the topic with an ID.
 func (im *Image) Topic(id protocol.TopicID) (*Topic, bool) {
-	i, ok := im.findID(id)
-	if !ok {
-		return nil, false
-	}
-	return im.byID[i], true
+	t := im.byID.Get(id)
+	return t, t != nil
 }
 
 // TopicNamed returns the topic that has a name now.
 func (im *Image) TopicNamed(name string) (*Topic, bool) {
-	i, ok := im.findName(name)
-	if !ok {
-		return nil, false
-	}
-	return im.byName[i], true
+	t := im.byName.Get(name)
+	return t, t != nil
 }
 
-// Topics returns all topics by name. The caller must not change the slice.
-func (im *Image) Topics() []*Topic { return im.byName }
+// Topics returns all topics by name. Whoever follows the metadata uses [Image.Changes] instead.
+func (im *Image) Topics() []*Topic {
+	return slices.AppendSeq(make([]*Topic, 0, im.byName.Len()), im.byName.Values())
+}
 
 // Partition returns the placement of one partition.
 func (im *Image) Partition(tp protocol.TopicPartition) (*Partition, bool) {
@@ -164,49 +165,35 @@ func (im *Image) Partition(tp protocol.TopicPartition) (*Partition, bool) {
 
 // Deleted reports whether the topic existed and is gone for good.
 func (im *Image) Deleted(id protocol.TopicID) bool {
-	if id >= im.NextTopic {
-		return false
-	}
-	_, ok := im.findID(id)
-	return !ok
+	return id < im.NextTopic && im.byID.Get(id) == nil
 }
 
 // Changes compares two images. It calls put for each topic that is new or different in im and gone for each topic of
-// old that im does not have. It costs one pointer comparison for a topic that is the same.
+// old that im does not have. Topics that are the same cost nothing.
 func (im *Image) Changes(old *Image, put, gone func(*Topic)) {
-	i, j := 0, 0
-	for i < len(old.byID) || j < len(im.byID) {
-		switch {
-		case j == len(im.byID) || i < len(old.byID) && old.byID[i].ID < im.byID[j].ID:
-			gone(old.byID[i])
-			i++
-		case i == len(old.byID) || im.byID[j].ID < old.byID[i].ID:
-			put(im.byID[j])
-			j++
-		default:
-			if old.byID[i] != im.byID[j] {
-				put(im.byID[j])
-			}
-			i++
-			j++
+	im.byID.Compare(old.byID, func(_ protocol.TopicID, before, after *Topic) {
+		if after == nil {
+			gone(before)
+		} else if after != before {
+			put(after)
 		}
-	}
+	})
 }
 
 func (im *Image) findBroker(id protocol.BrokerID) (int, bool) {
 	return slices.BinarySearchFunc(im.brokers, id, func(b Broker, id protocol.BrokerID) int { return cmp.Compare(b.ID, id) })
 }
 
-func (im *Image) findID(id protocol.TopicID) (int, bool) {
-	return slices.BinarySearchFunc(im.byID, id, func(t *Topic, id protocol.TopicID) int { return cmp.Compare(t.ID, id) })
+// putTopic adds t, or replaces the topic with its ID, in an image that is not published yet. The image takes ownership
+// of t.
+func (im *Image) putTopic(t *Topic) {
+	t.fillInfo()
+	im.byID, im.byName, im.catalog = im.byID.With(t.ID, t), im.byName.With(t.Name, t), im.catalog.With(&t.info)
+	im.Partitions = im.catalog.Partitions
 }
 
-func (im *Image) findName(name string) (int, bool) {
-	return slices.BinarySearchFunc(im.byName, name, func(t *Topic, n string) int { return cmp.Compare(t.Name, n) })
-}
-
-// The functions below return a changed copy. They copy the slices of pointers (80 KB each at MaxTopics) and share
-// every topic, so a change costs microseconds whatever the number of partitions.
+// The functions below return a changed copy. It shares all other topics, so a change costs microseconds whatever their
+// number.
 
 func (im *Image) next() *Image {
 	c := *im
@@ -241,18 +228,7 @@ func (im *Image) withRetired(id protocol.BrokerID) *Image {
 // of t.
 func (im *Image) withTopic(t *Topic) *Image {
 	c := im.next()
-	t.withInfo()
-	i, found := im.findID(t.ID)
-	n, _ := im.findName(t.Name)
-	if found {
-		c.Partitions += len(t.Partitions) - len(im.byID[i].Partitions)
-		c.byID, c.byName = slices.Clone(im.byID), slices.Clone(im.byName)
-		c.byID[i], c.byName[n] = t, t
-	} else {
-		c.Partitions += len(t.Partitions)
-		c.byID = insertCopy(im.byID, i, t)
-		c.byName = insertCopy(im.byName, n, t)
-	}
+	c.putTopic(t)
 	c.NextTopic = max(c.NextTopic, t.ID+1)
 	for _, p := range t.Partitions {
 		c.NextShard = max(c.NextShard, p.Shard+1)
@@ -262,30 +238,10 @@ func (im *Image) withTopic(t *Topic) *Image {
 
 func (im *Image) withoutTopic(t *Topic) *Image {
 	c := im.next()
-	i, _ := im.findID(t.ID)
-	n, _ := im.findName(t.Name)
-	c.byID = removeCopy(im.byID, i)
-	c.byName = removeCopy(im.byName, n)
-	c.Partitions -= len(t.Partitions)
+	c.byID, c.byName, c.catalog = im.byID.Without(t.ID), im.byName.Without(t.Name), im.catalog.Without(t.Name)
+	c.Partitions = c.catalog.Partitions
 	c.putSubscriptions(t.ID, nil)
 	c.putClaims(t.ID, nil)
 	c.moves = im.movesExcept(func(tp protocol.TopicPartition) bool { return tp.Topic == t.ID })
 	return c
-}
-
-func insertCopy(s []*Topic, i int, t *Topic) []*Topic {
-	out := make([]*Topic, 0, len(s)+1)
-	out = append(out, s[:i]...)
-	out = append(out, t)
-	return append(out, s[i:]...)
-}
-
-// removeCopy returns nil for an empty rest, as an image without topics has.
-func removeCopy(s []*Topic, i int) []*Topic {
-	if len(s) == 1 {
-		return nil
-	}
-	out := make([]*Topic, 0, len(s)-1)
-	out = append(out, s[:i]...)
-	return append(out, s[i+1:]...)
 }

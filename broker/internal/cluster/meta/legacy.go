@@ -68,8 +68,7 @@ func (im *Image) migrateFrom(former protocol.Level) {
 // If the cluster serves such clients, its topics also keep the limits that they had before Kafka's defaults applied.
 func (im *Image) migrateKafkaTopics() {
 	servesKafka := slices.ContainsFunc(im.brokers, func(b Broker) bool { return b.Kafka != "" })
-	im.byID, im.byName = slices.Clone(im.byID), slices.Clone(im.byName)
-	for i, t := range im.byID {
+	for t := range im.byID.Values() {
 		config := topicrules.WithLogCompaction(t.Name, t.Config)
 		if servesKafka && !protocol.InternalTopic(t.Name, config.Compacted) {
 			config = kafkasettings.WithFormerLimits(config)
@@ -77,8 +76,7 @@ func (im *Image) migrateKafkaTopics() {
 		if config != t.Config {
 			c := *t
 			c.Config = config
-			n, _ := im.findName(t.Name)
-			im.byID[i], im.byName[n] = c.withInfo(), &c
+			im.putTopic(&c)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func (t *Topic) replicasAfter(from, to int) int {
 // have changed [Image.Staying].
 func (s *state) resizeManaged(before int) {
 	now := s.image.Staying()
-	for _, t := range s.image.byID {
+	for t := range s.image.byID.Values() {
 		c := *t
 		c.Replicas = t.replicasAfter(before, now)
 		reached := c.reachDefaultReplicas(now)

@@ -30,10 +30,10 @@ func newMetrics(reg prometheus.Registerer, m *Machine) *metrics {
 	}
 	gauge("version", "Version of the metadata image.", func(im *Image) int { return int(im.Version) })
 	gauge("brokers", "Registered brokers.", func(im *Image) int { return len(im.brokers) })
-	gauge("topics", "Topics of the cluster.", func(im *Image) int { return len(im.byID) })
+	gauge("topics", "Topics of the cluster.", func(im *Image) int { return im.byID.Len() })
 	gauge("partitions", "Partitions of the cluster.", func(im *Image) int { return im.Partitions })
 	gauge("fragile_topics", "Topics with fewer than 3 replicas: their partitions stop with a broker.", func(im *Image) int {
-		return count(im.byID, func(t *Topic) bool { return t.Replicas < 3 })
+		return count(im.Topics(), func(t *Topic) bool { return t.Replicas < 3 })
 	})
 	gauge("inactive_brokers", "Brokers that are drained or leaving.", func(im *Image) int {
 		return count(im.brokers, func(b Broker) bool { return b.State != Active })

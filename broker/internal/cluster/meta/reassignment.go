@@ -150,7 +150,7 @@ func (s *state) finishReassignment(tp protocol.TopicPartition) {
 
 // dropReassignmentsTo ends the reassignments that wait for a broker that is being retired.
 func (s *state) dropReassignmentsTo(id protocol.BrokerID) {
-	for _, t := range s.image.byID {
+	for t := range s.image.byID.Values() {
 		for i, p := range t.Partitions {
 			if slices.Contains(p.Target(), id) {
 				p.Reassignment = nil

@@ -71,7 +71,7 @@ const maxNamedTopics = 5
 func (im *Image) checkOnlyCopies(id protocol.BrokerID) *protocol.Error {
 	var names []string
 	isOnlyCopy := func(p Partition) bool { return len(p.Replicas) == 1 && p.Replicas[0].Broker == id }
-	for _, t := range im.byName {
+	for t := range im.byName.Values() {
 		if !protocol.InternalTopic(t.Name, t.Config.Compacted) && slices.ContainsFunc(t.Partitions, isOnlyCopy) {
 			names = append(names, t.Name)
 		}

@@ -29,7 +29,7 @@ func (s *Service) createTopic(ctx context.Context, r wire.CreateTopic, managed b
 		r.RequestID = randomID()
 	}
 	c := &command{create: &r, avoid: s.avoid()}
-	if err := s.Image().checkCapacity(c, r.Name, int(r.Partitions), s.cfg.MaxReplicas); err != nil && !protocol.InternalTopic(r.Name, r.Config.Compacted) {
+	if err := s.machine.checkCapacity(c, r.Name, int(r.Partitions), s.cfg.ReplicaLimit); err != nil && !protocol.InternalTopic(r.Name, r.Config.Compacted) {
 		return nil, err
 	}
 	if managed {
@@ -65,7 +65,7 @@ func (s *Service) ValidateTopic(req *wire.Request) (wire.TopicConfig, error) {
 			return wire.TopicConfig{}, err
 		}
 	}
-	trial := &state{image: im, loads: loadsOf(im)}
+	trial := s.machine.trial()
 	res := trial.apply(c)
 	if err := res.err(); err != nil {
 		return wire.TopicConfig{}, err
@@ -114,7 +114,7 @@ func (s *Service) AlterTopic(ctx context.Context, r wire.AlterTopic) (*Topic, er
 	}
 	c := &command{alter: &alterTopic{request: randomID(), AlterTopic: r}, avoid: s.avoid()}
 	if r.Partitions != nil {
-		if err := s.Image().checkCapacity(c, r.Name, int(*r.Partitions), s.cfg.MaxReplicas); err != nil {
+		if err := s.machine.checkCapacity(c, r.Name, int(*r.Partitions), s.cfg.ReplicaLimit); err != nil {
 			return nil, err
 		}
 	}

@@ -433,8 +433,9 @@ func TestView(t *testing.T) {
 		require.Len(t, m.Brokers, 3)
 		require.Equal(t, "h2:7400", m.Brokers[1].Listen)
 		require.Equal(t, Active, m.Brokers[1].State)
-		require.Equal(t, []string{"a", "b"}, []string{m.Topics[0].Name, m.Topics[1].Name})
-		require.Equal(t, grown, m.Topics[1])
+		topics := slices.Collect(m.Topics())
+		require.Equal(t, []string{"a", "b"}, []string{topics[0].Name, topics[1].Name})
+		require.Equal(t, grown, *topics[1])
 		for i, p := range grown.Partitions {
 			require.Equal(t, protocol.Partition(i), p.Partition)
 			require.Len(t, p.Replicas, 2)
@@ -455,7 +456,7 @@ func TestView(t *testing.T) {
 
 func TestPartitionsBeyondTheCapacityAreRefused(t *testing.T) {
 	s, _ := newTestShard(1, 0).service(1)
-	s.cfg.MaxReplicas = 4
+	s.cfg.ReplicaLimit = ReplicaLimit{Replicas: 4, Cause: "the limit on open files"}
 	register(t, t.Context(), s, 2)
 	_, err := s.CreateTopic(t.Context(), wire.CreateTopic{Name: "a", Partitions: 5, Replicas: 2})
 	require.ErrorContains(t, err, "open files")

@@ -98,13 +98,7 @@ func (d *decoder) assignment() *wire.Assignment {
 
 // roomForSettings refuses to let the Kafka settings of a topic grow by some bytes.
 func (im *Image) roomForSettings(added int) *protocol.Error {
-	if added <= 0 {
-		return nil
-	}
-	for _, t := range im.byID {
-		added += len(t.Config.KafkaSettings)
-	}
-	if added > MaxAllSettingsBytes {
+	if added > 0 && im.catalog.SettingsBytes+added > MaxAllSettingsBytes {
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the Kafka settings of all topics may have %d bytes together: reset some", MaxAllSettingsBytes)
 	}
 	return nil
@@ -124,7 +118,7 @@ func (im *Image) checkCompactable(r *wire.AlterTopic) error {
 		return topicrules.CannotCompact(t.Name, "that would hide its retained MQTT messages in "+retained.Name)
 	}
 	for _, source := range im.Topics() {
-		for _, s := range im.subscriptions[source.ID] {
+		for _, s := range im.subscriptions.Get(source.ID) {
 			if source == t && s.Shared {
 				return topicrules.CannotCompact(t.Name, "it has the shared subscription "+s.Name)
 			}

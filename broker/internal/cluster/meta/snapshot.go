@@ -170,8 +170,8 @@ func (w *snapshotWriter) placements(im *Image) {
 		w.uint(uint64(id))
 	}
 	w.placement(&im.Meta)
-	w.array(len(im.byID))
-	for _, t := range im.byID {
+	w.array(im.byID.Len())
+	for t := range im.byID.Values() {
 		w.topic(t)
 		w.piece(false)
 	}

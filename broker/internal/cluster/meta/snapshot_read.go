@@ -77,6 +77,7 @@ func loadSnapshot(r io.Reader, stop <-chan struct{}) (*state, error) {
 }
 
 type snapshotReader struct {
+	lastTopic protocol.TopicID
 	*decoder
 	version byte
 	stop    <-chan struct{}
@@ -104,8 +105,6 @@ func (d *snapshotReader) state() *state {
 	if d.err != nil {
 		return nil
 	}
-	im.byName = slices.Clone(im.byID)
-	slices.SortFunc(im.byName, func(a, b *Topic) int { return cmp.Compare(a.Name, b.Name) })
 	slices.SortFunc(im.moves, func(a, b Moving) int { return cmp.Compare(a.ID, b.ID) })
 	if err := im.check(); err != nil {
 		d.keep(err)
@@ -248,8 +247,12 @@ func (d *snapshotReader) addTopic(im *Image) {
 	}
 	d.rest(extra)
 	t.Partitions = slices.Clip(t.Partitions)
-	im.byID = append(im.byID, t.withInfo())
-	im.Partitions += len(t.Partitions)
+	if _, taken := im.TopicNamed(t.Name); taken || im.byID.Len() > 0 && t.ID <= d.lastTopic {
+		d.fail("topic %d (%q) is out of order or not unique", t.ID, t.Name)
+		return
+	}
+	d.lastTopic = t.ID
+	im.putTopic(t)
 }
 
 func (d *snapshotReader) addProducer(s *state) {

@@ -41,7 +41,7 @@ func loadsOf(im *Image) map[protocol.BrokerID]*Load {
 	for _, b := range im.brokers {
 		loads[b.ID] = &Load{}
 	}
-	for _, t := range im.byID {
+	for t := range im.byID.Values() {
 		countLoad(loads, t.Partitions, 1)
 	}
 	return loads

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -42,7 +41,7 @@ type setClaim struct {
 }
 
 func (im *Image) findClaim(topic protocol.TopicID, name string) (_ claim, i int, found bool) {
-	all := im.claims[topic]
+	all := im.claims.Get(topic)
 	i, found = slices.BinarySearchFunc(all, name, func(c claim, n string) int { return cmp.Compare(c.name, n) })
 	if !found {
 		return claim{}, i, false
@@ -59,50 +58,31 @@ func (im *Image) SubscriptionOwner(topic protocol.TopicID, name string, now time
 
 // putClaims replaces the claims of a topic in an image that is not published yet.
 func (im *Image) putClaims(topic protocol.TopicID, all []claim) {
-	if len(all)+len(im.claims[topic]) == 0 {
-		return
-	}
-	im.claimCount += len(all) - len(im.claims[topic])
-	next := make(map[protocol.TopicID][]claim, len(im.claims)+1)
-	maps.Copy(next, im.claims)
-	next[topic] = all
-	if len(all) == 0 {
-		delete(next, topic)
-	}
-	im.claims = next
-	if len(next) == 0 {
-		im.claims = nil
-	}
+	im.claimCount += len(all) - len(im.claims.Get(topic))
+	im.claims = withList(im.claims, topic, all)
 }
 
 // endClaimGrace frees the name of a subscription whose record is removed, unless its cursors restore the record.
 func (im *Image) endClaimGrace(topic protocol.TopicID, name string) {
 	if _, i, found := im.findClaim(topic, name); found {
-		all := slices.Clone(im.claims[topic])
+		all := slices.Clone(im.claims.Get(topic))
 		all[i].timeMs = 0
 		im.putClaims(topic, all)
 	}
 }
 
 func (im *Image) roomForClaim(topic protocol.TopicID) bool {
-	return im.claimCount < MaxSubscriptions && len(im.claims[topic]) < MaxTopicSubscriptions
+	return im.claimCount < MaxSubscriptions && len(im.claims.Get(topic)) < MaxTopicSubscriptions
 }
 
 // pruneClaims removes the claims that bind nobody, from an image that is not published yet.
 func (im *Image) pruneClaims(nowMs int64) {
-	kept := make(map[protocol.TopicID][]claim, len(im.claims))
-	im.claimCount = 0
-	for topic, all := range im.claims {
-		all = slices.DeleteFunc(slices.Clone(all), func(c claim) bool {
+	for topic, all := range im.claims.All() {
+		im.putClaims(topic, slices.DeleteFunc(slices.Clone(all), func(c claim) bool {
 			_, exists := im.findSubscription(topic, c.name)
 			return !exists && !c.fresh(nowMs)
-		})
-		if len(all) > 0 {
-			kept[topic] = all
-			im.claimCount += len(all)
-		}
+		}))
 	}
-	im.claims = kept
 }
 
 func (s *state) setClaim(r *setClaim) result {
@@ -126,7 +106,7 @@ func (s *state) setClaim(r *setClaim) result {
 		}
 	}
 	_, i, _ := next.findClaim(r.topic, r.name)
-	all := slices.Clone(next.claims[r.topic])
+	all := slices.Clone(next.claims.Get(r.topic))
 	if found {
 		all = slices.Delete(all, i, i+1)
 	}
@@ -197,8 +177,8 @@ func (d *decoder) setClaim() *setClaim {
 // claims writes an array for each claim, by topic and subscription.
 func (w *snapshotWriter) claims(im *Image) {
 	w.array(im.claimCount)
-	for _, topic := range slices.Sorted(maps.Keys(im.claims)) {
-		for _, c := range im.claims[topic] {
+	for topic, all := range im.claims.All() {
+		for _, c := range all {
 			w.array(claimFields)
 			w.claim(topic, &c)
 			w.piece(false)
@@ -210,14 +190,10 @@ func (d *snapshotReader) addClaim(im *Image) {
 	extra := d.fields(claimFields)
 	topic, c := d.claim()
 	d.rest(extra)
-	all := im.claims[topic]
+	all := im.claims.Get(topic)
 	if _, exists := im.Topic(topic); !exists || len(all) > 0 && all[len(all)-1].name >= c.name {
 		d.fail("the owner of subscription %q of topic %d has no topic or is out of order", c.name, topic)
 		return
 	}
-	if im.claims == nil {
-		im.claims = map[protocol.TopicID][]claim{}
-	}
-	im.claims[topic] = append(all, c)
-	im.claimCount++
+	im.putClaims(topic, append(all, c))
 }

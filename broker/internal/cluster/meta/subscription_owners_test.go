@@ -51,7 +51,7 @@ func TestOwnersAreReplicatedAndBounded(t *testing.T) {
 	require.False(t, fresh)
 
 	require.Zero(t, s.apply(&command{remove: &removeTopic{DeleteTopic: wire.DeleteTopic{Name: "jobs"}}}).code)
-	require.Nil(t, s.image.claims)
+	require.Zero(t, s.image.claims)
 	require.Zero(t, s.image.claimCount)
 	require.Equal(t, protocol.CodeTopicNotFound, set("work"))
 }

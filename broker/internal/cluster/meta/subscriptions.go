@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/sortedmap"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/keyfilter"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -57,7 +57,9 @@ type setSubscription struct {
 }
 
 // Subscriptions returns the subscriptions of a topic by name. The caller must not change the slice.
-func (im *Image) Subscriptions(topic protocol.TopicID) []Subscription { return im.subscriptions[topic] }
+func (im *Image) Subscriptions(topic protocol.TopicID) []Subscription {
+	return im.subscriptions.Get(topic)
+}
 
 // Subscription returns one subscription of a topic.
 func (im *Image) Subscription(topic protocol.TopicID, name string) (Subscription, bool) {
@@ -65,7 +67,7 @@ func (im *Image) Subscription(topic protocol.TopicID, name string) (Subscription
 	if !found {
 		return Subscription{}, false
 	}
-	return im.subscriptions[topic][i], true
+	return im.subscriptions.Get(topic)[i], true
 }
 
 // AuthorlessPolicies returns TOPIC/SUBSCRIPTION for each policy that has a dead-letter topic and no author, and so
@@ -75,7 +77,7 @@ func (im *Image) AuthorlessPolicies() (names []string) {
 		return nil
 	}
 	for _, t := range im.Topics() {
-		for _, s := range im.subscriptions[t.ID] {
+		for _, s := range im.subscriptions.Get(t.ID) {
 			var p wire.Policy
 			hasDeadLetters := s.Policy != "" && p.Decode([]byte(s.Policy)) == nil && protocol.NamesDeadLetterTopic(p.DeadLetterTo)
 			if hasDeadLetters && p.Author == "" {
@@ -87,22 +89,30 @@ func (im *Image) AuthorlessPolicies() (names []string) {
 }
 
 func (im *Image) findSubscription(topic protocol.TopicID, name string) (int, bool) {
-	return slices.BinarySearchFunc(im.subscriptions[topic], name, func(s Subscription, n string) int { return cmp.Compare(s.Name, n) })
+	return slices.BinarySearchFunc(im.subscriptions.Get(topic), name, func(s Subscription, n string) int { return cmp.Compare(s.Name, n) })
 }
 
 // putSubscriptions replaces the subscriptions of a topic in an image that is not published yet.
 func (im *Image) putSubscriptions(topic protocol.TopicID, all []Subscription) {
-	im.subscriptionCount += len(all) - len(im.subscriptions[topic])
-	next := make(map[protocol.TopicID][]Subscription, len(im.subscriptions)+1)
-	maps.Copy(next, im.subscriptions)
-	next[topic] = all
-	if len(all) == 0 {
-		delete(next, topic)
+	im.subscriptionCount += len(all) - len(im.subscriptions.Get(topic))
+	im.subscriptions = withList(im.subscriptions, topic, all)
+}
+
+// withList returns a map in which a topic has a list, or no entry if that is empty.
+func withList[T any](m sortedmap.Map[protocol.TopicID, []T], topic protocol.TopicID, list []T) sortedmap.Map[protocol.TopicID, []T] {
+	if len(list) == 0 {
+		return m.Without(topic)
 	}
-	im.subscriptions = next
-	if len(next) == 0 {
-		im.subscriptions = nil
-	}
+	return m.With(topic, list)
+}
+
+// SubscriptionChanges calls visit for each topic whose subscriptions differ from those in an earlier image.
+func (im *Image) SubscriptionChanges(old *Image, visit func(protocol.TopicID)) {
+	im.subscriptions.Compare(old.subscriptions, func(topic protocol.TopicID, before, after []Subscription) {
+		if !slices.Equal(before, after) {
+			visit(topic)
+		}
+	})
 }
 
 // roomForSubscription refuses another subscription of a topic.
@@ -110,10 +120,10 @@ func (im *Image) roomForSubscription(topic protocol.TopicID) *protocol.Error {
 	if !im.holdsSubscriptions(topic) {
 		return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic with id %d", topic)
 	}
-	if topic == Templates && len(im.subscriptions[topic]) >= MaxTemplates {
+	if topic == Templates && len(im.subscriptions.Get(topic)) >= MaxTemplates {
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the metadata holds the settings of at most %d share groups", MaxTemplates)
 	}
-	if im.subscriptionCount >= MaxSubscriptions || topic != Templates && len(im.subscriptions[topic]) >= MaxTopicSubscriptions {
+	if im.subscriptionCount >= MaxSubscriptions || topic != Templates && len(im.subscriptions.Get(topic)) >= MaxTopicSubscriptions {
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the metadata holds at most %d subscriptions, and %d of one topic: delete some",
 			MaxSubscriptions, MaxTopicSubscriptions)
 	}
@@ -124,11 +134,11 @@ func (im *Image) roomForSubscription(topic protocol.TopicID) *protocol.Error {
 func (im *Image) checkSubscriptionReserve(topic protocol.TopicID) error {
 	t, _ := im.Topic(topic)
 	tenants := im.tenantPatterns(t.Name)
-	if len(tenants) == 0 {
+	if len(tenants) == 0 || !access.InReserve(im.subscriptionCount+1, MaxSubscriptions) {
 		return nil
 	}
 	own := 1
-	for id, all := range im.subscriptions {
+	for id, all := range im.subscriptions.All() {
 		if other, ok := im.Topic(id); ok && protocol.MatchesPattern(tenants[0], other.Name) {
 			own += len(all)
 		}
@@ -151,7 +161,7 @@ func (s *state) setSubscription(r *setSubscription) result {
 	if err := im.roomForSubscription(r.topic); !found && err != nil {
 		return refuse(err)
 	}
-	next, all := im.next(), slices.Clone(im.subscriptions[r.topic])
+	next, all := im.next(), slices.Clone(im.subscriptions.Get(r.topic))
 	i, _ := im.findSubscription(r.topic, r.Name)
 	if found {
 		all = slices.Delete(all, i, i+1)
@@ -263,8 +273,8 @@ func (d *decoder) setSubscription(extra int) *setSubscription {
 // topic and name.
 func (w *snapshotWriter) subscriptions(im *Image) {
 	w.array(im.subscriptionCount)
-	for _, topic := range slices.Sorted(maps.Keys(im.subscriptions)) {
-		for _, s := range im.subscriptions[topic] {
+	for topic, all := range im.subscriptions.All() {
+		for _, s := range all {
 			w.array(1 + subscriptionFields + s.optionalFields())
 			w.uint(uint64(topic))
 			w.subscription(&s)
@@ -276,14 +286,10 @@ func (w *snapshotWriter) subscriptions(im *Image) {
 func (d *snapshotReader) addSubscription(im *Image) {
 	extra := d.fields(1 + subscriptionFields)
 	topic, s := protocol.TopicID(d.uint()), d.subscription(extra)
-	all := im.subscriptions[topic]
+	all := im.subscriptions.Get(topic)
 	if !im.holdsSubscriptions(topic) || len(all) > 0 && all[len(all)-1].Name >= s.Name {
 		d.fail("subscription %q of topic %d has no topic or is out of order", s.Name, topic)
 		return
 	}
-	if im.subscriptions == nil {
-		im.subscriptions = map[protocol.TopicID][]Subscription{}
-	}
-	im.subscriptions[topic] = append(all, s)
-	im.subscriptionCount++
+	im.putSubscriptions(topic, append(all, s))
 }

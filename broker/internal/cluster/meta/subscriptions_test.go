@@ -44,7 +44,7 @@ func TestSubscriptionsAreReplicatedAndBounded(t *testing.T) {
 
 	require.Zero(t, s.apply(&command{remove: &removeTopic{DeleteTopic: wire.DeleteTopic{Name: "jobs"}}}).code)
 	require.Zero(t, s.apply(create).code)
-	require.Nil(t, s.image.subscriptions)
+	require.Zero(t, s.image.subscriptions)
 	require.Zero(t, s.image.subscriptionCount)
 	require.Equal(t, protocol.CodeTopicNotFound, set(5, false, first))
 }
@@ -71,7 +71,7 @@ func TestATenantCannotTakeTheLastSubscriptions(t *testing.T) {
 	}
 	large, small := create("x"), create("y")
 	im := s.image
-	im.subscriptions = map[protocol.TopicID][]Subscription{large: make([]Subscription, MaxSubscriptions/100)}
+	im.putSubscriptions(large, make([]Subscription, MaxSubscriptions/100))
 	require.NoError(t, im.checkSubscriptionReserve(large))
 	im.subscriptionCount = MaxSubscriptions * 9 / 10
 	require.ErrorContains(t, im.checkSubscriptionReserve(large), "reserved")

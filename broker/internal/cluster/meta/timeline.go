@@ -265,8 +265,7 @@ func (im *Image) reassignAll() {
 	for i, r := range im.Meta.Replicas {
 		im.Meta.Replicas[i].ReplicaID = im.MetaReplica(r.Broker)
 	}
-	im.byID, im.byName = slices.Clone(im.byID), slices.Clone(im.byName)
-	for i, old := range im.byID {
+	for old := range im.byID.Values() {
 		t := *old
 		t.Partitions = make([]Partition, len(old.Partitions))
 		for k, p := range old.Partitions {
@@ -278,8 +277,7 @@ func (im *Image) reassignAll() {
 			}
 			t.Partitions[k] = placed
 		}
-		n, _ := im.findName(t.Name)
-		im.byID[i], im.byName[n] = t.withInfo(), &t
+		im.putTopic(&t)
 	}
 }
 

@@ -54,16 +54,16 @@ func TestATimelineMovesEverythingToItsMembers(t *testing.T) {
 		require.Empty(t, s.image.Moves())
 		require.Empty(t, s.image.retired)
 		require.Len(t, s.image.Meta.Replicas, min(3, len(ids)))
-		for i, p := range s.image.byID[0].Partitions {
+		for i, p := range s.image.byID.Get(1).Partitions {
 			require.Len(t, p.Replicas, min(3, len(ids)))
 			for _, id := range ids {
-				if r, had := before.byID[0].Partitions[i].On(id); had {
+				if r, had := before.byID.Get(1).Partitions[i].On(id); had {
 					require.Contains(t, p.Replicas, r)
 				}
 			}
 		}
-		require.Equal(t, 3, s.image.byID[0].Replicas)
-		require.Equal(t, min(3, len(ids)), s.image.byID[1].Replicas)
+		require.Equal(t, 3, s.image.byID.Get(1).Replicas)
+		require.Equal(t, min(3, len(ids)), s.image.byID.Get(2).Replicas)
 		var snapshot bytes.Buffer
 		require.NoError(t, saveSnapshot(&snapshot, s, nil))
 		require.NotContains(t, snapshot.String(), ":740", "an address of the source has survived")

@@ -69,7 +69,7 @@ func (im *Image) checkGrowable(r *wire.AlterTopic) error {
 }
 
 func (im *Image) checkOrderedQueues(t *Topic) *protocol.Error {
-	for _, s := range im.subscriptions[t.ID] {
+	for _, s := range im.subscriptions.Get(t.ID) {
 		var p wire.Policy
 		if s.Shared && p.Decode([]byte(s.Policy)) == nil {
 			if err := topicrules.CheckGrowthWith(t.Name, s.Name, &p); err != nil {

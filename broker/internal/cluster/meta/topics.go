@@ -19,7 +19,7 @@ func (s *state) createTopic(r *wire.CreateTopic, avoid []protocol.BrokerID) resu
 		}
 		return refuse(protocol.Errorf(protocol.CodeTopicExists, "topic %q exists already (id %d)", r.Name, t.ID))
 	}
-	if len(s.image.byID) >= MaxTopics {
+	if s.image.byID.Len() >= MaxTopics {
 		return refuse(protocol.Errorf(protocol.CodeLimitExceeded,
 			"the cluster has %d topics, the maximum: delete some", MaxTopics))
 	}

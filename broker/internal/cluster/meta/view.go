@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -14,23 +15,23 @@ import (
 type View struct {
 	service *Service
 
-	mu    sync.Mutex
-	image *Image        // that wire was made of; guarded by mu
-	wire  wire.Metadata // guarded by mu
+	mu      sync.Mutex
+	image   *Image          // that catalog was made of; guarded by mu
+	catalog catalog.Catalog // guarded by mu
 }
 
 // NewView returns a view of a service.
 func NewView(s *Service) *View { return &View{service: s} }
 
 // Metadata returns the newest image, converted once per version. It reports every broker as alive.
-func (v *View) Metadata() wire.Metadata {
+func (v *View) Metadata() catalog.Catalog {
 	im := v.service.Image()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.image != im {
-		v.image, v.wire = im, im.metadata()
+		v.image, v.catalog = im, im.metadata()
 	}
-	return v.wire
+	return v.catalog
 }
 
 // Topic returns one topic of the newest image.
@@ -146,8 +147,8 @@ func info(t *Topic, err error) (wire.TopicInfo, error) {
 // Info returns the topic in the types of the protocol, without leaders. It is shared and must not be changed.
 func (t *Topic) Info() wire.TopicInfo { return t.info }
 
-// withInfo fills in what Info returns. It is called once, before the topic is published.
-func (t *Topic) withInfo() *Topic {
+// fillInfo fills in what Info returns. It is called once, before the topic is published.
+func (t *Topic) fillInfo() {
 	n := 0
 	for i := range t.Partitions {
 		n += len(t.Partitions[i].Replicas)
@@ -164,22 +165,15 @@ func (t *Topic) withInfo() *Topic {
 		}
 	}
 	t.info = wire.TopicInfo{ID: t.ID, Name: t.Name, Config: t.Config, Partitions: parts, Replicas: uint32(t.Replicas), Growth: t.Growth}
-	return t
 }
 
-func (im *Image) metadata() wire.Metadata {
-	m := wire.Metadata{
-		Version: im.Version,
-		Brokers: make([]wire.BrokerInfo, 0, len(im.brokers)),
-		Topics:  make([]wire.TopicInfo, 0, len(im.byName)),
-	}
+func (im *Image) metadata() catalog.Catalog {
+	m := im.catalog
+	m.Version, m.Brokers = im.Version, make([]wire.BrokerInfo, 0, len(im.brokers))
 	for _, b := range im.brokers {
 		m.Brokers = append(m.Brokers, wire.BrokerInfo{
 			ID: b.ID, Listen: b.Listen, Admin: b.Admin, Alive: true, Zone: b.Zone, State: b.State, Kafka: b.Kafka, Listeners: b.Listeners,
 		})
-	}
-	for _, t := range im.byName {
-		m.Topics = append(m.Topics, t.info)
 	}
 	return m
 }

@@ -51,7 +51,7 @@ func (e *encoder) elastic(im *Image) {
 		e.uint(im.brokers[i].MetaReplica)
 		e.uint(im.brokers[i].FirstShard)
 	}
-	for _, t := range im.byID {
+	for t := range im.byID.Values() {
 		e.bool(t.Managed)
 	}
 }
@@ -61,7 +61,7 @@ func (d *decoder) elastic(im *Image) {
 		im.brokers[i].MetaReplica = d.uintMax(im.NextReplica - 1)
 		im.brokers[i].FirstShard = d.uintMax(im.NextShard)
 	}
-	for _, t := range im.byID {
+	for t := range im.byID.Values() {
 		t.Managed = d.bool()
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -69,9 +68,11 @@ func (r *Registry) reconcileChanged(ctx context.Context, old, im *meta.Image) (o
 	r.mu.Unlock()
 	var g errgroup.Group
 	g.SetLimit(parallel)
-	for _, t := range im.Topics() {
-		was, _ := old.Topic(t.ID)
-		if _, due := dirty[t.ID]; !due && was == t && slices.Equal(old.Subscriptions(t.ID), im.Subscriptions(t.ID)) {
+	im.Changes(old, func(t *meta.Topic) { dirty[t.ID] = struct{}{} }, func(*meta.Topic) {})
+	im.SubscriptionChanges(old, func(topic protocol.TopicID) { dirty[topic] = struct{}{} })
+	for id := range dirty {
+		t, exists := im.Topic(id)
+		if !exists {
 			continue
 		}
 		g.Go(func() error {

@@ -9,11 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
-
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/protocol"
@@ -44,7 +42,7 @@ func TestTopicsOfOthersAreNotThere(t *testing.T) {
 		require.Eventually(t, func() bool { // news of the metadata are collected for a moment
 			w.srv.hubs[""].mu.Lock()
 			defer w.srv.hubs[""].mu.Unlock()
-			return backend.FindTopic(w.srv.hubs[""].now.Topics, "u1") != nil
+			return w.srv.hubs[""].now.Topic("u1") != nil
 		}, patience, time.Millisecond)
 		c, ctl := w.as("stranger")
 		names := func(topics []wire.TopicInfo) (all []string) {
@@ -369,7 +367,7 @@ func TestABrokerThatWasAway(t *testing.T) {
 		w.Govern(map[string][]wire.Rule{"manage": {{Role: protocol.RoleManage, Topics: "*"}}})
 		manager, _ := w.as("manage")
 		require.Equal(t, protocol.CodeForbidden, w.request(manager, create).Error.Code)
-		require.Nil(t, backend.FindTopic(w.Meta.Metadata().Topics, "new"))
+		require.Nil(t, w.Meta.Metadata().Topic("new"))
 	})
 }
 

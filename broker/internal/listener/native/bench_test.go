@@ -3,7 +3,6 @@ package native
 import (
 	"context"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -130,8 +129,9 @@ func BenchmarkMetadataChange(b *testing.B) {
 			}
 			for b.Loop() {
 				h.mu.Lock()
-				h.now.Topics = slices.Clone(h.now.Topics)
-				h.now.Topics[len(h.now.Topics)-1].Replicas++ // it is "t"
+				changed := *h.now.Topic("t")
+				changed.Replicas++
+				h.now = h.now.With(&changed)
 				h.mu.Unlock()
 				h.update()
 			}

@@ -48,6 +48,8 @@ type Limits struct {
 	InFlightBytes int
 
 	ReceiveBuffers ReceiveBuffers
+	// EvictAlways makes idle produce streams give way to each new stream, as if memory were short. Only tests set it.
+	EvictAlways bool
 
 	// MaxRequests bounds the requests of one connection that are being served or whose responses the client
 	// has not taken yet. Default 16.

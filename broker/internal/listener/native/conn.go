@@ -289,6 +289,13 @@ func (c *conn) endStream(st *stream, err error) {
 // dispatch serves the stream that began with this frame. The error is for endStream.
 func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
 	c.promoteStandby(kind)
+	if isLasting(kind) {
+		release, err := c.chargeStream(st, kind)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
 	switch kind {
 	case protocol.KindProduceOpen:
 		defer c.trackStream("produce")()
@@ -325,13 +332,22 @@ func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
 	}
 }
 
+// isLasting reports whether a kind of stream stays open while it is idle, unlike a request.
+func isLasting(kind protocol.Kind) bool {
+	switch kind {
+	case protocol.KindProduceOpen, protocol.KindConsumeOpen, protocol.KindJoin, protocol.KindWorkOpen, protocol.KindKeyOpen:
+		return true
+	}
+	return false
+}
+
 // promoteStandby keeps a standby connection from giving way once it has a stream that cannot move unnoticed.
 func (c *conn) promoteStandby(kind protocol.Kind) {
-	switch kind {
-	case protocol.KindConsumeOpen, protocol.KindJoin, protocol.KindWorkOpen, protocol.KindKeyOpen:
-		if c.standby.Swap(false) {
-			transport.LeaseOf(c.tc).SetOptional(false)
-		}
+	if !isLasting(kind) || kind == protocol.KindProduceOpen {
+		return
+	}
+	if c.standby.Swap(false) {
+		transport.LeaseOf(c.tc).SetOptional(false)
 	}
 }
 

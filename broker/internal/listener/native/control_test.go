@@ -3,6 +3,7 @@ package native
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -156,7 +157,7 @@ func TestMetadataAndLeadersArePushed(t *testing.T) {
 		ping(t, ctl)
 
 		for i := range 5 { // several changes, one image or few
-			w.Meta.Add(wire.TopicInfo{ID: protocol.TopicID(50 + i), Name: "u"})
+			w.Meta.Add(wire.TopicInfo{ID: protocol.TopicID(50 + i), Name: fmt.Sprint("u", i)})
 		}
 		for m.Version < 6 {
 			m = wire.Metadata{}
@@ -165,7 +166,7 @@ func TestMetadataAndLeadersArePushed(t *testing.T) {
 		require.Len(t, m.Topics, 6)
 		w.srv.Refresh()
 		ctl.want(protocol.KindMetadata, &m)
-		require.Zero(t, w.Meta.Metadata().Topics[0].Partitions[3].Leader, "the shared image is not written to")
+		require.Zero(t, w.Meta.Metadata().Topic("t").Partitions[3].Leader, "the shared image is not written to")
 	})
 }
 

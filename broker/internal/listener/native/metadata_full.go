@@ -47,7 +47,7 @@ func (w *fullMetadata) encode() []byte {
 }
 
 // changedBrokers returns what is different in next; nil: nothing is.
-func changedBrokers(old, next *wire.Metadata) *wire.MetadataChange {
+func changedBrokers(old, next *backend.Catalog) *wire.MetadataChange {
 	m := wire.MetadataChange{Version: next.Version}
 	before := make(map[protocol.BrokerID]wire.BrokerInfo, len(old.Brokers))
 	for _, b := range old.Brokers {
@@ -66,25 +66,6 @@ func changedBrokers(old, next *wire.Metadata) *wire.MetadataChange {
 		return nil
 	}
 	return &m
-}
-
-// changedTopics calls f for each topic that is not the same in next, with nil if it is gone. Both lists are by name.
-func changedTopics(old, next []wire.TopicInfo, f func(name string, t *wire.TopicInfo)) {
-	for len(old) > 0 || len(next) > 0 {
-		switch {
-		case len(next) == 0 || len(old) > 0 && old[0].Name < next[0].Name:
-			f(old[0].Name, nil)
-			old = old[1:]
-		case len(old) == 0 || next[0].Name < old[0].Name:
-			f(next[0].Name, &next[0])
-			next = next[1:]
-		default:
-			if !sameTopic(&old[0], &next[0]) {
-				f(next[0].Name, &next[0])
-			}
-			old, next = old[1:], next[1:]
-		}
-	}
 }
 
 // sameShape compares topics without the placement of their partitions. A nil topic differs from every topic.

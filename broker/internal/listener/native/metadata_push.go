@@ -26,7 +26,7 @@ type metadataHub struct {
 	full     fullMetadata
 
 	mu      sync.Mutex // guards the following; taken before control.mu
-	now     wire.Metadata
+	now     backend.Catalog
 	brokers []byte                             // a frame with all of them; nil: to be encoded
 	topics  map[string]*watchedTopic           // that a client named
 	byID    map[protocol.TopicID]*watchedTopic // those of them that exist
@@ -141,9 +141,11 @@ func (h *metadataHub) update() {
 		h.pushAll(frame, nil)
 	}
 	var urgent []*watchedTopic
-	changedTopics(old.Topics, next.Topics, func(name string, info *wire.TopicInfo) {
+	next.Changes(old, func(name string, before, info *wire.TopicInfo) {
 		t, named := h.topics[name]
 		switch {
+		case sameTopic(before, info):
+			return
 		case named:
 			h.set(t, info)
 		case len(h.all) > 0:
@@ -154,7 +156,7 @@ func (h *metadataHub) update() {
 		frame := h.frame(t)
 		t.push(frame)
 		h.pushAll(frame, t)
-		if !sameShape(backend.FindTopic(old.Topics, name), info) {
+		if !sameShape(before, info) {
 			urgent = append(urgent, t)
 		}
 	})
@@ -266,7 +268,7 @@ func (h *metadataHub) follow(s *control, names []string, more bool) {
 		case !known:
 			t = &watchedTopic{name: name, subscribers: make(map[*control]struct{})}
 			h.topics[name] = t
-			h.set(t, backend.FindTopic(h.now.Topics, name))
+			h.set(t, h.now.Topic(name))
 		}
 		s.topics[i] = t
 		if _, known := t.subscribers[s]; known {

@@ -88,6 +88,8 @@ func (ps *produceStream) readBatches() *protocol.Error {
 			return ps.c.why()
 		case ps.ctx.Err() != nil || errors.Is(err, io.EOF):
 			return nil // an ack ended the stream, or the client did
+		case ps.st.evicted.Load():
+			return errIdle
 		default:
 			if pe := readError(err); pe != nil {
 				return pe

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -23,12 +24,12 @@ type ackRing struct {
 	wake chan struct{} // capacity 1: take may have something
 
 	mu               sync.Mutex
-	head, done, tail uint64                                // head <= done <= tail <= head+len(entries); guarded by mu
-	entries          [protocol.MaxInFlightBatches]ackEntry // entry i is entries[i%len(entries)]; guarded by mu, as all below
-	finished         bool                                  // tail is the end
-	err              *protocol.Error                       // said after the last ack
-	ack              wire.ProduceAck                       // reused: it escapes when it is encoded
-	drained          chan struct{}                         // closed at done == tail; nil while nobody asked
+	head, done, tail uint64          // head <= done <= tail <= head+len(entries); guarded by mu
+	entries          []ackEntry      // entry i is entries[i%len(entries)]; guarded by mu, as all below
+	finished         bool            // tail is the end
+	err              *protocol.Error // said after the last ack
+	ack              wire.ProduceAck // reused: it escapes when it is encoded
+	drained          chan struct{}   // closed at done == tail; nil while nobody asked
 }
 
 type ackEntry struct {
@@ -49,14 +50,17 @@ func (e *ackEntry) detach() ackEntry {
 	return answered
 }
 
-func newAckRing() *ackRing { return &ackRing{wake: make(chan struct{}, 1)} }
+// newAckRing returns a ring that grows as needed, because most streams never have many batches in flight.
+func newAckRing() *ackRing {
+	return &ackRing{wake: make(chan struct{}, 1), entries: make([]ackEntry, 1)}
+}
 
 // hasSpace reports whether a batch may be pushed, and returns a channel that is closed as soon as none waits for the
 // partition.
 func (r *ackRing) hasSpace() (free bool, drained <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	free = r.tail-r.head < uint64(len(r.entries))
+	free = r.tail-r.head < protocol.MaxInFlightBatches
 	if r.done == r.tail {
 		return free, budget.AlwaysIdle
 	}
@@ -70,6 +74,12 @@ func (r *ackRing) hasSpace() (free bool, drained <-chan struct{}) {
 func (r *ackRing) push(h *batch.Header, body []byte, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.tail-r.head == uint64(len(r.entries)) {
+		r.entries = slices.Concat(r.entries, r.entries) // Each entry is now at both of the places that it may have.
+		for i := r.tail; i < r.head+uint64(len(r.entries)); i++ {
+			r.entries[i%uint64(len(r.entries))] = ackEntry{}
+		}
+	}
 	r.entries[r.tail%uint64(len(r.entries))] = ackEntry{
 		base: h.BaseSequence, count: h.Count, unpacked: batch.HeaderSize + uint32(h.Unpacked(body)), size: int(h.Length), body: body, at: now,
 	}

@@ -405,3 +405,30 @@ func TestProduceOpenErrors(t *testing.T) {
 		_ = err // the broker reads no more; how soon the client notices does not matter
 	})
 }
+
+func TestFirstBatchIsNotRepeatedAfterAnEviction(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		c, _ := w.connect()
+		publishOne := func(id protocol.ProducerID) {
+			l := w.produce(c, tp0, id)
+			l.batch(id, 0, 1, 10)
+			require.Zero(t, l.wantAck().Code)
+			l.half()
+			l.wantEnd()
+		}
+		reopen := func(id protocol.ProducerID) *lane {
+			l := w.lane(c)
+			l.send(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: tp0.Topic, Producer: id, UnansweredMillis: 60_000})
+			return l
+		}
+		publishOne(1)
+		reopen(2).want(protocol.KindProduceOpenOK, new(wire.ProduceOpenOK)) // Its batch has never arrived.
+		const tableSize = 100
+		for id := range protocol.ProducerID(tableSize) {
+			publishOne(10 + id)
+		}
+		reopen(1).wantError(protocol.CodeProducerUnknown)
+		reopen(10+tableSize-1).want(protocol.KindProduceOpenOK, new(wire.ProduceOpenOK))
+	})
+}

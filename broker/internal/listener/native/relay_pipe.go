@@ -160,6 +160,9 @@ func (c *conn) endRelayed(st *stream, err error, at *frames) {
 		return
 	}
 	lost := protocol.Errorf(protocol.CodeOutcomeUnknown, "the leader of the partition is lost; open the stream again")
+	if st.evicted.Load() {
+		lost = errIdle
+	}
 	if c.ctx.Err() != nil {
 		lost = c.why()
 	}

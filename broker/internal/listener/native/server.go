@@ -26,6 +26,8 @@ type Server struct {
 	pacer   *pushPacer
 	notices noticeTargets
 
+	produceStreams produceStreams
+
 	background sync.WaitGroup     // the goroutines that serve all connections
 	stop       context.CancelFunc // ends them
 	draining   atomic.Bool

@@ -29,6 +29,10 @@ type stream struct {
 
 	written atomic.Bool // writing is over: closed or reset
 
+	// These are for produceStreams.
+	active  atomic.Int64 // when it was last written to, in Unix ns
+	evicted atomic.Bool  // it has given way, and reading was cut for that
+
 	mu  sync.Mutex
 	cut bool // reading is over for good; guarded by mu
 }
@@ -43,6 +47,12 @@ func (s *stream) Read(b []byte) (int, error) {
 		s.unread = nil
 	}
 	return n, nil
+}
+
+func (s *stream) touch() { s.active.Store(time.Now().UnixNano()) }
+
+func (s *stream) idleTime(now time.Time) time.Duration {
+	return time.Duration(now.UnixNano() - s.active.Load()).Abs() // The clock may have been set back.
 }
 
 // accept writes the answer to the opening, unless the stream has had one from an earlier leader.
@@ -124,6 +134,7 @@ func (s *stream) write(b []byte) error {
 		}
 		n, err := s.Write(b)
 		if err == nil {
+			s.touch()
 			return nil
 		}
 		if b = b[n:]; n == 0 || !isTimeout(err) {

@@ -90,7 +90,7 @@ func (c *Client) begin(ctx context.Context) (context.Context, func(), error) {
 // Find returns a partition of the topic that has a name now: the one that hint says, modulo their number. Without such a topic, or before
 // this broker has heard of it, the error is CodeTopicNotFound. For a compacted topic it is CodeInvalidRequest.
 func (c *Client) Find(topic string, hint uint64) (protocol.TopicPartition, error) {
-	t := routing.FindTopic(c.cfg.Meta.Metadata().Topics, topic)
+	t := c.cfg.Meta.Metadata().Topic(topic)
 	if t == nil || len(t.Partitions) == 0 {
 		return protocol.TopicPartition{}, protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q", topic)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,6 +23,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -84,44 +86,44 @@ func (r replica) State() wire.PartitionState { return wire.PartitionState{} }
 
 func (r replica) ReadIndex(context.Context) error { return r.refusal() }
 
-// catalog is the metadata: all brokers have the same.
-type catalog struct {
+// fakeMeta is the metadata: all brokers have the same.
+type fakeMeta struct {
 	routing.Meta // what is not used here
 	mu           sync.Mutex
 	topics       []wire.TopicInfo // by name
 }
 
-func (m *catalog) Metadata() wire.Metadata {
+func (m *fakeMeta) Metadata() catalog.Catalog {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return wire.Metadata{Topics: m.topics}
+	return catalog.Of(&wire.Metadata{Topics: slices.Clone(m.topics)})
 }
 
-func (m *catalog) Topic(id protocol.TopicID) (wire.TopicInfo, bool) {
-	for _, t := range m.Metadata().Topics {
+func (m *fakeMeta) Topic(id protocol.TopicID) (wire.TopicInfo, bool) {
+	for t := range m.Metadata().Topics() {
 		if t.ID == id {
-			return t, true
+			return *t, true
 		}
 	}
 	return wire.TopicInfo{}, false
 }
 
-func (m *catalog) Deleted(id protocol.TopicID) bool {
+func (m *fakeMeta) Deleted(id protocol.TopicID) bool {
 	_, known := m.Topic(id)
 	return !known && id <= 2
 }
 
-func (m *catalog) Generation() uint32 { return 0 }
+func (m *fakeMeta) Generation() uint32 { return 0 }
 
-func (m *catalog) ProducerLost(protocol.ProducerID) bool { return false }
+func (m *fakeMeta) ProducerLost(protocol.ProducerID) bool { return false }
 
-func (m *catalog) Changed() <-chan struct{} { return nil }
+func (m *fakeMeta) Changed() <-chan struct{} { return nil }
 
-func (m *catalog) Access() *access.State { return nobody }
+func (m *fakeMeta) Access() *access.State { return nobody }
 
 var nobody = &access.State{}
 
-func (m *catalog) delete() {
+func (m *fakeMeta) delete() {
 	m.mu.Lock()
 	m.topics = nil
 	m.mu.Unlock()
@@ -130,7 +132,7 @@ func (m *catalog) delete() {
 // cluster is brokers with real sessions, relays and leader clients around partitions in memory.
 type cluster struct {
 	t          *testing.T
-	meta       *catalog
+	meta       *fakeMeta
 	partitions map[protocol.TopicPartition]*partition
 	brokers    map[protocol.BrokerID]*broker
 	log        bytes.Buffer // of the leader clients
@@ -154,7 +156,7 @@ type broker struct {
 var tps = []protocol.TopicPartition{{Topic: 2}, {Topic: 2, Partition: 1}, {Topic: 2, Partition: 2}}
 
 func newCluster(t *testing.T, tokens map[protocol.BrokerID][][]byte) *cluster {
-	c := &cluster{t: t, meta: &catalog{}, partitions: map[protocol.TopicPartition]*partition{}, brokers: map[protocol.BrokerID]*broker{}}
+	c := &cluster{t: t, meta: &fakeMeta{}, partitions: map[protocol.TopicPartition]*partition{}, brokers: map[protocol.BrokerID]*broker{}}
 	c.meta.topics = []wire.TopicInfo{{ID: 1, Name: "calls"}, {ID: 2, Name: "letters", Partitions: make([]wire.PartitionInfo, len(tps))}}
 	for _, tp := range tps {
 		c.partitions[tp] = &partition{Partition: consumetest.New()}

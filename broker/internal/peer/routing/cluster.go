@@ -3,13 +3,12 @@ package routing
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
 	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/internal/engine/access"
+	"github.com/trunkline/trunkline/internal/engine/catalog"
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/keyserver"
@@ -63,7 +62,7 @@ func (b *Cluster) Find(tp protocol.TopicPartition) (Partition, error) {
 
 // CheckDestination is [topicrules.CheckDestination] for the name of a topic.
 func (b *Cluster) CheckDestination(topic string) error {
-	return topicrules.CheckDestination(FindTopic(b.Meta.Metadata().Topics, topic))
+	return topicrules.CheckDestination(b.Meta.Metadata().Topic(topic))
 }
 
 // Hinted converts err for a client, and adds the current leader to CodeNotLeader.
@@ -98,9 +97,8 @@ func AsError(err error) *protocol.Error {
 
 // Meta is the metadata of the cluster, as this broker has it.
 type Meta interface {
-	// Metadata returns the newest image, topics by name, without leaders and with everybody alive. It is shared: the
-	// caller must not change what it points to.
-	Metadata() wire.Metadata
+	// Metadata returns the newest image, with every broker alive.
+	Metadata() catalog.Catalog
 	// Topic returns one topic of the newest image.
 	Topic(protocol.TopicID) (wire.TopicInfo, bool)
 	// Deleted reports whether the topic existed and is gone for good.
@@ -187,6 +185,8 @@ type Partition interface {
 	ResumeProducer(context.Context, protocol.ProducerID, protocol.ProducerEpoch, protocol.Epoch) (protocol.Sequence, protocol.Epoch, error)
 	// KnowsProducer reports whether the partition has the sequence of a producer.
 	KnowsProducer(protocol.ProducerID) bool
+	// MayHaveEvicted is state.State.MayHaveEvicted.
+	MayHaveEvicted(millis uint64) bool
 	// ActiveProducers returns the producers without a name.
 	ActiveProducers() []state.ActiveProducer
 	// Prepare is Do for a state.TransactionPrepare. Like Append, it blocks while the partition has too much to do.
@@ -219,13 +219,4 @@ type Partition interface {
 	Compacted() bool
 	// ViewKeys calls read with a consistent view of the key index, which covers every append that was acknowledged.
 	ViewKeys(read func(*keyindex.View) error) error
-}
-
-// FindTopic searches topics, which are sorted by name. It returns nil if none has the name.
-func FindTopic(topics []wire.TopicInfo, name string) *wire.TopicInfo {
-	i, ok := slices.BinarySearchFunc(topics, name, func(t wire.TopicInfo, n string) int { return strings.Compare(t.Name, n) })
-	if !ok {
-		return nil
-	}
-	return &topics[i]
 }

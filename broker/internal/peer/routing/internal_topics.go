@@ -9,7 +9,7 @@ import (
 
 // InternalTopic returns the internal topic with a name, or nil.
 func (b *Cluster) InternalTopic(name string) *wire.TopicInfo {
-	if t := FindTopic(b.Meta.Metadata().Topics, name); t != nil && access.IsInternalTopic(t) {
+	if t := b.Meta.Metadata().Topic(name); t != nil && access.IsInternalTopic(t) {
 		return t
 	}
 	return nil
