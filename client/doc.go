@@ -142,14 +142,14 @@
 // # Limits
 //
 //	resource                                     option             at the limit
-//	records awaiting a result, per partition     WithBufferBytes    Publish and Send block (see WithMaxBlock)
+//	records awaiting a result, per producer      WithBufferBytes    Publish and Send block (see WithMaxBlock)
 //	batches in flight, per partition             WithMaxInFlight    records wait in the buffer
 //	bytes sent ahead, per consumed partition     WithCredit         the broker waits
 //	unacknowledged records, per partition        WithMaxUnacked     the partition pauses
 //	a bucket's reads in flight, per partition    none (256)         further reads wait
 //	bytes buffered in a worker                   WithCredit         it requests no more and returns any excess
 //
-// Limits apply per partition so that a stalled partition does not block the others. The client runs three goroutines
+// A stalled partition never uses up a limit that the others need. The client runs three goroutines
 // for each open partition of a producer or consumer, and four for each broker. Every Close method waits for its
 // goroutines to exit, and [Client.Close] closes everything.
 package client

@@ -29,6 +29,13 @@ func (p *Producer) Blocked(partition int) int {
 	return len(l.waiters)
 }
 
+// OwnProducers returns how many producers the client keeps for Publish.
+func (c *Client) OwnProducers() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.producers)
+}
+
 // Pause leaves the session as it is directly after the process was paused for d: its deadline is that much closer, and
 // no timer has fired yet.
 func (s *Session) Pause(d time.Duration) {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/client/internal/outbox"
-	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -40,8 +39,10 @@ type Producer struct {
 	sticky     stickyPartitioner
 	unreported unreportedErrors
 	traffic    cluster.Traffic
+	buffer     producerBuffer
 
 	receiptTopics sync.Map // has the names of those that were found
+	dropped       bool     // see Client.dropProducer; guarded by Client.mu
 
 	ctx    context.Context // ends when the producer is closed or fenced
 	cancel context.CancelCauseFunc
@@ -72,7 +73,7 @@ type Producer struct {
 // Meanwhile, the client's other producers wait with that key as they do for a full buffer.
 func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOption) (*Producer, error) {
 	cfg := producerConfig{
-		linger: defaultLinger, batchBytes: 256 << 10, maxInFlight: 16, maxAlone: protocol.MaxInFlightBatches, bufferBytes: 8 << 20,
+		linger: defaultLinger, batchBytes: 256 << 10, maxInFlight: 16, maxAlone: protocol.MaxInFlightBatches, bufferBytes: 32 << 20,
 		compression: AutoCompression, paced: true,
 	}
 	for _, o := range opts {
@@ -112,7 +113,9 @@ func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOpt
 	p.mu.Lock()
 	p.resize(len(t.Partitions))
 	p.mu.Unlock()
-	p.wg.Go(p.watchTopic)
+	registered := make(chan struct{})
+	defer close(registered)
+	p.wg.Go(func() { p.watchTopic(registered) })
 	if !c.register(p, topic) { // From here on, the client may close the producer.
 		p.cancel(ErrClosed)
 		p.wg.Wait()
@@ -193,13 +196,19 @@ func (p *Producer) openAll(ctx context.Context) error {
 	return nil
 }
 
-// watchTopic follows the number of partitions. Each partition producer detects a deleted topic itself, once it has
-// started.
-func (p *Producer) watchTopic() {
+// watchTopic follows the number of partitions, and closes a producer that the client keeps once its topic is gone. Each
+// partition producer detects a deleted topic itself, once it has started.
+func (p *Producer) watchTopic(registered <-chan struct{}) {
 	defer p.c.cluster.KeepStandby()() // a producer is protected before its first record opens a stream
 	for {
 		_, changed := p.c.cluster.Image()
-		p.refreshPartitions()
+		if !p.refreshPartitions() && p.cfg.keptByClient {
+			go func() { // Close waits for watchTopic.
+				<-registered
+				p.c.dropProducer(p.ctx, p.topic, p)
+			}()
+			return
+		}
 		select {
 		case <-changed:
 		case <-p.ctx.Done():
@@ -208,14 +217,16 @@ func (p *Producer) watchTopic() {
 	}
 }
 
-// refreshPartitions adopts the partition count of the current metadata.
-func (p *Producer) refreshPartitions() {
+// refreshPartitions adopts the partition count of the current metadata, and reports whether that still has the topic.
+func (p *Producer) refreshPartitions() (exists bool) {
 	p.mu.Lock() // An older image must not overtake a newer one.
 	defer p.mu.Unlock()
 	image, _ := p.c.cluster.Image()
-	if t, ok := image.TopicByID(p.topicID); ok {
+	t, ok := image.TopicByID(p.topicID)
+	if ok {
 		p.resize(len(t.Partitions))
 	}
+	return ok
 }
 
 // fenced stops all partition producers.
@@ -278,8 +289,8 @@ func (p *Producer) publish(ctx context.Context, r Record) (Receipt, error) {
 // and the next Flush or Close returns it.
 //
 // A partition's results are reported one at a time, in the order of the calls to Send. The callback runs on the
-// producer's goroutines and must not block. In particular, it must not call Publish, Flush or Close, or Send when the
-// buffer is full.
+// producer's goroutines and must not block. In particular, it must not call Publish, Flush or Close. It may call Send,
+// which then exceeds a full buffer instead of waiting.
 func (p *Producer) Send(ctx context.Context, r Record, done func(Receipt, error)) error {
 	return p.send(ctx, r, nil, done)
 }
@@ -354,7 +365,7 @@ func (p *Producer) enqueue(ctx context.Context, r Record, rec *pendingRecord) (*
 		return nil, p.reject(rec, n, err)
 	}
 	it := &rec.item
-	it.Record, it.Size, it.Tag = encoded, batch.EncodedSize(&encoded), rec
+	rec.setRecord(encoded)
 	err = p.admit(ctx, it, p.cfg.headroom)
 	if err == nil && p.compacted {
 		err = p.awaitAbandoned(ctx, encoded.Key)
@@ -362,8 +373,9 @@ func (p *Producer) enqueue(ctx context.Context, r Record, rec *pendingRecord) (*
 	if err != nil {
 		return nil, p.reject(rec, n, err)
 	}
-	admitted := sheds || it.Size <= p.cfg.controlBytes
-	pp, err := p.reserve(ctx, parts, n, claim{size: parts[n].cost(it.Size), class: rec.class, admitted: admitted}, p.isUnkeyed(&r))
+	c := rec.claim()
+	c.admitted = sheds || it.Size <= p.cfg.controlBytes
+	pp, err := p.reserve(ctx, parts, n, c, p.isUnkeyed(&r))
 	if err != nil {
 		return nil, p.reportRejected(rec, err)
 	}
@@ -639,91 +651,6 @@ func (u *unreportedErrors) take() error {
 func (p *Producer) failed(partition protocol.Partition, err error) {
 	if n, log := p.unreported.add(err); log {
 		p.c.log.Warn("records sent without a callback are failing", "topic", p.topic, "partition", partition, "failed", n, "error", err)
-	}
-}
-
-// Publish publishes one record to a topic and waits for the result, like [Producer.Publish], using a producer that the
-// client keeps for that topic. If the topic has been deleted and re-created, the record goes to the new topic.
-func (c *Client) Publish(ctx context.Context, topic string, r Record) (Receipt, error) {
-	for first := true; ; first = false {
-		p, err := c.producerOf(ctx, topic)
-		if err != nil {
-			return Receipt{}, &PublishError{Outcome: NotAppended, Topic: topic, Err: err}
-		}
-		receipt, err := p.Publish(ctx, r)
-		if isProducerGone(err) {
-			c.dropProducer(ctx, topic, p)
-		}
-		if !first || !needsNewProducer(err) {
-			return receipt, err
-		}
-	}
-}
-
-// isProducerGone reports whether an error says that a producer is closed, or that its topic has been deleted.
-func isProducerGone(err error) bool {
-	return errors.Is(err, ErrTopicNotFound) || errors.Is(err, ErrClosed)
-}
-
-// needsNewProducer reports whether a record failed because its producer is gone, and is certainly not in the log.
-// Another producer can then publish it without the risk of a duplicate.
-func needsNewProducer(err error) bool {
-	pe, ok := errors.AsType[*PublishError](err)
-	return ok && pe.Outcome == NotAppended && isProducerGone(pe)
-}
-
-// PublishAll is [Producer.PublishAll] with the producer that [Client.Publish] uses.
-func (c *Client) PublishAll(ctx context.Context, topic string, records ...Record) PublishResults {
-	for first := true; ; first = false {
-		p, err := c.producerOf(ctx, topic)
-		if err != nil {
-			return slices.Repeat(PublishResults{{Err: &PublishError{Outcome: NotAppended, Topic: topic, Err: err}}}, len(records))
-		}
-		results := p.PublishAll(ctx, records...)
-		n := xslices.Count(results, func(r PublishResult) bool { return needsNewProducer(r.Err) })
-		if n > 0 {
-			c.dropProducer(ctx, topic, p)
-		}
-		if n < len(results) || !first {
-			return results
-		}
-	}
-}
-
-// producerOf returns the client's own producer for a topic.
-func (c *Client) producerOf(ctx context.Context, topic string) (*Producer, error) {
-	c.mu.Lock()
-	p := c.producers[topic]
-	c.mu.Unlock()
-	if p != nil {
-		return p, nil
-	}
-	p, err := c.Producer(ctx, topic, WithOverloadPolicy(c.overloadPolicy))
-	if err != nil {
-		return nil, err
-	}
-	c.mu.Lock()
-	other := c.producers[topic]
-	if other == nil {
-		c.producers[topic] = p
-	}
-	c.mu.Unlock()
-	if other != nil { // another call was faster
-		return other, p.Close(ctx)
-	}
-	return p, nil
-}
-
-// dropProducer forgets a producer whose topic is gone.
-func (c *Client) dropProducer(ctx context.Context, topic string, p *Producer) {
-	c.mu.Lock()
-	mine := c.producers[topic] == p
-	if mine {
-		delete(c.producers, topic)
-	}
-	c.mu.Unlock()
-	if mine {
-		_ = p.Close(ctx) // it has failed already
 	}
 }
 

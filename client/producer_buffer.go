@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/overload"
@@ -22,12 +24,46 @@ const (
 
 var errRepick = errors.New("another partition may have room")
 
+// producerBuffer is the part of the buffer that all partitions of a producer share.
+type producerBuffer struct {
+	used atomic.Int64 // memory
+
+	mu      sync.Mutex // after partitionProducer.mu
+	waiting []*partitionProducer
+}
+
+// setWaiting notes whether callers may be waiting on a partition.
+func (b *producerBuffer) setWaiting(pp *partitionProducer, waits bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch i := slices.Index(b.waiting, pp); {
+	case waits && i < 0:
+		b.waiting = append(b.waiting, pp)
+	case !waits && i >= 0: // grantToWaiters may be reading the old array
+		b.waiting = slices.Concat(b.waiting[:i], b.waiting[i+1:])
+	}
+}
+
+// grantToWaiters offers the space that one partition has freed to the others. The caller holds no partition's mutex.
+func (b *producerBuffer) grantToWaiters() {
+	b.mu.Lock()
+	waiting := b.waiting
+	b.mu.Unlock()
+	for _, pp := range waiting {
+		pp.mu.Lock()
+		pp.grant()
+		pp.mu.Unlock()
+	}
+}
+
 // claim is a record's request for buffer space.
 type claim struct {
-	size     int // at most the whole buffer, which is what a larger record needs
+	size     int // of the record
+	memory   int // with its overhead
 	class    uint8
 	admitted bool             // its class's window does not apply: shed passed it, or it is control traffic
 	exempt   bool             // only the size of the buffer limits it
+	forced   bool             // nothing limits it
 	since    time.Time        // when it began to wait
 	heldBy   *overload.Notice // the last notice that held it back, if any did
 }
@@ -69,8 +105,8 @@ func (p *Producer) reserve(ctx context.Context, parts []*partitionProducer, n in
 	}
 	c.since = time.Now()
 	// A caller that cannot wait is refused anyway if the buffer is full, and the stack walk would be most of that cost.
-	if p.cfg.maxBlock >= 0 || pp.hasFree(c.size) {
-		c.exempt = inSendCallback()
+	if p.cfg.maxBlock >= 0 || pp.hasFree(c) {
+		c.forced = inSendCallback()
 	}
 	err := pp.awaitSpace(ctx, &c, blocked, again)
 	for errors.Is(err, errRepick) {
@@ -120,14 +156,27 @@ func (pp *partitionProducer) tryReserve(c claim, evenIfStalled bool) (took, move
 	if !usable || othersFirst || !pp.fits(&c) {
 		return false, moves
 	}
-	pp.free -= c.size
+	pp.take(&c)
 	return true, moves
 }
 
-func (pp *partitionProducer) hasFree(bytes int) bool {
+func (pp *partitionProducer) hasFree(c claim) bool {
 	pp.mu.Lock()
 	defer pp.mu.Unlock()
-	return bytes <= pp.free
+	return pp.fitsBelow(pp.p.cfg.bufferBytes, &c)
+}
+
+// fitsBelow reports whether a claim fits in a buffer of a size. One of several partitions leaves as much free as it holds
+// of the class. Its first record needs only a free byte, or a large one could wait for ever. Called with mu held.
+func (pp *partitionProducer) fitsBelow(limit int, c *claim) bool {
+	free := limit - int(pp.p.buffer.used.Load())
+	if pp.bytes == 0 {
+		return free > 0
+	}
+	if pp.p.Partitions() > 1 {
+		free -= pp.buffered[c.class]
+	}
+	return c.memory <= free
 }
 
 // awaitSpace waits until a claim is granted. It returns errRepick when again ticks.
@@ -141,7 +190,7 @@ func (pp *partitionProducer) awaitSpace(ctx context.Context, c *claim, blocked, 
 	pp.wakeWriter()
 	switch {
 	case pp.skipsWaiters(c):
-		pp.free -= c.size
+		pp.take(c)
 		return nil
 	case c.heldBy != nil && pp.p.cfg.overloadPolicy == OverloadFail:
 		return pp.fail(NotAppended, newOverloadError(c.heldBy, c.class))
@@ -151,7 +200,7 @@ func (pp *partitionProducer) awaitSpace(ctx context.Context, c *claim, blocked, 
 	w := &waiter{claim: *c, granted: make(chan struct{})}
 	at := sort.Search(len(pp.waiters), func(i int) bool { return !pp.waiters[i].precedes(c.class) })
 	pp.waiters = slices.Insert(pp.waiters, at, w)
-	pp.grant(0) // room may have come since tryReserve
+	pp.grant() // room may have come since tryReserve
 	pp.armRecheck()
 	pp.mu.Unlock()
 	var cause error
@@ -175,20 +224,23 @@ func (pp *partitionProducer) awaitSpace(ctx context.Context, c *claim, blocked, 
 	case errors.Is(cause, errRepick): // the space was granted meanwhile
 		return nil
 	default:
-		pp.grant(w.size)
+		pp.release(w.claim)
 	}
 	return pp.notGranted(c, cause)
 }
 
 // skipsWaiters reports whether a claim is granted without joining the waiters. Called with mu held.
 func (pp *partitionProducer) skipsWaiters(c *claim) bool {
+	if c.forced {
+		return true
+	}
 	fits := pp.fits(c)
 	if pp.p.cfg.maxBlock < 0 { // the caller cannot wait, so this is its only chance
 		return fits || pp.hasRoom(c) && pp.takeTrickle(c.class, c.size)
 	}
 	// A claim that overload control does not limit may pass the waiters that it holds back, but must not take the space
 	// for which one of them waits.
-	waiterNeedsSpace := len(pp.waiters) > 0 && pp.waiters[0].size > pp.free
+	waiterNeedsSpace := len(pp.waiters) > 0 && !pp.fitsBelow(pp.p.cfg.bufferBytes, &pp.waiters[0].claim)
 	return fits && c.ignoresWindow() && !waiterNeedsSpace
 }
 
@@ -210,25 +262,39 @@ func (pp *partitionProducer) withdraw(w *waiter) bool {
 	i := slices.Index(pp.waiters, w)
 	if i >= 0 {
 		pp.waiters = slices.Delete(pp.waiters, i, i+1)
-		pp.grant(0)
+		pp.grant()
 	}
 	return i >= 0
 }
 
-func (pp *partitionProducer) cost(size int) int { return min(size, pp.p.cfg.bufferBytes) }
+// take reserves the space of a claim. Called with mu held, as are the following methods.
+func (pp *partitionProducer) take(c *claim) {
+	pp.bytes += c.size
+	pp.buffered[c.class] += c.memory
+	pp.p.buffer.used.Add(int64(c.memory))
+}
 
-// grant frees buffer space, and grants the claims of the waiters in order while they fit. Called with mu held.
-func (pp *partitionProducer) grant(bytes int) {
-	pp.free += bytes
+// release frees the space of a claim.
+func (pp *partitionProducer) release(c claim) {
+	c.size, c.memory = -c.size, -c.memory
+	pp.take(&c)
+	pp.grant()
+}
+
+// grant grants the claims of the waiters in order while they fit.
+func (pp *partitionProducer) grant() {
 	for len(pp.waiters) > 0 && pp.fits(&pp.waiters[0].claim) {
-		pp.free -= pp.waiters[0].size
+		pp.take(&pp.waiters[0].claim)
 		close(pp.waiters[0].granted)
 		pp.waiters = pp.waiters[1:]
 	}
 }
 
-// failWaiters wakes the callers that are waiting for buffer space after the partition has failed. Called with mu held.
+// failWaiters frees the space of a partition that has failed, and wakes the callers that wait there.
 func (pp *partitionProducer) failWaiters() {
+	for class, memory := range pp.buffered {
+		pp.take(&claim{memory: -memory, class: uint8(class)})
+	}
 	for _, w := range pp.waiters {
 		close(w.granted)
 	}

@@ -18,6 +18,7 @@ type ProducerOption func(*producerConfig)
 type producerConfig struct {
 	imports         bool
 	confirmed       bool // the caller has just confirmed the topic with a broker
+	keptByClient    bool // see Client.Publish
 	headroom        int  // bytes that a record may have above the cluster's limit
 	name            string
 	linger          time.Duration
@@ -72,9 +73,11 @@ func WithMaxInFlight(n int) ProducerOption {
 	return func(c *producerConfig) { c.maxInFlight, c.maxAlone, c.paced = n, 0, false }
 }
 
-// WithBufferBytes limits the total size of the records awaiting a result on one partition. At the limit, Publish and
-// Send block. The limit is per partition so that one without a leader does not block the others. The default is 8 MiB.
-// Once the producer has published several priorities, the less urgent ones leave up to a quarter of the buffer free.
+// WithBufferBytes limits the memory of all records that await a result. A record counts with about 300 bytes more than
+// its size. At the limit, Publish and Send block. The default is 32 MiB.
+//
+// One of several partitions takes at most half of what the others leave, so that one without a leader does not block
+// them. Once the producer has published several priorities, the less urgent ones leave up to a quarter of the buffer free.
 func WithBufferBytes(n int) ProducerOption { return func(c *producerConfig) { c.bufferBytes = n } }
 
 // WithMaxBlock limits how long Publish and Send wait for buffer space. After that, the record fails with [ErrBusy] and

@@ -105,7 +105,7 @@ func (pp *partitionProducer) mayPass(n *overload.Notice, class uint8, size int) 
 // withinWindow reports whether a class may add size bytes to the buffer under a notice, which may be nil. Called with
 // mu held.
 func (pp *partitionProducer) withinWindow(n *overload.Notice, class uint8, size int) bool {
-	used := pp.p.cfg.bufferBytes - pp.free
+	used := pp.bytes
 	switch {
 	case n != nil:
 		return class == n.Class && (used == 0 || used+size <= pp.window.Bytes(n.Reduction(class)))
@@ -127,11 +127,11 @@ func (pp *partitionProducer) takeTrickle(class uint8, size int) bool {
 // hasRoom reports whether the buffer has space for a claim. It keeps some free for the producer's more urgent classes,
 // because a caller that cannot wait gains nothing from being the first to wait. Called with mu held.
 func (pp *partitionProducer) hasRoom(c *claim) bool {
-	total := pp.p.cfg.bufferBytes
-	if c.exempt || pp.free == total {
-		return c.size <= pp.free
+	limit := pp.p.cfg.bufferBytes
+	if !c.exempt {
+		limit -= limit / bufferShares * min(pp.p.moreUrgentClasses(c.class), maxReservedShares)
 	}
-	return c.size <= pp.free-total/bufferShares*min(pp.p.moreUrgentClasses(c.class), maxReservedShares)
+	return pp.fitsBelow(limit, c)
 }
 
 // fits reports whether a claim can be granted now, and notes in it a notice that prevents that. Called with mu held.
@@ -153,6 +153,7 @@ func (pp *partitionProducer) armRecheck() {
 		return
 	}
 	pp.recheckArmed = true
+	pp.p.buffer.setWaiting(pp, true)
 	time.AfterFunc(recheckInterval/2+rand.N(recheckInterval), pp.recheck)
 }
 
@@ -177,13 +178,13 @@ func (pp *partitionProducer) recheck() {
 		}
 		seen |= bit
 	}
-	pp.grant(0)
+	pp.grant()
 	pp.armRecheck()
+	pp.p.buffer.setWaiting(pp, pp.recheckArmed)
 }
 
-// inSendCallback reports whether the caller runs in a callback of Send. Such a caller may call Send while the buffer
-// has room, and must not be held back: it occupies the goroutine that reads the acknowledgements for which it would
-// wait.
+// inSendCallback reports whether the caller runs in a callback of Send. Such a caller must not be held back: it
+// occupies the goroutine that reads the acknowledgements for which it would wait.
 //
 // Nothing that the application passes to Send shows this, so the function looks at the stack. It runs only for a
 // caller that is about to block. A flag that is set during callbacks would also exempt every other goroutine, which

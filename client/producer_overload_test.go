@@ -394,7 +394,7 @@ func TestRepliesHaveThePriorityOfTheirRequest(t *testing.T) {
 func TestUrgentRecordsFindRoomInAFullBuffer(t *testing.T) {
 	for name, policy := range map[string]client.OverloadPolicy{"delay": client.OverloadDelay, "fail": client.OverloadFail} {
 		runSimulated(t, name, func(t *testing.T) {
-			_, p, _ := loneProducer(t, slowBroker(), client.WithBufferBytes(32<<10), client.WithMaxBlock(-1), client.WithOverloadPolicy(policy))
+			_, p, _ := loneProducer(t, slowBroker(), client.WithBufferBytes(80<<10), client.WithMaxBlock(-1), client.WithOverloadPolicy(policy))
 			require.NoError(t, p.PublishAll(within(t), classed(0, 0), classed(8, 0)).FirstErr())
 			for _, class := range []uint8{20, 8, 0} {
 				var err error

@@ -30,7 +30,7 @@ import (
 //     is why a retry is safe.
 //  2. The batches in flight all belong to id. Failing one leaves a gap in the sequence, so giveUp then changes the
 //     identity, fences the old batches, or stops the partition.
-//  3. Until dead is set, free plus the cost of all reserved and unsettled records is the size of the buffer.
+//  3. Until dead is set, bytes and buffered count all reserved and unsettled records, and so does the producer's buffer.
 //  4. Once dead is set, no record is accepted any more.
 //  5. The results of Send are reported in order, by one goroutine at a time, and without mu, because a callback may
 //     call Send.
@@ -56,14 +56,15 @@ type partitionProducer struct {
 	lastErr      error     // why there is no stream at the moment
 	failingSince time.Time // when lastErr was first set
 	used         time.Time // last traffic on the last accepted stream; cleared by delayReopen
+	resting      bool      // the broker has closed the last stream for being idle; cleared by delayReopen
 	oldest       time.Time // when the oldest pending item came
 	urgent       uint64    // items below this index do not linger
 	// The number of pending items once the callers of the last batch are back; see awaitsCallers.
 	expected      int
 	expectedUntil time.Time // when to stop waiting for them
 	quotaSize     batchSize // the leader's limit for batches
-	free          int       // bytes left in the buffer
-	waiters       []*waiter // callers that wait for them: starved ones, then by class, then by arrival
+	bytes         int       // of its records in the buffer
+	waiters       []*waiter // callers that wait for space: starved ones, then by class, then by arrival
 	watches       map[<-chan struct{}]*contextWatch
 	results       []*outbox.Item // settled, but not yet reported
 	spareResults  []*outbox.Item // empty; swapped with results
@@ -78,8 +79,8 @@ type partitionProducer struct {
 
 	// Overload control, also guarded by mu.
 	window       overload.Window
-	buffered     [attr.LeastPriority + 1]int32 // records in the buffer, by class
-	lastClass    uint8                         // of the record that was queued last
+	buffered     [attr.LeastPriority + 1]int // memory of its records in the buffer, by class
+	lastClass    uint8                       // of the record that was queued last
 	recheckArmed bool
 
 	build      *batch.Builder // owned, like compressor, by the writer; guarded by mu while it is idle
@@ -121,8 +122,8 @@ func newPartitionProducer(p *Producer, partition protocol.Partition) *partitionP
 		tp:   protocol.TopicPartition{Topic: p.topicID, Partition: partition},
 		wake: make(chan struct{}, 1), opened: make(chan struct{}), ended: make(chan struct{}),
 		id: p.id, epoch: p.epoch,
-		free: p.cfg.bufferBytes, watches: make(map[<-chan struct{}]*contextWatch),
-		build: batch.NewBuilder(batch.None), compressor: compressor{kind: p.cfg.compression},
+		watches: make(map[<-chan struct{}]*contextWatch),
+		build:   batch.NewBuilder(batch.None), compressor: compressor{kind: p.cfg.compression},
 	}
 	pp.box = outbox.New(p.cfg.name == "", pp.settled)
 	if p.cfg.deliveryTimeout > 0 {
@@ -173,9 +174,8 @@ func (pp *partitionProducer) delayReopen(ctx context.Context) {
 	pp.mu.Lock()
 	idle := min(max(time.Since(pp.used), minReopenDelay), maxReopenDelay)
 	attemptFailed := pp.used.IsZero()
-	callerWaits := pp.box.Pending() > 0 || pp.box.InFlight() > 0 || pp.mustFence
-	hurry := attemptFailed || callerWaits
-	pp.used = time.Time{}
+	hurry, resting := attemptFailed || pp.needsStream(), pp.resting
+	pp.used, pp.resting = time.Time{}, false
 	if !hurry {
 		pp.lastErr = nil
 	}
@@ -183,10 +183,41 @@ func (pp *partitionProducer) delayReopen(ctx context.Context) {
 	if hurry {
 		return
 	}
+	if resting {
+		pp.awaitRecord(ctx)
+		return
+	}
 	select {
 	case <-pp.wake:
 	case <-time.After(idle/2 + rand.N(idle/2+1)):
 	case <-ctx.Done():
+	}
+}
+
+// needsStream reports whether a caller waits for the partition. Called with mu held.
+func (pp *partitionProducer) needsStream() bool {
+	return pp.box.Pending() > 0 || pp.box.InFlight() > 0 || pp.mustFence
+}
+
+// rest reports whether the partition can do without a stream until its next record, and arranges that.
+func (pp *partitionProducer) rest() bool {
+	pp.mu.Lock()
+	defer pp.mu.Unlock()
+	pp.resting = !pp.needsStream()
+	return pp.resting
+}
+
+// awaitRecord waits until the partition needs a stream, or until ctx ends. Flush and PublishAll wake all partitions.
+func (pp *partitionProducer) awaitRecord(ctx context.Context) {
+	for needed := false; !needed; {
+		select {
+		case <-pp.wake:
+		case <-ctx.Done():
+			return
+		}
+		pp.mu.Lock()
+		needed = pp.needsStream()
+		pp.mu.Unlock()
 	}
 }
 
@@ -243,7 +274,6 @@ func (pp *partitionProducer) add(ctx context.Context, it *outbox.Item) error {
 	pp.mu.Lock()
 	if pp.dead != nil {
 		defer pp.mu.Unlock()
-		pp.grant(pp.cost(it.Size))
 		return pp.fail(NotAppended, pp.dead)
 	}
 	if pp.box.Pending() == 0 {
@@ -264,7 +294,6 @@ func (pp *partitionProducer) add(ctx context.Context, it *outbox.Item) error {
 	if pp.endsLinger(c) {
 		pp.urgent = max(pp.urgent, index+1)
 	}
-	pp.buffered[c.class]++
 	pp.lastClass = c.class
 	if it.Cancel != nil {
 		pp.watch(ctx, it.Cancel)
@@ -321,8 +350,9 @@ func (pp *partitionProducer) cancel(it *outbox.Item, cause error) {
 
 // settled is called by the queue, with mu held, for every item that has its result.
 func (pp *partitionProducer) settled(it *outbox.Item) {
+	c := it.Tag.(*pendingRecord)
 	if pp.dead == nil {
-		pp.grant(pp.cost(it.Size))
+		pp.release(c.claim())
 		if it.Result.Err != nil && it.Result.Outcome == Unknown && pp.p.withdraws() {
 			pp.abandon(it)
 		}
@@ -334,8 +364,6 @@ func (pp *partitionProducer) settled(it *outbox.Item) {
 			delete(pp.watches, it.Cancel)
 		}
 	}
-	c := it.Tag.(*pendingRecord)
-	pp.buffered[c.class]--
 	if pp.box.Waiting() == 0 {
 		pp.slabs.reset()
 	}
@@ -350,6 +378,7 @@ func (pp *partitionProducer) settled(it *outbox.Item) {
 // deliver reports the results in order, and then wakes the flushes that are complete. If another goroutine is already
 // doing so, deliver returns at once and leaves the new results to it.
 func (pp *partitionProducer) deliver() {
+	pp.p.buffer.grantToWaiters()
 	pp.mu.Lock()
 	defer pp.mu.Unlock()
 	if pp.completing {

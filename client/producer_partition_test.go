@@ -23,14 +23,14 @@ func TestNamedLaneEndsOfItsTimeout(t *testing.T) {
 		require.NoError(t, pp.box.Accepted(0))
 		ctx := context.Background()
 		reserve := func() error {
-			if took, _ := pp.tryReserve(claim{size: pp.cost(size)}, true); took {
+			if took, _ := pp.tryReserve(claim{size: size, memory: size}, true); took {
 				return nil
 			}
-			return pp.awaitSpace(ctx, &claim{size: pp.cost(size)}, nil, nil)
+			return pp.awaitSpace(ctx, &claim{size: size, memory: size}, nil, nil)
 		}
 		outcomes := make(chan error, 2)
 		for range 2 { // one of them in flight
-			rec := &pendingRecord{done: func(_ Receipt, err error) { outcomes <- err }}
+			rec := &pendingRecord{memory: size, done: func(_ Receipt, err error) { outcomes <- err }}
 			require.NoError(t, reserve())
 			require.NoError(t, pp.add(ctx, &outbox.Item{Size: size, Tag: rec}))
 		}

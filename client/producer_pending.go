@@ -3,8 +3,10 @@ package client
 import (
 	"sync"
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/trunkline/trunkline/client/internal/outbox"
+	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 // pendingRecord is a queued record with its caller's callbacks. It is the item's Tag.
@@ -15,7 +17,26 @@ type pendingRecord struct {
 	hookDone func(Receipt, error) // the hooks' callback for Send; may be nil
 	ready    chan struct{}        // closed with the result; nil unless the caller is Publish
 	slab     *recordSlab          // nil unless the record is a part of one
+	memory   int32                // what it takes of the buffer
 	class    uint8
+}
+
+// recordOverhead is the memory of a queued record beyond its bytes: its pendingRecord, its places in the queue, and a
+// small callback. Each header takes headerOverhead more.
+const (
+	recordOverhead = int(unsafe.Sizeof(pendingRecord{})) + 64
+	headerOverhead = int(unsafe.Sizeof(batch.HeaderField{}))
+)
+
+// setRecord prepares the item for an encoded record.
+func (rec *pendingRecord) setRecord(r batch.Record) {
+	it := &rec.item
+	it.Record, it.Size, it.Tag = r, batch.EncodedSize(&r), rec
+	rec.memory = int32(it.Size + recordOverhead + len(r.Headers)*headerOverhead) // admit refuses what would overflow
+}
+
+func (rec *pendingRecord) claim() claim {
+	return claim{size: rec.item.Size, memory: int(rec.memory), class: rec.class}
 }
 
 // pendingRecordPool holds empty records for Send.

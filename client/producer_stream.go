@@ -158,8 +158,14 @@ func (pp *partitionProducer) produce(ctx context.Context, s *produceStream) (boo
 	st.Abort()
 	wg.Wait()
 	err = context.Cause(ctx)
+	if errors.Is(err, protocol.ErrOverloaded) && pp.rest() {
+		return true, errResting
+	}
 	return s.answered || errors.As(err, new(*isolatedError)), err
 }
+
+// errResting ends the session of a stream that the broker has closed for being idle.
+var errResting = fmt.Errorf("the stream was idle: %w", cluster.ErrMoved)
 
 // abort ends a stream. Its unanswered batches must not arrive late if their callers abandon them, now or later.
 func (pp *partitionProducer) abort(cn *conn.Conn, st *conn.Stream) {
@@ -202,6 +208,9 @@ func (pp *partitionProducer) open(cn *conn.Conn, st *conn.Stream, upload *conn.U
 	}
 	if pp.wasOpened || pp.p.cfg.name == "" { // a named producer must first learn where its predecessor stopped
 		msg.MinEpoch = max(pp.ackEpoch, pp.openEpoch, 1)
+	}
+	if b := pp.box.Oldest(); b != nil && b.Base == 0 && b.Attempts > 0 {
+		msg.UnansweredMillis = uint64(time.Since(b.Sealed).Milliseconds()) + 1
 	}
 	pp.box.Reopen()
 	out := wire.AppendFrame(nil, protocol.KindProduceOpen, msg)
@@ -264,6 +273,8 @@ func (pp *partitionProducer) refused(err error, what refusal) error {
 		pp.box.FailSealed(what == refusedBatch, err)
 		pp.mu.Unlock()
 		return cluster.Stop(err)
+	case isEvicted(err, what) && pp.restart():
+		return errRestarted
 	case isForgotten(err):
 		return pp.resetSequence(false, err)
 	case errors.Is(err, protocol.ErrDiskReserve) && pp.p.cfg.deletionsFirst:
@@ -294,6 +305,28 @@ func (pp *partitionProducer) yieldToDeletions(err error) {
 // isForgotten reports whether an error says that the partition no longer knows the producer's sequence.
 func isForgotten(err error) bool {
 	return errors.Is(err, outbox.ErrForgotten) || errors.Is(err, protocol.ErrProducerUnknown)
+}
+
+// isEvicted reports whether a refusal proves that the partition has appended no batch of the present stream, because it
+// does not know the producer any more.
+func isEvicted(err error, what refusal) bool {
+	return errors.Is(err, outbox.ErrEvicted) || what == refusedBatch && errors.Is(err, protocol.ErrProducerUnknown)
+}
+
+// errRestarted ends a session after restart. It matches cluster.ErrMoved so that the next one begins at once.
+var errRestarted = fmt.Errorf("%w: %w", outbox.ErrEvicted, cluster.ErrMoved)
+
+// restart lets an anonymous producer that was evicted send its records again under a new identity, and reports whether
+// it could. The application of a named one relies on its sequence.
+func (pp *partitionProducer) restart() bool {
+	pp.mu.Lock()
+	defer pp.mu.Unlock()
+	if pp.p.cfg.name != "" || !pp.box.Restart() {
+		return false
+	}
+	pp.newIdentity()
+	pp.armDeliveryTimer()
+	return true
 }
 
 // isolatedError ends a session after isolate. That counts as progress, so the next session begins at once.

@@ -433,6 +433,72 @@ func TestForgottenProducer(t *testing.T) {
 	})
 }
 
+// TestQuietProducerOutlastsItsEviction keeps the stream open, so that only the next batch reveals the eviction.
+func TestQuietProducerOutlastsItsEviction(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc := start(t, fakebroker.Config{Nodes: 1})
+		fc.CreateTopic("t", 1)
+		p, err := connect(t, fc).Producer(within(t), "t")
+		require.NoError(t, err)
+		for round := range 3 {
+			publish(t, p, 0, 5*round, 5)
+			fc.Forget("t", 0)
+		}
+		require.Equal(t, sequence(15), values(fc, "t", 0))
+	})
+}
+
+func TestFirstBatchIsNotRepeatedAfterAnEviction(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var fc *fakebroker.Cluster
+		var once sync.Once
+		var opened atomic.Int32
+		fc = start(t, fakebroker.Config{
+			Nodes: 1,
+			Produce: func(protocol.TopicPartition, batch.Header) (f fakebroker.Fault) {
+				once.Do(func() { f.Action = fakebroker.LoseAck })
+				return f
+			},
+			Opening: func() {
+				if opened.Add(1) == 2 {
+					fc.Forget("t", 0)
+				}
+			},
+		})
+		fc.CreateTopic("t", 1)
+		p, err := connect(t, fc).Producer(within(t), "t")
+		require.NoError(t, err)
+		_, err = p.Publish(within(t), record(0, 0))
+		requireOutcome(t, err, client.Unknown)
+		publish(t, p, 0, 1, 2)
+		require.Equal(t, sequence(3), values(fc, "t", 0))
+	})
+}
+
+// TestPartitionsShareOneBuffer lets no batch be answered.
+func TestPartitionsShareOneBuffer(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc := start(t, fakebroker.Config{Produce: func(protocol.TopicPartition, batch.Header) fakebroker.Fault {
+			return fakebroker.Fault{Action: fakebroker.Swallow}
+		}})
+		const partitions, buffer, size = 32, 1 << 20, 1000
+		fc.CreateTopic("t", partitions)
+		p, err := connect(t, fc).Producer(within(t), "t", client.WithBufferBytes(buffer), client.WithMaxBlock(-1),
+			client.WithDeliveryTimeout(time.Second))
+		require.NoError(t, err)
+		accepted := 0
+		for i := range 4 * buffer / size {
+			r := client.Record{Key: fmt.Append(nil, i), Value: make([]byte, size)}
+			if err := p.Send(t.Context(), r, func(client.Receipt, error) {}); err != nil {
+				require.ErrorIs(t, err, client.ErrBusy)
+				continue
+			}
+			accepted++
+		}
+		require.InDelta(t, buffer*3/4, accepted*size, buffer/4)
+	})
+}
+
 // TestLowerEpochIsAccepted covers a partition that was restored from an older copy, whose epoch stays lower.
 func TestLowerEpochIsAccepted(t *testing.T) {
 	simulate(t, func(t *testing.T) {

@@ -76,3 +76,17 @@ func TestOpeningAKnownBucketLeavesMostOfAShortDeadline(t *testing.T) {
 		require.LessOrEqual(t, time.Since(began), 50*time.Millisecond)
 	})
 }
+
+func TestClientReleasesItsProducerOfADeletedTopic(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc := start(t, fakebroker.Config{})
+		c := connect(t, fc)
+		for _, topic := range []string{"kept", "deleted"} {
+			fc.CreateTopic(topic, 2)
+			_, err := c.Publish(within(t), topic, record(0, 0))
+			require.NoError(t, err)
+		}
+		require.NoError(t, c.Admin().DeleteTopic(within(t), "deleted"))
+		waitFor(t, func() bool { return c.OwnProducers() == 1 })
+	})
+}

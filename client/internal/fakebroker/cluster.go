@@ -560,6 +560,7 @@ func (c *Cluster) Forget(topic string, p protocol.Partition) {
 	defer c.mu.Unlock()
 	part := c.topics[topic].parts[p]
 	part.rebuildState(part.st.Next, protocol.ProducerID.Named)
+	part.evicted = true
 }
 
 // Truncate removes whole batches below an offset, as retention does. A compacted topic keeps the latest record of each

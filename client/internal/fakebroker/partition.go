@@ -23,7 +23,8 @@ type partition struct {
 	lost      chan struct{} // closed when the leadership ends
 	appended  chan struct{} // closed when the log grows or the topic is deleted
 	log       []storedBatch
-	delivered int // bytes of batches sent to consumers
+	delivered int  // bytes of batches sent to consumers
+	evicted   bool // see Cluster.Forget
 
 	// The remaining fields are zero unless the partition is compacted.
 	keys        *keyStore

@@ -61,6 +61,10 @@ func (s *session) produce(ctx context.Context, st netStream, r *frame.Reader, bo
 		opening = state.KeyClaim(derived, open.Claim)
 	}
 	opened, err := p.do(opening)
+	mayRepeat := open.UnansweredMillis != 0 && opened.A == 0 && p.evicted
+	if err == nil && mayRepeat {
+		err = protocol.Errorf(protocol.CodeProducerUnknown, "the producer may have been evicted")
+	}
 	ok := &wire.ProduceOpenOK{Epoch: p.st.Epoch, NextSequence: protocol.Sequence(opened.A), Producer: derived, Skipped: wire.NewSkipped(p.st.Gaps())}
 	ok.Digests = derived != 0
 	lost := p.lost

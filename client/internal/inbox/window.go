@@ -11,7 +11,8 @@ import (
 // the partition. Another consumer may have had the partition meanwhile; see SkipTo. Only unacknowledged records take
 // memory.
 type Window struct {
-	unacked   []delivery // ascending
+	unacked   []delivery // ascending; the first is never marked as acked
+	acked     int        // how many are marked
 	next      protocol.Offset
 	delivered uint64
 }
@@ -19,6 +20,7 @@ type Window struct {
 type delivery struct {
 	offset protocol.Offset
 	before uint64 // records that were delivered earlier
+	acked  bool   // Removing it at once would move all later ones.
 }
 
 func (w *Window) search(o protocol.Offset) (int, bool) {
@@ -45,10 +47,13 @@ func (w *Window) Prefix() protocol.Offset {
 }
 
 // Unacked returns how many records are handed out and not acknowledged.
-func (w *Window) Unacked() int { return len(w.unacked) }
+func (w *Window) Unacked() int { return len(w.unacked) - w.acked }
 
 // UnackedAt returns the offset of the i-th of these records, counted from 0, if there are that many.
 func (w *Window) UnackedAt(i int) (protocol.Offset, bool) {
+	if i > 0 && w.acked > 0 {
+		w.compact()
+	}
 	if i >= len(w.unacked) {
 		return 0, false
 	}
@@ -68,7 +73,7 @@ func (w *Window) Deliver(o protocol.Offset) bool {
 	if o < w.next {
 		return false
 	}
-	w.unacked = append(w.unacked, delivery{o, w.delivered})
+	w.unacked = append(w.unacked, delivery{offset: o, before: w.delivered})
 	w.next = o + 1
 	w.delivered++
 	return true
@@ -79,23 +84,41 @@ func (w *Window) Deliver(o protocol.Offset) bool {
 func (w *Window) Ack(o protocol.Offset) bool {
 	i, ok := w.search(o)
 	switch {
-	case !ok:
+	case !ok || w.unacked[i].acked:
 		return false
 	case len(w.unacked) == 1: // keep the memory for a caller that acknowledges one record at a time
 		w.unacked = w.unacked[:0]
 		return true
 	case i == 0:
-		w.unacked = w.unacked[1:]
+		w.drop(1)
 		return true
 	}
-	w.unacked = slices.Delete(w.unacked, i, i+1)
+	w.unacked[i].acked = true
+	w.acked++
+	if w.acked > len(w.unacked)/2 {
+		w.compact()
+	}
 	return false
+}
+
+// drop removes the first n entries, and the marked ones that follow them.
+func (w *Window) drop(n int) {
+	for ; len(w.unacked) > 0 && (n > 0 || w.unacked[0].acked); n-- {
+		if w.unacked[0].acked {
+			w.acked--
+		}
+		w.unacked = w.unacked[1:]
+	}
+}
+
+func (w *Window) compact() {
+	w.unacked, w.acked = slices.DeleteFunc(w.unacked, func(d delivery) bool { return d.acked }), 0
 }
 
 // SkipTo treats all records below o as acknowledged, because another consumer has acknowledged them or they are gone.
 func (w *Window) SkipTo(o protocol.Offset) {
 	i, _ := w.search(o)
-	w.unacked = w.unacked[i:]
+	w.drop(i)
 	w.Pass(o)
 }
 

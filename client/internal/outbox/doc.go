@@ -11,7 +11,7 @@
 //
 //  1. In-flight batches are dense: batch i+1 starts where batch i ends, and the next batch starts at Next. Only
 //     Withdraw leaves holes, for batches that the partition has.
-//  2. The records of a pushed batch never change, and only Ack, FailSealed, Isolate or Withdraw removes it.
+//  2. The records of a pushed batch never change, and only Ack, FailSealed, Isolate, Restart or Withdraw removes it.
 //  3. Every item is passed to the done function exactly once. A cancelled item of a sealed batch gets the result
 //     Unknown, while the batch keeps its place.
 //  4. Batches are sent in order. After Reopen, sending restarts at the oldest.

@@ -14,6 +14,9 @@ import (
 // ErrForgotten means that the partition's sequence for the producer contradicts what it has acknowledged.
 var ErrForgotten = errors.New("the partition has forgotten the producer")
 
+// ErrEvicted is the ErrForgotten of a partition that knows none of the producer's batches.
+var ErrEvicted = fmt.Errorf("%w", ErrForgotten)
+
 // Result is the outcome of an item. The item is committed if Err is nil.
 type Result struct {
 	Offset    protocol.Offset
@@ -77,7 +80,7 @@ type Queue struct {
 	dead     int     // cancelled items in queue
 	bytes    int     // size of the pending items in queue
 	taken    []*Item // between Take and Push
-	returned []*Item // returned by Isolate while items were taken; Untake or Drop handles both
+	returned []*Item // put back while items were taken; Untake or Drop handles both
 	flight   []*Batch
 	sent     int // flight[:sent] went out on the present stream
 	next     protocol.Sequence
@@ -279,12 +282,7 @@ func (q *Queue) Isolate(err error) bool {
 	if oldest == nil || oldest.Attempts > 1 {
 		return false
 	}
-	var items []*Item
-	for _, b := range q.flight {
-		items = append(items, b.Items...)
-	}
-	q.flight, q.sent = nil, 0
-	q.Renew()
+	items := q.unseal()
 	for _, it := range oldest.Items {
 		it.Alone = true
 	}
@@ -292,12 +290,40 @@ func (q *Queue) Isolate(err error) bool {
 		q.finish(items[0], Result{Outcome: protocol.NotAppended, Err: err})
 		items = items[1:]
 	}
+	q.putBack(items)
+	return true
+}
+
+// Restart handles a partition that has evicted the producer, and therefore refuses all batches of the present stream.
+// Their items are pending again, in order, and the sequence restarts as with Renew. Restart does nothing and returns
+// false if a batch was also sent on an earlier stream, because that copy may have been appended before the eviction, or
+// if the oldest has sequence 0, which no eviction can refuse.
+func (q *Queue) Restart() bool {
+	oldest := q.Oldest()
+	if oldest != nil && (oldest.Attempts > min(q.sent, 1) || oldest.Base == 0) {
+		return false
+	}
+	q.putBack(q.unseal())
+	return true
+}
+
+// unseal removes the batches in flight, restarts the sequence, and returns their items.
+func (q *Queue) unseal() (items []*Item) {
+	for _, b := range q.flight {
+		items = append(items, b.Items...)
+	}
+	q.flight, q.sent = nil, 0
+	q.Renew()
+	return items
+}
+
+// putBack makes the items of unseal pending again.
+func (q *Queue) putBack(items []*Item) {
 	if q.taken != nil {
 		q.returned = items // they are older than the taken items, so they go back after those
 	} else {
 		q.requeue(items)
 	}
-	return true
 }
 
 // Drop gives up the taken items; they use no sequence.
@@ -346,6 +372,8 @@ func (q *Queue) Accepted(next protocol.Sequence) error {
 		oldest = q.flight[0].Base
 	}
 	switch {
+	case next == 0 && oldest > 0:
+		return fmt.Errorf("%w: it expects sequence 0, %d was acknowledged", ErrEvicted, oldest)
 	case next < oldest:
 		return fmt.Errorf("%w: it expects sequence %d, %d was acknowledged", ErrForgotten, next, oldest)
 	case next > q.next:
