@@ -23,6 +23,9 @@ var clientGauges = []string{
 // budgetUsed begins the name of a budget's gauge.
 const budgetUsed = "the use of the budget "
 
+// replicaCharge is what the manual says a replica takes of the budget objects.
+const replicaCharge = 128 << 10
+
 // lastingBudget matches the budgets of what outlasts the applications: caches, stored state, and the connections of the
 // operator and the brokers. Every other budget must return to zero.
 var lastingBudget = regexp.MustCompile(`_cache$|^(kafka_groups|transactional_ids|connections|connection_memory|sockets)$`)
@@ -66,7 +69,9 @@ func (w *world) resources() model.Resources {
 	for _, n := range w.liveNodes() {
 		p := n.process.Load()
 		gauges := w.gather(p)
-		r.Replicas += int(gauges["trunkline_controller_replicas"])
+		replicas := gauges["trunkline_controller_replicas"]
+		r.Replicas += int(replicas)
+		gauges[budgetUsed+"objects"] -= replicas * replicaCharge // The internal topics stay.
 		r.Directories += len(storefs.Glob(p.disk, dataDir+"/partitions", "[0-9]*"))
 		for name, value := range gauges {
 			budget, isBudget := strings.CutPrefix(name, budgetUsed)
