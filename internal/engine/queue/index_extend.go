@@ -23,13 +23,13 @@ type logVisitor interface {
 }
 
 // indexOnly is the logVisitor of a follower.
-type indexOnly struct{}
+type indexOnly struct{ from protocol.Offset }
 
 func (indexOnly) visitRecord(protocol.Offset, *batch.Record, queueindex.Status, int64) {}
 
 func (indexOnly) visitPlain(_, _ protocol.Offset) {}
 
-func (indexOnly) plainFrom() protocol.Offset { return 0 }
+func (v indexOnly) plainFrom() protocol.Offset { return v.from }
 
 // extend adds the next records below end to the index, and reports whether there are more.
 func (x *sharedIndex) extend(cache *batchCache, end protocol.Offset, now int64, v logVisitor) (more bool, err error) {

@@ -50,6 +50,8 @@ type sharedIndex struct {
 
 	interest       *interest // nil until it is opened
 	trimmed, saved time.Time
+	untouched      protocol.Offset // as of the last trim
+	dropped        bool            // replicaIndexes no longer has it
 }
 
 // indexSet holds the indexes of all replicas on this broker.
@@ -100,7 +102,13 @@ func (x *sharedIndex) tryLock() bool {
 	}
 }
 
-func (x *sharedIndex) unlock() { <-x.lock }
+func (x *sharedIndex) unlock() {
+	if x.dropped { // A queue may have opened it just as it was dropped.
+		x.replica.summary.unsubscribe(x.interest)
+		x.interest = nil
+	}
+	<-x.lock
+}
 
 // prepare opens the index if necessary, and makes sure that it suits the subscription. The replica must be up to date
 // with its own log.
@@ -133,6 +141,7 @@ func (x *sharedIndex) aheadOf(p Partition, c state.Cursor) bool {
 func (x *sharedIndex) trim(p Partition) {
 	if progress, ok := p.QueueProgress(x.subscription, x.activation); ok {
 		x.Trim(progress.Step, progress.Final)
+		x.untouched = progress.Untouched
 	}
 	x.trimmed = time.Now()
 }
@@ -217,7 +226,7 @@ func (m *Manager) followReplica(tp protocol.TopicPartition) {
 		c, shared := cursors[x.subscription]
 		obsolete := (!shared || c.Activation != x.activation) && x.tryLock()
 		if obsolete {
-			ended, x.interest = append(ended, x.interest), nil
+			ended, x.interest, x.dropped = append(ended, x.interest), nil, true
 			x.unlock()
 			r.pruned = false
 		}
@@ -260,7 +269,11 @@ func (x *sharedIndex) update(tp protocol.TopicPartition, cache *batchCache, hori
 		x.rebuild(cache.p, tp, err)
 		return false
 	}
-	more, _ := x.extend(cache, horizon, now, indexOnly{}) // the next update repeats a failed read
+	var v indexOnly
+	if x.interest.pattern != "" { // A job that an earlier pattern has selected stays in the queue.
+		v.from = x.untouched
+	}
+	more, _ := x.extend(cache, horizon, now, v) // the next update repeats a failed read
 	x.maintain(cache.p)
 	return more
 }

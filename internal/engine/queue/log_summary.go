@@ -11,8 +11,12 @@ import (
 	"github.com/trunkline/trunkline/protocol/keyfilter"
 )
 
-// noOffset is above every offset.
-const noOffset = protocol.Offset(math.MaxUint64)
+const (
+	// noOffset is above every offset.
+	noOffset = protocol.Offset(math.MaxUint64)
+	// maxSummaryLag is how many records the summary reads to catch up with a queue.
+	maxSummaryLag = 1000
+)
 
 // logSummary reads and matches the newest records of a replica once for all its queues, and tells each which of them it
 // must examine. The others are plain, and a queue deals with any number of them at once:
@@ -82,7 +86,7 @@ func (s *logSummary) unsubscribe(in *interest) {
 func (s *logSummary) classify(cache *batchCache, in *interest, from, limit protocol.Offset) (to protocol.Offset, plain bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.start(from)
+	s.keepUpWith(cache.p, from)
 	if from >= s.end {
 		s.read(cache, limit)
 	}
@@ -103,11 +107,25 @@ func (s *logSummary) nextToExamine(in *interest, o protocol.Offset) protocol.Off
 	return min(in.offsets.Next(o), s.missing.Next(o))
 }
 
-// start makes the summary begin where it is first needed; mu is held.
-func (s *logSummary) start(at protocol.Offset) {
+// keepUpWith makes sure that a queue at an offset need not wait while the summary reads the backlog of another; mu is
+// held. The summary therefore begins at the end of the log.
+func (s *logSummary) keepUpWith(p Partition, at protocol.Offset) {
 	if !s.started {
+		_, end := p.Bounds()
 		s.started = true
-		s.forgetLocked(at)
+		s.forgetLocked(end)
+	}
+	if at > s.end+maxSummaryLag {
+		s.skipTo(at)
+	}
+}
+
+// skipTo leaves it to each queue to read the records up to an offset; mu is held.
+func (s *logSummary) skipTo(o protocol.Offset) {
+	s.missing.AddRange(s.end, o)
+	s.end = o
+	for _, in := range s.interests {
+		in.wake()
 	}
 }
 
@@ -136,7 +154,10 @@ func (s *logSummary) read(cache *batchCache, limit protocol.Offset) (added bool)
 	}
 	for size := 0; s.end < limit && size < readBytes; added = true {
 		p, err := cache.get(s.end)
-		if err != nil || p == nil { // Each queue then reads by itself, and deals with the error.
+		if err != nil { // Each queue deals with the error.
+			s.skipTo(limit)
+		}
+		if p == nil {
 			break
 		}
 		s.add(p)
@@ -148,7 +169,7 @@ func (s *logSummary) read(cache *batchCache, limit protocol.Offset) (added bool)
 // add adds the rest of the batch that contains end; mu is held.
 func (s *logSummary) add(p *decodedBatch) {
 	unfiltered := s.interests[""]
-	skipTo := func(o protocol.Offset) {
+	missingBelow := func(o protocol.Offset) {
 		if o > s.end {
 			s.missing.AddRange(s.end, o)
 			unfiltered.wake()
@@ -158,14 +179,14 @@ func (s *logSummary) add(p *decodedBatch) {
 		if o < s.end {
 			continue
 		}
-		skipTo(o)
+		missingBelow(o)
 		s.end = o + 1
 		if unfiltered != nil && !isOrdinary(r) {
 			unfiltered.add(o)
 		}
 		s.matcher.Match(r, func(in *interest) { in.add(o) })
 	}
-	skipTo(p.header.Next())
+	missingBelow(p.header.Next())
 	s.end = p.header.Next()
 }
 

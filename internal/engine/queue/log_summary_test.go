@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -90,5 +91,77 @@ func TestDecodedBatchesStayWithinTheBudget(t *testing.T) {
 		synctest.Wait()
 		q := c.m.queue(protocol.TopicPartition{Topic: topic}, "work")
 		require.LessOrEqual(t, q.cache.bytes, pool.Limit())
+	})
+}
+
+func TestFollowerIndexesAJobOfAnEarlierPattern(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, p := receiptCluster(t)
+		c.publish(0, text("a", "code", attr.ExpiresAt, after(time.Minute), attr.ReceiptTo, "receipts"))
+		w := c.worker(1, &wire.Policy{})
+		w.settle(wire.VerdictNack, 3_600_000, "", w.next(1)...)
+		c.worker(0, &wire.Policy{KeyPattern: "b"})
+		time.Sleep(time.Second)
+		c.m.Close()
+		c.partitions[0].Lose()
+		c.m = New(c.cfg) // a restarted follower
+		t.Cleanup(c.m.Close)
+		c.m.Follow(firstPartition)
+		time.Sleep(3 * time.Second)
+		c.partitions[0].Lead()
+		c.m.BecameLeader(firstPartition)
+		time.Sleep(10 * time.Minute)
+		require.Len(t, p.records(t, "receipts"), 1, "the job has expired")
+	})
+}
+
+// slowBacklog takes a second to read from below an offset.
+type slowBacklog struct {
+	*consumetest.Partition
+	below protocol.Offset
+}
+
+func (p slowBacklog) Read(from protocol.Offset, most int, dst []byte) ([]byte, error) {
+	if from < p.below {
+		time.Sleep(time.Second)
+	}
+	return p.Partition.Read(from, most, dst)
+}
+
+func TestABacklogDelaysNoOtherQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const backlog = 10
+		p := slowBacklog{below: backlog}
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.Partition = func(protocol.TopicPartition) (Partition, bool) { return p, p.Partition != nil }
+			cfg.ResolveOffset = func(_ Partition, from wire.From) (protocol.Offset, error) {
+				return map[wire.FromKind]protocol.Offset{wire.FromLatest: backlog}[from.Kind], nil
+			}
+		})
+		p.Partition = c.partitions[0]
+		for range backlog {
+			c.publish(0, text("other", string(make([]byte, readBytes))))
+		}
+		c.ensure("old", &wire.Policy{})
+		require.NoError(t, c.m.Ensure(t.Context(), firstPartition, "work", wire.From{Kind: wire.FromLatest}, &wire.Policy{KeyPattern: "a"}))
+		w, began := c.worker(10, nil), time.Now()
+		synctest.Wait()
+		c.publish(0, text("a", "urgent"))
+		require.Equal(t, []string{"urgent"}, values(w.next(1)))
+		require.Zero(t, time.Since(began))
+	})
+}
+
+func TestFilteredQueueNoticesTheFirstTransaction(t *testing.T) {
+	withOutputs(t, func(t *testing.T, c *cluster, p *consumetest.Partition, _ *fakePublisher) {
+		c.publish(0, text("a", "1"), text("a", "2"))
+		w := c.worker(2, &wire.Policy{KeyPattern: "a", Ordered: true})
+		first := w.next(1)[0]
+		time.Sleep(2 * passDelay * time.Millisecond)
+		began := time.Now()
+		require.NoError(t, p.Begin(10, ackOf(first)))
+		require.NoError(t, p.Finish(10, true))
+		require.Equal(t, []string{"2"}, values(w.next(1)))
+		require.Zero(t, time.Since(began))
 	})
 }

@@ -19,8 +19,11 @@ type logWatch struct {
 }
 
 // isIdle reports whether plain records can wait. They are of no use to a queue with a key pattern, and change nothing for
-// one that has ready messages and no workers.
-func (q *queue) isIdle() bool { return q.filter != nil || !q.hasWorkers && q.ready.count > 0 }
+// one that has ready messages and no workers. A queue with open jobs watches the log for transactions that settle them.
+func (q *queue) isIdle() bool {
+	open, _ := q.st.Jobs()
+	return open == 0 && (q.filter != nil || !q.hasWorkers && q.ready.count > 0)
+}
 
 // addSleeper makes sure that a queue is woken for the records from its position on. It reports false if the queue must
 // examine one now, and otherwise the caller must call removeSleeper.
@@ -28,7 +31,7 @@ func (s *logSummary) addSleeper(q *queue) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	in, w := q.index.interest, &s.watch
-	s.start(q.scanPos)
+	s.keepUpWith(q.p, q.scanPos)
 	mustExamine := q.scanPos < in.from || s.nextToExamine(in, q.scanPos) != noOffset
 	if mustExamine || q.stopped() { // A queue of an earlier leadership must not replace the goroutine.
 		return false

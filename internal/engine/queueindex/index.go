@@ -64,6 +64,9 @@ func (x *Index) SkipTo(o protocol.Offset) { x.m.End = max(x.m.End, o) }
 // priority and need no key entry. Otherwise they do not match the pattern, and the index suits no other.
 func (x *Index) AddPlain(o protocol.Offset, pattern string) {
 	x.m.End, x.m.Pattern, x.changed = o, pattern, true
+	if pattern != "" {
+		x.m.Version = filteredVersion
+	}
 }
 
 // Suits reports whether the index has all that a subscription with a key pattern, or with none, needs.

@@ -16,6 +16,8 @@ import (
 const (
 	// manifestVersion changes with the meaning of any file. An index of another version is rebuilt.
 	manifestVersion = 2
+	// filteredVersion replaces it if there is a Pattern, so that release 0.4 does not take the index for complete.
+	filteredVersion = 3
 	// minStored is how many unfinished messages are worth a manifest. Fewer are read again after a restart.
 	minStored = 100
 )
@@ -43,7 +45,9 @@ func Open(files Files, name string, keyed bool) *Index {
 	b, err := files.ReadFile(x.manifestName())
 	n := len(b) - crc32.Size
 	intact := err == nil && n > 0 && binary.LittleEndian.Uint32(b[n:]) == crc32.Checksum(b[:n], castagnoli)
-	if !intact || gob.NewDecoder(bytes.NewReader(b[:n])).Decode(&x.m) != nil || x.m.Version != manifestVersion || keyed && !x.m.Keyed {
+	decoded := intact && gob.NewDecoder(bytes.NewReader(b[:n])).Decode(&x.m) == nil
+	known := x.m.Version == manifestVersion || x.m.Version == filteredVersion
+	if !decoded || !known || keyed && !x.m.Keyed {
 		x.Reset(keyed)
 	}
 	return x

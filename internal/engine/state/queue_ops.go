@@ -69,8 +69,9 @@ func (s *State) Queue(subscription string) (*Queue, bool) {
 
 // QueueProgress is the part of a shared subscription from which a replica maintains its index.
 type QueueProgress struct {
-	Step  protocol.Lease // the newest
-	Final offsetset.Set  // including the offsets below the floor
+	Step      protocol.Lease  // the newest
+	Final     offsetset.Set   // including the offsets below the floor
+	Untouched protocol.Offset // see Queue.UntouchedFrom
 }
 
 // QueueProgress returns the progress of a shared subscription. It reports false unless the subscription has the given
@@ -80,7 +81,7 @@ func (s *State) QueueProgress(subscription string, a protocol.Activation) (Queue
 	if !ok || s.cursors.byName[subscription].Activation != a {
 		return QueueProgress{}, false
 	}
-	p := QueueProgress{Step: q.LastStep, Final: q.final.Clone()}
+	p := QueueProgress{Step: q.LastStep, Final: q.final.Clone(), Untouched: q.UntouchedFrom()}
 	p.Final.AddRange(0, q.Floor)
 	return p, true
 }
