@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/internal/xslices"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // Publish publishes one record to a topic and waits for the result, like [Producer.Publish], using a producer that the
@@ -70,7 +71,7 @@ func (c *Client) producerOf(ctx context.Context, topic string) (*Producer, error
 	}
 	c.mu.Lock()
 	other := c.producers[topic]
-	if other == nil && !p.dropped {
+	if other == nil && !p.dropped.Load() {
 		c.producers[topic] = p
 	}
 	c.mu.Unlock()
@@ -83,8 +84,7 @@ func (c *Client) producerOf(ctx context.Context, topic string) (*Producer, error
 // dropProducer forgets and closes one of the client's own producers, whose topic is gone.
 func (c *Client) dropProducer(ctx context.Context, topic string, p *Producer) {
 	c.mu.Lock()
-	first := !p.dropped
-	p.dropped = true
+	first := !p.dropped.Swap(true)
 	if c.producers[topic] == p {
 		delete(c.producers, topic)
 	}
@@ -92,4 +92,12 @@ func (c *Client) dropProducer(ctx context.Context, topic string, p *Producer) {
 	if first {
 		_ = p.Close(ctx) // Each of its records has a caller, who gets the error.
 	}
+}
+
+// closedErr returns why a producer that is closing takes no record.
+func (p *Producer) closedErr() error {
+	if p.dropped.Load() {
+		return protocol.Errorf(protocol.CodeTopicNotFound, "topic %q was deleted", p.topic)
+	}
+	return ErrClosed
 }

@@ -41,8 +41,8 @@ type Producer struct {
 	traffic    cluster.Traffic
 	buffer     producerBuffer
 
-	receiptTopics sync.Map // has the names of those that were found
-	dropped       bool     // see Client.dropProducer; guarded by Client.mu
+	receiptTopics sync.Map    // has the names of those that were found
+	dropped       atomic.Bool // see Client.dropProducer; set under Client.mu
 
 	ctx    context.Context // ends when the producer is closed or fenced
 	cancel context.CancelCauseFunc
@@ -290,7 +290,7 @@ func (p *Producer) publish(ctx context.Context, r Record) (Receipt, error) {
 //
 // A partition's results are reported one at a time, in the order of the calls to Send. The callback runs on the
 // producer's goroutines and must not block. In particular, it must not call Publish, Flush or Close. It may call Send,
-// which then exceeds a full buffer instead of waiting.
+// which may exceed a full buffer by half, and blocks beyond that.
 func (p *Producer) Send(ctx context.Context, r Record, done func(Receipt, error)) error {
 	return p.send(ctx, r, nil, done)
 }
@@ -384,7 +384,7 @@ func (p *Producer) enqueue(ctx context.Context, r Record, rec *pendingRecord) (*
 		ok := p.start(pp)
 		p.mu.Unlock()
 		if !ok {
-			return nil, p.reject(rec, n, ErrClosed)
+			return nil, p.reject(rec, n, p.closedErr())
 		}
 	}
 	if err := pp.add(ctx, it); err != nil {
@@ -409,7 +409,7 @@ func (p *Producer) reportRejected(rec *pendingRecord, err error) error {
 // admit refuses what cannot be published. The record may exceed the cluster's limit by headroom bytes.
 func (p *Producer) admit(ctx context.Context, it *outbox.Item, headroom int) error {
 	if p.closing.Load() {
-		return ErrClosed
+		return p.closedErr()
 	}
 	if ctx.Err() != nil {
 		return contextErr(ctx)

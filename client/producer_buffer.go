@@ -63,7 +63,7 @@ type claim struct {
 	class    uint8
 	admitted bool             // its class's window does not apply: shed passed it, or it is control traffic
 	exempt   bool             // only the size of the buffer limits it
-	forced   bool             // nothing limits it
+	forced   bool             // it may exceed the size, because waiting for space might never end
 	since    time.Time        // when it began to wait
 	heldBy   *overload.Notice // the last notice that held it back, if any did
 }
@@ -106,7 +106,8 @@ func (p *Producer) reserve(ctx context.Context, parts []*partitionProducer, n in
 	c.since = time.Now()
 	// A caller that cannot wait is refused anyway if the buffer is full, and the stack walk would be most of that cost.
 	if p.cfg.maxBlock >= 0 || pp.hasFree(c) {
-		c.forced = inSendCallback()
+		c.exempt = inSendCallback()
+		c.forced = c.exempt && int(p.buffer.used.Load()) < p.cfg.bufferBytes/2*3
 	}
 	err := pp.awaitSpace(ctx, &c, blocked, again)
 	for errors.Is(err, errRepick) {
@@ -167,11 +168,11 @@ func (pp *partitionProducer) hasFree(c claim) bool {
 }
 
 // fitsBelow reports whether a claim fits in a buffer of a size. One of several partitions leaves as much free as it holds
-// of the class. Its first record needs only a free byte, or a large one could wait for ever. Called with mu held.
+// of the class. Its first record may exceed the size, or stalled partitions could hold it up for ever. Called with mu held.
 func (pp *partitionProducer) fitsBelow(limit int, c *claim) bool {
 	free := limit - int(pp.p.buffer.used.Load())
 	if pp.bytes == 0 {
-		return free > 0
+		return free > -limit
 	}
 	if pp.p.Partitions() > 1 {
 		free -= pp.buffered[c.class]

@@ -76,8 +76,9 @@ func WithMaxInFlight(n int) ProducerOption {
 // WithBufferBytes limits the memory of all records that await a result. A record counts with about 300 bytes more than
 // its size. At the limit, Publish and Send block. The default is 32 MiB.
 //
-// One of several partitions takes at most half of what the others leave, so that one without a leader does not block
-// them. Once the producer has published several priorities, the less urgent ones leave up to a quarter of the buffer free.
+// One of several partitions takes at most half of what the others leave, and one that holds nothing may exceed
+// the limit by a record, up to twice the limit in all. A partition without a leader therefore does not block the others.
+// Once the producer has published several priorities, the less urgent ones leave up to a quarter of the buffer free.
 func WithBufferBytes(n int) ProducerOption { return func(c *producerConfig) { c.bufferBytes = n } }
 
 // WithMaxBlock limits how long Publish and Send wait for buffer space. After that, the record fails with [ErrBusy] and

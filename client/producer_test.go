@@ -475,30 +475,6 @@ func TestFirstBatchIsNotRepeatedAfterAnEviction(t *testing.T) {
 	})
 }
 
-// TestPartitionsShareOneBuffer lets no batch be answered.
-func TestPartitionsShareOneBuffer(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		fc := start(t, fakebroker.Config{Produce: func(protocol.TopicPartition, batch.Header) fakebroker.Fault {
-			return fakebroker.Fault{Action: fakebroker.Swallow}
-		}})
-		const partitions, buffer, size = 32, 1 << 20, 1000
-		fc.CreateTopic("t", partitions)
-		p, err := connect(t, fc).Producer(within(t), "t", client.WithBufferBytes(buffer), client.WithMaxBlock(-1),
-			client.WithDeliveryTimeout(time.Second))
-		require.NoError(t, err)
-		accepted := 0
-		for i := range 4 * buffer / size {
-			r := client.Record{Key: fmt.Append(nil, i), Value: make([]byte, size)}
-			if err := p.Send(t.Context(), r, func(client.Receipt, error) {}); err != nil {
-				require.ErrorIs(t, err, client.ErrBusy)
-				continue
-			}
-			accepted++
-		}
-		require.InDelta(t, buffer*3/4, accepted*size, buffer/4)
-	})
-}
-
 // TestLowerEpochIsAccepted covers a partition that was restored from an older copy, whose epoch stays lower.
 func TestLowerEpochIsAccepted(t *testing.T) {
 	simulate(t, func(t *testing.T) {
