@@ -22,7 +22,7 @@ const (
 // the sum would fit in the available memory, of which Go's limit is three quarters. New topics may fill it only up to
 // replicaParts, which leaves room for their streams.
 const (
-	objectParts    = 28
+	objectParts    = 30
 	replicaParts   = 20
 	minObjectBytes = 48 << 20
 	// replicaBytes is the memory of an idle replica.
@@ -132,8 +132,7 @@ func (t *budgets) replicaLimit() meta.ReplicaLimit {
 
 // setClusterSize leaves to clients what the local replicas and the other brokers do not need. One goroutine calls it.
 func (t *budgets) setClusterSize(replicas, brokers int) {
-	t.Objects.ForceAcquire(budget.Reserved, max(0, replicas-t.replicas)*replicaBytes)
-	t.Objects.Release(budget.Reserved, max(0, t.replicas-replicas)*replicaBytes)
+	t.Objects.Deduct((replicas - t.replicas) * replicaBytes)
 	t.replicas = replicas
 	t.resizeSockets(replicas, brokers)
 }

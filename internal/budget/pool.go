@@ -19,10 +19,12 @@ const reservePart = 16
 //
 // A caller must not wait for a pool while it holds a part that only its own progress releases. A nil pool has no limit.
 type Pool struct {
-	name, unit    string
-	limit, shared int // shared is the limit without the reserve
+	name, unit string
+	limit      int
 
 	mu       sync.Mutex // guards the following
+	shared   int        // the limit without the reserve and what was deducted
+	deducted int
 	used     int
 	accounts map[string]*account
 	targets  map[uint64]int
@@ -93,6 +95,20 @@ func (p *Pool) ForceAcquire(h Holder, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.add(p.account(h), h, n)
+}
+
+// Deduct shrinks the pool by n units, or grows it if n is negative, for a use that nobody can refuse or end. A third of
+// the pool always stays, so that such uses cannot stop all others.
+func (p *Pool) Deduct(n int) {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.deducted += n
+	rest := max(p.limit-p.deducted, p.limit/3)
+	p.shared = rest - rest/reservePart
+	p.grant()
 }
 
 // Resize changes what h holds from one amount to another, for a use whose size was only estimated. It does not block.
@@ -226,7 +242,7 @@ func (p *Pool) Usage() Usage {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	u := Usage{Name: p.name, Unit: p.unit, Limit: p.limit, Used: p.used, Waiting: p.waiting, Denied: p.denied}
+	u := Usage{Name: p.name, Unit: p.unit, Limit: p.limit, Used: p.used + p.deducted, Waiting: p.waiting, Denied: p.denied}
 	for name, a := range p.accounts {
 		u.Used += a.overdraft
 		if a.used > u.LargestUsed || a.used == u.LargestUsed && name < u.Largest {

@@ -168,3 +168,12 @@ func TestABusyAccountDoesNotStarveItsLargeRequests(t *testing.T) {
 		}
 	})
 }
+
+func TestDeductionsShrinkTheSharesButLeaveAThird(t *testing.T) {
+	p, h := NewPool("objects", "bytes", 4800), Holder{Account: "a"}
+	for _, step := range []struct{ deducted, share int }{{2400, 1500}, {100_000, 1000}, {-102_400, 3000}} {
+		p.Deduct(step.deducted)
+		require.Equal(t, step.share, p.Available(h))
+		require.Empty(t, p.Usage().Largest)
+	}
+}

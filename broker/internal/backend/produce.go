@@ -93,8 +93,9 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 // mayRepeatFirstBatch reports whether the partition may have appended an unanswered batch with sequence 0, and has
 // evicted its producer since. It would take the batch for that of a new producer.
 func (pr *Producer) mayRepeatFirstBatch(unansweredMillis uint64) bool {
+	const transitMillis = 1000 // The batch has aged since the client measured that.
 	looksNew := pr.Opened.NextSequence == 0 && !pr.id.Named()
-	return unansweredMillis != 0 && looksNew && pr.part.MayHaveEvicted(unansweredMillis)
+	return unansweredMillis != 0 && looksNew && pr.part.MayHaveEvicted(unansweredMillis+transitMillis)
 }
 
 // checkProducerID refuses a producer ID that belongs to someone else, because using it would fence the owner.

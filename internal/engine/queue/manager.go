@@ -356,9 +356,8 @@ func (m *Manager) serve(tp protocol.TopicPartition, name string, p Partition, lo
 	m.metrics.queues.Inc()
 	m.wg.Go(func() {
 		defer m.metrics.queues.Dec()
-		pool, holder := m.cfg.Budgets.Objects, budget.Reserved
-		pool.ForceAcquire(holder, QueueBytes)
-		defer pool.Release(holder, QueueBytes)
+		m.cfg.Budgets.Objects.Deduct(QueueBytes)
+		defer m.cfg.Budgets.Objects.Deduct(-QueueBytes)
 		q.run()
 	})
 }

@@ -67,11 +67,12 @@ func (t *producerTable) anonymousRoom(names int) int {
 	return max(t.limit-names, t.limit/anonymousShare, 1)
 }
 
-// turnedOverWithin reports whether the table is full of anonymous producers that were all used within so many ms.
+// turnedOverWithin reports whether the table is full of anonymous producers that were all used within the last so
+// many ms.
 func (t *producerTable) turnedOverWithin(millis uint64) bool {
 	l := t.anonymous
 	full := len(t.byID)-t.names-t.keyCount >= t.anonymousRoom(t.names)
-	return full && l.oldest != nil && uint64(max(0, l.newest.used-l.oldest.used)) <= millis
+	return full && l.oldest != nil && uint64(max(0, max(t.now, l.newest.used)-l.oldest.used)) <= millis
 }
 
 // evictIdle removes the least recently used named producer if it has been idle for long enough.

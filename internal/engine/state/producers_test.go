@@ -147,4 +147,6 @@ func TestProducerTableKnowsWhenItMayHaveEvicted(t *testing.T) {
 	}
 	require.False(t, tab.turnedOverWithin(199), "an older producer would have gone first")
 	require.True(t, tab.turnedOverWithin(200))
+	tab.now += 1000
+	require.False(t, tab.turnedOverWithin(200), "nobody has come since")
 }

@@ -30,7 +30,7 @@ type stream struct {
 	written atomic.Bool // writing is over: closed or reset
 
 	// These are for produceStreams.
-	active  atomic.Int64 // when it was last written to, in Unix ns
+	active  atomic.Int64 // when it was last written to, in Unix ns; 0 if it has been read from since
 	evicted atomic.Bool  // it has given way, and reading was cut for that
 
 	mu  sync.Mutex
@@ -40,7 +40,11 @@ type stream struct {
 // Read reads what was put back, and then from the peer.
 func (s *stream) Read(b []byte) (int, error) {
 	if len(s.unread) == 0 {
-		return s.Stream.Read(b)
+		n, err := s.Stream.Read(b)
+		if n > 0 {
+			s.active.Store(0)
+		}
+		return n, err
 	}
 	n := copy(b, s.unread)
 	if s.unread = s.unread[n:]; len(s.unread) == 0 {
@@ -52,7 +56,11 @@ func (s *stream) Read(b []byte) (int, error) {
 func (s *stream) touch() { s.active.Store(time.Now().UnixNano()) }
 
 func (s *stream) idleTime(now time.Time) time.Duration {
-	return time.Duration(now.UnixNano() - s.active.Load()).Abs() // The clock may have been set back.
+	since := s.active.Load()
+	if since == 0 {
+		return 0
+	}
+	return time.Duration(now.UnixNano() - since).Abs() // The clock may have been set back.
 }
 
 // accept writes the answer to the opening, unless the stream has had one from an earlier leader.

@@ -19,8 +19,8 @@ import (
 const (
 	// streamBytes is the memory of an idle stream, with its goroutines and the state of its transport.
 	streamBytes = 24 << 10
-	// A produce stream may give way after minIdleTime without an answer. One round closes the longest idle part of them,
-	// and rounds are evictionPause apart.
+	// A produce stream may give way if nothing has arrived for minIdleTime since its last answer. One round closes the
+	// longest idle part of them, and rounds are evictionPause apart.
 	minIdleTime   = time.Second
 	evictedPart   = 4
 	evictionPause = 100 * time.Millisecond
@@ -43,8 +43,8 @@ type produceStreams struct {
 func (c *conn) chargeStream(st *stream, kind protocol.Kind) (release func(), err error) {
 	pool, holder := c.srv.cfg.Budgets().Objects, budget.Holder{Account: c.principal.Holder().Account}
 	if c.principal.IsBroker() {
-		pool.ForceAcquire(budget.Reserved, streamBytes)
-		return func() { pool.Release(budget.Reserved, streamBytes) }, nil
+		pool.Deduct(streamBytes)
+		return func() { pool.Deduct(-streamBytes) }, nil
 	}
 	idle := &c.srv.produceStreams
 	if c.srv.cfg.Limits.EvictAlways {
@@ -73,7 +73,6 @@ func (c *conn) chargeStream(st *stream, kind protocol.Kind) (release func(), err
 }
 
 func (p *produceStreams) add(st *stream, account string) {
-	st.touch()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.accounts == nil {

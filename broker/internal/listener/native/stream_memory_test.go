@@ -2,13 +2,16 @@ package native
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/engine/consume/consumetest"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -42,5 +45,22 @@ func TestAStreamThatCannotFitIsRefused(t *testing.T) {
 
 		pool.Release(budget.Reserved, pool.Limit())
 		w.produce(c, tp0, 1)
+	})
+}
+
+func TestASlowUploadIsNotIdle(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t, func(c *config) { c.Budgets.Objects = budget.NewPool("objects", "bytes", 12*streamBytes) })
+		c, _ := w.connect()
+		slow, id := w.produce(c, tp0, 1), protocol.ProducerID(1)
+		require.NoError(t, slow.SetDeadline(time.Now().Add(time.Minute)))
+		for piece := range slices.Chunk(frame.Append(nil, protocol.KindProduce, consumetest.MakeBatch(1, 0, 10, 1000)), 1000) {
+			_, err := slow.Write(piece)
+			require.NoError(t, err)
+			time.Sleep(minIdleTime / 4)
+			id++
+			w.produce(c, tp1, id)
+		}
+		require.Zero(t, slow.wantAck().Code)
 	})
 }
