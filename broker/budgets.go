@@ -19,11 +19,10 @@ const (
 )
 
 // The budget of objects has parts beyond those, because the budgets of all protocols are never full at once. Even then,
-// the sum would fit in the available memory, of which Go's limit is three quarters. New topics may fill it only up to
-// replicaParts, which leaves room for their streams.
+// the sum would fit in the available memory, of which Go's limit is three quarters. New topics may fill only two thirds
+// of it, which leaves room for their streams.
 const (
-	objectParts    = 30
-	replicaParts   = 20
+	objectParts    = 29
 	minObjectBytes = 48 << 20
 	// replicaBytes is the memory of an idle replica.
 	replicaBytes = 128 << 10
@@ -123,7 +122,7 @@ func (t *budgets) report(usage func() budget.Usage) {
 
 // replicaLimit returns up to how many replicas a broker may get from new partitions.
 func (t *budgets) replicaLimit() meta.ReplicaLimit {
-	byMemory := t.Objects.Limit() / objectParts * replicaParts / replicaBytes
+	byMemory := t.Objects.Limit() / 3 * 2 / replicaBytes
 	if byFiles := t.files.plannedReplicas(); byFiles < byMemory {
 		return meta.ReplicaLimit{Replicas: byFiles, Cause: "the limit on open files", Remedy: "raise that limit (ulimit -n) on all brokers"}
 	}
