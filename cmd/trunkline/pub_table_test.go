@@ -81,7 +81,7 @@ func TestFaultyTablesNameTheLineAndTheCause(t *testing.T) {
 		{"--format csv", "value,priority\na,1.5\n", `line 2: column "priority" has "1.5"`},
 		{"--format csv", "value\n\"" + strings.Repeat(strings.Repeat("a", 1<<20)+"\n", 17), "line 2: a quoted field does not end within 16 MiB"},
 		{"--format csv", "key,value\na,b\nTotal,\n", `line 3: column "value" is empty`},
-		{"--json", `{"value":"a","header_list":[` + strings.Repeat("{},", 1<<19) + "{}]}", "line 1: header_list has more than"},
+		{"--json", `{"value":"a","header_list":[` + strings.Repeat("{},", 1<<19) + "{}]}", "line 1: the record has more than 256 headers"},
 		{"--skip-lines 1", "key,value\ra,b\r", "line 1 has a carriage return without a line feed"},
 		{"--key-field 3 --field-sep ,", "a,b\n", "line 1: it has no field 3"},
 		{"--format csv", "key,value,\na,b,\nc,Hello, you\n", "line 3: field 3 has no name"},
