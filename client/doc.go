@@ -149,7 +149,7 @@
 //	a bucket's reads in flight, per partition    none (256)         further reads wait
 //	bytes buffered in a worker                   WithCredit         it requests no more and returns any excess
 //
-// A stalled partition never uses up a limit that the others need. The client runs three goroutines
-// for each open partition of a producer or consumer, and four for each broker. Every Close method waits for its
-// goroutines to exit, and [Client.Close] closes everything.
+// Partitions that stall leave room for the others. If they fill a producer's buffer together, each of the others has one
+// record in flight at a time. The client runs three goroutines for each open partition of a producer or consumer, and
+// four for each broker. Every Close method waits for its goroutines to exit, and [Client.Close] closes everything.
 package client
