@@ -19,13 +19,14 @@ const (
 )
 
 // The budget of objects has parts beyond those, because the budgets of all protocols are never full at once. Even then,
-// the sum would fit in the available memory, of which Go's limit is three quarters. New topics may fill only two thirds
+// the sum would fit in the available memory, of which Go's limit is three quarters. Replicas may fill only two thirds
 // of it, which leaves room for their streams.
 const (
 	objectParts    = 29
 	minObjectBytes = 48 << 20
-	// replicaBytes is the memory of an idle replica.
+	// replicaBytes is the memory of an idle replica that runs, and sleeperBytes that of one that sleeps, with its metadata.
 	replicaBytes = 128 << 10
+	sleeperBytes = 3 << 10
 )
 
 // budgets divides the broker's memory and file descriptors among the resources that its clients share.
@@ -45,7 +46,7 @@ type budgets struct {
 	parts  int64 // the parts of it that are handed out
 	spare  int64 // the bytes that go to connections besides their parts
 
-	replicas int // that Objects is charged for; see setClusterSize
+	replicaCharge int // in Objects; see setClusterSize
 
 	mu     sync.Mutex            // guards usages, which may be read while the broker starts
 	usages []func() budget.Usage // one for each budget
@@ -120,20 +121,33 @@ func (t *budgets) report(usage func() budget.Usage) {
 	t.usages = append(t.usages, usage)
 }
 
-// replicaLimit returns up to how many replicas a broker may get from new partitions.
-func (t *budgets) replicaLimit() meta.ReplicaLimit {
-	byMemory := t.Objects.Limit() / 3 * 2 / replicaBytes
+// replicaMemory returns how much memory all replicas may have together.
+func (t *budgets) replicaMemory() int { return t.Objects.Limit() / 3 * 2 }
+
+// awakeLimit returns how many replicas may run while so many others sleep.
+func (t *budgets) awakeLimit(asleep int) meta.ReplicaLimit {
+	byMemory := max(t.replicaMemory()-asleep*sleeperBytes, t.replicaMemory()/3) / replicaBytes
 	if byFiles := t.files.plannedReplicas(); byFiles < byMemory {
 		return meta.ReplicaLimit{Replicas: byFiles, Cause: "the limit on open files", Remedy: "raise that limit (ulimit -n) on all brokers"}
 	}
-	return meta.ReplicaLimit{Replicas: byMemory, Cause: "its memory", Remedy: "give all brokers more memory"}
+	return memoryAllows(byMemory)
+}
+
+// capacity leaves a third of the replicas' memory to those that run.
+func (t *budgets) capacity() meta.Capacity {
+	return meta.Capacity{Awake: t.awakeLimit(0), Total: memoryAllows(t.replicaMemory() / 3 * 2 / sleeperBytes)}
+}
+
+func memoryAllows(replicas int) meta.ReplicaLimit {
+	return meta.ReplicaLimit{Replicas: replicas, Cause: "its memory", Remedy: "give all brokers more memory"}
 }
 
 // setClusterSize leaves to clients what the local replicas and the other brokers do not need. One goroutine calls it.
-func (t *budgets) setClusterSize(replicas, brokers int) {
-	t.Objects.Deduct((replicas - t.replicas) * replicaBytes)
-	t.replicas = replicas
-	t.resizeSockets(replicas, brokers)
+func (t *budgets) setClusterSize(awake, asleep, brokers int) {
+	charge := awake*replicaBytes + asleep*sleeperBytes
+	t.Objects.Deduct(charge - t.replicaCharge)
+	t.replicaCharge = charge
+	t.resizeSockets(awake, brokers)
 }
 
 // connectionWindow returns the flow-control window with which a native connection begins.

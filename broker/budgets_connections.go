@@ -89,7 +89,7 @@ func (t *budgets) addConnections(cfg *Config, files descriptors, memory, console
 	t.mqttQUIC, t.mqttTCP = budget.Demand{mqtt, all}, budget.Demand{mqtt, t.sockets, all}
 	t.http.Connections, t.http.Clients = budget.Demand{t.sockets, all}, budget.Demand{t.consoleClients}
 	t.files, t.maxConsoleClients = files, consoleMemory/consoleClientBytes
-	t.setClusterSize(0, len(cfg.Members))
+	t.setClusterSize(0, 0, len(cfg.Members))
 }
 
 // resizeSockets leaves to clients the descriptors that the local replicas and the other brokers do not need.

@@ -182,6 +182,7 @@ type TopicsConfig struct {
 	ForgetSubscriptions time.Duration `yaml:"forget_subscriptions" doc:"subscriptions unused for this long are deleted; 0: never"`
 	KeepOutcomes        time.Duration `yaml:"keep_outcomes" doc:"how long message trace can tell how a job has ended"`
 	KeepOutcomesBytes   Bytes         `yaml:"keep_outcomes_bytes" doc:"how much disk space those outcomes may take in each partition"`
+	SleepAfter          time.Duration `yaml:"sleep_after" doc:"a partition that nobody uses for this long releases its memory until the next request"`
 	ScrubEvery          time.Duration `yaml:"scrub_every" doc:"how often all segments are read and checked for damage"`
 	ScrubRate           Bytes         `yaml:"scrub_rate" doc:"bytes per second read while scrubbing"`
 	SkipDamaged         bool          `yaml:"skip_damaged" doc:"start even if the only copy of a partition is damaged; that partition may stay offline"`
@@ -292,6 +293,7 @@ func (c *Config) setNumbers() {
 	c.Topics.RetainEvery = cmp.Or(c.Topics.RetainEvery, 30*time.Second)
 	c.Topics.KeepOutcomes = cmp.Or(c.Topics.KeepOutcomes, 24*time.Hour)
 	c.Topics.KeepOutcomesBytes = cmp.Or(c.Topics.KeepOutcomesBytes, 1<<30)
+	c.Topics.SleepAfter = cmp.Or(c.Topics.SleepAfter, 5*time.Minute)
 	c.Topics.ScrubEvery = cmp.Or(c.Topics.ScrubEvery, controller.DefaultScrubEvery)
 	c.Topics.ScrubRate = cmp.Or(c.Topics.ScrubRate, controller.DefaultScrubRate)
 	c.Moves.Concurrent = cmp.Or(c.Moves.Concurrent, 8)

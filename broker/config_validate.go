@@ -90,6 +90,7 @@ func (c Config) Validate() error {
 		"%v is below 1h; 0s means never", c.Topics.ForgetSubscriptions)
 	check(c.Topics.KeepOutcomes >= time.Second, "topics.keep_outcomes", "%v is below 1s", c.Topics.KeepOutcomes)
 	check(c.Topics.KeepOutcomesBytes >= 1<<20, "topics.keep_outcomes_bytes", "%v is below 1MiB", c.Topics.KeepOutcomesBytes)
+	check(c.Topics.SleepAfter >= time.Second, "topics.sleep_after", "%v is below 1s", c.Topics.SleepAfter)
 	check(c.Topics.ScrubEvery >= time.Second, "topics.scrub_every", "%v is below 1s", c.Topics.ScrubEvery)
 	c.checkMoves(check)
 	check(len(c.Zone) <= meta.MaxZoneBytes, "zone", "is longer than %d bytes", meta.MaxZoneBytes)

@@ -90,6 +90,8 @@ func (b *Broker) replicaReport(im *meta.Image, tp protocol.TopicPartition) wire.
 		r.Next = protocol.Offset(im.Version)
 	} else if p, ok := b.controller.Get(tp); ok {
 		r.Start, r.Next = p.FSM().Bounds() // only segments can be compared by offset; a key index changes with later writes
+	} else if s, sleeps := b.controller.Sleeping(tp); sleeps {
+		r.Start, r.Next = s.SegmentsStart, s.Next
 	}
 	return r
 }

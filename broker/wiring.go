@@ -126,7 +126,7 @@ func (b *Broker) onPeerUp(id protocol.BrokerID, boot [16]byte) {
 // may announce leaders as soon as Raft has started.
 func (b *Broker) openLiveness(context.Context) error {
 	b.meta = meta.New(meta.Config{Self: b.cfg.Broker, Avoid: b.avoidForPlacement, ForgetProducers: b.cfg.Limits.ForgetProducers,
-		ReplicaLimit: b.budgets.replicaLimit(), BeforeDelete: b.archiveBeforeDelete, Refusal: b.metadataRefusal,
+		Capacity: b.budgets.capacity(), BeforeDelete: b.archiveBeforeDelete, Refusal: b.metadataRefusal,
 		Now: func() time.Time { return b.detector.Now() }, Steady: func() time.Time { return b.detector.Steady() },
 		LevelComing: b.members.LevelComing, Log: b.log, Registerer: b.reg})
 	b.onClose("metadata", func() error { b.meta.Close(); return nil })
@@ -251,7 +251,7 @@ func (b *Broker) openController(context.Context) error {
 	c, err := controller.New(controller.Config{
 		Self: b.cfg.Broker, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID), Meta: b.meta, Leaders: b.meta.Leaders(),
 		FS: b.cfg.machine.FS, Node: b.node, Founders: b.dir.Founders, MaxReplicas: b.budgets.files.maxReplicas(), OnSize: b.budgets.setClusterSize,
-		Upgraded: b.members.Upgraded(),
+		Upgraded: b.members.Upgraded(), Sleep: b.sleepConfig(),
 		Machine: fsm.Config{
 			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: tails, Files: sealed},
 			Keys:                   keys,
@@ -277,6 +277,7 @@ func (b *Broker) openController(context.Context) error {
 		return err
 	}
 	b.controller = c
+	b.budgets.report(c.Awake)
 	b.net.Liveness().OnConnected(c.AnnounceAll)
 	b.attachRecovery()
 	b.comparer.started.Store(true)
@@ -298,8 +299,8 @@ func (b *Broker) openController(context.Context) error {
 func (b *Broker) openBackend(context.Context) (err error) {
 	l := b.cfg.Limits
 	parts := routing.Cluster{
-		Self: b.cfg.Broker, Meta: routing.FromMeta(b.meta), Leaders: routing.FromLeaders(b.meta.Leaders()),
-		Partitions: routing.FromReplicas(b.controller.Get),
+		Self: b.cfg.Broker, Meta: routing.FromMeta(b.meta), Leaders: routing.FromController(b.controller, b.meta.Leaders()),
+		Partitions: routing.FromReplicas(b.controller.Get), Sleep: b.controller,
 	}
 	var verifier access.Verifier
 	if b.provider != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
 	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -22,7 +23,7 @@ func (b *Broker) openArchiver(context.Context) error {
 	b.archiver = archiver.New(archiver.Config{
 		Self: b.cfg.Broker, Cluster: b.cfg.Cluster, Site: c.Site, Archive: b.archive, Location: location,
 		Retention: c.Retention, BufferBytes: uint64(c.Buffer), Exclude: c.excluded(), Lease: c.Lease,
-		Meta: b.meta, Ledger: b.node.Ledger(), Machine: b.machineOf, Diverged: b.shardDiverged,
+		Meta: b.meta, Ledger: b.node.Ledger(), Machine: b.machineOf, End: b.endOf, Visit: b.visitShard, Diverged: b.shardDiverged,
 		OnLease: b.gate.Extend, OnFenced: b.onFenced, SealedFor: func(ctx context.Context) string { return b.active.Load().SealedFor(ctx) },
 		Fences: func() []string { return b.dir.Identity().Site.Fences },
 		Used:   func() bool { return b.dir.Identity().Site.Location == location }, SetUsed: func() error { return b.dir.RecordLocation(location) },
@@ -39,6 +40,21 @@ func (b *Broker) machineOf(shard uint64) *fsm.Machine {
 		return p.FSM()
 	}
 	return nil
+}
+
+func (b *Broker) endOf(shard uint64) (next protocol.Offset) {
+	tp, _ := b.controller.PartitionOf(shard)
+	if m := b.machineOf(shard); m != nil {
+		_, next = m.Bounds()
+	} else if s, sleeps := b.controller.Sleeping(tp); sleeps {
+		next = s.Next
+	}
+	return next
+}
+
+func (b *Broker) visitShard(ctx context.Context, shard uint64) (leave func()) {
+	tp, _ := b.controller.PartitionOf(shard)
+	return b.controller.Visit(ctx, tp)
 }
 
 func (b *Broker) shardDiverged(shard uint64) bool {

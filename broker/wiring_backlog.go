@@ -13,7 +13,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// led returns the partitions that this broker leads.
+// led returns the partitions that this broker leads, or will when they wake.
 func (b *Broker) led() []backlog.Partition {
 	im := b.meta.Image()
 	var out []backlog.Partition
@@ -27,6 +27,14 @@ func (b *Broker) led() []backlog.Partition {
 			out = append(out, backlog.Partition{
 				TP: p.TP(), Topic: t.Name, Log: routing.FromReplica(p), Keys: keys, Queue: backlog.QueueUsage(p.QueueUsage()),
 			})
+		}
+	}
+	for _, s := range b.controller.AllSleeping() {
+		if s.Leader != b.cfg.Broker || s.Epoch == 0 {
+			continue
+		}
+		if t, known := im.Topic(s.TP.Topic); known {
+			out = append(out, backlog.Partition{TP: s.TP, Topic: t.Name, Log: s.Summary, Keys: s.KeySummary(), Queue: backlog.QueueUsage(s.QueueUsage())})
 		}
 	}
 	return out

@@ -63,6 +63,8 @@ func (c *comparer) Replica(tp protocol.TopicPartition) consistency.Replica {
 		}
 	} else if p, ok := c.b.controller.Get(tp); ok && p.FSM().Ready() == nil {
 		return p.FSM()
+	} else if s, sleeps := c.b.controller.Sleeping(tp); sleeps {
+		return s.Summary
 	}
 	return nil
 }

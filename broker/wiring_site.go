@@ -157,7 +157,8 @@ func (b *Broker) openSite(context.Context) error {
 		return nil
 	}
 	active := site.NewActive(site.ActiveConfig{
-		Config: b.siteConfig(), Gate: &b.gate, Meta: b.meta, Partitions: b.controller.All, Alive: b.aliveOrSelf, Ask: b.net.Fetch,
+		Config: b.siteConfig(), Gate: &b.gate, Meta: b.meta, Partitions: b.controller.All, Asleep: b.controller.StayingAsleep,
+		Alive: b.aliveOrSelf, Ask: b.net.Fetch,
 		Ready: b.Ready, Cut: b.archiver.Trigger, BeforeSeal: b.awaitMQTTSaved, Stop: b.fail, SilentAfter: b.cfg.Raft.SilentAfter,
 		MustFollow: b.mustFollow, Archives: func() bool { return b.archiver.Status().Cut > 0 },
 		ArchiveLag: func() time.Duration { return time.Duration(b.archiver.Status().LagMillis) * time.Millisecond },

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/trunkline/trunkline/broker/internal/monitor/topicstats"
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/engine/queue"
@@ -35,6 +37,13 @@ func (b *Broker) measuredReplicas() []topicstats.Replica {
 		r := topicstats.Replica{TP: p.TP(), Topic: t.Name, Brokers: t.Partitions[p.TP().Partition].Brokers(), Log: routing.FromReplica(p)}
 		r.Records, r.Bytes = p.FSM().AppendedTotals()
 		out = append(out, r)
+	}
+	sleeping := b.sleepingReplicas()
+	out = slices.Grow(out, len(sleeping))
+	for i, s := range sleeping {
+		if t, known := im.Topic(s.TP.Topic); known && int(s.TP.Partition) < len(t.Partitions) {
+			out = append(out, topicstats.Replica{TP: s.TP, Topic: t.Name, Brokers: t.Partitions[s.TP.Partition].Brokers(), Log: &sleeping[i], Asleep: true})
+		}
 	}
 	return out
 }

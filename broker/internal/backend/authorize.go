@@ -41,6 +41,8 @@ type Grant[T any] struct {
 	open func(context.Context) (T, error)
 	uses []use
 
+	writes     bool            // it is for a produce stream
+	reads      bool            // it is counted among the backend's open reads
 	replies    bool            // the client reads its replies
 	checksKeys bool            // the stream enforces prefixes, so a rule with one is enough to open it
 	scope      *keyscope.Scope // set by authorize if the client is limited to prefixes
@@ -67,6 +69,10 @@ func (g *Grant[T]) Open(ctx context.Context) (stream T, err error) {
 		return stream, protocol.Errorf(protocol.CodeInternal, "the grant is closed")
 	}
 	stream, err = g.open(ctx)
+	if err == nil && !g.writes && !g.reads {
+		g.reads = true
+		g.p.b.reads.add(g.topic, 1)
+	}
 	if err == nil && g.subscription != "" && g.uncount == nil {
 		g.uncount = g.p.b.responders.Add(g.topic)
 	}
@@ -82,6 +88,10 @@ func (g *Grant[T]) Close(err error) {
 	if g.uncount != nil {
 		g.uncount()
 		g.uncount = nil
+	}
+	if g.reads {
+		g.reads = false
+		g.p.b.reads.add(g.topic, -1)
 	}
 	g.follow(nil)
 	g.p.mu.Lock()

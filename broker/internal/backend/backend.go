@@ -46,6 +46,7 @@ type Backend struct {
 	watcher      *routing.LeaderWatcher
 	consumers    *consume.Manager
 	responders   responders.Tracker
+	reads        openReads
 	queues       *queue.Manager
 	keys         *keyserver.Manager
 	groups       *kafkagroup.Coordinator

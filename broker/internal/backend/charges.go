@@ -59,9 +59,14 @@ func (b *Backend) checkTopicReserves(who *access.Caller, all catalog.Catalog, ol
 		}
 		return access.CheckReserve(who.Account, what, own, used+growth, limit)
 	}
+	level := meta.LevelRelease05
+	if b.cfg.requireLevel(level, "more topics") != nil {
+		level--
+	}
+	maxTopics, maxPartitions := meta.TopicLimits(level)
 	return cmp.Or(
-		check("topics", meta.MaxTopics, all.Len(), 1, func(*wire.TopicInfo) int { return 1 }),
-		check("partitions", meta.MaxTotalPartitions, all.Partitions, partitions, func(t *wire.TopicInfo) int { return len(t.Partitions) }),
+		check("topics", maxTopics, all.Len(), 1, func(*wire.TopicInfo) int { return 1 }),
+		check("partitions", maxPartitions, all.Partitions, partitions, func(t *wire.TopicInfo) int { return len(t.Partitions) }),
 		check("bytes of Kafka settings", meta.MaxAllSettingsBytes, all.SettingsBytes, len(config.KafkaSettings),
 			func(t *wire.TopicInfo) int { return len(t.Config.KafkaSettings) }),
 	)

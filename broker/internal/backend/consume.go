@@ -221,6 +221,9 @@ func (p *Principal) Join(j wire.Join) (*Grant[*Consumer], error) {
 		if _, err := p.b.cfg.Topic(j.Topic); err != nil {
 			return nil, err
 		}
+		if err := p.b.cfg.WakeTopic(j.Topic); err != nil {
+			return nil, err
+		}
 		member, err := p.b.consumers.Join(&j)
 		if err != nil {
 			return nil, err
@@ -263,6 +266,9 @@ func (p *Principal) work(o wire.WorkOpen) (*Grant[*Worker], error) {
 			return nil, err
 		}
 		if err := p.admitWorker(ctx, &o); err != nil {
+			return nil, err
+		}
+		if err := p.b.cfg.WakeTopic(o.Topic); err != nil {
 			return nil, err
 		}
 		if !o.Again {

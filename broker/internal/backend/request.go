@@ -62,31 +62,26 @@ func pointerTo[T any](v T, err error) (*T, error) {
 	return &v, nil
 }
 
-// eachReplica calls f for every partition of a topic that has a replica on this broker.
-func (b *Backend) eachReplica(topic protocol.TopicID, f func(protocol.TopicPartition, Partition)) error {
+// eachPartition calls f for every partition of a topic.
+func (b *Backend) eachPartition(topic protocol.TopicID, f func(protocol.TopicPartition)) error {
 	t, ok := b.cfg.Meta.Topic(topic)
 	if !ok {
 		return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %d", topic)
 	}
 	for i := range t.Partitions {
-		tp := protocol.TopicPartition{Topic: topic, Partition: protocol.Partition(i)}
-		if part, ok := b.cfg.Partitions.Partition(tp); ok {
-			f(tp, part)
-		}
+		f(protocol.TopicPartition{Topic: topic, Partition: protocol.Partition(i)})
 	}
 	return nil
 }
 
-// partitionStates skips replicas that are starting, because a comparison of replicas would find them too short.
 func (b *Backend) partitionStates(topic protocol.TopicID) (*wire.PartitionStates, error) {
 	out := &wire.PartitionStates{Broker: b.cfg.Self}
-	err := b.eachReplica(topic, func(tp protocol.TopicPartition, part Partition) {
-		if part.Ready() != nil {
-			return
+	err := b.eachPartition(topic, func(tp protocol.TopicPartition) {
+		if part, ok := b.viewReplica(tp); ok {
+			s := part.State()
+			s.Partition = tp.Partition
+			out.Partitions = append(out.Partitions, s)
 		}
-		s := part.State()
-		s.Partition = tp.Partition
-		out.Partitions = append(out.Partitions, s)
 	})
 	return out, err
 }

@@ -135,12 +135,12 @@ func (b *Backend) measureLag(r *wire.MeasureLag) (*wire.MeasuredLags, error) {
 	out := &wire.MeasuredLags{Lags: make([]wire.MeasuredLag, len(r.Positions))}
 	dates := map[protocol.Partition]*backlog.AppendTimes{}
 	for i, at := range r.Positions {
-		part, ok := b.cfg.Partitions.Partition(protocol.TopicPartition{Topic: r.Topic, Partition: at.Partition})
+		part, ok := b.viewReplica(protocol.TopicPartition{Topic: r.Topic, Partition: at.Partition})
 		if !ok {
 			continue
 		}
 		l := &out.Lags[i]
-		_, _, l.Leading = part.Leading()
+		l.Leading = part.State().Leading
 		if !l.Leading {
 			continue
 		}

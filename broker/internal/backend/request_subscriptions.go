@@ -24,8 +24,9 @@ const (
 // follows. It skips replicas that are starting, because their cursors are stale.
 func (p *Principal) listSubscriptions(r *wire.SubscriptionsRequest) (*wire.Subscriptions, error) {
 	out := &wire.Subscriptions{Broker: p.b.cfg.Self, Followed: r.Followed}
-	err := p.b.eachReplica(r.Topic, func(tp protocol.TopicPartition, part Partition) {
-		if _, _, leads := part.Leading(); !leads && (!r.Followed || part.Ready() != nil) {
+	err := p.b.eachPartition(r.Topic, func(tp protocol.TopicPartition) {
+		part, ok := p.b.viewReplica(tp)
+		if !ok || !r.Followed && !part.State().Leading {
 			return
 		}
 		start, next := part.Bounds()

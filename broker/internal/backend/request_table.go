@@ -144,6 +144,9 @@ var requestTable = []requestRow{
 			return fmt.Sprintf("%s, %d keys", p.describeTopicID(r.Topic, r.Subscription), len(r.Keys)), true
 		},
 		serve: func(b *Backend, ctx context.Context, r *wire.WakeKeys) (*wire.WakeKeysOK, error) {
+			if err := b.cfg.WakeTopic(r.Topic); err != nil {
+				return nil, err
+			}
 			return b.queues.Wake(ctx, r)
 		},
 	},

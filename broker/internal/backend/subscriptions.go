@@ -168,7 +168,14 @@ func (b *Backend) ListedConsumers(tp protocol.TopicPartition, subscription strin
 
 // QueueStatus reports whether a shared subscription makes progress on a partition that this broker leads.
 func (b *Backend) QueueStatus(tp protocol.TopicPartition, subscription string) (queue.Status, bool) {
-	return b.queues.Status(tp, subscription)
+	status, ok := b.queues.Status(tp, subscription)
+	if ok {
+		return status, true
+	}
+	if s, sleeps := b.cfg.Sleeping(tp); sleeps {
+		status.DeadLetterTo = b.queues.DeadLetterTopic(tp.Topic, subscription, s.Cursors()[subscription])
+	}
+	return status, false
 }
 
 // reserve keeps a subscription's consumers off a partition until release is called. It fails if the subscription has
@@ -204,8 +211,12 @@ func (b *Backend) UseSubscription(tp protocol.TopicPartition, subscription strin
 // used since the given time. A topic with queue retention keeps its subscriptions, because their messages would go with
 // them.
 func (b *Backend) ForgetSubscription(ctx context.Context, tp protocol.TopicPartition, subscription string, since time.Time) {
-	p, err := b.cfg.Find(tp)
-	if err != nil || p.LedFor() < expiryGrace || b.topic(tp.Topic).Config.QueueRetention {
+	if b.topic(tp.Topic).Config.QueueRetention {
+		return
+	}
+	b.cfg.Remind(tp) // The caller repeats this until the partition has been awake for long enough.
+	p, ok := b.cfg.Partitions.Partition(tp)
+	if !ok || p.LedFor() < expiryGrace {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, expiryTimeout)

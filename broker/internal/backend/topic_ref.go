@@ -55,6 +55,9 @@ var errNoSuchTopic = protocol.Errorf(protocol.CodeTopicNotFound, "this broker do
 func (b *Backend) localReplica(t *wire.TopicInfo, partition protocol.Partition) (Partition, error) {
 	tp := protocol.TopicPartition{Topic: t.ID, Partition: partition}
 	if int64(partition) < int64(len(t.Partitions)) {
+		if err := b.cfg.Wake(tp); err != nil {
+			return nil, err
+		}
 		if part, ok := b.cfg.Partitions.Partition(tp); ok {
 			return part, nil
 		}

@@ -42,7 +42,11 @@ func (b *Backend) awaitTopicCommits(ctx context.Context, topic protocol.TopicID)
 	}
 	var all []transaction.Participant
 	// The caller reports a missing topic.
-	_ = b.eachReplica(topic, func(_ protocol.TopicPartition, p Partition) { all = append(all, p) })
+	_ = b.eachPartition(topic, func(tp protocol.TopicPartition) {
+		if p, ok := b.cfg.Partitions.Partition(tp); ok {
+			all = append(all, p)
+		}
+	})
 	ctx, cancel := context.WithTimeout(ctx, transaction.ListWait)
 	defer cancel()
 	b.resolver.AwaitCommits(ctx, all...)

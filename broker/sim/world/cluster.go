@@ -112,9 +112,11 @@ func (w *world) brokerConfig(at *site, id int) broker.Config {
 		Limits: broker.LimitsConfig{
 			MaxRecord: smallRecord, MaxBatch: segmentBytes, MaxStreams: w.config.Int("streams"), DiskReserve: diskReserve,
 		},
-		Raft:   broker.RaftConfig{BulkBytes: 16 << 10, CompactBytes: 1 << 20, CompactAfter: 5 * time.Second},
-		Topics: broker.TopicsConfig{SegmentBytes: segmentBytes, RetainEvery: time.Second, ScrubEvery: time.Minute},
-		Moves:  broker.MovesConfig{CalmAfter: time.Second, RepairAfter: w.config.Duration("repair-after")},
+		Raft: broker.RaftConfig{BulkBytes: 16 << 10, CompactBytes: 1 << 20, CompactAfter: 5 * time.Second},
+		Topics: broker.TopicsConfig{
+			SegmentBytes: segmentBytes, RetainEvery: time.Second, ScrubEvery: time.Minute, SleepAfter: w.config.Duration("sleep-after"),
+		},
+		Moves: broker.MovesConfig{CalmAfter: time.Second, RepairAfter: w.config.Duration("repair-after")},
 	}
 	if id > len(at.founders) {
 		cfg.Members = []broker.Member{at.member(id)}

@@ -112,7 +112,9 @@ func (c *Cluster) observe(tp protocol.TopicPartition, l Leader) bool {
 		return false // brokers send the leaders when a topic comes into use
 	}
 	e := c.leaderEntry(tp)
-	if l.Epoch < e.Epoch || (l.Epoch == e.Epoch && e.Broker != 0) {
+	// A sleeping partition gets no new epoch when its leader dies, but brokers name another one to ask.
+	known, _ := c.image.broker(e.Broker)
+	if l.Epoch < e.Epoch || l.Epoch == e.Epoch && (known.Alive || l.Broker == e.Broker) {
 		return false
 	}
 	e.Leader = l

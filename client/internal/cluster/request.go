@@ -295,7 +295,7 @@ func (c *Cluster) Topics(ctx context.Context) ([]wire.TopicInfo, error) {
 		for i := range m.Topics {
 			for _, p := range m.Topics[i].Partitions {
 				tp := protocol.TopicPartition{Topic: m.Topics[i].ID, Partition: p.Partition}
-				if p.Epoch > leaders[tp].Epoch {
+				if known := leaders[tp]; p.Epoch > known.Epoch || p.Epoch == known.Epoch && known.Broker == 0 {
 					leaders[tp] = Leader{Broker: p.Leader, Epoch: p.Epoch}
 				}
 			}

@@ -13,8 +13,8 @@ import (
 type Catalog struct {
 	Version uint64
 	Brokers []wire.BrokerInfo
-	// Partitions and SettingsBytes are sums over all topics. The latter counts Kafka's settings.
-	Partitions, SettingsBytes int
+	// These are sums over all topics. SettingsBytes counts Kafka's settings.
+	Partitions, NameBytes, SettingsBytes int
 
 	topics sortedmap.Map[string, *wire.TopicInfo]
 }
@@ -46,6 +46,7 @@ func (c Catalog) Without(name string) Catalog {
 func (c *Catalog) count(t *wire.TopicInfo, sign int) {
 	if t != nil {
 		c.Partitions += sign * len(t.Partitions)
+		c.NameBytes += sign * len(t.Name)
 		c.SettingsBytes += sign * len(t.Config.KafkaSettings)
 	}
 }

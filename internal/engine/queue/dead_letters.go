@@ -5,6 +5,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // The dead letters of a queue follow its policy, also while they wait. A job that has already failed in the topic which
@@ -73,14 +74,27 @@ func (q *queue) reportedDeadLetterTopic() string {
 	q.mu.Lock()
 	setting := q.storedPolicy.DeadLetterTo
 	q.mu.Unlock()
+	return q.m.deadLetterTopic(q.s.key, setting)
+}
+
+// DeadLetterTopic is Status.DeadLetterTo for a queue that does not run.
+func (m *Manager) DeadLetterTopic(topic protocol.TopicID, subscription string, c state.Cursor) string {
+	var policy wire.Policy
+	if !c.Shared || c.Policy != "" && policy.Decode([]byte(c.Policy)) != nil {
+		return ""
+	}
+	return m.deadLetterTopic(subscriptionKey{topic, subscription}, policy.DeadLetterTo)
+}
+
+func (m *Manager) deadLetterTopic(k subscriptionKey, setting string) string {
 	switch {
 	case protocol.NamesDeadLetterTopic(setting):
 		return setting
-	case setting != "" || !q.m.hasDefaultDeadLetters(q.s.key.name):
+	case setting != "" || !m.hasDefaultDeadLetters(k.name):
 		return ""
 	}
-	name := protocol.DefaultDeadLetterTopic(q.m.cfg.TopicName(q.tp.Topic))
-	if _, err := q.m.cfg.Publisher.Find(name, 0); err != nil {
+	name := protocol.DefaultDeadLetterTopic(m.cfg.TopicName(k.topic))
+	if _, err := m.cfg.Publisher.Find(name, 0); err != nil {
 		return ""
 	}
 	return name

@@ -41,6 +41,10 @@ type Config struct {
 	Ledger *raftnode.Ledger
 	// Machine returns the state machine of a local replica of a partition, or nil.
 	Machine func(shard uint64) *fsm.Machine
+	// End returns the next offset of a local replica of a partition, even if that sleeps.
+	End func(shard uint64) protocol.Offset
+	// Visit wakes the local replica of a shard, and keeps it awake until leave is called.
+	Visit func(ctx context.Context, shard uint64) (leave func())
 	// Diverged reports whether the replicas of a shard differ, so that none of them may be archived.
 	Diverged func(shard uint64) bool
 	// Call passes a request to another broker's [Archiver.Answer].

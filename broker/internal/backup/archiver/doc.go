@@ -21,7 +21,7 @@
 //
 //	Inv1  Positions are taken after the previous cut was read, so a deposed coordinator can only cause a conflict.
 //	Inv2  Nothing is written to an archive whose latest timeline is not that of the metadata.
-//	Inv3  Raft waits only for a hold, at most maxHold, and never for the store. No step wakes a partition.
+//	Inv3  Raft waits only for a hold, at most maxHold, and never for the store. Only a base wakes a partition.
 //	Inv4  Cut.Uploading protects everything that was uploaded but is not published yet.
 //	Inv5  A cluster continues no archive that a running cluster writes (claim.go), or that is ahead of it at its start.
 //	Inv6  A location that has held the archive and is empty gets no cut and gives no lease, until the operator allows it.

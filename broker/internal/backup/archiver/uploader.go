@@ -184,10 +184,7 @@ func (u *uploader) commands(ctx context.Context, req *uploadRequest) (uploadResu
 		if errors.As(err, new(*archive.ObjectError)) {
 			break // Flush returns it too
 		}
-		if m := u.cfg.Machine(s.Shard); m != nil {
-			_, next := m.Bounds()
-			result.MaxOffset = max(result.MaxOffset, next)
-		}
+		result.MaxOffset = max(result.MaxOffset, u.cfg.End(s.Shard))
 	}
 	if err := p.writer.Flush(ctx); err != nil {
 		return uploadResult{}, err
@@ -259,6 +256,7 @@ func (u *uploader) uploadBase(ctx context.Context, req *baseRequest) (b *archive
 	if err := u.checkMounted(ctx, req.Begun); err != nil {
 		return nil, err
 	}
+	defer u.cfg.Visit(ctx, req.Shard)()
 	m := u.cfg.Machine(req.Shard)
 	applied, runs := u.cfg.Ledger.Applied(req.Shard)
 	for end := time.Now().Add(commitLimit); runs && applied < req.AtLeast && time.Now().Before(end) && wait.For(ctx, minPause); {

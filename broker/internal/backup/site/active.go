@@ -90,7 +90,9 @@ type ActiveConfig struct {
 	Gate       *Gate
 	Meta       *meta.Service
 	Partitions func() []*partition.Partition
-	Alive      func(protocol.BrokerID) bool
+	// Asleep returns the shards whose replicas here sleep, and do not wake while the metadata is sealed.
+	Asleep func() []uint64
+	Alive  func(protocol.BrokerID) bool
 	// SilentAfter is how long a broker that is cut off stays ready.
 	SilentAfter time.Duration
 	// Ask calls [Active.Answer] on another broker.

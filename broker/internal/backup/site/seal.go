@@ -35,6 +35,8 @@ type request struct {
 	// SealAt asks a broker to seal the partitions that it leads, provided that the metadata still has this version.
 	SealAt uint64            `json:"seal_at,omitempty"`
 	Fence  *archive.Timeline `json:"fence,omitempty"`
+	// AsleepAt asks for the shards that sleep there until the seal of this version is lifted. It needs level 10.
+	AsleepAt uint64 `json:"asleep_at,omitempty"`
 }
 
 // IsRequest reports whether a request of another broker is for [Active.Answer].
@@ -47,9 +49,14 @@ func (a *Active) Answer(ctx context.Context, raw []byte) []byte {
 		return nil
 	}
 	var shards []uint64
-	if r.Fence == nil {
+	switch {
+	case r.AsleepAt != 0:
+		if im := a.cfg.Meta.Image(); im.Version == r.AsleepAt && im.Timeline.SealedFor != "" {
+			shards = a.cfg.Asleep()
+		}
+	case r.Fence == nil:
 		shards = a.sealLed(ctx, r.SealAt)
-	} else if Fences(r.Fence, a.cfg.Dir.Identity()) {
+	case Fences(r.Fence, a.cfg.Dir.Identity()):
 		a.cfg.Stop(a.fence(r.Fence.Site))
 	}
 	answer, _ := json.Marshal(shards) // Numbers always encode.
@@ -71,12 +78,13 @@ func (a *Active) ask(ctx context.Context, to protocol.BrokerID, r request) (shar
 }
 
 // sealAll asks all brokers to seal, and returns an error unless their answers cover every partition of an image.
+// A partition needs no seal if a majority of its voters sleeps, because it can commit nothing.
 // It also returns how many brokers have answered.
 func (a *Active) sealAll(ctx context.Context, im *meta.Image) (answers int, _ error) {
-	open := map[uint64]string{}
+	open := map[uint64]*unsealed{}
 	for _, t := range im.Topics() {
 		for i, p := range t.Partitions {
-			open[p.Shard] = fmt.Sprintf("%s/%d", t.Name, i)
+			open[p.Shard] = &unsealed{topic: t.Name, number: i, placement: &t.Partitions[i]}
 		}
 	}
 	var mu sync.Mutex
@@ -84,8 +92,17 @@ func (a *Active) sealAll(ctx context.Context, im *meta.Image) (answers int, _ er
 	for _, b := range xslices.Filter(im.Brokers(), func(b meta.Broker) bool { return a.cfg.Alive(b.ID) }) {
 		wg.Go(func() {
 			shards, err := a.ask(ctx, b.ID, request{SealAt: im.Version}) // Without an answer, its partitions stay open.
+			var asleep []uint64
+			if err == nil && im.Level >= meta.LevelRelease05 {
+				asleep, _ = a.ask(ctx, b.ID, request{AsleepAt: im.Version})
+			}
 			mu.Lock()
 			defer mu.Unlock()
+			for _, shard := range asleep {
+				if p := open[shard]; p != nil && p.sleepsOn(b.ID) {
+					delete(open, shard)
+				}
+			}
 			if err == nil {
 				answers++
 			}
@@ -95,9 +112,24 @@ func (a *Active) sealAll(ctx context.Context, im *meta.Image) (answers int, _ er
 		})
 	}
 	if wg.Wait(); len(open) > 0 {
-		return answers, fmt.Errorf("no leader has sealed partition %s", slices.Min(slices.Collect(maps.Values(open))))
+		first := open[slices.Min(slices.Collect(maps.Keys(open)))]
+		return answers, fmt.Errorf("no leader has sealed partition %s/%d", first.topic, first.number)
 	}
 	return answers, nil
+}
+
+// unsealed is a partition that may still commit.
+type unsealed struct {
+	topic     string
+	number    int
+	placement *meta.Partition
+	asleep    []protocol.BrokerID
+}
+
+// sleepsOn records a sleeping replica, and reports whether a majority sleeps now.
+func (u *unsealed) sleepsOn(b protocol.BrokerID) bool {
+	u.asleep = append(u.asleep, b)
+	return u.placement.Move == nil && u.placement.HasMajority(func(r meta.Replica) bool { return slices.Contains(u.asleep, r.Broker) })
 }
 
 // withCurrentMetadata calls f while it holds a.sealing. It does nothing if that takes too long.

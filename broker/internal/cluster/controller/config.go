@@ -71,8 +71,10 @@ type Config struct {
 	OnLeader func()
 	// MaxReplicas is the number of running replicas at which no new one is created. Optional.
 	MaxReplicas int
+	// Sleep also needs the clocks of Partition. Optional.
+	Sleep SleepConfig
 	// OnSize is told the numbers of local replicas and of brokers, before new replicas start. It must not block. Optional.
-	OnSize func(replicas, brokers int)
+	OnSize func(awake, asleep, brokers int)
 	// OnFatal is called when the broker must not go on, with a message for its operator; replicas may call it again. Optional.
 	OnFatal func(error)
 	// OnFault is called when Faults has a new entry. It must not block. Optional.

@@ -38,6 +38,13 @@ type Controller struct {
 	current bool                                 // the metadata has been current since the start; guarded by mu
 	diskLow bool                                 // guarded by mu
 
+	sleepers     sleepers      // guarded by mu
+	woken        []uint64      // shards that takeWoken has not seen yet; guarded by mu
+	wakeAsked    chan struct{} // has a token when woken is not empty
+	sleepChanged chan struct{} // has a token when watchIdle should not wait for its next look
+	refusedWakes atomic.Uint64
+	startClock   *partition.StartClock
+
 	ready     atomic.Bool   // see Ready
 	missing   atomic.Int64  // replicas placed here that do not run
 	metaMark  atomic.Uint64 // as replica.mark, of the metadata shard
@@ -60,6 +67,7 @@ type Controller struct {
 // replica is one running replica.
 type replica struct {
 	running
+	usage   *usage
 	placed  atomic.Pointer[spec]                // as the newest image has it; see spec
 	lead    atomic.Pointer[raftnode.Leadership] // newest news; nil before the first
 	mark    atomic.Uint64                       // last index at the last look of follow while it led, or 0
@@ -82,8 +90,10 @@ func New(cfg Config) (*Controller, error) {
 	}
 	fetch := newFetcher(cfg.FetchFrom)
 	fetch.diverged = c.cfg.Diverged
+	c.cfg.Partition.StartClock = c.startClock
+	cfg.Node.SetSleepers(c)
 	c.host = &raftHost{
-		cfg: &c.cfg, node: cfg.Node, fetch: fetch, suspend: c.Suspend,
+		cfg: &c.cfg, node: cfg.Node, fetch: fetch, suspend: c.Suspend, carryover: c.carryover,
 		moves: rate.NewLimiter(rate.Limit(c.cfg.MoveRate), max(fsm.ThrottlePiece, c.cfg.MoveRate/20)),
 	}
 	return c, nil
@@ -101,6 +111,8 @@ func newController(cfg Config) (*Controller, error) {
 		byTP:    make(map[protocol.TopicPartition]*replica),
 		byShard: make(map[uint64]*replica),
 		faults:  make(map[uint64]Fault), requests: make(chan func(*reconciler)), stopped: make(chan struct{}),
+
+		sleepers: newSleepers(), wakeAsked: make(chan struct{}, 1), sleepChanged: make(chan struct{}, 1), startClock: partition.NewStartClock(),
 	}
 	c.pending.init()
 	c.scrub = newScrubber(c)
@@ -122,6 +134,9 @@ func (c *Controller) Start(ctx context.Context) error {
 	}
 	ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	r := newReconciler(c, found, c.host.stored())
+	if c.cfg.Sleep.After > 0 {
+		c.done.Go(func() { c.watchIdle(ctx) })
+	}
 	c.done.Go(func() { r.run(ctx) })
 	c.done.Go(func() { c.announce(ctx) })
 	c.done.Go(func() { c.scrub.run(ctx) })
@@ -181,16 +196,11 @@ func (c *Controller) All() []*partition.Partition {
 // Later it is false only while a replica fails to start. Replicas among Faults do not count: the broker serves the others.
 func (c *Controller) Ready() bool { return c.ready.Load() }
 
-// Counts returns how many replicas run here and how many of them serve as leaders.
+// Counts returns how many replicas run or sleep here, and how many of them lead, or will when they wake.
 func (c *Controller) Counts() (replicas, leading int) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	for _, r := range c.byShard {
-		if _, ok := r.serving(); ok {
-			leading++
-		}
-	}
-	return len(c.byShard), leading
+	running, sleeping := c.running(), c.AllSleeping()
+	leading = xslices.Count(running, func(r *replica) bool { _, serves := r.serving(); return serves })
+	return len(running) + len(sleeping), leading + xslices.Count(sleeping, func(s Asleep) bool { return s.Leader == c.cfg.Self })
 }
 
 // UpdateQuorum asks hears for the replicas of every partition here and tells the partition the answer. Call it
@@ -210,21 +220,13 @@ func (c *Controller) UpdateActiveQuorum(hears func(replicas []protocol.BrokerID)
 }
 
 func (c *Controller) updateQuorum(replicas []*replica, hears func([]protocol.BrokerID) bool) {
-	type key [protocol.MaxReplicas]protocol.BrokerID
-	known := make(map[key]bool)
+	heard := byVoters(hears)
 	c.mu.RLock()
 	current := c.current
 	c.mu.RUnlock()
 	for _, r := range replicas {
-		var k key
-		brokers := r.spec().brokers()
-		copy(k[:], brokers)
-		answer, ok := known[k]
-		if !ok {
-			answer = hears(brokers)
-			known[k] = answer
-		}
-		if current || len(brokers) > 1 {
+		answer := heard(r.spec())
+		if current || r.spec().voters > 1 {
 			r.setQuorum(answer)
 		}
 		if !answer {
@@ -266,6 +268,7 @@ func (c *Controller) active() []*replica {
 func (c *Controller) add(r *replica) {
 	c.mu.Lock()
 	c.byTP[r.spec().tp], c.byShard[r.spec().shard] = r, r
+	c.sleepers.remove(r.spec().shard)
 	if !c.current && r.spec().voters == 1 {
 		r.setQuorum(false) // see noteCurrent
 	}

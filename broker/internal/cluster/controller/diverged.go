@@ -17,12 +17,15 @@ func (c *Controller) Hosted() []protocol.TopicPartition {
 	return slices.Collect(maps.Keys(c.byTP))
 }
 
-// PartitionOf returns the partition of a shard whose replica runs here.
+// PartitionOf returns the partition of a shard whose replica runs or sleeps here.
 func (c *Controller) PartitionOf(shard uint64) (protocol.TopicPartition, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if r := c.byShard[shard]; r != nil {
 		return r.spec().tp, true
+	}
+	if s := c.sleepers.byShard[shard]; s != nil {
+		return s.spec.tp, true
 	}
 	return protocol.TopicPartition{}, false
 }

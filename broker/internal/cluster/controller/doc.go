@@ -4,6 +4,7 @@
 //
 //	<dir>/<shard>/identity   the partition that the directory belongs to (JSON); written before anything else
 //	<dir>/<shard>/data/      the files of package fsm
+//	<dir>/<shard>/asleep-1   the state in which the replica last went to sleep (sleep_record.go)
 //	<dir>/<shard>.deleted    marks a removal that must be finished
 //	<dir>/quarantine/        old directories of re-created replicas; managed by package recovery
 //
@@ -12,6 +13,13 @@
 // look for damage (scrubber), return leadership to the preferred brokers that Config.Steady names (prefer), and track
 // what Health reports (follow). All end with Close. Damaged replicas fetch data from their peers through this package
 // (fetcher, AnswerFetch), and a leader uses it to check a new replica before that replica may vote (VerifyReplica).
+//
+// # Sleep
+//
+// A partition that nobody uses sleeps: its replicas are stopped, and only a small record of each is in memory. The leader
+// decides, and its followers stop after it (sleep.go). A request, a Raft message or an alarm wakes a replica, which wakes
+// the others (wake.go). Each replica has its own alarm for retention and expiry, so they outlive any one broker. Clients
+// are sent to the first voter that is fit, which stands for election at once (route.go).
 //
 // Invariants:
 //
@@ -25,6 +33,7 @@
 //	Inv4  A removal writes its marker first and deletes it last, so it can be finished after a crash.
 //	Inv5  A replica never starts on a directory that it did not write (BrokenError). If its files cannot be trusted, it
 //	      stays stopped and unchanged (Faults) until Recreate or Resume is called or its partition is deleted.
+//	Inv6  A sleeping replica has applied its whole log, and has no open job, lease or transaction.
 //
 // Bounds: a failed start is retried with a delay that doubles from retryMin to retryMax. At most maxFetches repair
 // requests run at a time, and the rest wait. Snapshots for moves that are not repairs share Config.MoveRate.

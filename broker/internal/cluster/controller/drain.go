@@ -52,22 +52,30 @@ func (c *Controller) left() (all []string) {
 		all = append(all, "the metadata shard is still led here")
 	}
 	if left := c.transferable(c.cfg.CanLead); len(left) > 0 {
-		all = append(all, fmt.Sprintf("%d partitions are still led here: %s", len(left), names(left)))
+		all = append(all, fmt.Sprintf("%d partitions are still led here: %s", len(left), names(xslices.Map(left, (*replica).spec))))
 	}
 	return all
 }
 
 // WithoutSuccessor names the partitions that are led here and that no other living broker can lead, "" if there are none: they stop with this broker.
 func (c *Controller) WithoutSuccessor() string {
-	return names(slices.DeleteFunc(c.running(), func(r *replica) bool {
-		l := r.lead.Load()
-		return l == nil || !l.Self || len(c.eligibleLeaders(r, c.cfg.CanLead)) > 0
-	}))
+	var sole []*spec
+	for _, r := range c.running() {
+		if l := r.lead.Load(); l != nil && l.Self && len(c.eligibleLeaders(r, c.cfg.CanLead)) == 0 {
+			sole = append(sole, r.spec())
+		}
+	}
+	for _, s := range c.sleeping() {
+		if s.voters == 1 {
+			sole = append(sole, s.spec)
+		}
+	}
+	return names(sole)
 }
 
 // names names replicas as topic/partition, at most maxLeft of them.
-func names(replicas []*replica) string {
-	all := xslices.Map(replicas, func(r *replica) string { return fmt.Sprintf("%s/%d", r.spec().topic, r.spec().tp.Partition) })
+func names(replicas []*spec) string {
+	all := xslices.Map(replicas, func(s *spec) string { return fmt.Sprintf("%s/%d", s.topic, s.tp.Partition) })
 	slices.Sort(all)
 	if more := len(all) - maxLeft; more > 0 {
 		all = append(all[:maxLeft], fmt.Sprintf("%d more", more))

@@ -178,7 +178,7 @@ func (h *fakeHost) complain(format string, args ...any) {
 }
 
 func (h *fakeHost) start(s *spec, dir string, onLeader func(raftnode.Leadership),
-	onLeading func(protocol.Epoch)) (running, error) {
+	onLeading func(protocol.Epoch), _ func()) (running, error) {
 	h.mu.Lock()
 	h.working++
 	hold := h.hold

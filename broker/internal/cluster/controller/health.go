@@ -10,8 +10,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -45,7 +47,7 @@ type Health struct {
 	LeaderlessTotal int
 }
 
-// Health looks at every replica that runs here.
+// Health looks at every replica here.
 func (c *Controller) Health() Health {
 	h := Health{Missing: int(c.missing.Load())}
 	now := time.Now()
@@ -60,6 +62,7 @@ func (c *Controller) Health() Health {
 			h.Leaderless = append(h.Leaderless, UnhealthyPartition{TP: s.tp})
 		}
 	}
+	c.addSleepingHealth(&h)
 	if l, _ := c.host.leader(raftnode.MetaShard); l.Self {
 		voters := make([]raftnode.Replica, 0, protocol.MaxReplicas)
 		for _, b := range c.metaVoters() {
@@ -69,6 +72,25 @@ func (c *Controller) Health() Health {
 	}
 	h.Behind, h.Leaderless = first(h.Behind), first(h.Leaderless)
 	return h
+}
+
+// addSleepingHealth reports the sleeping partitions that have a replica on a broker that is down.
+func (c *Controller) addSleepingHealth(h *Health) {
+	isDown := func(b protocol.BrokerID) bool { return c.cfg.Sleep.DeadFor(b) >= silentFor }
+	if c.cfg.Sleep.After == 0 || !slices.ContainsFunc(c.cfg.Meta.Image().Brokers(), func(b meta.Broker) bool { return !c.cfg.Alive(b.ID) }) {
+		return
+	}
+	leader := byVoters(c.nextLeader)
+	down := byVoters(func(voters []protocol.BrokerID) []protocol.BrokerID { return xslices.Filter(voters, isDown) })
+	for _, s := range c.sleeping() {
+		switch leader(s.spec) {
+		case c.cfg.Self:
+			h.behind(s.tp, down(s.spec), s.voters)
+		case 0:
+			h.LeaderlessTotal++
+			h.Leaderless = append(h.Leaderless, UnhealthyPartition{TP: s.tp})
+		}
+	}
 }
 
 // behind notes a partition whose voters on some brokers lack something.
@@ -160,13 +182,20 @@ func (c *Controller) CaughtUp(ctx context.Context) error {
 	if err := c.cfg.Meta.Sync(ctx); err != nil {
 		return fmt.Errorf("the metadata is not current: %w", err)
 	}
+	for _, s := range c.sleeping() {
+		if _, epoch := c.cfg.Leaders.Leader(s.tp); epoch > s.Summary.Epoch {
+			return fmt.Errorf("topic %q partition %d is in use, and its replica here has yet to wake", s.topic, s.tp.Partition)
+		}
+	}
 	running := c.running()
 	errs := make([]error, len(running))
 	g := errgroup.Group{}
 	g.SetLimit(syncParallel)
 	for i, r := range running {
 		g.Go(func() error {
-			if err := c.host.sync(ctx, r.spec().shard); err != nil {
+			r.usage.visitors.Add(1)
+			defer r.usage.visitors.Add(-1)
+			if err := c.host.sync(ctx, r.spec().shard); err != nil && c.has(r.spec().shard) {
 				errs[i] = fmt.Errorf("topic %q partition %d: %w", r.spec().topic, r.spec().tp.Partition, err)
 			}
 			return nil
@@ -185,9 +214,15 @@ func (c *Controller) Redundant(down []protocol.BrokerID) error {
 	if err := spare(c.metaVoters(), down); err != nil {
 		return fmt.Errorf("the metadata %w", err)
 	}
-	for _, r := range c.running() {
-		s := r.spec()
-		if err := spare(s.brokers(), down); err != nil {
+	spared := byVoters(func(voters []protocol.BrokerID) error { return spare(voters, down) })
+	specs := xslices.Map(c.running(), (*replica).spec)
+	for _, s := range c.sleeping() {
+		if specs = append(specs, s.spec); s.Incomplete && len(down) == 0 {
+			return fmt.Errorf("topic %q partition %d has yet to wake and bring a replica up to date", s.topic, s.tp.Partition)
+		}
+	}
+	for _, s := range specs {
+		if err := spared(s); err != nil {
 			return fmt.Errorf("topic %q partition %d %w", s.topic, s.tp.Partition, err)
 		}
 	}

@@ -83,8 +83,8 @@ func newSpec(t *meta.Topic, p protocol.Partition, self protocol.BrokerID) *spec 
 // host runs replicas. It is the seam behind which tests have no Raft.
 type host interface {
 	// start starts a replica. Its data is in dir. onLeader gets what the replica learns of its leader, in order;
-	// onLeading is called when the replica serves in a new epoch. Neither may block.
-	start(s *spec, dir string, onLeader func(raftnode.Leadership), onLeading func(protocol.Epoch)) (running, error)
+	// onLeading is called when the replica serves in a new epoch, and onReleased when its leader has gone to sleep. None may block.
+	start(s *spec, dir string, onLeader func(raftnode.Leadership), onLeading func(protocol.Epoch), onReleased func()) (running, error)
 	// stored returns the replicas whose Raft logs are here: shard -> replica ID.
 	stored() map[uint64]uint64
 	removeData(ctx context.Context, shard uint64) error
@@ -139,12 +139,14 @@ type raftHost struct {
 	suspend func(shard uint64, cause error)
 	moves   *rate.Limiter // of the bytes that moves copy which repair nothing
 	sending atomic.Int32  // snapshots
+
+	carryover func(shard uint64) *partition.Carryover
 }
 
 var _ host = (*raftHost)(nil)
 
 func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership),
-	onLeading func(protocol.Epoch)) (running, error) {
+	onLeading func(protocol.Epoch), onReleased func()) (running, error) {
 	fenced, sole := h.node.Fenced(s.shard), slices.Equal(s.brokers(), []protocol.BrokerID{h.cfg.Self})
 	if fenced && sole {
 		return nil, ErrOutdatedCopy
@@ -172,7 +174,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 		return xslices.Map(h.cfg.Meta.Image().Subscriptions(topic), func(s meta.Subscription) string { return s.Name })
 	}
 	partitionConfig.InheritedQueues = func() []string { return h.inheritedQueues(s.tp) }
-	partitionConfig.Node, partitionConfig.FSM = h.node, machine
+	partitionConfig.Node, partitionConfig.FSM, partitionConfig.Carryover = h.node, machine, h.carryover(shard)
 	partitionConfig.OnLeading = func(epoch protocol.Epoch) {
 		onLeading(epoch)
 		if h.cfg.Leaders.Outranked(s.tp, h.cfg.Self, epoch) {
@@ -191,7 +193,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 		first = s.replicas
 	}
 	err = h.node.StartPartition(raftnode.Start{
-		Shard: s.shard, Replica: s.replica, Replicas: first, Join: s.joins(), Damaged: lostFiles,
+		Shard: s.shard, Replica: s.replica, Replicas: first, Join: s.joins(), Damaged: lostFiles, OnReleased: onReleased,
 		OnLeader: func(l raftnode.Leadership) {
 			onLeader(l)
 			p.Leadership(l)

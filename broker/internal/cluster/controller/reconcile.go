@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
-	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -36,6 +35,11 @@ type slot struct {
 	fault     error       // why the replica must not run; nil: it may
 	published bool        // the slot is among Controller.Faults
 	job       *stoppedJob // nil: none is asked for
+
+	sleeper *sleeper // nil unless the replica sleeps
+	waking  bool     // the sleeper has been asked to wake
+	record  *record  // that Start has found, until beginAsleep uses it
+	started bool     // a job has tried to start the replica
 }
 
 // action is what a slot needs.
@@ -47,6 +51,7 @@ const (
 	erase
 	suspend
 	rewrite
+	sleep
 	actions // how many there are
 )
 
@@ -55,6 +60,7 @@ type outcome struct {
 	slot    *slot
 	did     action
 	replica *replica // that runs now
+	sleeper *sleeper // that has taken its place
 	err     error
 }
 
@@ -70,6 +76,7 @@ type reconciler struct {
 	unwanted map[*slot]struct{} // not placed here
 	failing  map[*slot]struct{} // the last job failed
 	faulty   map[*slot]struct{} // missing for a fault
+	asleep   map[*slot]struct{} // sleeping and not asked to wake
 	queues   [actions][]*slot   // by action: slots waiting for a job, in order
 	working  [actions]int       // by action: jobs at work
 	done     chan outcome
@@ -80,14 +87,16 @@ func newReconciler(c *Controller, found map[uint64]onDisk, stored map[uint64]uin
 	r := &reconciler{
 		c: c, image: &meta.Image{}, slots: make(map[uint64]*slot), done: make(chan outcome),
 		missing: make(map[*slot]struct{}), unwanted: make(map[*slot]struct{}), failing: make(map[*slot]struct{}),
-		faulty: make(map[*slot]struct{}),
+		faulty: make(map[*slot]struct{}), asleep: make(map[*slot]struct{}),
 	}
 	for shard, f := range found {
 		s := r.slot(shard)
 		s.dir, s.marked = f.dir, f.marked
 	}
+	records := c.loadRecords(stored)
 	for shard, replica := range stored {
-		r.slot(shard).stored = replica
+		s := r.slot(shard)
+		s.stored, s.record = replica, records[shard]
 	}
 	return r
 }
@@ -125,6 +134,8 @@ func (r *reconciler) run(ctx context.Context) {
 			r.settle(o)
 		case change := <-r.c.requests:
 			change(r)
+		case <-r.c.wakeAsked:
+			r.takeWoken()
 		case <-retry:
 			r.wake(time.Now())
 		case <-ctx.Done():
@@ -160,7 +171,13 @@ func (r *reconciler) touch(s *slot) {
 		s.dirty = true
 		r.dirty = append(r.dirty, s)
 	}
-	mark(r.missing, s, s.spec != nil && s.replica == nil)
+	r.classify(s)
+}
+
+// classify puts a slot into the sets to which it belongs.
+func (r *reconciler) classify(s *slot) {
+	mark(r.missing, s, s.spec != nil && s.replica == nil && s.sleeper == nil)
+	mark(r.asleep, s, s.sleeper != nil && !s.waking)
 	mark(r.unwanted, s, s.spec == nil)
 	mark(r.failing, s, s.failing)
 	mark(r.faulty, s, s.spec != nil && s.replica == nil && s.fault != nil)
@@ -201,6 +218,11 @@ func (r *reconciler) adopt(im *meta.Image) {
 				s.spec = nil
 				r.touch(s)
 			}
+		}
+	})
+	im.SubscriptionChanges(old, func(id protocol.TopicID) {
+		if t, exists := im.Topic(id); exists && len(r.asleep) > 0 {
+			r.put(t)
 		}
 	})
 	if im.NextShard != old.NextShard { // what nobody wants may now be known to be deleted; each new topic comes here
@@ -246,6 +268,9 @@ func (r *reconciler) consider(ctx context.Context) {
 	for _, s := range r.dirty {
 		s.dirty = false
 		r.configure(s)
+		r.beginAsleep(s)
+		r.updateSleeper(s)
+		r.classify(s)
 		r.enqueue(s)
 		if s.spec == nil && s.replica == nil && s.stored == 0 && !s.dir && !s.marked && !s.busy && !s.queued && s.job == nil {
 			delete(r.slots, s.shard)
@@ -254,11 +279,11 @@ func (r *reconciler) consider(ctx context.Context) {
 	}
 	r.dirty = r.dirty[:0]
 	if r.c.cfg.OnSize != nil {
-		r.c.cfg.OnSize(len(r.slots), len(r.image.Brokers()))
+		r.c.cfg.OnSize(len(r.slots)-len(r.asleep), len(r.asleep), len(r.image.Brokers()))
 	}
 	for again := true; again; { // a slot may turn out to need another action, whose queue was already served
 		again = r.pump(ctx, start, r.c.cfg.Parallel)
-		for _, a := range []action{suspend, rewrite, erase} {
+		for _, a := range []action{suspend, rewrite, erase, sleep} {
 			again = r.pump(ctx, a, removeParallel) || again
 		}
 	}
@@ -288,7 +313,9 @@ func (r *reconciler) needs(s *slot) action {
 		return suspend
 	case s.job != nil:
 		return rewrite
-	case s.spec == nil || s.fault != nil || s.replica != nil:
+	case s.replica != nil && s.replica.usage.drowsy.Load():
+		return sleep
+	case s.spec == nil || s.fault != nil || s.replica != nil || s.sleeper != nil && !s.waking:
 		return none
 	case s.stored == s.spec.replica || s.stored == 0 && r.current && !r.replaced():
 		return start
@@ -331,7 +358,7 @@ func (r *reconciler) pump(ctx context.Context, a action, bound int) (moved bool)
 		s.busy = true
 		r.working[a]++
 		job := [actions]func(context.Context, *slot) outcome{
-			start: r.startJob, erase: r.eraseJob, suspend: r.suspendJob, rewrite: r.rewriteJob,
+			start: r.startJob, erase: r.eraseJob, suspend: r.suspendJob, rewrite: r.rewriteJob, sleep: r.sleepJob,
 		}[a]
 		// The job works on a copy: the slot belongs to this goroutine, and the outcome comes back to it.
 		view := *s
@@ -342,41 +369,6 @@ func (r *reconciler) pump(ctx context.Context, a action, bound int) (moved bool)
 		})
 	}
 	return moved
-}
-
-// startJob starts a replica.
-func (r *reconciler) startJob(_ context.Context, s *slot) outcome {
-	c := r.c
-	prepare := c.dirs.create
-	if s.stored != 0 {
-		prepare = c.dirs.check
-	} else if err := c.checkRoom(); err != nil {
-		return outcome{err: err}
-	}
-	if err := prepare(s.spec); err != nil {
-		return outcome{err: err}
-	}
-	started := &replica{}
-	started.placed.Store(s.spec)
-	run, err := c.host.start(s.spec, c.dirs.data(s.shard),
-		func(l raftnode.Leadership) { c.observeLeader(started, l) },
-		func(e protocol.Epoch) { c.leading(s.spec.tp, e) })
-	if err != nil {
-		return outcome{err: err}
-	}
-	started.running = run
-	c.add(started)
-	return outcome{replica: started}
-}
-
-// checkRoom refuses a new replica whose files could take the descriptors that the journal needs.
-func (c *Controller) checkRoom() error {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	if most := c.cfg.MaxReplicas; most > 0 && len(c.byShard) >= most {
-		return fmt.Errorf("the limit on open files allows only %d replicas on this broker: raise it (ulimit -n)", most)
-	}
-	return nil
 }
 
 // eraseJob stops a replica and removes all its data.
@@ -410,6 +402,7 @@ func (r *reconciler) settle(o outcome) {
 	s.busy = false
 	r.working[o.did]--
 	s.failing, s.replica = false, o.replica
+	s.sleeper, s.waking, s.started = o.sleeper, false, s.started || o.did == start
 	if o.did == rewrite {
 		job := s.job
 		job.done <- o.err
@@ -423,7 +416,7 @@ func (r *reconciler) settle(o outcome) {
 	}
 	s.pause = 0
 	switch o.did {
-	case suspend:
+	case suspend, sleep:
 		return
 	case erase:
 		r.c.metrics.removed.Inc()
@@ -435,6 +428,9 @@ func (r *reconciler) settle(o outcome) {
 	}
 	started := o.replica.spec()
 	s.stored, s.dir, s.config, s.placed = started.replica, true, started.config, started
+	if o.replica.usage.cause != byStart {
+		return
+	}
 	r.c.log.Info("replica started", "topic", started.topic, "partition", started.tp.Partition, "shard", s.shard)
 }
 

@@ -129,6 +129,7 @@ func (c *Controller) answerFetch(request []byte) ([]byte, error) {
 	if c.cfg.Diverged(tp) {
 		return nil, errDiverged(tp)
 	}
+	c.Remind(tp) // If the replica sleeps, the peer asks again.
 	p, ok := c.Get(tp)
 	if !ok {
 		return nil, protocol.Errorf(protocol.CodeUnavailable, "no replica of %s runs here", tp)

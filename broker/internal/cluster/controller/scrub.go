@@ -58,15 +58,23 @@ func (s *scrubber) run(ctx context.Context) {
 	}
 }
 
-// pass scrubs what runs here now.
+// pass scrubs what is here now. It wakes the replicas that sleep, unless they are empty.
 func (s *scrubber) pass(ctx context.Context) {
-	all := s.c.All()
+	all := s.c.Hosted()
+	for _, r := range s.c.sleeping() {
+		if r.Summary.LogBytes > 0 || r.Summary.Keys != nil {
+			all = append(all, r.tp)
+		}
+	}
 	s.progress.Set(0)
 	var g errgroup.Group
 	g.SetLimit(scrubbing)
-	for _, p := range all {
+	for _, tp := range all {
 		g.Go(func() error {
-			s.scrub(ctx, p.FSM())
+			defer s.c.Visit(ctx, tp)()
+			if p, ok := s.c.Get(tp); ok {
+				s.scrub(ctx, p.FSM())
+			}
 			s.progress.Add(1 / float64(len(all)))
 			return ctx.Err()
 		})

@@ -27,11 +27,12 @@ func (c *Controller) Led(by protocol.BrokerID) []liveness.Shard {
 	}
 	for _, r := range replicas() {
 		if l := r.lead.Load(); l == nil && by == 0 || l != nil && ledBy(*l, by) {
-			out = append(out, liveness.Shard{ID: r.spec().shard, Replicas: r.spec().brokers()})
+			// A replica that has slept leaves the first election to Controller.resume.
+			out = append(out, liveness.Shard{ID: r.spec().shard, Replicas: r.spec().brokers(), Starting: r.usage.cause == byStart})
 		}
 	}
 	if c.hasMeta() {
-		out = append(out, liveness.Shard{ID: raftnode.MetaShard, Replicas: c.metaVoters()})
+		out = append(out, liveness.Shard{ID: raftnode.MetaShard, Replicas: c.metaVoters(), Starting: true})
 	}
 	// The news that chose these may be a moment old; the node knows.
 	kept, yields := out[:0], c.cfg.Aside(c.cfg.Self)
@@ -41,7 +42,7 @@ func (c *Controller) Led(by protocol.BrokerID) []liveness.Shard {
 			if c.cfg.Aside(s.Last) { // it gave the leadership away: it is not the first to take it up again
 				s.Last = 0
 			}
-			s.Yields, s.Starting = yields, l.Last == 0
+			s.Yields, s.Starting = yields, s.Starting && l.Last == 0
 			kept = append(kept, s)
 		}
 	}

@@ -1,13 +1,14 @@
 package meta
 
+import "github.com/trunkline/trunkline/protocol"
+
 // Bounds of the replicated metadata. Reaching one is answered with CodeLimitExceeded.
 const (
 	// MaxBrokers bounds the brokers of a cluster.
 	MaxBrokers = 256
-	// MaxTopics bounds the topics that exist at one time.
-	MaxTopics = 10_000
-	// MaxTotalPartitions bounds the partitions of all topics together.
-	MaxTotalPartitions = 100_000
+	// MaxTopics bounds the topics that exist at one time, and MaxTotalPartitions their partitions; see [TopicLimits].
+	MaxTopics          = 200_000
+	MaxTotalPartitions = 200_000
 	// MaxNamedProducers bounds the names of producers.
 	MaxNamedProducers = 100_000
 	// In strict mode, the last reservedProducers of these names go only to accounts that own fewer than
@@ -29,6 +30,14 @@ const (
 	// MaxMoves bounds the moves under way at one time.
 	MaxMoves = 1024
 )
+
+// TopicLimits returns how many topics and partitions a cluster may have at a level.
+func TopicLimits(level protocol.Level) (topics, partitions int) {
+	if level < LevelRelease05 {
+		return 10_000, 100_000
+	}
+	return MaxTopics, MaxTotalPartitions
+}
 
 // FirstShard is the first shard ID given to a partition. Lower ones belong to the metadata and to the future.
 const FirstShard = 16

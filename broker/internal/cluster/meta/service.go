@@ -48,8 +48,8 @@ type Config struct {
 	// Avoid selects the brokers that get new partitions only if there are too few others, such as dead or full ones.
 	// Optional.
 	Avoid func(protocol.BrokerID) bool
-	// ReplicaLimit bounds the replicas of any broker when this one is asked for new partitions. Optional.
-	ReplicaLimit ReplicaLimit
+	// Capacity bounds the replicas of any broker when this one is asked for new partitions. Optional.
+	Capacity Capacity
 	// ForgetProducers is how long a producer's name must be unused before it may be evicted for a new one. 0 means
 	// never.
 	ForgetProducers time.Duration

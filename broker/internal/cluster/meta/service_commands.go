@@ -29,7 +29,7 @@ func (s *Service) createTopic(ctx context.Context, r wire.CreateTopic, managed b
 		r.RequestID = randomID()
 	}
 	c := &command{create: &r, avoid: s.avoid()}
-	if err := s.machine.checkCapacity(c, r.Name, int(r.Partitions), s.cfg.ReplicaLimit); err != nil && !protocol.InternalTopic(r.Name, r.Config.Compacted) {
+	if err := s.machine.checkCapacity(c, r.Name, int(r.Partitions), s.cfg.Capacity); err != nil && !protocol.InternalTopic(r.Name, r.Config.Compacted) {
 		return nil, err
 	}
 	if managed {
@@ -113,10 +113,8 @@ func (s *Service) AlterTopic(ctx context.Context, r wire.AlterTopic) (*Topic, er
 		return nil, err
 	}
 	c := &command{alter: &alterTopic{request: randomID(), AlterTopic: r}, avoid: s.avoid()}
-	if r.Partitions != nil {
-		if err := s.machine.checkCapacity(c, r.Name, int(*r.Partitions), s.cfg.ReplicaLimit); err != nil {
-			return nil, err
-		}
+	if err := s.machine.checkCapacity(c, r.Name, int(*cmp.Or(r.Partitions, new(uint32))), s.cfg.Capacity); err != nil {
+		return nil, err
 	}
 	if r.LogCompaction != nil || r.KafkaSettings != "" {
 		if err := s.Sync(ctx); err != nil { // a subscription may just have been made through another broker

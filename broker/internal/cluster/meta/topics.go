@@ -19,9 +19,9 @@ func (s *state) createTopic(r *wire.CreateTopic, avoid []protocol.BrokerID) resu
 		}
 		return refuse(protocol.Errorf(protocol.CodeTopicExists, "topic %q exists already (id %d)", r.Name, t.ID))
 	}
-	if s.image.byID.Len() >= MaxTopics {
+	if most, _ := TopicLimits(s.image.Level); s.image.byID.Len() >= most {
 		return refuse(protocol.Errorf(protocol.CodeLimitExceeded,
-			"the cluster has %d topics, the maximum: delete some", MaxTopics))
+			"the cluster has %d topics, the maximum: delete some", most))
 	}
 	if err := cmp.Or(s.roomFor(int(r.Partitions)), s.image.roomForSettings(len(r.Config.KafkaSettings))); err != nil {
 		return refuse(err)
@@ -41,12 +41,13 @@ func (s *state) createTopic(r *wire.CreateTopic, avoid []protocol.BrokerID) resu
 }
 
 func (s *state) roomFor(partitions int) *protocol.Error {
-	if s.image.Partitions+partitions <= MaxTotalPartitions {
+	_, most := TopicLimits(s.image.Level)
+	if s.image.Partitions+partitions <= most {
 		return nil
 	}
 	return protocol.Errorf(protocol.CodeLimitExceeded,
 		"the cluster has %d partitions; with %d more it would pass the limit of %d",
-		s.image.Partitions, partitions, MaxTotalPartitions)
+		s.image.Partitions, partitions, most)
 }
 
 // enough refuses more replicas than there are brokers that may get them.

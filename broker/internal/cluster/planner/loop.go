@@ -18,6 +18,9 @@ import (
 const (
 	// lookEvery is the default of Config.Every.
 	lookEvery = 500 * time.Millisecond
+	// A plan looks at every partition. One that finds nothing to do is followed by a rest of idleRest times its duration.
+	idleRest    = 50
+	maxIdleRest = 5 * time.Second
 	// askTimeout bounds one request to the metadata. What it asked for may still happen; the next plan sees.
 	askTimeout = 5 * time.Second
 )
@@ -56,6 +59,7 @@ type Planner struct {
 	calm     atomic.Pointer[time.Time] // since when no broker is awaited, nil: one is; set by Run
 
 	zoneProblem string // see warnAboutLeaderZone; belongs to Run
+	idle        bool   // the last plan was empty and no move was under way; belongs to Run
 }
 
 // New returns a planner that does nothing until Run.
@@ -69,8 +73,13 @@ func New(cfg Config) *Planner {
 
 // Run plans until ctx ends.
 func (p *Planner) Run(ctx context.Context) {
-	for wait.For(ctx, wait.Aligned(p.cfg.Every)) {
-		p.planOnce(ctx, time.Now())
+	for rest := time.Duration(0); wait.For(ctx, rest) && wait.For(ctx, wait.Aligned(p.cfg.Every)); {
+		begun := time.Now()
+		p.planOnce(ctx, begun)
+		rest = 0
+		if took := time.Since(begun); p.idle && took > p.cfg.Every/idleRest {
+			rest = min(idleRest*took, maxIdleRest)
+		}
 	}
 }
 
@@ -98,7 +107,9 @@ func (p *Planner) planOnce(ctx context.Context, now time.Time) {
 	if facts.Calm >= p.cfg.Limits.CalmAfter { // The brokers of a new cluster have registered by then.
 		p.warnAboutLeaderZone(im)
 	}
-	for _, a := range Plan(im, facts, p.cfg.Limits) {
+	actions := Plan(im, facts, p.cfg.Limits)
+	p.idle = len(actions) == 0 && len(im.Moves()) == 0
+	for _, a := range actions {
 		failpoint.Step("beforePlanStep", a.Kind.String())
 		if err := p.submit(ctx, im, a); err != nil {
 			p.metrics.refused.Inc()

@@ -128,6 +128,8 @@ func (m *Manager) listCopies(lost []protocol.BrokerID) (r report, err error) {
 			machine := running.FSM()
 			applied[p.Shard], k.Generation, k.LastAppendMs = machine.Applied(), machine.Generation(), machine.LastAppend()
 			_, k.Next = machine.Bounds()
+		} else if s, ok := m.parts.Controller.Sleeping(p.TP); ok {
+			k.Generation, k.LastAppendMs, k.Next = s.Generation, s.LastAppend, s.Next
 		}
 		copies[p.Shard] = k
 	}
@@ -169,6 +171,7 @@ func (m *Manager) force(ctx context.Context, r *replica, o *order) error {
 		return err
 	}
 	return wait.Until(ctx, catchUpEvery, func() (err error) {
+		m.parts.Controller.Needed(f.Shard)
 		if l, _ := node.Leader(f.Shard); l.Leader != 0 && l.Term > f.Term {
 			return nil
 		}
@@ -213,6 +216,7 @@ func (m *Manager) forceMetadata(lost []protocol.BrokerID, f *forceOrder) error {
 func (m *Manager) evict(ctx context.Context, voters []raftnode.Stored) error {
 	node := m.parts.Node
 	for _, v := range voters {
+		m.parts.Controller.WakeForRecovery(ctx, v.Shard, 0)
 		if l, _ := node.Leader(v.Shard); !l.Self {
 			continue
 		}

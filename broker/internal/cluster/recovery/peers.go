@@ -141,6 +141,7 @@ func (m *Manager) answerPlaced(ctx context.Context, from protocol.BrokerID) (a a
 
 func (m *Manager) answerState(ctx context.Context, from protocol.BrokerID, r request) answer {
 	node := m.parts.Node
+	m.parts.Controller.WakeForRecovery(ctx, r.Shard, from)
 	a := answer{Fenced: node.Fenced(r.Shard), Diverged: m.cfg.Diverged(r.TP)}
 	if r.Pair {
 		a.Paired, a.Learner = node.Paired(r.Shard, from, r.Learner), node.LearnerLog(r.Shard)

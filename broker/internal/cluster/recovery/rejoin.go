@@ -208,6 +208,12 @@ func (m *Manager) attempt(ctx context.Context, r *replica) error {
 	if err != nil || len(g.others) == 0 {
 		return err
 	}
+	if m.parts.Controller.Remind(k.TP) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		r.pause = maxPause / 2 // Once it has woken, it takes the room of another until it has recovered.
+		return nil
+	}
 	if _, runs := m.parts.Node.Term(k.Shard); !runs && fault == nil {
 		return nil // it is starting
 	}

@@ -161,6 +161,8 @@ func (f *fetchCall) openPartitions(entries []*fetchEntry) {
 	var ref backend.TopicRef
 	var topic *backend.TopicReader
 	var err error
+	var wakeup backend.Wakeup
+	first, topics := len(f.partitions), make([]*backend.TopicReader, len(entries))
 	f.partitions = slices.Grow(f.partitions, len(entries))
 	for i, e := range entries {
 		if i == 0 || e.topic != entries[i-1].topic {
@@ -169,10 +171,17 @@ func (f *fetchCall) openPartitions(entries []*fetchEntry) {
 		p := fetchPartition{topic: ref, asked: e, err: err, maxBytes: int(e.maxBytes)}
 		p.result.Default()
 		if p.result.Partition = e.partition; err == nil {
-			p.err = f.open(f.c.ctx, &p, topic)
-			p.referred = p.err == nil && f.refer(&p)
+			topics[i] = topic
+			wakeup.Read(topic, protocol.Partition(e.partition))
 		}
 		f.partitions = append(f.partitions, p)
+	}
+	wakeup.Wait()
+	for i, topic := range topics {
+		if p := &f.partitions[first+i]; topic != nil {
+			p.err = f.open(f.c.ctx, p, topic)
+			p.referred = p.err == nil && f.refer(p)
+		}
 	}
 }
 

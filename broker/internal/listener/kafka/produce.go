@@ -127,6 +127,8 @@ func (c *conn) queueBatches(ctx context.Context, req *kmsg.ProduceRequest, resp 
 
 // openBatches gives resp an entry for each partition of req, and checks the client's rights unless there is a refusal.
 func (c *conn) openBatches(publication *backend.Publication, refusal error, req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse) (batches []pendingBatch) {
+	var wakeup backend.Wakeup
+	defer wakeup.Wait()
 	for _, t := range req.Topics {
 		var ref backend.TopicRef
 		var writer *backend.TopicWriter
@@ -148,6 +150,7 @@ func (c *conn) openBatches(publication *backend.Publication, refusal error, req 
 			}
 			if b.err == nil {
 				b.to, b.records = backend.Destination{Topic: writer, Partition: protocol.Partition(p.Partition)}, p.Records
+				wakeup.Write(b.to)
 			}
 			batches = append(batches, b)
 		}

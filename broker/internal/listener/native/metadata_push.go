@@ -134,6 +134,9 @@ func (h *metadataHub) update() {
 	h.full.stale.Store(true)
 	if change := changedBrokers(&old, &next); change != nil {
 		h.brokers = nil
+		for _, t := range h.byID { // The leaders of sleeping partitions depend on the brokers.
+			t.frame = nil
+		}
 		frame := wire.AppendFrame(nil, protocol.KindMetadataChange, change)
 		for s := range h.named {
 			s.push(frame)

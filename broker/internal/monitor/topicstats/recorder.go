@@ -21,7 +21,7 @@ type Log interface {
 	State() wire.PartitionState
 }
 
-// Replica is a replica on this broker that has started.
+// Replica is a replica on this broker that has started, or sleeps.
 type Replica struct {
 	TP      protocol.TopicPartition
 	Topic   string
@@ -29,6 +29,7 @@ type Replica struct {
 	Log     Log
 	// Records and Bytes count what the replica has appended since it started.
 	Records, Bytes uint64
+	Asleep         bool
 }
 
 // Config connects a Recorder to its broker. All fields are required.
@@ -120,15 +121,29 @@ func (r *Recorder) read(p *Replica) reading {
 // record measures one step. Only one goroutine calls it.
 func (r *Recorder) record(unixSeconds uint64) {
 	replicas, last := r.cfg.Replicas(), r.last
-	now := &snapshot{time.Now(), make(map[protocol.TopicPartition]reading, len(replicas))}
+	now := &snapshot{time.Now(), make(map[protocol.TopicPartition]reading, len(last.readings))}
 	elapsed := now.at.Sub(last.at)
 	samples, totals := stepSamples{}, map[protocol.TopicID]*topicTotals{}
+	awake := map[protocol.TopicID]bool{}
+	for i := range replicas {
+		if p := &replicas[i]; !p.Asleep {
+			awake[p.TP.Topic] = true
+		}
+	}
 	for i := range replicas {
 		p := &replicas[i]
 		before, current, s := last.readings[p.TP], r.read(p), p.Log.State()
 		current.leading = s.Leading
-		now.readings[p.TP] = current
-		samples.add(p, s.Bytes, before, current, elapsed)
+		if p.Asleep && s.Epoch == 0 { // It has never run.
+			continue
+		}
+		// The history of a topic that sleeps altogether would be flat, and take more memory than its replicas.
+		if awake[p.TP.Topic] {
+			samples.add(p, s.Bytes, before, current, elapsed)
+		}
+		if !p.Asleep || s.Leading {
+			now.readings[p.TP] = current
+		}
 		// A topic keeps its counters while this broker leads none of its partitions.
 		if old := r.totals[p.TP.Topic]; totals[p.TP.Topic] == nil && (s.Leading || old != nil) {
 			totals[p.TP.Topic] = old.next(p.Topic)

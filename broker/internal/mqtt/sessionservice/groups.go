@@ -44,7 +44,11 @@ func (s *Service) ServeGroup(ctx context.Context, r *wire.UpdateSessionGroup) (*
 	if r.SinceMillis > 0 {
 		from = wire.From{Kind: wire.FromTime, Value: r.SinceMillis}
 	}
-	return &wire.SessionGroupUpdated{}, s.cfg.Queues.Ensure(ctx, protocol.TopicPartition{Topic: r.Group.Topic, Partition: r.Partition}, r.Name, from, policy)
+	tp := protocol.TopicPartition{Topic: r.Group.Topic, Partition: r.Partition}
+	if err := s.cfg.Wake(tp); err != nil {
+		return nil, err
+	}
+	return &wire.SessionGroupUpdated{}, s.cfg.Queues.Ensure(ctx, tp, r.Name, from, policy)
 }
 
 // eachPartition calls f for all partitions of a topic, several at a time.

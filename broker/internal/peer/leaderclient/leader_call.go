@@ -128,6 +128,9 @@ func (c *Client) try(ctx context.Context, e *leaderCall, finder *routing.LeaderF
 	case 0:
 		return protocol.Errorf(protocol.CodeUnavailable, "no known leader")
 	case c.cfg.Self:
+		if err := c.cfg.Wake(e.to); err != nil {
+			return err
+		}
 		p, ok := c.cfg.Partitions.Partition(e.to)
 		if !ok {
 			return protocol.Errorf(protocol.CodeUnavailable, "this broker has no replica now")

@@ -26,6 +26,7 @@ type Cluster struct {
 	Meta       Meta
 	Leaders    Leaders
 	Partitions Partitions
+	Sleep      Sleep // nil if no partition sleeps
 }
 
 // Topic returns a topic, or why there is none.
@@ -40,7 +41,7 @@ func (b *Cluster) Topic(id protocol.TopicID) (wire.TopicInfo, error) {
 	return topic, protocol.Errorf(protocol.CodeUnavailable, "topic %d is not known here yet", id)
 }
 
-// Find returns the local replica of tp, or an error that names the leader if it is known.
+// Find returns the local replica of tp, which it wakes if necessary, or an error that names the leader if it is known.
 func (b *Cluster) Find(tp protocol.TopicPartition) (Partition, error) {
 	topic, err := b.Topic(tp.Topic)
 	if err != nil {
@@ -49,6 +50,9 @@ func (b *Cluster) Find(tp protocol.TopicPartition) (Partition, error) {
 	if int64(tp.Partition) >= int64(len(topic.Partitions)) {
 		return nil, protocol.Errorf(protocol.CodePartitionUnknown, "partition %s: the topic has %d",
 			tp, len(topic.Partitions))
+	}
+	if err := b.Wake(tp); err != nil {
+		return nil, err
 	}
 	if p, ok := b.Partitions.Partition(tp); ok {
 		return p, nil
@@ -158,7 +162,7 @@ type LeaderChanges interface {
 	Take() []wire.Leader
 }
 
-// Partitions finds the replicas that this broker hosts.
+// Partitions finds the replicas that run on this broker. It wakes none, and does not count as their use.
 type Partitions interface {
 	Partition(protocol.TopicPartition) (Partition, bool)
 }

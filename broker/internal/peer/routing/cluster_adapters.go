@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
@@ -37,6 +38,18 @@ func FromLeaders(l *meta.Leaders) Leaders { return leaders{l} }
 type leaders struct{ *meta.Leaders }
 
 func (l leaders) Follow() LeaderChanges { return l.Leaders.Follow() }
+
+// FromController serves the leaders in l, and those that the sleeping partitions of c will have.
+func FromController(c *controller.Controller, l *meta.Leaders) Leaders { return routes{leaders{l}, c} }
+
+type routes struct {
+	leaders
+	controller *controller.Controller
+}
+
+func (r routes) Leader(tp protocol.TopicPartition) (protocol.BrokerID, protocol.Epoch) {
+	return r.controller.Route(tp)
+}
 
 // FromReplicas serves the replicas that get finds.
 func FromReplicas(get func(protocol.TopicPartition) (*partition.Partition, bool)) Partitions {

@@ -105,7 +105,8 @@
 //
 // The node ticks the replicas itself, and only the active ones. Those of an idle partition agree to quiesce, and rely
 // on Config.Trusted instead of heartbeats until something wakes them. quiesce.go has the protocol and its invariants.
-// Node.Current says whether a replica keeps up with its leader, without waking it (staleness.go).
+// Node.Current says whether a replica keeps up with its leader, without waking it (staleness.go). After a longer
+// idle time, the owner of the replicas stops them altogether (sleep.go).
 //
 // Invariants:
 //

@@ -112,9 +112,12 @@ func (l *Ledger) liveSize(j *journal.Journal, s *shard, upTo uint64) (entries, b
 }
 
 // Applied returns the last entry of any kind that the local replica of a shard has applied. ok is false unless the
-// replica runs without a fence.
+// replica runs or sleeps, without a fence.
 func (l *Ledger) Applied(shard uint64) (index uint64, ok bool) {
 	s, runs := l.node.shard(shard)
+	if sleepers := l.node.sleepers.Load(); !runs && sleepers != nil && !l.node.Fenced(shard) {
+		return (*sleepers).SleepsAt(shard)
+	}
 	healthy := runs && !s.failed.Load() && s.internals.Load() != nil
 	if !healthy || l.node.Fenced(shard) {
 		return 0, false

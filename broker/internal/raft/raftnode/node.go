@@ -197,6 +197,7 @@ type Node struct {
 
 	learners atomic.Int64 // shards whose replica here is a learner
 	muted    failedShards
+	sleepers atomic.Pointer[Sleepers]
 
 	stop    chan struct{}
 	wg      sync.WaitGroup // the goroutines of the node
@@ -212,6 +213,8 @@ type shard struct {
 	session   *client.Session
 	onLeader  func(Leadership)
 	onRemoved func()
+
+	onReleased func()
 
 	log    atomic.Pointer[dragonboat.ReadonlyLogReader] // nil while the replica starts
 	agreed matchPoint

@@ -166,6 +166,9 @@ func (n *Node) hear(batch *pb.MessageBatch) {
 		m := &batch.Requests[i]
 		quiesce = quiesce || m.Type == pb.Quiesce
 		s, ok := n.shard(m.ShardID)
+		if !ok {
+			n.noteUnknownShard(m)
+		}
 		if !ok || m.From == 0 {
 			continue
 		}

@@ -43,6 +43,7 @@ type preVote struct {
 type grantedPreVote struct {
 	shard, term uint64
 	deposed     protocol.BrokerID // who leads; 0: nobody
+	waking      bool              // the leader has gone to sleep
 }
 
 // holds reports whether the term and its leader are still those that the pre-vote was about.
@@ -107,7 +108,7 @@ func (n *Node) PreVote(id uint64, voters []protocol.BrokerID, deposed protocol.B
 		return
 	}
 	l, known := n.Leader(id)
-	g := grantedPreVote{id, l.Term, deposed}
+	g := grantedPreVote{shard: id, term: l.Term, deposed: deposed}
 	if !g.holds(l, known) || l.Term <= firstTerm {
 		return
 	}
@@ -125,7 +126,7 @@ func (n *Node) PreVote(id uint64, voters []protocol.BrokerID, deposed protocol.B
 // replica started.
 func (n *Node) refused(id, term, candidate uint64) {
 	if s, ok := n.shard(id); ok {
-		n.onPreVote(s, grantedPreVote{id, term, 0}, []uint64{candidate}, 1)
+		n.onPreVote(s, grantedPreVote{shard: id, term: term}, []uint64{candidate}, 1)
 	}
 }
 
@@ -142,7 +143,7 @@ func (n *Node) onPreVote(s *shard, g grantedPreVote, of []uint64, need int) {
 		m := pb.Message{
 			Type: pb.RequestPreVote, ShardID: s.id, From: s.self, To: r, Term: g.term + 1, LogIndex: end.index, LogTerm: end.term,
 		}
-		if g.deposed != 0 {
+		if g.deposed != 0 || g.waking {
 			m.Hint = s.self
 		}
 		if b := s.peers.broker(r); b != 0 {

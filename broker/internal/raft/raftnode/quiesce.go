@@ -45,6 +45,8 @@ const (
 	quiesceOffer   = 1
 	quiesceConsent = 2
 	quiesceWake    = 3
+	quiesceRelease = 4 // see sleep.go
+	quiesceStart   = 5
 )
 
 // expiryTicks is how long Dragonboat may take to notice that a request has timed out.
@@ -74,6 +76,9 @@ type activity struct {
 	// These are a follower's.
 	offer   offer // the newest one, until the next tick
 	unheard int   // ticks since the leader last reset the election timer
+
+	leaderSleeps bool
+	releasedAt   uint64 // the index at which the leader has gone to sleep, until somebody wakes; otherwise 0
 }
 
 // offer is a leader's proposal to quiesce. The zero value is none.
@@ -151,6 +156,7 @@ func (n *Node) noteLeadership(s *shard, term, leader uint64) {
 	}
 	n.revokePromises(s)
 	a.term, a.leader, a.followers = term, leader, nil
+	a.leaderSleeps, a.releasedAt = false, 0
 	n.keepActive(s, n.proposalTicks())
 }
 
@@ -238,7 +244,13 @@ func (n *Node) noteMessage(s *shard, m *pb.Message) (term uint64, asked bool) {
 		if _, follows := a.followers[m.From]; follows && m.Hint == a.round {
 			a.followers[m.From] = m.HintHigh
 		}
+	case m.Type == pb.Quiesce && m.LogTerm == quiesceRelease && fromLeader:
+		a.promised, a.leaderSleeps, a.releasedAt, a.offer = false, true, m.LogIndex, offer{}
+		if s.onReleased != nil {
+			s.onReleased()
+		}
 	default:
+		a.releasedAt = 0
 		n.keepActive(s, n.cfg.ElectionTicks)
 		wakeRequest := m.Type == pb.Quiesce && m.LogTerm == quiesceWake
 		asked = wakeRequest && a.leader == s.self && !n.stalled()
@@ -310,7 +322,7 @@ func (n *Node) answerOffer(s *shard, ready bool, out outbox) (consented bool) {
 		return true
 	}
 	a.unheard++
-	if a.promised && a.unheard > n.cfg.HeartbeatTicks {
+	if (a.promised || a.leaderSleeps) && a.unheard > n.cfg.HeartbeatTicks {
 		answer.LogTerm = quiesceWake
 		out.add(s, answer)
 	}

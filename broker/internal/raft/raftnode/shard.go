@@ -51,6 +51,8 @@ type Start struct {
 	// It must not block. The replica is then inactive, but the caller must still call Stop and RemoveData. A replica
 	// that was down or cut off may never learn of its removal. Optional.
 	OnRemoved func()
+	// OnReleased is called when the replica's leader has gone to sleep. It must neither block nor call the node. Optional.
+	OnReleased func()
 	// Damaged reports whether an error of a partition's state machine concerns only its own files. The replica then
 	// fails alone (Config.OnFailed); any other error ends the process. Optional.
 	Damaged func(error) bool
@@ -103,7 +105,7 @@ func (n *Node) launch(cfg config.Config, r Start, run runFunc) (err error) {
 	}
 	s := &shard{
 		id: r.Shard, self: r.Replica, peers: newPeers(append(n.storedVoters(r), r.Replicas...)), session: n.nh.GetNoOPSession(r.Shard),
-		onLeader: r.OnLeader, onRemoved: r.OnRemoved, stopped: make(chan struct{}),
+		onLeader: r.OnLeader, onRemoved: r.OnRemoved, onReleased: r.OnReleased, stopped: make(chan struct{}),
 	}
 	if on := s.peers.broker(s.self); on != 0 && on != n.cfg.Self {
 		return fmt.Errorf("raftnode: start shard %d: replica %d is on broker %d: %w", s.id, s.self, on, ErrUnknown)

@@ -91,6 +91,10 @@ type Config struct {
 	Steady      func() time.Time
 	SteadyKnown func() bool
 
+	// Carryover is set for a replica that has slept, and StartClock then says how far the wall clock can be trusted. Optional.
+	Carryover  *Carryover
+	StartClock *StartClock
+
 	// Recovery returns the cluster's latest forced timeline, whose Generation is 0 if there was none. It is optional.
 	Recovery func() state.Timeline
 

@@ -40,6 +40,11 @@
 // the index keeps the latest records. Under log compaction the index decides how far the log is cleaned. A sweeper
 // proposes that work, deletes expired keys and tombstones, and replicates changed settings.
 //
+// # Sleep
+//
+// PrepareSleep says whether the replica may be stopped, and until when. Work that has a timer of its own, such as jobs,
+// leases and transactions, keeps it running. Retention and the expiry of keys only set the time at which it must wake.
+//
 // # Dangerous interleavings
 //
 //  1. A and B are proposals of one epoch. A is dropped because a transfer was pending, and B is appended. If both have

@@ -65,7 +65,10 @@ type mark struct {
 
 // start is called with Partition.mu held, as is stop.
 func (m *maintenance) start(p *Partition) {
-	m.due = rand.N(checkpointEvery)
+	m.due = p.age() + rand.N(checkpointEvery)
+	if c := p.cfg.Carryover; c != nil {
+		m.erasure = c.erased
+	}
 	m.last.Store(&maintenancePass{p.fsm.AppliedBytes(), make(chan struct{})})
 	m.timer = time.AfterFunc(m.interval(p), p.maintain)
 	p.fsm.NotifyGrowth(min(topicrules.MinLogLimit, p.cfg.CompactBytes)/turnsPerLog, p.maintainNow)
@@ -83,7 +86,11 @@ func (m *maintenance) interval(p *Partition) time.Duration {
 }
 
 // maintain runs in the timer's goroutine; the next one is armed when it ends.
-func (p *Partition) maintain() {
+func (p *Partition) maintain() { p.takeTurn(nil) }
+
+// takeTurn is called by whoever has fired or stopped the timer. With inspect, it does all periodic work, and then calls
+// that while it still owns the turn.
+func (p *Partition) takeTurn(inspect func()) {
 	p.mu.Lock()
 	if p.closed {
 		p.mu.Unlock()
@@ -95,7 +102,7 @@ func (p *Partition) maintain() {
 	defer p.wg.Done()
 
 	limit, begun := p.logLimit(), p.fsm.AppliedBytes()
-	periodic := !p.maintenance.dates.open || p.age()-p.maintenance.retained >= p.retentionEvery()
+	periodic := inspect != nil || !p.maintenance.dates.open || p.age()-p.maintenance.retained >= p.retentionEvery()
 	if periodic {
 		p.maintenance.retained = p.age()
 		p.date()
@@ -111,6 +118,9 @@ func (p *Partition) maintain() {
 	p.compact(limit)
 	p.eraseLog()
 	p.passDamage()
+	if inspect != nil {
+		inspect()
+	}
 
 	resting := p.schedule(p.restTime(begun))
 	close(p.maintenance.last.Swap(&maintenancePass{begun, make(chan struct{})}).superseded)

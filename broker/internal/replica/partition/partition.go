@@ -80,6 +80,9 @@ func New(cfg Config) (*Partition, error) {
 		started: time.Now(),
 		space:   semaphore.NewWeighted(int64(cfg.MaxPendingBytes)),
 	}
+	if c := cfg.Carryover; c != nil {
+		p.started = c.started
+	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.leadership, p.endLeadership = context.WithCancel(p.ctx)
 	p.mu.Lock()

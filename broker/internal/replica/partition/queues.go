@@ -22,10 +22,12 @@ const cursorGrace = 5 * time.Minute
 
 // awaitsQueue reports whether a queue that owes receipts for the partition's records has no cursor here yet.
 func (p *Partition) awaitsQueue() bool {
-	return p.LedFor() < cursorGrace && slices.ContainsFunc(p.cfg.InheritedQueues(), func(name string) bool {
-		_, exists := p.fsm.Cursor(name)
-		return !exists
-	})
+	return p.LedFor() < cursorGrace && slices.ContainsFunc(p.cfg.InheritedQueues(), p.lacksCursor)
+}
+
+func (p *Partition) lacksCursor(subscription string) bool {
+	_, exists := p.fsm.Cursor(subscription)
+	return !exists
 }
 
 // releaseQueues returns how far retention may go towards an offset. Shared subscriptions need the records of their

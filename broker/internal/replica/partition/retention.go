@@ -44,6 +44,10 @@ func (p *Partition) date() {
 		return // the log looks shorter than it is
 	}
 	d, up, wall, agree := &p.maintenance.dates, p.age(), time.UnixMilli(p.now()), p.timeKnown()
+	if c := p.cfg.Carryover; c != nil && !d.open {
+		*d = c.dates
+		p.fsm.SetAges(c.ages)
+	}
 	if !d.open {
 		d.open, d.up, d.wall = true, up, wall
 		_, d.found = p.fsm.Bounds()
@@ -54,8 +58,18 @@ func (p *Partition) date() {
 	if !d.final {
 		again = d.found
 		d.final = agree && p.settled()
+		wall = p.earliestTrusted(wall)
 	}
 	p.fsm.Date(wall.UnixMilli(), up.Milliseconds(), !agree || step.Abs() > clockStep, again)
+}
+
+// earliestTrusted returns the time by which a replica that has slept since the start of the broker dates its segments. It
+// is that by which the replica would have dated them if it had run, unless the clock has been set back since.
+func (p *Partition) earliestTrusted(wall time.Time) time.Time {
+	if c := p.cfg.Carryover; c != nil && !p.expiresKeys() && p.cfg.StartClock != nil {
+		return p.cfg.StartClock.earliest(wall)
+	}
+	return wall
 }
 
 // settled reports whether the wall clock has had time to be corrected since the start. A retention shorter than
@@ -107,16 +121,7 @@ func (p *Partition) retentionEvery() time.Duration {
 // fill. Followers do it too, or they could not delete the file. A record is thus kept for at most the retention plus
 // the age of a segment.
 func (p *Partition) seal() {
-	age := p.maintenance.maxAgeMs.Load()
-	ms, drops := p.maintenance.segmentAgeMs.Load(), p.maintenance.maxBytes.Load() > 0
-	if keys := p.fsm.KeySummary(); keys.Mode == keyindex.Log { // what the cleaner removes must leave the disk too
-		ms, drops = keys.SegmentMillis, true
-	}
-	dropsWithoutAge := age == 0 && drops
-	if ms > 0 && (ms < age || dropsWithoutAge) {
-		age = ms
-	}
-	sealed, err := p.fsm.SealOld(p.age().Milliseconds(), age)
+	sealed, err := p.fsm.SealOld(p.age().Milliseconds(), p.sealAge())
 	if !sealed && err == nil && p.diskLow.Load() { // no publish will fill the segment
 		sealed, err = p.fsm.SealDeleted()
 	}
@@ -126,6 +131,20 @@ func (p *Partition) seal() {
 	if sealed {
 		p.maintenance.dropped = 0 // the leader may have moved the start past it already
 	}
+}
+
+// sealAge returns the age in milliseconds at which the newest segment is closed, or 0.
+func (p *Partition) sealAge() uint64 {
+	age := p.maintenance.maxAgeMs.Load()
+	ms, drops := p.maintenance.segmentAgeMs.Load(), p.maintenance.maxBytes.Load() > 0
+	if keys := p.fsm.KeySummary(); keys.Mode == keyindex.Log { // what the cleaner removes must leave the disk too
+		ms, drops = keys.SegmentMillis, true
+	}
+	dropsWithoutAge := age == 0 && drops
+	if ms > 0 && (ms < age || dropsWithoutAge) {
+		age = ms
+	}
+	return age
 }
 
 // retain proposes a new start if this replica leads and whole segments exceed the size limit or, if byAge is set, the

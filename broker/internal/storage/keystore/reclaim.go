@@ -192,3 +192,10 @@ func (s *Store) CheckpointDue() bool {
 	return s.unsaved.Load() >= maxReplayBytes ||
 		s.reclaimer.finished.Load() && s.files.obsoleteBytes.Load() > 0
 }
+
+// Reclaiming reports whether a reclaim is scheduled or running, and whether an erasure is scheduled.
+func (s *Store) Reclaiming() (reclaim, erasure bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.reclaimer.timer != nil, s.reclaimer.eraser.timer != nil
+}

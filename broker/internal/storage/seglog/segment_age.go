@@ -1,7 +1,9 @@
 package seglog
 
 import (
+	"cmp"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -117,4 +119,48 @@ func (l *Log) AppendTime(o protocol.Offset) (int64, error) {
 	}
 	_, h, err := l.position(o)
 	return h.AppendTime, err
+}
+
+// Ages is what Date has found out about the segments of a log.
+type Ages struct{ segments []segmentAge }
+
+// Ages returns the ages that SetAges gives to the same log after it has been opened again.
+func (l *Log) Ages() (a Ages) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for _, s := range l.segments {
+		if s.size > 0 && s.dated() {
+			a.segments = append(a.segments, s.dating)
+		}
+	}
+	return a
+}
+
+// SetAges dates the segments that have not grown since Ages. Later calls of Date must continue the same monotonic clock.
+func (l *Log) SetAges(a Ages) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range l.segments {
+		i, found := slices.BinarySearchFunc(a.segments, s.next, func(age segmentAge, next protocol.Offset) int { return cmp.Compare(age.next, next) })
+		if found && s.size > 0 {
+			s.dating = a.segments[i]
+		}
+	}
+}
+
+// NextExpiry returns when, by the monotonic clock of Date, SealOld or RetentionPoint will next have work for these ages.
+// An age of 0 is no limit. The result is math.MaxInt64 if they never will.
+func (l *Log) NextExpiry(sealAgeMs, maxAgeMs uint64) int64 {
+	const forever = math.MaxInt64 / 2
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	due, active := int64(math.MaxInt64), l.active()
+	if active.size > 0 && sealAgeMs > 0 && sealAgeMs < forever {
+		due = active.dating.born - max(0, active.lastTime-active.firstTime) + int64(sealAgeMs)
+	}
+	oldest := slices.IndexFunc(l.segments, func(s *segment) bool { return s != active && s.next > l.Start() })
+	if oldest >= 0 && maxAgeMs > 0 && maxAgeMs < forever {
+		due = min(due, l.segments[oldest].dating.born+int64(maxAgeMs))
+	}
+	return due
 }

@@ -1,0 +1,84 @@
+package controller
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/vmihailenco/msgpack/v5"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/trunkline/trunkline/broker/internal/replica/partition"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+)
+
+// recordFile holds a record in msgpack, followed by its CRC-32. It is only a hint: it is never synced or deleted, and a
+// replica whose file is missing, damaged or older than its Raft log is started. A change of the fields needs a new name.
+const recordFile = "asleep-1"
+
+// maxRecordBytes has room for the policies of all subscriptions that a partition may have.
+const maxRecordBytes = 8 << 20
+
+// record is what a sleeping replica needs after a restart of the broker. It never changes.
+type record struct {
+	Summary  *partition.Summary
+	Index    uint64 // of the last entry of the Raft log
+	Due      int64  // when retention or expiry has work, by the steady clock in Unix ms
+	Settings uint64 // see settingsDigest
+	// Incomplete says that the broker of another replica was down. The partition wakes when all are back.
+	Incomplete bool
+}
+
+func (d *directory) writeRecord(shard uint64, r *record) error {
+	b, err := msgpack.Marshal(r)
+	if err != nil {
+		return err
+	}
+	f, err := d.fs.OpenFile(filepath.Join(d.path(shard), recordFile), os.O_WRONLY|os.O_CREATE|os.O_TRUNC)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
+	return errors.Join(err, f.Close())
+}
+
+// readRecord returns nil unless the file is intact.
+func (d *directory) readRecord(shard uint64) *record {
+	b, err := storefs.ReadFile(d.fs, filepath.Join(d.path(shard), recordFile), maxRecordBytes)
+	end := len(b) - crc32.Size
+	if err != nil || end < 0 || binary.BigEndian.Uint32(b[end:]) != crc32.ChecksumIEEE(b[:end]) {
+		return nil
+	}
+	r := new(record)
+	if msgpack.Unmarshal(b[:end], r) != nil || r.Summary == nil {
+		return nil
+	}
+	return r
+}
+
+// loadRecords returns the records of the stored replicas that slept when the broker stopped, by shard.
+func (c *Controller) loadRecords(stored map[uint64]uint64) map[uint64]*record {
+	if c.cfg.Sleep.After == 0 {
+		return nil
+	}
+	var mu sync.Mutex
+	var g errgroup.Group
+	g.SetLimit(c.cfg.Parallel)
+	records := map[uint64]*record{}
+	for shard, replica := range stored {
+		g.Go(func() error {
+			r := c.dirs.readRecord(shard)
+			if index, err := c.cfg.Node.StoredIndex(shard, replica); r != nil && err == nil && index == r.Index {
+				mu.Lock()
+				defer mu.Unlock()
+				records[shard] = r
+			}
+			return nil
+		})
+	}
+	_ = g.Wait() // the functions return nil
+	return records
+}

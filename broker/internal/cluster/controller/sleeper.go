@@ -1,0 +1,243 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"hash/fnv"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/replica/partition"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// SleepConfig says when replicas sleep. With the zero value none does; otherwise all fields are required.
+type SleepConfig struct {
+	// After is how long a partition must be unused.
+	After time.Duration
+	// MaxAwake returns how many replicas may run while so many others sleep.
+	MaxAwake func(asleep int) meta.ReplicaLimit
+	// InUse reports whether a client waits for the records of a topic on this broker.
+	InUse func(protocol.TopicID) bool
+	// DeadFor returns for how long a broker has been down, or 0.
+	DeadFor func(protocol.BrokerID) time.Duration
+}
+
+// maxEager is the number of local replicas above which a new one is not even created before it is used.
+const maxEager = 1000
+
+const never = math.MaxInt64
+
+// sleeper is a replica that is stopped until it is needed. Controller.mu guards the fields that change.
+type sleeper struct {
+	*record
+	carryover *partition.Carryover // nil unless it has run in this process
+
+	spec  *spec
+	due   int64  // when it is to be woken in the background, by the steady clock in Unix ms
+	usage *usage // not nil from when it is asked to wake
+}
+
+// unborn is the record of a replica that has never run.
+var unborn = &record{Summary: &partition.Summary{}, Due: never}
+
+// sleepers holds the sleeping replicas. Controller.mu guards it.
+type sleepers struct {
+	byTP    map[protocol.TopicPartition]*sleeper
+	byShard map[uint64]*sleeper
+	waking  map[*sleeper]struct{} // those that have a usage
+	// nextAlarm is no later than the first alarm.
+	nextAlarm int64
+	// background counts the replicas that are awake only for the broker's own work. It may be too high for a second.
+	background int
+}
+
+func newSleepers() sleepers {
+	return sleepers{byTP: map[protocol.TopicPartition]*sleeper{}, byShard: map[uint64]*sleeper{}, waking: map[*sleeper]struct{}{}, nextAlarm: never}
+}
+
+func (all *sleepers) add(s *sleeper) {
+	all.byTP[s.spec.tp], all.byShard[s.spec.shard] = s, s
+	s.due = s.Due
+	all.nextAlarm = min(all.nextAlarm, s.alarm())
+}
+
+// alarm returns from when on wakeDue must look at the replica.
+func (s *sleeper) alarm() int64 {
+	if s.Incomplete {
+		return 0
+	}
+	return s.due
+}
+
+func (all *sleepers) remove(shard uint64) {
+	if s := all.byShard[shard]; s != nil {
+		delete(all.byTP, s.spec.tp)
+		delete(all.byShard, shard)
+		delete(all.waking, s)
+	}
+}
+
+// maySleep reports whether a replica is of the kind that sleeps. Coordinators keep timers on the internal topics, and a
+// broker of release 0.4 would not wake its peers.
+func (c *Controller) maySleep(s *spec, im *meta.Image) bool {
+	return c.cfg.Sleep.After > 0 && im.Level >= meta.LevelRelease05 && !s.moves && !protocol.InternalTopic(s.topic, s.config.Compacted)
+}
+
+// settingsDigest covers everything in the metadata that a running replica acts on.
+func settingsDigest(s *spec, im *meta.Image) uint64 {
+	h := fnv.New64a()
+	fmt.Fprint(h, s.config, slices.Sorted(slices.Values(s.brokers())))
+	for _, sub := range im.Subscriptions(s.tp.Topic) {
+		fmt.Fprint(h, sub.Name, sub.Shared, sub.Policy)
+	}
+	return h.Sum64()
+}
+
+// beginAsleep lets a replica sleep instead of starting it for the first time in this process, if it slept when the
+// broker stopped, or if it is new and one of many.
+func (r *reconciler) beginAsleep(s *slot) {
+	c, found := r.c, s.record
+	if s.started || r.needs(s) != start || c.cfg.Sleep.After == 0 {
+		return
+	}
+	s.record = nil
+	if s.stored == 0 && c.maySleep(s.spec, r.image) && len(r.slots) > min(maxEager, c.cfg.Sleep.MaxAwake(0).Replicas/2) {
+		found = unborn
+	}
+	if found == nil {
+		return
+	}
+	s.sleeper = &sleeper{record: found, spec: s.spec}
+	c.mu.Lock()
+	c.sleepers.add(s.sleeper)
+	c.mu.Unlock()
+}
+
+// updateSleeper follows the metadata for a replica that sleeps, and hands the replica back if it must not go on sleeping.
+func (r *reconciler) updateSleeper(s *slot) {
+	c, sleeping := r.c, s.sleeper
+	if sleeping == nil || s.busy {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	gone := s.spec == nil || s.spec.replica != sleeping.spec.replica || s.marked
+	if gone || s.fault != nil || s.job != nil {
+		c.sleepers.remove(s.shard)
+		sleeping.usage.endWait()
+		s.sleeper = nil
+		return
+	}
+	sleeping.spec, s.waking = s.spec, sleeping.usage != nil
+	if r.current && !s.waking && sleeping.isOutdated(r.image) {
+		c.remind(sleeping)
+	}
+}
+
+// isOutdated reports whether the metadata has changed in a way that the replica must act on.
+func (s *sleeper) isOutdated(im *meta.Image) bool {
+	if s.record == unborn { // An added partition must get the cursors of its topic.
+		return s.spec.moves || len(im.Subscriptions(s.spec.tp.Topic)) > 0
+	}
+	return s.spec.moves || s.Settings != settingsDigest(s.spec, im)
+}
+
+// Asleep is a sleeping replica as lists and metrics see it.
+type Asleep struct {
+	*partition.Summary
+	TP protocol.TopicPartition
+	// Leader is the broker that will lead when the partition wakes, or 0 if no majority of its brokers is alive.
+	Leader protocol.BrokerID
+}
+
+// Sleeping returns the local replica of a partition if it sleeps.
+func (c *Controller) Sleeping(tp protocol.TopicPartition) (Asleep, bool) {
+	c.mu.RLock()
+	s := c.sleepers.byTP[tp]
+	if s == nil {
+		c.mu.RUnlock()
+		return Asleep{}, false
+	}
+	placed := s.spec
+	c.mu.RUnlock()
+	return Asleep{s.Summary, tp, c.nextLeader(placed.brokers())}, true
+}
+
+// AllSleeping returns the local replicas that sleep, in no order.
+func (c *Controller) AllSleeping() []Asleep {
+	all, leaders := c.sleeping(), byVoters(c.nextLeader)
+	out := make([]Asleep, len(all))
+	for i, s := range all {
+		out[i] = Asleep{s.Summary, s.tp, leaders(s.spec)}
+	}
+	return out
+}
+
+// sleepingReplica is a copy of a sleeper that needs no lock.
+type sleepingReplica struct {
+	*spec
+	*record
+}
+
+func (c *Controller) sleeping() []sleepingReplica {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	all := make([]sleepingReplica, 0, len(c.sleepers.byShard))
+	for _, s := range c.sleepers.byShard {
+		all = append(all, sleepingReplica{s.spec, s.record})
+	}
+	return all
+}
+
+// byVoters returns f for the voters of a replica. It calls f once for each list of brokers.
+func byVoters[T any](f func([]protocol.BrokerID) T) func(*spec) T {
+	known := map[[protocol.MaxReplicas]protocol.BrokerID]T{}
+	return func(s *spec) T {
+		var key [protocol.MaxReplicas]protocol.BrokerID
+		for i, r := range s.replicas[:min(s.voters, len(key))] {
+			key[i] = r.Broker
+		}
+		answer, ok := known[key]
+		if !ok {
+			answer = f(s.brokers())
+			known[key] = answer
+		}
+		return answer
+	}
+}
+
+// SleepsAt implements raftnode.Sleepers.
+func (c *Controller) SleepsAt(shard uint64) (index uint64, ok bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if s := c.sleepers.byShard[shard]; s != nil {
+		return s.Index, true
+	}
+	return 0, false
+}
+
+// StayingAsleep returns the shards whose replicas here sleep. While the metadata is sealed for a switch of sites, none of
+// them wakes.
+func (c *Controller) StayingAsleep() (shards []uint64) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for shard, s := range c.sleepers.byShard {
+		if s.usage == nil {
+			shards = append(shards, shard)
+		}
+	}
+	return shards
+}
+
+// carryover returns what a replica that is being started continues with, or nil if it has not slept.
+func (c *Controller) carryover(shard uint64) *partition.Carryover {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if s := c.sleepers.byShard[shard]; s != nil && s.record != unborn {
+		return cmp.Or(s.carryover, c.startClock.Carryover())
+	}
+	return nil
+}
