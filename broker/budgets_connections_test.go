@@ -17,7 +17,7 @@ func TestReplicasTakeDescriptorsFromClients(t *testing.T) {
 		b, d := &budgets{}, divideDescriptors(limit)
 		b.addConnections(&cfg, d, math.MaxInt32, math.MaxInt32)
 		for _, replicas := range []int{0, d.plannedReplicas(), d.maxReplicas()} {
-			b.setClusterSize(replicas, 3)
+			b.setClusterSize(replicas, 0, 3)
 			used := b.mqttTCP.Limit() + replicas + 3*b.http.Clients.Limit() + d.sealedSegments + d.keyFiles
 			require.Less(t, used, limit-100)
 			require.Greater(t, used, limit/2)

@@ -40,13 +40,13 @@ func TestReplicasAreLimitedByMemoryAsTheManualSays(t *testing.T) {
 	require.NoError(t, err)
 	b := newBudgets(&cfg, 384<<20) // Go's limit in a container of 512 MiB
 	b.files = descriptors{flexible: 1 << 20}
-	limit := b.replicaLimit()
+	limit := b.awakeLimit(0)
 	require.Equal(t, "its memory", limit.Cause)
 	require.Contains(t, string(manual), fmt.Sprintf("allows %d in a container of 512 MiB", limit.Replicas))
 	require.Contains(t, string(manual), fmt.Sprintf("objects = %d KiB * replicas + %d KiB * (", replicaBytes>>10, queue.QueueBytes>>10))
 
 	for _, replicas := range []int{limit.Replicas, 3, 0} {
-		b.setClusterSize(replicas, 3)
+		b.setClusterSize(replicas, 0, 3)
 		require.Equal(t, replicas*replicaBytes, b.Objects.Usage().Used)
 	}
 }

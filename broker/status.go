@@ -29,6 +29,7 @@ func (b *Broker) status() wire.ClusterStatus {
 		s.NotReady = err.Error()
 	}
 	b.fillBudgets(&s)
+	s.MemoryLow = memoryLow()
 	s.Traffic, s.Overload, s.Quotas = b.backend.Traffic(), b.backend.Admission().Status(), b.backend.ReachedQuotas()
 	s.Mistrusted, s.WrongTokens = b.mistrusted.Count(b.age()), b.wrongTokens.Count(b.age())
 	b.certs.FillStatus(&s)

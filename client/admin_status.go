@@ -98,6 +98,8 @@ type BrokerStatus struct {
 	WithoutCATotal int
 	// RefusedFiles says why changed files of certificates, revocations or tokens are not in use.
 	RefusedFiles []string
+	// MemoryLow reports that live objects take most of the broker's memory.
+	MemoryLow bool
 
 	Traffic  *Traffic        // nil if the broker is too old to report it
 	Overload *OverloadStatus // nil unless the broker is overloaded
@@ -247,7 +249,7 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 	}
 	s.fillReplicas(w)
 	s.fillArchive(w)
-	s.RefusedFiles = w.RefusedFiles
+	s.RefusedFiles, s.MemoryLow = w.RefusedFiles, w.MemoryLow
 	s.WithoutCA, s.WithoutCATotal = w.WithoutCA, int(w.WithoutCATotal)
 	for _, ca := range w.ClientCAs {
 		s.ClientCAs = append(s.ClientCAs, ClientCA(ca))

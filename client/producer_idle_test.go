@@ -21,7 +21,7 @@ func TestIdleLanesHaveNoHurry(t *testing.T) {
 			pp.delayReopen(t.Context())
 			return time.Since(began)
 		}
-		for idle, most := range map[time.Duration]time.Duration{0: minReopenDelay, 10 * time.Second: 10 * time.Second, time.Hour: maxReopenDelay} {
+		for idle, most := range map[time.Duration]time.Duration{0: minReopenDelay, 10 * time.Second: 10 * time.Second} {
 			pp.used, pp.lastErr = time.Now().Add(-idle), errors.New("the connection ended")
 			require.InDelta(t, most*3/4, held(), float64(most/4))
 			require.NoError(t, pp.lastErr, "the partition is not known to stand still")
@@ -30,8 +30,16 @@ func TestIdleLanesHaveNoHurry(t *testing.T) {
 		pp.used = time.Now()
 		time.AfterFunc(time.Millisecond, pp.wakeWriter)
 		require.Equal(t, time.Millisecond, held())
+
+		pp.used = time.Now().Add(-maxReopenDelay)
+		time.AfterFunc(time.Hour, func() {
+			pp.mu.Lock()
+			defer pp.mu.Unlock()
+			pp.box.Add(&outbox.Item{Size: 1})
+			pp.wakeWriter()
+		})
+		require.Equal(t, time.Hour, held(), "a partition that may sleep is left alone until the next record")
 		pp.used = time.Now()
-		pp.box.Add(&outbox.Item{Size: 1})
 		require.Zero(t, held())
 	})
 }

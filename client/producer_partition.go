@@ -161,7 +161,8 @@ func (pp *partitionProducer) setDraining(on bool) {
 	pp.wakeWriter()
 }
 
-// minReopenDelay and maxReopenDelay bound how long an idle partition goes without a stream.
+// An idle partition goes without a stream for at least minReopenDelay. After maxReopenDelay it gets one only for its next
+// record, because it may sleep, and a stream would wake it.
 const (
 	minReopenDelay = 2 * time.Second
 	maxReopenDelay = time.Minute
@@ -172,7 +173,7 @@ const (
 // later, to learn whether their partitions move.
 func (pp *partitionProducer) delayReopen(ctx context.Context) {
 	pp.mu.Lock()
-	idle := min(max(time.Since(pp.used), minReopenDelay), maxReopenDelay)
+	idle := max(time.Since(pp.used), minReopenDelay)
 	attemptFailed := pp.used.IsZero()
 	hurry, resting := attemptFailed || pp.needsStream(), pp.resting
 	pp.used, pp.resting = time.Time{}, false
@@ -183,7 +184,7 @@ func (pp *partitionProducer) delayReopen(ctx context.Context) {
 	if hurry {
 		return
 	}
-	if resting {
+	if resting || idle >= maxReopenDelay {
 		pp.awaitRecord(ctx)
 		return
 	}

@@ -15,6 +15,10 @@ var points = []string{
 	"beforeDeliver",     // a read of the log for a consumer
 	"idleStreamEvicted", // an idle produce stream that gives way, in the goroutine of the new one
 
+	// of a replica
+	"replicaAsleep", // it has stopped, and its record is not written yet
+	"replicaWoken",  // it has started again, and has no leader yet
+
 	// of the leader
 	"beforePropose",            // a proposal, before Raft has it
 	"afterProposeBeforeCommit", // a proposal that Raft has, and whose result nobody waits for yet

@@ -97,6 +97,8 @@ type ClusterStatus struct {
 
 	Unowned      []string // TOPIC/SUBSCRIPTION of subscriptions that lack an owner
 	UnownedTotal uint32
+
+	MemoryLow bool // live objects take most of the broker's memory
 }
 
 // ClientCA is a CA that issues the certificates of clients.
@@ -255,6 +257,7 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.WithoutCATotal)
 	mpack.Slice(c, &m.Unowned, unlimited, (*mpack.Codec).String)
 	mpack.Uint(c, &m.UnownedTotal)
+	c.Bool(&m.MemoryLow)
 }
 
 func (m *ClientCA) fields(c *mpack.Codec) {

@@ -97,7 +97,6 @@ func (v MetadataView) WithLeaders(t *wire.TopicInfo) wire.TopicInfo {
 func (p *Principal) metadata(ctx context.Context, q *wire.MetadataRequest) *wire.Metadata {
 	view := p.b.MetadataView().For(p.listener)
 	if m := view.Select(q, p.TopicFilter()); len(m.Missing) == 0 {
-		p.b.wakeOrphans(m)
 		return m
 	}
 	p.b.catchUp(ctx)

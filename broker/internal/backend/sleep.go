@@ -75,20 +75,3 @@ func (w *Wakeup) Wait() {
 		_ = w.b.cfg.Wake(w.tps...)
 	}
 }
-
-// wakeOrphans wakes the partitions of named topics whose preferred leader is down. A client of release 0.4 asks for the
-// metadata while it waits for a successor, and believes in one only if the epoch has grown.
-func (b *Backend) wakeOrphans(m *wire.Metadata) {
-	for _, down := range m.Brokers {
-		if down.Alive || !m.Named {
-			continue
-		}
-		for _, t := range m.Topics {
-			for _, p := range t.Partitions {
-				if len(p.Replicas) > 0 && p.Replicas[0] == down.ID {
-					b.cfg.Remind(protocol.TopicPartition{Topic: t.ID, Partition: p.Partition})
-				}
-			}
-		}
-	}
-}

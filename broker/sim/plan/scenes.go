@@ -43,6 +43,12 @@ var scenes = []scene{
 	{"", []string{ // A leader is replaced while it has a write, and resumes before it has given that up.
 		"wait for=300ms", "pause broker=$broker for=1s at=beforeDispatch skip?=1", "publish" + onLog + series + " named?", "wait for=1s",
 	}},
+	{"", []string{ // A fault strikes a partition that falls asleep or wakes.
+		"publish" + onLog + few, "at=replicaAsleep|replicaWoken skip?=1|2", "wait for=4s", "publish" + onLog + few, "read" + onLog,
+	}},
+	{"", []string{ // A partition is used and sleeps again while a broker is away.
+		"publish" + onLog + few, "wait for=4s", "crash broker=$broker for=8s|25s &", "wait for=2s", "publish" + onLog + few, "wait for=8s",
+	}},
 	{"log", []string{ // A producer is replaced while it reconnects.
 		"publish" + onLog + " key=$key spread? count=12 pause=100ms named &", "delay broker=$broker for=3s by=150ms at=beforeBatchAnswer",
 		"wait for=500ms", "disconnect app=$app &", "wait for=50ms", "publish" + onLog + " key=$key named",

@@ -146,6 +146,7 @@ func (w *world) runBroker(ctx context.Context, n *node, p *process) error {
 		Network: p.sockets, FS: fillable{watched, &n.free}, JournalFileBytes: 256 << 10, ProcessorTime: func() time.Duration { return 0 },
 		Store: w.useArchive(&cfg, n, p), SlowDisk: slow, Wall: w.brokerClock(n).now, RaftLogEntries: uint64(w.config.Int("raft-log")),
 		HistoryOnDisk: w.config.Has("history-on-disk"), EvictIdleStreams: w.config.Has("evict-streams"),
+		BeginAsleep: w.config.Has("begin-asleep"),
 	}
 	if w.config.Has("small-budgets") {
 		m.Memory = smallMemoryBatches * int64(cfg.Limits.MaxBatch)

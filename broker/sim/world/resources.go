@@ -28,7 +28,7 @@ const replicaCharge = 128 << 10
 
 // lastingBudget matches the budgets of what outlasts the applications: caches, stored state, and the connections of the
 // operator and the brokers. Every other budget must return to zero.
-var lastingBudget = regexp.MustCompile(`_cache$|^(kafka_groups|transactional_ids|connections|connection_memory|sockets)$`)
+var lastingBudget = regexp.MustCompile(`_cache$|^(kafka_groups|transactional_ids|connections|connection_memory|sockets|awake_replicas)$`)
 
 // servesClient matches the stack of a goroutine that exists for a connection of Kafka or MQTT, or for a native stream.
 var servesClient = regexp.MustCompile(`listener/(kafka|mqtt)\.\(\*conn\)|listener/native\.\(\*(produceStream|\w+Recipient)\)|backend\.\(\*(Producer|Consumer|Worker)`)

@@ -113,8 +113,9 @@ func (c *Cluster) observe(tp protocol.TopicPartition, l Leader) bool {
 	}
 	e := c.leaderEntry(tp)
 	// A sleeping partition gets no new epoch when its leader dies, but brokers name another one to ask.
-	known, _ := c.image.broker(e.Broker)
-	if l.Epoch < e.Epoch || l.Epoch == e.Epoch && (known.Alive || l.Broker == e.Broker) {
+	known, listed := c.image.broker(e.Broker)
+	stays := listed && known.Alive || l.Broker == e.Broker
+	if l.Epoch < e.Epoch || l.Epoch == e.Epoch && stays {
 		return false
 	}
 	e.Leader = l

@@ -37,6 +37,7 @@ var selfReported = []string{"disk_space", "certificate_expiry", "damaged", "repl
 var majorCodes = []string{
 	"broker_dead", "broker_no_answer", "broker_starved", "broker_not_ready", "broker_restarts", "link_down", "under_replicated", "too_few_replicas",
 	"founder_missing", "metadata_last_straw", "metadata_single_voter", "disk_filling", "damaged", "replica_recovering", "many_clients", "open_to_all",
+	"memory_low", "many_awake_replicas", "replicas_starting",
 	string(protocol.ProblemRecordsLost), string(protocol.ProblemAlarmsSkipped), string(protocol.ProblemPartitionFull),
 	"certificates_without_ca",
 	"files_refused", "archive_behind", "archive_foreign",

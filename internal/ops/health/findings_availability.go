@@ -183,9 +183,16 @@ func (c *Snapshot) repairable(p client.TopicPartition, dead protocol.BrokerID) b
 	})
 }
 
+// manyStarting is more replicas than an ordinary new topic leaves unstarted for a moment.
+const manyStarting = 100
+
 func (c *Snapshot) unready() []Finding {
 	var found []Finding
 	for _, b := range c.responding() {
+		if b.NotReady == "" && b.Missing-b.RecoveringTotal >= manyStarting {
+			found = append(found, brokerFinding(b.ID, Warning, "replicas_starting", fmt.Sprintf("Broker %d has yet to start %s.", b.ID,
+				phrase.Plural(b.Missing, "replica")), "If this persists, check its log, its memory and its disk."))
+		}
 		if b.NotReady == "" {
 			continue
 		}

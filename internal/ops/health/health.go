@@ -156,7 +156,7 @@ func (c *Snapshot) Diagnose() []Finding {
 	for _, look := range []func(*Snapshot) []Finding{
 		(*Snapshot).unreachableBrokers, (*Snapshot).brokenLinks, (*Snapshot).unready, (*Snapshot).metadata, (*Snapshot).unavailablePartitions, (*Snapshot).underReplicated, (*Snapshot).stalledSubscriptions,
 		(*Snapshot).tooFewReplicas, (*Snapshot).fragileTopics, (*Snapshot).crashLoops, (*Snapshot).credentials,
-		(*Snapshot).disks, (*Snapshot).overloaded, (*Snapshot).clients, (*Snapshot).damage, (*Snapshot).states, (*Snapshot).versions,
+		(*Snapshot).disks, (*Snapshot).overloaded, (*Snapshot).clients, (*Snapshot).memory, (*Snapshot).damage, (*Snapshot).states, (*Snapshot).versions,
 		(*Snapshot).level, (*Snapshot).clocks, (*Snapshot).balance, (*Snapshot).unauthenticated, (*Snapshot).provider, (*Snapshot).duplicateClusters, (*Snapshot).diverged, (*Snapshot).recovering,
 		(*Snapshot).credentialsWithoutCA, (*Snapshot).subscriptionsWithoutOwner,
 		(*Snapshot).notStrict, (*Snapshot).policiesWithoutAuthor, (*Snapshot).kafkaAddresses, (*Snapshot).longTransactions, (*Snapshot).unlistedTransactions,

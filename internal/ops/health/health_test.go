@@ -210,6 +210,11 @@ func TestFindings(t *testing.T) {
 			"metadata_single_voter", health.Warning, "broker 1 alone"},
 		{"full", func(c *health.Snapshot) { c.Brokers[1].DiskFree = 1 << 29 }, "disk_full", health.Critical, "Broker 2 refuses publishes: 512 MiB of 200 GiB free"},
 		{"many clients", func(c *health.Snapshot) { c.Brokers[1].Clients, c.Brokers[1].MaxClients = 90, 100 }, "many_clients", health.Warning, "Broker 2 has 90 clients"},
+		{"low memory", func(c *health.Snapshot) { c.Brokers[1].MemoryLow = true }, "memory_low", health.Warning, "Broker 2 is short of memory"},
+		{"many awake replicas", func(c *health.Snapshot) {
+			c.Brokers[1].Budgets = []client.BudgetUsage{{Name: "awake_replicas", Used: 90, Limit: 100}}
+		}, "many_awake_replicas", health.Warning, "Broker 2 has 90 replicas in use"},
+		{"unstarted replicas", func(c *health.Snapshot) { c.Brokers[1].Missing = 900 }, "replicas_starting", health.Warning, "yet to start 900 replicas"},
 		{"many MQTT clients", func(c *health.Snapshot) {
 			b := &c.Brokers[1]
 			b.Clients, b.MaxClients, b.MQTTClients, b.MaxMQTTClients = 905, 1100, 900, 1000

@@ -25,6 +25,7 @@ func newMetrics(reg prometheus.Registerer, c *Controller) *metrics {
 		wakes:    set.Counter("wakes_total", "Times that a sleeping replica was started."),
 	}
 	set.GaugeFunc("replicas", "Replicas on this broker, whether they run or sleep.", func() float64 { n, _ := c.Counts(); return float64(n) })
+	set.GaugeFunc("replicas_awake", "Replicas that run on this broker.", func() float64 { return float64(len(c.running())) })
 	set.GaugeFunc("leading", "Partitions that this broker leads, or will lead when they wake.", func() float64 { _, n := c.Counts(); return float64(n) })
 	set.Add(newLag(c), c.scrub.passes, c.scrub.bytes, c.scrub.progress)
 	set.Register(reg)

@@ -17,6 +17,8 @@ import (
 type SleepConfig struct {
 	// After is how long a partition must be unused.
 	After time.Duration
+	// MaxEager is the number of local replicas above which a new one is not even created before it is used.
+	MaxEager int
 	// MaxAwake returns how many replicas may run while so many others sleep.
 	MaxAwake func(asleep int) meta.ReplicaLimit
 	// InUse reports whether a client waits for the records of a topic on this broker.
@@ -24,9 +26,6 @@ type SleepConfig struct {
 	// DeadFor returns for how long a broker has been down, or 0.
 	DeadFor func(protocol.BrokerID) time.Duration
 }
-
-// maxEager is the number of local replicas above which a new one is not even created before it is used.
-const maxEager = 1000
 
 const never = math.MaxInt64
 
@@ -104,7 +103,7 @@ func (r *reconciler) beginAsleep(s *slot) {
 		return
 	}
 	s.record = nil
-	if s.stored == 0 && c.maySleep(s.spec, r.image) && len(r.slots) > min(maxEager, c.cfg.Sleep.MaxAwake(0).Replicas/2) {
+	if s.stored == 0 && c.maySleep(s.spec, r.image) && len(r.slots) > c.cfg.Sleep.MaxEager {
 		found = unborn
 	}
 	if found == nil {

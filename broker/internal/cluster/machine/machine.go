@@ -32,6 +32,8 @@ type Machine struct {
 	HistoryOnDisk bool
 	// EvictIdleStreams makes idle produce streams give way to each new stream, as if memory were short.
 	EvictIdleStreams bool
+	// BeginAsleep makes new partitions sleep until their first use, as on a broker that has very many.
+	BeginAsleep bool
 	// SlowDisk says that syncs are slow. A broker cannot measure that on a disk that takes no simulated time.
 	SlowDisk bool
 }
