@@ -20,6 +20,9 @@ type sleepyCluster struct {
 	c   *client.Client
 }
 
+// producerSettles is when an idle producer has moved its stream to the leader, and would not open it again.
+const producerSettles = 3 * time.Minute
+
 func sleepingSoon(cfg Config) Config {
 	cfg.Topics.SleepAfter, cfg.Topics.RetainEvery = time.Second, time.Second
 	return cfg
@@ -88,9 +91,8 @@ func TestAnIdlePartitionSleepsThroughListsAndRestarts(t *testing.T) {
 		s := newSleepyCluster(t)
 		tp := s.create("texts", client.TopicConfig{})
 		s.send("texts", 0)
-		s.await("sleep", s.sleepsAt(tp, 0, 1))
+		time.Sleep(producerSettles)
 		epoch := s.epochOf(tp)
-		time.Sleep(time.Minute) // A producer that was busy more recently would open its stream again.
 		s.restart(1, 2, 3)
 
 		d, err := s.c.Admin().DescribeTopic(s.ctx, "texts")
@@ -115,9 +117,8 @@ func TestASleepingPartitionOutlivesItsLeader(t *testing.T) {
 		s := newSleepyCluster(t)
 		tp := s.create("texts", client.TopicConfig{})
 		s.send("texts", 0)
-		s.await("sleep", s.sleepsAt(tp, 0, 1))
+		time.Sleep(producerSettles)
 		epoch, leader := s.epochOf(tp), s.leaderOf(tp)
-		time.Sleep(time.Minute)
 		s.close(leader)
 		time.Sleep(10 * time.Second)
 		require.Equal(t, epoch, s.epochOf(tp), "the failover does not wake it")

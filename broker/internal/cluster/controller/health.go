@@ -193,9 +193,7 @@ func (c *Controller) CaughtUp(ctx context.Context) error {
 	g.SetLimit(syncParallel)
 	for i, r := range running {
 		g.Go(func() error {
-			r.usage.visitors.Add(1)
-			defer r.usage.visitors.Add(-1)
-			if err := c.host.sync(ctx, r.spec().shard); err != nil && c.has(r.spec().shard) {
+			if err := c.catchUp(ctx, r); err != nil {
 				errs[i] = fmt.Errorf("topic %q partition %d: %w", r.spec().topic, r.spec().tp.Partition, err)
 			}
 			return nil
@@ -207,6 +205,27 @@ func (c *Controller) CaughtUp(ctx context.Context) error {
 		return nil
 	}
 	return fmt.Errorf("%d of %d replicas are behind or have no leader, for example %w", len(errs), len(running), errs[0])
+}
+
+// catchUp waits until a replica has everything that was committed before the call. It wakes no partition.
+func (c *Controller) catchUp(ctx context.Context, r *replica) error {
+	r.usage.visitors.Add(1)
+	defer r.usage.visitors.Add(-1)
+	r.usage.await(ctx)
+	s := r.spec()
+	done := func() bool {
+		if _, sleeps := c.Sleeping(s.tp); sleeps {
+			return true
+		}
+		return c.cfg.Sleep.After > 0 && c.cfg.Node.Released(s.shard)
+	}
+	if done() {
+		return nil
+	}
+	if err := c.host.sync(ctx, s.shard); err != nil && !done() {
+		return err
+	}
+	return nil
 }
 
 // Redundant returns nil unless brokers that are down leave the metadata, or a partition with a replica here, without a voter to spare.

@@ -28,7 +28,11 @@ func (c *Controller) Route(tp protocol.TopicPartition) (protocol.BrokerID, proto
 		return s.Leader, s.Epoch
 	}
 	p, exists := im.Partition(tp)
-	if !exists || !c.isPresumedAsleep(tp, p, leader) {
+	if !exists {
+		return leader, epoch
+	}
+	t, _ := im.Topic(tp.Topic)
+	if protocol.InternalTopic(t.Name, t.Config.Compacted) || !c.isPresumedAsleep(tp, p, leader) {
 		return leader, epoch
 	}
 	if next := c.nextLeader(p.Brokers()); next != 0 {

@@ -142,6 +142,7 @@ func (c *Controller) beginWake(s *sleeper, w wake) {
 	}
 	c.woken = append(c.woken, s.spec.shard)
 	c.metrics.wakes.Inc()
+	c.log.Debug("waking", "topic", s.spec.topic, "partition", s.spec.tp.Partition, "cause", w.cause)
 	wait.Signal(c.wakeAsked)
 }
 

@@ -89,6 +89,17 @@ func (s *shard) standsAt(index uint64) (still, leads bool) {
 	return done && (leads || a.releasedAt == index && index > 0), leads
 }
 
+// Released reports whether the leader of a local replica has gone to sleep, and the replica has its whole log.
+func (n *Node) Released(id uint64) bool {
+	s, runs := n.shard(id)
+	if !runs {
+		return false
+	}
+	index, _ := n.LastIndex(id)
+	still, leads := s.standsAt(index)
+	return still && !leads
+}
+
 // Sleep stops a replica that MaySleep has found at a standstill. If it reports false, the replica has moved on since, and
 // the caller must start it again.
 func (n *Node) Sleep(id uint64, at Standstill) (asleep bool, err error) {
