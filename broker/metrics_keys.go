@@ -11,8 +11,18 @@ func (b *Broker) registerKeyMetrics() {
 	set := &metric.Set{Prefix: "trunkline_partition_"}
 	total := func(name, help string, of func(keyindex.Summary) uint64) {
 		set.GaugeFunc(name, help, func() (sum float64) {
-			for _, p := range b.led() {
-				sum += float64(of(p.Keys))
+			for _, p := range b.controller.All() {
+				if !p.FSM().Compacted() {
+					continue
+				}
+				if _, _, leads := p.Leading(); leads {
+					sum += float64(of(p.FSM().KeySummary()))
+				}
+			}
+			for s := range b.controller.AllSleeping(true) {
+				if s.Leader == b.cfg.Broker && s.Keys != nil {
+					sum += float64(of(*s.Keys))
+				}
 			}
 			return sum
 		})

@@ -186,6 +186,21 @@ func TestAQueueSleepsOnlyWhenItsJobsAreFinished(t *testing.T) {
 	})
 }
 
+func TestAReaderOnAFollowerKeepsThePartitionAwake(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSleepyCluster(t)
+		tp := s.create("texts", client.TopicConfig{})
+		s.send("texts", 0)
+		time.Sleep(producerSettles)
+		epoch, follower := s.epochOf(tp), s.brokers[1+s.leaderOf(tp)%3]
+		leave := follower.controller.Visit(s.ctx, tp)
+		time.Sleep(time.Minute)
+		leave()
+		s.await("sleep", s.sleepsAt(tp, 0, 1))
+		require.Equal(t, epoch+1, s.epochOf(tp), "one election has served the whole visit")
+	})
+}
+
 func TestAReplicaWithoutAValidRecordStartsAndSleepsAgain(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		s := newSleepyCluster(t)
@@ -230,10 +245,14 @@ func TestMorePartitionsThanFitAreServedInTurn(t *testing.T) {
 		for _, topic := range b.meta.Image().Topics() {
 			all = append(all, protocol.TopicPartition{Topic: topic.ID})
 		}
-		refusal := b.controller.Wake(all...)
+		require.ErrorIs(t, b.controller.Wake(all...), protocol.ErrOverloaded)
+		require.LessOrEqual(t, b.controller.Awake().Used, limit/2, "a request that cannot be served wakes nothing")
+		fit := b.controller.Awake().Limit
+		require.NoError(t, b.controller.Wake(all[:fit]...))
+		refusal := b.controller.Wake(all[limit+19])
 		require.LessOrEqual(t, b.controller.Awake().Used, limit)
 		require.ErrorIs(t, refusal, protocol.ErrOverloaded)
-		require.ErrorContains(t, refusal, "its memory allows no more")
+		require.ErrorContains(t, refusal, "its memory allows")
 
 		begun := time.Now()
 		_, err = c.Publish(ctx, fmt.Sprint("t", limit+19), client.Record{Value: []byte("late")})

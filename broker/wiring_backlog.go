@@ -29,12 +29,9 @@ func (b *Broker) led() []backlog.Partition {
 			})
 		}
 	}
-	for _, s := range b.controller.AllSleeping() {
-		if s.Leader != b.cfg.Broker || s.Epoch == 0 {
-			continue
-		}
-		if t, known := im.Topic(s.TP.Topic); known {
-			out = append(out, backlog.Partition{TP: s.TP, Topic: t.Name, Log: s.Summary, Keys: s.KeySummary(), Queue: backlog.QueueUsage(s.QueueUsage())})
+	for s := range b.controller.AllSleeping(true) {
+		if s.Leader == b.cfg.Broker {
+			out = append(out, backlog.Partition{TP: s.TP, Topic: s.Topic, Log: s.Summary, Keys: s.KeySummary(), Queue: backlog.QueueUsage(s.QueueUsage())})
 		}
 	}
 	return out

@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"slices"
-
 	"github.com/trunkline/trunkline/broker/internal/monitor/topicstats"
 	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/internal/engine/queue"
@@ -26,23 +24,22 @@ func (b *Broker) newTopicStats() *topicstats.Recorder {
 	return r
 }
 
-func (b *Broker) measuredReplicas() []topicstats.Replica {
-	im, all := b.meta.Image(), b.controller.All()
-	out := make([]topicstats.Replica, 0, len(all))
-	for _, p := range all {
+func (b *Broker) measuredReplicas(all bool) []topicstats.Replica {
+	im, running, awake := b.meta.Image(), b.controller.All(), map[protocol.TopicID]bool{}
+	out := make([]topicstats.Replica, 0, len(running))
+	for _, p := range running {
 		t, known := im.Topic(p.TP().Topic)
 		if !known || int(p.TP().Partition) >= len(t.Partitions) || p.FSM().Ready() != nil {
 			continue
 		}
 		r := topicstats.Replica{TP: p.TP(), Topic: t.Name, Brokers: t.Partitions[p.TP().Partition].Brokers(), Log: routing.FromReplica(p)}
 		r.Records, r.Bytes = p.FSM().AppendedTotals()
-		out = append(out, r)
+		out, awake[t.ID] = append(out, r), true
 	}
-	sleeping := b.sleepingReplicas()
-	out = slices.Grow(out, len(sleeping))
-	for i, s := range sleeping {
-		if t, known := im.Topic(s.TP.Topic); known && int(s.TP.Partition) < len(t.Partitions) {
-			out = append(out, topicstats.Replica{TP: s.TP, Topic: t.Name, Brokers: t.Partitions[s.TP.Partition].Brokers(), Log: &sleeping[i], Asleep: true})
+	for s := range b.controller.AllSleeping(!all) {
+		if all || s.Leader == b.cfg.Broker || awake[s.TP.Topic] {
+			log := routing.SleepingReplica{Asleep: s, Self: b.cfg.Broker}
+			out = append(out, topicstats.Replica{TP: s.TP, Topic: s.Topic, Brokers: s.Brokers, Log: log, Asleep: !awake[s.TP.Topic]})
 		}
 	}
 	return out

@@ -502,7 +502,7 @@ const firstElectionTimeout = 5 * time.Second
 // describeAfterElection gives a topic that was just created the moment that its first elections take: that is no fault to report.
 func describeAfterElection(ctx context.Context, describe func(context.Context, string) (*client.TopicDescription, error), name string) (*client.TopicDescription, error) {
 	neverLed := func(p client.PartitionDescription) bool {
-		return p.Epoch == 0 && !slices.ContainsFunc(p.States, func(s client.ReplicaState) bool { return s.Epoch > 0 })
+		return p.Epoch == 0 && !slices.ContainsFunc(p.States, func(s client.ReplicaState) bool { return s.Epoch > 0 || s.Leading })
 	}
 	for end := time.Now().Add(firstElectionTimeout); ; {
 		t, err := describe(ctx, name)

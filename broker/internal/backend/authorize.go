@@ -41,11 +41,12 @@ type Grant[T any] struct {
 	open func(context.Context) (T, error)
 	uses []use
 
-	writes     bool            // it is for a produce stream
-	reads      bool            // it is counted among the backend's open reads
 	replies    bool            // the client reads its replies
 	checksKeys bool            // the stream enforces prefixes, so a rule with one is enough to open it
 	scope      *keyscope.Scope // set by authorize if the client is limited to prefixes
+	// reads is what the stream keeps awake, if anything. counted says that it is among the backend's open reads.
+	reads   protocol.TopicPartition
+	counted bool
 	// uncount ends the stream's registration as a responder of its topic. It is nil unless one was opened here.
 	uncount func()
 	// unfollow removes the stream from the backend's selections. It is nil unless the stream is among them.
@@ -69,9 +70,9 @@ func (g *Grant[T]) Open(ctx context.Context) (stream T, err error) {
 		return stream, protocol.Errorf(protocol.CodeInternal, "the grant is closed")
 	}
 	stream, err = g.open(ctx)
-	if err == nil && !g.writes && !g.reads {
-		g.reads = true
-		g.p.b.reads.add(g.topic, 1)
+	if err == nil && g.reads.Topic != 0 && !g.counted {
+		g.counted = true
+		g.p.b.reads.add(g.reads, 1)
 	}
 	if err == nil && g.subscription != "" && g.uncount == nil {
 		g.uncount = g.p.b.responders.Add(g.topic)
@@ -89,9 +90,9 @@ func (g *Grant[T]) Close(err error) {
 		g.uncount()
 		g.uncount = nil
 	}
-	if g.reads {
-		g.reads = false
-		g.p.b.reads.add(g.topic, -1)
+	if g.counted {
+		g.counted = false
+		g.p.b.reads.add(g.reads, -1)
 	}
 	g.follow(nil)
 	g.p.mu.Lock()

@@ -116,7 +116,7 @@ func New(cfg Config) (*Backend, error) {
 	b.ctx, b.stop = context.WithCancel(context.Background())
 	for _, run := range []func(context.Context){
 		b.watcher.Run, b.registry.Run, b.followLeaders, b.followTopics, b.followAccess, b.abortOrphans,
-		b.resolver.Run, b.storeClaims, b.followSelections,
+		b.resolver.Run, b.storeClaims, b.followSelections, b.releaseClosedReplicas,
 	} {
 		b.wg.Go(func() { run(b.ctx) })
 	}

@@ -152,6 +152,7 @@ func (c *Consumer) Fill(sink ConsumerSink) error {
 func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 	b, tp := p.b, protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}
 	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: o.Topic, subscription: o.Subscription, consumer: o.Consumer, checksKeys: true}
+	g.reads = tp
 	g.open = func(ctx context.Context) (*Consumer, error) {
 		part, err := b.cfg.Find(tp)
 		if err != nil {
@@ -217,6 +218,7 @@ func lacksKeyIndex(part Partition, c wire.TopicConfig) bool {
 // that are assigned to it.
 func (p *Principal) Join(j wire.Join) (*Grant[*Consumer], error) {
 	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: j.Topic, subscription: j.Subscription, consumer: j.Consumer, checksKeys: true}
+	g.reads = protocol.TopicPartition{Topic: j.Topic, Partition: allPartitions}
 	g.open = func(context.Context) (*Consumer, error) {
 		if _, err := p.b.cfg.Topic(j.Topic); err != nil {
 			return nil, err
@@ -254,6 +256,7 @@ func (p *Principal) Work(o wire.WorkOpen) (*Grant[*Worker], error) {
 // work is Work for a policy that the client has not chosen itself.
 func (p *Principal) work(o wire.WorkOpen) (*Grant[*Worker], error) {
 	g := &Grant[*Worker]{p: p, role: protocol.RoleConsume, topic: o.Topic, subscription: o.Subscription, consumer: o.Worker}
+	g.reads = protocol.TopicPartition{Topic: o.Topic, Partition: allPartitions}
 	g.open = func(ctx context.Context) (_ *Worker, err error) {
 		if _, err := p.b.cfg.Topic(o.Topic); err != nil {
 			return nil, err
@@ -268,7 +271,8 @@ func (p *Principal) work(o wire.WorkOpen) (*Grant[*Worker], error) {
 		if err := p.admitWorker(ctx, &o); err != nil {
 			return nil, err
 		}
-		if err := p.b.cfg.WakeTopic(o.Topic); err != nil {
+		// A worker that returns can do without sleeping partitions, because they have no unfinished job.
+		if err := p.b.cfg.WakeTopic(o.Topic); err != nil && !o.Again && !p.IsBroker() {
 			return nil, err
 		}
 		if !o.Again {

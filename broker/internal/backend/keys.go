@@ -42,7 +42,7 @@ type keyUsage struct {
 // Each request is checked as well: gets and lists need the former, and operations on leases the latter.
 func (p *Principal) Keys(o wire.KeyOpen) (*Grant[*KeyStream], error) {
 	b, tp := p.b, protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}
-	g := &Grant[*KeyStream]{p: p, role: protocol.RoleConsume, topic: o.Topic, checksKeys: true}
+	g := &Grant[*KeyStream]{p: p, role: protocol.RoleConsume, topic: o.Topic, checksKeys: true, reads: tp}
 	has := func(role protocol.Role) bool {
 		rights, u := p.who.Load().Rights, keyUse(role, new(b.topic(o.Topic)), "")
 		return rights.May(role, u.Topic, "") || rights.Scope(u) != nil

@@ -41,11 +41,15 @@ type PartitionOffsets struct {
 
 // Partition confirms that this broker leads a partition, and returns its offsets.
 func (t *TopicOffsets) Partition(ctx context.Context, partition protocol.Partition) (*PartitionOffsets, error) {
+	tp := protocol.TopicPartition{Topic: t.topic.ID, Partition: partition}
+	if err := t.b.cfg.WakeForLookup(tp); err != nil {
+		return nil, err
+	}
 	l, err := t.b.leadership(t.topic, partition)
 	if err != nil {
 		return nil, err
 	}
-	o := &PartitionOffsets{Epoch: l.Epoch, b: t.b, tp: protocol.TopicPartition{Topic: t.topic.ID, Partition: partition}, l: l}
+	o := &PartitionOffsets{Epoch: l.Epoch, b: t.b, tp: tp, l: l}
 	t.b.resolver.AwaitCommits(ctx, l.part)
 	if o.Start, o.Next, err = l.ConfirmedBounds(ctx); err != nil {
 		return nil, err

@@ -44,7 +44,7 @@ type Producer struct {
 
 // Produce authorises the client to publish to a partition as a producer.
 func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Producer], error) {
-	g := &Grant[*Producer]{p: p, role: protocol.RolePublish, topic: o.Topic, checksKeys: true, writes: true}
+	g := &Grant[*Producer]{p: p, role: protocol.RolePublish, topic: o.Topic, checksKeys: true}
 	g.open = func(ctx context.Context) (_ *Producer, err error) {
 		pr := &Producer{p: p, tp: protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}, id: o.Producer, epoch: o.ProducerEpoch}
 		if pr.part, err = p.b.cfg.Find(pr.tp); err != nil {

@@ -1,12 +1,15 @@
 package backend
 
 import (
+	"context"
 	"maps"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/timeindex"
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -56,6 +59,11 @@ func (b *Backend) replicaState(tp protocol.TopicPartition, part Partition) *repl
 		r.all[tp] = s
 	}
 	return s
+}
+
+// releaseClosedReplicas prunes periodically, because a replica goes to sleep without a change of the metadata.
+func (b *Backend) releaseClosedReplicas(ctx context.Context) {
+	wait.Every(ctx, 10*time.Second, b.pruneReplicaStates)
 }
 
 // pruneReplicaStates forgets the replicas that this broker no longer hosts.

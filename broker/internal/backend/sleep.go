@@ -4,38 +4,60 @@ import (
 	"sync"
 
 	"github.com/trunkline/trunkline/broker/internal/monitor/backlog"
+	"github.com/trunkline/trunkline/broker/internal/peer/routing"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// openReads counts by topic the streams on this broker that wait for records or keys. Their clients would open them again
-// at once, so they keep the topic's replicas awake. A produce stream does not, because it waits for its client.
+// openReads counts the streams on this broker that wait for records or keys. Their clients would open them again at once,
+// so they keep their replicas awake. A produce stream does not, because it waits for its client.
 type openReads struct {
 	mu     sync.Mutex
-	counts map[protocol.TopicID]int
+	counts map[protocol.TopicPartition]int
 }
 
-func (o *openReads) add(topic protocol.TopicID, delta int) {
+// allPartitions is the partition of a stream that concerns a whole topic.
+const allPartitions = protocol.MaxPartitions
+
+func (o *openReads) add(tp protocol.TopicPartition, delta int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.counts == nil {
-		o.counts = map[protocol.TopicID]int{}
+		o.counts = map[protocol.TopicPartition]int{}
 	}
-	if o.counts[topic] += delta; o.counts[topic] == 0 {
-		delete(o.counts, topic)
+	o.counts[tp] += delta
+	if o.counts[tp] == 0 {
+		delete(o.counts, tp)
 	}
 }
 
-// InUse reports whether a consumer, reader, key stream or worker of a topic is connected to this broker.
-func (b *Backend) InUse(topic protocol.TopicID) bool {
-	for name := range b.registry.Shared(topic) { // Those of MQTT have no stream.
-		if len(b.queues.Workers(topic, name)) > 0 {
+// InUse reports whether a consumer, reader, key stream or worker of a partition is connected to this broker.
+func (b *Backend) InUse(tp protocol.TopicPartition) bool {
+	b.reads.mu.Lock()
+	reads := b.reads.counts[tp] + b.reads.counts[protocol.TopicPartition{Topic: tp.Topic, Partition: allPartitions}]
+	b.reads.mu.Unlock()
+	if reads > 0 {
+		return true
+	}
+	for name := range b.registry.Shared(tp.Topic) { // The workers of MQTT have no stream.
+		if len(b.queues.Workers(tp.Topic, name)) > 0 {
 			return true
 		}
 	}
-	b.reads.mu.Lock()
-	defer b.reads.mu.Unlock()
-	return b.reads.counts[topic] > 0
+	return false
+}
+
+// OnSleep calls f if the producer's partition goes to sleep before stop is called. The stream is then of no more use.
+func (pr *Producer) OnSleep(f func()) (stop func() bool) {
+	r, ok := pr.part.(routing.Replica)
+	if !ok {
+		return func() bool { return false }
+	}
+	return r.AfterClose(func() {
+		if _, sleeps := pr.p.b.cfg.Sleeping(pr.tp); sleeps {
+			f()
+		}
+	})
 }
 
 // replicaView is what lists show of a replica, whether it runs or sleeps.

@@ -57,6 +57,7 @@ type Watcher struct {
 	cfg      Config
 	active   *prometheus.GaugeVec
 	watching prometheus.Gauge
+	last     *health.Snapshot // of the last poll; belongs to Run
 }
 
 // NewWatcher returns a watcher that does nothing before Run.
@@ -99,6 +100,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		}
 		err := w.watch(ctx, func() { said = "" })
 		w.setMetrics(nil)
+		w.last = nil
 		if err == nil || ctx.Err() != nil {
 			continue
 		}
@@ -211,10 +213,11 @@ func wantedReplicas(facts *health.Snapshot) int {
 func (w *Watcher) poll(ctx context.Context, c *client.Client, p *client.Producer, v *View, j *evaluator) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	facts, err := health.Read(ctx, c.Admin())
+	facts, err := health.ReadAgain(ctx, c.Admin(), w.last)
 	if err != nil {
 		return err
 	}
+	w.last = facts
 	if err := w.maintainTopic(ctx, c, facts, j); err != nil {
 		return err
 	}

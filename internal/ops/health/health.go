@@ -92,13 +92,19 @@ func (c *Snapshot) HasInternalTopic(name string) bool {
 }
 
 // Read asks the cluster.
-func Read(ctx context.Context, a Admin) (*Snapshot, error) {
+func Read(ctx context.Context, a Admin) (*Snapshot, error) { return ReadAgain(ctx, a, nil) }
+
+// ReadAgain is Read for a caller that polls. It takes a long list of topics from the last snapshot, which may be nil,
+// unless the brokers show that the list may have changed.
+func ReadAgain(ctx context.Context, a Admin, last *Snapshot) (*Snapshot, error) {
 	brokers, err := a.ClusterStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
-	topics, err := a.ListTopics(ctx)
-	if err != nil {
+	var topics []client.Topic
+	if last != nil && len(last.Topics) > manyTopics && slices.EqualFunc(last.Brokers, brokers, sameTopics) {
+		topics = last.Topics
+	} else if topics, err = a.ListTopics(ctx); err != nil {
 		return nil, err
 	}
 	moves, err := a.Moves(ctx)
@@ -108,6 +114,15 @@ func Read(ctx context.Context, a Admin) (*Snapshot, error) {
 	c := &Snapshot{Brokers: brokers, Topics: topics, Moving: len(moves)}
 	c.readIdentities(ctx, a)
 	return c, nil
+}
+
+// manyTopics is where listing them begins to cost more than the rest of a snapshot.
+const manyTopics = 1000
+
+// sameTopics reports whether a broker has shown no change of the metadata or of its leaderships between two reports.
+func sameTopics(a, b client.BrokerStatus) bool {
+	answers := a.ID == b.ID && (a.Err == nil) == (b.Err == nil)
+	return answers && a.MetadataVersion == b.MetadataVersion && a.Leading == b.Leading && a.LeaderlessTotal == b.LeaderlessTotal
 }
 
 // pollInterval is the pause between two looks at a cluster that may settle.

@@ -68,7 +68,7 @@ func (c *Controller) announce(ctx context.Context) {
 			c.broadcast(leaders)
 			c.logLeading(leaders)
 		case <-all:
-			c.broadcast(c.refresh(c.running()))
+			c.broadcast(append(c.refresh(c.running()), c.missedEpochs()...))
 			all, paused = nil, time.After(announceAllPause)
 		case <-paused:
 			all = c.pending.all
@@ -83,6 +83,17 @@ func (c *Controller) announce(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// missedEpochs returns the epochs in which partitions have gone to sleep without a replica. Its broker learns from them
+// that it has not caught up, and sends clients here meanwhile.
+func (c *Controller) missedEpochs() (missed []wire.Leader) {
+	for _, s := range c.sleeping() {
+		if len(s.Absent) > 0 {
+			missed = append(missed, wire.Leader{Topic: s.tp.Topic, Partition: s.tp.Partition, Leader: c.cfg.Self, Epoch: s.Summary.Epoch})
+		}
+	}
+	return missed
 }
 
 // logLeading writes one line for the leaderships that began together.

@@ -198,9 +198,14 @@ func (c *Controller) Ready() bool { return c.ready.Load() }
 
 // Counts returns how many replicas run or sleep here, and how many of them lead, or will when they wake.
 func (c *Controller) Counts() (replicas, leading int) {
-	running, sleeping := c.running(), c.AllSleeping()
-	leading = xslices.Count(running, func(r *replica) bool { _, serves := r.serving(); return serves })
-	return len(running) + len(sleeping), leading + xslices.Count(sleeping, func(s Asleep) bool { return s.Leader == c.cfg.Self })
+	running := c.running()
+	replicas, leading = len(running), xslices.Count(running, func(r *replica) bool { _, serves := r.serving(); return serves })
+	for s := range c.AllSleeping(false) {
+		if replicas++; s.Leader == c.cfg.Self {
+			leading++
+		}
+	}
+	return replicas, leading
 }
 
 // UpdateQuorum asks hears for the replicas of every partition here and tells the partition the answer. Call it

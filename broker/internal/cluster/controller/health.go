@@ -74,21 +74,28 @@ func (c *Controller) Health() Health {
 	return h
 }
 
-// addSleepingHealth reports the sleeping partitions that have a replica on a broker that is down.
+// addSleepingHealth reports the sleeping partitions that have a replica on a broker that is down, or was when they last ran.
 func (c *Controller) addSleepingHealth(h *Health) {
-	isDown := func(b protocol.BrokerID) bool { return c.cfg.Sleep.DeadFor(b) >= silentFor }
-	if c.cfg.Sleep.After == 0 || !slices.ContainsFunc(c.cfg.Meta.Image().Brokers(), func(b meta.Broker) bool { return !c.cfg.Alive(b.ID) }) {
+	c.mu.RLock()
+	sleepers, waitsForAbsent := len(c.sleepers.list), c.sleepers.nextAlarm == 0
+	c.mu.RUnlock()
+	allAlive := !slices.ContainsFunc(c.cfg.Meta.Image().Brokers(), func(b meta.Broker) bool { return !c.cfg.Alive(b.ID) })
+	if sleepers == 0 || allAlive && !waitsForAbsent {
 		return
 	}
 	leader := byVoters(c.nextLeader)
-	down := byVoters(func(voters []protocol.BrokerID) []protocol.BrokerID { return xslices.Filter(voters, isDown) })
+	down := byVoters(func(voters []protocol.BrokerID) []protocol.BrokerID {
+		return xslices.Filter(voters, func(b protocol.BrokerID) bool { return c.cfg.Sleep.DeadFor(b) >= silentFor })
+	})
 	for _, s := range c.sleeping() {
-		switch leader(s.spec) {
-		case c.cfg.Self:
-			h.behind(s.tp, down(s.spec), s.voters)
-		case 0:
+		switch next := leader(s.spec); {
+		case next == 0:
 			h.LeaderlessTotal++
 			h.Leaderless = append(h.Leaderless, UnhealthyPartition{TP: s.tp})
+		case len(s.Absent) > 0 && c.firstFit(s.present()) == c.cfg.Self: // The absent replicas do not know that they lag.
+			h.behind(s.tp, s.Absent, s.voters)
+		case len(s.Absent) == 0 && next == c.cfg.Self:
+			h.behind(s.tp, down(s.spec), s.voters)
 		}
 	}
 }
@@ -236,7 +243,7 @@ func (c *Controller) Redundant(down []protocol.BrokerID) error {
 	spared := byVoters(func(voters []protocol.BrokerID) error { return spare(voters, down) })
 	specs := xslices.Map(c.running(), (*replica).spec)
 	for _, s := range c.sleeping() {
-		if specs = append(specs, s.spec); s.Incomplete && len(down) == 0 {
+		if specs = append(specs, s.spec); len(s.Absent) > 0 && len(down) == 0 {
 			return fmt.Errorf("topic %q partition %d has yet to wake and bring a replica up to date", s.topic, s.tp.Partition)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
 	"github.com/trunkline/trunkline/internal/failpoint"
@@ -29,14 +30,14 @@ type usage struct {
 	drowsy    atomic.Bool  // it has been asked to sleep
 
 	wake
+	wokenAt   time.Time
 	ready     chan struct{} // closed when the replica has a leader, or is not worth waiting for; nil if it has not slept
 	readyOnce atomic.Bool
 
 	// These belong to watchIdle.
-	applied    uint64
-	usedAt     time.Time // by a client or visitor
-	changedAt  time.Time // by an entry, or by a failed attempt to sleep
-	isFollower bool      // it has been released since it last applied something
+	applied   uint64
+	usedAt    time.Time // by a client or visitor
+	changedAt time.Time // by an entry, or by a failed attempt to sleep
 }
 
 // use records a client's request. The loads keep a busy partition's cache line shared.
@@ -58,11 +59,20 @@ func (u *usage) endWait() {
 
 // watchIdle lets idle replicas sleep, and wakes those that have work, until ctx ends.
 func (c *Controller) watchIdle(ctx context.Context) {
+	noticeEvery := max(idleEvery, min(briefIdle, c.cfg.Sleep.After)/3)
+	var notified time.Time
 	for wait.For(ctx, idlePause) {
 		if known := c.cfg.Partition.TimeKnown; known == nil || known() {
 			c.startClock.Observe(c.cfg.Partition.Now())
 		}
-		if idle := c.idleReplicas(time.Now()); len(idle) > 0 {
+		now := time.Now()
+		notify := now.Sub(notified) >= noticeEvery-idleEvery/2 && c.cfg.Meta.Image().Level >= meta.LevelRelease05
+		idle, inUse := c.idleReplicas(now, notify)
+		if notify {
+			notified = now
+			c.cfg.Node.KeepLeadersAwake(inUse, 5*noticeEvery/2)
+		}
+		if len(idle) > 0 {
 			c.askToSleep(ctx, idle)
 		}
 		c.wakeDue()
@@ -74,41 +84,49 @@ func (c *Controller) watchIdle(ctx context.Context) {
 	}
 }
 
-// idleReplicas returns the leaders that nobody has used for long enough, and the unused followers of sleeping leaders.
-func (c *Controller) idleReplicas(now time.Time) (idle []*replica) {
+// idleReplicas returns the leaders that nobody has used for long enough, and the followers of sleeping leaders. With notify,
+// it also returns the shards of the followers that are in use.
+func (c *Controller) idleReplicas(now time.Time, notify bool) (idle []*replica, inUse []uint64) {
 	running, awake := c.running(), c.Awake()
-	short := awake.Used >= awake.Limit-awake.Limit/4
-	background, brief := 0, min(briefIdle, c.cfg.Sleep.After)
+	short, background := awake.Used >= awake.Limit-awake.Limit/4, 0
 	for _, r := range running {
 		u := r.usage
-		if u.cause == byAlarm && !u.requested.Load() {
+		if u.isBackground(now) {
 			background++
 		}
 		if u.drowsy.Load() {
 			continue
 		}
 		u.observe(r.applied(), now)
-		patience := brief
+		patience := min(briefIdle, c.cfg.Sleep.After)
 		if u.requested.Load() && !short {
 			patience = c.cfg.Sleep.After
 		}
 		_, leads := r.serving()
-		quiet := now.Sub(u.changedAt)
-		mayStop := leads && quiet >= patience || u.released.Swap(false) || u.isFollower && quiet >= brief
-		if mayStop && u.visitors.Load() == 0 && now.Sub(u.usedAt) >= patience {
+		unused := u.visitors.Load() == 0 && now.Sub(u.usedAt) >= patience
+		switch {
+		case u.released.Swap(false), leads && unused && now.Sub(u.changedAt) >= patience:
 			u.changedAt = now
 			idle = append(idle, r)
+		case notify && !leads && (!unused || c.cfg.Sleep.InUse(r.spec().tp)):
+			inUse = append(inUse, r.spec().shard)
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for s := range c.sleepers.waking {
-		if s.usage.cause == byAlarm {
+		if s.usage.isBackground(now) {
 			background++
 		}
 	}
 	c.sleepers.background = background
-	return idle
+	return idle, inUse
+}
+
+// isBackground reports whether a replica counts against the share of the broker's own work. One that stays awake for
+// other reasons must not hold up that work for ever.
+func (u *usage) isBackground(now time.Time) bool {
+	return u.cause == byAlarm && !u.requested.Load() && now.Sub(u.wokenAt) < maxBackgroundTime
 }
 
 func (u *usage) observe(applied uint64, now time.Time) {
@@ -116,9 +134,8 @@ func (u *usage) observe(applied uint64, now time.Time) {
 		u.usedAt = now
 	}
 	if applied != u.applied || u.changedAt.IsZero() {
-		u.applied, u.changedAt, u.isFollower = applied, now, false
+		u.applied, u.changedAt = applied, now
 	}
-	u.isFollower = u.isFollower || u.released.Load()
 }
 
 func (c *Controller) askToSleep(ctx context.Context, idle []*replica) {
@@ -141,6 +158,9 @@ func (r *reconciler) sleepJob(ctx context.Context, s *slot) outcome {
 	defer idle.usage.drowsy.Store(false)
 	sleeping, at := c.prepareSleep(idle)
 	if sleeping == nil || !c.replaceBySleeper(idle, sleeping) {
+		if _, leads := idle.serving(); !leads { // Its leader sleeps.
+			c.cfg.Node.WakePeers(s.shard, s.stored, idle.spec().replicas)
+		}
 		return outcome{replica: idle}
 	}
 	idle.partition().Close()
@@ -168,15 +188,15 @@ func (c *Controller) prepareSleep(r *replica) (*sleeper, raftnode.Standstill) {
 	s, im, clock := r.spec(), c.cfg.Meta.Image(), &c.cfg.Partition
 	standstill := func() (raftnode.Standstill, bool) { return c.cfg.Node.MaySleep(s.shard, s.replicas, c.cfg.Alive) }
 	at, still := standstill()
-	needed := c.cfg.Diverged(s.tp) || c.cfg.Sleep.InUse(s.tp.Topic)
+	needed := c.cfg.Diverged(s.tp) || c.cfg.Sleep.InUse(s.tp)
 	if !still || needed || !c.maySleep(s, im) || !clock.SteadyKnown() {
 		return nil, at
 	}
 	sleep, ok := r.partition().PrepareSleep()
-	if after, still := standstill(); !ok || !still || after != at {
+	if after, still := standstill(); !ok || !still || after.Index != at.Index {
 		return nil, at
 	}
-	saved := &record{Summary: sleep.Summary, Index: at.Index, Due: never, Settings: settingsDigest(s, im), Incomplete: at.Incomplete}
+	saved := &record{Summary: sleep.Summary, Index: at.Index, Due: never, Settings: c.settingsDigest(s, im), Absent: at.Absent}
 	if sleep.WakeIn != partition.Never {
 		saved.Due = clock.Steady().UnixMilli() + sleep.WakeIn.Milliseconds() + 1
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // recordFile holds a record in msgpack, followed by its CRC-32. It is only a hint: it is never synced or deleted, and a
@@ -28,8 +29,8 @@ type record struct {
 	Index    uint64 // of the last entry of the Raft log
 	Due      int64  // when retention or expiry has work, by the steady clock in Unix ms
 	Settings uint64 // see settingsDigest
-	// Incomplete says that the broker of another replica was down. The partition wakes when all are back.
-	Incomplete bool
+	// Absent are the brokers that were down, whose replicas may be behind. The partition wakes when one is back.
+	Absent []protocol.BrokerID
 }
 
 func (d *directory) writeRecord(shard uint64, r *record) error {

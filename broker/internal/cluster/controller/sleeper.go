@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"hash/fnv"
+	"iter"
 	"math"
 	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -21,8 +23,8 @@ type SleepConfig struct {
 	MaxEager int
 	// MaxAwake returns how many replicas may run while so many others sleep.
 	MaxAwake func(asleep int) meta.ReplicaLimit
-	// InUse reports whether a client waits for the records of a topic on this broker.
-	InUse func(protocol.TopicID) bool
+	// InUse reports whether a client waits for the records of a partition on this broker.
+	InUse func(protocol.TopicPartition) bool
 	// DeadFor returns for how long a broker has been down, or 0.
 	DeadFor func(protocol.BrokerID) time.Duration
 }
@@ -34,9 +36,10 @@ type sleeper struct {
 	*record
 	carryover *partition.Carryover // nil unless it has run in this process
 
-	spec  *spec
-	due   int64  // when it is to be woken in the background, by the steady clock in Unix ms
-	usage *usage // not nil from when it is asked to wake
+	position int // in sleepers.list
+	spec     *spec
+	due      int64  // when it is to be woken in the background, by the steady clock in Unix ms
+	usage    *usage // not nil from when it is asked to wake
 }
 
 // unborn is the record of a replica that has never run.
@@ -46,6 +49,7 @@ var unborn = &record{Summary: &partition.Summary{}, Due: never}
 type sleepers struct {
 	byTP    map[protocol.TopicPartition]*sleeper
 	byShard map[uint64]*sleeper
+	list    []*sleeper            // A walk over it is many times faster than one over a map.
 	waking  map[*sleeper]struct{} // those that have a usage
 	// nextAlarm is no later than the first alarm.
 	nextAlarm int64
@@ -59,13 +63,13 @@ func newSleepers() sleepers {
 
 func (all *sleepers) add(s *sleeper) {
 	all.byTP[s.spec.tp], all.byShard[s.spec.shard] = s, s
-	s.due = s.Due
+	s.due, s.position, all.list = s.Due, len(all.list), append(all.list, s)
 	all.nextAlarm = min(all.nextAlarm, s.alarm())
 }
 
 // alarm returns from when on wakeDue must look at the replica.
 func (s *sleeper) alarm() int64 {
-	if s.Incomplete {
+	if len(s.Absent) > 0 {
 		return 0
 	}
 	return s.due
@@ -76,6 +80,9 @@ func (all *sleepers) remove(shard uint64) {
 		delete(all.byTP, s.spec.tp)
 		delete(all.byShard, shard)
 		delete(all.waking, s)
+		last := len(all.list) - 1
+		all.list[s.position], all.list[last].position = all.list[last], s.position
+		all.list = slices.Delete(all.list, last, last+1)
 	}
 }
 
@@ -85,10 +92,10 @@ func (c *Controller) maySleep(s *spec, im *meta.Image) bool {
 	return c.cfg.Sleep.After > 0 && im.Level >= meta.LevelRelease05 && !s.moves && !protocol.InternalTopic(s.topic, s.config.Compacted)
 }
 
-// settingsDigest covers everything in the metadata that a running replica acts on.
-func settingsDigest(s *spec, im *meta.Image) uint64 {
+// settingsDigest covers the metadata and the configuration that a running replica acts on.
+func (c *Controller) settingsDigest(s *spec, im *meta.Image) uint64 {
 	h := fnv.New64a()
-	fmt.Fprint(h, s.config, slices.Sorted(slices.Values(s.brokers())))
+	fmt.Fprint(h, s.config, slices.Sorted(slices.Values(s.brokers())), c.cfg.Partition.PauseRetention, c.cfg.Partition.History)
 	for _, sub := range im.Subscriptions(s.tp.Topic) {
 		fmt.Fprint(h, sub.Name, sub.Shared, sub.Policy)
 	}
@@ -99,10 +106,13 @@ func settingsDigest(s *spec, im *meta.Image) uint64 {
 // broker stopped, or if it is new and one of many.
 func (r *reconciler) beginAsleep(s *slot) {
 	c, found := r.c, s.record
-	if s.started || r.needs(s) != start || c.cfg.Sleep.After == 0 {
+	if s.started || s.sleeper != nil || r.needs(s) != start || c.cfg.Sleep.After == 0 {
 		return
 	}
 	s.record = nil
+	if s.spec.voters == 1 && c.cfg.Node.Fenced(s.shard) { // Its start reports that the only copy is outdated.
+		return
+	}
 	if s.stored == 0 && c.maySleep(s.spec, r.image) && len(r.slots) > c.cfg.Sleep.MaxEager {
 		found = unborn
 	}
@@ -131,23 +141,25 @@ func (r *reconciler) updateSleeper(s *slot) {
 		return
 	}
 	sleeping.spec, s.waking = s.spec, sleeping.usage != nil
-	if r.current && !s.waking && sleeping.isOutdated(r.image) {
+	if r.current && !s.waking && c.isOutdated(sleeping, r.image) {
 		c.remind(sleeping)
 	}
 }
 
 // isOutdated reports whether the metadata has changed in a way that the replica must act on.
-func (s *sleeper) isOutdated(im *meta.Image) bool {
+func (c *Controller) isOutdated(s *sleeper, im *meta.Image) bool {
 	if s.record == unborn { // An added partition must get the cursors of its topic.
 		return s.spec.moves || len(im.Subscriptions(s.spec.tp.Topic)) > 0
 	}
-	return s.spec.moves || s.Settings != settingsDigest(s.spec, im)
+	return s.spec.moves || s.Settings != c.settingsDigest(s.spec, im)
 }
 
 // Asleep is a sleeping replica as lists and metrics see it.
 type Asleep struct {
 	*partition.Summary
-	TP protocol.TopicPartition
+	TP      protocol.TopicPartition
+	Topic   string
+	Brokers []protocol.BrokerID // of the voters; shared, so nobody may change them
 	// Leader is the broker that will lead when the partition wakes, or 0 if no majority of its brokers is alive.
 	Leader protocol.BrokerID
 }
@@ -160,19 +172,26 @@ func (c *Controller) Sleeping(tp protocol.TopicPartition) (Asleep, bool) {
 		c.mu.RUnlock()
 		return Asleep{}, false
 	}
-	placed := s.spec
+	name, brokers := s.spec.topic, s.spec.brokers()
 	c.mu.RUnlock()
-	return Asleep{s.Summary, tp, c.nextLeader(placed.brokers())}, true
+	return Asleep{s.Summary, tp, name, brokers, c.nextLeader(brokers)}, true
 }
 
-// AllSleeping returns the local replicas that sleep, in no order.
-func (c *Controller) AllSleeping() []Asleep {
-	all, leaders := c.sleeping(), byVoters(c.nextLeader)
-	out := make([]Asleep, len(all))
-	for i, s := range all {
-		out[i] = Asleep{s.Summary, s.tp, leaders(s.spec)}
+// AllSleeping yields the local replicas that sleep, in no order. With used, it leaves out those that have never run.
+func (c *Controller) AllSleeping(used bool) iter.Seq[Asleep] {
+	return func(yield func(Asleep) bool) {
+		placed := byVoters(func(voters []protocol.BrokerID) Asleep { return Asleep{Brokers: voters, Leader: c.nextLeader(voters)} })
+		for _, s := range c.sleeping() {
+			if used && s.record == unborn {
+				continue
+			}
+			one := placed(s.spec)
+			one.Summary, one.TP, one.Topic = s.Summary, s.tp, s.topic
+			if !yield(one) {
+				return
+			}
+		}
 	}
-	return out
 }
 
 // sleepingReplica is a copy of a sleeper that needs no lock.
@@ -181,14 +200,15 @@ type sleepingReplica struct {
 	*record
 }
 
+// present returns the brokers of the voters that have the whole log.
+func (s sleepingReplica) present() []protocol.BrokerID {
+	return slices.DeleteFunc(s.brokers(), func(b protocol.BrokerID) bool { return slices.Contains(s.Absent, b) })
+}
+
 func (c *Controller) sleeping() []sleepingReplica {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	all := make([]sleepingReplica, 0, len(c.sleepers.byShard))
-	for _, s := range c.sleepers.byShard {
-		all = append(all, sleepingReplica{s.spec, s.record})
-	}
-	return all
+	return xslices.Map(c.sleepers.list, func(s *sleeper) sleepingReplica { return sleepingReplica{s.spec, s.record} })
 }
 
 // byVoters returns f for the voters of a replica. It calls f once for each list of brokers.

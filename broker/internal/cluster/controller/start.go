@@ -32,7 +32,7 @@ func (r *reconciler) startJob(ctx context.Context, s *slot) outcome {
 	}
 	c.add(started)
 	if s.sleeper != nil {
-		c.done.Go(func() { c.resume(ctx, started, s.sleeper.Summary.Epoch) })
+		c.done.Go(func() { c.resume(ctx, started, s.sleeper.record) })
 	}
 	return outcome{replica: started}
 }
@@ -42,7 +42,7 @@ func (c *Controller) startReplica(s *slot, r *replica) (err error) {
 	if s.stored != 0 {
 		prepare = c.dirs.check
 	}
-	if s.stored == 0 || s.sleeper != nil {
+	if s.stored == 0 && s.sleeper == nil { // For a sleeper, admit has done it.
 		if err := c.checkRoom(); err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/trunkline/trunkline/internal/budget"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -17,8 +18,9 @@ const (
 	// maxWakeWait is how long a request waits for the election of a partition that it has woken.
 	maxWakeWait = 2 * time.Second
 	// The broker's own work may keep one in backgroundShare of the permitted replicas awake, besides those of clients.
-	backgroundShare = 8
-	minBackground   = 16
+	backgroundShare   = 8
+	minBackground     = 16
+	maxBackgroundTime = 2 * time.Minute
 	// visitPause is how often a visitor asks for room.
 	visitPause = 250 * time.Millisecond
 )
@@ -29,6 +31,7 @@ type wakeCause uint8
 const (
 	byStart   wakeCause = iota // the replica has not slept
 	byRequest                  // up to SleepConfig.MaxAwake
+	byLookup                   // up to three quarters of that, because monitoring asks for the offsets of all partitions
 	byAlarm                    // up to the background's share
 	byPeer                     // without a limit, because that of the peer or of the planner has applied
 )
@@ -44,12 +47,24 @@ var _ raftnode.Sleepers = (*Controller)(nil)
 var errSealed = protocol.Errorf(protocol.CodeUnavailable, "the partition sleeps, and the cluster may be switching to another site")
 
 // Wake records a client's use of some partitions, and wakes the local replicas that sleep. It waits until those have
-// leaders, for at most maxWakeWait. The error says why one of them stays asleep.
-func (c *Controller) Wake(tps ...protocol.TopicPartition) (refusal error) {
+// leaders, for at most maxWakeWait. The error says why some stay asleep. Unless there is room for all, it wakes none.
+func (c *Controller) Wake(tps ...protocol.TopicPartition) error { return c.wakeAll(byRequest, tps) }
+
+// WakeForLookup is Wake for a request that only asks for offsets, which leaves room for the others.
+func (c *Controller) WakeForLookup(tp protocol.TopicPartition) error {
+	return c.wakeAll(byLookup, []protocol.TopicPartition{tp})
+}
+
+func (c *Controller) wakeAll(cause wakeCause, tps []protocol.TopicPartition) (refusal error) {
+	if len(tps) > 1 {
+		if err := c.admitAll(tps); err != nil {
+			return err
+		}
+	}
 	var limit <-chan time.Time
 	var waking []*usage
 	for _, tp := range tps {
-		u, err := c.use(tp)
+		u, err := c.use(tp, cause)
 		if refusal = cmp.Or(refusal, err); u != nil && u.ready != nil && !u.readyOnce.Load() {
 			waking = append(waking, u)
 		}
@@ -70,7 +85,7 @@ func (c *Controller) Wake(tps ...protocol.TopicPartition) (refusal error) {
 }
 
 // use returns nil if the partition has no replica here.
-func (c *Controller) use(tp protocol.TopicPartition) (*usage, error) {
+func (c *Controller) use(tp protocol.TopicPartition, cause wakeCause) (*usage, error) {
 	c.mu.RLock()
 	r, sleeps := c.byTP[tp], c.sleepers.byTP[tp] != nil
 	if r != nil {
@@ -85,7 +100,7 @@ func (c *Controller) use(tp protocol.TopicPartition) (*usage, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	u, err := c.awaken(tp, wake{cause: byRequest})
+	u, err := c.awaken(tp, wake{cause: cause})
 	if u != nil {
 		u.use()
 	}
@@ -102,7 +117,7 @@ func (c *Controller) awaken(tp protocol.TopicPartition, w wake) (*usage, error) 
 		return nil, nil
 	}
 	if s.usage == nil {
-		if err := c.admit(w.cause); err != nil {
+		if err := c.admit(w.cause, 1); err != nil {
 			return nil, err
 		}
 		c.beginWake(s, w)
@@ -110,24 +125,45 @@ func (c *Controller) awaken(tp protocol.TopicPartition, w wake) (*usage, error) 
 	return s.usage, nil
 }
 
-// admit is called with c.mu held.
-func (c *Controller) admit(cause wakeCause) error {
+func (c *Controller) admitAll(tps []protocol.TopicPartition) error {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	asleep := xslices.Count(tps, func(tp protocol.TopicPartition) bool {
+		s := c.sleepers.byTP[tp]
+		return s != nil && s.usage == nil
+	})
+	if asleep == 0 {
+		return nil
+	}
+	return c.admit(byRequest, asleep)
+}
+
+// admit returns why so many more replicas may not wake, or nil. c.mu is held, at least for reading.
+func (c *Controller) admit(cause wakeCause, more int) error {
 	// A switch of sites relies on replicas that sleep (StayingAsleep). After a restart, only current metadata can tell.
 	if t := c.cfg.Meta.Image().Timeline; t.ID != "" && (!c.current || t.SealedFor != "") {
 		return errSealed
 	}
 	all := &c.sleepers
 	limit := c.cfg.Sleep.MaxAwake(len(all.byShard))
-	full := cause == byRequest && len(c.byShard)+len(all.waking)-all.background >= limit.Replicas
-	if full {
-		c.refusedWakes.Add(1)
-		return protocol.Errorf(protocol.CodeOverloaded, "the partition cannot wake, because broker %d has %d replicas in use, and %s allows "+
-			"no more: %s, or add brokers", c.cfg.Self, limit.Replicas, limit.Cause, limit.Remedy)
+	awake, share := len(c.byShard)+len(all.waking)+more, max(minBackground, limit.Replicas/backgroundShare)
+	full := c.cfg.MaxReplicas > 0 && awake > c.cfg.MaxReplicas
+	switch cause {
+	case byRequest:
+		full = full || awake-all.background > limit.Replicas
+	case byLookup:
+		full = full || awake-all.background > limit.Replicas-limit.Replicas/4
+	case byAlarm:
+		if full || all.background >= share || awake > limit.Replicas+2*share {
+			return protocol.ErrOverloaded
+		}
 	}
-	if cause == byAlarm && all.background >= max(minBackground, limit.Replicas/backgroundShare) {
-		return protocol.ErrOverloaded
+	if !full {
+		return nil
 	}
-	return nil
+	c.refusedWakes.Add(1)
+	return protocol.Errorf(protocol.CodeOverloaded, "a sleeping partition cannot wake, because broker %d has %d replicas in use, and %s "+
+		"allows %d: %s, or add brokers", c.cfg.Self, awake-more, limit.Cause, limit.Replicas, limit.Remedy)
 }
 
 // beginWake has the reconcile goroutine start a replica. c.mu is held.
@@ -135,7 +171,7 @@ func (c *Controller) beginWake(s *sleeper, w wake) {
 	if s.usage != nil {
 		return
 	}
-	s.usage = &usage{wake: w, ready: make(chan struct{})}
+	s.usage = &usage{wake: w, wokenAt: time.Now(), ready: make(chan struct{})}
 	c.sleepers.waking[s] = struct{}{}
 	if w.cause == byAlarm {
 		c.sleepers.background++
@@ -240,8 +276,8 @@ func (c *Controller) wakeDue() {
 	now := c.cfg.Partition.Steady().UnixMilli()
 	alive := byVoters(c.countAlive)
 	for _, d := range c.takeDue(now) {
-		live, waitsForAll := alive(d.spec), d.due > now
-		if 2*live <= d.voters || waitsForAll && live < d.voters {
+		needed := d.due <= now || slices.ContainsFunc(d.Absent, c.cfg.Alive)
+		if !needed || 2*alive(d.spec) <= d.voters {
 			continue
 		}
 		w := wake{cause: byAlarm}
@@ -252,7 +288,7 @@ func (c *Controller) wakeDue() {
 	}
 }
 
-// dueReplica is a sleeper whose alarm is due, or whose record is incomplete.
+// dueReplica is a sleeper whose alarm is due, or that waits for an absent replica.
 type dueReplica struct {
 	sleepingReplica
 	due int64
@@ -262,7 +298,7 @@ func (c *Controller) takeDue(now int64) (due []dueReplica) {
 	c.mu.Lock()
 	if all := &c.sleepers; now >= all.nextAlarm {
 		all.nextAlarm = never
-		for _, s := range all.byShard {
+		for _, s := range all.list {
 			all.nextAlarm = min(all.nextAlarm, s.alarm())
 			if s.usage == nil && s.alarm() <= now {
 				due = append(due, dueReplica{sleepingReplica{s.spec, s.record}, s.due})
@@ -275,15 +311,16 @@ func (c *Controller) takeDue(now int64) (due []dueReplica) {
 }
 
 // resume sees a replica that has slept through its election. The broker that clients are sent to stands first.
-func (c *Controller) resume(ctx context.Context, r *replica, slept protocol.Epoch) {
+func (c *Controller) resume(ctx context.Context, r *replica, slept *record) {
 	s, u, node := r.spec(), r.usage, c.cfg.Node
 	defer u.endWait()
 	failpoint.Hit("replicaWoken")
 	ctx, cancel := context.WithTimeout(ctx, maxWakeWait)
 	defer cancel()
 	next := c.nextLeader(s.brokers())
-	if next != 0 && next == u.unfit {
-		next = c.firstFit(s.others(u.unfit))
+	cannotWin := func(b protocol.BrokerID) bool { return b == u.unfit || slices.Contains(slept.Absent, b) }
+	if next != 0 && cannotWin(next) {
+		next = c.firstFit(slices.DeleteFunc(s.brokers(), cannotWin))
 	}
 	hopeless := next == 0 || node.Fenced(s.shard)
 	node.Resume(ctx, s.shard, s.replicas[:s.voters], next == c.cfg.Self, func() bool {
@@ -292,7 +329,7 @@ func (c *Controller) resume(ctx context.Context, r *replica, slept protocol.Epoc
 		}
 		epoch, leader := r.newest()
 		_, serves := r.serving()
-		return hopeless || epoch > slept && (serves || leader != c.cfg.Self)
+		return hopeless || epoch > slept.Summary.Epoch && (serves || leader != c.cfg.Self)
 	})
 }
 

@@ -18,9 +18,11 @@ import (
 const (
 	// lookEvery is the default of Config.Every.
 	lookEvery = 500 * time.Millisecond
-	// A plan looks at every partition. One that finds nothing to do is followed by a rest of idleRest times its duration.
-	idleRest    = 50
-	maxIdleRest = 5 * time.Second
+	// A plan looks at every partition. One that finds nothing to do is followed by a rest of so many times its duration.
+	restAfterChange   = 20
+	restWithoutChange = 200
+	maxRest           = time.Minute
+	minCostlyPlan     = 5 * time.Millisecond
 	// askTimeout bounds one request to the metadata. What it asked for may still happen; the next plan sees.
 	askTimeout = 5 * time.Second
 )
@@ -58,8 +60,8 @@ type Planner struct {
 	failures *failedMoves
 	calm     atomic.Pointer[time.Time] // since when no broker is awaited, nil: one is; set by Run
 
-	zoneProblem string // see warnAboutLeaderZone; belongs to Run
-	idle        bool   // the last plan was empty and no move was under way; belongs to Run
+	zoneProblem string    // see warnAboutLeaderZone; belongs to Run
+	empty       emptyPlan // belongs to Run
 }
 
 // New returns a planner that does nothing until Run.
@@ -73,14 +75,26 @@ func New(cfg Config) *Planner {
 
 // Run plans until ctx ends.
 func (p *Planner) Run(ctx context.Context) {
-	for rest := time.Duration(0); wait.For(ctx, rest) && wait.For(ctx, wait.Aligned(p.cfg.Every)); {
-		begun := time.Now()
-		p.planOnce(ctx, begun)
-		rest = 0
-		if took := time.Since(begun); p.idle && took > p.cfg.Every/idleRest {
-			rest = min(idleRest*took, maxIdleRest)
-		}
+	for wait.For(ctx, wait.Aligned(p.cfg.Every)) {
+		p.planOnce(ctx, time.Now())
 	}
+}
+
+// emptyPlan describes the last plan, if that had nothing to do and no move was under way.
+type emptyPlan struct {
+	version uint64
+	calm    bool
+	at      time.Time
+	took    time.Duration
+}
+
+// holds reports whether another plan is not worth its cost yet.
+func (e emptyPlan) holds(im *meta.Image, calm bool, now time.Time) bool {
+	rest := restAfterChange
+	if e.version == im.Version && e.calm && calm {
+		rest = restWithoutChange
+	}
+	return e.took >= minCostlyPlan && now.Sub(e.at) < min(time.Duration(rest)*e.took, maxRest)
 }
 
 // planOnce asks for one plan. A plan is made of one image, and what it asks for names what it expects there: of two leaders that plan at the
@@ -107,8 +121,16 @@ func (p *Planner) planOnce(ctx context.Context, now time.Time) {
 	if facts.Calm >= p.cfg.Limits.CalmAfter { // The brokers of a new cluster have registered by then.
 		p.warnAboutLeaderZone(im)
 	}
+	calm := facts.Calm >= p.cfg.Limits.CalmAfter
+	if p.empty.holds(im, calm, now) {
+		return
+	}
+	begun := time.Now()
 	actions := Plan(im, facts, p.cfg.Limits)
-	p.idle = len(actions) == 0 && len(im.Moves()) == 0
+	p.empty = emptyPlan{}
+	if len(actions) == 0 && len(im.Moves()) == 0 {
+		p.empty = emptyPlan{im.Version, calm, now, time.Since(begun)}
+	}
 	for _, a := range actions {
 		failpoint.Step("beforePlanStep", a.Kind.String())
 		if err := p.submit(ctx, im, a); err != nil {

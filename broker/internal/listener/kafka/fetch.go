@@ -283,7 +283,11 @@ func (p *fetchPartition) finish(records []byte, committed bool) {
 		appended, stable = p.reader.Appended(), p.reader.Stable()
 		start, next, p.err = p.reader.Bounds()
 	}
-	if r.ErrorCode = errorCode(p.err); p.err != nil {
+	r.ErrorCode = errorCode(p.err)
+	if r.ErrorCode == kerr.RequestTimedOut.Code { // Java's consumer throws at this code.
+		r.ErrorCode = kerr.NotLeaderForPartition.Code
+	}
+	if p.err != nil {
 		return
 	}
 	if p.offset == next && !p.referred {

@@ -25,8 +25,9 @@ const (
 	// partitionsPerWatcher balances the number of goroutines against the cost of restarting one.
 	partitionsPerWatcher = 64
 	// sessionRefresh is how often parked partitions are opened anyway. No channel announces a new log start offset or
-	// a follower that has caught up, and the list of clients forgets a partition after a minute.
-	sessionRefresh = 30 * time.Second
+	// a follower that has caught up, and the list of clients forgets a partition after a minute. A partition that is not
+	// opened for 12 s may go to sleep.
+	sessionRefresh = 8 * time.Second
 )
 
 // fetchSession remembers the partitions of a consumer, so that requests and responses carry only changes (KIP-227).

@@ -52,6 +52,7 @@ func (c *conn) produce(st *stream, body []byte) error {
 		id := cmp.Or(producer.Opened.Producer, open.Producer) // An idempotency key has an ID of its own.
 		ps := &produceStream{c: c, st: st, producer: producer, id: id, ring: newAckRing(), notices: c.noticeTarget(c.srv.cfg.Self)}
 		ps.done, ps.valid, ps.holder = ps.acked, ps.validated, producer.Holder()
+		defer producer.OnSleep(st.evict)()
 		ps.run()
 		return nil
 	})

@@ -111,7 +111,12 @@ func (p *produceStreams) evict(account, largest string) {
 	for _, c := range all[:(len(all)+evictedPart-1)/evictedPart] {
 		failpoint.Hit("idleStreamEvicted")
 		delete(p.accounts, c.st)
-		c.st.evicted.Store(true)
-		c.st.cutReading()
+		c.st.evict()
 	}
+}
+
+// evict ends an idle produce stream with errIdle.
+func (st *stream) evict() {
+	st.evicted.Store(true)
+	st.cutReading()
 }

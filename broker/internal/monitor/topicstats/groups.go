@@ -38,7 +38,7 @@ func (r *Recorder) ObserveGroups(source GroupSource) GroupSource {
 			visit(page)
 			if hosted == nil {
 				hosted = map[place]Replica{}
-				for _, p := range r.cfg.Replicas() {
+				for _, p := range r.cfg.Replicas(false) {
 					hosted[place{p.Topic, p.TP.Partition}] = p
 				}
 			}

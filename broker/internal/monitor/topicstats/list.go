@@ -27,7 +27,7 @@ func (r *Recorder) List(q *wire.ListTopicStats, visible func(topic string) bool)
 		base = r.previous
 	}
 	r.mu.Unlock()
-	replicas := slices.DeleteFunc(r.cfg.Replicas(), func(p Replica) bool { return p.TP.Topic <= q.After || visible != nil && !visible(p.Topic) })
+	replicas := slices.DeleteFunc(r.cfg.Replicas(true), func(p Replica) bool { return p.TP.Topic <= q.After || visible != nil && !visible(p.Topic) })
 	slices.SortFunc(replicas, func(a, b Replica) int { return cmp.Compare(a.TP.Topic, b.TP.Topic) })
 	l := listing{Recorder: r, elapsed: time.Since(base.at), now: r.cfg.Now(), rows: map[cursorName]int{}}
 	out := &wire.TopicStatsList{}

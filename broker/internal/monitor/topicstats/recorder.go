@@ -29,12 +29,13 @@ type Replica struct {
 	Log     Log
 	// Records and Bytes count what the replica has appended since it started.
 	Records, Bytes uint64
-	Asleep         bool
+	Asleep         bool // all replicas of its topic here sleep
 }
 
 // Config connects a Recorder to its broker. All fields are required.
 type Config struct {
-	Replicas  func() []Replica
+	// Replicas may leave out those of sleeping topics that have no figures on this broker, unless all is set.
+	Replicas  func(all bool) []Replica
 	Consumers func(tp protocol.TopicPartition, subscription string) (active string, connected []string)
 	Queue     func(tp protocol.TopicPartition, subscription string) (queue.Status, bool)
 	Traffic   func() *wire.Traffic
@@ -120,30 +121,19 @@ func (r *Recorder) read(p *Replica) reading {
 
 // record measures one step. Only one goroutine calls it.
 func (r *Recorder) record(unixSeconds uint64) {
-	replicas, last := r.cfg.Replicas(), r.last
+	replicas, last := r.cfg.Replicas(false), r.last
 	now := &snapshot{time.Now(), make(map[protocol.TopicPartition]reading, len(last.readings))}
 	elapsed := now.at.Sub(last.at)
 	samples, totals := stepSamples{}, map[protocol.TopicID]*topicTotals{}
-	awake := map[protocol.TopicID]bool{}
-	for i := range replicas {
-		if p := &replicas[i]; !p.Asleep {
-			awake[p.TP.Topic] = true
-		}
-	}
 	for i := range replicas {
 		p := &replicas[i]
 		before, current, s := last.readings[p.TP], r.read(p), p.Log.State()
 		current.leading = s.Leading
-		if p.Asleep && s.Epoch == 0 { // It has never run.
-			continue
-		}
 		// The history of a topic that sleeps altogether would be flat, and take more memory than its replicas.
-		if awake[p.TP.Topic] {
+		if !p.Asleep {
 			samples.add(p, s.Bytes, before, current, elapsed)
 		}
-		if !p.Asleep || s.Leading {
-			now.readings[p.TP] = current
-		}
+		now.readings[p.TP] = current
 		// A topic keeps its counters while this broker leads none of its partitions.
 		if old := r.totals[p.TP.Topic]; totals[p.TP.Topic] == nil && (s.Leading || old != nil) {
 			totals[p.TP.Topic] = old.next(p.Topic)

@@ -53,7 +53,7 @@ func newRecorder(topics ...[]*fakeLog) *Recorder {
 	return New(Config{
 		Now: time.Now, Traffic: func() *wire.Traffic { return &wire.Traffic{} },
 		Consumers: func(protocol.TopicPartition, string) (string, []string) { return "a", []string{"a", "b"} },
-		Replicas: func() (all []Replica) {
+		Replicas: func(bool) (all []Replica) {
 			for i, logs := range topics {
 				for p, l := range logs {
 					tp := protocol.TopicPartition{Topic: protocol.TopicID(i + 1), Partition: protocol.Partition(p)}
@@ -100,7 +100,7 @@ func TestHistoryShortensAtItsLimitAndForgetsDeletedTopics(t *testing.T) {
 		r.history.limit = 20
 		run(t, r, time.Hour)
 		require.Len(t, r.History(&wire.ReadHistory{Topic: 1}).Series[0].Samples, 10)
-		r.cfg.Replicas = func() []Replica { return nil }
+		r.cfg.Replicas = func(bool) []Replica { return nil }
 		run(t, r, time.Hour)
 		require.Empty(t, r.history.series)
 		require.Empty(t, r.totals)

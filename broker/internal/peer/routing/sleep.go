@@ -9,6 +9,7 @@ import (
 // Sleep is the part of controller.Controller that deals with sleeping replicas.
 type Sleep interface {
 	Wake(...protocol.TopicPartition) error
+	WakeForLookup(protocol.TopicPartition) error
 	Remind(protocol.TopicPartition) (sleeps bool)
 	Sleeping(protocol.TopicPartition) (controller.Asleep, bool)
 }
@@ -19,6 +20,14 @@ func (b *Cluster) Wake(tps ...protocol.TopicPartition) error {
 		return nil
 	}
 	return b.Sleep.Wake(tps...)
+}
+
+// WakeForLookup is [controller.Controller.WakeForLookup].
+func (b *Cluster) WakeForLookup(tp protocol.TopicPartition) error {
+	if b.Sleep == nil {
+		return nil
+	}
+	return b.Sleep.WakeForLookup(tp)
 }
 
 // WakeTopic is Wake for all partitions of a topic.

@@ -47,6 +47,7 @@ const (
 	quiesceWake    = 3
 	quiesceRelease = 4 // see sleep.go
 	quiesceStart   = 5
+	quiesceInUse   = 6
 )
 
 // expiryTicks is how long Dragonboat may take to notice that a request has timed out.
@@ -70,8 +71,9 @@ type activity struct {
 	promised     bool   // it has sent an offer or a consent in this leadership
 
 	// These are a leader's.
-	round     uint64            // changes whenever it wakes
-	followers map[uint64]uint64 // by replica: the generation of its consent in this round, or 0
+	inUseUntil time.Time         // a follower is needed until then
+	round      uint64            // changes whenever it wakes
+	followers  map[uint64]uint64 // by replica: the generation of its consent in this round, or 0
 
 	// These are a follower's.
 	offer   offer // the newest one, until the next tick
@@ -244,6 +246,8 @@ func (n *Node) noteMessage(s *shard, m *pb.Message) (term uint64, asked bool) {
 		if _, follows := a.followers[m.From]; follows && m.Hint == a.round {
 			a.followers[m.From] = m.HintHigh
 		}
+	case m.Type == pb.Quiesce && m.LogTerm == quiesceInUse:
+		a.inUseUntil = time.Now().Add(time.Duration(m.Hint))
 	case m.Type == pb.Quiesce && m.LogTerm == quiesceRelease && fromLeader:
 		a.promised, a.leaderSleeps, a.releasedAt, a.offer = false, true, m.LogIndex, offer{}
 		if s.onReleased != nil {

@@ -14,6 +14,7 @@ import (
 // that is a crash and a restart, which cannot affect safety.
 //
 //	leader                                   follower
+//	   │◀─────────── in use, until ─────────────│  while somebody reads from the follower
 //	   │ stops                                  │
 //	   │── release: term, last index ──────────▶│  may stop if it has committed that index
 //	   ...
@@ -21,7 +22,8 @@ import (
 //
 //	S1  A leader stops only if every follower has its whole log, or is on a broker that is down. The owner must wake the
 //	    partition when that broker is back.
-//	S2  A follower stops only after its leader has. If it keeps running, it stays quiescent, and Q2 wakes it as usual.
+//	S2  A follower stops only after its leader has. If it cannot, its owner must wake the others. One that misses the release
+//	    stays quiescent, and Q2 wakes it as usual.
 //	S3  Every message that expects an answer wakes its recipient. A lost one is repeated by Raft.
 //	S4  Sleeping changes no generation, because nobody relies on a leader that has released its followers.
 
@@ -50,8 +52,8 @@ func (n *Node) noteUnknownShard(m *pb.Message) {
 
 // Standstill is the state in which a replica may go to sleep.
 type Standstill struct {
-	Index      uint64 // of its last entry
-	Incomplete bool   // another replica is down, and may lack entries
+	Index  uint64              // of its last entry
+	Absent []protocol.BrokerID // these are down, so their replicas may lack entries
 }
 
 // MaySleep reports whether the local replica of a shard with these voters may stop now.
@@ -70,7 +72,7 @@ func (n *Node) MaySleep(id uint64, voters []Replica, alive func(protocol.BrokerI
 		switch {
 		case v.ReplicaID == s.self:
 		case !alive(v.Broker):
-			at.Incomplete = true
+			at.Absent = append(at.Absent, v.Broker)
 		case leads:
 			match, answered, _ := n.Progress(id, v.ReplicaID)
 			still = still && match >= at.Index && time.Since(answered) < silence
@@ -86,7 +88,7 @@ func (s *shard) standsAt(index uint64) (still, leads bool) {
 	defer a.mu.Unlock()
 	leads = a.leader == s.self
 	done := r != nil && a.requests == 0 && a.commit == index && a.last <= index && r.machine.GetLastApplied() >= index
-	return done && (leads || a.releasedAt == index && index > 0), leads
+	return done && (leads && time.Now().After(a.inUseUntil) || a.releasedAt == index && index > 0), leads
 }
 
 // Released reports whether the leader of a local replica has gone to sleep, and the replica has its whole log.
@@ -98,6 +100,24 @@ func (n *Node) Released(id uint64) bool {
 	index, _ := n.LastIndex(id)
 	still, leads := s.standsAt(index)
 	return still && !leads
+}
+
+// KeepLeadersAwake tells the leaders of some shards not to sleep for a while, because their followers here are in use.
+func (n *Node) KeepLeadersAwake(ids []uint64, d time.Duration) {
+	out := outbox{}
+	for _, id := range ids {
+		s, runs := n.shard(id)
+		if !runs {
+			continue
+		}
+		s.activity.mu.Lock()
+		leader, term := s.activity.leader, s.activity.term
+		s.activity.mu.Unlock()
+		if leader != s.self {
+			out.add(s, pb.Message{Type: pb.Quiesce, LogTerm: quiesceInUse, To: leader, Term: term, Hint: uint64(d)})
+		}
+	}
+	n.flush(out)
 }
 
 // Sleep stops a replica that MaySleep has found at a standstill. If it reports false, the replica has moved on since, and

@@ -104,6 +104,9 @@ func (p *Partition) Close() {
 	p.wg.Wait()
 }
 
+// AfterClose calls f in its own goroutine once Close has begun, unless stop is called first.
+func (p *Partition) AfterClose(f func()) (stop func() bool) { return context.AfterFunc(p.ctx, f) }
+
 // Leadership receives the leadership changes from raftnode, in order. It does not block.
 func (p *Partition) Leadership(l raftnode.Leadership) {
 	p.mu.Lock()
