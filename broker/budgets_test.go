@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/internal/engine/queue"
 )
 
@@ -38,15 +39,21 @@ func TestReplicasAreLimitedByMemoryAsTheManualSays(t *testing.T) {
 	cfg := Config{}.WithDefaults()
 	manual, err := os.ReadFile("../docs/limits.md")
 	require.NoError(t, err)
-	b := newBudgets(&cfg, 384<<20) // Go's limit in a container of 512 MiB
-	b.files = descriptors{flexible: 1 << 20}
-	limit := b.awakeLimit(0)
-	require.Equal(t, "its memory", limit.Cause)
-	require.Contains(t, string(manual), fmt.Sprintf("allows %d in a container of 512 MiB", limit.Replicas))
-	require.Contains(t, string(manual), fmt.Sprintf("objects = %d KiB * replicas + %d KiB * (", replicaBytes>>10, queue.QueueBytes>>10))
+	var b *budgets
+	var limit meta.ReplicaLimit
+	for container, memory := range map[string]int64{"512 MiB": 384 << 20, "2 GiB": 1536 << 20} {
+		b = newBudgets(&cfg, memory)
+		b.files = descriptors{flexible: 1 << 20}
+		total := b.capacity().Total.Replicas
+		limit = b.awakeLimit(0)
+		require.Equal(t, "its memory", limit.Cause)
+		require.Contains(t, string(manual), fmt.Sprintf("| %s | %d,%03d | %d | %d |", container, total/1000, total%1000, b.awakeLimit(total).Replicas, limit.Replicas))
+	}
+	require.Contains(t, string(manual), fmt.Sprintf("objects = %d KiB * awake replicas + %d KiB * sleeping replicas\n        + %d KiB * (",
+		replicaBytes>>10, sleeperBytes>>10, queue.QueueBytes>>10))
 
 	for _, replicas := range []int{limit.Replicas, 3, 0} {
-		b.setClusterSize(replicas, 0, 3)
-		require.Equal(t, replicas*replicaBytes, b.Objects.Usage().Used)
+		b.setClusterSize(replicas, 2*replicas, 3)
+		require.Equal(t, replicas*(replicaBytes+2*sleeperBytes), b.Objects.Usage().Used)
 	}
 }

@@ -242,7 +242,8 @@ func TestMorePartitionsThanFitAreServedInTurn(t *testing.T) {
 		p.await("the replicas are known", func() bool { n, _ := b.controller.Counts(); return n == limit+20 })
 		require.LessOrEqual(t, b.controller.Awake().Used, limit/2)
 		var all []protocol.TopicPartition
-		for _, topic := range b.meta.Image().Topics() {
+		for i := range limit + 20 {
+			topic, _ := b.meta.Image().TopicNamed(fmt.Sprint("t", i))
 			all = append(all, protocol.TopicPartition{Topic: topic.ID})
 		}
 		require.ErrorIs(t, b.controller.Wake(all...), protocol.ErrOverloaded)

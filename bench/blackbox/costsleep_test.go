@@ -41,12 +41,13 @@ func BenchmarkSleepingTopics(b *testing.B) {
 	inParallel(b, few+sample, topics-sample, create)
 	report("create-beside-all-ms", medianMillis(b, topics-sample, topics, create))
 	e.awaitSleep(b)
-	report("unused-KiB/replica", e.metric(b, "go_memstats_heap_inuse_bytes")/1024/float64(topics))
+	report("heap-KiB/replica", e.metric(b, "go_memstats_heap_inuse_bytes")/1024/float64(topics))
 	report("publish-to-new-ms", medianMillis(b, 0, sample, publish))
 	inParallel(b, sample, used, publish)
 	e.awaitSleep(b)
 	report("idle-cpu-%", e.processorTimeOf(b, 1, func() { time.Sleep(18 * time.Second) })()/3/20e4)
 	report("publish-to-sleeping-ms", medianMillis(b, 0, sample, publish))
+	report("publish-to-awake-ms", medianMillis(b, 0, sample, publish))
 	inParallel(b, 0, used, publish)
 	peak, err := vitals.PeakRSS(e.Brokers()[0])
 	require.NoError(b, err)
@@ -64,7 +65,7 @@ func BenchmarkSleepingTopics(b *testing.B) {
 	require.GreaterOrEqual(b, len(all), topics)
 }
 
-func (e *env) metric(b *testing.B, name string) float64 {
+func (e *env) metric(b testing.TB, name string) float64 {
 	b.Helper()
 	values, err := vitals.Metrics(b.Context(), e.Brokers()[0], name)
 	require.NoError(b, err)
@@ -72,7 +73,7 @@ func (e *env) metric(b *testing.B, name string) float64 {
 }
 
 // awaitSleep waits until only the replicas of internal topics run.
-func (e *env) awaitSleep(b *testing.B) {
+func (e *env) awaitSleep(b testing.TB) {
 	b.Helper()
 	eventually(b, 2*time.Minute, func() error {
 		if awake := e.metric(b, "trunkline_controller_replicas_awake"); awake > 20 {
@@ -83,7 +84,7 @@ func (e *env) awaitSleep(b *testing.B) {
 	})
 }
 
-func inParallel(b *testing.B, from, to int, do func(int) error) {
+func inParallel(b testing.TB, from, to int, do func(int) error) {
 	b.Helper()
 	var g errgroup.Group
 	g.SetLimit(256)

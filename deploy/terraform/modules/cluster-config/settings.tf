@@ -33,6 +33,7 @@ variable "settings" {
       forget_subscriptions = optional(string)
       keep_outcomes        = optional(string)
       keep_outcomes_bytes  = optional(string)
+      sleep_after          = optional(string)
       scrub_every          = optional(string)
       scrub_rate           = optional(string)
       pause_retention      = optional(bool)
@@ -73,9 +74,9 @@ variable "settings" {
   validation {
     condition = alltrue([for v in [
       var.settings.raft.tick, var.settings.raft.silent_after, var.settings.topics.retain_every, var.settings.topics.scrub_every, var.settings.limits.forget_producers, var.settings.topics.forget_subscriptions,
-      var.settings.raft.compact_after, var.settings.moves.repair_after, var.settings.moves.calm_after, var.settings.topics.keep_outcomes,
+      var.settings.raft.compact_after, var.settings.moves.repair_after, var.settings.moves.calm_after, var.settings.topics.keep_outcomes, var.settings.topics.sleep_after,
     ] : can(regex("^[0-9]+(ms|s|m|h)$", coalesce(v, "1s")))])
-    error_message = "settings: raft.tick, raft.silent_after, raft.compact_after, limits.forget_producers, topics.forget_subscriptions, topics.keep_outcomes, topics.retain_every, topics.scrub_every, moves.repair_after and moves.calm_after are durations: a whole number with ms, s, m or h, for instance 400ms."
+    error_message = "settings: raft.tick, raft.silent_after, raft.compact_after, limits.forget_producers, topics.forget_subscriptions, topics.keep_outcomes, topics.retain_every, topics.scrub_every, topics.sleep_after, moves.repair_after and moves.calm_after are durations: a whole number with ms, s, m or h, for instance 400ms."
   }
   validation {
     condition     = contains(["debug", "info", "warn", "error"], coalesce(var.settings.log.level, "info"))

@@ -1,0 +1,111 @@
+package blackbox
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/bench/vitals"
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// TestChargesAgreeWithTheHeap adds many objects of each kind to a broker, and compares what its live memory and its
+// budget objects have gained.
+func TestChargesAgreeWithTheHeap(t *testing.T) {
+	skipIfShort(t)
+	const count = 300
+	partitions := func(t *testing.T, e *env, name string, n int) {
+		e.createTopic(t, name, n, 1)
+		e.leader(t, name, protocol.Partition(n-1))
+	}
+	publishToAll := func(t *testing.T, c *client.Client) {
+		p, err := c.Producer(deadline(t, soon), "wide")
+		require.NoError(t, err)
+		for n := range protocol.Partition(count) {
+			_, err := p.Publish(deadline(t, soon), client.Record{Value: []byte("x"), Partition: new(n)})
+			require.NoError(t, err)
+		}
+	}
+	for _, kind := range []struct {
+		name         string
+		prepare, add func(*testing.T, *env)
+	}{
+		{"replica", func(t *testing.T, e *env) { partitions(t, e, "first", 8) }, func(t *testing.T, e *env) { partitions(t, e, "wide", count) }},
+		{"sleeping replica", func(t *testing.T, e *env) { e.addUsedTopics(t, "first", 100) }, func(t *testing.T, e *env) {
+			e.addUsedTopics(t, "customer", 1000)
+		}},
+		{"stream", func(t *testing.T, e *env) { partitions(t, e, "wide", count); publishToAll(t, e.client) }, func(t *testing.T, e *env) {
+			publishToAll(t, e.connect(t))
+			publishToAll(t, e.connect(t))
+		}},
+		{"queue", func(t *testing.T, e *env) { partitions(t, e, "jobs", 30); e.addQueues(t, "first", 1) }, func(t *testing.T, e *env) {
+			e.addQueues(t, "link", 20)
+		}},
+	} {
+		t.Run(kind.name, func(t *testing.T) {
+			config := map[string]string{}
+			if kind.name == "sleeping replica" {
+				config["topics.sleep_after"] = "1s"
+			}
+			e := up(t, 1, config)
+			kind.prepare(t, e)
+			live, charged := e.memory(t)
+			kind.add(t, e)
+			liveAfter, chargedAfter := e.memory(t)
+			t.Logf("live %.0f KiB, charged %.0f KiB", (liveAfter-live)/1024, (chargedAfter-charged)/1024)
+			require.InEpsilon(t, chargedAfter-charged, liveAfter-live, 1.0/3)
+		})
+	}
+}
+
+// addUsedTopics returns when the topics have a record each, and sleep.
+func (e *env) addUsedTopics(t *testing.T, prefix string, count int) {
+	t.Helper()
+	c := e.connect(t)
+	inParallel(t, 0, count, func(i int) error {
+		topic, err := c.Admin().CreateTopic(t.Context(), fmt.Sprint(prefix, i), client.TopicSpec{Partitions: 1})
+		if err == nil {
+			_, err = c.Publish(t.Context(), topic.Name, client.Record{Value: []byte("x")})
+		}
+		return err
+	})
+	require.NoError(t, c.Close(deadline(t, soon)))
+	e.awaitSleep(t)
+}
+
+func (e *env) addQueues(t testing.TB, prefix string, count int) {
+	t.Helper()
+	for i := range count {
+		w, err := e.client.Worker(deadline(t, soon), "jobs", fmt.Sprint(prefix, i), client.StartAt(client.Latest()))
+		require.NoError(t, err)
+		require.NoError(t, w.Close(deadline(t, soon)))
+	}
+}
+
+// memory returns the first broker's live heap and stacks, and the use of its budget objects, once its partitions have leaders.
+func (e *env) memory(t *testing.T) (live, charged float64) {
+	t.Helper()
+	broker := e.Brokers()[0]
+	eventually(t, time.Minute, func() error {
+		if replicas, leading := e.metric(t, "trunkline_controller_replicas"), e.metric(t, "trunkline_controller_leading"); leading < replicas {
+			return fmt.Errorf("%v of %v partitions have a leader", leading, replicas)
+		}
+		return nil
+	})
+	for range 3 { // Pools keep their objects through one collection, and stacks shrink by half in each.
+		require.NoError(t, getOK("http://"+broker.Admin+"/debug/pprof/heap?gc=1"))
+	}
+	values, err := vitals.Metrics(t.Context(), broker, "go_memstats_heap_alloc_bytes", "go_memstats_stack_inuse_bytes")
+	require.NoError(t, err)
+	status, err := e.client.Admin().ClusterStatus(deadline(t, soon))
+	require.NoError(t, err)
+	for _, u := range status[0].Budgets {
+		if u.Name == "objects" {
+			charged = float64(u.Used)
+		}
+	}
+	return values["go_memstats_heap_alloc_bytes"] + values["go_memstats_stack_inuse_bytes"], charged
+}
