@@ -19,14 +19,14 @@ const (
 )
 
 // The budget of objects has parts beyond those, because the budgets of all protocols are never full at once. Even then,
-// the sum would fit in the available memory, of which Go's limit is three quarters. Replicas may fill only two thirds
-// of it, which leaves room for their streams.
+// the sum would fit in the available memory, of which Go's limit is three quarters. Awake replicas may fill two thirds of
+// it, sleeping ones three fifths, and both together four fifths, which leaves room for streams.
 const (
 	objectParts    = 29
 	minObjectBytes = 48 << 20
 	// replicaBytes is the memory of an idle replica that runs, and sleeperBytes that of one that sleeps, with its metadata.
 	replicaBytes = 128 << 10
-	sleeperBytes = 3 << 10
+	sleeperBytes = 4 << 10
 )
 
 // budgets divides the broker's memory and file descriptors among the resources that its clients share.
@@ -121,21 +121,18 @@ func (t *budgets) report(usage func() budget.Usage) {
 	t.usages = append(t.usages, usage)
 }
 
-// replicaMemory returns how much memory all replicas may have together.
-func (t *budgets) replicaMemory() int { return t.Objects.Limit() / 3 * 2 }
-
 // awakeLimit returns how many replicas may run while so many others sleep.
 func (t *budgets) awakeLimit(asleep int) meta.ReplicaLimit {
-	byMemory := max(t.replicaMemory()-asleep*sleeperBytes, t.replicaMemory()/3) / replicaBytes
+	fifth := t.Objects.Limit() / 5
+	byMemory := min(t.Objects.Limit()/3*2, max(4*fifth-asleep*sleeperBytes, fifth)) / replicaBytes
 	if byFiles := t.files.plannedReplicas(); byFiles < byMemory {
 		return meta.ReplicaLimit{Replicas: byFiles, Cause: "the limit on open files", Remedy: "raise that limit (ulimit -n) on all brokers"}
 	}
 	return memoryAllows(byMemory)
 }
 
-// capacity leaves a third of the replicas' memory to those that run.
 func (t *budgets) capacity() meta.Capacity {
-	return meta.Capacity{Awake: t.awakeLimit(0), Total: memoryAllows(t.replicaMemory() / 3 * 2 / sleeperBytes)}
+	return meta.Capacity{Awake: t.awakeLimit(0), Total: memoryAllows(t.Objects.Limit() / 5 * 3 / sleeperBytes)}
 }
 
 func memoryAllows(replicas int) meta.ReplicaLimit {

@@ -49,11 +49,11 @@ func TestReplicasAreLimitedByMemoryAsTheManualSays(t *testing.T) {
 		require.Equal(t, "its memory", limit.Cause)
 		require.Contains(t, string(manual), fmt.Sprintf("| %s | %d,%03d | %d | %d |", container, total/1000, total%1000, b.awakeLimit(total).Replicas, limit.Replicas))
 	}
-	require.Contains(t, string(manual), fmt.Sprintf("objects = %d KiB * awake replicas + %d KiB * sleeping replicas\n        + %d KiB * (",
+	require.Contains(t, string(manual), fmt.Sprintf("objects = %d KiB * awake replicas + %d KiB * sleeping replicas\n        + %d KiB * work queues",
 		replicaBytes>>10, sleeperBytes>>10, queue.QueueBytes>>10))
 
 	for _, replicas := range []int{limit.Replicas, 3, 0} {
-		b.setClusterSize(replicas, 2*replicas, 3)
-		require.Equal(t, replicas*(replicaBytes+2*sleeperBytes), b.Objects.Usage().Used)
+		b.setClusterSize(replicas/2, replicas, 3)
+		require.Equal(t, replicas/2*replicaBytes+replicas*sleeperBytes, b.Objects.Usage().Used)
 	}
 }

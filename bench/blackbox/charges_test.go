@@ -34,7 +34,7 @@ func TestChargesAgreeWithTheHeap(t *testing.T) {
 		prepare, add func(*testing.T, *env)
 	}{
 		{"replica", func(t *testing.T, e *env) { partitions(t, e, "first", 8) }, func(t *testing.T, e *env) { partitions(t, e, "wide", count) }},
-		{"sleeping replica", func(t *testing.T, e *env) { e.addUsedTopics(t, "first", 100) }, func(t *testing.T, e *env) {
+		{"sleeping replica", func(t *testing.T, e *env) { e.addUsedTopics(t, "first", 400) }, func(t *testing.T, e *env) {
 			e.addUsedTopics(t, "customer", 1000)
 		}},
 		{"stream", func(t *testing.T, e *env) { partitions(t, e, "wide", count); publishToAll(t, e.client) }, func(t *testing.T, e *env) {
@@ -65,7 +65,7 @@ func TestChargesAgreeWithTheHeap(t *testing.T) {
 func (e *env) addUsedTopics(t *testing.T, prefix string, count int) {
 	t.Helper()
 	c := e.connect(t)
-	inParallel(t, 0, count, func(i int) error {
+	inParallel(t, 16, 0, count, func(i int) error {
 		topic, err := c.Admin().CreateTopic(t.Context(), fmt.Sprint(prefix, i), client.TopicSpec{Partitions: 1})
 		if err == nil {
 			_, err = c.Publish(t.Context(), topic.Name, client.Record{Value: []byte("x")})

@@ -34,28 +34,28 @@ func BenchmarkSleepingTopics(b *testing.B) {
 		b.ReportMetric(value, unit)
 		b.Log(unit, value)
 	}
-	const few, sample = 200, 100
+	const few, sample, callers = 200, 100, 256
 	used := topics / 100
-	inParallel(b, 0, few, create)
+	inParallel(b, callers, 0, few, create)
 	report("create-beside-few-ms", medianMillis(b, few, few+sample, create))
-	inParallel(b, few+sample, topics-sample, create)
+	inParallel(b, callers, few+sample, topics-sample, create)
 	report("create-beside-all-ms", medianMillis(b, topics-sample, topics, create))
 	e.awaitSleep(b)
 	report("heap-KiB/replica", e.metric(b, "go_memstats_heap_inuse_bytes")/1024/float64(topics))
 	report("publish-to-new-ms", medianMillis(b, 0, sample, publish))
-	inParallel(b, sample, used, publish)
+	inParallel(b, callers, sample, used, publish)
 	e.awaitSleep(b)
 	report("idle-cpu-%", e.processorTimeOf(b, 1, func() { time.Sleep(18 * time.Second) })()/3/20e4)
 	report("publish-to-sleeping-ms", medianMillis(b, 0, sample, publish))
 	report("publish-to-awake-ms", medianMillis(b, 0, sample, publish))
-	inParallel(b, 0, used, publish)
+	inParallel(b, callers, 0, used, publish)
 	peak, err := vitals.PeakRSS(e.Brokers()[0])
 	require.NoError(b, err)
 	report("peak-MiB", vitals.MiB(peak))
 
 	begun := time.Now()
 	require.NoError(b, e.Kill(deadline(b, soon), 2))
-	inParallel(b, 0, used, publish)
+	inParallel(b, callers, 0, used, publish)
 	report("failover-and-publish-ms", milliseconds(time.Since(begun)))
 	begun = time.Now()
 	require.NoError(b, e.Start(deadline(b, time.Minute), 2))
@@ -84,10 +84,10 @@ func (e *env) awaitSleep(b testing.TB) {
 	})
 }
 
-func inParallel(b testing.TB, from, to int, do func(int) error) {
+func inParallel(b testing.TB, callers, from, to int, do func(int) error) {
 	b.Helper()
 	var g errgroup.Group
-	g.SetLimit(256)
+	g.SetLimit(callers)
 	for i := from; i < to; i++ {
 		g.Go(func() error { return do(i) })
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // QueueBytes is the memory of an idle queue on its leader, with its goroutine, its index and its state.
-const QueueBytes = 24 << 10
+const QueueBytes = 20 << 10
 
 const (
 	// itemBytes estimates the memory of a message without its key: its item, and its entries in both copies of the
