@@ -4,6 +4,7 @@ import (
 	"math"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnet"
@@ -46,7 +47,7 @@ type budgets struct {
 	parts  int64 // the parts of it that are handed out
 	spare  int64 // the bytes that go to connections besides their parts
 
-	replicaCharge int // in Objects; see setClusterSize
+	replicaCharge atomic.Int64 // in Objects; see setClusterSize
 
 	mu     sync.Mutex            // guards usages, which may be read while the broker starts
 	usages []func() budget.Usage // one for each budget
@@ -124,7 +125,9 @@ func (t *budgets) report(usage func() budget.Usage) {
 // awakeLimit returns how many replicas may run while so many others sleep.
 func (t *budgets) awakeLimit(asleep int) meta.ReplicaLimit {
 	fifth := t.Objects.Limit() / 5
-	byMemory := min(t.Objects.Limit()/3*2, max(4*fifth-asleep*sleeperBytes, fifth)) / replicaBytes
+	queues := max(0, t.Objects.Deducted()-int(t.replicaCharge.Load())) // The queues of a partition wake with it.
+	free := min(4*fifth, 5*fifth-queues) - asleep*sleeperBytes
+	byMemory := min(t.Objects.Limit()/3*2, max(free, fifth)) / replicaBytes
 	if byFiles := t.files.plannedReplicas(); byFiles < byMemory {
 		return meta.ReplicaLimit{Replicas: byFiles, Cause: "the limit on open files", Remedy: "raise that limit (ulimit -n) on all brokers"}
 	}
@@ -142,8 +145,7 @@ func memoryAllows(replicas int) meta.ReplicaLimit {
 // setClusterSize leaves to clients what the local replicas and the other brokers do not need. One goroutine calls it.
 func (t *budgets) setClusterSize(awake, asleep, brokers int) {
 	charge := awake*replicaBytes + asleep*sleeperBytes
-	t.Objects.Deduct(charge - t.replicaCharge)
-	t.replicaCharge = charge
+	t.Objects.Deduct(charge - int(t.replicaCharge.Swap(int64(charge))))
 	t.resizeSockets(awake, brokers)
 }
 

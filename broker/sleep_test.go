@@ -261,3 +261,31 @@ func TestMorePartitionsThanFitAreServedInTurn(t *testing.T) {
 		require.Less(t, time.Since(begun), time.Minute, "idle partitions give way long before topics.sleep_after")
 	})
 }
+
+func TestQueuesBeyondTheMemoryAreRefused(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		skipIfShort(t)
+		host.Memory = 64 << 20
+		ctx, cancel := context.WithTimeout(t.Context(), 10*soon)
+		defer cancel()
+		p := newCluster(t, 1)
+		c, objects := p.sdk(ctx), p.any().budgets.Objects
+		defer c.Close(ctx)
+		p.topic("jobs", 100, 1)
+		p.publish(1)
+		var refusal error
+		for i := 0; refusal == nil; i++ {
+			require.Less(t, i, 30)
+			var w *client.Worker
+			if w, refusal = c.Worker(ctx, "jobs", fmt.Sprint("team-", i), client.StartAt(client.Latest())); refusal == nil {
+				require.NoError(t, w.Close(ctx))
+			}
+			require.Less(t, objects.Deducted(), objects.Limit())
+		}
+		require.ErrorIs(t, refusal, client.ErrLimitExceeded)
+		require.ErrorContains(t, refusal, "budget objects")
+		w, err := c.Worker(ctx, "jobs", "team-0")
+		require.NoError(t, err, "an existing queue is served")
+		require.NoError(t, w.Close(ctx))
+	})
+}

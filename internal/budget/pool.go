@@ -111,6 +111,16 @@ func (p *Pool) Deduct(n int) {
 	p.grant()
 }
 
+// Deducted returns the sum of all calls of Deduct.
+func (p *Pool) Deducted() int {
+	if p == nil {
+		return 0
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.deducted
+}
+
 // Resize changes what h holds from one amount to another, for a use whose size was only estimated. It does not block.
 // What exceeds the account's share takes nothing from other accounts, and the account gets no more until it has
 // released as much. The holder must have no target.

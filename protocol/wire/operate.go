@@ -252,6 +252,11 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.Archive, nested)
 	mpack.Uint(c, &m.RecoveredAt)
 	mpack.Uint(c, &m.LostSince)
+	m.laterFields(c)
+}
+
+// laterFields continues fields.
+func (m *ClusterStatus) laterFields(c *mpack.Codec) {
 	mpack.Slice(c, &m.ClientCAs, unlimited, nested)
 	mpack.Slice(c, &m.WithoutCA, unlimited, (*mpack.Codec).String)
 	mpack.Uint(c, &m.WithoutCATotal)

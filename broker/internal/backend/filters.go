@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -12,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/engine/consume"
 	"github.com/trunkline/trunkline/internal/engine/keyscope"
+	"github.com/trunkline/trunkline/internal/engine/queue"
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -89,7 +91,7 @@ func (p *Principal) admitWorker(ctx context.Context, o *wire.WorkOpen) error {
 		}
 		pattern, exists := r.KeyPattern(o.Topic, o.Subscription)
 		if !exists {
-			return topicrules.CheckFirstQueue(p.b.topic(o.Topic).Name, o, r.Shared(o.Topic))
+			return cmp.Or(topicrules.CheckFirstQueue(p.b.topic(o.Topic).Name, o, r.Shared(o.Topic)), p.b.checkRoomForQueue(o))
 		}
 		followsStored := o.Policy == nil || o.Policy.KeyPattern == "" || o.Again
 		if followsStored || o.Policy.KeyPattern == pattern {
@@ -104,6 +106,24 @@ func (p *Principal) admitWorker(ctx context.Context, o *wire.WorkOpen) error {
 	}
 	r.Refresh(ctx)
 	return check()
+}
+
+// checkRoomForQueue refuses a new shared subscription if its queues would leave streams less than a tenth of their budget.
+func (b *Backend) checkRoomForQueue(o *wire.WorkOpen) error {
+	pool, led := b.cfg.Budgets.Objects, 0
+	if pool == nil || o.Again {
+		return nil
+	}
+	for _, p := range b.topic(o.Topic).Partitions {
+		if leader, _ := b.cfg.Leaders.Leader(protocol.TopicPartition{Topic: o.Topic, Partition: p.Partition}); leader == b.cfg.Self {
+			led++
+		}
+	}
+	if led == 0 || pool.Deducted()+led*queue.QueueBytes <= pool.Limit()/10*9 {
+		return nil
+	}
+	return protocol.Errorf(protocol.CodeLimitExceeded, "broker %d has no memory for queue %s on %d more partitions (budget objects): "+
+		"delete queues, give all brokers more memory, or add brokers", b.cfg.Self, o.Subscription, led)
 }
 
 // setFilter replaces the key filter of a subscription.

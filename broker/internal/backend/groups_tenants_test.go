@@ -80,7 +80,7 @@ func TestOffsetCommitsAreChargedButNotDelayed(t *testing.T) {
 func TestATenantCannotTakeTheLastPartitions(t *testing.T) {
 	w := newTenants(t)
 	w.Govern(map[string][]wire.Rule{"t1": {{Role: protocol.RoleManage, Topics: "t*"}}, "u1": {{Role: protocol.RoleManage, Topics: "u*"}}})
-	w.Meta.Add(wire.TopicInfo{ID: 3, Name: "u.large", Partitions: make([]wire.PartitionInfo, 90_000)})
+	w.Meta.Add(wire.TopicInfo{ID: 3, Name: "u.large", Partitions: make([]wire.PartitionInfo, 180_000)})
 	create := func(identity string) error {
 		r := &wire.CreateTopic{Name: identity + ".new", Partitions: 1, Replicas: 1}
 		_, err := w.connect(identity).ValidateTopic(t.Context(), &wire.Request{CreateTopic: r})

@@ -77,7 +77,7 @@ func (b *Backend) eachPartition(topic protocol.TopicID, f func(protocol.TopicPar
 func (b *Backend) partitionStates(topic protocol.TopicID) (*wire.PartitionStates, error) {
 	out := &wire.PartitionStates{Broker: b.cfg.Self}
 	err := b.eachPartition(topic, func(tp protocol.TopicPartition) {
-		if part, ok := b.viewReplica(tp); ok {
+		if part, _ := b.viewReplica(tp); part != nil {
 			s := part.State()
 			s.Partition = tp.Partition
 			out.Partitions = append(out.Partitions, s)

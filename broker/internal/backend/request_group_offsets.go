@@ -135,15 +135,12 @@ func (b *Backend) measureLag(r *wire.MeasureLag) (*wire.MeasuredLags, error) {
 	out := &wire.MeasuredLags{Lags: make([]wire.MeasuredLag, len(r.Positions))}
 	dates := map[protocol.Partition]*backlog.AppendTimes{}
 	for i, at := range r.Positions {
-		part, ok := b.viewReplica(protocol.TopicPartition{Topic: r.Topic, Partition: at.Partition})
-		if !ok {
+		part, leads := b.viewReplica(protocol.TopicPartition{Topic: r.Topic, Partition: at.Partition})
+		if !leads {
 			continue
 		}
 		l := &out.Lags[i]
-		l.Leading = part.State().Leading
-		if !l.Leading {
-			continue
-		}
+		l.Leading = true
 		l.Start, l.Next = part.Bounds()
 		l.Skipped = wire.NewSkipped(part.Gaps())
 		position := max(at.Offset, l.Start)

@@ -25,8 +25,8 @@ const (
 func (p *Principal) listSubscriptions(r *wire.SubscriptionsRequest) (*wire.Subscriptions, error) {
 	out := &wire.Subscriptions{Broker: p.b.cfg.Self, Followed: r.Followed}
 	err := p.b.eachPartition(r.Topic, func(tp protocol.TopicPartition) {
-		part, ok := p.b.viewReplica(tp)
-		if !ok || !r.Followed && !part.State().Leading {
+		part, leads := p.b.viewReplica(tp)
+		if part == nil || !r.Followed && !leads {
 			return
 		}
 		start, next := part.Bounds()

@@ -66,12 +66,16 @@ type replicaView interface {
 	State() wire.PartitionState
 }
 
-// viewReplica does not wake the replica. It reports false for one that is starting, because its figures are stale.
-func (b *Backend) viewReplica(tp protocol.TopicPartition) (replicaView, bool) {
-	if part, ok := b.cfg.Partitions.Partition(tp); ok {
-		return part, part.Ready() == nil
+// viewReplica does not wake the replica. It returns nil for one that is starting, because its figures are stale.
+func (b *Backend) viewReplica(tp protocol.TopicPartition) (view replicaView, leads bool) {
+	if part, ok := b.cfg.Partitions.Partition(tp); ok && part.Ready() == nil {
+		_, _, leads = part.Leading()
+		return part, leads
 	}
-	return b.cfg.Sleeping(tp)
+	if s, sleeps := b.cfg.Sleeping(tp); sleeps {
+		return s, s.Leader == b.cfg.Self
+	}
+	return nil, false
 }
 
 // Wakeup collects the partitions of a request, so that those that sleep wake together instead of one after the other.

@@ -41,7 +41,7 @@ const slips = " typo?=topic|group twice?"
 const clusterTemplate = "cluster brokers=1|1|1|2|2|3|3|3|3|3|3|3|3|4|5 seeds? tcp? zones? leader-zone? large-records? small-caches? " +
 	"streams?=64 repair-after?=2s|10s rebalance-delay?=1ms|1s access? passwords? kafka? mqtt? small-budgets? listeners? slow-disk? " +
 	"bulk-from?=500|8K http? receipts-identity? least-rights? raft-log?=8|20 history-on-disk? evict-streams? " +
-	"sleep-after=1s|1s|3s|5m begin-asleep?"
+	"sleep-after?=1s|1s|3s begin-asleep?"
 
 // topicTemplates create the topics, by kind.
 var topicTemplates = map[string]string{

@@ -77,7 +77,7 @@ func byWeight(actions []action) (weighted []action) {
 }
 
 // favoured are the optional arguments on which many rare paths depend.
-var favoured = []string{"create dead-letters", "create attempts", "create lease", "create ordered", "kafka-work late", "crash power"}
+var favoured = []string{"cluster sleep-after", "create dead-letters", "create attempts", "create lease", "create ordered", "kafka-work late", "crash power"}
 
 type generator struct {
 	*rand.Rand

@@ -74,6 +74,18 @@ func TestNewsInAnyOrder(t *testing.T) {
 	require.Equal(t, Leader{}, leader(), "the topic is gone")
 }
 
+// TestABrokerThatIsDownIsReplacedWithinItsEpoch: a sleeping partition has no election when its leader dies.
+func TestABrokerThatIsDownIsReplacedWithinItsEpoch(t *testing.T) {
+	c := offline(t)
+	c.apply(image(1, 1, 3, 1))
+	later := image(2, 2, 3, 1)
+	later.Brokers = []wire.BrokerInfo{{ID: 1}, {ID: 2, Alive: true}}
+	c.apply(later)
+	c.Observe(first, Leader{Broker: 1, Epoch: 3})
+	leader, _ := c.Leader(first)
+	require.Equal(t, Leader{Broker: 2, Epoch: 3}, leader)
+}
+
 // TestAnEmptyImageIsNoCluster: and what Open says for want of a better one.
 func TestAnEmptyImageIsNoCluster(t *testing.T) {
 	c := offline(t)

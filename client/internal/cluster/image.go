@@ -114,8 +114,9 @@ func (c *Cluster) observe(tp protocol.TopicPartition, l Leader) bool {
 	e := c.leaderEntry(tp)
 	// A sleeping partition gets no new epoch when its leader dies, but brokers name another one to ask.
 	known, listed := c.image.broker(e.Broker)
-	stays := listed && known.Alive || l.Broker == e.Broker
-	if l.Epoch < e.Epoch || l.Epoch == e.Epoch && stays {
+	down := e.Broker == 0 || listed && !known.Alive
+	replaces := down && l.Broker != e.Broker
+	if l.Epoch < e.Epoch || l.Epoch == e.Epoch && !replaces {
 		return false
 	}
 	e.Leader = l

@@ -43,7 +43,9 @@ type Controller struct {
 	wakeAsked    chan struct{} // has a token when woken is not empty
 	sleepChanged chan struct{} // has a token when watchIdle should not wait for its next look
 	refusedWakes atomic.Uint64
-	startClock   *partition.StartClock
+	// firstRecentShard is Image.NextShard of a few seconds ago.
+	firstRecentShard atomic.Uint64
+	startClock       *partition.StartClock
 
 	ready     atomic.Bool   // see Ready
 	missing   atomic.Int64  // replicas placed here that do not run
@@ -288,6 +290,7 @@ func (c *Controller) noteCurrent(im *meta.Image) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.current = true
+	c.firstRecentShard.Store(im.NextShard)
 	for _, r := range c.byShard {
 		if p, ok := im.Partition(r.spec().tp); ok && slices.Equal(p.Brokers(), []protocol.BrokerID{c.cfg.Self}) {
 			r.setQuorum(true)

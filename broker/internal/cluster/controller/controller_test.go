@@ -867,7 +867,7 @@ func TestNoReplicaIsCreatedBeyondTheLimit(t *testing.T) {
 		r.meta.register(1)
 		r.meta.create("a", 3, 1)
 		cfg, reported := r.config(), 0
-		cfg.Parallel, cfg.MaxReplicas, cfg.OnSize = 1, 2, func(replicas, _ int) { reported = replicas }
+		cfg.Parallel, cfg.MaxReplicas, cfg.OnSize = 1, 2, func(replicas, _, _ int) { reported = replicas }
 		r.start(cfg)
 		require.Len(t, r.running(), 2)
 		r.c.Close()

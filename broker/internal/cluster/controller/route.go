@@ -13,6 +13,9 @@ import (
 // If none has come, the partition probably sleeps.
 const electionTime = time.Second
 
+// firstElectionTime is the least time for which it waits for the first leader of a partition that does not begin asleep.
+const firstElectionTime = 3 * time.Second
+
 // Route returns the broker to which the requests for a partition go, and the newest epoch. That is its leader or, if it
 // sleeps, the broker that will lead when it wakes. Nobody announces the latter, so a failover costs sleepers nothing.
 func (c *Controller) Route(tp protocol.TopicPartition) (protocol.BrokerID, protocol.Epoch) {
@@ -32,7 +35,7 @@ func (c *Controller) Route(tp protocol.TopicPartition) (protocol.BrokerID, proto
 		return leader, epoch
 	}
 	t, _ := im.Topic(tp.Topic)
-	if protocol.InternalTopic(t.Name, t.Config.Compacted) || !c.isPresumedAsleep(tp, p, leader) {
+	if protocol.InternalTopic(t.Name, t.Config.Compacted) || !c.isPresumedAsleep(tp, p, leader, im) {
 		return leader, epoch
 	}
 	if next := c.nextLeader(p.Brokers()); next != 0 {
@@ -42,7 +45,7 @@ func (c *Controller) Route(tp protocol.TopicPartition) (protocol.BrokerID, proto
 }
 
 // isPresumedAsleep reports whether a partition has no leader because it sleeps or is just waking.
-func (c *Controller) isPresumedAsleep(tp protocol.TopicPartition, p *meta.Partition, leader protocol.BrokerID) bool {
+func (c *Controller) isPresumedAsleep(tp protocol.TopicPartition, p *meta.Partition, leader protocol.BrokerID, im *meta.Image) bool {
 	c.mu.RLock()
 	r, starting := c.byTP[tp], !c.ready.Load() && c.sleepers.byTP[tp] == nil
 	c.mu.RUnlock()
@@ -52,6 +55,8 @@ func (c *Controller) isPresumedAsleep(tp protocol.TopicPartition, p *meta.Partit
 	case r != nil:
 		return r.usage.ready != nil && !r.usage.readyOnce.Load()
 	case isLocal && starting:
+		return false
+	case leader == 0 && p.Shard >= c.firstRecentShard.Load() && im.Partitions <= c.cfg.Sleep.MaxEager: // It is about to be announced.
 		return false
 	}
 	return !hasReplica || c.cfg.Sleep.DeadFor(leader) >= electionTime

@@ -60,12 +60,17 @@ func (u *usage) endWait() {
 // watchIdle lets idle replicas sleep, and wakes those that have work, until ctx ends.
 func (c *Controller) watchIdle(ctx context.Context) {
 	noticeEvery := max(idleEvery, min(briefIdle, c.cfg.Sleep.After)/3)
-	var notified time.Time
+	var notified, sampled time.Time
+	var nextShard uint64 // when it was sampled
 	for wait.For(ctx, idlePause) {
 		if known := c.cfg.Partition.TimeKnown; known == nil || known() {
 			c.startClock.Observe(c.cfg.Partition.Now())
 		}
 		now := time.Now()
+		if now.Sub(sampled) >= firstElectionTime {
+			c.firstRecentShard.Store(max(nextShard, c.firstRecentShard.Load()))
+			sampled, nextShard = now, c.cfg.Meta.Image().NextShard
+		}
 		notify := now.Sub(notified) >= noticeEvery-idleEvery/2 && c.cfg.Meta.Image().Level >= meta.LevelRelease05
 		idle, inUse := c.idleReplicas(now, notify)
 		if notify {

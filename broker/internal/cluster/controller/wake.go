@@ -8,9 +8,9 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/internal/budget"
+	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/internal/wait"
-	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -117,7 +117,7 @@ func (c *Controller) awaken(tp protocol.TopicPartition, w wake) (*usage, error) 
 		return nil, nil
 	}
 	if s.usage == nil {
-		if err := c.admit(w.cause, 1); err != nil {
+		if err := c.admit(w.cause, s.spec.topic, 1); err != nil {
 			return nil, err
 		}
 		c.beginWake(s, w)
@@ -128,18 +128,20 @@ func (c *Controller) awaken(tp protocol.TopicPartition, w wake) (*usage, error) 
 func (c *Controller) admitAll(tps []protocol.TopicPartition) error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	asleep := xslices.Count(tps, func(tp protocol.TopicPartition) bool {
-		s := c.sleepers.byTP[tp]
-		return s != nil && s.usage == nil
-	})
+	asleep, topic := 0, ""
+	for _, tp := range tps {
+		if s := c.sleepers.byTP[tp]; s != nil && s.usage == nil {
+			asleep, topic = asleep+1, s.spec.topic
+		}
+	}
 	if asleep == 0 {
 		return nil
 	}
-	return c.admit(byRequest, asleep)
+	return c.admit(byRequest, topic, asleep)
 }
 
-// admit returns why so many more replicas may not wake, or nil. c.mu is held, at least for reading.
-func (c *Controller) admit(cause wakeCause, more int) error {
+// admit returns why so many more replicas of a topic may not wake, or nil. c.mu is held, at least for reading.
+func (c *Controller) admit(cause wakeCause, topic string, more int) error {
 	// A switch of sites relies on replicas that sleep (StayingAsleep). After a restart, only current metadata can tell.
 	if t := c.cfg.Meta.Image().Timeline; t.ID != "" && (!c.current || t.SealedFor != "") {
 		return errSealed
@@ -150,7 +152,7 @@ func (c *Controller) admit(cause wakeCause, more int) error {
 	full := c.cfg.MaxReplicas > 0 && awake > c.cfg.MaxReplicas
 	switch cause {
 	case byRequest:
-		full = full || awake-all.background > limit.Replicas
+		full = full || awake-all.background > limit.Replicas || c.takesReserve(topic, more, awake-all.background, limit.Replicas)
 	case byLookup:
 		full = full || awake-all.background > limit.Replicas-limit.Replicas/4
 	case byAlarm:
@@ -164,6 +166,28 @@ func (c *Controller) admit(cause wakeCause, more int) error {
 	c.refusedWakes.Add(1)
 	return protocol.Errorf(protocol.CodeOverloaded, "a sleeping partition cannot wake, because broker %d has %d replicas in use, and %s "+
 		"allows %d: %s, or add brokers", c.cfg.Self, awake-more, limit.Cause, limit.Replicas, limit.Remedy)
+}
+
+// takesReserve reports whether a tenant that has many replicas awake would get some of the last. c.mu is held.
+func (c *Controller) takesReserve(topic string, more, awake, limit int) bool {
+	if !access.InReserve(awake, limit) {
+		return false
+	}
+	tenant, own := c.cfg.Meta.Image().TenantPattern(topic), more
+	if tenant == "" {
+		return false
+	}
+	for _, r := range c.byShard {
+		if protocol.MatchesPattern(tenant, r.spec().topic) {
+			own++
+		}
+	}
+	for s := range c.sleepers.waking {
+		if protocol.MatchesPattern(tenant, s.spec.topic) {
+			own++
+		}
+	}
+	return access.CheckReserve(tenant, "awake replicas", own, awake, limit) != nil
 }
 
 // beginWake has the reconcile goroutine start a replica. c.mu is held.

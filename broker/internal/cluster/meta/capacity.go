@@ -96,3 +96,11 @@ func cloneLoads(loads map[protocol.BrokerID]*Load) map[protocol.BrokerID]*Load {
 	}
 	return c
 }
+
+// TenantPattern returns the pattern of the topics of the tenant to which a topic belongs, or "".
+func (im *Image) TenantPattern(topic string) string {
+	if tenants := im.tenantPatterns(topic); len(tenants) > 0 {
+		return tenants[0]
+	}
+	return ""
+}

@@ -456,7 +456,7 @@ func TestView(t *testing.T) {
 
 func TestPartitionsBeyondTheCapacityAreRefused(t *testing.T) {
 	s, _ := newTestShard(1, 0).service(1)
-	s.cfg.ReplicaLimit = ReplicaLimit{Replicas: 4, Cause: "the limit on open files"}
+	s.cfg.Capacity = Capacity{Awake: ReplicaLimit{Replicas: 4, Cause: "the limit on open files"}, Total: ReplicaLimit{Replicas: 100}}
 	register(t, t.Context(), s, 2)
 	_, err := s.CreateTopic(t.Context(), wire.CreateTopic{Name: "a", Partitions: 5, Replicas: 2})
 	require.ErrorContains(t, err, "open files")

@@ -367,20 +367,22 @@ func TestBounds(t *testing.T) {
 		t.Skip("long test")
 	}
 	s := brokers(t, 1)
+	_, maxPartitions := TopicLimits(s.image.Level)
 	n := uint64(100)
-	for s.image.Partitions+protocol.MaxPartitions <= MaxTotalPartitions {
+	for s.image.Partitions+protocol.MaxPartitions <= maxPartitions {
 		n++
 		require.Zero(t, s.apply(create(fmt.Sprintf("big%d", n), protocol.MaxPartitions, 1, n)).code)
 	}
 	r := s.apply(create("more", protocol.MaxPartitions, 1, 1))
 	require.Equal(t, protocol.CodeLimitExceeded, r.code)
-	rest := uint32(MaxTotalPartitions - s.image.Partitions)
+	rest := uint32(maxPartitions - s.image.Partitions)
 	require.Zero(t, s.apply(create("rest", rest, 1, 2)).code)
 	grow := &alterTopic{3, wire.AlterTopic{Name: "rest", Partitions: new(rest + 1)}}
 	require.Equal(t, protocol.CodeLimitExceeded, s.apply(&command{alter: grow}).code)
 
 	s.image = newImage().withBroker(Broker{ID: 1, State: Active})
-	for i := range MaxTopics {
+	maxTopics, _ := TopicLimits(s.image.Level)
+	for i := range maxTopics {
 		name := fmt.Sprintf("t%05d", i)
 		part := Partition{Shard: FirstShard + uint64(i), Replicas: []Replica{{Broker: 1, ReplicaID: 1}}}
 		s.image = s.image.withTopic(&Topic{ID: s.image.NextTopic, Name: name, Replicas: 1, Partitions: []Partition{part}})

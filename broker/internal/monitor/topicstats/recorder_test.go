@@ -57,7 +57,7 @@ func newRecorder(topics ...[]*fakeLog) *Recorder {
 			for i, logs := range topics {
 				for p, l := range logs {
 					tp := protocol.TopicPartition{Topic: protocol.TopicID(i + 1), Partition: protocol.Partition(p)}
-					all = append(all, Replica{tp, fmt.Sprint("t", i+1), []protocol.BrokerID{2, 1}, l, uint64(l.next()), 10 * uint64(l.next())})
+					all = append(all, Replica{tp, fmt.Sprint("t", i+1), []protocol.BrokerID{2, 1}, l, uint64(l.next()), 10 * uint64(l.next()), false})
 				}
 			}
 			return all

@@ -334,7 +334,7 @@ func (c *cluster) candidacyOf(b *testBroker) uint64 {
 	for begun := time.Now(); time.Since(begun) < 2*campaignTimeout; time.Sleep(campaignEvery) {
 		b.node.Campaign(testShard)
 		b.node.refused(testShard, l.Term, 1)
-		b.node.deliver(b.node.campaignMessages(grantedPreVote{testShard, l.Term, 0}))
+		b.node.deliver(b.node.campaignMessages(grantedPreVote{shard: testShard, term: l.Term}))
 	}
 	return l.Term
 }

@@ -18,10 +18,10 @@ func TestPreVoteGrants(t *testing.T) {
 	now := time.Now()
 	fresh := func(need int) *preVotes {
 		p := newPreVotes()
-		p.begin(grantedPreVote{testShard, 7, 0}, need, now)
+		p.begin(grantedPreVote{shard: testShard, term: 7}, need, now)
 		return p
 	}
-	due := []grantedPreVote{{testShard, 7, 0}}
+	due := []grantedPreVote{{shard: testShard, term: 7}}
 
 	p := fresh(1)
 	require.Empty(t, p.received(batchOf(grant(2, 7, false), grant(2, 9, false))), "they are about other terms")
@@ -34,7 +34,7 @@ func TestPreVoteGrants(t *testing.T) {
 	require.Equal(t, due, p.received(batchOf(grant(3, 8, false))))
 
 	p = newPreVotes()
-	p.begin(grantedPreVote{testShard, 7, 0}, 1, now.Add(-preVoteWindow-time.Millisecond))
+	p.begin(grantedPreVote{shard: testShard, term: 7}, 1, now.Add(-preVoteWindow-time.Millisecond))
 	require.Empty(t, p.received(batchOf(grant(2, 8, false))), "too late")
 
 	p = fresh(1)
