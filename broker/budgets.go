@@ -129,13 +129,27 @@ func (t *budgets) awakeLimit(asleep int) meta.ReplicaLimit {
 	free := min(4*fifth, 5*fifth-queues) - asleep*sleeperBytes
 	byMemory := min(t.Objects.Limit()/3*2, max(free, fifth)) / replicaBytes
 	if byFiles := t.files.plannedReplicas(); byFiles < byMemory {
-		return meta.ReplicaLimit{Replicas: byFiles, Cause: "the limit on open files", Remedy: "raise that limit (ulimit -n) on all brokers"}
+		return filesAllow(byFiles)
+	}
+	return memoryAllows(byMemory)
+}
+
+// restoreLimit returns how many replicas may start together after a restore. They may also use the memory of clients,
+// because those beyond awakeLimit soon sleep.
+func (t *budgets) restoreLimit() meta.ReplicaLimit {
+	byMemory := t.Objects.Limit() / 2 * 3 / replicaBytes
+	if byFiles := t.files.maxReplicas(); byFiles < byMemory {
+		return filesAllow(byFiles)
 	}
 	return memoryAllows(byMemory)
 }
 
 func (t *budgets) capacity() meta.Capacity {
 	return meta.Capacity{Awake: t.awakeLimit(0), Total: memoryAllows(t.Objects.Limit() / 5 * 3 / sleeperBytes)}
+}
+
+func filesAllow(replicas int) meta.ReplicaLimit {
+	return meta.ReplicaLimit{Replicas: replicas, Cause: "the limit on open files", Remedy: "raise that limit (ulimit -n) on all brokers"}
 }
 
 func memoryAllows(replicas int) meta.ReplicaLimit {

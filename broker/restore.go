@@ -264,6 +264,8 @@ func restoreError(err error) error {
 		return keyErrorf("restore.url", "%v", err)
 	case errors.Is(err, archive.ErrPruned):
 		return keyErrorf("restore.at", "%v", err)
+	case errors.Is(err, replay.ErrTooLarge):
+		return membership.Permanent(fmt.Errorf("restore: %w", err))
 	case archive.IsDamage(err), errors.Is(err, replay.ErrDiverged):
 		return membership.Permanent(fmt.Errorf("restore: %w. `trunkline archive verify` shows which times can be restored", err))
 	case errors.As(err, new(*archive.ObjectError)):
@@ -313,6 +315,7 @@ func (t TopicsConfig) unlessPaused(age time.Duration) time.Duration {
 func (b *Broker) replayConfig(a *archive.Archive) replay.Config {
 	return replay.Config{
 		Archive: a, FS: b.cfg.machine.FS, Dir: b.dir.File("partitions"), Self: b.cfg.Broker, Log: b.log,
+		Limit: b.budgets.restoreLimit(),
 		Machine: fsm.Config{
 			Seglog: seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Files: &seglog.FileLimit{Max: b.budgets.files.sealedSegments}},
 			Keys:   keystore.NewShared(keystore.Options{OpenFiles: b.budgets.files.keyFiles, CacheBytes: int64(b.budgets.keyCache)}),

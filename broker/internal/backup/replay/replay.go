@@ -28,6 +28,9 @@ const parallelism = 16
 // ErrDiverged says that the archived commands do not lead to the state that the source had.
 var ErrDiverged = errors.New("the replayed state differs from that of the source")
 
+// ErrTooLarge says that the broker's share of the partitions exceeds Config.Limit.
+var ErrTooLarge = errors.New("this broker cannot hold its share of the archived partitions")
+
 var errNoCut = errors.New("replay: the replicas are not at a cut")
 
 // Config configures a Replayer.
@@ -38,6 +41,8 @@ type Config struct {
 	Self    protocol.BrokerID
 	// Select, if set, chooses whole topics instead of the share of Self.
 	Select func(*meta.Topic) bool
+	// Limit bounds the share, because all its replicas are open during a replay, and start together after it.
+	Limit meta.ReplicaLimit
 	// Publish lets the Replayer store the revocations of a timeline in the archive. Otherwise it only reads.
 	Publish bool
 	// Machine has the settings that all partitions share.
@@ -187,6 +192,9 @@ func (r *Replayer) place(brokers []protocol.BrokerID) error {
 	if im == r.image && slices.Equal(brokers, r.brokers) {
 		return nil
 	}
+	if err := r.checkShare(im, brokers); err != nil {
+		return err
+	}
 	unwanted := maps.Clone(r.groups)
 	for _, t := range im.Topics() {
 		for i, p := range t.Partitions {
@@ -204,6 +212,22 @@ func (r *Replayer) place(brokers []protocol.BrokerID) error {
 	}
 	r.image, r.brokers = im, slices.Clone(brokers)
 	return nil
+}
+
+func (r *Replayer) checkShare(im *meta.Image, brokers []protocol.BrokerID) error {
+	share, limit := 0, r.cfg.Limit
+	for _, t := range im.Topics() {
+		for _, p := range t.Partitions {
+			if r.holds(t, p, brokers) {
+				share++
+			}
+		}
+	}
+	if limit.Replicas == 0 || share <= limit.Replicas {
+		return nil
+	}
+	return fmt.Errorf("%w: it would start %d replicas at once, and %s allows %d: %s, or use more brokers",
+		ErrTooLarge, share, limit.Cause, limit.Replicas, limit.Remedy)
 }
 
 func (r *Replayer) holds(t *meta.Topic, p meta.Partition, brokers []protocol.BrokerID) bool {

@@ -92,12 +92,12 @@ func (c *Controller) maySleep(s *spec, im *meta.Image) bool {
 	return c.cfg.Sleep.After > 0 && im.Level >= meta.LevelRelease05 && !s.moves && !protocol.InternalTopic(s.topic, s.config.Compacted)
 }
 
-// settingsDigest covers the metadata and the configuration that a running replica acts on.
+// settingsDigest covers the metadata and the configuration that a running replica acts on. Writes to a hash cannot fail.
 func (c *Controller) settingsDigest(s *spec, im *meta.Image) uint64 {
 	h := fnv.New64a()
-	fmt.Fprint(h, s.config, slices.Sorted(slices.Values(s.brokers())), c.cfg.Partition.PauseRetention, c.cfg.Partition.History)
+	_, _ = fmt.Fprint(h, s.config, slices.Sorted(slices.Values(s.brokers())), c.cfg.Partition.PauseRetention, c.cfg.Partition.History)
 	for _, sub := range im.Subscriptions(s.tp.Topic) {
-		fmt.Fprint(h, sub.Name, sub.Shared, sub.Policy)
+		_, _ = fmt.Fprint(h, sub.Name, sub.Shared, sub.Policy)
 	}
 	return h.Sum64()
 }
