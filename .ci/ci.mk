@@ -7,7 +7,7 @@ CI_ALONE  := test-all sim-test race
 CI_TESTS  := deploy-if-changed kafka-diff-short mix console-test compat conformance mqtt-diff-short mqtt-clients-short kafka-clients-short
 
 # These run one at a time, because many of them judge how long a recovery takes.
-RELEASE_CHECKS := deploy-test sim sim-bugs sim-sites planted chaos-smoke procedures production steps sweep hostile fuzz demo kafka-clients kafka-exactly-once kafka-import \
+RELEASE_CHECKS := deploy-test sim sim-bugs sim-sites planted chaos-smoke procedures production steps sweep estates hostile fuzz demo kafka-clients kafka-exactly-once kafka-import \
 	kafka-suites kafka-diff mqtt-diff mqtt-clients mqtt-conformance haproxy keycloak console-incidents chat-test chaos-matrix chaos-power chaos-kafka \
 	chaos-transactions chaos-mqtt members sites neighbours neighbours-limited peers test-peers test race-all dist-verify image-rootfs helm-test
 

@@ -1,6 +1,6 @@
 # The black-box tests that have targets of their own.
 
-.PHONY: mix fixtures procedures sweep keycloak compat examples
+.PHONY: mix fixtures procedures sweep estates keycloak compat examples
 
 # The first test compiles all releases on a new machine, which must not count against the time of the upgrades.
 mix: build ## upgrade a cluster from the previous release, roll it back, and open the data of all releases
@@ -18,6 +18,9 @@ procedures: build ## run the manual's commands for installation, upgrades, certi
 sweep: build ## damage each kind of data file in every way: three brokers must recover, and a single one must serve everything or refuse to start and change nothing (SEED, CASE=indexes or 3-killed/checkpoint)
 	SWEEP=all SEED=$(SEED) $(GO_TEST) -count 1 -timeout 3h -parallel 4 -v -run 'TestSweep/$(CASE)' ./bench/blackbox
 	SWEEP=all $(GO_TEST) -count 1 -run TestRecoverySurvivesPowerLosses ./broker
+
+estates: build ## load a broker in a control group of 512 MiB with many objects of each kind, and with ten times as many; needs root (CASE=queues-10)
+	ESTATES=all $(GO_TEST) -count 1 -timeout 40m -v -run 'TestEstates/$(CASE)' ./bench/blackbox
 
 KEYCLOAK := 26.4.0
 
