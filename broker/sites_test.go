@@ -75,6 +75,21 @@ func TestSitesSwitchAndSwitchBack(t *testing.T) {
 	})
 }
 
+func TestSitesSwitchWhilePartitionsSleep(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w, a, b := twoSites(t, 3, func(c *Config) { c.Topics.SleepAfter = 3 * time.Second })
+		w.publish(a, "one")
+		time.Sleep(20 * time.Second)
+		require.False(t, w.promote(promotion.Options{Site: "b"}).Timeline.Forced)
+		a.awaitFollowing()
+		w.publish(b, "two")
+		time.Sleep(20 * time.Second)
+		w.requestSwitch("a")
+		a.awaitServing()
+		w.requireValues(a, "one", "two")
+	})
+}
+
 // In nats-server#6552, reversing a mirror copied everything again.
 func TestSitesSwitchCopiesNothingBackAndFiresNoWill(t *testing.T) {
 	simulate(t, func(t *testing.T) {

@@ -24,9 +24,10 @@ func (b *Broker) openArchiver(context.Context) error {
 		Self: b.cfg.Broker, Cluster: b.cfg.Cluster, Site: c.Site, Archive: b.archive, Location: location,
 		Retention: c.Retention, BufferBytes: uint64(c.Buffer), Exclude: c.excluded(), Lease: c.Lease,
 		Meta: b.meta, Ledger: b.node.Ledger(), Machine: b.machineOf, End: b.endOf, Visit: b.visitShard, Diverged: b.shardDiverged,
-		OnLease: b.gate.Extend, OnFenced: b.onFenced, SealedFor: func(ctx context.Context) string { return b.active.Load().SealedFor(ctx) },
-		Fences: func() []string { return b.dir.Identity().Site.Fences },
-		Used:   func() bool { return b.dir.Identity().Site.Location == location }, SetUsed: func() error { return b.dir.RecordLocation(location) },
+		OnLease: b.gate.Extend, OnFenced: b.onFenced,
+		SealedFor: func(ctx context.Context) (string, []uint64) { return b.active.Load().SealedFor(ctx) },
+		Fences:    func() []string { return b.dir.Identity().Site.Fences },
+		Used:      func() bool { return b.dir.Identity().Site.Location == location }, SetUsed: func() error { return b.dir.RecordLocation(location) },
 		OnCopy: func(reason string) { b.fail(b.dir.MarkCopy(reason)) },
 		Call:   b.net.Call, Alive: b.aliveOrSelf, Now: b.detector.Now, Steady: b.detector.Steady, Log: b.log, Registerer: b.reg,
 	})

@@ -42,6 +42,8 @@ type Cut struct {
 	LeaseMs int64 `json:"lease,omitempty"`
 	// SealedFor names the site that may continue from this cut without loss, because no group changes any more.
 	SealedFor string `json:"sealed_for,omitempty"`
+	// Asleep lists, in order, the shards of such a cut that have no seal, because they sleep until it is lifted.
+	Asleep []uint64 `json:"asleep,omitempty"`
 }
 
 // Time returns TimeMs as a time.

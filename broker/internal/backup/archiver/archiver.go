@@ -66,8 +66,8 @@ type Config struct {
 	// With a Lease, cuts are published even if nothing changes, and OnLease is told how long this broker may serve. Optional.
 	Lease   time.Duration
 	OnLease func(until time.Time)
-	// SealedFor is asked on the coordinator before each round, and its answer is published in that round's cut. Optional.
-	SealedFor func(context.Context) string
+	// SealedFor is asked on the coordinator before each round, and its answers are published in that round's cut. Optional.
+	SealedFor func(context.Context) (site string, asleep []uint64)
 
 	Log        *slog.Logger
 	Registerer prometheus.Registerer // nil: no metrics

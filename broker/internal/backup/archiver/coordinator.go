@@ -130,8 +130,9 @@ func (c *coordinator) failed(what string, err error) {
 // round returns nil once the archive has everything that was committed before the call.
 func (c *coordinator) round(ctx context.Context) error {
 	var sealedFor string
+	var asleep []uint64
 	if c.cfg.SealedFor != nil {
-		sealedFor = c.cfg.SealedFor(ctx)
+		sealedFor, asleep = c.cfg.SealedFor(ctx)
 	}
 	c.planRepairs()
 	c.collectBases() // before the positions are taken, so that no base is ahead of them
@@ -166,7 +167,7 @@ func (c *coordinator) round(ctx context.Context) error {
 	}
 	cut := c.newCut(im, &p, moment, polled)
 	if !p.incomplete {
-		cut.SealedFor = sealedFor
+		cut.SealedFor, cut.Asleep = sealedFor, asleep
 	}
 	return c.publishRound(ctx, cut)
 }

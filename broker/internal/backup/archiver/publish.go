@@ -214,7 +214,9 @@ func (c *coordinator) maintain(ctx context.Context) error {
 		return nil
 	}
 	if last.Seq > 0 {
-		return c.publish(ctx, archive.Cut{TimeMs: c.completeAt.UnixMilli(), Brokers: last.Brokers, Level: last.Level, SealedFor: last.SealedFor})
+		return c.publish(ctx, archive.Cut{
+			TimeMs: c.completeAt.UnixMilli(), Brokers: last.Brokers, Level: last.Level, SealedFor: last.SealedFor, Asleep: last.Asleep,
+		})
 	}
 	if _, err := c.cfg.Archive.Head(ctx); !errors.Is(err, archive.ErrEmpty) {
 		c.checked = time.Time{}

@@ -119,8 +119,8 @@ type Active struct {
 	cfg ActiveConfig
 	// sealing is held while this broker changes the seals of partitions, so that an unseal never overtakes a later seal.
 	sealing chan struct{}
-	// sealedAt is the version of the metadata at which this broker has found all partitions sealed.
-	sealedAt   atomic.Uint64
+	// sealed is the last seal that this broker has completed as the coordinator.
+	sealed     atomic.Pointer[completeSeal]
 	yieldUntil atomic.Pointer[time.Time]
 	// replaced is signalled when the store holds another archive than before.
 	replaced chan struct{}

@@ -23,15 +23,15 @@ const (
 )
 
 // SealedFor implements the archiver's hook of that name.
-func (a *Active) SealedFor(ctx context.Context) string {
+func (a *Active) SealedFor(ctx context.Context) (site string, asleep []uint64) {
 	if until := a.yieldUntil.Load(); until != nil && time.Until(*until) > 0 {
 		wait.For(ctx, time.Until(*until))
 	}
-	im := a.cfg.Meta.Image()
-	if im.Version != a.sealedAt.Load() || a.cfg.Meta.Sync(ctx) != nil || a.cfg.Meta.Image().Version != im.Version {
-		return ""
+	im, sealed := a.cfg.Meta.Image(), a.sealed.Load()
+	if !sealed.isAt(im) || a.cfg.Meta.Sync(ctx) != nil || a.cfg.Meta.Image().Version != im.Version {
+		return "", nil
 	}
-	return im.Timeline.SealedFor
+	return im.Timeline.SealedFor, sealed.asleep
 }
 
 // coordinator drives planned switches while its broker leads the metadata. One goroutine uses it.
@@ -146,23 +146,23 @@ func (c *coordinator) handOver(ctx context.Context, im *meta.Image) error {
 	case time.Since(c.since) > switchTimeout:
 		c.cfg.Log.Warn("calling the planned switch off; clients resume as soon as the archive has recorded that", "reason", c.reason)
 		return c.cfg.Meta.Reseal(ctx, im.Timeline.Site, im.Version)
-	case c.sealedAt.Load() == im.Version:
+	case c.sealed.Load().isAt(im):
 		return nil
 	}
 	if c.asked.Before(c.since) {
 		c.asked = time.Now()
 	}
-	var answers int
-	if answers, c.reason = c.sealAll(ctx, im); c.reason != nil {
+	var sealed *completeSeal
+	if sealed, c.reason = c.sealAll(ctx, im); c.reason != nil {
 		return c.reason
 	}
-	if answers < len(im.Brokers()) && time.Since(c.asked) < c.cfg.SilentAfter+isolationMargin {
+	if sealed.answers < len(im.Brokers()) && time.Since(c.asked) < c.cfg.SilentAfter+isolationMargin {
 		c.reason = errors.New("a broker that does not answer may still be ready")
 		return c.reason
 	}
 	failpoint.Hit("afterSiteSeal")
 	c.reason = fmt.Errorf("site %s did not take over within %v", im.Timeline.SealedFor, switchTimeout)
-	c.sealedAt.Store(im.Version)
+	c.sealed.Store(sealed)
 	c.cfg.Cut()
 	return nil
 }

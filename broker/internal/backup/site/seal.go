@@ -77,11 +77,19 @@ func (a *Active) ask(ctx context.Context, to protocol.BrokerID, r request) (shar
 	return shards, err
 }
 
+// completeSeal says that no partition can commit anything while the metadata has a version.
+type completeSeal struct {
+	version uint64
+	asleep  []uint64 // see archive.Cut.Asleep
+	answers int      // how many brokers have answered
+}
+
+func (s *completeSeal) isAt(im *meta.Image) bool { return s != nil && s.version == im.Version }
+
 // sealAll asks all brokers to seal, and returns an error unless their answers cover every partition of an image.
 // A partition needs no seal if a majority of its voters sleeps, because it can commit nothing.
-// It also returns how many brokers have answered.
-func (a *Active) sealAll(ctx context.Context, im *meta.Image) (answers int, _ error) {
-	open := map[uint64]*unsealed{}
+func (a *Active) sealAll(ctx context.Context, im *meta.Image) (*completeSeal, error) {
+	open, sealed := map[uint64]*unsealed{}, &completeSeal{version: im.Version}
 	for _, t := range im.Topics() {
 		for i, p := range t.Partitions {
 			open[p.Shard] = &unsealed{topic: t.Name, number: i, placement: &t.Partitions[i]}
@@ -100,11 +108,12 @@ func (a *Active) sealAll(ctx context.Context, im *meta.Image) (answers int, _ er
 			defer mu.Unlock()
 			for _, shard := range asleep {
 				if p := open[shard]; p != nil && p.sleepsOn(b.ID) {
+					sealed.asleep = append(sealed.asleep, shard)
 					delete(open, shard)
 				}
 			}
 			if err == nil {
-				answers++
+				sealed.answers++
 			}
 			for _, shard := range shards {
 				delete(open, shard)
@@ -113,9 +122,10 @@ func (a *Active) sealAll(ctx context.Context, im *meta.Image) (answers int, _ er
 	}
 	if wg.Wait(); len(open) > 0 {
 		first := open[slices.Min(slices.Collect(maps.Keys(open)))]
-		return answers, fmt.Errorf("no leader has sealed partition %s/%d", first.topic, first.number)
+		return nil, fmt.Errorf("no leader has sealed partition %s/%d", first.topic, first.number)
 	}
-	return answers, nil
+	slices.Sort(sealed.asleep)
+	return sealed, nil
 }
 
 // unsealed is a partition that may still commit.

@@ -218,7 +218,8 @@ func (s *Standby) advance(ctx context.Context, seq uint64, brokers []protocol.Br
 	for _, t := range im.Topics() {
 		for i, p := range t.Partitions {
 			fewest = min(fewest, len(p.Replicas))
-			if s.head.Cut.SealedFor == s.cfg.Site && s.replayer.Unsealed(p.Shard) {
+			_, asleep := slices.BinarySearch(s.head.Cut.Asleep, p.Shard)
+			if s.head.Cut.SealedFor == s.cfg.Site && !asleep && s.replayer.Unsealed(p.Shard) {
 				return fmt.Errorf("cut %d claims to be final, but partition %s/%d is not sealed", seq, t.Name, i)
 			}
 		}
