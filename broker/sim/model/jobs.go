@@ -156,7 +156,7 @@ func (t *topicChecker) mayLoseLastVerdict(d received) bool {
 // checkEnding checks that a job has ended, with one true receipt and one dead letter if it needs them.
 func (t *topicChecker) checkEnding(m *Message, attempts []received) {
 	possible := t.endings(m, attempts, t.End)
-	ended, due := len(possible) > 0, slices.Max(t.dueTimes(m, t.End)) < t.End && t.visible(m) < t.End && !t.mayAwaitRetry(m)
+	ended, due := len(possible) > 0, slices.Max(t.dueTimes(m, t.End)) < t.End && t.visible(m) < t.End && !t.mayBePostponed(m)
 	if due && !ended && !t.mayMiss(m, Work, Native, t.End) {
 		t.report("pending-job", "%v has not ended after %d attempts", m, len(attempts))
 	}
@@ -222,13 +222,16 @@ func (t *topicChecker) mayFillDefaultDeadLetters() bool {
 	return usesDefault && t.during(always, t.Tenant, StorageQuota) && t.bytes(t.End, func(*Message) bool { return true }) > smallest
 }
 
-// mayAwaitRetry reports whether a cold start with wrong clocks may have put off, beyond the end of the world, a job's
-// retry or that of a job which holds up its key.
-func (t *topicChecker) mayAwaitRetry(m *Message) bool {
+// mayBePostponed reports whether a cold start with wrong clocks may have put off, beyond the end of the world, a job's
+// delivery time, its retry, or the retry of a job which holds up its key. A time may pass while all brokers are down.
+func (t *topicChecker) mayBePostponed(m *Message) bool {
+	postponed := func(at time.Duration) bool { return at < t.End && at+t.coldStartError(Span{at, t.End}) >= t.End }
+	if m.Due > 0 && postponed(m.Due) {
+		return true
+	}
 	return t.clocksDiffer() && slices.ContainsFunc(t.deliveries(inGroup(Work)), func(d received) bool {
 		holdsKey := d.Key == m.Key && (t.Ordered || d.Verdict == Parked)
-		postponed := d.To < t.End && d.To+t.coldStartError(Span{d.To, t.End}) >= t.End
-		return (d.Message == m.ID || holdsKey) && !d.ends() && postponed
+		return (d.Message == m.ID || holdsKey) && !d.ends() && postponed(d.To)
 	})
 }
 

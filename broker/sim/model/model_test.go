@@ -355,6 +355,14 @@ func TestRulesOfJobs(t *testing.T) {
 			d := s.consume(Worker, Work, s.send(Message{})).Deliveries[0]
 			d.Verdict, d.Attempt = Failed, choose(bad, 1, 2)
 		}},
+		{name: "pending-job", tell: func(s *story, bad bool) { // The job becomes due while all brokers are down.
+			s.consume(Worker, Work, s.send(Message{}))
+			s.send(Message{Due: 10 * time.Second})
+			s.now += time.Minute
+			s.event(Event{Kind: ClockWrong, Value: int64(choose(bad, time.Second, time.Hour))}, time.Minute)
+			s.event(Event{Kind: ColdStart}, time.Millisecond)
+			s.now += time.Minute
+		}},
 		{name: "pending-dead-letter", tell: func(s *story, bad bool) { // The policy names no topic.
 			s.consume(Worker, Work, s.send(Message{})).Deliveries[0].Verdict = Reject
 			s.DeadLetters = choose(bad, nil, []Receipt{receipt("rejected")})
