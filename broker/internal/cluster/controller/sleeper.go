@@ -151,7 +151,8 @@ func (c *Controller) isOutdated(s *sleeper, im *meta.Image) bool {
 	if s.record == unborn { // An added partition must get the cursors of its topic.
 		return s.spec.moves || len(im.Subscriptions(s.spec.tp.Topic)) > 0
 	}
-	return s.spec.moves || s.Settings != c.settingsDigest(s.spec, im)
+	askedToYield := s.spec.yields != 0 && s.spec.yields >= s.Summary.Epoch
+	return s.spec.moves || askedToYield || s.Settings != c.settingsDigest(s.spec, im)
 }
 
 // Asleep is a sleeping replica as lists and metrics see it.
