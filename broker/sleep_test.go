@@ -289,3 +289,46 @@ func TestQueuesBeyondTheMemoryAreRefused(t *testing.T) {
 		require.NoError(t, w.Close(ctx))
 	})
 }
+
+func TestAListHasTheCursorsOfAPartitionThatIsWaking(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSleepyCluster(t)
+		tp := s.create("calls", client.TopicConfig{})
+		sub, err := s.c.Subscribe(s.ctx, "calls", "billing", client.StartAt(client.Earliest()))
+		require.NoError(t, err)
+		s.send("calls", 0)
+		_, err = sub.Receive(s.ctx)
+		require.NoError(t, err)
+		require.NoError(t, sub.Close(s.ctx))
+		for i := range 20 {
+			require.Eventually(t, s.sleepsAt(tp, 0, 1), time.Minute, time.Second)
+			woken := make(chan error)
+			go func() { woken <- s.brokers[s.leaderOf(tp)].controller.Wake(tp) }()
+			time.Sleep(time.Duration(i) * 100 * time.Microsecond)
+			cursors, err := s.c.Admin().Subscriptions(s.ctx, "calls")
+			require.NoError(t, <-woken)
+			require.NoError(t, err)
+			require.Len(t, cursors, 1)
+		}
+	})
+}
+
+// A broker without a replica would otherwise name the last leader for as long as the partition sleeps.
+func TestARequestedElectionWakesThePartition(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSleepyCluster(t)
+		tp := s.create("calls", client.TopicConfig{})
+		s.send("calls", 0)
+		require.Eventually(t, s.sleepsAt(tp, 0, 1), time.Minute, time.Second)
+		b := s.any()
+		last, epoch := b.controller.Route(tp)
+		preferred := last%3 + 1
+		require.NoError(t, b.meta.PreferLeader(s.ctx, tp, preferred))
+		require.NoError(t, b.meta.ElectPreferred(s.ctx, tp, epoch))
+		time.Sleep(producerSettles)
+		leader, next := b.controller.Route(tp)
+		require.Equal(t, preferred, leader)
+		require.Greater(t, next, epoch)
+		require.True(t, s.sleepsAt(tp, 0, 1)())
+	})
+}

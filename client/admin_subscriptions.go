@@ -122,36 +122,48 @@ func (a *Admin) leaderSubscriptions(ctx context.Context, info *wire.TopicInfo) (
 			leaders = append(leaders, p.Leader)
 		}
 	}
-	out, err := a.subscriptions(ctx, leaders, &wire.SubscriptionsRequest{Topic: info.ID})
-	if err = cmp.Or(err, missing); err != nil {
-		return out, err
+	// A broker that does not lead at that moment reports no cursors. So a partition is known to have none only if it has
+	// had the same leader before and after the request.
+	var before map[protocol.Partition]protocol.Epoch
+	for {
+		out, err := a.subscriptions(ctx, leaders, &wire.SubscriptionsRequest{Topic: info.ID})
+		if err = cmp.Or(err, missing); err != nil {
+			return out, err
+		}
+		after, reported := a.ledEpochs(ctx, leaders, info.ID), map[protocol.Partition]bool{}
+		for _, s := range out {
+			reported[s.Partition] = true
+		}
+		complete := true
+		for _, p := range info.Partitions {
+			epoch, led := after[p.Partition]
+			known := reported[p.Partition] || before != nil && before[p.Partition] == epoch
+			if !led || !known && before != nil {
+				return out, protocol.Errorf(protocol.CodeUnavailable, "the leader of partition %d does not respond", p.Partition)
+			}
+			complete = complete && known
+		}
+		if complete {
+			return out, nil
+		}
+		before = after
 	}
-	if p, ok := a.findLeaderless(ctx, leaders, info); ok {
-		return out, protocol.Errorf(protocol.CodeUnavailable, "the leader of partition %d does not respond", p)
-	}
-	return out, nil
 }
 
-// findLeaderless returns a partition that none of the brokers leads. A leader that has lost its followers is still
-// listed as the leader, but reports no cursors.
-func (a *Admin) findLeaderless(ctx context.Context, leaders []protocol.BrokerID, info *wire.TopicInfo) (protocol.Partition, bool) {
-	led := map[protocol.Partition]bool{}
-	for _, ans := range a.broadcast(ctx, leaders, &wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: info.ID}}) {
+// ledEpochs returns the epochs of the partitions that some brokers lead.
+func (a *Admin) ledEpochs(ctx context.Context, leaders []protocol.BrokerID, topic protocol.TopicID) map[protocol.Partition]protocol.Epoch {
+	led := map[protocol.Partition]protocol.Epoch{}
+	for _, ans := range a.broadcast(ctx, leaders, &wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: topic}}) {
 		if ans.err != nil || ans.resp.PartitionState == nil {
 			continue
 		}
 		for _, s := range ans.resp.PartitionState.Partitions {
 			if s.Leading {
-				led[s.Partition] = true
+				led[s.Partition] = max(led[s.Partition], s.Epoch)
 			}
 		}
 	}
-	for _, p := range info.Partitions {
-		if !led[p.Partition] {
-			return p.Partition, true
-		}
-	}
-	return 0, false
+	return led
 }
 
 // ReplicaSubscriptions lists the cursors stored in one broker's replicas of a topic, sorted by subscription and

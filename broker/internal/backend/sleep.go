@@ -68,6 +68,7 @@ type replicaView interface {
 
 // viewReplica does not wake the replica. It returns nil for one that is starting, because its figures are stale.
 func (b *Backend) viewReplica(tp protocol.TopicPartition) (view replicaView, leads bool) {
+	b.cfg.AwaitWake(tp) // Lists would otherwise lack the partition whenever it wakes.
 	if part, ok := b.cfg.Partitions.Partition(tp); ok && part.Ready() == nil {
 		_, _, leads = part.Leading()
 		return part, leads

@@ -84,6 +84,16 @@ func (c *Controller) wakeAll(cause wakeCause, tps []protocol.TopicPartition) (re
 	return refusal
 }
 
+// AwaitWake waits for the election of a local replica that has just been started after sleeping. It wakes nothing.
+func (c *Controller) AwaitWake(tp protocol.TopicPartition) {
+	c.mu.RLock()
+	r := c.byTP[tp]
+	c.mu.RUnlock()
+	if r != nil {
+		r.usage.await(context.Background()) // resume ends the wait within maxWakeWait.
+	}
+}
+
 // use returns nil if the partition has no replica here.
 func (c *Controller) use(tp protocol.TopicPartition, cause wakeCause) (*usage, error) {
 	c.mu.RLock()

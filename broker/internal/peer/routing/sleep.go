@@ -10,6 +10,7 @@ import (
 type Sleep interface {
 	Wake(...protocol.TopicPartition) error
 	WakeForLookup(protocol.TopicPartition) error
+	AwaitWake(protocol.TopicPartition)
 	Remind(protocol.TopicPartition) (sleeps bool)
 	Sleeping(protocol.TopicPartition) (controller.Asleep, bool)
 }
@@ -20,6 +21,13 @@ func (b *Cluster) Wake(tps ...protocol.TopicPartition) error {
 		return nil
 	}
 	return b.Sleep.Wake(tps...)
+}
+
+// AwaitWake is [controller.Controller.AwaitWake].
+func (b *Cluster) AwaitWake(tp protocol.TopicPartition) {
+	if b.Sleep != nil {
+		b.Sleep.AwaitWake(tp)
+	}
 }
 
 // WakeForLookup is [controller.Controller.WakeForLookup].
