@@ -332,3 +332,27 @@ func TestARequestedElectionWakesThePartition(t *testing.T) {
 		require.True(t, s.sleepsAt(tp, 0, 1)())
 	})
 }
+
+func TestASleepingPartitionIsListedAfterItsPreferredLeaderHasChanged(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSleepyCluster(t)
+		tp := s.create("calls", client.TopicConfig{})
+		s.send("calls", 0)
+		_, err := s.c.Producer(s.ctx, "calls") // The client keeps the topic's leader.
+		require.NoError(t, err)
+		time.Sleep(producerSettles)
+		require.NoError(t, s.any().meta.PreferLeader(s.ctx, tp, s.leaderOf(tp)%3+1))
+		time.Sleep(time.Second)
+		_, err = s.c.Admin().Subscriptions(s.ctx, "calls")
+		require.NoError(t, err)
+		_, err = s.c.Admin().Lag(s.ctx, "calls")
+		require.NoError(t, err)
+		d, err := s.c.Admin().DescribeTopic(s.ctx, "calls")
+		require.NoError(t, err)
+		require.Equal(t, s.leaderOf(tp), d.Partitions[0].Leader)
+		require.True(t, s.sleepsAt(tp, 0, 1)())
+		lags, err := s.c.Admin().GroupLag(s.ctx, "calls", []client.GroupOffset{{Group: "billing"}})
+		require.NoError(t, err)
+		require.Len(t, lags, 1)
+	})
+}

@@ -130,7 +130,12 @@ func (a *Admin) leaderSubscriptions(ctx context.Context, info *wire.TopicInfo) (
 		if err = cmp.Or(err, missing); err != nil {
 			return out, err
 		}
-		after, reported := a.ledEpochs(ctx, leaders, info.ID), map[protocol.Partition]bool{}
+		after, others := a.ledEpochs(ctx, leaders, info)
+		if len(others) > 0 {
+			leaders, before = append(leaders, others...), nil
+			continue
+		}
+		reported := map[protocol.Partition]bool{}
 		for _, s := range out {
 			reported[s.Partition] = true
 		}
@@ -150,20 +155,31 @@ func (a *Admin) leaderSubscriptions(ctx context.Context, info *wire.TopicInfo) (
 	}
 }
 
-// ledEpochs returns the epochs of the partitions that some brokers lead.
-func (a *Admin) ledEpochs(ctx context.Context, leaders []protocol.BrokerID, topic protocol.TopicID) map[protocol.Partition]protocol.Epoch {
-	led := map[protocol.Partition]protocol.Epoch{}
-	for _, ans := range a.broadcast(ctx, leaders, &wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: topic}}) {
+// ledEpochs returns the epochs of the partitions that some brokers lead, and the other leaders that those brokers name.
+// A sleeping partition changes its leader without a new epoch, so the client may not have heard of it.
+func (a *Admin) ledEpochs(
+	ctx context.Context, leaders []protocol.BrokerID, info *wire.TopicInfo,
+) (led map[protocol.Partition]protocol.Epoch, others []protocol.BrokerID) {
+	led, named := map[protocol.Partition]protocol.Epoch{}, map[protocol.Partition]protocol.BrokerID{}
+	for _, ans := range a.broadcast(ctx, leaders, &wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: info.ID}}) {
 		if ans.err != nil || ans.resp.PartitionState == nil {
 			continue
 		}
 		for _, s := range ans.resp.PartitionState.Partitions {
 			if s.Leading {
 				led[s.Partition] = max(led[s.Partition], s.Epoch)
+			} else if s.Leader != 0 && !slices.Contains(leaders, s.Leader) {
+				named[s.Partition] = s.Leader
 			}
 		}
 	}
-	return led
+	for _, p := range info.Partitions {
+		_, isLed := led[p.Partition]
+		if b := named[p.Partition]; !isLed && b != 0 && !slices.Contains(others, b) {
+			others = append(others, b)
+		}
+	}
+	return led, others
 }
 
 // ReplicaSubscriptions lists the cursors stored in one broker's replicas of a topic, sorted by subscription and

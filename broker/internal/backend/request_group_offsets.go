@@ -135,8 +135,10 @@ func (b *Backend) measureLag(r *wire.MeasureLag) (*wire.MeasuredLags, error) {
 	out := &wire.MeasuredLags{Lags: make([]wire.MeasuredLag, len(r.Positions))}
 	dates := map[protocol.Partition]*backlog.AppendTimes{}
 	for i, at := range r.Positions {
-		part, leads := b.viewReplica(protocol.TopicPartition{Topic: r.Topic, Partition: at.Partition})
+		tp := protocol.TopicPartition{Topic: r.Topic, Partition: at.Partition}
+		part, leads := b.viewReplica(tp)
 		if !leads {
+			b.cfg.Remind(tp) // If it sleeps, only a new epoch tells the client whom to ask.
 			continue
 		}
 		l := &out.Lags[i]
