@@ -33,6 +33,9 @@ func (c *call) publishTwice() error {
 			return second.Err
 		}
 		repetition := model.Repetition{Span: model.Span{From: m.From, To: c.now()}, First: m.ID, Second: m.ID}
+		if second.Err == nil && second.TopicID == first.TopicID {
+			repetition.Place = &model.Place{Partition: int(second.Partition), Offset: int64(second.Offset)}
+		}
 		c.update(func() { c.history.Repetitions = append(c.history.Repetitions, repetition) })
 		return second.Err
 	})
