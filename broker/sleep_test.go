@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/client"
@@ -354,5 +356,44 @@ func TestASleepingPartitionIsListedAfterItsPreferredLeaderHasChanged(t *testing.
 		lags, err := s.c.Admin().GroupLag(s.ctx, "calls", []client.GroupOffset{{Group: "billing"}})
 		require.NoError(t, err)
 		require.Len(t, lags, 1)
+	})
+}
+
+// Each of the four brokers lacks a replica of one partition, and knows only its last leader.
+func TestAShareGroupHasItsOffsetsAfterTheLeadersOfSleepingPartitionsHaveChanged(t *testing.T) {
+	simulateKafka(t, func(t *testing.T) {
+		skipIfShort(t)
+		p := newClusterWith(t, 4, func(c Config) Config {
+			c.Kafka.Listen, c.Moves.KeepLeaders = "127.0.0.1:0", true
+			return sleepingSoon(c)
+		})
+		defer p.closeAll()
+		ctx, cancel := context.WithTimeout(t.Context(), 30*soon)
+		defer cancel()
+		c, b := p.sdk(ctx), p.any()
+		defer c.Close(ctx)
+		topic, err := c.Admin().CreateTopic(ctx, "jobs", client.TopicSpec{Partitions: 4, Replicas: 3})
+		require.NoError(t, err)
+		w, err := c.Worker(ctx, "jobs", "billing", client.StartAt(client.Earliest()))
+		require.NoError(t, err)
+		require.NoError(t, w.Close(ctx))
+		time.Sleep(time.Minute)
+		for _, part := range topic.Partitions {
+			require.NoError(t, b.meta.PreferLeader(ctx, protocol.TopicPartition{Topic: topic.ID, Partition: part.Partition}, part.Replicas[1]))
+		}
+
+		cl, err := kafkaClient(kgo.SeedBrokers(b.KafkaAddr()))
+		require.NoError(t, err)
+		defer cl.Close()
+		req := kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
+			GroupID: "billing", Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: "jobs", Partitions: []int32{0, 1, 2, 3}}},
+		}}}
+		resp, err := req.RequestWith(ctx, cl)
+		require.NoError(t, err)
+		require.Len(t, resp.Groups[0].Topics[0].Partitions, 4)
+		for _, part := range resp.Groups[0].Topics[0].Partitions {
+			require.Zero(t, part.ErrorCode)
+			require.Zero(t, part.StartOffset)
+		}
 	})
 }

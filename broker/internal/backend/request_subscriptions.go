@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -136,7 +137,11 @@ func (p *Principal) subscriptionStates(ctx context.Context, topic protocol.Topic
 		if known[partition] { // a broker answers for all partitions that it leads
 			continue
 		}
-		resp, err := p.b.cfg.Peers.Request(ctx, protocol.TopicPartition{Topic: topic, Partition: partition}, req, local)
+		tp := protocol.TopicPartition{Topic: topic, Partition: partition}
+		if err := p.b.awaitKnownLeader(ctx, tp); err != nil {
+			return nil, err
+		}
+		resp, err := p.b.cfg.Peers.Request(ctx, tp, req, local)
 		if err != nil {
 			return nil, err
 		}
@@ -151,6 +156,21 @@ func (p *Principal) subscriptionStates(ctx context.Context, topic protocol.Topic
 		}
 	}
 	return states, nil
+}
+
+// awaitKnownLeader waits until the broker to which this one sends a partition's requests says that it leads. Any other
+// would list no cursors. The former leader of a sleeping partition wakes it when it is asked this.
+func (b *Backend) awaitKnownLeader(ctx context.Context, tp protocol.TopicPartition) error {
+	r := &wire.MeasureLag{Topic: tp.Topic, Positions: []wire.LagPosition{{Partition: tp.Partition, Offset: math.MaxInt64}}}
+	for pause := policyPause; ; pause = min(2*pause, cursorRetry) {
+		resp, err := b.askLeader(ctx, tp, &wire.Request{MeasureLag: r})
+		if err != nil || resp.MeasureLag.Lags[0].Leading {
+			return err
+		}
+		if !wait.For(ctx, pause) {
+			return protocol.Errorf(protocol.CodeTimeout, "partition %s has no leader", tp)
+		}
+	}
 }
 
 // checkShared refuses a shared subscription on a compacted topic, or one whose dead letters would go to a compacted
