@@ -359,7 +359,7 @@ func TestASleepingPartitionIsListedAfterItsPreferredLeaderHasChanged(t *testing.
 	})
 }
 
-// Each of the four brokers lacks a replica of one partition, and knows only its last leader.
+// Each of the four brokers lacks a replica of one topic, and knows only its last leader.
 func TestAShareGroupHasItsOffsetsAfterTheLeadersOfSleepingPartitionsHaveChanged(t *testing.T) {
 	simulateKafka(t, func(t *testing.T) {
 		skipIfShort(t)
@@ -372,28 +372,32 @@ func TestAShareGroupHasItsOffsetsAfterTheLeadersOfSleepingPartitionsHaveChanged(
 		defer cancel()
 		c, b := p.sdk(ctx), p.any()
 		defer c.Close(ctx)
-		topic, err := c.Admin().CreateTopic(ctx, "jobs", client.TopicSpec{Partitions: 4, Replicas: 3})
-		require.NoError(t, err)
-		w, err := c.Worker(ctx, "jobs", "billing", client.StartAt(client.Earliest()))
-		require.NoError(t, err)
-		require.NoError(t, w.Close(ctx))
+		var topics []*client.Topic
+		group := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: "billing"}
+		for i := range 4 {
+			topic, err := c.Admin().CreateTopic(ctx, fmt.Sprint("jobs-", i), client.TopicSpec{Partitions: 1, Replicas: 3})
+			require.NoError(t, err)
+			w, err := c.Worker(ctx, topic.Name, "billing", client.StartAt(client.Earliest()))
+			require.NoError(t, err)
+			require.NoError(t, w.Close(ctx))
+			topics = append(topics, topic)
+			group.Topics = append(group.Topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: topic.Name, Partitions: []int32{0}})
+		}
 		time.Sleep(time.Minute)
-		for _, part := range topic.Partitions {
-			require.NoError(t, b.meta.PreferLeader(ctx, protocol.TopicPartition{Topic: topic.ID, Partition: part.Partition}, part.Replicas[1]))
+		for _, topic := range topics {
+			require.NoError(t, b.meta.PreferLeader(ctx, protocol.TopicPartition{Topic: topic.ID}, topic.Partitions[0].Replicas[1]))
 		}
 
 		cl, err := kafkaClient(kgo.SeedBrokers(b.KafkaAddr()))
 		require.NoError(t, err)
 		defer cl.Close()
-		req := kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
-			GroupID: "billing", Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: "jobs", Partitions: []int32{0, 1, 2, 3}}},
-		}}}
+		req := kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{group}}
 		resp, err := req.RequestWith(ctx, cl)
 		require.NoError(t, err)
-		require.Len(t, resp.Groups[0].Topics[0].Partitions, 4)
-		for _, part := range resp.Groups[0].Topics[0].Partitions {
-			require.Zero(t, part.ErrorCode)
-			require.Zero(t, part.StartOffset)
+		require.Len(t, resp.Groups[0].Topics, 4)
+		for _, topic := range resp.Groups[0].Topics {
+			require.Zero(t, topic.Partitions[0].ErrorCode)
+			require.Zero(t, topic.Partitions[0].StartOffset)
 		}
 	})
 }
