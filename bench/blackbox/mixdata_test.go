@@ -270,12 +270,16 @@ func (s *holder) settle(t *testing.T) {
 						return fmt.Errorf("%s/%d: broker %d has %d to %d of %d to %d (%w)", topic.Name, p.Partition, r.Broker, r.Start, r.Next, p.Start, p.Next, r.Err)
 					}
 				}
+				if topic.Name == protocol.SessionsTopic { // Its coordinator writes every second while a will has a grace period.
+					p.Next = 0
+				}
 				now += fmt.Sprintln(topic.Name, p.Partition, p.Replicas, p.Start, p.Next)
 			}
 		}
 		moves, err := s.client.Admin().Moves(ctx)
 		if err == nil && (len(moves) > 0 || now != last) {
-			err = fmt.Errorf("%d moves, or something changes", len(moves))
+			changed := slices.DeleteFunc(slices.Collect(strings.Lines(now)), func(line string) bool { return strings.Contains(last, line) })
+			err = fmt.Errorf("%d moves, and these partitions change: %q", len(moves), changed)
 			last = now
 			time.Sleep(4 * retainOften)
 		}
