@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -94,6 +95,10 @@ func listOffset(ctx context.Context, topic *backend.TopicOffsets, committed bool
 	p *kmsg.ListOffsetsRequestTopicPartition, r *kmsg.ListOffsetsResponseTopicPartition,
 ) error {
 	o, err := confirmedOffsets(ctx, topic, p.Partition, p.CurrentLeaderEpoch)
+	// Each wake begins an epoch, and librdkafka does not retry this request. The answer is the same for any older epoch.
+	if errors.Is(err, kerr.FencedLeaderEpoch) {
+		err = nil
+	}
 	if err != nil {
 		return err
 	}

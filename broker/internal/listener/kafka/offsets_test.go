@@ -77,6 +77,21 @@ func TestListOffsets(t *testing.T) {
 	}
 }
 
+func TestListOffsetsAnswersAnOlderEpoch(t *testing.T) {
+	w := newWorld(t, nil)
+	c, part := w.dial(), w.replica(0)
+	part.Fill(3, 1, 1)
+	part.Lose()
+	part.Lead()
+	inEpoch := func(epoch int32) kmsg.ListOffsetsResponseTopicPartition {
+		req := listOffsetsRequest(latestTimestamp)
+		req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
+		return roundTrip[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0]
+	}
+	require.EqualValues(t, 3, inEpoch(1).Offset)
+	requireKafkaError(t, kerr.UnknownLeaderEpoch, inEpoch(3).ErrorCode)
+}
+
 func TestOffsetForLeaderEpoch(t *testing.T) {
 	w := newWorld(t, nil)
 	c, part := w.dial(), w.replica(0)
