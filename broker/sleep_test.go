@@ -401,3 +401,56 @@ func TestAShareGroupHasItsOffsetsAfterTheLeadersOfSleepingPartitionsHaveChanged(
 		}
 	})
 }
+
+func TestARestartFindsTheDamageOfASleepingReplica(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSleepyCluster(t)
+		tp := s.create("calls", client.TopicConfig{})
+		s.send("calls", 0)
+		time.Sleep(producerSettles)
+		epoch := func() protocol.Epoch {
+			time.Sleep(time.Minute)
+			require.True(t, s.sleepsAt(tp, 0, 1)())
+			_, epoch := s.brokers[3].controller.Route(tp)
+			return epoch
+		}
+		before, dir := epoch(), s.brokers[1].cfg.DataDir
+		s.restart(1)
+		require.Equal(t, before, epoch(), "intact files wake nothing")
+
+		s.close(1)
+		segments := storefs.Glob(host.FS, dir, "partitions/*/data/log.*/*.log")
+		require.Len(t, segments, 1)
+		require.NoError(t, storefs.WriteFileAtomic(host.FS, segments[0], nil))
+		s.restart(1)
+		require.Greater(t, epoch(), before)
+		s.close(2)
+		s.send("calls", 1)
+	})
+}
+
+func TestAReturningBrokerDoesNotSpeakForAPartitionThatItHasMissed(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSleepyCluster(t)
+		tp := s.create("calls", client.TopicConfig{})
+		s.send("calls", 0)
+		require.Eventually(t, s.sleepsAt(tp, 0, 1), time.Minute, time.Second)
+		leader := s.leaderOf(tp)
+		s.close(leader)
+		s.send("calls", 1)
+		require.Eventually(t, s.sleepsAt(tp, 0, 2), producerSettles, time.Second)
+		described := make(chan error)
+		go func() {
+			var err error
+			for i := 0; i < 1000 && err == nil; i++ {
+				time.Sleep(2 * time.Millisecond)
+				if d, _ := s.c.Admin().DescribeTopic(s.ctx, "calls"); d != nil && d.Partitions[0].Next != 2 {
+					err = fmt.Errorf("the partition is described as %+v", d.Partitions[0])
+				}
+			}
+			described <- err
+		}()
+		s.restart(leader)
+		require.NoError(t, <-described)
+	})
+}

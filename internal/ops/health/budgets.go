@@ -34,7 +34,7 @@ func (c *Snapshot) memory() []Finding {
 			low = low || u.Name == "objects" && u.Used > u.Limit
 			if u.Name == "awake_replicas" && u.Used >= u.Limit-u.Limit/10 {
 				found = append(found, brokerFinding(b.ID, Warning, "many_awake_replicas", fmt.Sprintf("Broker %d has %d replicas in use, and wakes "+
-					"no sleeping partition for a client beyond %d.", b.ID, u.Used, u.Limit), remedy))
+					"no sleeping partition for a client beyond %d, or for a lookup of offsets beyond %d.", b.ID, u.Used, u.Limit, u.Limit-u.Limit/4), remedy))
 			}
 		}
 		if low {

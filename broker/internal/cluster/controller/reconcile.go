@@ -287,7 +287,11 @@ func (r *reconciler) consider(ctx context.Context) {
 			again = r.pump(ctx, a, removeParallel) || again
 		}
 	}
+	wasLatched := r.latched
 	r.updateReady()
+	if r.latched && !wasLatched {
+		r.c.done.Go(func() { r.c.checkSleepingFiles(ctx) })
+	}
 }
 
 func (r *reconciler) enqueue(s *slot) {

@@ -182,7 +182,9 @@ func (r *reconciler) sleepJob(ctx context.Context, s *slot) outcome {
 		return outcome{sleeper: sleeping}
 	}
 	failpoint.Hit("replicaAsleep")
-	if err := c.dirs.writeRecord(s.shard, sleeping.record); err != nil {
+	saved := *sleeping.record // Others already read the original.
+	saved.Files = c.dirs.filesDigest(s.shard)
+	if err := c.dirs.writeRecord(s.shard, &saved); err != nil {
 		c.log.Warn("a sleeping replica will be started with the broker", "shard", s.shard, "err", err)
 	}
 	return outcome{sleeper: sleeping}

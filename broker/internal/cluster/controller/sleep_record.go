@@ -1,9 +1,12 @@
 package controller
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
+	"hash/fnv"
 	"os"
 	"path/filepath"
 	"sync"
@@ -29,6 +32,7 @@ type record struct {
 	Index    uint64 // of the last entry of the Raft log
 	Due      int64  // when retention or expiry has work, by the steady clock in Unix ms
 	Settings uint64 // see settingsDigest
+	Files    uint64 // see filesDigest; 0 unless the record was read from its file
 	// Absent are the brokers that were down, whose replicas may be behind. The partition wakes when one is back.
 	Absent []protocol.BrokerID
 }
@@ -82,4 +86,28 @@ func (c *Controller) loadRecords(stored map[uint64]uint64) map[uint64]*record {
 	}
 	_ = g.Wait() // the functions return nil
 	return records
+}
+
+// filesDigest covers the names, sizes and modification times of a stopped replica's files.
+func (d *directory) filesDigest(shard uint64) uint64 {
+	h, root := fnv.New64a(), d.data(shard)
+	for _, path := range append(storefs.Glob(d.fs, root, "*"), storefs.Glob(d.fs, root, "*/*")...) {
+		if file, err := d.fs.Stat(path); err == nil && !file.IsDir() {
+			_, _ = fmt.Fprintln(h, path[len(root):], file.Size(), file.ModTime().UnixNano()) // Writes to a hash cannot fail.
+		}
+	}
+	return h.Sum64()
+}
+
+// checkSleepingFiles has the replicas woken whose files have changed while the broker was down. Their start finds any
+// damage, which would otherwise stay hidden until the partition needs this copy.
+func (c *Controller) checkSleepingFiles(ctx context.Context) {
+	for _, s := range c.sleeping() {
+		if ctx.Err() != nil {
+			return
+		}
+		if s.Files != 0 && c.dirs.filesDigest(s.shard) != s.Files {
+			c.Remind(s.tp)
+		}
+	}
 }

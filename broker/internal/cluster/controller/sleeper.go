@@ -175,7 +175,22 @@ func (c *Controller) Sleeping(tp protocol.TopicPartition) (Asleep, bool) {
 	}
 	name, brokers := s.spec.topic, s.spec.brokers()
 	c.mu.RUnlock()
-	return Asleep{s.Summary, tp, name, brokers, c.nextLeader(brokers)}, true
+	return Asleep{s.Summary, tp, name, brokers, c.sleepingLeader(tp, s.record, brokers)}, true
+}
+
+// sleepingLeader is nextLeader, but names no broker whose replica has missed an epoch, unless no other is alive.
+func (c *Controller) sleepingLeader(tp protocol.TopicPartition, r *record, voters []protocol.BrokerID) protocol.BrokerID {
+	next := c.nextLeader(voters)
+	if next == 0 {
+		return 0
+	}
+	if leader, epoch := c.cfg.Leaders.Leader(tp); next == c.cfg.Self && epoch > r.Summary.Epoch && c.cfg.Alive(leader) {
+		return leader
+	}
+	if isAbsent := func(b protocol.BrokerID) bool { return slices.Contains(r.Absent, b) }; isAbsent(next) {
+		return cmp.Or(c.firstFit(slices.DeleteFunc(slices.Clone(voters), isAbsent)), next)
+	}
+	return next
 }
 
 // AllSleeping yields the local replicas that sleep, in no order. With used, it leaves out those that have never run.
