@@ -7,7 +7,8 @@ var Permitted = differential.Permissions[observation]{
 	{
 		Name: "Identifiers", Judge: identifiers,
 		Text: "The cluster ID is the cluster's name, a broker's rack is its zone, and leader epochs begin at 1. They come from " +
-			"the native cluster, and clients only compare them.",
+			"the native cluster, and clients only compare them. ListOffsets accepts an old epoch, because each wake of a " +
+			"partition begins a new one.",
 	},
 	{
 		Name: "Durability",
