@@ -70,6 +70,15 @@ func (c *Controller) nextLeader(voters []protocol.BrokerID) protocol.BrokerID {
 	return c.firstFit(voters)
 }
 
+// nextLeaderExcept is nextLeader, but passes over the brokers that cannot win. They still count towards the majority.
+func (c *Controller) nextLeaderExcept(voters, unfit []protocol.BrokerID) protocol.BrokerID {
+	next := c.nextLeader(voters)
+	if next == 0 || !slices.Contains(unfit, next) {
+		return next
+	}
+	return c.firstFit(xslices.Filter(voters, func(b protocol.BrokerID) bool { return !slices.Contains(unfit, b) }))
+}
+
 func (c *Controller) firstFit(voters []protocol.BrokerID) protocol.BrokerID {
 	for _, fit := range []func(protocol.BrokerID) bool{c.cfg.CanServe, c.cfg.CanLead, c.cfg.Alive} {
 		if i := slices.IndexFunc(voters, fit); i >= 0 {

@@ -184,13 +184,12 @@ func (c *Controller) sleepingLeader(tp protocol.TopicPartition, r *record, voter
 	if next == 0 {
 		return 0
 	}
-	if leader, epoch := c.cfg.Leaders.Leader(tp); next == c.cfg.Self && epoch > r.Summary.Epoch && c.cfg.Alive(leader) {
+	leader, epoch := c.cfg.Leaders.Leader(tp)
+	outdatedHere := next == c.cfg.Self && epoch > r.Summary.Epoch
+	if outdatedHere && c.cfg.Alive(leader) {
 		return leader
 	}
-	if isAbsent := func(b protocol.BrokerID) bool { return slices.Contains(r.Absent, b) }; isAbsent(next) {
-		return cmp.Or(c.firstFit(slices.DeleteFunc(slices.Clone(voters), isAbsent)), next)
-	}
-	return next
+	return cmp.Or(c.nextLeaderExcept(voters, r.Absent), next)
 }
 
 // AllSleeping yields the local replicas that sleep, in no order. With used, it leaves out those that have never run.

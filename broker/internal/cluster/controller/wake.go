@@ -351,11 +351,7 @@ func (c *Controller) resume(ctx context.Context, r *replica, slept *record) {
 	failpoint.Hit("replicaWoken")
 	ctx, cancel := context.WithTimeout(ctx, maxWakeWait)
 	defer cancel()
-	next := c.nextLeader(s.brokers())
-	cannotWin := func(b protocol.BrokerID) bool { return b == u.unfit || slices.Contains(slept.Absent, b) }
-	if next != 0 && cannotWin(next) {
-		next = c.firstFit(slices.DeleteFunc(s.brokers(), cannotWin))
-	}
+	next := c.nextLeaderExcept(s.brokers(), append([]protocol.BrokerID{u.unfit}, slept.Absent...))
 	hopeless := next == 0 || node.Fenced(s.shard)
 	node.Resume(ctx, s.shard, s.replicas[:s.voters], next == c.cfg.Self, func() bool {
 		if r.partition().FSM().Ready() != nil {
