@@ -411,8 +411,7 @@ func TestARestartFindsTheDamageOfASleepingReplica(t *testing.T) {
 		epoch := func() protocol.Epoch {
 			time.Sleep(time.Minute)
 			require.True(t, s.sleepsAt(tp, 0, 1)())
-			_, epoch := s.brokers[3].controller.Route(tp)
-			return epoch
+			return s.epochOf(tp)
 		}
 		before, dir := epoch(), s.brokers[1].cfg.DataDir
 		s.restart(1)
@@ -441,10 +440,12 @@ func TestAReturningBrokerDoesNotSpeakForAPartitionThatItHasMissed(t *testing.T) 
 		require.Eventually(t, s.sleepsAt(tp, 0, 2), producerSettles, time.Second)
 		described := make(chan error)
 		go func() {
+			var d *client.TopicDescription
 			var err error
 			for i := 0; i < 1000 && err == nil; i++ {
 				time.Sleep(2 * time.Millisecond)
-				if d, _ := s.c.Admin().DescribeTopic(s.ctx, "calls"); d != nil && d.Partitions[0].Next != 2 {
+				d, err = s.c.Admin().DescribeTopic(s.ctx, "calls")
+				if err == nil && d.Partitions[0].Next != 2 {
 					err = fmt.Errorf("the partition is described as %+v", d.Partitions[0])
 				}
 			}
