@@ -34,8 +34,9 @@ func TestChargesAgreeWithTheHeap(t *testing.T) {
 		prepare, add func(*testing.T, *env)
 	}{
 		{"replica", func(t *testing.T, e *env) { partitions(t, e, "first", 8) }, func(t *testing.T, e *env) { partitions(t, e, "wide", count) }},
-		{"sleeping replica", func(t *testing.T, e *env) { e.addUsedTopics(t, "first", 400) }, func(t *testing.T, e *env) {
+		{"sleeping replica", func(t *testing.T, e *env) { e.addUsedTopics(t, "first", 400); e.awaitSleep(t, 400) }, func(t *testing.T, e *env) {
 			e.addUsedTopics(t, "customer", 1000)
+			e.awaitSleep(t, 1400)
 		}},
 		{"stream", func(t *testing.T, e *env) { partitions(t, e, "wide", count); publishToAll(t, e.client) }, func(t *testing.T, e *env) {
 			publishToAll(t, e.connect(t))
@@ -61,7 +62,7 @@ func TestChargesAgreeWithTheHeap(t *testing.T) {
 	}
 }
 
-// addUsedTopics returns when the topics have a record each, and sleep.
+// addUsedTopics creates topics with one record each.
 func (e *env) addUsedTopics(t *testing.T, prefix string, count int) {
 	t.Helper()
 	c := e.connect(t)
@@ -73,7 +74,6 @@ func (e *env) addUsedTopics(t *testing.T, prefix string, count int) {
 		return err
 	})
 	require.NoError(t, c.Close(deadline(t, soon)))
-	e.awaitSleep(t)
 }
 
 func (e *env) addQueues(t testing.TB, prefix string, count int) {

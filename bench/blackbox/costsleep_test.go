@@ -40,11 +40,11 @@ func BenchmarkSleepingTopics(b *testing.B) {
 	report("create-beside-few-ms", medianMillis(b, few, few+sample, create))
 	inParallel(b, callers, few+sample, topics-sample, create)
 	report("create-beside-all-ms", medianMillis(b, topics-sample, topics, create))
-	e.awaitSleep(b)
+	e.awaitSleep(b, topics)
 	report("heap-KiB/replica", e.metric(b, "go_memstats_heap_inuse_bytes")/1024/float64(topics))
 	report("publish-to-new-ms", medianMillis(b, 0, sample, publish))
 	inParallel(b, callers, sample, used, publish)
-	e.awaitSleep(b)
+	e.awaitSleep(b, topics)
 	report("idle-cpu-%", e.processorTimeOf(b, 1, func() { time.Sleep(18 * time.Second) })()/3/20e4)
 	report("publish-to-sleeping-ms", medianMillis(b, 0, sample, publish))
 	report("publish-to-awake-ms", medianMillis(b, 0, sample, publish))
@@ -72,15 +72,17 @@ func (e *env) metric(b testing.TB, name string) float64 {
 	return values[name]
 }
 
-// awaitSleep waits until only the replicas of internal topics run.
-func (e *env) awaitSleep(b testing.TB) {
+// awaitSleep waits until the first broker has that many sleeping replicas.
+func (e *env) awaitSleep(b testing.TB, replicas int) {
 	b.Helper()
 	eventually(b, 2*time.Minute, func() error {
-		if awake := e.metric(b, "trunkline_controller_replicas_awake"); awake > 20 {
+		const all, awake = "trunkline_controller_replicas", "trunkline_controller_replicas_awake"
+		values, err := vitals.Metrics(b.Context(), e.Brokers()[0], all, awake)
+		if asleep := int(values[all] - values[awake]); err == nil && asleep < replicas {
 			time.Sleep(time.Second)
-			return fmt.Errorf("%v replicas are awake", awake)
+			return fmt.Errorf("%d of %d replicas sleep", asleep, replicas)
 		}
-		return nil
+		return err
 	})
 }
 
