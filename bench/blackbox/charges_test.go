@@ -2,6 +2,7 @@ package blackbox
 
 import (
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -47,15 +48,15 @@ func TestChargesAgreeWithTheHeap(t *testing.T) {
 		}},
 	} {
 		t.Run(kind.name, func(t *testing.T) {
-			config := map[string]string{}
-			if kind.name == "sleeping replica" {
-				config["topics.sleep_after"] = "1s"
+			config, measures := map[string]string{}, []string{"go_memstats_heap_alloc_bytes", "go_memstats_stack_inuse_bytes"}
+			if kind.name == "sleeping replica" { // It has no goroutine, and the stacks that it has left vary by a megabyte.
+				config["topics.sleep_after"], measures = "1s", measures[:1]
 			}
 			e := up(t, 1, config)
 			kind.prepare(t, e)
-			live, charged := e.memory(t)
+			live, charged := e.memory(t, measures)
 			kind.add(t, e)
-			liveAfter, chargedAfter := e.memory(t)
+			liveAfter, chargedAfter := e.memory(t, measures)
 			t.Logf("live %.0f KiB, charged %.0f KiB", (liveAfter-live)/1024, (chargedAfter-charged)/1024)
 			require.InEpsilon(t, chargedAfter-charged, liveAfter-live, 1.0/3)
 		})
@@ -85,8 +86,8 @@ func (e *env) addQueues(t testing.TB, prefix string, count int) {
 	}
 }
 
-// memory returns the first broker's live heap and stacks, and the use of its budget objects, once its partitions have leaders.
-func (e *env) memory(t *testing.T) (live, charged float64) {
+// memory returns the sum of some metrics of the first broker, and the use of its budget objects, once its partitions have leaders.
+func (e *env) memory(t *testing.T, measures []string) (live, charged float64) {
 	t.Helper()
 	broker := e.Brokers()[0]
 	eventually(t, time.Minute, func() error {
@@ -95,11 +96,20 @@ func (e *env) memory(t *testing.T) (live, charged float64) {
 		}
 		return nil
 	})
-	for range 3 { // Pools keep their objects through one collection, and stacks shrink by half in each.
-		require.NoError(t, getOK("http://"+broker.Admin+"/debug/pprof/heap?gc=1"))
+	live = math.Inf(1)
+	for range 8 { // Garbage, and replicas that are still stopping, can only add to a sample.
+		for range 2 { // Pools keep their objects through one collection.
+			require.NoError(t, getOK("http://"+broker.Admin+"/debug/pprof/heap?gc=1"))
+		}
+		values, err := vitals.Metrics(t.Context(), broker, measures...)
+		require.NoError(t, err)
+		sum := 0.0
+		for _, name := range measures {
+			sum += values[name]
+		}
+		live = min(live, sum)
+		time.Sleep(200 * time.Millisecond)
 	}
-	values, err := vitals.Metrics(t.Context(), broker, "go_memstats_heap_alloc_bytes", "go_memstats_stack_inuse_bytes")
-	require.NoError(t, err)
 	status, err := e.client.Admin().ClusterStatus(deadline(t, soon))
 	require.NoError(t, err)
 	for _, u := range status[0].Budgets {
@@ -107,5 +117,5 @@ func (e *env) memory(t *testing.T) (live, charged float64) {
 			charged = float64(u.Used)
 		}
 	}
-	return values["go_memstats_heap_alloc_bytes"] + values["go_memstats_stack_inuse_bytes"], charged
+	return live, charged
 }
