@@ -20,7 +20,7 @@ These commands read the store directly, so they also work when the cluster is lo
 s3://BUCKET/PREFIX, and docs/disaster-recovery.md describes its parameters and credentials.`,
 	}
 	cmd.PersistentFlags().String("key-file", "", "file with the key of an encrypted archive")
-	cmd.AddCommand(archiveStatus(), archiveVerify(), archivePromote(), archiveRecreate(), archiveRestoreTopic(contextFile))
+	cmd.AddCommand(archiveStatus(), archiveVerify(), archivePromote(), archivePrune(), archiveRecreate(), archiveRestoreTopic(contextFile))
 	return cmd
 }
 

@@ -20,7 +20,7 @@ var harmless = map[string]string{
 	"access": "add-ca add-certificate add-claim add-token clients create drop-ca drop-credential explain grant list off on priority quota " +
 		"resume revoke set-password show strict suspend",
 	"alarms":       "ack history list shelve unshelve",
-	"archive":      "recreate restore-topic status verify",
+	"archive":      "prune recreate restore-topic status verify",
 	"broker":       "decommission drain list moves probe replace undrain",
 	"cluster":      "backup budgets connectivity definitions diff finalize health init plan quarters restore roll status verify",
 	"dead-letter":  "list resend",

@@ -15,10 +15,6 @@ import (
 )
 
 const (
-	// A request may take requestTimeout, plus a second for each minBytesPerSecond that it transfers.
-	requestTimeout    = 10 * time.Second
-	minBytesPerSecond = 256 << 10
-
 	readRetries     = 5
 	firstRetryPause = 50 * time.Millisecond
 
@@ -37,8 +33,6 @@ var (
 	ErrDamaged  = errors.New("the object is damaged")
 	ErrKey      = errors.New("the key does not fit")
 	ErrPruned   = errors.New("that is before the oldest restorable moment")
-
-	errTimeout = fmt.Errorf("the store did not answer in time: %w", context.DeadlineExceeded)
 )
 
 // ObjectError reports an object that could not be read or written.
@@ -55,29 +49,18 @@ func (e *ObjectError) Unwrap() error { return e.Err }
 // IsDamage reports whether err is about a missing or damaged object, as opposed to a store that failed to answer.
 func IsDamage(err error) bool { return errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) }
 
-// Archive gives access to one archive. It keeps no state, and is safe for concurrent use.
+// Archive gives access to one archive. It keeps none of its contents, and is safe for concurrent use.
 type Archive struct {
 	store objectstore.Store
 	key   *Key
+	link  *link
 
 	retries int // of each read
 }
 
 // New returns the archive in a store. The key is nil unless the archive is encrypted.
-func New(store objectstore.Store, key *Key) *Archive { return &Archive{store: store, key: key} }
-
-// request gives f a deadline that suits a transfer of the given size.
-func request(ctx context.Context, name string, size int64, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout+time.Duration(size/minBytesPerSecond)*time.Second, errTimeout)
-	defer cancel()
-	err := context.Cause(ctx)
-	if err == nil {
-		err = f(ctx)
-	}
-	if err != nil {
-		return &ObjectError{name, err}
-	}
-	return nil
+func New(store objectstore.Store, key *Key) *Archive {
+	return &Archive{store: store, key: key, link: new(link)}
 }
 
 // WithRetries returns the same archive for a long job, which should not begin again because one read has failed.
@@ -89,7 +72,7 @@ func (a *Archive) WithRetries() *Archive {
 
 func (a *Archive) get(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
 	for retry := 0; ; retry++ {
-		err = request(ctx, name, length, func(ctx context.Context) (err error) {
+		err = a.link.request(ctx, download, name, func(ctx context.Context) (err error) {
 			data, err = a.store.Get(ctx, name, offset, length)
 			return err
 		})
@@ -100,15 +83,15 @@ func (a *Archive) get(ctx context.Context, name string, offset, length int64) (d
 }
 
 func (a *Archive) put(ctx context.Context, name string, data []byte) error {
-	return request(ctx, name, int64(len(data)), func(ctx context.Context) error { return a.store.Put(ctx, name, data) })
+	return a.link.request(ctx, upload, name, func(ctx context.Context) error { return a.store.Put(ctx, name, data) })
 }
 
 func (a *Archive) create(ctx context.Context, name string, data []byte) error {
-	return request(ctx, name, int64(len(data)), func(ctx context.Context) error { return a.store.Create(ctx, name, data) })
+	return a.link.request(ctx, upload, name, func(ctx context.Context) error { return a.store.Create(ctx, name, data) })
 }
 
 func (a *Archive) remove(ctx context.Context, name string) error {
-	return request(ctx, name, 0, func(ctx context.Context) error { return a.store.Delete(ctx, name) })
+	return a.link.request(ctx, upload, name, func(ctx context.Context) error { return a.store.Delete(ctx, name) })
 }
 
 // list yields the names below dir that sort after the given one, and asks for page of them at a time.
@@ -116,7 +99,7 @@ func (a *Archive) list(ctx context.Context, dir, after string, page int) iter.Se
 	return func(yield func(string, error) bool) {
 		for more := true; more; {
 			var names []string
-			err := request(ctx, dir, 0, func(ctx context.Context) (err error) {
+			err := a.link.request(ctx, download, dir, func(ctx context.Context) (err error) {
 				names, err = a.store.List(ctx, dir, after, page)
 				return err
 			})
@@ -146,7 +129,10 @@ func (a *Archive) Probe(ctx context.Context) error {
 	} else if errors.Is(err, objectstore.ErrExists) {
 		err = nil
 	}
-	return errors.Join(err, a.remove(ctx, name))
+	if leftover := a.remove(ctx, name); !errors.Is(leftover, objectstore.ErrDenied) {
+		return errors.Join(err, leftover)
+	}
+	return err
 }
 
 // numbered returns a name that sorts by n. The slash keeps the folders of a directory small.

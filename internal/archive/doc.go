@@ -25,5 +25,5 @@
 //	Inv4  Nothing is deleted that a cut from the published Cut.Oldest on needs. A timeline's first cut is never deleted.
 //	Inv5  No call returns bytes that fail their checksum. The error is an [*ObjectError], which names the object.
 //
-// Bounds: every request to the store has a deadline. A call makes at most parallelism requests at a time.
+// Bounds: a request to the store ends once it stops making progress. A call makes at most parallelism requests at a time.
 package archive

@@ -5,17 +5,22 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"path"
 	"strings"
 
 	"github.com/klauspost/compress/s2"
+
+	"github.com/trunkline/trunkline/internal/objectstore"
 )
 
 const (
 	magic         = "TLA"
 	formatVersion = 1
+	// tombstone replaces a document that may not be deleted. Release 0.4 takes it for damage, and ignores the document too.
+	tombstone = "TLA deleted"
 
 	// These are the offsets of the fields of a document.
 	versionAt, checksumAt, keyAt, randomAt, bodyAt = 3, 4, 8, 16, 24
@@ -90,14 +95,24 @@ func (a *Archive) GetDocument(ctx context.Context, name string, v any) error {
 	if err != nil {
 		return err
 	}
+	if string(data) == tombstone {
+		return &ObjectError{name, ErrMissing}
+	}
 	if err := a.decode(name, data, v); err != nil {
 		return &ObjectError{name, err}
 	}
 	return nil
 }
 
-// DeleteDocument removes a document if it exists.
-func (a *Archive) DeleteDocument(ctx context.Context, name string) error { return a.remove(ctx, name) }
+// DeleteDocument removes a document if it exists. Without permission to delete, it leaves a tombstone, which is listed but
+// reads as missing.
+func (a *Archive) DeleteDocument(ctx context.Context, name string) error {
+	err := a.remove(ctx, name)
+	if errors.Is(err, objectstore.ErrDenied) {
+		return a.put(ctx, name, []byte(tombstone))
+	}
+	return err
+}
 
 // ListDocuments returns the full names of the documents below dir, which ends with a slash.
 func (a *Archive) ListDocuments(ctx context.Context, dir string) (names []string, _ error) {

@@ -8,7 +8,9 @@ import (
 
 // Metered returns the same archive, but reports the size of each object other than a cut that is stored through it.
 func (a *Archive) Metered(uploaded func(bytes int)) *Archive {
-	return New(meteredStore{a.store, uploaded}, a.key)
+	metered := *a
+	metered.store = meteredStore{a.store, uploaded}
+	return &metered
 }
 
 type meteredStore struct {

@@ -62,19 +62,19 @@ func call[T any](ctx context.Context, d *directory, name string, f func(path str
 }
 
 func (d *directory) Put(ctx context.Context, name string, data []byte) error {
-	_, err := call(ctx, d, name, func(path string) (struct{}, error) { return struct{}{}, d.write(path, data, os.Rename) })
+	_, err := call(ctx, d, name, func(path string) (struct{}, error) { return struct{}{}, d.write(ctx, path, data, os.Rename) })
 	return err
 }
 
 func (d *directory) Create(ctx context.Context, name string, data []byte) error {
-	_, err := call(ctx, d, name, func(path string) (struct{}, error) { return struct{}{}, d.write(path, data, os.Link) })
+	_, err := call(ctx, d, name, func(path string) (struct{}, error) { return struct{}{}, d.write(ctx, path, data, os.Link) })
 	if errors.Is(err, fs.ErrExist) {
 		return ErrExists
 	}
 	return err
 }
 
-func (d *directory) write(path string, data []byte, publish func(temp, path string) error) error {
+func (d *directory) write(ctx context.Context, path string, data []byte, publish func(temp, path string) error) error {
 	temp := filepath.Join(d.root, tempDir, rand.Text())
 	if err := makeDir(filepath.Dir(temp)); err != nil {
 		return err
@@ -88,6 +88,7 @@ func (d *directory) write(path string, data []byte, publish func(temp, path stri
 	}
 	defer func() { _ = os.Remove(temp) }() // a rename has removed it already
 	inheritOwner(temp)
+	ReportProgress(ctx, len(data)) // a network file system buffers all of it, and shows no progress until Sync returns
 	_, err = f.Write(data)
 	if err := errors.Join(err, f.Sync(), f.Close(), makeDir(filepath.Dir(path))); err != nil {
 		return err
@@ -116,17 +117,22 @@ func makeDir(dir string) error {
 
 func (d *directory) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	data, err := call(ctx, d, name, func(path string) ([]byte, error) {
-		if length == 0 {
-			return os.ReadFile(path)
-		}
 		f, err := os.Open(path)
 		if err != nil {
 			return nil, err
 		}
 		defer f.Close()
-		data := make([]byte, length)
-		n, err := f.ReadAt(data, offset)
-		if errors.Is(err, io.EOF) {
+		size := length
+		if size == 0 {
+			info, err := f.Stat()
+			if err != nil {
+				return nil, err
+			}
+			size = info.Size()
+		}
+		data := make([]byte, size)
+		n, err := io.ReadFull(progressReader{ctx, io.NopCloser(io.NewSectionReader(f, offset, size))}, data)
+		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			err = nil
 		}
 		return data[:n], err
@@ -176,8 +182,11 @@ func (d *directory) Delete(ctx context.Context, name string) error {
 		}
 		return struct{}{}, err
 	})
-	if errors.Is(err, fs.ErrNotExist) {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
 		return nil
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w: %w", ErrDenied, err)
 	}
 	return err
 }

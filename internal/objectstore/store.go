@@ -13,10 +13,13 @@ import (
 var (
 	ErrNotFound = errors.New("the object does not exist")
 	ErrExists   = errors.New("the object already exists")
+	// ErrDenied comes only from Delete. An operator may withhold that permission on purpose, but no other.
+	ErrDenied = errors.New("deleting is not permitted")
 )
 
 // Store holds objects under slash-separated names. A write is atomic and durable, and later calls see it. A write that
 // returns an error may still take effect. All methods are safe for concurrent use, and return when their context ends.
+// They have no deadlines of their own, and report to [WithProgress].
 type Store interface {
 	// Put creates or replaces an object. After an error, the store may still be reading data.
 	Put(ctx context.Context, name string, data []byte) error

@@ -27,6 +27,9 @@ func TestMistakesInURLsAreExplained(t *testing.T) {
 		"s3://localhost:9000/bucket":   "endpoint=",
 		"s3://bucket?endpoint=minio:9": "https://HOST",
 		"s3://bucket?secret=hidden":    `"secret" is not`,
+		"s3://bucket?sse=yes":          "kms or s3",
+		"s3://bucket?kms_key=alias/a":  "needs sse=kms",
+		"s3://calls--usw2-az1--x-s3":   "directory bucket",
 	} {
 		_, err := objectstore.Open(url)
 		require.ErrorContains(t, err, reason)

@@ -20,6 +20,7 @@ type request struct {
 	Report   *reportRequest   `json:",omitempty"`
 	Release  uint64           `json:",omitempty"` // the ID of a hold
 	Upload   *uploadRequest   `json:",omitempty"`
+	Steps    bool             `json:",omitempty"` // asks for uploader.steps
 	Base     *baseRequest     `json:",omitempty"`
 	Progress *progressRequest `json:",omitempty"`
 	Flush    bool             `json:",omitempty"`
@@ -31,6 +32,7 @@ type response struct {
 
 	Report   report       `json:",omitzero"`
 	Upload   uploadResult `json:",omitzero"`
+	Steps    uint64       `json:",omitempty"`
 	Base     baseResult   `json:",omitzero"`
 	Progress progress     `json:",omitzero"`
 }
@@ -90,6 +92,8 @@ func (a *Archiver) serve(ctx context.Context, req *request) (resp response, err 
 		}
 	case req.Upload != nil:
 		resp.Upload, err = a.uploads.commands(ctx, req.Upload)
+	case req.Steps:
+		resp.Steps = a.uploads.steps.Load()
 	case req.Base != nil:
 		resp.Base, err = a.uploads.base(ctx, req.Base)
 	case board == nil:
@@ -121,6 +125,7 @@ func (a *Archiver) report(req *reportRequest) (report, error) {
 }
 
 // ask calls a broker, which may be this one. It gives up on another broker after the limit, or when that broker dies.
+// For an upload, the limit counts from its last progress.
 func (a *Archiver) ask(ctx context.Context, to protocol.BrokerID, limit time.Duration, req *request) (resp response, err error) {
 	if to == a.cfg.Self {
 		resp, err = a.serve(ctx, req)
@@ -134,7 +139,13 @@ func (a *Archiver) ask(ctx context.Context, to protocol.BrokerID, limit time.Dur
 }
 
 func (a *Archiver) call(ctx context.Context, to protocol.BrokerID, limit time.Duration, req *request) (resp response, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	var cancel context.CancelFunc
+	if req.Upload == nil {
+		ctx, cancel = context.WithTimeout(ctx, limit)
+	} else {
+		ctx, cancel = context.WithCancel(ctx)
+		go a.watchUpload(ctx, to, limit, cancel)
+	}
 	defer cancel()
 	go func() {
 		for wait.For(ctx, roundEvery/2) {
@@ -152,6 +163,18 @@ func (a *Archiver) call(ctx context.Context, to protocol.BrokerID, limit time.Du
 		err = errors.New(resp.Error)
 	}
 	return resp, err
+}
+
+// watchUpload calls abandon once a broker's upload has made no progress for the limit.
+func (a *Archiver) watchUpload(ctx context.Context, by protocol.BrokerID, limit time.Duration, abandon func()) {
+	defer abandon()
+	var steps uint64
+	for advanced := time.Now(); time.Since(advanced) < limit && wait.For(ctx, uploadTime); {
+		resp, err := a.call(ctx, by, flushLimit, &request{Steps: true})
+		if err == nil && resp.Steps != steps {
+			steps, advanced = resp.Steps, time.Now()
+		}
+	}
 }
 
 func (a *Archiver) askCoordinator(ctx context.Context, req *request) (response, error) {

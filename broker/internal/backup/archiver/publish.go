@@ -258,7 +258,7 @@ func (c *coordinator) prune(ctx context.Context) {
 		}
 		var pruneErr error
 		if published > pruned {
-			if pruneErr = c.cfg.Archive.Prune(ctx, published); pruneErr == nil {
+			if pruneErr = c.pruneIfPermitted(ctx, published); pruneErr == nil {
 				pruned = published
 			}
 		}

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backup/base"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/replica/consistency"
 	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/objectstore"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -19,8 +21,10 @@ import (
 const (
 	// blockBytes is the size at which a block of commands ends.
 	blockBytes = 512 << 10
-	// uploadBytes is where one request stops, so that a failure during a long backlog wastes little.
+	// One request stops after uploadBytes or uploadTime, so that a failure during a long backlog wastes little.
 	uploadBytes = 128 << 20
+	uploadTime  = time.Minute
+	// uploadLimit is how long the coordinator waits for a request that makes no progress.
 	uploadLimit = 10 * time.Minute
 	// baseWait is how long one request waits for a base. An upload without a request ends after baseAbandoned.
 	baseWait      = 5 * time.Second
@@ -44,7 +48,7 @@ type uploadResult struct {
 }
 
 type spanResult struct {
-	Reached  raftnode.Position // To, unless the request has reached uploadBytes
+	Reached  raftnode.Position // To, unless the request has reached uploadBytes or uploadTime
 	Commands []archive.Ref     `json:",omitempty"`
 	Check    *archive.Check    `json:",omitempty"`
 
@@ -82,6 +86,7 @@ type uploader struct {
 	metrics   *metrics
 	block     chan []byte // holds the only buffer while no commands are being uploaded
 	baseSlots chan struct{}
+	steps     atomic.Uint64 // grows while an upload of commands makes progress
 
 	mu     sync.Mutex
 	hashes map[uint64]consistency.Mark // by shard, from the last poll; replaced, never changed
@@ -133,6 +138,11 @@ type packer struct {
 	writer *archive.Writer
 	block  []byte
 	bytes  int64
+	began  time.Time
+}
+
+func (p *packer) full() bool {
+	return p.bytes >= uploadBytes || p.bytes > 0 && time.Since(p.began) >= uploadTime
 }
 
 func (p *packer) endBlock(ctx context.Context, r *spanResult) error {
@@ -154,12 +164,11 @@ func (u *uploader) checkMounted(ctx context.Context, recent uint64) error {
 }
 
 func (u *uploader) commands(ctx context.Context, req *uploadRequest) (uploadResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, uploadLimit)
-	defer cancel()
+	ctx = objectstore.WithProgress(ctx, func(int) { u.steps.Add(1) })
 	if err := u.checkMounted(ctx, req.Seq-1); err != nil {
 		return uploadResult{}, err
 	}
-	p := &packer{writer: u.cfg.Archive.NewCommandWriter(req.Seq)}
+	p := &packer{writer: u.cfg.Archive.NewCommandWriter(req.Seq), began: time.Now()}
 	select {
 	case p.block = <-u.block:
 		defer func() { u.block <- p.block[:0] }()
@@ -195,7 +204,7 @@ func (u *uploader) commands(ctx context.Context, req *uploadRequest) (uploadResu
 func (u *uploader) pack(ctx context.Context, p *packer, s span, r *spanResult) error {
 	p.block, r.Reached = p.block[:0], s.After
 	err := u.cfg.Ledger.Commands(s.Shard, s.After, s.To.Index, func(index uint64, cmd []byte) error {
-		if p.bytes >= uploadBytes {
+		if p.full() {
 			return errEnough
 		}
 		r.Reached = raftnode.Position{Index: index}
