@@ -10,6 +10,9 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/liveness"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/broker/internal/cluster/recovery"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -76,7 +79,10 @@ func (b *Broker) CaughtUp(ctx context.Context) error {
 	if err := b.Ready(); err != nil {
 		return err
 	}
-	if err := b.replicasCaughtUp(ctx); err != nil {
+	if err := checkRecovered(b.recovering()); err != nil {
+		return err
+	}
+	if err := b.controller.CaughtUp(ctx); err != nil {
 		return err
 	}
 	var down []protocol.BrokerID
@@ -92,6 +98,9 @@ func (b *Broker) CaughtUp(ctx context.Context) error {
 // probe that both paces a rolling update and steers clients: unlike [Broker.CaughtUp], it keeps passing when another
 // broker stops or a replica lags. Until its first success, it waits for the leaders until ctx is done.
 //
+// Offline partitions do not count, or one of them would keep clients from all brokers that have restarted. Whoever is
+// about to stop a broker must therefore still ask the others for CaughtUp.
+//
 // A standby is synced once it has caught up with the archive, although it is not ready.
 func (b *Broker) Synced(ctx context.Context) error {
 	if s := b.standby.Load(); s != nil {
@@ -103,18 +112,22 @@ func (b *Broker) Synced(ctx context.Context) error {
 	if err := b.Ready(); err != nil || b.synced.Load() {
 		return err
 	}
-	if err := b.replicasCaughtUp(ctx); err != nil {
+	mayRecover := func(s recovery.Status) bool { return !s.Offline || s.TP == meta.Metadata }
+	if err := checkRecovered(xslices.Filter(b.recovering(), mayRecover)); err != nil {
+		return err
+	}
+	if err := b.controller.CaughtUpWhereOnline(ctx); err != nil {
 		return err
 	}
 	b.synced.Store(true)
 	return nil
 }
 
-func (b *Broker) replicasCaughtUp(ctx context.Context) error {
-	if waiting := b.recovering(); len(waiting) > 0 {
+func checkRecovered(waiting []recovery.Status) error {
+	if len(waiting) > 0 {
 		return fmt.Errorf("%d replicas are damaged or outdated and have not recovered yet, for example because %s", len(waiting), waiting[0].Reason)
 	}
-	return b.controller.CaughtUp(ctx)
+	return nil
 }
 
 // HasMetadataLeader reports whether this broker knows which broker leads the metadata.

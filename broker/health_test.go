@@ -88,8 +88,10 @@ func TestSyncedWaitsForCatchingUpButIgnoresOtherBrokers(t *testing.T) {
 		p.close(1)
 		p.open(p.founder(1))
 		p.await("ready", p.ready)
-		require.False(t, passes("?synced"), "it cannot catch up on the partitions that it shares with broker 3")
+		require.False(t, passes("?synced"), "broker 3 may be starting too")
+		p.await("in service without the partitions that it shares with broker 3", func() bool { return passes("?synced") })
+		require.False(t, passes("?caught-up"))
 		p.open(p.founder(3))
-		p.await("synced", func() bool { return passes("?synced") })
+		p.await("caught up", func() bool { return passes("?caught-up") })
 	})
 }

@@ -250,6 +250,7 @@ func TestDamageWithFewReplicas(t *testing.T) {
 			return len(waiting) == 1 && waiting[0].TP == tp && waiting[0].Offline && b.Ready() == nil
 		})
 		require.ErrorContains(t, b.CaughtUp(t.Context()), "it is the only copy")
+		p.await("in service", func() bool { return b.Synced(t.Context()) == nil })
 		require.Equal(t, before, fingerprint(t, dir))
 
 		p.close(id)

@@ -19,7 +19,7 @@ func kubernetesPreStop(contextFile *string) *cobra.Command {
 	var patience time.Duration
 	cmd := &cobra.Command{
 		Use: "kubernetes-pre-stop", Hidden: true, Args: cobra.NoArgs,
-		Short: "Wait until all brokers except $TRUNKLINE_BROKER pass their readiness probes",
+		Short: "Wait until all brokers except $TRUNKLINE_BROKER have caught up",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			self, err := brokerID(os.Getenv("TRUNKLINE_BROKER"))
 			if err != nil {
@@ -41,6 +41,7 @@ func kubernetesPreStop(contextFile *string) *cobra.Command {
 }
 
 // probeOthers asks each broker itself, because one that has just returned answers pings long before it has caught up.
+// The readiness probe would not do, because it passes over the partitions that were offline when a broker started.
 func probeOthers(ctx context.Context, brokers []client.Broker, self protocol.BrokerID, contextFile string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -48,7 +49,7 @@ func probeOthers(ctx context.Context, brokers []client.Broker, self protocol.Bro
 		if b.ID == self {
 			continue
 		}
-		if _, err := probeAdmin(ctx, "https://"+b.Admin, "/readyz?synced", contextFile); err != nil {
+		if _, err := probeAdmin(ctx, "https://"+b.Admin, "/readyz?caught-up", contextFile); err != nil {
 			return fmt.Errorf("broker %d: %w", b.ID, err)
 		}
 	}

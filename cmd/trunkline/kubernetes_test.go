@@ -82,7 +82,7 @@ func TestPreStopWaitsOnlyForOtherBrokersToCatchUp(t *testing.T) {
 	var brokers []client.Broker
 	for i, status := range []int{http.StatusOK, http.StatusServiceUnavailable} {
 		admin := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Query().Has("synced") {
+			if r.URL.Query().Has("caught-up") {
 				w.WriteHeader(status)
 			}
 		}))

@@ -73,7 +73,7 @@ zones:
 oneBrokerPerNode: true
 
 podDisruptionBudget: true
-# How long a pod that is being deleted keeps serving while another broker is not ready.
+# How long a pod that is being deleted keeps serving while another broker has not caught up.
 safeStopSeconds: 120
 
 monitoring:

@@ -22,6 +22,8 @@ const (
 	markEvery = time.Second
 	// silentFor is how long a follower may give no answer; heartbeats ask it each second.
 	silentFor = 3 * time.Second
+	// offlineAfter is how long an election among running voters may take before a partition counts as offline.
+	offlineAfter = 30 * time.Second
 	// maxUnhealthy bounds the partitions that Health names; the others are counted.
 	maxUnhealthy = 100
 	// syncParallel bounds the replicas that CaughtUp asks for at one time.
@@ -182,7 +184,32 @@ func (c *Controller) lengthIf(leads bool, shard uint64) uint64 {
 
 // CaughtUp returns nil if every replica here, learners and the metadata too, got everything that was committed before the call. It asks
 // each shard's leader, syncParallel at a time, until ctx ends; the error names the first partition that did not succeed and counts them.
-func (c *Controller) CaughtUp(ctx context.Context) error {
+func (c *Controller) CaughtUp(ctx context.Context) error { return c.caughtUp(ctx, false) }
+
+// CaughtUpWhereOnline is like CaughtUp, but passes over the partitions that no broker can serve.
+func (c *Controller) CaughtUpWhereOnline(ctx context.Context) error { return c.caughtUp(ctx, true) }
+
+// offline reports whether a replica has no leader because its partition has none. If another running broker is known to
+// lead it, the fault may be this broker's.
+func (c *Controller) offline(r *replica) bool {
+	switch s, lost := r.spec(), r.lostFor(time.Now()); {
+	case lost < silentFor:
+		return false
+	case !c.majorityAlive(s):
+		return true
+	default:
+		leader, _ := c.cfg.Leaders.Leader(s.tp)
+		ledElsewhere := leader != 0 && leader != c.cfg.Self && c.cfg.Alive(leader)
+		return lost >= offlineAfter && !ledElsewhere
+	}
+}
+
+func (c *Controller) majorityAlive(s *spec) bool {
+	alive := xslices.Filter(s.brokers(), func(b protocol.BrokerID) bool { return b == c.cfg.Self || c.cfg.Alive(b) })
+	return len(alive) > s.voters/2
+}
+
+func (c *Controller) caughtUp(ctx context.Context, onlyOnline bool) error {
 	if !c.Ready() {
 		return errors.New("replicas of this broker are starting")
 	}
@@ -190,11 +217,15 @@ func (c *Controller) CaughtUp(ctx context.Context) error {
 		return fmt.Errorf("the metadata is not current: %w", err)
 	}
 	for _, s := range c.sleeping() {
-		if _, epoch := c.cfg.Leaders.Leader(s.tp); epoch > s.Summary.Epoch {
+		_, epoch := c.cfg.Leaders.Leader(s.tp)
+		if inUse := epoch > s.Summary.Epoch; inUse && (!onlyOnline || c.majorityAlive(s.spec)) {
 			return fmt.Errorf("topic %q partition %d is in use, and its replica here has yet to wake", s.topic, s.tp.Partition)
 		}
 	}
 	running := c.running()
+	if onlyOnline {
+		running = xslices.Filter(running, func(r *replica) bool { return !c.offline(r) })
+	}
 	errs := make([]error, len(running))
 	g := errgroup.Group{}
 	g.SetLimit(syncParallel)

@@ -105,6 +105,15 @@ func TestCaughtUp(t *testing.T) {
 		r.host.fail[topic.Partitions[1].Shard] = errors.New("no leader")
 		r.host.mu.Unlock()
 		require.EqualError(t, r.c.CaughtUp(ctx), `1 of 3 replicas are behind or have no leader, for example topic "a" partition 1: no leader`)
+
+		time.Sleep(offlineAfter / 2)
+		require.Error(t, r.c.CaughtUpWhereOnline(ctx), "its voters run, and may be electing a leader")
+		time.Sleep(offlineAfter)
+		require.NoError(t, r.c.CaughtUpWhereOnline(ctx))
+		require.Error(t, r.c.CaughtUp(ctx))
+		r.host.lead(topic.Partitions[1].Shard, 2, 2)
+		time.Sleep(2 * markEvery)
+		require.Error(t, r.c.CaughtUpWhereOnline(ctx), "the replica is behind its leader")
 	})
 }
 

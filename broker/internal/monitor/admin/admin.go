@@ -3,7 +3,8 @@
 //	/livez             200 if every part of the broker answers within aliveLimit. Otherwise 503 with the part that does
 //	                   not, in which case only a restart helps.
 //	/readyz            200 if the broker serves, with a line per damaged segment. Otherwise 503 with the reason.
-//	/readyz?synced     200 if the broker serves and its replicas have caught up once since it started.
+//	/readyz?synced     200 if the broker serves and its replicas have caught up once since it started, unless
+//	                   their partitions are offline.
 //	/readyz?caught-up  200 if the broker serves and every local replica has all that was committed before the request,
 //	                   so that another broker may be restarted. It asks the leaders, for up to caughtUpLimit. Plain
 //	                   /readyz does not, because it steers clients, and a broker that lags on a few partitions still
@@ -43,7 +44,7 @@ type Config struct {
 	Ready    func() error                // nil when ready, otherwise the reason; must not block
 	Damage   func() []error              // what is damaged and not repaired; must not block; nil: nothing ever is
 	CaughtUp func(context.Context) error // nil when every replica here has everything, otherwise the reason; ends with the context
-	Synced   func(context.Context) error // like CaughtUp until its first success, and then like Ready
+	Synced   func(context.Context) error // like CaughtUp for online partitions until its first success, and then like Ready
 	Gatherer prometheus.Gatherer         // metrics
 	Register prometheus.Registerer       // where the handler counts its own errors; may be nil
 	Log      *slog.Logger
