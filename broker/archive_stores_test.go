@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"crypto/rand"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,11 +11,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/archive/promotion"
 	"github.com/trunkline/trunkline/internal/objectstore"
 	"github.com/trunkline/trunkline/internal/objectstore/objectstoretest"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // throughStore puts an interceptor between a broker and its store.
@@ -99,5 +102,36 @@ func TestSitesSwitchWithoutPermissionToDelete(t *testing.T) {
 		site, err := promotion.ReadSite(t.Context(), w.tool, "b")
 		require.NoError(t, err)
 		require.Empty(t, site.Reports)
+	})
+}
+
+func TestArchiveKeyChangesBrokerByBroker(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		older, newer, path := strings.Repeat("o", 64), strings.Repeat("n", 64), filepath.Join(tempDir(t), "key")
+		setKeys := func(text string) *archive.Key {
+			require.NoError(t, storefs.WriteFileAtomic(host.FS, path, []byte(text)))
+			key, err := archive.ParseKey([]byte(text))
+			require.NoError(t, err)
+			return key
+		}
+		first := setKeys(older)
+		r := newArchiverRig(t, 3, func(c *Config) { c.Archive.KeyFile = path })
+		r.topic("t", 3, 3)
+		for _, text := range []string{"write: " + older + "\nread: " + newer, "read: " + older + "\nwrite: " + newer} {
+			r.archive = archive.New(&r.store, setKeys(text))
+			for id := range protocol.BrokerID(3) {
+				r.restart(id + 1)
+				r.publish(1)
+				r.flush()
+				r.await("all brokers take part", func() bool { return r.brokers[id+1].status().Archive.Error == "" })
+			}
+		}
+		require.Equal(t, []int{6, 6, 6}, r.restored(r.flush().Cut.Seq, "t"))
+		_, err := archive.New(&r.store, first).Latest(t.Context())
+		require.ErrorIs(t, err, archive.ErrKey)
+
+		setKeys(newer)
+		r.restart(1, 2, 3)
+		r.awaitError("the key does not fit")
 	})
 }

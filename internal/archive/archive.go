@@ -117,8 +117,12 @@ func (a *Archive) list(ctx context.Context, dir, after string, page int) iter.Se
 	}
 }
 
-// Probe checks that the store can be written and refuses to create an object twice, on which fencing depends.
+// Probe checks that the store can be written and refuses to create an object twice, on which fencing depends. It also
+// checks that the key file has all keys of the archive.
 func (a *Archive) Probe(ctx context.Context) error {
+	if err := a.checkKeys(ctx); err != nil {
+		return err
+	}
 	name := "probe-" + rand.Text()
 	if err := a.put(ctx, name, []byte{1}); err != nil {
 		return err

@@ -7,6 +7,7 @@
 //	commands/NNNNNNNN/NNNN-RANDOM  blocks of commands for the cut with that number
 //	bases/NNNNNNNN/NNNN-RANDOM     blocks of bases whose upload began after the cut with that number
 //	revocations/NNNNNNNN/NNNN-ID   the [Revocations] of the timeline that begins with that cut
+//	keys/ID                        an empty object that says that the archive needs that key, once it has had several
 //	claim                          a document with which a starting cluster asks whether another one is writing
 //	recreate                       the operator's permission to begin again in a location that has lost its archive
 //

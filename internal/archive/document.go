@@ -54,9 +54,9 @@ func (a *Archive) encode(name string, v any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	data, id := make([]byte, bodyAt), a.key.id()
+	data := make([]byte, bodyAt)
 	data[copy(data, magic)] = formatVersion
-	copy(data[keyAt:], id[:])
+	binary.BigEndian.PutUint64(data[keyAt:], a.key.id())
 	_, _ = rand.Read(data[randomAt:]) // it never fails
 	data = a.key.seal(data, name, body)
 	binary.BigEndian.PutUint32(data[checksumAt:], documentChecksum(name, data))
@@ -70,10 +70,11 @@ func (a *Archive) decode(name string, data []byte, v any) error {
 	case data[versionAt] != formatVersion:
 		return fmt.Errorf("it has format %d, which needs a newer release of Trunkline", data[versionAt])
 	}
-	if err := a.key.check([8]byte(data[keyAt:])); err != nil {
+	key, err := a.key.find(binary.BigEndian.Uint64(data[keyAt:]))
+	if err != nil {
 		return err
 	}
-	body, err := a.key.open(name, bodyAt, data[bodyAt:])
+	body, err := key.open(name, bodyAt, data[bodyAt:])
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"sync/atomic"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -15,10 +16,14 @@ import (
 const minKeyBytes = 32
 
 // Key encrypts an archive. Its methods accept nil, which leaves data as it is.
-type Key struct{ secret []byte }
+type Key struct {
+	secret  []byte
+	others  []*Key      // which only read
+	hasRead atomic.Bool // a document was found with this key
+}
 
-// ParseKey returns the key in the contents of a file. In a text file, the encoding and white space do not matter.
-func ParseKey(file []byte) (*Key, error) {
+// parseOneKey returns the key in the contents of a file. In a text file, the encoding and white space do not matter.
+func parseOneKey(file []byte) (*Key, error) {
 	if text := keyText(file); len(file) > minKeyBytes && utf8.Valid(text) {
 		file = bytes.Join(bytes.Fields(text), nil)
 	}
@@ -51,11 +56,11 @@ func (k *Key) derive(purpose string) []byte {
 }
 
 // id distinguishes a wrong key from damage. It is zero without a key.
-func (k *Key) id() (id [8]byte) {
-	if k != nil {
-		copy(id[:], k.derive("key ID"))
+func (k *Key) id() uint64 {
+	if k == nil {
+		return 0
 	}
-	return id
+	return binary.BigEndian.Uint64(k.derive("key ID"))
 }
 
 // cipher returns a different cipher for each object, so that random nonces cannot collide however large the archive gets.
@@ -73,33 +78,35 @@ func (k *Key) seal(dst []byte, object string, data []byte) []byte {
 	return k.cipher(object).Seal(dst, nil, data, binary.BigEndian.AppendUint64(nil, uint64(len(dst))))
 }
 
-// open reverses seal for what was appended at an offset.
+// open reverses seal for what was appended at an offset. Blocks do not name their keys, so it tries each. Callers have
+// verified a checksum, so a failure is no accidental damage.
 func (k *Key) open(object string, offset int64, sealed []byte) ([]byte, error) {
 	if k == nil {
 		return sealed, nil
 	}
-	data, err := k.cipher(object).Open(nil, nil, sealed, binary.BigEndian.AppendUint64(nil, uint64(offset)))
-	if err != nil {
-		return nil, fmt.Errorf("%w: it cannot be decrypted at byte %d", ErrDamaged, offset)
+	for _, key := range k.all() {
+		if data, err := key.cipher(object).Open(nil, nil, sealed, binary.BigEndian.AppendUint64(nil, uint64(offset))); err == nil {
+			return data, nil
+		}
 	}
-	return data, nil
+	return nil, fmt.Errorf("%w: the data at byte %d has a key that the key file lacks, or was tampered with", ErrKey, offset)
 }
 
-// check compares the key with the ID that a document carries.
-func (k *Key) check(id [8]byte) error {
+// find returns the key with the ID that a document carries.
+func (k *Key) find(id uint64) (*Key, error) {
 	switch {
-	case id == k.id():
-		return nil
+	case k == nil && id == 0:
+		return nil, nil
 	case k == nil:
-		return fmt.Errorf("%w: the archive is encrypted, and no key file was given", ErrKey)
-	case id == [8]byte{}:
-		return fmt.Errorf("%w: the archive is not encrypted, and encryption can begin only with a new URL", ErrKey)
+		return nil, fmt.Errorf("%w: the archive is encrypted, and no key file was given", ErrKey)
+	case id == 0:
+		return nil, fmt.Errorf("%w: the archive is not encrypted, and encryption can begin only with a new URL", ErrKey)
 	}
-	return fmt.Errorf("%w: the archive is encrypted with another key", ErrKey)
-}
-
-// KeyID identifies the key without revealing it. It is zero without a key.
-func (a *Archive) KeyID() uint64 {
-	id := a.key.id()
-	return binary.BigEndian.Uint64(id[:])
+	for _, key := range k.all() {
+		if key.id() == id {
+			key.hasRead.Store(true)
+			return key, nil
+		}
+	}
+	return nil, fmt.Errorf("%w: the archive is encrypted with another key", ErrKey)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
@@ -12,10 +13,11 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// request is a call between archivers, in JSON. It has exactly one of the fields after KeyID.
+// request is a call between archivers, in JSON. It has exactly one of the fields after OtherKeyIDs.
 type request struct {
-	Location string
-	KeyID    uint64 `json:",omitempty"`
+	Location    string
+	KeyID       uint64   `json:",omitempty"`
+	OtherKeyIDs []uint64 `json:",omitempty"`
 
 	Report   *reportRequest   `json:",omitempty"`
 	Release  uint64           `json:",omitempty"` // the ID of a hold
@@ -68,14 +70,20 @@ func (a *Archiver) Answer(ctx context.Context, data []byte) []byte {
 	if req.Location != a.cfg.Location {
 		return Refusal(fmt.Sprintf("its archive.url is %s instead of %s", a.cfg.Location, req.Location))
 	}
-	if req.KeyID != a.cfg.Archive.KeyID() { // a reader without a key cannot tell an encrypted block from a valid one
-		return Refusal("the brokers have different keys (archive.key_file), and a new key needs a new archive.url")
+	if !a.sharesKeys(&req) { // a reader without a key cannot tell an encrypted block from a valid one
+		return Refusal("the brokers have different keys (archive.key_file), and all must be able to read a key before one writes with it")
 	}
 	resp, err := a.serve(ctx, &req)
 	if err != nil {
 		return Refusal(err.Error())
 	}
 	return encode(resp)
+}
+
+// sharesKeys reports whether this broker and the caller can read what the other one writes.
+func (a *Archiver) sharesKeys(req *request) bool {
+	own := a.cfg.Archive.KeyID()
+	return req.KeyID == own || slices.Contains(req.OtherKeyIDs, own) && slices.Contains(a.cfg.Archive.OtherKeyIDs(), req.KeyID)
 }
 
 func (a *Archiver) serve(ctx context.Context, req *request) (resp response, err error) {
@@ -154,7 +162,7 @@ func (a *Archiver) call(ctx context.Context, to protocol.BrokerID, limit time.Du
 			}
 		}
 	}()
-	req.Location, req.KeyID = a.cfg.Location, a.cfg.Archive.KeyID()
+	req.Location, req.KeyID, req.OtherKeyIDs = a.cfg.Location, a.cfg.Archive.KeyID(), a.cfg.Archive.OtherKeyIDs()
 	data, err := a.cfg.Call(ctx, to, encode(req))
 	if err == nil {
 		err = json.Unmarshal(data, &resp)

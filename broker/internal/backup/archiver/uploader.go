@@ -87,6 +87,7 @@ type uploader struct {
 	block     chan []byte // holds the only buffer while no commands are being uploaded
 	baseSlots chan struct{}
 	steps     atomic.Uint64 // grows while an upload of commands makes progress
+	keyNoted  atomic.Bool   // the archive says that it needs this broker's key
 
 	mu     sync.Mutex
 	hashes map[uint64]consistency.Mark // by shard, from the last poll; replaced, never changed
@@ -163,9 +164,19 @@ func (u *uploader) checkMounted(ctx context.Context, recent uint64) error {
 	return u.cfg.Archive.CheckPresent(ctx, recent)
 }
 
+// prepare precedes each upload that follows the cut recent.
+func (u *uploader) prepare(ctx context.Context, recent uint64) error {
+	if err := u.checkMounted(ctx, recent); err != nil || u.keyNoted.Load() {
+		return err
+	}
+	err := u.cfg.Archive.RecordKeys(ctx)
+	u.keyNoted.Store(err == nil)
+	return err
+}
+
 func (u *uploader) commands(ctx context.Context, req *uploadRequest) (uploadResult, error) {
 	ctx = objectstore.WithProgress(ctx, func(int) { u.steps.Add(1) })
-	if err := u.checkMounted(ctx, req.Seq-1); err != nil {
+	if err := u.prepare(ctx, req.Seq-1); err != nil {
 		return uploadResult{}, err
 	}
 	p := &packer{writer: u.cfg.Archive.NewCommandWriter(req.Seq), began: time.Now()}
@@ -262,7 +273,7 @@ func (u *uploader) uploadBase(ctx context.Context, req *baseRequest) (b *archive
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if err := u.checkMounted(ctx, req.Begun); err != nil {
+	if err := u.prepare(ctx, req.Begun); err != nil {
 		return nil, err
 	}
 	defer u.cfg.Visit(ctx, req.Shard)()
