@@ -178,7 +178,7 @@ type RaftConfig struct {
 type TopicsConfig struct {
 	SegmentBytes        Bytes         `yaml:"segment_bytes" doc:"size of a log segment file, unless the topic sets its own"`
 	RetainEvery         time.Duration `yaml:"retain_every" doc:"how often leaders apply retention by age"`
-	PauseRetention      bool          `yaml:"pause_retention" doc:"delete no records, subscriptions or Kafka offsets for their age, for example after a restore"`
+	PauseRetention      bool          `yaml:"pause_retention" doc:"delete no records, subscriptions or Kafka offsets for their age; a restore pauses that by itself"`
 	ForgetSubscriptions time.Duration `yaml:"forget_subscriptions" doc:"subscriptions unused for this long are deleted; 0: never"`
 	KeepOutcomes        time.Duration `yaml:"keep_outcomes" doc:"how long message trace can tell how a job has ended"`
 	KeepOutcomesBytes   Bytes         `yaml:"keep_outcomes_bytes" doc:"how much disk space those outcomes may take in each partition"`

@@ -42,10 +42,10 @@ func (k *KafkaConfig) setNumbers() {
 	k.ConsumerSessionTimeout = cmp.Or(k.ConsumerSessionTimeout, groups.ConsumerSession)
 }
 
-func (k *KafkaConfig) groupTimeouts(topics TopicsConfig) kafkagroup.Timeouts {
+func (k *KafkaConfig) groupTimeouts() kafkagroup.Timeouts {
 	return kafkagroup.Timeouts{
 		MinSession: k.MinSessionTimeout, MaxSession: k.MaxSessionTimeout, ConsumerSession: k.ConsumerSessionTimeout,
-		InitialDelay: k.InitialRebalanceDelay, Retention: topics.unlessPaused(k.OffsetRetention),
+		InitialDelay: k.InitialRebalanceDelay, Retention: k.OffsetRetention,
 	}
 }
 

@@ -37,4 +37,6 @@ func (o operations) RaiseLevel(ctx context.Context, level protocol.Level) (proto
 	return o.b.members.RaiseLevel(ctx, level)
 }
 
+func (o operations) ResumeRetention(ctx context.Context) error { return o.b.meta.ResumeRetention(ctx) }
+
 func (o operations) CheckAccessOff(ctx context.Context) error { return o.b.checkAccessOff(ctx) }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"strings"
 	"time"
 
@@ -22,6 +21,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/storage/keystore"
 	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/internal/timetext"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
@@ -102,7 +102,10 @@ func (r restorer) Plan(ctx context.Context, members []archive.Member) (*archive.
 			r.log.Warn("a partition was excluded from archiving, so its state is older than that of the others", "partition", g.Name())
 		}
 	}
-	t := archive.Timeline{Site: r.cfg.Archive.Site, Members: members, TimeMs: time.Now().UnixMilli(), Forced: true}
+	t := archive.Timeline{Site: r.cfg.Archive.Site, Members: members, TimeMs: time.Now().UnixMilli(), Forced: true, PausesRetention: true}
+	if parent.Cut.Level >= meta.LevelRelease05 {
+		t.OffsetBase = state.CopyBase(head.Cut.MaxOffset, head.Cut.Time(), time.UnixMilli(t.TimeMs))
+	}
 	if t.RevokedThrough, err = r.revokedThrough(ctx, head.Cut, parent.Cut); err != nil {
 		return nil, restoreError(err)
 	}
@@ -185,7 +188,9 @@ func (r restorer) Restore(ctx context.Context, t *archive.Timeline, progress fun
 	if r.cfg.Restore.ReviveRevokedRights && t.RevokedThrough == 0 {
 		r.log.Warn("tokens, passwords and rights that were revoked after the restored time are valid again", "state_of", at)
 	}
-	if !r.cfg.Topics.PauseRetention {
+	if replayed.Meta.Image().Timeline.RetentionPaused {
+		r.log.Info("retention is paused until `trunkline cluster resume-retention`")
+	} else if !r.cfg.Topics.PauseRetention { // The archive is of release 0.4.
 		r.log.Warn("retention will soon delete the records that have expired since the restored time: set topics.pause_retention to keep them")
 	}
 	_, err = r.loadJournal()
@@ -294,22 +299,19 @@ func (b *Broker) archivedMetadata(ctx context.Context, own archive.Position) (la
 	if err != nil {
 		return nil, err
 	}
-	state, err := b.archive.State(ctx, at.Seq)
+	archived, err := b.archive.State(ctx, at.Seq)
 	if err != nil {
 		return nil, err
 	}
-	if g := state.Groups[raftnode.MetaShard]; g.Term <= own.Term && g.Index <= own.Index {
+	if g := archived.Groups[raftnode.MetaShard]; g.Term <= own.Term && g.Index <= own.Index {
 		return nil, nil
 	}
 	return latest, nil
 }
 
-// unlessPaused returns the age at which something is deleted, which nothing reaches while retention is paused.
-func (t TopicsConfig) unlessPaused(age time.Duration) time.Duration {
-	if t.PauseRetention && age > 0 {
-		return math.MaxInt64
-	}
-	return age
+// retentionPaused reports whether nothing may be deleted for its age.
+func (b *Broker) retentionPaused() bool {
+	return b.cfg.Topics.PauseRetention || b.meta.Image().Timeline.RetentionPaused
 }
 
 func (b *Broker) replayConfig(a *archive.Archive) replay.Config {

@@ -428,29 +428,6 @@ func TestABrokerOfAnEarlierTimelineStaysOut(t *testing.T) {
 	})
 }
 
-func TestACopyCanPauseRetention(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		d := newDrill(t, 1, unchangedConfig)
-		d.original.addCalls("old")
-		d.original.asOperator(func(ctx context.Context, c *client.Client) {
-			_, err := c.Admin().AlterTopic(ctx, "calls", client.TopicChange{Retention: new(time.Minute)})
-			require.NoError(t, err)
-		})
-		archivedMoment()
-		d.original.closeAll()
-		time.Sleep(time.Hour)
-		p := d.target()
-		for _, kept := range [][]string{{"old"}, nil} {
-			cfg := d.alone(p)
-			cfg.Topics.PauseRetention = kept != nil
-			p.openTogether(cfg)
-			time.Sleep(4 * time.Minute)
-			p.requireCalls(kept...)
-			p.closeAll()
-		}
-	})
-}
-
 func TestARestoreRefusesMoreReplicasThanFit(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		skipIfShort(t)

@@ -260,8 +260,10 @@ func TestSitesRewindInPlace(t *testing.T) {
 		w.requireValues(a[:2], "kept")
 		a[2:].setStore(true)
 		a.awaitServing()
+		require.True(t, a[0].broker.Load().retentionPaused())
 		w.promote(promotion.Options{Site: "b"})
 		w.requireValues(b, "kept")
+		require.True(t, b[0].broker.Load().retentionPaused(), "the pause outlasts a switch")
 	})
 }
 

@@ -259,7 +259,7 @@ func (b *Broker) openController(context.Context) error {
 			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Room: b.roomForSnapshot, Log: b.log, Metrics: fsm.NewMetrics(b.reg),
 		},
 		Partition: partition.Config{
-			MaxPendingBytes: int(b.cfg.Limits.PartitionPending), RetentionEvery: b.cfg.Topics.RetainEvery, PauseRetention: b.cfg.Topics.PauseRetention,
+			MaxPendingBytes: int(b.cfg.Limits.PartitionPending), RetentionEvery: b.cfg.Topics.RetainEvery, RetentionPaused: b.retentionPaused,
 			Now: b.detector.Now, TimeKnown: func() bool { return b.detector.Clocks().Known },
 			Steady: b.detector.Steady, SteadyKnown: b.detector.SteadyKnown,
 			Version: b.members.CommandVersion, Queues: b.startedQueues, Reserve: b.disk, Refusal: b.gate.Refusal, Recovery: b.lastRecovery,
@@ -328,7 +328,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Audit:        b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic, AlarmsTopic: b.cfg.Alarms.Topic,
 
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),
-		GroupTimeouts: b.cfg.Kafka.groupTimeouts(b.cfg.Topics), MaxTransactionTimeout: b.cfg.Kafka.MaxTransactionTimeout,
+		GroupTimeouts: b.cfg.Kafka.groupTimeouts(), RetentionPaused: b.retentionPaused, MaxTransactionTimeout: b.cfg.Kafka.MaxTransactionTimeout,
 		Budgets: b.budgets.Set, Footprint: b.footprint, Overload: b.overloadConfig(), Shares: b.shares,
 
 		Consume: consume.Config{QueueBytes: b.budgets.filterCache / 2, CacheBytes: b.budgets.filterCache / 2},

@@ -106,6 +106,7 @@ func (b *Broker) fillArchive(s *wire.ClusterStatus, t meta.Timeline) {
 	if b.archiver != nil {
 		s.Archive = b.archiver.Status()
 	}
+	s.RetentionPaused = t.RetentionPaused
 	if t.LostSinceMs > 0 {
 		s.RecoveredAt, s.LostSince = uint64(t.RecoveredMs), uint64(t.LostSinceMs)
 	}
@@ -113,5 +114,5 @@ func (b *Broker) fillArchive(s *wire.ClusterStatus, t meta.Timeline) {
 
 func (b *Broker) lastRecovery() state.Timeline {
 	t := b.meta.Image().Timeline
-	return state.Timeline{Forced: true, Generation: t.Generation, TimeMs: t.RecoveredMs, LostSinceMs: t.LostSinceMs}
+	return state.Timeline{Forced: true, Generation: t.Generation, OffsetBase: t.OffsetBase, TimeMs: t.RecoveredMs, LostSinceMs: t.LostSinceMs}
 }

@@ -41,7 +41,8 @@ func (b *Broker) led() []backlog.Partition {
 func (b *Broker) openBacklog() {
 	b.backlog = backlog.New(backlog.Config{
 		Led: b.led, Consumers: b.backend.Consumers, Queue: b.backend.QueueStatus, Now: b.detector.Now, Registerer: b.reg, Problems: &b.problems,
-		ForgetAfter: b.cfg.Topics.unlessPaused(b.cfg.Topics.ForgetSubscriptions), Use: b.backend.UseSubscription, Forget: b.backend.ForgetSubscription,
+		ForgetAfter: b.cfg.Topics.ForgetSubscriptions, RetentionPaused: b.retentionPaused,
+		Use: b.backend.UseSubscription, Forget: b.backend.ForgetSubscription,
 		GroupOffsets: b.topicStats.ObserveGroups(b.groupOffsets), Rebalancing: b.rebalancingGroups,
 	})
 }

@@ -41,6 +41,7 @@ func (s *BrokerStatus) fillArchive(status *wire.ClusterStatus) {
 		return time.UnixMilli(int64(min(ms, math.MaxInt64)))
 	}
 	s.RecoveredAt, s.LostSince = at(status.RecoveredAt), at(status.LostSince)
+	s.RetentionPaused = status.RetentionPaused
 	w := status.Archive
 	if w == nil {
 		return

@@ -33,6 +33,15 @@ func (a *Admin) SetBrokerState(ctx context.Context, broker protocol.BrokerID, st
 	return nil
 }
 
+// ResumeRetention ends the pause of retention with which a restored copy, or a cluster that has returned to an earlier
+// time, begins. The cluster then deletes whatever has expired since that time. The call is safe to repeat.
+func (a *Admin) ResumeRetention(ctx context.Context) error {
+	if _, _, err := a.c.cluster.Do(ctx, &wire.Request{ResumeRetention: &wire.ResumeRetention{}}); err != nil {
+		return fmt.Errorf("trunkline: resume retention: %w", a.c.closedOr(err))
+	}
+	return nil
+}
+
 // RaiseLevel raises the cluster's level, which determines the formats that brokers may write and send to each other,
 // and returns the resulting level. The level is never lowered, and requesting one that the cluster has already passed
 // succeeds. Afterwards the cluster cannot be downgraded to a release that does not support the level.

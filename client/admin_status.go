@@ -123,6 +123,8 @@ type BrokerStatus struct {
 	// RecoveredAt is the time of the last restore, forced promotion or recovery of a lost majority, and is zero if
 	// there was none. The changes from LostSince until then may be lost.
 	RecoveredAt, LostSince time.Time
+	// RetentionPaused says that a restore has paused retention until [Admin.ResumeRetention].
+	RetentionPaused bool
 }
 
 // ClientCA is a CA that issues the certificates of clients.

@@ -21,6 +21,7 @@ import (
 var ungeneratedRequests = map[string]string{
 	"AlterConfigs":      "It resets the settings that it omits, which the model does not follow. IncrementalAlterConfigs is generated.",
 	"raise_level":       "All brokers of a world are of one release. `make mix` tests upgrades.",
+	"resume_retention":  "The step rewind sends it, which needs a world with sites.",
 	"keep_replica":      "It resolves replicas that have diverged, which no fault of the simulator may cause.",
 	"delete_producer":   "The model has no rule for the sequences of named producers.",
 	"responders":        "The model has no rule for requests and replies.",

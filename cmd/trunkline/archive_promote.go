@@ -91,6 +91,9 @@ func describePromotion(r *promotion.Result) string {
 		line("These partitions were excluded from the archive, and may have lost more: %s.", strings.Join(r.Excluded, ", "))
 	}
 	line("Its brokers keep those records for \"trunklined salvage\" (docs/disaster-recovery.md#a-standby-site).")
+	if t.PausesRetention {
+		line("%s", retentionPausedNote)
+	}
 	if t.WaitMs > 0 {
 		line("Clients are served once its lease of %v has ended.", time.Duration(t.WaitMs)*time.Millisecond)
 	} else {

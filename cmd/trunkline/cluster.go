@@ -74,7 +74,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
 			return printOverload(cmd.OutOrStdout(), brokers)
 		}),
 	}
-	cmd.AddCommand(clusterInit(), clusterDefinitions(contextFile))
+	cmd.AddCommand(clusterInit(), clusterResumeRetention(contextFile), clusterDefinitions(contextFile))
 	cmd.AddCommand(withJSON(status), clusterHealth(contextFile), clusterConnectivity(contextFile), clusterVerify(contextFile), clusterDiff(contextFile), clusterKeep(contextFile),
 		clusterRecover(contextFile), clusterBudgets(contextFile), clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
 	return cmd

@@ -18,21 +18,22 @@ type lossFunc func(cmd *cobra.Command, contextFile string, args []string) ([]str
 
 // destructive holds the commands that can destroy data. A test requires every other command to be listed as harmless.
 var destructive = map[string]lossFunc{
-	"access delete":       usingCluster(identityLoss),
-	"archive promote":     promotionLoss,
-	"kv delete":           prefixLoss,
-	"local down":          clusterDirectoryLoss,
-	"local forget":        brokerDirectoryLoss,
-	"message cancel":      cancellationLoss,
-	"object delete":       usingCluster(objectLoss),
-	"session delete":      usingCluster(sessionLoss),
-	"subscription delete": usingCluster(backlogLoss),
-	"subscription filter": usingCluster(filterLoss),
-	"subscription policy": usingCluster(policyLoss),
-	"subscription seek":   usingCluster(seekLoss),
-	"topic alter":         usingCluster(alterLoss),
-	"topic delete":        usingCluster(topicLoss),
-	"transaction abort":   usingCluster(transactionLoss),
+	"access delete":            usingCluster(identityLoss),
+	"archive promote":          promotionLoss,
+	"cluster resume-retention": usingCluster(expiryLoss),
+	"kv delete":                prefixLoss,
+	"local down":               clusterDirectoryLoss,
+	"local forget":             brokerDirectoryLoss,
+	"message cancel":           cancellationLoss,
+	"object delete":            usingCluster(objectLoss),
+	"session delete":           usingCluster(sessionLoss),
+	"subscription delete":      usingCluster(backlogLoss),
+	"subscription filter":      usingCluster(filterLoss),
+	"subscription policy":      usingCluster(policyLoss),
+	"subscription seek":        usingCluster(seekLoss),
+	"topic alter":              usingCluster(alterLoss),
+	"topic delete":             usingCluster(topicLoss),
+	"transaction abort":        usingCluster(transactionLoss),
 }
 
 // commandName returns a command's path without the name of the program.

@@ -127,7 +127,7 @@ func localUp(dir *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			archives.warn(cmd)
+			archives.warn(cmd, c.Context())
 			if has := len(c.Brokers()); cmd.Flags().Changed("brokers") && has != brokers {
 				fmt.Fprintf(cmd.ErrOrStderr(), "the existing cluster has %s, not %d: `trunkline local join` adds one\n", phrase.Plural(has, "broker"), brokers)
 			}

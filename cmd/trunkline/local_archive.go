@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/localcluster"
 	"github.com/trunkline/trunkline/internal/timetext"
 )
@@ -88,7 +90,7 @@ func (f *localArchiveFlags) apply(cmd *cobra.Command, spec *localcluster.Spec) e
 }
 
 // warn tells the operator of a copy what the brokers only log.
-func (f *localArchiveFlags) warn(cmd *cobra.Command) {
+func (f *localArchiveFlags) warn(cmd *cobra.Command, contextFile string) {
 	if f.restore == "" {
 		return
 	}
@@ -97,7 +99,19 @@ func (f *localArchiveFlags) warn(cmd *cobra.Command) {
 	} else {
 		fmt.Fprintln(cmd.ErrOrStderr(), "The copy keeps the later revocations that the archive knows, and its brokers' logs list them.")
 	}
-	if !f.pauseRetention {
-		fmt.Fprintln(cmd.ErrOrStderr(), "Its retention will soon delete the records that have expired since. To keep them, restore with --pause-retention.")
+	if f.pauseRetention {
+		return
+	}
+	err := withAdmin(cmd.Context(), contextFile, func(ctx context.Context, a *client.Admin) error {
+		paused, err := isRetentionPaused(ctx, a)
+		if paused {
+			fmt.Fprintln(cmd.ErrOrStderr(), retentionPausedNote)
+		} else if err == nil { // The restored state is of release 0.4, or retention was resumed.
+			fmt.Fprintln(cmd.ErrOrStderr(), "Its retention will soon delete the records that have expired since. To keep them, restore with --pause-retention.")
+		}
+		return err
+	})
+	if err != nil {
+		fmt.Fprintln(cmd.ErrOrStderr(), "Check with `trunkline cluster health` whether retention is paused:", err)
 	}
 }

@@ -17,6 +17,8 @@ const (
 	// fullEvery bounds the number of cuts that [Archive.State] reads.
 	fullEvery = 64
 	maxGaps   = 16
+	// levelRelease05 is meta.LevelRelease05.
+	levelRelease05 = 10
 	// recheckAfter is the pause after which a writer makes sure that its next name is not free merely because it was pruned.
 	recheckAfter = 10 * time.Second
 )
@@ -149,8 +151,8 @@ func (a *Archive) Publish(ctx context.Context, c *Cut) error {
 // NewTimeline returns the cut that begins a timeline from parent, after the archive's latest state head. A promotion
 // publishes that cut, and a copy only applies its Timeline.
 //
-// The caller sets the Site, Members and TimeMs of t, and may set its ID, RevokedThrough and Forced. The timeline is
-// forced anyway unless parent is the latest cut and is sealed for that site.
+// The caller sets the Site, Members and TimeMs of t, and may set its ID, RevokedThrough, Forced and PausesRetention.
+// The timeline is forced anyway unless parent is the latest cut and is sealed for that site.
 func NewTimeline(head, parent *State, t Timeline) (*Cut, error) {
 	if parent.Cut.Seq < head.Cut.Oldest {
 		return nil, fmt.Errorf("cut %d: %w", parent.Cut.Seq, ErrPruned)
@@ -161,6 +163,7 @@ func NewTimeline(head, parent *State, t Timeline) (*Cut, error) {
 	t.Cluster, t.ID, t.Number = head.Timeline.Cluster, cmp.Or(t.ID, rand.Text()), head.Timeline.Number+1
 	t.Parent, t.ParentTimeMs = parent.Cut.Seq, parent.Cut.TimeMs
 	t.Forced = t.Forced || parent.Cut.Seq != head.Cut.Seq || t.Site == "" || head.Cut.SealedFor != t.Site
+	t.PausesRetention = c.Level >= levelRelease05 && (t.PausesRetention || parent.Cut.Seq != head.Cut.Seq)
 	if t.Forced {
 		c.Generation++
 		t.WaitMs = head.Cut.LeaseMs

@@ -147,6 +147,11 @@ type Timeline struct {
 	Generation uint32 `json:"generation,omitempty"`
 	// MaxOffset is the highest offset that the archive has ever had. A forced timeline continues far above it.
 	MaxOffset protocol.Offset `json:"max_offset,omitempty"`
+	// OffsetBase is set in the timeline of a copy, from level 10 on. It sets the copy's offsets apart from those of other
+	// copies; see state.CopyBase.
+	OffsetBase protocol.Offset `json:"offset_base,omitempty"`
+	// PausesRetention is set for a copy, and for a return to an earlier cut, from level 10 on.
+	PausesRetention bool `json:"pauses_retention,omitempty"`
 	// WaitMs is the lease of the previous site, which must pass after this timeline was first seen before anybody serves.
 	WaitMs int64 `json:"wait,omitempty"`
 	// Members are the brokers that run it at first.

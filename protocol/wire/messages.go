@@ -423,6 +423,7 @@ type Request struct {
 	ImportQueue        *ImportQueue
 	RecoverCluster     *RecoverCluster
 	ImportLog          *ImportLog
+	ResumeRetention    *ResumeRetention
 }
 
 // InitProducer opens a named producer and fences the previous one with that name.
@@ -566,6 +567,7 @@ type Response struct {
 	ImportQueue        *ImportQueueOK
 	RecoverCluster     *RecoverClusterOK
 	ImportLog          *ImportPosition
+	ResumeRetention    *ResumeRetentionOK
 }
 
 // InitProducerOK holds the producer's identity for use in produce streams.

@@ -99,6 +99,8 @@ type ClusterStatus struct {
 	UnownedTotal uint32
 
 	MemoryLow bool // live objects take most of the broker's memory
+
+	RetentionPaused bool // a restore has paused retention, and no [ResumeRetention] has followed
 }
 
 // ClientCA is a CA that issues the certificates of clients.
@@ -151,6 +153,12 @@ type RaiseLevel struct {
 type RaiseLevelOK struct {
 	Level protocol.Level // the cluster's new level
 }
+
+// ResumeRetention ends the pause of retention with which a restored or rewound cluster begins.
+type ResumeRetention struct{}
+
+// ResumeRetentionOK is the response to [ResumeRetention].
+type ResumeRetentionOK struct{}
 
 // ClusterPlanRequest requests what the addressed broker knows about current and planned moves.
 type ClusterPlanRequest struct{}
@@ -263,6 +271,7 @@ func (m *ClusterStatus) laterFields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Unowned, unlimited, (*mpack.Codec).String)
 	mpack.Uint(c, &m.UnownedTotal)
 	c.Bool(&m.MemoryLow)
+	c.Bool(&m.RetentionPaused)
 }
 
 func (m *ClientCA) fields(c *mpack.Codec) {
@@ -306,6 +315,10 @@ func (m *RaiseLevel) fields(c *mpack.Codec) {
 func (m *RaiseLevelOK) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Level)
 }
+
+func (*ResumeRetention) fields(*mpack.Codec) {}
+
+func (*ResumeRetentionOK) fields(*mpack.Codec) {}
 
 func (*ClusterPlanRequest) fields(*mpack.Codec) {}
 

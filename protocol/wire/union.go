@@ -63,6 +63,7 @@ const (
 	tagImportQueue        = 51
 	tagRecoverCluster     = 52
 	tagImportLog          = 53
+	tagResumeRetention    = 54
 )
 
 // Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
@@ -147,6 +148,7 @@ func (m *Request) variants(u *union) {
 	variant(u, tagImportQueue, &m.ImportQueue)
 	variant(u, tagRecoverCluster, &m.RecoverCluster)
 	variant(u, tagImportLog, &m.ImportLog)
+	variant(u, tagResumeRetention, &m.ResumeRetention)
 }
 
 func (m *Response) variants(u *union) {
@@ -204,6 +206,7 @@ func (m *Response) variants(u *union) {
 	variant(u, tagImportQueue, &m.ImportQueue)
 	variant(u, tagRecoverCluster, &m.RecoverCluster)
 	variant(u, tagImportLog, &m.ImportLog)
+	variant(u, tagResumeRetention, &m.ResumeRetention)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.

@@ -68,6 +68,7 @@ type Config struct {
 	MaxRecordBytes        int           // default protocol.DefaultMaxRecordBytes
 	MaxBatchBytes         int           // default protocol.DefaultMaxBatchBytes
 	GroupTimeouts         GroupTimeouts // default kafkagroup.DefaultTimeouts
+	RetentionPaused       func() bool   // see kafkagroup.Config
 	MaxTransactionTimeout time.Duration // default transaction.DefaultMaxTimeout
 
 	Budgets budget.Set
@@ -122,6 +123,7 @@ type Operations interface {
 	KeepReplica(ctx context.Context, tp protocol.TopicPartition, keep protocol.BrokerID) error
 	RecoverCluster(context.Context, *wire.RecoverCluster) (*wire.RecoverClusterOK, error)
 	RaiseLevel(context.Context, protocol.Level) (protocol.Level, error)
+	ResumeRetention(context.Context) error
 	// CheckAccessOff returns an error if access control must stay on.
 	CheckAccessOff(context.Context) error
 }

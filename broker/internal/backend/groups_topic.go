@@ -13,7 +13,7 @@ import (
 func (b *Backend) newGroups() *kafkagroup.Coordinator {
 	return kafkagroup.New(kafkagroup.Config{
 		Now: b.cfg.Steady, TransactionTime: b.cfg.TransactionTime, Log: b.cfg.Log, Timeouts: b.cfg.GroupTimeouts,
-		Partition: b.cfg.InternalReplicas(protocol.GroupsTopic), Budgets: b.cfg.Budgets,
+		Partition: b.cfg.InternalReplicas(protocol.GroupsTopic), Budgets: b.cfg.Budgets, RetentionPaused: b.cfg.RetentionPaused,
 		Metadata: func() catalog.Catalog { return b.cfg.Meta.Metadata() },
 		TopicName: func(id protocol.TopicID) string {
 			if t, known := b.cfg.Meta.Topic(id); known || b.cfg.Meta.Deleted(id) {

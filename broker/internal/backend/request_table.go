@@ -275,6 +275,14 @@ var requestTable = []requestRow{
 			return &wire.RaiseLevelOK{Level: level}, err
 		},
 	},
+	row[*wire.ResumeRetention, *wire.ResumeRetentionOK]{
+		confirm: always[*wire.ResumeRetention],
+		allow:   administrators,
+		audit:   func(*Principal, *wire.ResumeRetention) (string, bool) { return "the cluster", true },
+		serve: func(b *Backend, ctx context.Context, _ *wire.ResumeRetention) (*wire.ResumeRetentionOK, error) {
+			return &wire.ResumeRetentionOK{}, b.cfg.Operations.ResumeRetention(ctx)
+		},
+	},
 	row[*wire.VerifyReplicas, *wire.ReplicaReports]{
 		allow: administrators,
 		audit: func(_ *Principal, r *wire.VerifyReplicas) (string, bool) {

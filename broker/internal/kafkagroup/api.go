@@ -30,6 +30,8 @@ type Config struct {
 	// TransactionTime is the time to which the deadlines of transactions refer; default Now.
 	TransactionTime func() time.Time
 	Budgets         budget.Set // has the pools KafkaGroups and CoordinatorWrites
+	// RetentionPaused is optional. No offset expires while it reports true.
+	RetentionPaused func() bool
 	Timeouts
 }
 

@@ -64,6 +64,7 @@ func (g *group) expire() error {
 	}
 	cfg := &g.s.c.cfg
 	now, idle := cfg.Now().UnixMilli(), len(g.members)+len(g.pending) == 0
+	paused := cfg.RetentionPaused != nil && cfg.RetentionPaused()
 	record := g.Group
 	record.Members = g.memberRecords()
 	abandoned := g.s.c.abandonedTopics(&record)
@@ -73,7 +74,7 @@ func (g *group) expire() error {
 			if idle {
 				o.CommitTime = max(o.CommitTime, g.StateTime)
 			}
-			due := now >= cmp.Or(o.ExpireTime, o.CommitTime+cfg.Retention.Milliseconds())
+			due := !paused && now >= cmp.Or(o.ExpireTime, o.CommitTime+cfg.Retention.Milliseconds())
 			if due && (idle || slices.Contains(abandoned, o.Partition.Topic)) || cfg.TopicName(o.Partition.Topic) == "" {
 				expired[o.Partition] = true
 			} else {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/sim/model"
+	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/archive/promotion"
 	"github.com/trunkline/trunkline/internal/simnet"
@@ -193,8 +194,24 @@ func (c *call) failOver() error {
 			return err
 		}
 		c.tryLeavers(c.activeSite(), r)
-		return errors.Join(c.liftAgain(r.Cut), c.readRestored(c.operator, r))
+		if t.PausesRetention {
+			err = c.lift(c.resumeRetention)
+		}
+		return errors.Join(err, c.liftAgain(r.Cut), c.readRestored(c.operator, r))
 	})
+}
+
+// resumeRetention repeats the request through all faults, because the model expects retention to work.
+func (c *call) resumeRetention() (err error) {
+	within(func() bool {
+		ctx, cancel := context.WithTimeout(c.ctx, 10*time.Second)
+		defer cancel()
+		if err = c.operator.Admin().ResumeRetention(ctx); errors.Is(err, client.ErrUnsupported) {
+			err = nil // Nothing is paused below level 10.
+		}
+		return err == nil || c.ctx.Err() != nil
+	})
+	return err
 }
 
 // strike does to the old site what the step says, for the step's time.

@@ -23,6 +23,7 @@ const (
 	// A write that requires a key's revision keeps the key's expiry.
 	// Queues record when their messages have ended (Job.EndedAt), and which ones are replayed (Queue.Replayed).
 	// Idempotency keys move to disk instead of being refused.
+	// A timeline has a base for its offsets.
 	VersionRelease05 Version = 7
 
 	newestVersion = VersionRelease05
@@ -165,7 +166,7 @@ func Parse(b []byte) (Command, error) {
 		return c, nil
 	case c.kind == kindSeal && len(b) == CommandHeaderSize:
 		return c, nil
-	case c.kind == kindTimeline && len(b) == timelineSize:
+	case c.kind == kindTimeline && len(b) == c.timelineSize():
 		return c, nil
 	}
 	return Command{}, ErrMalformed

@@ -27,8 +27,16 @@ const (
 	maxGapEnd = 90_000 * OffsetStep
 )
 
-// The body of a timeline command is u8 mode | u32 generation | u64 greatest offset | i64 lost since.
+// The body of a timeline command is u8 mode | u32 generation | u64 greatest offset | i64 lost since. From
+// VersionRelease05 on, u64 offset base follows.
 const timelineSize = CommandHeaderSize + 21
+
+func (c *Command) timelineSize() int {
+	if c.version >= VersionRelease05 {
+		return timelineSize + 8
+	}
+	return timelineSize
+}
 
 // modeFounding is the mode of a [FoundingCommand]. That of a planned timeline is 0, and that of a forced one 1.
 const modeFounding = 2
@@ -41,6 +49,8 @@ type Timeline struct {
 	Generation uint32
 	// MaxOffset is the highest offset that is known to have been used.
 	MaxOffset protocol.Offset
+	// OffsetBase, if set, is the result of [CopyBase]. It needs level 10.
+	OffsetBase protocol.Offset
 	// TimeMs is when the timeline began, and LostSinceMs from when on changes may be lost, in Unix ms.
 	TimeMs, LostSinceMs int64
 }
@@ -48,18 +58,45 @@ type Timeline struct {
 // TimelineCommand returns the first command of a timeline. Like [Seal] and [Unseal], it is valid under any epoch.
 func TimelineCommand(t Timeline) []byte {
 	be := binary.BigEndian
-	b := appendBool(appendCommandHeader(nil, VersionSafeguards, kindTimeline, 0, t.TimeMs), t.Forced)
-	return be.AppendUint64(be.AppendUint64(be.AppendUint32(b, t.Generation), uint64(t.MaxOffset)), uint64(t.LostSinceMs))
+	version := VersionSafeguards
+	if t.OffsetBase > 0 {
+		version = VersionRelease05
+	}
+	b := appendBool(appendCommandHeader(nil, version, kindTimeline, 0, t.TimeMs), t.Forced)
+	b = be.AppendUint64(be.AppendUint64(be.AppendUint32(b, t.Generation), uint64(t.MaxOffset)), uint64(t.LostSinceMs))
+	if version >= VersionRelease05 {
+		b = be.AppendUint64(b, uint64(t.OffsetBase))
+	}
+	return b
 }
 
 // FoundingCommand makes a new partition begin as if it had gone through the cluster's latest forced timeline. A
 // partition of the same name may have existed only in the lost time, and clients still hold its offsets, epochs and
 // fencing tokens. The command does nothing once an epoch has begun, and does not end a seal.
 func FoundingCommand(t Timeline) []byte {
-	t.MaxOffset = protocol.Offset(t.Generation-1) * GenerationOffsets
+	t.MaxOffset = unknownEnd(t.Generation)
 	b := TimelineCommand(t)
 	b[CommandHeaderSize] = modeFounding
 	return b
+}
+
+// unknownEnd returns the offset that a partition of which nothing is known may have reached before a generation.
+func unknownEnd(generation uint32) protocol.Offset {
+	return protocol.Offset(generation-1) * GenerationOffsets
+}
+
+// wholeSteps rounds an offset to the nearest number of steps.
+func wholeSteps(o protocol.Offset) protocol.Offset {
+	return (min(o, maxGapEnd) + OffsetStep/2) / OffsetStep
+}
+
+// gapEnd returns where a partition continues some generations after it has used an offset.
+func gapEnd(used protocol.Offset, generations uint64, isNew bool) protocol.Offset {
+	steps := wholeSteps(used)
+	if isNew { // It may replace a partition without a survivor, which generation n has moved by at most n steps.
+		steps = max(steps, protocol.Offset(generations*(generations-1)/2))
+	}
+	return min(steps+protocol.Offset(generations), maxGapEnd/OffsetStep) * OffsetStep
 }
 
 func (c *Command) founds() bool { return c.kind == kindTimeline && c.body[0] == modeFounding }
@@ -108,19 +145,21 @@ func (s *State) ApplyTimeline(store keyindex.Store, c *Command) (batches []byte,
 	}
 	d := decoder{b: c.body}
 	t := Timeline{Forced: d.u8() != 0, Generation: d.u32(), MaxOffset: d.offset(), LostSinceMs: int64(d.u64())}
+	if c.version >= VersionRelease05 {
+		t.OffsetBase = d.offset()
+	}
 	advances := t.Forced && t.Generation > r.generation
 	if !advances || c.founds() && s.Epoch != 0 {
 		return nil, nil
 	}
 	s.BeginOps(c)
 	steps := uint64(t.Generation - r.generation)
-	round := (min(max(s.Next, t.MaxOffset), maxGapEnd) + OffsetStep/2) / OffsetStep
-	if s.Epoch == 0 { // It may replace a partition without a survivor, which generation n has moved by at most n steps.
-		round = max(round, protocol.Offset(steps*(steps-1)/2))
+	end := gapEnd(max(s.Next, t.MaxOffset), steps, s.Epoch == 0)
+	if t.OffsetBase > 0 {
+		end = t.copyStart(s.Next)
 	}
-	round += protocol.Offset(steps)
 	gap := protocol.Gap{
-		From: s.Next, To: max(s.Next+1, min(round, maxGapEnd/OffsetStep)*OffsetStep),
+		From: s.Next, To: max(s.Next+1, end),
 		LastEpoch: s.Epoch, Epoch: s.Epoch + protocol.Epoch(steps*epochStep), LostSinceMs: uint64(t.LostSinceMs), TimeMs: uint64(c.TimeMs),
 	}
 	r.generation, r.gaps = t.Generation, append(slices.Clip(r.gaps), gap)

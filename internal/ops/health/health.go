@@ -176,7 +176,7 @@ func (c *Snapshot) Diagnose() []Finding {
 		(*Snapshot).credentialsWithoutCA, (*Snapshot).subscriptionsWithoutOwner,
 		(*Snapshot).notStrict, (*Snapshot).policiesWithoutAuthor, (*Snapshot).kafkaAddresses, (*Snapshot).longTransactions, (*Snapshot).unlistedTransactions,
 		(*Snapshot).namedListeners, (*Snapshot).addressClaims, (*Snapshot).archive,
-		(*Snapshot).reachedQuotas, (*Snapshot).zoneMajorities,
+		(*Snapshot).reachedQuotas, (*Snapshot).zoneMajorities, (*Snapshot).pausedRetention,
 	} {
 		found = append(found, look(c)...)
 	}

@@ -55,6 +55,8 @@ func (Operations) RecoverCluster(context.Context, *wire.RecoverCluster) (*wire.R
 	return &wire.RecoverClusterOK{}, nil
 }
 
+func (Operations) ResumeRetention(context.Context) error { return nil }
+
 func (Operations) RaiseLevel(_ context.Context, level protocol.Level) (protocol.Level, error) {
 	if level > 2 {
 		return 0, protocol.Errorf(protocol.CodeInvalidRequest, "broker 1 understands level 2")

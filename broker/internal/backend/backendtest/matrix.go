@@ -74,6 +74,7 @@ func Requests() map[string]RequestRow {
 		"SetBrokerState":             {wire.Request{SetBrokerState: &wire.SetBrokerState{Broker: 2, State: protocol.BrokerDrained}}, onlyRoot},
 		"ListMoves":                  {wire.Request{ListMoves: &wire.ListMoves{}}, watchers},
 		"ClusterPlan":                {wire.Request{ClusterPlan: &wire.ClusterPlanRequest{}}, watchers},
+		"ResumeRetention":            {wire.Request{ResumeRetention: &wire.ResumeRetention{}}, onlyRoot},
 		"RaiseLevel":                 {wire.Request{RaiseLevel: &wire.RaiseLevel{Level: 2}}, onlyRoot},
 		"AlterSubscription":          {wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "billing"}}, consumers},
 		"AlterSubscription other":    {wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "other"}}, managers},

@@ -228,6 +228,7 @@ func (c *coordinator) plan(im *meta.Image, w, polled witnesses) (p plan) {
 }
 
 func (c *coordinator) newCut(im *meta.Image, p *plan, moment time.Time, polled witnesses) archive.Cut {
+	c.maxOffset = max(c.maxOffset, im.Timeline.OffsetBase)
 	cut := archive.Cut{TimeMs: moment.UnixMilli(), Removed: p.removed, Level: im.Level, MaxOffset: c.maxOffset, Generation: im.Timeline.Generation}
 	for _, b := range im.Brokers() {
 		cut.Brokers = append(cut.Brokers, b.ID)

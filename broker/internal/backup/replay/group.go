@@ -166,7 +166,8 @@ func (g *group) begin(t *archive.Timeline) error {
 		return nil
 	}
 	cmd := state.TimelineCommand(state.Timeline{
-		Forced: t.Forced, Generation: t.Generation, MaxOffset: t.MaxOffset, TimeMs: t.TimeMs, LostSinceMs: t.ParentTimeMs,
+		Forced: t.Forced, Generation: t.Generation, MaxOffset: t.MaxOffset, OffsetBase: t.OffsetBase,
+		TimeMs: t.TimeMs, LostSinceMs: t.ParentTimeMs,
 	})
 	if g.metadata != nil {
 		cmd = meta.TimelineCommand(t)

@@ -225,6 +225,9 @@ func (r *reconciler) adopt(im *meta.Image) {
 			r.put(t)
 		}
 	})
+	if old.Timeline.RetentionPaused && !im.Timeline.RetentionPaused {
+		r.touchAll() // the sleeping replicas have set no time for retention
+	}
 	if im.NextShard != old.NextShard { // what nobody wants may now be known to be deleted; each new topic comes here
 		r.touchUnwanted()
 	}

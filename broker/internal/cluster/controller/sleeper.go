@@ -94,8 +94,10 @@ func (c *Controller) maySleep(s *spec, im *meta.Image) bool {
 
 // settingsDigest covers the metadata and the configuration that a running replica acts on. Writes to a hash cannot fail.
 func (c *Controller) settingsDigest(s *spec, im *meta.Image) uint64 {
-	h := fnv.New64a()
-	_, _ = fmt.Fprint(h, s.config, slices.Sorted(slices.Values(s.brokers())), c.cfg.Partition.PauseRetention, c.cfg.Partition.History)
+	h, live := fnv.New64a(), c.cfg.Partition.RetentionPaused
+	// The image counts too, because the pause may have ended since the replica has worked out when it must wake.
+	paused := im.Timeline.RetentionPaused || live != nil && live()
+	_, _ = fmt.Fprint(h, s.config, slices.Sorted(slices.Values(s.brokers())), paused, c.cfg.Partition.History)
 	for _, sub := range im.Subscriptions(s.tp.Topic) {
 		_, _ = fmt.Fprint(h, sub.Name, sub.Shared, sub.Policy)
 	}

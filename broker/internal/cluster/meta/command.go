@@ -69,7 +69,8 @@ const (
 	kindManageTopic commandKind = 22
 	// as kindRegisterBroker up to the highest level, former directory id
 	kindReplaceBroker commandKind = 23
-	// request, version, id, number, site, generation, time, recovered, lost since, sealed for, forced, [broker, ...]
+	// request, version, id, number, site, generation, time, recovered, lost since, sealed for, forced, [broker, ...],
+	// and optionally: retention paused, offset base
 	kindBeginTimeline commandKind = 24
 	// as kindBeginTimeline; only id and site count
 	kindNameTimeline commandKind = 25
@@ -85,8 +86,10 @@ const (
 	kindSetClaim commandKind = 30
 	// name, now ms
 	kindAnnounceGrowth commandKind = 31
+	// no fields
+	kindResumeRetention commandKind = 32
 
-	lastKind = kindAnnounceGrowth
+	lastKind = kindResumeRetention
 )
 
 // Both stop the replica: skipping a command that other brokers understand would make the states differ.
@@ -127,6 +130,8 @@ type command struct {
 	mapping      *setMQTTMapping
 	timeline     *timelineCommand
 	recovery     *recoveryCommand
+
+	resumesRetention bool
 }
 
 type removeTopic struct {
@@ -183,6 +188,8 @@ func (c *command) encode() []byte {
 		e.setClaim(c.claim)
 	case c.growth != nil:
 		e.announceGrowth(c.growth)
+	case c.resumesRetention:
+		e.head(kindResumeRetention, 0)
 	case c.mapping != nil:
 		e.setMQTTMapping(c.mapping)
 	case c.session != nil:
@@ -471,7 +478,11 @@ func (c *command) decodeFields(d *decoder, kind commandKind, n int) int {
 		return producerOwnedFields
 	case kindBeginTimeline, kindNameTimeline, kindSeal:
 		c.timeline = d.timelineCommand(kind)
-		return timelineCommandFields
+		if n < timelineCommandFields+restoredFields {
+			return timelineCommandFields
+		}
+		d.restored(&c.timeline.Timeline)
+		return timelineCommandFields + restoredFields
 	case kindRecover:
 		c.recovery = d.recovery()
 		return recoveryFields
@@ -596,6 +607,9 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 	case kindAnnounceGrowth:
 		c.growth = &announceGrowth{d.str(protocol.MaxNameBytes), d.time()}
 		return growthFields
+	case kindResumeRetention:
+		c.resumesRetention = true
+		return 0
 	case kindSetMQTTMapping:
 		c.mapping = d.setMQTTMapping()
 		return setMQTTMappingFields

@@ -44,6 +44,8 @@ const (
 	//   - Replicas refuse to add partitions beside an ordered queue, and a growth outdates a pending kindSetSubscription.
 	//   - Queues have a default dead-letter topic, and a policy may have protocol.DropDeadLetters. Such a topic names its
 	//     source in one more field in snapshots, and is deleted with it.
+	//   - A timeline can pause retention, and has a base for offsets: kindResumeRetention, and two more fields in
+	//     kindBeginTimeline and snapshots.
 	LevelRelease05 protocol.Level = 10
 )
 

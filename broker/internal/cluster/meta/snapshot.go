@@ -28,7 +28,8 @@ const (
 	snapshotMagic = "TLMETA"
 	// snapshotSettings is written at LevelSafeguards. The earlier versions are in legacy.go.
 	snapshotSettings = 7
-	// snapshotOwners is written from LevelRelease05 on. It has, at its end, the owners of subscriptions.
+	// snapshotOwners is written from LevelRelease05 on. It ends with the owners of subscriptions, and two more
+	// fields of the timeline.
 	snapshotOwners = 8
 
 	snapshotHeader = len(snapshotMagic) + 1
@@ -122,6 +123,7 @@ func (w *snapshotWriter) state(s *state) {
 	w.timeline(&im.Timeline)
 	if w.version >= snapshotOwners {
 		w.claims(im)
+		w.restored(&im.Timeline)
 	}
 }
 

@@ -129,6 +129,7 @@ func (d *snapshotReader) contents(s *state, im *Image) {
 	im.Timeline = d.timeline()
 	if d.version >= snapshotOwners {
 		d.list(MaxSubscriptions, func() { d.addClaim(im) })
+		d.restored(&im.Timeline)
 	}
 }
 

@@ -105,6 +105,8 @@ func (s *state) apply(c *command) result {
 		return s.once(c.claim.request, kindSetClaim, c.claim.name, func() result { return s.setClaim(c.claim) })
 	case c.growth != nil:
 		return s.announceGrowth(c.growth)
+	case c.resumesRetention:
+		return s.resumeRetention()
 	case c.mapping != nil:
 		return s.setMQTTMapping(c.mapping)
 	case c.session != nil:

@@ -37,6 +37,14 @@ type Timeline struct {
 	// SealedFor names the site that is about to take over. While it is set, clients cannot change the metadata.
 	// It equals Site while the switch is being called off.
 	SealedFor string
+
+	// The remaining fields are zero below LevelRelease05, and later timelines inherit them.
+
+	// RetentionPaused says that nothing is deleted for its age, because the cluster was restored to a time whose records
+	// may have expired since. It lasts until [Service.ResumeRetention].
+	RetentionPaused bool
+	// OffsetBase is that of the latest copy from which the cluster descends; see [archive.Timeline].
+	OffsetBase protocol.Offset
 }
 
 // timelineCommand is one of three commands.
@@ -55,6 +63,7 @@ type timelineCommand struct {
 func TimelineCommand(t *archive.Timeline) []byte {
 	r := &timelineCommand{kind: kindBeginTimeline, forced: t.Forced}
 	r.Timeline = Timeline{ID: t.ID, Number: t.Number, Site: t.Site, Generation: t.Generation, TimeMs: t.TimeMs}
+	r.RetentionPaused, r.OffsetBase = t.PausesRetention, t.OffsetBase
 	if t.Forced {
 		r.LostSinceMs = t.ParentTimeMs
 	}
@@ -165,6 +174,10 @@ func (s *state) beginTimeline(r *timelineCommand) result {
 	next.RecoveredMs = next.TimeMs
 	if !r.forced || next.Generation < old.Generation {
 		next.Generation, next.RecoveredMs, next.LostSinceMs = old.Generation, old.RecoveredMs, old.LostSinceMs
+	}
+	next.RetentionPaused, next.OffsetBase = old.RetentionPaused, old.OffsetBase
+	if s.image.Level >= LevelRelease05 {
+		next.RetentionPaused, next.OffsetBase = old.RetentionPaused || r.RetentionPaused, max(old.OffsetBase, r.OffsetBase)
 	}
 	if next.ID == old.ID && next.Number == old.Number && next.Generation == old.Generation {
 		return s.done(0, 0)
@@ -303,7 +316,17 @@ func Reassign(p Partition, brokers []protocol.BrokerID) []Replica {
 	return replicas
 }
 
-const timelineCommandFields = 12
+const timelineCommandFields, restoredFields = 12, 2
+
+// restored writes the fields that a timeline has from LevelRelease05 on.
+func (e *encoder) restored(t *Timeline) {
+	e.bool(t.RetentionPaused)
+	e.uint(uint64(t.OffsetBase))
+}
+
+func (d *decoder) restored(t *Timeline) {
+	t.RetentionPaused, t.OffsetBase = d.bool(), protocol.Offset(d.uint())
+}
 
 func (e *encoder) timeline(t *Timeline) {
 	e.str(t.ID)
@@ -325,7 +348,11 @@ func (d *decoder) timeline() Timeline {
 }
 
 func (e *encoder) timelineCommand(r *timelineCommand) {
-	e.head(r.kind, timelineCommandFields)
+	fields := timelineCommandFields
+	if r.RetentionPaused || r.OffsetBase > 0 {
+		fields += restoredFields
+	}
+	e.head(r.kind, fields)
 	e.uint(r.request)
 	e.uint(r.version)
 	e.timeline(&r.Timeline)
@@ -333,6 +360,9 @@ func (e *encoder) timelineCommand(r *timelineCommand) {
 	e.array(brokerFields * len(r.members))
 	for i := range r.members {
 		e.broker(&r.members[i])
+	}
+	if fields > timelineCommandFields {
+		e.restored(&r.Timeline)
 	}
 }
 

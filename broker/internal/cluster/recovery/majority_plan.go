@@ -168,7 +168,7 @@ func (k *casualty) restart(t meta.Timeline, top *survivingCopy) *forceOrder {
 	case k.TP == meta.Metadata:
 		o.Timeline.LostSinceMs = t.LostSinceMs
 	case k.best.Next == 0:
-		o.Timeline.MaxOffset = max(top.Next, protocol.Offset(t.Generation)*generationOffsets)
+		o.Timeline.MaxOffset = max(top.Next, t.OffsetBase+protocol.Offset(t.Generation)*generationOffsets)
 	}
 	return o
 }

@@ -59,6 +59,7 @@ func (w *Watcher) expireIdle(ctx context.Context, up time.Duration) {
 	}
 	now := w.cfg.Now()
 	old, sure := w.trustedNow(now, up)
+	paused := w.cfg.RetentionPaused != nil && w.cfg.RetentionPaused()
 	before := w.lastUses
 	w.lastUses = lastUses{}
 	for _, p := range w.cfg.Led() {
@@ -75,7 +76,7 @@ func (w *Watcher) expireIdle(ctx context.Context, up time.Duration) {
 			switch {
 			case active != "" || len(connected) > 0:
 				w.cfg.Use(p.TP, name)
-			case !sure:
+			case !sure || paused:
 			case !use.witnessed && old.Sub(used) > after:
 				w.cfg.Forget(ctx, p.TP, name, old.Add(-after))
 			case watched > after:

@@ -63,8 +63,10 @@ type Config struct {
 	// ForgetAfter is how long a subscription must not have been used before Forget is called; 0: it never is. Use is called now and then for
 	// one that has consumers and nothing to acknowledge.
 	ForgetAfter time.Duration
-	Use         func(tp protocol.TopicPartition, subscription string)
-	Forget      func(ctx context.Context, tp protocol.TopicPartition, subscription string, since time.Time)
+	// RetentionPaused is optional. Nothing is forgotten while it reports true.
+	RetentionPaused func() bool
+	Use             func(tp protocol.TopicPartition, subscription string)
+	Forget          func(ctx context.Context, tp protocol.TopicPartition, subscription string, since time.Time)
 
 	Registerer prometheus.Registerer // nil: none
 }

@@ -61,8 +61,9 @@ type Config struct {
 
 	// RetentionEvery is how often the leader looks for records that are too old. Default 1 min. See SetRetention.
 	RetentionEvery time.Duration
-	// PauseRetention keeps records however old they are. Limits on the size still apply, because they protect the disk.
-	PauseRetention bool
+	// RetentionPaused reports whether records are kept however old they are. Limits on the size still apply, because they
+	// protect the disk. It must not block. Optional.
+	RetentionPaused func() bool
 	// History says how long and up to which size the events of jobs are kept. Default: any age, and 1 GiB.
 	History state.HistoryLimits
 	// Subscriptions returns the names of the topic's subscriptions, including those without a cursor here. It must not
@@ -135,6 +136,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Refusal == nil {
 		c.Refusal = func() *protocol.Error { return nil }
+	}
+	if c.RetentionPaused == nil {
+		c.RetentionPaused = func() bool { return false }
 	}
 	if c.TimeKnown == nil {
 		c.TimeKnown = func() bool { return true }

@@ -14,7 +14,7 @@ const maxHistoryTrims = 16
 // trimHistory makes the replicas forget what Config.History does not keep, if this one leads.
 func (p *Partition) trimHistory() {
 	limits := p.cfg.History
-	if p.cfg.PauseRetention || !p.cfg.SteadyKnown() {
+	if p.cfg.RetentionPaused() || !p.cfg.SteadyKnown() {
 		limits.AgeMillis = 0
 	}
 	if _, _, leading := p.Leading(); !leading || !p.fsm.HistoryExceeds(limits, p.cfg.Steady().UnixMilli()) {

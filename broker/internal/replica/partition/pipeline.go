@@ -44,6 +44,8 @@ type epochPipeline struct {
 	proposals chan pendingProposal
 	failed    chan struct{} // closed by the reaper at the first failed proposal
 
+	copy copyLimiter // the proposer's
+
 	left []op // of the proposals from the first failed one on; the reaper's, then the proposer's
 }
 
@@ -59,7 +61,7 @@ type pendingProposal struct {
 // again, in its order and before everything else.
 func (p *Partition) serve(t *term, epoch protocol.Epoch, halt <-chan struct{}) {
 	e := &epochPipeline{
-		t: t, epoch: epoch, halt: halt,
+		t: t, epoch: epoch, halt: halt, copy: p.newCopyLimiter(),
 		slots:      make(chan struct{}, p.cfg.MaxProposals),
 		largeSlots: make(chan struct{}, maxLargeProposals),
 		proposals:  make(chan pendingProposal, p.cfg.MaxProposals+maxLargeProposals),
@@ -107,6 +109,7 @@ func (p *Partition) propose(e *epochPipeline) {
 		if ops == nil {
 			return
 		}
+		p.limitCopy(e, *ops)
 		injected.MayPause(e.halt)
 		failpoint.Hit("beforePropose")
 		proposal, ok := p.offer(e, *ops)

@@ -157,8 +157,8 @@ func (p *Partition) retain(byAge bool) {
 	// The limits are read before the mode, because SetQueueRetention stores the mode first.
 	maxAge, maxBytes := p.maintenance.maxAgeMs.Load(), p.maintenance.maxBytes.Load()
 	keys := p.keys.Load()
-	// PauseRetention does not apply to a bucket, where retention only shortens the tail.
-	if isBucket := keys != nil && keys.Mode == keyindex.Bucket; !byAge || p.cfg.PauseRetention && !isBucket {
+	// A pause does not apply to a bucket, where retention only shortens the tail.
+	if isBucket := keys != nil && keys.Mode == keyindex.Bucket; !byAge || p.cfg.RetentionPaused() && !isBucket {
 		maxAge = 0
 	}
 	_, _, leading := p.Leading()

@@ -98,7 +98,7 @@ func (p *Partition) shortenLog() {
 // nextRetention returns how long it is until a segment is to be sealed or dropped, or cleaned records are too old.
 func (p *Partition) nextRetention() time.Duration {
 	maxAge := p.maintenance.maxAgeMs.Load()
-	if p.cfg.PauseRetention && p.compactionLag() == 0 {
+	if p.cfg.RetentionPaused() && p.compactionLag() == 0 {
 		maxAge = 0
 	}
 	up := p.age().Milliseconds()
@@ -123,7 +123,7 @@ func (p *Partition) nextRetention() time.Duration {
 // nextHistoryTrim returns how long it is until the oldest outcomes of jobs are to be forgotten.
 func (p *Partition) nextHistoryTrim() time.Duration {
 	limits, now := p.cfg.History, p.cfg.Steady().UnixMilli()
-	if p.cfg.PauseRetention {
+	if p.cfg.RetentionPaused() {
 		limits.AgeMillis = 0
 	}
 	horizon := int(limits.AgeMillis) + 2

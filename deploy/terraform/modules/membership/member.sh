@@ -51,6 +51,7 @@ lasting='fragile_topics|broker_restarts|clients_mistrust|clients_wrong_token|cer
 lasting="$lasting|listener_certificate_ends|ca_certificate_ends|client_ca_certificate_ends|client_certificate_ends|client_certificate_ended"
 lasting="$lasting|crl_ended|certificates_without_ca"
 lasting="$lasting|archive_behind|archive_failing|archive_foreign|archive_incomplete|archive_mismatch|standby_behind" # a new configuration may be the cure
+lasting="$lasting|retention_paused" # only the operator resumes it
 lasting="$lasting|transaction_open" # an application holds it open
 lasting="$lasting|mqtt_messages_dropped|mqtt_records_missed" # devices may cause these again and again
 lasting="$lasting|zone_majority|listener_missing|listener_address_shared|kafka_listener_missing|kafka_address_shared" # only further changes of brokers mend these
