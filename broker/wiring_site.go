@@ -66,6 +66,24 @@ func (b *Broker) mustFollow(t *archive.Timeline) bool {
 	return founding && elsewhere || site.Fences(t, id)
 }
 
+// becomesStandby asks the archive about a broker that is no standby yet. In the active site, archive.standby has no
+// effect: an empty broker joins the cluster, or checkFounding refuses it.
+func (b *Broker) becomesStandby(ctx context.Context) bool {
+	t, err := b.latestTimeline(ctx, roleTimeout)
+	if b.cfg.Archive.Standby && b.isEmpty() && !b.dir.Identity().WasStandby() {
+		return !b.isActiveIn(t)
+	}
+	if err != nil {
+		b.log.Warn("the archive cannot be read, so this broker assumes that its site is active", "error", err)
+	}
+	return b.mustFollow(t)
+}
+
+// isActiveIn reports whether a timeline, which may be nil, belongs to this broker's site.
+func (b *Broker) isActiveIn(t *archive.Timeline) bool {
+	return t != nil && t.Cluster == b.cfg.Cluster && t.Site == b.cfg.Archive.Site
+}
+
 // chooseRole reports whether the broker is a standby.
 func (b *Broker) chooseRole(ctx context.Context) (standby bool, err error) {
 	c, id := &b.cfg, b.dir.Identity()
@@ -75,12 +93,8 @@ func (b *Broker) chooseRole(ctx context.Context) (standby bool, err error) {
 		}
 	} else if b.archive, err = c.openArchive(); err != nil {
 		return false, err
-	} else if standby = id.Site.Standby || c.Archive.Standby && b.isEmpty() && !id.WasStandby(); !standby {
-		t, err := b.latestTimeline(ctx, roleTimeout)
-		if err != nil {
-			b.log.Warn("the archive cannot be read, so this broker assumes that its site is active", "error", err)
-		}
-		standby = b.mustFollow(t)
+	} else {
+		standby = id.Site.Standby || b.becomesStandby(ctx)
 	}
 	if !standby && id.WasStandby() && !id.Registered() && len(c.seedAddrs()) == 0 { // Its site was promoted without it.
 		c.Seeds = []string{b.self.Raft}
@@ -108,6 +122,9 @@ func (b *Broker) checkFounding(ctx context.Context) error {
 	switch t, err := b.latestTimeline(ctx, foundingTimeout); {
 	case b.mustFollow(t):
 		return errBecameStandby
+	case b.cfg.Archive.Standby && b.isActiveIn(t):
+		return keyErrorf("archive.site", "%q is the name of the active site, and a standby needs another. "+
+			"To join the active site instead, set seeds to its running brokers and empty data_dir again", t.Site)
 	case t != nil || b.dir.Identity().WasStandby() || errors.Is(err, archive.ErrKey) || archive.IsDamage(err):
 		return keyErrorf("archive.url", "the archive already holds a cluster, so this empty broker will not found another. To join that cluster, "+
 			"set seeds to its running brokers and empty data_dir again. If they are lost, give the new brokers another archive.site and run "+

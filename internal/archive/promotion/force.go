@@ -123,10 +123,10 @@ func (p *promoter) revokedThrough(t *target) (uint64, error) {
 func (p *promoter) chooseBrokers(ctx context.Context) (t target, err error) {
 	if p.From == p.Site { // Its brokers need not run, because stopping them is a natural response to a mistake.
 		all := p.head.Cut.Brokers
-		t.brokers = slices.DeleteFunc(slices.Clone(all), func(id protocol.BrokerID) bool { return p.site.Report(id).Broker == 0 })
+		t.brokers = slices.DeleteFunc(slices.Clone(all), func(id protocol.BrokerID) bool { return !p.site.Report(id).belongsTo(p.head.Timeline) })
 		if len(t.brokers) <= len(all)/2 {
-			return t, fmt.Errorf("only %d of the %d brokers of site %s have reported to the archive: "+
-				"if brokers were added or removed recently, let the site run until it has made a new cut", len(t.brokers), len(all), p.Site)
+			return t, fmt.Errorf("only %d of the %d brokers of site %s have reported to the archive as its members: "+
+				"restart the others, and if brokers were added or removed recently, let the site run until it has made a new cut", len(t.brokers), len(all), p.Site)
 		}
 		return t, nil
 	}

@@ -71,6 +71,15 @@ func (r Report) Trouble(now time.Time) string {
 	return r.Problem
 }
 
+// Begins reports whether the broker's directory is among those with which a promotion has begun a timeline.
+func (r Report) Begins(t *archive.Timeline) bool {
+	dir := DirID(r.DirID, t.ID)
+	return slices.ContainsFunc(t.Members, func(m archive.Member) bool { return m.Broker == r.Broker && m.DirID == dir })
+}
+
+// belongsTo reports whether the report comes from a member of a timeline, and not from another process with its ID.
+func (r Report) belongsTo(t *archive.Timeline) bool { return r.Serves == t.ID || r.Begins(t) }
+
 // Put stores the report.
 func (r Report) Put(ctx context.Context, a *archive.Archive) error {
 	r.TimeMs = time.Now().UnixMilli()

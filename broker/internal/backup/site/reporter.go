@@ -69,7 +69,7 @@ func (r *reporter) readRequest(ctx context.Context) error {
 func (r *reporter) send(ctx context.Context) error {
 	status, due := r.Status(), promotion.Heartbeat
 	switch progressed := status.Seq != r.sent.Seq || status.LagMs != r.sent.LagMs; {
-	case !r.ownArchive.Load():
+	case !r.mayReport.Load():
 		return nil
 	case status.Request != r.sent.Request, status.Problem != r.sent.Problem, !slices.Equal(status.Brokers, r.sent.Brokers),
 		progressed && status.Request != "" && r.pollPause() == switchPoll:
@@ -146,7 +146,7 @@ func (r *reporter) readBrokers(ctx context.Context) error {
 	})
 	for _, id := range ids {
 		gone := r.heard[id].silent > max(r.cfg.ForgetAfter, 3*promotion.Heartbeat)
-		if gone && len(ids) > r.cfg.Size && id != r.cfg.Self.Broker && r.ownArchive.Load() {
+		if gone && len(ids) > r.cfg.Size && id != r.cfg.Self.Broker && r.mayReport.Load() {
 			return r.forget(ctx, id)
 		}
 	}

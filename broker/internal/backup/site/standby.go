@@ -53,8 +53,9 @@ type Standby struct {
 	cfg      StandbyConfig
 	replayer *replay.Replayer
 	changed  chan struct{} // wakes the reporter
-	// ownArchive says that the archive has this broker's cluster and key. The broker writes to no other.
-	ownArchive atomic.Bool
+	// mayReport says that the archive has this broker's cluster and key, and that its report would not replace that of
+	// a member of the active site.
+	mayReport atomic.Bool
 
 	// Only the goroutine of Run uses these.
 	head      promotion.Head
@@ -181,13 +182,14 @@ func (s *Standby) step(ctx context.Context) (promoted bool, _ error) {
 func (s *Standby) refresh(ctx context.Context) error {
 	if err := s.head.Refresh(ctx); err != nil {
 		if errors.Is(err, archive.ErrEmpty) || errors.Is(err, archive.ErrKey) {
-			s.ownArchive.Store(false)
+			s.mayReport.Store(false)
 		}
 		return err
 	}
 	c, t, id := s.head.Cut, s.head.Timeline, s.cfg.Dir.Identity()
 	continues := id.Site.Timeline == "" || id.Site.Timeline == t.ID || Fences(t, id)
-	s.ownArchive.Store(continues && t.Cluster == id.Cluster)
+	outsider := t.Site == s.cfg.Site && !s.isMember()
+	s.mayReport.Store(continues && t.Cluster == id.Cluster && !outsider)
 	switch {
 	case t.Cluster != id.Cluster:
 		return fmt.Errorf("the archive holds the cluster %q, but this broker belongs to %q", t.Cluster, id.Cluster)
@@ -258,10 +260,7 @@ func (s *Standby) takeOver(ctx context.Context) error {
 
 // isMember reports whether the broker can begin the latest timeline. Otherwise it must join the cluster as a new one.
 func (s *Standby) isMember() bool {
-	t := s.head.Timeline
-	dir := promotion.DirID(s.Status().DirID, t.ID)
-	return s.head.Cut.TimelineSeq >= s.head.Cut.Oldest &&
-		slices.ContainsFunc(t.Members, func(m archive.Member) bool { return m.Broker == s.cfg.Self.Broker && m.DirID == dir })
+	return s.head.Cut.TimelineSeq >= s.head.Cut.Oldest && s.Status().Begins(s.head.Timeline)
 }
 
 // prepare brings a broker of the active site to the first cut of its timeline. If it is late, Raft supplies the rest.
@@ -269,6 +268,9 @@ func (s *Standby) prepare(ctx context.Context) (bool, error) {
 	c, t := s.head.Cut, s.head.Timeline
 	seq, brokers := c.TimelineSeq, xslices.Map(t.Members, func(m archive.Member) protocol.BrokerID { return m.Broker })
 	if !s.isMember() { // With no share, the replayer removes the replicas, and keeps an unreplicated tail.
+		if t.Parent > 0 && c.Seq == c.TimelineSeq {
+			return false, fmt.Errorf("site %s continues without this broker, which keeps its replicas until the others serve", t.Site)
+		}
 		seq, brokers = c.Seq, []protocol.BrokerID{s.cfg.Self.Broker + 1}
 	}
 	if at := s.Status(); at.Seq != seq || at.Problem != "" {
