@@ -44,6 +44,7 @@ func (b *Broker) openStandby(ctx context.Context) error {
 	if err := runSteps(ctx, b.checkDisk, b.openCertificates, b.readCredentials); err != nil {
 		return err
 	}
+	describeAll := b.listenerDescriber()
 	b.listeners = b.listenersOf(wire.ListenerHTTP)
 	if err := b.bindTCP(ctx); err != nil {
 		return err
@@ -52,7 +53,7 @@ func (b *Broker) openStandby(ctx context.Context) error {
 		b.self.Admin = b.ListenerAddr(wire.ListenerHTTP, "")
 	}
 	standby := site.NewStandby(site.StandbyConfig{
-		Config: b.siteConfig(), Replay: b.replayConfig(b.archive), ForgetAfter: c.Moves.RepairAfter,
+		Config: b.siteConfig(describeAll), Replay: b.replayConfig(b.archive), ForgetAfter: c.Moves.RepairAfter,
 		Size:     max(1, len(c.seedAddrs())),
 		Activate: func(t *archive.Timeline, r *replay.Result) error { return activateDir(c, b.dir, t, r) },
 	})

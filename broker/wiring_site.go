@@ -153,9 +153,10 @@ func (b *Broker) bootstrap(ctx context.Context) error {
 	return err
 }
 
-func (b *Broker) siteConfig() site.Config {
+func (b *Broker) siteConfig(listeners func() []promotion.Listener) site.Config {
 	return site.Config{
 		Archive: b.archive, Site: b.cfg.Archive.Site, Levels: b.cfg.levels, Dir: b.dir, Log: b.log,
+		FS: b.cfg.machine.FS, DiskReserve: int64(b.cfg.Limits.DiskReserve), Listeners: listeners,
 		Self: archive.Member{Broker: b.cfg.Broker, Listen: b.self.Listen, Raft: b.self.Raft, Admin: b.self.Admin, Zone: b.cfg.Zone},
 	}
 }
@@ -174,7 +175,7 @@ func (b *Broker) openSite(context.Context) error {
 		return nil
 	}
 	active := site.NewActive(site.ActiveConfig{
-		Config: b.siteConfig(), Gate: &b.gate, Meta: b.meta, Partitions: b.controller.All, Asleep: b.controller.StayingAsleep,
+		Config: b.siteConfig(b.listenerDescriber()), Gate: &b.gate, Meta: b.meta, Partitions: b.controller.All, Asleep: b.controller.StayingAsleep,
 		Alive: b.aliveOrSelf, Ask: b.net.Fetch,
 		Ready: b.Ready, Cut: b.archiver.Trigger, BeforeSeal: b.awaitMQTTSaved, Stop: b.fail, SilentAfter: b.cfg.Raft.SilentAfter,
 		MustFollow: b.mustFollow, Archives: func() bool { return b.archiver.Status().Cut > 0 },

@@ -15,17 +15,21 @@ import (
 func archivePromote() *cobra.Command {
 	var o promotion.Options
 	var at string
-	var noWait bool
+	var noWait, yes bool
 	cmd := withJSON(&cobra.Command{
 		Use: "promote URL --site NAME", Short: "Make a standby site the active one", Args: cobra.ExactArgs(1),
 		Long: `Make a standby site the active one, and wait until it serves. The command needs only the store.
+
+It first checks the site's brokers, their disk space, listeners, certificates and logins, and the archive, and prints what
+will happen. With --force, it then asks on a terminal.
 
 Without --force, the active site hands over: clients pause briefly, nothing is lost, and that site becomes a standby.
 
 With --force, the standby continues from the archive, and whatever the active site has not archived is lost. That site
 stops as soon as it can read the store. With --at, the cluster returns to an earlier time, and NAME may be the active site.
 Credentials and rights that were revoked after that time stay revoked, and those that were added since are gone.`,
-		Example: `  trunkline archive promote s3://backups/calls --site west
+		Example: `  trunkline archive promote s3://backups/calls --site west --dry-run
+  trunkline archive promote s3://backups/calls --site west
   trunkline archive promote s3://backups/calls --site west --force
   trunkline archive promote s3://backups/calls --site primary --force --at 2026-05-04T12:30:00Z`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -39,8 +43,9 @@ Credentials and rights that were revoked after that time stay revoked, and those
 				}
 			}
 			o.OnProgress = func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), printable(line)) }
+			o.OnPlan = func(plan *promotion.Plan) error { return presentPlan(cmd, plan, o.DryRun, yes) }
 			result, err := promotion.Promote(cmd.Context(), a, o)
-			if err != nil {
+			if err != nil || o.DryRun {
 				return err
 			}
 			if wantsJSON(cmd) {
@@ -62,11 +67,55 @@ Credentials and rights that were revoked after that time stay revoked, and those
 	cmd.Flags().BoolVar(&o.Force, "force", false, "do not wait for the active site, and accept the loss of what it has not archived")
 	cmd.Flags().StringVar(&at, "at", "", "with --force, return to this time or age instead of the latest moment")
 	cmd.Flags().BoolVar(&o.ReviveRevokedRights, reviveFlag, false, "with --at, make the credentials and rights that were revoked since then valid again")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "only run the checks, and print what would happen")
+	cmd.Flags().BoolVar(&o.IgnoreClients, "ignore-clients", false, "switch although the sites differ in listeners, certificates or logins")
+	cmd.Flags().BoolVar(&o.IgnoreDisk, "ignore-disk", false, "continue although a broker seems to lack disk space")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask on a terminal before data is destroyed")
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "return as soon as the promotion is in the archive")
 	if err := cmd.MarkFlagRequired("site"); err != nil {
 		panic(err) // the flag is defined above
 	}
 	return cmd
+}
+
+// presentPlan prints the result of the preflight, which is the command's output only in a dry run.
+func presentPlan(cmd *cobra.Command, plan *promotion.Plan, dryRun, yes bool) error {
+	text := describePromotionPlan(plan, time.Now())
+	switch {
+	case dryRun && wantsJSON(cmd):
+		return printJSON(cmd.OutOrStdout(), plan)
+	case dryRun:
+		_, err := fmt.Fprintln(cmd.OutOrStdout(), text+"This was a dry run, so nothing was changed.")
+		return err
+	}
+	if _, err := io.WriteString(cmd.ErrOrStderr(), text); err != nil || !plan.Forced || yes || !interactive(cmd) {
+		return err
+	}
+	return confirm(cmd, "Continue?")
+}
+
+func describePromotionPlan(p *promotion.Plan, now time.Time) string {
+	var text strings.Builder
+	line := func(format string, args ...any) { fmt.Fprintln(&text, printable(fmt.Sprintf(format, args...))) }
+	if p.Forced {
+		line("Site %s will continue from the archive, on %s.", p.Site, phrase.Brokers(p.Brokers))
+		line("Whatever site %s has acknowledged since %s (%v ago) will be lost.", p.From, archiveTime(p.Moment), max(0, now.Sub(p.Moment)).Round(time.Second))
+	} else {
+		line("Site %s will hand over to %s of site %s. Clients will pause, and nothing will be lost.", p.From, phrase.Brokers(p.Brokers), p.Site)
+	}
+	if len(p.Down) > 0 {
+		line("It will start without %s.", phrase.Brokers(p.Down))
+	}
+	if len(p.Excluded) > 0 {
+		line("These partitions were excluded from the archive, and may lose more: %s.", strings.Join(p.Excluded, ", "))
+	}
+	if p.WaitMs > 0 {
+		line("Clients will wait %v for the lease of site %s to end.", time.Duration(p.WaitMs)*time.Millisecond, p.From)
+	}
+	for _, warning := range p.Warnings {
+		line("Warning: %s.", warning)
+	}
+	return text.String()
 }
 
 func describePromotion(r *promotion.Result) string {
@@ -90,7 +139,7 @@ func describePromotion(r *promotion.Result) string {
 	if len(r.Excluded) > 0 {
 		line("These partitions were excluded from the archive, and may have lost more: %s.", strings.Join(r.Excluded, ", "))
 	}
-	line("Its brokers keep those records for \"trunklined salvage\" (docs/disaster-recovery.md#a-standby-site).")
+	line("Its brokers keep the records that the archive lacks for \"trunklined salvage\" (docs/disaster-recovery.md#a-standby-site).")
 	if t.PausesRetention {
 		line("%s", retentionPausedNote)
 	}

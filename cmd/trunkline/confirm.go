@@ -19,7 +19,6 @@ type lossFunc func(cmd *cobra.Command, contextFile string, args []string) ([]str
 // destructive holds the commands that can destroy data. A test requires every other command to be listed as harmless.
 var destructive = map[string]lossFunc{
 	"access delete":            usingCluster(identityLoss),
-	"archive promote":          promotionLoss,
 	"cluster resume-retention": usingCluster(expiryLoss),
 	"kv delete":                prefixLoss,
 	"local down":               clusterDirectoryLoss,

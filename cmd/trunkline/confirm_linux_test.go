@@ -87,7 +87,6 @@ func TestDestructiveCommandsAskAndSayHowMuch(t *testing.T) {
 		"subscription seek calls jobs --to-latest":             "skips 3 unacknowledged records",
 		"subscription policy calls jobs --key-pattern a/+":     "never delivered",
 		"message cancel calls t1-p0-o0 t1-p0-o1":               "2 messages",
-		"archive promote file://" + dir + " --site a --force":  "the full loss is unknown",
 		"access delete billing":                                "0 credentials and 1 rule",
 		"transaction abort billing-7":                          "is not listed now",
 		"local forget 2 --dir " + dir:                          "holds 5",
@@ -108,4 +107,30 @@ func TestDestructiveCommandsAskAndSayHowMuch(t *testing.T) {
 	}
 	outputOf(t, "", "kv delete b a/ --prefix") // a script is not asked
 	require.Empty(t, outputOf(t, "", "kv keys b"))
+}
+
+func TestAForcedPromotionAsksOnATerminal(t *testing.T) {
+	url, a := stoppedSite(t)
+	for _, c := range []struct {
+		flags, typed string
+		asks         bool
+		cuts         uint64
+	}{{"--dry-run", "y", false, 1}, {"", "n", true, 1}, {"", "y", true, 2}, {"--yes", "n", false, 3}} {
+		screen, tty := openTerminal(t)
+		screen.WriteString(c.typed + "\n")
+		cmd := root()
+		cmd.SetArgs(strings.Fields(rewindLine(t, url, a) + c.flags))
+		cmd.SetIn(tty)
+		cmd.SetOut(tty)
+		cmd.SetErr(escapeIfTerminal(tty))
+		err := cmd.ExecuteContext(t.Context())
+		require.Equal(t, c.asks && c.typed == "n", err != nil, err)
+		tty.Close()
+		shown, _ := io.ReadAll(screen)
+		require.Contains(t, string(shown), "will be lost")
+		require.Equal(t, c.asks, strings.Contains(string(shown), "Continue?"))
+		head, err := a.Head(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, c.cuts, head)
+	}
 }

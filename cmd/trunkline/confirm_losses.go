@@ -279,39 +279,6 @@ func abortLoss(ctx context.Context, a health.TransactionAdmin, id string) ([]str
 	return []string{fmt.Sprintf("transaction %s is not listed now; if it is open, all its records and acknowledgements are lost", id)}, nil
 }
 
-func promotionLoss(cmd *cobra.Command, _ string, args []string) ([]string, error) {
-	if !isOn(cmd, "force") {
-		return nil, nil
-	}
-	a, err := openArchive(cmd, args[0])
-	if err != nil {
-		return nil, err
-	}
-	summary, err := summariseArchive(cmd.Context(), a)
-	if err != nil {
-		return nil, err
-	}
-	now := time.Now()
-	at := now
-	if cmd.Flags().Changed("at") {
-		if at, err = parseTime(now, cmd.Flag("at").Value.String()); err != nil {
-			return nil, nil //nolint:nilerr // the command itself refuses the flag
-		}
-	}
-	return lossesSince(summary, at, now), nil
-}
-
-// lossesSince describes a forced promotion to a time, or to the latest cut if that is earlier.
-func lossesSince(summary *archiveSummary, at, now time.Time) []string {
-	since := slices.MinFunc([]time.Time{summary.Restorable.To, at}, time.Time.Compare)
-	losses := []string{fmt.Sprintf("whatever site %s has acknowledged in its %s since %s (%v ago) is lost", summary.Site,
-		phrase.Plural(len(summary.Topics), "topic"), archiveTime(since), max(0, now.Sub(since)).Round(time.Second))}
-	if len(summary.Excluded) > 0 {
-		losses = append(losses, "these partitions are excluded from the archive, and may lose more: "+strings.Join(summary.Excluded, ", "))
-	}
-	return losses
-}
-
 func clusterDirectoryLoss(cmd *cobra.Command, _ string, _ []string) ([]string, error) {
 	return directoryLoss("the cluster is removed with all its topics", cmd.Flag("dir").Value.String())
 }

@@ -46,6 +46,8 @@ func TestEveryCommandIsClassified(t *testing.T) {
 		case !cmd.Runnable() || cmd.HasSubCommands():
 		case destructive[name] != nil:
 			require.NotNil(t, cmd.Flag("yes"), name)
+		case name == "archive promote": // It asks after its preflight.
+			require.NotNil(t, cmd.Flag("yes"), name)
 		case consentFlags[name] != "":
 			require.NotNil(t, cmd.Flag(consentFlags[name]), name)
 		case cmd.Parent().Name() == "completion":
@@ -66,16 +68,11 @@ func TestDifferentKeysPrintDifferently(t *testing.T) {
 	require.Equal(t, `a\nb`+"\n"+`a\\nb`+"\n", outputOf(t, "", "kv keys b"))
 }
 
-func TestAnAbortAndAPromotionSayHowMuchIsLost(t *testing.T) {
+func TestAnAbortSaysHowMuchIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		open := client.TransactionList{Transactions: []client.TransactionInfo{healthtest.Ongoing("billing-7", 2*time.Minute)}}
 		losses, err := abortLoss(t.Context(), healthtest.Coordinators{List: open}, "billing-7")
 		require.NoError(t, err)
 		require.Contains(t, losses[0], "for 2m0s in 2 partitions: calls/0")
-
-		now := time.Now()
-		summary := &archiveSummary{Site: "east", Topics: []string{"calls"}, Restorable: archivePeriod{To: now.Add(-time.Minute)}}
-		require.Contains(t, lossesSince(summary, now, now)[0], "(1m0s ago) is lost")
-		require.Contains(t, lossesSince(summary, now.Add(-time.Hour), now)[0], "(1h0m0s ago) is lost")
 	})
 }

@@ -29,28 +29,18 @@ type target struct {
 	brokers []protocol.BrokerID
 	parent  *archive.State
 	checked uint64 // the cut up to which the brokers have the data or can get it
+	bytes   int64  // that a restore of the whole state reads; 0 if the brokers need only a part
+	intact  bool   // the period that a return to an earlier time abandons can be restored
 }
 
-func (p *promoter) force(ctx context.Context) error {
-	seen, archivedBy := p.head.Cut.Seq, time.Now().Add(MaxLag)
-	t, err := p.chooseBrokers(ctx)
-	if err != nil {
-		return err
-	}
-	p.progress("checking that site %s can restore what it lacks", p.Site)
-	if err := retry(ctx, func() error { return p.chooseParent(ctx, &t) }); err != nil {
-		return err
-	}
-	if p.From == p.Site {
-		if err := retry(ctx, func() error { return p.reselectBrokers(ctx, &t) }); err != nil {
-			return err
-		}
-	}
+// force publishes the target. The command began at the cut seen, and a running site archives that moment by archivedBy.
+func (p *promoter) force(ctx context.Context, seen uint64, archivedBy time.Time) error {
+	t := &p.target
 	if !p.At.IsZero() && !p.ReviveRevokedRights {
 		p.awaitRevocations(ctx, seen, archivedBy)
 	}
-	err = p.publish(ctx, &t)
-	for began, yields := time.Now(), 0; errors.Is(err, archive.ErrConflict) && yields < maxYields; err = p.publish(ctx, &t) {
+	err := p.publish(ctx, t)
+	for began, yields := time.Now(), 0; errors.Is(err, archive.ErrConflict) && yields < maxYields; err = p.publish(ctx, t) {
 		if time.Since(began) >= yieldAfter {
 			p.progress("site %s is still running: asking it to pause its cuts", p.From)
 			p.request.Yield, yields, began = true, yields+1, time.Now()
@@ -59,12 +49,7 @@ func (p *promoter) force(ctx context.Context) error {
 			}
 		}
 	}
-	for _, g := range t.parent.Groups {
-		if g.Excluded {
-			p.Excluded = append(p.Excluded, g.Name())
-		}
-	}
-	slices.Sort(p.Excluded)
+	p.Excluded = excludedIn(t.parent)
 	return err
 }
 
@@ -88,7 +73,7 @@ func (p *promoter) publish(ctx context.Context, t *target) error {
 		if err := p.chooseParent(ctx, t); err != nil {
 			return err
 		}
-		next := archive.Timeline{ID: p.request.ID}
+		next := archive.Timeline{ID: p.request.ID, AbandonedIntact: t.intact}
 		if next.RevokedThrough, err = p.revokedThrough(t); err != nil {
 			return err
 		}
@@ -124,14 +109,14 @@ func (p *promoter) chooseBrokers(ctx context.Context) (t target, err error) {
 	if p.From == p.Site { // Its brokers need not run, because stopping them is a natural response to a mistake.
 		all := p.head.Cut.Brokers
 		t.brokers = slices.DeleteFunc(slices.Clone(all), func(id protocol.BrokerID) bool { return !p.site.Report(id).belongsTo(p.head.Timeline) })
+		p.Down = slices.DeleteFunc(slices.Clone(all), func(id protocol.BrokerID) bool { return slices.Contains(t.brokers, id) })
 		if len(t.brokers) <= len(all)/2 {
 			return t, fmt.Errorf("only %d of the %d brokers of site %s have reported to the archive as its members: "+
 				"restart the others, and if brokers were added or removed recently, let the site run until it has made a new cut", len(t.brokers), len(all), p.Site)
 		}
 		return t, nil
 	}
-	p.progress("asking the brokers of site %s for their state", p.Site)
-	if err := p.announce(ctx); err != nil {
+	if err := p.probe(ctx); err != nil {
 		return t, err
 	}
 	before, began := p.site, time.Now()
@@ -230,8 +215,18 @@ func (p *promoter) chooseParent(ctx context.Context, t *target) error {
 	if !p.At.IsZero() || t.checked < max(parent.Cut.TimelineSeq, parent.Cut.Oldest) {
 		t.checked = 0
 	}
-	if err := p.verify(ctx, parent, t.checked); err != nil {
+	bytes, err := p.verify(ctx, parent, t.checked)
+	if err != nil {
 		return fmt.Errorf("cut %d cannot be restored: %w", parent.Cut.Seq, err)
+	}
+	if t.checked == 0 {
+		t.bytes = bytes
+	}
+	if !p.At.IsZero() {
+		if err = p.verifyAbandoned(ctx, parent); err != nil && !archive.IsDamage(err) {
+			return err
+		}
+		t.intact = err == nil
 	}
 	t.parent, t.checked = parent, parent.Cut.Seq
 	return nil

@@ -7,6 +7,7 @@
 //
 // The documents only guide the parties. Who creates the next cut decides every race.
 //
+// Each promotion begins with a preflight, which checks the members, the archive, disk space and what clients need.
 // In a forced promotion, the tool itself publishes the new timeline. In a planned one, it only makes the request and
 // watches: the active site seals itself, and the standby publishes the timeline once it has the final cut.
 package promotion
@@ -52,13 +53,19 @@ type Options struct {
 	// ReviveRevokedRights, which requires At, also returns to the credentials and rights of that time. Otherwise those
 	// that were revoked later stay revoked.
 	ReviveRevokedRights bool
+	// IgnoreClients and IgnoreDisk turn those findings of the preflight into warnings.
+	IgnoreClients, IgnoreDisk bool
+	// DryRun stops after the preflight.
+	DryRun bool
+	// OnPlan, if set, receives the result of the preflight. Its error ends the promotion.
+	OnPlan func(*Plan) error
 	// OnProgress, if set, receives a line for each step.
 	OnProgress func(string)
 }
 
 // Result describes a promotion that has taken effect.
 type Result struct {
-	// Timeline is the new timeline. If it is forced, changes after its ParentTimeMs are lost.
+	// Timeline is the new timeline, or nil after a dry run. If it is forced, changes after its ParentTimeMs are lost.
 	Timeline *archive.Timeline `json:"timeline"`
 	// From is the site that was active.
 	From string `json:"from"`
@@ -75,9 +82,10 @@ type promoter struct {
 	head    Head
 	site    Site
 	request Request
+	target  target // of a forced promotion
 }
 
-// Promote returns once the site's timeline is in the archive. [AwaitServing] waits for its brokers.
+// Promote runs the preflight, and returns once the site's timeline is in the archive. [AwaitServing] waits for its brokers.
 func Promote(ctx context.Context, a *archive.Archive, o Options) (*Result, error) {
 	switch {
 	case !protocol.ValidName(o.Site) || o.Site[0] == '.':
@@ -94,14 +102,39 @@ func Promote(ctx context.Context, a *archive.Archive, o Options) (*Result, error
 		return nil, err
 	}
 	defer p.withdraw(ctx)
-	run := p.planned
-	if o.Force {
-		run = p.force
+	seen, archivedBy := p.head.Cut.Seq, time.Now().Add(MaxLag)
+	err := p.approve(ctx)
+	switch {
+	case err != nil || o.DryRun:
+	case o.Force:
+		err = p.force(ctx, seen, archivedBy)
+	default:
+		err = p.planned(ctx)
 	}
-	if err := run(ctx); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return &p.Result, nil
+}
+
+// approve runs the preflight, and presents its plan. If a person took time to answer, it checks everything again.
+func (p *promoter) approve(ctx context.Context) error {
+	plan, err := p.preflight(ctx)
+	if err == nil && p.OnPlan != nil {
+		asked := time.Now()
+		if err := p.OnPlan(plan); err != nil {
+			return err
+		}
+		if !p.DryRun && time.Since(asked) > staleAfter {
+			p.withdraw(ctx)
+			p.request.ID = rand.Text() // A standby answers each request only once.
+			_, err = p.preflight(ctx)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	return nil
 }
 
 // finalError ends [retry] at once.
@@ -136,7 +169,7 @@ func (p *promoter) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	p.From = p.head.Timeline.Site
-	p.request = Request{ID: rand.Text(), From: p.head.Timeline.ID, Site: p.Site, Force: p.Force}
+	p.request = Request{ID: rand.Text(), From: p.head.Timeline.ID, Site: p.Site, Force: p.Force, IgnoreClients: p.IgnoreClients}
 	if p.From == p.Site && p.At.IsZero() {
 		return finalError{fmt.Errorf("site %s %w", p.Site, ErrActive)}
 	}

@@ -41,7 +41,7 @@ func TestARefusedPromotionChangesNothing(t *testing.T) {
 			"requires --force":         {Site: "b", At: time.Now()},
 			"in the future":            {Site: "a", Force: true, At: time.Now().Add(time.Hour)},
 			"oldest restorable":        {Site: "a", Force: true, At: time.Now().Add(-time.Hour)},
-			"site a does not answer":   {Site: "b"},
+			"b is still restoring":     {Site: "b"},
 			"broker 1 does not answer": {Site: "b", Force: true},
 		} {
 			_, err := Promote(t.Context(), a, o)
@@ -89,4 +89,43 @@ func TestOnlyACloseAndCompleteSiteIsReady(t *testing.T) {
 		change(&site.Reports[0])
 		require.ErrorContains(t, site.CheckReady("id", 9), want)
 	}
+}
+
+func TestADryRunLeavesAnotherPromotionAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, a := stoppedSites(t)
+		running := Request{ID: "running", From: "first", Site: "b", ExpiresMs: time.Now().Add(time.Minute).UnixMilli()}
+		require.NoError(t, a.PutDocument(t.Context(), requestName, running))
+		_, err := Promote(t.Context(), a, Options{Site: "b", DryRun: true})
+		require.ErrorContains(t, err, "under way")
+		stored, err := ReadRequest(t.Context(), a)
+		require.NoError(t, err)
+		require.Equal(t, running, stored)
+	})
+}
+
+func TestSitesAreComparedByWhatClientsUse(t *testing.T) {
+	native := Listener{Name: "listen", Issuers: []string{"old"}, Trusted: []string{"old", "new"}}
+	rotated, kafka := Listener{Name: "listen", Issuers: []string{"intermediate", "new"}}, Listener{Name: "kafka.listen"}
+	site := func(brokers ...[]Listener) (s Site) {
+		for i, listeners := range brokers {
+			s.Reports = append(s.Reports, Report{Member: archive.Member{Broker: protocol.BrokerID(i + 1)}, Listeners: listeners})
+		}
+		return s
+	}
+	plain, both := []Listener{native}, []Listener{native, kafka}
+	require.Empty(t, site([]Listener{rotated, kafka}).differences(site(plain)))
+	require.Empty(t, site(plain, both).differences(site(both, plain)))
+	require.Equal(t, []string{"broker 1 has no listener kafka.listen"}, site(plain, both).differences(site(both, both)))
+	require.Equal(t, []string{"broker 1 has no listener kafka.listen"}, site(plain, plain).differences(site(plain, both)))
+	require.Empty(t, site(nil).differences(site(both)), "release 0.4 reports no listeners")
+	require.Empty(t, site(plain).differences(site(nil)))
+}
+
+func TestTheRoomForARestore(t *testing.T) {
+	require.NoError(t, Disk{Free: 10, Used: 100, Copies: 3}.check(105, 3), "the replicas make room for their replacements")
+	require.ErrorContains(t, Disk{Free: 10, Used: 100, Changing: 50, Copies: 3}.check(100, 3), "second copies")
+	require.ErrorContains(t, Disk{Free: 10, Used: 0, Copies: 3}.check(100, 3), "free some space")
+	require.NoError(t, Disk{Free: 10, Used: 50, Copies: 3}.check(100, 6))
+	require.Error(t, Disk{Free: 10, Used: 50, Copies: 3}.check(100, 4), "fewer brokers have larger shares")
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -33,8 +34,11 @@ type Report struct {
 	// TimeMs is when the report was written, by the broker's clock.
 	TimeMs int64           `json:"time"`
 	Levels protocol.Levels `json:"levels"`
-	// Serves is the ID of the timeline in which the broker has begun to serve. Such a report is written once, and lacks
-	// the remaining fields.
+	// Listeners and Disk are missing from the reports of release 0.4.
+	Listeners []Listener `json:"listeners,omitempty"`
+	Disk      Disk       `json:"disk,omitzero"`
+	// Serves is the ID of the timeline in which the broker has begun to serve. Such a report is repeated only if the
+	// fields above change, and lacks the remaining ones.
 	Serves string `json:"serves,omitempty"`
 
 	// StartedNs is when the standby's process began, in Unix time. It tells a broker from a copy of its directory.
@@ -179,6 +183,11 @@ func (s Site) Report(broker protocol.BrokerID) Report {
 	return Report{}
 }
 
+// Only returns the site with the reports of some brokers.
+func (s Site) Only(brokers []protocol.BrokerID) Site {
+	return Site{s.Name, xslices.Filter(s.Reports, func(r Report) bool { return slices.Contains(brokers, r.Broker) })}
+}
+
 // Standbys returns the IDs of the brokers that have reported as standbys, and of those that these count on.
 func (s Site) Standbys() (ids []protocol.BrokerID) {
 	for _, r := range s.Reports {
@@ -190,8 +199,8 @@ func (s Site) Standbys() (ids []protocol.BrokerID) {
 	return slices.Compact(ids)
 }
 
-// CheckReady returns why the site cannot take over in a planned switch. Every broker must have answered the request,
-// which proves that it runs, and must be close to the end of the archive.
+// CheckReady returns why the site cannot take over in a planned switch. Every broker must be close to the end of the
+// archive. Unless request is empty, it must also have answered that, which proves that it runs.
 func (s Site) CheckReady(request string, level protocol.Level) error {
 	ids := s.Standbys()
 	if len(ids) == 0 {
@@ -200,7 +209,7 @@ func (s Site) CheckReady(request string, level protocol.Level) error {
 	for _, id := range ids {
 		var reason string
 		switch r := s.Report(id); {
-		case r.Request != request:
+		case r.Broker == 0 || r.Serves != "" || request != "" && r.Request != request:
 			reason = "does not answer"
 		case r.Problem != "":
 			reason = "cannot follow the archive: " + r.Problem

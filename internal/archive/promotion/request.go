@@ -19,6 +19,8 @@ type Request struct {
 	ExpiresMs int64 `json:"expires"`
 	// Force says that the standby is only asked for a sign of life.
 	Force bool `json:"force,omitempty"`
+	// IgnoreClients allows a planned switch to a site that clients of the active one may be unable to use.
+	IgnoreClients bool `json:"ignore_clients,omitempty"`
 	// Yield asks the active site to pause its cuts, because the tool is too slow to get its own in between.
 	Yield bool `json:"yield,omitempty"`
 }

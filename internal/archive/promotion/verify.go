@@ -3,6 +3,7 @@ package promotion
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,16 +15,24 @@ import (
 const verifyReaders, verifyBytes = 8, 4 << 20
 
 // verify reads every block that a broker needs to get from the cut after, or from nothing if that is 0, to a state.
-func (p *promoter) verify(ctx context.Context, s *archive.State, after uint64) error {
+// It returns the size of their contents.
+func (p *promoter) verify(ctx context.Context, s *archive.State, after uint64) (int64, error) {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(verifyReaders)
 	var batch []archive.Ref
 	var total, flushed int64
+	var contents atomic.Int64
 	told := time.Now()
 	flush := func() {
 		refs := batch
 		batch, flushed = nil, total
-		group.Go(func() error { _, err := p.a.ReadBlocks(ctx, refs...); return err })
+		group.Go(func() error {
+			blocks, err := p.a.ReadBlocks(ctx, refs...)
+			for _, block := range blocks {
+				contents.Add(int64(len(block)))
+			}
+			return err
+		})
 		if time.Since(told) >= 5*time.Second {
 			told = time.Now()
 			p.progress("checked %d MiB", total>>20)
@@ -35,7 +44,28 @@ func (p *promoter) verify(ctx context.Context, s *archive.State, after uint64) e
 		}
 	})
 	flush()
-	return cmp.Or(group.Wait(), err)
+	err = cmp.Or(group.Wait(), err)
+	return contents.Load(), err
+}
+
+// verifyAbandoned reads what the latest state needs beyond an earlier one, because brokers then delete their copies of it.
+func (p *promoter) verifyAbandoned(ctx context.Context, parent *archive.State) error {
+	latest, err := p.head.State(ctx)
+	if err != nil {
+		return err
+	}
+	changed := &archive.State{Cut: latest.Cut, Timeline: latest.Timeline, Groups: map[uint64]archive.Group{}}
+	for shard, g := range latest.Groups {
+		old := parent.Groups[shard]
+		if g.Base != nil && old.Base != nil && g.Base.Manifest == old.Base.Manifest {
+			g.Base = nil
+		}
+		if g.Position != old.Position {
+			changed.Groups[shard] = g
+		}
+	}
+	_, err = p.verify(ctx, changed, 0)
+	return err
 }
 
 func (p *promoter) neededBlocks(ctx context.Context, s *archive.State, after uint64, visit func(archive.Ref)) error {

@@ -66,6 +66,9 @@ func EpochBegin(term uint64, broker protocol.BrokerID, attempt uint64, timeMs in
 	return binary.BigEndian.AppendUint64(b, attempt)
 }
 
+// IsEpochBegin reports whether a command is a result of [EpochBegin], which holds no data of clients.
+func IsEpochBegin(cmd []byte) bool { return len(cmd) == epochBeginSize && cmd[1] == kindEpochBegin }
+
 func appendCommandHeader(dst []byte, v Version, kind byte, epochOrTerm uint64, timeMs int64) []byte {
 	dst = append(dst, byte(v), kind)
 	dst = binary.BigEndian.AppendUint64(dst, epochOrTerm)

@@ -35,7 +35,11 @@ func (s *Source) NewServerCertificate(certFile, keyFile, host string) (_ *Server
 		if err != nil {
 			return nil, err
 		}
-		inUse = &loaded{cert: &cert, ticketKeys: keys}
+		chain, err := x509.ParseCertificates(slices.Concat(cert.Certificate...))
+		if err != nil {
+			return nil, fmt.Errorf("pki: load %s: %w", certFile, err)
+		}
+		inUse = &loaded{cert: &cert, chain: chain, ticketKeys: keys}
 		return inUse, nil
 	}, certFile, keyFile)
 	return c, err
@@ -71,3 +75,6 @@ func (c *ServerCertificate) Expiry() Expiry {
 
 // Refusal returns why the files on disk are not in use, or nil.
 func (c *ServerCertificate) Refusal() error { return c.files.refusal() }
+
+// Chain returns the certificate in use with its intermediate CAs.
+func (c *ServerCertificate) Chain() []*x509.Certificate { return c.files.current().chain }

@@ -229,3 +229,9 @@ func (s *Source) load() error {
 	}
 	return s.adopt(next)
 }
+
+// Chain returns the certificate in use with its intermediate CAs, and the CAs that the broker trusts.
+func (s *Source) Chain() (chain, cas []*x509.Certificate) {
+	l := s.inUse()
+	return l.chain, l.cas.certs
+}

@@ -122,7 +122,7 @@ func (r *Replayer) scan() error {
 func (g *group) inspect(fsys storefs.FS, saved extent) error {
 	_, err := fsys.Stat(filepath.Join(g.dir, identityFile))
 	if g.former = !errors.Is(err, fs.ErrNotExist); g.former {
-		g.Journal = saved.Journal
+		g.Journal, g.Elections = saved.Journal, saved.Elections
 	}
 	switch st, tp, err := fsm.ReadCheckpoint(fsys, filepath.Join(g.dir, dataDir)); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -132,7 +132,7 @@ func (g *group) inspect(fsys storefs.FS, saved extent) error {
 		return err
 	default:
 		g.tp, g.sealed, g.Applied, g.Through = tp, st.Sealed(), st.Applied, st.Applied
-		if saved.Applied == st.Applied {
+		if g.recovered = st.Generation(); saved.Applied == st.Applied {
 			g.Through = saved.Through
 		}
 	}

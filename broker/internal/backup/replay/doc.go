@@ -19,6 +19,7 @@
 //	Inv2  A state whose hash differs from the source's is discarded. It is restored once more from its base, and if it
 //	      differs again, Advance fails with ErrDiverged.
 //	Inv3  A former primary's directory is neither opened nor deleted unless it is on the history, with its journal.
+//	      It is also deleted if the archive has all of it in a period that was abandoned, and found intact then.
 //	Inv4  Progress needs no file but each partition's checkpoint, so a crash at any moment only repeats some work.
 //	Inv5  A state that is merely too old to continue stays until its base has been loaded, if the disk has room for both.
 //	Inv6  The metadata enters a timeline together with that timeline's [archive.Revocations], or not at all.

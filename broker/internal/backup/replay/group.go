@@ -35,6 +35,8 @@ type extent struct {
 	Through uint64 `json:"through"` // the entries from there up to this one are Raft's own
 	// Journal is the last command in the journal of a former primary.
 	Journal uint64 `json:"journal,omitempty"`
+	// Elections is how many of the entries up to Journal, counted from there, only record changes of the leader.
+	Elections uint64 `json:"elections,omitempty"`
 }
 
 // machine is what the state machines of partitions and of the metadata have in common.
@@ -55,9 +57,10 @@ type group struct {
 	dir       string
 	tp        protocol.TopicPartition
 	config    wire.TopicConfig
-	former    bool // a primary has written the directory
-	sealed    bool // the checkpoint that was found is sealed
-	failed    bool // the machine must be opened again
+	former    bool   // a primary has written the directory
+	sealed    bool   // the checkpoint that was found is sealed
+	recovered uint32 // its generation
+	failed    bool   // the machine must be opened again
 
 	due    time.Time       // of the next checkpoint
 	synced uint64          // fsm.Machine.AppliedBytes at the last one

@@ -14,6 +14,9 @@ import (
 // maxFollowed bounds the cuts that are kept in memory, so that a standby reads each of them only once.
 const maxFollowed = 64
 
+// timelineIndexes is how many Raft indexes each timeline has.
+var timelineIndexes = (&archive.Timeline{Number: 1}).FirstIndex()
+
 var errBehind = errors.New("the archive does not have the commands that follow the local copy")
 
 // history is the sequence of cuts that leads to a target.
@@ -184,7 +187,7 @@ func (g *group) leaves(endings []ending) (fork uint64, left bool) {
 		if !listed || g.Applied >= e.below {
 			continue
 		}
-		if span := (&archive.Timeline{Number: 1}).FirstIndex(); g.Applied/span != at.After/span {
+		if g.Applied/timelineIndexes != at.After/timelineIndexes {
 			return 0, last > 0 // its timeline was abandoned or pruned
 		}
 		if e.planned { // the commands that follow a seal change nothing
@@ -202,10 +205,24 @@ func (r *Replayer) discardForked(ctx context.Context, h *history) error {
 		return nil
 	}
 	endings, err := h.endings(ctx)
-	for i := 0; i < len(groups) && err == nil; i++ {
-		if fork, left := groups[i].leaves(endings); left {
-			err = r.discard(groups[i], fork)
+	if err != nil {
+		return err
+	}
+	abandoned, err := h.abandoned(ctx)
+	if err != nil {
+		return err
+	}
+	for _, g := range groups {
+		fork, left := g.leaves(endings)
+		if !left {
+			continue
+		}
+		if at, listed := abandoned[g.shard]; listed && g.isWithin(at) {
+			g.former = false
+		}
+		if err := r.discard(g, fork); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }

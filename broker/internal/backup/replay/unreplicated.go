@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/archive"
+	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -81,7 +82,7 @@ func Demote(fsys storefs.FS, dataDir string, clusterID uint64) error {
 
 func (r *Replayer) readJournal(cfg raftnode.Config) error {
 	for _, g := range r.groups {
-		g.Journal = math.MaxUint64 // if the journal does not tell, the segments may hold anything
+		g.Journal, g.Elections = math.MaxUint64, 0 // if the journal does not tell, the segments may hold anything
 	}
 	storage, err := raftnode.Load(cfg)
 	if err != nil {
@@ -91,6 +92,7 @@ func (r *Replayer) readJournal(cfg raftnode.Config) error {
 	for shard, log := range logs {
 		if g := r.groups[shard]; g != nil {
 			if last, committed, err := log.LastCommand(g.Applied); err == nil {
+				g.Elections = last - log.SkipBack(last, state.IsEpochBegin)
 				if g.Journal = last; last == g.Applied && last > 0 {
 					g.Through = committed
 				}
@@ -109,6 +111,30 @@ func (r *Replayer) asideDir() string {
 			return dir
 		}
 	}
+}
+
+// abandoned returns the groups of the last cut before the target's timeline, or nil unless that is known to be intact.
+func (h *history) abandoned(ctx context.Context) (groups map[uint64]archive.Group, _ error) {
+	if !h.target.Timeline.AbandonedIntact {
+		return groups, nil
+	}
+	s, err := h.archive.State(ctx, h.target.Cut.TimelineSeq-1)
+	if err == nil {
+		groups = s.Groups
+	} else if !archive.IsDamage(err) {
+		return nil, err
+	}
+	return groups, nil
+}
+
+// isWithin reports whether an archived state has every change of a former primary's directory.
+func (g *group) isWithin(at archive.Group) bool {
+	last := g.Journal - g.Elections
+	if g.Applied > g.Journal {
+		last = g.Applied
+	}
+	missedRecovery := at.Base != nil && at.Base.Generation > g.recovered
+	return last <= at.Index && max(g.Applied, g.Journal)/timelineIndexes == at.Index/timelineIndexes && !missedRecovery
 }
 
 func (r *Replayer) setAside(g *group, fork uint64) error {
@@ -183,7 +209,7 @@ func (r *Replayer) adopt() error {
 	fsys := r.cfg.FS
 	former := slices.DeleteFunc(slices.Collect(maps.Values(r.groups)), func(g *group) bool { return !g.former })
 	err := each(former, func(g *group) error {
-		g.former, g.Journal = false, 0
+		g.former, g.Journal, g.Elections = false, 0, 0
 		return cmp.Or(fsys.Remove(filepath.Join(g.dir, identityFile)), fsys.SyncDir(g.dir))
 	})
 	if err != nil || r.demotion == 0 {

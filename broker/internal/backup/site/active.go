@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/replica/partition"
+	"github.com/trunkline/trunkline/broker/internal/storage/storefs"
 	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/archive/promotion"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -39,6 +40,11 @@ type Config struct {
 	Levels protocol.Levels
 	Dir    *datadir.Dir
 	Log    *slog.Logger
+	// FS holds Dir, and DiskReserve is the space that must stay free there.
+	FS          storefs.FS
+	DiskReserve int64
+	// Listeners describes the broker's listeners as they are now, or will be when it serves.
+	Listeners func() []promotion.Listener
 }
 
 func (c Config) newReport() promotion.Report {
@@ -122,13 +128,13 @@ type Active struct {
 	// sealed is the last seal that this broker has completed as the coordinator.
 	sealed     atomic.Pointer[completeSeal]
 	yieldUntil atomic.Pointer[time.Time]
-	// replaced is signalled when the store holds another archive than before.
-	replaced chan struct{}
+	// replaced is set when the store holds another archive than before.
+	replaced atomic.Bool
 }
 
 // NewActive returns an Active, which does nothing before Run.
 func NewActive(cfg ActiveConfig) *Active {
-	return &Active{cfg: cfg, sealing: make(chan struct{}, 1), replaced: make(chan struct{}, 1)}
+	return &Active{cfg: cfg, sealing: make(chan struct{}, 1)}
 }
 
 // Run works until ctx ends.
@@ -163,7 +169,7 @@ func (a *Active) watch(ctx context.Context) {
 			return
 		}
 		if before != nil && before.TimeMs != head.Timeline.TimeMs {
-			wait.Signal(a.replaced)
+			a.replaced.Store(true)
 		}
 	}
 }
@@ -192,31 +198,4 @@ func (a *Active) fence(by string) error {
 		return err
 	}
 	return fmt.Errorf("%w, and has made site %s active", ErrFenced, by)
-}
-
-// keepReported reports to each new archive, because a return to an earlier time takes its members from the reports.
-func (a *Active) keepReported(ctx context.Context) {
-	for ctx.Err() == nil {
-		a.report(ctx)
-		select {
-		case <-a.replaced:
-		case <-ctx.Done():
-		}
-	}
-}
-
-// report tells the store once that this broker serves. It writes nothing to the archive of another cluster, such as its original.
-func (a *Active) report(ctx context.Context) {
-	head, r := promotion.Head{Archive: a.cfg.Archive}, a.cfg.newReport()
-	for pause := switchPoll; wait.For(ctx, pause); pause = min(pause+switchPoll, activePoll) {
-		t := a.cfg.Meta.Image().Timeline
-		r.Site, r.Serves = t.Site, t.ID
-		serves := t.ID != "" && a.cfg.Ready() == nil && a.cfg.Archives() && head.Refresh(ctx) == nil && head.Timeline.ID == t.ID
-		if serves && a.cfg.rememberFences(head.Timeline) == nil && r.Put(ctx, a.cfg.Archive) == nil {
-			if t.Site != a.cfg.Site {
-				a.cfg.Log.Warn("archive.site differs from this site's name in the archive, so new brokers would become standbys", "name", t.Site)
-			}
-			return
-		}
-	}
 }

@@ -105,23 +105,21 @@ func (c *coordinator) checkReady(ctx context.Context, r promotion.Request, im *m
 	if err != nil {
 		return err
 	}
-	if err := checkComplete(state); err != nil {
+	if err := promotion.CheckComplete(state); err != nil {
 		return err
 	}
 	standby, err := promotion.ReadSite(ctx, c.cfg.Archive, r.Site)
 	if err != nil {
 		return err
 	}
-	return standby.CheckReady(r.ID, im.Level)
-}
-
-func checkComplete(s *archive.State) error {
-	for _, g := range s.Groups {
-		if g.Excluded {
-			return fmt.Errorf("%s is excluded from the archive (archive.exclude), so a switch would lose its changes", g.Name())
-		}
+	if err := standby.CheckReady(r.ID, im.Level); err != nil || r.IgnoreClients {
+		return err
 	}
-	return nil
+	active, err := promotion.ReadSite(ctx, c.cfg.Archive, im.Timeline.Site)
+	if err != nil {
+		return err
+	}
+	return standby.Only(standby.Standbys()).CheckClients(active.Only(state.Cut.Brokers))
 }
 
 // latest returns the state of the archive, provided that its timeline is still that of the image.

@@ -74,7 +74,7 @@ func (r *reporter) send(ctx context.Context) error {
 	case status.Request != r.sent.Request, status.Problem != r.sent.Problem, !slices.Equal(status.Brokers, r.sent.Brokers),
 		progressed && status.Request != "" && r.pollPause() == switchPoll:
 		due = 0
-	case progressed:
+	case progressed, !status.Disk.Resembles(r.sent.Disk):
 		due = progressEvery
 	}
 	if time.Since(r.sentAt) < due {
@@ -83,6 +83,7 @@ func (r *reporter) send(ctx context.Context) error {
 	if err := r.checkOriginal(ctx, status.Report); err != nil {
 		return err
 	}
+	status.Listeners = r.cfg.Listeners()
 	if err := status.Put(ctx, r.cfg.Archive); err != nil {
 		return err
 	}

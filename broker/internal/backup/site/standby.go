@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backup/replay"
 	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
+	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/archive/promotion"
 	"github.com/trunkline/trunkline/internal/engine/access"
@@ -67,6 +68,7 @@ type Standby struct {
 	current time.Time           // when the archive last had nothing that this broker lacks
 	brokers []protocol.BrokerID // of the site; nil until its reports have been read
 	whole   bool                // no further broker is expected
+	image   *meta.Image         // at status.Seq
 	request promotion.Request   // zero unless it concerns this site
 }
 
@@ -110,6 +112,7 @@ func (s *Standby) Run(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	wg.Go(func() { (&reporter{Standby: s, stop: cancel}).run(ctx) })
+	wg.Go(func() { s.measureDisk(ctx) })
 	for {
 		promoted, err := s.step(ctx)
 		if promoted {
@@ -120,6 +123,17 @@ func (s *Standby) Run(ctx context.Context) (err error) {
 		}
 		if !wait.For(ctx, s.pollPause()) {
 			return errors.Join(context.Cause(ctx), s.replayer.Close())
+		}
+	}
+}
+
+// measureDisk has its own goroutine, so that a large directory delays no answer to a promotion.
+func (s *Standby) measureDisk(ctx context.Context) {
+	for meter := (diskMeter{Config: s.cfg.Config}); wait.For(ctx, wait.Aligned(activePoll)); {
+		var im *meta.Image
+		if s.locked(func() { im = s.image }); im != nil {
+			disk := meter.measure(im)
+			s.locked(func() { s.status.Disk = disk })
 		}
 	}
 }
@@ -227,7 +241,7 @@ func (s *Standby) advance(ctx context.Context, seq uint64, brokers []protocol.Br
 		}
 	}
 	s.locked(func() {
-		s.status.Seq, s.status.Brokers, s.status.Spare = seq, brokers, (fewest-1)/2
+		s.status.Seq, s.status.Brokers, s.status.Spare, s.image = seq, brokers, (fewest-1)/2, im
 	})
 	wait.Signal(s.changed)
 	return nil
@@ -239,7 +253,7 @@ func (s *Standby) takeOver(ctx context.Context) error {
 	if err != nil || state.Cut.SealedFor != s.cfg.Site {
 		return err
 	}
-	if err := checkComplete(state); err != nil {
+	if err := promotion.CheckComplete(state); err != nil {
 		return err
 	}
 	request, err := promotion.ReadRequest(ctx, s.cfg.Archive) // The tool may have withdrawn it.

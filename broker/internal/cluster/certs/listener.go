@@ -84,6 +84,24 @@ func (l *Listener) Config(alpn ...string) *tls.Config {
 	return resumable(c)
 }
 
+// Shown returns the chain that clients see, and the CAs that they are known to trust. The error says why clients with
+// default settings refuse that chain.
+func (l *Listener) Shown() (chain, cas []*x509.Certificate, refusal error) {
+	if l.own != nil {
+		return l.own.Chain(), nil, l.own.Check()
+	}
+	chain, cas = l.manager.Source.Chain()
+	return chain, cas, l.manager.Source.CheckForClients()
+}
+
+// ClientCAs returns the CAs whose certificates the listener accepts from clients.
+func (l *Listener) ClientCAs() []*x509.Certificate {
+	if l.clients == nil {
+		return nil
+	}
+	return l.clients.Issuers()
+}
+
 // CheckClient returns an error if a client with this verified chain must be refused. It checks the CA again, because
 // that may have been removed, and because a resumed session may have begun on another listener.
 func (l *Listener) CheckClient(chain []*x509.Certificate) error {

@@ -23,3 +23,21 @@ func (l *ReplicaLog) LastCommand(applied uint64) (last, committed uint64, err er
 	})
 	return last, committed, err
 }
+
+// SkipBack returns the index before the entries up to last that are either Raft's own, or commands that skip accepts.
+// It looks only at the last few entries, and stops at one that it cannot read.
+func (l *ReplicaLog) SkipBack(last uint64, skip func(cmd []byte) bool) uint64 {
+	const maxSkipped = 64
+	for range maxSkipped {
+		var skipped bool
+		err := l.entries(max(last, 1)-1, func(e *pb.Entry, _ bool) bool {
+			skipped = e.Index == last && (!isCommand(e) || skip(e.Cmd[commandAt:]))
+			return false
+		})
+		if err != nil || !skipped {
+			break
+		}
+		last--
+	}
+	return last
+}
