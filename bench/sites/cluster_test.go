@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,6 +31,7 @@ var distant = proxy.TCPSettings{Ways: proxy.Ways{ToTarget: proxy.Way{Delay: 25 *
 type cluster struct {
 	*testing.T
 	bin, dir, url, key string
+	retention          time.Duration
 	link               *proxy.TCP
 	sites              map[string]*localcluster.Cluster
 	endpoints          mixedload.Endpoints
@@ -37,6 +39,7 @@ type cluster struct {
 
 func newCluster(t *testing.T, store string) *cluster {
 	c := &cluster{T: t, bin: must(commands.Build(t.TempDir(), "trunklined", "trunkline")), dir: t.TempDir(), sites: map[string]*localcluster.Cluster{}}
+	c.retention = 24 * time.Hour
 	c.link = must(proxy.NewTCP(proxy.TCPConfig{Listen: "127.0.0.1:0", Target: store}))
 	t.Cleanup(func() { _ = c.link.Close() })
 	require.NoError(t, c.link.Set(distant))
@@ -52,7 +55,8 @@ func (c *cluster) addSite(name string, brokers int) {
 		Dir: filepath.Join(c.dir, name), Brokers: brokers, Binary: filepath.Join(c.bin, "trunklined"), Kafka: true, MQTT: true, Tied: true,
 		Config: map[string]string{
 			"archive.url": c.url, "archive.key_file": c.key, "archive.site": name, "archive.standby": fmt.Sprint(len(c.sites) > 0),
-			"tls.dev_dir": filepath.Join(c.dir, "pki"), "mqtt.rules": localcluster.List("orders/{key}=" + mixedload.Topic),
+			"archive.retention": c.retention.String(),
+			"tls.dev_dir":       filepath.Join(c.dir, "pki"), "mqtt.rules": localcluster.List("orders/{key}=" + mixedload.Topic),
 		},
 	})
 	require.NoError(c, err)
@@ -105,6 +109,14 @@ func (c *cluster) succeeds(out string, err error) string {
 func (c *cluster) on(site string, args ...string) string {
 	c.Helper()
 	return c.succeeds(c.tool(append(args, "--context", filepath.Join(c.dir, site, "context.json"))...))
+}
+
+func (c *cluster) publish(site, topic, value string) {
+	c.Helper()
+	cmd := exec.CommandContext(programtest.Context(c.T), filepath.Join(c.bin, "trunkline"), "pub", topic, "--context", filepath.Join(c.dir, site, "context.json"))
+	cmd.Stdin = strings.NewReader(value)
+	out, err := cmd.CombinedOutput()
+	require.NoError(c, err, "%s", out)
 }
 
 func (c *cluster) read(site, topic string) string {

@@ -24,12 +24,19 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// eachStore runs a test with the address of each S3 service.
-func eachStore(t *testing.T, test func(t *testing.T, addr string)) {
+// rootUser is also that user's password.
+const rootUser = "trunkline"
+
+func useRootCredentials(t *testing.T) {
 	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"} {
-		t.Setenv(name, "trunkline")
+		t.Setenv(name, rootUser)
 	}
 	t.Setenv("AWS_SESSION_TOKEN", "")
+}
+
+// eachStore runs a test with the address of each S3 service.
+func eachStore(t *testing.T, test func(t *testing.T, addr string)) {
+	useRootCredentials(t)
 	t.Run("minio", func(t *testing.T) { test(t, createBucket(t, startMinIO(t))) })
 	t.Run("seaweedfs", func(t *testing.T) { test(t, createBucket(t, startSeaweedFS(t))) })
 }
