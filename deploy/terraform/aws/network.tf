@@ -34,7 +34,7 @@ resource "aws_subnet" "own" {
 }
 
 # The machines have no public address. They reach SSM and the package through one NAT gateway: what goes through it is needed
-# at a machine's start and for renewed certificates, not for the brokers' work.
+# at a machine's start and for renewed certificates, not for serving clients. An archive in another region goes through it too.
 resource "aws_subnet" "public" {
   count             = local.own_vpc ? 1 : 0
   vpc_id            = aws_vpc.own[0].id

@@ -282,17 +282,24 @@ func awsArchive(t *testing.T, a *account) {
 	if err := os.WriteFile(filepath.Join(a.certs, "archive.key"), []byte("the secret archive key"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	archive := map[string]any{"bucket": "backups", "region": "eu-west-1", "site": "west", "standby": true}
+	archive := map[string]any{"bucket": "backups", "region": "eu-west-1", "site": "west", "standby": true, "kms_key_arn": "arn:aws:kms:eu-west-1:1:key/k"}
 	if out, err := a.run(append([]string{"apply", "-auto-approve"}, a.values(map[string]any{"archive": archive})...)...); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	r := a.roles()["trunkline-west-broker-1"]
 	if !r.allow("s3:PutObject", "arn:aws:s3:::backups/trunkline/cut") || r.allow("s3:GetObject", "arn:aws:s3:::backups/other/cut") ||
-		!r.allow("ssm:GetParameter", "/trunkline/archive-key/arn") {
+		!r.allow("ssm:GetParameter", "/trunkline/archive-key/arn") || !r.allow("kms:GenerateDataKey", "arn:aws:kms:eu-west-1:1:key/k") {
 		t.Errorf("a broker must reach its own archive and no other: %v", r)
 	}
 	state, err := os.ReadFile(a.state)
 	if err != nil || strings.Contains(string(state), "secret archive key") || !strings.Contains(string(state), "s3://backups/trunkline?region=eu-west-1") {
 		t.Errorf("the state must have the URL but not the key (%v)", err)
+	}
+	if !strings.Contains(string(state), "kms_key=arn:aws:kms:eu-west-1:1:key/k") || strings.Contains(string(state), "aws_vpc_endpoint") {
+		t.Error("the URL must name the KMS key, and no endpoint reaches another region")
+	}
+	values := a.values(map[string]any{"archive": archive, "region": "eu-west-1"})
+	if out, err := a.run(append([]string{"plan"}, values...)...); err != nil || !strings.Contains(out, "com.amazonaws.eu-west-1.s3") {
+		t.Errorf("an archive in the same region needs a gateway endpoint (%v):\n%s", err, out)
 	}
 }

@@ -61,14 +61,18 @@ func network() map[string]attributes {
 		}
 	}
 	return map[string]attributes{
-		"aws_vpc":                             {"cidr_block": fixed(mayText()), "enable_dns_support": mayBool(), "enable_dns_hostnames": mayBool(), "tags": tags()},
-		"aws_subnet":                          {"vpc_id": fixed(text()), "availability_zone": fixed(either()), "cidr_block": fixed(mayText()), "tags": tags()},
-		"aws_internet_gateway":                {"vpc_id": mayText(), "tags": tags()},
-		"aws_route_table":                     {"vpc_id": fixed(text()), "tags": tags()},
-		"aws_route":                           {"route_table_id": fixed(text()), "destination_cidr_block": fixed(mayText()), "gateway_id": mayText(), "nat_gateway_id": mayText()},
-		"aws_route_table_association":         {"subnet_id": fixed(mayText()), "route_table_id": text()},
-		"aws_eip":                             {"domain": fixed(mayText()), "tags": tags()},
-		"aws_nat_gateway":                     {"allocation_id": fixed(mayText()), "subnet_id": fixed(mayText()), "tags": tags()},
+		"aws_vpc":                     {"cidr_block": fixed(mayText()), "enable_dns_support": mayBool(), "enable_dns_hostnames": mayBool(), "tags": tags()},
+		"aws_subnet":                  {"vpc_id": fixed(text()), "availability_zone": fixed(either()), "cidr_block": fixed(mayText()), "tags": tags()},
+		"aws_internet_gateway":        {"vpc_id": mayText(), "tags": tags()},
+		"aws_route_table":             {"vpc_id": fixed(text()), "tags": tags()},
+		"aws_route":                   {"route_table_id": fixed(text()), "destination_cidr_block": fixed(mayText()), "gateway_id": mayText(), "nat_gateway_id": mayText()},
+		"aws_route_table_association": {"subnet_id": fixed(mayText()), "route_table_id": text()},
+		"aws_eip":                     {"domain": fixed(mayText()), "tags": tags()},
+		"aws_nat_gateway":             {"allocation_id": fixed(mayText()), "subnet_id": fixed(mayText()), "tags": tags()},
+		"aws_vpc_endpoint": {
+			"vpc_id": fixed(text()), "service_name": fixed(mayText()), "vpc_endpoint_type": fixed(mayText()),
+			"route_table_ids": strings(optional(schema.TypeSet)), "tags": tags(),
+		},
 		"aws_security_group":                  {"name": fixed(mayText()), "description": fixed(mayText()), "vpc_id": fixed(mayText()), "tags": tags()},
 		"aws_vpc_security_group_ingress_rule": rule(),
 		"aws_vpc_security_group_egress_rule":  rule(),
