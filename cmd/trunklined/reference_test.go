@@ -37,6 +37,14 @@ func TestReferenceOfConfiguration(t *testing.T) {
 	reference.Check(t, "configuration.md", "keys", reference.Table([]string{"Key", "Type", "Default", "Meaning"}, rows))
 }
 
+func TestReferenceOfKeysForClusterInit(t *testing.T) {
+	var names string
+	for _, key := range broker.Keys() {
+		names += key.Name + "\n"
+	}
+	reference.Check(t, "../../internal/ops/clusterinit/keys.txt", "keys", names)
+}
+
 func TestReferenceOfListeners(t *testing.T) {
 	rows := documentedFields(t, reflect.TypeFor[broker.ListenerConfig](), "")
 	reference.Check(t, "configuration.md", "listeners", reference.Table([]string{"Key", "Meaning"}, rows))

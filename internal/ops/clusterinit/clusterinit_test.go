@@ -113,7 +113,10 @@ func TestMistakesChangeNothing(t *testing.T) {
 	} {
 		refused(reason, Options{Hosts: []string{"b1"}, Adopt: write(t, t.TempDir(), "old.yaml", config)})
 	}
-	for text, reason := range map[string]string{"broker: 7": "remove broker", "tls: {client_ca: f}": "lock out", "[": settingsFile} {
+	for text, reason := range map[string]string{
+		"broker: 7": "remove broker", "tls: {client_ca: f}": "lock out", "[": settingsFile, "backup: {url: u}": "backup is not a configuration key",
+		"archive: {retension: 1d}": "did you mean archive.retention?", "archive.url: u": "must be nested",
+	} {
 		write(t, dir, settingsFile, text)
 		refused(reason, Options{})
 	}

@@ -136,7 +136,7 @@ func parseSettings(text []byte, b Broker) (s settings, err error) {
 	if take(s, "tls.client_ca") != "" {
 		return nil, errClientCA
 	}
-	return s, nil
+	return s, checkKeys(s, "")
 }
 
 // take removes a key such as "tls.ca", and returns its value as text, or "" if it was not set.
