@@ -263,6 +263,7 @@ func (b *Broker) openController(context.Context) error {
 			Now: b.detector.Now, TimeKnown: func() bool { return b.detector.Clocks().Known },
 			Steady: b.detector.Steady, SteadyKnown: b.detector.SteadyKnown,
 			Version: b.members.CommandVersion, Queues: b.startedQueues, Reserve: b.disk, Refusal: b.gate.Refusal, Recovery: b.lastRecovery,
+			Lease:        b.reservationLease,
 			CompactBytes: uint64(b.cfg.Raft.CompactBytes), CompactAfter: b.cfg.Raft.CompactAfter,
 			History:        b.historyLimits(),
 			CompactEntries: b.cfg.machine.RaftLogEntries,

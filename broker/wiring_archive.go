@@ -116,3 +116,11 @@ func (b *Broker) lastRecovery() state.Timeline {
 	t := b.meta.Image().Timeline
 	return state.Timeline{Forced: true, Generation: t.Generation, OffsetBase: t.OffsetBase, TimeMs: t.RecoveredMs, LostSinceMs: t.LostSinceMs}
 }
+
+// reservationLease implements the field Lease of partition.Config.
+func (b *Broker) reservationLease() (lease time.Duration, covered time.Time) {
+	if b.archiving.Load() {
+		covered = b.archiver.Covered()
+	}
+	return b.cfg.Archive.Lease, covered
+}

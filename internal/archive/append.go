@@ -167,6 +167,7 @@ func NewTimeline(head, parent *State, t Timeline) (*Cut, error) {
 	if t.Forced {
 		c.Generation++
 		t.WaitMs = head.Cut.LeaseMs
+		t.Reserved = c.Level >= levelRelease05 && parent.Cut.Seq == head.Cut.Seq && parent.Cut.Reserved
 	}
 	t.TimeMs, t.Generation, t.MaxOffset = c.TimeMs, c.Generation, c.MaxOffset
 	for _, m := range t.Members {

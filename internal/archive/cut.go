@@ -40,6 +40,8 @@ type Cut struct {
 	Generation uint32          `json:"generation,omitempty"`
 	// LeaseMs is how long the site may serve after it began to publish this cut. Zero means without limit.
 	LeaseMs int64 `json:"lease,omitempty"`
+	// Reserved says that, until the next cut, no partition passes the state.Reservation that it has in this one.
+	Reserved bool `json:"reserved,omitempty"`
 	// SealedFor names the site that may continue from this cut without loss, because no group changes any more.
 	SealedFor string `json:"sealed_for,omitempty"`
 	// Asleep lists, in order, the shards of such a cut that have no seal, because they sleep until it is lifted.
@@ -152,6 +154,8 @@ type Timeline struct {
 	// OffsetBase is set in the timeline of a copy, from level 10 on. It sets the copy's offsets apart from those of other
 	// copies; see state.CopyBase.
 	OffsetBase protocol.Offset `json:"offset_base,omitempty"`
+	// Reserved is set if the timeline is forced, and Parent is the latest cut and has Cut.Reserved.
+	Reserved bool `json:"reserved,omitempty"`
 	// PausesRetention is set for a copy, and for a return to an earlier cut, from level 10 on.
 	PausesRetention bool `json:"pauses_retention,omitempty"`
 	// WaitMs is the lease of the previous site, which must pass after this timeline was first seen before anybody serves.

@@ -31,6 +31,7 @@ import (
 //	 ... with flagTombstones, which only commands of VersionRelease05 bring about: appendNeededTombstones
 //	 ... with flagReplays, likewise: appendReplays
 //	 ... with flagHistory, likewise: appendHistory
+//	 ... with flagReservation, likewise: u64 limit | u64 usable
 //	 ... u32 CRC32C over all before
 //
 // The layouts are frozen, so a change needs a new version. A partition writes the oldest version that can hold its
@@ -41,11 +42,13 @@ const (
 	checkpointSafeguards = 8
 	checkpointMarkers    = 9
 
-	flagRecoveries = 0x8000
-	flagImport     = 0x4000
-	flagTombstones = 0x0100
-	flagReplays    = 0x0200
-	flagHistory    = 0x0400
+	flagRecoveries  = 0x8000
+	flagImport      = 0x4000
+	flagTombstones  = 0x0100
+	flagReplays     = 0x0200
+	flagHistory     = 0x0400
+	flagReservation = 0x1000
+	knownFlags      = flagRecoveries | flagImport | flagTombstones | flagReplays | flagHistory | flagReservation
 
 	CheckpointPrefix = 12
 	minCheckpoint    = 148 // no producers, no cursors
@@ -115,6 +118,10 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 	if s.History.Used() {
 		be.PutUint16(dst[at+6:], be.Uint16(dst[at+6:])|flagHistory)
 		dst = s.appendHistory(dst)
+	}
+	if s.reservation != (Reservation{}) {
+		be.PutUint16(dst[at+6:], be.Uint16(dst[at+6:])|flagReservation)
+		dst = s.reservation.append(dst)
 	}
 	be.PutUint32(dst[at+8:], uint32(len(dst)-at+4))
 	return be.AppendUint32(dst, crc32.Checksum(dst[at:], castagnoli))
@@ -202,7 +209,7 @@ func CheckpointLength(b []byte, magic uint32) (int, error) {
 		return 0, &Damage{len(b), "shorter than its prefix"}
 	case be.Uint32(b) != magic:
 		return 0, &Damage{0, fmt.Sprintf("magic is %08x, not %08x", be.Uint32(b), magic)}
-	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:])&^(flagRecoveries|flagImport|flagTombstones|flagReplays|flagHistory) != 0:
+	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:])&^knownFlags != 0:
 		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointMarkers)}
 	}
 	n := be.Uint32(b[8:])
@@ -260,6 +267,11 @@ func (s *State) DecodeCheckpoint(b []byte, magic uint32, tp protocol.TopicPartit
 	}
 	if flags&flagHistory != 0 {
 		d.history(s)
+	}
+	if flags&flagReservation != 0 {
+		if s.reservation = d.reservation(); s.reservation == (Reservation{}) {
+			d.fail("the reservation is empty")
+		}
 	}
 	if d.err == nil && d.at != len(d.b) {
 		d.fail("%d bytes too many", len(d.b)-d.at)

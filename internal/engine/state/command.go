@@ -23,7 +23,7 @@ const (
 	// A write that requires a key's revision keeps the key's expiry.
 	// Queues record when their messages have ended (Job.EndedAt), and which ones are replayed (Queue.Replayed).
 	// Idempotency keys move to disk instead of being refused.
-	// A timeline has a base for its offsets.
+	// A timeline has a base for its offsets, and leaders reserve offsets (Reservation).
 	VersionRelease05 Version = 7
 
 	newestVersion = VersionRelease05

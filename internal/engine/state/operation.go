@@ -47,6 +47,7 @@ const (
 	codeImportSkip     = 40
 	codeKeyClaim       = 41
 	codeTrimHistory    = 42
+	codeReserve        = 44
 )
 
 // OpHeaderSize is what one operation takes in a command beside its payload.
@@ -84,7 +85,7 @@ func (o Op) String() string {
 		codeTransactionCommit: "transaction-commit", codeTransactionAbort: "transaction-abort",
 		codeRemoveFinished: "remove-finished", codeRefuseAppend: "refuse-append", codeQueueImport: "queue-import",
 		codeMarkHandled: "mark-handled", codeForgetHandled: "forget-handled", codeProducerResume: "producer-resume",
-		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay",
+		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay", codeReserve: "reserve",
 		codeKeysBackfill: "keys-backfill", codeDeleteBelow: "delete-below", codeImportLog: "import-log",
 		codeImportSkip: "import-skip", codeKeyClaim: "key-claim", codeTrimHistory: "trim-history",
 	}
@@ -141,6 +142,8 @@ func (s *State) Apply(o Op) Result {
 		return s.cursorAckFiltered(o.payload)
 	case codeQueueReplay:
 		return s.queueReplay(o.payload)
+	case codeReserve:
+		return s.reserve(o.payload)
 	}
 	return Result{Code: protocol.CodeInvalidRequest}
 }

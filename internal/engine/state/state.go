@@ -47,6 +47,7 @@ type State struct {
 
 	markers      markers
 	recoveries   recoveries
+	reservation  Reservation
 	imported     logImport
 	producers    producerTable
 	cursors      cursorTable

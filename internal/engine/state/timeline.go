@@ -38,13 +38,18 @@ func (c *Command) timelineSize() int {
 	return timelineSize
 }
 
-// modeFounding is the mode of a [FoundingCommand]. That of a planned timeline is 0, and that of a forced one 1.
-const modeFounding = 2
+// The mode of a planned timeline is 0, and that of any other forced one than these is 1.
+const (
+	modeFounding = 2 // see [FoundingCommand]
+	modeReserved = 3 // see [Timeline.Reserved]
+)
 
 // Timeline describes how a partition goes on after a switch of sites, a restore or the loss of its majority.
 type Timeline struct {
 	// Forced says that clients may have seen a later state. Without it, the command only unseals the partition.
 	Forced bool
+	// Reserved says of a forced timeline that nobody has passed the [Reservation] of the current state. It needs level 10.
+	Reserved bool
 	// Generation counts the forced timelines, including this one. One that the partition has reached skips nothing.
 	Generation uint32
 	// MaxOffset is the highest offset that is known to have been used.
@@ -59,10 +64,13 @@ type Timeline struct {
 func TimelineCommand(t Timeline) []byte {
 	be := binary.BigEndian
 	version := VersionSafeguards
-	if t.OffsetBase > 0 {
+	if t.OffsetBase > 0 || t.Reserved {
 		version = VersionRelease05
 	}
 	b := appendBool(appendCommandHeader(nil, version, kindTimeline, 0, t.TimeMs), t.Forced)
+	if t.Forced && t.Reserved {
+		b[CommandHeaderSize] = modeReserved
+	}
 	b = be.AppendUint64(be.AppendUint64(be.AppendUint32(b, t.Generation), uint64(t.MaxOffset)), uint64(t.LostSinceMs))
 	if version >= VersionRelease05 {
 		b = be.AppendUint64(b, uint64(t.OffsetBase))
@@ -146,7 +154,7 @@ func (s *State) ApplyTimeline(store keyindex.Store, c *Command) (batches []byte,
 	d := decoder{b: c.body}
 	t := Timeline{Forced: d.u8() != 0, Generation: d.u32(), MaxOffset: d.offset(), LostSinceMs: int64(d.u64())}
 	if c.version >= VersionRelease05 {
-		t.OffsetBase = d.offset()
+		t.OffsetBase, t.Reserved = d.offset(), c.body[0] == modeReserved
 	}
 	advances := t.Forced && t.Generation > r.generation
 	if !advances || c.founds() && s.Epoch != 0 {
@@ -157,7 +165,10 @@ func (s *State) ApplyTimeline(store keyindex.Store, c *Command) (batches []byte,
 	end := gapEnd(max(s.Next, t.MaxOffset), steps, s.Epoch == 0)
 	if t.OffsetBase > 0 {
 		end = t.copyStart(s.Next)
+	} else if t.Reserved {
+		end = cmp.Or(s.reservedEnd(), end)
 	}
+	s.reservation = Reservation{}
 	gap := protocol.Gap{
 		From: s.Next, To: max(s.Next+1, end),
 		LastEpoch: s.Epoch, Epoch: s.Epoch + protocol.Epoch(steps*epochStep), LostSinceMs: uint64(t.LostSinceMs), TimeMs: uint64(c.TimeMs),

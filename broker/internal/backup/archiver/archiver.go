@@ -80,11 +80,12 @@ type Archiver struct {
 	uploads *uploader
 	wake    chan struct{}
 
-	synced atomic.Bool           // the metadata has been current, so an outdated data directory would have been fenced
-	writer atomic.Bool           // this process is known to belong to the cluster that writes the archive; see claim.go
-	keeps  atomic.Bool           // the log has said that the store refuses deletions
-	board  atomic.Pointer[board] // nil unless this broker is the coordinator
-	owned  bool                  // the archive was this cluster's, and its store passed the probe; belongs to Run
+	synced  atomic.Bool               // the metadata has been current, so an outdated data directory would have been fenced
+	covered atomic.Pointer[time.Time] // see Covered
+	writer  atomic.Bool               // this process is known to belong to the cluster that writes the archive; see claim.go
+	keeps   atomic.Bool               // the log has said that the store refuses deletions
+	board   atomic.Pointer[board]     // nil unless this broker is the coordinator
+	owned   bool                      // the archive was this cluster's, and its store passed the probe; belongs to Run
 
 	mu      sync.Mutex
 	status  wire.ArchiveStatus // without the durations

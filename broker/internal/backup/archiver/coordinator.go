@@ -48,6 +48,9 @@ type coordinator struct {
 	comparingTill time.Time // the first round after a claim has until then to find the cluster outdated, before it gets a lease
 	outdatedSince time.Time // since then, all rounds have found that the archive has what the cluster lacks; otherwise zero
 
+	roundStart  roundStart
+	succeededAt time.Time // when the last round succeeded
+
 	peers   map[protocol.BrokerID]*peer
 	polled  chan polled
 	expired int // grows when holds expire, and doubles their limit
@@ -106,6 +109,7 @@ func (c *coordinator) finishRound(err error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if err == nil {
+		c.succeededAt = time.Now()
 		close(b.success)
 		b.succeeded, b.success = b.begun, make(chan struct{})
 	} else if errors.Is(err, errAwaitsBases) {
@@ -129,6 +133,7 @@ func (c *coordinator) failed(what string, err error) {
 
 // round returns nil once the archive has everything that was committed before the call.
 func (c *coordinator) round(ctx context.Context) error {
+	c.roundStart = roundStart{time.Now(), c.state.Cut.Seq}
 	var sealedFor string
 	var asleep []uint64
 	if c.cfg.SealedFor != nil {

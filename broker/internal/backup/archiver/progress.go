@@ -29,6 +29,8 @@ type progress struct {
 	Epoch   uint64
 	Indexes map[uint64]uint64 `json:",omitempty"`
 	Lease   time.Duration     // how much of it remains
+	// Covered is the age of the time for [Archiver.Covered], or 0 if there is none.
+	Covered time.Duration `json:",omitempty"`
 	// Unproven says that the cluster may still turn out to be a copy.
 	Unproven bool `json:",omitempty"`
 }
@@ -50,6 +52,7 @@ type board struct {
 	leaseEnd    time.Time
 	wantedLease time.Duration // by another broker, while the setting is being rolled out
 	wantedAt    time.Time
+	covered     time.Time // see Archiver.Covered
 
 	begun, succeeded uint64        // numbers of rounds
 	success          chan struct{} // closed and replaced when a round succeeds
@@ -95,6 +98,7 @@ func (b *board) progress(req *progressRequest) progress {
 	if err := cmp.Or(b.roundErr, b.lossErr, b.baseErr, b.pruneErr); err != nil {
 		p.Status.Error, p.Status.Foreign = err.Error(), errors.Is(err, errForeign)
 	}
+	p.Covered = b.coveredAge()
 	if req.Epoch != b.epoch || req.Cut != b.status.Cut {
 		for shard, seq := range b.changed {
 			if req.Epoch != b.epoch || seq > req.Cut {
@@ -170,6 +174,7 @@ func (f *follower) refresh(ctx context.Context) (wire.ArchiveStatus, error) {
 	}
 	p := &resp.Progress
 	f.extendLease(asked, p.Lease)
+	f.noteCovered(asked, p.Covered)
 	if p.Epoch == 0 { // a new coordinator has not read the archive yet
 		last := f.Status()
 		p.Status.Cut, p.Status.CutTime, p.Status.Excluded = last.Cut, last.CutTime, last.Excluded

@@ -170,6 +170,7 @@ func (c *coordinator) obligations() (lease time.Duration, horizon uint64) {
 func (c *coordinator) publish(ctx context.Context, cut archive.Cut) error {
 	lease, horizon := c.obligations()
 	cut.LeaseMs, cut.Oldest = lease.Milliseconds(), horizon
+	cut.Reserved = c.keepsReservations(&cut)
 	for _, d := range c.drafts {
 		cut.Uploading = min(cmp.Or(cut.Uploading, d.begun+1), d.begun+1)
 	}
@@ -192,6 +193,7 @@ func (c *coordinator) publish(ctx context.Context, cut archive.Cut) error {
 	c.state, c.checked, c.dirty = s, time.Now(), true
 	c.board.setState(s)
 	c.grantLease(begun, lease)
+	c.coverReservations(&cut, begun)
 	return nil
 }
 

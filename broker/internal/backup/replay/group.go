@@ -170,7 +170,7 @@ func (g *group) begin(t *archive.Timeline) error {
 	}
 	cmd := state.TimelineCommand(state.Timeline{
 		Forced: t.Forced, Generation: t.Generation, MaxOffset: t.MaxOffset, OffsetBase: t.OffsetBase,
-		TimeMs: t.TimeMs, LostSinceMs: t.ParentTimeMs,
+		Reserved: t.Reserved, TimeMs: t.TimeMs, LostSinceMs: t.ParentTimeMs,
 	})
 	if g.metadata != nil {
 		cmd = meta.TimelineCommand(t)

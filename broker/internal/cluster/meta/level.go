@@ -46,6 +46,7 @@ const (
 	//     source in one more field in snapshots, and is deleted with it.
 	//   - A timeline can pause retention, and has a base for offsets: kindResumeRetention, and two more fields in
 	//     kindBeginTimeline and snapshots.
+	//   - Partitions reserve offsets: state.codeReserve, a flag in checkpoints, and timeline commands of version 7.
 	LevelRelease05 protocol.Level = 10
 )
 

@@ -15,6 +15,13 @@ func (m *Machine) Generation() uint32 {
 	return m.st.Generation()
 }
 
+// Reservation is state.State.Reservation.
+func (m *Machine) Reservation() state.Reservation {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.st.Reservation()
+}
+
 // Gaps is state.State.Gaps. It covers whatever Bounds has returned before, and never waits.
 func (m *Machine) Gaps() protocol.Gaps {
 	if gaps := m.gaps.Load(); gaps != nil {

@@ -99,6 +99,10 @@ type Config struct {
 	// Recovery returns the cluster's latest forced timeline, whose Generation is 0 if there was none. It is optional.
 	Recovery func() state.Timeline
 
+	// Lease returns the site's lease on its archive, or 0, and a time such that no promotion relies on a
+	// [state.Reservation] that was replaced before it. It must not block. Optional.
+	Lease func() (lease time.Duration, covered time.Time)
+
 	// Refusal returns why the broker must neither accept nor acknowledge anything now, or nil. It is optional.
 	Refusal func() *protocol.Error
 
@@ -139,6 +143,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.RetentionPaused == nil {
 		c.RetentionPaused = func() bool { return false }
+	}
+	if c.Lease == nil {
+		c.Lease = func() (time.Duration, time.Time) { return 0, time.Time{} }
 	}
 	if c.TimeKnown == nil {
 		c.TimeKnown = func() bool { return true }

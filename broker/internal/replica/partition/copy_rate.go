@@ -50,7 +50,7 @@ func (l *copyLimiter) take(next, n protocol.Offset, nowMs int64) (delay time.Dur
 	return delay
 }
 
-// offsetsOf returns how many offsets the batches of some operations take.
+// offsetsOf returns how many offsets the batches and markers of some operations take at most.
 func offsetsOf(ops []op) (n protocol.Offset) {
 	count := func(b []byte) {
 		h, _ := batch.ParseHeader(b) // The state machine refuses a batch without a header.
@@ -60,6 +60,8 @@ func offsetsOf(ops []op) (n protocol.Offset) {
 		switch o := &ops[i]; {
 		case o.IsAppend():
 			count(o.Payload())
+		case o.Marks():
+			n++
 		case o.Prepares():
 			for _, b := range o.PreparedBatches() {
 				count(b)

@@ -79,6 +79,7 @@
 //	      proposes nothing but its settings until it has a key index.
 //	Inv5  If nothing completes, an operation waits for at most about PendingTimeout + 2*ProposalTimeout. It does not
 //	      wait at all once leadership or the majority is lost.
+//	Inv6  Under a lease, nothing is proposed that could take the log beyond what its reservation allows (reservation.go).
 //
 // Bounds: Append blocks at the footprint on disk and at MaxPendingBytes of batches. Other operations beyond maxControls
 // fail with CodeOverloaded. At most MaxProposals plus maxLargeProposals proposals of MaxProposalBytes are

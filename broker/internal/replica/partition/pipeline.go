@@ -44,7 +44,9 @@ type epochPipeline struct {
 	proposals chan pendingProposal
 	failed    chan struct{} // closed by the reaper at the first failed proposal
 
-	copy copyLimiter // the proposer's
+	// These belong to the proposer.
+	copy     copyLimiter
+	reserver reserver
 
 	left []op // of the proposals from the first failed one on; the reaper's, then the proposer's
 }
@@ -61,7 +63,7 @@ type pendingProposal struct {
 // again, in its order and before everything else.
 func (p *Partition) serve(t *term, epoch protocol.Epoch, halt <-chan struct{}) {
 	e := &epochPipeline{
-		t: t, epoch: epoch, halt: halt, copy: p.newCopyLimiter(),
+		t: t, epoch: epoch, halt: halt, copy: p.newCopyLimiter(), reserver: p.newReserver(),
 		slots:      make(chan struct{}, p.cfg.MaxProposals),
 		largeSlots: make(chan struct{}, maxLargeProposals),
 		proposals:  make(chan pendingProposal, p.cfg.MaxProposals+maxLargeProposals),
@@ -97,6 +99,9 @@ func (p *Partition) EndEpoch(epoch protocol.Epoch) {
 
 // propose merges what is queued into proposals until the epoch ends.
 func (p *Partition) propose(e *epochPipeline) {
+	if !p.reserve(e, nil) { // An idle partition needs a reservation too.
+		return
+	}
 	for {
 		select {
 		case e.slots <- struct{}{}:
@@ -194,6 +199,9 @@ func putOps(ops *[]op) {
 // anything else to keep the order. It reports false if the epoch ends meanwhile, or if the oldest operation exceeds
 // PendingTimeout.
 func (p *Partition) offer(e *epochPipeline, ops []op) (*raftnode.Proposal, bool) {
+	if !p.reserve(e, ops) {
+		return nil, false
+	}
 	b := builders.Get().(*state.Builder)
 	p.beginCommand(b, e.epoch, ops)
 	for i := range ops {
