@@ -26,9 +26,11 @@ import (
 )
 
 func (p *testCluster) recoverWithout(dryRun bool, lost ...protocol.BrokerID) (r *client.ClusterRecovery, err error) {
-	p.asOperator(func(ctx context.Context, c *client.Client) {
-		r, err = c.Admin().RecoverCluster(ctx, lost, client.RecoverOptions{DryRun: dryRun})
-	})
+	return p.recoverWith(client.RecoverOptions{DryRun: dryRun}, lost...)
+}
+
+func (p *testCluster) recoverWith(o client.RecoverOptions, lost ...protocol.BrokerID) (r *client.ClusterRecovery, err error) {
+	p.asOperator(func(ctx context.Context, c *client.Client) { r, err = c.Admin().RecoverCluster(ctx, lost, o) })
 	return r, err
 }
 
@@ -234,7 +236,7 @@ func TestTheArchiveContinuesAfterARecovery(t *testing.T) {
 		lostAt := time.Now()
 		time.Sleep(time.Minute)
 		r.open(r.configure(r.founder(3)))
-		_, err := r.recoverWithout(false, 1, 2)
+		_, err := r.recoverWith(client.RecoverOptions{Source: wire.RecoverFromSurvivors}, 1, 2)
 		require.NoError(t, err)
 		require.Less(t, r.any().meta.Image().Timeline.LostSinceMs, lostAt.UnixMilli())
 		r.requireContinues("calls", 2)

@@ -226,7 +226,7 @@ func TestASurvivorThatMissedARevocation(t *testing.T) {
 		_, err = r.recoverWithout(false, 1, 2)
 		require.ErrorContains(t, err, "--revive-revoked-rights")
 		repair()
-		result, err := r.recoverWithout(false, 1, 2)
+		result, err := r.recoverWith(client.RecoverOptions{Source: wire.RecoverFromSurvivors}, 1, 2)
 		require.NoError(t, err)
 		require.Equal(t, []string{"leaver: the identity was deleted"}, result.Revoked)
 		r.await("admits clients", func() bool { _, err := r.login(3, []byte("kept")); return err == nil })

@@ -2,8 +2,10 @@ package broker
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -217,9 +219,33 @@ func (b *Broker) onFenced(t *archive.Timeline) {
 	}
 }
 
+// archivedState implements the field ArchivedState of recovery.Parts.
+func (b *Broker) archivedState(ctx context.Context) (latest *archive.State, err error) {
+	if b.archive == nil {
+		return latest, nil
+	}
+	id := b.dir.Identity()
+	s, err := b.archive.State(ctx, 0)
+	switch empty := errors.Is(err, archive.ErrEmpty); {
+	case empty && id.Site.Location == b.cfg.Archive.location():
+		return nil, b.archive.CheckRecreation(ctx) // The store may merely be unmounted.
+	case empty:
+		return latest, nil
+	case err != nil:
+		return nil, err
+	}
+	// A broker that has been down since before the first cut does not know the timeline's ID.
+	isSelf := func(m archive.Member) bool { return m.DirID == hex.EncodeToString(id.DirID[:]) }
+	if s.Timeline.ID == b.meta.Image().Timeline.ID || slices.ContainsFunc(s.Timeline.Members, isSelf) {
+		latest = s
+	}
+	return latest, nil
+}
+
 // stopReason returns the error of Run for a failure.
 func (b *Broker) stopReason(ctx context.Context, err error) error {
 	if errors.Is(err, site.ErrFenced) {
+		b.recovery.AwaitResult(ctx)
 		b.closeListeners()
 		return fmt.Errorf("%w as a standby: %w", ErrRestart, err)
 	}

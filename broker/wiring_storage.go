@@ -163,6 +163,7 @@ func (b *Broker) attachRecovery() {
 	b.recovery.Attach(recovery.Parts{
 		Node: b.node, Meta: b.meta, Controller: b.controller, Replayed: func() bool { return b.comparer.replayed(b.meta.Machine()) },
 		Dir: b.dir, Net: b.net, Now: b.detector.Now, DeadFor: b.deadFor, Archived: b.archivedMetadata,
+		Archive: b.archive, ArchivedState: b.archivedState,
 		Restart: func(cause error) { b.fail(fmt.Errorf("%w: %w", ErrRestart, cause)) },
 	})
 }

@@ -21,6 +21,9 @@ type RecoverOptions struct {
 	// ReviveRevokedRights accepts that credentials and rights become valid again if only the lost brokers and the
 	// archive know of their revocation. Without it, a recovery of the metadata fails while the archive cannot be read.
 	ReviveRevokedRights bool
+	// Source is "archive" or "survivors". By default, the cluster continues from the one that has all that the other
+	// has, and the call fails if each has changes that the other lacks.
+	Source string
 	// OnProgress, if set, is told every few seconds what the cluster is doing.
 	OnProgress func(step string)
 }
@@ -32,6 +35,9 @@ type ClusterRecovery struct {
 	Partitions []RecoveredPartition
 	// Revoked describes up to 1000 revocations that the survivors lacked, and that are taken from the archive.
 	Revoked []string
+	// Archived, unless it is zero, is the time of the archived state from which the whole cluster continues. Partitions
+	// then describes only what the survivors had. The call returns before the brokers have restored that state.
+	Archived time.Time
 }
 
 // RecoveredPartition is a partition that has lost its majority.
@@ -46,13 +52,14 @@ type RecoveredPartition struct {
 
 // RecoverCluster gives up brokers whose data is permanently lost. Each partition that has no majority without them, and
 // likewise the metadata, continues from its best surviving replica, which may lack acknowledged records. The cluster
-// never accepts the lost data directories again. If everything still has a majority, the call changes nothing.
+// never accepts the lost replicas again. If everything still has a majority, the call changes nothing. If the archive
+// has more than the survivors, the cluster continues from that instead; see [RecoverOptions].
 //
 // It fails if one of the lost brokers is reachable, or if another broker is not. It is safe to repeat after any error.
 // The recovery continues if ctx ends.
 func (a *Admin) RecoverCluster(ctx context.Context, lost []protocol.BrokerID, o RecoverOptions) (*ClusterRecovery, error) {
 	for {
-		r, err := a.pollRecovery(ctx, &wire.RecoverCluster{Lost: lost, DryRun: o.DryRun, ReviveRevokedRights: o.ReviveRevokedRights})
+		r, err := a.pollRecovery(ctx, &wire.RecoverCluster{Lost: lost, DryRun: o.DryRun, ReviveRevokedRights: o.ReviveRevokedRights, Source: o.Source})
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("trunkline: recover cluster: %w", a.c.closedOr(err))
@@ -86,6 +93,9 @@ func (a *Admin) pollRecovery(ctx context.Context, r *wire.RecoverCluster) (*wire
 
 func clusterRecovery(r *wire.RecoverClusterOK) *ClusterRecovery {
 	out := &ClusterRecovery{Resumed: r.Resumed, Revoked: r.Revoked}
+	if r.ArchivedMillis != 0 {
+		out.Archived = time.UnixMilli(int64(r.ArchivedMillis))
+	}
 	for _, p := range r.Partitions {
 		recovered := RecoveredPartition{Topic: p.Name, Partition: p.Partition, Broker: p.Broker, Empty: p.Empty, Next: p.Next}
 		if p.LastAppendMillis != 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/internal/ops/phrase"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 func clusterRecover(contextFile *string) *cobra.Command {
@@ -25,7 +26,10 @@ func clusterRecover(contextFile *string) *cobra.Command {
 likewise the metadata, continues from its best surviving replica. Acknowledged changes that only the lost brokers had
 are lost. If you can start those brokers with their data directories, do that instead.
 
-The lost brokers must be stopped, and all others must be running. The cluster never accepts the lost data directories
+If the archive has more than the survivors, the whole cluster continues from that. If each has changes that the other
+lacks, the command refuses until you choose a --source.
+
+The lost brokers must be stopped, and all others must be running. The cluster never accepts the lost replicas
 again, but empty brokers may replace them. The command shows what may be lost, and asks before it changes anything. If it
 is interrupted, run it again.`,
 		Example: `  trunkline cluster recover --lost 4,5 --dry-run
@@ -40,8 +44,9 @@ is interrupted, run it again.`,
 	}
 	cmd.Flags().UintSliceVar(&lost, "lost", nil, "brokers whose data is permanently lost (required)")
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "only show what would be recovered and what may be lost")
+	cmd.Flags().StringVar(&r.source, "source", "", "archive or survivors (default: the one that has all that the other has)")
 	cmd.Flags().BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&r.revive, reviveFlag, false, "do not read the archive, and accept that recently revoked credentials and rights may be valid again")
+	cmd.Flags().BoolVar(&r.revive, reviveFlag, false, "continue if the archive cannot be read, and accept that recently revoked credentials and rights may be valid again")
 	if err := cmd.MarkFlagRequired("lost"); err != nil {
 		panic(err) // the flag is defined above
 	}
@@ -52,13 +57,15 @@ type majorityRecovery struct {
 	lost        []protocol.BrokerID
 	dryRun, yes bool
 	revive      bool
+	source      string
 	call        func(context.Context, []protocol.BrokerID, client.RecoverOptions) (*client.ClusterRecovery, error)
 }
 
 func (r *majorityRecovery) run(cmd *cobra.Command) error {
 	out, brokers := cmd.OutOrStdout(), phrase.Brokers(r.lost)
 	progress := func(step string) { fmt.Fprintf(cmd.ErrOrStderr(), "The cluster is %s.\n", step) }
-	plan, err := r.call(cmd.Context(), r.lost, client.RecoverOptions{DryRun: true, ReviveRevokedRights: r.revive, OnProgress: progress})
+	o := client.RecoverOptions{DryRun: true, ReviveRevokedRights: r.revive, Source: r.source, OnProgress: progress}
+	plan, err := r.call(cmd.Context(), r.lost, o)
 	switch {
 	case err != nil:
 		return err
@@ -69,7 +76,12 @@ func (r *majorityRecovery) run(cmd *cobra.Command) error {
 			"Replace or decommission any lost broker that is still listed.\n", brokers)
 		return err
 	}
-	if err := printLosses(out, plan.Partitions); err != nil {
+	o.DryRun, o.Source = false, wire.RecoverFromSurvivors // The source must be the one that was shown.
+	if !plan.Archived.IsZero() {
+		o.Source = wire.RecoverFromArchive
+		fmt.Fprintf(out, "The whole cluster restarts on the survivors, from the archive's state of %s, in which every transaction is whole. "+
+			"Whatever it has acknowledged since then is lost.\n", archiveTime(plan.Archived))
+	} else if err := printLosses(out, plan.Partitions); err != nil {
 		return err
 	}
 	if _, err := fmt.Fprint(out, listRevocations("The survivors lack these revocations, which are taken from the archive:", plan.Revoked)); err != nil {
@@ -84,8 +96,13 @@ func (r *majorityRecovery) run(cmd *cobra.Command) error {
 			return err
 		}
 	}
-	done, err := r.call(cmd.Context(), r.lost, client.RecoverOptions{ReviveRevokedRights: r.revive, OnProgress: progress})
+	done, err := r.call(cmd.Context(), r.lost, o)
 	if err != nil {
+		return err
+	}
+	if !done.Archived.IsZero() {
+		_, err := fmt.Fprintf(out, "The cluster continues without %s. It serves once the survivors have downloaded what they lack; "+
+			"their /readyz shows when.\n", brokers)
 		return err
 	}
 	if other := xslices.Filter(done.Partitions, func(p client.RecoveredPartition) bool { return !slices.Contains(plan.Partitions, p) }); len(other) > 0 {

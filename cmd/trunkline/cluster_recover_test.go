@@ -28,6 +28,7 @@ func TestClusterRecoverStatesTheLossesAndAsks(t *testing.T) {
 		{majorityRecovery{}, losses, "y\n", "(metadata)", true},
 		{majorityRecovery{yes: true}, client.ClusterRecovery{}, "", "Nothing needs to be recovered", false},
 		{majorityRecovery{yes: true}, client.ClusterRecovery{Resumed: true}, "", "was interrupted", true},
+		{majorityRecovery{}, client.ClusterRecovery{Partitions: losses.Partitions, Archived: time.Unix(90, 0)}, "y\n", "state of 1970-01-01T00:01:30", true},
 	} {
 		var out strings.Builder
 		cmd, recovered := new(cobra.Command), false
@@ -38,6 +39,7 @@ func TestClusterRecoverStatesTheLossesAndAsks(t *testing.T) {
 		tc.lost = []protocol.BrokerID{4, 5}
 		tc.call = func(_ context.Context, _ []protocol.BrokerID, o client.RecoverOptions) (*client.ClusterRecovery, error) {
 			recovered = recovered || !o.DryRun
+			require.Equal(t, !o.DryRun && !tc.plan.Archived.IsZero(), o.Source == "archive")
 			return &tc.plan, nil
 		}
 		require.Equal(t, tc.answer == "n\n", tc.run(cmd) != nil, tc.says)

@@ -145,7 +145,7 @@ type Timeline struct {
 	// RevokedThrough, if set, is a cut after Parent. The timeline begins without the rights that this cut no longer
 	// has; see [Revocations].
 	RevokedThrough uint64 `json:"revoked_through,omitempty"`
-	// AbandonedIntact says that the promotion has found the cut before this timeline restorable, although it is not Parent.
+	// AbandonedIntact says that the promotion has found the cut before this timeline restorable, even if it is not Parent.
 	AbandonedIntact bool `json:"abandoned_intact,omitempty"`
 	// Generation counts the recoveries that may have lost data, including this one if it is forced.
 	Generation uint32 `json:"generation,omitempty"`

@@ -12,7 +12,15 @@ type RecoverCluster struct {
 	DryRun bool
 	// ReviveRevokedRights ignores the revocations that only the archive knows.
 	ReviveRevokedRights bool
+	// Source is empty for the one that has all that the other has.
+	Source string
 }
+
+// The sources from which a cluster can be recovered.
+const (
+	RecoverFromArchive   = "archive"
+	RecoverFromSurvivors = "survivors"
+)
 
 // RecoverClusterOK is the response to [RecoverCluster].
 type RecoverClusterOK struct {
@@ -21,6 +29,8 @@ type RecoverClusterOK struct {
 	Resumed    bool   // an earlier recovery from this loss was interrupted
 	Partitions []RecoveredPartition
 	Revoked    []string // describes the revocations that were taken from the archive
+	// ArchivedMillis, unless it is 0, is the time of the archived state from which the whole cluster continues instead.
+	ArchivedMillis uint64
 }
 
 // RecoveredPartition is a partition that has lost its majority.
@@ -38,6 +48,7 @@ func (m *RecoverCluster) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Lost, unlimited, mpack.Uint)
 	c.Bool(&m.DryRun)
 	c.Bool(&m.ReviveRevokedRights)
+	c.String(&m.Source)
 }
 
 func (m *RecoverClusterOK) fields(c *mpack.Codec) {
@@ -46,6 +57,7 @@ func (m *RecoverClusterOK) fields(c *mpack.Codec) {
 	c.Bool(&m.Resumed)
 	mpack.Slice(c, &m.Partitions, unlimited, nested)
 	mpack.Slice(c, &m.Revoked, unlimited, (*mpack.Codec).String)
+	mpack.Uint(c, &m.ArchivedMillis)
 }
 
 func (m *RecoveredPartition) fields(c *mpack.Codec) {

@@ -111,12 +111,14 @@ func (c *call) destroy(nodes []*node) (former *node, replace func()) {
 func (c *call) recoverWithout(lost []*node, survivor *node, r *model.Restore) (err error) {
 	ids := xslices.Map(lost, func(n *node) protocol.BrokerID { return protocol.BrokerID(n.id) })
 	var plan *client.ClusterRecovery
+	// The archive as a source is a forced promotion, which has steps of its own.
+	const source = "survivors"
 	for _, dryRun := range []bool{true, false} {
 		if !dryRun && c.Has("writes") {
 			c.running.Go(func() { c.crashNode(survivor) })
 		}
 		if !within(func() bool {
-			if plan, err = c.operator.Admin().RecoverCluster(c.ctx, ids, client.RecoverOptions{DryRun: dryRun}); err != nil {
+			if plan, err = c.operator.Admin().RecoverCluster(c.ctx, ids, client.RecoverOptions{DryRun: dryRun, Source: source}); err != nil {
 				c.tracef("the recovery has failed: %v", err)
 				time.Sleep(time.Second)
 			}

@@ -30,7 +30,7 @@ type target struct {
 	parent  *archive.State
 	checked uint64 // the cut up to which the brokers have the data or can get it
 	bytes   int64  // that a restore of the whole state reads; 0 if the brokers need only a part
-	intact  bool   // the period that a return to an earlier time abandons can be restored
+	intact  bool   // the latest cut can be restored, even if the promotion abandons it
 }
 
 // force publishes the target. The command began at the cut seen, and a running site archives that moment by archivedBy.
@@ -108,7 +108,12 @@ func (p *promoter) revokedThrough(t *target) (uint64, error) {
 func (p *promoter) chooseBrokers(ctx context.Context) (t target, err error) {
 	if p.From == p.Site { // Its brokers need not run, because stopping them is a natural response to a mistake.
 		all := p.head.Cut.Brokers
-		t.brokers = slices.DeleteFunc(slices.Clone(all), func(id protocol.BrokerID) bool { return !p.site.Report(id).belongsTo(p.head.Timeline) })
+		if p.Survivors != nil {
+			all = p.Survivors
+		}
+		t.brokers = slices.DeleteFunc(slices.Clone(all), func(id protocol.BrokerID) bool {
+			return !slices.Contains(p.head.Cut.Brokers, id) || !p.site.Report(id).belongsTo(p.head.Timeline)
+		})
 		p.Down = slices.DeleteFunc(slices.Clone(all), func(id protocol.BrokerID) bool { return slices.Contains(t.brokers, id) })
 		if len(t.brokers) <= len(all)/2 {
 			return t, fmt.Errorf("only %d of the %d brokers of site %s have reported to the archive as its members: "+
@@ -220,7 +225,7 @@ func (p *promoter) chooseParent(ctx context.Context, t *target) error {
 		return fmt.Errorf("cut %d cannot be restored: %w", parent.Cut.Seq, err)
 	}
 	if t.checked == 0 {
-		t.bytes = bytes
+		t.bytes, t.intact = bytes, parent.Cut.Seq == p.head.Cut.Seq
 	}
 	if !p.At.IsZero() {
 		if err = p.verifyAbandoned(ctx, parent); err != nil && !archive.IsDamage(err) {

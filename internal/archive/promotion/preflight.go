@@ -155,7 +155,11 @@ func (p *promoter) checkDisks(plan *Plan) error {
 		if err := disk.check(t.bytes, len(t.brokers)); err != nil && p.IgnoreDisk {
 			plan.Warnings = append(plan.Warnings, fmt.Sprintf("broker %d %v", id, err))
 		} else if err != nil {
-			return fmt.Errorf("broker %d of site %s %w; %w", id, p.Site, err, ErrDisk)
+			err = fmt.Errorf("broker %d of site %s %w", id, p.Site, err)
+			if p.Survivors != nil { // `cluster recover` has no waiver.
+				return err
+			}
+			return fmt.Errorf("%w; %w", err, ErrDisk)
 		}
 	}
 	return nil

@@ -53,6 +53,8 @@ type Options struct {
 	// ReviveRevokedRights, which requires At, also returns to the credentials and rights of that time. Otherwise those
 	// that were revoked later stay revoked.
 	ReviveRevokedRights bool
+	// Survivors, which requires Force, continues the active site with only these brokers.
+	Survivors []protocol.BrokerID
 	// IgnoreClients and IgnoreDisk turn those findings of the preflight into warnings.
 	IgnoreClients, IgnoreDisk bool
 	// DryRun stops after the preflight.
@@ -170,7 +172,7 @@ func (p *promoter) prepare(ctx context.Context) (err error) {
 	}
 	p.From = p.head.Timeline.Site
 	p.request = Request{ID: rand.Text(), From: p.head.Timeline.ID, Site: p.Site, Force: p.Force, IgnoreClients: p.IgnoreClients}
-	if p.From == p.Site && p.At.IsZero() {
+	if p.From == p.Site && p.At.IsZero() && p.Survivors == nil {
 		return finalError{fmt.Errorf("site %s %w", p.Site, ErrActive)}
 	}
 	for began := time.Now(); ; {

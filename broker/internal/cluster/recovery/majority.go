@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
+	"github.com/trunkline/trunkline/internal/archive/promotion"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
@@ -37,9 +38,10 @@ type coordinator struct {
 	*Manager
 	wire.RecoverCluster
 	survivors  []protocol.BrokerID
-	patience   time.Duration // for one order or command
-	generation uint32        // that this attempt has begun; 0: none yet
-	archived   *meta.Machine // nil unless the archive is ahead of the surviving metadata
+	patience   time.Duration      // for one order or command
+	generation uint32             // that this attempt has begun; 0: none yet
+	archived   *meta.Machine      // nil unless the archive is ahead of the surviving metadata
+	promotion  *promotion.Options // nil unless the cluster continues from the archive
 	step       atomic.Pointer[string]
 
 	done   chan struct{} // closed once the following fields are final
@@ -54,9 +56,12 @@ func (m *Manager) RecoverMajority(ctx context.Context, r *wire.RecoverCluster) (
 	if len(lost) == 0 || len(lost) > meta.MaxBrokers {
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "name between 1 and %d lost brokers", meta.MaxBrokers)
 	}
+	if !slices.Contains([]string{"", wire.RecoverFromArchive, wire.RecoverFromSurvivors}, r.Source) {
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the source %q is neither archive nor survivors", r.Source)
+	}
 	m.mu.Lock()
 	c := m.coordinator
-	own := c != nil && c.DryRun == r.DryRun && c.ReviveRevokedRights == r.ReviveRevokedRights && slices.Equal(c.Lost, lost)
+	own := c != nil && c.DryRun == r.DryRun && c.ReviveRevokedRights == r.ReviveRevokedRights && c.Source == r.Source && slices.Equal(c.Lost, lost)
 	if c == nil || wait.IsClosed(c.done) && (!own || time.Since(c.ended) > pollTimeout) {
 		c = &coordinator{Manager: m, RecoverCluster: *r, patience: checkTimeout, done: make(chan struct{})}
 		c.Lost = lost
@@ -103,6 +108,10 @@ func (c *coordinator) run(ctx context.Context) error {
 	} else if err != nil {
 		return protocol.Errorf(protocol.CodeUnavailable, "nothing was changed: %v", err)
 	}
+	if c.promotion != nil {
+		c.record(casualties...)
+		return c.continueFromArchive(ctx)
+	}
 	if c.DryRun || len(casualties) == 0 && !c.result.Resumed {
 		c.record(casualties...)
 		return nil
@@ -122,7 +131,7 @@ func (c *coordinator) record(casualties ...casualty) {
 			Topic: k.TP.Topic, Name: k.topic, Partition: k.TP.Partition, Broker: k.Broker, Empty: k.Empty,
 			Next: k.best.Next, LastAppendMillis: uint64(k.best.LastAppendMs),
 		})
-		if !c.DryRun {
+		if !c.DryRun && c.promotion == nil {
 			c.cfg.Log.Warn("recovering a lost majority; acknowledged changes may be lost", "shard", k.shard, "topic", k.topic,
 				"partition", k.TP.Partition, "source", uint64(k.Broker), "empty", k.Empty, "from_offset", k.best.Next)
 		}
@@ -156,10 +165,12 @@ func (c *coordinator) preview(ctx context.Context) (casualties []casualty, err e
 	c.result.Resumed = found.begun
 	if casualties, _ = found.partitions(im); lost {
 		casualties = slices.Insert(casualties, 0, metadata)
-		err = c.readArchive(ctx, metadata.best)
+		if err := c.readArchive(ctx, metadata.best); err != nil {
+			return nil, err
+		}
 		c.revocations(surviving)
 	}
-	return casualties, err
+	return casualties, c.chooseSource(ctx, found, casualties)
 }
 
 // checkBrokers checks that every member either answers, or is named as lost and answers no survivor.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -62,6 +63,9 @@ type Parts struct {
 	Restart func(cause error) // restarts the broker
 	// Archived returns the archive's latest metadata, or nil unless that is ahead of a log that ends at a position.
 	Archived func(context.Context, archive.Position) (*meta.Machine, error)
+	// ArchivedState returns the latest state of Archive, or nil unless that holds this cluster's timeline.
+	ArchivedState func(context.Context) (*archive.State, error)
+	Archive       *archive.Archive
 }
 
 // Metadata is the part of meta.Service that a Manager uses.
@@ -89,6 +93,7 @@ type Manager struct {
 
 	coordinator  *coordinator      // runs, or has a result that has not been fetched; guarded by mu
 	coordinators chan *coordinator // hands it to Run; capacity 1
+	promoting    atomic.Bool       // a recovery has begun to publish a timeline
 }
 
 // replica is one replica that is stopped for a fault or fenced.
