@@ -300,7 +300,7 @@ groups:
       - alert: TrunklineArchiveBehind
         expr: max by (job) (trunkline_archive_lag_seconds) > 60
         for: 1m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: The changes of the last {{ $value | humanizeDuration }} in {{ $labels.job }} cannot be restored.
           action: Run "trunkline cluster health", which names the cause.

@@ -40,7 +40,7 @@ var majorCodes = []string{
 	"memory_low", "many_awake_replicas", "replicas_starting",
 	string(protocol.ProblemRecordsLost), string(protocol.ProblemAlarmsSkipped), string(protocol.ProblemPartitionFull),
 	"certificates_without_ca",
-	"files_refused", "archive_behind", "archive_foreign",
+	"files_refused", "archive_behind",
 	"many_mqtt_clients", string(protocol.ProblemMQTTMessagesDropped), overloaded, string(protocol.ProblemQueueFull),
 }
 

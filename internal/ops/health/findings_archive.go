@@ -91,9 +91,9 @@ func (c *Snapshot) archive() []Finding {
 	found := slices.Concat(c.archiveMismatch(), archiveProgress(&s), standbys(s.Standbys))
 	if len(s.Excluded) > 0 {
 		found = append(found, clusterFinding(Warning, "archive_incomplete",
-			fmt.Sprintf("The archive continues without the partitions of %s that have no majority. A restore may lack their last records, "+
-				"and their parts of transactions.", strings.Join(s.Excluded, ", ")),
-			"Recover those partitions or delete their topics, and then remove archive.exclude."))
+			fmt.Sprintf("The archive continues without the unavailable partitions of %s. A restore may lack their last records.",
+				strings.Join(s.Excluded, ", ")),
+			"Start their brokers, or recover those partitions."))
 	}
 	return found
 }
@@ -118,7 +118,7 @@ func (c *Snapshot) archiveMismatch() []Finding {
 
 func archiveProgress(s *client.ArchiveStatus) []Finding {
 	if s.Foreign {
-		return []Finding{clusterFinding(Warning, "archive_foreign", fmt.Sprintf("Nothing is backed up to %s: %s.", s.URL, s.Error),
+		return []Finding{clusterFinding(Critical, "archive_foreign", fmt.Sprintf("Nothing is backed up to %s: %s.", s.URL, s.Error),
 			"Set archive.url to an empty location, or restore this cluster from that archive.")}
 	}
 	if max(s.Lag, s.ErrorFor) < archivePatience {
@@ -134,8 +134,12 @@ func archiveProgress(s *client.ArchiveStatus) []Finding {
 	if s.Error != "" {
 		text += fmt.Sprintf(" The last error is: %s.", s.Error)
 	}
-	return []Finding{clusterFinding(Warning, code, text,
-		"Check the store, its credentials and the bandwidth to it. If a partition has no majority, recover it, or name its topic in archive.exclude.")}
+	severity := Warning
+	if stopped := s.Lag >= archivePatience && s.Error != ""; stopped { // Without an error, it is still uploading.
+		severity = Critical
+	}
+	return []Finding{clusterFinding(severity, code, text,
+		"Check the store, its credentials and the bandwidth to it. If a partition holds it up, recover that, or name its topic in archive.exclude.")}
 }
 
 func standbys(all []client.StandbyStatus) []Finding {

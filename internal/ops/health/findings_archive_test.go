@@ -36,6 +36,8 @@ func TestArchiveFindings(t *testing.T) {
 		for _, f := range snapshot.Diagnose() {
 			if strings.HasPrefix(f.Code, "archive_") || f.Code == "standby_behind" {
 				found += f.Code + " " + f.Text
+				stopped := c.first.Foreign || c.first.Error != "" && c.second.Lag > 0
+				require.Equal(t, stopped, f.Severity == health.Critical, found)
 			}
 		}
 		require.Regexp(t, c.want, found)
