@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -34,7 +33,7 @@ type archiverRig struct {
 	archive *archive.Archive
 	change  func(*Config)
 	hangs   atomic.Value // the prefix of the names whose requests get no answer; empty: none
-	writes  atomic.Int64
+	writes  atomic.Int64 // without the confirmations that nothing has changed
 }
 
 func newArchiverRig(t *testing.T, brokers int, change func(*Config)) *archiverRig {
@@ -61,7 +60,7 @@ func (r *archiverRig) intercept(ctx context.Context, c objectstoretest.Call, do 
 		<-ctx.Done()
 		return errors.New("the store hangs")
 	}
-	if c.Writes() {
+	if c.Writes() && c.Name != "idle" {
 		r.writes.Add(1)
 	}
 	return do()
@@ -296,29 +295,6 @@ func TestArchiverPrunesAndComesToRest(t *testing.T) {
 	})
 }
 
-func TestArchiverWaitsForAMajorityUnlessExcluded(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		r := newArchiverRig(t, 3, func(c *Config) { c.Archive.Lease = 20 * time.Second })
-		r.topic("t", 1, 3)
-		r.topic("fragile", 3, 1)
-		r.publish(1)
-		r.flush()
-		r.close(3)
-		topic, _ := r.any().meta.Image().TopicNamed("t")
-		r.append(protocol.TopicPartition{Topic: topic.ID}, 1)
-		blocked := r.awaitError("no majority of the replicas of fragile/").Cut
-		r.await("the lease is still renewed", func() bool { return r.any().status().Archive.Cut > blocked+1 })
-		require.Equal(t, []int{1}, r.restored(blocked+2, "t"))
-
-		r.change = func(c *Config) { c.Archive.Exclude = "other, fragile" }
-		r.restart(2)
-		require.Equal(t, []int{2}, r.restored(r.flush().Cut.Seq, "t"))
-		r.await("excluded", func() bool { return slices.Equal(r.any().status().Archive.Excluded, []string{"fragile"}) })
-		r.restart(3)
-		r.await("included", func() bool { return len(r.any().status().Archive.Excluded) == 0 })
-	})
-}
-
 func TestArchiverDoesNotWriteAForeignArchive(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newArchiverRig(t, 1, nil)
@@ -331,7 +307,7 @@ func TestArchiverDoesNotWriteAForeignArchive(t *testing.T) {
 		require.True(t, r.awaitError("belongs to another cluster").Foreign)
 		r.topic("t", 1, 1)
 		r.publish(1)
-		_, err := r.any().meta.DeleteTopic(t.Context(), wire.DeleteTopic{Name: "t"})
+		_, err := r.any().meta.DeleteTopic(t.Context(), wire.DeleteTopic{Name: "t", Unarchived: true})
 		require.NoError(t, err)
 		require.Equal(t, writes, r.writes.Load())
 	})

@@ -103,7 +103,7 @@ func (t *connectionBudgets) resizeSockets(replicas, brokers int) {
 func (t *budgets) loweredLimits(cfg *Config) (lowered []KeyError) {
 	check := func(key string, configured int, tcp, quic budget.Demand) {
 		if tcp.Limit() < configured {
-			lowered = append(lowered, KeyError{key, fmt.Sprintf("the limits on open files (%d) and memory allow fewer connections than the "+
+			lowered = append(lowered, KeyError{Key: key, Reason: fmt.Sprintf("the limits on open files (%d) and memory allow fewer connections than the "+
 				"configured %d: %d over TCP, and %d over QUIC", t.files.limit, configured, tcp.Limit(), quic.Limit())})
 		}
 	}

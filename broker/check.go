@@ -81,11 +81,11 @@ func (c *checker) fail(key, format string, args ...any) {
 }
 
 func (c *checker) warn(key, format string, args ...any) {
-	c.warnings = append(c.warnings, KeyError{key, fmt.Sprintf(format, args...)})
+	c.warnings = append(c.warnings, KeyError{Key: key, Reason: fmt.Sprintf(format, args...)})
 }
 
 func (c *checker) note(key, format string, args ...any) {
-	c.notes = append(c.notes, KeyError{key, fmt.Sprintf(format, args...)})
+	c.notes = append(c.notes, KeyError{Key: key, Reason: fmt.Sprintf(format, args...)})
 }
 
 func (c *checker) checkUDPBuffers() {

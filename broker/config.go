@@ -268,6 +268,7 @@ func (c Config) WithDefaults() Config {
 // setNumbers sets every number, size and duration that is 0 and has another default.
 func (c *Config) setNumbers() {
 	c.Archive.Buffer = cmp.Or(c.Archive.Buffer, defaultArchiveBuffer)
+	c.Archive.Interval = cmp.Or(c.Archive.Interval, minArchiveInterval)
 	c.Archive.Retention = cmp.Or(c.Archive.Retention, defaultArchiveRetention)
 	c.Broker = cmp.Or(c.Broker, 1)
 	c.Limits.MaxRecord = cmp.Or(c.Limits.MaxRecord, protocol.DefaultMaxRecordBytes)

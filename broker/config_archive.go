@@ -16,6 +16,8 @@ const (
 	defaultArchiveRetention = 7 * 24 * time.Hour
 	defaultArchiveBuffer    = 1 << 30
 	defaultSite             = "primary"
+	// maxArchiveInterval stays below the lag at which health reports that the archive is behind.
+	minArchiveInterval, maxArchiveInterval = time.Second, 20 * time.Second
 	// minArchiveLease leaves time for a cut after the leader of the metadata has changed.
 	minArchiveLease = 5 * time.Second
 )
@@ -25,11 +27,12 @@ type ArchiveConfig struct {
 	URL       string        `yaml:"url" doc:"file:///DIRECTORY or s3://BUCKET/PREFIX for the continuous backup; the same store on all brokers"`
 	KeyFile   string        `yaml:"key_file" doc:"file with the key that encrypts the archive"`
 	Retention time.Duration `yaml:"retention" doc:"how far back the archive can restore"`
+	Interval  time.Duration `yaml:"interval" doc:"pause between the restorable moments of a busy cluster, from 1s to 20s; always 1s under a lease"`
 	Site      string        `yaml:"site" doc:"name of this broker's site; the archive records which site is active"`
 	Lease     time.Duration `yaml:"lease" doc:"stop serving after this long without the archive, so that two sites never serve at once; 0s: never"`
 	Standby   bool          `yaml:"standby" doc:"with an empty data directory, follow the archive instead of founding a cluster"`
 	Buffer    Bytes         `yaml:"buffer" doc:"Raft log that this broker keeps on its disk while the archive is behind"`
-	Exclude   string        `yaml:"exclude" doc:"topics, separated by commas, whose partitions do not hold up the archive while they have no majority"`
+	Exclude   string        `yaml:"exclude" doc:"topics, separated by commas, whose unavailable partitions never hold up the archive, even if that tears transactions"`
 
 	AllowUnencrypted bool `yaml:"allow_unencrypted" doc:"without key_file, let whoever can read a remote store read all records and password hashes"`
 }
@@ -76,6 +79,8 @@ func (c Config) validateArchive() error {
 		check(err == nil, "archive.url", "%v", err)
 		check(err != nil || !a.exposed(), "archive.key_file", unencryptedAdvice)
 		check(a.Buffer >= 0, "archive.buffer", "must not be negative")
+		check(a.Interval >= minArchiveInterval && a.Interval <= maxArchiveInterval, "archive.interval", "must be from %v to %v",
+			minArchiveInterval, maxArchiveInterval)
 		check(a.Retention > 0, "archive.retention", "must be above 0")
 		check(protocol.ValidName(a.Site) && a.Site[0] != '.', "archive.site", "%q is not a valid name (use letters, digits, '_' and '-')", a.Site)
 	}

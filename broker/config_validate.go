@@ -20,12 +20,17 @@ import (
 type KeyError struct {
 	Key    string
 	Reason string
+	cause  error
 }
+
+// Unwrap returns the error that has revealed the problem, or nil.
+func (e *KeyError) Unwrap() error { return e.cause }
 
 func (e *KeyError) Error() string { return "configuration: " + e.Key + ": " + e.Reason }
 
 func keyErrorf(key, format string, args ...any) error {
-	return &KeyError{Key: key, Reason: fmt.Sprintf(format, args...)}
+	reason := fmt.Errorf(format, args...)
+	return &KeyError{Key: key, Reason: reason.Error(), cause: errors.Unwrap(reason)}
 }
 
 // Validate checks a configuration whose defaults have been filled in. Its error lists the problems that it found.

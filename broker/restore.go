@@ -92,14 +92,9 @@ func (r restorer) Plan(ctx context.Context, members []archive.Member) (*archive.
 	case r.ownArchiveIsUsed(ctx):
 		return nil, keyErrorf("archive.url", "it already holds a cluster, but %s", ownArchiveAdvice)
 	}
-	for _, gap := range head.Cut.Gaps {
-		if ms := at.UnixMilli(); gap.FromMs < ms && ms < gap.ToMs {
-			r.log.Warn("the cluster was not being archived at restore.at, so an earlier state is restored", "time", parent.Cut.Time())
-		}
-	}
 	for _, g := range parent.Groups {
 		if g.Excluded {
-			r.log.Warn("a partition was excluded from archiving, so its state is older than that of the others", "partition", g.Name())
+			r.log.Warn("a partition was unavailable, so it may lack its last changes", "partition", g.Name(), "as_of", time.UnixMilli(g.ExcludedMs))
 		}
 	}
 	t := archive.Timeline{Site: r.cfg.Archive.Site, Members: members, TimeMs: time.Now().UnixMilli(), Forced: true, PausesRetention: true}
@@ -267,8 +262,8 @@ func restoreError(err error) error {
 		return keyErrorf("restore.key_file", "%v", err)
 	case errors.Is(err, archive.ErrEmpty):
 		return keyErrorf("restore.url", "%v", err)
-	case errors.Is(err, archive.ErrPruned):
-		return keyErrorf("restore.at", "%v", err)
+	case errors.Is(err, archive.ErrPruned), errors.As(err, new(*archive.MomentError)):
+		return keyErrorf("restore.at", "%w", err)
 	case errors.Is(err, replay.ErrTooLarge):
 		return membership.Permanent(fmt.Errorf("restore: %w", err))
 	case archive.IsDamage(err), errors.Is(err, replay.ErrDiverged):

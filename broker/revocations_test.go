@@ -262,7 +262,7 @@ func TestTheCheckNamesWhatChangesForRevocations(t *testing.T) {
 }
 
 func TestARemoteArchiveNeedsAKey(t *testing.T) {
-	remote := ArchiveConfig{URL: "s3://backups/calls?endpoint=http://127.0.0.1:1", Site: defaultSite, Retention: time.Hour}
+	remote := ArchiveConfig{URL: "s3://backups/calls?endpoint=http://127.0.0.1:1", Site: defaultSite, Retention: time.Hour, Interval: time.Second}
 	require.ErrorContains(t, Config{Archive: remote}.validateArchive(), "archive.allow_unencrypted")
 	encrypted, confirmed, local := remote, remote, remote
 	encrypted.KeyFile, confirmed.AllowUnencrypted, local.URL = "/key", true, "file:///archive"

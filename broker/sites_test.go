@@ -359,7 +359,9 @@ func TestSitesStandbyShowsItsState(t *testing.T) {
 		require.Regexp(t, "^503", n.get("/readyz?synced", ""))
 		require.Contains(t, n.get("/", string(token)), object)
 		require.Regexp(t, `\ntrunkline_standby_lag_seconds [1-9]`, n.get("/metrics", string(token)))
-		for _, damaged := range []time.Time{{}, time.Now()} {
+		latest, err := w.tool.Latest(t.Context())
+		require.NoError(t, err)
+		for _, damaged := range []time.Time{{}, latest.Time()} {
 			_, err = promotion.Promote(t.Context(), w.tool, promotion.Options{Site: "b", Force: true, At: damaged})
 			require.ErrorContains(t, err, object)
 		}

@@ -22,17 +22,26 @@ func (b *Broker) openArchiver(context.Context) error {
 	location := c.location()
 	b.archiver = archiver.New(archiver.Config{
 		Self: b.cfg.Broker, Cluster: b.cfg.Cluster, Site: c.Site, Archive: b.archive, Location: location,
-		Retention: c.Retention, BufferBytes: uint64(c.Buffer), Exclude: c.excluded(), Lease: c.Lease,
+		Retention: c.Retention, Interval: c.Interval, BufferBytes: uint64(c.Buffer), Exclude: c.excluded(), Lease: c.Lease,
 		Meta: b.meta, Ledger: b.node.Ledger(), Machine: b.machineOf, End: b.endOf, Visit: b.visitShard, Diverged: b.shardDiverged,
 		OnLease: b.gate.Extend, OnFenced: b.onFenced,
 		SealedFor: func(ctx context.Context) (string, []uint64) { return b.active.Load().SealedFor(ctx) },
 		Fences:    func() []string { return b.dir.Identity().Site.Fences },
 		Used:      func() bool { return b.dir.Identity().Site.Location == location }, SetUsed: func() error { return b.dir.RecordLocation(location) },
+		Saved: b.savedArchiveStatus(), Save: func(status []byte) error { return b.dir.WriteFile(archiveStatusFile, status) },
 		OnCopy: func(reason string) { b.fail(b.dir.MarkCopy(reason)) },
 		Call:   b.net.Call, Alive: b.aliveOrSelf, Now: b.detector.Now, Steady: b.detector.Steady, Log: b.log, Registerer: b.reg,
 	})
 	b.archiving.Store(true)
 	return nil
+}
+
+const archiveStatusFile = "archive-status.json"
+
+// savedArchiveStatus ignores errors, because the file only improves the reports of an outage.
+func (b *Broker) savedArchiveStatus() []byte {
+	status, _ := b.cfg.machine.FS.ReadAll(b.dir.File(archiveStatusFile))
+	return status
 }
 
 func (b *Broker) machineOf(shard uint64) *fsm.Machine {
@@ -81,16 +90,14 @@ func (b *Broker) onCall(request []byte) []byte {
 // the deletion has to be committed and answered before that.
 const deletionWait = 4 * time.Second
 
-// archiveBeforeDelete gives a topic's last records a cut. The deletion proceeds without one, since it may have to free a disk.
-func (b *Broker) archiveBeforeDelete(ctx context.Context) {
+// archiveBeforeDelete gives a topic's last records a cut.
+func (b *Broker) archiveBeforeDelete(ctx context.Context) (excluded []string, _ error) {
 	if b.archiver == nil {
-		return
+		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*deletionWait) // Flush takes half of it
 	defer cancel()
-	if err := b.archiver.Flush(ctx); err != nil {
-		b.log.Warn("a topic is being deleted although its last records may not be archived", "error", err)
-	}
+	return b.archiver.FlushExcluding(ctx)
 }
 
 // archiveBeforeStop completes the archive while there still is a majority, in case the whole cluster is being stopped.

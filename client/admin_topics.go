@@ -266,8 +266,17 @@ func defaultReplicas(brokers []Broker) int {
 }
 
 // DeleteTopic deletes a topic and its data. Its producers and subscriptions fail with [ErrTopicNotFound], even if the
-// name is reused.
+// name is reused. A cluster that has an archive refuses with [ErrInUse] while it cannot archive the topic's last changes.
 func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
+	return a.deleteTopic(ctx, name, false)
+}
+
+// DeleteUnarchivedTopic is [Admin.DeleteTopic], but proceeds even if the archive then lacks the topic's last changes.
+func (a *Admin) DeleteUnarchivedTopic(ctx context.Context, name string) error {
+	return a.deleteTopic(ctx, name, true)
+}
+
+func (a *Admin) deleteTopic(ctx context.Context, name string, unarchived bool) error {
 	// A broker that lags may know an earlier topic of this name, whose deletion would succeed without any effect.
 	a.c.cluster.Hold(name)
 	defer a.c.cluster.Release(name)
@@ -280,7 +289,7 @@ func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
 	}
 	defer a.c.cluster.Release(name)
 	_, unknown, err := a.c.cluster.Do(ctx, &wire.Request{
-		DeleteTopic: &wire.DeleteTopic{Name: name, ID: t.ID},
+		DeleteTopic: &wire.DeleteTopic{Name: name, ID: t.ID, Unarchived: unarchived},
 	})
 	if err != nil && (!unknown || !errors.Is(err, ErrTopicNotFound)) {
 		return fmt.Errorf("trunkline: delete topic %q: %w", name, a.c.closedOr(err))

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -43,12 +44,17 @@ func newArchivePeriod(fromMs, toMs int64) archivePeriod {
 
 func (p archivePeriod) String() string { return archiveTime(p.From) + " to " + archiveTime(p.To) }
 
+func (p archivePeriod) length() time.Duration { return p.To.Sub(p.From) }
+
+const maxGapsShown = 16
+
 func archiveStatus() *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "status URL", Short: "Show which moments can be restored, and which site is active", Args: cobra.ExactArgs(1),
 		Long: `Show which moments can be restored, and which site is active.
 
-An idle cluster writes nothing, so its latest moment may be old. "trunkline cluster health" says whether changes are waiting.`,
+A running cluster extends the latest moment at least every 30 s, even if it is idle. If that moment is older, the backup has
+stopped, and "trunkline cluster health" says why.`,
 		Example: "  trunkline archive status s3://backups/calls",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a, err := openArchive(cmd, args[0])
@@ -73,21 +79,24 @@ func summariseArchive(ctx context.Context, a *archive.Archive) (*archiveSummary,
 		return nil, err
 	}
 	head, timeline := state.Cut, state.Timeline
-	oldest, err := a.Cut(ctx, head.Oldest)
+	periods, err := a.Periods(ctx)
 	if err != nil {
 		return nil, err
 	}
+	if stamped := slices.IndexFunc(periods, func(p archive.Period) bool { return p.FromMs > head.TimeMs }); stamped > 0 && head.ClockSteps > 0 {
+		periods = periods[:stamped] // The others are from a clock that was ahead.
+	}
 	s := &archiveSummary{
 		Cluster: timeline.Cluster, Site: timeline.Site, SealedFor: head.SealedFor, Timeline: timeline.Number, Brokers: head.Brokers,
-		Cut: head.Seq, Restorable: newArchivePeriod(oldest.TimeMs, head.TimeMs),
+		Cut: head.Seq, Restorable: newArchivePeriod(periods[0].FromMs, periods[len(periods)-1].ToMs),
 		Gaps: []archivePeriod{}, Topics: []string{}, Excluded: []string{},
 	}
 	if timeline.Forced && timeline.Parent != 0 {
 		s.Lost = new(newArchivePeriod(timeline.ParentTimeMs, timeline.TimeMs))
 	}
-	for _, gap := range head.Gaps {
-		if gap.ToMs > oldest.TimeMs {
-			s.Gaps = append(s.Gaps, newArchivePeriod(gap.FromMs, gap.ToMs))
+	for i, p := range periods[1:] {
+		if p.FromMs > periods[i].ToMs+1 {
+			s.Gaps = append(s.Gaps, newArchivePeriod(periods[i].ToMs, p.FromMs))
 		}
 	}
 	for _, g := range state.Groups {
@@ -121,14 +130,18 @@ func (s *archiveSummary) print(w io.Writer) error {
 		line("Switching", "to site %s", s.SealedFor)
 	}
 	line("Restorable", "%v (%v ago, cut %d)", s.Restorable, max(0, time.Since(s.Restorable.To)).Round(time.Second), s.Cut)
-	for _, gap := range s.Gaps {
-		line("Except", "%v, when no cut succeeded", gap)
+	longest := slices.SortedStableFunc(slices.Values(s.Gaps), func(a, b archivePeriod) int { return cmp.Compare(b.length(), a.length()) })
+	for _, gap := range longest[:min(len(longest), maxGapsShown)] {
+		line("Except", "%v, when no cut succeeded (%v)", gap, gap.length().Round(time.Second))
+	}
+	if len(longest) > maxGapsShown {
+		line("Except", "%s, which --json lists", phrase.Plural(len(longest)-maxGapsShown, "shorter gap"))
 	}
 	if s.Lost != nil {
 		line("Lost", "the changes from %v, by a forced promotion", s.Lost)
 	}
 	if len(s.Excluded) > 0 {
-		line("Outdated", "%s (archive.exclude)", strings.Join(s.Excluded, ", "))
+		line("Outdated", "%s, which were unavailable", strings.Join(s.Excluded, ", "))
 	}
 	_, err := io.WriteString(w, text.String())
 	return err

@@ -27,8 +27,9 @@ const (
 // then nil. The error wraps ErrConflict if another writer was first. After any error the cut may still appear, so the
 // caller must expect a conflict and then read the state again.
 //
-// The caller lists only the groups that have changed, and only new Gaps. Append sets the numbers and each Since, and
-// keeps TimeMs, Oldest, MaxOffset and Generation from decreasing. Any FullSeq but 0 asks for a full cut.
+// The caller lists only the groups that have changed, and at most one of Gaps. Append sets the numbers and each Since,
+// and keeps Oldest, MaxOffset and Generation from decreasing, and TimeMs too unless the gap steps back. Any FullSeq but 0
+// asks for a full cut.
 func (a *Archive) Append(ctx context.Context, prev *State, c Cut) (_ *State, err error) {
 	if (prev == nil) != (c.Timeline != nil) {
 		return nil, errors.New("archive: exactly the first cut must have a timeline")
@@ -39,19 +40,17 @@ func (a *Archive) Append(ctx context.Context, prev *State, c Cut) (_ *State, err
 	full := c.FullSeq != 0
 	c.follow(prev.Cut)
 	c.Deleted, c.LastDeletion = prev.topicsOf(c.Removed), prev.Cut.latestDeletion()
-	if full || c.Seq-c.FullSeq >= fullEvery || c.Oldest > c.FullSeq { // an expired full cut would keep all later ones
-		c.FullSeq = c.Seq
+	due := c.Seq-c.FullSeq >= fullEvery || c.Oldest > c.FullSeq // An expired full cut would keep all later ones.
+	if full || due && !prev.Partial {
+		c.FullSeq, c.TimelineCopy = c.Seq, prev.Timeline
 	}
 	if c.Groups, err = prev.continueGroups(&c); err != nil {
 		return nil, err
 	}
-	if c.Seq == 1 || time.Since(prev.Cut.Time()) > recheckAfter {
+	if c.Seq == 1 || time.Since(prev.Cut.Time()).Abs() > recheckAfter {
 		err = a.checkHead(ctx, prev.Cut.Seq)
 	} else if _, err = a.get(ctx, CutName(prev.Cut.Seq), 0, 1); errors.Is(err, ErrMissing) {
 		err = fmt.Errorf("%w: %w", ErrConflict, err) // the store was emptied, or has returned to an older state
-	}
-	if err == nil && c.FullSeq == c.Seq { // nothing can be restored without the timeline
-		_, err = a.TimelineOf(ctx, &c)
 	}
 	if err != nil {
 		return nil, err
@@ -65,10 +64,17 @@ func (a *Archive) Append(ctx context.Context, prev *State, c Cut) (_ *State, err
 // follow sets what a cut inherits from the one before it.
 func (c *Cut) follow(prev *Cut) {
 	c.Seq, c.TimelineSeq, c.FullSeq = prev.Seq+1, prev.TimelineSeq, prev.FullSeq
-	c.PreviousMs = prev.TimeMs
-	c.TimeMs, c.Oldest = max(c.TimeMs, prev.TimeMs), max(c.Oldest, prev.Oldest)
+	c.PreviousMs, c.ClockSteps, c.Oldest = prev.TimeMs, prev.ClockSteps, max(c.Oldest, prev.Oldest)
+	if slices.ContainsFunc(c.Gaps, Gap.StepsBack) {
+		c.ClockSteps++
+	} else {
+		c.TimeMs = max(c.TimeMs, prev.TimeMs)
+	}
 	c.MaxOffset, c.Generation = max(c.MaxOffset, prev.MaxOffset), max(c.Generation, prev.Generation)
 	c.Gaps = slices.Concat(prev.Gaps, c.Gaps)
+	for i := len(prev.Gaps); i < len(c.Gaps); i++ {
+		c.Gaps[i].Cut = c.Seq
+	}
 	c.Gaps = c.Gaps[max(0, len(c.Gaps)-maxGaps):]
 }
 
@@ -158,6 +164,9 @@ func NewTimeline(head, parent *State, t Timeline) (*Cut, error) {
 		return nil, fmt.Errorf("cut %d: %w", parent.Cut.Seq, ErrPruned)
 	}
 	c := &Cut{TimeMs: t.TimeMs, Timeline: &t, Level: parent.Cut.Level, LeaseMs: head.Cut.LeaseMs, Groups: sortedGroups(parent.Groups)}
+	if unsealed := head.Cut.SealedFor == ""; unsealed && c.TimeMs > head.Cut.TimeMs { // The previous site may have gone on.
+		c.Gaps = []Gap{{FromMs: head.Cut.TimeMs, ToMs: c.TimeMs}}
+	}
 	c.follow(head.Cut)
 	c.TimelineSeq, c.FullSeq, c.LastDeletion = c.Seq, c.Seq, parent.Cut.latestDeletion()
 	t.Cluster, t.ID, t.Number = head.Timeline.Cluster, cmp.Or(t.ID, rand.Text()), head.Timeline.Number+1
@@ -175,7 +184,7 @@ func NewTimeline(head, parent *State, t Timeline) (*Cut, error) {
 	}
 	for i := range c.Groups {
 		g := &c.Groups[i]
-		g.Index, g.Since, g.Excluded = t.FirstIndex(), cmp.Or(g.Since, c.Seq), false
+		g.Index, g.Since, g.Excluded, g.ExcludedMs = t.FirstIndex(), cmp.Or(g.Since, c.Seq), false, 0
 	}
 	return c, nil
 }

@@ -30,7 +30,7 @@ func TestPruningKeepsEveryRetainedCut(t *testing.T) {
 					require.Equal(t, h.want[seq], h.restore(seq), "seed %d, cut %d", seed, seq)
 				}
 				require.Empty(t, h.problems())
-				require.Empty(t, must(h.archive.Audit(t.Context(), h.head)))
+				require.Empty(t, must(h.archive.Audit(t.Context(), h.head, Share{Of: 1})))
 			default:
 				h.cut(0)
 			}
@@ -222,7 +222,7 @@ func TestAuditFindsWhatTheLatestCutLacks(t *testing.T) {
 		data := must(h.store.Get(ctx, name, 0, 0))
 		require.NoError(t, h.store.Delete(ctx, name))
 		problems := must(h.archive.Verify(ctx, Range{seq, seq}, func(Report) {})).Problems
-		require.Equal(t, len(problems) > 0, len(must(h.archive.Audit(ctx, h.head))) > 0, name)
+		require.Equal(t, len(problems) > 0, len(must(h.archive.Audit(ctx, h.head, Share{}))) > 0, name)
 		require.NoError(t, h.store.Put(ctx, name, data))
 	}
 }

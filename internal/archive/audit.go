@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"hash/crc32"
 	"maps"
 	"slices"
 	"sync"
@@ -10,10 +11,13 @@ import (
 )
 
 // Audit returns the groups of a state that cannot be restored, each with an error that names an object. Unlike
-// [Archive.Verify], it reads only cuts and manifests, and looks the other objects up in listings. It therefore finds
-// objects that were deleted, but not blocks that were changed.
-func (a *Archive) Audit(ctx context.Context, s *State) (map[uint64]error, error) {
-	u := &audit{archive: a.WithRetries(), state: s, broken: map[uint64]error{}, users: map[string][]uint64{}}
+// [Archive.Verify], it reads only cuts and manifests, and looks the other objects up in listings. Of those, it reads
+// only a share.
+func (a *Archive) Audit(ctx context.Context, s *State, share Share) (map[uint64]error, error) {
+	u := &audit{
+		archive: a.WithRetries(), state: s, share: share,
+		broken: map[uint64]error{}, users: map[string][]uint64{}, blocks: map[string]map[uint64][]Ref{},
+	}
 	if err := u.readManifests(ctx); err != nil {
 		return nil, err
 	}
@@ -26,7 +30,14 @@ func (a *Archive) Audit(ctx context.Context, s *State) (map[uint64]error, error)
 	if err := u.lookUp(ctx, commandsDir); err != nil {
 		return nil, err
 	}
-	return u.broken, nil
+	return u.broken, u.readBlocks(ctx)
+}
+
+// Share selects one of Of disjoint parts of all objects. The zero value selects none.
+type Share struct{ Number, Of uint32 }
+
+func (s Share) has(object string) bool {
+	return s.Of > 0 && crc32.Checksum([]byte(object), castagnoli)%s.Of == s.Number%s.Of
 }
 
 type audit struct {
@@ -34,12 +45,37 @@ type audit struct {
 	state   *State
 	broken  map[uint64]error    // by shard
 	users   map[string][]uint64 // the shards that need each object that has not been looked up
+
+	share  Share
+	blocks map[string]map[uint64][]Ref // of the share, by object and shard
 }
 
 func (u *audit) need(shard uint64, r Ref) {
 	if users := u.users[r.Object]; len(users) == 0 || users[len(users)-1] != shard {
 		u.users[r.Object] = append(users, shard)
 	}
+	if u.share.has(r.Object) {
+		if u.blocks[r.Object] == nil {
+			u.blocks[r.Object] = map[uint64][]Ref{}
+		}
+		u.blocks[r.Object][shard] = append(u.blocks[r.Object][shard], r)
+	}
+}
+
+// readBlocks reads one object at a time, which leaves the link to the uploads.
+func (u *audit) readBlocks(ctx context.Context) error {
+	for _, byShard := range u.blocks {
+		_, err := u.archive.ReadBlocks(ctx, slices.Concat(slices.Collect(maps.Values(byShard))...)...)
+		if err == nil {
+			continue
+		} else if !IsDamage(err) {
+			return err
+		}
+		for shard := range byShard {
+			u.broken[shard] = err
+		}
+	}
+	return nil
 }
 
 func (u *audit) readManifests(ctx context.Context) error {
@@ -68,6 +104,9 @@ func (u *audit) readManifests(ctx context.Context) error {
 
 func (u *audit) readCuts(ctx context.Context) error {
 	s := u.state
+	if _, err := u.archive.TimelineOf(ctx, s.Cut); err != nil {
+		return u.loseCut(s.Cut.Seq, err)
+	}
 	ranges, err := u.archive.Ancestry(ctx, s.FirstNeeded(), s.Cut.Seq)
 	if err != nil {
 		return u.loseCut(s.Cut.Seq, err)

@@ -10,13 +10,17 @@ import (
 type Cut struct {
 	// Seq numbers the cuts of all timelines consecutively, from 1.
 	Seq uint64 `json:"seq"`
-	// TimeMs is when the positions were taken, in Unix time. It never decreases.
-	TimeMs int64 `json:"time"`
+	// TimeMs is when the positions were taken, in Unix time. It decreases only with a [Gap] that steps back, and
+	// ClockSteps counts those.
+	TimeMs     int64  `json:"time"`
+	ClockSteps uint32 `json:"clock_steps,omitempty"`
 	// PreviousMs is the TimeMs of the cut before it; see [Cut.Follows].
 	PreviousMs int64 `json:"previous,omitempty"`
 	// Timeline is set in the first cut of a timeline, and TimelineSeq is the number of that cut.
 	Timeline    *Timeline `json:"timeline,omitempty"`
 	TimelineSeq uint64    `json:"timeline_seq"`
+	// TimelineCopy repeats the timeline in the other full cuts, so that recent moments do not depend on its first cut.
+	TimelineCopy *Timeline `json:"timeline_copy,omitempty"`
 	// FullSeq is the latest cut that lists all groups. The others list only the groups that have changed.
 	FullSeq uint64  `json:"full_seq"`
 	Groups  []Group `json:"groups,omitempty"`
@@ -33,7 +37,7 @@ type Cut struct {
 	Oldest uint64 `json:"oldest"`
 	// Uploading is the lowest Base.Begun of the bases that are still being uploaded, plus one. It is 0 if there is none.
 	Uploading uint64 `json:"uploading,omitempty"`
-	// Gaps are periods in which the cluster changed and no cut succeeded. Only the latest are kept.
+	// Gaps are the latest maxGaps gaps. The cut before the first of them has the earlier ones.
 	Gaps []Gap `json:"gaps,omitempty"`
 	// MaxOffset and Generation are the highest that any cut of any timeline has had.
 	MaxOffset  protocol.Offset `json:"max_offset"`
@@ -54,11 +58,18 @@ func (c *Cut) Time() time.Time { return time.UnixMilli(c.TimeMs).UTC() }
 // Follows reports whether c was written after prev. Numbers repeat if a store is emptied or returns to an older state.
 func (c *Cut) Follows(prev *Cut) bool { return c.Seq == prev.Seq+1 && c.PreviousMs == prev.TimeMs }
 
-// Gap is a period, in Unix milliseconds, for which a restore yields the state at its beginning.
+// Gap is a period, in Unix milliseconds, whose states are unknown, because no cut succeeded or the clock was stepped.
 type Gap struct {
 	FromMs int64 `json:"from"`
 	ToMs   int64 `json:"to"`
+	// Cut ends the gap. [Archive.Append] sets it, and release 0.4 did not.
+	Cut uint64 `json:"cut,omitempty"`
 }
+
+// StepsBack reports whether the clock was set back.
+func (g Gap) StepsBack() bool { return g.lengthMs() < 0 }
+
+func (g Gap) lengthMs() int64 { return g.ToMs - g.FromMs }
 
 // Position identifies a Raft entry.
 type Position struct {
@@ -83,8 +94,10 @@ type Group struct {
 	Base *Base `json:"base,omitempty"`
 	// Since is the first cut that must be replayed on top of Base, or 0 if there is none. [Archive.Append] sets it.
 	Since uint64 `json:"since,omitempty"`
-	// Excluded says that the operator has let cuts proceed without this group, so its position may be older than the cut.
-	Excluded bool `json:"excluded,omitempty"`
+	// Excluded says that the group was unavailable, so its position is that of ExcludedMs, a Unix time before the cut.
+	// Release 0.4 did not record that time.
+	Excluded   bool  `json:"excluded,omitempty"`
+	ExcludedMs int64 `json:"excluded_time,omitempty"`
 }
 
 // Check is the hash of a state machine that has applied the command at Index.

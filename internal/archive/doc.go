@@ -8,6 +8,7 @@
 //	bases/NNNNNNNN/NNNN-RANDOM     blocks of bases whose upload began after the cut with that number
 //	revocations/NNNNNNNN/NNNN-ID   the [Revocations] of the timeline that begins with that cut
 //	keys/ID                        an empty object that says that the archive needs that key, once it has had several
+//	idle                           a document that says until when nothing has changed since the latest cut
 //	claim                          a document with which a starting cluster asks whether another one is writing
 //	recreate                       the operator's permission to begin again in a location that has lost its archive
 //
@@ -25,6 +26,7 @@
 //	Inv3  A group's commands continue where those of the previous cut ended, or at a base that the same cut brings.
 //	Inv4  Nothing is deleted that a cut from the published Cut.Oldest on needs. A timeline's first cut is never deleted.
 //	Inv5  No call returns bytes that fail their checksum. The error is an [*ObjectError], which names the object.
+//	Inv6  [Archive.At] returns a cut only for a moment whose state it has, give or take the pause between two cuts.
 //
 // Bounds: a request to the store ends once it stops making progress. A call makes at most parallelism requests at a time.
 package archive

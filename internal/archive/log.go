@@ -1,12 +1,12 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
 	"slices"
-	"time"
 )
 
 // Cut reads a cut. Asking for the one after the latest is the cheapest way to follow the archive; the error then wraps
@@ -40,53 +40,21 @@ func (a *Archive) Latest(ctx context.Context) (*Cut, error) {
 	return a.Cut(ctx, seq)
 }
 
-// TimelineOf returns the timeline that a cut belongs to.
+// TimelineOf returns the timeline that a cut belongs to. It needs either the latest full cut or the timeline's first.
 func (a *Archive) TimelineOf(ctx context.Context, c *Cut) (_ *Timeline, err error) {
-	if c.Timeline == nil {
-		if c, err = a.Cut(ctx, c.TimelineSeq); err != nil {
+	if t := cmp.Or(c.Timeline, c.TimelineCopy); t != nil {
+		return t, nil
+	}
+	for _, seq := range []uint64{c.FullSeq, c.TimelineSeq} {
+		var earlier *Cut
+		if earlier, err = a.Cut(ctx, seq); err != nil && !IsDamage(err) {
 			return nil, err
 		}
-	}
-	if c.Timeline == nil {
-		return nil, &ObjectError{CutName(c.Seq), fmt.Errorf("%w: it does not begin a timeline", ErrDamaged)}
-	}
-	return c.Timeline, nil
-}
-
-// At returns the last cut that is not after t, or the latest if t is zero. A damaged cut matters only if it could be
-// the answer. If t is too early, the error wraps ErrPruned.
-func (a *Archive) At(ctx context.Context, t time.Time) (*Cut, error) {
-	if t.IsZero() {
-		return a.Latest(ctx)
-	}
-	high, err := a.Head(ctx)
-	if err != nil {
-		return nil, err
-	}
-	head, err := a.readable(ctx, 1, high)
-	if err != nil {
-		return nil, err
-	}
-	if head.Seq == high && head.TimeMs <= t.UnixMilli() {
-		return head, nil
-	}
-	low := head.Oldest - 1 // no readable cut up to low is after t, and all above high are
-	for low < high {
-		mid := (low + high + 1) / 2
-		switch c, err := a.readable(ctx, low+1, mid); {
-		case err != nil && !IsDamage(err):
-			return nil, err
-		case err == nil && c.TimeMs > t.UnixMilli():
-			high = c.Seq - 1
-		default:
-			low = mid
+		if err == nil && cmp.Or(earlier.Timeline, earlier.TimelineCopy) != nil {
+			return cmp.Or(earlier.Timeline, earlier.TimelineCopy), nil
 		}
 	}
-	c, err := a.Cut(ctx, max(low, head.Oldest))
-	if err == nil && c.TimeMs > t.UnixMilli() {
-		return nil, fmt.Errorf("%s: %w, which is %s", t.UTC().Format(time.RFC3339), ErrPruned, c.Time().Format(time.RFC3339Nano))
-	}
-	return c, err
+	return nil, cmp.Or[error](err, &ObjectError{CutName(c.TimelineSeq), fmt.Errorf("%w: it does not begin a timeline", ErrDamaged)})
 }
 
 // readable returns the last cut in [from, to] that is neither missing nor damaged.

@@ -12,10 +12,17 @@ import (
 
 // Horizon returns the Cut.Oldest that keeps every moment from t on restorable. The latest cut is always kept.
 func (a *Archive) Horizon(ctx context.Context, head *Cut, t time.Time) (uint64, error) {
-	c, err := a.At(ctx, t)
-	if errors.Is(err, ErrPruned) {
+	periods, err := a.Periods(ctx)
+	if err != nil {
+		return 0, err
+	}
+	next := firstAfter(periods, t.UnixMilli())
+	if next == 0 {
 		return head.Oldest, nil
-	} else if err != nil {
+	}
+	p := periods[next-1]
+	c, _, err := a.search(ctx, p.cuts, min(t.UnixMilli(), p.ToMs))
+	if err != nil {
 		return 0, err
 	}
 	oldest := min(c.Seq, head.Seq)
@@ -30,6 +37,21 @@ func (a *Archive) Horizon(ctx context.Context, head *Cut, t time.Time) (uint64, 
 		}
 	}
 	return max(oldest, head.Oldest), nil
+}
+
+// Expiry returns the time before which moments are older than a retention, if the archive is complete until a given time.
+// A gap counts as at most an eighth of the retention, so neither an outage nor a wrong clock ends the history before it.
+func (a *Archive) Expiry(ctx context.Context, untilMs int64, retention time.Duration) (time.Time, error) {
+	periods, err := a.Periods(ctx)
+	if err != nil {
+		return time.Time{}, err
+	}
+	expiry := time.UnixMilli(untilMs).Add(-retention)
+	for i := firstAfter(periods, untilMs) - 1; i > 0 && periods[i].FromMs > expiry.UnixMilli(); i-- {
+		gap := time.Duration(periods[i].FromMs-periods[i-1].ToMs) * time.Millisecond
+		expiry = expiry.Add(-max(0, gap-retention/8))
+	}
+	return expiry, nil
 }
 
 // Prune deletes what no cut from oldest on needs, including the objects of failed uploads. A published cut must have

@@ -14,6 +14,8 @@ type State struct {
 	Timeline *Timeline
 	// Groups have their Base and Since. They have no Commands and no Check, and After equals Index.
 	Groups map[uint64]Group
+	// Partial says that Groups is unknown, because a cut is lost. The next full cut must bring all groups anew.
+	Partial bool
 }
 
 // State returns the state at the cut seq, or at the latest if seq is 0.
@@ -65,7 +67,7 @@ func (a *Archive) Tip(ctx context.Context) (*State, error) {
 
 // Next returns the state at the following cut, or at any full one of the same timeline or that begins a timeline.
 func (s *State) Next(c *Cut) *State {
-	next := &State{Timeline: s.Timeline, Groups: make(map[uint64]Group, len(s.Groups))}
+	next := &State{Timeline: s.Timeline, Partial: s.Partial, Groups: make(map[uint64]Group, len(s.Groups))}
 	maps.Copy(next.Groups, s.Groups)
 	next.apply(c)
 	return next
@@ -75,6 +77,7 @@ func (s *State) apply(c *Cut) {
 	s.Cut, s.Timeline = c, cmp.Or(c.Timeline, s.Timeline)
 	if c.FullSeq == c.Seq {
 		clear(s.Groups)
+		s.Partial = false
 	}
 	for _, g := range c.Groups {
 		g.After, g.Commands, g.Check, g.Base = g.Index, nil, nil, cmp.Or(g.Base, s.Groups[g.Shard].Base)

@@ -450,6 +450,8 @@ type Assignment struct {
 type DeleteTopic struct {
 	Name string
 	ID   protocol.TopicID // 0 means whichever topic currently has the name
+	// Unarchived deletes the topic even if the cluster's archive lacks its last changes.
+	Unarchived bool
 }
 
 // AlterTopic changes a topic. Nil fields are left unchanged.

@@ -27,6 +27,7 @@ func (m *Assignment) fields(c *mpack.Codec) {
 func (m *DeleteTopic) fields(c *mpack.Codec) {
 	c.String(&m.Name)
 	mpack.Uint(c, &m.ID)
+	c.Bool(&m.Unarchived)
 }
 
 func (m *AlterTopic) fields(c *mpack.Codec) {

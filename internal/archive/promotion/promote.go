@@ -146,7 +146,8 @@ func (e finalError) Unwrap() error { return e.error }
 
 func isFinal(err error) bool {
 	return errors.As(err, &finalError{}) || archive.IsDamage(err) ||
-		errors.Is(err, archive.ErrKey) || errors.Is(err, archive.ErrEmpty) || errors.Is(err, archive.ErrPruned)
+		errors.Is(err, archive.ErrKey) || errors.Is(err, archive.ErrEmpty) || errors.Is(err, archive.ErrPruned) ||
+		errors.As(err, new(*archive.MomentError))
 }
 
 // retry repeats a step until it succeeds, fails permanently, or has been failing for too long.

@@ -1,7 +1,9 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -32,9 +34,11 @@ type Config struct {
 	// Location names the archive. Only brokers with the same one work together.
 	Location  string
 	Retention time.Duration
+	// Interval is the pause between the cuts of a busy cluster, and at least roundEvery.
+	Interval time.Duration
 	// BufferBytes bounds the Raft log that is kept only because it has not been archived.
 	BufferBytes uint64
-	// Exclude lists the topics whose unavailable partitions do not block cuts.
+	// Exclude lists the topics whose unavailable partitions do not block cuts, even if that tears transactions.
 	Exclude []string
 
 	Meta   *meta.Service
@@ -59,6 +63,9 @@ type Config struct {
 	// Used reports whether this broker has ever known of a cut at Location, and SetUsed records that durably.
 	Used    func() bool
 	SetUsed func() error
+	// Save stores a few bytes on the broker's disk, and Saved is what it last stored, or nil.
+	Save  func([]byte) error
+	Saved []byte
 	// OnCopy stops this broker, because it is a copy of one that is running.
 	OnCopy func(reason string)
 	// OnFenced is called on the coordinator, perhaps repeatedly, when the cluster has been continued elsewhere. Optional.
@@ -84,13 +91,16 @@ type Archiver struct {
 	covered atomic.Pointer[time.Time] // see Covered
 	writer  atomic.Bool               // this process is known to belong to the cluster that writes the archive; see claim.go
 	keeps   atomic.Bool               // the log has said that the store refuses deletions
+	urgent  atomic.Bool               // see Trigger
 	board   atomic.Pointer[board]     // nil unless this broker is the coordinator
 	owned   bool                      // the archive was this cluster's, and its store passed the probe; belongs to Run
+	saved   outage                    // belongs to saveOutages
 
-	mu      sync.Mutex
-	status  wire.ArchiveStatus // without the durations
-	behind  time.Time          // of the oldest local change that is not archived; zero if there is none
-	failing time.Time          // since when status.Error is set
+	mu       sync.Mutex
+	status   wire.ArchiveStatus // without the durations
+	behind   time.Time          // of the oldest local change that is not archived; zero if there is none
+	failing  time.Time          // since when status.Error is set
+	complete completion         // as the coordinator last told it
 }
 
 // New returns an archiver that does nothing until Run.
@@ -99,6 +109,7 @@ func New(cfg Config) *Archiver {
 	a.metrics = newMetrics(cfg.Registerer, a)
 	a.cfg.Archive = cfg.Archive.Metered(func(bytes int) { a.metrics.uploaded.Add(float64(bytes)) })
 	a.uploads = newUploader(&a.cfg, a.metrics)
+	a.loadOutage()
 	return a
 }
 
@@ -107,6 +118,7 @@ func (a *Archiver) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { (&follower{Archiver: a}).run(ctx) })
+	wg.Go(func() { a.saveOutages(ctx) })
 	if a.cfg.Meta.Sync(ctx) != nil {
 		return
 	}
@@ -129,12 +141,21 @@ func (a *Archiver) sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// Trigger starts a round at once, if this broker is the coordinator.
-func (a *Archiver) Trigger() { wait.Signal(a.wake) }
+// Trigger starts a round at once, whatever the interval is, if this broker is the coordinator.
+func (a *Archiver) Trigger() {
+	a.urgent.Store(true)
+	wait.Signal(a.wake)
+}
 
 // Flush returns nil once everything that was committed before the call can be restored. It waits for at most flushLimit,
 // and leaves the caller half of its time.
 func (a *Archiver) Flush(ctx context.Context) error {
+	_, err := a.FlushExcluding(ctx)
+	return err
+}
+
+// FlushExcluding is Flush, and also returns the topics of which the archive leaves out a partition.
+func (a *Archiver) FlushExcluding(ctx context.Context) (excluded []string, _ error) {
 	limit := flushLimit
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/2)
@@ -142,9 +163,12 @@ func (a *Archiver) Flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
-		_, err := a.askCoordinator(ctx, &request{Flush: true})
-		if err == nil || !wait.For(ctx, retryPause) {
-			return err
+		resp, err := a.askCoordinator(ctx, &request{Flush: true})
+		if err == nil {
+			return resp.Progress.Status.Excluded, nil
+		}
+		if !wait.For(ctx, retryPause) {
+			return nil, errors.New(cmp.Or(a.Status().Error, "no cut has succeeded in time"))
 		}
 	}
 }
@@ -157,6 +181,12 @@ func (a *Archiver) Status() *wire.ArchiveStatus {
 	s.URL, s.Site = a.cfg.Location, a.cfg.Site
 	s.LagMillis, s.ErrorMillis = millisSince(a.behind), millisSince(a.failing)
 	return &s
+}
+
+func (a *Archiver) completion() completion {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.complete
 }
 
 func millisSince(t time.Time) uint64 {

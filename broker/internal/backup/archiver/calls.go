@@ -48,9 +48,10 @@ type reportRequest struct {
 type report struct {
 	raftnode.LedgerReport
 	LagMillis uint64
-	Exclude   []string `json:",omitempty"`
-	Used      bool     `json:",omitempty"` // see Config.Used
-	Writer    bool     `json:",omitempty"` // see Archiver.writer
+	Complete  completion `json:",omitzero"`
+	Exclude   []string   `json:",omitempty"`
+	Used      bool       `json:",omitempty"` // see Config.Used
+	Writer    bool       `json:",omitempty"` // see Archiver.writer
 }
 
 // Refusal returns the answer of a broker that has no archiver.
@@ -112,6 +113,7 @@ func (a *Archiver) serve(ctx context.Context, req *request) (resp response, err 
 		resp.Progress.Unproven = !a.writer.Load()
 	case req.Flush:
 		err = board.awaitRound(ctx, a.Trigger)
+		board.with(func() { resp.Progress.Status.Excluded = board.status.Excluded })
 	default:
 		err = errors.New("it does not know this request")
 	}
@@ -124,7 +126,7 @@ func (a *Archiver) report(req *reportRequest) (report, error) {
 	}
 	r := report{
 		LedgerReport: a.cfg.Ledger.Report(req.Since), LagMillis: a.Status().LagMillis, Exclude: a.cfg.Exclude,
-		Used: a.cfg.Used(), Writer: a.writer.Load(),
+		Used: a.cfg.Used(), Writer: a.writer.Load(), Complete: a.completion(),
 	}
 	if req.Hold == 0 {
 		a.uploads.sampleHashes(r.Logs)

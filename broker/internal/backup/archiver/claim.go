@@ -101,8 +101,8 @@ func (c *coordinator) claim(ctx context.Context, claimed *archive.Timeline) erro
 	if err := c.cfg.Archive.PutDocument(ctx, claimName, own); err != nil {
 		return err
 	}
-	// The writer needs up to three requests to answer, and the store may be as slow for it.
-	patience := claimWait + 3*min(time.Since(began), flushLimit)
+	// The writer needs up to six requests to answer, and the store may be as slow for it.
+	patience := claimWait + 6*min(time.Since(began), flushLimit)
 	var stored claim
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline) && stored.RefusedBy == ""; {
 		wait.For(ctx, claimPoll/2)

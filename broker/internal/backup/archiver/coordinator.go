@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -24,8 +23,6 @@ const (
 	// minPause keeps triggers from holding the brokers all the time.
 	minPause = 20 * time.Millisecond
 	logEvery = time.Minute
-	// gapAfter is the lag from which a cut records a gap.
-	gapAfter = 5 * time.Second
 )
 
 var (
@@ -61,15 +58,23 @@ type coordinator struct {
 	basesFrom time.Time // periodic bases pause until then, after a failure
 	maxOffset protocol.Offset
 
-	dirty      bool      // a ledger or the archive has changed since they were last found equal
-	completeAt time.Time // the archive has everything that was committed before this time
-	logged     time.Time
+	inTransaction map[protocol.TopicPartition]bool // unavailable partitions that no cut may leave out
+
+	complete       completion
+	confirmedMs    int64 // the part of it that the archive knows
+	clock          clockReading
+	steppedForward bool
+
+	hurried bool // the current round does not wait for the interval
+	dirty   bool // a ledger or the archive has changed since they were last found equal
+	logged  time.Time
 }
 
 func newCoordinator(a *Archiver) *coordinator {
 	return &coordinator{
 		Archiver: a, board: &board{success: make(chan struct{})}, peers: map[protocol.BrokerID]*peer{}, polled: make(chan polled),
 		drafts: map[uint64]*draft{}, repairs: map[uint64]bool{}, baseSlots: map[baseQueue]chan struct{}{},
+		inTransaction: map[protocol.TopicPartition]bool{},
 	}
 }
 
@@ -85,11 +90,16 @@ func (c *coordinator) run(ctx context.Context) {
 	c.wg.Go(func() { c.refuseClaims(ctx) })
 	for failures := 0; ctx.Err() == nil && c.leads(); {
 		next := time.Now().Add(wait.Aligned(roundEvery))
-		b.with(func() { b.begun++ })
+		var awaited bool
+		b.with(func() { b.begun++; awaited = b.waiting > 0 })
+		c.hurried = c.urgent.Swap(false) || awaited || failures > 0 || !c.writer.Load()
 		err := c.load(ctx)
 		if err == nil {
 			err = c.roundUnlessOutdated(ctx)
 			err = cmp.Or(c.maintain(ctx), err)
+		}
+		if err == nil {
+			err = c.confirmIdle(ctx, awaited)
 		}
 		if err = c.finishRound(err); err == nil || ctx.Err() != nil {
 			failures = 0
@@ -143,9 +153,12 @@ func (c *coordinator) round(ctx context.Context) error {
 	c.collectBases() // before the positions are taken, so that no base is ahead of them
 	begun, im := c.cfg.Now(), c.cfg.Meta.Image()
 	polled := c.poll(ctx, im)
-	sameSeal := sealedFor == c.state.Cut.SealedFor
-	if !c.dirty && sameSeal && len(polled) == len(im.Brokers()) {
-		c.completeAt = begun
+	for _, p := range polled {
+		c.learnCompletion(p.Complete)
+	}
+	stepped, sameSeal := c.watchClock(begun, im), sealedFor == c.state.Cut.SealedFor
+	if !c.dirty && !stepped && sameSeal && len(polled) == len(im.Brokers()) {
+		c.markComplete(begun)
 		return nil
 	}
 	c.dirty = true
@@ -154,8 +167,11 @@ func (c *coordinator) round(ctx context.Context) error {
 	switch {
 	case p.blocked != nil:
 		return cmp.Or(c.upload(ctx, c.endangered(p.targets), polled), p.blocked)
-	case len(p.targets) == 0 && (sameSeal || p.incomplete):
-		c.dirty, c.completeAt = p.incomplete || time.Now().Before(c.basesFrom), begun
+	case len(p.targets) == 0 && !stepped && (sameSeal || p.incomplete):
+		c.dirty = p.incomplete || time.Now().Before(c.basesFrom)
+		c.markComplete(begun)
+		return nil
+	case sameSeal && !stepped && !c.isDue(begun):
 		return nil
 	}
 	trail := c.cfg.Meta.Machine().Trail()
@@ -170,28 +186,39 @@ func (c *coordinator) round(ctx context.Context) error {
 	if err := c.upload(ctx, p.targets, polled); err != nil {
 		return err
 	}
-	cut := c.newCut(im, &p, moment, polled)
+	if err := c.checkTransactions(ctx, im, &p); err != nil {
+		return err
+	}
+	cut := c.newCut(im, &p, moment)
 	if !p.incomplete {
 		cut.SealedFor, cut.Asleep = sealedFor, asleep
 	}
 	return c.publishRound(ctx, cut)
 }
 
+// isDue reports whether the changes since the latest cut have waited for long enough. Rounds do not begin exactly on time.
+func (c *coordinator) isDue(now time.Time) bool {
+	waited := now.Sub(time.UnixMilli(c.completeUntil()))
+	everyRound := c.cfg.Interval <= roundEvery || c.state.Cut.LeaseMs > 0 // Leaders may be waiting for their reservations.
+	return c.hurried || everyRound || waited.Abs() >= c.cfg.Interval-roundEvery/2
+}
+
 // target is a group that the next cut must list.
 type target struct {
 	group
-	at         raftnode.Position
-	compacted  uint64
-	excludable bool
-	excluded   bool
+	at        raftnode.Position
+	compacted uint64
+	named     bool // by Config.Exclude
+	excluded  bool
 }
 
 // plan is the difference between the cluster and the latest cut.
 type plan struct {
-	targets    []*target
-	removed    []uint64
-	incomplete bool  // a group is excluded
-	blocked    error // why there can be no cut now
+	targets       []*target
+	stillExcluded []*target // as in the latest cut, so the next need not list them
+	removed       []uint64
+	incomplete    bool  // a group is excluded
+	blocked       error // why there can be no cut now
 }
 
 // plan takes the positions from w. A group is excluded only if not even all polled brokers have a majority of it.
@@ -200,7 +227,7 @@ func (c *coordinator) plan(im *meta.Image, w, polled witnesses) (p plan) {
 	for g := range groupsOf(im) {
 		exists[g.Shard] = true
 		t, d := target{group: g}, c.drafts[g.Shard]
-		t.excludable = g.topic != "" && slices.ContainsFunc(polled, func(p *peer) bool { return slices.Contains(p.Exclude, g.topic) })
+		t.named = g.topic != "" && slices.ContainsFunc(polled, func(p *peer) bool { return slices.Contains(p.Exclude, g.topic) })
 		old, archived := c.state.Groups[g.Shard]
 		switch {
 		case w.haveMajority(g):
@@ -210,8 +237,9 @@ func (c *coordinator) plan(im *meta.Image, w, polled witnesses) (p plan) {
 			} else if archived && !old.Excluded && t.at == raftnode.Position(old.Position) && (d == nil || d.Base == nil) {
 				continue
 			}
-		case t.excludable && !polled.haveMajority(g):
+		case !polled.haveMajority(g) && (t.named || c.mayExclude(g) && (old.Excluded || c.isOffline(g, polled))):
 			if t.excluded, p.incomplete = true, true; old.Excluded {
+				p.stillExcluded = append(p.stillExcluded, new(t))
 				continue
 			}
 		default:
@@ -232,7 +260,7 @@ func (c *coordinator) plan(im *meta.Image, w, polled witnesses) (p plan) {
 	return p
 }
 
-func (c *coordinator) newCut(im *meta.Image, p *plan, moment time.Time, polled witnesses) archive.Cut {
+func (c *coordinator) newCut(im *meta.Image, p *plan, moment time.Time) archive.Cut {
 	c.maxOffset = max(c.maxOffset, im.Timeline.OffsetBase)
 	cut := archive.Cut{TimeMs: moment.UnixMilli(), Removed: p.removed, Level: im.Level, MaxOffset: c.maxOffset, Generation: im.Timeline.Generation}
 	for _, b := range im.Brokers() {
@@ -245,23 +273,17 @@ func (c *coordinator) newCut(im *meta.Image, p *plan, moment time.Time, polled w
 			delete(c.drafts, t.Shard)
 		}
 		g := c.draft(t.group).Group
-		g.Excluded = t.excluded
-		if cut.Groups = append(cut.Groups, g); g.Base != nil && c.repairs[g.Shard] {
+		if t.excluded {
+			g.Excluded, g.ExcludedMs = true, cmp.Or(c.state.Groups[g.Shard].ExcludedMs, c.completeUntil())
+		}
+		if cut.Groups = append(cut.Groups, g); g.Base != nil && c.repairs[g.Shard] || c.state.Partial {
 			cut.FullSeq = c.state.Cut.Seq + 1 // the lost object may be a recent cut
 		}
 	}
 	if c.state.Cut.Seq == 0 {
 		cut.Timeline = c.firstTimeline(im, cut.TimeMs)
-		return cut
-	}
-	// A lag begins up to one round after the change. It is unknown if the brokers have restarted since.
-	from := max(c.state.Cut.TimeMs, c.completeAt.UnixMilli())
-	lag := slices.MaxFunc(polled, func(a, b *peer) int { return cmp.Compare(a.LagMillis, b.LagMillis) }).LagMillis
-	if !slices.ContainsFunc(slices.Collect(maps.Values(c.drafts)), func(d *draft) bool { return d.broken }) {
-		from = max(from, cut.TimeMs-int64(lag)-roundEvery.Milliseconds())
-	}
-	if cut.TimeMs-from > gapAfter.Milliseconds() {
-		cut.Gaps = []archive.Gap{{FromMs: from, ToMs: cut.TimeMs}}
+	} else {
+		cut.Gaps = c.gapsBefore(cut.TimeMs, im)
 	}
 	return cut
 }
@@ -272,7 +294,7 @@ func (c *coordinator) publishRound(ctx context.Context, cut archive.Cut) error {
 		return err
 	}
 	failpoint.Hit("afterCutPublish")
-	c.lastChange = c.state.Cut.Seq
+	c.lastChange, c.confirmedMs, c.steppedForward = c.state.Cut.Seq, 0, false
 	for _, g := range cut.Groups {
 		if g.Base != nil {
 			delete(c.repairs, g.Shard)
@@ -283,8 +305,9 @@ func (c *coordinator) publishRound(ctx context.Context, cut archive.Cut) error {
 			d.restart(c.state.Groups[g.Shard])
 		}
 	}
+	clear(c.inTransaction)
 	for _, gap := range cut.Gaps {
-		c.cfg.Log.Info("the archive has caught up; the moments in between cannot be restored",
+		c.cfg.Log.Info("the archive has a gap, whose moments cannot be restored",
 			"from", time.UnixMilli(gap.FromMs), "to", time.UnixMilli(gap.ToMs))
 	}
 	return nil

@@ -15,7 +15,8 @@
 // Uploads outlive a failed round (draft.go). If no replica can continue a group's commands, cuts wait for a new base of
 // that group (bases.go). Every broker asks the coordinator for its progress, from which it learns which entries it may
 // drop, how far it is ahead of the archive, and how long it may serve (progress.go). A
-// group whose objects the store has lost gets a new base (repair.go).
+// group whose objects the store has lost gets a new base (repair.go). Cuts continue without an unavailable
+// partition (exclusion.go), and say which moments they do not cover (moments.go).
 //
 // Invariants:
 //

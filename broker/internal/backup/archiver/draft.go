@@ -30,6 +30,7 @@ type draft struct {
 	broken   bool
 	previous *archive.Base // whose parts the next base may reuse
 	job      *baseJob
+	failing  time.Time // since when the replicas refuse uploads
 }
 
 func (d *draft) awaitsBase() bool { return d != nil && d.broken && d.Base == nil }
@@ -231,6 +232,7 @@ func (c *coordinator) conclude(t *transfer) error {
 	d, ofReplica := t.draft, errors.As(t.err, new(replicaError))
 	switch {
 	case t.done():
+		d.failing = time.Time{}
 		return nil
 	case t.rewound && !d.broken && c.mustContinue(t.group):
 		return errOlderCopy
@@ -242,7 +244,7 @@ func (c *coordinator) conclude(t *transfer) error {
 		d.broken, d.After, d.Position, d.Commands, d.Check, d.Base = true, t.at.Index, archive.Position{Index: t.at.Index}, nil, nil, nil
 		c.Trigger()
 		return errAwaitsBases
-	case t.excludable && ofReplica:
+	case ofReplica && (t.named || c.mayExclude(t.group) && c.keepsFailing(d)):
 		t.excluded = true
 		return nil
 	}

@@ -232,7 +232,7 @@ func (c *coordinator) hold(ctx context.Context, w witnesses) (witnesses, time.Ti
 		_, err := c.ask(ctx, p.id, maxHold, &request{Release: id})
 		p.err = cmp.Or(p.err, err)
 	})
-	self.merge(report{LedgerReport: own, LagMillis: self.LagMillis, Exclude: self.Exclude})
+	self.merge(report{LedgerReport: own, Exclude: self.Exclude})
 	valid := slices.DeleteFunc(slices.Clone(w), func(p *peer) bool { return p.err != nil })
 	if len(valid) < len(w) {
 		c.expired = min(c.expired+2, 4)
@@ -271,6 +271,9 @@ func (c *coordinator) imageAt(ctx context.Context, w witnesses, trail *meta.Trai
 }
 
 func (c *coordinator) errNoMajority(g group) error {
+	if c.inTransaction[g.tp] {
+		return errInTransaction(g)
+	}
 	err := fmt.Errorf("no majority of the replicas of %s is available", g)
 	for _, r := range g.holders() {
 		if p := c.peer(r.Broker); p.err != nil && c.cfg.Alive(p.id) {

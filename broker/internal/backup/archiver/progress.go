@@ -30,18 +30,20 @@ type progress struct {
 	Indexes map[uint64]uint64 `json:",omitempty"`
 	Lease   time.Duration     // how much of it remains
 	// Covered is the age of the time for [Archiver.Covered], or 0 if there is none.
-	Covered time.Duration `json:",omitempty"`
+	Covered  time.Duration `json:",omitempty"`
+	Complete completion    `json:",omitzero"`
 	// Unproven says that the cluster may still turn out to be a copy.
 	Unproven bool `json:",omitempty"`
 }
 
 // board holds what the coordinator shares with other goroutines, which must not wait for a round.
 type board struct {
-	mu      sync.Mutex
-	state   *archive.State // nil until an archive of this cluster has been read
-	epoch   uint64
-	changed map[uint64]uint64 // by shard, the cut at which its index last changed
-	status  wire.ArchiveStatus
+	mu       sync.Mutex
+	state    *archive.State // nil until an archive of this cluster has been read
+	epoch    uint64
+	changed  map[uint64]uint64 // by shard, the cut at which its index last changed
+	status   wire.ArchiveStatus
+	complete completion
 
 	roundErr, baseErr, pruneErr error
 	horizon                     uint64 // the Cut.Oldest that the retention allows
@@ -55,6 +57,7 @@ type board struct {
 	covered     time.Time // see Archiver.Covered
 
 	begun, succeeded uint64        // numbers of rounds
+	waiting          int           // calls of awaitRound
 	success          chan struct{} // closed and replaced when a round succeeds
 }
 
@@ -94,7 +97,7 @@ func (b *board) progress(req *progressRequest) progress {
 	if req.Lease > 0 {
 		b.wantedLease, b.wantedAt = req.Lease, time.Now()
 	}
-	p := progress{Status: b.status, Epoch: b.epoch, Lease: max(0, time.Until(b.leaseEnd)), Indexes: map[uint64]uint64{}}
+	p := progress{Status: b.status, Complete: b.complete, Epoch: b.epoch, Lease: max(0, time.Until(b.leaseEnd)), Indexes: map[uint64]uint64{}}
 	if err := cmp.Or(b.roundErr, b.lossErr, b.baseErr, b.pruneErr); err != nil {
 		p.Status.Error, p.Status.Foreign = err.Error(), errors.Is(err, errForeign)
 	}
@@ -115,6 +118,8 @@ func (b *board) awaitRound(ctx context.Context, trigger func()) error {
 	defer cancel()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.waiting++
+	defer func() { b.waiting-- }()
 	trigger()
 	for earlier := b.begun; b.succeeded <= earlier; {
 		if ctx.Err() != nil {
@@ -190,6 +195,9 @@ func (f *follower) refresh(ctx context.Context) (wire.ArchiveStatus, error) {
 		f.archived, f.version = map[uint64]uint64{}, raftnode.LedgerVersion{}
 	}
 	maps.Copy(f.archived, p.Indexes)
+	f.mu.Lock()
+	f.complete = cmp.Or(p.Complete, f.complete)
+	f.mu.Unlock()
 	f.known.Epoch, f.known.Cut = p.Epoch, p.Status.Cut
 	return p.Status, nil
 }

@@ -47,12 +47,16 @@ func (c *coordinator) load(ctx context.Context) error {
 			return beyondRepair(err)
 		}
 		if c.state != nil && head < c.state.Cut.Seq {
-			c.completeAt = time.Time{}
 			c.metrics.errors.Inc()
 			c.cfg.Log.Error("the store has lost cuts, so the cluster uploads what is missing", "had", c.state.Cut.Seq, "has", head)
 		}
+		confirmedMs, err := c.cfg.Archive.CompleteUntil(ctx, s.Cut)
+		if err != nil {
+			return err
+		}
 		c.setState(s)
-		c.lastChange = head
+		c.lastChange, c.confirmedMs = head, confirmedMs
+		c.markComplete(time.UnixMilli(confirmedMs))
 	}
 	c.checked = time.Now()
 	if c.renewed.IsZero() { // the lease of the previous coordinator is running out
@@ -91,7 +95,14 @@ func (c *coordinator) read(ctx context.Context, head uint64) (s *archive.State, 
 	if head == 0 {
 		return s, nil
 	}
-	return c.cfg.Archive.State(ctx, head)
+	whole, err := c.cfg.Archive.State(ctx, head)
+	if archive.IsDamage(err) {
+		c.metrics.errors.Inc()
+		c.cfg.Log.Error("the store has lost a recent cut, so the cluster uploads everything again", "error", err)
+		s.Partial = true
+		return s, nil
+	}
+	return whole, err
 }
 
 // locationWasUsed asks the other brokers too, because this one may have joined or returned since the store vanished.
@@ -204,21 +215,24 @@ func (c *coordinator) grantLease(from time.Time, lease time.Duration) {
 	}
 }
 
-// maintain publishes a cut without changes if the lease or the retention needs one. Neither may depend on the success
+// maintain publishes a cut without changes if the lease, the retention or its age needs one. None may depend on the success
 // of rounds: one unavailable partition would stop the cluster, and a full store would stay full.
 func (c *coordinator) maintain(ctx context.Context) error {
 	lease, horizon := c.obligations()
 	last, now := c.state.Cut, time.Now()
 	renew := lease > 0 && now.Sub(c.renewed) >= lease/renewals
 	expire := min(horizon, c.lastChange) > last.Oldest // the expiry of an empty cut must not cause another
-	mayWrite, due := !c.checked.IsZero() && !c.outdated() && !now.Before(c.comparingTill), renew || expire
+	refresh := last.Seq > 0 && !c.state.Partial && c.completeUntil()-last.TimeMs >= refreshEvery.Milliseconds()
+	mayWrite, due := !c.checked.IsZero() && !c.outdated() && !now.Before(c.comparingTill), renew || expire || refresh
 	if !mayWrite || !due {
 		return nil
 	}
 	if last.Seq > 0 {
-		return c.publish(ctx, archive.Cut{
-			TimeMs: c.completeAt.UnixMilli(), Brokers: last.Brokers, Level: last.Level, SealedFor: last.SealedFor, Asleep: last.Asleep,
-		})
+		empty := archive.Cut{TimeMs: c.completeUntil(), Brokers: last.Brokers, Level: last.Level, SealedFor: last.SealedFor, Asleep: last.Asleep}
+		if refresh {
+			empty.FullSeq = last.Seq + 1
+		}
+		return c.publish(ctx, empty)
 	}
 	if _, err := c.cfg.Archive.Head(ctx); !errors.Is(err, archive.ErrEmpty) {
 		c.checked = time.Time{}
@@ -248,6 +262,17 @@ func (c *coordinator) whileMaintaining(ctx context.Context, f func(context.Conte
 	return err
 }
 
+// horizon returns the Cut.Oldest that the retention allows.
+func (c *coordinator) horizon(ctx context.Context, latest *archive.Cut) (uint64, error) {
+	var completeMs int64
+	c.board.with(func() { completeMs = max(c.board.complete.UntilMs, latest.TimeMs) })
+	expiry, err := c.cfg.Archive.Expiry(ctx, min(completeMs, c.cfg.Now().UnixMilli(), c.cfg.Steady().UnixMilli()), c.cfg.Retention)
+	if err != nil {
+		return 0, err
+	}
+	return c.cfg.Archive.Horizon(ctx, latest, expiry)
+}
+
 // prune advances the horizon, and deletes what has been behind the published one for a whole period. It then audits the
 // rest. It shares only the board with the rounds, so neither delays the other.
 func (c *coordinator) prune(ctx context.Context) {
@@ -265,15 +290,14 @@ func (c *coordinator) prune(ctx context.Context) {
 			}
 		}
 		published = s.Cut.Oldest
-		now := time.UnixMilli(min(c.cfg.Now().UnixMilli(), c.cfg.Steady().UnixMilli()))
-		horizon, err := c.cfg.Archive.Horizon(ctx, s.Cut, now.Add(-c.cfg.Retention))
+		horizon, err := c.horizon(ctx, s.Cut)
 		if err = cmp.Or(pruneErr, err); err != nil && ctx.Err() == nil {
 			c.metrics.errors.Inc()
 			c.cfg.Log.Warn("pruning the archive failed", "archive", c.cfg.Location, "error", err)
 			err = fmt.Errorf("pruning: %w", err)
 		}
 		b.with(func() { b.horizon = horizon })
-		err = cmp.Or(c.audit(ctx), err)
+		err = cmp.Or(c.audit(ctx, every), err)
 		b.with(func() { b.pruneErr = err })
 	}
 }

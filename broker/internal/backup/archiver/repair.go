@@ -5,22 +5,24 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/trunkline/trunkline/internal/archive"
 )
 
-// audit looks for objects that the latest cut needs and the store has lost, for example to a lifecycle rule. Later bases
-// would otherwise keep referring to them. It must not run beside pruning.
-func (c *coordinator) audit(ctx context.Context) error {
+// scrubRetentions is the time, in units of the retention, in which the audits read all that the latest cut needs.
+const scrubRetentions = 4
+
+// audit looks for objects that the latest cut needs and the store has lost or damaged, for example to a lifecycle rule.
+// Later bases would otherwise keep referring to them. It must not run beside pruning.
+func (c *coordinator) audit(ctx context.Context, every time.Duration) error {
 	var s *archive.State
 	b, repairing := c.board, false
-	if b.with(func() { s, repairing = b.state, b.lossErr != nil }); s == nil || repairing {
+	if b.with(func() { s, repairing = b.state, b.lossErr != nil }); s == nil || s.Partial || repairing {
 		return nil
 	}
-	if _, err := c.cfg.Archive.Cut(ctx, s.Cut.TimelineSeq); err != nil {
-		return beyondRepair(err)
-	}
-	broken, err := c.cfg.Archive.Audit(ctx, s)
+	share := archive.Share{Number: uint32(time.Now().UnixNano() / int64(every)), Of: uint32(max(1, scrubRetentions*c.cfg.Retention/every))}
+	broken, err := c.cfg.Archive.Audit(ctx, s, share)
 	if len(broken) == 0 {
 		return err
 	}

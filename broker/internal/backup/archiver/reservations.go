@@ -13,6 +13,9 @@ import (
 // though, so it is also so when a cut without archive.Cut.Reserved is published. The coordinator tells the brokers the
 // time up to which either has happened for all reservations.
 
+// stalledAfter is how long rounds may fail before a cut gives up the reservations.
+const stalledAfter = 5 * time.Second
+
 // roundStart is when the latest round began, and which cut was the latest then.
 type roundStart struct {
 	at  time.Time
@@ -26,7 +29,7 @@ func (c *coordinator) keepsReservations(cut *archive.Cut) bool {
 	case cut.LeaseMs == 0:
 		return false
 	case len(cut.Groups) == 0:
-		return last.Reserved && time.Since(c.succeededAt) < gapAfter
+		return last.Reserved && time.Since(c.succeededAt) < stalledAfter
 	case !last.Reserved && last.Seq != c.roundStart.seq: // Leaders may have used reservations that the round has missed.
 		return false
 	}

@@ -41,8 +41,9 @@ type checkpoint struct {
 
 // moment identifies a cut in any archive of the cluster, unlike its number.
 type moment struct {
-	Timeline string `json:"timeline"`
-	TimeMs   int64  `json:"time"`
+	Timeline   string `json:"timeline"`
+	TimeMs     int64  `json:"time"`
+	ClockSteps uint32 `json:"clock_steps,omitempty"`
 }
 
 // StoredImage returns the metadata in the partitions/ of a standby, or nil. It is older than the partitions after a crash.

@@ -119,7 +119,7 @@ func (r *Replayer) Rights() *access.State { return r.rights }
 
 // Passed reports whether the directory is known to hold a later moment of a timeline than a cut does.
 func (r *Replayer) Passed(t *archive.Timeline, c *archive.Cut) bool {
-	return r.moment.Timeline == t.ID && r.moment.TimeMs > c.TimeMs
+	return r.moment.Timeline == t.ID && r.moment.ClockSteps >= c.ClockSteps && r.moment.TimeMs > c.TimeMs
 }
 
 // Unsealed reports whether a shard is restored here, and is not sealed.
@@ -166,7 +166,7 @@ func (r *Replayer) Advance(ctx context.Context, seq uint64, brokers []protocol.B
 		return err
 	}
 	r.reached, r.exact, r.pending = h.target, true, nil
-	r.moment = moment{h.target.Timeline.ID, h.target.Cut.TimeMs}
+	r.moment = moment{h.target.Timeline.ID, h.target.Cut.TimeMs, h.target.Cut.ClockSteps}
 	r.report(func(p *Progress) { p.Cut = p.Target })
 	return nil
 }

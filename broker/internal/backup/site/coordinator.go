@@ -99,6 +99,7 @@ func (c *coordinator) answerRequest(ctx context.Context, im *meta.Image) error {
 
 func (c *coordinator) checkReady(ctx context.Context, r promotion.Request, im *meta.Image) error {
 	if lag := c.cfg.ArchiveLag(); lag > promotion.MaxLag {
+		c.cfg.Cut() // It may merely be waiting for its interval.
 		return fmt.Errorf("the archive is %v behind site %s: see `trunkline cluster health`", lag.Round(time.Second), im.Timeline.Site)
 	}
 	state, err := c.latest(ctx, im)

@@ -57,8 +57,9 @@ type Config struct {
 	Steady          func() time.Time // by which sessions and producers expire; nil: Now
 	// LevelComing reports whether the cluster is about to reach a level without an operator's request. Optional.
 	LevelComing func(protocol.Level) bool
-	// BeforeDelete is called before the deletion of a topic is proposed, and may delay it. Optional.
-	BeforeDelete func(context.Context)
+	// BeforeDelete is called before the deletion of a topic is proposed, and may delay it. It returns nil once
+	// the archive has all topics but the excluded ones. Optional.
+	BeforeDelete func(context.Context) (excluded []string, _ error)
 	// Refusal, if set, returns why the broker must neither make nor acknowledge a client's change now, or nil.
 	Refusal func() *protocol.Error
 

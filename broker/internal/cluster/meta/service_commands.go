@@ -3,7 +3,6 @@ package meta
 import (
 	"cmp"
 	"context"
-	"sync/atomic"
 
 	"github.com/trunkline/trunkline/internal/engine/topicrules"
 	"github.com/trunkline/trunkline/protocol"
@@ -85,26 +84,6 @@ func (s *Service) avoid() (all []protocol.BrokerID) {
 		}
 	}
 	return all
-}
-
-type deletionBatchKey struct{}
-
-// WithDeletionBatch returns a context for a request that deletes several topics within one deadline. Only its first
-// deletion waits for Config.BeforeDelete.
-func WithDeletionBatch(ctx context.Context) context.Context {
-	return context.WithValue(ctx, deletionBatchKey{}, new(atomic.Bool))
-}
-
-// DeleteTopic deletes a topic and returns its ID. Deleting an ID that is deleted already succeeds.
-func (s *Service) DeleteTopic(ctx context.Context, r wire.DeleteTopic) (protocol.TopicID, error) {
-	if err := topicrules.CheckDelete(&r); err != nil {
-		return 0, err
-	}
-	if waited, batch := ctx.Value(deletionBatchKey{}).(*atomic.Bool); s.cfg.BeforeDelete != nil && (!batch || !waited.Swap(true)) {
-		s.cfg.BeforeDelete(ctx)
-	}
-	res, err := s.change(ctx, &command{remove: &removeTopic{request: randomID(), DeleteTopic: r}})
-	return protocol.TopicID(res.a), err
 }
 
 // AlterTopic changes a topic's configuration or adds partitions.

@@ -469,7 +469,7 @@ func TestPartitionsBeyondTheCapacityAreRefused(t *testing.T) {
 func TestABatchOfDeletionsWaitsOnce(t *testing.T) {
 	s, _ := newTestShard(1, 0).service(1)
 	waits := 0
-	s.cfg.BeforeDelete = func(context.Context) { waits++ }
+	s.cfg.BeforeDelete = func(context.Context) ([]string, error) { waits++; return nil, nil }
 	batch := WithDeletionBatch(t.Context())
 	var got []int
 	for _, ctx := range []context.Context{batch, batch, t.Context(), t.Context()} {

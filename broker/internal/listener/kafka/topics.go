@@ -190,6 +190,9 @@ func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) 
 			out.Topic, out.TopicID = &t.info.Name, c.server.topicUUID(t.info.ID)
 			_, err = c.principal.Do(ctx, &wire.Request{DeleteTopic: &wire.DeleteTopic{Name: t.info.Name, ID: t.info.ID}})
 			c.deleted[t.info.Name] = err == nil
+			if errors.Is(err, &protocol.Error{Code: protocol.CodeInUse}) { // The archive is behind.
+				err = refusef(kerr.PolicyViolation, "%v", err)
+			}
 		case t.name != nil && errors.Is(err, kerr.TopicAuthorizationFailed): // the backend refuses it too, and audits that
 			_, err = c.principal.Do(ctx, &wire.Request{DeleteTopic: &wire.DeleteTopic{Name: *t.name}})
 		}
