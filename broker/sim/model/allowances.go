@@ -29,8 +29,10 @@ var (
 	FailedStart   = row("failed-start", "A broker cannot run on a full disk, or join a cluster that it cannot find or reach.")
 
 	// Forced promotions and the recovery of a lost majority.
-	LostTail = row("lost-tail", "A recovery from an asynchronous copy cannot have the last changes before the disaster.")
-	twoSites = row("two-sites", "Without a lease, a site that is cut off cannot know that another has replaced it.")
+	LostTail          = row("lost-tail", "A recovery from an asynchronous copy cannot have the last changes before the disaster.")
+	offlineTail       = row("offline-tail", "A backup cannot get the last changes of a partition whose brokers are down or cut off.")
+	wholeTransactions = row("whole-transactions", "A backup that goes on without a part of a committed transaction would tear it.")
+	twoSites          = row("two-sites", "Without a lease, a site that is cut off cannot know that another has replaced it.")
 
 	// Tenants and applications.
 	noRight         = row("no-right", "A client without a right must be refused, and cannot be served until it has the right again.")

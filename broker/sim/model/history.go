@@ -49,6 +49,7 @@ type History struct {
 	Restores      []*Restore
 	Promotions    []*Promotion
 	Backups       []Backup
+	Unarchived    []Unarchived
 	Mistakes      []Mistake
 
 	ServiceConnections []*ServiceConnection

@@ -34,6 +34,10 @@ func TestRulesOfBackups(t *testing.T) {
 			s.event(Event{Kind: choose(bad, Rebalanced, Down)}, time.Minute)
 			s.Backups = []Backup{{At: s.send(Message{}).To + 2*resumption}}
 		}},
+		{name: "unarchived", tell: func(s *story, bad bool) {
+			s.event(Event{Kind: choose(bad, Rebalanced, StoreFault)}, time.Minute)
+			s.Unarchived = []Unarchived{{Span: Span{s.now, s.now}}}
+		}},
 		{name: "copies-share-offset", tell: func(s *story, bad bool) {
 			s.drill(0).Probes = []*Message{{Topic: "acme.t", Place: &Place{Offset: 7}}}
 			s.drill(0).Probes = []*Message{{Topic: "acme.t", Place: &Place{Offset: choose[int64](bad, 7, 8)}}}

@@ -21,7 +21,8 @@ type Restore struct {
 	Target time.Duration
 	Named  bool
 	// Cut is the time of the restored state, according to the product.
-	Cut time.Duration
+	Cut      time.Duration
+	Outdated []Outdated // according to the product
 	// Archived is a time that the archive had reached when the operator began. Earlier revocations stay in force.
 	Archived time.Duration
 	Admitted []*Dismissal // whose identities the state admits
@@ -37,6 +38,21 @@ type Restore struct {
 	Results []Result    // in a drill's copy
 	Probes  []*Message  // what the operator has written to a drill's copy; only Topic and Place are set
 	Touched []string    // what a drill's brokers have written to the store, or sent to other brokers
+}
+
+// Outdated is a partition that was unavailable, so that a restored state has it as of an earlier time.
+type Outdated struct {
+	Topic     string
+	Partition int
+	Since     time.Duration
+}
+
+// leavesOut reports whether a message that was stored at some time may be among the last ones of an outdated partition.
+func (c restoreChecker) leavesOut(m *Message, stored time.Duration) bool {
+	return slices.ContainsFunc(c.Outdated, func(o Outdated) bool {
+		inPartition := o.Topic == m.Topic && (m.Place == nil || m.Place.Partition == o.Partition)
+		return inPartition && stored >= o.Since && c.disturbed(Span{c.Cut - maxLoss, c.Cut}, Down, Partition, Fault)
+	})
 }
 
 // safe returns the time before which everything that was acknowledged must be in the restored state. An idle cluster
@@ -144,6 +160,7 @@ func (c restoreChecker) checkMissing(safe time.Duration) {
 		case !c.lacks(m):
 		case m.Transaction != 0 && parts[m.Transaction] != nil:
 			c.report("transaction-torn", "the state of %v has %v, but lacks %v", c.Cut, parts[m.Transaction], m)
+		case c.allow(offlineTail, c.leavesOut(m, at)):
 		case slices.ContainsFunc(c.Restore.Results, func(r Result) bool { return r.Message == m.ID }):
 			c.report("effect-without-cause", "the state of %v lacks %v, but has its result", c.Cut, m)
 		case at >= max(c.Cut, newest.From, safe, asked), c.allow(LostTail, c.earlier.cover(Span{m.From, at})):

@@ -16,6 +16,9 @@ type doubts []doubt
 // doubtsOf leaves out the time in which only the new site can have answered.
 func (h *History) doubtsOf(r *Restore) doubts {
 	whole, away := Span{min(h.safe(r), r.Fenced), r.Fenced}, r.Unreachable
+	for _, o := range r.Outdated {
+		whole.From = min(whole.From, o.Since)
+	}
 	if away.To == 0 || whole.To < away.To {
 		return doubts{{whole, r.Began}}
 	}

@@ -13,7 +13,7 @@ const archiveSettings = " sites=1|2|2|2|2|3 larger-standby? encrypted? archive-r
 // siteActions are what happens to the archive and the sites. The generator never chooses one without weight.
 var siteActions = []action{
 	{"sites", 4, "store how=fails|hangs|loses-answers|delays|flaky|vanishes" + lasting + " broker?=$broker &"},
-	{"sites", 3, "drill brokers=1|1|2|3 ago?=1s|4s|12s interrupted? lifecycle? &"},
+	{"sites", 3, "drill brokers=1|1|2|3 ago?=1s|4s|12s interrupted? lifecycle? object?=lost|damaged &"},
 	{"sites", 3, "switch-over race? twice?"},
 	{"sites", 4, "fail-over old=dead|dead|cut-off|without-store|alive for=300ms|3s|8s|8s|25s ago?=2s|6s race? twice?"},
 	{"sites", 1, "rewind ago=2s|6s race?"},

@@ -3,7 +3,9 @@ package world
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/sim/model"
@@ -31,6 +33,10 @@ func (w *world) observeBackup() {
 	for _, t := range topics {
 		b.Offline = b.Offline || slices.ContainsFunc(t.Partitions, w.isOffline)
 	}
+	brokers, _ := w.operator.Admin().ClusterStatus(ctx) // Without an answer, nothing excuses the archive.
+	for _, s := range brokers {
+		b.Transaction = b.Transaction || s.Archive != nil && strings.Contains(s.Archive.Error, "could tear a transaction")
+	}
 	w.update(func() { w.history.Backups = append(w.history.Backups, b) })
 }
 
@@ -56,11 +62,32 @@ func (c *call) storeWithout(omitted string) (_ *objectstoretest.Memory, err erro
 	return copied, err
 }
 
+// afterMishap returns a copy of the store in which one object is lost or damaged. Nothing can reveal the loss of a cut that
+// has just been written, so it spares the latest unless the operator names a time.
+func (c *call) afterMishap(r *model.Restore) (_ *objectstoretest.Memory, spoiled bool, _ error) {
+	names := c.store.Names("")
+	if head, _ := c.archiveIn(&c.store).Head(c.ctx); !r.Named && c.Text("object") == "lost" {
+		names = slices.DeleteFunc(names, func(name string) bool { return name == archive.CutName(head) })
+	}
+	if len(names) < 2 {
+		return &c.store, false, nil
+	}
+	name := names[rand.N(len(names))]
+	data, _ := c.store.Get(c.ctx, name, 0, 0)
+	copied, err := c.storeWithout(name)
+	if c.tracef("the object %s is %s", name, c.Text("object")); c.Text("object") == "damaged" && len(data) > 0 {
+		data = slices.Clone(data)
+		data[rand.N(len(data))] ^= 1
+		err = errors.Join(err, copied.Put(c.ctx, name, data))
+	}
+	return copied, true, err
+}
+
 // afterLifecycle returns the store as a lifecycle rule leaves it, which removes the first cut once that is older than the
-// archive's retention and no longer the latest.
+// archive's retention and the latest state has all its groups from bases.
 func (c *call) afterLifecycle() (*objectstoretest.Memory, error) {
-	if retention := c.config.Duration("archive-retention"); retention == 0 || c.archivedUntil(&c.store) < c.archivedAt+retention {
-		return &c.store, nil
+	if s, err := c.archiveIn(&c.store).State(c.ctx, 0); err != nil || s.Cut.Oldest == 1 || s.FirstNeeded() == 1 {
+		return &c.store, err
 	}
 	return c.storeWithout(archive.CutName(1))
 }

@@ -25,6 +25,7 @@ import (
 type drill struct {
 	at      string // restore.at
 	source  *objectstoretest.Memory
+	spoiled bool     // the source is a copy of the store that has lost or damaged an object
 	touched sync.Map // its keys become model.Restore.Touched
 	exit    error    // why a broker has given up; the world's mutex guards it
 }
@@ -42,13 +43,18 @@ func (w *world) noteRestored(line string) {
 
 // newRestore describes the state that the step asks for.
 func (c *call) newRestore(now time.Duration) *model.Restore {
-	r := &model.Restore{Drill: c.Verb == "drill", Named: c.Has("ago"), Target: max(now-c.Duration("ago"), c.archivedAt), Began: now}
+	return &model.Restore{Drill: c.Verb == "drill", Named: c.Has("ago"), Target: max(now-c.Duration("ago"), c.earliestTarget(now)), Began: now}
+}
+
+// earliestTarget follows the creation of the topics, because a world that has lost them would test little.
+func (c *call) earliestTarget(now time.Duration) time.Duration {
+	earliest := c.archivedAt
 	c.update(func() {
-		for _, t := range c.topics { // A world that has lost its topics would test little.
-			r.Target = max(r.Target, min(now, t.Settings[0].To+2*time.Second))
+		for _, t := range c.topics {
+			earliest = max(earliest, min(now, t.Settings[0].To+2*time.Second))
 		}
 	})
-	return r
+	return earliest
 }
 
 func (w *world) namedTime(r *model.Restore) time.Time {
@@ -60,42 +66,61 @@ func (w *world) namedTime(r *model.Restore) time.Time {
 
 // restoreCopy restores the archive onto other machines. It records no event, so it excuses no failure at the source.
 func (c *call) restoreCopy() error {
-	return c.exclusively("drill", func() (err error) {
-		r, s, d := c.newRestore(c.now()), newSite("copy", copyBase, c.Int("brokers")), &drill{source: &c.store}
-		if s.drill = d; r.Named {
-			d.at = c.namedTime(r).Format(time.RFC3339Nano)
-		}
-		if c.Has("torn") {
-			d.source, err = c.tear(c.Text("torn"))
-		} else if c.Has("lifecycle") && !r.Named {
-			d.source, err = c.afterLifecycle()
-		}
-		if err != nil {
+	return c.exclusively("drill", func() error {
+		err := c.restore(c.newRestore(c.now()))
+		nearest, refused := c.nearestMoment(err)
+		if !refused {
 			return err
 		}
-		r.Archived = c.archivedUntil(d.source)
-		defer c.links.add(func(from, to netip.AddrPort) simnet.Link {
-			if s.has(from.Addr()) && !s.has(to.Addr()) && to.Addr() != operatorAddr {
-				d.touched.Store("contacted "+to.String(), true)
-			}
-			return simnet.Link{}
-		})()
-		c.startSite(s)
-		defer c.removeCopy(s)
-		if err := c.awaitCopy(s, r); err != nil {
-			return err
+		r := c.newRestore(c.now())
+		if r.Target = nearest; nearest < c.earliestTarget(r.Began) {
+			return errNothingToDo
 		}
-		c.tryLeavers(s, r)
-		err = c.inspectCopy(s, r)
-		for what := range d.touched.Range {
-			r.Touched = append(r.Touched, what.(string))
-		}
-		c.update(func() { c.history.Restores = append(c.history.Restores, r) })
-		if err != nil { // No fault affects the copy's machines.
-			return fmt.Errorf("%w: the copy does not work: %w", errWrong, err)
-		}
-		return nil
+		return c.restore(r)
 	})
+}
+
+func (c *call) restore(r *model.Restore) (err error) {
+	s, d := newSite("copy", copyBase, c.Int("brokers")), &drill{source: &c.store}
+	if s.drill = d; r.Named {
+		d.at = c.namedTime(r).Format(time.RFC3339Nano)
+	}
+	switch {
+	case c.Has("torn"):
+		d.source, err = c.tear(c.Text("torn"))
+	case c.Has("lifecycle") && !r.Named:
+		d.source, err = c.afterLifecycle()
+	case c.Has("object"):
+		d.source, d.spoiled, err = c.afterMishap(r)
+	}
+	if err != nil {
+		return err
+	}
+	if !d.spoiled { // Revocations count only up to the last intact moment.
+		r.Archived = c.archivedUntil(d.source)
+	}
+	defer c.links.add(func(from, to netip.AddrPort) simnet.Link {
+		if s.has(from.Addr()) && !s.has(to.Addr()) && to.Addr() != operatorAddr {
+			d.touched.Store("contacted "+to.String(), true)
+		}
+		return simnet.Link{}
+	})()
+	c.startSite(s)
+	defer c.removeCopy(s)
+	if err := c.awaitCopy(s, r); err != nil {
+		return err
+	}
+	r.Outdated = c.outdatedAt(c.archiveIn(&c.store), 0, r.Cut)
+	c.tryLeavers(s, r)
+	err = c.inspectCopy(s, r)
+	for what := range d.touched.Range {
+		r.Touched = append(r.Touched, what.(string))
+	}
+	c.update(func() { c.history.Restores = append(c.history.Restores, r) })
+	if err != nil { // No fault affects the copy's machines.
+		return fmt.Errorf("%w: the copy does not work: %w", errWrong, err)
+	}
+	return nil
 }
 
 func (c *call) awaitCopy(s *site, r *model.Restore) error {
@@ -110,7 +135,9 @@ func (c *call) awaitCopy(s *site, r *model.Restore) error {
 		return exit != nil || !slices.ContainsFunc(nodes, func(n *node) bool { return !n.ready() })
 	})
 	switch retention := c.config.Duration("archive-retention"); {
-	case exit != nil && c.Has("lifecycle") && s.drill.source != &c.store:
+	case s.drill.spoiled && (archive.IsDamage(exit) || errors.As(exit, new(*archive.MomentError))):
+		return errNothingToDo
+	case exit != nil && c.Has("lifecycle") && !r.Named && s.drill.source != &c.store:
 		return fmt.Errorf("%w: the copy needs the archive's first cut: %w", errWrong, exit)
 	case exit != nil && retention > 0 && c.now()-r.Target > retention: // The source has pruned that time meanwhile.
 		return errNothingToDo

@@ -17,7 +17,7 @@ func (c *call) selectKeys() error {
 	defer func() {
 		s.To = c.now()
 		c.update(func() { c.history.Selections = append(c.history.Selections, s) })
-		_ = c.administer(func(ctx context.Context) error { return c.operator.Admin().DeleteTopic(ctx, s.Topic) }) // It may not exist.
+		_ = c.administer(func(ctx context.Context) error { return c.deleteTopic(ctx, c.operator.Admin(), s.Topic) }) // It may not exist.
 	}()
 	ctx, cancel := context.WithTimeout(c.ctx, operatorPatience)
 	defer cancel()

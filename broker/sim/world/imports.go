@@ -18,7 +18,7 @@ func (c *call) importLog() error {
 	ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
 	defer cancel()
 	defer func() {
-		_ = c.administer(func(ctx context.Context) error { return admin.DeleteTopic(ctx, im.Topic) }) // It may not exist.
+		_ = c.administer(func(ctx context.Context) error { return c.deleteTopic(ctx, admin, im.Topic) }) // It may not exist.
 	}()
 	config := client.TopicConfig{Compacted: c.Has("compacted"), LogCompaction: c.Has("compacted"), SegmentAge: 100 * time.Millisecond}
 	if _, err := admin.CreateTopic(ctx, im.Topic, client.TopicSpec{TopicConfig: config}); err != nil {

@@ -29,7 +29,7 @@ func (c *call) intrude() error {
 	admin := c.operator.Admin()
 	for _, topic := range []string{in.requests, in.replies} {
 		defer func() {
-			_ = c.administer(func(ctx context.Context) error { return admin.DeleteTopic(ctx, topic) }) // It may not exist.
+			_ = c.administer(func(ctx context.Context) error { return c.deleteTopic(ctx, admin, topic) }) // It may not exist.
 		}()
 		if _, err := admin.CreateTopic(ctx, topic, client.TopicSpec{Partitions: c.Int("partitions")}); err != nil {
 			return err

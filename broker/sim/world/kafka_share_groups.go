@@ -28,7 +28,7 @@ func (c *call) kafkaShareGroup() error {
 	topic := fmt.Sprint("shared", c.unique())
 	group := topic + c.Text("separator") + "workers"
 	defer func() {
-		_ = c.administer(func(ctx context.Context) error { return c.operator.Admin().DeleteTopic(ctx, topic) }) // It may not exist.
+		_ = c.administer(func(ctx context.Context) error { return c.deleteTopic(ctx, c.operator.Admin(), topic) }) // It may not exist.
 	}()
 	compacted := c.Has("compacted")
 	spec := client.TopicSpec{Replicas: 1, TopicConfig: client.TopicConfig{Compacted: compacted, LogCompaction: compacted}}

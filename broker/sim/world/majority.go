@@ -77,7 +77,7 @@ func (c *call) createOnReplacements(survivor *node) (remove func()) {
 		return err
 	})
 	c.tracef("creating a topic on the replacements returns %v", err)
-	return func() { _ = c.operator.Admin().DeleteTopic(c.ctx, name) } // The end of the run deletes what is left.
+	return func() { _ = c.deleteTopic(c.ctx, c.operator.Admin(), name) } // The end of the run deletes what is left.
 }
 
 func (c *call) caughtUp(nodes ...*node) bool {

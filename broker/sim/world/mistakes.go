@@ -70,7 +70,7 @@ func (c *call) mistype() error {
 		case "alter":
 			return errorOf(admin.AlterTopic(ctx, topic, client.TopicChange{Retention: new(time.Second)}))
 		case "recreate":
-			return admin.DeleteTopic(ctx, topic)
+			return c.deleteTopic(ctx, admin, topic)
 		case "seek":
 			return errorOf(admin.SeekSubscription(ctx, topic, group, client.Seek{To: client.Latest(), Force: c.Has("force")}))
 		case "unsubscribe":

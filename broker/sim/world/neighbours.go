@@ -62,7 +62,7 @@ func (w *world) createRogueTopics(ctx context.Context) (err error) {
 func (c *call) deleteRogueTopics() error {
 	return c.administer(func(ctx context.Context) (err error) {
 		for _, name := range c.rogues() {
-			err = errors.Join(err, c.operator.Admin().DeleteTopic(ctx, name+".t"))
+			err = errors.Join(err, c.deleteTopic(ctx, c.operator.Admin(), name+".t"))
 		}
 		return err
 	})

@@ -93,7 +93,7 @@ func (c *call) export() error {
 				_, err = archive.Import(ctx, c.operator, dir, opts)
 			}
 			defer func() {
-				_ = c.administer(func(ctx context.Context) error { return c.operator.Admin().DeleteTopic(ctx, name) }) // It may not exist.
+				_ = c.administer(func(ctx context.Context) error { return c.deleteTopic(ctx, c.operator.Admin(), name) }) // It may not exist.
 			}()
 		}
 		if err == nil {

@@ -176,7 +176,9 @@ func (c *call) failOver() error {
 			if !p.tookEffect() {
 				time.Sleep(lateWrite)
 			}
-			if errors.Is(err, archive.ErrPruned) && !p.tookEffect() {
+			if nearest, refused := c.nearestMoment(err); refused && !p.tookEffect() && c.now() <= p.From+promotionPatience {
+				c.update(func() { r.Target = nearest })
+			} else if errors.Is(err, archive.ErrPruned) && !p.tookEffect() {
 				c.update(func() { r.Target = c.now() })
 			} else if c.now() > p.From+promotionPatience {
 				c.update(func() { r.Fenced = c.now() })
@@ -184,7 +186,10 @@ func (c *call) failOver() error {
 			}
 		}
 		t := c.timelinesAfter(p.head)[0]
-		c.update(func() { r.Cut, r.Began = c.timeOf(t.ParentTimeMs), max(p.From, c.timeOf(t.TimeMs)) })
+		outdated := c.outdatedAt(c.archiveIn(&c.store), t.Parent, model.Never)
+		c.update(func() {
+			r.Cut, r.Began, r.Outdated = c.timeOf(t.ParentTimeMs), max(p.From, c.timeOf(t.TimeMs)), outdated
+		})
 		err := p.follow()
 		<-healed
 		time.Sleep(sitePoll)

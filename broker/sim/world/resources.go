@@ -47,7 +47,7 @@ func (w *world) checkReleased() {
 	topics, err := w.operator.Admin().ListTopics(ctx)
 	for _, t := range slices.Backward(topics) { // A topic takes its default dead-letter topic, whose name is later, with it.
 		if err == nil && !t.Internal() {
-			err = w.operator.Admin().DeleteTopic(ctx, t.Name)
+			err = w.deleteTopic(ctx, w.operator.Admin(), t.Name)
 		}
 	}
 	if err != nil {

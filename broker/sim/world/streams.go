@@ -255,7 +255,7 @@ func (w *world) createProcessorTopics(ctx context.Context) (err error) {
 func (c *call) deleteState() error {
 	e := c.begin(model.Event{Kind: model.StateDeleted, Target: c.topic.Name, Group: model.Count})
 	return c.administer(func(ctx context.Context) error {
-		err := c.operator.Admin().DeleteTopic(ctx, stream.Config{Name: model.Count, Input: c.topic.Name}.StateTopic())
+		err := c.deleteTopic(ctx, c.operator.Admin(), stream.Config{Name: model.Count, Input: c.topic.Name}.StateTopic())
 		if err = unless(err, client.ErrTopicNotFound); err == nil {
 			c.end(e, 0)
 		}

@@ -154,7 +154,7 @@ func (c *call) createOwn() error {
 			change := client.TopicChange{Partitions: &grown}
 			err = c.claimPartitions(grown, func() error { return errorOf(nc.Admin().AlterTopic(ctx, name, change)) })
 		}
-		return cmp.Or(nc.Admin().DeleteTopic(ctx, name), err)
+		return cmp.Or(c.deleteTopic(ctx, nc.Admin(), name), err)
 	})
 }
 

@@ -298,8 +298,8 @@ func (c *call) recreate() error {
 		e, s := c.begin(model.Event{Kind: model.Recreated, Target: t.Name}), c.initialSettings(t)
 		c.update(func() { t.Settings = append(t.Settings, s) })
 		err := c.administer(func(ctx context.Context) error {
-			if !t.Table || !c.calmSince(e.From) {
-				return c.operator.Admin().DeleteTopic(ctx, t.Name)
+			if !t.Table || !c.calmSince(e.From) || c.config.Has("sites") { // Kafka cannot overrule the archive.
+				return c.deleteTopic(ctx, c.operator.Admin(), t.Name)
 			}
 			return c.withKafkaAdmin(func(ctx context.Context, admin *kadm.Client) error { return errorOf(admin.DeleteTopic(ctx, t.Name)) })
 		})
