@@ -202,13 +202,14 @@ const (
 )
 
 // ImportGroupOffsets commits offsets of consumer groups on a topic, and returns how many. It keeps the offsets that a
-// group already has, so it is safe to repeat. It fails with [ErrInUse] if a group that lacks some has members. It needs
+// group already has, so it is safe to repeat. It fails with [ErrInUse] if a group that lacks some reads the topic. It needs
 // the right to consume the topic as each group.
 func (a *Admin) ImportGroupOffsets(ctx context.Context, topic string, offsets []GroupOffset) (committed int, err error) {
 	return a.commitGroupOffsets(ctx, topic, offsets, false)
 }
 
-// ReplaceGroupOffsets is [Admin.ImportGroupOffsets], but overwrites the offsets that the groups have.
+// ReplaceGroupOffsets is [Admin.ImportGroupOffsets], but overwrites the offsets that the groups have. They must have
+// no members.
 func (a *Admin) ReplaceGroupOffsets(ctx context.Context, topic string, offsets []GroupOffset) (committed int, err error) {
 	return a.commitGroupOffsets(ctx, topic, offsets, true)
 }

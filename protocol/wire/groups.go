@@ -37,7 +37,7 @@ type GroupOffset struct {
 	Consumer  string // the member to which the partition is assigned; empty if there is none
 }
 
-// ImportGroupOffsets commits offsets for a group without members, on those partitions where it has none. It goes to the
+// ImportGroupOffsets commits the offsets that a group lacks on a topic that none of its members reads. It goes to the
 // group's coordinator, which other brokers name in [protocol.CodeNotLeader].
 type ImportGroupOffsets struct {
 	Group   string

@@ -105,7 +105,7 @@ func (p *Principal) importGroupOffsets(ctx context.Context, r *wire.ImportGroupO
 		has[o.Partition] = o.Offset.Offset >= 0
 	}
 	offsets = slices.DeleteFunc(offsets, func(o GroupOffset) bool { return has[o.Partition] && !r.Replace })
-	each, err = p.CommitOffsets(ctx, GroupCommit{Group: r.Group, Generation: -1, Offsets: offsets})
+	each, err = p.CommitOffsets(ctx, GroupCommit{Group: r.Group, Generation: -1, Offsets: offsets, Imported: !r.Replace})
 	if err = cmp.Or(err, cmp.Or(each...)); err != nil {
 		return nil, nativeGroupError(err)
 	}

@@ -149,6 +149,8 @@ type CommitRequest struct {
 	Connected time.Time
 	// ClassicOnly is set if the client would not understand ErrStaleEpoch.
 	ClassicOnly bool
+	// Imported lets a client that is no member commit on topics to which no member subscribes.
+	Imported bool
 }
 
 // Description is a group at one moment. The caller must not change the slices of its members.

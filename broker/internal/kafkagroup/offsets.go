@@ -118,7 +118,7 @@ func (g *group) checkConnection(r *CommitRequest, nowMs int64) error {
 // partitions up. Once the next generation has begun, they must first learn their assignments.
 func (g *group) checkCommitter(r *CommitRequest) error {
 	switch {
-	case r.Generation < 0 && g.State == grouprecord.Empty:
+	case r.Generation < 0 && g.State == grouprecord.Empty, r.Imported && !g.mayConsume(r.Offsets):
 		return nil
 	case r.Generation < 0 && r.Transaction != nil && r.MemberID == "": // before KIP-447, only the producer's epoch fences
 		return nil
@@ -139,6 +139,21 @@ func (g *group) checkCommitter(r *CommitRequest) error {
 	}
 	g.touch(m)
 	return nil
+}
+
+// mayConsume reports whether a member may be using one of the partitions.
+func (g *group) mayConsume(offsets []Offset) bool {
+	subscribed := g.subscribedTopics()
+	return g.ProtocolType != ConsumerProtocol ||
+		slices.ContainsFunc(offsets, func(o Offset) bool { return subscribed[g.s.c.cfg.TopicName(o.Partition.Topic)] })
+}
+
+func (g *group) subscribedTopics() map[string]bool {
+	subscribed := map[string]bool{}
+	for topic := range g.s.c.topicNames(&grouprecord.Group{Members: g.memberRecords()}) {
+		subscribed[topic] = true
+	}
+	return subscribed
 }
 
 // checkOffsets returns by how many bytes offsets of these sizes make the group grow. It refuses growth if the group or
@@ -218,11 +233,7 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, by Caller, name string,
 		case g.State != grouprecord.Empty && g.ProtocolType != ConsumerProtocol:
 			return ErrNotEmpty
 		}
-		subscribed := map[string]bool{}
-		for topic := range c.topicNames(&grouprecord.Group{Members: g.memberRecords()}) {
-			subscribed[topic] = true
-		}
-		doomed := map[protocol.TopicPartition]bool{}
+		subscribed, doomed := g.subscribedTopics(), map[protocol.TopicPartition]bool{}
 		for i, tp := range partitions {
 			doomed[tp] = !subscribed[c.cfg.TopicName(tp.Topic)]
 			if !doomed[tp] {
