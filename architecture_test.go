@@ -27,7 +27,7 @@ var allowed = []struct {
 	{"protocol/mux", []string{"protocol", "internal/bufpool"}},
 	{"protocol", []string{"protocol"}},
 	{"client/internal/fakebroker", []string{"protocol", "client", "internal/engine", utilities}},
-	{"client/archive", []string{"protocol", "client", "internal/engine/queuesnapshot", "internal/wait"}},
+	{"client/archive", []string{"protocol", "client", "internal/engine/offsetset", "internal/engine/queuesnapshot", "internal/wait"}},
 	// Applications link the SDK, so each utility in it is a decision.
 	{"client", []string{"protocol", "client", "internal/bufpool", "internal/clocks", "internal/pathmtu", "internal/sockets", "internal/textfile", "internal/wait"}},
 	// The replicated state must be deterministic, so it has no clocks, metrics or failpoints.

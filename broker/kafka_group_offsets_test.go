@@ -103,8 +103,7 @@ func requireGroupsAreRestored(ctx context.Context, t *testing.T, c *client.Clien
 	require.Equal(t, 3, imported.GroupOffsets)
 	listed, err := c.Admin().GroupOffsets(ctx, "prices")
 	require.NoError(t, err)
-	const base = 100_000_000_000 // an imported bucket continues above the revisions of its original
 	require.Equal(t, []client.GroupOffset{
-		{Group: "ahead", Offset: base + 7}, {Group: oddGroup, Offset: base + 3, Metadata: "note"}, {Group: "late", Offset: base + 1},
+		{Group: "ahead", Offset: 10}, {Group: oddGroup, Offset: 6, Metadata: "note"}, {Group: "late", Offset: 4},
 	}, listed["prices"])
 }

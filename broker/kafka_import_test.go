@@ -101,7 +101,7 @@ func TestKafkaImportServesEveryReader(t *testing.T) {
 		require.NoError(x, x.native.Admin().DeleteTopic(ctx, "records"))
 		_, err = archive.Import(ctx, x.native, dir, archive.ImportOptions{Subscriptions: true, Warnings: io.Discard})
 		require.NoError(x, err)
-		x.has("0:a=1 1:b= 2:c 3:d=1")
+		x.has("1:a=1 5:b= 6:c 11:d=1")
 	})
 }
 

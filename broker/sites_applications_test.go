@@ -116,8 +116,9 @@ func (s *survivor) copyTopic(from, to string) {
 	for range 2 {
 		r, err := archive.Import(s.ctx, s.Client, dir, archive.ImportOptions{Topic: to, Subscriptions: true})
 		require.NoError(s.t, err)
-		require.Zero(s.t, r.Others)
+		require.True(s.t, r.Held)
 	}
+	require.NoError(s.t, s.Admin().ResumeTopic(s.ctx, to))
 }
 
 func TestWhatWasCreatedInTheLostTimeStaysFenced(t *testing.T) {

@@ -26,9 +26,9 @@ func (a *Admin) ExportQueue(
 	return resp.ExportQueue.Snapshot, nil
 }
 
-// ImportQueue creates a shared subscription on one partition from a snapshot, for package archive. It leaves an
-// existing one unchanged, and fails if that one would deliver messages that have ended in the snapshot. It requires the
-// role manage.
+// ImportQueue creates a shared subscription on one partition from a snapshot, for package archive. Unless the
+// partition is held, it leaves an existing one unchanged, and fails if that one would deliver messages that have ended
+// in the snapshot. It requires the role manage.
 func (a *Admin) ImportQueue(
 	ctx context.Context, topic, subscription string, p protocol.Partition, policy PolicyInfo, snapshot []byte,
 ) (created bool, err error) {

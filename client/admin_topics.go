@@ -193,8 +193,10 @@ type PartitionDescription struct {
 	// Keys and KeyBytes are those of [ReplicaState].
 	Keys     uint64
 	KeyBytes uint64
-	// Gaps are the offsets that recoveries have skipped, including those below Start.
+	// Gaps are the offsets that recoveries and restores have skipped, including those below Start.
 	Gaps protocol.Gaps `json:",omitempty"`
+	// Hold is 0 unless the partition is held after a restore or an import; see [Admin.ResumeTopic].
+	Hold wire.ImportPhase `json:",omitempty"`
 }
 
 // ReplicaState is the state of one replica, as reported by its broker.
@@ -447,7 +449,7 @@ func describe(p TopicPartition, answers map[protocol.BrokerID]brokerResponse) Pa
 		standsIn := silent != nil && r.Next >= d.Next
 		if err == nil && (b == p.Leader || standsIn) {
 			d.Start, d.Next, d.Bytes, d.Keys, d.KeyBytes = r.Start, r.Next, r.Bytes, r.Keys, r.KeyBytes
-			d.Gaps = s.Skipped.Gaps()
+			d.Gaps, d.Hold = s.Skipped.Gaps(), s.Hold
 		}
 		d.States = append(d.States, r)
 	}

@@ -99,8 +99,11 @@ const NamedProducerBit ProducerID = 1 << 63
 // IDs of names from 1 on and never comes that far.
 const internalProducerBit ProducerID = 1 << 62
 
-// ImportProducerBit is set, from cluster level 9 on, in the ID of a named producer that imports an export.
+// ImportProducerBit is set, from cluster level 9 on, in the ID of a producer that imports an export.
 const ImportProducerBit ProducerID = 1 << 61
+
+// RestoreProducer is the producer of restored records. No client is assigned it, because the IDs of names count from 1.
+const RestoreProducer = NamedProducerBit | ImportProducerBit
 
 // Imports reports whether id belongs to the producer of an import.
 func (id ProducerID) Imports() bool { return id.Named() && !id.Internal() && id&ImportProducerBit != 0 }

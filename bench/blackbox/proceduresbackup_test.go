@@ -21,8 +21,8 @@ func (s *site) backUp(t *testing.T) {
 	dir := filepath.Join(s.dir, "backup")
 	require.NoError(t, os.Mkdir(dir, 0o700))
 	o := *s.operator
-	o.standIns = []string{"/backup", dir}
-	p := o.open(t, "disaster-recovery#Export and import")
+	o.standIns = []string{"/copy", dir}
+	p := o.open(t, "copying")
 	acked := s.sent.ackedOf()
 	p.through(t, "cluster backup")
 

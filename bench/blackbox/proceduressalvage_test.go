@@ -123,5 +123,5 @@ func requireSalvaged(t *testing.T, e *env, want map[protocol.Partition][]string,
 	for _, c := range cursors {
 		at[c.Partition] = c.Cursor
 	}
-	require.Equal(t, map[protocol.Partition]protocol.Offset{0: salvageCursor, 1: salvageCursor - lost, 2: salvageCursor}, at)
+	require.Equal(t, map[protocol.Partition]protocol.Offset{0: salvageCursor, 1: salvageCursor, 2: salvageCursor}, at)
 }

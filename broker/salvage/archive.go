@@ -113,3 +113,21 @@ func (r *Replica) replayed(at *archive.State) {
 		r.lose("it was excluded from the archive, so its newest records may be missing")
 	}
 }
+
+// Ends describes a topic of a source that [Replay] has returned. It must precede any Read.
+func (s *Source) Ends(topic string) archive.TopicEnds {
+	ends := archive.TopicEnds{Next: map[protocol.Partition]protocol.Offset{}}
+	for _, t := range s.Topics {
+		if t.Name != topic {
+			continue
+		}
+		for _, r := range t.Replicas {
+			if r.checkpoint == nil || len(r.losses) > 0 {
+				ends.Unknown = append(ends.Unknown, r.Partition)
+				continue
+			}
+			ends.Next[r.Partition], ends.Held = r.checkpoint.Next, ends.Held || r.checkpoint.Held()
+		}
+	}
+	return ends
+}

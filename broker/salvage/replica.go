@@ -41,6 +41,7 @@ type Replica struct {
 // Result says what a replica should have held. Offsets from Start to End that Read did not pass on are lost.
 type Result struct {
 	Start, End protocol.Offset
+	Skipped    protocol.Gaps
 	// Compacted says that the partition is compacted, which its files show even if the metadata is lost.
 	Compacted bool
 	// EndKnown says that the Raft log was read to its end, so that the replica had no record from End on.
@@ -148,7 +149,7 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 	if res.Compacted = compacted; st != nil {
 		res.Compacted = st.Keys.Compacted && st.Keys.Mode != keyindex.Paused
 		r.loseIntents(st)
-		res.Epoch = st.Epoch
+		res.Epoch, res.Skipped = st.Epoch, st.Gaps()
 	}
 	if r.fork == nil {
 		r.readSubscriptions(st, &res)

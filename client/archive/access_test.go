@@ -108,59 +108,6 @@ func TestWhatChangedSinceTheBackupStays(t *testing.T) {
 	require.Equal(t, "kept", got.Credentials[0].Name)
 }
 
-func TestAnImportCountsTheRecordsOfOthers(t *testing.T) {
-	ctx, c := within(t), connect(t, cluster(t))
-	_, err := c.Admin().CreateTopic(ctx, "calls", client.TopicSpec{Partitions: 2})
-	require.NoError(t, err)
-	fill(t, c, "calls", 2, 10)
-	for i := range uint64(2) {
-		dir := filepath.Join(t.TempDir(), "export")
-		_, err := Export(ctx, c, "calls", dir, ExportOptions{})
-		require.NoError(t, err)
-		r, err := Import(ctx, c, dir, ImportOptions{Topic: "copy"})
-		require.NoError(t, err)
-		require.Equal(t, i*r.Records, r.Others)
-	}
-	before := content(t, c, "copy")
-	dir := filepath.Join(t.TempDir(), "export")
-	_, err = Export(ctx, c, "calls", dir, ExportOptions{})
-	require.NoError(t, err)
-	_, err = Import(ctx, c, dir, ImportOptions{Topic: "copy", Subscriptions: true})
-	require.ErrorContains(t, err, "nothing was written")
-	require.Equal(t, before, content(t, c, "copy"))
-}
-
-// listener is told each line as it is written.
-type listener func(line string)
-
-func (l listener) Write(b []byte) (int, error) {
-	l(string(b))
-	return len(b), nil
-}
-
-func TestAnImportWarnsBeforeItAddsToOtherRecords(t *testing.T) {
-	ctx, c := within(t), connect(t, cluster(t))
-	_, err := c.Admin().CreateTopic(ctx, "calls", client.TopicSpec{Partitions: 1})
-	require.NoError(t, err)
-	fill(t, c, "calls", 1, 10)
-	first, second := filepath.Join(t.TempDir(), "first"), filepath.Join(t.TempDir(), "second")
-	for _, dir := range []string{first, second} {
-		_, err := Export(ctx, c, "calls", dir, ExportOptions{})
-		require.NoError(t, err)
-	}
-	var held []int // by the topic, at each warning
-	o := ImportOptions{Topic: "copy", Warnings: listener(func(line string) {
-		require.Contains(t, line, "copy has 10 other records already")
-		held = append(held, len(content(t, c, "copy")[0]))
-	})}
-	for _, dir := range []string{first, first, second, second} { // a repetition writes nothing
-		_, err := Import(ctx, c, dir, o)
-		require.NoError(t, err)
-	}
-	require.Equal(t, []int{10}, held)
-	require.Len(t, content(t, c, "copy")[0], 20)
-}
-
 func TestPasswordsAreRestored(t *testing.T) {
 	ctx, from, to := within(t), connect(t, cluster(t)).Admin(), connect(t, cluster(t)).Admin()
 	_, err := from.ChangeIdentity(ctx, "ann@example.com", client.IdentityChange{Create: true, Password: &client.PasswordSpec{Password: "a long enough secret"}})

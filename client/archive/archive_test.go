@@ -41,7 +41,7 @@ func TestRoundTrip(t *testing.T) {
 
 		r, err := Import(within(t), c, dir, ImportOptions{Topic: "u"})
 		require.NoError(t, err)
-		require.Equal(t, &Imported{Topic: "u", Created: true, Records: 300}, r)
+		require.Equal(t, &Imported{Topic: "u", Created: true, Records: 300, Held: true}, r)
 		require.Equal(t, content(t, c, "t"), content(t, c, "u"))
 		r, err = Import(within(t), c, dir, ImportOptions{Topic: "u"})
 		require.NoError(t, err)
@@ -71,6 +71,7 @@ func TestATopicIsNotImportedIntoItself(t *testing.T) {
 		fill(t, c, "t", 3, present)
 		r, err := Import(within(t), c, dir, ImportOptions{})
 		require.NoError(t, err)
+		require.False(t, r.Held)
 		require.False(t, r.Created)
 	}
 	require.Len(t, content(t, c, "t")[0], len(before[0])+1)
@@ -213,7 +214,6 @@ func TestRetentionMeanwhile(t *testing.T) {
 	require.Equal(t, uint64(100-gap.To), m.Partitions[0].Records)
 	require.Equal(t, []Gap{{0, 100}}, m.Partitions[1].Gaps)
 	require.Empty(t, m.Partitions[2].Gaps)
-	require.Equal(t, gap.To, 70-m.Partitions[0].place(70))
 	_, err = Import(within(t), c, dir, ImportOptions{Topic: "u"})
 	require.NoError(t, err)
 	want := content(t, c, "t")
@@ -221,15 +221,6 @@ func TestRetentionMeanwhile(t *testing.T) {
 	require.Equal(t, want[0][len(want[0])-len(got[0]):], got[0])
 	require.Equal(t, want[2], got[2])
 	require.Len(t, m.Losses(), 2)
-
-	fc.Truncate("u", 2, 100)
-	_, err = Import(within(t), c, dir, ImportOptions{Topic: "u"})
-	require.ErrorContains(t, err, "retention has removed 100 of the imported records")
-
-	m.Partitions[1].Records += 5 // The topic now looks as if a recovery had taken it back.
-	err = new(sizeGuard).finish(within(t), c.Admin(), m, &ImportOptions{Topic: "u"})
-	require.ErrorIs(t, err, client.ErrDataLost)
-	require.ErrorContains(t, err, "5 of the imported records")
 }
 
 // TestLostRecordsAreTold: a log that ends below where it ended when the export began has lost records.
@@ -356,15 +347,10 @@ func TestCursorsComeBack(t *testing.T) {
 		}
 		require.Equal(t, protocol.Offset(90), got)
 	}
+	require.NoError(t, c.Admin().ResumeTopic(within(t), "u"))
 	fill(t, c, "u", 1, 1)
 	_, err = Import(within(t), c, dir, ImportOptions{Topic: "u", Subscriptions: true})
 	require.NoError(t, err, "later records, such as new receipts, do not move the imported ones")
-
-	fc.CreateTopic("v", 2)
-	fill(t, c, "v", 1, 1)
-	must(Import(within(t), c, dir, ImportOptions{Topic: "v"}))
-	_, err = Import(within(t), c, dir, ImportOptions{Topic: "v", Subscriptions: true})
-	require.ErrorContains(t, err, "the records were imported, but the subscriptions were not")
 }
 
 // TestCursorsComeFromABackup: those that an export lacks, and only from a backup of its own cluster and topic.

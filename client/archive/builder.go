@@ -53,6 +53,7 @@ func (b *Builder) Has(p protocol.Partition) bool {
 // Extent describes a partition's range, as known to its source after all batches have been read.
 type Extent struct {
 	Start, End protocol.Offset // offsets in this range that no batch covers become gaps
+	Skipped    protocol.Gaps
 	Cursors    map[string]protocol.Offset
 	Salvaged   *Salvage
 	Policies   map[string]Policy // of the shared subscriptions, whether or not they have a cursor
@@ -89,7 +90,7 @@ func (b *Builder) AddFrom(p protocol.Partition, start protocol.Offset, read func
 	if err = errors.Join(err, w.close()); err != nil {
 		return nil, err
 	}
-	part := Partition{Partition: p, File: fileName(p), Start: e.Start, End: e.End, Salvaged: e.Salvaged}
+	part := Partition{Partition: p, File: fileName(p), Start: e.Start, End: e.End, Salvaged: e.Salvaged, Skipped: gapsOf(e.Skipped)}
 	if err := m.survey(b.dir, &part); err != nil {
 		return nil, err
 	}

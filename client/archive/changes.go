@@ -3,21 +3,11 @@ package archive
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"sync/atomic"
-	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/engine/queuesnapshot"
 	"github.com/trunkline/trunkline/protocol"
-)
-
-const (
-	// changesPerCall is how many messages an import cancels or reschedules in one call.
-	changesPerCall = 4096
 )
 
 // MessageChange describes adjacent messages that were cancelled, or rescheduled to the same time, in a shared
@@ -87,82 +77,4 @@ func (c MessageChange) addTo(s *queuesnapshot.Snapshot) {
 	for o := c.From; o < c.To; o++ {
 		s.Rescheduled[o] = c.DeliverAt
 	}
-}
-
-// changeKey is what the messages of one call have in common.
-type changeKey struct {
-	subscription string
-	deliverAt    int64
-}
-
-// changedIDs returns the cancelled and rescheduled messages after the cursors.
-func (q *queueImport) changedIDs(topic protocol.TopicID) map[changeKey][]client.MessageID {
-	all := make(map[changeKey][]client.MessageID)
-	for p, s := range q.snapshots {
-		add := func(o protocol.Offset, deliverAt int64) {
-			k := changeKey{q.name, deliverAt}
-			all[k] = append(all[k], client.MessageID{Topic: topic, Partition: protocol.Partition(p), Offset: o})
-		}
-		for from, to := range s.Cancelled.Ranges() {
-			for o := max(from, s.Cursor()); o < to; o++ {
-				add(o, 0)
-			}
-		}
-		for o, at := range s.Rescheduled {
-			add(o, max(at, 1))
-		}
-	}
-	return all
-}
-
-// repeatChanges cancels and reschedules the messages of a subscription that was created without its snapshot.
-func (q *queueImport) repeatChanges(ctx context.Context, in *cursorImport) error {
-	c, o, all := in.c, in.o, q.changedIDs(in.topic.ID)
-	if n := len(all[changeKey{q.name, 0}]); n > 0 {
-		o.warn("subscription %q cancels %d messages again, which repeats their receipts", q.name, n)
-	}
-	var refused atomic.Int64
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(concurrentRequests)
-	for k, ids := range all {
-		for ids := range slices.Chunk(ids, changesPerCall) {
-			group.Go(func() error {
-				n, err := insist(ctx, func(ctx context.Context) (int64, error) { return k.apply(ctx, c, o.Topic, ids) })
-				refused.Add(n)
-				return err
-			})
-		}
-	}
-	if err := group.Wait(); err != nil {
-		return fmt.Errorf("some messages are not cancelled or rescheduled yet, so stop the workers: %w", err)
-	}
-	if n := refused.Load(); n > 0 {
-		o.warn("%d messages could not be cancelled or rescheduled again, because they have already ended", n)
-	}
-	return nil
-}
-
-// apply changes messages, and returns how many of them had already ended.
-func (k changeKey) apply(ctx context.Context, c *client.Client, topic string, ids []client.MessageID) (ended int64, err error) {
-	var statuses []client.MessageStatus
-	if in := client.InSubscription(k.subscription); k.deliverAt == 0 {
-		statuses, err = c.CancelMessages(ctx, topic, ids, in)
-	} else {
-		statuses, err = c.RescheduleMessages(ctx, topic, ids, time.UnixMilli(k.deliverAt), in)
-	}
-	if err != nil {
-		return 0, err
-	}
-	for _, s := range statuses {
-		switch {
-		case s.Err == nil:
-		case s.State == client.MessageLeased: // the worker of restoreAsWorker may have left a moment ago
-			return 0, protocol.Errorf(protocol.CodeUnavailable, "a worker holds message %s", s.ID)
-		case s.State.Pending():
-			return 0, fmt.Errorf("message %s: %w", s.ID, s.Err)
-		default:
-			ended++
-		}
-	}
-	return ended, nil
 }

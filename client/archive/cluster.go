@@ -184,7 +184,7 @@ func (b *ClusterBackup) restore(ctx context.Context, c *client.Client) (*Restore
 	}
 	for _, t := range b.Topics {
 		r.GroupOffsets += len(t.Groups)
-		_, created, err := ensureTopic(ctx, a, t.Shape, t.same)
+		created, err := ensureTopic(ctx, a, &t.Shape)
 		switch {
 		case err != nil:
 			return r, fmt.Errorf("topic %s: %w", t.Name, err)
@@ -210,4 +210,20 @@ func (s *Shape) same(other *Shape) bool {
 		x.Replicas, x.DefaultReplicas = s.Replicas, s.DefaultReplicas
 	}
 	return *s == x
+}
+
+// ensureTopic creates a topic, unless it exists with the same shape.
+func ensureTopic(ctx context.Context, a *client.Admin, want *Shape) (created bool, err error) {
+	t, err := findTopic(ctx, a, want.Name)
+	if err != nil {
+		return false, err
+	}
+	if t == nil {
+		_, err = a.CreateTopic(ctx, want.Name, want.spec())
+		return err == nil, err
+	}
+	if have := shapeOf(t); !want.same(&have) {
+		return false, fmt.Errorf("%w: it has %v, but the backup has %v", ErrShape, &have, want)
+	}
+	return false, nil
 }

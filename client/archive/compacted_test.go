@@ -2,7 +2,6 @@ package archive
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 func newBucket(t *testing.T, c *client.Client, spec client.BucketSpec) *client.Bucket {
@@ -122,8 +122,13 @@ func TestCompactedRoundTrip(t *testing.T) {
 	for _, before := range []uint64{0, 7} {
 		r, err := Import(within(t), c, dir, ImportOptions{Topic: "u"})
 		require.NoError(t, err)
-		require.Equal(t, &Imported{Topic: "u", Created: before == 0, Records: 7, Before: before, Compacted: true}, r)
+		require.Equal(t, &Imported{Topic: "u", Created: before == 0, Records: 7, Before: before, Compacted: true, Held: true}, r)
 	}
+	require.NoError(t, c.Admin().ResumeTopic(within(t), "u"))
+	require.Eventually(t, func() bool { // the key of the session has to expire
+		_, err := openBucket(t, c, "u").Get(within(t), "bound")
+		return err != nil
+	}, 20*time.Second, time.Millisecond)
 
 	u := openBucket(t, c, "u")
 	require.Equal(t, map[string]string{"updated": "new", "empty": "", "expiring": "v"}, valuesOf(t, u))
@@ -239,7 +244,7 @@ func TestCompactedExportRefusesToMissADeletion(t *testing.T) {
 	require.ErrorIs(t, err, ErrTombstonesExpired)
 }
 
-func TestCompactedImportResumesAndMapsCursors(t *testing.T) {
+func TestCompactedImportResumesAndKeepsCursors(t *testing.T) {
 	c, dir := connect(t, cluster(t)), t.TempDir()
 	b := newBucket(t, c, client.BucketSpec{})
 	for i, key := range []string{"a", "a", "b", "c", "b", "d", "c"} { // offsets 1, 4 and 6 remain
@@ -252,16 +257,17 @@ func TestCompactedImportResumesAndMapsCursors(t *testing.T) {
 	m, err := Export(within(t), c, "t", dir, ExportOptions{})
 	require.NoError(t, err)
 
-	u, err := c.Admin().CreateBucket(within(t), "u", client.BucketSpec{})
+	_, err = c.Admin().CreateBucket(within(t), "u", client.BucketSpec{})
 	require.NoError(t, err)
-	earlier, err := c.Producer(within(t), "u", client.WithProducerName(fmt.Sprintf("import-%s-%d", m.ID, u.ID)))
-	require.NoError(t, err)
-	_, err = earlier.Publish(within(t), client.Record{Key: []byte("a"), Value: []byte("1")})
-	require.NoError(t, err)
-	require.NoError(t, earlier.Close(context.Background()))
+	first := must(batch.AppendRestored(nil, 0, 2, []protocol.Offset{1}, []batch.Record{{Key: []byte("a"), Value: []byte("1")}}, false))
+	for _, step := range []wire.ImportLog{{Action: wire.RestoreBegin}, {Action: wire.RestoreAppend, Batches: first}} {
+		step.Source = must(exportID(m.ID))
+		must(c.Admin().ImportLog(within(t), "u", step))
+	}
+	require.ErrorContains(t, c.Admin().ResumeTopic(within(t), "u"), "has not finished")
 	r, err := Import(within(t), c, dir, ImportOptions{Topic: "u", Subscriptions: true})
 	require.NoError(t, err)
-	require.Equal(t, &Imported{Topic: "u", Records: 4, Before: 1, Cursors: 1, Compacted: true}, r)
+	require.Equal(t, &Imported{Topic: "u", Records: 4, Before: 1, Cursors: 1, Compacted: true, Held: true}, r)
 	require.Equal(t, map[string]string{"a": "1", "b": "4", "c": "6"}, valuesOf(t, openBucket(t, c, "u")))
 
 	s, err = c.Subscribe(within(t), "u", "s")
@@ -278,16 +284,16 @@ func TestImportKeepsTheRemainingTimeToLive(t *testing.T) {
 	k := keyRestorer{defaultTTL: 500, released: map[protocol.LeaseID]bool{7: true}}
 	owner := []byte("p")
 	for name, tc := range map[string]struct {
-		appended          int64
-		have, want        attr.KeyOptions
-		deleted, salvaged bool
+		appended   int64
+		have, want attr.KeyOptions
+		salvaged   bool
 	}{
 		"own":                {appended: 900, have: attr.KeyOptions{TTLMillis: 300}, want: attr.KeyOptions{TTLMillis: 200}},
 		"salvaged":           {salvaged: true, appended: 900, want: attr.KeyOptions{TTLMillis: 400}},
-		"expired":            {appended: 400, have: attr.KeyOptions{TTLMillis: 500}, deleted: true},
+		"expired":            {appended: 400, have: attr.KeyOptions{TTLMillis: 500}, want: attr.KeyOptions{TTLMillis: 1}},
 		"before the default": {appended: 900, want: attr.KeyOptions{TTLMillis: attr.MaxTTLMillis}},
 		"expired owner":      {appended: 400, have: attr.KeyOptions{TTLMillis: 500, OwnsPrefix: owner}, want: attr.KeyOptions{TTLMillis: 1, OwnsPrefix: owner}},
-		"live lease":         {appended: 900, have: attr.KeyOptions{Lease: 8}, deleted: true},
+		"live lease":         {appended: 900, have: attr.KeyOptions{Lease: 8}, want: attr.KeyOptions{TTLMillis: 1}},
 		"never":              {appended: 900, have: attr.KeyOptions{Lease: 7, TTLMillis: attr.MaxTTLMillis}, want: attr.KeyOptions{TTLMillis: attr.MaxTTLMillis}},
 	} {
 		r := batch.Record{Key: []byte("k"), Value: []byte("v"), Headers: tc.have.Set(nil)}
@@ -296,6 +302,5 @@ func TestImportKeepsTheRemainingTimeToLive(t *testing.T) {
 		got, err := attr.ParseKeyOptions(r.Headers)
 		require.NoError(t, err, name)
 		require.Equal(t, tc.want, got, name)
-		require.Equal(t, tc.deleted, r.Value == nil, name)
 	}
 }

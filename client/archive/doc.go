@@ -20,7 +20,7 @@
 //   - The cursors of subscriptions are read before the end offsets, so no cursor is ahead of the records.
 //   - So is the state of each shared subscription (see [Queue]), which an import installs in the operation that creates
 //     the subscription. If that state is more than a cursor, the manifest has version 3.
-//   - The offsets of Kafka consumer groups are read at the same time, and an import translates them like cursors. The
+//   - The offsets of Kafka consumer groups are read at the same time, and an import commits them. The
 //     internal topic that stores them is neither exported nor backed up, because it refers to topics by their IDs.
 //
 // # Compacted topics
@@ -32,18 +32,14 @@
 // except with ExportOptions.Replica. A salvaged partition, or one under log compaction, also has the superseded records
 // that were not yet compacted.
 //
-// [Import] needs partitions that have never been written to, and restores the records as follows:
+// [Import] restores the records as follows:
 //
 //   - Conditions are not evaluated again.
 //   - A key expires when it would have expired in the original topic. The topic's default time to live is taken to be
 //     the one at the time of the export. A key that had already outlived it does not expire.
-//   - Keys that have expired, keys that were bound to a session, locks, and the chunks of unfinished uploads are
-//     imported as tombstones. The import warns if a subscription had acknowledged such a key, and so misses its
-//     tombstone.
+//   - Keys that have expired, keys that were bound to a session, locks, and the chunks of unfinished uploads expire
+//     as soon as the topic is no longer held.
 //   - Finished objects are restored, and still own their chunks.
-//   - The revisions and fencing tokens of a bucket continue far above the exported ones. That needs the role manage and
-//     level 10, and the import warns without them.
-//   - If keys expire during the import, a subscription may receive some acknowledged records again.
 //
 // The JSON files that describe a compacted topic have version 2, which releases without compaction refuse.
 //
@@ -58,7 +54,7 @@
 //
 // The cursors come from the same replica. ImportOptions.Cursors can take from a cluster backup any that the replica
 // lacked or an older broker did not report.
-// docs/disaster-recovery.md#a-topic-without-a-leader describes the procedure.
+// docs/copying.md#export describes the procedure.
 //
 // # Directory layout
 //
@@ -99,12 +95,19 @@
 // what follows the last one, and continues up to the end offsets in plan.json. It does nothing if the export is
 // complete.
 //
-// [Import] verifies every byte of the export before it writes the first record. It publishes with one named producer,
-// whose name is derived from the IDs of the export and the topic. Record n of a partition file has sequence number n,
-// so the partition knows how far an earlier import got and rejects duplicates. Each record therefore appears in the
-// topic exactly once, even if the import is interrupted and repeated or two run at once (the later one fences the
-// earlier). Repeating a completed import writes nothing. Imported records keep their key, value, headers, timestamp,
-// partition and order, but get new offsets, append times and producers.
+// [Import] verifies every byte of the export before it writes the first record. It restores each partition with the
+// steps of wire.ImportLog. The partition stores the export's ID and accepts records only at its end, so each record
+// appears exactly once, even if the import is interrupted and repeated or two run at once (one of which may then fail
+// with client.ErrFenced). Repeating a completed import writes nothing.
+//
+// # Offsets
+//
+// Imported records keep their key, value, headers, timestamp, partition and offset, but get new append times and
+// producers. In a cluster that has been recovered, a new partition begins with a gap. If records would lie in it, one
+// number is added to all offsets of that partition, and to its cursors.
+//
+// A topic that takes its original's name, and any bucket, continues after a gap, so that no offset or revision is issued
+// twice. The gap ends at ImportOptions.Issued, or else at least 50 billion above the exported records.
 //
 // # Errors
 //
@@ -115,16 +118,15 @@
 //	the topic was re-created                ErrTopicChanged; the export can no longer be finished
 //	a deletion may have been missed         ErrTombstonesExpired; the export can no longer be finished
 //	a partition has no leader               the call waits until its context is done
-//	retention removed imported records      client.ErrLimitExceeded; import into a topic with a larger retention
-//	a recovery removed imported records     client.ErrDataLost; import into a new topic
+//	the partitions have other records       ErrSource for the original, or else an invalid request; nothing is imported
+//	the records exceed the size limit       client.ErrLimitExceeded; raise it and repeat the import
 //	there are too many cursors              ErrTooLarge; an existing backup is kept
-//	a record exceeds the target's limits    *client.PublishError with record_too_large; earlier records remain
 //
 // # Limits
 //
 //	chunk size               1 MiB of batches, or one batch of up to protocol.MaxBatchBytesLimit
 //	memory for an export     per active partition, the reader's credit and two chunks
-//	memory for an import     per active partition, a chunk, the producer's buffer and the chunks that it references
+//	memory for an import     per active partition, a step of 1 MiB and the chunks that it references
 //	concurrent partitions    4
 //	throughput               BytesPerSecond, measured in batch bytes; unlimited by default
 //	JSON file size           512 MiB, about seven million cursors; processing it takes several times as much memory

@@ -14,7 +14,7 @@ var (
 	// ErrShape means that the topic exists with different partitions, replicas or settings.
 	ErrShape = errors.New("a topic of this name exists and is different")
 	// ErrSource means that an import would write the records into the topic that they were exported from.
-	ErrSource = errors.New("this is the topic that was exported, and it still holds the records: import them into another one (--topic)")
+	ErrSource = errors.New("this is the topic that was exported, and it has been written to: import into another one (--topic)")
 	// ErrTooLarge means that a JSON file exceeds the limit given in the package documentation. Cursors are what makes a
 	// file large, and an export of some partitions contains only their cursors.
 	ErrTooLarge = errors.New("too many cursors for one file (use topic export --partitions to export fewer)")

@@ -58,27 +58,39 @@ func (m *Manifest) addGroups(more []GroupOffset) {
 	}
 }
 
-// placeGroups commits the offsets that the imported topic's groups lack, translated like cursors, and returns how many.
-func (m *Manifest) placeGroups(ctx context.Context, a *client.Admin, dir, topic string) (int, error) {
-	byPartition := make(map[protocol.Partition][]client.GroupOffset)
-	for _, o := range m.Groups {
-		byPartition[o.Partition] = append(byPartition[o.Partition], client.GroupOffset{
-			Group: o.Group, Partition: o.Partition, Offset: o.Offset, Metadata: o.Metadata,
-		})
+// placeGroups commits the offsets that the topic's groups lack. It also replaces the lower ones that consumers have
+// committed while the topic was empty.
+func (in *importer) placeGroups(ctx context.Context) error {
+	if !in.o.placesCursors() || len(in.m.Groups) == 0 {
+		return nil
 	}
-	var all []client.GroupOffset
-	for i := range m.Partitions {
-		p := &m.Partitions[i]
-		offsets := byPartition[p.Partition]
-		positions := make([]*protocol.Offset, len(offsets))
-		for k := range offsets {
-			positions[k] = &offsets[k].Offset
-		}
-		if err := m.translate(dir, p, positions); err != nil {
-			return 0, err
-		}
-		all = append(all, offsets...)
+	existing, err := in.admin.GroupOffsets(ctx, in.o.Topic)
+	if err != nil {
+		return err
 	}
-	slices.SortStableFunc(all, func(x, y client.GroupOffset) int { return cmp.Compare(x.Group, y.Group) })
-	return a.ImportGroupOffsets(ctx, topic, all)
+	committed := map[GroupOffset]protocol.Offset{}
+	for _, o := range existing[in.o.Topic] {
+		committed[GroupOffset{Group: o.Group, Partition: o.Partition}] = o.Offset
+	}
+	var missing, behind []client.GroupOffset
+	for _, o := range slices.SortedStableFunc(slices.Values(in.m.Groups), func(x, y GroupOffset) int { return cmp.Compare(x.Group, y.Group) }) {
+		t := in.target(o.Partition)
+		if t == nil {
+			continue
+		}
+		want := client.GroupOffset{Group: o.Group, Partition: o.Partition, Offset: t.position(o.Offset), Metadata: o.Metadata}
+		switch have, known := committed[GroupOffset{Group: o.Group, Partition: o.Partition}]; {
+		case !known:
+			missing = append(missing, want)
+		case have < want.Offset && !t.isComplete():
+			behind = append(behind, want)
+		}
+	}
+	replaced, err := in.admin.ReplaceGroupOffsets(ctx, in.o.Topic, behind)
+	if err != nil {
+		return err
+	}
+	added, err := in.admin.ImportGroupOffsets(ctx, in.o.Topic, missing)
+	in.result.GroupOffsets += replaced + added
+	return err
 }

@@ -21,9 +21,9 @@ func checkHeaders(ctx context.Context, a *client.Admin, m *Manifest, dir string,
 	if err != nil || !inspected {
 		return err
 	}
-	check := headerCheck{admin: a, topic: o.Topic, seen: map[[2]string]bool{}}
+	check := headerCheck{admin: a, seen: map[[2]string]bool{}}
 	for i := range m.Partitions {
-		if err := m.eachBatch(dir, &m.Partitions[i], 0, func(b []byte, _ uint64) error { return check.batch(ctx, b) }); err != nil {
+		if err := m.eachBatch(dir, &m.Partitions[i], func(b []byte) error { return check.batch(ctx, b) }); err != nil {
 			return err
 		}
 	}
@@ -34,7 +34,7 @@ func checkHeaders(ctx context.Context, a *client.Admin, m *Manifest, dir string,
 		"need them, because the importer lacks these rights: " + strings.Join(check.missing, "; ")
 	if !o.AllowRenamedHeaders {
 		return protocol.Errorf(protocol.CodeForbidden,
-			"nothing was written: %s. Get the rights, import as an administrator, or pass --allow-renamed-headers", problem)
+			"%s. Get the rights, import as an administrator, or pass --allow-renamed-headers", problem)
 	}
 	o.warn("%s", problem)
 	return nil
@@ -49,7 +49,6 @@ func headersInspected(ctx context.Context, a *client.Admin) (bool, error) {
 // headerCheck collects the rights that the importer lacks for the headers of an export.
 type headerCheck struct {
 	admin   *client.Admin
-	topic   string             // of the import
 	seen    map[[2]string]bool // header and topic
 	missing []string
 }
@@ -74,9 +73,6 @@ func (c *headerCheck) batch(ctx context.Context, b []byte) error {
 
 func (c *headerCheck) header(ctx context.Context, h batch.HeaderField) error {
 	roles, topic := attr.RolesFor(h.Key), string(h.Value)
-	if attr.OnlyBrokersWrite(h) {
-		roles, topic = []protocol.Role{protocol.RoleManage}, c.topic
-	}
 	if len(roles) == 0 {
 		return nil
 	}

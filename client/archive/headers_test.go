@@ -31,7 +31,7 @@ func TestImportRefusesHeadersThatWouldBeRenamed(t *testing.T) {
 	require.ErrorIs(t, err, client.ErrForbidden)
 	require.ErrorContains(t, err, missing+". ")
 	_, err = Import(ctx, c, dir, ImportOptions{Topic: "done"})
-	require.ErrorContains(t, err, "manage on done for trunkline-failed-in")
+	require.ErrorContains(t, err, `the role manage on "done"`)
 	var warnings strings.Builder
 	r, err := Import(ctx, c, dir, ImportOptions{Topic: "copy2", AllowRenamedHeaders: true, Warnings: &warnings})
 	require.NoError(t, err)

@@ -165,9 +165,8 @@ type Partition struct {
 	// PlannedEnd is 0 unless a transaction stayed open at End. The records from there up to PlannedEnd are not
 	// exported.
 	PlannedEnd protocol.Offset `json:"planned_end,omitempty"`
-
-	skipped protocol.Gaps   // of the partition into which it has been imported
-	base    protocol.Offset // the offset to which the import has advanced that partition, or 0
+	// Skipped are the ranges that recoveries and restores had skipped in the original.
+	Skipped []Gap `json:"skipped,omitempty"`
 }
 
 // Salvage records that a partition had no leader, and which replica it was copied from instead. Acknowledged records
@@ -198,6 +197,22 @@ func (s *Salvage) selected() protocol.BrokerID {
 type Gap struct {
 	From protocol.Offset `json:"from"`
 	To   protocol.Offset `json:"to"` // first offset after the gap
+}
+
+func gapsOf(skipped protocol.Gaps) (gaps []Gap) {
+	for _, g := range skipped {
+		gaps = append(gaps, Gap{g.From, g.To})
+	}
+	return gaps
+}
+
+// hasHoles reports whether the batches of a complete partition cover offsets that have no record.
+func (p *Partition) hasHoles() bool {
+	covered := p.End - p.Start
+	for _, g := range p.Gaps {
+		covered -= g.To - g.From
+	}
+	return p.Chunks > 0 && p.Records < uint64(covered)
 }
 
 // Cursor is a subscription's position on one partition: the offset of its first unacknowledged record.

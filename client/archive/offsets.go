@@ -1,52 +1,110 @@
 package archive
 
 import (
-	"sort"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"slices"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// offsetMap translates the offsets of an exported partition into those of its import. It lists the ranges that have
-// records, in order.
-type offsetMap []offsetRange
+// unknownOffsets is more than the original is assumed to have issued after the export, if nothing says how many it has.
+const unknownOffsets = 50_000_000_000
 
-type offsetRange struct {
-	from, to protocol.Offset
-	below    protocol.Offset // the number of records before from
+// target is an exported partition, and the state of its copy.
+type target struct {
+	*Partition
+	at wire.ImportPosition
+	// shift is added to the exported offsets. It is 0 unless the copy can no longer have them.
+	shift protocol.Offset
+	// next is the lowest offset that the first new record may get.
+	next   protocol.Offset
+	before uint64 // the records that an earlier run has copied
 }
 
-func (m *offsetMap) add(from, to protocol.Offset) {
-	if n := len(*m); n > 0 && (*m)[n-1].to == from {
-		(*m)[n-1].to = to
-		return
+func (t *target) isComplete() bool {
+	return t.at.Phase == wire.RestoreEnded || t.at.Phase == wire.ImportFinished
+}
+
+// target returns nil for a partition that is not exported.
+func (in *importer) target(p protocol.Partition) *target {
+	i, found := slices.BinarySearchFunc(in.targets, p, func(t *target, p protocol.Partition) int {
+		return cmp.Compare(t.Partition.Partition, p)
+	})
+	if !found {
+		return nil
 	}
-	*m = append(*m, offsetRange{from, to, m.rank(from)})
+	return in.targets[i]
 }
 
-// rank returns the number of exported records below an offset.
-func (m offsetMap) rank(o protocol.Offset) protocol.Offset {
-	i := sort.Search(len(m), func(i int) bool { return m[i].from > o })
-	if i == 0 {
+// position returns where a consumer of the original continues in the copy.
+func (t *target) position(o protocol.Offset) protocol.Offset { return min(o, t.End) + t.shift }
+
+// issued returns an offset above all that clients must never see again in the copy. A topic under another name shares
+// no offsets with its original, except that the revisions of a bucket may be in use as fencing tokens.
+func (in *importer) issued(p *Partition) protocol.Offset {
+	const round = 2 * unknownOffsets
+	isBucket := in.m.Topic.Compacted && !in.m.Topic.LogCompaction
+	end, known := in.o.Issued[p.Partition]
+	switch {
+	case known:
+		return max(end, p.End)
+	case in.o.NoGap, in.o.Topic != in.m.Topic.Name && !isBucket:
 		return 0
 	}
-	r := m[i-1]
-	return r.below + min(o, r.to) - r.from
+	return ((max(p.End, p.PlannedEnd)+unknownOffsets)/round + 1) * round
 }
 
-// offsetMap reads the file of a partition, passes each record to visit, and returns the translation of their offsets.
-func (m *Manifest) offsetMap(dir string, p *Partition, visit func(protocol.Offset, *batch.Record)) (offsetMap, error) {
-	var offsets offsetMap
-	err := m.eachBatch(dir, p, 0, func(b []byte, _ uint64) error {
-		it, err := batch.Records(b, batch.ReadOptions{Checked: true})
+// chooseOffsets decides where the records of each partition go. In a cluster that has been recovered, new partitions
+// begin with a gap. Records that would lie in it move above both the gap and the offsets of their original.
+func (in *importer) chooseOffsets(ctx context.Context) error {
+	d, err := in.m.describeLed(ctx, in.admin, in.o.Topic)
+	if err != nil {
+		return err
+	}
+	for _, t := range in.targets {
+		t.next = in.issued(t.Partition)
+		floor := recoveredFloor(d.Partitions[t.Partition.Partition].Gaps)
+		if floor == 0 {
+			continue
+		}
+		first, err := in.m.firstOffset(in.dir, t.Partition)
 		if err != nil {
 			return err
 		}
-		for r, ok := it.Next(); ok; r, ok = it.Next() {
-			offsets.add(it.Offset(), it.Offset()+1)
-			visit(it.Offset(), &r)
+		if first < floor && t.Records > 0 {
+			t.shift, in.result.Moved = max(floor, t.next), true
+			in.o.warn("partition %d: a recovery of this cluster has skipped the offsets below %d, so the records get their "+
+				"offsets plus %d", t.Partition.Partition, floor, t.shift)
 		}
-		return it.Err()
+	}
+	return nil
+}
+
+// recoveredFloor returns the offset up to which recoveries had advanced a partition while it was empty. The gaps that
+// an import leaves begin no epoch.
+func recoveredFloor(gaps protocol.Gaps) (floor protocol.Offset) {
+	for _, g := range gaps {
+		if g.From == floor && g.Epoch > g.LastEpoch {
+			floor = g.To
+		}
+	}
+	return floor
+}
+
+// firstOffset returns the offset of a partition's first record, or its end if it has none.
+func (m *Manifest) firstOffset(dir string, p *Partition) (protocol.Offset, error) {
+	first := p.End
+	err := m.eachRecord(dir, p, func(it *batch.Iterator, _ *batch.Record) error {
+		first = it.Offset()
+		return io.EOF
 	})
-	return offsets, err
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return first, err
 }

@@ -177,7 +177,7 @@ func (m *Manifest) asked(o ExportOptions) error {
 // and none of them may know a later epoch. Without a leader, a salvage takes the replica with the highest end, but
 // waits while one that is starting might have a higher one.
 func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
-	p := Partition{Partition: d.Partition, File: fileName(d.Partition)}
+	p := Partition{Partition: d.Partition, File: fileName(d.Partition), Skipped: gapsOf(d.Gaps)}
 	silent, epoch := 0, protocol.Epoch(0)
 	var leader, best, starting *client.ReplicaState
 	for i := range d.States {
@@ -217,7 +217,7 @@ func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
 
 // replicaExtent returns the current range of the replica on one broker.
 func replicaExtent(d *client.PartitionDescription, broker protocol.BrokerID) (Partition, error) {
-	p := Partition{Partition: d.Partition, File: fileName(d.Partition)}
+	p := Partition{Partition: d.Partition, File: fileName(d.Partition), Skipped: gapsOf(d.Gaps)}
 	i := slices.IndexFunc(d.States, func(s client.ReplicaState) bool { return s.Broker == broker })
 	if i < 0 {
 		return p, protocol.Errorf(protocol.CodeNotFound, "partition %d has no replica on broker %d", d.Partition, broker)

@@ -92,8 +92,3 @@ func authorProblem(ctx context.Context, a *client.Admin, topic, subscription str
 	}
 	return ""
 }
-
-// hasCursor reports whether a subscription has a shared, or else an exclusive, cursor on some partition.
-func hasCursor(all []client.SubscriptionState, name string, shared bool) bool {
-	return slices.ContainsFunc(all, func(s client.SubscriptionState) bool { return s.Subscription == name && (s.Queue != nil) == shared })
-}

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -23,7 +24,7 @@ func TestExportKeepsKindAndPolicy(t *testing.T) {
 	require.Equal(t, map[string]Policy{"defaults": {}, "failed": {}, "work": {Ordered: true, MaxAttempts: 3}}, m.policies())
 }
 
-func TestAMissingDeadLetterTopicFailsOnlyItsOwnPolicy(t *testing.T) {
+func TestAMissingDeadLetterTopicStopsTheImportBeforeAnyChange(t *testing.T) {
 	fc := cluster(t)
 	fc.CreateTopic("t", 1)
 	fc.CreateTopic("dead", 1)
@@ -33,14 +34,10 @@ func TestAMissingDeadLetterTopicFailsOnlyItsOwnPolicy(t *testing.T) {
 	m.Subscriptions = []Cursor{
 		{Subscription: "c", Shared: &Policy{DeadLetterTopic: "gone"}},
 		{Subscription: "b", Shared: &Policy{DeadLetterTopic: "dead"}},
-		{Subscription: "a", Shared: &Policy{DeadLetterTopic: "gone"}},
 	}
-	_, err := imports(within(t), c, m, dir, ImportOptions{Topic: "t", Subscriptions: true})
+	require.NoError(t, writeSealed(filepath.Join(dir, manifestFile), topicFormat, m))
+	_, err := Import(within(t), c, dir, ImportOptions{Topic: "u", Subscriptions: true})
 	require.ErrorIs(t, err, client.ErrTopicNotFound)
-	require.Regexp(t, `(?s)subscription "a".*subscription "c"`, err.Error())
-	states, err := c.Admin().Subscriptions(within(t), "t")
-	require.NoError(t, err)
-	require.Len(t, states, 1)
-	require.Equal(t, "b", states[0].Subscription)
-	require.NotNil(t, states[0].Queue)
+	require.ErrorContains(t, err, `subscription "c"`)
+	require.Nil(t, must(findTopic(within(t), c.Admin(), "u")))
 }

@@ -2,7 +2,6 @@ package archive
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/engine/offsetset"
 	"github.com/trunkline/trunkline/internal/engine/queuesnapshot"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
@@ -23,10 +23,11 @@ import (
 type queueImport struct {
 	name      string
 	policy    Policy
-	snapshots []*queuesnapshot.Snapshot // by partition, with the offsets of the imported topic
+	snapshots []*queuesnapshot.Snapshot // by partition
 	// destinations has the topics that its unfinished messages write to. The value is true if they write there as soon
-	// as the subscription exists, without any worker.
+	// as the topic is resumed, without any worker.
 	destinations map[string]bool
+	forwards     bool // some messages have yet to be forwarded
 	// exact has the partitions for which the export says which messages were finished. doubtful counts the messages of
 	// the others that would get the receipt "expired" at once.
 	exact    map[protocol.Partition]bool
@@ -64,21 +65,34 @@ func (m *Manifest) queueImports(dir string, o *ImportOptions) (map[string]*queue
 				q.snapshots[p] = s
 			}
 		}
-		offsets, err := m.offsetMap(dir, &m.Partitions[i], func(offset protocol.Offset, r *batch.Record) {
+		var present offsetset.Set
+		err := m.eachRecord(dir, &m.Partitions[i], func(it *batch.Iterator, r *batch.Record) error {
+			present.Add(it.Offset())
 			attributes := attr.Parse(r.Headers)
 			for _, q := range queues {
-				q.examine(p, offset, attributes, now)
+				q.examine(p, it.Offset(), attributes, now)
 			}
+			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
 		for _, q := range queues {
-			q.snapshots[p].Translate(offsets.rank)
-			q.snapshots[p].Skip(m.Partitions[i].skipped)
+			endAbsent(q.snapshots[p], &present)
 		}
 	}
 	return all, nil
+}
+
+// endAbsent ends the messages whose records the export lacks, without their outputs.
+func endAbsent(s *queuesnapshot.Snapshot, present *offsetset.Set) {
+	for _, o := range slices.AppendSeq(slices.Collect(maps.Keys(s.Jobs)), maps.Keys(s.Rescheduled)) {
+		if !present.Contains(o) {
+			delete(s.Jobs, o)
+			delete(s.Rescheduled, o)
+			s.Final.Add(o)
+		}
+	}
 }
 
 // snapshots decodes the export's snapshots. Where it has none, they are made from its cursors and changes.
@@ -124,7 +138,7 @@ func (q *queueImport) examine(p protocol.Partition, o protocol.Offset, a attr.At
 	}
 	if j.Outputs&queuesnapshot.Forward != 0 {
 		topic, _, _ := strings.Cut(j.Reason, "/")
-		q.destinations[topic] = true
+		q.destinations[topic], q.forwards = true, true
 	}
 	switch {
 	case a.ReceiptTo == "" && j.Outputs == queuesnapshot.Receipt:
@@ -139,40 +153,37 @@ func (q *queueImport) examine(p protocol.Partition, o protocol.Offset, a attr.At
 	}
 }
 
-// checkRunningQueues refuses to write records to a topic that already has one of the export's shared subscriptions, if
-// that would deliver or expire messages which it should not.
-func (m *Manifest) checkRunningQueues(ctx context.Context, a *client.Admin, o *ImportOptions, r *Imported) error {
-	fillsExistingTopic := !r.Created && r.Before == 0 && r.Records > 0
-	if !fillsExistingTopic || !o.placesCursors() || len(m.policies()) == 0 {
-		return nil
+// check refuses a queue that the brokers would not accept, or that would send false receipts.
+func (q *queueImport) check(ctx context.Context, in *importer) error {
+	if q.doubtful > 0 && !in.o.AllowRedelivery {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "%d messages would get the receipt \"expired\", but the "+
+			"export does not say whether they were finished: pass --allow-redelivery to accept that", q.doubtful)
 	}
-	snapshots, err := m.snapshots(&ImportOptions{})
-	if err != nil {
-		return err
+	var needs []client.Rule
+	if protocol.NamesDeadLetterTopic(q.policy.DeadLetterTopic) {
+		needs = append(needs, client.Rule{Role: protocol.RolePublish, Topics: q.policy.DeadLetterTopic})
 	}
-	have, err := insist(ctx, func(ctx context.Context) ([]client.SubscriptionState, error) {
-		return a.Subscriptions(ctx, o.Topic)
-	})
-	for _, c := range have {
-		s := snapshots[queueKey{c.Subscription, c.Partition}]
-		hasProgress := s != nil && (s.Cursor() > 0 || !s.OnlyCursor())
-		if c.Queue != nil && hasProgress {
-			return protocol.Errorf(protocol.CodeInvalidRequest, "nothing was written: subscription %q already exists, and "+
-				"would treat every message as new: stop its workers and delete it", c.Subscription)
+	if q.forwards { // they are written on behalf of other identities
+		needs = append(needs, client.Rule{Role: protocol.RoleAdminister})
+	}
+	for _, need := range needs {
+		if err := in.requireRight(ctx, need); err != nil {
+			return err
 		}
 	}
-	return err
+	if q.name == handledRecords {
+		return nil
+	}
+	return q.checkDestinations(ctx, in)
 }
 
-// checkDestinations refuses to start a queue whose receipts would be dropped, or would precede the imported records of
-// their topic, whose cursors could then not be restored. An empty topic may have nothing to import, so it stops only
-// the run that has written the queue's records.
-func (q *queueImport) checkDestinations(ctx context.Context, a *client.Admin, o *ImportOptions, wrote bool) error {
-	topics, err := a.ListTopics(ctx)
+// checkDestinations refuses a queue that lacks its dead-letter topic, or that would drop receipts at once.
+func (q *queueImport) checkDestinations(ctx context.Context, in *importer) error {
+	topics, err := in.admin.ListTopics(ctx)
 	if err != nil {
 		return err
 	}
-	exists := make(map[string]bool, len(topics))
+	exists := map[string]bool{in.o.Topic: true}
 	for i := range topics {
 		exists[topics[i].Name] = true
 	}
@@ -180,30 +191,30 @@ func (q *queueImport) checkDestinations(ctx context.Context, a *client.Admin, o 
 		return protocol.Errorf(protocol.CodeTopicNotFound, "import or create its dead-letter topic %q first", to)
 	}
 	for _, to := range slices.Sorted(maps.Keys(q.destinations)) {
-		switch due := q.destinations[to]; {
-		case !protocol.ValidName(to):
-		case !exists[to] && due && !o.AllowRenamedHeaders:
-			return protocol.Errorf(protocol.CodeTopicNotFound,
-				"it has records to send to %q: import or create that topic first", to)
-		case !exists[to]:
-			o.warn("subscription %q drops its receipts for %q until you import or create that topic", q.name, to)
-		case due && wrote && others(ctx, a, to, 0) == 0:
-			return protocol.Errorf(protocol.CodeInvalidRequest,
-				"it has records to send to %q, which is empty: if you have an export of that topic, import it first", to)
+		switch dueAtOnce := q.destinations[to] && !in.holds(); {
+		case !protocol.ValidName(to), exists[to]:
+		case dueAtOnce && !in.o.AllowRenamedHeaders:
+			return protocol.Errorf(protocol.CodeTopicNotFound, "it has records to send to %q: import or create that topic first", to)
+		default:
+			in.o.warn("subscription %q has receipts for %q, which are dropped unless you import or create that topic "+
+				"before they are due", q.name, to)
 		}
 	}
 	return nil
 }
 
-// send imports the snapshots, and returns on how many partitions that has created the subscription.
-func (q *queueImport) send(ctx context.Context, a *client.Admin, topic string) (int, error) {
+// send imports the snapshots, and returns on how many partitions they have taken effect.
+func (q *queueImport) send(ctx context.Context, in *importer) (int, error) {
 	policy := client.PolicyInfo{JobPolicy: q.policy.jobPolicy(), Author: q.policy.Author}
 	var placed atomic.Int64
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
 	for p, s := range q.snapshots {
+		if t := in.target(protocol.Partition(p)); t != nil {
+			s.Move(t.End, t.shift)
+		}
 		group.Go(func() error {
-			created, err := a.ImportQueue(ctx, topic, q.name, protocol.Partition(p), policy, s.Encode())
+			created, err := in.admin.ImportQueue(ctx, in.o.Topic, q.name, protocol.Partition(p), policy, s.Encode())
 			if created {
 				placed.Add(1)
 			}
@@ -214,73 +225,15 @@ func (q *queueImport) send(ctx context.Context, a *client.Admin, topic string) (
 	return int(placed.Load()), err
 }
 
-// restore creates the subscription, and returns on how many partitions it is new.
-func (q *queueImport) restore(ctx context.Context, in *cursorImport, wrote bool) (int, error) {
-	if q.doubtful > 0 && !in.o.AllowRedelivery {
-		return 0, protocol.Errorf(protocol.CodeInvalidRequest, "%d messages would get the receipt \"expired\", but the "+
-			"export does not say whether they were finished: pass --allow-redelivery to accept that", q.doubtful)
-	}
-	a := in.c.Admin()
-	if err := q.checkDestinations(ctx, a, in.o, wrote); err != nil {
-		return 0, err
-	}
-	placed, err := q.send(ctx, a, in.topic.Name)
-	if errors.Is(err, client.ErrForbidden) {
-		placed, err = q.restoreAsWorker(ctx, in, err)
-	}
+// restore is send for a subscription, whose policy may need the operator's attention.
+func (q *queueImport) restore(ctx context.Context, in *importer) (int, error) {
+	placed, err := q.send(ctx, in)
 	if err != nil || placed == 0 {
 		return placed, err
 	}
-	if problem := authorProblem(ctx, a, in.topic.Name, q.name, q.policy); problem != "" {
+	if problem := authorProblem(ctx, in.admin, in.o.Topic, q.name, q.policy); problem != "" {
 		in.o.warn("subscription %q sends dead letters to %q. %s. Review it with `trunkline subscription policy %s %s`",
-			q.name, q.policy.DeadLetterTopic, problem, in.topic.Name, q.name)
+			q.name, q.policy.DeadLetterTopic, problem, in.o.Topic, q.name)
 	}
 	return placed, nil
-}
-
-// sharePattern stores the policy's key pattern, if it has one, because a worker cannot change that.
-func (q *queueImport) sharePattern(ctx context.Context, in *cursorImport) error {
-	if q.policy.KeyPattern == "" {
-		return nil
-	}
-	w, err := in.c.Worker(ctx, in.topic.Name, q.name, client.StartAt(client.Latest()), client.WithPrefetch(0))
-	if err != nil {
-		return err
-	}
-	_, err = in.c.Admin().SetSubscriptionPolicy(ctx, in.topic.Name, q.name, q.policy.jobPolicy())
-	return errors.Join(err, w.Close(ctx))
-}
-
-// restoreAsWorker creates the subscription with the requests of consumers, after the brokers have refused its snapshot.
-// Those requests can restore the cursor, the policy, cancellations and delivery times.
-func (q *queueImport) restoreAsWorker(ctx context.Context, in *cursorImport, refusal error) (int, error) {
-	at := map[protocol.Partition]protocol.Offset{}
-	for p, s := range q.snapshots {
-		at[protocol.Partition(p)] = s.Cursor()
-		finished := s.Final.Without(&s.Cancelled)
-		if !in.o.AllowRedelivery && (finished.CountFrom(s.Cursor()) > 0 || len(s.Jobs)+len(s.Parked) > 0) {
-			return 0, fmt.Errorf("%w; to do without its finished messages, attempts and parked keys, pass --allow-redelivery",
-				refusal)
-		}
-	}
-	placed, err := in.place(ctx, q.name, at)
-	if err != nil {
-		return placed, err
-	}
-	// The policy of a subscription that is shared on all partitions may be newer than the export's.
-	if !hasCursor(in.before, q.name, true) || hasCursor(in.before, q.name, false) {
-		if err := q.sharePattern(ctx, in); err != nil {
-			return placed, err
-		}
-		// Existing cursors stay where they are. Latest makes the call wait until every partition has the policy.
-		w, err := in.c.Worker(ctx, in.topic.Name, q.name, client.WithPolicy(q.policy.jobPolicy()),
-			client.WithPolicyAuthor(q.policy.Author), client.StartAt(client.Latest()))
-		if err == nil {
-			err = w.Close(ctx)
-		}
-		if err != nil {
-			return placed, err
-		}
-	}
-	return placed, q.repeatChanges(ctx, in)
 }

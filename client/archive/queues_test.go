@@ -86,24 +86,11 @@ func TestImportKeepsTheStateOfEveryMessage(t *testing.T) {
 	}
 	require.Empty(t, warnings.String())
 
-	t.Run("into a cluster that refuses snapshots", func(t *testing.T) {
-		o := ImportOptions{Topic: "below"}
-		must(Import(ctx, c, dir, o))
-		in := &cursorImport{c: c, topic: must(findTopic(ctx, c.Admin(), "below")), o: &o}
-		q := must(m.queueImports(dir, &o))["work"]
-		_, err := q.restoreAsWorker(ctx, in, client.ErrForbidden)
-		require.ErrorContains(t, err, "--allow-redelivery")
-		o.AllowRedelivery = true
-		must(q.restoreAsWorker(ctx, in, client.ErrForbidden))
-		require.Equal(t, want[:3], statuses(t, c, "below", 3))
-		_, err = Import(ctx, c, dir, ImportOptions{Topic: "below", Subscriptions: true})
-		require.ErrorContains(t, err, "would deliver 1 finished messages again")
-	})
 	t.Run("into a topic that has the subscription", func(t *testing.T) {
 		fc.CreateTopic("early", 1)
 		require.NoError(t, must(c.Worker(ctx, "early", "work", client.StartAt(client.Latest()))).Close(ctx))
-		_, err := Import(ctx, c, dir, ImportOptions{Topic: "early", Subscriptions: true})
-		require.ErrorContains(t, err, "nothing was written")
+		must(Import(ctx, c, dir, ImportOptions{Topic: "early", Subscriptions: true}))
+		require.Equal(t, want, statuses(t, c, "early", 6))
 	})
 	t.Run("from an earlier release", func(t *testing.T) {
 		m.Queues = nil
@@ -127,15 +114,14 @@ func TestImportSendsExactlyTheReceiptsThatAreOwed(t *testing.T) {
 	headers := []batch.HeaderField{{Key: attr.ReceiptTo, Value: []byte("receipts")}, {Key: attr.ExpiresAt, Value: expired}}
 	dir := exportOfQueue(t, s, headers, 100, 101, 200, 201, 203)
 
-	_, err := Import(ctx, c, dir, ImportOptions{Subscriptions: true})
+	_, err := Import(ctx, c, dir, ImportOptions{Subscriptions: true, Hold: new(false)})
 	require.ErrorContains(t, err, "import or create that topic first")
+	require.True(t, must(Import(ctx, c, dir, ImportOptions{Subscriptions: true, NoGap: true})).Held)
 	fc.CreateTopic("receipts", 1)
-	_, err = Import(ctx, c, dir, ImportOptions{Topic: "other", Subscriptions: true})
-	require.ErrorContains(t, err, "which is empty")
-	must(Import(ctx, c, dir, ImportOptions{Subscriptions: true}))
+	require.NoError(t, c.Admin().ResumeTopic(ctx, "texts"))
 	require.Eventually(t, func() bool {
 		cursor, _ := fc.Cursor("texts", 0, "work")
-		return cursor == 5
+		return cursor == 204
 	}, 20*time.Second, 5*time.Millisecond)
 	var got []string
 	for _, r := range content(t, c, "receipts")[0] {
@@ -156,15 +142,6 @@ func TestImportOfALargeSnapshot(t *testing.T) {
 	s.Jobs[0] = queuesnapshot.Job{Outcome: 1, Outputs: queuesnapshot.Receipt} // as a transaction leaves it
 	must(Import(within(t), c, exportOfQueue(t, s, nil, 0), ImportOptions{Subscriptions: true}))
 	require.Equal(t, &client.QueueState{ParkedKeys: 10_000}, must(c.Admin().Subscriptions(within(t), "texts"))[0].Queue)
-}
-
-func TestImportWarnsOfDeletionsThatASubscriptionMisses(t *testing.T) {
-	dir := exportOfQueue(t, queuesnapshot.New(1), (&attr.KeyOptions{TTLMillis: 1000}).Set(nil), 0, 1)
-	m := must(Verify(dir))
-	m.Topic.Compacted = true
-	var warnings strings.Builder
-	must(imports(within(t), connect(t, cluster(t)), m, dir, ImportOptions{Topic: "bucket", Warnings: &warnings}))
-	require.Contains(t, warnings.String(), "1 keys that subscriptions or groups had received")
 }
 
 func TestImportOfACursorAloneInventsNoReceipts(t *testing.T) {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"os"
+	"path/filepath"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -139,4 +141,54 @@ func (c *chunk) open(stored []byte) error {
 		return fmt.Errorf("the chunk's records end at offset %d, its header says %d", next, c.next())
 	}
 	return nil
+}
+
+// eachBatch visits the batches of a partition's file.
+func (m *Manifest) eachBatch(dir string, part *Partition, visit func(b []byte) error) error {
+	h, err := m.header(part.Partition)
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(dir, part.File)
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	r, err := newReader(path, f, h)
+	if err != nil {
+		return err
+	}
+	for {
+		c, err := r.chunk()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		for i, b := range c.batches {
+			if err := visit(b); errors.Is(err, protocol.ErrCorruptBatch) {
+				return &DamageError{File: path, Byte: c.at, Err: fmt.Errorf("records from offset %d: %w", c.headers[i].BaseOffset, err)}
+			} else if err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// eachRecord visits the records of a partition's file, which stay valid. The iterator has their offsets and batches.
+func (m *Manifest) eachRecord(dir string, part *Partition, visit func(*batch.Iterator, *batch.Record) error) error {
+	return m.eachBatch(dir, part, func(b []byte) error {
+		it, err := batch.Records(b, batch.ReadOptions{Checked: true})
+		if err != nil {
+			return err
+		}
+		for r, ok := it.Next(); ok; r, ok = it.Next() {
+			if err := visit(it, &r); err != nil {
+				return err
+			}
+		}
+		return it.Err()
+	})
 }

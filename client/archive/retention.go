@@ -13,9 +13,10 @@ import (
 // brokers add.
 const recordOverhead = 1 << 10
 
-// sizeGuard keeps retention by size from removing records while they are imported. They are batched and compressed
-// again, so they can exceed a limit that the originals met. The guard raises the limit for the import, and then lowers
-// it as far as the records allow. Buckets and queue retention need no guard, because they refuse records.
+// sizeGuard keeps the size limit from refusing imported records, or from removing them when the topic is resumed. They
+// are batched and compressed again, so they can exceed a limit that the originals met. The guard raises the limit for
+// the import, and then lowers it as far as the records allow. Buckets and queue retention need no guard, because their
+// limits remove nothing.
 type sizeGuard struct {
 	limit uint64 // to return to; 0 if it was not raised
 }
@@ -28,7 +29,7 @@ func removesOldest(c *client.TopicConfig) bool {
 func (m *Manifest) sizes(dir string) (stored, bound uint64, err error) {
 	for i := 0; i < len(m.Partitions) && err == nil; i++ {
 		var packed, unpacked uint64
-		err = m.eachBatch(dir, &m.Partitions[i], 0, func(b []byte, _ uint64) error {
+		err = m.eachBatch(dir, &m.Partitions[i], func(b []byte) error {
 			h, err := batch.ParseHeader(b)
 			if err == nil {
 				packed, unpacked = packed+uint64(len(b)), unpacked+h.Unpacked(b)
@@ -41,18 +42,17 @@ func (m *Manifest) sizes(dir string) (stored, bound uint64, err error) {
 }
 
 // raise lifts the topic's size limit if the records that remain to be imported might exceed it.
-func (g *sizeGuard) raise(
-	ctx context.Context, a *client.Admin, m *Manifest, dir string, t *client.Topic, r *Imported,
-) error {
+func (g *sizeGuard) raise(ctx context.Context, in *importer) error {
+	a, m, t := in.admin, in.m, in.topic
 	limit := t.Config.RetentionBytes
 	if limit == 0 || !removesOldest(&t.Config) {
 		return nil
 	}
-	stored, bound, err := m.sizes(dir)
+	stored, bound, err := m.sizes(in.dir)
 	if limit == bound { // an earlier run raised it, and was interrupted
 		g.limit = m.Topic.RetentionBytes
 	}
-	if err != nil || limit >= bound || r.Before == r.Records {
+	if err != nil || limit >= bound || !in.hasRecordsToCopy() {
 		return err
 	}
 	_, err = a.AlterTopic(ctx, t.Name, client.TopicChange{RetentionBytes: &bound})
@@ -68,44 +68,31 @@ func (g *sizeGuard) raise(
 	return nil // if rights or quotas forbid the change, the records probably fit, which finish checks
 }
 
-// finish lowers the limit again, and fails if retention has removed imported records or is about to.
-func (g *sizeGuard) finish(ctx context.Context, a *client.Admin, m *Manifest, o *ImportOptions) error {
-	t, err := m.describeLed(ctx, a, o.Topic)
+// finish lowers the limit again, and fails if retention would remove imported records.
+func (g *sizeGuard) finish(ctx context.Context, in *importer) error {
+	t, err := in.m.describeLed(ctx, in.admin, in.o.Topic)
 	if err != nil || !removesOldest(&t.Config) {
 		return err
 	}
-	var size, removed, lost uint64
-	for _, p := range m.Partitions {
-		d := &t.Partitions[p.Partition]
-		removed += p.Records - min(p.Records, d.Gaps.Count(d.Start, d.Next))
-		lost += p.Records - min(p.Records, d.Gaps.Count(0, d.Next))
-		for _, s := range d.States {
-			// A topic that is in use may be above its limit for other reasons.
-			if s.Leading && (g.limit != 0 || d.Gaps.Count(0, s.Next) == p.Records) {
-				size = max(size, s.Bytes)
-			}
+	var size uint64
+	for _, p := range in.targets {
+		if p.at.Phase.Held() {
+			size = max(size, t.Partitions[p.Partition.Partition].Bytes)
 		}
 	}
-	if g.limit != 0 {
-		t.Config.RetentionBytes = max(g.limit, size)
-		if _, err := a.AlterTopic(ctx, t.Name, client.TopicChange{RetentionBytes: &t.Config.RetentionBytes}); err != nil {
-			return fmt.Errorf("the size limit is still raised; repeat the import: %w", err)
+	if g.limit == 0 {
+		if limit := t.Config.RetentionBytes; limit != 0 && size > limit {
+			return protocol.Errorf(protocol.CodeLimitExceeded, "the records of a partition take %d bytes, and retention would "+
+				"remove those beyond %d: raise that limit (topic alter --retention-bytes), and repeat the import", size, limit)
 		}
-		if size > g.limit {
-			o.warn("the size limit of %s is now %d bytes, so that all imported records fit. Once they are consumed, run "+
-				"`trunkline topic alter %s --retention-bytes %d`", t.Name, size, t.Name, g.limit)
-		}
+		return nil
 	}
-	const advice = "import into a new topic that you have created with a larger retention"
-	switch limit := t.Config.RetentionBytes; {
-	case lost > 0:
-		return fmt.Errorf("%w, among them %d of the imported records: import into a new topic", client.ErrDataLost, lost)
-	case removed > 0:
-		return protocol.Errorf(protocol.CodeLimitExceeded,
-			"retention has removed %d of the imported records: %s", removed, advice)
-	case limit != 0 && size > limit:
-		return protocol.Errorf(protocol.CodeLimitExceeded,
-			"the records of a partition take %d bytes, and retention removes those beyond %d: %s", size, limit, advice)
+	if _, err := in.admin.AlterTopic(ctx, t.Name, client.TopicChange{RetentionBytes: new(max(g.limit, size))}); err != nil {
+		return fmt.Errorf("the size limit is still raised; repeat the import: %w", err)
+	}
+	if size > g.limit {
+		in.o.warn("the size limit of %s is now %d bytes, so that all imported records fit. Once they are consumed, run "+
+			"`trunkline topic alter %s --retention-bytes %d`", t.Name, size, t.Name, g.limit)
 	}
 	return nil
 }

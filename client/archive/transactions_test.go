@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -9,7 +10,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-func TestCursorsAreTranslatedAcrossAbortedOffsets(t *testing.T) {
+func TestAbortedOffsetsStayEmpty(t *testing.T) {
 	dir := t.TempDir()
 	b, err := NewBuilder(dir, "c", Shape{Name: "t", ID: 1, Partitions: 1, Replicas: 1})
 	require.NoError(t, err)
@@ -28,8 +29,8 @@ func TestCursorsAreTranslatedAcrossAbortedOffsets(t *testing.T) {
 	require.EqualValues(t, 20, p.Records)
 	require.Empty(t, p.Gaps)
 	require.Equal(t, compactedVersion, versionFor(b.Manifest))
-	for cursor, want := range map[protocol.Offset]protocol.Offset{5: 5, 10: 10, 15: 10, 25: 15, 35: 20, 50: 20} {
-		require.NoError(t, b.Manifest.translate(dir, p, []*protocol.Offset{&cursor}))
-		require.Equal(t, want, cursor)
-	}
+	c := connect(t, cluster(t))
+	must(Import(within(t), c, dir, ImportOptions{NoGap: true}))
+	fill(t, c, "t", 1, 1)
+	require.Equal(t, slices.Concat(span(0, 10), span(20, 30), span(40, 41)), offsetsOf(t, c, "t"))
 }

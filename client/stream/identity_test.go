@@ -57,7 +57,7 @@ func TestCopiedStateIsRefusedUntilItsNameIsRemoved(t *testing.T) {
 		_, err := archive.Export(r.Context(), r.c, r.cfg.StateTopic(), dir, archive.ExportOptions{})
 		require.NoError(r, err)
 		r.cfg.Name = "renamed"
-		_, err = archive.Import(r.Context(), r.c, dir, archive.ImportOptions{Topic: r.cfg.StateTopic()})
+		_, err = archive.Import(r.Context(), r.c, dir, archive.ImportOptions{Topic: r.cfg.StateTopic(), Hold: new(false)})
 		require.NoError(r, err)
 		require.ErrorIs(r, r.runFor(totals), stream.ErrForeignState)
 		r.unname()

@@ -26,6 +26,7 @@ import (
 type topicRestore struct {
 	url, name, at, dir string
 	options            export.ImportOptions
+	archive            *archive.Archive
 }
 
 func archiveRestoreTopic(contextFile *string) *cobra.Command {
@@ -34,8 +35,11 @@ func archiveRestoreTopic(contextFile *string) *cobra.Command {
 		Use:   "restore-topic URL NAME",
 		Short: "Recover one topic from the archive into a running cluster",
 		Long: `Recover a topic as it was just before its latest deletion, or at the time given with --at. The topic gets
-its settings, its committed records, its subscriptions and the offsets of its Kafka groups. As with 'trunkline topic
-import', the records get new offsets.
+its settings, its committed records with their offsets, its subscriptions and the offsets of its Kafka groups. Under its
+original name, new records continue above every offset that the original has issued.
+
+A topic that returns under its name as it was deleted goes into service at once. With --at, --topic or
+--subscriptions=false, it is held until 'trunkline topic resume', so that it cannot repeat what the original has done.
 
 The command runs trunklined on this machine, and needs room for two copies of the topic in --dir. If it is interrupted,
 run it again for the same time. The exit code is 3 if the topic lacks something that the command has listed.`,
@@ -45,6 +49,7 @@ run it again for the same time. The exit code is 3 if the topic lacks something 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.url, r.name = args[0], args[1]
 			r.options.Topic, r.options.Warnings = cmp.Or(r.options.Topic, r.name), cmd.ErrOrStderr()
+			r.options.Hold = chosenHold(cmd)
 			for _, name := range []string{r.name, r.options.Topic} {
 				if !protocol.ValidName(name) {
 					return fmt.Errorf("%q is not a valid topic name", name)
@@ -58,76 +63,102 @@ run it again for the same time. The exit code is 3 if the topic lacks something 
 	cmd.Flags().IntVar(&r.options.Replicas, "replicas", 0, "number of replicas (default: the original number)")
 	cmd.Flags().BoolVar(&r.options.Subscriptions, "subscriptions", true, "restore the subscriptions and Kafka consumer groups too")
 	cmd.Flags().StringVar(&r.dir, "dir", ".", "where to create the working directory, which is removed at the end")
+	addHoldFlag(cmd)
 	return cmd
 }
 
-func (r *topicRestore) run(cmd *cobra.Command, c *client.Client) error {
+func (r *topicRestore) run(cmd *cobra.Command, c *client.Client) (err error) {
 	ctx := cmd.Context()
+	if r.archive, err = openArchive(cmd, r.url); err != nil {
+		return err
+	}
 	cut, err := r.findCut(cmd)
 	if err != nil {
 		return err
 	}
 	work := filepath.Join(r.dir, fmt.Sprintf("restore-%s-%d", r.name, cut.TimeMs))
-	if _, err := os.Stat(work); err != nil {
-		if err := requireNoRecords(ctx, c.Admin(), r.options.Topic); err != nil {
-			return err
-		}
+	_, missing := os.Stat(work)
+	exists, err := checkTarget(ctx, c.Admin(), r.options.Topic, missing == nil)
+	if err != nil {
+		return err
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "restoring %s as of %s, by way of %s\n", r.name, archiveTime(cut.Time()), work)
 	if err := os.MkdirAll(work, 0o700); err != nil {
 		return err
 	}
-	// Both steps skip what an earlier run has done.
+	// Both the replay and the import skip what an earlier run has done.
 	exports := filepath.Join(work, "export")
-	losses := runReplay(cmd, r.url, cut.Seq, filepath.Join(work, "replicas"), "--topic="+r.name, "--out="+exports)
+	losses := r.replay(cmd, cut.Seq, work, "--out="+exports)
 	if losses != nil && !errors.Is(losses, exitLosses) {
 		return losses
 	}
+	undoesDeletion := false
+	if r.options.Topic == r.name {
+		if undoesDeletion, err = r.findIssued(cmd, cut, work, exists); err != nil {
+			return err
+		}
+	}
+	if r.options.Hold == nil {
+		r.options.Hold = new(!undoesDeletion || !r.options.Subscriptions || cmd.Flags().Changed("at"))
+	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "importing into %s\n", r.options.Topic)
 	if err := importTopic(cmd, c, filepath.Join(exports, r.name), r.options); err != nil {
-		return fmt.Errorf("%w; to continue, repeat the command with --at %s", err, archiveTime(cut.Time()))
+		return fmt.Errorf("%w; to continue, repeat the command (it restores the time %s)", err, archiveTime(cut.Time()))
 	}
 	return cmp.Or(os.RemoveAll(work), losses)
 }
 
-// requireNoRecords fails early for a topic that the import would refuse or add to.
-func requireNoRecords(ctx context.Context, admin *client.Admin, topic string) error {
+// replay replays the topic up to a cut, and leaves its ends in the working directory.
+func (r *topicRestore) replay(cmd *cobra.Command, cut uint64, work string, flags ...string) error {
+	flags = append(flags, "--topic="+r.name, "--ends="+endsFile(work, cut))
+	return runReplay(cmd, r.url, cut, filepath.Join(work, "replicas"), flags...)
+}
+
+// checkTarget reports whether a topic exists. Before a long replay, it refuses one that the import would refuse.
+func checkTarget(ctx context.Context, admin *client.Admin, topic string, resumes bool) (exists bool, _ error) {
 	d, err := admin.DescribeTopic(ctx, topic)
 	if errors.Is(err, protocol.ErrTopicNotFound) {
-		return nil
+		return false, nil
 	} else if err != nil {
-		return err
+		return false, err
 	}
-	for i := range d.Partitions {
-		if p := &d.Partitions[i]; p.Gaps.Count(0, p.Next) > 0 {
-			return fmt.Errorf("topic %s exists and has been written to: choose another name with --topic", topic)
-		}
+	isUsed := func(p client.PartitionDescription) bool { return p.Hold.Held() || p.Gaps.Count(0, p.Next) > 0 }
+	if !resumes && slices.ContainsFunc(d.Partitions, isUsed) {
+		return true, fmt.Errorf("topic %s exists and has been written to: choose another name with --topic, or delete it first", topic)
 	}
-	return nil
+	return true, nil
 }
 
 func (r *topicRestore) findCut(cmd *cobra.Command) (*archive.Cut, error) {
-	a, err := openArchive(cmd, r.url)
-	if err != nil {
-		return nil, err
-	}
 	if !cmd.Flags().Changed("at") {
 		fmt.Fprintf(cmd.ErrOrStderr(), "searching the archive for the deletion of %s\n", r.name)
-		return beforeDeletion(cmd.Context(), a.WithRetries(), r.name)
+		return beforeDeletion(cmd.Context(), r.archive.WithRetries(), r.name)
 	}
-	at, err := parseTime(time.Now(), r.at)
+	now := time.Now()
+	at, err := parseTime(now, r.at)
 	if err != nil {
 		return nil, fmt.Errorf("--at: %w", err)
 	}
-	c, err := a.At(cmd.Context(), at)
+	if at.After(now) {
+		return nil, fmt.Errorf("--at %s is in the future", archiveTime(at))
+	}
+	c, err := r.archive.At(cmd.Context(), at)
 	if err != nil {
 		return nil, err
 	}
-	s, err := a.State(cmd.Context(), c.Seq)
-	if err == nil && !slices.ContainsFunc(slices.Collect(maps.Values(s.Groups)), func(g archive.Group) bool { return g.Topic == r.name }) {
+	existed, err := r.existsAt(cmd.Context(), c)
+	if err == nil && !existed {
 		err = fmt.Errorf("topic %s did not exist at %s", r.name, archiveTime(c.Time()))
 	}
 	return c, err
+}
+
+func (r *topicRestore) existsAt(ctx context.Context, c *archive.Cut) (bool, error) {
+	s, err := r.archive.State(ctx, c.Seq)
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(slices.Collect(maps.Values(s.Groups)), func(g archive.Group) bool { return g.Topic == r.name }), nil
 }
 
 // beforeDeletion returns the last cut before the latest deletion of a topic.

@@ -32,7 +32,7 @@ var harmless = map[string]string{
 	"producer":     "delete list",
 	"session":      "describe list",
 	"subscription": "create describe list parked unshare wake",
-	"topic":        "create describe export import list verify",
+	"topic":        "create describe export import list resume verify",
 	"transaction":  "list",
 }
 

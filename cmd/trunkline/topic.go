@@ -32,7 +32,8 @@ func topicCommand(contextFile *string) *cobra.Command {
 	}
 	cmd.AddCommand(topicCreate(contextFile), topicList(contextFile),
 		complete(topicDescribe(contextFile), contextFile, listTopics), complete(topicAlter(contextFile), contextFile, listTopics), complete(topicDelete(contextFile), contextFile, listTopics),
-		complete(topicExport(contextFile), contextFile, listTopics), topicImport(contextFile), topicVerify())
+		complete(topicExport(contextFile), contextFile, listTopics), topicImport(contextFile), topicVerify(),
+		complete(topicResume(contextFile), contextFile, listTopics))
 	return cmd
 }
 
@@ -481,6 +482,9 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				if t.Config.StrictPartitioning {
 					all["strict_partitioning"] = true
 				}
+				if holdOf(t).Held() {
+					all["held"] = true
+				}
 				addKafkaSettings(all, t.Config)
 				return printJSON(cmd.OutOrStdout(), all)
 			}
@@ -490,7 +494,7 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				}
 				return fmt.Sprintf("%d\t%s\t%d\t%v\t%d\t%d\t%d", r.Partition, orNone(r.Leader), r.Epoch, r.Replicas, r.Start, r.Next, r.Bytes)
 			})
-			return errors.Join(err, printCompaction(cmd.OutOrStdout(), t), printQueueRetention(cmd.OutOrStdout(), t.Config),
+			return errors.Join(err, printHold(cmd.OutOrStdout(), t), printCompaction(cmd.OutOrStdout(), t), printQueueRetention(cmd.OutOrStdout(), t.Config),
 				printKafkaSettings(cmd.OutOrStdout(), t.Config), printGaps(cmd.OutOrStdout(), rows), printSlowestSubscriptions(cmd.OutOrStdout(), subscriptions))
 		}),
 	})

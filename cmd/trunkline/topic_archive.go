@@ -198,16 +198,17 @@ func topicImport(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import DIR",
 		Short: "Write the records of an export into a topic",
-		Long: `Check the whole export, create the topic with its original settings if it does not exist, and write
-every record to its original partition, in order and exactly once. An interrupted import resumes when you run it again,
-and repeating a complete import does nothing. Records get new offsets, append times and producers, and keep their keys,
-values, headers and timestamps. If they need more than the topic's size limit, the import raises it.
+		Long: `Check the whole export, create the topic with its original settings if it does not exist, and copy every
+record to its original partition and offset. Those partitions must never have been written to. An interrupted import
+resumes when you run it again, and repeating a complete import does nothing. If the records need more than the topic's
+size limit, the import raises it.
 
-A compacted topic is imported only into partitions that have never been written to. Keys expire when they would have
-expired in the original topic. Keys that were bound to a session, locks and unfinished uploads are not restored.
-The revisions and fencing tokens of a bucket continue above the exported ones.`,
-		Example: `  trunkline topic import /backup/calls
-  trunkline topic import /backup/calls --topic calls-restored --subscriptions
+The topic is held until 'trunkline topic resume' if it gets another name, or if the export has work queues.
+
+Under its original name, and always for a bucket, new records continue after a gap of at least 50 billion offsets,
+because the original may have issued more since the export. Pass --no-gap if it has not.`,
+		Example: `  trunkline topic import /backup/calls --subscriptions
+  trunkline topic import /backup/calls --topic calls-copy
   trunkline topic import /backup/calls --cursors /backup/cluster.json`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -219,18 +220,20 @@ The revisions and fencing tokens of a bucket continue above the exported ones.`,
 			if o.BytesPerSecond, err = parseThrottle(throttle); err != nil {
 				return err
 			}
-			o.Warnings = cmd.ErrOrStderr()
+			o.Warnings, o.Hold = cmd.ErrOrStderr(), chosenHold(cmd)
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error { return importTopic(cmd, c, args[0], o) })
 		},
 	}
 	cmd.Flags().StringVar(&o.Topic, "topic", "", "topic to write to (default: the original name)")
 	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "number of replicas if the topic is created (default: the original number)")
-	cmd.Flags().BoolVar(&o.Subscriptions, "subscriptions", false, "create the subscriptions and Kafka consumer groups, positioned after the records that they had acknowledged; needs a topic without other records")
+	cmd.Flags().BoolVar(&o.Subscriptions, "subscriptions", false, "create the subscriptions and Kafka consumer groups, positioned after the records that they had acknowledged")
+	cmd.Flags().BoolVar(&o.NoGap, "no-gap", false, "continue at the exported offsets, because nothing was written to the original since")
+	addHoldFlag(cmd)
 	cmd.Flags().BoolVar(&o.AllowRenamedHeaders, "allow-renamed-headers", false, "import even if brokers will rename headers that name topics on which you lack the right")
 	cmd.Flags().BoolVar(&o.AllowRedelivery, "allow-redelivery", false,
-		"create shared subscriptions even if the cluster cannot restore which of their messages are finished")
+		"create shared subscriptions even if finished messages may get the receipt \"expired\"")
 	cmd.Flags().StringVar(&o.Cursors, "cursors", "", "like --subscriptions, but take positions that the export lacks from this file, written by 'trunkline cluster backup'")
-	cmd.Flags().StringVar(&compression, "compression", "auto", "compression of the written batches: auto, none, zstd or s2")
+	cmd.Flags().StringVar(&compression, "compression", "auto", "compression of the stored batches: none, or zstd for any other value")
 	cmd.Flags().StringVar(&throttle, "throttle", "0", "maximum bytes per second, like 20MiB (0: no limit)")
 	return cmd
 }
@@ -245,11 +248,11 @@ func importTopic(cmd *cobra.Command, c *client.Client, dir string, o archive.Imp
 	if r.GroupOffsets > 0 {
 		text += fmt.Sprintf("\ncommitted %s of Kafka consumer groups", phrase.Plural(r.GroupOffsets, "offset"))
 	}
-	result := fields{"topic": r.Topic, "records": r.Records, "cursors": r.Cursors, "group_offsets": r.GroupOffsets}
-	err = printResult(cmd.OutOrStdout(), result, "%s", text)
-	if err == nil && r.Others > 0 && r.Before < r.Records {
-		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has %d other records too. If they are from another export of the same topic, "+
-			"they are now duplicated: delete the topic and import one export\n", r.Topic, r.Others)
+	if r.Held {
+		text += "\n" + heldText(r.Topic)
+	} else {
+		text += fmt.Sprintf("\n%s is in service: start its applications.", r.Topic)
 	}
-	return err
+	result := fields{"topic": r.Topic, "records": r.Records, "cursors": r.Cursors, "group_offsets": r.GroupOffsets, "held": r.Held}
+	return printResult(cmd.OutOrStdout(), result, "%s", text)
 }

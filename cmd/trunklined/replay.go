@@ -3,7 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,7 +19,7 @@ const progressEvery = 5 * time.Second
 
 func replayCommand() *cobra.Command {
 	var o salvage.ReplayOptions
-	var keyFile, out string
+	var keyFile, out, ends string
 	cmd := &cobra.Command{
 		Use:   "replay URL --dir DIR",
 		Short: "Replay an archive without starting a broker, and export its topics",
@@ -34,7 +36,7 @@ does. The command never writes to the archive, and resumes if you run it again.
 					return fmt.Errorf("--key-file: %w", err)
 				}
 			}
-			s := salvager{out: out, topic: o.Topic, report: cmd.OutOrStdout()}
+			s := salvager{out: out, ends: ends, topic: o.Topic, report: cmd.OutOrStdout()}
 			return s.replay(cmd.Context(), o)
 		},
 	}
@@ -42,6 +44,7 @@ does. The command never writes to the archive, and resumes if you run it again.
 	cmd.Flags().Uint64Var(&o.Cut, "cut", 0, "number of the cut to restore (default: the latest)")
 	cmd.Flags().StringVar(&o.Topic, "topic", "", "replay only this topic (default: all)")
 	cmd.Flags().StringVar(&out, "out", "", "directory for the exports, outside the working directory")
+	cmd.Flags().StringVar(&ends, "ends", "", "JSON file for the offsets at which the partitions of --topic end")
 	cmd.Flags().StringVar(&keyFile, "key-file", "", "file with the key of an encrypted archive")
 	if err := cmd.MarkFlagRequired("dir"); err != nil {
 		panic(err) // the flag is defined above
@@ -62,6 +65,12 @@ func (s *salvager) replay(ctx context.Context, o salvage.ReplayOptions) error {
 	source, err := salvage.Replay(ctx, o)
 	if err != nil {
 		return err
+	}
+	if s.ends != "" {
+		text, _ := json.Marshal(source.Ends(o.Topic)) // it has only numbers
+		if err := os.WriteFile(s.ends, text, 0o600); err != nil {
+			return err
+		}
 	}
 	if s.printf("replayed %s to cut %d\n", cmp.Or(o.Topic, "all topics"), reached); s.out == "" {
 		return nil

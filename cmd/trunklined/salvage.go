@@ -29,6 +29,7 @@ var errLosses = errors.New("the exports are written and can be imported, but lac
 // salvager copies the replicas in a directory into one export for each topic.
 type salvager struct {
 	out, topic string
+	ends       string // the file for the ends of a replayed topic
 	partitions int
 	report     io.Writer
 
@@ -212,7 +213,7 @@ func (s *salvager) copyReplica(ctx context.Context, b *archive.Builder, broker p
 // extentOf returns what an export keeps of a replica besides its records.
 func (s *salvager) extentOf(res *salvage.Result, topic *archive.Shape) archive.Extent {
 	e := archive.Extent{
-		Start: res.Start, End: res.End, Snapshots: res.Snapshots, Omitted: res.Losses,
+		Start: res.Start, End: res.End, Skipped: res.Skipped, Snapshots: res.Snapshots, Omitted: res.Losses,
 		Cursors: res.Cursors, Policies: map[string]archive.Policy{},
 	}
 	ms := func(n uint32) time.Duration { return time.Duration(n) * time.Millisecond }

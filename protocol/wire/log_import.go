@@ -14,8 +14,18 @@ const (
 	ImportBegin                        // reserves an empty partition for the source
 	ImportAppend                       // appends Batches, and deletes the records below Start
 	ImportFinish                       // opens the partition to other writers permanently
-	ImportSkip                         // makes an empty bucket continue at Start; it is no part of the phases
+
+	// The following actions restore a topic of Trunkline, from level 10 on.
+
+	RestoreBegin  // reserves an empty partition for the source, and holds it
+	RestoreAppend // is ImportAppend for batches from batch.AppendRestored
+	RestoreSkip   // leaves a gap up to Start
+	RestoreEnd    // says that the partition has everything; it stays held
+	RestoreResume // ends the hold of a partition that has everything, whatever its source is
 )
+
+// Restores reports whether the action belongs to a restore.
+func (a ImportAction) Restores() bool { return a >= RestoreBegin }
 
 // ImportPhase says how far the import of a partition has come.
 type ImportPhase uint8
@@ -24,16 +34,22 @@ type ImportPhase uint8
 const (
 	ImportNotBegun ImportPhase = iota
 	ImportRunning
-	ImportFinished
+	ImportFinished // also ends a restore
+	RestoreRunning
+	RestoreEnded
 )
 
-// ImportLog asks the leader of a partition for one step of copying another system's log with its offsets.
+// Held reports whether the partition has restored data that must not act yet. It then refuses writes, removes and
+// expires nothing, and its work queues deliver and send nothing.
+func (p ImportPhase) Held() bool { return p == RestoreRunning || p == RestoreEnded }
+
+// ImportLog asks the leader of a partition for one step of copying a log with its offsets.
 type ImportLog struct {
 	Topic     protocol.TopicID
 	Partition protocol.Partition
 	Action    ImportAction
 	Source    uint64 // identifies the log that is copied
-	// From is where the partition must end. Otherwise ImportAppend and ImportFinish change nothing.
+	// From is where the partition must end. Otherwise a step that appends, skips or ends changes nothing.
 	From        protocol.Offset
 	Start       protocol.Offset // the first offset that the source still has
 	SourceEpoch uint32          // kept for the importer, which detects a truncated source by it

@@ -596,6 +596,7 @@ type PartitionState struct {
 	Keys      uint64 // keys that have a value, if the topic is compacted
 	KeyBytes  uint64 // size of the latest records of all keys
 	Skipped   *Skipped
+	Hold      ImportPhase // 0 unless the partition is held
 }
 
 // PartitionStates is the response to [PartitionStateRequest].

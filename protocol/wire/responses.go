@@ -26,6 +26,7 @@ func (m *PartitionState) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Keys)
 	mpack.Uint(c, &m.KeyBytes)
 	mpack.Optional(c, &m.Skipped, nested)
+	mpack.Uint(c, &m.Hold)
 }
 
 func (m *PartitionStates) fields(c *mpack.Codec) {

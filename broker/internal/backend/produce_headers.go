@@ -48,6 +48,15 @@ func (pr *Producer) vetHeaders(v headerVetter, it *batch.Iterator, b []byte, tim
 	p := pr.p
 	v.topic, v.table = p.b.topic(pr.tp.Topic).Name, p.b.tables.Table()
 	b, err := v.batch(it, b, pr.MaxBatchBytes(), timestamp)
+	p.auditVetting(&v)
+	if report := p.b.cfg.Queue.OnReceiptsDropped; report != nil && err == nil && v.receipts > 0 {
+		report(pr.tp, "", v.receipts, fmt.Sprintf("topic %.255q: publisher %s has no right on it, or the record has too many headers", v.receiptTo, v.who.Identity))
+	}
+	return b, err
+}
+
+// auditVetting records the headers that a vetter has refused or lowered.
+func (p *Principal) auditVetting(v *headerVetter) {
 	if h := v.refused; h.Key != "" {
 		p.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q, or the record has too many headers", h.Value))
 	}
@@ -55,10 +64,6 @@ func (pr *Producer) vetHeaders(v headerVetter, it *batch.Iterator, b []byte, tim
 		p.audit("publish", attr.Priority, protocol.Errorf(protocol.CodeForbidden, "the priority is lowered to %d, the most urgent that the client may use",
 			v.priorities.MostUrgent))
 	}
-	if report := p.b.cfg.Queue.OnReceiptsDropped; report != nil && err == nil && v.receipts > 0 {
-		report(pr.tp, "", v.receipts, fmt.Sprintf("topic %.255q: publisher %s has no right on it, or the record has too many headers", v.receiptTo, v.who.Identity))
-	}
-	return b, err
 }
 
 // headerVetter checks the record headers of one batch.

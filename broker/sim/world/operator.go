@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/sim/model"
@@ -76,7 +75,8 @@ func (c *call) move(kinds []model.Kind, request func(context.Context) ([]client.
 	return unless(err, client.ErrInUse, client.ErrNotFound)
 }
 
-// export copies a topic through an archive. The model takes the copy for a scan at the time of the export.
+// export copies a topic through an archive. The model takes the copy for a scan at the time of the export,
+// with the same offsets.
 func (c *call) export() error {
 	return c.exclusively(c.topic.Name, func() error {
 		name := fmt.Sprint("copy", c.unique())
@@ -86,25 +86,25 @@ func (c *call) export() error {
 		defer cancel()
 		// The copy has the topic's retention, so what it may lack is measured up to the end of the scan.
 		manifest, err := archive.Export(ctx, c.operator, c.topic.Name, dir, archive.ExportOptions{Pack: true})
+		var imported *archive.Imported
 		if err == nil {
 			opts := archive.ImportOptions{Topic: name, Replicas: 1, Subscriptions: c.Has("subscriptions")}
-			_, err = archive.Import(ctx, c.operator, dir, opts)
-			if err != nil && strings.Contains(err.Error(), "which is empty") { // The topic for its receipts has no export.
-				_, err = archive.Import(ctx, c.operator, dir, opts)
-			}
+			imported, err = archive.Import(ctx, c.operator, dir, opts)
 			defer func() {
 				_ = c.administer(func(ctx context.Context) error { return c.deleteTopic(ctx, c.operator.Admin(), name) }) // It may not exist.
 			}()
 		}
 		if err == nil {
 			err = c.scan(c.operator, name, func(m *client.Message) {
-				if !internalKey(m.Key) {
+				if !imported.Moved {
+					c.receive(r, m, 0)
+				} else if !internalKey(m.Key) {
 					c.deliver(r, model.Delivery{Message: c.identifyRecord(&m.Record), Key: string(m.Key)})
 				}
 			})
 		}
 		c.stop(r, err == nil && len(manifest.Losses()) == 0)
-		return unless(err, client.ErrInUse) // The offsets of a group that has members cannot be imported.
+		return unless(err, client.ErrInUse) // A group that is not one of consumers takes no offsets while it has members.
 	})
 }
 

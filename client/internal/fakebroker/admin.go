@@ -251,6 +251,9 @@ func (s *session) states(id protocol.TopicID) *wire.PartitionStates {
 			Leading: p.leader == s.n.id, Start: p.start(), Next: p.st.Next, Keys: p.st.Keys.Keys, KeyBytes: p.st.Keys.Bytes,
 			Skipped: wire.NewSkipped(p.st.Gaps()),
 		})
+		if p.st.Held() {
+			out.Partitions[len(out.Partitions)-1].Hold = p.st.ImportPhase()
+		}
 	}
 	return out
 }

@@ -112,6 +112,9 @@ func (p *partition) scheduleMaintenance() {
 	p.stopMaintenance()
 	due, err := p.view().NextSweep()
 	must(err)
+	if p.st.Held() {
+		due = keyindex.Never
+	}
 	if len(p.log) > 0 {
 		due = min(due, p.log[0].AppendTime+p.lagMillis)
 	}

@@ -15,7 +15,7 @@ func (s *session) importLog(ctx context.Context, r *wire.ImportLog) (*wire.Impor
 	if err != nil {
 		return nil, err
 	}
-	if err := s.n.c.levelCheck(levelNewest, "skipped offsets")(); err != nil && r.Action == wire.ImportSkip {
+	if err := s.n.c.levelCheck(levelNewest, "imports")(); err != nil && r.Action.Restores() {
 		return nil, err
 	}
 	if _, err := state.CheckImported(r); err != nil {
@@ -38,4 +38,9 @@ func (p *partition) applyImport(o state.Op) state.Result {
 	must(err)
 	p.storeAll(batches)
 	return r
+}
+
+func (r replica) Held() bool {
+	defer r.lock()()
+	return r.p.st.Held()
 }

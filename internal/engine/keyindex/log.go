@@ -42,7 +42,7 @@ func (x *Index) ConfigureLog(c Config, start protocol.Offset) {
 }
 
 // DecodeLog is Decode under log compaction, which cannot refuse what is in the log already. A record without a key has
-// a nil Key, and invalid or imported options count as none. A batch that cannot be decoded has no records.
+// a nil Key, and invalid or foreign options count as none. A batch that cannot be decoded has no records.
 func DecodeLog(b []byte) (writes []Write) {
 	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
 	if err != nil || it.Header().Control {
@@ -51,7 +51,7 @@ func DecodeLog(b []byte) (writes []Write) {
 	h := it.Header()
 	for r, ok := it.Next(); ok; r, ok = it.Next() {
 		w := Write{Record: r, holes: it.Offset() - h.BaseOffset - protocol.Offset(len(writes))}
-		if options, err := attr.ParseKeyOptions(r.Headers); err == nil && len(r.Key) <= protocol.MaxKeyBytes && !h.Imported() {
+		if options, err := attr.ParseKeyOptions(r.Headers); err == nil && len(r.Key) <= protocol.MaxKeyBytes && !h.Foreign() {
 			w.KeyOptions = options
 		}
 		writes = append(writes, w)

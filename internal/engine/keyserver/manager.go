@@ -40,6 +40,8 @@ type Partition interface {
 	KeyQueue() *keyqueue.Queue
 	// AgreedTime returns the time in Unix milliseconds, or 0 while the brokers do not agree on it.
 	AgreedTime() int64
+	// Held is state.State.Held.
+	Held() bool
 	// Compacted reports whether the partition has a key index.
 	Compacted() bool
 	// ViewKeys calls f with a consistent view of the key index.

@@ -114,7 +114,9 @@ func (s *Stream) Request(ctx context.Context, m *wire.KeyRequest) error {
 	case r.err != nil || s.leader == nil:
 		s.ready(&r)
 	case r.read:
-		r.arrived = s.p.AgreedTime()
+		if !s.p.Held() { // the read would wait for an expiry that does not come
+			r.arrived = s.p.AgreedTime()
+		}
 		s.awaitRound(&r)
 	case r.Op == wire.LeaseGrant:
 		s.leader.grant(s, r)

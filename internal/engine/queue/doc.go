@@ -55,6 +55,7 @@
 //     another subscription (filter.go), become final without being delivered, and have no outputs.
 //  6. A job that an open transaction acknowledges keeps its lease. After a commit it ends as done (transactions.go).
 //  7. A seek ends an unfinished message only by discarding it, with its receipt (seek.go, discard.go).
+//  8. While the partition is held after a restore, no message is delivered or expires, and no output is published.
 //
 // # Bounds
 //

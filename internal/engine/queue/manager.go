@@ -46,6 +46,8 @@ type Partition interface {
 	End() protocol.Offset
 	// Gaps returns the offsets that recoveries have skipped. They are final in every queue.
 	Gaps() protocol.Gaps
+	// Held is state.State.Held.
+	Held() bool
 	// Transactional reports whether the partition has seen a transaction. From then on, every operation of a
 	// transaction closes the channel of Appended.
 	Transactional() bool

@@ -26,6 +26,8 @@ const (
 	stepNumberBits = 40
 	// fullBackoff is how long delivery pauses after the partition has refused more open messages.
 	fullBackoff = time.Second
+	// heldPollMillis is how often the queue of a held partition checks whether that has been resumed.
+	heldPollMillis = 500
 	// maxSleep bounds the wait for a timer, because the wall clock may jump forward.
 	maxSleep = 10 * time.Second
 )
@@ -109,7 +111,8 @@ type loopState struct {
 	atEnd        bool                  // the log has nothing more to read
 	readFailed   bool                  // the log could not be read
 	pipelineFull bool                  // maxStepsInFlight is reached, and the queue waits for a step to finish
-	paused       bool                  // the partition has recently refused more open messages
+	paused       bool                  // the partition is held, or has recently refused more open messages
+	held         bool                  // the partition was held at the last load
 	timers       timerHeap             // of messages that are delayed and keys that are parked
 	firedUntil   int64                 // the latest time for which timers have fired, Unix ms
 	leased       int                   // messages that workers have
@@ -154,7 +157,7 @@ func (q *queue) run() {
 // runOnce runs one iteration of the event loop. It returns false if the queue must reload or stop.
 func (q *queue) runOnce() bool {
 	verdicts, calls, room, reload := q.drainInbox()
-	if reload || q.stopped() {
+	if reload || q.stopped() || q.held != q.p.Held() {
 		q.rejectVerdicts(verdicts)
 		q.mu.Lock()
 		q.calls = append(calls, q.calls...) // for after the reload
@@ -180,7 +183,9 @@ func (q *queue) runOnce() bool {
 	for _, call := range calls {
 		call()
 	}
-	q.applyRetention()
+	if !q.held { // a restore moves the start before it replaces the queue
+		q.applyRetention()
+	}
 	now := q.m.steadyMillis()
 	q.fireTimers(now)
 	q.sweep()
@@ -196,7 +201,9 @@ func (q *queue) runOnce() bool {
 	if !q.propose() {
 		return false
 	}
-	q.startPublish()
+	if !q.held {
+		q.startPublish()
+	}
 	return true
 }
 
@@ -224,7 +231,7 @@ func (q *queue) drainInbox() (verdicts []verdict, calls []func(), room, reload b
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	room = q.stepsInFlight < maxStepsInFlight
-	q.paused = time.Now().Before(q.pausedUntil)
+	q.paused = q.held || time.Now().Before(q.pausedUntil)
 	if room || q.needsReload {
 		verdicts, q.inbox = q.inbox, nil
 		calls, q.calls = q.calls, nil
@@ -343,6 +350,7 @@ func (q *queue) load() bool {
 	q.mu.Lock()
 	q.needsReload = false
 	q.mu.Unlock()
+	held := q.p.Held() // first, because a restore changes the state until the hold ends
 	st, cursor, index := q.committedState()
 	if st == nil {
 		return false
@@ -354,7 +362,7 @@ func (q *queue) load() bool {
 	}
 	q.undeliveredFrom = max(q.undeliveredFrom, q.scanPos)
 	q.loopState = loopState{st: st, items: make(map[protocol.Offset]*item, open), leasesByKey: map[string]*keyLeases{}, stepNumber: number, index: index}
-	q.untouched = st.UntouchedFrom()
+	q.untouched, q.held = st.UntouchedFrom(), held
 	if len(st.Policy) > 0 {
 		if err := q.policy.Decode(st.Policy); err != nil {
 			q.m.cfg.Log.Error("the policy of a shared subscription cannot be read; using the defaults", "partition", q.tp,
@@ -437,6 +445,9 @@ func (q *queue) sleep() {
 // nextTimeout returns how long the event loop may sleep.
 func (q *queue) nextTimeout() (wait time.Duration, set bool) {
 	ms := maxSleep.Milliseconds() // a time that a publisher gave may be too far for a time.Duration
+	if q.held {
+		ms, set = heldPollMillis, true
+	}
 	if q.leased > 0 {
 		ms, set = min(ms, q.nextSweep-q.m.monotonicMillis()), true
 	}

@@ -65,6 +65,9 @@ func (m *Manager) Import(ctx context.Context, p Partition, r *wire.ImportQueue) 
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest,
 			"the subscription already exists, and would deliver %d finished messages again: delete it first", result.B)
 	}
+	if q := m.queue(tp, name); q != nil && result.A == 1 { // the snapshot has replaced its state
+		q.requestReload()
+	}
 	if _, lost, leads := p.Leading(); leads {
 		m.serve(tp, name, p, lost, nil)
 	}

@@ -12,7 +12,7 @@ import (
 
 // Status reports the progress of a queue.
 type Status struct {
-	Loaded       bool   // the queue has started
+	Loaded       bool   // the queue has started, and is not held
 	Ready        int    // messages within the read-ahead that a worker could receive now
 	Suspects     int    // also ready, but a worker gets only one at a time
 	Scheduled    uint64 // messages whose delivery time or retry time has not come
@@ -93,7 +93,7 @@ func (q *queue) updateStatus() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.current.Ready, o.current.Suspects, o.current.Blocked = q.ready.count, q.ready.suspectCount, blocked
-	o.current.Loaded, o.current.Scheduled, o.current.firstDue = true, q.scheduled.count, q.lag.first
+	o.current.Loaded, o.current.Scheduled, o.current.firstDue = !q.held, q.scheduled.count, q.lag.first
 	for i := range q.deliveries {
 		o.current.Delivered += uint64(len(q.deliveries[i].d.offsets))
 	}
@@ -101,6 +101,9 @@ func (q *queue) updateStatus() {
 
 // blockedReason describes the limit that prevents delivery, or returns "".
 func (q *queue) blockedReason() string {
+	if q.held {
+		return "the topic is held until `trunkline topic resume`"
+	}
 	if q.paused {
 		return "the shared subscriptions of the partition together have reached the limit of open messages and parked keys"
 	}

@@ -1,5 +1,5 @@
 // Package queuesnapshot defines the state of a shared subscription on one partition as exports carry it. A snapshot has
-// no leases, workers or producer sequences, so it is valid in any cluster once its offsets are translated.
+// no leases, workers or producer sequences, so it is valid in any cluster.
 //
 // The encoding is stored in exports and in Raft logs, and is frozen. Numbers are uvarints, and a text or a set (see
 // package offsetset) follows its length. In a list, each offset is the distance from the previous one.
@@ -81,36 +81,24 @@ func (s *Snapshot) OnlyCursor() bool {
 	return s.Final.CountFrom(s.Cursor()) == 0 && len(s.Jobs)+len(s.Rescheduled)+len(s.Parked) == 0
 }
 
-// Translate moves the messages to new offsets, and drops those without a record. For each offset, rank must return the
-// number of records below it.
-func (s *Snapshot) Translate(rank func(protocol.Offset) protocol.Offset) {
+// Move drops the messages from end on, and adds shift to the offsets of the others.
+func (s *Snapshot) Move(end, shift protocol.Offset) {
 	for _, set := range []*offsetset.Set{&s.Final, &s.Cancelled} {
 		var moved offsetset.Set
 		for from, to := range set.Ranges() {
-			moved.AddRange(rank(from), rank(to))
+			moved.AddRange(min(from, end)+shift, min(to, end)+shift)
 		}
 		*set = moved
 	}
-	s.Jobs, s.Rescheduled = translateKeys(s.Jobs, rank), translateKeys(s.Rescheduled, rank)
+	s.Final.AddRange(0, shift)
+	s.Jobs, s.Rescheduled = moveKeys(s.Jobs, end, shift), moveKeys(s.Rescheduled, end, shift)
 }
 
-// Skip moves the messages to the offsets that they have in a partition with gaps, and makes the gaps final.
-func (s *Snapshot) Skip(gaps protocol.Gaps) {
-	if len(gaps) == 0 {
-		return
-	}
-	s.Translate(func(o protocol.Offset) protocol.Offset { return gaps.Skip(gaps.Forward(0, uint64(o))) })
-	for _, g := range gaps {
-		s.Final.AddRange(g.From, g.To)
-		s.Cancelled = s.Cancelled.Without(new(offsetset.Range(g.From, g.To)))
-	}
-}
-
-func translateKeys[V any](m map[protocol.Offset]V, rank func(protocol.Offset) protocol.Offset) map[protocol.Offset]V {
+func moveKeys[V any](m map[protocol.Offset]V, end, shift protocol.Offset) map[protocol.Offset]V {
 	moved := make(map[protocol.Offset]V, len(m))
 	for o, v := range m {
-		if rank(o+1) > rank(o) {
-			moved[rank(o)] = v
+		if o < end {
+			moved[o+shift] = v
 		}
 	}
 	return moved

@@ -57,6 +57,7 @@ func (s *State) ApplyKeys(store keyindex.Store, o Op, leaderMs int64) (r Result,
 	}
 	var deleted []keyindex.Write
 	switch {
+	case o.code == codeKeysExpire && s.Held():
 	case o.code == codeKeysExpire && s.Keys.IsBucket():
 		deleted = x.Sweep(leaderMs)
 		r.A = uint64(len(deleted))
@@ -86,6 +87,8 @@ func (s *State) ApplyKeys(store keyindex.Store, o Op, leaderMs int64) (r Result,
 func (s *State) AppendKeys(store keyindex.Store, b []byte, h *batch.Header, leaderMs int64) (r Result, ok bool, tombstones []byte, err error) {
 	k := s.beginKeyOperation(store, leaderMs)
 	switch {
+	case s.Held(): // even a write that is refused later would first delete the keys that are due
+		r = s.refusedWhileImporting()
 	case !s.Keys.IsBucket():
 		r, ok, err = s.appendToLog(k, b, h)
 	case s.concernsTransaction(h):

@@ -22,10 +22,11 @@ type keyOperation struct {
 	err     error  // from the store
 }
 
-// beginKeyOperation advances the clock of the key index, if there is one.
+// beginKeyOperation advances the clock of the key index, if there is one. The clock of a held partition stands still,
+// so that no key ends.
 func (s *State) beginKeyOperation(store keyindex.Store, leaderMs int64) *keyOperation {
 	k := &keyOperation{State: s, store: store, leaderMs: leaderMs}
-	if s.timed && s.Keys.Compacted && leaderMs > s.Keys.Clock {
+	if s.timed && s.Keys.Compacted && leaderMs > s.Keys.Clock && !s.Held() {
 		s.Keys.Clock = leaderMs
 		k.err = k.index().Finish()
 	}

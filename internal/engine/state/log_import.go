@@ -15,7 +15,7 @@ import (
 // maxImportedOffset leaves room for the gaps of later recoveries.
 const maxImportedOffset = maxGapEnd / 2
 
-// logImport is what a partition keeps of the import of another system's log. The holes are only in the batches.
+// logImport is what a partition keeps of an import or a restore. The holes are only in the batches.
 type logImport struct {
 	wire.ImportPosition
 	source uint64
@@ -23,25 +23,33 @@ type logImport struct {
 
 // ImportLog takes one step of an import. Result: see [Result.ImportPosition].
 func ImportLog(r *wire.ImportLog) Op {
-	be := binary.BigEndian
-	if r.Action == wire.ImportSkip { // only from level 10 on
-		return Op{codeImportSkip, be.AppendUint64(nil, uint64(r.Start))}
+	be, o := binary.BigEndian, Op{code: codeImportLog}
+	if r.Action.Restores() { // only from level 10 on
+		o.code = codeRestoreLog
 	}
 	b := be.AppendUint64(be.AppendUint64([]byte{byte(r.Action)}, r.Source), uint64(r.From))
 	b = be.AppendUint32(be.AppendUint64(b, uint64(r.Start)), r.SourceEpoch)
-	return Op{codeImportLog, append(b, r.Batches...)}
+	o.payload = append(b, r.Batches...)
+	return o
+}
+
+func (o Op) importStep() (r wire.ImportLog, ok bool) {
+	d := decoder{b: o.payload}
+	r = wire.ImportLog{Action: wire.ImportAction(d.u8()), Source: d.u64(), From: d.offset(), Start: d.offset(), SourceEpoch: d.u32()}
+	r.Batches = d.b[d.at:]
+	return r, d.err == nil
 }
 
 // ImportsLog reports whether the operation is for [State.ApplyImport].
-func (o Op) ImportsLog() bool { return o.code == codeImportLog || o.code == codeImportSkip }
+func (o Op) ImportsLog() bool { return o.code == codeImportLog || o.code == codeRestoreLog }
 
 // MaxImportedBytes returns how much an [ImportLog] can add to the log.
 func (o Op) MaxImportedBytes() int64 {
-	if o.code != codeImportSkip {
+	r, _ := o.importStep()
+	if r.Action != wire.RestoreSkip {
 		return int64(len(o.payload))
 	}
-	d := decoder{b: o.payload}
-	batches := min(d.offset(), maxImportedOffset)/math.MaxUint32 + 1
+	batches := min(r.Start-min(r.From, r.Start), maxImportedOffset)/math.MaxUint32 + 1
 	return int64(batches) * int64(len(batch.AppendEmpty(nil, &batch.Header{Count: 1})))
 }
 
@@ -50,31 +58,42 @@ func (r Result) ImportPosition() *wire.ImportPosition {
 	return &wire.ImportPosition{Next: protocol.Offset(r.A), Phase: wire.ImportPhase(r.B >> 32), SourceEpoch: uint32(r.B)}
 }
 
-// Importing reports whether only an import may append or delete records.
-func (s *State) Importing() bool { return s.imported.Phase == wire.ImportRunning }
+// ImportPhase returns how far an import or a restore has come.
+func (s *State) ImportPhase() wire.ImportPhase { return s.imported.Phase }
+
+// Importing reports whether only an import or a restore may append or delete records.
+func (s *State) Importing() bool { return s.imported.Phase == wire.ImportRunning || s.Held() }
 
 // refusedWhileImporting has the code of a full partition, which fails a client's publish and makes a broker's output
 // wait.
-var refusedWhileImporting = refusal(protocol.CodeLimitExceeded, importRunning)
+func (s *State) refusedWhileImporting() Result {
+	if s.Held() {
+		return refusal(protocol.CodeLimitExceeded, restoreHeld)
+	}
+	return refusal(protocol.CodeLimitExceeded, importRunning)
+}
+
+func (im *logImport) result() Result {
+	return Result{A: uint64(im.Next), B: uint64(im.Phase)<<32 | uint64(im.SourceEpoch)}
+}
 
 // ApplyImport applies an [ImportLog]. It returns stamped batches, which the caller must append to the log. It uses the
 // store only if the partition is compacted. An error comes from the store, and is final for the replica.
 func (s *State) ApplyImport(store keyindex.Store, o Op, leaderMs int64) (_ Result, batches []byte, err error) {
-	if o.code == codeImportSkip {
-		return s.skipOffsets(store, o.payload, leaderMs)
+	if o.code == codeRestoreLog {
+		return s.applyRestore(store, o, leaderMs)
 	}
-	d, im := decoder{b: o.payload}, &s.imported
-	r := wire.ImportLog{Action: wire.ImportAction(d.u8()), Source: d.u64(), From: d.offset(), Start: d.offset(), SourceEpoch: d.u32()}
-	r.Batches = d.b[d.at:]
+	im := &s.imported
+	r, wellFormed := o.importStep()
 	switch why := s.checkImport(&r); {
-	case d.err != nil || s.isLegacy() || r.Action > wire.ImportFinish:
+	case !wellFormed || s.isLegacy() || r.Action > wire.ImportFinish:
 		return refusal(protocol.CodeInvalidRequest, importMalformed), nil, nil
 	case why != 0:
 		return refusal(protocol.CodeInvalidRequest, why), nil, nil
 	case r.Action == wire.ImportBegin && im.Phase == wire.ImportNotBegun:
 		im.Phase, im.source = wire.ImportRunning, r.Source
 		s.trackMarkers()
-	case !s.Importing() || r.From != s.Next: // a repeat, or the request of an importer that another has overtaken
+	case im.Phase != wire.ImportRunning || r.From != s.Next: // a repeat, or the request of an importer that another has overtaken
 	case r.Action == wire.ImportFinish:
 		im.Phase = wire.ImportFinished
 	case r.Action == wire.ImportAppend:
@@ -83,34 +102,13 @@ func (s *State) ApplyImport(store keyindex.Store, o Op, leaderMs int64) (_ Resul
 			return refusal(protocol.CodeInvalidRequest, importMalformed), nil, nil
 		}
 		batches = bytes.Clone(r.Batches)
-		s.placeImported(batches, headers, r.Start, leaderMs)
+		s.dateImported(headers, leaderMs)
+		s.placeImported(batches, headers, r.Start)
 		im.Next, im.SourceEpoch = s.Next, r.SourceEpoch
 		err = s.followLog(store, batches)
 		s.setStart(SetStart(min(r.Start, s.Next)).payload)
 	}
-	return Result{A: uint64(im.Next), B: uint64(im.Phase)<<32 | uint64(im.SourceEpoch)}, batches, err
-}
-
-// skipOffsets makes an empty bucket continue at an offset, so that its revisions are above those of the bucket that it
-// replaces. It leaves any other partition as it is. Either way, the result has the end of the log.
-func (s *State) skipOffsets(store keyindex.Store, payload []byte, leaderMs int64) (_ Result, batches []byte, err error) {
-	d := decoder{b: payload}
-	to := d.offset()
-	if d.err != nil || s.isLegacy() || to > maxImportedOffset {
-		return refusal(protocol.CodeInvalidRequest, importMalformed), nil, nil
-	}
-	empty := s.Gaps().Count(0, s.Next) == 0 && len(s.transactions.open) == 0
-	if !s.Keys.IsBucket() || !empty || to <= s.Next {
-		return Result{A: uint64(s.Next)}, nil, nil
-	}
-	for s.Next < to {
-		h := batch.Header{Count: uint32(min(to-s.Next, math.MaxUint32))}
-		s.place(&h, leaderMs)
-		batches = batch.AppendEmpty(batches, &h)
-	}
-	x := keyindex.Begin(store, &s.Keys)
-	s.Keys.Next = s.Next
-	return Result{A: uint64(s.Next)}, batches, x.Finish()
+	return im.result(), batches, err
 }
 
 // checkImport returns why the partition cannot be a copy of the request's source, or 0.
@@ -132,7 +130,7 @@ func importedHeaders(r *wire.ImportLog) (headers []batch.Header, ok bool) {
 	for next, rest := r.From, r.Batches; len(rest) > 0; {
 		b, after, _ := batch.Split(rest) // Check refuses nil
 		h, err := batch.Check(b, protocol.MaxBatchBytesLimit)
-		if err != nil || !h.Imported() {
+		if err != nil || !h.Imported() || !h.Foreign() && !r.Action.Restores() {
 			return nil, false
 		}
 		if h.BaseOffset != next || h.Next() > maxImportedOffset {
@@ -165,9 +163,9 @@ func CheckImported(r *wire.ImportLog) (records int, _ error) {
 	return records, nil
 }
 
-// placeImported stamps batches. Their append time is that of their records, so that retention continues where the
+// dateImported gives batches the times of their records as append times, so that retention continues where the
 // source's was. A key index has its own clock, which must not go back.
-func (s *State) placeImported(batches []byte, headers []batch.Header, start protocol.Offset, leaderMs int64) {
+func (s *State) dateImported(headers []batch.Header, leaderMs int64) {
 	ms := cmp.Or(s.LastAppend, leaderMs)
 	for i := len(headers) - 1; i >= 0; i-- { // a hole is as old as the records after it
 		switch h := &headers[i]; {
@@ -180,11 +178,16 @@ func (s *State) placeImported(batches []byte, headers []batch.Header, start prot
 		}
 		headers[i].AppendTime = ms
 	}
-	for _, h := range headers {
-		s.place(&h, h.AppendTime)
+}
+
+// placeImported stamps batches and their headers, which have their append times.
+func (s *State) placeImported(batches []byte, headers []batch.Header, start protocol.Offset) {
+	for i := range headers {
+		h := &headers[i]
+		s.place(h, h.AppendTime)
 		if !h.Empty() {
 			s.noteCommitted(s.Next)
-		} else if s.Next > start {
+		} else if s.Next > start && !s.Keys.IsBucket() {
 			s.useTransactions() // a hole at the end is no lag, like the markers for which it stands
 		}
 		batch.Stamp(batches, h.BaseOffset, h.Epoch, h.AppendTime)
@@ -201,7 +204,7 @@ func (im *logImport) append(dst []byte) []byte {
 func (d *decoder) logImport(s *State) {
 	im := &s.imported
 	im.Phase, im.source, im.Next, im.SourceEpoch = wire.ImportPhase(d.u8()), d.u64(), d.offset(), d.u32()
-	if im.Phase == wire.ImportNotBegun || im.Phase > wire.ImportFinished || im.Next > s.Next {
+	if im.Phase == wire.ImportNotBegun || im.Phase > wire.RestoreEnded || im.Next > s.Next {
 		d.fail("the state of the import is impossible")
 	}
 }

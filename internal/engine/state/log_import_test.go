@@ -54,9 +54,9 @@ func TestImportExcludesOtherWriters(t *testing.T) {
 		}
 		p.apply(ImportLog(&wire.ImportLog{Action: wire.ImportBegin}))
 		p.apply(importAt(t, 0, 5, 3))
-		require.Equal(t, refusedWhileImporting, p.write(20, record))
-		require.Equal(t, refusedWhileImporting, p.apply(TransactionBegin(p.transaction(1))))
-		require.Equal(t, refusedWhileImporting, p.apply(DeleteBelow(4)))
+		require.Equal(t, refusal(protocol.CodeLimitExceeded, importRunning), p.write(20, record))
+		require.Equal(t, refusal(protocol.CodeLimitExceeded, importRunning), p.apply(TransactionBegin(p.transaction(1))))
+		require.Equal(t, refusal(protocol.CodeLimitExceeded, importRunning), p.apply(DeleteBelow(4)))
 		p.apply(TransactionEndMarked(p.transaction(1), false))
 		require.EqualValues(t, importOtherSource, p.apply(ImportLog(&wire.ImportLog{Source: 1})).B)
 		require.EqualValues(t, importMalformed, p.apply(ImportLog(&wire.ImportLog{Action: wire.ImportAppend, From: 5, Batches: p.batches[0]})).B)

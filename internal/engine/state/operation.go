@@ -44,7 +44,7 @@ const (
 	codeDeleteBelow    = 33
 	codeProducerResume = 32
 	codeImportLog      = 34
-	codeImportSkip     = 40
+	codeRestoreLog     = 40
 	codeKeyClaim       = 41
 	codeTrimHistory    = 42
 	codeReserve        = 44
@@ -87,7 +87,7 @@ func (o Op) String() string {
 		codeMarkHandled: "mark-handled", codeForgetHandled: "forget-handled", codeProducerResume: "producer-resume",
 		codeCursorAckFiltered: "cursor-ack-filtered", codeQueueReplay: "queue-replay", codeReserve: "reserve",
 		codeKeysBackfill: "keys-backfill", codeDeleteBelow: "delete-below", codeImportLog: "import-log",
-		codeImportSkip: "import-skip", codeKeyClaim: "key-claim", codeTrimHistory: "trim-history",
+		codeRestoreLog: "restore-log", codeKeyClaim: "key-claim", codeTrimHistory: "trim-history",
 	}
 	if int(o.code) < len(names) && names[o.code] != "" {
 		return names[o.code]

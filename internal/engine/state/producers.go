@@ -104,7 +104,7 @@ func (s *State) admit(h *batch.Header) (*producer, Result, bool) {
 		return nil, Result{Code: protocol.CodeUnsupported}, false
 	}
 	if s.Importing() {
-		return nil, refusedWhileImporting, false
+		return nil, s.refusedWhileImporting(), false
 	}
 	if h.HasKafkaSequence() {
 		return s.admitKafka(h)

@@ -102,6 +102,9 @@ func (s *State) removeFinished(payload []byte) Result {
 	if malformed || s.compacts() {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
+	if s.Held() {
+		return s.refusedWhileImporting()
+	}
 	if !ranges.Empty() {
 		var accepted offsetset.Set
 		finished := s.Finished()

@@ -40,7 +40,7 @@ func (q *Queue) Snapshot(acks map[protocol.Offset]bool) *queuesnapshot.Snapshot 
 
 // QueueImport is [QueueOpen] for a queue that starts from an encoded snapshot. It is one operation, so that no leader
 // can deliver or expire a message that the snapshot has finished. A subscription that is already shared stays as it is,
-// which makes a repeat harmless.
+// which makes a repeat harmless, unless the partition is held.
 //
 // Result: 1 if the queue was created | how many messages have ended in the snapshot but not in the existing queue.
 func QueueImport(subscription string, policy, snapshot []byte) Op {
@@ -58,11 +58,15 @@ func (s *State) queueImport(payload []byte) Result {
 	if err != nil || !validSnapshot(snapshot, s.Next) {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
-	if q := s.cursors.queues[name]; q != nil {
-		return Result{B: q.countRevived(snapshot)}
+	existing := s.cursors.queues[name]
+	if existing != nil && !s.replacesQueue(existing, snapshot) {
+		return Result{B: existing.countRevived(snapshot)}
 	}
 	if s.queuesFull() {
 		return Result{Code: protocol.CodeLimitExceeded}
+	}
+	if existing != nil {
+		s.cursorDelete([]byte(name))
 	}
 	if r := s.queueOpen(QueueOpen(name, 0, policy).payload); r.Code != 0 {
 		return r

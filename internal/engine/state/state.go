@@ -175,8 +175,8 @@ func DeleteBelow(offset protocol.Offset) Op { return Op{codeDeleteBelow, SetStar
 
 // moveStart applies a SetStart or a DeleteBelow.
 func (s *State) moveStart(o Op) Result {
-	if s.Importing() {
-		return refusedWhileImporting
+	if s.Importing() && !s.Keys.IsBucket() { // a bucket keeps its records in its index
+		return s.refusedWhileImporting()
 	}
 	wrongMode := o.code == codeSetStart && s.Keys.Mode != keyindex.Bucket
 	deletesFromBucket := o.code == codeDeleteBelow && s.Keys.IsBucket()

@@ -234,7 +234,9 @@ func (s *State) skipped(o protocol.Offset) uint64 {
 	return uint64(s.Next-min(o, s.Next)) - s.Gaps().Count(o, s.Next)
 }
 
-func (r *recoveries) used() bool { return r.sealed || r.generation > 0 || r.locks != lockDelay{} }
+func (r *recoveries) used() bool {
+	return r.sealed || r.generation > 0 || len(r.gaps) > 0 || r.locks != lockDelay{}
+}
 
 const gapSize = 6 * 8
 

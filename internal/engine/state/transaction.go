@@ -219,7 +219,7 @@ func (s *State) findOrCreate(t Transaction, leaderMs int64) (*openTransaction, R
 	case open != nil:
 		return nil, refusal(protocol.CodeInUse, earlierTransaction)
 	case s.Importing():
-		return nil, refusedWhileImporting
+		return nil, s.refusedWhileImporting()
 	case len(table.open) >= MaxOpenTransactions:
 		return nil, refusal(protocol.CodeLimitExceeded, tooManyTransactions)
 	}

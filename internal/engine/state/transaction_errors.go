@@ -34,6 +34,9 @@ const (
 	importOtherSource
 	importRecovered
 	importNotEmpty
+	restoreHeld
+	restoreNotEmpty
+	restoreInterrupted
 )
 
 var transactionRefusals = map[uint64]string{
@@ -65,6 +68,9 @@ var transactionRefusals = map[uint64]string{
 	importOtherSource:  "the partition is the copy of another source: the source topic was re-created, or is in another cluster",
 	importRecovered:    "a restore or recovery of this cluster has skipped the partition's low offsets, so it cannot take the source's: import into a new cluster",
 	importNotEmpty:     "the partition has been written to, or belongs to a bucket, so it cannot take the source's offsets",
+	restoreHeld:        "the topic was restored or imported, and is read-only until `trunkline topic resume`",
+	restoreNotEmpty:    "the partition has been written to, or another export has been imported into it: choose another topic",
+	restoreInterrupted: "a recovery of the cluster has interrupted the import: delete the topic, and import it again",
 }
 
 func refusal(code protocol.Code, why uint64) Result { return Result{Code: code, B: why} }

@@ -30,7 +30,8 @@ const (
 	//   - Certificate credentials name their kind and CA, and identities list the suspended members of their fleets.
 	//   - The hash of a password may have more than 16384 iterations.
 	//   - Subscriptions store their key filter, in one more field.
-	//   - An empty bucket can skip offsets: state.codeImportSkip.
+	//   - A partition can be restored with its offsets, and is then held: state.codeRestoreLog, and two more phases
+	//     of an import in checkpoints.
 	//   - Subscriptions have owners: kindSetClaim, and snapshots of version 8.
 	//   - Topics can have the default partitioner and the default replicas: two more fields in kindCreateTopic and
 	//     snapshots.

@@ -113,6 +113,9 @@ func (r Replica) State() wire.PartitionState {
 	}
 	s.Start, s.Next = r.LogicalBounds()
 	s.Skipped = wire.NewSkipped(r.Gaps())
+	if r.Held() { // a held replica never sleeps
+		s.Hold = r.ImportPhase()
+	}
 	keys := r.KeySummary()
 	s.Keys, s.KeyBytes, s.Bytes = keys.Keys, keys.Bytes, s.Bytes+keys.Bytes
 	return s

@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/trunkline/trunkline/internal/engine/state"
+import (
+	"github.com/trunkline/trunkline/internal/engine/state"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
 
 // Importing is state.State.Importing.
 func (m *Machine) Importing() bool {
@@ -8,6 +11,12 @@ func (m *Machine) Importing() bool {
 	defer m.mu.RUnlock()
 	return m.st.Importing()
 }
+
+// ImportPhase is state.State.ImportPhase. It never waits, and is stored before the records of its import can be read.
+func (m *Machine) ImportPhase() wire.ImportPhase { return wire.ImportPhase(m.importPhase.Load()) }
+
+// Held is state.State.Held. It never waits.
+func (m *Machine) Held() bool { return m.ImportPhase().Held() }
 
 // importLog applies a step of an import, and appends its batches.
 func (a *applier) importLog(o state.Op, leaderMs int64) (state.Result, error) {
@@ -20,6 +29,8 @@ func (a *applier) importLog(o state.Op, leaderMs int64) (state.Result, error) {
 	if err != nil {
 		return r, a.m.keys.Load().describe(err)
 	}
+	a.m.importPhase.Store(uint32(a.st.ImportPhase()))
+	a.m.gaps.Store(new(a.st.Gaps()))
 	if a.st.UsesTransactions() {
 		a.m.beginTransactions()
 	}

@@ -162,6 +162,8 @@ type Machine struct {
 	sealed atomic.Bool
 	gaps   atomic.Pointer[protocol.Gaps]
 
+	importPhase atomic.Uint32
+
 	replaysTo atomic.Uint64          // see ReplaysTo
 	last      atomic.Pointer[extent] // of the log that Close closed
 
@@ -248,6 +250,7 @@ func (m *Machine) install(st state.State, generation uint64, log *seglog.Log, ke
 	// of the log.
 	m.first.Store(uint64(st.First()))
 	m.gaps.Store(new(st.Gaps()))
+	m.importPhase.Store(uint32(st.ImportPhase()))
 	if st.Keys.Compacted {
 		m.keySummary.Store(&keyindex.Summary{Compacted: true, Config: st.Keys.Config})
 	}

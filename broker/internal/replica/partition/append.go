@@ -71,8 +71,19 @@ func (p *Partition) ImportLog(ctx context.Context, r *wire.ImportLog) (state.Res
 		if err := p.checkDisk(nil); err != nil { // no import may use the reserve
 			return state.Result{}, err
 		}
+		if r.Action.Restores() && (p.full() || p.exceedsRetentionBytes()) {
+			return state.Result{}, protocol.Errorf(protocol.CodeLimitExceeded, "the partition has reached the topic's size limit")
+		}
 	}
 	return p.doWithSpace(ctx, state.ImportLog(r))
+}
+
+// exceedsRetentionBytes reports whether the log is larger than retention would ever let it be. Nothing is removed from a
+// held partition, so a restore must stop there to stay within its owner's quota.
+func (p *Partition) exceedsRetentionBytes() bool {
+	limit := p.maintenance.maxBytes.Load()
+	removesBySize := limit > 0 && p.compactionLag() == 0 && !p.queueRetention.on.Load()
+	return removesBySize && uint64(p.fsm.LogBytes()) >= limit+p.fsm.SegmentBytes()
 }
 
 // doWithSpace is pushWithSpace, and waits for the result.

@@ -201,7 +201,7 @@ func (p *Partition) sweep() (wait, pause time.Duration, err error) {
 	switch {
 	case p.changesMode():
 		return 0, sweepRetry, nil
-	case !p.fsm.Compacted():
+	case !p.fsm.Compacted(), p.fsm.Held():
 		return noSweep, sweepInterval, nil
 	}
 	more, err := p.backfill(ctx)

@@ -81,7 +81,7 @@ func (p *Partition) removeFinished(periodic bool) {
 	if !on && !p.fsm.HasRemovedRanges() || p.fsm.Ready() != nil {
 		return
 	}
-	if leading && on {
+	if leading && on && !p.fsm.Held() {
 		p.proposeRemoval(periodic)
 	}
 	limit := p.queueLimit()

@@ -169,7 +169,7 @@ func (p *Partition) retain(byAge bool) {
 	if p.queueRetention.on.Load() || p.changesMode() {
 		return
 	}
-	if p.fsm.Importing() { // the start follows that of the source
+	if p.fsm.Importing() && p.compactionLag() == 0 { // the start follows that of the source
 		return
 	}
 	start, _ := p.fsm.Bounds()

@@ -12,3 +12,6 @@ import (
 func (p *Partition) ImportLog(context.Context, *wire.ImportLog) (state.Result, error) {
 	return state.Result{}, protocol.Errorf(protocol.CodeUnsupported, "this partition cannot import a log")
 }
+
+// Held reports false, because the partition imports nothing.
+func (p *Partition) Held() bool { return false }
