@@ -60,7 +60,7 @@ func requireRefused(t *testing.T, copies []Config, reason string) {
 func TestArchiveRefusesACopyOfTheRunningCluster(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		simulate(t, func(t *testing.T) {
-			w, a, b := twoSites(t, size)
+			w, a, b := twoSites(t, size, withoutLease)
 			w.publish(a, "before")
 			a.stop()
 			copies := a.snapshot()
@@ -145,7 +145,7 @@ func TestArchiveGivesAnOlderCopyNoLease(t *testing.T) {
 
 func TestArchiveIsNotOvertakenByAnOlderCopy(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		w, a, b, older := olderCopy(t)
+		w, a, b, older := olderCopy(t, withoutLease)
 		time.Sleep(15 * time.Second)
 		network := sockets.ClientOption(older.cfg.machine.Network).(client.Option)
 		tester, err := client.Connect(t.Context(), []string{older.self.Listen}, trust(older), network)

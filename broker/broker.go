@@ -170,9 +170,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	b.logWarnings(cfg.warnings)
 	_, _ = rand.Read(b.boot[:]) // never fails: crypto/rand
 	b.ctx, b.cancel = context.WithCancel(context.Background())
-	if cfg.Archive.Lease > 0 {
-		b.gate.NeedsLease, b.leaseChanged = true, make(chan struct{}, 1)
-	}
+	b.leaseChanged = make(chan struct{}, 1)
 	switch err := runSteps(ctx, b.openDir, b.start); {
 	case errors.Is(err, errBecameStandby) && b.Close() == nil:
 		return Open(ctx, cfg)
@@ -197,6 +195,7 @@ func (b *Broker) start(ctx context.Context) error {
 	} else if standby {
 		return b.openStandby(ctx)
 	}
+	b.gate.RequireLease(b.cfg.Archive.Lease > 0 || b.isBoundByStandby())
 	err := runSteps(ctx,
 		// What can refuse the start comes before openRaft, which is the first step to change stored data.
 		b.openMembers, b.checkDisk, b.loadStorage, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.readCredentials,

@@ -29,7 +29,8 @@ type ArchiveConfig struct {
 	Retention time.Duration `yaml:"retention" doc:"how far back the archive can restore"`
 	Interval  time.Duration `yaml:"interval" doc:"pause between the restorable moments of a busy cluster, from 1s to 20s; always 1s under a lease"`
 	Site      string        `yaml:"site" doc:"name of this broker's site; the archive records which site is active"`
-	Lease     time.Duration `yaml:"lease" doc:"stop serving after this long without the archive, so that two sites never serve at once; 0s: never"`
+	Lease     time.Duration `yaml:"lease" doc:"stop serving after this long without the archive, so that two sites never serve at once; 0s: 30s while a standby exists"`
+	NoLease   bool          `yaml:"no_lease" doc:"keep serving without the archive even if a standby exists, and accept that two sites may serve at once"`
 	Standby   bool          `yaml:"standby" doc:"with an empty data directory, follow the archive instead of founding a cluster"`
 	Buffer    Bytes         `yaml:"buffer" doc:"Raft log that this broker keeps on its disk while the archive is behind"`
 	Exclude   string        `yaml:"exclude" doc:"topics, separated by commas, whose unavailable partitions never hold up the archive, even if that tears transactions"`
@@ -42,6 +43,9 @@ func (c ArchiveConfig) location() string {
 	location, _, _ := strings.Cut(c.URL, "?")
 	return strings.TrimRight(location, "/")
 }
+
+// leaseFollowsStandbys reports whether the broker takes a lease exactly while another site exists.
+func (c ArchiveConfig) leaseFollowsStandbys() bool { return c.URL != "" && c.Lease == 0 && !c.NoLease }
 
 func (c ArchiveConfig) excluded() []string {
 	return strings.Fields(strings.ReplaceAll(c.Exclude, ",", " "))
@@ -89,7 +93,8 @@ func (c Config) validateArchive() error {
 		check(err == nil, "restore.url", "%v", err)
 	}
 	check(a.URL != "" || !a.Standby && a.Lease == 0, "archive.url", "archive.standby and archive.lease require it")
-	check(a.Lease == 0 || a.Lease >= minArchiveLease, "archive.lease", "%v is below %v; 0s means no lease", a.Lease, minArchiveLease)
+	check(a.Lease == 0 || a.Lease >= minArchiveLease, "archive.lease", "%v is below %v", a.Lease, minArchiveLease)
+	check(a.Lease == 0 || !a.NoLease, "archive.no_lease", "conflicts with archive.lease")
 	check(r.URL != "" || r.At == "", "restore.url", "restore.at requires it")
 	check(r.At != "" || !r.ReviveRevokedRights, "restore.at", "restore.revive_revoked_rights requires it")
 	return errors.Join(append(errs, c.validateRestore())...)

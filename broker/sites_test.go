@@ -184,7 +184,7 @@ func TestSitesSwitchSurvivesItsCoordinator(t *testing.T) {
 
 func TestSitesForcedPromotionFences(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		w, a, b := twoSites(t, 3)
+		w, a, b := twoSites(t, 3, withoutLease)
 		w.publish(a, "kept")
 		w.awaitCopied(a, b)
 		a.setStore(false)
@@ -372,7 +372,7 @@ func TestSitesStandbyShowsItsState(t *testing.T) {
 // In nats-server#6206, a mirror stalled silently when its origin was created again.
 func TestSitesNeverMixClusters(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		w, a, b := twoSites(t, 1)
+		w, a, b := twoSites(t, 1, withoutLease)
 		w.all.stop()
 		again := w.configure("a", 1)
 		_, err := Open(t.Context(), again[0].cfg)

@@ -24,7 +24,7 @@ func (b *Broker) openArchiver(context.Context) error {
 		Self: b.cfg.Broker, Cluster: b.cfg.Cluster, Site: c.Site, Archive: b.archive, Location: location,
 		Retention: c.Retention, Interval: c.Interval, BufferBytes: uint64(c.Buffer), Exclude: c.excluded(), Lease: c.Lease,
 		Meta: b.meta, Ledger: b.node.Ledger(), Machine: b.machineOf, End: b.endOf, Visit: b.visitShard, Diverged: b.shardDiverged,
-		OnLease: b.gate.Extend, OnFenced: b.onFenced,
+		OnLease: b.gate.Extend, OnBound: b.leaseBinder(), Bound: b.isBoundByStandby(), OnFenced: b.onFenced,
 		SealedFor: func(ctx context.Context) (string, []uint64) { return b.active.Load().SealedFor(ctx) },
 		Fences:    func() []string { return b.dir.Identity().Site.Fences },
 		Used:      func() bool { return b.dir.Identity().Site.Location == location }, SetUsed: func() error { return b.dir.RecordLocation(location) },
@@ -127,7 +127,10 @@ func (b *Broker) lastRecovery() state.Timeline {
 // reservationLease implements the field Lease of partition.Config.
 func (b *Broker) reservationLease() (lease time.Duration, covered time.Time) {
 	if b.archiving.Load() {
-		covered = b.archiver.Covered()
+		return b.archiver.Lease(), b.archiver.Covered()
+	}
+	if b.isBoundByStandby() {
+		return archiver.StandbyLease, covered
 	}
 	return b.cfg.Archive.Lease, covered
 }

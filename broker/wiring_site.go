@@ -11,7 +11,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/broker/internal/backup/archiver"
 	"github.com/trunkline/trunkline/broker/internal/backup/site"
+	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
 	"github.com/trunkline/trunkline/broker/internal/cluster/membership"
 	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/archive/promotion"
@@ -181,14 +183,39 @@ func (b *Broker) openSite(context.Context) error {
 		Alive: b.aliveOrSelf, Ask: b.net.Fetch,
 		Ready: b.Ready, Cut: b.archiver.Trigger, BeforeSeal: b.awaitMQTTSaved, Stop: b.fail, SilentAfter: b.cfg.Raft.SilentAfter,
 		MustFollow: b.mustFollow, Archives: func() bool { return b.archiver.Status().Cut > 0 },
+		Idle: b.archiver.Idle, Failing: func() bool { return b.archiver.Status().Error != "" },
+		HasStandby: func() bool { return len(b.archiver.Status().Standbys) > 0 },
 		ArchiveLag: func() time.Duration { return time.Duration(b.archiver.Status().LagMillis) * time.Millisecond },
 	})
 	b.active.Store(active)
 	b.goWhenUpgraded(active.Run)
-	if b.cfg.Archive.Lease > 0 {
+	if !b.cfg.Archive.NoLease {
 		b.wg.Go(b.watchLease)
 	}
 	return nil
+}
+
+// isBoundByStandby reports whether the broker last knew of another site, and therefore needs the default lease.
+func (b *Broker) isBoundByStandby() bool {
+	return b.cfg.Archive.leaseFollowsStandbys() && b.dir.Identity().Site.Leased
+}
+
+// leaseBinder returns the field OnBound of archiver.Config.
+func (b *Broker) leaseBinder() func(bool) error {
+	if !b.cfg.Archive.leaseFollowsStandbys() {
+		return nil
+	}
+	return func(bound bool) error {
+		if err := b.dir.Update(func(id *datadir.Identity) bool { id.Site.Leased = bound; return true }); err != nil {
+			return err
+		}
+		if b.gate.RequireLease(bound); bound {
+			b.log.Info("another site exists, so this one now stops serving if it cannot write to the archive", "lease", archiver.StandbyLease)
+		} else {
+			b.log.Info("no other site is left, so this one needs no lease")
+		}
+		return nil
+	}
 }
 
 // watchLease disconnects the clients when the lease is lost, so that they look for another site. Native ones may return,

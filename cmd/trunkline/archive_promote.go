@@ -112,6 +112,9 @@ func describePromotionPlan(p *promotion.Plan, now time.Time) string {
 	if p.WaitMs > 0 {
 		line("Clients will wait %v for the lease of site %s to end.", time.Duration(p.WaitMs)*time.Millisecond, p.From)
 	}
+	if p.NoticeMs > 0 {
+		line("Site %s has archived nothing lately. If it runs, it may take %v to notice.", p.From, time.Duration(p.NoticeMs)*time.Millisecond)
+	}
 	for _, warning := range p.Warnings {
 		line("Warning: %s.", warning)
 	}

@@ -8,7 +8,7 @@ import (
 
 // archiveSettings are the arguments of the cluster in a world with an archive. The first site is active at first, and
 // the others have as many brokers, or one more.
-const archiveSettings = " sites=1|2|2|2|2|3 larger-standby? encrypted? archive-retention?=20s site-lease?=10s"
+const archiveSettings = " sites=1|2|2|2|2|3 larger-standby? encrypted? archive-retention?=20s site-lease?=10s|30s"
 
 // siteActions are what happens to the archive and the sites. The generator never chooses one without weight.
 var siteActions = []action{

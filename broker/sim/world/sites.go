@@ -16,6 +16,9 @@ import (
 // hostsPerSite is the distance between the addresses of the sites. A drill's copy begins at copyBase.
 const hostsPerSite, copyBase = 30, 150
 
+// defaultLease is the site-lease that brokers with a standby take without a setting, at the latest leaseDelay after the first cut.
+const defaultLease, leaseDelay = 30 * time.Second, 15 * time.Second
+
 // site is a group of machines. The world's mutex guards nodes and standby.
 type site struct {
 	name     string
@@ -70,6 +73,9 @@ func (w *world) awaitArchive(ctx context.Context) error {
 	if !w.config.Has("sites") {
 		return nil
 	}
+	if w.history.Lease == defaultLease {
+		time.Sleep(leaseDelay)
+	}
 	time.Sleep(3 * time.Second)
 	w.archivedAt = w.now()
 	return errorOf(w.archiveIn(&w.store).Head(ctx))
@@ -96,7 +102,10 @@ func (w *world) useArchive(cfg *broker.Config, n *node, p *process) func(string)
 	} else if w.config.Has("sites") {
 		cfg.Archive = broker.ArchiveConfig{
 			URL: archiveURL, KeyFile: keyFile, Site: n.site.name, Standby: n.site.base > 0,
-			Retention: w.config.Duration("archive-retention"), Lease: w.config.Duration("site-lease"),
+			Retention: w.config.Duration("archive-retention"), NoLease: !w.config.Has("site-lease"),
+		}
+		if lease := w.config.Duration("site-lease"); lease != defaultLease || len(w.sites) == 1 {
+			cfg.Archive.Lease = lease
 		}
 	}
 	return func(string) objectstore.Store { return w.storeOf(store, n, p.ended, onWrite) }

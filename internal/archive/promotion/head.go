@@ -56,6 +56,12 @@ func (h *Head) Refresh(ctx context.Context) error {
 	return nil
 }
 
+// Unchanged reports, with a single request, whether the archive still ends with the number of Cut.
+func (h *Head) Unchanged(ctx context.Context) bool {
+	seq, err := h.Archive.Head(ctx)
+	return err == nil && h.Cut != nil && seq == h.Cut.Seq
+}
+
 // move advances to the next cut.
 func (h *Head) move(c *archive.Cut, t *archive.Timeline) {
 	if h.Cut, h.Timeline = c, t; h.state != nil {

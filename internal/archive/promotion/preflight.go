@@ -26,6 +26,8 @@ type Plan struct {
 	Excluded []string `json:"excluded,omitempty"`
 	// WaitMs is how long clients will wait for the lease of the active site to end.
 	WaitMs int64 `json:"wait,omitempty"`
+	// NoticeMs is how long an idle site may take to notice the promotion.
+	NoticeMs int64 `json:"notice,omitempty"`
 	// Warnings are the findings that do not stop the promotion, and the checks that could not be made.
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -38,7 +40,7 @@ var (
 
 // preflight checks everything that can be known in advance. It writes only the request that asks standbys for a sign of life.
 func (p *promoter) preflight(ctx context.Context) (_ *Plan, err error) {
-	plan := &Plan{Site: p.Site, From: p.From, Forced: p.Force}
+	plan := &Plan{Site: p.Site, From: p.From, Forced: p.Force, NoticeMs: p.noticeDelay().Milliseconds()}
 	if p.Force {
 		err = p.checkForced(ctx, plan)
 	} else {

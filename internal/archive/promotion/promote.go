@@ -32,8 +32,8 @@ const (
 	patience = 20 * time.Second
 	// firstReport is how long a standby that has just been started may take to report.
 	firstReport = 3 * time.Second
-	// requestLifetime covers a whole planned switch, and clocks that differ by a minute.
-	requestLifetime = 2 * time.Minute
+	// requestLifetime covers a whole planned switch of an idle site, and clocks that differ by a minute.
+	requestLifetime = 2*time.Minute + IdlePoll
 )
 
 // The errors of [Promote] wrap these where they apply.
@@ -151,7 +151,9 @@ func isFinal(err error) bool {
 }
 
 // retry repeats a step until it succeeds, fails permanently, or has been failing for too long.
-func retry(ctx context.Context, step func() error) error {
+func retry(ctx context.Context, step func() error) error { return retryFor(ctx, patience, step) }
+
+func retryFor(ctx context.Context, patience time.Duration, step func() error) error {
 	err := step()
 	for began := time.Now(); err != nil && !isFinal(err) && time.Since(began) < patience; err = step() {
 		if !wait.For(ctx, poll) {
@@ -215,11 +217,19 @@ func (p *promoter) refresh(ctx context.Context) error {
 	return nil
 }
 
+// noticeDelay returns how much longer than usual the active site may take to notice the promotion.
+func (p *promoter) noticeDelay() time.Duration {
+	if time.Since(p.head.Cut.Time()) < IdleAfter-time.Minute { // The margin is for clocks that differ.
+		return 0
+	}
+	return IdlePoll
+}
+
 func (p *promoter) planned(ctx context.Context) error {
 	p.progress("asking site %s to hand over to site %s", p.From, p.Site)
 	err := p.announce(ctx)
 	if err == nil {
-		err = retry(ctx, func() error { return p.checkBegun(ctx) })
+		err = retryFor(ctx, patience+p.noticeDelay(), func() error { return p.checkBegun(ctx) })
 	}
 	if err != nil && !isFinal(err) && p.withdraw(ctx) {
 		// A standby takes over only if it finds the request after the switch has begun.

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"time"
 
@@ -22,6 +23,9 @@ const (
 	Heartbeat = 10 * time.Second
 	// MaxLag is how far the archive, and a standby, may be behind when a planned switch begins.
 	MaxLag = 3 * time.Second
+
+	// A site that has no standby, and has archived nothing for IdleAfter, looks for standbys and promotions only every IdlePoll.
+	IdleAfter, IdlePoll = 5 * time.Minute, 90 * time.Second
 
 	sitesDir = "sites/"
 )
@@ -119,8 +123,19 @@ type Site struct {
 }
 
 // Sites returns all sites that have reported, ordered by name. All but that of the latest timeline are standbys.
-func Sites(ctx context.Context, a *archive.Archive) (sites []Site, _ error) {
-	reports, err := readReports(ctx, a, sitesDir)
+func Sites(ctx context.Context, a *archive.Archive) ([]Site, error) {
+	sites, _, err := OtherSites(ctx, a)
+	return sites, err
+}
+
+// OtherSites is Sites without the named ones, whose reports it does not read. It also says whether those have any.
+func OtherSites(ctx context.Context, a *archive.Archive, own ...string) (sites []Site, hasOwn bool, _ error) {
+	names, err := a.ListDocuments(ctx, sitesDir)
+	if err != nil {
+		return nil, false, err
+	}
+	others := xslices.Filter(names, func(name string) bool { return !slices.Contains(own, path.Base(path.Dir(name))) })
+	reports, err := readReports(ctx, a, others)
 	for _, r := range reports {
 		if len(sites) == 0 || sites[len(sites)-1].Name != r.Site {
 			sites = append(sites, Site{Name: r.Site})
@@ -131,7 +146,7 @@ func Sites(ctx context.Context, a *archive.Archive) (sites []Site, _ error) {
 	for i := range sites {
 		sites[i].omitDeparted()
 	}
-	return sites, err
+	return sites, len(others) < len(names), err
 }
 
 // omitDeparted drops the reports of brokers that were decommissioned while the site was active. The others do not
@@ -145,15 +160,15 @@ func (s *Site) omitDeparted() {
 
 // ReadSite returns one site, which may have no reports.
 func ReadSite(ctx context.Context, a *archive.Archive, name string) (Site, error) {
-	reports, err := readReports(ctx, a, sitesDir+name+"/")
+	names, err := a.ListDocuments(ctx, sitesDir+name+"/")
+	if err != nil {
+		return Site{Name: name}, err
+	}
+	reports, err := readReports(ctx, a, names)
 	return Site{name, reports}, err
 }
 
-func readReports(ctx context.Context, a *archive.Archive, dir string) ([]Report, error) {
-	names, err := a.ListDocuments(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
+func readReports(ctx context.Context, a *archive.Archive, names []string) ([]Report, error) {
 	reports := make([]Report, len(names))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(16)

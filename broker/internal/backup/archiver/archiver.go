@@ -73,6 +73,10 @@ type Config struct {
 	// With a Lease, cuts are published even if nothing changes, and OnLease is told how long this broker may serve. Optional.
 	Lease   time.Duration
 	OnLease func(until time.Time)
+	// OnBound, if set, lets the broker take [StandbyLease]. It durably records whether the broker depends on that, and
+	// Bound is what it last recorded.
+	OnBound func(bool) error
+	Bound   bool
 	// SealedFor is asked on the coordinator before each round, and its answers are published in that round's cut. Optional.
 	SealedFor func(context.Context) (site string, asleep []uint64)
 
@@ -86,6 +90,9 @@ type Archiver struct {
 	metrics *metrics
 	uploads *uploader
 	wake    chan struct{}
+	created time.Time
+
+	standbyLease standbyLease
 
 	synced  atomic.Bool               // the metadata has been current, so an outdated data directory would have been fenced
 	covered atomic.Pointer[time.Time] // see Covered
@@ -106,6 +113,9 @@ type Archiver struct {
 // New returns an archiver that does nothing until Run.
 func New(cfg Config) *Archiver {
 	a := &Archiver{cfg: cfg, wake: make(chan struct{}, 1)}
+	a.created = time.Now()
+	a.standbyLease.wanted.Store(cfg.Bound)
+	a.standbyLease.bound.Store(cfg.Bound)
 	a.metrics = newMetrics(cfg.Registerer, a)
 	a.cfg.Archive = cfg.Archive.Metered(func(bytes int) { a.metrics.uploaded.Add(float64(bytes)) })
 	a.uploads = newUploader(&a.cfg, a.metrics)

@@ -20,6 +20,8 @@ import (
 type progressRequest struct {
 	Epoch, Cut uint64
 	Lease      time.Duration // that the broker needs
+
+	WantsStandbyLease, Bound bool `json:",omitempty"`
 }
 
 // progress is what the coordinator tells the brokers.
@@ -30,8 +32,9 @@ type progress struct {
 	Indexes map[uint64]uint64 `json:",omitempty"`
 	Lease   time.Duration     // how much of it remains
 	// Covered is the age of the time for [Archiver.Covered], or 0 if there is none.
-	Covered  time.Duration `json:",omitempty"`
-	Complete completion    `json:",omitzero"`
+	Covered    time.Duration `json:",omitempty"`
+	Complete   completion    `json:",omitzero"`
+	LeaseOrder leaseOrder    `json:",omitempty"`
 	// Unproven says that the cluster may still turn out to be a copy.
 	Unproven bool `json:",omitempty"`
 }
@@ -54,6 +57,7 @@ type board struct {
 	leaseEnd    time.Time
 	wantedLease time.Duration // by another broker, while the setting is being rolled out
 	wantedAt    time.Time
+	sites       otherSites
 	covered     time.Time // see Archiver.Covered
 
 	begun, succeeded uint64        // numbers of rounds
@@ -101,7 +105,7 @@ func (b *board) progress(req *progressRequest) progress {
 	if err := cmp.Or(b.roundErr, b.lossErr, b.baseErr, b.pruneErr); err != nil {
 		p.Status.Error, p.Status.Foreign = err.Error(), errors.Is(err, errForeign)
 	}
-	p.Covered = b.coveredAge()
+	p.Covered, p.LeaseOrder = b.coveredAge(), b.leaseOrder(req)
 	if req.Epoch != b.epoch || req.Cut != b.status.Cut {
 		for shard, seq := range b.changed {
 			if req.Epoch != b.epoch || seq > req.Cut {
@@ -158,8 +162,8 @@ func (f *follower) run(ctx context.Context) {
 		status.RetainedBytes = f.cfg.Ledger.Trim(func(shard uint64) uint64 { return f.archived[shard] }, f.cfg.BufferBytes)
 		ahead := f.isAhead(status.Excluded)
 		f.setStatus(status, ahead)
-		switch leased := f.cfg.Lease > 0; {
-		case leased && time.Until(f.leaseEnd) < f.cfg.Lease/2:
+		switch leased := f.askedLease() > 0; {
+		case leased && time.Until(f.leaseEnd) < f.askedLease()/2:
 			pause = retryPause
 		case leased || ahead:
 			pause = wait.Aligned(roundEvery / 2)
@@ -173,12 +177,15 @@ func (f *follower) refresh(ctx context.Context) (wire.ArchiveStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollLimit)
 	defer cancel()
 	asked := time.Now()
+	f.known.WantsStandbyLease, f.known.Bound = f.standbyLease.wanted.Load(), f.standbyLease.bound.Load()
 	resp, err := f.askCoordinator(ctx, &request{Progress: &f.known})
 	if err != nil {
 		return wire.ArchiveStatus{}, err
 	}
 	p := &resp.Progress
-	f.extendLease(asked, p.Lease)
+	if err := f.followLease(asked, p); err != nil {
+		return wire.ArchiveStatus{}, err
+	}
 	f.noteCovered(asked, p.Covered)
 	if p.Epoch == 0 { // a new coordinator has not read the archive yet
 		last := f.Status()
@@ -204,7 +211,7 @@ func (f *follower) refresh(ctx context.Context) (wire.ArchiveStatus, error) {
 
 // extendLease counts from the moment of asking, so neither a late answer nor a wrong clock lengthens the lease.
 func (f *follower) extendLease(asked time.Time, remaining time.Duration) {
-	if end := asked.Add(min(remaining, f.cfg.Lease)); end.After(asked) && end.After(f.leaseEnd) {
+	if end := asked.Add(min(remaining, f.askedLease())); end.After(asked) && end.After(f.leaseEnd) {
 		if f.leaseEnd = end; f.cfg.OnLease != nil {
 			f.cfg.OnLease(end)
 		}

@@ -175,7 +175,7 @@ func (c *coordinator) obligations() (lease time.Duration, horizon uint64) {
 	if lease = c.cfg.Lease; time.Since(b.wantedAt) < b.wantedLease {
 		lease = cmp.Or(lease, b.wantedLease)
 	}
-	return lease, min(b.horizon, c.state.Cut.Seq)
+	return cmp.Or(lease, c.leaseForStandbys()), min(b.horizon, c.state.Cut.Seq)
 }
 
 func (c *coordinator) publish(ctx context.Context, cut archive.Cut) error {
@@ -220,7 +220,7 @@ func (c *coordinator) grantLease(from time.Time, lease time.Duration) {
 func (c *coordinator) maintain(ctx context.Context) error {
 	lease, horizon := c.obligations()
 	last, now := c.state.Cut, time.Now()
-	renew := lease > 0 && now.Sub(c.renewed) >= lease/renewals
+	renew := lease > 0 && now.Sub(c.renewed) >= lease/renewals || c.mustRelease(lease)
 	expire := min(horizon, c.lastChange) > last.Oldest // the expiry of an empty cut must not cause another
 	refresh := last.Seq > 0 && !c.state.Partial && c.completeUntil()-last.TimeMs >= refreshEvery.Milliseconds()
 	mayWrite, due := !c.checked.IsZero() && !c.outdated() && !now.Before(c.comparingTill), renew || expire || refresh

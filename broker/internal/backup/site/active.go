@@ -27,6 +27,8 @@ const (
 	switchPoll = 50 * time.Millisecond
 	// stepTimeout bounds a step that is repeated if it fails.
 	stepTimeout = 2 * time.Second
+	// alarmLasts is for how long all brokers keep polling after the last reason to.
+	alarmLasts = 15 * time.Second
 	// noticeTimeout is how long a fenced broker tries to tell its peers.
 	noticeTimeout = 500 * time.Millisecond
 )
@@ -109,6 +111,8 @@ type ActiveConfig struct {
 	Cut        func()
 	// Archives reports whether the cluster has got access to the archive, which a copy of a running cluster never does.
 	Archives func() bool
+	// Idle is the archiver's method. Failing reports whether the archive has an error.
+	Idle, Failing, HasStandby func() bool
 	// BeforeSeal returns when the cluster has written what it still must before its partitions are sealed.
 	BeforeSeal func(context.Context)
 	// MustFollow reports whether a timeline makes this broker a standby.
@@ -161,9 +165,27 @@ func (a *Active) pause(ctx context.Context) bool {
 	return wait.For(ctx, switchPoll)
 }
 
-// watch looks for a later timeline. It ignores the store's errors, which the archiver reports.
+// watch looks for a later timeline. It ignores the store's errors, which the archiver reports. Without a standby, it
+// leaves that to the leader of the metadata, unless anything suggests that the leader cannot do it.
 func (a *Active) watch(ctx context.Context) {
-	for head := (promotion.Head{Archive: a.cfg.Archive}); a.pause(ctx); {
+	head, alarmed := promotion.Head{Archive: a.cfg.Archive}, time.Now()
+	for polled := (time.Time{}); a.pause(ctx); {
+		leader := a.cfg.Meta.Leader()
+		if leader == 0 || !a.cfg.Alive(leader) || a.cfg.Failing() || a.cfg.Ready() != nil || a.cfg.HasStandby() {
+			alarmed = time.Now()
+		}
+		switch {
+		case time.Since(alarmed) < alarmLasts:
+		case leader != a.cfg.Self.Broker:
+			continue
+		case !a.cfg.Idle():
+		case time.Since(polled) < promotion.IdlePoll:
+			continue
+		case head.Unchanged(ctx):
+			polled = time.Now()
+			continue
+		}
+		polled = time.Now()
 		before := head.Timeline
 		if head.Refresh(ctx) == nil && a.Observe(ctx, head.Timeline) {
 			return

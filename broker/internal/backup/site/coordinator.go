@@ -53,7 +53,9 @@ func (c *coordinator) run(ctx context.Context) {
 			c.since, c.reason = time.Time{}, nil
 		case im.Timeline.SealedFor == "":
 			c.since, c.reason = time.Time{}, nil
-			err = c.answerRequest(ctx, im)
+			if !c.cfg.Idle() { // Only a standby takes over, and only a site that makes cuts must yield.
+				err = c.answerRequest(ctx, im)
+			}
 		case im.Timeline.SealedFor == im.Timeline.Site:
 			err = c.callOff(ctx, im)
 		default:

@@ -3,8 +3,9 @@
 //
 // # Fencing
 //
-// Every active broker polls the archive by itself, so it needs neither traffic nor a majority to find a later timeline.
-// It then closes its [Gate], records the fact in its data directory, and tells its peers, which may lack the store.
+// While there is a standby, every active broker polls the archive by itself, so it needs neither traffic nor a majority to
+// find a later timeline. Otherwise one does. A broker that finds one closes its [Gate], records the fact in its data
+// directory, and tells its peers, which may lack the store.
 //
 // # A planned switch
 //

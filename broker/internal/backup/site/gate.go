@@ -10,12 +10,13 @@ import (
 // Gate says whether a broker may answer clients. Callers ask it after a commit as well as before, and it reads the
 // clock each time, so a broker that was paused beyond its lease acknowledges nothing. The zero value is open.
 type Gate struct {
-	// NeedsLease says that the broker may serve only under a lease. It must be set before the gate is used.
-	NeedsLease bool
-
 	lease          atomic.Pointer[time.Time]
 	sealed, fenced atomic.Bool
+	needsLease     atomic.Bool
 }
+
+// RequireLease says whether the broker may serve only under a lease.
+func (g *Gate) RequireLease(required bool) { g.needsLease.Store(required) }
 
 // Extend lets the broker serve until a time.
 func (g *Gate) Extend(until time.Time) {
@@ -27,7 +28,7 @@ func (g *Gate) Extend(until time.Time) {
 // LacksLease reports whether the broker needs a lease and has none.
 func (g *Gate) LacksLease() bool {
 	until := g.lease.Load()
-	return g.NeedsLease && (until == nil || time.Until(*until) <= 0)
+	return g.needsLease.Load() && (until == nil || time.Until(*until) <= 0)
 }
 
 // Refusal returns why the broker must not answer, or nil. The error is retryable.
@@ -40,5 +41,6 @@ func (g *Gate) Refusal() *protocol.Error {
 	case !g.LacksLease():
 		return nil
 	}
-	return protocol.Errorf(protocol.CodeUnavailable, "this site has no lease (archive.lease), and serves again when it can write to the archive")
+	return protocol.Errorf(protocol.CodeUnavailable, "this site has no lease, and serves again when it can write to the archive "+
+		"(docs/disaster-recovery.md#keep-two-sites-from-serving-at-once)")
 }

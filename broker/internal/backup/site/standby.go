@@ -309,5 +309,9 @@ func (s *Standby) finish() error {
 		return err
 	}
 	failpoint.Hit("midSiteActivation")
-	return s.cfg.Dir.Update(func(id *datadir.Identity) bool { id.Site.Standby, id.Site.Brokers = false, nil; return true })
+	return s.cfg.Dir.Update(func(id *datadir.Identity) bool {
+		id.Site.Standby, id.Site.Brokers = false, nil
+		id.Site.Leased = s.head.Cut.LeaseMs > 0 && s.head.Cut.Level >= meta.LevelRelease05 // The timeline has inherited that promise.
+		return true
+	})
 }

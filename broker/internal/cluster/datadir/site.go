@@ -19,6 +19,8 @@ type Site struct {
 	Fences []string `json:"fences,omitempty"`
 	// Location is the latest archive.url, without its parameters, at which the broker has known of a cut.
 	Location string `json:"location,omitempty"`
+	// Leased says that the broker serves only under a lease, because another site exists.
+	Leased bool `json:"leased,omitempty"`
 	// Origin is the first DirID of the directory. It is zero unless the broker has been a standby.
 	Origin ID `json:"origin,omitzero"`
 	// Brokers are the brokers that a standby expects in its site. The slice is never modified.

@@ -7,6 +7,7 @@ variable "archive" {
     site      = optional(string)
     standby   = optional(bool)
     lease     = optional(string)
+    no_lease  = optional(bool)
     buffer    = optional(string)
     exclude   = optional(string)
 
