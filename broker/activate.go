@@ -7,7 +7,6 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backup/replay"
 	"github.com/trunkline/trunkline/broker/internal/cluster/controller"
-	"github.com/trunkline/trunkline/broker/internal/cluster/datadir"
 	"github.com/trunkline/trunkline/broker/internal/cluster/meta"
 	"github.com/trunkline/trunkline/broker/internal/raft/raftnode"
 	"github.com/trunkline/trunkline/internal/archive"
@@ -18,7 +17,8 @@ import (
 // activateDir turns a data directory, into which the beginning of a timeline has been replayed, into that of a
 // member. It discards the Raft logs that were there. After a crash the caller must repeat it, but never once the broker
 // has started, because the broker would forget its votes.
-func activateDir(cfg Config, dir *datadir.Dir, t *archive.Timeline, replayed *replay.Result) error {
+func (b *Broker) activateDir(t *archive.Timeline, replayed *replay.Result) error {
+	cfg, dir := b.cfg, b.dir
 	fsys, im := cfg.machine.FS, replayed.Meta.Image()
 	self, member := im.Broker(cfg.Broker)
 	if im.Timeline.ID != t.ID || !member {
@@ -28,7 +28,10 @@ func activateDir(cfg Config, dir *datadir.Dir, t *archive.Timeline, replayed *re
 	if err != nil {
 		return err
 	}
-	if err := controller.Adopt(controller.Config{Self: cfg.Broker, FS: fsys, Dir: dir.File("partitions"), DirID: self.DirID}, im); err != nil {
+	replicas := controller.Config{
+		Self: cfg.Broker, FS: fsys, Dir: dir.File("partitions"), DirID: self.DirID, Sleep: b.sleepConfig(), Machine: b.replayConfig(nil).Machine,
+	}
+	if err := controller.Adopt(replicas, im, func(shard uint64) uint64 { return replayed.Groups[shard].Index }); err != nil {
 		return err
 	}
 	if err := raftnode.RemoveAll(fsys, dir.File("raft")); err != nil {

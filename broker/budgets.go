@@ -134,8 +134,8 @@ func (t *budgets) awakeLimit(asleep int) meta.ReplicaLimit {
 	return memoryAllows(byMemory)
 }
 
-// restoreLimit returns how many replicas may start together after a restore. They may also use the memory of clients,
-// because those beyond awakeLimit soon sleep.
+// restoreLimit returns how many replicas may be open together during a restore. They may also use the memory of clients,
+// of which there are none yet.
 func (t *budgets) restoreLimit() meta.ReplicaLimit {
 	byMemory := t.Objects.Limit() / 2 * 3 / replicaBytes
 	if byFiles := t.files.maxReplicas(); byFiles < byMemory {

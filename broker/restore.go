@@ -176,7 +176,7 @@ func (r restorer) Restore(ctx context.Context, t *archive.Timeline, progress fun
 	if err := r.closeStorage(); err != nil {
 		return err
 	}
-	if err := activateDir(r.cfg, r.dir, t, replayed); err != nil {
+	if err := r.activateDir(t, replayed); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
 	r.log.Info("restored", "state_of", at, "from", r.cfg.Restore.source().URL)
@@ -312,7 +312,7 @@ func (b *Broker) retentionPaused() bool {
 func (b *Broker) replayConfig(a *archive.Archive) replay.Config {
 	return replay.Config{
 		Archive: a, FS: b.cfg.machine.FS, Dir: b.dir.File("partitions"), Self: b.cfg.Broker, Log: b.log,
-		Limit: b.budgets.restoreLimit(),
+		Limit: b.budgets.restoreLimit(), Total: b.budgets.capacity().Total,
 		Machine: fsm.Config{
 			Seglog: seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Files: &seglog.FileLimit{Max: b.budgets.files.sealedSegments}},
 			Keys:   keystore.NewShared(keystore.Options{OpenFiles: b.budgets.files.keyFiles, CacheBytes: int64(b.budgets.keyCache)}),

@@ -427,22 +427,3 @@ func TestABrokerOfAnEarlierTimelineStaysOut(t *testing.T) {
 		p.requireCalls("kept")
 	})
 }
-
-func TestARestoreRefusesMoreReplicasThanFit(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		skipIfShort(t)
-		d := newDrill(t, 1, unchangedConfig)
-		d.original.topic("wide", 600, 1)
-		archivedMoment()
-		cfg := d.alone(d.target())
-		small := cfg
-		small.machine.Memory = 64 << 20
-		_, err := Open(t.Context(), small)
-		require.ErrorIs(t, err, ErrPermanent)
-		require.ErrorContains(t, err, "give all brokers more memory")
-
-		b, err := Open(t.Context(), cfg)
-		require.NoError(t, err, "the same directory is restored with more memory")
-		require.NoError(t, b.Close())
-	})
-}

@@ -13,7 +13,6 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backup/replay"
 	"github.com/trunkline/trunkline/broker/internal/backup/site"
 	"github.com/trunkline/trunkline/broker/internal/monitor/admin"
-	"github.com/trunkline/trunkline/internal/archive"
 	"github.com/trunkline/trunkline/internal/archive/promotion"
 	"github.com/trunkline/trunkline/internal/engine/access"
 	"github.com/trunkline/trunkline/internal/readiness"
@@ -55,7 +54,7 @@ func (b *Broker) openStandby(ctx context.Context) error {
 	standby := site.NewStandby(site.StandbyConfig{
 		Config: b.siteConfig(describeAll), Replay: b.replayConfig(b.archive), ForgetAfter: c.Moves.RepairAfter,
 		Size:     max(1, len(c.seedAddrs())),
-		Activate: func(t *archive.Timeline, r *replay.Result) error { return activateDir(c, b.dir, t, r) },
+		Activate: b.activateDir,
 	})
 	b.standby.Store(standby)
 	b.probe.parts = []probeTarget{{"the standby", func() error { standby.Status(); return nil }}}

@@ -24,6 +24,7 @@
 //	Inv5  A state that is merely too old to continue stays until its base has been loaded, if the disk has room for both.
 //	Inv6  The metadata enters a timeline together with that timeline's [archive.Revocations], or not at all.
 //
-// Bounds: commands take base.ReadAheadBytes of memory and bases take maxLoadBytes, however large the archive is. A crash
+// Bounds: at most Config.Limit partitions are open, and the others are parked on the disk (parking.go).
+// Commands take base.ReadAheadBytes of memory and bases take maxLoadBytes, however large the archive is. A crash
 // repeats the bases that were being loaded, and checkpointBytes or checkpointEvery of each partition's commands.
 package replay

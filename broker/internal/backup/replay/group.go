@@ -57,10 +57,12 @@ type group struct {
 	dir       string
 	tp        protocol.TopicPartition
 	config    wire.TopicConfig
-	former    bool   // a primary has written the directory
-	sealed    bool   // the checkpoint that was found is sealed
-	recovered uint32 // its generation
-	failed    bool   // the machine must be opened again
+	former    bool    // a primary has written the directory
+	sealed    bool    // the checkpoint that was found is sealed
+	recovered uint32  // its generation
+	failed    bool    // the machine must be opened again
+	parked    *parked // nil unless it was closed to make room
+	turn      uint64  // Replayer.turns when it was last needed
 
 	due    time.Time       // of the next checkpoint
 	synced uint64          // fsm.Machine.AppliedBytes at the last one
@@ -83,6 +85,9 @@ func (g *group) machine() machine {
 func (g *group) generation() uint32 {
 	if g.metadata != nil {
 		return g.metadata.Image().Timeline.Generation
+	}
+	if g.parked != nil {
+		return g.parked.generation
 	}
 	return g.partition.Generation()
 }
@@ -129,7 +134,7 @@ func (g *group) fail(err error) error {
 
 func (g *group) close() error {
 	m := g.partition
-	if g.partition, g.failed = nil, false; m == nil {
+	if g.partition, g.failed, g.parked = nil, false, nil; m == nil {
 		return nil
 	}
 	return m.Close()

@@ -28,7 +28,7 @@ const parallelism = 16
 // ErrDiverged says that the archived commands do not lead to the state that the source had.
 var ErrDiverged = errors.New("the replayed state differs from that of the source")
 
-// ErrTooLarge says that the broker's share of the partitions exceeds Config.Limit.
+// ErrTooLarge says that the broker's share of the partitions exceeds the limits of its Config.
 var ErrTooLarge = errors.New("this broker cannot hold its share of the archived partitions")
 
 var errNoCut = errors.New("replay: the replicas are not at a cut")
@@ -41,8 +41,9 @@ type Config struct {
 	Self    protocol.BrokerID
 	// Select, if set, chooses whole topics instead of the share of Self.
 	Select func(*meta.Topic) bool
-	// Limit bounds the share, because all its replicas are open during a replay, and start together after it.
-	Limit meta.ReplicaLimit
+	// Limit bounds the partitions that are open at a time, and Total the share. Below level 10 no partition sleeps, so
+	// Limit bounds the share. Both are optional.
+	Limit, Total meta.ReplicaLimit
 	// Publish lets the Replayer store the revocations of a timeline in the archive. Otherwise it only reads.
 	Publish bool
 	// Machine has the settings that all partitions share.
@@ -76,6 +77,7 @@ type Replayer struct {
 	cfg      Config
 	metadata *group
 	groups   map[uint64]*group // the partitions
+	turns    uint64            // calls of makeRoom
 	demotion int               // the N of unreplicated/N while directories of a former primary remain, or 0
 
 	reached *archive.State // by the last Advance that succeeded
@@ -125,6 +127,9 @@ func (r *Replayer) Passed(t *archive.Timeline, c *archive.Cut) bool {
 // Unsealed reports whether a shard is restored here, and is not sealed.
 func (r *Replayer) Unsealed(shard uint64) bool {
 	g := r.groups[shard]
+	if g != nil && g.parked != nil {
+		return !g.parked.sealed
+	}
 	return g != nil && !g.partition.Sealed()
 }
 
@@ -158,11 +163,11 @@ func (r *Replayer) Advance(ctx context.Context, seq uint64, brokers []protocol.B
 			return err
 		}
 	}
-	groups := r.partitions()
-	if err := r.restore(ctx, h, groups); err != nil {
+	groups := slices.DeleteFunc(r.partitions(), func(g *group) bool { return g.isAt(h.target.Groups[g.shard]) })
+	if err := r.inTurns(ctx, h.target.Cut.TimeMs, groups, func(some []*group) error { return r.restore(ctx, h, some) }); err != nil {
 		return err
 	}
-	if err := r.settle(ctx, h.target.Cut, groups); err != nil {
+	if err := r.settle(ctx, h.target.Cut); err != nil {
 		return err
 	}
 	r.reached, r.exact, r.pending = h.target, true, nil
@@ -172,9 +177,9 @@ func (r *Replayer) Advance(ctx context.Context, seq uint64, brokers []protocol.B
 }
 
 // settle does what remains once all groups have reached a cut.
-func (r *Replayer) settle(ctx context.Context, c *archive.Cut, groups []*group) error {
+func (r *Replayer) settle(ctx context.Context, c *archive.Cut) error {
 	if t := c.Timeline; t != nil && t.Parent > 0 { // a partition that had no entry yet is not listed in the cut
-		if err := each(groups, func(g *group) error { return g.begin(t) }); err != nil {
+		if err := r.beginPartitions(ctx, t); err != nil {
 			return err
 		}
 	}
@@ -182,7 +187,7 @@ func (r *Replayer) settle(ctx context.Context, c *archive.Cut, groups []*group) 
 		return err
 	}
 	now := time.Now()
-	due := slices.DeleteFunc(groups, func(g *group) bool { return now.Before(g.due) })
+	due := slices.DeleteFunc(r.partitions(), func(g *group) bool { return g.partition == nil || now.Before(g.due) })
 	return each(due, func(g *group) error { return g.maintain(ctx, c.TimeMs) })
 }
 
@@ -216,6 +221,9 @@ func (r *Replayer) place(brokers []protocol.BrokerID) error {
 
 func (r *Replayer) checkShare(im *meta.Image, brokers []protocol.BrokerID) error {
 	share, limit := 0, r.cfg.Limit
+	if im.Level >= meta.LevelRelease05 {
+		limit = r.cfg.Total
+	}
 	for _, t := range im.Topics() {
 		for _, p := range t.Partitions {
 			if r.holds(t, p, brokers) {
@@ -226,7 +234,7 @@ func (r *Replayer) checkShare(im *meta.Image, brokers []protocol.BrokerID) error
 	if limit.Replicas == 0 || share <= limit.Replicas {
 		return nil
 	}
-	return fmt.Errorf("%w: it would start %d replicas at once, and %s allows %d: %s, or use more brokers",
+	return fmt.Errorf("%w: it would have %d replicas, and %s allows %d: %s, or use more brokers",
 		ErrTooLarge, share, limit.Cause, limit.Replicas, limit.Remedy)
 }
 
@@ -272,7 +280,10 @@ func (r *Replayer) Begin(ctx context.Context, t *archive.Timeline) error {
 	if !r.exact {
 		return errNoCut
 	}
-	err := each(r.all(), func(g *group) error { return r.begin(ctx, g, t) })
+	err := r.begin(ctx, r.metadata, t)
+	if err == nil {
+		err = r.beginPartitions(ctx, t)
+	}
 	r.exact = err == nil
 	return err
 }
@@ -290,7 +301,8 @@ func (r *Replayer) Finish() (*Result, error) {
 		}
 		res.Groups[g.shard] = Group{at, g.Applied}
 	}
-	err := each(r.partitions(), func(g *group) error { return g.partition.Sync() }) // Close would only log its error
+	open := slices.DeleteFunc(r.partitions(), func(g *group) bool { return g.parked != nil })
+	err := each(open, func(g *group) error { return g.partition.Sync() }) // Close would only log its error
 	if err = errors.Join(err, r.Close()); err != nil {
 		return nil, err
 	}

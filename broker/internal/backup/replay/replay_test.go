@@ -52,8 +52,9 @@ func TestFollowingReadsEachObjectOnce(t *testing.T) {
 // The history includes topics that are created again (nats-server#6206), pruning (litestream#1084 and #1270), and the
 // cursors of consumers that have stopped (pulsar#10054).
 func TestAnyCutIsReachedFromAnyDisk(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range uint64(4) {
 		random, s, disk := rand.New(rand.NewPCG(seed, 0)), newSource(t), storefs.NewMem()
+		s.maxOpen = int(seed % 2)
 		shards, f := []*shard{s.create("a", plain), s.create("b", wire.TopicConfig{Compacted: true})}, s.follower(disk)
 		s.cut()
 		for range 150 {

@@ -32,6 +32,7 @@ import (
 
 // source stands in for a cluster and its archiver. It has one machine for each group.
 type source struct {
+	maxOpen int // the Config.Limit of its followers
 	t       testing.TB
 	fs      storefs.FS
 	dir     string
@@ -62,12 +63,12 @@ func sourceOn(t testing.TB, fsys storefs.FS, dir string, store objectstore.Store
 	s := &source{t: t, fs: fsys, dir: dir, store: store, archive: archive.New(store, nil), hashes: map[uint64]map[uint64][32]byte{}}
 	s.service = meta.New(meta.Config{Self: 1, Node: s})
 	s.shards = map[uint64]*shard{raftnode.MetaShard: {machine: s.service.Machine(), next: archive.Group{Shard: raftnode.MetaShard}}}
-	_, err := s.service.RaiseLevel(t.Context(), meta.LevelSafeguards, nil)
+	_, err := s.service.RaiseLevel(t.Context(), meta.LevelRelease05, nil)
 	require.NoError(t, err)
 	for id := range protocol.BrokerID(2) {
 		require.NoError(t, s.service.RegisterBroker(t.Context(), meta.Broker{
 			ID: id + 1, Listen: fmt.Sprint("l:", id+1), Admin: fmt.Sprint("a:", id+1), RaftAddr: fmt.Sprint("r:", id+1),
-			DirID: meta.DirID{byte(id + 1)}, Levels: protocol.Levels{Lowest: meta.LevelFirst, Highest: meta.LevelSafeguards},
+			DirID: meta.DirID{byte(id + 1)}, Levels: protocol.Levels{Lowest: meta.LevelFirst, Highest: meta.LevelRelease05},
 		}))
 	}
 	return s
@@ -252,7 +253,7 @@ func (s *source) follower(fsys storefs.FS) *follower {
 		return cmp.Or(f.fault(c.Name), do())
 	}}
 	var err error
-	f.Replayer, err = Open(Config{Archive: archive.New(store, nil), FS: fsys, Dir: s.dir, Self: 1})
+	f.Replayer, err = Open(Config{Archive: archive.New(store, nil), FS: fsys, Dir: s.dir, Self: 1, Limit: meta.ReplicaLimit{Replicas: s.maxOpen}})
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { f.Close() })
 	return f
@@ -261,6 +262,8 @@ func (s *source) follower(fsys storefs.FS) *follower {
 func (f *follower) hashes() map[uint64][32]byte {
 	hashes := map[uint64][32]byte{raftnode.MetaShard: f.metadata.metadata.Summary(true).Tables}
 	for id, g := range f.groups {
+		require.NoError(f.s.t, f.makeRoom(f.s.t.Context(), 0, []*group{g}))
+		require.NoError(f.s.t, f.unpark(g))
 		hashes[id] = g.partition.Summary(true).Tables
 	}
 	return hashes

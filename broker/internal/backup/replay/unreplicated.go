@@ -163,21 +163,30 @@ func (r *Replayer) locateForks(ctx context.Context) error {
 		}
 	}
 	for cut, dirs := range dirs {
-		groups, err := r.restoreFork(ctx, cut, dirs)
-		if archive.IsDamage(err) || errors.Is(err, ErrDiverged) {
-			r.cfg.Log.Warn("the fork cannot be restored, so `trunklined salvage` will export whole partitions", "error", err)
-		} else if err != nil {
-			return err
-		}
-		for _, dir := range dirs {
-			var f Fork
-			if g := groups[dir]; g != nil && err == nil {
-				_, f.Stable = g.partition.CommittedBounds()
-				_, f.Next = g.partition.Bounds()
-			}
-			if err := f.write(r.cfg.FS, dir); err != nil {
+		for some := range slices.Chunk(dirs, r.turnSize(len(dirs))) {
+			if err := r.locateFork(ctx, cut, some); err != nil {
 				return err
 			}
+		}
+	}
+	return nil
+}
+
+func (r *Replayer) locateFork(ctx context.Context, cut uint64, dirs []string) error {
+	groups, err := r.restoreFork(ctx, cut, dirs)
+	if archive.IsDamage(err) || errors.Is(err, ErrDiverged) {
+		r.cfg.Log.Warn("the fork cannot be restored, so `trunklined salvage` will export whole partitions", "error", err)
+	} else if err != nil {
+		return err
+	}
+	for _, dir := range dirs {
+		var f Fork
+		if g := groups[dir]; g != nil && err == nil {
+			_, f.Stable = g.partition.CommittedBounds()
+			_, f.Next = g.partition.Bounds()
+		}
+		if err := f.write(r.cfg.FS, dir); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -201,7 +210,11 @@ func (r *Replayer) restoreFork(ctx context.Context, cut uint64, dirs []string) (
 			}
 		}
 	}
-	return groups, r.restore(ctx, h, slices.Collect(maps.Values(groups)))
+	forked := slices.Collect(maps.Values(groups))
+	if err := r.makeRoom(ctx, target.Cut.TimeMs, forked); err != nil {
+		return nil, err
+	}
+	return groups, r.restore(ctx, h, forked)
 }
 
 // adopt ends a demotion once all groups have reached a cut. The old journal is kept only if a partition needs it.

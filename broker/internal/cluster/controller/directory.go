@@ -223,12 +223,17 @@ func (d *directory) write(name string, id identity) error {
 	if err != nil {
 		return err
 	}
+	return d.writeSynced(name, append(b, '\n'))
+}
+
+// writeSynced replaces a file. The caller must sync its directory.
+func (d *directory) writeSynced(name string, b []byte) error {
 	temp := name + ".tmp"
 	f, err := d.fs.Create(temp)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(append(b, '\n'))
+	_, err = f.Write(b)
 	if err == nil {
 		err = f.Sync()
 	}

@@ -37,8 +37,16 @@ type record struct {
 	Absent []protocol.BrokerID
 }
 
-func (d *directory) writeRecord(shard uint64, r *record) error {
+// unknownSettings are those of a restored replica that has not run yet. It is due anyway.
+const unknownSettings = 0
+
+func (r *record) encode() ([]byte, error) {
 	b, err := msgpack.Marshal(r)
+	return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)), err
+}
+
+func (d *directory) writeRecord(shard uint64, r *record) error {
+	b, err := r.encode()
 	if err != nil {
 		return err
 	}
@@ -46,7 +54,7 @@ func (d *directory) writeRecord(shard uint64, r *record) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
+	_, err = f.Write(b)
 	return errors.Join(err, f.Close())
 }
 

@@ -88,8 +88,10 @@ func (all *sleepers) remove(shard uint64) {
 
 // maySleep reports whether a replica is of the kind that sleeps. Coordinators keep timers on the internal topics, and a
 // broker of release 0.4 would not wake its peers.
-func (c *Controller) maySleep(s *spec, im *meta.Image) bool {
-	return c.cfg.Sleep.After > 0 && im.Level >= meta.LevelRelease05 && !s.moves && !protocol.InternalTopic(s.topic, s.config.Compacted)
+func (c *Controller) maySleep(s *spec, im *meta.Image) bool { return c.cfg.Sleep.permits(s, im) }
+
+func (c *SleepConfig) permits(s *spec, im *meta.Image) bool {
+	return c.After > 0 && im.Level >= meta.LevelRelease05 && !s.moves && !protocol.InternalTopic(s.topic, s.config.Compacted)
 }
 
 // settingsDigest covers the metadata and the configuration that a running replica acts on. Writes to a hash cannot fail.
@@ -154,7 +156,7 @@ func (c *Controller) isOutdated(s *sleeper, im *meta.Image) bool {
 		return s.spec.moves || len(im.Subscriptions(s.spec.tp.Topic)) > 0
 	}
 	askedToYield := s.spec.yields != 0 && s.spec.yields >= s.Summary.Epoch
-	return s.spec.moves || askedToYield || s.Settings != c.settingsDigest(s.spec, im)
+	return s.spec.moves || askedToYield || s.Settings != unknownSettings && s.Settings != c.settingsDigest(s.spec, im)
 }
 
 // Asleep is a sleeping replica as lists and metrics see it.

@@ -50,10 +50,15 @@ func (p *Partition) QueueUsage() QueueUsage {
 	if !p.queueRetention.on.Load() {
 		return QueueUsage{}
 	}
-	slowest, _, _ := p.fsm.SlowestCursor(p.cfg.Subscriptions())
-	unclaimed := p.fsm.Unclaimed()
+	return QueueUsageOf(p.fsm, p.queueLimit(), p.cfg.Subscriptions())
+}
+
+// QueueUsageOf is [Partition.QueueUsage] for a state machine, given its topic's size limit and subscriptions.
+func QueueUsageOf(m *fsm.Machine, limit uint64, subscriptions []string) QueueUsage {
+	slowest, _, _ := m.SlowestCursor(subscriptions)
+	unclaimed := m.Unclaimed()
 	first, _ := unclaimed.First()
-	return QueueUsage{uint64(p.fsm.RetainedBytes()), p.queueLimit(), slowest, unclaimed.CountFrom(0), first}
+	return QueueUsage{uint64(m.RetainedBytes()), limit, slowest, unclaimed.CountFrom(0), first}
 }
 
 func (p *Partition) queueLimit() uint64 {

@@ -6,6 +6,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/replica/fsm"
 	"github.com/trunkline/trunkline/broker/internal/storage/seglog"
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 )
@@ -61,16 +62,23 @@ func (p *Partition) PrepareSleep() (s Sleep, ok bool) {
 	return s, ok
 }
 
-// hasOpenWork reports whether something in the replicated state has a timer, or waits for a client or another partition.
-func (p *Partition) hasOpenWork() bool {
-	m := p.fsm
-	if m.Sealed() || m.Importing() || len(m.OpenTransactions()) > 0 || m.KeySummary().Leases > 0 || p.Status().Pending > 0 {
+// HasOpenWork reports whether something in the replicated state has a timer, or waits for a client or another partition.
+func HasOpenWork(m *fsm.Machine) bool {
+	if m.Sealed() || m.Importing() || len(m.OpenTransactions()) > 0 || m.KeySummary().Leases > 0 {
 		return true
 	}
 	for name := range m.Cursors() {
 		if stats, _ := m.QueueStats(name); stats.Open() > 0 || stats.ParkedKeys > 0 {
 			return true
 		}
+	}
+	return false
+}
+
+// hasOpenWork adds the leader's own work to HasOpenWork.
+func (p *Partition) hasOpenWork() bool {
+	if HasOpenWork(p.fsm) || p.Status().Pending > 0 {
+		return true
 	}
 	_, reconfigures := p.keysChange()
 	return reconfigures || p.changesMode() || slices.ContainsFunc(p.cfg.InheritedQueues(), p.lacksCursor)

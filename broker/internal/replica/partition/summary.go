@@ -47,7 +47,15 @@ type AppendedAt struct {
 }
 
 func (p *Partition) summarise() *Summary {
-	m := p.fsm
+	s := Summarise(p.fsm)
+	if p.queueRetention.on.Load() {
+		s.Queue = new(p.QueueUsage())
+	}
+	return s
+}
+
+// Summarise returns all of a summary but Queue.
+func Summarise(m *fsm.Machine) *Summary {
 	s := &Summary{
 		Skipped: m.Gaps(), LogBytes: uint64(max(0, m.LogBytes())), Generation: m.Generation(), LastAppend: m.LastAppend(),
 		Digests: m.Summary(true),
@@ -60,9 +68,6 @@ func (p *Partition) summarise() *Summary {
 	}))
 	if m.Compacted() {
 		s.Keys = new(m.KeySummary())
-	}
-	if p.queueRetention.on.Load() {
-		s.Queue = new(p.QueueUsage())
 	}
 	// The offsets of consumer groups are not known here, so their lag is dated by the next of a few samples.
 	dated := []protocol.Offset{s.Start}
