@@ -82,6 +82,20 @@ func TestCutsWaitForAnOfflinePartOfATransactionUnlessExcluded(t *testing.T) {
 	})
 }
 
+func TestAFirstCutDoesNotHaveAnOfflinePartitionAsEmpty(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newArchiverRig(t, 3, func(c *Config) { c.Archive.URL = "" })
+		r.topic("scratch", 1, 1)
+		r.publish(1)
+		lost := r.loseBrokerOf("scratch")
+		r.closeAll()
+		r.change = nil
+		r.start(r.configure(r.founder(lost%3+1)), r.configure(r.founder((lost+1)%3+1)))()
+		r.awaitError("no majority of the replicas of scratch/0")
+		require.Empty(t, r.store.Names("cuts/"))
+	})
+}
+
 func TestTheArchiveContinuesWithoutAnyOneOfItsObjects(t *testing.T) {
 	for name, spoil := range map[string]func(*archiverRig, *archive.State){
 		"first cut": func(r *archiverRig, _ *archive.State) {

@@ -23,7 +23,8 @@ const (
 	// deliveryTime is far more than an available partition needs to learn of a decision.
 	deliveryTime = 30 * time.Second
 	// failingAfter is how long the replicas of a partition may refuse uploads before cuts leave it out.
-	failingAfter = 5 * time.Second
+	failingAfter  = 5 * time.Second
+	blocksPerRead = 16
 )
 
 // isOffline reports whether a group lacks a majority because of dead brokers or fenced replicas. A broker that runs but
@@ -35,9 +36,11 @@ func (c *coordinator) isOffline(g group, polled witnesses) bool {
 	})
 }
 
-// mayExclude reports whether cuts may leave out a group without the operator's consent.
+// mayExclude reports whether cuts may leave out a group without the operator's consent. A cut that brings all groups
+// anew may not, because it would have that one as empty.
 func (c *coordinator) mayExclude(g group) bool {
-	return g.topic != "" && g.topic != protocol.TransactionsTopic && !c.inTransaction[g.tp]
+	continues := c.state.Cut.Seq > 0 && !c.state.Partial
+	return continues && g.topic != "" && g.topic != protocol.TransactionsTopic && !c.inTransaction[g.tp]
 }
 
 // keepsFailing is called when the replicas of a group have refused an upload.
@@ -63,13 +66,7 @@ func (c *coordinator) checkTransactions(ctx context.Context, im *meta.Image, p *
 	if len(excluded) == 0 || !exists {
 		return nil
 	}
-	blocks, err := c.decisionBlocks(ctx, topic, isNew)
-	participants := map[protocol.TopicPartition]bool{}
-	for chunk := range slices.Chunk(blocks, 16) {
-		if err == nil {
-			err = c.readParticipants(ctx, chunk, participants)
-		}
-	}
+	participants, err := c.participants(ctx, topic, isNew)
 	unknown := archive.IsDamage(err) || errors.Is(err, errDecisionsLost)
 	if err != nil && !unknown {
 		return err
@@ -85,8 +82,9 @@ func (c *coordinator) checkTransactions(ctx context.Context, im *meta.Image, p *
 
 var errDecisionsLost = errors.New("some commands of the transactions were not uploaded")
 
-// decisionBlocks returns the commands of the transactions since the latest cut, and perhaps those that were recent then.
-func (c *coordinator) decisionBlocks(ctx context.Context, topic *meta.Topic, withRecent bool) (blocks []archive.Ref, err error) {
+// participants returns the partitions of the commits since the latest cut, and perhaps of those that were recent then.
+func (c *coordinator) participants(ctx context.Context, topic *meta.Topic, withRecent bool) (map[protocol.TopicPartition]bool, error) {
+	var blocks, recent []archive.Ref
 	for _, p := range topic.Partitions {
 		if d := c.drafts[p.Shard]; d != nil && d.broken {
 			return nil, errDecisionsLost
@@ -94,17 +92,34 @@ func (c *coordinator) decisionBlocks(ctx context.Context, topic *meta.Topic, wit
 			blocks = append(blocks, d.Commands...)
 		}
 	}
-	sinceMs := c.completeUntil() - deliveryTime.Milliseconds()
-	for last := c.state.Cut; withRecent && last.Seq > 0 && last.TimeMs >= sinceMs; {
-		for _, g := range last.Groups {
+	latest, sinceMs := c.state.Cut, c.completeUntil()-deliveryTime.Milliseconds()
+	found := map[protocol.TopicPartition]bool{}
+	var err error
+	interrupted := c.whileMaintaining(ctx, func(ctx context.Context) { // Hours of renewals may lie in between.
+		if withRecent {
+			recent, err = c.decisionsSince(ctx, latest, sinceMs)
+		}
+		for chunk := range slices.Chunk(slices.Concat(recent, blocks), blocksPerRead) {
+			if err == nil {
+				err = c.readParticipants(ctx, chunk, found)
+			}
+		}
+	})
+	return found, cmp.Or(interrupted, err)
+}
+
+// decisionsSince returns the commands of the transactions in the cuts from a time up to the latest.
+func (a *Archiver) decisionsSince(ctx context.Context, latest *archive.Cut, sinceMs int64) (blocks []archive.Ref, err error) {
+	for cut := latest; cut.TimeMs >= sinceMs; {
+		for _, g := range cut.Groups {
 			if g.Topic == protocol.TransactionsTopic {
 				blocks = append(blocks, g.Commands...)
 			}
 		}
-		if last.Seq <= max(last.TimelineSeq, c.state.Cut.Oldest) {
+		if cut.Seq <= max(cut.TimelineSeq, latest.Oldest) {
 			break
 		}
-		if last, err = c.cfg.Archive.Cut(ctx, last.Seq-1); err != nil {
+		if cut, err = a.cfg.Archive.Cut(ctx, cut.Seq-1); err != nil {
 			return nil, err
 		}
 	}
@@ -112,8 +127,8 @@ func (c *coordinator) decisionBlocks(ctx context.Context, topic *meta.Topic, wit
 }
 
 // readParticipants adds the partitions of the commits that some blocks decide.
-func (c *coordinator) readParticipants(ctx context.Context, refs []archive.Ref, participants map[protocol.TopicPartition]bool) error {
-	blocks, err := c.cfg.Archive.ReadBlocks(ctx, refs...)
+func (a *Archiver) readParticipants(ctx context.Context, refs []archive.Ref, participants map[protocol.TopicPartition]bool) error {
+	blocks, err := a.cfg.Archive.ReadBlocks(ctx, refs...)
 	if err != nil {
 		return err
 	}
