@@ -164,8 +164,9 @@ func NewTimeline(head, parent *State, t Timeline) (*Cut, error) {
 		return nil, fmt.Errorf("cut %d: %w", parent.Cut.Seq, ErrPruned)
 	}
 	c := &Cut{TimeMs: t.TimeMs, Timeline: &t, Level: parent.Cut.Level, LeaseMs: head.Cut.LeaseMs, Groups: sortedGroups(parent.Groups)}
-	if unsealed := head.Cut.SealedFor == ""; unsealed && c.TimeMs > head.Cut.TimeMs { // The previous site may have gone on.
-		c.Gaps = []Gap{{FromMs: head.Cut.TimeMs, ToMs: c.TimeMs}}
+	completeMs := max(head.Cut.TimeMs, head.CompleteMs)
+	if head.Cut.SealedFor == "" && c.TimeMs > completeMs { // The previous site may have gone on.
+		c.Gaps = []Gap{{FromMs: completeMs, ToMs: c.TimeMs}}
 	}
 	c.follow(head.Cut)
 	c.TimelineSeq, c.FullSeq, c.LastDeletion = c.Seq, c.Seq, parent.Cut.latestDeletion()

@@ -62,6 +62,12 @@ func TestMomentsAroundAWrongClock(t *testing.T) {
 	}
 }
 
+func TestCutsOfAClockThatWasBehindExpireNothingLater(t *testing.T) {
+	h := newHistory(t, 0)
+	h.cutsAt(100, 101, 102, 20, 21, 30, 31, 110)
+	require.EqualValues(t, 2, must(h.archive.Horizon(t.Context(), h.head.Cut, time.Unix(31, 0))))
+}
+
 func TestAConfirmationExtendsOnlyItsCut(t *testing.T) {
 	h, ctx := newHistory(t, 0), t.Context()
 	h.cutsAt(2)

@@ -20,13 +20,19 @@ func (a *Archive) Horizon(ctx context.Context, head *Cut, t time.Time) (uint64, 
 	if next == 0 {
 		return head.Oldest, nil
 	}
-	p := periods[next-1]
-	c, _, err := a.search(ctx, p.cuts, min(t.UnixMilli(), p.ToMs))
-	if err != nil {
-		return 0, err
+	oldest, searched := head.Seq, Range{}
+	for _, p := range periods[next-1:] { // After a step of the clock, a later period may have earlier cuts.
+		stampedAhead := p.FromMs > head.TimeMs
+		if p.cuts == searched || stampedAhead {
+			continue
+		}
+		c, _, err := a.search(ctx, p.cuts, min(max(t.UnixMilli(), p.FromMs), p.ToMs))
+		if err != nil {
+			return 0, err
+		}
+		oldest, searched = min(oldest, c.Seq), p.cuts
 	}
-	oldest := min(c.Seq, head.Seq)
-	for c = head; c.TimelineSeq > max(oldest, head.Oldest); { // a timeline that is kept needs its parent
+	for c := head; c.TimelineSeq > max(oldest, head.Oldest); { // a timeline that is kept needs its parent
 		timeline, err := a.TimelineOf(ctx, c)
 		if err != nil {
 			return 0, err

@@ -16,6 +16,8 @@ type State struct {
 	Groups map[uint64]Group
 	// Partial says that Groups is unknown, because a cut is lost. The next full cut must bring all groups anew.
 	Partial bool
+	// CompleteMs is the result of [Archive.CompleteUntil], if the caller of [NewTimeline] has it.
+	CompleteMs int64
 }
 
 // State returns the state at the cut seq, or at the latest if seq is 0.

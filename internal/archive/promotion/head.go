@@ -94,7 +94,11 @@ func (h *Head) Begin(ctx context.Context, t archive.Timeline, parent *archive.St
 		t.Fences = append(t.Fences, m.DirID)
 	}
 	t.Fences = t.Fences[max(0, len(t.Fences)-maxFences):]
-	c, err := archive.NewTimeline(&archive.State{Cut: h.Cut, Timeline: h.Timeline}, parent, t)
+	completeMs, err := h.Archive.CompleteUntil(ctx, h.Cut)
+	if err != nil {
+		return nil, err
+	}
+	c, err := archive.NewTimeline(&archive.State{Cut: h.Cut, Timeline: h.Timeline, CompleteMs: completeMs}, parent, t)
 	if err == nil {
 		err = h.Archive.Publish(ctx, c)
 	}
