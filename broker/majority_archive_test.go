@@ -89,6 +89,23 @@ func TestARecoveryKeepsWhatOnlyTheSurvivorHas(t *testing.T) {
 	})
 }
 
+func TestARecoveryDoesNotRewindServingPartitionsUnasked(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w, a := siteWithCalls(t, 3)
+		_, err := a[0].broker.Load().meta.CreateTopic(t.Context(), wire.CreateTopic{
+			Name: "solo", Partitions: 1, Replicas: 1, Assignment: &wire.Assignment{Partitions: [][]protocol.BrokerID{{3}}},
+		})
+		require.NoError(t, err)
+		_, err = w.connect(a).Publish(t.Context(), "solo", client.Record{Value: []byte("archived")})
+		require.NoError(t, err)
+		w.awaitCopied(a, nil)
+		a[2:].stop()
+		time.Sleep(10 * time.Second)
+		_, err = w.recoverFrom(a[:2], client.RecoverOptions{}, 3)
+		require.ErrorContains(t, err, "--source archive")
+	})
+}
+
 func TestARecoveryRefusesToChooseBetweenTwoLosses(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w, a := siteWithCalls(t, 3)

@@ -48,6 +48,16 @@ func (c *census) isAheadOf(s *archive.State) bool {
 	})
 }
 
+// keepsServing reports whether any partition has a majority, so that it may acknowledge changes after the census.
+func (c *census) keepsServing(casualties []casualty) bool {
+	others := maps.Clone(c.copies)
+	for _, k := range casualties {
+		delete(others, k.shard)
+	}
+	delete(others, raftnode.MetaShard)
+	return len(others) > 0
+}
+
 // chooseSource sets c.promotion if the cluster is to continue from the archive.
 func (c *coordinator) chooseSource(ctx context.Context, found *census, casualties []casualty) error {
 	if c.Source == wire.RecoverFromSurvivors || len(casualties) == 0 {
@@ -64,11 +74,12 @@ func (c *coordinator) chooseSource(ctx context.Context, found *census, casualtie
 	case chosen:
 	case latest == nil || len(behind(casualties, latest)) == 0:
 		return nil
-	case found.isAheadOf(latest):
+	case found.isAheadOf(latest) || found.keepsServing(casualties):
 		names := behind(casualties, latest)
 		return protocol.Errorf(protocol.CodeInvalidRequest, "the archive has changes that the survivors lack, in %s and %d more, and the "+
-			"survivors have others that the archive lacks. %s discards neither: the whole cluster restarts from the archive's state of %s, "+
-			"and the survivors set their later records aside for `trunklined salvage`. With %s the other partitions keep serving, and "+
+			"survivors have, or are still accepting, others that the archive lacks. %s discards neither: the whole cluster "+
+			"restarts from the archive's state of %s, and the survivors set their later records aside for `trunklined salvage`. "+
+			"With %s the other partitions keep serving, and "+
 			"`trunkline archive restore-topic --at` with that time brings the missing records back", names[0], len(names)-1,
 			c.command(wire.RecoverFromArchive), latest.Cut.Time().Format(time.RFC3339Nano), c.command(wire.RecoverFromSurvivors))
 	}
