@@ -75,6 +75,6 @@ func (r SleepingReplica) State() wire.PartitionState {
 	keys := r.KeySummary()
 	return wire.PartitionState{
 		Leader: r.Leader, Epoch: r.Epoch, Leading: r.Leader == r.Self, Start: r.Start, Next: r.Next, Applied: r.Applied(),
-		Bytes: r.LogBytes + keys.Bytes, Keys: keys.Keys, KeyBytes: keys.Bytes, Skipped: wire.NewSkipped(r.Skipped),
+		Bytes: r.LogBytes + keys.Bytes, Keys: keys.Keys, KeyBytes: keys.Bytes, Skipped: wire.NewSkipped(r.Skipped), Hold: r.Hold,
 	}
 }

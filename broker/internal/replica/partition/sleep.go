@@ -64,7 +64,8 @@ func (p *Partition) PrepareSleep() (s Sleep, ok bool) {
 
 // HasOpenWork reports whether something in the replicated state has a timer, or waits for a client or another partition.
 func HasOpenWork(m *fsm.Machine) bool {
-	if m.Sealed() || m.Importing() || len(m.OpenTransactions()) > 0 || m.KeySummary().Leases > 0 {
+	followsKafka := m.Importing() && !m.Held()
+	if m.Sealed() || followsKafka || len(m.OpenTransactions()) > 0 || m.KeySummary().Leases > 0 {
 		return true
 	}
 	for name := range m.Cursors() {

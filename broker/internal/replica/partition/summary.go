@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/internal/engine/keyindex"
 	"github.com/trunkline/trunkline/internal/engine/state"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // Summary is what lists, metrics and comparisons need of a sleeping replica, so that none of them wakes it. It never
@@ -25,6 +26,7 @@ type Summary struct {
 	LogBytes      uint64
 	Generation    uint32
 	LastAppend    int64
+	Hold          wire.ImportPhase // 0 unless the partition is held
 
 	Subscriptions []SubscriptionSummary // by name
 	Times         []AppendedAt          // by offset
@@ -59,6 +61,9 @@ func Summarise(m *fsm.Machine) *Summary {
 	s := &Summary{
 		Skipped: m.Gaps(), LogBytes: uint64(max(0, m.LogBytes())), Generation: m.Generation(), LastAppend: m.LastAppend(),
 		Digests: m.Summary(true),
+	}
+	if m.Held() {
+		s.Hold = m.ImportPhase()
 	}
 	s.Epoch, _ = m.Leader()
 	s.Start, s.Next = m.LogicalBounds()
