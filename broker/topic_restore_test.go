@@ -228,6 +228,39 @@ func TestARestoreIntoARecoveredClusterIssuesNoOffsetTwice(t *testing.T) {
 	})
 }
 
+func TestAnExportFromBeforeARecoveryFillsATopicThatHasNeverRun(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSurvivor(t, 1, func(c *Config) { c.machine.BeginAsleep = true })
+		r, ctx := newRestoreTest(t, s.Client)
+		r.create("orders", client.TopicConfig{})
+		s.send("orders", "a b")
+		dir := r.export("orders")
+		s.lose(func() {})
+		last := s.send("orders", "c").Offset
+		require.NoError(t, r.c.Admin().DeleteTopic(ctx, "orders"))
+		r.create("orders", client.TopicConfig{})
+		r.importAs(dir, "orders")
+		restored := r.read("orders")
+		require.Len(t, restored, 2)
+		require.Greater(t, restored[0].Offset, last)
+	})
+}
+
+func TestAHeldTopicSleeps(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSleepyCluster(t)
+		r, ctx := newRestoreTest(t, s.c)
+		s.create("calls", client.TopicConfig{})
+		s.send("calls", 0)
+		r.importAs(r.export("calls"), "copy")
+		topic, _ := s.any().meta.Image().TopicNamed("copy")
+		s.await("asleep", s.sleepsAt(protocol.TopicPartition{Topic: topic.ID}, 0, 1))
+		require.Equal(t, wire.RestoreEnded, r.describe("copy").Hold)
+		require.NoError(t, r.c.Admin().ResumeTopic(ctx, "copy"))
+		s.send("copy", 1)
+	})
+}
+
 func TestARestoreKeepsKafkaGroupsThatReadAnotherTopic(t *testing.T) {
 	simulateKafka(t, func(t *testing.T) {
 		q := newRetainedQueue(t, 1)

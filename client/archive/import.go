@@ -144,6 +144,9 @@ func (in *importer) run(ctx context.Context) error {
 	if err := in.stepAll(ctx, wire.RestoreBegin); err != nil {
 		return err
 	}
+	if err := in.chooseOffsets(ctx); err != nil { // A partition that had never run has got its gap only now.
+		return err
+	}
 	if err := in.each(ctx, in.copyPartition); err != nil {
 		return explainFull(err, in.topic)
 	}

@@ -12,8 +12,12 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// unknownOffsets is more than the original is assumed to have issued after the export, if nothing says how many it has.
-const unknownOffsets = 50_000_000_000
+const (
+	// unknownOffsets is more than the original is assumed to have issued after the export, if nothing says how many it has.
+	unknownOffsets = 50_000_000_000
+	// Recoveries continue at multiples of recoveryStep, so an import continues at importMargin below one.
+	recoveryStep, importMargin = 2 * unknownOffsets, unknownOffsets / 2
+)
 
 // target is an exported partition, and the state of its copy.
 type target struct {
@@ -46,8 +50,8 @@ func (t *target) position(o protocol.Offset) protocol.Offset { return min(o, t.E
 
 // issued returns an offset above all that clients must never see again in the copy. A topic under another name shares
 // no offsets with its original, except that the revisions of a bucket may be in use as fencing tokens.
-func (in *importer) issued(p *Partition) protocol.Offset {
-	const round = 2 * unknownOffsets
+// Recoveries may have moved the original up to floor since the export.
+func (in *importer) issued(p *Partition, floor protocol.Offset) protocol.Offset {
 	isBucket := in.m.Topic.Compacted && !in.m.Topic.LogCompaction
 	end, known := in.o.Issued[p.Partition]
 	switch {
@@ -56,7 +60,7 @@ func (in *importer) issued(p *Partition) protocol.Offset {
 	case in.o.NoGap, in.o.Topic != in.m.Topic.Name && !isBucket:
 		return 0
 	}
-	return ((max(p.End, p.PlannedEnd)+unknownOffsets)/round + 1) * round
+	return ((max(p.End, p.PlannedEnd, floor)+unknownOffsets+importMargin)/recoveryStep+1)*recoveryStep - importMargin
 }
 
 // chooseOffsets decides where the records of each partition go. In a cluster that has been recovered, new partitions
@@ -67,9 +71,9 @@ func (in *importer) chooseOffsets(ctx context.Context) error {
 		return err
 	}
 	for _, t := range in.targets {
-		t.next = in.issued(t.Partition)
 		floor := recoveredFloor(d.Partitions[t.Partition.Partition].Gaps)
-		if floor == 0 {
+		t.next = in.issued(t.Partition, floor)
+		if floor == 0 || t.shift > 0 {
 			continue
 		}
 		first, err := in.m.firstOffset(in.dir, t.Partition)

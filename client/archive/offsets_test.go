@@ -50,7 +50,7 @@ func TestRecordsKeepTheirOffsetsAndNoneIsIssuedTwice(t *testing.T) {
 	}{
 		"beside the original":       {ImportOptions{Topic: "copy"}, 1005},
 		"with its final end":        {ImportOptions{Topic: "t", Issued: map[protocol.Partition]protocol.Offset{0: 7000}}, 7000},
-		"without its final end":     {ImportOptions{Topic: "t"}, 100_000_000_000},
+		"without its final end":     {ImportOptions{Topic: "t"}, 75_000_000_000},
 		"after it has been stopped": {ImportOptions{Topic: "t", NoGap: true}, 1005},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -74,7 +74,7 @@ func TestTheGapsOfTheOriginalStayGaps(t *testing.T) {
 		listed    protocol.Gaps
 	}{
 		"listed":                {9000, protocol.Gaps{{From: 5, To: 9000}}},
-		"of an earlier release": {100_000_000_000, nil},
+		"of an earlier release": {75_000_000_000, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, dir := connect(t, cluster(t)), exportOfOffsets(t, Extent{Skipped: tc.listed}, 0, tc.continues)
