@@ -120,6 +120,7 @@ func TestARecoveryRefusesToChooseBetweenTwoLosses(t *testing.T) {
 		w.publish(a, "unarchived")
 		time.Sleep(time.Second)
 		a[1:].stop()
+		time.Sleep(5 * time.Second) // A round that has taken its positions needs no majority to finish.
 		a.setStore(true)
 		_, err = w.recoverFrom(a[:1], client.RecoverOptions{}, 2, 3)
 		require.ErrorContains(t, err, "in solo/0")

@@ -408,6 +408,7 @@ func TestABrokerOfAnEarlierTimelineStaysOut(t *testing.T) {
 		d.original.addCalls("kept")
 		at := archivedMoment()
 		d.original.addCalls("lost")
+		archivedMoment()
 		d.original.closeAll()
 		p := d.target()
 		p.members = d.original.members
