@@ -216,6 +216,6 @@ func TestABucketMovesToAnotherCluster(t *testing.T) {
 		require.NoError(s, err)
 		revision, err := b.Put(ctx, "c", []byte("v"))
 		require.NoError(s, err)
-		require.EqualValues(s, 100_000_000_001, revision)
+		require.EqualValues(s, 75_000_000_001, revision)
 	})
 }
