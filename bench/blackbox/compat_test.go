@@ -27,6 +27,9 @@ var accepted = map[string]string{
 	"api ./client.HeldSubscription: removed": deprecatedInSDK,
 	"api ./client.WithWorkers: removed":      deprecatedInSDK,
 
+	"api ./client/archive.ImportOptions: old is comparable, new is not": "It has a map of the original's offsets, and the manual compares no options.",
+	"api ./client/archive.Imported.Others: removed":                     "An import keeps its offsets, so it refuses a topic that has other records.",
+
 	"api ./broker.RaiseProcs: removed":    "Go's default is faster, and the manual for users does not show the function.",
 	"variable GOMAXPROCS: no longer read": "The Go runtime still reads it.",
 
