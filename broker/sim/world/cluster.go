@@ -47,6 +47,7 @@ type cluster struct {
 	sites         []*site
 	store         objectstoretest.Memory
 	archivedAt    time.Duration // the earliest time that the operator restores
+	spoiledCopy   atomic.Bool   // see drill.spoiled
 	memberChanges atomic.Int32  // the steps of changesMembers that are running
 
 	*site       // the active one

@@ -96,6 +96,7 @@ func (c *call) restore(r *model.Restore) (err error) {
 	if err != nil {
 		return err
 	}
+	c.spoiledCopy.Store(d.spoiled)
 	if !d.spoiled { // Revocations count only up to the last intact moment.
 		r.Archived = c.archivedUntil(d.source)
 	}

@@ -282,8 +282,9 @@ func (l logWriter) Write(line []byte) (int, error) {
 	if m := leadingEnded.FindStringSubmatch(text); m != nil {
 		l.end(l.begin(model.Event{Kind: model.LeaderLeft, Target: m[1]}), 0)
 	}
-	// No fault of the simulator damages what was synced.
-	if !strings.HasPrefix(text, "level=INFO") && (verify.DefaultAlarm.MatchString(text) || strings.Contains(text, "damaged")) {
+	// No fault of the simulator damages what was synced, except in the store of a drill.
+	explained := l.spoiledCopy.Load() && strings.Contains(text, "the end of the archive is damaged")
+	if !explained && !strings.HasPrefix(text, "level=INFO") && (verify.DefaultAlarm.MatchString(text) || strings.Contains(text, "damaged")) {
 		l.report("alarming-log", "%s at %v: %s", l.program, l.now(), text)
 	}
 	return len(line), nil
