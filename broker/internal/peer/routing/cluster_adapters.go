@@ -113,7 +113,7 @@ func (r Replica) State() wire.PartitionState {
 	}
 	s.Start, s.Next = r.LogicalBounds()
 	s.Skipped = wire.NewSkipped(r.Gaps())
-	if r.Held() { // a held replica never sleeps
+	if r.Held() {
 		s.Hold = r.ImportPhase()
 	}
 	keys := r.KeySummary()
